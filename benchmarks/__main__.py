@@ -16,16 +16,16 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from common import Document, Row, about
+from common import Document, Row, describe_environment
 
 FOLDER = Path(__file__).parent
 NAMES = sorted(path.stem for path in FOLDER.glob("*.py") if path.stem not in ("__main__", "common"))
 PACKAGES = ("numpy", "numba", "scipy", "networkx", "simpy", "dd")
-BUSY = 0.5
+BUSY_LOAD_PER_CPU = 0.5
 """Wall times are unreliable above this load."""
 
 
-def documents(name: str, *, small: bool) -> list[Document]:
+def run_benchmark(name: str, *, small: bool) -> list[Document]:
     """Run one benchmark, echo its output, and return its JSON documents. Raise SystemExit if it fails."""
     print(f"== {name}", flush=True)
     command = [sys.executable, str(FOLDER / f"{name}.py"), *(["--small"] if small else [])]
@@ -40,13 +40,13 @@ def documents(name: str, *, small: bool) -> list[Document]:
     return results
 
 
-def table(rows: Sequence[Row]) -> str:
+def format_table(rows: Sequence[Row]) -> str:
     cells = [("what", "ours", "theirs", "ratio", "unit", "threads", "note")]
     cells += [
         (
             row.name,
-            _number(row.ours),
-            _number(row.theirs),
+            _format_number(row.ours),
+            _format_number(row.theirs),
             f"{row.ratio:.3g}" if row.ratio else "-",
             row.unit,
             str(row.threads),
@@ -66,27 +66,27 @@ def table(rows: Sequence[Row]) -> str:
     return "\n".join(lines)
 
 
-def _number(value: float | None) -> str:
+def _format_number(value: float | None) -> str:
     if value is None:
         return "-"
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"
 
 
-def machine(before: Sequence[float], after: Sequence[float]) -> str:
+def format_footer(load_before: Sequence[float], load_after: Sequence[float]) -> str:
     """Describe the machine, package versions, date and load."""
-    env = about(*PACKAGES)
+    env = describe_environment(*PACKAGES)
     versions = ", ".join(f"{name} {number}" for name, number in env["versions"].items())
-    busy = max(before[0], after[0]) > BUSY * (os.cpu_count() or 1)
+    busy = max(load_before[0], load_after[0]) > BUSY_LOAD_PER_CPU * (os.cpu_count() or 1)
     lines = [
-        f"{env['date']}: {_processor()}, {env['cpus']} CPUs, {platform.system()} {platform.release()}; {versions}",
-        f"load before {before[0]:.1f}, after {after[0]:.1f}"
+        f"{env['date']}: {_read_cpu_model()}, {env['cpus']} CPUs, {platform.system()} {platform.release()}; {versions}",
+        f"load before {load_before[0]:.1f}, after {load_after[0]:.1f}"
         + ("; busy: only CPU seconds say something" if busy else ""),
         "where both sides use one thread, times and rates are of CPU seconds; best of several, warm-up apart",
     ]
     return "\n".join(lines)
 
 
-def _processor() -> str:
+def _read_cpu_model() -> str:
     cpuinfo = Path("/proc/cpuinfo")
     if cpuinfo.exists():
         for line in cpuinfo.read_text().splitlines():
@@ -106,9 +106,9 @@ def main() -> None:
     if unknown:
         parser.error(f"no benchmark {', '.join(sorted(unknown))}; known: {', '.join(NAMES)}")
     before = os.getloadavg()
-    results = [doc for name in args.names or NAMES for doc in documents(name, small=args.small)]
+    results = [doc for name in args.names or NAMES for doc in run_benchmark(name, small=args.small)]
     rows = [Row(**row) for document in results for row in document["rows"]]
-    print(f"\n{table(rows)}\n\n{machine(before, os.getloadavg())}")
+    print(f"\n{format_table(rows)}\n\n{format_footer(before, os.getloadavg())}")
 
 
 if __name__ == "__main__":

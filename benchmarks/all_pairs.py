@@ -10,17 +10,17 @@ from __future__ import annotations
 import time
 
 import numpy as np
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 from scipy.sparse.csgraph import floyd_warshall
 
 from meshlab.planning.latency.all_pairs import all_pairs
 
 MACHINES = 1_000
-SMALL = 60
+SMALL_MACHINES = 60
 REPEATS = 7
 
 
-def mesh(count: int) -> np.ndarray:
+def make_delay_matrix(count: int) -> np.ndarray:
     rng = np.random.default_rng(5)
     positions = rng.random((count, 2))
     delay = 0.04 * np.linalg.norm(positions[:, None] - positions[None], axis=2) + 0.005
@@ -29,19 +29,19 @@ def mesh(count: int) -> np.ndarray:
     return delay
 
 
-def seconds(cpu: float, wall: float) -> dict[str, float]:
+def round_times(cpu: float, wall: float) -> dict[str, float]:
     return {"cpu": round(cpu, 4), "wall": round(wall, 4)}
 
 
 def measure(small: bool) -> list[Document]:
-    machines = SMALL if small else MACHINES
-    direct = mesh(machines)
+    machines = SMALL_MACHINES if small else MACHINES
+    direct = make_delay_matrix(machines)
     start = time.perf_counter()
     all_pairs(direct[:256, :256])
     first_use_s = time.perf_counter() - start
-    *meshlab_times, delays = best(lambda: all_pairs(direct), REPEATS)
-    *single_thread, single_thread_delays = best(lambda: all_pairs(direct, threads=1), REPEATS)
-    *scipy_times, expected = best(lambda: floyd_warshall(direct), REPEATS)
+    *meshlab_times, delays = time_best_of(lambda: all_pairs(direct), REPEATS)
+    *single_thread, single_thread_delays = time_best_of(lambda: all_pairs(direct, threads=1), REPEATS)
+    *scipy_times, expected = time_best_of(lambda: floyd_warshall(direct), REPEATS)
     if not np.array_equal(delays, single_thread_delays):
         raise SystemExit("the number of threads changed a bit")
     max_error = float(np.abs(delays - expected).max())
@@ -53,9 +53,9 @@ def measure(small: bool) -> list[Document]:
             "benchmark": "all_pairs",
             "machines": machines,
             "relayed_pairs": round(float((delays < direct).mean()), 3),
-            "ours_s": seconds(*meshlab_times),
-            "ours_one_thread_s": seconds(*single_thread),
-            "scipy_floyd_warshall_s": seconds(*scipy_times),
+            "ours_s": round_times(*meshlab_times),
+            "ours_one_thread_s": round_times(*single_thread),
+            "scipy_floyd_warshall_s": round_times(*scipy_times),
             "first_use_s": round(first_use_s, 2),
             "rows": [
                 Row(name, single_thread[0], scipy_times[0], "s", note="scipy floyd_warshall; budget 0.3 s")
@@ -65,4 +65,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "scipy", "numba")
+    print_results(measure(parse_options().small), "scipy", "numba")

@@ -31,10 +31,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from common import Document, Row, options, said
+from common import Document, Row, parse_options, print_results
 
 from meshlab.availability import availability
-from meshlab.availability.diagrams.compiled import compiled
+from meshlab.availability.diagrams.compiled import compile_circuit
 from meshlab.availability.diagrams.minimal import minimal_cut_sets
 from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.circuit import CircuitBuilder
@@ -45,11 +45,11 @@ DATA = Path(__file__).parents[2] / "shared" / "data" / "aralia"
 ERRATA = {"das9204": 2.16942e-11}  # three engines agree on this; the published value differs
 REFERENCE_RUNS = 7
 PROCESS_RUNS = 3
-SMALL = ("chinese", "isp9606")
-TREES = "Aralia fault trees"
+SMALL_MODELS = ("chinese", "isp9606")
+ARALIA_ROW_NAME = "Aralia fault trees"
 
 
-def published() -> dict[str, tuple[int | None, float | None]]:
+def read_published_results() -> dict[str, tuple[int | None, float | None]]:
     """Return each model's cut set count and probability from the data set's README."""
     rows: dict[str, tuple[int | None, float | None]] = {}
     for line in (DATA.parent / "README.md").read_text().splitlines():
@@ -62,16 +62,16 @@ def published() -> dict[str, tuple[int | None, float | None]]:
     return rows
 
 
-def timed(work: Callable[[], Any]) -> tuple[Any, float, float]:
+def time_call(work: Callable[[], Any]) -> tuple[Any, float, float]:
     wall_s = time.perf_counter()
     cpu_s = time.process_time()
     result = work()
     return result, time.perf_counter() - wall_s, time.process_time() - cpu_s
 
 
-def ours(model: str, timeout: float) -> dict[str, Any]:
+def run_meshlab(model: str, timeout: float) -> dict[str, Any]:
     file = DATA / f"{model}.xml"
-    result, wall_s, cpu_s = timed(lambda: solve(read_open_psa(file), file, timeout=timeout))
+    result, wall_s, cpu_s = time_call(lambda: solve(read_open_psa(file), file, timeout=timeout))
     return {
         "s": round(wall_s, 3),
         "cpu_s": round(cpu_s, 3),
@@ -83,7 +83,7 @@ def ours(model: str, timeout: float) -> dict[str, Any]:
     }
 
 
-def child(command: list[str], timeout: float) -> tuple[str | None, float, float]:
+def run_subprocess(command: list[str], timeout: float) -> tuple[str | None, float, float]:
     """Return a command's output (None on failure or timeout), wall seconds and CPU seconds."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     start = time.perf_counter()
@@ -97,25 +97,25 @@ def child(command: list[str], timeout: float) -> tuple[str | None, float, float]
     return output, time.perf_counter() - start, cpu_s
 
 
-def scram(model: str, timeout: float) -> dict[str, Any]:
+def run_scram(model: str, timeout: float) -> dict[str, Any]:
     command = ["scram", "--bdd", "--probability", "1", "-l", "1", str(DATA / f"{model}.xml")]
-    output, wall_s, cpu_s = child(command, timeout)
+    output, wall_s, cpu_s = run_subprocess(command, timeout)
     match = re.search(r'<sum-of-products [^>]*probability="([^"]+)"', output or "")
     return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": float(match[1]) if match else None}
 
 
-CUDD = """
+CUDD_SCRIPT = """
 import sys, time
 from pathlib import Path
 from dd.cudd import BDD
 from meshlab.availability.trees.open_psa.read import read_open_psa
-from meshlab.availability.diagrams.ordering import depth_first
+from meshlab.availability.diagrams.ordering import order_depth_first
 start = time.process_time()
 tree = read_open_psa(Path(sys.argv[1]))
 c = tree.circuit()
 m = BDD(memory_estimate=4 * 2**30)
 m.configure(reordering=True, max_memory=4 * 2**30)
-order = depth_first(c)
+order = order_depth_first(c)
 m.declare(*(c.events[n - 2] for n in order))
 nodes = [None, m.true, *(m.var(e) if n + 2 in set(order) else m.false for n, e in enumerate(c.events))]
 for gate in c.gates:
@@ -149,14 +149,18 @@ print(evaluate(root)[0], time.process_time() - start)
 """
 
 
-def cudd(model: str, timeout: float) -> dict[str, Any]:
-    output, wall_s, cpu_s = child([sys.executable, "-c", CUDD, str(DATA / f"{model}.xml")], timeout)
+def run_cudd(model: str, timeout: float) -> dict[str, Any]:
+    output, wall_s, cpu_s = run_subprocess(
+        [sys.executable, "-c", CUDD_SCRIPT, str(DATA / f"{model}.xml")], timeout
+    )
     if output:
         p, cpu_s = map(float, output.split())
     return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": p if output else None}
 
 
-def judged(model: dict[str, Any], count: int | None, probability: float | None) -> dict[str, Any]:
+def compare_with_published(
+    model: dict[str, Any], count: int | None, probability: float | None
+) -> dict[str, Any]:
     """Add whether the probability (to six digits) and the cut set count match the published values."""
     result = model["ours"]
     matches = (
@@ -165,14 +169,14 @@ def judged(model: dict[str, Any], count: int | None, probability: float | None) 
     return {**model, "p_as_published": matches, "cut_sets_as_published": result["cut_sets"] == count}
 
 
-def cluster() -> dict[str, float]:
+def time_reference_cluster() -> dict[str, float]:
     """Time all services of the reference cluster with a cold and a warm BDD cache."""
     topology = reference()
-    from meshlab.availability.exact.exact import service_diagrams
+    from meshlab.availability.exact.exact import compile_service
 
-    service_diagrams.cache_clear()
-    _, cold_s, cold_cpu_s = timed(lambda: availability(topology))
-    warm_runs = [timed(lambda: availability(topology))[1:] for _ in range(REFERENCE_RUNS)]
+    compile_service.cache_clear()
+    _, cold_s, cold_cpu_s = time_call(lambda: availability(topology))
+    warm_runs = [time_call(lambda: availability(topology))[1:] for _ in range(REFERENCE_RUNS)]
     return {
         "first_s": round(cold_s, 4),
         "first_cpu_s": round(cold_cpu_s, 4),
@@ -182,12 +186,12 @@ def cluster() -> dict[str, float]:
     }
 
 
-def other_sides(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Document]], list[str]]:
+def find_baselines(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Document]], list[str]]:
     """Return the available baseline solvers, and the reason for each missing one."""
     baselines: dict[str, Callable[[str, float], Document]] = {}
     missing = []
     if shutil.which("scram"):
-        baselines["scram"] = scram
+        baselines["scram"] = run_scram
     else:
         missing.append("SCRAM: not on PATH")
     if no_cudd:
@@ -195,23 +199,23 @@ def other_sides(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Documen
     elif importlib.util.find_spec("dd") is None or importlib.util.find_spec("dd.cudd") is None:
         missing.append("dd.cudd: not in this Python (pip install dd)")
     else:
-        baselines["cudd"] = cudd
+        baselines["cudd"] = run_cudd
     return baselines, missing
 
 
-def as_processes(models: Sequence[str], timeout: float) -> Row:
+def time_whole_processes(models: Sequence[str], timeout: float) -> Row:
     """Compare one meshlab process for all models with one SCRAM process per model, best of three."""
     files = [str(DATA / f"{model}.xml") for model in models]
     command = [sys.executable, "-m", "meshlab", "availability", "--json", "--open-psa", *files]
     ours_s = []
     theirs_s = []
     for _ in range(PROCESS_RUNS):
-        output, _, cpu_s = child(command, timeout)
+        output, _, cpu_s = run_subprocess(command, timeout)
         if output is None:
             raise SystemExit(f"no answer within {timeout:g} s: {' '.join(command)}")
         ours_s.append(cpu_s)
         if shutil.which("scram"):
-            theirs_s.append(sum(scram(model, timeout)["cpu_s"] for model in models))
+            theirs_s.append(sum(run_scram(model, timeout)["cpu_s"] for model in models))
     name = f"{len(models)} fault trees, whole processes"
     return Row(name, min(ours_s), min(theirs_s, default=None), "s", note="SCRAM, where it is on PATH")
 
@@ -220,21 +224,21 @@ def warm_up() -> None:
     """Compile or load all kernels, including those used only for non-coherent trees."""
     solve(read_open_psa(DATA / "baobab2.xml"), timeout=30)
     builder = CircuitBuilder("ab")
-    minimal_cut_sets(compiled(builder.circuit(builder.xor(*map(builder.event, "ab"))))).count()
+    minimal_cut_sets(compile_circuit(builder.build(builder.xor(*map(builder.event, "ab"))))).count()
 
 
-def aralia(asked: argparse.Namespace) -> Document:
+def measure_aralia(args: argparse.Namespace) -> Document:
     """Run the selected models on every available solver."""
     if not DATA.is_dir():
         return {"skipped": "no ../shared/data/aralia beside the project"}
-    expected = published()
-    baselines, missing = other_sides(asked.no_cudd)
+    expected = read_published_results()
+    baselines, missing = find_baselines(args.no_cudd)
     warm_up()
     models = []
-    for name in asked.models or (SMALL if asked.small else sorted(expected)):
-        row: Document = {"model": name, "ours": ours(name, asked.timeout)}
-        row |= {solver: run(name, asked.other) for solver, run in baselines.items()}
-        models.append(judged(row, *expected[name]))
+    for name in args.models or (SMALL_MODELS if args.small else sorted(expected)):
+        row: Document = {"model": name, "ours": run_meshlab(name, args.timeout)}
+        row |= {solver: run(name, args.other) for solver, run in baselines.items()}
+        models.append(compare_with_published(row, *expected[name]))
         print(json.dumps(models[-1]), file=sys.stderr, flush=True)
     solvable = [m for m in models if expected[m["model"]][1] is not None]
     totals = {
@@ -256,41 +260,41 @@ def aralia(asked: argparse.Namespace) -> Document:
     }
 
 
-def rows(trees: Document, reference_cluster: Document) -> list[Row]:
+def build_rows(trees: Document, reference_cluster: Document) -> list[Row]:
     """Return a row for each baseline, available or missing, and one for the reference cluster."""
     table = []
     for solver in trees.get("totals", ()):
         if solver != "ours":
-            table.append(beside(solver, trees))
+            table.append(build_comparison_row(solver, trees))
     if not table and "totals" in trees:
-        table = [Row(TREES, trees["totals"]["ours"]["cpu_s"], None, "s", note="budget 4 s")]
+        table = [Row(ARALIA_ROW_NAME, trees["totals"]["ours"]["cpu_s"], None, "s", note="budget 4 s")]
     missing = [trees["skipped"]] if "skipped" in trees else trees["missing"]
-    table += [Row(TREES, None, None, "s", note=f"missing: {reason}") for reason in missing]
+    table += [Row(ARALIA_ROW_NAME, None, None, "s", note=f"missing: {reason}") for reason in missing]
     warm_cpu_s = reference_cluster["again_cpu_s"]
     return [*table, Row("availability of the reference", warm_cpu_s, None, "s", note="again; budget 0.05 s")]
 
 
-def beside(side: str, trees: Document) -> Row:
+def build_comparison_row(solver: str, trees: Document) -> Row:
     """Compare meshlab with one baseline over the models that both solved."""
-    solved_by_both = [m for m in trees["models"] if m["ours"]["p"] is not None and m[side]["p"] is not None]
-    ours_s, theirs_s = (sum(m[name]["cpu_s"] for m in solved_by_both) for name in ("ours", side))
-    ours_solved, theirs_solved = (trees["totals"][name]["solved"] for name in ("ours", side))
-    note = f"{side}, {len(solved_by_both)} models: of {trees['of']} it solved {theirs_solved}, ours {ours_solved}"
-    return Row(TREES, ours_s, theirs_s, "s", note=note)
+    solved_by_both = [m for m in trees["models"] if m["ours"]["p"] is not None and m[solver]["p"] is not None]
+    ours_s, theirs_s = (sum(m[name]["cpu_s"] for m in solved_by_both) for name in ("ours", solver))
+    ours_solved, theirs_solved = (trees["totals"][name]["solved"] for name in ("ours", solver))
+    note = f"{solver}, {len(solved_by_both)} models: of {trees['of']} it solved {theirs_solved}, ours {ours_solved}"
+    return Row(ARALIA_ROW_NAME, ours_s, theirs_s, "s", note=note)
 
 
-def measure(asked: argparse.Namespace) -> list[Document]:
-    if asked.processes:
-        row = as_processes(asked.models or SMALL, asked.timeout)
+def measure(args: argparse.Namespace) -> list[Document]:
+    if args.processes:
+        row = time_whole_processes(args.models or SMALL_MODELS, args.timeout)
         return [{"benchmark": "availability-processes", "rows": [row]}]
     availability(reference())
-    trees = aralia(asked)
-    cluster_times = cluster()
+    trees = measure_aralia(args)
+    cluster_times = time_reference_cluster()
     document = {"benchmark": "availability", **trees, "reference_cluster": cluster_times}
-    return [document | {"rows": rows(trees, cluster_times)}]
+    return [document | {"rows": build_rows(trees, cluster_times)}]
 
 
-def parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
     arg_parser = argparse.ArgumentParser()
     arg_parser.add_argument("models", nargs="*")
     arg_parser.add_argument("--timeout", type=float, default=30.0)
@@ -301,4 +305,4 @@ def parser() -> argparse.ArgumentParser:
 
 
 if __name__ == "__main__":
-    said(measure(options(parser())), "dd", "numba")
+    print_results(measure(parse_options(build_parser())), "dd", "numba")

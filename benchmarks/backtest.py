@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import numpy as np
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 
 from meshlab.planning.usage.series import read_series
 from meshlab.planning.usage.trend import Values, fit_trend
@@ -28,7 +28,7 @@ Case = tuple[Values, Values, float]
 """Days, values, and the true cycle length in days (0: use the one that the fit reports)."""
 
 
-def synthetic(kind: str, rng: np.random.Generator) -> Case:
+def generate_series(kind: str, rng: np.random.Generator) -> Case:
     """Return 60 days of hourly samples."""
     days = np.arange(60 * 24 + 1) / 24
     slope = rng.uniform(0, 1.5) * (kind != "threshold-sawtooth")
@@ -58,7 +58,7 @@ def synthetic(kind: str, rng: np.random.Generator) -> Case:
     return days[keep], values[keep], window
 
 
-def real(folder: Path) -> Iterator[Case]:
+def read_real_series(folder: Path) -> Iterator[Case]:
     """Yield the first series of each file that covers about two weeks or more."""
     for file in sorted(folder.rglob("*.csv")):
         series = read_series(file).series[0]
@@ -66,7 +66,7 @@ def real(folder: Path) -> Iterator[Case]:
             yield (series.times - series.times[0]) / DAY, series.values, 0.0
 
 
-def forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float]]:
+def iter_forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float]]:
     """Yield, for each origin and horizon, whether the interval covers the peak and each method's error."""
     history = min(30.0, round(days[-1]) // 2)
     for origin in np.arange(history, days[-1] - history + 0.51, history):
@@ -94,9 +94,9 @@ def forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float
                 yield [low <= values[peak] <= high, *(errors / max(y.max(), values[peak]))]
 
 
-def scored(name: str, cases: Iterable[Case]) -> Document:
+def score_cases(name: str, cases: Iterable[Case]) -> Document:
     """Return coverage and errors, with each series weighted equally."""
-    per_series = [results for case in cases if (results := list(forecasts(*case)))]
+    per_series = [results for case in cases if (results := list(iter_forecasts(*case)))]
     if not per_series:
         raise SystemExit(f"{name}: no series covers two weeks")
     means = 100 * np.array([np.mean(results, axis=0) for results in per_series])
@@ -113,26 +113,28 @@ def scored(name: str, cases: Iterable[Case]) -> Document:
     }
 
 
-def speed(days: int) -> Row:
+def time_fit(days: int) -> Row:
     """Time one fit of hourly samples against least squares."""
     times = np.arange(days * 24) * 3_600.0
     values = times / DAY + np.random.default_rng(0).normal(100, 1, len(times))
-    meshlab_s = best(lambda: fit_trend(times, values), 5)[0]
-    polyfit_s = best(lambda: np.polyfit(times, values, 1), 5)[0]
+    meshlab_s = time_best_of(lambda: fit_trend(times, values), 5)[0]
+    polyfit_s = time_best_of(lambda: np.polyfit(times, values, 1), 5)[0]
     return Row(f"trend fit, {days} days", meshlab_s, polyfit_s, "s", note="numpy.polyfit")
 
 
 def measure(small: bool, seed: int = 1, folders: Iterable[Path] = ()) -> list[Document]:
     """Return one document per kind of synthetic series and per folder. Seed 0 was used in development."""
     rng = np.random.default_rng(seed)
-    results = [scored(kind, (synthetic(kind, rng) for _ in range(3 if small else 200))) for kind in KINDS]
-    results += [scored(folder.name, real(folder)) for folder in folders]
-    return [*results, {"benchmark": "backtest", "rows": [speed(30), speed(300)]}]
+    results = [
+        score_cases(kind, (generate_series(kind, rng) for _ in range(3 if small else 200))) for kind in KINDS
+    ]
+    results += [score_cases(folder.name, read_real_series(folder)) for folder in folders]
+    return [*results, {"benchmark": "backtest", "rows": [time_fit(30), time_fit(300)]}]
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("folders", nargs="*", type=Path)
     parser.add_argument("--seed", type=int, default=1)
-    args = options(parser)
-    said(measure(args.small, args.seed, args.folders), "numpy", "scipy")
+    args = parse_options(parser)
+    print_results(measure(args.small, args.seed, args.folders), "numpy", "scipy")

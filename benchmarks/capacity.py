@@ -13,47 +13,50 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import numpy as np
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
-from meshlab.planning.capacity.fits import data_disk
-from meshlab.planning.clients import Kind, kind_of
+from meshlab.planning.capacity.fits import get_data_disk_bytes
+from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.reference_date import today
-from meshlab.planning.tables import SCALE, Key, growth
-from meshlab.planning.tables import Row as Figure
+from meshlab.planning.tables import UNIT_SCALE, RangeRow, WorkloadRowKey, load_growth_table
 
-WORLDS = 200_000
-TWIN_WORLDS = 5_000
+SAMPLES = 200_000
+BASELINE_SAMPLES = 5_000
 REPEATS = 5
-SMALL = 2_000
-TWIN_SMALL = 500
-AGREE = {False: 0.06, True: 0.25}
+SMALL_SAMPLES = 2_000
+SMALL_BASELINE_SAMPLES = 500
+MEDIAN_TOLERANCE = {False: 0.06, True: 0.25}
 """Keyed by `--small`. The largest standard error of a median is 1.5 % with 5,000 samples and 5 % with 500."""
 
 
-def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, Figure]) -> dict[str, float]:
+def forecast_one_sample(
+    cluster: Topology, rng: np.random.Generator, table: Mapping[WorkloadRowKey, RangeRow]
+) -> dict[str, float]:
     """Return the days until each resource is exhausted, for one Monte Carlo sample."""
     draws = {}
     for key, row in table.items():
         value = row.low if row.low == row.high else rng.triangular(row.low, row.mid, row.high)
-        draws[key] = value * SCALE[row.unit]
+        draws[key] = value * UNIT_SCALE[row.unit]
     days = {}
 
     def record(name: str, used: float, daily: float, limit: float) -> None:
         days[name] = max(0.0, limit - used) / daily if daily > 0 else float("inf")
 
-    def sum_draws(kind: Kind, quantity: str) -> float:
-        return sum(draws[key] for key, _ in kind.rows(table, quantity))
+    def sum_draws(kind: RowSelector, quantity: str) -> float:
+        return sum(draws[key] for key, _ in kind.select_rows(table, quantity))
 
-    def compute_current_size(kind: Kind) -> float:
-        daily = {key.workload: draws[key] for key, _ in kind.rows(table, "growth")}
-        ages = {key: (today() - row.day).days if row.day else 0 for key, row in kind.rows(table, "size")}
+    def compute_current_size(kind: RowSelector) -> float:
+        daily = {key.workload: draws[key] for key, _ in kind.select_rows(table, "growth")}
+        ages = {
+            key: (today() - row.day).days if row.day else 0 for key, row in kind.select_rows(table, "size")
+        }
         return sum(draws[key] + age_days * daily.get(key.workload, 0.0) for key, age_days in ages.items())
 
     chains = [w for w in cluster.workloads if not w.group]
-    kinds = {w.name: kind_of(w, cluster) for w in cluster.workloads}
+    kinds = {w.name: build_row_selector(w, cluster) for w in cluster.workloads}
     for w in chains:
         machine = cluster.machine(w.machines[0])
         kind = kinds[w.name]
@@ -64,7 +67,7 @@ def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, F
             f"{machine.name} disk space",
             compute_current_size(kind),
             sum_draws(kind, "growth"),
-            data_disk(machine),
+            get_data_disk_bytes(machine),
         )
         record(f"{machine.name} endurance of {nvme.name}", 0.0, sum_draws(kind, "writes"), nvme.endurance)
         daily_growth = traffic * sum_draws(kind, "traffic-growth")
@@ -78,7 +81,10 @@ def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, F
     daily_growth = sum(traffic_by_chain[w.name] * sum_draws(kinds[w.name], "traffic-growth") for w in chains)
     record("dc-1 uplink", sum(traffic_by_chain.values()), daily_growth, 1e9)
     record(
-        "etcd database quota", compute_current_size(Kind("etcd")), sum_draws(Kind("etcd"), "growth"), 2.0**31
+        "etcd database quota",
+        compute_current_size(RowSelector("etcd")),
+        sum_draws(RowSelector("etcd"), "growth"),
+        2.0**31,
     )
     vault = cluster.workload("vault-server")
     record(
@@ -91,17 +97,19 @@ def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, F
 
 
 def measure(small: bool) -> list[Document]:
-    samples, baseline_samples = (SMALL, TWIN_SMALL) if small else (WORLDS, TWIN_WORLDS)
+    samples, baseline_samples = (
+        (SMALL_SAMPLES, SMALL_BASELINE_SAMPLES) if small else (SAMPLES, BASELINE_SAMPLES)
+    )
     cluster = reference()
-    table = growth()
+    table = load_growth_table()
     forecast(cluster, samples=1_000)
-    cpu, wall, forecasts = best(lambda: forecast(cluster, samples=samples), REPEATS)
+    cpu, wall, forecasts = time_best_of(lambda: forecast(cluster, samples=samples), REPEATS)
 
     def run_baseline() -> list[dict[str, float]]:
         rng = np.random.default_rng(7)
-        return [one_world(cluster, rng, table) for _ in range(baseline_samples)]
+        return [forecast_one_sample(cluster, rng, table) for _ in range(baseline_samples)]
 
-    baseline_cpu, baseline_wall, baseline = best(run_baseline, 2)
+    baseline_cpu, baseline_wall, baseline = time_best_of(run_baseline, 2)
     medians = {f"{result.subject} {result.resource}": result.days_left.mid for result in forecasts}
     compared = sorted(medians.keys() & baseline[0].keys())
     if len(compared) < len(baseline[0]):
@@ -109,7 +117,7 @@ def measure(small: bool) -> list[Document]:
     max_difference = max(
         abs(float(np.median([w[name] for w in baseline])) / medians[name] - 1) for name in compared
     )
-    if not max_difference <= AGREE[small]:
+    if not max_difference <= MEDIAN_TOLERANCE[small]:
         raise SystemExit(f"the medians of the two differ by {max_difference:.1%}")
     rates = (samples / cpu, baseline_samples / baseline_cpu)
     return [
@@ -129,4 +137,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "numpy")
+    print_results(measure(parse_options().small), "numpy")

@@ -18,7 +18,7 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 Document = dict[str, Any]
-FASTER_IS_MORE = "/s"
+RATE_SUFFIX = "/s"
 """Higher is better for units with this suffix, and lower is better for all others."""
 
 
@@ -41,10 +41,10 @@ class Row:
         """meshlab's speedup over the baseline. Below 1, the baseline is faster."""
         if not self.ours or not self.theirs:
             return None
-        return self.ours / self.theirs if self.unit.endswith(FASTER_IS_MORE) else self.theirs / self.ours
+        return self.ours / self.theirs if self.unit.endswith(RATE_SUFFIX) else self.theirs / self.ours
 
 
-def best(work: Callable[[], Any], runs: int) -> tuple[float, float, Any]:
+def time_best_of(work: Callable[[], Any], runs: int) -> tuple[float, float, Any]:
     """Return the minimum CPU and wall seconds over several runs, and the last result."""
     cpu = []
     wall = []
@@ -58,10 +58,10 @@ def best(work: Callable[[], Any], runs: int) -> tuple[float, float, Any]:
     return min(cpu), min(wall), result
 
 
-def about(*packages: str) -> Document:
+def describe_environment(*packages: str) -> Document:
     """Return the machine type, load, date, and the versions of Python and `packages`."""
     return {
-        "versions": {"python": platform.python_version()} | {name: _version(name) for name in packages},
+        "versions": {"python": platform.python_version()} | {name: _get_version(name) for name in packages},
         "machine": platform.machine(),
         "cpus": os.cpu_count(),
         "load": [round(load, 1) for load in os.getloadavg()],
@@ -69,21 +69,21 @@ def about(*packages: str) -> Document:
     }
 
 
-def _version(package: str) -> str:
+def _get_version(package: str) -> str:
     try:
         return version(package)
     except PackageNotFoundError:
         return "not installed"
 
 
-def said(documents: Iterable[Document], *packages: str) -> None:
+def print_results(documents: Iterable[Document], *packages: str) -> None:
     """Print each document as one JSON line, with a description of the environment."""
     for document in documents:
         rows = [asdict(row) for row in document.get("rows", ())]
-        print(json.dumps({**document, "rows": rows, "about": about(*packages)}), flush=True)
+        print(json.dumps({**document, "rows": rows, "about": describe_environment(*packages)}), flush=True)
 
 
-def options(parser: argparse.ArgumentParser | None = None) -> argparse.Namespace:
+def parse_options(parser: argparse.ArgumentParser | None = None) -> argparse.Namespace:
     """Parse the command line, adding the `--small` flag that every benchmark has."""
     parser = parser or argparse.ArgumentParser()
     parser.add_argument("--small", action="store_true", help="seconds: that it works, not how fast it is")

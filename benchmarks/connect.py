@@ -13,7 +13,7 @@ import subprocess
 import sys
 from itertools import cycle, islice
 
-from common import Document, Row, options, said
+from common import Document, Row, parse_options, print_results
 from kube_scheduler import running
 from kube_scheduler.servers import ControlPlane, control_plane, find
 
@@ -37,7 +37,7 @@ def populate(plane: ControlPlane, node_count: int) -> None:
             plane.create(item)
 
 
-def resource_use(command: list[str]) -> tuple[float, float]:
+def measure_process(command: list[str]) -> tuple[float, float]:
     """Run a command and return its CPU seconds and its peak memory in MiB."""
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         _, status, usage = os.wait4(process.pid, 0)
@@ -59,7 +59,7 @@ def measure(node_count: int, runs: int) -> Document:
         connect = [sys.executable, "-c", CONNECT, kubeconfig, str(10 * node_count)]
         kubectl = [find("kubectl"), f"--kubeconfig={kubeconfig}", f"--cache-dir={kubeconfig}.cache"]
         kubectl += ["get", "nodes,pods", "-A", "-o", "json"]
-        pairs = [(resource_use(connect), resource_use(kubectl)) for _ in range(runs)]
+        pairs = [(measure_process(connect), measure_process(kubectl)) for _ in range(runs)]
     our_s, our_mib = min(ours for ours, _ in pairs)
     their_s, their_mib = min(theirs for _, theirs in pairs)
     rows = [
@@ -70,4 +70,6 @@ def measure(node_count: int, runs: int) -> Document:
 
 
 if __name__ == "__main__":
-    said([measure(6, 1)] if options().small else (measure(count, 5) for count in (60, 600)), "urllib3")
+    print_results(
+        [measure(6, 1)] if parse_options().small else (measure(count, 5) for count in (60, 600)), "urllib3"
+    )

@@ -16,25 +16,25 @@ from __future__ import annotations
 
 import argparse
 
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 
-from meshlab.availability.crews import Crews, Order, solved
+from meshlab.availability.crews import Crews, RepairOrder, solve_crew_chain
 from meshlab.availability.sampling import sample_mission
 from meshlab.availability.trees.circuit import Circuit
-from meshlab.availability.trees.formula import Works, all_of, any_of, at_least, failure
+from meshlab.availability.trees.formula import Works, all_of, any_of, at_least, to_failure_circuit
 from meshlab.model import Distribution, Reliability
 
-STORM = (0.9979378910, 0.9979378912)
+STORM_INTERVAL = (0.9979378910, 0.9979378912)
 STORM_S = 1144.0
 SEEDS = 100
 SMALL_SEEDS = 20
-WANTED = 93
+TARGET_COVERED_SEEDS = 93
 HISTORIES = 512
 BEGIN_HOURS = 200.0  # the initial state has no effect by then
 END_HOURS = 1200.0
 
 
-def cluster(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
+def build_model(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
     """Return the circuit for loss of premium service, the component rates (per hour) and the crew."""
     left, right = ([f"{side}-{i}" for i in range(n)] for side in ("left", "right"))
     left_events = tuple(map(Works, left))
@@ -52,13 +52,13 @@ def cluster(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
     parts |= dict.fromkeys([s.name for s in switches], Reliability(1 / 4000, Distribution.exponential(4.0)))
     parts["backbone"] = Reliability(1 / 5000, Distribution.exponential(8.0))
     places = dict.fromkeys(left, "left") | dict.fromkeys(right, "right")
-    return failure(premium), parts, Crews(1, Order.SEARCH, inspection=0.1, places=places)
+    return to_failure_circuit(premium), parts, Crews(1, RepairOrder.SEARCH, inspection=0.1, places=places)
 
 
-def exact_line(small: bool) -> Document:
+def measure_exact(small: bool) -> Document:
     n = 2 if small else 128
-    solved(*cluster(2))  # compiles the kernel
-    cpu_s, wall, solution = best(lambda: solved(*cluster(n)), 1)
+    solve_crew_chain(*build_model(2))  # compiles the kernel
+    cpu_s, wall, solution = time_best_of(lambda: solve_crew_chain(*build_model(n)), 1)
     low, high = (1 - bound for bound in (solution.unavailability.high, solution.unavailability.low))
     return {
         "benchmark": "crews-exact",
@@ -67,7 +67,7 @@ def exact_line(small: bool) -> Document:
         "down_at_once": solution.depth,
         "premium": 1 - solution.unavailability.value,
         "interval": (low, high),
-        "inside": None if small else STORM[0] <= low and high <= STORM[1],
+        "inside": None if small else STORM_INTERVAL[0] <= low and high <= STORM_INTERVAL[1],
         "cpu_s": round(cpu_s, 2),
         "s": round(wall, 2),
         "rows": [
@@ -82,10 +82,10 @@ def exact_line(small: bool) -> Document:
     }
 
 
-def sampled_line(small: bool) -> Document:
+def measure_sampled(small: bool) -> Document:
     n, seeds = (2, SMALL_SEEDS) if small else (128, SEEDS)
-    circuit, parts, crews = cluster(n)
-    exact = solved(circuit, parts, crews).unavailability.value
+    circuit, parts, crews = build_model(n)
+    exact = solve_crew_chain(circuit, parts, crews).unavailability.value
     settings = {"begin": BEGIN_HOURS, "end": END_HOURS, "crews": crews, "samples": HISTORIES}
     intervals = [sample_mission(circuit, parts, seed=seed, **settings).interval for seed in range(seeds)]
     covered = sum(low <= exact <= high for low, high in intervals)
@@ -102,18 +102,20 @@ def sampled_line(small: bool) -> Document:
                 covered,
                 None,
                 "seeds",
-                note=f"target {WANTED} of {SEEDS}",
+                note=f"target {TARGET_COVERED_SEEDS} of {SEEDS}",
             )
         ],
     }
 
 
 def measure(small: bool) -> list[Document]:
-    return [exact_line(small), sampled_line(small)]
+    return [measure_exact(small), measure_sampled(small)]
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--exact", action="store_true", help="without the seeds, which take a minute")
-    args = options(parser)
-    said([exact_line(args.small)] if args.exact else measure(args.small), "numba", "numpy", "scipy")
+    args = parse_options(parser)
+    print_results(
+        [measure_exact(args.small)] if args.exact else measure(args.small), "numba", "numpy", "scipy"
+    )

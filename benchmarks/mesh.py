@@ -14,7 +14,7 @@ from typing import Any
 
 import networkx as nx
 import numpy as np
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 from kernels.mesh import Mesh
 
 MACHINES = 10_000
@@ -24,7 +24,7 @@ SMALL_SITES = 16
 REPEATS = 5
 
 
-def drawn(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np.ndarray, np.ndarray]:
+def generate_mesh(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np.ndarray, np.ndarray]:
     """Return a ring backbone with chords, and each machine's site, access delay and NAT flag (10 % are set)."""
     rng = np.random.default_rng(3)
     direct = np.full((sites, sites), np.inf)
@@ -40,7 +40,7 @@ def drawn(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np.ndarray
     )
 
 
-def graph(direct: np.ndarray, site: np.ndarray, access: np.ndarray) -> nx.DiGraph:
+def build_graph(direct: np.ndarray, site: np.ndarray, access: np.ndarray) -> nx.DiGraph:
     network: nx.DiGraph = nx.DiGraph()
     for a, b in zip(*np.nonzero(np.isfinite(direct)), strict=True):
         if a != b:
@@ -51,7 +51,7 @@ def graph(direct: np.ndarray, site: np.ndarray, access: np.ndarray) -> nx.DiGrap
     return network
 
 
-def timed(work: Callable[[], Any]) -> tuple[float, Any]:
+def time_call(work: Callable[[], Any]) -> tuple[float, Any]:
     start = time.perf_counter()
     result = work()
     return time.perf_counter() - start, result
@@ -59,12 +59,12 @@ def timed(work: Callable[[], Any]) -> tuple[float, Any]:
 
 def measure(small: bool) -> list[Document]:
     machines, sites = (SMALL_MACHINES, SMALL_SITES) if small else (MACHINES, SITES)
-    warmup = Mesh.of(*drawn(20, 4 * 4))
-    first_use_s, _ = timed(lambda: (warmup.tunnels(), warmup.histogram(0.001), warmup.delays_from(1)))
-    direct, site, access, nat = drawn(machines, sites)
+    warmup = Mesh.from_arrays(*generate_mesh(20, 4 * 4))
+    first_use_s, _ = time_call(lambda: (warmup.tunnels(), warmup.histogram(0.001), warmup.delays_from(1)))
+    direct, site, access, nat = generate_mesh(machines, sites)
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    build_s, mesh = timed(lambda: Mesh.of(direct, site, access, nat))
-    tunnels_s, tunnels = timed(mesh.tunnels)
+    build_s, mesh = time_call(lambda: Mesh.from_arrays(direct, site, access, nat))
+    tunnels_s, tunnels = time_call(mesh.tunnels)
     queries = {
         "lose_a_site": lambda: mesh.without_site(5).tunnels(),
         "cut_one_direction": lambda: mesh.cut(0, 1).tunnels(),
@@ -72,16 +72,16 @@ def measure(small: bool) -> list[Document]:
         "one_to_all": lambda: mesh.without_site(5).delays_from(17),
         "all_pairs_histogram": lambda: mesh.without_site(5).histogram(0.001),
     }
-    query_times = {name: round(timed(work)[0], 4) for name, work in queries.items()}
+    query_times = {name: round(time_call(work)[0], 4) for name, work in queries.items()}
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    networkx_build_s, network = timed(lambda: graph(direct, site, access))
-    networkx_query_s, lengths = timed(lambda: nx.single_source_dijkstra_path_length(network, 17))
+    networkx_build_s, network = time_call(lambda: build_graph(direct, site, access))
+    networkx_query_s, lengths = time_call(lambda: nx.single_source_dijkstra_path_length(network, 17))
     delays = mesh.delays_from(17)
     remote_machines = [m for m in range(machines) if site[m] != site[17]]
     max_error = max(abs(delays[m] - lengths[m]) for m in remote_machines)
     if max_error > 1e-9:
         raise SystemExit(f"networkx and the mesh differ by {max_error} s")
-    one_to_all = best(lambda: nx.single_source_dijkstra_path_length(network, 17), REPEATS)[0]
+    one_to_all = time_best_of(lambda: nx.single_source_dijkstra_path_length(network, 17), REPEATS)[0]
     return [
         {
             "benchmark": "mesh",
@@ -95,14 +95,16 @@ def measure(small: bool) -> list[Document]:
             "rows": [
                 Row(
                     f"mesh of {machines:,}: build, one to all",
-                    best(lambda: Mesh.of(direct, site, access, nat).delays_from(17), REPEATS)[0],
-                    best(lambda: graph(direct, site, access), 2)[0] + one_to_all,
+                    time_best_of(
+                        lambda: Mesh.from_arrays(direct, site, access, nat).delays_from(17), REPEATS
+                    )[0],
+                    time_best_of(lambda: build_graph(direct, site, access), 2)[0] + one_to_all,
                     "s",
                     note="networkx dijkstra on the two-level graph; budget 1 s",
                 ),
                 Row(
                     f"mesh of {machines:,}: all pairs",
-                    best(lambda: mesh.histogram(0.001), 2)[0],
+                    time_best_of(lambda: mesh.histogram(0.001), 2)[0],
                     machines * one_to_all,
                     "s",
                     note="networkx dijkstra from each; computed, not run",
@@ -113,4 +115,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "networkx", "numba")
+    print_results(measure(parse_options().small), "networkx", "numba")

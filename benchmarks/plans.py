@@ -9,7 +9,7 @@ from __future__ import annotations
 import tempfile
 from pathlib import Path
 
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 
 RUNS = 20
 
@@ -21,27 +21,29 @@ def measure(small: bool) -> list[Document]:
     from meshlab.live.target import Target
     from meshlab.provision.bringup import plan_bringup
     from meshlab.provision.guard.guard import Guard
-    from meshlab.simulate import standing
+    from meshlab.simulate import compute_steady_state
     from meshlab.views.topology.plot import plot_topology
 
     cluster = reference()
     with tempfile.TemporaryDirectory() as folder:
         target = Target("nowhere", Path(folder))
-        plan = plan_bringup(cluster, target, looked=False)
+        plan = plan_bringup(cluster, target, compare_live=False)
         cases = {
-            ("a plan, offline", "budget 200 ms"): lambda: plan_bringup(cluster, target, looked=False),
+            ("a plan, offline", "budget 200 ms"): lambda: plan_bringup(cluster, target, compare_live=False),
             ("the guard on all its steps", "budget 1 s"): lambda: Guard(cluster).verdicts(plan),
-            ("how a cluster stands without a zone", "budget 5 ms"): lambda: standing(cluster, {"us-east-1a"}),
+            ("how a cluster stands without a zone", "budget 5 ms"): lambda: compute_steady_state(
+                cluster, {"us-east-1a"}
+            ),
             ("the picture of a topology", "budget 750 ms"): lambda: FigureCanvasAgg(
                 plot_topology(cluster)
             ).draw(),
         }
         rows = []
         for (name, budget), work in cases.items():
-            cpu, _, _ = best(work, 2 if small else RUNS)
+            cpu, _, _ = time_best_of(work, 2 if small else RUNS)
             rows.append(Row(name, round(1000 * cpu, 2), None, "ms", note=f"CPU; {budget}"))
     return [{"benchmark": "plans", "unit": "ms", "rows": rows}]
 
 
 if __name__ == "__main__":
-    said(measure(options().small))
+    print_results(measure(parse_options().small))

@@ -11,45 +11,52 @@ import time
 from collections.abc import Callable
 
 import numpy as np
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 
 from meshlab.model.distribution import Distribution
 from meshlab.model.spec import reference
 from meshlab.simulate import Scenario, simulate
 from meshlab.simulate.kernels import raft
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft_groups.etcd import EtcdGroup
-from meshlab.simulate.raft_groups.failovers import GroupSettings, commit_latencies, failovers, prepare
+from meshlab.simulate.raft_groups.failovers import (
+    GroupSettings,
+    sample_commit_latencies,
+    sample_failovers,
+    warm_up_kernel,
+)
 from meshlab.simulate.tracks import Track
 
 YEAR = 365.25 * 86400
 RUNS = 5
 
 
-def seconds(work: Callable[[], object], runs: int = RUNS) -> float:
-    return best(work, runs)[0]
+def time_cpu(work: Callable[[], object], runs: int = RUNS) -> float:
+    return time_best_of(work, runs)[0]
 
 
-def heartbeats(members: int, horizon: float) -> tuple[float, int]:
+def time_heartbeats(members: int, horizon: float) -> tuple[float, int]:
     """Return the CPU seconds and message count for simulating every heartbeat, with lognormal delays."""
     from meshlab.simulate.raft_groups import failovers as front
 
     group = GroupSettings(members, delay=Distribution.lognormal(0.0005, 0.4))
-    bound, arrays = front._arrays(group)
-    settings = front._settings(group, bound, horizon=horizon, mark=1e18, early=False)._replace(skip=False)
-    keys = front._keys(1, 0, 1)
+    bound, arrays = front._build_delay_tables(group)
+    settings = front._build_kernel_settings(group, bound, horizon=horizon, mark=1e18, early=False)._replace(
+        skip=False
+    )
+    keys = front._generate_keys(1, 0, 1)
     times = np.zeros((1, 2))
     counts = np.zeros((1, 8), np.int64)
-    state = front._group(arrays, [], room=1)
-    cpu_s = seconds(lambda: raft.replicates(state, settings, keys, times, counts))
+    state = front._allocate_group(arrays, [], capacity_factor=1)
+    cpu_s = time_cpu(lambda: raft.run_replicates(state, settings, keys, times, counts))
     return cpu_s, int(counts[0, 4])
 
 
-def layered(kills: int) -> None:
+def run_python_failovers(count: int) -> None:
     """Simulate three-voter failovers with the Python implementation."""
-    for seed in range(kills):
+    for seed in range(count):
         names = ("m0", "m1", "m2")
-        environment = World(
+        environment = RaftEnvironment(
             members=names,
             running={m: Track(True) for m in names},
             frozen={m: Track(False) for m in names},
@@ -64,22 +71,22 @@ def layered(kills: int) -> None:
 
 
 def measure(small: bool) -> list[Document]:
-    first_use_s = prepare()
+    first_use_s = warm_up_kernel()
     rates = {}
     for members in (3, 5):
-        cpu_s, messages = heartbeats(members, 200.0 if small else 20_000.0)
+        cpu_s, messages = time_heartbeats(members, 200.0 if small else 20_000.0)
         rates[str(members)] = round(messages / cpu_s / 1e6, 2)
     group = GroupSettings()
     start = time.process_time()
-    writes = len(commit_latencies(group, 64, seconds=1.0 if small else 30.0))
+    writes = len(sample_commit_latencies(group, 64, seconds=1.0 if small else 30.0))
     writes_s = time.process_time() - start
     count, python_failovers = (100, 5) if small else (10_000, 100)
-    failovers_s = seconds(lambda: failovers(group, n=count))
-    python_s = seconds(lambda: layered(python_failovers), 2) / python_failovers
+    failovers_s = time_cpu(lambda: sample_failovers(group, n=count))
+    python_s = time_cpu(lambda: run_python_failovers(python_failovers), 2) / python_failovers
     topology = reference()
     quiet = Scenario("a quiet year", YEAR, (), {})
     simulate(topology, quiet, replicates=1)
-    year_s = seconds(lambda: simulate(topology, quiet, replicates=1))
+    year_s = time_cpu(lambda: simulate(topology, quiet, replicates=1))
     kernel_s = failovers_s / count
     return [
         {
@@ -106,4 +113,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "numba", "numpy")
+    print_results(measure(parse_options().small), "numba", "numpy")

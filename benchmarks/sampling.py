@@ -19,23 +19,30 @@ from typing import Any
 
 import networkx as nx
 import numpy as np
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 
-from meshlab.availability.diagrams.compiled import compiled
-from meshlab.availability.exact.evaluate import probabilities
-from meshlab.availability.sampling import HalfWidth, MeshModel, Need, Program, sample, sample_mesh
-from meshlab.availability.sampling.intervals import Z95, wilson
-from meshlab.availability.trees.formula import Works, all_of, any_of, at_least, failure
+from meshlab.availability.diagrams.compiled import compile_circuit
+from meshlab.availability.exact.evaluate import evaluate_probabilities
+from meshlab.availability.sampling import (
+    CircuitProgram,
+    HalfWidth,
+    MeshModel,
+    QuorumRequirement,
+    sample,
+    sample_mesh,
+)
+from meshlab.availability.sampling.intervals import Z95, wilson_interval
+from meshlab.availability.trees.formula import Works, all_of, any_of, at_least, to_failure_circuit
 
 RUNS = 3
-OURS = 200_000_000
-NAIVE = 3_000
-WIDTH = 0.1
-PLAIN = 1 << 28
-SMALL_OURS = 100_000
-SMALL_NAIVE = 50
-SMALL_WIDTH = 0.5
-SMALL_PLAIN = 1 << 20
+MESH_SAMPLES = 200_000_000
+NETWORKX_SAMPLES = 3_000
+HALF_WIDTH = 0.1
+PLAIN_SAMPLES = 1 << 28
+SMALL_MESH_SAMPLES = 100_000
+SMALL_NETWORKX_SAMPLES = 50
+SMALL_HALF_WIDTH = 0.5
+SMALL_PLAIN_SAMPLES = 1 << 20
 # Estimated unavailabilities. Only their order of magnitude affects the speed.
 MACHINE_DOWN = 2e-3
 LINK_DOWN = 1e-3
@@ -43,7 +50,7 @@ INTERSITE_DOWN = 5e-3
 SITE_DOWN = 1e-2
 
 
-def mesh() -> MeshModel:
+def build_mesh() -> MeshModel:
     sites = "abcd"
     site_by_machine = {f"control-{i}": sites[i] for i in range(4)} | {
         f"vault-{i}": sites[i] for i in range(3)
@@ -52,7 +59,7 @@ def mesh() -> MeshModel:
     groups = [
         tuple(m for m in site_by_machine if m.startswith(kind)) for kind in ("control", "vault", "worker")
     ]
-    needs = tuple(Need(k, group) for k, group in zip((3, 1, 13), groups, strict=True))
+    needs = tuple(QuorumRequirement(k, group) for k, group in zip((3, 1, 13), groups, strict=True))
     return MeshModel.full(
         site_by_machine,
         machine_down=MACHINE_DOWN,
@@ -63,7 +70,7 @@ def mesh() -> MeshModel:
     )
 
 
-def naive(model: MeshModel, worlds: int, seed: int) -> int:
+def sample_with_networkx(model: MeshModel, samples: int, seed: int) -> int:
     """Count failed samples by building a graph for each."""
     causes = list(model.down)
     number = {cause: i for i, cause in enumerate(causes)}
@@ -73,7 +80,7 @@ def naive(model: MeshModel, worlds: int, seed: int) -> int:
     groups = [(need.k, set(need.members)) for need in model.needs]
     rng = np.random.default_rng(seed)
     failed = 0
-    for _ in range(worlds):
+    for _ in range(samples):
         lost = (rng.random(p.size) < p).tolist()
         graph = nx.Graph()
         graph.add_nodes_from(m for m, cause_list in machines if not any(lost[c] for c in cause_list))
@@ -89,15 +96,19 @@ def naive(model: MeshModel, worlds: int, seed: int) -> int:
     return failed
 
 
-def mesh_line(small: bool) -> Document:
-    samples, baseline_samples = (SMALL_OURS, SMALL_NAIVE) if small else (OURS, NAIVE)
-    model = mesh()
+def measure_mesh(small: bool) -> Document:
+    samples, baseline_samples = (
+        (SMALL_MESH_SAMPLES, SMALL_NETWORKX_SAMPLES) if small else (MESH_SAMPLES, NETWORKX_SAMPLES)
+    )
+    model = build_mesh()
     first_use_s = time.perf_counter()
     sample_mesh(model, samples=1)
     first_use_s = time.perf_counter() - first_use_s
     results: dict[str, Any] = {}
     for workers in (1, 2):
-        cpu_s, wall, result = best(lambda n=workers: sample_mesh(model, samples=samples, workers=n), RUNS)
+        cpu_s, wall, result = time_best_of(
+            lambda n=workers: sample_mesh(model, samples=samples, workers=n), RUNS
+        )
         results[f"threads_{workers}"] = {
             "worlds_per_s": round(samples / wall),
             "worlds_per_cpu_s": round(samples / cpu_s),
@@ -106,10 +117,12 @@ def mesh_line(small: bool) -> Document:
         }
     reliable = replace(model, down=dict.fromkeys(model.down, 1e-12))
     results["nothing_fails"] = {
-        "worlds_per_cpu_s": round(samples / best(lambda: sample_mesh(reliable, samples=samples), RUNS)[0])
+        "worlds_per_cpu_s": round(
+            samples / time_best_of(lambda: sample_mesh(reliable, samples=samples), RUNS)[0]
+        )
     }
-    cpu_s, wall, failed = best(lambda: naive(model, baseline_samples, 1), RUNS)
-    extra_failures = naive(model, 3 * baseline_samples, 2)
+    cpu_s, wall, failed = time_best_of(lambda: sample_with_networkx(model, baseline_samples, 1), RUNS)
+    extra_failures = sample_with_networkx(model, 3 * baseline_samples, 2)
     rates = (results["threads_1"]["worlds_per_cpu_s"], baseline_samples / cpu_s)
     return {
         "benchmark": "sampling-mesh",
@@ -122,27 +135,31 @@ def mesh_line(small: bool) -> Document:
             "worlds_per_s": round(baseline_samples / wall),
             "worlds_per_cpu_s": round(rates[1]),
             "unavailability": (failed + extra_failures) / (4 * baseline_samples),
-            "interval": wilson(failed + extra_failures, 4 * baseline_samples),
+            "interval": wilson_interval(failed + extra_failures, 4 * baseline_samples),
         },
         "first_use_s": round(first_use_s, 2),
         "rows": [Row("sampled worlds of a mesh", *rates, "worlds/s", note="networkx, a graph for each")],
     }
 
 
-def rare_line(small: bool) -> Document:
-    width, plain_samples = (SMALL_WIDTH, SMALL_PLAIN) if small else (WIDTH, PLAIN)
+def measure_rare_event(small: bool) -> Document:
+    width, plain_samples = (SMALL_HALF_WIDTH, SMALL_PLAIN_SAMPLES) if small else (HALF_WIDTH, PLAIN_SAMPLES)
     voters = at_least(3, [all_of([Works(f"m{i}"), Works(f"z{i}")]) for i in range(5)])
-    circuit = failure(all_of([voters, any_of([Works("a"), Works("b")]), Works("c")]))
+    circuit = to_failure_circuit(all_of([voters, any_of([Works("a"), Works("b")]), Works("c")]))
     down = {f"m{i}": 3e-4 for i in range(5)} | {f"z{i}": 1e-4 for i in range(5)}
     down |= {"a": 1e-5, "b": 3e-5, "c": 3e-10}
-    program = Program.of(circuit, down)
-    diagrams = compiled(circuit)
-    exact = float(probabilities(diagrams, np.array([[down[e]] for e in diagrams.events]))[0])
+    program = CircuitProgram.from_circuit(circuit, down)
+    diagrams = compile_circuit(circuit)
+    exact = float(evaluate_probabilities(diagrams, np.array([[down[e]] for e in diagrams.events]))[0])
     first_use_s = time.perf_counter()
     sample(program, samples=1, method="importance")
     first_use_s = time.perf_counter() - first_use_s
-    cpu_s, wall, result = best(lambda: sample(program, half_width=HalfWidth(width, relative=True)), RUNS)
-    plain_cpu, plain_wall, _ = best(lambda: sample(program, samples=plain_samples, method="plain"), RUNS)
+    cpu_s, wall, result = time_best_of(
+        lambda: sample(program, half_width=HalfWidth(width, relative=True)), RUNS
+    )
+    plain_cpu, plain_wall, _ = time_best_of(
+        lambda: sample(program, samples=plain_samples, method="plain"), RUNS
+    )
     needed = Z95**2 / (width**2 * exact)
     return {
         "benchmark": "sampling-rare",
@@ -175,8 +192,8 @@ def rare_line(small: bool) -> Document:
 
 
 def measure(small: bool) -> list[Document]:
-    return [mesh_line(small), rare_line(small)]
+    return [measure_mesh(small), measure_rare_event(small)]
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "networkx", "numba", "numpy")
+    print_results(measure(parse_options().small), "networkx", "numba", "numpy")

@@ -14,7 +14,7 @@ import sys
 from dataclasses import replace
 from random import Random
 
-from common import Document, Row, best, options, said
+from common import Document, Row, parse_options, print_results, time_best_of
 from kube_scheduler.agreement import compare
 from kube_scheduler.clusters import GIB, HOSTNAME, ZONE, node_object
 from kube_scheduler.servers import PROGRAMS, Object, control_plane, find, wait_for
@@ -26,7 +26,7 @@ from meshlab.model.scheduling import n_plus_one, place
 from meshlab.model.topology import Topology
 
 
-def cluster(workers: int) -> Topology:
+def build_cluster(workers: int) -> Topology:
     """Return three zones with two workers per host. A third of the workloads each has anti-affinity or zone spread."""
     rng = Random(0)
     parts: list[Component] = [Site(name="lab"), *(Zone(name=zone, site="lab") for zone in "abc")]
@@ -61,7 +61,7 @@ def cluster(workers: int) -> Topology:
     return Topology("benchmark", tuple(parts))
 
 
-def kube_scheduler_seconds(topology: Topology) -> float:
+def time_kube_scheduler(topology: Topology) -> float:
     """Return the CPU seconds that kube-scheduler takes to place every pod, after one warm-up pod."""
     with control_plane() as plane:
 
@@ -103,15 +103,15 @@ def kube_scheduler_seconds(topology: Topology) -> float:
         return finish() - before
 
 
-def measure(workers: int, peer: bool) -> Document:
-    topology = cluster(workers)
+def measure(workers: int, with_baseline: bool) -> Document:
+    topology = build_cluster(workers)
     pods = 10 * workers
     # `replace` makes a new topology, so no run finds a cached placement.
-    table_s, _, losses = best(lambda: n_plus_one(replace(topology)), 3)
-    placement_s, _, placement = best(lambda: place(replace(topology)), 3)
+    table_s, _, losses = time_best_of(lambda: n_plus_one(replace(topology)), 3)
+    placement_s, _, placement = time_best_of(lambda: place(replace(topology)), 3)
     if placement.pending:
         raise SystemExit(f"pods were left Pending: {placement.pending[0]}")
-    baseline_rate = pods / kube_scheduler_seconds(topology) if peer else None
+    baseline_rate = pods / time_kube_scheduler(topology) if with_baseline else None
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
     return {
         "benchmark": f"scheduling-{workers}",
@@ -124,7 +124,7 @@ def measure(workers: int, peer: bool) -> Document:
                 pods / placement_s,
                 baseline_rate,
                 "pods/s",
-                note="kube-scheduler" if peer else "missing: kube-scheduler",
+                note="kube-scheduler" if with_baseline else "missing: kube-scheduler",
             ),
         ],
     }
@@ -136,10 +136,10 @@ def main() -> None:
         "--agreement", type=int, metavar="CLUSTERS", help="compare decisions instead of speed"
     )
     parser.add_argument("--seed", type=int, default=0, help="seed of the first cluster")
-    args = options(parser)
+    args = parse_options(parser)
     missing = [program for program in PROGRAMS if not find(program)]
     if not args.agreement:
-        said(
+        print_results(
             (measure(n, not missing and not args.small) for n in ((6, 60) if args.small else (60, 600))),
             "numpy",
         )
@@ -148,7 +148,7 @@ def main() -> None:
     else:
         version = subprocess.check_output([find("kube-scheduler"), "--version"], text=True).strip()
         result = compare(tqdm(range(args.seed, args.seed + args.agreement), unit="cluster"))
-        said([{"benchmark": "scheduling-agreement", "kube-scheduler": version, **vars(result)}])
+        print_results([{"benchmark": "scheduling-agreement", "kube-scheduler": version, **vars(result)}])
 
 
 if __name__ == "__main__":

@@ -9,13 +9,13 @@ import statistics
 import subprocess
 import sys
 
-from common import Document, Row, options, said
+from common import Document, Row, parse_options, print_results
 
 MODULES = ("meshlab", "meshlab.model", "networkx", "pandas", "kubernetes", "boto3")
 RUNS = 7
 
 
-def seconds(module: str) -> float:
+def time_import(module: str) -> float:
     code = f"import time; t = time.perf_counter(); import {module}; print(time.perf_counter() - t)"
     process = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
     return float(process.stdout)
@@ -24,8 +24,8 @@ def seconds(module: str) -> float:
 def measure(small: bool) -> list[Document]:
     modules, runs = (MODULES[:2], 2) if small else (MODULES, RUNS)
     for module in modules:  # warm the file cache
-        seconds(module)
-    rounds = [{module: seconds(module) for module in modules} for _ in range(runs)]
+        time_import(module)
+    rounds = [{module: time_import(module) for module in modules} for _ in range(runs)]
     median = {module: round(statistics.median(r[module] for r in rounds), 4) for module in modules}
     spread = {
         module: [round(min(r[module] for r in rounds), 4), round(max(r[module] for r in rounds), 4)]
@@ -44,4 +44,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small))
+    print_results(measure(parse_options().small))

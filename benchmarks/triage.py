@@ -20,7 +20,7 @@ import tempfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from common import Document, Row, options, said
+from common import Document, Row, parse_options, print_results
 
 START = datetime(2026, 3, 2, tzinfo=UTC)
 DURATION_S = 2 * 86_400
@@ -70,12 +70,12 @@ POD = """- metadata:
 """ + "".join(f"      - name: SETTING_{n}\n        value: v{n}\n" for n in range(195))
 
 
-def line(form: str, seconds: float, rng: random.Random) -> str:
+def format_line(template: str, seconds: float, rng: random.Random) -> str:
     time = START + timedelta(seconds=seconds + rng.random() / 100)
     iso = f"{time:%Y-%m-%dT%H:%M:%S.%f}"
     timestamps = {"iso": f"{iso}Z", "ms": f"{iso[:-3]}Z", "go": iso.replace("-", "/").replace("T", " ")}
     values = {"unix": time.timestamp(), "n": rng.randrange(1, 99_999), "id": rng.randbytes(32).hex()}
-    return form % {**timestamps, **values, "klog": f"{time:%m%d} {iso[11:]}"} + "\n"
+    return template % {**timestamps, **values, "klog": f"{time:%m%d} {iso[11:]}"} + "\n"
 
 
 def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int:
@@ -90,7 +90,7 @@ def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int
             if node == 1 and "etcd" in name:
                 events = sorted(events + [(DURATION_S / 2 + 5 * n, STALL) for n in range(60)])
             files[f"10.0.0.{node}/{name}"] = "".join(
-                line(template, seconds, rng) for seconds, template in events
+                format_line(template, seconds, rng) for seconds, template in events
             )
         if resources:
             pods = (POD.format(node=node, number=n) for n in range(round(60 * resources)))
@@ -139,4 +139,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "orjson", "pyarrow")
+    print_results(measure(parse_options().small), "orjson", "pyarrow")

@@ -14,40 +14,40 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from common import Document, Row, options, said
+from common import Document, Row, parse_options, print_results
 
 TARGET_MS = 100.0
-HEAP = 50_000
+LARGE_HEAP_OBJECTS = 50_000
 """With more objects than this in the oldest generation, a collection scans more than the response allocated."""
 
 
-class Collections:
+class FullCollectionCounter:
     """Counts the full garbage collections that start during a timed response."""
 
     def __init__(self) -> None:
-        self.timed = False
+        self.active = False
         self.count = 0
-        gc.callbacks.append(self._seen)
+        gc.callbacks.append(self._on_collection)
 
-    def _seen(self, phase: str, info: dict[str, int]) -> None:
-        if self.timed and phase == "start" and info["generation"] == 2:
-            self.count += len(gc.get_objects(generation=2)) > HEAP
+    def _on_collection(self, phase: str, info: dict[str, int]) -> None:
+        if self.active and phase == "start" and info["generation"] == 2:
+            self.count += len(gc.get_objects(generation=2)) > LARGE_HEAP_OBJECTS
 
 
-COLLECTIONS = Collections()
+COLLECTIONS = FullCollectionCounter()
 
 
 @contextmanager
-def timed(into: list[tuple[float, float]]) -> Iterator[None]:
-    COLLECTIONS.timed = True
+def record_time(timings: list[tuple[float, float]]) -> Iterator[None]:
+    COLLECTIONS.active = True
     wall = time.perf_counter()
     cpu = time.process_time()
     yield
-    into.append((1000 * (time.perf_counter() - wall), 1000 * (time.process_time() - cpu)))
-    COLLECTIONS.timed = False
+    timings.append((1000 * (time.perf_counter() - wall), 1000 * (time.process_time() - cpu)))
+    COLLECTIONS.active = False
 
 
-def sliders(small: bool) -> dict[str, list[tuple[float, float]]]:
+def time_sliders(small: bool) -> dict[str, list[tuple[float, float]]]:
     """Move each slider widget through all its positions, as a browser would."""
     from meshlab import reference
     from meshlab.views.panels.whatif import WhatIfPanel
@@ -63,12 +63,12 @@ def sliders(small: bool) -> dict[str, list[tuple[float, float]]]:
             panel.turn(**preset)
             step_count = round((slider.max - slider.min) / slider.step)
             for k in [step_count] if small else range(step_count + 1):
-                with timed(timings.setdefault(name, [])):
+                with record_time(timings.setdefault(name, [])):
                     slider.value = slider.min + k * slider.step
     return timings
 
 
-def toggles(small: bool) -> list[tuple[float, float]]:
+def time_toggles(small: bool) -> list[tuple[float, float]]:
     """Time the status update only. The plot renders on a background thread, which is awaited outside the timing."""
     from meshlab import reference
     from meshlab.views.panels.failures import FailurePanel
@@ -80,13 +80,13 @@ def toggles(small: bool) -> list[tuple[float, float]]:
     names = [name for names in panel.toggles().values() for name in names]
     for name in names[:1] if small else names:
         for failed in (True, False):
-            with timed(timings):
+            with record_time(timings):
                 panel.set(name, failed)
             panel.settle()
     return timings
 
 
-def spread(times: list[tuple[float, float]]) -> dict[str, float]:
+def summarize(times: list[tuple[float, float]]) -> dict[str, float]:
     walls = [wall for wall, _ in times]
     cpus = [cpu for _, cpu in times]
     return {
@@ -99,8 +99,8 @@ def spread(times: list[tuple[float, float]]) -> dict[str, float]:
 
 
 def measure(small: bool) -> list[Document]:
-    slider_stats = {name: spread(times) for name, times in sliders(small).items()}
-    toggle_stats = spread(toggles(small))
+    slider_stats = {name: summarize(times) for name, times in time_sliders(small).items()}
+    toggle_stats = summarize(time_toggles(small))
     worst = max(stats["cpu_worst"] for stats in slider_stats.values())
     budget = f"CPU; budget {TARGET_MS:g}"
     return [
@@ -120,4 +120,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small))
+    print_results(measure(parse_options().small))

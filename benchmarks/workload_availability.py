@@ -17,30 +17,35 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from common import Document, Row, options, said
+from common import Document, Row, parse_options, print_results
 
 
-def rated(per_year: float, **fields: Any) -> Document:
+def make_component(per_year: float, **fields: Any) -> Document:
     """Return a component with an uncertain failure rate."""
     between = [f"{per_year / 2}/y", f"{per_year * 2}/y"]
     return fields | {"fails": f"{per_year}/y", "fails-between": between, "repair": "2h"}
 
 
-def spec(places: list[Document], voters: int, workers: int) -> Document:
+def make_spec(places: list[Document], voters: int, workers: int) -> Document:
     """Return a cluster whose machines are distributed over `places` in turn."""
     names = [f"cp-{i}" for i in range(voters)]
     endpoints = [place.get("zone", place["site"]) for place in places]
     return {
         "meshlab": "v1",
         "name": "benchmark",
-        "sites": [rated(0.02, name=s, place="datacentre") for s in dict.fromkeys(p["site"] for p in places)],
+        "sites": [
+            make_component(0.02, name=s, place="datacentre") for s in dict.fromkeys(p["site"] for p in places)
+        ],
         "machines": [
-            rated(1, name=f"{prefix}-{i}", role=role, cores=16, memory="64GiB", **places[i % len(places)])
+            make_component(
+                1, name=f"{prefix}-{i}", role=role, cores=16, memory="64GiB", **places[i % len(places)]
+            )
             for prefix, role, count in (("cp", "control-plane", voters), ("worker", "worker", workers))
             for i in range(count)
         ],
         "links": [
-            rated(0.5, between=[a, b], latency="1ms") for a, b in combinations_with_replacement(endpoints, 2)
+            make_component(0.5, between=[a, b], latency="1ms")
+            for a, b in combinations_with_replacement(endpoints, 2)
         ],
         "overlay": {"name": "kubespan"},
         "raft-groups": [{"name": "etcd", "engine": "etcd", "voters": names}],
@@ -51,13 +56,15 @@ def spec(places: list[Document], voters: int, workers: int) -> Document:
     }
 
 
-def with_workloads(workers: int) -> Document:
+def make_workload_spec(workers: int) -> Document:
     """Return a cluster with a DaemonSet and nine more pods per worker."""
-    cluster = spec([{"site": "dc", "zone": f"zone-{zone}"} for zone in "abc"], 3, workers)
-    cluster["sites"][0]["zones"] = [rated(0.2, name=f"zone-{zone}") for zone in "abc"]
+    cluster = make_spec([{"site": "dc", "zone": f"zone-{zone}"} for zone in "abc"], 3, workers)
+    cluster["sites"][0]["zones"] = [make_component(0.2, name=f"zone-{zone}") for zone in "abc"]
     for i, machine in enumerate(cluster["machines"][3:]):
         machine["host"] = f"host-{i % 3}-{i // 12}"
-    cluster["hosts"] = [rated(0.3, name=h) for h in dict.fromkeys(m["host"] for m in cluster["machines"][3:])]
+    cluster["hosts"] = [
+        make_component(0.3, name=h) for h in dict.fromkeys(m["host"] for m in cluster["machines"][3:])
+    ]
     rng = random.Random(0)
     pods = 9 * workers
     workloads = list[Document]()
@@ -77,7 +84,7 @@ def with_workloads(workers: int) -> Document:
     }
 
 
-def cost(cluster: Document) -> tuple[float, float]:
+def measure_command(cluster: Document) -> tuple[float, float]:
     """Return the CPU seconds and peak MiB of the command."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "cluster.yaml"
@@ -92,15 +99,17 @@ def cost(cluster: Document) -> tuple[float, float]:
 
 def measure(small: bool) -> list[Document]:
     """Return one row per cluster."""
-    clusters = {f"{n} workers, {10 * n} pods": with_workloads(n) for n in ((6, 12) if small else (60, 600))}
+    clusters = {
+        f"{n} workers, {10 * n} pods": make_workload_spec(n) for n in ((6, 12) if small else (60, 600))
+    }
     for voters, sites in [(3, 4)] if small else [(7, 7), (7, 20)]:
         places = [{"site": f"site-{i}"} for i in range(sites)]
-        clusters[f"{voters} control-plane sites of {sites}"] = spec(places, voters, sites)
+        clusters[f"{voters} control-plane sites of {sites}"] = make_spec(places, voters, sites)
     if not small:
-        cost(with_workloads(6))  # compiles the kernels
+        measure_command(make_workload_spec(6))  # compiles the kernels
     rows = []
     for name, cluster in clusters.items():
-        seconds, mebibytes = cost(cluster)
+        seconds, mebibytes = measure_command(cluster)
         note = f"{len(cluster.get('applications', ()))} workloads, {mebibytes:.0f} MiB"
         note += "; target: 10 s, 1 GiB" if "applications" in cluster else "; target: finishes"
         rows.append(Row(f"availability, {name}", seconds, None, "s", note=note))
@@ -108,4 +117,4 @@ def measure(small: bool) -> list[Document]:
 
 
 if __name__ == "__main__":
-    said(measure(options().small), "numpy", "numba")
+    print_results(measure(parse_options().small), "numpy", "numba")

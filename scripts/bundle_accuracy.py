@@ -26,9 +26,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from meshlab.commands.incidents.screen import screen
+from meshlab.commands.incidents.screen import render_screen
 from meshlab.incident.episodes.selection import select
-from meshlab.incident.pipeline import gather
+from meshlab.incident.pipeline import analyse_files
 
 SCREEN_LINES = 40
 GREP = re.compile(r"(?i:err|fail|fatal|panic|warn|crit|kill)|\b[EWF]\d{4} | [EWC] \|")
@@ -94,7 +94,7 @@ def _parse(match: re.Match[str], near: float) -> tuple[datetime, str]:
     return datetime.strptime(text, missing + layout).replace(tzinfo=UTC), layout
 
 
-def shifted(text: str, near: float, seconds: int) -> str:
+def shift_timestamps(text: str, near: float, seconds: int) -> str:
     """Return text with every timestamp moved by `seconds`."""
 
     def move(match: re.Match[str]) -> str:
@@ -108,7 +108,7 @@ def shifted(text: str, near: float, seconds: int) -> str:
     )
 
 
-def timed(text: str, near: float) -> Iterator[tuple[float, str]]:
+def iter_timed_lines(text: str, near: float) -> Iterator[tuple[float, str]]:
     """Yield each line with its first timestamp, or that of the line before."""
     time = -math.inf
     for line in text.removesuffix("\n").split("\n"):
@@ -130,7 +130,10 @@ def load_cases(folders: list[Path]) -> Iterator[Case]:
             year = re.search(r"(20\d\d)-\d\d-\d\d", "".join(files.values()))
             near = datetime(int(year[1]) if year else 2024, 1, 1, tzinfo=UTC).timestamp()
             time = min(
-                at for text in files.values() for at, line in timed(text, near) if expect["key_line"] in line
+                at
+                for text in files.values()
+                for at, line in iter_timed_lines(text, near)
+                if expect["key_line"] in line
             )
             time = time if math.isfinite(time) else math.nan
             yield Case(name, files, time, tuple(expect["kinds"]), re.escape(expect["key_line"]))
@@ -141,12 +144,16 @@ def place(case: Case, bundle: Path, at: float) -> None:
     logs = {name: match for name in case.files if (match := _NODE_LOG.fullmatch(name))}
     one_node = len(logs) == len(case.files) and len({match[2] for match in logs.values()}) == 1
     for name, original in case.files.items():
-        text = shifted(original, case.time, round(at - case.time)) if math.isfinite(case.time) else original
+        text = (
+            shift_timestamps(original, case.time, round(at - case.time))
+            if math.isfinite(case.time)
+            else original
+        )
         target = min(bundle.rglob(f"{logs[name][1]}.log"), default=None) if one_node else None
         if target:
             lines = []
-            added = list(timed(text, at))
-            for time, line in timed(_read(target), at):
+            added = list(iter_timed_lines(text, at))
+            for time, line in iter_timed_lines(_read(target), at):
                 while added and added[0][0] < time:
                     lines.append(added.pop(0)[1])
                 lines.append(line)
@@ -155,8 +162,8 @@ def place(case: Case, bundle: Path, at: float) -> None:
 
 
 @cache
-def _errors(text: str, day: float) -> list[tuple[float, str]]:
-    return list(timed("\n".join(filter(GREP.search, text.split("\n"))), day))
+def _find_error_lines(text: str, day: float) -> list[tuple[float, str]]:
+    return list(iter_timed_lines("\n".join(filter(GREP.search, text.split("\n"))), day))
 
 
 def grep(bundle: Path, case: Case, at: float) -> str:
@@ -168,24 +175,24 @@ def grep(bundle: Path, case: Case, at: float) -> str:
         untimed = path.name in case.files
         errors += [
             error
-            for error in _errors(_read(path), at - at % 86400)
+            for error in _find_error_lines(_read(path), at - at % 86400)
             if error[0] >= at - 300 or (untimed and math.isinf(error[0]))
         ]
     return "\n".join(line for _, line in sorted(errors)[:SCREEN_LINES])
 
 
-def score(case: Case, known: Mapping[str, Any]) -> tuple[bool, bool | None]:
+def score(case: Case, report: Mapping[str, Any]) -> tuple[bool, bool | None]:
     """Return whether the right cause is first, and whether the decisive line is on the first screen.
 
     For a case without an expected kind, the first cause is right if it quotes the decisive line.
     """
-    first = next(iter(known["ranking"]["causes"]), {})
+    first = next(iter(report["ranking"]["causes"]), {})
     quote = (first.get("quote") or {}).get("text", "")
     right = first.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
-    return right, _shows(case, "\n".join(screen(known).splitlines()[:SCREEN_LINES]))
+    return right, _has_decisive_line(case, "\n".join(render_screen(report).splitlines()[:SCREEN_LINES]))
 
 
-def _shows(case: Case, output: str) -> bool | None:
+def _has_decisive_line(case: Case, output: str) -> bool | None:
     return bool(re.search(case.decisive, " ".join(output.split()))) if case.decisive else None
 
 
@@ -199,7 +206,7 @@ def main() -> int:
     if not options.bundle.is_dir() or not cases:
         parser.error("expected an unpacked bundle and at least one folder of cases")
     with TemporaryDirectory() as scratch:
-        healthy = gather([options.bundle], Path(scratch) / "incident").to_dict()
+        healthy = analyse_files([options.bundle], Path(scratch) / "incident").to_dict()
     destructive = any(item["destructive"] for episode in healthy["episodes"] for item in episode["advice"])
     print(f"Bundle alone: ongoing {healthy['ongoing']}, destructive advice {destructive}\n")
     first, last = (
@@ -216,9 +223,11 @@ def main() -> int:
         with TemporaryDirectory() as scratch:
             copy = Path(shutil.copytree(options.bundle, Path(scratch) / "support"))
             place(case, copy, at)
-            report = gather([copy], Path(scratch) / "incident").to_dict()
+            report = analyse_files([copy], Path(scratch) / "incident").to_dict()
             chosen = select(report, at=at) if math.isfinite(case.time) else report
-            results.append((*score(case, chosen), *score(case, report), _shows(case, grep(copy, case, at))))
+            results.append(
+                (*score(case, chosen), *score(case, report), _has_decisive_line(case, grep(copy, case, at)))
+            )
         marks = ({True: "yes", False: "NO", None: "-"}[item] for item in results[-1])
         print(f"| {case.name} | {' | '.join(marks)} |", flush=True)
     totals = [(column.count(True), len(column) - column.count(None)) for column in zip(*results, strict=True)]

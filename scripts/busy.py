@@ -15,9 +15,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from types import FrameType
 
-PER_PROCESSOR = 4
+SPINNERS_PER_CPU = 4
 # Checks stdin about every 0.1 s. The pipe closes when the parent exits, even on SIGKILL.
-SPIN = """
+SPINNER_CODE = """
 import select, sys
 while not select.select([sys.stdin], [], [], 0)[0]:
     for _ in range(1_000_000):
@@ -26,9 +26,11 @@ while not select.select([sys.stdin], [], [], 0)[0]:
 
 
 @contextmanager
-def spinning(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
+def start_spinners(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
     """Run `count` busy-looping processes for the duration of the context."""
-    started = [subprocess.Popen([sys.executable, "-c", SPIN], stdin=subprocess.PIPE) for _ in range(count)]
+    started = [
+        subprocess.Popen([sys.executable, "-c", SPINNER_CODE], stdin=subprocess.PIPE) for _ in range(count)
+    ]
     try:
         yield started
     finally:
@@ -38,15 +40,15 @@ def spinning(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
             process.communicate()
 
 
-def run(command: Sequence[str], per_processor: int = PER_PROCESSOR) -> int:
+def run(command: Sequence[str], spinners_per_cpu: int = SPINNERS_PER_CPU) -> int:
     """Run the command under load and return its exit code. SIGINT and SIGTERM are forwarded to it."""
-    count = per_processor * (os.cpu_count() or 1)
-    with spinning(count) as spinners:
+    count = spinners_per_cpu * (os.cpu_count() or 1)
+    with start_spinners(count) as spinners:
         print(f"beside {len(spinners)} spinning processes on {os.cpu_count()} processors", flush=True)
         with subprocess.Popen(command) as process:
 
-            def forward_signal(number: int, _: FrameType | None) -> None:
-                process.send_signal(number)
+            def forward_signal(signal_number: int, _: FrameType | None) -> None:
+                process.send_signal(signal_number)
 
             for signal_number in (signal.SIGINT, signal.SIGTERM):
                 signal.signal(signal_number, forward_signal)

@@ -12,14 +12,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshlab.emulate.faults.recipes import recipe
-from meshlab.incident.catalogue.interface import Fault
+from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.watched import word_of
 from meshlab.model.spec import reference
 
 PAGE = Path(__file__).parents[1] / "docs" / "faults.md"
-PARTS = {
+SECTION_GROUPS = {
     "etcd": "etcd",
     "Vault": "vault",
     "Talos": "talos",
@@ -28,7 +28,7 @@ PARTS = {
     "Kubernetes": "kubernetes",
     "Chain nodes": "chains",
 }
-HEAD = r"""# Fault catalog
+INTRODUCTION = r"""# Fault catalog
 
 The faults that `meshlab incident` can report. `python scripts/faults.py` generates this page from `data/faults/`.
 
@@ -103,7 +103,7 @@ workloads; on another cluster, adapt them and run them with `meshlab emulate`.
 
 Detecting prepared lines tests the pipeline, not its accuracy on real faults.
 """
-EXAMS = """## Comparison with SREGym and ITBench
+BENCHMARK_SECTION = """## Comparison with SREGym and ITBench
 
 These are the infrastructure faults of SREGym/SREGym at ba07faf1 and itbench-hub/ITBench at 8949d5b2. The mapping is
 model-labelled from their descriptions; **neither benchmark was run**. *Modeled* and *injectable* refer to a fault's
@@ -111,7 +111,7 @@ effect, not its mechanism. *Ranked* means that the catalog has it, not that thei
 
 | Benchmark fault | meshlab fault | Modeled | Injectable | Ranked | Identified from |
 |---|---|---|---|---|---|"""
-THEIRS = {
+BENCHMARK_FAULTS = {
     "SREGym kubelet_crash": "kubelet-away",
     "SREGym kubelet_eviction_threshold_misconfig": "evicted",
     "SREGym node_clock_drift": "clock-skew",
@@ -138,25 +138,28 @@ THEIRS = {
 """The meshlab fault id for each problem in two public benchmarks."""
 
 
-def page() -> str:
+def render_page() -> str:
     """Return the page as Markdown."""
-    parts = [HEAD]
-    for title, group in PARTS.items():
+    parts = [INTRODUCTION]
+    for title, group in SECTION_GROUPS.items():
         parts.append(f"## {title}\n")
         parts += [
-            line for _, fault in sorted(FAULTS.items()) if fault.group == group for line in _entry(fault)
+            line
+            for _, fault in sorted(FAULTS.items())
+            if fault.group == group
+            for line in _render_fault(fault)
         ]
     parts.append("## Harmless messages\n")
     parts += [
         f"- **{entry.id}**: {entry.title}." for entry in BUILT_IN.entries.values() if entry.role == "harmless"
     ]
-    return "\n".join([*parts, "", EXAMS, *_beside_theirs(), ""])
+    return "\n".join([*parts, "", BENCHMARK_SECTION, *_render_benchmark_rows(), ""])
 
 
-def _beside_theirs() -> Iterator[str]:
+def _render_benchmark_rows() -> Iterator[str]:
     cluster = reference()
     recordable = {word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
-    for problem, fault_id in THEIRS.items():
+    for problem, fault_id in BENCHMARK_FAULTS.items():
         injection = FAULTS[fault_id].injection
         injectable = ["effect"] * bool(injection.effect) + ["log text"] * bool(injection.symptoms)
         modelled = "yes" if FAULTS[fault_id].scenario else "no"
@@ -166,7 +169,7 @@ def _beside_theirs() -> Iterator[str]:
         yield f"| {' | '.join(cells)} |"
 
 
-def _entry(fault: Fault) -> Iterator[str]:
+def _render_fault(fault: FaultDefinition) -> Iterator[str]:
     advice, (steps, fidelity) = fault.advice, recipe(fault.id)
     injected = ", then ".join(f"`{' '.join(step)}`" for step in steps)
     items = {
@@ -190,9 +193,9 @@ def main() -> int:
     )
     parser.add_argument("--check", action="store_true", help="compare only")
     if not parser.parse_args().check:
-        PAGE.write_text(page(), encoding="utf-8")
+        PAGE.write_text(render_page(), encoding="utf-8")
         return 0
-    if PAGE.exists() and PAGE.read_text(encoding="utf-8") == page():
+    if PAGE.exists() and PAGE.read_text(encoding="utf-8") == render_page():
         return 0
     print(f"{PAGE.name} is outdated: run scripts/faults.py")
     return 1

@@ -26,30 +26,30 @@ from typing import Any
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.processes import binaries
 from meshlab.model.errors import LiveError
-from meshlab.validation.etcd.calls import EtcdCaller
+from meshlab.validation.etcd.calls import EtcdProbeClient
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.experiment import Setting
+from meshlab.validation.experiment import Experiment
 from meshlab.validation.vault.group import VaultProcesses
 
 Document = dict[str, Any]
 
-ALONE = Setting(members=1, measure="commit", heartbeat=1.0, election=10.0)
+SINGLE_MEMBER = Experiment(members=1, measure="commit", heartbeat=1.0, election=10.0)
 """One member is enough, because every member stores the same database."""
-ROUND_S = 300
+COMPACTION_INTERVAL_S = 300
 """How often an API server compacts (``--etcd-compaction-interval``)."""
-WRITES = 600
+WRITES_PER_ROUND = 600
 """Writes other than Leases in five minutes (``other-write``)."""
 NODES = 6
-LEASE, EVENT, STATUS = 600, 1_200, 4_000
+LEASE_BYTES, EVENT_BYTES, STATUS_BYTES = 600, 1_200, 4_000
 """Bytes of a Lease, of an Event, and of the status of a Pod or Node: ``etcd-entry`` of ``data/traffic.csv``."""
 EVENT_ROUNDS = 12
 """An Event lives for an hour."""
-SECRET = 200
-AT_A_TIME = 16
+SECRET_LENGTH = 200
+CONCURRENCY = 16
 """Writes in flight. Growth depends on their number and size, not on their latency."""
 
 
-def high_water(database: Path) -> int:
+def read_high_water_bytes(database: Path) -> int:
     """Return the high-water mark of a bbolt database, from the newer of its two meta pages.
 
     The layout in bytes is: page header (16); magic, version, page size and flags (4 each); root bucket (16);
@@ -64,41 +64,44 @@ def high_water(database: Path) -> int:
     return int(page_count * page_size)
 
 
-async def each(work: Callable[[Any], Awaitable[Any]], things: Iterable[Any]) -> None:
+async def run_concurrently(work: Callable[[Any], Awaitable[Any]], items: Iterable[Any]) -> None:
     """Start `work` on each item in order, with limited concurrency."""
-    pending = iter(things)
+    pending = iter(items)
 
     async def run_worker() -> None:
         for item in pending:
             await work(item)
 
-    await asyncio.gather(*(run_worker() for _ in range(AT_A_TIME)))
+    await asyncio.gather(*(run_worker() for _ in range(CONCURRENCY)))
 
 
 @dataclass
-class ApiServer:
+class ApiServerLoad:
     """Reproduces the etcd writes of an API server that stores `objects` objects."""
 
-    caller: EtcdCaller
+    caller: EtcdProbeClient
     client: EtcdClient
     objects: int
     events: int = 0
     revision: int = 0
 
-    async def put(self, what: tuple[str, int]) -> None:
+    async def put(self, key_and_size: tuple[str, int]) -> None:
         """Write a random value of the given size in bytes."""
-        key, size = what
+        key, size = key_and_size
         if not await self.caller.put(key.encode(), random.randbytes(size), 30.0):
             raise LiveError(f"etcd did not take {key}")
 
-    async def five_minutes(self) -> None:
+    async def run_round(self) -> None:
         """Write five minutes of Lease renewals, Events and status updates, then compact."""
-        leases = [(f"/leases/node-{n}", LEASE) for n in range(NODES)] * (ROUND_S // 10)
-        leases += [(f"/leases/controller-{n}", LEASE) for n in range(2)] * (ROUND_S // 2)
-        events = [(f"/events/{self.events + n:09}", EVENT) for n in range(WRITES // 2)]
-        states = [(_object(random.randrange(self.objects)), STATUS) for _ in range(WRITES // 2)]
+        leases = [(f"/leases/node-{n}", LEASE_BYTES) for n in range(NODES)] * (COMPACTION_INTERVAL_S // 10)
+        leases += [(f"/leases/controller-{n}", LEASE_BYTES) for n in range(2)] * (COMPACTION_INTERVAL_S // 2)
+        events = [(f"/events/{self.events + n:09}", EVENT_BYTES) for n in range(WRITES_PER_ROUND // 2)]
+        states = [
+            (_format_object_key(random.randrange(self.objects)), STATUS_BYTES)
+            for _ in range(WRITES_PER_ROUND // 2)
+        ]
         writes = leases + events + states
-        await each(self.put, random.sample(writes, len(writes)))
+        await run_concurrently(self.put, random.sample(writes, len(writes)))
         self.events += len(events)
         expired = max(self.events - EVENT_ROUNDS * len(events), 0)
         _, revision = await self.client.delete(b"/events/", f"/events/{expired:09}".encode())
@@ -107,42 +110,45 @@ class ApiServer:
         self.revision = revision
 
 
-def _object(number: int) -> str:
+def _format_object_key(number: int) -> str:
     return f"/objects/{number:09}"
 
 
-async def etcd(folder: Path, *, days: int, rounds: int, objects: int) -> Document:
+async def measure_etcd(folder: Path, *, days: int, rounds: int, objects: int) -> Document:
     """Measure the bytes stored per object and the database size after each day of writes."""
-    group = EtcdProcesses(ALONE, folder)
+    group = EtcdProcesses(SINGLE_MEMBER, folder)
     try:
         await group.start()
         database = folder / group.names[0] / "member" / "snap" / "db"
         host, port = group.client_address(0)
         async with EtcdClient(f"http://{host}:{port}") as client:
-            server = ApiServer(group.caller(0), client, objects)
-            empty = await settled(database)
-            await each(server.put, ((_object(n), STATUS) for n in range(objects)))
-            bytes_per_object = (await settled(database) - empty) / objects
+            server = ApiServerLoad(group.get_client(0), client, objects)
+            empty = await wait_for_stable_size(database)
+            await run_concurrently(
+                server.put, ((_format_object_key(n), STATUS_BYTES) for n in range(objects))
+            )
+            bytes_per_object = (await wait_for_stable_size(database) - empty) / objects
             sizes = []
             for _ in range(days):
                 for _ in range(rounds):
-                    await server.five_minutes()
-                sizes.append(await settled(database))
+                    await server.run_round()
+                sizes.append(await wait_for_stable_size(database))
     finally:
         await group.close()
     return {
         "program": f"etcd {group.version}",
-        f"bytes kept of an object of {STATUS}": round(bytes_per_object),
-        f"writes a day, {rounds} rounds": rounds * (NODES * ROUND_S // 10 + ROUND_S + WRITES),
+        f"bytes kept of an object of {STATUS_BYTES}": round(bytes_per_object),
+        f"writes a day, {rounds} rounds": rounds
+        * (NODES * COMPACTION_INTERVAL_S // 10 + COMPACTION_INTERVAL_S + WRITES_PER_ROUND),
         "bytes of the database after each day": sizes,
     }
 
 
-async def openbao(folder: Path, *, count: int) -> Document:
+async def measure_openbao(folder: Path, *, count: int) -> Document:
     """Measure database and audit log growth per secret, version, login and read."""
     log = folder / "audit.log"
     audit = f'audit "file" "volume" {{\n  options {{\n    file_path = "{log}"\n  }}\n}}'
-    group = VaultProcesses(ALONE, folder, stanzas=audit)
+    group = VaultProcesses(SINGLE_MEMBER, folder, stanzas=audit)
     database = folder / group.names[0] / "vault.db"
 
     async def request(method: str, path: str, body: Any = None) -> Any:
@@ -152,7 +158,9 @@ async def openbao(folder: Path, *, count: int) -> Document:
         return response
 
     async def write(n: int) -> None:
-        await request("POST", f"kv/data/app-{n}", {"data": {"password": random.randbytes(SECRET // 2).hex()}})
+        await request(
+            "POST", f"kv/data/app-{n}", {"data": {"password": random.randbytes(SECRET_LENGTH // 2).hex()}}
+        )
 
     async def read(n: int) -> None:
         await request("GET", f"kv/data/app-{n}")
@@ -177,9 +185,9 @@ async def openbao(folder: Path, *, count: int) -> Document:
             ("login", login, range(count)),
             ("read", read, range(count)),
         ):
-            before = await settled(database), log.stat().st_size
-            await each(work, items)
-            after = await settled(database), log.stat().st_size
+            before = await wait_for_stable_size(database), log.stat().st_size
+            await run_concurrently(work, items)
+            after = await wait_for_stable_size(database), log.stat().st_size
             growth_bytes[name] = [round((b - a) / len(items)) for a, b in zip(before, after, strict=True)]
         raft = (folder / group.names[0] / "raft" / "raft.db").stat().st_size
     finally:
@@ -191,12 +199,12 @@ async def openbao(folder: Path, *, count: int) -> Document:
     }
 
 
-async def settled(database: Path) -> int:
+async def wait_for_stable_size(database: Path) -> int:
     """Return the size once it stops changing. etcd and OpenBao flush within a second."""
     sizes = [-2, -1]
     while sizes[-1] != sizes[-2]:
         await asyncio.sleep(0.5)
-        sizes.append(high_water(database))
+        sizes.append(read_high_water_bytes(database))
     return sizes[-1]
 
 
@@ -205,13 +213,13 @@ async def measure(*, small: bool) -> list[Document]:
     with tempfile.TemporaryDirectory(prefix="growth-") as folder:
         root = Path(folder)
         return [
-            await etcd(
+            await measure_etcd(
                 root / "etcd",
                 days=2 if small else 3,
                 rounds=2 if small else 288,
                 objects=100 if small else 2000,
             ),
-            await openbao(root / "openbao", count=50 if small else 5000),
+            await measure_openbao(root / "openbao", count=50 if small else 5000),
         ]
 
 

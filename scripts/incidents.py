@@ -12,13 +12,13 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from pathlib import Path
 
-from literature.incidents import Lasted, Published, predicted, published
+from literature.incidents import PublishedIncident, ReportedEffect, load_incidents, predict_durations
 
 from meshlab.model.spec import reference
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 PAGE = Path(__file__).parents[1] / "docs" / "published-incidents.md"
-HEAD = """# Published incidents
+INTRODUCTION = """# Published incidents
 
 Each incident is simulated on the reference cluster. **The fault and its duration are inputs** taken from the source, so
 agreement shows only that the model derives the same consequences.
@@ -31,41 +31,52 @@ COLUMNS = ("Incident", "Effect", "Reported", "Simulated", "Result")
 Ranges = Sequence[tuple[float, float]]
 
 
-def page(said: Sequence[tuple[Published, Ranges]]) -> str:
+def render_page(predictions: Sequence[tuple[PublishedIncident, Ranges]]) -> str:
     """Return the page as Markdown."""
-    rows = [row for incident, ranges in said for row in _rows(incident, ranges)]
+    rows = [row for incident, ranges in predictions for row in _build_rows(incident, ranges)]
     table = [f"| {' | '.join(row)} |" for row in (COLUMNS, ["---"] * len(COLUMNS), *rows)]
-    return "\n".join([HEAD, *table, "", *(line for incident, _ in said for line in _told(incident))])
+    return "\n".join(
+        [
+            INTRODUCTION,
+            *table,
+            "",
+            *(line for incident, _ in predictions for line in _render_incident(incident)),
+        ]
+    )
 
 
-def _rows(incident: Published, ranges: Ranges) -> Iterator[tuple[str, ...]]:
-    for number, (effect, (low, high)) in enumerate(zip(incident.held, ranges, strict=True)):
+def _build_rows(incident: PublishedIncident, ranges: Ranges) -> Iterator[tuple[str, ...]]:
+    for number, (effect, (low, high)) in enumerate(zip(incident.effects, ranges, strict=True)):
         name = "" if number else f"[{incident.name}](#{incident.name})"
         verdict = {True: "agrees", False: "**differs**", None: ""}[effect.agrees(low, high)]
-        yield name, effect.what, _lasted(effect), _range(low, high), verdict
+        yield name, effect.description, _format_reported_duration(effect), _format_range(low, high), verdict
 
 
-def _lasted(one: Lasted) -> str:
-    if one.least is None and one.most is None:
+def _format_reported_duration(effect: ReportedEffect) -> str:
+    if effect.least is None and effect.most is None:
         return "not reported"
-    if one.least == inf:
+    if effect.least == inf:
         return "unresolved"
-    if one.least is None or one.most is None:
-        known = one.least if one.most is None else one.most
-        return f"{'at least' if one.most is None else 'at most'} {duration(known or 0.0)}"
-    return _range(one.least, one.most)
+    if effect.least is None or effect.most is None:
+        known = effect.least if effect.most is None else effect.most
+        return f"{'at least' if effect.most is None else 'at most'} {humanize_duration(known or 0.0)}"
+    return _format_range(effect.least, effect.most)
 
 
-def _range(low: float, high: float) -> str:
-    ends = [duration(float(f"{seconds:.3g}")) for seconds in (low, high)]
+def _format_range(low: float, high: float) -> str:
+    ends = [humanize_duration(float(f"{seconds:.3g}")) for seconds in (low, high)]
     return ends[0] if ends[0] == ends[1] else f"{ends[0]} to {ends[1]}"
 
 
-def _told(incident: Published) -> Iterator[str]:
+def _render_incident(incident: PublishedIncident) -> Iterator[str]:
     yield f"## {incident.name}\n"
-    yield f"{incident.who}, {incident.date}. {incident.happened} [Source]({incident.source}).\n"
-    notes = [f"- *{effect.what}*: reported {effect.known}." for effect in incident.held if effect.known]
-    notes += [f"- The model differs because {effect.because}." for effect in incident.held if effect.because]
+    yield f"{incident.reporter}, {incident.date}. {incident.happened} [Source]({incident.source}).\n"
+    notes = [
+        f"- *{effect.description}*: reported {effect.known}." for effect in incident.effects if effect.known
+    ]
+    notes += [
+        f"- The model differs because {effect.because}." for effect in incident.effects if effect.because
+    ]
     yield from [*notes, ""] if notes else []
 
 
@@ -77,7 +88,9 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="compare only")
     check = parser.parse_args().check
     cluster = reference()
-    markdown = page([(incident, predicted(incident, cluster)) for incident in published()])
+    markdown = render_page(
+        [(incident, predict_durations(incident, cluster)) for incident in load_incidents()]
+    )
     if not check:
         PAGE.write_text(markdown, encoding="utf-8")
         return 0

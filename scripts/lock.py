@@ -25,31 +25,31 @@ LOCKS = ROOT / "locks"
 
 
 @dataclass(frozen=True)
-class Lock:
+class LockFile:
     """The contents of one lock file. `marker` restricts it to the platforms that have its wheels."""
 
     name: str
     extras: tuple[str, ...]
     base: bool = True
-    only: str = ""
-    built: tuple[str, ...] = ()
+    marker: str = ""
+    source_packages: tuple[str, ...] = ()
     """Packages without wheels, built from hashed source with a hashed setuptools."""
     tools: tuple[str, ...] = ()
     """Installation tools that meshlab does not depend on."""
 
 
 FILES = (
-    Lock("dev", ("dask", "dev")),
+    LockFile("dev", ("dask", "dev")),
     # The pip bundled with Python 3.11 takes four times as long to install the other files.
-    Lock("installer", (), base=False, tools=("pip",)),
-    Lock("run", ("live", "emulate", "lab", "dask")),
-    Lock("counting", ("counting",), base=False, only="python_version < '3.14'"),
-    Lock(
+    LockFile("installer", (), base=False, tools=("pip",)),
+    LockFile("run", ("live", "emulate", "lab", "dask")),
+    LockFile("counting", ("counting",), base=False, marker="python_version < '3.14'"),
+    LockFile(
         "compare",
         ("compare",),
         base=False,
-        only="python_version < '3.14' and sys_platform == 'linux' and platform_machine == 'x86_64'",
-        built=("astutils", "ply"),
+        marker="python_version < '3.14' and sys_platform == 'linux' and platform_machine == 'x86_64'",
+        source_packages=("astutils", "ply"),
     ),
 )
 """The later files take their versions from the first."""
@@ -77,7 +77,7 @@ def main() -> int:
     return 0
 
 
-def roots(lock: Lock) -> list[str]:
+def read_requirements(lock: LockFile) -> list[str]:
     """Return the lock file's direct requirements from pyproject.toml."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     requirements = set(project["dependencies"]) if lock.base else set()
@@ -88,50 +88,50 @@ def roots(lock: Lock) -> list[str]:
                 pending_extras += inner[1].split(",")
             else:
                 requirements.add(requirement)
-    requirements |= {*lock.tools, *(("setuptools",) if lock.built else ())}
+    requirements |= {*lock.tools, *(("setuptools",) if lock.source_packages else ())}
     return sorted(
-        f"{requirement} ; {lock.only}" if lock.only else requirement for requirement in requirements
+        f"{requirement} ; {lock.marker}" if lock.marker else requirement for requirement in requirements
     )
 
 
-def compile_into(path: Path, lock: Lock, uv: str, *, upgrade: bool) -> None:
+def compile_into(path: Path, lock: LockFile, uv: str, *, upgrade: bool) -> None:
     """Have uv resolve one file; versions already in it are kept unless they are to be upgraded."""
     command = [uv, "pip", "compile", "-", "--quiet", "--universal", "--python-version", "3.11"]
     command += ["--generate-hashes", "--no-header", "--fork-strategy", "fewest", "--output-file", str(path)]
     command += ["--upgrade"] if upgrade else []
-    if lock.built:
-        package_names = [re.split(r"[\[<>=~! ;]", requirement)[0] for requirement in roots(lock)]
+    if lock.source_packages:
+        package_names = [re.split(r"[\[<>=~! ;]", requirement)[0] for requirement in read_requirements(lock)]
         command += [part for requirement in package_names for part in ("--only-binary", requirement)]
     else:
         command += ["--only-binary", ":all:"]
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as versions:
         if lock is not FILES[0]:
-            versions.write(without_options((LOCKS / "dev.txt").read_text()))
+            versions.write(strip_options((LOCKS / "dev.txt").read_text()))
             versions.flush()
         command += ["--constraints", versions.name]
-        subprocess.run(command, input="\n".join(roots(lock)), text=True, cwd=ROOT, check=True)
+        subprocess.run(command, input="\n".join(read_requirements(lock)), text=True, cwd=ROOT, check=True)
 
 
-def without_options(text: str) -> str:
+def strip_options(text: str) -> str:
     """Remove top-level comments and pip options from a lock file."""
     return "\n".join(line for line in text.splitlines() if not line.startswith(("#", "--")))
 
 
-def newest() -> str:
+def read_python_upper_bound() -> str:
     """Return the first Python version that ``[tool.uv]`` excludes, such as "3.15"."""
     [environment, *_] = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["uv"]["environments"]
     return environment.rpartition("< ")[2].strip("'")
 
 
-def tidy(text: str, lock: Lock) -> str:
+def tidy(text: str, lock: LockFile) -> str:
     """Add the pip options header, and drop markers that match every supported platform."""
-    anywhere = f"python_full_version < '{newest()}' and (sys_platform == 'darwin' or sys_platform == 'linux')"
+    anywhere = f"python_full_version < '{read_python_upper_bound()}' and (sys_platform == 'darwin' or sys_platform == 'linux')"
     text = text.replace(f" ; {anywhere} \\", " \\")
     text = re.sub(r"(?m)^(    #.*) -r -$", r"\1 meshlab", text)
     text = re.sub(r"(?m)^(    #.*) -c \S+\.txt$", rf"\1 -c locks/{FILES[0].name}.txt", text)
-    text = without_options(text)
+    text = strip_options(text)
     head = ["# Written by scripts/lock.py; do not edit.", "--require-hashes", "--only-binary :all:"]
-    head += [f"--no-binary {requirement}" for requirement in lock.built]
+    head += [f"--no-binary {requirement}" for requirement in lock.source_packages]
     return "\n".join([*head, text, ""])
 
 

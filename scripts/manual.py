@@ -20,7 +20,7 @@ import meshlab
 import meshlab.api
 from meshlab.cli import app
 from meshlab.model import Distribution
-from meshlab.model.spec.schema import Named, Part, Spec, WorkloadSpec, json_schema
+from meshlab.model.spec.schema import ComponentSpec, Spec, SpecModel, WorkloadSpec, json_schema
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
@@ -36,17 +36,22 @@ OTHER_RESULTS = ("meshlab.api.incidents.drill.Drill", "meshlab.api.live.machine.
 def on_files(files: Files, config: Any) -> Files:
     """Add the pages in `OUTSIDE` to the site."""
     for source, name in OUTSIDE.items():
-        files.append(File.generated(config, name, content=_relinked(source)))
+        files.append(File.generated(config, name, content=_rewrite_links(source)))
     return files
 
 
 def on_page_markdown(markdown: str, **_: Any) -> str:
     """Expand the markers of one page."""
-    sections = {"cli": cli_reference, "python": python_reference, "spec": spec_reference, "targets": targets}
+    sections = {
+        "cli": render_cli_reference,
+        "python": render_python_reference,
+        "spec": render_spec_reference,
+        "targets": render_targets,
+    }
     return re.sub(r"<!-- generated: (\w+) -->", lambda match: "\n\n".join(sections[match[1]]()), markdown)
 
 
-def _relinked(source: Path) -> str:
+def _rewrite_links(source: Path) -> str:
     def relink(match: re.Match[str]) -> str:
         target = (source.parent / match[0]).resolve()
         return OUTSIDE.get(target) or os.path.relpath(target, DOCS)
@@ -54,12 +59,12 @@ def _relinked(source: Path) -> str:
     return re.sub(r"(?<=\]\()[\w./-]+(?=[)#])", relink, source.read_text(encoding="utf-8"))
 
 
-def targets() -> Iterator[str]:
+def render_targets() -> Iterator[str]:
     """Yield the summary table of the validation page."""
     yield (DOCS / "validation.md").read_text(encoding="utf-8").split("## Targets\n\n")[1].split("\n\n")[0]
 
 
-def python_reference() -> Iterator[str]:
+def render_python_reference() -> Iterator[str]:
     """Yield mkdocstrings directives for the root exports and all result classes."""
     exported = {f"meshlab.{name}": getattr(meshlab, name) for name in meshlab.__all__ if name[0] != "_"}
     functions = [name for name, value in exported.items() if not inspect.isclass(value)]
@@ -83,7 +88,7 @@ def python_reference() -> Iterator[str]:
             yield f"::: {name}\n    options: {json.dumps(options)}"
 
 
-def cli_reference(command: Any = None, name: str = "meshlab") -> Iterator[str]:
+def render_cli_reference(command: Any = None, name: str = "meshlab") -> Iterator[str]:
     """Yield the help, arguments and options of a command and its visible subcommands."""
     command = command or typer.main.get_command(app)
     yield f"### {name}"
@@ -92,63 +97,67 @@ def cli_reference(command: Any = None, name: str = "meshlab") -> Iterator[str]:
     visible = [
         parameter for parameter in command.params if not parameter.hidden and "--json" not in parameter.opts
     ]
-    if rows := [_parameter(parameter, context) for parameter in visible]:
-        yield _table(("Argument or option", "Default", "Description"), rows)
+    if rows := [_describe_parameter(parameter, context) for parameter in visible]:
+        yield _render_table(("Argument or option", "Default", "Description"), rows)
     for word, subcommand in getattr(command, "commands", {}).items():
         if not subcommand.hidden:
-            yield from cli_reference(subcommand, f"{name} {word}")
+            yield from render_cli_reference(subcommand, f"{name} {word}")
 
 
-def _parameter(parameter: Any, context: Any) -> tuple[str, str, str]:
+def _describe_parameter(parameter: Any, context: Any) -> tuple[str, str, str]:
     usage, _ = parameter.get_help_record(context)
     unset = parameter.default is False or parameter.default in (None, "", (), [])
     default = "required" if parameter.required else "" if unset else f"`{parameter.default}`"
     return f"`{usage}`", default, parameter.help or ""
 
 
-def spec_reference() -> Iterator[str]:
+def render_spec_reference() -> Iterator[str]:
     """Yield a table of keys for each part of the spec."""
     schema = json_schema()
     yield "## Top level"
-    yield _keys(Spec.model_fields, schema)
+    yield _render_keys(Spec.model_fields, schema)
     yield "## Common keys"
-    yield _keys(Named.model_fields, Named.model_json_schema())
-    for path, model in _parts(Spec):
+    yield _render_keys(ComponentSpec.model_fields, ComponentSpec.model_json_schema())
+    for path, model in _walk_models(Spec):
         yield f"## {path}"
         fields = model.model_fields
-        if issubclass(model, Named):
+        if issubclass(model, ComponentSpec):
             yield "Also takes the [common keys](#common-keys)."
             if model is WorkloadSpec:
                 yield "All keys of [applications](#applications) apply too."
             fields = {name: field for name, field in fields.items() if name in inspect.get_annotations(model)}
-        yield _keys(fields, schema["$defs"][model.__name__])
+        yield _render_keys(fields, schema["$defs"][model.__name__])
 
 
-def _parts(model: type[Part], prefix: str = "") -> Iterator[tuple[str, type[Part]]]:
+def _walk_models(model: type[SpecModel], prefix: str = "") -> Iterator[tuple[str, type[SpecModel]]]:
     for field in model.model_fields.values():
         for inner in (field.annotation, *get_args(field.annotation)):
-            if inspect.isclass(inner) and issubclass(inner, Part):
+            if inspect.isclass(inner) and issubclass(inner, SpecModel):
                 yield f"{prefix}{field.alias}", inner
-                yield from _parts(inner, f"{prefix}{field.alias}.")
+                yield from _walk_models(inner, f"{prefix}{field.alias}.")
 
 
-def _keys(fields: dict[str, FieldInfo], schema: dict[str, Any]) -> str:
+def _render_keys(fields: dict[str, FieldInfo], schema: dict[str, Any]) -> str:
     rows = []
     for field in fields.values():
         entry = schema["properties"][field.alias]
-        rows.append((f"`{field.alias}`", _type(entry), _default(field), entry.get("description", "")))
-    return _table(("Key", "Type", "Default", "Description"), rows)
+        rows.append(
+            (f"`{field.alias}`", _format_type(entry), _format_default(field), entry.get("description", ""))
+        )
+    return _render_table(("Key", "Type", "Default", "Description"), rows)
 
 
-def _type(entry: dict[str, Any]) -> str:
+def _format_type(entry: dict[str, Any]) -> str:
     if "anyOf" in entry:
-        return " or ".join(dict.fromkeys(kind for variant in entry["anyOf"] if (kind := _type(variant))))
+        return " or ".join(
+            dict.fromkeys(kind for variant in entry["anyOf"] if (kind := _format_type(variant)))
+        )
     if "enum" in entry or "const" in entry:
         return ", ".join(f"`{value}`" for value in entry.get("enum") or [entry["const"]] if value)
     if "prefixItems" in entry:
-        return f"[{', '.join(map(_type, entry['prefixItems']))}]"
+        return f"[{', '.join(map(_format_type, entry['prefixItems']))}]"
     if "items" in entry:
-        return f"list of {_type(entry['items'])}"
+        return f"list of {_format_type(entry['items'])}"
     if "oneOf" in entry:
         return "distribution"
     kind = entry.get("type", "mapping")
@@ -159,23 +168,23 @@ def _type(entry: dict[str, Any]) -> str:
     return "" if kind == "null" else kind
 
 
-def _default(field: FieldInfo) -> str:
+def _format_default(field: FieldInfo) -> str:
     value = field.default
     if field.is_required():
         return "required"
     if isinstance(value, Distribution):
         return f"{value.kind}, median {value.quantile(0.5):g} s"
-    if isinstance(value, Part) or value in (None, "", ()):
+    if isinstance(value, SpecModel) or value in (None, "", ()):
         return ""
     return f"`{value if isinstance(value, str) else json.dumps(value).removesuffix('.0')}`"
 
 
-def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def _render_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = (header, ["---"] * len(header), *rows)
-    return "\n".join(f"| {' | '.join(map(_cell, line))} |" for line in lines)
+    return "\n".join(f"| {' | '.join(map(_escape_cell, line))} |" for line in lines)
 
 
-def _cell(text: str) -> str:
+def _escape_cell(text: str) -> str:
     """Escape column separators and tags outside code spans."""
     escapes = {"|": r"\|", "<": "&lt;"}
     return re.sub(r"`[^`]*`|[|<]", lambda match: escapes.get(match[0], match[0]), " ".join(text.split()))

@@ -25,12 +25,12 @@ from pathlib import Path
 import psutil
 
 ROOT = Path(__file__).resolve().parent.parent
-ROOM = Path("src/meshlab/provision")
+PACKAGE_DIR = Path("src/meshlab/provision")
 TESTS = Path("tests/provision")
-KNOWN = ROOT / TESTS / "mutants.toml"
-HANGS_S = 60
+KNOWN_MUTANTS_FILE = ROOT / TESTS / "mutants.toml"
+TEST_TIMEOUT_S = 60
 """A test that times out counts as having detected the mutant."""
-_GUARD = (
+_GUARD_TESTS = (
     "guard/test_guard.py",
     "guard/test_gate.py",
     "guard/test_guards_words.py",
@@ -38,23 +38,25 @@ _GUARD = (
     "guard/test_risk.py",
     "guard/test_brute_force.py",
 )
-_RUN = (
+_RUN_TESTS = (
     "run/test_attempt.py",
     "run/test_resolve.py",
     "run/test_executor.py",
     "guard/test_guard_every_plan.py",
     "run/test_crash.py",
 )
-_JOURNAL = (
+_JOURNAL_TESTS = (
     "state/test_journal.py",
     "state/test_damaged_state.py",
     "run/test_executor.py",
     "state/test_journal_chain.py",
 )
-SCORED = {
-    "state/journal.py": _JOURNAL,
-    **{f"guard/{name}.py": _GUARD for name in ("case", "course", "gate", "guard", "membership", "rule")},
-    **{f"run/{name}.py": _RUN for name in ("attempt", "executor", "resolve")},
+TESTS_BY_SOURCE = {
+    "state/journal.py": _JOURNAL_TESTS,
+    **{
+        f"guard/{name}.py": _GUARD_TESTS for name in ("case", "course", "gate", "guard", "membership", "rule")
+    },
+    **{f"run/{name}.py": _RUN_TESTS for name in ("attempt", "executor", "resolve")},
 }
 """The files to mutate randomly, and the tests to run for each."""
 _SWAPS: dict[type, type] = {
@@ -74,10 +76,10 @@ class Mutant:
     tests: tuple[str, ...]
 
 
-def known() -> Iterator[Mutant]:
+def load_known_mutants() -> Iterator[Mutant]:
     """Yield the mutants in mutants.toml. Exit if one no longer applies."""
-    for name, row in tomllib.loads(KNOWN.read_text()).items():
-        text = (ROOT / ROOM / row["file"]).read_text()
+    for name, row in tomllib.loads(KNOWN_MUTANTS_FILE.read_text()).items():
+        text = (ROOT / PACKAGE_DIR / row["file"]).read_text()
         file, _, test = row["test"].partition("::")
         if (
             text.count(row["old"]) != 1
@@ -87,7 +89,7 @@ def known() -> Iterator[Mutant]:
         yield Mutant(name, row["file"], text.replace(row["old"], row["new"]), (row["test"],))
 
 
-def _changes(node: ast.AST) -> Iterator[ast.AST]:
+def _mutate_node(node: ast.AST) -> Iterator[ast.AST]:
     """Yield replacements for a node: a swapped operator, a negation or ``pass``."""
     match node:
         case ast.Compare(left, [op], others) if type(op) in _SWAPS:
@@ -104,10 +106,10 @@ def _changes(node: ast.AST) -> Iterator[ast.AST]:
             yield ast.Pass()
 
 
-def possible() -> Iterator[Mutant]:
+def generate_mutants() -> Iterator[Mutant]:
     """Yield every single-node mutation of the function bodies in `TESTS_BY_SOURCE`."""
-    for file, tests in SCORED.items():
-        text = (ROOT / ROOM / file).read_bytes()
+    for file, tests in TESTS_BY_SOURCE.items():
+        text = (ROOT / PACKAGE_DIR / file).read_bytes()
         line_offsets = [0]
         for line in text.splitlines(keepends=True):
             line_offsets.append(line_offsets[-1] + len(line))
@@ -121,7 +123,7 @@ def possible() -> Iterator[Mutant]:
             for node in ast.walk(statement)
         }
         for node in nodes.values():
-            for change in _changes(node):
+            for change in _mutate_node(node):
                 assert isinstance(node, (ast.expr, ast.stmt)) and node.end_lineno and node.end_col_offset
                 begin = line_offsets[node.lineno - 1] + node.col_offset
                 end = line_offsets[node.end_lineno - 1] + node.end_col_offset
@@ -130,9 +132,9 @@ def possible() -> Iterator[Mutant]:
                 yield Mutant(name, file, (text[:begin] + new.encode() + text[end:]).decode(), tests)
 
 
-def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
+def run_tests(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
     """Test a mutant. Return "found" on a failure, "hangs" on a timeout, or "" if it survives."""
-    file = copy / ROOM / mutant.file
+    file = copy / PACKAGE_DIR / mutant.file
     original = file.read_text()
     file.write_text(mutant.text)
     command = [
@@ -142,7 +144,7 @@ def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
         "-qx",
         "-p",
         "no:cacheprovider",
-        f"--timeout={HANGS_S}",
+        f"--timeout={TEST_TIMEOUT_S}",
         f"--basetemp={copy / 'state'}",
         *marks,
     ]
@@ -154,7 +156,7 @@ def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
             [*command, *tests], cwd=ROOT, env=env, capture_output=True, text=True, check=False
         )
     finally:
-        _end_runners(copy)
+        _kill_runners(copy)
         file.write_text(original)
         shutil.rmtree(file.with_name("__pycache__"), ignore_errors=True)
     if result.returncode not in (0, 1):
@@ -164,7 +166,7 @@ def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
     return "hangs" if "+ Timeout +" in result.stdout else "found"
 
 
-def _end_runners(copy: Path) -> None:
+def _kill_runners(copy: Path) -> None:
     """Kill leftover runners. They outlive their parent, and a mutated one may never exit."""
     for process in psutil.process_iter(["cmdline"]):
         if any(word.startswith(str(copy / "state")) for word in process.info["cmdline"] or ()):
@@ -172,34 +174,38 @@ def _end_runners(copy: Path) -> None:
                 process.kill()
 
 
-def main(what: str = "check", *more: str) -> int:
-    if what == "drawn":
-        all_mutants = list(possible())
-        chosen = random.Random(int(more[1]) if more[1:] else 1).sample(
-            all_mutants, min(int(more[0]), len(all_mutants))
+def main(command: str = "check", *arguments: str) -> int:
+    if command == "drawn":
+        all_mutants = list(generate_mutants())
+        chosen = random.Random(int(arguments[1]) if arguments[1:] else 1).sample(
+            all_mutants, min(int(arguments[0]), len(all_mutants))
         )
         print(f"{len(chosen)} of {len(all_mutants)} changes")
     else:
-        chosen = [candidate for candidate in known() if not more or candidate.name in more]
-    if what == "check":
-        print(f"{len(chosen)} known failures fit, {len(list(possible()))} changes can be drawn")
+        chosen = [
+            candidate for candidate in load_known_mutants() if not arguments or candidate.name in arguments
+        ]
+    if command == "check":
+        print(f"{len(chosen)} known failures fit, {len(list(generate_mutants()))} changes can be drawn")
         return 0
     caught = 0
     with tempfile.TemporaryDirectory() as folder:
         shutil.copytree(ROOT / "src", Path(folder, "src"))
         Path(folder, "data").symlink_to(ROOT / "data")
-        marks = ("-m", "not long") if what == "drawn" else ()
+        marks = ("-m", "not long") if command == "drawn" else ()
         for candidate in {mutant.tests: mutant for mutant in chosen}.values():
-            if found(
-                replace(candidate, text=(ROOT / ROOM / candidate.file).read_text()), Path(folder), marks
+            if run_tests(
+                replace(candidate, text=(ROOT / PACKAGE_DIR / candidate.file).read_text()),
+                Path(folder),
+                marks,
             ):
                 sys.exit(f"{', '.join(candidate.tests)}: red without any defect")
         for mutant in chosen:
-            outcome = found(mutant, Path(folder), marks)
+            outcome = run_tests(mutant, Path(folder), marks)
             caught += bool(outcome)
             print(f"{outcome or 'NOT FOUND':9} {mutant.name}", flush=True)
     print(f"{caught} of {len(chosen)} found")
-    return int(what == "known" and caught < len(chosen))
+    return int(command == "known" and caught < len(chosen))
 
 
 if __name__ == "__main__":

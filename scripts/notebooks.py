@@ -6,7 +6,7 @@
     python scripts/notebooks.py check          # exit with 1 if a notebook differs from its source
     python scripts/notebooks.py check --run    # also execute and compare the outputs
 
-The py:percent files are the source of truth. Cells tagged `varies` are nondeterministic. One recorded output is
+The py:percent files are the source of truth. Cells tagged `is_nondeterministic` are nondeterministic. One recorded output is
 stored for readers and is never compared. Recording executes a notebook twice and saves the second run, whose
 panels show the outcome. Widget views and state are dropped, but a panel's plain HTML is saved.
 
@@ -30,12 +30,12 @@ NOTEBOOKS = ROOT / "notebooks"
 SOURCE = NOTEBOOKS / "source"
 VARIES = "varies"
 WIDGET_VIEW = "application/vnd.jupyter.widget-view+json"
-SECONDS = 600
+CELL_TIMEOUT_S = 600
 
 Notebook = Any
 
 
-def names() -> list[str]:
+def list_names() -> list[str]:
     """Return the sorted names of all notebooks."""
     return sorted(path.stem for path in SOURCE.glob("*.py"))
 
@@ -61,7 +61,7 @@ def from_source(name: str) -> Notebook:
     return notebook
 
 
-def committed(name: str) -> Notebook | None:
+def read_committed(name: str) -> Notebook | None:
     """Return the committed notebook, or None if there is none."""
     import nbformat
 
@@ -77,7 +77,9 @@ def write(name: str, notebook: Notebook) -> None:
     nbformat.write(notebook, NOTEBOOKS / f"{name}.ipynb")
 
 
-def execute(notebook: Notebook, folder: Path, seconds: int = SECONDS, *, state: bool = False) -> Notebook:
+def execute(
+    notebook: Notebook, folder: Path, seconds: int = CELL_TIMEOUT_S, *, state: bool = False
+) -> Notebook:
     """Execute a notebook in `folder` and return it with its raw outputs.
 
     With `state`, the state of all widgets is kept in its metadata (for a test that looks for what must not be
@@ -102,59 +104,59 @@ def execute(notebook: Notebook, folder: Path, seconds: int = SECONDS, *, state: 
     return notebook
 
 
-def stripped(notebook: Notebook) -> Notebook:
+def strip_transient_output(notebook: Notebook) -> Notebook:
     """Remove widgets, progress bars and stderr from a notebook, in place."""
     notebook.metadata.pop("widgets", None)
     for cell in notebook.cells:
         cell.metadata = {"tags": cell.metadata["tags"]} if cell.metadata.get("tags") else {}
         if cell.cell_type == "code":
-            cell.outputs = list(_kept(cell.outputs))
+            cell.outputs = list(_filter_outputs(cell.outputs))
     return notebook
 
 
-def _kept(outputs: Iterable[Any]) -> Iterator[Any]:
+def _filter_outputs(outputs: Iterable[Any]) -> Iterator[Any]:
     for output in outputs:
         if output.output_type == "stream" and output.name == "stderr":
             continue
         if "data" in output:
             output.data.pop(WIDGET_VIEW, None)
-            if not any(_text(value).strip() for value in output.data.values()):
+            if not any(_to_text(value).strip() for value in output.data.values()):
                 continue  # a finished progress bar
             output.metadata = {}
         yield output
 
 
-def varies(cell: Any) -> bool:
+def is_nondeterministic(cell: Any) -> bool:
     return VARIES in cell.metadata.get("tags", [])
 
 
-def with_record(notebook: Notebook, old: Notebook | None) -> Notebook:
+def restore_recorded_outputs(notebook: Notebook, old: Notebook | None) -> Notebook:
     """Replace the outputs of nondeterministic cells with those in `old`."""
     old_cells = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
     for cell in notebook.cells:
-        if cell.cell_type == "code" and varies(cell) and cell.source in old_cells:
+        if cell.cell_type == "code" and is_nondeterministic(cell) and cell.source in old_cells:
             cell.outputs = old_cells[cell.source].outputs
     return notebook
 
 
-def differences(kept: Notebook, now: Notebook) -> list[str]:
+def diff_notebooks(stored: Notebook, current: Notebook) -> list[str]:
     """Describe the differences between two notebooks' cells and outputs."""
-    if len(kept.cells) != len(now.cells):
-        return [f"{len(kept.cells)} cells are kept, the source has {len(now.cells)}"]
+    if len(stored.cells) != len(current.cells):
+        return [f"{len(stored.cells)} cells are kept, the source has {len(current.cells)}"]
     problems = []
-    for old, new in zip(kept.cells, now.cells, strict=True):
+    for old, new in zip(stored.cells, current.cells, strict=True):
         if (old.cell_type, old.source, old.metadata.get("tags", [])) != (
             new.cell_type,
             new.source,
             new.metadata.get("tags", []),
         ):
             problems.append(f"{new.id}: the source is another one")
-        elif old.cell_type == "code" and not varies(new):
-            problems += [f"{new.id}: {text}" for text in _output_differences(old.outputs, new.outputs)]
+        elif old.cell_type == "code" and not is_nondeterministic(new):
+            problems += [f"{new.id}: {text}" for text in _diff_outputs(old.outputs, new.outputs)]
     return problems
 
 
-def _output_differences(old: list[Any], new: list[Any]) -> Iterator[str]:
+def _diff_outputs(old: list[Any], new: list[Any]) -> Iterator[str]:
     if [o.output_type for o in old] != [o.output_type for o in new]:
         yield f"outputs {[o.output_type for o in old]} became {[o.output_type for o in new]}"
         return
@@ -167,34 +169,36 @@ def _output_differences(old: list[Any], new: list[Any]) -> Iterator[str]:
             yield f"shows {sorted(current)}, kept {sorted(stored)}"
             continue
         for kind in stored:
-            old_text, old_pictures = without_pictures(_text(stored[kind]))
-            new_text, new_pictures = without_pictures(_text(current[kind]))
+            old_text, old_pictures = split_images(_to_text(stored[kind]))
+            new_text, new_pictures = split_images(_to_text(current[kind]))
             if old_text.strip() != new_text.strip():
-                yield f"{kind} came out another way{_where(old_text, new_text)}"
+                yield f"{kind} came out another way{_describe_first_difference(old_text, new_text)}"
             if len(old_pictures) != len(new_pictures):
                 yield f"{kind} has {len(new_pictures)} pictures, kept {len(old_pictures)}"
-            elif any(a != b and same_maker(a, b) for a, b in zip(old_pictures, new_pictures, strict=True)):
+            elif any(
+                a != b and has_same_renderer(a, b) for a, b in zip(old_pictures, new_pictures, strict=True)
+            ):
                 yield f"{kind}: a picture came out another way"
 
 
-def _text(value: Any) -> str:
+def _to_text(value: Any) -> str:
     if isinstance(value, str):
         return value
     return "".join(value) if isinstance(value, list) else repr(value)
 
 
-def _where(old: Any, new: Any) -> str:
-    pairs = zip(_text(old).splitlines(), _text(new).splitlines(), strict=False)
+def _describe_first_difference(old: Any, new: Any) -> str:
+    pairs = zip(_to_text(old).splitlines(), _to_text(new).splitlines(), strict=False)
     return next((f": {b.strip()!r}, kept {a.strip()!r}" for a, b in pairs if a != b), ": its length")
 
 
-def without_pictures(html: str) -> tuple[str, list[str]]:
+def split_images(html: str) -> tuple[str, list[str]]:
     """Return the HTML without its inline PNG data, and the removed images."""
     pattern = r"(?<=data:image/png;base64,)[A-Za-z0-9+/=]+"
     return re.sub(pattern, "", html), re.findall(pattern, html)
 
 
-def same_maker(*pictures: str) -> bool:
+def has_same_renderer(*pictures: str) -> bool:
     """Return whether one matplotlib version rendered all images. Only then can their bytes be compared."""
     versions = {re.search(rb"Software\x00([^\x00]*?),", base64.b64decode(picture)) for picture in pictures}
     return len({version and version.group(1) for version in versions}) == 1
@@ -208,14 +212,14 @@ def run(name: str, folder: Path | None = None, times: int = 1) -> Notebook:
     working_dir = folder / "notebooks"
     working_dir.mkdir(parents=True, exist_ok=True)
     for _ in range(times):
-        notebook = stripped(execute(from_source(name), working_dir))
+        notebook = strip_transient_output(execute(from_source(name), working_dir))
     return notebook
 
 
 def build(name: str) -> None:
     """Rebuild a notebook from its source. Unchanged cells keep their outputs."""
     notebook = from_source(name)
-    old = committed(name)
+    old = read_committed(name)
     old_cells = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
     if old:
         notebook.metadata = old.metadata
@@ -239,19 +243,24 @@ def main(arguments: list[str] | None = None) -> int:
     os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
     os.environ.setdefault("MESHLAB_APPROVE", "embedded")
     outdated_count = 0
-    for name in options.names or names():
+    for name in options.names or list_names():
         problems: list[str] = []
         if options.what == "build":
             build(name)
         elif options.what == "run":
-            write(name, run(name, times=2) if options.record else with_record(run(name), committed(name)))
+            write(
+                name,
+                run(name, times=2)
+                if options.record
+                else restore_recorded_outputs(run(name), read_committed(name)),
+            )
         else:
-            stored = committed(name)
+            stored = read_committed(name)
             current = run(name) if options.run else None
             problems = ["there is no notebook yet: run `build`"] if stored is None else []
             if stored is not None:
                 problems = (
-                    differences(stored, current) if current else source_differences(stored, from_source(name))
+                    diff_notebooks(stored, current) if current else diff_sources(stored, from_source(name))
                 )
             for text in problems:
                 print(f"{name}: {text}", file=sys.stderr)
@@ -260,12 +269,12 @@ def main(arguments: list[str] | None = None) -> int:
     return 1 if outdated_count else 0
 
 
-def source_differences(kept: Notebook, source: Notebook) -> list[str]:
+def diff_sources(stored: Notebook, source: Notebook) -> list[str]:
     """Clear the outputs of both notebooks and describe the remaining differences."""
-    for cell in (*kept.cells, *source.cells):
+    for cell in (*stored.cells, *source.cells):
         if cell.cell_type == "code":
             cell.outputs = []
-    return differences(kept, source)
+    return diff_notebooks(stored, source)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from statistics import median
 
 import numpy as np
 
-from meshlab.incident.cases import NOTHING, Truth, cases_in, noted
+from meshlab.incident.cases import NO_FAULT, KnownCause, find_cases, load_case
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import staged
@@ -33,43 +33,45 @@ from meshlab.incident.record import Incident
 from meshlab.model import State, Topology
 from meshlab.parameters import Parameters
 
-WELL, TROUBLED = (200.0, 0.2), (4.0, 0.15)
+HEALTHY_PRIOR, FAULTY_PRIOR = (200.0, 0.2), (4.0, 0.15)
 """Pseudo-counts for the expected state and for each other state."""
-CERTAIN = (("machine", State.UNREACHABLE), ("boot", State.BOOTING))
+CERTAIN_STATES = (("machine", State.UNREACHABLE), ("boot", State.BOOTING))
 """A powered-off machine never responds, and a reboot always changes the boot id. Exceptions are timing errors."""
-CALM_S, STRAYS = 20_000.0, 0.5
+PRIOR_QUIET_S, PRIOR_SPURIOUS_CHANGES = 20_000.0, 0.5
 """The prior noise rate for each kind of series."""
-WHOLE_S = 15.0
+FULL_WEIGHT_S = 15.0
 """A state that is expected for less time than this counts as a fraction of an observation."""
 SPREADS = {"machine": 0.2, "boot": 0.2}
 """Narrower timing spreads, because a machine stops responding as soon as it loses power."""
-FACTS = ("member", "kubelet", "node", "boot", "management", "disk")
+DIRECTLY_REPORTED = ("member", "kubelet", "node", "boot", "management", "disk")
 """Series whose state is reported, not inferred. `RARITY_FACTOR` scales their error rate, and that of unreachability."""
-SELDOM = 0.03
+RARITY_FACTOR = 0.03
 
 
-class Counts:
+class ObservationCounts:
     """Statistics accumulated over incidents, by kind of series."""
 
     def __init__(self) -> None:
         self.pairs: Counter[tuple[str, int, int]] = Counter()
-        self.calm: Counter[str] = Counter()
-        self.strays: Counter[str] = Counter()
+        self.quiet_s: Counter[str] = Counter()
+        self.spurious_changes: Counter[str] = Counter()
         self.lags: dict[str, list[float]] = defaultdict(list)
 
-    def quiet(self, what: Seen, until: float) -> None:
-        for series_kind, intervals in zip(what.sorts, what.stretches, strict=True):
-            self.calm[series_kind] += sum(
+    def add_quiet_period(self, observations: Seen, until: float) -> None:
+        for series_kind, intervals in zip(observations.sorts, observations.stretches, strict=True):
+            self.quiet_s[series_kind] += sum(
                 min(interval.end, until) - interval.start for interval in intervals if interval.start < until
             )
-            self.strays[series_kind] += sum(
+            self.spurious_changes[series_kind] += sum(
                 interval.sign > 0 and interval.start < until for interval in intervals[1:]
             )
 
-    def add(self, what: Seen, score: Score, looks: ObservationModel) -> None:
-        self.quiet(what, score.time - 2.0)
+    def add(self, observations: Seen, score: Score, model: ObservationModel) -> None:
+        self.add_quiet_period(observations, score.time - 2.0)
         prediction = score.foretold
-        for row, (series_kind, intervals) in enumerate(zip(what.sorts, what.stretches, strict=True)):
+        for row, (series_kind, intervals) in enumerate(
+            zip(observations.sorts, observations.stretches, strict=True)
+        ):
             series = prediction.expected[prediction.rows.index(row)] if row in prediction.rows else None
             seconds: Counter[tuple[int, int]] = Counter()
             for interval in intervals if not intervals[0].sign else ():
@@ -82,61 +84,69 @@ class Counts:
                     seconds[int(shares.argmax()), interval.sign] += float(shares.max() > 0.7)
             for (expected, state), duration_s in seconds.items():
                 total_s = sum(pair_s for (other, _), pair_s in seconds.items() if other == expected)
-                if (series_kind, SIGNS[series_kind][expected]) not in CERTAIN or state == expected:
-                    self.pairs[series_kind, expected, state] += duration_s / max(total_s, WHOLE_S)
+                if (series_kind, SIGNS[series_kind][expected]) not in CERTAIN_STATES or state == expected:
+                    self.pairs[series_kind, expected, state] += duration_s / max(total_s, FULL_WEIGHT_S)
             first = next((interval.start for interval in intervals[1:] if interval.sign), None)
             if series is not None and first is not None and (series[:, 0] < 0.5).any():
-                due = prediction.instants[(series[:, 0] < 0.5).argmax()] - looks[f"{series_kind}.lag"]
+                due = prediction.instants[(series[:, 0] < 0.5).argmax()] - model[f"{series_kind}.lag"]
                 self.lags[series_kind].append(first - score.time - due)
 
-    def rows(self) -> Iterator[tuple[str, float, str]]:
+    def iter_rows(self) -> Iterator[tuple[str, float, str]]:
         for series_kind, states in SIGNS.items():
             lags = self.lags[series_kind]
-            quiet_s = self.calm[series_kind]
+            quiet_s = self.quiet_s[series_kind]
             yield f"{series_kind}.spread", SPREADS.get(series_kind, 0.45), "[E]"
-            yield f"{series_kind}.lag", max(0.0, median([0.5, *lags])), _source(len(lags), "lanes")
+            yield f"{series_kind}.lag", max(0.0, median([0.5, *lags])), _format_source(len(lags), "lanes")
             yield (
                 f"{series_kind}.stray",
-                (STRAYS * (SELDOM if series_kind in FACTS else 1) + self.strays[series_kind])
-                / (CALM_S + quiet_s),
-                _source(quiet_s, "s"),
+                (
+                    PRIOR_SPURIOUS_CHANGES * (RARITY_FACTOR if series_kind in DIRECTLY_REPORTED else 1)
+                    + self.spurious_changes[series_kind]
+                )
+                / (PRIOR_QUIET_S + quiet_s),
+                _format_source(quiet_s, "s"),
             )
             for expected, name in enumerate(states):
                 counted = [self.pairs[series_kind, expected, state] for state in range(len(states))]
                 shares = [
-                    count + assumed(series_kind, expected, state) for state, count in enumerate(counted)
+                    count + compute_pseudo_count(series_kind, expected, state)
+                    for state, count in enumerate(counted)
                 ]
                 for state, count in zip(states, shares, strict=True):
-                    yield f"{series_kind}.{name}.{state}", count / sum(shares), _source(sum(counted), "lanes")
+                    yield (
+                        f"{series_kind}.{name}.{state}",
+                        count / sum(shares),
+                        _format_source(sum(counted), "lanes"),
+                    )
 
-    def looks(self) -> ObservationModel:
-        return ObservationModel({name: value for name, value, _ in self.rows()})
+    def build_model(self) -> ObservationModel:
+        return ObservationModel({name: value for name, value, _ in self.iter_rows()})
 
 
-def assumed(sort: str, expected: int, sign: int) -> float:
+def compute_pseudo_count(series_kind: str, expected: int, state: int) -> float:
     """Return the prior count for observing `state` when `expected` is predicted."""
-    same, other = TROUBLED if expected else WELL
-    if sign == expected:
+    same, other = FAULTY_PRIOR if expected else HEALTHY_PRIOR
+    if state == expected:
         return same
-    if (sort, SIGNS[sort][expected]) in CERTAIN:
-        return other * SELDOM**5
-    if sort == "machine" and SIGNS[sort][sign] is State.UNREACHABLE:
-        return other * SELDOM ** (3 if expected else 1)
-    if sort == "disk" and expected:  # a disk that only returns errors is still listed
+    if (series_kind, SIGNS[series_kind][expected]) in CERTAIN_STATES:
+        return other * RARITY_FACTOR**5
+    if series_kind == "machine" and SIGNS[series_kind][state] is State.UNREACHABLE:
+        return other * RARITY_FACTOR ** (3 if expected else 1)
+    if series_kind == "disk" and expected:  # a disk that only returns errors is still listed
         return same
-    if sort in FACTS:
-        return other * SELDOM ** (2 if expected else 1)
-    if not expected and (sort, SIGNS[sort][sign]) in ANSWERED:
-        return other * SELDOM
-    refuses = sort in ("etcd", "api", "vault") and SIGNS[sort][sign] is State.DOWN
+    if series_kind in DIRECTLY_REPORTED:
+        return other * RARITY_FACTOR ** (2 if expected else 1)
+    if not expected and (series_kind, SIGNS[series_kind][state]) in ANSWERED:
+        return other * RARITY_FACTOR
+    refuses = series_kind in ("etcd", "api", "vault") and SIGNS[series_kind][state] is State.DOWN
     return other / 10 if refuses else other
 
 
-def _source(count: float, of: str) -> str:
-    return f"[M] {count:.0f} {of}" if count >= 0.5 else "[E]"
+def _format_source(count: float, unit: str) -> str:
+    return f"[M] {count:.0f} {unit}" if count >= 0.5 else "[E]"
 
 
-def played(truth: Truth, topology: Topology) -> list[Candidate]:
+def find_true_candidates(truth: KnownCause, topology: Topology) -> list[Candidate]:
     """Return the candidates that match the true cause or its effect."""
     return [
         candidate
@@ -147,27 +157,31 @@ def played(truth: Truth, topology: Topology) -> list[Candidate]:
     ]
 
 
-def counted(cases: Sequence[Path], looks: ObservationModel) -> Counts:
-    counts = Counts()
+def count_observations(cases: Sequence[Path], model: ObservationModel) -> ObservationCounts:
+    counts = ObservationCounts()
     for case in cases:
         incident = Incident.load(case)
-        truths = noted(case)[0]
-        assert incident.watched is not None
+        truths = load_case(case)[0]
+        assert incident.recorded_timeline is not None
         topology = incident.topology
-        observed = without_stalls(with_parts(incident.watched), incident.topology)
+        observed = without_stalls(with_parts(incident.recorded_timeline), incident.topology)
         window = Window(0.0, observed.horizon, ())
-        observations = seen(observed, sorts_of(topology), window, looks)
-        if truths[0].kind == NOTHING:
-            counts.quiet(observations, observed.horizon)
-        elif observations.troubles and len(truths) == 1 and (true_candidates := played(truths[0], topology)):
+        observations = seen(observed, sorts_of(topology), window, model)
+        if truths[0].kind == NO_FAULT:
+            counts.add_quiet_period(observations, observed.horizon)
+        elif (
+            observations.troubles
+            and len(truths) == 1
+            and (true_candidates := find_true_candidates(truths[0], topology))
+        ):
             stage = staged(
                 topology, observed, window, observations.troubles[0].start, Parameters.embedded(), 0, {}
             )
             ranked = (
-                Search(stage, Scales(observations, looks), window, true_candidates, {}, None).found().ranked
+                Search(stage, Scales(observations, model), window, true_candidates, {}, None).found().ranked
             )
             for best in [hypothesis for hypothesis in ranked if len(hypothesis.parts) == 1][:1]:
-                counts.add(observations, best.score, looks)
+                counts.add(observations, best.score, model)
     return counts
 
 
@@ -176,13 +190,13 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("folders", type=Path, nargs="*", help="in which incidents are kept")
-    cases = cases_in(parser.parse_args().folders)
-    counts = Counts()
+    cases = find_cases(parser.parse_args().folders)
+    counts = ObservationCounts()
     for _ in range(2):  # the second pass uses the lags fitted by the first
-        counts = counted(cases, counts.looks())
+        counts = count_observations(cases, counts.build_model())
     table = csv.writer(sys.stdout, lineterminator="\n")
     table.writerow(("name", "value", "source"))
-    table.writerows((name, f"{value:.3g}", source) for name, value, source in counts.rows())
+    table.writerows((name, f"{value:.3g}", source) for name, value, source in counts.iter_rows())
 
 
 if __name__ == "__main__":

@@ -34,7 +34,7 @@ def compile_into(target: Path) -> None:
         raise SystemExit("protoc failed; see the messages above")
 
 
-def generated(root: Path) -> dict[str, str]:
+def read_generated(root: Path) -> dict[str, str]:
     """Return the text of each generated file by name."""
     return {path.name: path.read_text() for path in sorted(root.glob("*_pb2.py*"))}
 
@@ -46,12 +46,12 @@ def main() -> int:
     check = parser.parse_args().check
     with tempfile.TemporaryDirectory() as scratch:
         compile_into(Path(scratch))
-        fresh = generated(Path(scratch) / PACKAGE)
+        fresh = read_generated(Path(scratch) / PACKAGE)
     if check:
         stale = sorted(
             name
-            for name in fresh.keys() | generated(TARGET).keys()
-            if fresh.get(name) != generated(TARGET).get(name)
+            for name in fresh.keys() | read_generated(TARGET).keys()
+            if fresh.get(name) != read_generated(TARGET).get(name)
         )
         print("up to date" if not stale else f"out of date, run scripts/protoc.py: {', '.join(stale)}")
         return 1 if stale else 0

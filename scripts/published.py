@@ -11,32 +11,32 @@ import random
 from collections.abc import Iterator
 from itertools import chain
 
-from literature.elections import Study, elections
-from literature.partitions import PARTITIONS, RULES, outcome
+from literature.elections import ElectionStudy, simulate_elections
+from literature.partitions import PARTITIONS, RULES, simulate_partition
 
-from meshlab.validation.statistics import share
+from meshlab.validation.statistics import estimate_proportion
 
 SEEDS = 10
 
 
-def split_votes(count: int) -> Iterator[str]:
+def compare_split_votes(count: int) -> Iterator[str]:
     """Yield rows for the split-vote rate, with four of five members alive and a timeout range of 100 ms."""
     for latency, published in ((0.001, 0.06), (0.01, 5.2), (0.02, 18.1)):
-        results = elections(Study((0.1, 0.2), (latency, latency)), count)
-        split = share(sum(election.terms > 1 for election in results), count)
+        results = simulate_elections(ElectionStudy((0.1, 0.2), (latency, latency)), count)
+        split = estimate_proportion(sum(election.terms > 1 for election in results), count)
         yield (
             f"| split votes, {1000 * latency:g} ms one way | {published} % "
             f"| {100 * split.share:.2f} % [{100 * split.low:.2f}, {100 * split.high:.2f}] |"
         )
 
 
-def far_apart(count: int) -> Iterator[str]:
+def compare_wan_elections(count: int) -> Iterator[str]:
     """Yield rows for the time from the last heartbeat to a new leader, with members 30 to 40 ms apart."""
     import numpy as np
 
     for failed, mean, bound_s in ((1, 475, 1.5), (2, 650, 3.0)):
-        study = Study((0.3, 0.6), (0.03, 0.04), failed=failed - 1)
-        durations = np.array([election.after for election in elections(study, count)])
+        study = ElectionStudy((0.3, 0.6), (0.03, 0.04), failed=failed - 1)
+        durations = np.array([election.after for election in simulate_elections(study, count)])
         margin = 1.96 * durations.std() / count**0.5
         yield (
             f"| new leader far apart, {failed} of 5 failed | mean about {mean} ms, 99.9 % within {bound_s:g} s "
@@ -46,7 +46,7 @@ def far_apart(count: int) -> Iterator[str]:
         )
 
 
-def side_by_side(count: int) -> Iterator[str]:
+def compare_lan_elections(count: int) -> Iterator[str]:
     """Yield rows for five servers on a LAN, whose leader dies at a random point between two heartbeats.
 
     Heartbeats are half a timeout apart. The source gives a vote's disk write time only as a mean that includes
@@ -61,9 +61,9 @@ def side_by_side(count: int) -> Iterator[str]:
     ):
         summaries = []
         for write in (0.0, 0.015):
-            study = Study((low / 1000, high / 1000), (1e-4, 2e-4), (0.0, write))
+            study = ElectionStudy((low / 1000, high / 1000), (1e-4, 2e-4), (0.0, write))
             rng = random.Random(1)
-            durations = 1000 * np.array([election.after for election in elections(study, count)])
+            durations = 1000 * np.array([election.after for election in simulate_elections(study, count)])
             durations -= [rng.uniform(0, low / 2) for _ in durations]
             summaries.append(
                 f"median {np.median(durations):.0f}, mean {durations.mean():.0f}, longest {durations.max():.0f} ms"
@@ -71,7 +71,7 @@ def side_by_side(count: int) -> Iterator[str]:
         yield f"| new leader in one room, time-outs {low} to {high} ms | {published} | {' to '.join(summaries)} |"
 
 
-def rolls(count: int) -> Iterator[str]:
+def compare_rolling_replacements(count: int) -> Iterator[str]:
     """Yield rows for the longest API outage while control-plane nodes are replaced in turn, leader last."""
     import numpy as np
 
@@ -102,10 +102,12 @@ def rolls(count: int) -> Iterator[str]:
         )
 
 
-def partitions(seeds: int) -> Iterator[str]:
+def compare_partitions(seeds: int) -> Iterator[str]:
     """Yield rows for the outcome of each partial partition under each Raft variant."""
     for name, partition in PARTITIONS.items():
-        results = [{outcome(partition, rules, seed) for seed in range(seeds)} for rules in RULES.values()]
+        results = [
+            {simulate_partition(partition, rules, seed) for seed in range(seeds)} for rules in RULES.values()
+        ]
         yield f"| {name} | {' | '.join(' or '.join(sorted(outcomes)) for outcomes in results)} |"
 
 
@@ -115,11 +117,14 @@ def main() -> None:
     count = parser.parse_args().count
     print("| what | published | simulated |\n|---|---|---|", flush=True)
     for row in chain(
-        split_votes(count), far_apart(count), side_by_side(min(count, 1000)), rolls(min(count, 200))
+        compare_split_votes(count),
+        compare_wan_elections(count),
+        compare_lan_elections(min(count, 1000)),
+        compare_rolling_replacements(min(count, 200)),
     ):
         print(row, flush=True)
     print(f"\n| partition | {' | '.join(RULES)} |\n|---|---|---|---|")
-    for row in partitions(min(count, SEEDS)):
+    for row in compare_partitions(min(count, SEEDS)):
         print(row, flush=True)
 
 

@@ -23,37 +23,37 @@ from random import Random
 from typing import NamedTuple
 
 from meshlab.emulate import lifecycle
-from meshlab.incident.cases import CASE, NOTHING, Truth, note, truth_of
+from meshlab.incident.cases import CASE_FILE, NO_FAULT, KnownCause, parse_known_cause, save_unranked_case
 from meshlab.incident.watch import watch
-from meshlab.live.omni.reach import management_call
+from meshlab.live.omni.reach import create_omni_probe
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.run.drive import drive
+from meshlab.provision.run.drive import run_interactively
 from meshlab.provision.state.records import Outcome
 
-CALM_S = 6.0
-WATCHED_S = 48.0
-EVERY_S = 1.0
-WHOLE_WITHIN_S = 90.0
-QUIET = 5
-ON_ONE_CLUSTER = 15
+BASELINE_S = 6.0
+RECORDING_S = 48.0
+POLL_INTERVAL_S = 1.0
+RESTORE_TIMEOUT_S = 90.0
+FAULT_FREE_RUNS = 5
+MAX_INCIDENTS_PER_CLUSTER = 15
 
 
-class Blow(NamedTuple):
+class PlannedFault(NamedTuple):
     """A catalog fault and the ``meshlab emulate`` commands that inject it. With `heals`, it ends mid-recording."""
 
-    truth: Truth
+    truth: KnownCause
     commands: tuple[str, ...]
     heals: bool = False
 
 
-def blow(truth: str, *commands: str, heals: bool = False) -> Blow:
-    return Blow(truth_of(truth), commands, heals)
+def plan_fault(truth: str, *commands: str, heals: bool = False) -> PlannedFault:
+    return PlannedFault(parse_known_cause(truth), commands, heals)
 
 
-def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
+def plan_single_faults(topology: Topology, rng: Random) -> Iterator[PlannedFault]:
     """Yield each fault once, with random targets."""
     cloud, racks = (site.name for site in topology.sites if topology.machines_in(site.name))
     chains = [workload for workload in topology.workloads if workload.role != "vault"]
@@ -122,53 +122,54 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("unclean-shutdown=ethereum", "say unclean-shutdown {geth}", "restart ethereum --machine {geth}"),
         ("missed-fork=ethereum", "say missed-fork {geth}", "kill ethereum --machine {geth}"),
     ):
-        chain = chance.choice(chains)
+        chain = rng.choice(chains)
         names = {
-            "m": chance.choice(masters),
+            "m": rng.choice(masters),
             "joined": masters[-1],
-            "w": chance.choice(workers),
-            "any": chance.choice(masters + workers),
+            "w": rng.choice(workers),
+            "any": rng.choice(masters + workers),
             "chain": chain.name,
             "on": chain.machines[0],
-            "quick": chance.choice([workload.name for workload in chains if workload.role != "ethereum"]),
+            "quick": rng.choice([workload.name for workload in chains if workload.role != "ethereum"]),
             "geth": next(workload.machines[0] for workload in chains if workload.role == "ethereum"),
             "cloud": cloud,
             "racks": racks,
         }
         resolved = [command.format(**names) for command in commands]
         heals = resolved[0].split()[0] in ("kill", "pause", "stall-disk", "fill", "delay")
-        yield blow(truth.format(**names), *resolved, heals=heals and chance.random() < 0.4)
+        yield plan_fault(truth.format(**names), *resolved, heals=heals and rng.random() < 0.4)
 
 
-def pairs(topology: Topology, chance: Random) -> Iterator[tuple[Blow, Blow]]:
+def plan_fault_pairs(topology: Topology, rng: Random) -> Iterator[tuple[PlannedFault, PlannedFault]]:
     """Yield pairs of independent faults."""
-    master, other_master = (machine.name for machine in chance.sample(topology.control_plane, 2))
-    first, second = chance.sample(
-        [workload for workload in topology.workloads if workload.role != "vault"], 2
-    )
+    master, other_master = (machine.name for machine in rng.sample(topology.control_plane, 2))
+    first, second = rng.sample([workload for workload in topology.workloads if workload.role != "vault"], 2)
     worker = first.machines[0]
 
-    def plan_loss(name: str) -> Blow:
-        return blow(f"machine-lost={name}", f"kill {name}")
+    def plan_loss(name: str) -> PlannedFault:
+        return plan_fault(f"machine-lost={name}", f"kill {name}")
 
     yield plan_loss(master), plan_loss(other_master)
     yield plan_loss(worker), plan_loss(other_master)
-    yield blow(f"ended={master}", f"kill etcd --machine {master}"), blow("provider-away=omni", "kill omni")
     yield (
-        blow(f"kubelet-away={worker}", f"kill kubelet --machine {worker}"),
-        blow(f"ended={other_master}", f"restart vault --machine {other_master}"),
+        plan_fault(f"ended={master}", f"kill etcd --machine {master}"),
+        plan_fault("provider-away=omni", "kill omni"),
     )
     yield (
-        blow(f"process-lost={second.name}", f"kill {second.name} --machine {second.machines[0]}"),
+        plan_fault(f"kubelet-away={worker}", f"kill kubelet --machine {worker}"),
+        plan_fault(f"ended={other_master}", f"restart vault --machine {other_master}"),
+    )
+    yield (
+        plan_fault(f"process-lost={second.name}", f"kill {second.name} --machine {second.machines[0]}"),
         plan_loss(master),
     )
 
 
-def incidents(topology: Topology, seed: int) -> dict[str, Sequence[Blow]]:
+def plan_incidents(topology: Topology, seed: int) -> dict[str, Sequence[PlannedFault]]:
     """Return each incident's faults, by incident name."""
     rng = Random(seed)
-    fault_sets: list[Sequence[Blow]] = [(fault,) for fault in singles(topology, rng)]
-    fault_sets += [*pairs(topology, rng), *[()] * QUIET]
+    fault_sets: list[Sequence[PlannedFault]] = [(fault,) for fault in plan_single_faults(topology, rng)]
+    fault_sets += [*plan_fault_pairs(topology, rng), *[()] * FAULT_FREE_RUNS]
     rng.shuffle(fault_sets)
     return {
         f"{seed}-{number:02}-{'-and-'.join(fault.truth.kind for fault in faults) or 'quiet'}": faults
@@ -176,13 +177,16 @@ def incidents(topology: Topology, seed: int) -> dict[str, Sequence[Blow]]:
     }
 
 
-def whole(topology: Topology, target: Target) -> bool:
+def restore_cluster(topology: Topology, target: Target) -> bool:
     """Apply the spec and return whether it succeeded. Retry, since restarted nodes may not respond yet."""
-    deadline = time.monotonic() + WHOLE_WITHIN_S
+    deadline = time.monotonic() + RESTORE_TIMEOUT_S
     while time.monotonic() < deadline:
         try:
             plan = plan_bringup(topology, target)
-            if drive(plan, topology, target, lambda words: words, lambda _: None).outcome is Outcome.DONE:
+            if (
+                run_interactively(plan, topology, target, lambda words: words, lambda _: None).outcome
+                is Outcome.DONE
+            ):
                 return True
         except MeshlabError as error:
             print(f"not yet: {error}", file=sys.stderr)
@@ -196,7 +200,7 @@ def emulate(target: Target, command: str) -> None:
     subprocess.run(argv, check=True, env=environment, stdout=subprocess.DEVNULL)
 
 
-def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: Path) -> None:
+def record(topology: Topology, target: Target, faults: Sequence[PlannedFault], folder: Path) -> None:
     """Record the cluster while injecting faults. Label the incident only if every command succeeded."""
     rng = Random(folder.name)
     injected = threading.Event()
@@ -216,11 +220,11 @@ def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: P
         topology,
         target,
         folder,
-        seconds=WATCHED_S,
-        interval_s=EVERY_S,
-        omni=management_call(target),
-        calm_s=CALM_S,
-        progress=lambda now, *_: injector.start() if now >= CALM_S and injector.ident is None else None,
+        seconds=RECORDING_S,
+        interval_s=POLL_INTERVAL_S,
+        omni=create_omni_probe(target),
+        baseline_s=BASELINE_S,
+        progress=lambda now, *_: injector.start() if now >= BASELINE_S and injector.ident is None else None,
     )
     injector.join()
     emulate(target, "heal")
@@ -228,7 +232,7 @@ def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: P
         if fault.commands[0].startswith("stop "):
             emulate(target, f"heal {fault.truth.components[0]}")
     if injected.is_set():
-        note(folder, [planned.truth for planned in faults] or [Truth(NOTHING)])
+        save_unranked_case(folder, [planned.truth for planned in faults] or [KnownCause(NO_FAULT)])
     print(f"{folder.name}: {'kept' if injected.is_set() else 'the fault was not made'}", flush=True)
 
 
@@ -247,7 +251,7 @@ def main() -> None:
     spec = data_file("reference.yaml")
     topology = load(spec)
     first, stride = map(int, options.part.split("/"))
-    selected = list(incidents(topology, options.seed).items())[first - 1 :: stride]
+    selected = list(plan_incidents(topology, options.seed).items())[first - 1 :: stride]
     selected = [
         incident
         for incident in selected
@@ -256,14 +260,20 @@ def main() -> None:
     if options.list:
         print("\n".join(name for name, _ in selected))
         return
-    pending = [(name, faults) for name, faults in selected if not (options.folder / name / CASE).exists()]
+    pending = [
+        (name, faults) for name, faults in selected if not (options.folder / name / CASE_FILE).exists()
+    ]
     while pending:
         with tempfile.TemporaryDirectory(prefix="meshlab-") as scratch:
             state = Path(scratch) / "embedded"
             before = len(pending)
             try:
                 target = lifecycle.up(spec, state=state)
-                while pending and before - len(pending) < ON_ONE_CLUSTER and whole(topology, target):
+                while (
+                    pending
+                    and before - len(pending) < MAX_INCIDENTS_PER_CLUSTER
+                    and restore_cluster(topology, target)
+                ):
                     name, faults = pending.pop(0)
                     record(topology, target, faults, options.folder / name)
             finally:

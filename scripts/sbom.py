@@ -22,15 +22,15 @@ from typing import Any, NamedTuple
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 ROOT = Path(__file__).resolve().parent.parent
-FILES = ("run", "counting")
-DEVELOPING = frozenset({"dev", "compare"})
-NAME = "meshlab.cdx.json"
+LOCK_NAMES = ("run", "counting")
+DEVELOPMENT_EXTRAS = frozenset({"dev", "compare"})
+SBOM_FILENAME = "meshlab.cdx.json"
 
-_PIN = re.compile(r"^(?P<name>[\w.-]+)==(?P<version>\S+)(?: ; (?P<marker>.*?))? \\$")
-_NAMED = re.compile(r"^(?P<name>[\w.-]+)(?:\[(?P<extras>[^\]]*)\])?")
+_PIN_PATTERN = re.compile(r"^(?P<name>[\w.-]+)==(?P<version>\S+)(?: ; (?P<marker>.*?))? \\$")
+_REQUIREMENT_PATTERN = re.compile(r"^(?P<name>[\w.-]+)(?:\[(?P<extras>[^\]]*)\])?")
 
 
-class Pin(NamedTuple):
+class LockedPackage(NamedTuple):
     """A lock file entry. `via` names the packages that depend on it."""
 
     name: str
@@ -44,47 +44,47 @@ class Pin(NamedTuple):
         return f"pkg:pypi/{self.name}@{self.version}"
 
 
-def normal(name: str) -> str:
+def normalize_name(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def pins(text: str) -> list[Pin]:
+def parse_lock(text: str) -> list[LockedPackage]:
     packages = []
     for block in re.split(r"(?m)^(?=[a-zA-Z])", text):
         head, *rest = block.splitlines() or [""]
-        if match := _PIN.match(head):
+        if match := _PIN_PATTERN.match(head):
             hashes = tuple(re.findall(r"--hash=sha256:([0-9a-f]{64})", block))
             via = re.findall(r"#\s+(?:via )?([\w.-]+)$", "\n".join(rest), re.M)
             packages.append(
-                Pin(
-                    normal(match["name"]),
+                LockedPackage(
+                    normalize_name(match["name"]),
                     match["version"],
                     match["marker"] or "",
                     hashes,
-                    frozenset(normal(v) for v in via) - {"via"},
+                    frozenset(normalize_name(v) for v in via) - {"via"},
                 )
             )
     return packages
 
 
-def requirements(project: dict[str, Any], extra: str | None) -> set[str]:
+def find_requirements(project: dict[str, Any], extra: str | None) -> set[str]:
     """Return the direct dependencies of the base (``None``) or of an extra and the extras it includes."""
     direct = project["dependencies"] if extra is None else project["optional-dependencies"][extra]
     names: set[str] = set()
     for requirement in direct:
-        match = _NAMED.match(requirement)
+        match = _REQUIREMENT_PATTERN.match(requirement)
         if match is None:
             raise ValueError(f"pyproject.toml: {requirement!r} names no package")
         if match["name"] == project["name"]:
             names.update(
-                *(requirements(project, included) for included in (match["extras"] or "").split(","))
+                *(find_requirements(project, included) for included in (match["extras"] or "").split(","))
             )
         else:
-            names.add(normal(match["name"]))
+            names.add(normalize_name(match["name"]))
     return names
 
 
-def closure(roots: Iterable[str], locked: Iterable[Pin]) -> set[str]:
+def resolve_dependencies(roots: Iterable[str], locked: Iterable[LockedPackage]) -> set[str]:
     """Return the locked packages among `roots` and their transitive dependencies."""
     locked = list(locked)
     reached = set()
@@ -97,17 +97,21 @@ def closure(roots: Iterable[str], locked: Iterable[Pin]) -> set[str]:
     return reached & {pin.name for pin in locked}
 
 
-def bill(root: Path = ROOT) -> dict[str, Any]:
+def build_sbom(root: Path = ROOT) -> dict[str, Any]:
     """Return the CycloneDX document. The output is reproducible."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
-    locked = {pin.purl: pin for file in FILES for pin in pins((root / f"locks/{file}.txt").read_text())}
-    extras = sorted(set(project["optional-dependencies"]) - DEVELOPING)
-    base = closure(requirements(project, None), locked.values())
-    packages_by_extra = {extra: closure(requirements(project, extra), locked.values()) for extra in extras}
+    locked = {
+        pin.purl: pin for file in LOCK_NAMES for pin in parse_lock((root / f"locks/{file}.txt").read_text())
+    }
+    extras = sorted(set(project["optional-dependencies"]) - DEVELOPMENT_EXTRAS)
+    base = resolve_dependencies(find_requirements(project, None), locked.values())
+    packages_by_extra = {
+        extra: resolve_dependencies(find_requirements(project, extra), locked.values()) for extra in extras
+    }
     used = [pin for pin in locked.values() if pin.name in base.union(*packages_by_extra.values())]
     used.sort(key=lambda pin: pin.purl)
     project_purl = f"pkg:pypi/{project['name']}@{project['version']}"
-    direct = requirements(project, None).union(*(requirements(project, extra) for extra in extras))
+    direct = find_requirements(project, None).union(*(find_requirements(project, extra) for extra in extras))
     depends = [{"ref": project_purl, "dependsOn": [pin.purl for pin in used if pin.name in direct]}]
     depends += [
         {"ref": pin.purl, "dependsOn": [other.purl for other in used if pin.name in other.via]}
@@ -128,16 +132,20 @@ def bill(root: Path = ROOT) -> dict[str, Any]:
                 "licenses": [{"license": {"id": project["license"]}}],
             }
         },
-        "components": [component(pin, base, packages_by_extra) for pin in used],
+        "components": [build_component(pin, base, packages_by_extra) for pin in used],
         "dependencies": depends,
     }
     digest = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps(sbom, sort_keys=True))
     return {**sbom, "serialNumber": f"urn:uuid:{digest}"}
 
 
-def component(pin: Pin, base: set[str], brought: dict[str, set[str]]) -> dict[str, Any]:
+def build_component(
+    pin: LockedPackage, base: set[str], packages_by_extra: dict[str, set[str]]
+) -> dict[str, Any]:
     """Return a package's SBOM entry, with its wheel hashes for all platforms."""
-    extras = [] if pin.name in base else [extra for extra, names in brought.items() if pin.name in names]
+    extras = (
+        [] if pin.name in base else [extra for extra, names in packages_by_extra.items() if pin.name in names]
+    )
     properties = [{"name": "meshlab:extra", "value": extra} for extra in extras]
     properties += [{"name": "meshlab:marker", "value": pin.marker}] if pin.marker else []
     wheels = [{"alg": "SHA-256", "content": digest} for digest in pin.hashes]
@@ -153,19 +161,19 @@ def component(pin: Pin, base: set[str], brought: dict[str, set[str]]) -> dict[st
     return {**entry, "properties": properties} if properties else entry
 
 
-class Bill(BuildHookInterface):
+class SbomBuildHook(BuildHookInterface):
     """Writes the SBOM to a temporary folder and registers it with the wheel build."""
 
     PLUGIN_NAME = "custom"
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self._folder = Path(tempfile.mkdtemp(prefix="meshlab-bill-"))
-        (self._folder / NAME).write_text(json.dumps(bill(Path(self.root)), indent=1) + "\n")
-        build_data["sbom_files"].append(str(self._folder / NAME))
+        (self._folder / SBOM_FILENAME).write_text(json.dumps(build_sbom(Path(self.root)), indent=1) + "\n")
+        build_data["sbom_files"].append(str(self._folder / SBOM_FILENAME))
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         shutil.rmtree(self._folder)
 
 
 if __name__ == "__main__":
-    print(json.dumps(bill(), indent=1))
+    print(json.dumps(build_sbom(), indent=1))

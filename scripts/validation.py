@@ -16,8 +16,14 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from meshlab.validation.stored import cell_name, compared, documents, goals, target
-from meshlab.validation.tables import SHARES, TITLES
+from meshlab.validation.stored import (
+    describe_experiment,
+    evaluate_targets,
+    format_target_row,
+    load_compared_results,
+    load_results,
+)
+from meshlab.validation.tables import PROPORTION_TITLES, TITLES
 
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data" / "validation"
@@ -27,20 +33,20 @@ PROSE = DATA / "prose.md"
 Document = dict[str, Any]
 
 
-def page() -> str:
+def render_page() -> str:
     """Return the page as Markdown."""
-    results = compared(DATA)
+    results = load_compared_results(DATA)
     before, _, after = PROSE.read_text().partition("<!-- tables -->\n")
-    parts = [before.rstrip(), "", "## Targets", "", *_targets(results), ""]
-    for title, selected in _chapters(results):
-        parts += [f"## {title}", "", *_table(selected), ""]
-    parts += ["## Machine and versions", "", *_machines(results.values()), "", after.strip(), ""]
+    parts = [before.rstrip(), "", "## Targets", "", *_render_targets(results), ""]
+    for title, selected in _group_sections(results):
+        parts += [f"## {title}", "", *_render_table(selected), ""]
+    parts += ["## Machine and versions", "", *_render_machines(results.values()), "", after.strip(), ""]
     return "\n".join(parts)
 
 
-def _chapters(found: dict[str, Document]) -> Iterable[tuple[str, list[Document]]]:
+def _group_sections(results: dict[str, Document]) -> Iterable[tuple[str, list[Document]]]:
     def select(test: Callable[[Document], bool]) -> list[Document]:
-        return [document for document in found.values() if test(document["setting"])]
+        return [document for document in results.values() if test(document["setting"])]
 
     yield (
         "etcd leader election",
@@ -56,29 +62,33 @@ def _chapters(found: dict[str, Document]) -> Iterable[tuple[str, list[Document]]
     yield "WireGuard peers (KubeSpan)", select(lambda setting: setting["system"] == "mesh")
 
 
-def _table(chosen: list[Document]) -> list[str]:
-    if not chosen:
+def _render_table(selected: list[Document]) -> list[str]:
+    if not selected:
         return ["Not measured yet."]
     lines = [
         "| configuration | quantity | real n | real p50 / p90 / p99, ms | simulated p50 / p90 / p99, ms "
         "| errors, % | KS | p | load |",
         "|---|---|---|---|---|---|---|---|---|",
     ]
-    for document in sorted(chosen, key=_order):
+    for document in sorted(selected, key=_build_sort_key):
         for key, title in TITLES.items():
             pair = document["comparison"].get(key)
             if pair is not None:
-                lines.append(_row(cell_name(document["setting"]), title, pair, document["machine"]["load"]))
-        for key, title in SHARES.items():
+                lines.append(
+                    _render_quantile_row(
+                        describe_experiment(document["setting"]), title, pair, document["machine"]["load"]
+                    )
+                )
+        for key, title in PROPORTION_TITLES.items():
             pair = document["comparison"].get(key)
             if pair is not None and (
                 pair["real"]["count"] or pair["simulated"] > 0.005 or key == "leader_changed"
             ):
-                lines.append(_share_row(cell_name(document["setting"]), title, pair))
+                lines.append(_render_proportion_row(describe_experiment(document["setting"]), title, pair))
     return lines
 
 
-def _order(document: Document) -> tuple[Any, ...]:
+def _build_sort_key(document: Document) -> tuple[Any, ...]:
     setting = document["setting"]
     return (
         setting["fault"],
@@ -93,30 +103,30 @@ def _order(document: Document) -> tuple[Any, ...]:
     )
 
 
-def _row(cell: str, title: str, c: Document, load: list[float]) -> str:
-    real = " / ".join(f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in c["real"])
-    simulated = " / ".join(f"{q['value']:.4g}" for q in c["simulated"])
-    errors = " / ".join(f"{v:+.1f}" for v in c["error_percent"].values())
+def _render_quantile_row(cell: str, title: str, comparison: Document, load: list[float]) -> str:
+    real = " / ".join(f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison["real"])
+    simulated = " / ".join(f"{q['value']:.4g}" for q in comparison["simulated"])
+    errors = " / ".join(f"{v:+.1f}" for v in comparison["error_percent"].values())
     load_range = f"{min(load):.0f}-{max(load):.0f}"
-    test = f"{c['ks']:.3f} | {c['p_value']:.2g}"
-    return f"| {cell} | {title} | {c['real_n']} | {real} | {simulated} | {errors} | {test} | {load_range} |"
+    test = f"{comparison['ks']:.3f} | {comparison['p_value']:.2g}"
+    return f"| {cell} | {title} | {comparison['real_n']} | {real} | {simulated} | {errors} | {test} | {load_range} |"
 
 
-def _share_row(cell: str, title: str, c: Document) -> str:
-    real = c["real"]
-    inside = "inside" if real["low"] <= c["simulated"] <= real["high"] else "outside"
+def _render_proportion_row(cell: str, title: str, comparison: Document) -> str:
+    real = comparison["real"]
+    inside = "inside" if real["low"] <= comparison["simulated"] <= real["high"] else "outside"
     shares = f"{real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}]"
-    return f"| {cell} | share: {title} | {real['of']} | {shares} | {c['simulated']:.4f} | {inside} | | | |"
+    return f"| {cell} | share: {title} | {real['of']} | {shares} | {comparison['simulated']:.4f} | {inside} | | | |"
 
 
-def _targets(found: dict[str, Document]) -> list[str]:
+def _render_targets(results: dict[str, Document]) -> list[str]:
     lines = ["| target | runs | met in | worst result |", "|---|---|---|---|"]
-    return lines + ["| " + " | ".join(target(*row)) + " |" for row in goals(found)]
+    return lines + ["| " + " | ".join(format_target_row(*row)) + " |" for row in evaluate_targets(results)]
 
 
-def _machines(found: Iterable[Document]) -> list[str]:
+def _render_machines(results: Iterable[Document]) -> list[str]:
     lines = []
-    for document in found:
+    for document in results:
         machine = document["machine"]
         programs = document["versions"]
         software = {
@@ -139,7 +149,7 @@ def simulate(names: list[str]) -> None:
     """Recompute the simulated results in place."""
     from meshlab.validation.cell import with_simulation
 
-    for name, document in documents(DATA).items():
+    for name, document in load_results(DATA).items():
         if not names or name in names:
             (DATA / f"{name}.json").write_text(json.dumps(with_simulation(document)) + "\n")
             print(name, flush=True)
@@ -153,8 +163,8 @@ def main() -> int:
     if options.do == "simulate":
         simulate(options.names)
     elif options.do == "write":
-        PAGE.write_text(page())
-    elif not PAGE.exists() or PAGE.read_text() != page():
+        PAGE.write_text(render_page())
+    elif not PAGE.exists() or PAGE.read_text() != render_page():
         print("docs/validation.md is outdated: python scripts/validation.py write")
         return 1
     return 0

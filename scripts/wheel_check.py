@@ -22,7 +22,7 @@ INIT = ["meshlab", "init", "."]
 NOTEBOOKS = sorted(file.name for file in (ROOT / "notebooks").glob("[0-9]*.ipynb"))
 PYTHON = "python"
 LIVE = "boto3, pysequoia, meshlab.live.talos.client, meshlab.live.omni.client, meshlab.live.vault"
-TRIED: dict[str, list[list[str]]] = {
+SMOKE_COMMANDS: dict[str, list[list[str]]] = {
     "base": [
         ["meshlab", "review", "reference", "--fail-on", "never"],
         ["meshlab", "init", "imported", "--from", str(ROOT / "tests/data/design.md")],
@@ -52,14 +52,14 @@ TRIED: dict[str, list[list[str]]] = {
 """The commands that exercise each extra."""
 SUGGESTED = "from meshlab.model.extras import install_command; import os; assert not os.system(install_command('dask'))"
 CHECKS = {
-    **TRIED,
-    "lab": [*TRIED["lab"], INIT, ["jupyter", "execute", f"notebooks/{NOTEBOOKS[0]}"]],
-    "git": [*TRIED["base"], [PYTHON, "-c", SUGGESTED], *TRIED["dask"]],
+    **SMOKE_COMMANDS,
+    "lab": [*SMOKE_COMMANDS["lab"], INIT, ["jupyter", "execute", f"notebooks/{NOTEBOOKS[0]}"]],
+    "git": [*SMOKE_COMMANDS["base"], [PYTHON, "-c", SUGGESTED], *SMOKE_COMMANDS["dask"]],
 }
 """`SMOKE_COMMANDS`, which the test suite also runs, plus steps that are too slow for it or need the index."""
 
 
-def tried(extra: str, wheel: Path, scratch: Path) -> bool:
+def run_check(extra: str, wheel: Path, scratch: Path) -> bool:
     """Install meshlab for one check and run its commands in an empty folder."""
     home = scratch / extra
     folder = scratch / f"{extra}-project"
@@ -104,7 +104,7 @@ def main() -> int:
         build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder]
         subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
         [wheel] = scratch.glob("meshlab-*.whl")
-        results = [tried(extra, wheel, scratch) for extra in chosen]
+        results = [run_check(extra, wheel, scratch) for extra in chosen]
     return 0 if all(results) else 1
 
 

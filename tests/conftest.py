@@ -18,18 +18,18 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import Phase, settings
 
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 from support.isolation import Isolation
-from support.needs import counted
+from support.needs import summarize_skips
 
 if TYPE_CHECKING:
-    from fakes.awslab import Loop
+    from fakes.awslab import BackgroundLoop
     from meshlab.emulate.aws.moto.backend import MotoBackend
 
 # Cache bytecode, because the tests start about a thousand Python processes.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-look_seldom()
+reduce_gc_frequency()
 # Before any test imports gRPC: its fork handlers crash or hang the child processes of in-process emulators.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 # Tests already run in parallel, so BLAS threads would only compete for CPU.
@@ -96,22 +96,22 @@ def pytest_collection_finish() -> None:
 
 
 @pytest.fixture(autouse=True)
-def ctrl_c_interrupts() -> None:
+def default_sigint_handler() -> None:
     """Restore Python's SIGINT handler, which a background start or an earlier test may have replaced."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(scope="session")
-def loop() -> Iterator[Loop]:
-    from fakes.awslab import Loop
+def loop() -> Iterator[BackgroundLoop]:
+    from fakes.awslab import BackgroundLoop
 
-    loop = Loop()
+    loop = BackgroundLoop()
     yield loop
     loop.close()
 
 
 @pytest.fixture(scope="session")
-def moto(loop: Loop) -> Iterator[MotoBackend]:
+def moto(loop: BackgroundLoop) -> Iterator[MotoBackend]:
     """A shared moto server. It takes seconds to start, and an imported fixture would start once per file."""
     from meshlab.emulate.aws.moto.backend import MotoBackend
 
@@ -149,4 +149,4 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Summarize the missing dependencies of skipped tests, just above pytest's final line."""
     reports = terminalreporter.stats.get("skipped", [])
     reasons = [report.longrepr[2] for report in reports if isinstance(report.longrepr, tuple)]
-    terminalreporter.write_line(counted(reasons))
+    terminalreporter.write_line(summarize_skips(reasons))

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 
 from fakes import fake_world
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.provision.run.runner import main
 
 if __name__ == "__main__":
-    look_seldom()
-    raise SystemExit(main(sys.argv[1:], fake_world.boundary))
+    reduce_gc_frequency()
+    raise SystemExit(main(sys.argv[1:], fake_world.crash_at_boundary))

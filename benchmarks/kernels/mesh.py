@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 @compiled
-def quickest(delay: NDArray[np.float64]) -> None:
+def floyd_warshall(delay: NDArray[np.float64]) -> None:
     """Replace direct delays between sites with shortest-path delays, in place."""
     sites = delay.shape[0]
     for via in range(sites):
@@ -36,7 +36,7 @@ def quickest(delay: NDArray[np.float64]) -> None:
 
 
 @compiled
-def histogram(
+def fill_histogram(
     order: NDArray[np.int64],
     bounds: NDArray[np.int64],
     access: NDArray[np.float64],
@@ -84,7 +84,7 @@ class Mesh:
     alive: NDArray[np.bool_]
 
     @classmethod
-    def of(
+    def from_arrays(
         cls,
         direct: NDArray[np.float64],
         site: Sequence[int] | NDArray[np.int64],
@@ -139,20 +139,20 @@ class Mesh:
     # --- between sites
 
     @cached_property
-    def between(self) -> NDArray[np.float64]:
+    def site_delays(self) -> NDArray[np.float64]:
         """Shortest-path delays between sites in seconds, or infinity if there is no path."""
         delay = self.direct.copy()
         local = np.diag(delay).copy()
         np.fill_diagonal(delay, 0.0)
         delay[~self.alive, :] = np.inf
         delay[:, ~self.alive] = np.inf
-        quickest(delay)
+        floyd_warshall(delay)
         np.fill_diagonal(delay, np.where(self.alive, local, np.inf))
         return delay
 
     @cached_property
-    def _joined(self) -> NDArray[np.bool_]:
-        return np.isfinite(self.between) & np.isfinite(self.between.T)
+    def _mutually_reachable(self) -> NDArray[np.bool_]:
+        return np.isfinite(self.site_delays) & np.isfinite(self.site_delays.T)
 
     @cached_property
     def running(self) -> NDArray[np.bool_]:
@@ -167,20 +167,21 @@ class Mesh:
             return float("inf")
         if a == b:
             return 0.0
-        return float(self.access[a] + self.between[self.site[a], self.site[b]] + self.access[b])
+        return float(self.access[a] + self.site_delays[self.site[a], self.site[b]] + self.access[b])
 
-    def tunnel(self, a: int, b: int) -> bool:
+    def has_tunnel(self, a: int, b: int) -> bool:
         """Return whether two machines are mutually reachable and not both behind NAT at different sites."""
         if not (self.running[a] and self.running[b]) or a == b:
             return False
         cross_site = self.site[a] != self.site[b]
         return bool(
-            self._joined[self.site[a], self.site[b]] and not (cross_site and self.nat[a] and self.nat[b])
+            self._mutually_reachable[self.site[a], self.site[b]]
+            and not (cross_site and self.nat[a] and self.nat[b])
         )
 
     def delays_from(self, a: int) -> NDArray[np.float64]:
         """Return the delay in seconds from machine a to every machine."""
-        delays: NDArray[np.float64] = self.access[a] + self.between[self.site[a]][self.site] + self.access
+        delays: NDArray[np.float64] = self.access[a] + self.site_delays[self.site[a]][self.site] + self.access
         delays[~self.running] = np.inf
         if not self.running[a]:
             delays[:] = np.inf
@@ -195,11 +196,11 @@ class Mesh:
         nat_counts = np.bincount(self.site[self.running & self.nat], minlength=sites)
         pairs = np.outer(running_counts, running_counts) - np.outer(nat_counts, nat_counts)
         np.fill_diagonal(pairs, running_counts * (running_counts - 1))
-        return int(pairs[self._joined].sum()) // 2
+        return int(pairs[self._mutually_reachable].sum()) // 2
 
-    def islands(self) -> NDArray[np.int64]:
+    def label_partitions(self) -> NDArray[np.int64]:
         """Label each site with its partition of mutually reachable sites, or -1 if it is down."""
-        reachable = self._joined | np.eye(len(self.direct), dtype=bool)
+        reachable = self._mutually_reachable | np.eye(len(self.direct), dtype=bool)
         labels = np.where(self.alive, reachable.argmax(axis=1), -1)
         return labels.astype(np.int64)
 
@@ -209,5 +210,5 @@ class Mesh:
         machines = np.flatnonzero(self.running)
         order = machines[np.argsort(self.site[machines], kind="stable")]
         bounds = np.searchsorted(self.site[order], np.arange(len(self.direct) + 1))
-        histogram(order, bounds, self.access, self.nat, self.between, width, counts)
+        fill_histogram(order, bounds, self.access, self.nat, self.site_delays, width, counts)
         return counts

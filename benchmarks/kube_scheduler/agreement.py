@@ -15,7 +15,7 @@ from random import Random
 from kube_scheduler.clusters import HOSTNAME, NAMESPACES, ZONE, node_object, random_cluster
 from kube_scheduler.servers import ControlPlane, Object, control_plane, wait_for
 from meshlab.model.scheduling import Placement, place
-from meshlab.model.scheduling.compiled import Compiled
+from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
 
 _NUMBERS = count()
@@ -52,7 +52,7 @@ class _Trial:
         self.rng = Random(seed)
         self.topology, self.specs = random_cluster(seed)
         self.workloads, self.machines = self.topology.all_workloads, self.topology.machines
-        self.state = Scheduler(Compiled(self.topology))
+        self.state = Scheduler(CompiledCluster(self.topology))
         self.paths: dict[Pod, str] = {}
 
     def run(self) -> None:
@@ -116,17 +116,17 @@ class _Trial:
         if workload.storage and state.homes[pod] != UNBOUND:
             labels = node_object(self.machines[state.homes[pod]])["metadata"]["labels"]
             key = {"local": HOSTNAME, "zonal": ZONE}.get(workload.volume)
-            spec = spec | self.volume(workload.namespace, {key: labels[key]} if key else {})
+            spec = spec | self.create_volume(workload.namespace, {key: labels[key]} if key else {})
             self.synchronise()
         path = self.create(workload.namespace, dict(workload.labels), spec)
         try:
-            node, message = wait_for(lambda: self.decision(path), f"a decision on {path}", 5)
+            node, message = wait_for(lambda: self.read_decision(path), f"a decision on {path}", 5)
         except TimeoutError:
             # kube-scheduler may not retry a preemptor for minutes if its victim's anti-affinity was the obstacle.
             self.result.exercised["resubmitted"] += 1
             self.call("DELETE", path)
             path = self.create(workload.namespace, dict(workload.labels), spec)
-            node, message = wait_for(lambda: self.decision(path), f"a decision on {path}")
+            node, message = wait_for(lambda: self.read_decision(path), f"a decision on {path}")
         self.record(measure, schedulable == bool(node), f"{workload.name}: {node or message}")
         if not node:
             self.result.exercised.update([f"not-{measure}", *state.causes(pod)])
@@ -161,7 +161,7 @@ class _Trial:
         )
         return f"{path}/{name}"
 
-    def decision(self, path: str) -> tuple[str, str] | None:
+    def read_decision(self, path: str) -> tuple[str, str] | None:
         pod = self.call("GET", path)
         if node := pod["spec"].get("nodeName"):
             return node, ""
@@ -174,7 +174,7 @@ class _Trial:
             ("", failures[0]["message"]) if failures and not pod["status"].get("nominatedNodeName") else None
         )
 
-    def volume(self, namespace: str, labels: Object) -> Object:
+    def create_volume(self, namespace: str, labels: Object) -> Object:
         """Create a bound claim whose volume needs these node labels, and return the part of a pod spec that uses it."""
         name = f"volume-{next(_NUMBERS)}"
         size = {"storage": "1Gi"}
@@ -205,6 +205,6 @@ class _Trial:
             },
         )
         spec = {"containers": [{"name": "main", "image": "pause"}], "tolerations": [taint]}
-        path = self.create("default", {}, spec | self.volume("default", labels))
+        path = self.create("default", {}, spec | self.create_volume("default", labels))
         wait_for(lambda: self.call("GET", path)["spec"].get("nodeName"), "kube-scheduler")
         self.call("DELETE", path)

@@ -7,7 +7,7 @@ from typing import Any
 
 from kube_scheduler.servers import Object
 from meshlab.model.components import Application, Machine, Site, Workload
-from meshlab.model.constraints import PodAffinity, TopologySpread, parse_taint, selector_text
+from meshlab.model.constraints import PodAffinity, TopologySpread, format_selector, parse_taint
 from meshlab.model.scheduling.requests import pod_requests
 from meshlab.model.topology import Topology
 
@@ -51,8 +51,8 @@ _EXPRESSIONS = (
 def random_cluster(seed: int) -> tuple[Topology, list[Object]]:
     """Return a cluster of 3 to 7 nodes and 4 to 8 workloads, and the pod spec of each workload."""
     rng = Random(seed)
-    machines = [_machine(rng, f"node-{seed}-{i}") for i in range(rng.randint(3, 7))]
-    workloads, specs = zip(*(_workload(rng, f"app-{i}") for i in range(rng.randint(4, 8))), strict=True)
+    machines = [_draw_machine(rng, f"node-{seed}-{i}") for i in range(rng.randint(3, 7))]
+    workloads, specs = zip(*(_draw_workload(rng, f"app-{i}") for i in range(rng.randint(4, 8))), strict=True)
     return Topology(f"seed-{seed}", (Site(name="lab"), *machines, *workloads)), list(specs)
 
 
@@ -77,7 +77,7 @@ def node_object(machine: Machine) -> Object:
     }
 
 
-def _machine(rng: Random, name: str) -> Machine:
+def _draw_machine(rng: Random, name: str) -> Machine:
     optional = {"disk": rng.choice(("ssd", "ssd", "hdd")), "rack": rng.choice("123")}
     labels = {ZONE: rng.choice("abc")} | {key: value for key, value in optional.items() if rng.random() < 0.8}
     return Machine(
@@ -97,7 +97,7 @@ def _machine(rng: Random, name: str) -> Machine:
     )
 
 
-def _container(rng: Random, name: str) -> Object:
+def _draw_container(rng: Random, name: str) -> Object:
     amounts = {
         "cpu": rng.choice(("100m", "250m", "500m", "1", "2")),
         "memory": rng.choice(("256Mi", "1G", "2Gi", "4Gi")),
@@ -110,11 +110,11 @@ def _container(rng: Random, name: str) -> Object:
     return {"name": name, "image": "pause", "resources": resources}
 
 
-def _pod_spec(rng: Random) -> Object:
+def _draw_pod_spec(rng: Random) -> Object:
     spec: Object = {
-        "containers": [_container(rng, f"main-{i}") for i in range(rng.choice((1, 1, 2)))],
+        "containers": [_draw_container(rng, f"main-{i}") for i in range(rng.choice((1, 1, 2)))],
         "initContainers": [
-            _container(rng, f"init-{i}") | ({"restartPolicy": "Always"} if rng.random() < 0.4 else {})
+            _draw_container(rng, f"init-{i}") | ({"restartPolicy": "Always"} if rng.random() < 0.4 else {})
             for i in range(rng.choice((0, 0, 0, 1, 2)))
         ],
         "priority": rng.choice((0, 0, 0, 0, 10, 1000)),
@@ -128,7 +128,7 @@ def _pod_spec(rng: Random) -> Object:
     return spec
 
 
-def _node_rules(rng: Random, spec: Object) -> Object:
+def _draw_node_rules(rng: Random, spec: Object) -> Object:
     fields: Object = {"tolerations": tuple(rng.sample(sorted(_TOLERATIONS), rng.choice((0, 0, 1, 2))))}
     spec["tolerations"] = [_TOLERATIONS[text] for text in fields["tolerations"]]
     if rng.random() < 0.15:
@@ -141,14 +141,14 @@ def _node_rules(rng: Random, spec: Object) -> Object:
             for expressions in chosen
         ]
         spec["affinity"]["nodeAffinity"] = {_REQUIRED: {"nodeSelectorTerms": terms}}
-        fields["node_affinity"] = tuple(map(selector_text, terms))
+        fields["node_affinity"] = tuple(map(format_selector, terms))
     if rng.random() < 0.2:
         fields["host_ports"] = (port := rng.choice(sorted(_PORTS)),)
         spec["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80, **_PORTS[port]}]
     return fields
 
 
-def _pod_rules(rng: Random, name: str, spec: Object) -> Object:
+def _draw_pod_rules(rng: Random, name: str, spec: Object) -> Object:
     def draw_terms(chance: float) -> list[tuple[str, Any]]:
         keys = rng.sample((HOSTNAME, ZONE, "rack"), rng.choice((1, 1, 2))) if rng.random() < chance else []
         labels = ({"app": name}, {"tier": rng.choice("xy")}, {"app": "app-0"}, {})
@@ -162,11 +162,11 @@ def _pod_rules(rng: Random, name: str, spec: Object) -> Object:
             spec["affinity"].setdefault(kind, {_REQUIRED: []})[_REQUIRED].append(
                 {"topologyKey": key, "labelSelector": selector, **scope}
             )
-            fields[field] += (PodAffinity(key, selector_text(selector), namespaces),)
+            fields[field] += (PodAffinity(key, format_selector(selector), namespaces),)
     for key, selector in draw_terms(0.3):
         term = TopologySpread(
             key,
-            selector_text(selector),
+            format_selector(selector),
             rng.choice((1, 1, 2)),
             rng.choice((1, 1, 3)),
             required=rng.random() < 0.85,
@@ -188,9 +188,9 @@ def _pod_rules(rng: Random, name: str, spec: Object) -> Object:
     return fields
 
 
-def _workload(rng: Random, name: str) -> tuple[Workload, Object]:
-    spec = _pod_spec(rng)
-    fields = _node_rules(rng, spec) | _pod_rules(rng, name, spec)
+def _draw_workload(rng: Random, name: str) -> tuple[Workload, Object]:
+    spec = _draw_pod_spec(rng)
+    fields = _draw_node_rules(rng, spec) | _draw_pod_rules(rng, name, spec)
     if rng.random() < 0.25:
         fields |= {"storage": GIB, "volume": rng.choice(("local", "zonal", "zonal", "network"))}
     requests = pod_requests(spec)

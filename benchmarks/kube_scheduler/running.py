@@ -28,8 +28,8 @@ def nodes(count: int) -> Iterator[Object]:
             "capacity": {"cpu": "16", "memory": "64Gi", "ephemeral-storage": "500Gi", "pods": "110"},
             "allocatable": {"cpu": "15950m", "memory": "63Gi", "ephemeral-storage": "450Gi", "pods": "110"},
             "conditions": [
-                *_conditions("True", "Ready"),
-                *_conditions("False", "MemoryPressure", "DiskPressure", "PIDPressure"),
+                *_make_conditions("True", "Ready"),
+                *_make_conditions("False", "MemoryPressure", "DiskPressure", "PIDPressure"),
             ],
             "nodeInfo": {"kubeletVersion": "v1.34.3", "osImage": "Talos (v1.12.6)"},
         }
@@ -50,8 +50,10 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     }
     labels = {"app": name, "pod-template-hash": _HASH}
 
-    def make_object(kind: str, own_name: str, owner: Object | None, spec: Object, status: Object) -> Object:
-        metadata: Object = {"name": own_name, "namespace": namespace, "labels": labels}
+    def make_object(
+        kind: str, object_name: str, owner: Object | None, spec: Object, status: Object
+    ) -> Object:
+        metadata: Object = {"name": object_name, "namespace": namespace, "labels": labels}
         if owner:
             reference = {"apiVersion": "apps/v1", "kind": owner["kind"], "name": owner["metadata"]["name"]}
             metadata["ownerReferences"] = [{**reference, "uid": name, "controller": True}]
@@ -66,7 +68,7 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     running = {"name": "main", "image": container["image"], "state": {"running": {"startedAt": _TIME}}}
     status = {
         "phase": "Running",
-        "conditions": _conditions("True", "Ready", "Initialized", "ContainersReady", "PodScheduled"),
+        "conditions": _make_conditions("True", "Ready", "Initialized", "ContainersReady", "PodScheduled"),
         "containerStatuses": [{**running, "ready": True}],
     }
     for number, host in enumerate(hosts):
@@ -74,7 +76,7 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
         yield make_object("Pod", f"{name}-{_HASH}-{number:05}", replica_set, pod_spec, status)
 
 
-def _conditions(status: str, *types: str) -> list[Object]:
+def _make_conditions(status: str, *types: str) -> list[Object]:
     return [
         {"type": condition_type, "status": status, "lastTransitionTime": _TIME} for condition_type in types
     ]

@@ -35,7 +35,7 @@ def find(program: str) -> str:
     return shutil.which(program, path=os.pathsep.join(filter(None, folders))) or ""
 
 
-def wait_for(probe: Callable[[], Any], what: str, timeout: float = 120.0) -> Any:
+def wait_for(probe: Callable[[], Any], description: str, timeout: float = 120.0) -> Any:
     """Poll until the probe returns a true value, and return it."""
     deadline = time.monotonic() + timeout
     pause = 0.01
@@ -44,7 +44,7 @@ def wait_for(probe: Callable[[], Any], what: str, timeout: float = 120.0) -> Any
         if result := probe():
             return result
         pause = min(pause * 1.5, 0.5)
-    raise TimeoutError(f"timed out waiting for {what}")
+    raise TimeoutError(f"timed out waiting for {description}")
 
 
 class ControlPlane:
@@ -54,8 +54,8 @@ class ControlPlane:
     kubeconfigs: dict[str, str]
     """The kubeconfig of ``admin``, and of ``reader``, who has no permissions until `grant` is called."""
 
-    def __init__(self, port: int, authority: str, token: str) -> None:
-        context = ssl.create_default_context(cadata=authority)
+    def __init__(self, port: int, ca_pem: str, token: str) -> None:
+        context = ssl.create_default_context(cadata=ca_pem)
         self.connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=120)
         self._token = token
 
@@ -126,7 +126,7 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             stack.callback(process.kill)
             return process.pid
 
-        ca = pki.new_authority("ecdsa", common_name="benchmark")
+        ca = pki.create_ca("ecdsa", common_name="benchmark")
         token = secrets.token_hex()
         port = free_port()
         serving = pki.issue(ca, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
@@ -180,7 +180,7 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             "certificate-authority": write("ca.crt", ca.certificate),
         }
         plane.kubeconfigs = {
-            user: write(user, _kubeconfig(server, user_token)) for user, user_token in tokens.items()
+            user: write(user, _render_kubeconfig(server, user_token)) for user, user_token in tokens.items()
         }
         if scheduler:
             pid = start(
@@ -195,7 +195,7 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
         yield plane
 
 
-def _kubeconfig(server: Object, token: str) -> str:
+def _render_kubeconfig(server: Object, token: str) -> str:
     config = {
         "clusters": [{"name": "lab", "cluster": server}],
         "users": [{"name": "lab", "user": {"token": token}}],

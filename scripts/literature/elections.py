@@ -10,9 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.timed.environment import World
-from meshlab.simulate.raft.timed.host import Host
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
+from meshlab.simulate.raft.timed.host import RaftHost
 from meshlab.simulate.raft.timed.timed import TimedGroup
 from meshlab.simulate.tracks import Track
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
 
 TICK_S = 1e-4
 """Short enough to approximate the study's continuous timeouts."""
-OLD = "m0"
-DIES_S = 1.0
-LONG_S = 600.0
+INITIAL_LEADER = "m0"
+FAILURE_TIME_S = 1.0
+HORIZON_S = 600.0
 
 
 @dataclass(frozen=True)
-class Study:
+class ElectionStudy:
     """A Raft group whose leader dies while `failed` other members are already down.
 
     `timeouts` (election), `latency` (one way) and `write` (persisting a vote) are ranges in seconds. The last
@@ -42,63 +42,65 @@ class Study:
 
 
 @dataclass(frozen=True)
-class Elected:
+class ElectionTrial:
     """The time and number of terms from the last heartbeat to a new leader."""
 
     after: float
     terms: int
 
 
-class _Over(Exception):
+class _LeaderElected(Exception):
     """Raised to stop the simulation."""
 
 
-class _Members(TimedGroup):
+class _StudyGroup(TimedGroup):
     """A group that uses the study's timeout range and stops at the first new leader."""
 
-    def __init__(self, study: Study, world: World, rng: np.random.Generator) -> None:
+    def __init__(self, study: ElectionStudy, world: RaftEnvironment, rng: np.random.Generator) -> None:
         low, high = study.timeouts
         self._width = max(1, round((high - low) / TICK_S))
-        super().__init__(world, Settings(election=round(low / TICK_S)), TICK_S, rng, leader=OLD)
+        super().__init__(
+            world, RaftSettings(election=round(low / TICK_S)), TICK_S, rng, leader=INITIAL_LEADER
+        )
 
-    def _draw(self) -> int:
+    def _draw_timeout(self) -> int:
         return self.settings.election + int(self.rng.integers(self._width))
 
-    def found(self, host: Host) -> None:
-        if host.leads and host.term > 1:
-            raise _Over
+    def on_leader_found(self, host: RaftHost) -> None:
+        if host.is_leader and host.term > 1:
+            raise _LeaderElected
 
 
-def elections(study: Study, count: int, seed: int = 1) -> list[Elected]:
+def simulate_elections(study: ElectionStudy, count: int, seed: int = 1) -> list[ElectionTrial]:
     """Simulate `count` independent leader failures."""
     import numpy as np
 
-    return [_election(study, np.random.default_rng([seed, replicate])) for replicate in range(count)]
+    return [_simulate_election(study, np.random.default_rng([seed, replicate])) for replicate in range(count)]
 
 
-def _election(study: Study, rng: np.random.Generator) -> Elected:
+def _simulate_election(study: ElectionStudy, rng: np.random.Generator) -> ElectionTrial:
     names = tuple(f"m{i}" for i in range(study.members))
     running = {name: Track(True) for name in names}
-    running[OLD].set(DIES_S, False, "died")
+    running[INITIAL_LEADER].set(FAILURE_TIME_S, False, "died")
     for name in names[1 : study.failed + 1]:
         running[name].set(0.0, False, "dead")
 
     def draw_uniform(low: float, high: float) -> float:
         return low + (high - low) * float(rng.random())
 
-    group = _Members(
+    group = _StudyGroup(
         study,
-        World(
+        RaftEnvironment(
             members=names,
             running=running,
             frozen={name: Track(False) for name in names},
             flows={(a, b): Track(True) for a in names for b in names if a != b},
-            delay=lambda a, b, time: 0.0 if a == OLD else draw_uniform(*study.latency),
+            delay=lambda a, b, time: 0.0 if a == INITIAL_LEADER else draw_uniform(*study.latency),
             fsync=lambda member: draw_uniform(*study.write),
         ),
         rng,
     )
-    with suppress(_Over):
-        group.run(LONG_S)
-    won = next(event for event in group.story.log if event.kind == "leader")
-    return Elected(won.time - DIES_S, won.term - 1)
+    with suppress(_LeaderElected):
+        group.run(HORIZON_S)
+    won = next(event for event in group.recorder.log if event.kind == "leader")
+    return ElectionTrial(won.time - FAILURE_TIME_S, won.term - 1)

@@ -11,19 +11,19 @@ from meshlab.model import State, Timeline, Topology
 from meshlab.model.parsing import read_text
 from meshlab.model.parsing.yaml_text import parse_yaml
 from meshlab.model.spec import data_file
-from meshlab.model.units import parse
+from meshlab.model.units import parse_with_unit
 from meshlab.simulate import load_scenario, simulate
 
 HISTORY = "history.yaml"
-NOT_SAID = "not said"
-FOR_GOOD = "for good"
+NOT_REPORTED = "not said"
+PERMANENT = "for good"
 REPLICATES = 20
 
-Counts = Literal["away", "not well"]
+DowntimeMetric = Literal["away", "not well"]
 
 
 @dataclass(frozen=True)
-class Lasted:
+class ReportedEffect:
     """An effect of an incident and its reported duration.
 
     Parameters
@@ -38,19 +38,23 @@ class Lasted:
         Why the model disagrees, if it does.
     """
 
-    what: str
+    description: str
     part: str
-    counts: Counts
+    counts: DowntimeMetric
     least: float | None
     most: float | None
     known: str = ""
     because: str = ""
 
-    def seconds(self, timeline: Timeline) -> float:
+    def measure_duration_s(self, timeline: Timeline) -> float:
         """Return the effect's duration in a simulated timeline."""
         if self.counts == "away":
             return timeline.downtime(self.part)
-        return sum(interval.length for interval in timeline.of(self.part) if interval.state is not State.UP)
+        return sum(
+            interval.length
+            for interval in timeline.get_intervals(self.part)
+            if interval.state is not State.UP
+        )
 
     def agrees(self, low: float, high: float) -> bool | None:
         """Return whether a predicted range overlaps the reported range, or None if none was reported."""
@@ -60,59 +64,61 @@ class Lasted:
 
 
 @dataclass(frozen=True)
-class Published:
+class PublishedIncident:
     """An incident report. Its scenario file has the same name."""
 
     name: str
-    who: str
+    reporter: str
     date: str
     happened: str
     source: str
-    held: tuple[Lasted, ...]
+    effects: tuple[ReportedEffect, ...]
 
 
-def published() -> tuple[Published, ...]:
+def load_incidents() -> tuple[PublishedIncident, ...]:
     """Return all incidents, sorted by name."""
     file = data_file("published") / HISTORY
     entries = parse_yaml(read_text(file), str(file))
-    return tuple(_published(name, entries[name]) for name in sorted(entries))
+    return tuple(_parse_incident(name, entries[name]) for name in sorted(entries))
 
 
-def predicted(incident: Published, topology: Topology, seed: int = 0) -> tuple[tuple[float, float], ...]:
+def predict_durations(
+    incident: PublishedIncident, topology: Topology, seed: int = 0
+) -> tuple[tuple[float, float], ...]:
     """Return each effect's minimum and maximum simulated duration in seconds."""
     scenario = load_scenario(data_file("published") / f"{incident.name}.yaml", topology)
     histories = simulate(topology, scenario, replicates=REPLICATES, seed=seed).timelines
-    durations = ([effect.seconds(history) for history in histories] for effect in incident.held)
+    durations = ([effect.measure_duration_s(history) for history in histories] for effect in incident.effects)
     return tuple((min(seconds), max(seconds)) for seconds in durations)
 
 
-def _published(name: str, told: dict[str, Any]) -> Published:
-    return Published(
+def _parse_incident(name: str, entry: dict[str, Any]) -> PublishedIncident:
+    return PublishedIncident(
         name,
-        told["who"],
-        str(told["date"]),
-        told["happened"],
-        told["source"],
-        tuple(_held(told["held"])),
+        entry["who"],
+        str(entry["date"]),
+        entry["happened"],
+        entry["source"],
+        tuple(_parse_effects(entry["held"])),
     )
 
 
-def _held(items: list[dict[str, Any]]) -> Iterator[Lasted]:
+def _parse_effects(items: list[dict[str, Any]]) -> Iterator[ReportedEffect]:
     for item in items:
         lasted = item["lasted"]
         least, most = lasted if isinstance(lasted, list) else (lasted, lasted)
-        yield Lasted(
+        yield ReportedEffect(
             item["what"],
             item["part"],
             item["counts"],
-            _known(least),
-            _known(most),
+            _parse_duration(least),
+            _parse_duration(most),
             item.get("known", ""),
             item.get("because", ""),
         )
 
 
-def _known(length: str) -> float | None:
-    if length == NOT_SAID:
+def _parse_duration(length: str) -> float | None:
+    if length == NOT_REPORTED:
         return None
-    return inf if length == FOR_GOOD else parse(length, "duration")
+    return inf if length == PERMANENT else parse_with_unit(length, "duration")

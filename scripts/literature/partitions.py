@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import TYPE_CHECKING, Literal
 
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.timed import TimedGroup
 from meshlab.simulate.tracks import Track
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 TICK_S = 0.1
 CUT_S = 10.0
-LONG_S = 310.0
+HORIZON_S = 310.0
 LAG_S = 0.05
 """How much earlier the lagging member loses its leader, so that it misses the last entry."""
 
@@ -29,7 +29,7 @@ Outcome = Literal["stable", "no leader", "leaders come and go"]
 
 
 @dataclass(frozen=True)
-class Partition:
+class PartialPartition:
     """Single-character members, their initial leader and the surviving links. `behind` lacks the last entry."""
 
     members: str
@@ -40,40 +40,40 @@ class Partition:
 
 
 PARTITIONS = {
-    "two members see one voter each": Partition("12345", "3", ("12", "13", "23", "24", "35")),
-    "the leader keeps one follower": Partition("12345", "4", ("12", "13", "23", "24"), dead="5"),
-    "quorum loss": Partition("ABCDE", "C", ("AB", "AC", "AD", "AE")),
-    "constrained election": Partition("ABCDE", "C", ("AB", "AD", "AE"), behind="A"),
-    "chained": Partition("ABC", "B", ("AB", "AC")),
+    "two members see one voter each": PartialPartition("12345", "3", ("12", "13", "23", "24", "35")),
+    "the leader keeps one follower": PartialPartition("12345", "4", ("12", "13", "23", "24"), dead="5"),
+    "quorum loss": PartialPartition("ABCDE", "C", ("AB", "AC", "AD", "AE")),
+    "constrained election": PartialPartition("ABCDE", "C", ("AB", "AD", "AE"), behind="A"),
+    "chained": PartialPartition("ABC", "B", ("AB", "AC")),
 }
 RULES = {
-    "raft paper": Settings(),
-    "with PreVote": Settings(prevote=True, refuses_while_led=True),
-    "with PreVote and CheckQuorum": Settings(prevote=True, check_quorum=True),
+    "raft paper": RaftSettings(),
+    "with PreVote": RaftSettings(prevote=True, refuses_while_led=True),
+    "with PreVote and CheckQuorum": RaftSettings(prevote=True, check_quorum=True),
 }
 """With the thesis's PreVote (9.6), members with a live leader reject candidates. etcd needs CheckQuorum for that."""
 
 
-def outcome(partition: Partition, settings: Settings, seed: int = 1) -> Outcome:
+def simulate_partition(partition: PartialPartition, settings: RaftSettings, seed: int = 1) -> Outcome:
     """Simulate five minutes of a partition and classify the last four.
 
     The result is "stable" if one leader served throughout, and "no leader" if no leader could reach a quorum.
     """
     import numpy as np
 
-    reigns, _ = _group(partition, settings, np.random.default_rng(seed)).run(LONG_S)
+    reigns, _ = _build_group(partition, settings, np.random.default_rng(seed)).run(HORIZON_S)
     late = [reign for reign in reigns if reign.end > CUT_S + 60]
-    serving = [reign for reign in late if _serves(partition, reign.leader)]
-    if len(serving) == 1 and serving[0].serving < CUT_S + 60 and serving[0].end > LONG_S:
+    serving = [reign for reign in late if _reaches_quorum(partition, reign.leader)]
+    if len(serving) == 1 and serving[0].serving < CUT_S + 60 and serving[0].end > HORIZON_S:
         return "stable"
     return "leaders come and go" if serving else "no leader"
 
 
-def _serves(partition: Partition, leader: str) -> bool:
+def _reaches_quorum(partition: PartialPartition, leader: str) -> bool:
     return 2 * (1 + sum(leader in link for link in partition.links)) > len(partition.members)
 
 
-def _group(partition: Partition, settings: Settings, rng: np.random.Generator) -> TimedGroup:
+def _build_group(partition: PartialPartition, settings: RaftSettings, rng: np.random.Generator) -> TimedGroup:
     names = tuple(partition.members)
     flows = {(a, b): Track(True) for a in names for b in names if a != b}
     for a, b in combinations(names, 2):
@@ -81,7 +81,7 @@ def _group(partition: Partition, settings: Settings, rng: np.random.Generator) -
             early = partition.leader in (a, b) and partition.behind in (a, b)
             for pair in ((a, b), (b, a)):
                 flows[pair].set(CUT_S - (LAG_S if early else 0.0), False, "cut")
-    world = World(
+    world = RaftEnvironment(
         members=names,
         running={name: Track(name not in partition.dead) for name in names},
         frozen={name: Track(False) for name in names},

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import sys
 
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 
 
 def main() -> None:
     """Run the command line."""
-    look_seldom()
+    reduce_gc_frequency()
     try:
         from meshlab.cli import main as run
 

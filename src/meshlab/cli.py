@@ -23,16 +23,16 @@ from meshlab.commands.bringup import doctor, drift, export, holding, journals, m
 from meshlab.commands.bringup import plans as bringup
 from meshlab.commands.bringup import status as cluster_status
 from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
-from meshlab.commands.failures import meant_for_a_person
+from meshlab.commands.failures import to_user_error
 from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, injecting, watching
 from meshlab.commands.incidents import evidence as saved_logs
 from meshlab.commands.incidents import group as incidents
-from meshlab.commands.output import complain, say
+from meshlab.commands.output import print_error, print_notice
 from meshlab.commands.validation import calibration, validation
 from meshlab.model.errors import MeshlabError
-from meshlab.model.extras import missing
-from meshlab.model.parsing import VARIABLE, Limits
+from meshlab.model.extras import to_missing_extra_error
+from meshlab.model.parsing import LIMITS_ENV_VAR, Limits
 
 app = typer.Typer(
     name="meshlab",
@@ -66,7 +66,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "apply": bringup.apply,
         "destroy": bringup.destroy,
         "status": cluster_status.status,
-        "pause": holding.hold,
+        "pause": holding.pause,
         "drift": drift.drift,
         "media": media.media,
         "export": export.export,
@@ -82,23 +82,23 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
 """The commands by help section, in the order in which `--help` lists them."""
 GROUPS = {"Incident": {"incident": incidents.app}, "Emulate": {"emulate": emulation.app}}
 """The command groups, which are listed last in their help sections."""
-PASSED_ON = {"allow_extra_args": True, "ignore_unknown_options": True}
+PASS_THROUGH_SETTINGS = {"allow_extra_args": True, "ignore_unknown_options": True}
 """Click settings with which `lab` forwards unknown options to JupyterLab."""
 for section, commands in COMMANDS.items():
     for name, group in GROUPS.get(section, {}).items():
         app.add_typer(group, name=name, rich_help_panel=section)
     for name, command in commands.items():
-        settings = PASSED_ON if name == "lab" else None
+        settings = PASS_THROUGH_SETTINGS if name == "lab" else None
         app.command(name, rich_help_panel=section, context_settings=settings)(command)
 emulation.app.command()(injecting.inject)
-app.command("hold", hidden=True)(holding.hold)
+app.command("hold", hidden=True)(holding.pause)
 for group in (app, incidents.app, emulation.app):
     for registered in group.registered_commands:
         registered.cls = Command
 
 
-def _version(asked: bool) -> None:
-    if asked:
+def _print_version(requested: bool) -> None:
+    if requested:
         print(f"meshlab {__version__}, Python {platform.python_version()}")
         raise typer.Exit
 
@@ -108,7 +108,7 @@ def meshlab(
     version: Annotated[
         bool,
         typer.Option(
-            "--version", is_eager=True, callback=_version, help="show the meshlab and Python versions"
+            "--version", is_eager=True, callback=_print_version, help="show the meshlab and Python versions"
         ),
     ] = False,
     limits: Annotated[
@@ -116,7 +116,7 @@ def meshlab(
         typer.Option(
             "--limits",
             metavar="size=200MB,…",
-            envvar=VARIABLE,
+            envvar=LIMITS_ENV_VAR,
             help="raise the limits on input files: size, depth, values, time",
         ),
     ] = "",
@@ -125,13 +125,13 @@ def meshlab(
 
     Start with `meshlab init`, or try `meshlab review reference` on the bundled example cluster.
     """
-    Limits().with_text(limits)
+    Limits().with_overrides(limits)
     if limits:
-        os.environ[VARIABLE] = limits  # inherited by runners and other child processes
+        os.environ[LIMITS_ENV_VAR] = limits  # inherited by runners and other child processes
 
 
 @cache
-def _command() -> Callable[..., Any]:
+def _build_root_command() -> Callable[..., Any]:
     return typer.main.get_command(app)
 
 
@@ -139,25 +139,25 @@ def main() -> None:
     """Run the command line. Invalid input produces a message and exit code 2, never a traceback."""
     ctrl_c.install()
     try:
-        status = _command()(standalone_mode=False)
+        status = _build_root_command()(standalone_mode=False)
         if status == 130:  # Typer's exit status after Ctrl-C
-            say("interrupted")
+            print_notice("interrupted")
         sys.exit(status if isinstance(status, int) else 0)
     except MeshlabError as error:
-        complain(error)
+        print_error(error)
         sys.exit(error.exit_code)
     except ModuleNotFoundError as error:
-        missing_extra = missing(error)
-        complain(missing_extra)
+        missing_extra = to_missing_extra_error(error)
+        print_error(missing_extra)
         sys.exit(missing_extra.exit_code)
     except (KeyboardInterrupt, typer.Abort):
-        say("interrupted")
+        print_notice("interrupted")
         sys.exit(130)
     except Exception as error:
         code, show = getattr(error, "exit_code", None), getattr(error, "show", None)
-        user_error = meant_for_a_person(error)
+        user_error = to_user_error(error)
         if user_error is not None:
-            complain(user_error)
+            print_error(user_error)
             sys.exit(user_error.exit_code)
         if code is None or show is None:
             raise

@@ -24,44 +24,44 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
 
-VICTIM = "master-1"
-CALM_S = 10.0
+FAILED_MACHINE = "master-1"
+BASELINE_S = 10.0
 """The time recorded before the fault is injected."""
-WATCHED_S = 60.0
+RECORDING_S = 60.0
 
-Say = Callable[[str], None]
+LogCallback = Callable[[str], None]
 
 
 @dataclass
-class Result:
+class DemoResult:
     """Whether the demo passed, with its report as text and as JSON."""
 
-    holds: bool = False
+    passed: bool = False
     text: str = ""
     summary: dict[str, Any] = field(default_factory=dict)
 
 
-class _Clock:
+class _PhaseTimer:
     """Logs the start of each phase and records its duration."""
 
-    def __init__(self, say: Say) -> None:
-        self.say = say
+    def __init__(self, log: LogCallback) -> None:
+        self.log = log
         self.seconds: dict[str, float] = {}
         self._start = time.monotonic()
 
     @contextmanager
-    def part(self, name: str, text: str) -> Iterator[None]:
+    def time_phase(self, name: str, text: str) -> Iterator[None]:
         start = time.monotonic()
-        self.say(f"[{start - self._start:5.1f} s] {text}")
+        self.log(f"[{start - self._start:5.1f} s] {text}")
         yield
         self.seconds[name] = round(time.monotonic() - start, 1)
 
     @property
-    def total(self) -> float:
+    def total_s(self) -> float:
         return round(time.monotonic() - self._start, 1)
 
 
-def run(output: Path, say: Say, status: Say | None = None) -> Result:
+def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> DemoResult:
     """Run the demo on the reference cluster, and write its report, figures and summary to `output`.
 
     Leftovers from an earlier demo are removed first, even if it was killed. Only `output` remains afterwards.
@@ -71,38 +71,42 @@ def run(output: Path, say: Say, status: Say | None = None) -> Result:
     from meshlab.incident.post_mortem import post_mortem
     from meshlab.live.target import state_root
     from meshlab.provision.bringup import plan_bringup
-    from meshlab.provision.run.drive import drive
+    from meshlab.provision.run.drive import run_interactively
     from meshlab.provision.systems import verify
 
     def log_detail(text: str) -> None:
         if status is None or not text.startswith(("starting ", "powering on ")):
-            say(f"  {text}")
+            log(f"  {text}")
 
-    timer = _Clock(say)
+    timer = _PhaseTimer(log)
     spec = data_file("reference.yaml")
     output.mkdir(parents=True, exist_ok=True)
     state_dir = state_root() / "demo"
     lifecycle.down(state_dir)
-    with timer.part("model", "Reviewing the reference cluster's design"):
+    with timer.time_phase("model", "Reviewing the reference cluster's design"):
         topology = load(spec)
         findings = _review(topology, output)
     try:
-        with timer.part("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
+        with timer.time_phase("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
             target = lifecycle.up(spec, state=state_dir, progress=log_detail)
-        with timer.part("bring-up", "Bringing up the cluster"):
+        with timer.time_phase("bring-up", "Bringing up the cluster"):
             plan = plan_bringup(topology, target)
-            run_handle = drive(plan, topology, target, lambda phrase: phrase, log_detail, status=status)
-            verification = run_handle.results().get(verify.STEP, {})
-        with timer.part("incident", f"Recording the cluster for {WATCHED_S:.0f} s and powering off {VICTIM}"):
-            incident, killed_at = _break(topology, target, state_dir, output, say)
-        with timer.part("predict", "Simulating the same fault for comparison"):
+            run_handle = run_interactively(
+                plan, topology, target, lambda phrase: phrase, log_detail, status=status
+            )
+            verification = run_handle.results().get(verify.VERIFY_STEP_ID, {})
+        with timer.time_phase(
+            "incident", f"Recording the cluster for {RECORDING_S:.0f} s and powering off {FAILED_MACHINE}"
+        ):
+            incident, killed_at = _record_power_loss(topology, target, state_dir, output, log)
+        with timer.time_phase("predict", "Simulating the same fault for comparison"):
             predicted = _predict(topology, incident, killed_at)
-        with timer.part("explain", "Diagnosing the cause from the recording alone"):
+        with timer.time_phase("explain", "Diagnosing the cause from the recording alone"):
             result = post_mortem(incident, seed=0)
     finally:
-        with timer.part("down", "Removing the emulated cluster"):
+        with timer.time_phase("down", "Removing the emulated cluster"):
             lifecycle.down(state_dir)
-    return _result(output, timer, findings, verification, predicted, result)
+    return _write_results(output, timer, findings, verification, predicted, result)
 
 
 def _review(topology: Topology, output: Path) -> dict[str, int]:
@@ -116,32 +120,36 @@ def _review(topology: Topology, output: Path) -> dict[str, int]:
     return counts
 
 
-def _break(topology: Topology, target: Target, state: Path, output: Path, say: Say) -> tuple[Incident, float]:
+def _record_power_loss(
+    topology: Topology, target: Target, state_dir: Path, output: Path, log: LogCallback
+) -> tuple[Incident, float]:
     """Record the cluster while a machine loses power. Return the incident and the fault's offset in seconds."""
-    from meshlab.emulate.control import Control
+    from meshlab.emulate.control import SupervisorClient
     from meshlab.incident.watch import watch
-    from meshlab.live.omni.reach import management_call
+    from meshlab.live.omni.reach import create_omni_probe
 
     killed: list[float] = []
     waited: list[float] = []
 
-    def progress(now: float, end: float, silent: str) -> None:
-        if silent and now < CALM_S and not waited:
+    def progress(now: float, end: float, unresponsive: str) -> None:
+        if unresponsive and now < BASELINE_S and not waited:
             waited.append(now)
-            say("  waiting to inject the fault: some probes get no response; this host may be too busy")
-        if now >= CALM_S and not killed:
+            log("  waiting to inject the fault: some probes get no response; this host may be too busy")
+        if now >= BASELINE_S and not killed:
             killed.append(now)
-            say(f"  {Control.of(state).call('/fault', {'fault': 'fail', 'component': VICTIM})['text']}")
+            log(
+                f"  {SupervisorClient.load(state_dir).call('/fault', {'fault': 'fail', 'component': FAILED_MACHINE})['text']}"
+            )
 
     incident = watch(
         topology,
         target,
         output / "incident",
-        seconds=WATCHED_S,
+        seconds=RECORDING_S,
         interval_s=0.5,
         name="Demo incident",
-        omni=management_call(target),
-        calm_s=CALM_S,
+        omni=create_omni_probe(target),
+        baseline_s=BASELINE_S,
         progress=progress,
     )
     return incident, killed[0]
@@ -154,21 +162,23 @@ def _predict(topology: Topology, incident: Incident, killed_at: float) -> Replay
     from meshlab.simulate import Fault, Scenario
 
     scenario = Scenario(
-        f"{VICTIM} loses power", incident.timeline.horizon, (Fault.fail(VICTIM, at=killed_at),)
+        f"{FAILED_MACHINE} loses power",
+        incident.timeline.horizon,
+        (Fault.fail(FAILED_MACHINE, at=killed_at),),
     )
     return replay(
         topology, incident.timeline.shifted(0.0), scenario, replicates=300, parameters=Parameters.embedded()
     )
 
 
-def _result(
+def _write_results(
     output: Path,
-    clock: _Clock,
+    timer: _PhaseTimer,
     findings: dict[str, int],
     verification: Mapping[str, Any],
     predicted: Replay,
     result: PostMortem,
-) -> Result:
+) -> DemoResult:
     from meshlab.incident.report.formatting import answer_line
     from meshlab.views.incident_page import write_page
     from meshlab.views.panels.incident import IncidentPanel
@@ -178,39 +188,39 @@ def _result(
     not_run = [check["claim"] for check in verification.get("skipped", ())]
     caveat = f" ({len(not_run)} checks not run)" if not_run else ""
     best = result.explanation.best
-    identified = result.explanation.known and best.fault is not None and VICTIM in best.components
+    identified = result.explanation.known and best.fault is not None and FAILED_MACHINE in best.components
     write_report(result.report, output)
     incident = result.incident
     panel = IncidentPanel(incident.topology, result.report.observed, result.replay.predicted)
     caption = f"Recorded on the demo's emulated cluster; {answer_line(result.explanation)}."
-    write_page(panel, output / "incident.html", f"{VICTIM} loses power", caption)
+    write_page(panel, output / "incident.html", f"{FAILED_MACHINE} loses power", caption)
     names = ("report.html", "incident.html", "topology.png", "timeline.png", "summary.json")
     files = [output / name for name in names]
     summary = {
         "holds": verified and identified,
         "verified": verified,
         "not_run": not_run,
-        "killed": VICTIM,
+        "killed": FAILED_MACHINE,
         "most_likely_cause": best.to_dict(),
         "findings": findings,
         "services": {outage.service: outage.to_dict() for outage in predicted.outages},
-        "seconds": {**clock.seconds, "total": clock.total},
+        "seconds": {**timer.seconds, "total": timer.total_s},
         "files": [str(path) for path in files],
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
-        f"bring-up verified: {_yes(verified)}{caveat}; {VICTIM} identified as the cause: {_yes(identified)};"
-        f" {clock.total:.0f} s in total",
+        f"bring-up verified: {_format_yes_no(verified)}{caveat}; {FAILED_MACHINE} identified as the cause: {_format_yes_no(identified)};"
+        f" {timer.total_s:.0f} s in total",
         answer_line(result.explanation),
         "",
-        _table(predicted),
+        _format_outages(predicted),
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         f"wrote {', '.join(map(str, files))}",
     ]
-    return Result(verified and identified, "\n".join(lines), summary)
+    return DemoResult(verified and identified, "\n".join(lines), summary)
 
 
-def _table(predicted: Replay) -> str:
+def _format_outages(predicted: Replay) -> str:
     from meshlab.views.text_table import text_table as table
 
     rows = []
@@ -220,11 +230,11 @@ def _table(predicted: Replay) -> str:
             shortest, longest = outage.measured_range
             observed = f"{outage.measured:.2f} ({shortest:.2f} to {longest:.2f})"
         expected = f"{outage.expected.mid:.2f} ({outage.expected.low:.2f} to {outage.expected.high:.2f})"
-        overlap = "" if outage.inside is None else _yes(outage.inside)
+        overlap = "" if outage.inside is None else _format_yes_no(outage.inside)
         rows.append([outage.service, expected, observed, overlap, outage.note])
     columns = ["service", "predicted (90 % interval)", "observed (possible range)", "overlap", "note"]
-    return table(f"{VICTIM} without power: seconds down or stalled", columns, rows)
+    return table(f"{FAILED_MACHINE} without power: seconds down or stalled", columns, rows)
 
 
-def _yes(holds: bool) -> str:
-    return "yes" if holds else "no"
+def _format_yes_no(value: bool) -> str:
+    return "yes" if value else "no"

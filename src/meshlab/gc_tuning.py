@@ -5,13 +5,13 @@ from __future__ import annotations
 import atexit
 import gc
 
-_YOUNG_OBJECTS = 100_000
+_GC_THRESHOLD = 100_000
 """Allocations between collections. Imports create several hundred thousand long-lived objects. With Python's
 default of 700 and a final collection at exit, a command that loads kernels takes 20 % longer.
 """
 
 
-def look_seldom() -> None:
+def reduce_gc_frequency() -> None:
     """Collect garbage less often, and skip the final collection at exit."""
-    gc.set_threshold(_YOUNG_OBJECTS)
+    gc.set_threshold(_GC_THRESHOLD)
     atexit.register(gc.freeze)

@@ -7,23 +7,23 @@ from collections.abc import Callable, Hashable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
-_NONE: Any = object()
+_MISSING: Any = object()
 
 
-class Once:
+class SingleFlightCache:
     """Concurrent callers for the same key wait for the first one's result. Exceptions are not cached."""
 
     def __init__(self) -> None:
-        self._turns: dict[Hashable, threading.Lock] = {}
-        self._answers: dict[Hashable, Any] = {}
+        self._locks: dict[Hashable, threading.Lock] = {}
+        self._values: dict[Hashable, Any] = {}
 
-    def asked(self, question: Hashable, ask: Callable[[], T]) -> T:
-        with self._turns.setdefault(question, threading.Lock()):
-            value: T = self._answers.get(question, _NONE)
-            if value is _NONE:
-                value = ask()
-                self._answers[question] = value
+    def get_or_compute(self, key: Hashable, compute: Callable[[], T]) -> T:
+        with self._locks.setdefault(key, threading.Lock()):
+            value: T = self._values.get(key, _MISSING)
+            if value is _MISSING:
+                value = compute()
+                self._values[key] = value
         return value
 
-    def forget(self, question: Hashable) -> None:
-        self._answers.pop(question, None)
+    def invalidate(self, key: Hashable) -> None:
+        self._values.pop(key, None)

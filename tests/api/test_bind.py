@@ -19,20 +19,20 @@ from kubernetes.client import CoreV1Api
 
 import meshlab
 from fakes import awslab, user_clients
-from fakes.user_clients import api_client, aws_session, node, vault_pod
+from fakes.user_clients import make_api_client, make_aws_session, make_node, make_vault_pod
 from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
 from meshlab.api.live.discovery import bind_running, discover
 from meshlab.api.live.observed import observe
-from meshlab.api.live.status import status
+from meshlab.api.live.status import build_status
 from meshlab.api.scaffold import init_from_cluster
-from meshlab.live.access.ways import Ways
+from meshlab.live.access.ways import AccessRouter
 from meshlab.live.aws.errors import AwsError
-from meshlab.live.errors import NoWay
+from meshlab.live.errors import NoRouteError
 from meshlab.live.kubernetes import KubernetesError, Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
-from meshlab.live.kubernetes_streams import secured
-from meshlab.live.omni.reach import account_of
+from meshlab.live.kubernetes_streams import open_pod_tls
+from meshlab.live.omni.reach import find_account
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
@@ -40,12 +40,12 @@ from meshlab.model import InputError, LiveError
 from meshlab.model.snapshot import Health, Snapshot, system_record
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.plan.preview import summary
-from meshlab.provision.state.bound import missing_clients, require_clients
+from meshlab.provision.plan.preview import summarize_plan
+from meshlab.provision.state.bound import find_missing_clients, require_clients
 from meshlab.provision.state.connections import Connections
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 lab = awslab.lab
 make_lab = awslab.make_lab
@@ -57,15 +57,15 @@ TOKEN = "do-not-show-this-token"
 AUTOPILOT = "/v1/sys/storage/raft/autopilot/state"
 
 
-class Server(ThreadingHTTPServer):
+class FakeApiServer(ThreadingHTTPServer):
     """Canned Kubernetes and Vault responses by path; any other path is forbidden. It also serves as a proxy."""
 
     def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+        super().__init__(("127.0.0.1", 0), FakeApiHandler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests: list[tuple[str, Any]] = []
-        self.nodes = [node(machine, CLUSTER) for machine in CLUSTER.machines]
-        self.pods = [vault_pod(*entry) for entry in enumerate(CLUSTER.control_plane)]
+        self.nodes = [make_node(machine, CLUSTER) for machine in CLUSTER.machines]
+        self.pods = [make_vault_pod(*entry) for entry in enumerate(CLUSTER.control_plane)]
         self.voters = {
             f"id-{n}": {"address": f"secrets-{n}.internal:8201", "healthy": True} for n in range(3)
         }
@@ -79,11 +79,11 @@ class Server(ThreadingHTTPServer):
             "/v1/sys/leader": {"leader_address": "https://secrets-1.internal:8200"},
             AUTOPILOT: {"data": {"leader": "id-1", "voters": list(self.voters), "servers": self.voters}},
         }
-        self.clients = {"kubernetes": api_client(self.url), "vault": hvac.Client(self.url, token=TOKEN)}
+        self.clients = {"kubernetes": make_api_client(self.url), "vault": hvac.Client(self.url, token=TOKEN)}
 
 
-class Handler(BaseHTTPRequestHandler):
-    server: Server
+class FakeApiHandler(BaseHTTPRequestHandler):
+    server: FakeApiServer
 
     def do_GET(self) -> None:
         self.server.requests.append((self.path, self.headers))
@@ -103,18 +103,18 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def server(state: Path) -> Iterator[Server]:
-    with Server() as fake_server:
+def server(state: Path) -> Iterator[FakeApiServer]:
+    with FakeApiServer() as fake_server:
         threading.Thread(target=fake_server.serve_forever, args=(0.01,), daemon=True).start()
         yield fake_server
         fake_server.shutdown()
 
 
-def read(**clients: Any) -> Any:
-    return bind(CLUSTER, **clients).status(CLUSTER, timeout=PATIENCE_S)
+def read_status(**clients: Any) -> Any:
+    return bind(CLUSTER, **clients).status(CLUSTER, timeout=WAIT_TIMEOUT_S)
 
 
-def test_bind_makes_no_call_and_reads_create_no_state(server: Server, state: Path) -> None:
+def test_bind_makes_no_call_and_reads_create_no_state(server: FakeApiServer, state: Path) -> None:
     live = CLUSTER.bind(**server.clients)
     machine = live.machine("master-2")
     reprs = [repr(live), repr(live.binding), repr(live.binding.target), repr(machine)]
@@ -135,7 +135,7 @@ def test_bind_makes_no_call_and_reads_create_no_state(server: Server, state: Pat
     assert not state.exists()
 
 
-def test_a_bound_machine_equals_the_plain_one_and_its_copies_hold_no_client(server: Server) -> None:
+def test_bound_machine_compares_and_copies_as_plain(server: FakeApiServer) -> None:
     live = CLUSTER.bind(**server.clients)
     plain = CLUSTER.machine("master-1")
     machine = live.machine("master-1")
@@ -145,9 +145,9 @@ def test_a_bound_machine_equals_the_plain_one_and_its_copies_hold_no_client(serv
         pickle.dumps(live.binding)
 
 
-def test_the_kubernetes_client_supplies_proxy_headers_and_a_fresh_token(server: Server) -> None:
+def test_kubernetes_client_proxy_headers_and_token_are_used(server: FakeApiServer) -> None:
     tokens = ["Bearer first"]
-    client = api_client(
+    client = make_api_client(
         server.url,
         proxy=server.url,
         api_key={"authorization": "Bearer expired"},
@@ -167,17 +167,21 @@ def test_the_kubernetes_client_supplies_proxy_headers_and_a_fresh_token(server: 
     assert len(client.rest_client.pool_manager.pools) == 1, "still open"
 
 
-def test_port_forwarding_goes_through_the_clients_proxy(server: Server) -> None:
-    client = api_client(server.url.replace("http", "https"), proxy=server.url)
+def test_port_forwarding_goes_through_the_clients_proxy(server: FakeApiServer) -> None:
+    client = make_api_client(server.url.replace("http", "https"), proxy=server.url)
     with pytest.raises(KubernetesError, match="403"):
-        secured(BoundKubernetesApi(client, Timeouts(PATIENCE_S, PATIENCE_S)), "vault", "vault-0", 8200, None)
+        open_pod_tls(
+            BoundKubernetesApi(client, Timeouts(WAIT_TIMEOUT_S, WAIT_TIMEOUT_S)),
+            "vault",
+            "vault-0",
+            8200,
+            None,
+        )
     assert [path for path, _ in server.requests] == [f"127.0.0.1:{server.server_port}"]
 
 
 @pytest.mark.parametrize("adapter", [hvac.adapters.JSONAdapter, hvac.adapters.RawAdapter])
-def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
-    server: Server, adapter: Any
-) -> None:
+def test_vault_client_hooks_namespace_and_token_are_used(server: FakeApiServer, adapter: Any) -> None:
     client = hvac.Client(server.url, token="old", namespace="team", adapter=adapter)
     methods = []
     client.session.hooks["response"].append(lambda response, **_: methods.append(response.request.method))
@@ -190,9 +194,9 @@ def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
     }
 
 
-def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> None:
+def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: FakeApiServer) -> None:
     del server.replies["/api/v1/nodes"], server.replies[AUTOPILOT]
-    report = read(**server.clients)
+    report = read_status(**server.clients)
     assert {report[name].state for name in ("master-1", "kubernetes-api", "vault")} == {"unknown"}
     assert "secrets-1" in report["vault"].detail, "the leader is still reported"
     assert "forbidden" in report["master-1"].detail
@@ -201,7 +205,7 @@ def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> 
     assert (drift.differences, bool(drift)) == ((), True)
 
 
-def test_a_client_that_hangs_is_abandoned_at_the_deadline(server: Server) -> None:
+def test_a_client_that_hangs_is_abandoned_at_the_deadline(server: FakeApiServer) -> None:
     release = threading.Event()
     server.clients["vault"].adapter.request = lambda *_, **__: release.wait()
     report = bind(CLUSTER, vault=server.clients["vault"]).status(CLUSTER, timeout=0.05)
@@ -210,25 +214,25 @@ def test_a_client_that_hangs_is_abandoned_at_the_deadline(server: Server) -> Non
     assert "0.05 s" in report["vault"].detail
 
 
-def test_a_missing_extra_is_named(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_extra_is_named(server: FakeApiServer, monkeypatch: pytest.MonkeyPatch) -> None:
     binding = bind(CLUSTER, **server.clients, omni=(server.url, ServiceAccount.generate("viewer")))
     monkeypatch.setitem(sys.modules, "grpc", None)
-    report = binding.status(CLUSTER, timeout=PATIENCE_S)
+    report = binding.status(CLUSTER, timeout=WAIT_TIMEOUT_S)
     assert "meshlab[live]" in report["management"].detail
     assert report["vault"].state == "up"
 
 
-def test_a_token_that_the_http_library_rejects_is_not_quoted(server: Server) -> None:
-    report = read(
-        kubernetes=api_client(server.url, api_key={"authorization": f"Bearer {TOKEN}\n"}),
+def test_a_token_that_the_http_library_rejects_is_not_quoted(server: FakeApiServer) -> None:
+    report = read_status(
+        kubernetes=make_api_client(server.url, api_key={"authorization": f"Bearer {TOKEN}\n"}),
         vault=hvac.Client(server.url.replace("//", f"//me:{TOKEN}@"), token=f"{TOKEN}\n"),
     )
     assert set(report.to_frame().state) == {"unknown"}
     assert TOKEN not in report.to_frame().to_csv() + "".join(report.notes)
 
 
-def test_drift_lists_missing_and_extra_nodes_versions_and_voters(server: Server) -> None:
-    server.nodes[5] = node(replace(CLUSTER.machine("worker-3"), address="10.40.0.99"), CLUSTER)
+def test_drift_lists_missing_and_extra_nodes_versions_and_voters(server: FakeApiServer) -> None:
+    server.nodes[5] = make_node(replace(CLUSTER.machine("worker-3"), address="10.40.0.99"), CLUSTER)
     server.nodes[0]["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.0"
     server.replies[AUTOPILOT]["data"]["voters"].pop()
     assert {
@@ -241,11 +245,11 @@ def test_drift_lists_missing_and_extra_nodes_versions_and_voters(server: Server)
     }
 
 
-def test_a_simulation_starts_from_the_observed_leaders_and_failures(server: Server) -> None:
-    server.nodes[3] = node(CLUSTER.machine("worker-1"), CLUSTER, "Unknown")
+def test_a_simulation_starts_from_the_observed_leaders_and_failures(server: FakeApiServer) -> None:
+    server.nodes[3] = make_node(CLUSTER.machine("worker-1"), CLUSTER, "Unknown")
     server.pods[2]["metadata"]["labels"]["vault-sealed"] = "true"
     live = CLUSTER.bind(**server.clients)
-    observed = live.binding.observe(CLUSTER, timeout=PATIENCE_S)
+    observed = live.binding.observe(CLUSTER, timeout=WAIT_TIMEOUT_S)
     assert (observed.down, observed.members_down) == (("worker-1",), (("vault", "master-3"),))
     scenario = observed.apply_to(Scenario("again", 600, (Fault.fail("worker-1", 60, 60),)))
     check_scenario(scenario, CLUSTER)
@@ -255,14 +259,14 @@ def test_a_simulation_starts_from_the_observed_leaders_and_failures(server: Serv
 
 
 @pytest.mark.parametrize(("unresponsive", "expected"), [(1, "unreachable"), (3, "unknown")])
-def test_silence_counts_only_where_comparable_machines_respond(unresponsive: int, expected: str) -> None:
+def test_timeout_means_unreachable_only_if_peers_respond(unresponsive: int, expected: str) -> None:
     records = [
         system_record("TalosMachine", m.name, Health("unknown"), "Talos", no_response="timeout")
         if n < unresponsive
         else system_record("TalosMachine", m.name, Health("up"), "Talos", stage="running")
         for n, m in enumerate(CLUSTER.machines)
     ]
-    assert status(CLUSTER, Snapshot(records))["master-1"].state == expected
+    assert build_status(CLUSTER, Snapshot(records))["master-1"].state == expected
     assert observe(CLUSTER, Snapshot(records)).down == (() if expected == "unknown" else ("master-1",))
 
 
@@ -290,7 +294,7 @@ def test_bad_targets_and_talosconfigs_are_rejected(tmp_path: Path) -> None:
 
 
 def test_ambient_credentials_are_not_used(
-    server: Server, state: Path, monkeypatch: pytest.MonkeyPatch
+    server: FakeApiServer, state: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AWS_ENDPOINT_URL", server.url)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "ambient")
@@ -299,27 +303,29 @@ def test_ambient_credentials_are_not_used(
         "OMNI_SERVICE_ACCOUNT_KEY", ServiceAccount.generate("ambient").environment_value().reveal()
     )
     target = bind(CLUSTER, Target("mine", state, omni_endpoint=server.url), **server.clients).target
-    assert account_of(target) is None
+    assert find_account(target) is None
     with Connections.read_only(target, CLUSTER.name) as connections:
         with pytest.raises(AwsError, match="aws="):
             connections.aws.identity()
-        with pytest.raises(NoWay, match="omni="), connections.omni():
+        with pytest.raises(NoRouteError, match="omni="), connections.omni():
             pass
     assert server.requests == []
 
 
-def test_a_running_cluster_without_state_is_not_destroyed(server: Server, state: Path) -> None:
+def test_a_running_cluster_without_state_is_not_destroyed(server: FakeApiServer, state: Path) -> None:
     for clients in (server.clients, {"talos": Talosconfig("theirs", (server.url,))}):
         with pytest.raises(CannotPlan, match="state_dir="):
             CLUSTER.bind(Target.for_loopback(state), **clients).plan(destroy=True)
 
 
 def test_the_plan_for_a_running_cluster_without_state_only_checks(
-    server: Server, state: Path, monkeypatch: pytest.MonkeyPatch
+    server: FakeApiServer, state: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    writes: list[Handler] = []
+    writes: list[FakeApiHandler] = []
     for verb in ("POST", "PUT", "PATCH", "DELETE"):
-        monkeypatch.setattr(Handler, f"do_{verb}", lambda request: writes.append(request), raising=False)
+        monkeypatch.setattr(
+            FakeApiHandler, f"do_{verb}", lambda request: writes.append(request), raising=False
+        )
     target = Target.for_loopback(state)
     live = CLUSTER.bind(target, **server.clients)
     plan = live.plan()
@@ -328,19 +334,19 @@ def test_the_plan_for_a_running_cluster_without_state_only_checks(
     assert plan.apply(progress=False).state == "done"
     assert not writes and not any("coordination" in path for path, _ in server.requests)
     with Connections.read_only(target, CLUSTER.name) as connections:
-        assert not connections.strongbox.names()
+        assert not connections.secret_store.names()
 
     server.nodes.pop()
     failing = live.plan()
-    assert CLUSTER.machines[-1].name in failing.notes[-1] and "1 wait" in summary(failing.plan)
+    assert CLUSTER.machines[-1].name in failing.notes[-1] and "1 wait" in summarize_plan(failing.plan)
     with pytest.raises(CannotPlan, match="kubernetes="):
         CLUSTER.bind(target, vault=server.clients["vault"]).plan()
 
 
-def test_a_plan_is_checked_for_clients_and_node_names(server: Server, state: Path) -> None:
+def test_a_plan_is_checked_for_clients_and_node_names(server: FakeApiServer, state: Path) -> None:
     target = bind(CLUSTER, Target.for_loopback(state), kubernetes=server.clients["kubernetes"]).target
     plan = plan_reboot(CLUSTER, target, ["master-1"])
-    assert set(missing_clients(plan, target)) == {"talos", "vault"}
+    assert set(find_missing_clients(plan, target)) == {"talos", "vault"}
     server.replies["/api/v1/nodes/master-1"] = None
     steps = tuple(
         replace(
@@ -355,17 +361,17 @@ def test_a_plan_is_checked_for_clients_and_node_names(server: Server, state: Pat
         require_clients(replace(plan, steps=steps), target)
 
 
-def test_untagged_instances_are_found_by_address(lab: awslab.Lab, tmp_path: Path) -> None:
-    instance = lab.launch(lab.net())
-    lab.until(instance, "running")
+def test_untagged_instances_are_found_by_address(lab: awslab.AwsLab, tmp_path: Path) -> None:
+    instance = lab.launch(lab.create_network())
+    lab.wait_for_state(instance, "running")
     lab.ec2.stop_instances(InstanceIds=[instance])
-    lab.until(instance, "stopped")
-    session, calls = aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
-    assert read(aws=session)["master-1"][:2] == ("down", "aws")
-    drift = bind(CLUSTER, aws=session).drift(CLUSTER, timeout=PATIENCE_S).to_frame()
+    lab.wait_for_state(instance, "stopped")
+    session, calls = make_aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
+    assert read_status(aws=session)["master-1"][:2] == ("down", "aws")
+    drift = bind(CLUSTER, aws=session).drift(CLUSTER, timeout=WAIT_TIMEOUT_S).to_frame()
     assert list(drift.actual) == ["stopped", "m6i.large", "missing", "missing"]
-    lab.launch(lab.net())
-    assert read(aws=session)["master-1"].state == "unknown", "two VPCs have this address"
+    lab.launch(lab.create_network())
+    assert read_status(aws=session)["master-1"].state == "unknown", "two VPCs have this address"
     assert set(calls) == {"DescribeInstances"}
 
 
@@ -375,12 +381,12 @@ def test_a_plan_creates_the_vpc_through_the_users_session(
     lab = make_lab(zone_ids={zone.name: zone.zone_id for zone in CLUSTER.zones})
     dialled = []
 
-    def refuse(_: Ways, address: str) -> str:
+    def refuse(_: AccessRouter, address: str) -> str:
         dialled.append(address)
-        raise NoWay("this test has no machines")
+        raise NoRouteError("this test has no machines")
 
-    monkeypatch.setattr(Ways, "dial", refuse)
-    session, calls = aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
+    monkeypatch.setattr(AccessRouter, "dial", refuse)
+    session, calls = make_aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
     plan = CLUSTER.bind(aws=session).plan()
     calls.clear()
     with pytest.raises(CannotPlan, match="omni="):
@@ -397,7 +403,7 @@ def test_a_plan_creates_the_vpc_through_the_users_session(
     assert dialled == []
 
 
-def test_a_bound_cluster_supplies_its_workloads_without_environment_values(server: Server) -> None:
+def test_workload_import_omits_environment_values(server: FakeApiServer) -> None:
     container = {
         "env": [{"name": "KEY", "value": TOKEN}],
         "args": [TOKEN],
@@ -416,23 +422,25 @@ def test_a_bound_cluster_supplies_its_workloads_without_environment_values(serve
     assert "web" in live.availability().to_frame().index
 
 
-def test_pods_that_cannot_be_listed_are_an_error_or_a_gap(server: Server) -> None:
+def test_pods_that_cannot_be_listed_are_an_error_or_a_gap(server: FakeApiServer) -> None:
     del server.replies["/api/v1/pods"]
     live = CLUSTER.bind(kubernetes=server.clients["kubernetes"])
 
     with pytest.raises(LiveError, match="pods"):
         live.import_workloads()
     assert "workloads" in {
-        gap.field for gap in meshlab.load(live.binding.for_analysis(CLUSTER.topology)).gaps
+        gap.field for gap in meshlab.load(live.binding.prepare_for_analysis(CLUSTER.topology)).gaps
     }
 
 
-def test_current_use_reaches_a_connected_cluster_and_a_new_project(server: Server, tmp_path: Path) -> None:
+def test_current_use_reaches_a_connected_cluster_and_a_new_project(
+    server: FakeApiServer, tmp_path: Path
+) -> None:
     name = server.nodes[-1]["metadata"]["name"]
     sample = {"metadata": {"name": name}, "usage": {"cpu": "1500000000n", "memory": "3145728Ki"}}
     server.replies["/apis/metrics.k8s.io/v1beta1/nodes"] = {"items": [sample]}
     client = server.clients["kubernetes"]
-    init_from_cluster(tmp_path, lambda: discover(*bind_running(client, None), None, PATIENCE_S))
+    init_from_cluster(tmp_path, lambda: discover(*bind_running(client, None), None, WAIT_TIMEOUT_S))
     from_files = meshlab.load(tmp_path / "cluster.yaml").with_inputs(usage=tmp_path / "usage.json")
     from_snapshot = meshlab.load_snapshot(tmp_path / "snapshot.zip").cluster()
 

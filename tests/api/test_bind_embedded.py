@@ -15,15 +15,15 @@ import meshlab
 from fakes import user_clients
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
-from meshlab.emulate.control import Control
-from meshlab.live.aws.credentials import Credentials
-from meshlab.live.omni.reach import account_for
+from meshlab.emulate.control import SupervisorClient
+from meshlab.live.aws.credentials import AwsCredentials
+from meshlab.live.omni.reach import require_account
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.vault import keys
 from support.clock import until
-from support.e2e_cluster import moved_reference
+from support.e2e_cluster import load_isolated_reference
 
 state = user_clients.state
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 @pytest.fixture(params=["direct", "omni"])
 def live(request: pytest.FixtureRequest, tmp_path: Path, state: Path) -> Iterator[Any]:
-    spec = Path(moved_reference(tmp_path).origin)
+    spec = Path(load_isolated_reference(tmp_path).origin)
     lifecycle.up(spec, state=state / "embedded", mode=request.param)
     try:
         yield meshlab.load(spec).bind("embedded")
@@ -39,7 +39,7 @@ def live(request: pytest.FixtureRequest, tmp_path: Path, state: Path) -> Iterato
         lifecycle.down(state / "embedded")
 
 
-def applied(plan: Any) -> None:
+def apply_plan(plan: Any) -> None:
     run = plan.apply(approve=plan.approval).wait()
     assert run.state == "done", run
 
@@ -51,13 +51,13 @@ def wait_until_up(live: Any) -> None:
     until(up, "every component to be up", pause_s=2)
 
 
-def clients_of(live: Any, target: Target, folder: Path) -> dict[str, Any]:
+def build_user_clients(live: Any, target: Target, folder: Path) -> dict[str, Any]:
     credentials(Path(live.origin), str(target.directory / "target.json"), folder)
     return {
-        "aws": user_clients.aws_session(folder, target.aws_endpoint, Credentials.of(target))[0],
+        "aws": user_clients.make_aws_session(folder, target.aws_endpoint, AwsCredentials.load(target))[0],
         "talos": folder / "talosconfig",
         "kubernetes": config.new_client_from_config(str(folder / "kubeconfig")),
-        "omni": (target.omni_endpoint, account_for(target).environment_value().reveal()),
+        "omni": (target.omni_endpoint, require_account(target).environment_value().reveal()),
     }
 
 
@@ -68,15 +68,15 @@ def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) ->
     assert live.binding.observe(live).down == ()
     assert not target.cluster_directory(live.name).exists()
 
-    applied(live.plan())
+    apply_plan(live.plan())
     wait_until_up(live)
     assert set(live.binding.observe(live).leaders) == {"etcd", "vault"}
     assert not live.drift(timeout=60)
 
-    clients = clients_of(live, target, tmp_path)
+    clients = build_user_clients(live, target, tmp_path)
     elsewhere = replace(target, directory=tmp_path / "elsewhere")
     with Connections.read_only(target, live.name) as connections, connections.vault("vault-0") as pod:
-        token = keys.good(connections.strongbox).root_token.reveal()
+        token = keys.get_current_keys(connections.secret_store).root_token.reveal()
         paths = []
         clients["vault"] = hvac.Client(pod.url, token=token, session=pod._session)
         pod._session.hooks["response"].append(lambda response, **_: paths.append(response.request.path_url))
@@ -90,7 +90,11 @@ def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) ->
         wait_until_up(foreign)
         assert not foreign.drift(timeout=60)
         saved = meshlab.load_snapshot(foreign.snapshot().save(tmp_path / "snapshot.zip"))
-        assert [len(saved.of(kind)) for kind in ("EtcdMember", "VaultMember", "EC2Instance")] == [3, 3, 3]
+        assert [len(saved.get_records(kind)) for kind in ("EtcdMember", "VaultMember", "EC2Instance")] == [
+            3,
+            3,
+            3,
+        ]
         assert saved.find("TalosService", "worker-1", "kubelet").health.state == "up"
         assert set(replace(live, captured=saved).status().to_frame().state) == {"up"}
         assert saved.cluster().status()["etcd"].state == "up"
@@ -101,9 +105,9 @@ def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) ->
         paths.clear()
         assert live.bind(target, **clients).plan().empty
         assert "/v1/sys/audit" in paths
-        applied(live.bind(elsewhere, **clients).plan(reboot="worker-3"))
+        apply_plan(live.bind(elsewhere, **clients).plan(reboot="worker-3"))
 
-    Control.of(target.directory).call("/fault", {"fault": "fail", "component": "master-3"})
+    SupervisorClient.load(target.directory).call("/fault", {"fault": "fail", "component": "master-3"})
     until(lambda: "master-3" in live.binding.observe(live).down, "master-3 to be down", pause_s=2)
     until(lambda: live.status()["etcd"].state == "degraded", "etcd to have a leader", pause_s=2)
     assert live.fail("master-2").to_frame().state["etcd"] == "no-quorum"

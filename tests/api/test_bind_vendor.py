@@ -18,8 +18,8 @@ from kubernetes import config
 
 import meshlab
 from fakes import pki, user_clients
-from fakes.awslab import ANYBODY
-from fakes.user_clients import aws_session, node, vault_pod
+from fakes.awslab import UNKNOWN_CREDENTIALS
+from fakes.user_clients import make_aws_session, make_node, make_vault_pod
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import MissingBinary, find
 from meshlab.live.kubernetes import Timeouts
@@ -36,14 +36,14 @@ Start = Callable[..., subprocess.Popen[bytes]]
 
 
 @pytest.fixture
-def start(tmp_path: Path, state: Path) -> Iterator[Start]:
+def server_launcher(tmp_path: Path, state: Path) -> Iterator[Start]:
     """A function that starts servers in a folder with a CA and a serving certificate."""
     for program, name in (("vault", "HashiCorp Vault"), ("kube-apiserver", "kube-apiserver")):
         try:
             find(program)
         except MissingBinary:
             needs.skip(name)
-    ca = pki.authority()
+    ca = pki.get_shared_ca()
     pair = ca.issue("server", hosts=(HOST,))
     for name, data in {"ca": ca.certificate, "crt": pair.certificate, "key": pair.key}.items():
         (tmp_path / name).write_bytes(data)
@@ -61,16 +61,16 @@ def start(tmp_path: Path, state: Path) -> Iterator[Start]:
         process.wait()
 
 
-def eventually(holds: Callable[[], object], what: str) -> None:
+def wait_for(condition: Callable[[], object], description: str) -> None:
     def attempt() -> object:
         with suppress(requests.ConnectionError, hvac.exceptions.VaultError):
-            return holds()
+            return condition()
         return False
 
-    until(attempt, what, 120, pause_s=0.5)
+    until(attempt, description, 120, pause_s=0.5)
 
 
-def kubernetes_clients(start: Start, folder: Path) -> tuple[dict[str, Any], subprocess.Popen[bytes]]:
+def start_kubernetes(start: Start, folder: Path) -> tuple[dict[str, Any], subprocess.Popen[bytes]]:
     etcd = f"http://{HOST}:{free_port(HOST)}"
     peer = f"http://{HOST}:{free_port(HOST)}"
     port = free_port(HOST)
@@ -101,7 +101,7 @@ def kubernetes_clients(start: Start, folder: Path) -> tuple[dict[str, Any], subp
     (folder / "kubeconfig").write_text(json.dumps(kubeconfig))
     clients = {user: config.new_client_from_config(str(folder / "kubeconfig"), user) for user in users}
     admin = BoundKubernetesApi(clients["admin"], Timeouts(30, 30))
-    eventually(lambda: admin.ready() and admin.find("v1", "Namespace", "default"), "kube-apiserver")
+    wait_for(lambda: admin.ready() and admin.find("v1", "Namespace", "default"), "kube-apiserver")
     rbac = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": "viewer"}}
     rules = [
         {"apiGroups": [""], "resources": ["nodes", "pods"], "verbs": ["list"]},
@@ -111,13 +111,13 @@ def kubernetes_clients(start: Start, folder: Path) -> tuple[dict[str, Any], subp
     admin.apply(rbac | {"kind": "ClusterRole", "rules": rules})
     admin.apply(rbac | {"kind": "ClusterRoleBinding", "roleRef": role, "subjects": [role | {"kind": "User"}]})
     for machine in CLUSTER.machines:
-        admin.replace(node(machine, CLUSTER, "Unknown" if machine.name == "worker-3" else "True"))
+        admin.replace(make_node(machine, CLUSTER, "Unknown" if machine.name == "worker-3" else "True"))
     for pod in enumerate(CLUSTER.control_plane):
-        admin.apply(vault_pod(*pod))
+        admin.apply(make_vault_pod(*pod))
     return clients, server
 
 
-def vault_servers(start: Start, folder: Path) -> list[tuple[Any, subprocess.Popen[bytes]]]:
+def start_vault_servers(start: Start, folder: Path) -> list[tuple[Any, subprocess.Popen[bytes]]]:
     servers: list[Any] = []
     for name in (f"secrets-{number}" for number in range(3)):
         api, raft = (f"{HOST}:{free_port(HOST)}" for _ in range(2))
@@ -133,7 +133,7 @@ def vault_servers(start: Start, folder: Path) -> list[tuple[Any, subprocess.Pope
         (folder / f"{name}.json").write_text(json.dumps(settings))
         client = hvac.Client(f"https://{api}", token="", verify=str(folder / "ca"), timeout=120)
         servers.append((client, start(find("vault"), "server", f"-config={name}.json")))
-        eventually(client.sys.read_seal_status, name)
+        wait_for(client.sys.read_seal_status, name)
     first = servers[0][0]
     keys = first.sys.initialize(1, 1)
     for client, _ in servers:
@@ -141,19 +141,19 @@ def vault_servers(start: Start, folder: Path) -> list[tuple[Any, subprocess.Pope
             client.sys.join_raft_cluster(first.url, leader_ca_cert=(folder / "ca").read_text())
         client.sys.submit_unseal_key(keys["keys"][0])
         client.token = keys["root_token"]
-        eventually(first.sys.list_policies, "an active server")
-    eventually(
+        wait_for(first.sys.list_policies, "an active server")
+    wait_for(
         lambda: len(first.read("sys/storage/raft/autopilot/state")["data"]["voters"]) == 3, "three voters"
     )
     return servers
 
 
-def moto_session(start: Start, folder: Path) -> tuple[Any, str]:
+def start_moto(start: Start, folder: Path) -> tuple[Any, str]:
     port = free_port(HOST)
     url = f"http://{HOST}:{port}"
     start(sys.executable, "-m", "moto.server", "-H", HOST, "-p", str(port))
-    eventually(lambda: requests.get(f"{url}/moto-api/", timeout=60), "moto")
-    session, _ = aws_session(folder, url, ANYBODY)
+    wait_for(lambda: requests.get(f"{url}/moto-api/", timeout=60), "moto")
+    session, _ = make_aws_session(folder, url, UNKNOWN_CREDENTIALS)
     ec2 = session.client("ec2")
     vpc = ec2.create_vpc(CidrBlock="10.20.0.0/16")["Vpc"]["VpcId"]
     for machine in CLUSTER.control_plane:
@@ -172,21 +172,21 @@ def moto_session(start: Start, folder: Path) -> tuple[Any, str]:
     return session, url
 
 
-def entries(text: str) -> list[Any]:
+def parse_json_lines(text: str) -> list[Any]:
     return [json.loads(line) for line in text.split("\n")[:-1]]
 
 
-def test_reads_need_only_read_rights_and_change_nothing(start: Start, tmp_path: Path, state: Path) -> None:
-    session, moto = moto_session(start, tmp_path)
-    vaults = vault_servers(start, tmp_path)
-    kubernetes, api_server = kubernetes_clients(start, tmp_path)
+def test_reads_need_only_read_permissions(server_launcher: Start, tmp_path: Path, state: Path) -> None:
+    session, moto = start_moto(server_launcher, tmp_path)
+    vaults = start_vault_servers(server_launcher, tmp_path)
+    kubernetes, api_server = start_kubernetes(server_launcher, tmp_path)
     root = vaults[0][0]
     root.sys.create_or_update_policy(
         "viewer", 'path "sys/storage/raft/autopilot/state" {capabilities = ["read"]}'
     )
     token = root.auth.token.create(policies=["viewer"], no_default_policy=True)["auth"]["client_token"]
     root.sys.enable_audit_device("file", options={"file_path": str(tmp_path / "vault.audit")})
-    setup = len(entries((tmp_path / "vault.audit").read_text()))
+    setup = len(parse_json_lines((tmp_path / "vault.audit").read_text()))
     requests.post(f"{moto}/moto-api/recorder/start-recording", timeout=60)
     standby = hvac.Client(vaults[1][0].url, token=token, verify=str(tmp_path / "ca"))
 
@@ -204,16 +204,16 @@ def test_reads_need_only_read_rights_and_change_nothing(start: Start, tmp_path: 
     assert live.machine("master-1").status()["vault"].detail == "leader"
     assert live.drift().differences == (("master-2", "instance type", "m6i.xlarge", "t3.large", "aws"),)
     vaults[2][1].kill()
-    eventually(lambda: live.status()["vault"].state == "degraded", "autopilot to notice the lost server")
+    wait_for(lambda: live.status()["vault"].state == "degraded", "autopilot to notice the lost server")
     observed = live.binding.observe(CLUSTER)
     assert (observed.down, observed.members_down) == (("worker-3",), (("vault", "master-3"),))
     assert observed.leaders == {"vault": "master-1"}
 
-    events = entries((tmp_path / "kubernetes.audit").read_text())
+    events = parse_json_lines((tmp_path / "kubernetes.audit").read_text())
     assert {event["verb"] for event in events if event["user"].get("username") == "viewer"} == {"get", "list"}
-    events = entries((tmp_path / "vault.audit").read_text())[setup:]
+    events = parse_json_lines((tmp_path / "vault.audit").read_text())[setup:]
     assert {event["request"]["operation"] for event in events} == {"read"}
-    events = entries(requests.get(f"{moto}/moto-api/recorder/download-recording", timeout=60).text)
+    events = parse_json_lines(requests.get(f"{moto}/moto-api/recorder/download-recording", timeout=60).text)
     bodies = (
         base64.b64decode(event["body"]).decode() if event["body_encoded"] else event["body"]
         for event in events

@@ -7,7 +7,7 @@ import pytest
 
 import meshlab
 from meshlab.model import spec
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 
 CLUSTER = meshlab.reference()
 
@@ -23,13 +23,13 @@ def test_an_added_worker_gets_a_free_address_and_survives_saving(tmp_path):
     bigger = CLUSTER.add_machine("worker-4", like="worker-3", memory="128GiB")
     new = bigger.machine("worker-4")
     assert (new.address, new.memory, new.cores) == ("10.40.0.14", 128 * 2**30, 16)
-    assert not stated(new, "address")
-    assert stated(bigger.update(new, address=new.address).machine("worker-4"), "address")
+    assert not is_specified(new, "address")
+    assert is_specified(bigger.update(new, address=new.address).machine("worker-4"), "address")
     assert "worker-4" in bigger["workers"].machines and "worker-4" not in CLUSTER
     assert meshlab.load(bigger.save(tmp_path / "bigger.yaml")).components == bigger.components
 
 
-def test_an_added_control_plane_node_joins_etcd_and_its_firewall_but_not_vault():
+def test_new_control_plane_node_joins_etcd_but_not_vault():
     bigger = CLUSTER.add_machine("cp", like="master-1", zone="us-east-1b")
     assert bigger.machine("cp").address == "10.20.2.12"
     assert "cp" in bigger["etcd"].voters and "cp" in bigger["kubernetes-api"].members
@@ -37,10 +37,10 @@ def test_an_added_control_plane_node_joins_etcd_and_its_firewall_but_not_vault()
     assert "w" not in CLUSTER.add_machine("w", like="master-1", role="worker")["etcd"].voters
 
 
-def test_an_address_chosen_outside_aws_is_assumed_even_with_an_instance_type():
-    assert not stated(CLUSTER.add_machine("cp", like="master-1", site="dc-1")["cp"], "address")
-    assert not stated(CLUSTER.update("master-3", site="dc-1")["master-3"], "address")
-    assert stated(CLUSTER.add_machine("cp", like="master-1")["cp"], "address")
+def test_address_outside_aws_is_marked_as_assumed():
+    assert not is_specified(CLUSTER.add_machine("cp", like="master-1", site="dc-1")["cp"], "address")
+    assert not is_specified(CLUSTER.update("master-3", site="dc-1")["master-3"], "address")
+    assert is_specified(CLUSTER.add_machine("cp", like="master-1")["cp"], "address")
 
 
 def test_a_new_role_changes_etcd_and_api_membership_but_not_vault():
@@ -124,7 +124,7 @@ def test_dependent_fields_follow_an_update():
 
 def test_a_new_cluster_has_etcd_and_marks_what_was_assumed():
     cluster = meshlab.new_cluster("lab", workers=1, memory="32GiB")
-    assert stated(cluster["worker-1"], "memory") and not stated(cluster["worker-1"], "cores")
+    assert is_specified(cluster["worker-1"], "memory") and not is_specified(cluster["worker-1"], "cores")
     assert 0 < cluster.availability().to_frame().loc["etcd", "downtime_min_per_year"] < 1000
     assert cluster.capacity(samples=100).fits is None
     assert cluster.add_workload("db", machines="worker-1", memory="64GiB").capacity(samples=100).fits is False
@@ -166,7 +166,7 @@ def test_a_machine_can_be_looked_up_by_its_object():
     assert cluster.machine(cluster.workers[0]) == cluster.workers[0]
 
 
-def test_a_new_role_leaves_the_firewall_of_the_old_one():
+def test_role_change_updates_firewall_membership():
     def firewalls(cluster):
         return [
             firewall["name"] for firewall in cluster.to_dict()["firewalls"] if "extra" in firewall["machines"]

@@ -21,7 +21,7 @@ BARE = meshlab.load(
     }
 )
 WAN = "us-east-1--dc-1"
-QUESTIONS = {
+ANALYSES_BY_COLUMN = {
     "tolerates": lambda c: c.fail(c.machines[0]),
     "downtime_p50_s": lambda c: c.simulate(fail=c.machines[0], duration="5m", replicates=2),
     "downtime_min_per_year": lambda c: c.availability(),
@@ -36,13 +36,13 @@ QUESTIONS = {
 
 
 @pytest.mark.parametrize("cluster", [CLUSTER, BARE], ids=["reference", "bare"])
-@pytest.mark.parametrize("column", QUESTIONS)
+@pytest.mark.parametrize("column", ANALYSES_BY_COLUMN)
 def test_every_result_has_a_numeric_frame_and_compact_displays(column, cluster):
     if cluster is BARE and column == "downtime_min_per_year":
         with pytest.raises(meshlab.InputError):  # no service to report on
             cluster.availability()
         return
-    result = QUESTIONS[column](cluster)
+    result = ANALYSES_BY_COLUMN[column](cluster)
     assert pd.api.types.is_numeric_dtype(result.to_frame()[column])
     assert len(repr(result)) < 2000 and result.title[:40] in repr(result)
     assert ("<table" in result._repr_html_()) or cluster is BARE
@@ -98,11 +98,11 @@ def test_an_outage_cut_off_by_the_horizon_is_flagged():
     assert [result.to_frame().loc["solana", "recovered"] for result in (short, long)] == [False, True]
 
 
-def test_a_sealed_member_counts_against_its_own_quorum_only():
+def test_sealed_member_affects_only_vault_quorum():
     from meshlab.api.analysis.failures import SteadyState
-    from meshlab.api.live.observed import Observed
+    from meshlab.api.live.observed import InitialClusterState
 
-    state = SteadyState(CLUSTER, ["master-2"], Observed(members_down=(("vault", "master-1"),)))
+    state = SteadyState(CLUSTER, ["master-2"], InitialClusterState(members_down=(("vault", "master-1"),)))
     assert (state.states["vault"], state.states["etcd"]) == ("no-quorum", "degraded")
     assert state.widget().states["vault"] == "no-quorum"
 
@@ -112,7 +112,7 @@ def test_a_slow_wan_does_not_slow_etcd():
     assert 90 < frame.loc["kubelet-api", "p50_ms"] < 100 and frame.loc["etcd-put", "p50_ms"] < 5
 
 
-def test_unknown_inputs_give_nan_rather_than_perfection():
+def test_unknown_inputs_yield_nan():
     etcd = {"raft_groups": [{"name": "etcd", "engine": "etcd", "voters": ["a"]}]}
     row = meshlab.load(BARE.to_dict() | etcd).availability().to_frame().loc["etcd"]
     assert math.isnan(row["availability"]) and row["unrated_components"] == 2
@@ -146,7 +146,7 @@ def test_unknown_inputs_give_nan_rather_than_perfection():
         (lambda c: c.sweep("worker-1", "capacity", cores=[1]), "function"),
     ],
 )
-def test_a_wrong_call_suggests_the_right_one(call, pattern):
+def test_invalid_call_has_helpful_error(call, pattern):
     with pytest.raises((meshlab.MeshlabError, AttributeError), match=pattern):
         call(CLUSTER)
 

@@ -12,7 +12,7 @@ from kubernetes import config
 
 import meshlab
 from fakes import user_clients
-from fakes.running_objects import running, servers, shop
+from fakes.running_objects import make_shop_objects, running, servers
 from meshlab.live import kubernetes
 from meshlab.live.kube_context import load_context
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
@@ -34,7 +34,7 @@ def run(*arguments, code=0):
 
 
 @pytest.fixture(scope="module")
-def plane(tmp_path_factory):
+def api_server(tmp_path_factory):
     if not servers.find("kube-apiserver"):
         needs.skip("kube-apiserver")
     audit_log = tmp_path_factory.mktemp("audit") / "log"
@@ -42,7 +42,7 @@ def plane(tmp_path_factory):
         control_plane.audit_log = audit_log
         control_plane.reader = control_plane.kubeconfigs["reader"]
         control_plane.grant(yaml.safe_load(run("snapshot", "--print-role")))
-        for item in [{"kind": "Namespace", "metadata": {"name": "shop"}}, *shop()]:
+        for item in [{"kind": "Namespace", "metadata": {"name": "shop"}}, *make_shop_objects()]:
             control_plane.create(item)
         # The server accepts requests before its post-start hooks finish. One of them creates the PriorityClasses.
         api = BoundKubernetesApi(load_context(control_plane.reader), kubernetes.Timeouts(60, 60))
@@ -50,18 +50,18 @@ def plane(tmp_path_factory):
         yield control_plane
 
 
-def with_user(source, path, change):
+def write_kubeconfig(source, path, change):
     document = json.loads(Path(source).read_text())
     document["users"][0]["user"] = change(document["users"][0]["user"])
     path.write_text(json.dumps(document))
     return path
 
 
-def test_live_saved_and_dumped_give_the_same_records_and_answers(plane, tmp_path):
-    live = meshlab.connect(plane.reader)
+def test_live_saved_and_dumped_snapshots_agree(api_server, tmp_path):
+    live = meshlab.connect(api_server.reader)
     captured = live.snapshot()
     kinds = ",".join(resource.plural for resource in WORKLOAD_KINDS.values())
-    kubectl = [servers.find("kubectl"), f"--kubeconfig={plane.reader}", f"--cache-dir={tmp_path}/cache"]
+    kubectl = [servers.find("kubectl"), f"--kubeconfig={api_server.reader}", f"--cache-dir={tmp_path}/cache"]
     files = [captured.save(tmp_path / "saved.zip")]
     for form in ("json", "yaml"):
         files.append(tmp_path / f"dump.{form}")
@@ -91,9 +91,9 @@ def test_live_saved_and_dumped_give_the_same_records_and_answers(plane, tmp_path
         assert answers(loaded.cluster()) == expected
 
 
-def test_the_commands_only_read_and_keep_no_credential_or_state(plane, tmp_path, state):
+def test_the_commands_only_read_and_keep_no_credential_or_state(api_server, tmp_path, state):
     project = tmp_path / "project"
-    access = ("--kubeconfig", plane.reader, "--json")
+    access = ("--kubeconfig", api_server.reader, "--json")
     created = json.loads(run("init", project, "--from-cluster", *access))["created"]
     coverage = json.loads(run("snapshot", "-o", project / "now.zip", *access))["coverage"]
     status = json.loads(run("status", project / "cluster.yaml", "--from-cluster", "lab", *access))
@@ -113,34 +113,36 @@ def test_the_commands_only_read_and_keep_no_credential_or_state(plane, tmp_path,
         written = b"".join(map(saved.read, saved.namelist())) + (project / "cluster.yaml").read_bytes()
     assert b"--name=web" in written
     assert running.PASSWORD.encode() not in written
-    events = [json.loads(line) for line in plane.audit_log.read_text().split("\n")[:-1]]
+    events = [json.loads(line) for line in api_server.audit_log.read_text().split("\n")[:-1]]
     assert {event["verb"] for event in events} == {"get", "list"}
     assert not {"secrets", "configmaps"} & {event.get("objectRef", {}).get("resource") for event in events}
     assert not state.exists()
 
 
-def test_lists_are_paged_with_progress(plane, monkeypatch):
+def test_lists_are_paged_with_progress(api_server, monkeypatch):
     monkeypatch.setattr(kubernetes, "PAGE_SIZE", 4)
     pages = []
-    api = BoundKubernetesApi(load_context(plane.reader), kubernetes.Timeouts(60, 60))
+    api = BoundKubernetesApi(load_context(api_server.reader), kubernetes.Timeouts(60, 60))
     listed = list_kind(api, "Node", progress=lambda _, count: pages.append(count))
-    assert (pages, len(listed.of("Node"))) == ([4, 6], 6)
+    assert (pages, len(listed.get_records("Node"))) == ([4, 6], 6)
 
 
-def test_denied_pods_are_unknown_and_denied_nodes_are_an_error(plane, tmp_path):
+def test_denied_pods_are_unknown_and_denied_nodes_are_an_error(api_server, tmp_path):
     rules = [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}]
-    file = with_user(plane.kubeconfigs["admin"], tmp_path / "config", lambda user: {**user, "as": "intern"})
+    file = write_kubeconfig(
+        api_server.kubeconfigs["admin"], tmp_path / "config", lambda user: {**user, "as": "intern"}
+    )
     with pytest.raises(meshlab.LiveError, match="--print-role"):
         meshlab.connect(file)
-    plane.grant({"metadata": {"name": "nodes-only"}, "rules": rules}, "intern")
+    api_server.grant({"metadata": {"name": "nodes-only"}, "rules": rules}, "intern")
     limited = meshlab.connect(file)
     assert limited.snapshot().coverage().set_index("kind").outcome["Pod"] == "denied"
     assert limited.capacity(samples=100).headroom.status == "unknown"
-    assert meshlab.connect(plane.reader).bind(kubernetes=file).status()["web"].state == "unknown"
+    assert meshlab.connect(api_server.reader).bind(kubernetes=file).status()["web"].state == "unknown"
 
 
 @pytest.mark.parametrize("expiry", ["2999-01-01T00:00:00Z", "2001-01-01T00:00:00Z"])
-def test_the_credential_plugin_runs_once_for_all_parallel_reads(plane, tmp_path, expiry):
+def test_the_credential_plugin_runs_once_for_all_parallel_reads(api_server, tmp_path, expiry):
     version = "client.authentication.k8s.io/v1"
     runs = tmp_path / "runs"
 
@@ -153,7 +155,7 @@ def test_the_credential_plugin_runs_once_for_all_parallel_reads(plane, tmp_path,
         script = f"echo run >> '{runs}'; echo '{json.dumps(reply)}'"
         return {"exec": {"apiVersion": version, "command": "sh", "args": ["-c", script]}}
 
-    file = with_user(plane.reader, tmp_path / "config", plugin)
+    file = write_kubeconfig(api_server.reader, tmp_path / "config", plugin)
     live = meshlab.connect(file)
     assert runs.read_text().count("run") == 1
     for bound in (live, live.bind(kubernetes=config.new_client_from_config(str(file)))):
@@ -162,16 +164,16 @@ def test_the_credential_plugin_runs_once_for_all_parallel_reads(plane, tmp_path,
         assert runs.read_text().count("run") == (expiry < "2026")
 
 
-def test_analyses_use_the_current_node_conditions(plane):
+def test_analyses_use_the_current_node_conditions(api_server):
     def set_ready(status):
-        plane.call(
+        api_server.call(
             "PATCH", "nodes/node-0/status", {"status": {"conditions": [{"type": "Ready", "status": status}]}}
         )
 
-    healthy = meshlab.connect(plane.reader)
+    healthy = meshlab.connect(api_server.reader)
     set_ready("False")
     try:
-        broken = meshlab.connect(plane.reader)
+        broken = meshlab.connect(api_server.reader)
         assert healthy.status()["node-0"].state == "down"
         assert healthy.fail("node-1").to_frame().state["etcd"] == "no-quorum"
     finally:

@@ -12,10 +12,10 @@ import pytest
 from matplotlib.figure import Figure
 
 import meshlab
-from fakes.fake_world import quick_target
-from fakes.watching import raw_folder
+from fakes.fake_world import make_fast_target
+from fakes.watching import write_leader_failure
 from meshlab.api.incidents.drill import Drill, drill
-from meshlab.incident.record import begin
+from meshlab.incident.record import begin_recording
 from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError
 from meshlab.model.spec import data_file
@@ -31,7 +31,7 @@ def example():
     return meshlab.load_incident("slow-disk")
 
 
-def snapshot(folder):
+def stat_files(folder):
     return {path: (path.stat().st_mtime_ns, path.stat().st_size) for path in folder.rglob("*")}
 
 
@@ -40,10 +40,10 @@ def load_text(folder, text):
     return meshlab.load_incident(folder / "etcd.log")
 
 
-def unfinished_recording(folder):
+def write_unfinished_recording(folder):
     folder.mkdir()
-    raw_folder(folder)
-    begin(folder, meshlab.reference(), "night", {})
+    write_leader_failure(folder)
+    begin_recording(folder, meshlab.reference(), "night", {})
     return folder
 
 
@@ -92,25 +92,25 @@ def test_all_unparsed_lines_are_listed_and_secrets_are_masked(tmp_path):
 def test_an_archive_is_left_alone_and_the_working_copy_is_removed(tmp_path, monkeypatch):
     bundle = shutil.make_archive(str(tmp_path / "user" / "support"), "zip", EXAMPLE)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    before = snapshot(tmp_path)
+    before = stat_files(tmp_path)
     incident = meshlab.load_incident(bundle)
     assert incident.causes().loc[1, "components"] == "cp-1"
     del incident
     gc.collect()
-    assert snapshot(tmp_path) == before
+    assert stat_files(tmp_path) == before
 
 
 def test_a_store_is_reopened_or_parsed_again_without_being_changed(example, tmp_path):
     store = tmp_path / "store"
     meshlab.load_incident("slow-disk", store=store)
-    before = snapshot(store)
+    before = stat_files(store)
     reopened = meshlab.load_incident(store)
     later = meshlab.load_incident(store, since="2026-03-10 03:18")
     pd.testing.assert_frame_equal(reopened.causes(), example.causes())
     pd.testing.assert_frame_equal(later.logs(), example.logs())
     assert later.to_frame().empty
     assert "](store/sources/cp-1/" in reopened.report(tmp_path / "r.md").read_text()
-    assert snapshot(store) == before
+    assert stat_files(store) == before
 
 
 def test_a_cluster_that_does_not_match_the_logs_is_pointed_out():
@@ -190,8 +190,8 @@ def test_file_names_are_escaped(tmp_path):
 @pytest.mark.long
 @pytest.mark.nightly
 def test_a_recording_is_explained_by_simulation_without_being_changed(tmp_path):
-    folder = unfinished_recording(tmp_path / "night")
-    before = snapshot(folder)
+    folder = write_unfinished_recording(tmp_path / "night")
+    before = stat_files(folder)
     incident = meshlab.load_incident(folder)
     assert incident.causes().loc[1, "components"] == "master-1"
     assert incident.outages().to_frame().loc["vault", ["observed_s", "predicted_p50_s"]].min() > 5
@@ -200,7 +200,7 @@ def test_a_recording_is_explained_by_simulation_without_being_changed(tmp_path):
     assert incident.plot(ax).patches
     assert "data:image/png" in incident.report(tmp_path / "r.html").read_text()
     assert 'type="range"' in incident.export_replay(tmp_path / "p.html").read_text()
-    assert snapshot(folder) == before
+    assert stat_files(folder) == before
 
 
 def test_a_drill_injects_one_fault_by_role_and_returns_the_recording(tmp_path, monkeypatch):
@@ -210,13 +210,13 @@ def test_a_drill_injects_one_fault_by_role_and_returns_the_recording(tmp_path, m
     def watch(topology, target, folder, *, progress, **_):
         for now in (1.0, 11.0, 12.0):
             progress(now, 75.0, "")
-        written.update(snapshot(unfinished_recording(folder)))
+        written.update(stat_files(write_unfinished_recording(folder)))
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
-    monkeypatch.setattr(Drill, "_fault", lambda _, body: injected.append(body))
+    monkeypatch.setattr(Drill, "_post_fault", lambda _, body: injected.append(body))
     prepared = drill(
         meshlab.reference(),
-        quick_target(tmp_path / "state"),
+        make_fast_target(tmp_path / "state"),
         machine="worker",
         fault="restart",
         folder=tmp_path / "d",
@@ -224,7 +224,7 @@ def test_a_drill_injects_one_fault_by_role_and_returns_the_recording(tmp_path, m
     assert injected == []
     assert prepared.run().recorded
     assert injected == [{"fault": "restart", "component": "worker-1"}]
-    assert snapshot(prepared.folder) == written
+    assert stat_files(prepared.folder) == written
 
 
 def test_a_drill_rejects_other_targets_and_bad_options(tmp_path):
@@ -238,4 +238,4 @@ def test_a_drill_rejects_other_targets_and_bad_options(tmp_path):
         ({"duration": "5s"}, "baseline"),
     ]:
         with pytest.raises(MeshlabError, match=pattern):
-            drill(cluster, quick_target(tmp_path / "state"), **options)
+            drill(cluster, make_fast_target(tmp_path / "state"), **options)

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 
 import meshlab
 from fakes import fake_world
-from fakes.fake_world import World, plan_of, quick_target, step
+from fakes.fake_world import FakeCloud, make_fast_target, make_plan, make_step
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
 from meshlab.commands.bringup import plans as commands
@@ -31,14 +31,21 @@ from meshlab.model.spec import data_file, reference
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.plan.step import Effect, Step
-from meshlab.provision.request import Asked
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import executor, runner, stops
-from meshlab.provision.run.attach import Attached, Progress, RunStillOpen, attach, open_runs, start_or_attach
-from meshlab.provision.run.progress import Telling, titled
-from meshlab.provision.state.approval import NotApproved, approve, phrase
+from meshlab.provision.run.attach import (
+    ProgressEvent,
+    RunHandle,
+    RunStillOpen,
+    attach,
+    list_open_runs,
+    start_or_attach,
+)
+from meshlab.provision.run.progress import ProgressReporter, prefix_title
+from meshlab.provision.state.approval import NotApproved, approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import Kind, Outcome
-from meshlab.provision.state.stuck import end_who_blocks
+from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.stuck import kill_hung_writer
 from meshlab.provision.state.workspace import ClientsRequired, Workspace
 from support.clock import until
 
@@ -47,40 +54,42 @@ Planner = Callable[..., ClusterPlan]
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> World:
-    return World(tmp_path / "world")
+def fake_system(tmp_path: Path) -> FakeCloud:
+    return FakeCloud(tmp_path / "world")
 
 
 @pytest.fixture
 def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Target]:
     """A target with user-supplied clients, so that runs execute in a thread of the test."""
     monkeypatch.setattr(executor, "HOLD_POLL_S", 0.02)
-    client_target = replace(quick_target(tmp_path / "state"), clients=Clients())
+    client_target = replace(make_fast_target(tmp_path / "state"), clients=Clients())
     yield client_target
-    for run in open_runs(client_target, "hybrid"):
+    for run in list_open_runs(client_target, "hybrid"):
         attach(client_target, "hybrid", run).end()
 
 
 @pytest.fixture
-def planned(world: World, target: Target) -> Planner:
+def plan_factory(fake_system: FakeCloud, target: Target) -> Planner:
     """A function that builds a plan. Steps given by name are independent, so only a stop point delays them."""
 
-    def build(*steps: str | Step, **more: object) -> ClusterPlan:
-        built_steps = (step(world.path, item, "named") if isinstance(item, str) else item for item in steps)
-        return ClusterPlan(plan_of(*built_steps, **more), CLUSTER, target)
+    def build(*steps: str | Step, **options: object) -> ClusterPlan:
+        built_steps = (
+            make_step(fake_system.path, item, "named") if isinstance(item, str) else item for item in steps
+        )
+        return ClusterPlan(make_plan(*built_steps, **options), CLUSTER, target)
 
     return build
 
 
-def created(world: World) -> list[str]:
-    return sorted(str(row["name"]) for row in world.log())
+def list_created(fake_system: FakeCloud) -> list[str]:
+    return sorted(str(row["name"]) for row in fake_system.log())
 
 
-def test_until_step_resume_and_wait(planned: Planner, world: World) -> None:
-    plan = planned("a", "b", "c", "d")
+def test_until_step_resume_and_wait(plan_factory: Planner, fake_system: FakeCloud) -> None:
+    plan = plan_factory("a", "b", "c", "d")
     assert plan.run is None
     run = plan.apply(approve=plan.approval, until="b")
-    assert (run.state, run.next_step, created(world)) == ("paused", "c", ["a", "b"])
+    assert (run.state, run.next_step, list_created(fake_system)) == ("paused", "c", ["a", "b"])
     run.step()
     assert list(run.to_frame()["attempts"]) == [1, 1, 1, 0]
     for again in ({"until": "b"}, {"step": True}, {}):
@@ -89,29 +98,31 @@ def test_until_step_resume_and_wait(planned: Planner, world: World) -> None:
     assert run.plot(axes) is axes and len(axes.collections[0].get_paths()) == 3
     run.resume()
     run.wait()
-    assert (run.state, run.next_step, created(world)) == ("done", None, ["a", "b", "c", "d"])
+    assert (run.state, run.next_step, list_created(fake_system)) == ("done", None, ["a", "b", "c", "d"])
 
 
 @pytest.mark.parametrize("stop", [{"until": "a"}, {"step": True}])
-def test_applying_again_after_a_failure_obeys_the_stop_point_of_the_call(
-    planned: Planner, world: World, stop: dict[str, Any]
+def test_retry_after_failure_obeys_stop_point(
+    plan_factory: Planner, fake_system: FakeCloud, stop: dict[str, Any]
 ) -> None:
-    check = step(world.path, "verify", "claims", "a", intent="check")
-    plan = planned("a", check, step(world.path, "b", "named", "verify"))
+    check = make_step(fake_system.path, "verify", "claims", "a", intent="check")
+    plan = plan_factory("a", check, make_step(fake_system.path, "b", "named", "verify"))
     with pytest.raises(CheckFailed):
         plan.apply(plan.approval, **stop).resume(wait=True)
-    (world.path / "holds").touch()
-    assert (plan.apply(plan.approval, **stop).state, created(world)) == ("paused", ["a"])
+    (fake_system.path / "holds").touch()
+    assert (plan.apply(plan.approval, **stop).state, list_created(fake_system)) == ("paused", ["a"])
 
 
-def test_nothing_starts_without_the_phrase_or_with_an_unknown_step(planned: Planner, target: Target) -> None:
-    plan = planned("aws/vpc")
+def test_nothing_starts_without_the_phrase_or_with_an_unknown_step(
+    plan_factory: Planner, target: Target
+) -> None:
+    plan = plan_factory("aws/vpc")
     for wrong in (None, True, "apply 00000000"):
         with pytest.raises(NotApproved):
             plan.apply(wrong)
     with pytest.raises(NotApproved):
-        Attached(plan.plan, CLUSTER, target).step()
-    with Journal(Workspace.of(target, "hybrid").journal) as journal:
+        RunHandle(plan.plan, CLUSTER, target).step()
+    with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
         approval = approve(plan.plan, plan.approval, journal)
         with pytest.raises(InputError, match="did you mean 'aws/vpc'"):
             start_or_attach(plan.plan, CLUSTER, target, approval, until="aws/vcp")
@@ -120,127 +131,137 @@ def test_nothing_starts_without_the_phrase_or_with_an_unknown_step(planned: Plan
 
 
 def test_a_killed_runner_is_replaced_and_obeys_the_stop_point(
-    planned: Planner, world: World, target: Target, monkeypatch: pytest.MonkeyPatch
+    plan_factory: Planner, fake_system: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:a")
-    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(world.path / "killed"))
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(fake_system.path / "killed"))
     command = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
-    plan = planned("a", "b").plan
+    plan = plan_factory("a", "b").plan
     detached = replace(target, clients=None)
-    with Journal(Workspace.of(target, "hybrid").journal) as journal:
-        approval = approve(plan, phrase(plan), journal)
+    with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal)
     assert (
         start_or_attach(plan, CLUSTER, detached, approval, runner=command, step=True).wait() is Outcome.FAILED
     )
     again = start_or_attach(plan, CLUSTER, detached, runner=command)
-    assert (again.wait(), again.alive, created(world)) == (Outcome.HELD, True, ["a"])
+    assert (again.wait(), again.alive, list_created(fake_system)) == (Outcome.HELD, True, ["a"])
 
 
 def test_each_irreversible_step_is_confirmed_separately(
-    planned: Planner, world: World, target: Target
+    plan_factory: Planner, fake_system: FakeCloud, target: Target
 ) -> None:
-    plan = planned("a", step(world.path, "b", "once"), "c", step(world.path, "d", "once"))
+    plan = plan_factory(
+        "a", make_step(fake_system.path, "b", "once"), "c", make_step(fake_system.path, "d", "once")
+    )
     for _ in range(2):
         run = plan.apply(plan.approval, pause_before_irreversible=True)
-        assert created(world) == ["a"]
+        assert list_created(fake_system) == ["a"]
     assert run.resume().wait().next_step == "d"
-    handle = Attached(plan.plan, CLUSTER, target)
-    assert handle.standing().pause_reason == "irreversible"
+    handle = RunHandle(plan.plan, CLUSTER, target)
+    assert handle.read_status().pause_reason == "irreversible"
     handle.pause_before_irreversible = False
     assert run.wait().state == "paused"
     assert run.step().state == "done"
 
 
 def test_ctrl_c_pauses_and_running_the_cell_again_does_not_resume(
-    planned: Planner, world: World, monkeypatch: pytest.MonkeyPatch
+    plan_factory: Planner, fake_system: FakeCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    plan = planned(step(world.path, "a", "slow"), step(world.path, "b", "named", "a"))
+    plan = plan_factory(
+        make_step(fake_system.path, "a", "slow"), make_step(fake_system.path, "b", "named", "a")
+    )
     with monkeypatch.context() as patch:
-        patch.setattr(Telling, "tell", interrupt)
+        patch.setattr(ProgressReporter, "handle_event", interrupt)
         with pytest.raises(KeyboardInterrupt):
             plan.apply(plan.approval)
     assert plan.run.state == "pausing"
     with pytest.raises(TimeoutError):
         plan.run.wait("0s")
-    (world.path / "gate").touch()
-    assert (plan.apply(plan.approval).state, created(world)) == ("paused", ["a"])
+    (fake_system.path / "gate").touch()
+    assert (plan.apply(plan.approval).state, list_created(fake_system)) == ("paused", ["a"])
 
 
 def test_a_voter_lost_during_a_pause_makes_the_guard_refuse(
-    planned: Planner, world: World, monkeypatch: pytest.MonkeyPatch
+    plan_factory: Planner, fake_system: FakeCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     down: list[str] = []
     for module in ("run.runner", "guard.observed"):
         monkeypatch.setattr(f"meshlab.provision.{module}.guard_of", lambda *_: Guard(CLUSTER, lambda: down))
-    first = step(world.path, "a", "named", effects=(Effect("master-1", during=State.BOOTING),))
-    second = step(world.path, "b", "named", "a", effects=(Effect("master-2", during=State.BOOTING),))
-    plan = planned(first, second, purpose="maintenance")
+    first = make_step(fake_system.path, "a", "named", effects=(Effect("master-1", during=State.BOOTING),))
+    second = make_step(
+        fake_system.path, "b", "named", "a", effects=(Effect("master-2", during=State.BOOTING),)
+    )
+    plan = plan_factory(first, second, purpose="maintenance")
     run = plan.apply(plan.approval, step=True)
     down.append("master-3")
     with pytest.raises(Refused):
         run.step()
-    assert (run.state, created(world)) == ("refused", ["a"])
+    assert (run.state, list_created(fake_system)) == ("refused", ["a"])
     down.clear()
     assert run.step().state == "done"
 
 
-def test_a_time_critical_sequence_is_never_split(planned: Planner, world: World) -> None:
+def test_a_time_critical_sequence_is_never_split(plan_factory: Planner, fake_system: FakeCloud) -> None:
     first = "omni/talos-version"
     last = "vault/kept-unsealed"
-    plan = planned(step(world.path, first, "slow"), step(world.path, last, "named", first), "z")
+    plan = plan_factory(
+        make_step(fake_system.path, first, "slow"), make_step(fake_system.path, last, "named", first), "z"
+    )
     with pytest.raises(InputError, match=last):
         plan.apply(plan.approval, until=first)
     run = plan.apply(plan.approval, step=True, wait=False)
     until(lambda: run.to_frame().loc[first, "state"] == "working", "the first step to start")
     run.pause(wait=False)
-    (world.path / "gate").touch()
-    assert (run.wait().state, created(world)) == ("paused", [first, last])
+    (fake_system.path / "gate").touch()
+    assert (run.wait().state, list_created(fake_system)) == ("paused", [first, last])
 
 
 def test_upgrade_plans_have_their_critical_sequence_and_pause_warnings() -> None:
     cluster = meshlab.reference()
-    [sequence] = stops.critical_sequences(cluster.plan(upgrade="talos", mode="omni").plan)
+    [sequence] = stops.find_critical_sequences(cluster.plan(upgrade="talos", mode="omni").plan)
     assert "omni/talos-upgraded" in sequence.steps
     direct = cluster.plan(upgrade="talos", mode="direct").plan
-    cordoned, sealed = stops.pause_warnings(direct, direct.ancestors("talos/installer-master-1"))
+    cordoned, sealed = stops.format_pause_warnings(direct, direct.ancestors("talos/installer-master-1"))
     assert "kubernetes/uncordon-master-1" in cordoned and "vault/unseal" in sealed
-    assert stops.pause_warnings(direct, direct.ancestors("talos/install-master-2")) == []
+    assert stops.format_pause_warnings(direct, direct.ancestors("talos/install-master-2")) == []
 
 
-def test_a_paused_run_keeps_the_lease_until_it_is_replaced(planned: Planner, world: World) -> None:
-    first = planned("a", "b")
-    second = planned("c", serial=1)
+def test_a_paused_run_keeps_the_lease_until_it_is_replaced(
+    plan_factory: Planner, fake_system: FakeCloud
+) -> None:
+    first = plan_factory("a", "b")
+    second = plan_factory("c", serial=1)
     run = first.apply(first.approval, step=True)
     with pytest.raises(RunStillOpen):
         second.apply(second.approval)
     second.apply(second.approval, replace=True)
     with pytest.raises(NotApproved):
         run.resume()
-    assert (run.state, created(world)) == ("superseded", ["a", "c"])
+    assert (run.state, list_created(fake_system)) == ("superseded", ["a", "c"])
 
 
-def test_a_run_with_clients_gets_no_signal_and_continues_only_with_bound_clients(
-    planned: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_in_process_run_resumes_only_with_bound_clients(
+    plan_factory: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     used: list[Clients] = []
     monkeypatch.setattr(
-        fake_world.Named, "perform", lambda _, context: used.append(context.target.clients) or {}
+        fake_world.NamedOperation, "perform", lambda _, context: used.append(context.target.clients) or {}
     )
     monkeypatch.setattr(os, "kill", lambda *_: pytest.fail("a signal was sent"))
-    plan = planned("a", "b", "c")
+    plan = plan_factory("a", "b", "c")
     plan.apply(plan.approval, step=True)
     rebound = ClusterPlan(plan.plan, CLUSTER, replace(target, clients=Clients()))
     rebound.run.step()
 
-    terminal = Attached(plan.plan, CLUSTER, replace(target, clients=None))
+    terminal = RunHandle(plan.plan, CLUSTER, replace(target, clients=None))
     assert terminal.runner_pid is None and terminal.end()
     with pytest.raises(ClientsRequired):
         terminal.resume()
     with pytest.raises(ClientsRequired):
-        runner.carry(Workspace.of(target, "hybrid").run(plan.plan.run), None)
+        runner.execute_run(Workspace.ensure(target, "hybrid").run(plan.plan.run), None)
     assert rebound.run.state == "paused"
     assert rebound.run.resume().wait().state == "done"
     assert used == [target.clients, rebound.target.clients, rebound.target.clients]
@@ -260,16 +281,18 @@ sys.stdin.read()
     pipe = subprocess.PIPE
     with subprocess.Popen([sys.executable, "-c", code, journal], stdin=pipe, stdout=pipe) as kernel:
         kernel.stdout.readline()
-        assert not end_who_blocks(journal)
+        assert not kill_hung_writer(journal)
         (tmp_path / f".user-process-{kernel.pid}").unlink()
-        assert end_who_blocks(journal)
+        assert kill_hung_writer(journal)
     assert kernel.returncode == -signal.SIGKILL
 
 
-def test_losing_the_stop_points_ends_the_runner(planned: Planner, world: World, target: Target) -> None:
-    plan = planned("a", "b")
+def test_missing_stop_points_terminate_the_runner(
+    plan_factory: Planner, fake_system: FakeCloud, target: Target
+) -> None:
+    plan = plan_factory("a", "b")
     run = plan.apply(plan.approval, step=True)
-    path = Workspace.of(target, "hybrid").run(run.id).stops
+    path = Workspace.ensure(target, "hybrid").run(run.id).stops
     intact = path.read_text()
     path.unlink()
     with pytest.raises(LiveError):
@@ -278,24 +301,26 @@ def test_losing_the_stop_points_ends_the_runner(planned: Planner, world: World, 
         path.write_text(damaged)
         with pytest.raises(InputError):
             run.resume()
-    assert created(world) == ["a"]
+    assert list_created(fake_system) == ["a"]
 
 
-def test_a_failed_check_is_reported_and_can_be_retried(planned: Planner, world: World) -> None:
-    plan = planned(step(world.path, "verify", "claims", intent="check"), purpose="maintenance")
+def test_a_failed_check_is_reported_and_can_be_retried(plan_factory: Planner, fake_system: FakeCloud) -> None:
+    plan = plan_factory(
+        make_step(fake_system.path, "verify", "claims", intent="check"), purpose="maintenance"
+    )
     with pytest.raises(CheckFailed):
         plan.apply()
     assert list(plan.run.checks().to_frame()["passed"]) == [False]
-    (world.path / "holds").touch()
+    (fake_system.path / "holds").touch()
     assert list(plan.run.step().checks().to_frame()["passed"]) == [True]
 
 
 @pytest.mark.parametrize("command", ["apply", "destroy"])
 def test_the_command_line_pauses_and_status_shows_the_next_step(
-    command: str, planned: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
+    command: str, plan_factory: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Asked, "plan", lambda *_, **__: planned("a", "b", "c").plan)
-    monkeypatch.setattr(status, "_chains", lambda *_: {})
+    monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan_factory("a", "b", "c").plan)
+    monkeypatch.setattr(status, "_read_chain_lag", lambda *_: {})
     for module in (commands, status):
         monkeypatch.setattr(module, "target_of", lambda *_: target)
 
@@ -327,8 +352,8 @@ def test_an_offline_preview_touches_nothing(tmp_path: Path, monkeypatch: pytest.
     assert not list(tmp_path.glob("MESHLAB_*"))
 
 
-def test_the_display_names_target_mode_and_phrase_and_escapes_text(planned: Planner) -> None:
-    plan = planned("<i>", name="<i>")
+def test_the_display_names_target_mode_and_phrase_and_escapes_text(plan_factory: Planner) -> None:
+    plan = plan_factory("<i>", name="<i>")
     html = plan._repr_html_() + plan.preview("<i>")._repr_html_()
     assert all(text in html for text in ("embedded", "direct", plan.approval)) and "<i>" not in html
 
@@ -350,10 +375,15 @@ def test_invalid_options_are_named(options: dict[str, Any], pattern: str) -> Non
         meshlab.reference().plan(**options)
 
 
-def test_progress_shows_checks_as_passed_and_titles_once(world: World) -> None:
+def test_progress_shows_checks_as_passed_and_titles_once(fake_system: FakeCloud) -> None:
     lines: list[str] = []
-    reporter = Telling(plan_of(step(world.path, "a", "named", operation="aws.preflight")), (), lines.append)
-    reporter.tell(Progress(1, 0.0, "a", Kind.ADOPTED, "it is there already"))
+    reporter = ProgressReporter(
+        make_plan(make_step(fake_system.path, "a", "named", operation="aws.preflight")), (), lines.append
+    )
+    reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.ADOPTED, "it is there already"))
     reporter.flush()
     assert lines[0].endswith(": passed")
-    assert (titled("Fetch", "Fetch"), titled("Fetch", "Fetch: denied")) == ("Fetch", "Fetch: denied")
+    assert (prefix_title("Fetch", "Fetch"), prefix_title("Fetch", "Fetch: denied")) == (
+        "Fetch",
+        "Fetch: denied",
+    )

@@ -11,47 +11,47 @@ import numpy as np
 
 from meshlab.availability.sampling import mesh as meshes
 from meshlab.availability.sampling.mesh import MeshModel
-from meshlab.availability.sampling.streams import streams
-from meshlab.availability.sampling.weights import Weighted
+from meshlab.availability.sampling.streams import seed_streams
+from meshlab.availability.sampling.weights import ImportanceSamplingTask
 from meshlab.availability.trees.circuit import Circuit
 
 GOLDEN = 0x9E3779B97F4A7C15
-FULL = (1 << 64) - 1
+MASK_64 = (1 << 64) - 1
 
 
-def mixed(z: int) -> int:
+def mix64(z: int) -> int:
     """SplitMix64's finaliser."""
-    z = ((z ^ (z >> 30)) * 0xBF58476D1CE4E5B9) & FULL
-    z = ((z ^ (z >> 27)) * 0x94D049BB133111EB) & FULL
+    z = ((z ^ (z >> 30)) * 0xBF58476D1CE4E5B9) & MASK_64
+    z = ((z ^ (z >> 27)) * 0x94D049BB133111EB) & MASK_64
     return z ^ (z >> 31)
 
 
-class Stream:
+class SplitMixStream:
     """A SplitMix64 random stream."""
 
     def __init__(self, state: int) -> None:
         self.state = int(state)
 
-    def word(self) -> int:
-        self.state = (self.state + GOLDEN) & FULL
-        return mixed(self.state)
+    def next_word(self) -> int:
+        self.state = (self.state + GOLDEN) & MASK_64
+        return mix64(self.state)
 
     def uniform(self) -> float:
-        return (self.word() >> 11) * 2.0**-53
+        return (self.next_word() >> 11) * 2.0**-53
 
     def exponential(self) -> float:
         """Return -log(2^-(zeros + 1) (1 + f)), with the trailing zeros of the low 12 bits and f from the high 52."""
-        word = self.word()
+        word = self.next_word()
         low = word & 0xFFF
         zeros = 0
         while low == 0:
             zeros += 12
-            low = self.word() & 0xFFF
+            low = self.next_word() & 0xFFF
         zeros += (low & -low).bit_length() - 1
         return (zeros + 1) * log(2) - log1p((word >> 12) / 2**52)
 
 
-def losses(stream: Stream, p: float, worlds: int) -> set[int]:
+def draw_failures(stream: SplitMixStream, p: float, samples: int) -> set[int]:
     """Return the indices of the samples in which an event of probability `p` occurs, by geometric skips."""
     indices: set[int] = set()
     if p <= 0:
@@ -59,52 +59,55 @@ def losses(stream: Stream, p: float, worlds: int) -> set[int]:
     position = -1
     while True:
         position += 1 + (int(min(stream.exponential() / -log1p(-p), 1e18)) if p < 1 else 0)
-        if position >= worlds:
+        if position >= samples:
             return indices
         indices.add(position)
 
 
-def lost_worlds(
-    names: tuple[str, ...], p: list[float], seed: int, label: str, chunk: int, worlds: int
+def draw_component_failures(
+    names: tuple[str, ...], p: list[float], seed: int, label: str, chunk: int, samples: int
 ) -> list[set[int]]:
-    states = streams(seed, label, chunk, names)
+    states = seed_streams(seed, label, chunk, names)
     return [
-        losses(Stream(int(state)), probability, worlds) for state, probability in zip(states, p, strict=True)
+        draw_failures(SplitMixStream(int(state)), probability, samples)
+        for state, probability in zip(states, p, strict=True)
     ]
 
 
-def failed_worlds(circuit: Circuit, down: dict[str, float], seed: int, chunk: int, worlds: int) -> int:
+def count_failed_samples(
+    circuit: Circuit, down: dict[str, float], seed: int, chunk: int, samples: int
+) -> int:
     """Count a chunk's failures by evaluating the circuit on each sample."""
     names = circuit.used_events()
-    lost = lost_worlds(names, [down[n] for n in names], seed, "worlds", chunk, worlds)
+    lost = draw_component_failures(names, [down[n] for n in names], seed, "worlds", chunk, samples)
     return sum(
-        circuit.holds(n for n, failed_in in zip(names, lost, strict=True) if sample in failed_in)
-        for sample in range(worlds)
+        circuit.evaluate(n for n, failed_in in zip(names, lost, strict=True) if sample in failed_in)
+        for sample in range(samples)
     )
 
 
-def failed_meshes(mesh: MeshModel, seed: int, chunk: int, worlds: int) -> int:
+def count_failed_meshes(mesh: MeshModel, seed: int, chunk: int, samples: int) -> int:
     """Count a chunk's failures by building a networkx graph for each sample."""
-    names = tuple(sorted(c for c in used_causes(mesh) if mesh.down[c] > 0))
-    tile = 64 * meshes.TILE
+    names = tuple(sorted(c for c in collect_causes(mesh) if mesh.down[c] > 0))
+    tile = 64 * meshes.TILE_WORDS
     lost = []
-    for name, state in zip(names, streams(seed, "worlds", chunk, names), strict=True):
+    for name, state in zip(names, seed_streams(seed, "worlds", chunk, names), strict=True):
         indices: set[int] = set()
-        for first in range(0, worlds, tile):
-            stream = Stream(int(state) + (first // tile << 32) * GOLDEN)
-            indices.update(first + sample for sample in losses(stream, mesh.down[name], tile))
+        for first in range(0, samples, tile):
+            stream = SplitMixStream(int(state) + (first // tile << 32) * GOLDEN)
+            indices.update(first + sample for sample in draw_failures(stream, mesh.down[name], tile))
         lost.append(indices)
     return sum(
-        not serves(mesh, {n for n, failed_in in zip(names, lost, strict=True) if sample in failed_in})
-        for sample in range(worlds)
+        not is_serving(mesh, {n for n, failed_in in zip(names, lost, strict=True) if sample in failed_in})
+        for sample in range(samples)
     )
 
 
-def used_causes(mesh: MeshModel) -> set[str]:
+def collect_causes(mesh: MeshModel) -> set[str]:
     return {cause for causes in (*mesh.machines.values(), *mesh.links.values()) for cause in causes}
 
 
-def serves(mesh: MeshModel, lost: set[str]) -> bool:
+def is_serving(mesh: MeshModel, lost: set[str]) -> bool:
     graph: nx.Graph = nx.Graph()
     graph.add_nodes_from(m for m, causes in mesh.machines.items() if not lost.intersection(causes))
     graph.add_edges_from(
@@ -118,22 +121,24 @@ def serves(mesh: MeshModel, lost: set[str]) -> bool:
     )
 
 
-def weights_of(
-    circuit: Circuit, task: Weighted, chunk: int, tiles: int, bounds: list[int]
+def iter_weights(
+    circuit: Circuit, task: ImportanceSamplingTask, chunk: int, tiles: int, bounds: list[int]
 ) -> Iterator[float]:
     """Yield each failed sample's true probability divided by its mixture probability, using direct products."""
     program = task.program
     cuts = task.cuts
     names = program.events
     q = program.q
-    cut_stream = Stream(int(streams(task.seed, task.label, chunk, ["which cut set"])[0]))
+    cut_stream = SplitMixStream(int(seed_streams(task.seed, task.label, chunk, ["which cut set"])[0]))
     cut_sets = [cuts.events[a:b] for a, b in pairwise(cuts.starts)]
-    cdf = cuts.running()
+    cdf = cuts.compute_cdf()
     proposals = [*task.tilts, q]
     first = [*bounds[:-1], 0]
     width = [b - a for a, b in pairwise(bounds)] + [bounds[0]]
     lost = [
-        lost_worlds(names, list(proposal), task.seed, f"{task.label}/{j}", chunk, tiles * width[j] * 64)
+        draw_component_failures(
+            names, list(proposal), task.seed, f"{task.label}/{j}", chunk, tiles * width[j] * 64
+        )
         for j, proposal in enumerate(proposals)
     ]
     for tile in range(tiles):
@@ -147,10 +152,12 @@ def weights_of(
                 x = np.array([position in indices for indices in lost[j]])
                 if j == len(proposals) - 1:
                     x[chosen[64 * word + bit]] = True
-                if circuit.holds(n for n, is_down in zip(names, x, strict=True) if is_down):
+                if circuit.evaluate(n for n, is_down in zip(names, x, strict=True) if is_down):
                     p = np.prod(np.where(x, q, 1 - q))
                     failed_cut_sets = sum(bool(x[indices].all()) for indices in cut_sets)
-                    mixture = bounds[0] * failed_cut_sets * p / sum(exp(log_p) for log_p in cuts.logs)
+                    mixture = (
+                        bounds[0] * failed_cut_sets * p / sum(exp(log_p) for log_p in cuts.log_probabilities)
+                    )
                     for n, proposal in enumerate(task.tilts):
                         mixture += width[n] * np.prod(np.where(x, proposal, 1 - proposal))
                     yield float(p * bounds[-1] / mixture)

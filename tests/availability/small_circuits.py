@@ -31,18 +31,18 @@ def circuits(draw: st.DrawFn, coherent: bool = True) -> Circuit:
             pool.append(builder.at_least(draw(st.integers(1, len(args))), args))
         else:
             pool.append(builder.xor(args[0], args[1]))
-    return builder.circuit(pool[-1])
+    return builder.build(pool[-1])
 
 
-def worlds(circuit: Circuit) -> Iterator[frozenset[str]]:
+def iter_failure_sets(circuit: Circuit) -> Iterator[frozenset[str]]:
     for states in product((False, True), repeat=len(circuit.events)):
         yield frozenset(name for name, is_down in zip(circuit.events, states, strict=True) if is_down)
 
 
-def by_listing(circuit: Circuit, down: dict[str, float]) -> float:
+def brute_force_probability(circuit: Circuit, down: dict[str, float]) -> float:
     """Return the top-event probability, summed over all component states."""
     return sum(
         prod(down[name] if name in failed else 1 - down[name] for name in circuit.events)
-        for failed in worlds(circuit)
-        if circuit.holds(failed)
+        for failed in iter_failure_sets(circuit)
+        if circuit.evaluate(failed)
     )

@@ -11,27 +11,27 @@ import numpy as np
 import pytest
 
 from meshlab.availability import availability, structure, tolerance
-from meshlab.availability.exact.evaluate import probabilities
-from meshlab.availability.exact.exact import service_diagrams
-from meshlab.availability.sampling import Program, sample
-from meshlab.availability.trees.formula import events, failure, holds, single_points
-from meshlab.availability.trees.rates import rates, steady
+from meshlab.availability.exact.evaluate import evaluate_probabilities
+from meshlab.availability.exact.exact import compile_service
+from meshlab.availability.sampling import CircuitProgram, sample
+from meshlab.availability.trees.formula import find_single_points, holds, list_events, to_failure_circuit
+from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 from meshlab.model import Distribution, State, Topology, UnknownComponent
 from meshlab.model.components import Link, LoadBalancer, Machine, Overlay, RaftGroup, Service, Site, Workload
 from meshlab.model.constraints import PodAffinity
 from meshlab.model.spec import reference
-from meshlab.simulate import Fault, Scenario, simulate, standing
-from support.workload_clusters import REPAIR, VOTERS, YEAR, YEARLY, app, rack
+from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
+from support.workload_clusters import REPAIR_S, VOTERS, YEAR_S, YEARLY, make_app, make_rack
 
 WAN = "us-east-1--dc-1"
 HORIZON = 900.0
 
 
-def link(a: str, b: str) -> Link:
+def make_link(a: str, b: str) -> Link:
     return Link(name=f"{a}--{b}", a=a, b=b, latency=Distribution.constant(0.002), routed=True)
 
 
-def cluster(control_plane: str, workers: str) -> Topology:
+def make_cluster(control_plane: str, workers: str) -> Topology:
     """Build a cluster with one machine per letter; the letter is its site. Site a has a switch."""
     sites = sorted({*control_plane, *workers})
     nodes = [Machine(name=f"cp{i}", role="control-plane", site=s) for i, s in enumerate(control_plane)]
@@ -41,7 +41,7 @@ def cluster(control_plane: str, workers: str) -> Topology:
     components = (
         *(Site(name=site) for site in sites),
         *nodes,
-        *(link(a, b) for a, b in [("a", "a"), *combinations(sites, 2)]),
+        *(make_link(a, b) for a, b in [("a", "a"), *combinations(sites, 2)]),
         Overlay(name="kubespan"),
         RaftGroup(name="etcd", engine="etcd", voters=voters),
         Service(name="api", role="api", members=voters),
@@ -53,76 +53,78 @@ def cluster(control_plane: str, workers: str) -> Topology:
 
 SHAPES = {
     "reference": reference,
-    "single-site": lambda: cluster("aaa", "aa"),
-    "three-sites": lambda: cluster("abc", "abc"),
+    "single-site": lambda: make_cluster("aaa", "aa"),
+    "three-sites": lambda: make_cluster("abc", "abc"),
     "no-overlay": lambda: (
-        cluster("aaa", "bb").without("kubespan").with_component(Service(name="mesh", role="mesh"))
+        make_cluster("aaa", "bb").without("kubespan").with_component(Service(name="mesh", role="mesh"))
     ),
-    "one-control-plane-node": lambda: cluster("a", "ab"),
-    "one-machine": lambda: cluster("a", ""),
-    "five-voters": lambda: cluster("aabbc", "c"),
-    "machine-link": lambda: cluster("aaa", "bb").with_component(link("cp0", "w1")),
-    "small-mtu": lambda: cluster("aab", "ab").with_component(replace(link("a", "b"), mtu=1460)),
-    "bypass": lambda: cluster("aaa", "ab").with_component(
+    "one-control-plane-node": lambda: make_cluster("a", "ab"),
+    "one-machine": lambda: make_cluster("a", ""),
+    "five-voters": lambda: make_cluster("aabbc", "c"),
+    "machine-link": lambda: make_cluster("aaa", "bb").with_component(make_link("cp0", "w1")),
+    "small-mtu": lambda: make_cluster("aab", "ab").with_component(replace(make_link("a", "b"), mtu=1460)),
+    "bypass": lambda: make_cluster("aaa", "ab").with_component(
         Overlay(name="kubespan", allow_down_peer_bypass=True)
     ),
     "more-services": lambda: (
-        cluster("a", "bb")
+        make_cluster("a", "bb")
         .with_component(Service(name="ingress", members=("w0", "w1")))
         .with_component(Service(name="registry", members=("w0",), needs=("etcd",)))
         .with_component(Service(name="console", role="management", members=("w1",)))
     ),
-    "workloads": lambda: rack(
-        app("web", "w0"),
-        app("blog", "w1"),
-        app("db", "w1", controller="statefulset", volume="network"),
-        app("shop", "w0 w2", needs=("db", "agent")),
-        app("quorum", "w0 w1 w2", min_ready=2, anti_affinity=(PodAffinity("kubernetes.io/hostname"),)),
-        app("agent", "", controller="daemonset"),
+    "workloads": lambda: make_rack(
+        make_app("web", "w0"),
+        make_app("blog", "w1"),
+        make_app("db", "w1", controller="statefulset", volume="network"),
+        make_app("shop", "w0 w2", needs=("db", "agent")),
+        make_app("quorum", "w0 w1 w2", min_ready=2, anti_affinity=(PodAffinity("kubernetes.io/hostname"),)),
+        make_app("agent", "", controller="daemonset"),
     ),
     # Without a priority, the last free node goes to whichever pod is evicted first, which only simulation draws.
-    "full": lambda: rack(app("large", "w0", 10), app("larger", "w1", 11, priority=1), app("small", "w2", 3)),
-    "hypervisors": lambda: rack(
-        app("pair", "w0 w1"),
-        app("single", "w2"),
+    "full": lambda: make_rack(
+        make_app("large", "w0", 10), make_app("larger", "w1", 11, priority=1), make_app("small", "w2", 3)
+    ),
+    "hypervisors": lambda: make_rack(
+        make_app("pair", "w0 w1"),
+        make_app("single", "w2"),
         LoadBalancer(name="vip", technology="vip", targets=VOTERS),
         hosts={"h0": "cp0 w0 w1", "h1": "cp1 cp2 w2"},
     ),
-    "endpoints": lambda: rack(
+    "endpoints": lambda: make_rack(
         LoadBalancer(name="proxy", technology="haproxy", targets=VOTERS[:1]),
         LoadBalancer(name="name", technology="dns", targets=VOTERS),
         LoadBalancer(name="edge", technology="vip", ports=(443,), targets=("w0", "w1")),
         workers=2,
     ),
     "remote-dependency": lambda: (
-        cluster("a", "ab")
-        .with_component(app("db", "w0", storage=1e9))
-        .with_component(app("client", "w1", storage=1e9, needs=("db",)))
+        make_cluster("a", "ab")
+        .with_component(make_app("db", "w0", storage=1e9))
+        .with_component(make_app("client", "w1", storage=1e9, needs=("db",)))
     ),
-    "external-control-plane": lambda: rack(app("web", "w0"), workers=2).without(*VOTERS),
+    "external-control-plane": lambda: make_rack(make_app("web", "w0"), workers=2).without(*VOTERS),
 }
 
 
 @cache
-def shape(name: str) -> Topology:
+def build_shape(name: str) -> Topology:
     return SHAPES[name]()
 
 
-def failures(topology: Topology, most: int) -> list[tuple[str, ...]]:
+def list_failure_sets(topology: Topology, max_failures: int) -> list[tuple[str, ...]]:
     names = [component.name for component in topology if component.kind != "firewall"]
-    return [down for count in range(most + 1) for down in combinations(names, count)]
+    return [down for count in range(max_failures + 1) for down in combinations(names, count)]
 
 
-def simulated(topology: Topology, down: tuple[str, ...], at: float) -> dict[str, State]:
+def simulate_final_states(topology: Topology, down: tuple[str, ...], at: float) -> dict[str, State]:
     scenario = Scenario("failures", HORIZON, tuple(Fault.fail(name, at) for name in down))
     timeline = simulate(topology, scenario, replicates=1).timelines[0]
-    return {name: timeline.of(name)[-1].state for name in topology.service_names}
+    return {name: timeline.get_intervals(name)[-1].state for name in topology.service_names}
 
 
-def disagreements(topology: Topology, most: int, engine) -> list[tuple[tuple[str, ...], str]]:
+def find_disagreements(topology: Topology, max_failures: int, engine) -> list[tuple[tuple[str, ...], str]]:
     formulas = structure(topology, complete=True)
     mismatches = []
-    for down in failures(topology, most):
+    for down in list_failure_sets(topology, max_failures):
         states = engine(topology, down)
         works = dict.fromkeys(down, False)
         mismatches += [
@@ -132,21 +134,31 @@ def disagreements(topology: Topology, most: int, engine) -> list[tuple[tuple[str
 
 
 @pytest.mark.parametrize("name", SHAPES)
-def test_exact_matches_steady_state_for_all_single_and_double_failures(name: str) -> None:
-    assert disagreements(shape(name), 2, standing) == []
+def test_exact_matches_steady_state_for_double_failures(name: str) -> None:
+    assert find_disagreements(build_shape(name), 2, compute_steady_state) == []
 
 
 @pytest.mark.parametrize("name", SHAPES)
-def test_exact_matches_simulation_for_all_single_failures_at_time_zero(name: str) -> None:
-    assert disagreements(shape(name), 1, lambda topology, down: simulated(topology, down, 0.0)) == []
+def test_exact_matches_simulation_for_single_failures(name: str) -> None:
+    assert (
+        find_disagreements(
+            build_shape(name), 1, lambda topology, down: simulate_final_states(topology, down, 0.0)
+        )
+        == []
+    )
 
 
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.parametrize("at", [0.0, 10.0])
 @pytest.mark.parametrize("name", SHAPES)
-def test_exact_matches_simulation_for_all_single_and_double_failures(name: str, at: float) -> None:
-    assert disagreements(shape(name), 2, lambda topology, down: simulated(topology, down, at)) == []
+def test_exact_matches_simulation_for_double_failures(name: str, at: float) -> None:
+    assert (
+        find_disagreements(
+            build_shape(name), 2, lambda topology, down: simulate_final_states(topology, down, at)
+        )
+        == []
+    )
 
 
 @pytest.mark.parametrize(
@@ -169,48 +181,58 @@ def test_exact_matches_simulation_for_all_single_and_double_failures(name: str, 
     ],
 )
 def test_mesh_is_down_when_a_site_is_cut_off(name: str, down: tuple[str, ...], state: str) -> None:
-    assert standing(shape(name), down)["mesh"] == simulated(shape(name), down, 10.0)["mesh"] == state
+    assert (
+        compute_steady_state(build_shape(name), down)["mesh"]
+        == simulate_final_states(build_shape(name), down, 10.0)["mesh"]
+        == state
+    )
 
 
 @pytest.mark.parametrize("name", ["workloads", "full", "hypervisors"])
-def test_workload_downtime_agrees_in_exact_sampled_and_simulated(name: str) -> None:
-    topology = shape(name)
+def test_engines_agree_on_workload_downtime(name: str) -> None:
+    topology = build_shape(name)
     exact = availability(topology)
     formulas = structure(topology)
-    down = steady(rates(topology))
+    down = to_unavailabilities(collect_rates(topology))
     runs = [
-        simulate(topology, Scenario("one", 2 * REPAIR, (Fault.fail(part.name, 10, REPAIR),)), replicates=4)
+        simulate(
+            topology, Scenario("one", 2 * REPAIR_S, (Fault.fail(part.name, 10, REPAIR_S),)), replicates=4
+        )
         for part in topology
         if part.reliability
     ]
     for service in (workload.name for workload in topology.applications):
         expected = exact[service].unavailability
         samples = 2**25
-        sampled = sample(Program.of(failure(formulas[service]), down), samples=samples)
+        sampled = sample(
+            CircuitProgram.from_circuit(to_failure_circuit(formulas[service]), down), samples=samples
+        )
         # Five standard deviations: a false alarm is rarer than 1 in 10,000.
         assert abs(sampled.failed - expected * samples) <= 5 * math.sqrt(expected * samples) + 1
         # Each component fails once a year. The runs add the boot time, and omit overlapping failures.
         downtimes = [run.services[service].mean for run in runs]
-        assert sum(downtimes) == pytest.approx(expected * YEAR, rel=0.05, abs=10)
+        assert sum(downtimes) == pytest.approx(expected * YEAR_S, rel=0.05, abs=10)
         assert sum(map(bool, downtimes)) == pytest.approx(exact[service].outages_per_year, abs=0.01)
 
 
-def test_workloads_of_the_same_shape_keep_their_own_names_and_rates() -> None:
-    topology = rack(*(app(f"web{i}", f"w{i}") for i in range(12)), workers=12)
-    flaky = replace(topology.machine("w7"), reliability=replace(YEARLY, rate=5 / YEAR))
+def test_same_shape_workloads_keep_names_and_rates() -> None:
+    topology = make_rack(*(make_app(f"web{i}", f"w{i}") for i in range(12)), workers=12)
+    flaky = replace(topology.machine("w7"), reliability=replace(YEARLY, rate=5 / YEAR_S))
     topology = topology.with_component(flaky)
     exact = availability(topology)
     formulas = structure(topology)
-    down = steady(rates(topology))
+    down = to_unavailabilities(collect_rates(topology))
     for i in range(12):
         result = exact[f"web{i}"]
-        diagrams = service_diagrams(formulas[f"web{i}"])
-        separately = probabilities(diagrams, np.array([[down.get(event, 0.0)] for event in diagrams.events]))
+        diagrams = compile_service(formulas[f"web{i}"])
+        separately = evaluate_probabilities(
+            diagrams, np.array([[down.get(event, 0.0)] for event in diagrams.events])
+        )
         assert result.unavailability == pytest.approx(separately[0], rel=1e-9)
         assert result.importance[0].component == result.cut_sets[0].events[0] == f"w{i}"
 
 
-def rated(topology: Topology) -> Topology:
+def add_failure_rates(topology: Topology) -> Topology:
     physical = Site | Link | Machine
     return replace(
         topology,
@@ -219,16 +241,16 @@ def rated(topology: Topology) -> Topology:
 
 
 def test_a_stretched_mesh_matches_the_general_solver() -> None:
-    topology = rated(cluster("abcde", "abfg"))
-    diagrams = service_diagrams(structure(topology)["mesh"])
-    expected = probabilities(diagrams, np.full((len(diagrams.events), 1), YEARLY.unavailability))[0]
+    topology = add_failure_rates(make_cluster("abcde", "abfg"))
+    diagrams = compile_service(structure(topology)["mesh"])
+    expected = evaluate_probabilities(diagrams, np.full((len(diagrams.events), 1), YEARLY.unavailability))[0]
     assert availability(topology, "mesh")["mesh"].unavailability == pytest.approx(expected, rel=1e-9, abs=0)
 
 
 @pytest.mark.long
 @pytest.mark.nightly
 def test_a_mesh_with_seven_control_plane_sites_is_solved() -> None:
-    mesh = availability(rated(cluster("abcdefg", "abcdefghijklmnopqrst")), "mesh")["mesh"]
+    mesh = availability(add_failure_rates(make_cluster("abcdefg", "abcdefghijklmnopqrst")), "mesh")["mesh"]
     assert 0 < mesh.cut_sets[0].probability < mesh.unavailability < YEARLY.unavailability**4
 
 
@@ -241,9 +263,9 @@ def test_wan_link_dominates_mesh_downtime() -> None:
 
 @pytest.mark.parametrize("name", SHAPES)
 def test_single_points_of_failure_match_enumeration(name: str) -> None:
-    for formula in structure(shape(name), complete=True).values():
-        fatal = {event for event in events(formula) if not holds(formula, {event: False})}
-        assert single_points(formula) == (fatal if holds(formula, {}) else set())
+    for formula in structure(build_shape(name), complete=True).values():
+        fatal = {event for event in list_events(formula) if not holds(formula, {event: False})}
+        assert find_single_points(formula) == (fatal if holds(formula, {}) else set())
 
 
 @pytest.mark.parametrize(
@@ -258,12 +280,12 @@ def test_single_points_of_failure_match_enumeration(name: str) -> None:
     ],
 )
 def test_tolerance_matches_enumeration(name: str, down: tuple[str, ...]) -> None:
-    topology = shape(name)
+    topology = build_shape(name)
     stopped = {machine.name for place in down for machine in topology.machines_in(place)}
     running = [machine.name for machine in topology.machines if machine.name not in stopped]
     expected = dict.fromkeys(topology.service_names)
     for count in range(len(running) + 1):
-        outcomes = [standing(topology, (*down, *lost)) for lost in combinations(running, count)]
+        outcomes = [compute_steady_state(topology, (*down, *lost)) for lost in combinations(running, count)]
         expected |= {s: count for s in expected if all(states[s].serving for states in outcomes)}
     assert tolerance(topology, down) == expected
 
@@ -273,9 +295,9 @@ def test_tolerance_suggests_the_nearest_name() -> None:
         tolerance(reference(), ["us-eats-1a"])
 
 
-def test_mesh_formula_does_not_grow_with_the_number_of_workers() -> None:
-    small = cluster("abcab", "abcde")
-    large = cluster("abcab", "abcde" * 400)
+def test_mesh_formula_is_independent_of_worker_count() -> None:
+    small = make_cluster("abcab", "abcde")
+    large = make_cluster("abcab", "abcde" * 400)
     assert structure(large)["mesh"] == structure(small)["mesh"]
     assert tolerance(large) == {"etcd": 2, "api": 2, "chain": 1, "mesh": 4}
-    assert standing(large, ["a--e", "b--e", "c--e"])["mesh"] is State.DOWN
+    assert compute_steady_state(large, ["a--e", "b--e", "c--e"])["mesh"] is State.DOWN

@@ -6,20 +6,20 @@ import re
 from pathlib import Path
 
 import pytest
-from scram_beside import scram
+from scram_beside import run_scram
 
 from meshlab.availability import structure
-from meshlab.availability.diagrams.compiled import compiled
+from meshlab.availability.diagrams.compiled import compile_circuit
 from meshlab.availability.diagrams.minimal import minimal_cut_sets
 from meshlab.availability.exact.exact import availability
-from meshlab.availability.exact.importance import importances
+from meshlab.availability.exact.importance import compute_importance
 from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.open_psa.read import read_open_psa
-from meshlab.availability.trees.open_psa.write import open_psa
-from meshlab.availability.trees.rates import rates, steady
+from meshlab.availability.trees.open_psa.write import to_open_psa
+from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 from meshlab.model.spec import reference
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 # Cut set counts and probabilities published with the Aralia trees. The exception is das9204, for which three
 # engines agree on 2.16942e-11.
@@ -41,7 +41,7 @@ PUBLISHED = {
 
 
 @pytest.mark.parametrize("model", PUBLISHED)
-def test_probability_and_number_of_cut_sets_are_those_published(model: str, aralia: Path) -> None:
+def test_aralia_results_match_published_values(model: str, aralia: Path) -> None:
     count, probability = PUBLISHED[model]
     tree = read_open_psa(aralia / f"{model}.xml")
     result = solve(tree)
@@ -53,22 +53,24 @@ def test_probability_and_number_of_cut_sets_are_those_published(model: str, aral
 
 
 @pytest.mark.parametrize("model", ["chinese", "das9204", "isp9605"])
-def test_scram_gives_the_same_probability_for_a_published_tree(model: str, aralia: Path) -> None:
+def test_aralia_probability_matches_scram(model: str, aralia: Path) -> None:
     tree = read_open_psa(aralia / f"{model}.xml")
     actual = solve(tree, cut_sets=False).probability
-    assert {tree.top: actual} == pytest.approx(scram(aralia / f"{model}.xml"), rel=5e-6)
+    assert {tree.top: actual} == pytest.approx(run_scram(aralia / f"{model}.xml"), rel=5e-6)
 
 
 @pytest.mark.parametrize("service", ["etcd", "kubernetes-api", "mesh", "solana", "management"])
-def test_scram_gives_the_same_probability_for_a_service(service: str, tmp_path: Path) -> None:
+def test_service_probability_matches_scram(service: str, tmp_path: Path) -> None:
     cluster = reference()
     file = tmp_path / "service.xml"
-    file.write_text(open_psa(structure(cluster)[service], steady(rates(cluster)), service))
+    file.write_text(
+        to_open_psa(structure(cluster)[service], to_unavailabilities(collect_rates(cluster)), service)
+    )
     actual = availability(cluster, service)[service].unavailability
-    assert [actual] == pytest.approx(list(scram(file).values()), rel=5e-6)
+    assert [actual] == pytest.approx(list(run_scram(file).values()), rel=5e-6)
 
 
-def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) -> None:
+def test_probability_and_derivatives_match_cudd(aralia: Path) -> None:
     """CUDD, through the dd package, uses an independent variable order and traversal."""
     cudd = needs.package("dd.cudd", "dd with CUDD")
     tree = read_open_psa(aralia / "isp9603.xml")
@@ -77,9 +79,9 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
     manager = cudd.BDD()
     manager.configure(reordering=True)
     manager.declare(*circuit.events)
-    functions = [None, manager.true, *(manager.var(name) for name in circuit.events)]
+    functions = [None, manager.correct, *(manager.var(name) for name in circuit.events)]
     for gate in circuit.gates:
-        conjunction = manager.true
+        conjunction = manager.correct
         for arg in gate.args:
             conjunction &= functions[arg] if arg > 0 else ~functions[-arg]
         functions.append(conjunction)
@@ -89,8 +91,8 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
         cache: dict[int, float] = {}
 
         def visit(edge: object) -> float:
-            if edge == manager.true or edge == manager.false:
-                return float(edge == manager.true)
+            if edge == manager.correct or edge == manager.forbidden_phrases:
+                return float(edge == manager.correct)
             if int(edge) not in cache:
                 p = q[edge.var]
                 low, high = (~edge.low, ~edge.high) if edge.negated else (edge.low, edge.high)
@@ -99,7 +101,7 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
 
         return visit(node)
 
-    total, measures = importances(compiled(circuit), down)
+    total, measures = compute_importance(compile_circuit(circuit), down)
     assert total == pytest.approx(compute_probability(root, down), rel=1e-9)
     for measure in measures[:5]:
         u1 = compute_probability(root, {**down, measure.component: 1.0})
@@ -109,22 +111,20 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_the_cut_sets_of_a_large_tree_that_is_not_coherent_are_counted_as_published(
+def test_large_non_coherent_tree_matches_published_count(
     aralia: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("meshlab.availability.exact.solve._FOR_HULL_S", PATIENCE_S)
-    result = solve(read_open_psa(aralia / "das9701.xml"), timeout=2 * PATIENCE_S)
+    monkeypatch.setattr("meshlab.availability.exact.solve._MIN_HULL_TIME_S", WAIT_TIMEOUT_S)
+    result = solve(read_open_psa(aralia / "das9701.xml"), timeout=2 * WAIT_TIMEOUT_S)
     assert result.probability == pytest.approx(7.44694e-02, rel=1e-5)
     assert result.cut_set_count == 26_299_506
 
 
 @pytest.mark.long
-def test_a_model_too_hard_for_its_budget_gives_bounds_that_hold(
-    aralia: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("meshlab.availability.exact.solve.installed", lambda: False)
+def test_exceeding_node_limit_returns_valid_bounds(aralia: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("meshlab.availability.exact.solve.is_counter_installed", lambda: False)
     exact = 2.09977e-02  # published; 75,000 nodes in the best order we know
-    result = solve(read_open_psa(aralia / "edfpa14r.xml"), most_nodes=60_000, timeout=PATIENCE_S)
+    result = solve(read_open_psa(aralia / "edfpa14r.xml"), max_nodes=60_000, timeout=WAIT_TIMEOUT_S)
     assert result.status == "bounds"
     assert result.probability is None
     low, high = result.bounds
@@ -132,16 +132,16 @@ def test_a_model_too_hard_for_its_budget_gives_bounds_that_hold(
     assert result.to_dict()["bounds"] == [low, high]
 
 
-def test_names_that_the_format_does_not_allow_become_different_identifiers() -> None:
+def test_invalid_names_become_distinct_identifiers() -> None:
     from meshlab.availability.trees.formula import AllOf, Works
 
-    text = open_psa(AllOf((Works("a--b"), Works("a-b"), Works("1x"))), {"a--b": 0.5}, "s")
+    text = to_open_psa(AllOf((Works("a--b"), Works("a-b"), Works("1x"))), {"a--b": 0.5}, "s")
     assert {"a_b", "a_b_2", "x_1x"} <= set(re.findall(r'define-basic-event name="([^"]+)"', text))
 
 
-def test_an_exported_tree_read_again_has_the_same_cut_sets(tmp_path: Path) -> None:
+def test_export_round_trip_preserves_cut_set_count(tmp_path: Path) -> None:
     formula = structure(reference())["mesh"]
     file = tmp_path / "mesh.xml"
-    file.write_text(open_psa(formula, {}, "mesh"))
-    reloaded = minimal_cut_sets(compiled(read_open_psa(file).circuit()))
+    file.write_text(to_open_psa(formula, {}, "mesh"))
+    reloaded = minimal_cut_sets(compile_circuit(read_open_psa(file).circuit()))
     assert reloaded.count() == availability(reference(), "mesh")["mesh"].cut_set_count

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from meshlab.model.spec import data_file
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 # Run the CLI with a hook that prints a line once the first chunk has been sampled.
 CODE = """
@@ -27,7 +27,7 @@ cli.main()
 
 
 @pytest.mark.parametrize("workers", ["1", "2"])
-def test_ctrl_c_ends_the_command_with_130_without_a_traceback(workers: str) -> None:
+def test_ctrl_c_exits_130_without_traceback(workers: str) -> None:
     spec = str(data_file("reference.yaml"))
     process = subprocess.Popen(
         [sys.executable, "-c", CODE, "availability", spec, "--samples", str(1 << 50), "--workers", workers],
@@ -39,6 +39,6 @@ def test_ctrl_c_ends_the_command_with_130_without_a_traceback(workers: str) -> N
     assert process.stdout is not None
     assert process.stdout.readline() == "drawn\n"
     process.send_signal(signal.SIGINT)
-    _, err = process.communicate(timeout=PATIENCE_S)
+    _, err = process.communicate(timeout=WAIT_TIMEOUT_S)
     assert process.returncode == 130
     assert "Traceback" not in err

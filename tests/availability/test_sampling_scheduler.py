@@ -8,14 +8,21 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from meshlab.availability.sampling import HalfWidth, MeshModel, Need, Program, sample, sample_mesh
-from meshlab.availability.trees.formula import Works, at_least, failure
+from meshlab.availability.sampling import (
+    CircuitProgram,
+    HalfWidth,
+    MeshModel,
+    QuorumRequirement,
+    sample,
+    sample_mesh,
+)
+from meshlab.availability.trees.formula import Works, at_least, to_failure_circuit
 from meshlab.model import InputError
 from meshlab.model.extras import MissingExtra
 from meshlab.model.spec import data_file, reference
 from meshlab.simulate import load_scenario, simulate
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 # distributed emits warnings about its event loops and sockets at shutdown.
 pytestmark = pytest.mark.filterwarnings("ignore")
@@ -42,27 +49,29 @@ def scheduler() -> Iterator[str]:
         yield cluster.scheduler_address
 
 
-def rare() -> Program:
+def make_rare_event_program() -> CircuitProgram:
     names = [f"m{i}" for i in range(7)]
-    return Program.of(failure(at_least(4, map(Works, names))), dict.fromkeys(names, 2e-3))
+    return CircuitProgram.from_circuit(
+        to_failure_circuit(at_least(4, map(Works, names))), dict.fromkeys(names, 2e-3)
+    )
 
 
-def test_a_cluster_gives_the_bits_of_one_thread(scheduler: str) -> None:
+def test_dask_sampling_matches_local(scheduler: str) -> None:
     for options in ({"samples": 5_000_001}, {"half_width": HalfWidth(0.02, relative=True)}):
-        local = sample(rare(), seed=4, **options)  # type: ignore[arg-type]
-        remote = sample(rare(), seed=4, scheduler=scheduler, **options)  # type: ignore[arg-type]
+        local = sample(make_rare_event_program(), seed=4, **options)  # type: ignore[arg-type]
+        remote = sample(make_rare_event_program(), seed=4, scheduler=scheduler, **options)  # type: ignore[arg-type]
         assert local == remote
 
 
-def test_a_mesh_on_a_cluster_gives_the_bits_of_one_thread(scheduler: str) -> None:
+def test_dask_mesh_sampling_matches_local(scheduler: str) -> None:
     site_by_machine = {"a": "x", "b": "x", "c": "y"}
     mesh = MeshModel.full(
-        site_by_machine, machine_down=0.01, link_down=0.02, needs=(Need(3, ("a", "b", "c")),)
+        site_by_machine, machine_down=0.01, link_down=0.02, needs=(QuorumRequirement(3, ("a", "b", "c")),)
     )
     assert sample_mesh(mesh, samples=3_000_000) == sample_mesh(mesh, samples=3_000_000, scheduler=scheduler)
 
 
-def test_replicates_on_a_cluster_are_those_of_this_process(scheduler: str) -> None:
+def test_dask_simulation_matches_local(scheduler: str) -> None:
     cluster = reference()
     scenario = load_scenario(data_file("scenarios/lose-master.yaml"), cluster)
     local = simulate(cluster, scenario, replicates=6, seed=2)
@@ -70,24 +79,24 @@ def test_replicates_on_a_cluster_are_those_of_this_process(scheduler: str) -> No
 
 
 @pytest.fixture
-def patience(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    return lambda seconds: monkeypatch.setattr("meshlab.simulate.run.cluster._PATIENCE", seconds)
+def set_timeout(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+    return lambda seconds: monkeypatch.setattr("meshlab.simulate.run.cluster._CONNECT_TIMEOUT_S", seconds)
 
 
-def test_nobody_at_the_address_is_bad_input_that_says_how_to_start_one(
-    patience: Callable[[float], None],
+def test_unreachable_scheduler_suggests_starting_one(
+    set_timeout: Callable[[float], None],
 ) -> None:
-    patience(0.5)
+    set_timeout(0.5)
     with pytest.raises(
         InputError, match=r"cannot reach a Dask scheduler at tcp://127\.0\.0\.1:1 .*dask scheduler"
     ):
-        sample(rare(), samples=1000, scheduler="tcp://127.0.0.1:1")
+        sample(make_rare_event_program(), samples=1000, scheduler="tcp://127.0.0.1:1")
 
 
-def test_a_scheduler_without_workers_is_bad_input(patience: Callable[[float], None]) -> None:
+def test_scheduler_without_workers_is_rejected(set_timeout: Callable[[float], None]) -> None:
     from distributed import LocalCluster
 
-    patience(5.0)
+    set_timeout(5.0)
 
     with (
         LocalCluster(
@@ -95,13 +104,13 @@ def test_a_scheduler_without_workers_is_bad_input(patience: Callable[[float], No
         ) as cluster,
         pytest.raises(InputError, match="has no workers"),
     ):
-        sample(rare(), samples=1000, scheduler=cluster.scheduler_address)
+        sample(make_rare_event_program(), samples=1000, scheduler=cluster.scheduler_address)
 
 
-def test_workers_without_meshlab_are_bad_input(patience: Callable[[float], None]) -> None:
+def test_workers_without_meshlab_are_rejected(set_timeout: Callable[[float], None]) -> None:
     from distributed import LocalCluster
 
-    patience(PATIENCE_S)
+    set_timeout(WAIT_TIMEOUT_S)
 
     code = "import sys; sys.modules['meshlab'] = None; from distributed.cli.dask_worker import main; main()"
     with LocalCluster(
@@ -111,13 +120,13 @@ def test_workers_without_meshlab_are_bad_input(patience: Callable[[float], None]
         worker = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         try:
             with pytest.raises(InputError, match=r"cannot run meshlab .*same meshlab version"):
-                sample(rare(), samples=1000, scheduler=cluster.scheduler_address)
+                sample(make_rare_event_program(), samples=1000, scheduler=cluster.scheduler_address)
         finally:
             worker.terminate()
             worker.wait()
 
 
-def test_without_the_package_it_says_which_extra_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_dask_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)
     with pytest.raises(MissingExtra, match=r"meshlab\[dask\]"):
-        sample(rare(), samples=1000, scheduler="tcp://127.0.0.1:8786")
+        sample(make_rare_event_program(), samples=1000, scheduler="tcp://127.0.0.1:8786")

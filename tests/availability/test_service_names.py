@@ -10,23 +10,23 @@ from meshlab.model.spec import reference
 from meshlab.simulate import Scenario, simulate
 
 
-def renamed() -> Topology:
+def make_renamed_cluster() -> Topology:
     cluster = reference()
     solana = replace(cluster.workload("solana"), name="sol-main")
     return cluster.without("solana").with_component(solana)
 
 
-def test_the_reference_cluster_serves_what_is_documented() -> None:
+def test_reference_has_documented_services() -> None:
     assert reference().service_names == SERVICES
 
 
-def test_a_chain_of_another_name_is_answered_for() -> None:
-    results = availability(renamed())
+def test_availability_reports_renamed_chain() -> None:
+    results = availability(make_renamed_cluster())
     baseline = availability(reference())
     assert "sol-main" in results and "solana" not in results
     assert results["sol-main"].unavailability == baseline["solana"].unavailability
 
 
-def test_a_chain_of_another_name_has_its_downtime_in_a_simulation() -> None:
-    services = simulate(renamed(), Scenario(name="quiet", horizon=60.0), replicates=1).services
+def test_simulation_reports_renamed_chain() -> None:
+    services = simulate(make_renamed_cluster(), Scenario(name="quiet", horizon=60.0), replicates=1).services
     assert "sol-main" in services

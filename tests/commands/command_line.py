@@ -10,7 +10,7 @@ import pytest
 
 
 @dataclass
-class Done:
+class CliResult:
     returncode: int
     stdout: str
     stderr: str

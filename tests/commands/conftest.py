@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 from meshlab import cli
 
@@ -17,17 +17,17 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture
 def meshlab(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureFixture[str]
-) -> Callable[..., Done]:
+) -> Callable[..., CliResult]:
     """A function that runs the CLI from the project root, with a temporary state directory."""
     monkeypatch.chdir(ROOT)
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
 
-    def run(*arguments: str) -> Done:
+    def run(*arguments: str) -> CliResult:
         monkeypatch.setattr(sys, "argv", ["meshlab", *arguments])
         capfd.readouterr()
         with pytest.raises(SystemExit) as exit_info:
             cli.main()
         out, err = capfd.readouterr()
-        return Done(int(exit_info.value.code or 0), out, err)
+        return CliResult(int(exit_info.value.code or 0), out, err)
 
     return run

@@ -10,18 +10,18 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 from fakes import amber
-from meshlab.model.parsing import VARIABLE
+from meshlab.model.parsing import LIMITS_ENV_VAR
 
 SPEC = "data/reference.yaml"
 NESTED = "a: " + "[" * 300
 
 
 @pytest.mark.parametrize("command", ["review", "show", "availability", "plan", "emulate up"])
-def test_a_spec_that_is_no_file_ends_every_command_in_a_word(
-    meshlab: Callable[..., Done], command: str, tmp_path: Path
+def test_pipes_devices_and_deep_nesting_are_rejected(
+    meshlab: Callable[..., CliResult], command: str, tmp_path: Path
 ) -> None:
     pipe = tmp_path / "pipe.yaml"
     nested = tmp_path / "nested.yaml"
@@ -38,7 +38,7 @@ def test_a_spec_that_is_no_file_ends_every_command_in_a_word(
         assert "Traceback" not in result.stderr
 
 
-def test_a_file_that_import_takes_is_told_so(meshlab: Callable[..., Done], tmp_path: Path) -> None:
+def test_importable_file_suggests_import(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     template = tmp_path / "cluster-template.yaml"
     template.write_text(amber.TEMPLATE)
     result = meshlab("review", str(template))
@@ -48,10 +48,10 @@ def test_a_file_that_import_takes_is_told_so(meshlab: Callable[..., Done], tmp_p
     assert f"meshlab import {template} -o cluster.yaml" in stderr
 
 
-def test_limits_are_raised_before_the_command_and_nonsense_in_them_is_refused(
-    meshlab: Callable[..., Done], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_limits_option_is_applied_and_validated(
+    meshlab: Callable[..., CliResult], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(VARIABLE, "")  # the CLI sets it; this restores it after the test
+    monkeypatch.setenv(LIMITS_ENV_VAR, "")  # the CLI sets it; this restores it after the test
     nested = tmp_path / "nested.yaml"
     nested.write_text(f"{NESTED}{']' * 300}")
     assert "unknown key 'a'" in meshlab("--limits", "depth=400", "review", str(nested)).stderr
@@ -60,9 +60,7 @@ def test_limits_are_raised_before_the_command_and_nonsense_in_them_is_refused(
     assert "integer from 1 to 1000" in result.stderr
 
 
-def test_a_place_that_cannot_be_written_is_said_before_the_work(
-    meshlab: Callable[..., Done], tmp_path: Path
-) -> None:
+def test_unwritable_output_is_rejected_up_front(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for options in (
         ("import", "tests/data/design.md", "-o", str(tmp_path)),
@@ -77,7 +75,7 @@ def test_a_place_that_cannot_be_written_is_said_before_the_work(
 
 
 @pytest.mark.parametrize("duration", ["0s", "-5s", "0ms"])
-def test_a_watch_of_no_time_is_refused(meshlab: Callable[..., Done], duration: str) -> None:
+def test_observe_rejects_non_positive_durations(meshlab: Callable[..., CliResult], duration: str) -> None:
     for option in ("--for", "--interval"):
         result = meshlab("observe", SPEC, f"{option}={duration}")
         assert result.returncode == 2
@@ -87,7 +85,7 @@ def test_a_watch_of_no_time_is_refused(meshlab: Callable[..., Done], duration: s
 @pytest.mark.parametrize(
     "module", ["typer", "meshlab.model.errors", "meshlab.commands.output", "meshlab.cli"]
 )
-def test_ctrl_c_while_the_command_line_is_imported_ends_with_a_word(module: str) -> None:
+def test_ctrl_c_during_import_exits_cleanly(module: str) -> None:
     process = subprocess.Popen(
         [sys.executable, "-X", "importtime", "-m", "meshlab", "review", "-"],
         stdin=subprocess.PIPE,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = "data/reference.yaml"
@@ -19,10 +19,21 @@ COMMANDS = (
     *("doctor", "destroy", "status", "drift", "triage", "observe", "emulate", "incident", "demo", "lab"),
     *("latency", "capacity", "cost", "advise", "hold", "calibrate", "validate", "report", "explore"),
 )
-FAULTS = ("up", "status", "down", "kill", "restart", "lose-disk", "no-capacity", "partition", "delay", "heal")
+EMULATE_COMMANDS = (
+    "up",
+    "status",
+    "down",
+    "kill",
+    "restart",
+    "lose-disk",
+    "no-capacity",
+    "partition",
+    "delay",
+    "heal",
+)
 
 
-def test_the_program_is_installed_under_its_name() -> None:
+def test_entry_point_is_installed() -> None:
     program = Path(sys.executable).parent / "meshlab"
     result = subprocess.run([program, "nosuch"], capture_output=True, text=True, check=False)
     assert result.returncode == 2
@@ -30,7 +41,7 @@ def test_the_program_is_installed_under_its_name() -> None:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_every_command_has_help_with_an_example_and_json(meshlab: Callable[..., Done], command: str) -> None:
+def test_help_has_example_and_json_option(meshlab: Callable[..., CliResult], command: str) -> None:
     result = meshlab(command, "--help")
     assert result.returncode == 0
     if command not in ("emulate", "incident"):  # these are command groups
@@ -38,17 +49,15 @@ def test_every_command_has_help_with_an_example_and_json(meshlab: Callable[..., 
         assert "--json" in result.stdout
 
 
-@pytest.mark.parametrize("command", [*FAULTS, "etcd", "kubeconfig"])
-def test_every_emulate_command_has_help_with_an_example_and_json(
-    meshlab: Callable[..., Done], command: str
-) -> None:
+@pytest.mark.parametrize("command", [*EMULATE_COMMANDS, "etcd", "kubeconfig"])
+def test_emulate_help_has_example_and_json_option(meshlab: Callable[..., CliResult], command: str) -> None:
     result = meshlab("emulate", command, "--help")
     assert result.returncode == 0
     assert "Example: meshlab emulate" in " ".join(result.stdout.split())
     assert "--json" in result.stdout
 
 
-def test_simulate_gives_the_document_that_others_read(meshlab: Callable[..., Done]) -> None:
+def test_simulate_json_schema(meshlab: Callable[..., CliResult]) -> None:
     scenario = "data/scenarios/lose-master.yaml"
     result = meshlab(
         "simulate", REFERENCE, "--scenario", scenario, "--replicates", "5", "--seed", "7", "--json"
@@ -70,7 +79,7 @@ def test_simulate_gives_the_document_that_others_read(meshlab: Callable[..., Don
         assert set(outlook["downtime_s"]) == {"mean", "p05", "p50", "p95"}
 
 
-def test_the_same_seed_gives_the_same_document_with_two_workers(meshlab: Callable[..., Done]) -> None:
+def test_simulate_result_is_independent_of_workers(meshlab: Callable[..., CliResult]) -> None:
     arguments = (
         "simulate",
         REFERENCE,
@@ -83,8 +92,8 @@ def test_the_same_seed_gives_the_same_document_with_two_workers(meshlab: Callabl
     assert meshlab(*arguments).stdout == meshlab(*arguments, "--workers", "2").stdout
 
 
-def test_review_gives_findings_with_rule_severity_components_message_and_fix(
-    meshlab: Callable[..., Done],
+def test_review_json_schema(
+    meshlab: Callable[..., CliResult],
 ) -> None:
     findings = json.loads(meshlab("review", REFERENCE, "--json").stdout)["findings"]
     assert {"rule", "severity", "components", "message", "fix"} <= set(findings[0])
@@ -103,23 +112,21 @@ def test_review_gives_findings_with_rule_severity_components_message_and_fix(
         ("tests/commands/own-design.yaml", ("--fail-on", "warning"), 1),
     ],
 )
-def test_a_review_ends_with_1_where_it_finds_what_is_grave_enough(
-    meshlab: Callable[..., Done], spec: str, options: tuple[str, ...], code: int
+def test_review_exit_code_follows_fail_on(
+    meshlab: Callable[..., CliResult], spec: str, options: tuple[str, ...], code: int
 ) -> None:
     result = meshlab("review", spec, *options)
     assert (result.returncode, result.stderr) == (code, "")
 
 
-def test_availability_gives_every_service(meshlab: Callable[..., Done]) -> None:
+def test_availability_lists_every_service(meshlab: Callable[..., CliResult]) -> None:
     document = json.loads(meshlab("availability", REFERENCE, "--json").stdout)
     assert set(document["services"]) == {
         "etcd", "kubernetes-api", "vault", "solana", "ethereum", "tron", "mesh", "management",
     }  # fmt: skip
 
 
-def test_a_bad_spec_exits_with_2_and_every_problem_at_its_line(
-    meshlab: Callable[..., Done], tmp_path: Path
-) -> None:
+def test_invalid_spec_reports_all_problems_by_line(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     spec = tmp_path / "bad.yaml"
     spec.write_text(
         "meshlab: v1\nname: x\nsitess: []\nmachines:\n  - {name: a, role: worker, site: nowhere, memory: 4s}\n"
@@ -145,8 +152,8 @@ def test_a_bad_spec_exits_with_2_and_every_problem_at_its_line(
         (("show", REFERENCE, "--format", "docx"), "available: table"),
     ],
 )
-def test_a_users_mistake_exits_with_2_and_a_message(
-    meshlab: Callable[..., Done], arguments: tuple[str, ...], message: str, tmp_path: Path
+def test_user_error_exits_with_2(
+    meshlab: Callable[..., CliResult], arguments: tuple[str, ...], message: str, tmp_path: Path
 ) -> None:
     result = meshlab(*arguments)
     assert result.returncode == 2, result.stderr
@@ -154,19 +161,19 @@ def test_a_users_mistake_exits_with_2_and_a_message(
     assert "Traceback" not in result.stderr
 
 
-def test_which_etcd_is_run_is_said_with_its_version_and_why(meshlab: Callable[..., Done]) -> None:
+def test_emulate_etcd_reports_version_and_reason(meshlab: Callable[..., CliResult]) -> None:
     document = json.loads(meshlab("emulate", "etcd", "--json").stdout)
     assert set(document) == {"name", "version", "path", "why", "concern"}
     output = meshlab("emulate", "etcd").stdout
     assert f"etcd {document['version']}, {document['why']}" in " ".join(output.split())
 
 
-def test_down_with_nothing_up_is_fine(meshlab: Callable[..., Done]) -> None:
+def test_emulate_down_succeeds_without_emulator(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("emulate", "down")
     assert (result.returncode, result.stdout.strip()) == (0, "no emulator was running")
 
 
-def test_import_writes_a_spec_that_review_reads(meshlab: Callable[..., Done], tmp_path: Path) -> None:
+def test_imported_spec_can_be_reviewed(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     design = tmp_path / "design.md"
     design.write_text((ROOT / "tests" / "data" / "design.md").read_text())
     written = tmp_path / "cluster.yaml"
@@ -177,19 +184,19 @@ def test_import_writes_a_spec_that_review_reads(meshlab: Callable[..., Done], tm
 
 
 @pytest.mark.parametrize("form", ["table", "mermaid", "graphml", "node-link", "yaml"])
-def test_show_prints_each_form(meshlab: Callable[..., Done], form: str) -> None:
+def test_show_supports_each_format(meshlab: Callable[..., CliResult], form: str) -> None:
     result = meshlab("show", REFERENCE, "--format", form)
     assert result.returncode == 0
     assert "master-1" in result.stdout
 
 
-def test_show_draws_a_picture(meshlab: Callable[..., Done], tmp_path: Path) -> None:
+def test_show_writes_png(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     result = meshlab("show", REFERENCE, "--format", "png", "-o", str(tmp_path / "t.png"))
     assert result.returncode == 0
     assert (tmp_path / "t.png").read_bytes().startswith(b"\x89PNG")
 
 
-def test_explore_gives_one_document_with_every_design(meshlab: Callable[..., Done]) -> None:
+def test_explore_json_lists_every_design(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab(
         *("explore", REFERENCE, "--vary", "chain-replicas=1,2", "--vary", "zones=1,3"),
         *("--min-availability", "etcd=0.99998", "--horizon", "12mo", "--samples", "300", "--json"),
@@ -212,31 +219,29 @@ def test_explore_gives_one_document_with_every_design(meshlab: Callable[..., Don
     assert "design 1 of 4" in result.stderr
 
 
-def test_explore_says_what_a_wrong_word_should_have_been(meshlab: Callable[..., Done]) -> None:
+def test_explore_suggests_dimension_for_typo(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("explore", REFERENCE, "--vary", "zone=3", "--json")
     assert result.returncode == 2
     assert "did you mean 'zones'" in result.stderr
     assert json.loads(result.stdout)["exit_code"] == 2
 
 
-def test_an_interrupted_exploration_ends_without_an_answer(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch
+def test_interrupted_explore_prints_no_result(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from meshlab.planning.explore import measures
 
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(measures.Measurer, "__call__", interrupt)
+    monkeypatch.setattr(measures.DesignMeasurer, "__call__", interrupt)
     result = meshlab("explore", REFERENCE, "--vary", "zones=1,3")
     assert result.returncode == 130
     assert result.stdout == ""
     assert "interrupted" in result.stderr
 
 
-def test_a_capacity_plan_is_written_and_its_answer_is_told(
-    meshlab: Callable[..., Done], tmp_path: Path
-) -> None:
+def test_report_writes_files_and_prints_verdicts(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     page = tmp_path / "plan.html"
     text = tmp_path / "plan.md"
     result = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--horizon", "3y")
@@ -250,7 +255,7 @@ def test_a_capacity_plan_is_written_and_its_answer_is_told(
     assert all(Path(name).stat().st_size for name in document["files"])
 
 
-def test_a_design_is_held_beside_another(meshlab: Callable[..., Done], tmp_path: Path) -> None:
+def test_report_compares_against_another_spec(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     other = tmp_path / "cheaper.yaml"
     other.write_text(
         Path(REFERENCE)
@@ -270,7 +275,7 @@ def test_a_design_is_held_beside_another(meshlab: Callable[..., Done], tmp_path:
     assert after < before
 
 
-def test_a_plan_that_cannot_be_written_is_bad_input(meshlab: Callable[..., Done], tmp_path: Path) -> None:
+def test_report_rejects_bad_output_and_horizon(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     for output, message in (("plan.pdf", ".html or .md"), ("none/plan.md", "does not exist")):
         result = meshlab("report", REFERENCE, "-o", str(tmp_path / output))
         assert result.returncode == 2 and message in result.stderr
@@ -278,8 +283,8 @@ def test_a_plan_that_cannot_be_written_is_bad_input(meshlab: Callable[..., Done]
     assert result.returncode == 2 and "24mo, 3y, 90d" in result.stderr
 
 
-def test_latency_of_a_stretched_control_plane_names_the_timers_to_choose(
-    meshlab: Callable[..., Done],
+def test_control_plane_rtt_recommends_timers(
+    meshlab: Callable[..., CliResult],
 ) -> None:
     result = meshlab(
         *("latency", REFERENCE, "--stretch", "90ms", "--request", "etcd-put", "--samples", "500", "--json")
@@ -292,13 +297,13 @@ def test_latency_of_a_stretched_control_plane_names_the_timers_to_choose(
     assert sum(choice["chosen"] for choice in group["choices"]) == 1
 
 
-def test_latency_refuses_a_round_trip_without_a_unit(meshlab: Callable[..., Done]) -> None:
+def test_latency_rejects_rtt_without_unit(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("latency", REFERENCE, "--stretch", "90")
     assert result.returncode == 2
     assert "--control-plane-rtt 90ms" in result.stderr
 
 
-def test_explore_tells_a_person_what_to_do_and_what_was_not_chosen(meshlab: Callable[..., Done]) -> None:
+def test_explore_prints_recommendation_and_alternatives(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab(
         *("explore", REFERENCE, "--vary", "spare-workers=0,1", "--vary", "zones=1,3"),
         *("--max-latency", "etcd-put=10ms", "--budget", "3000", "--horizon", "12mo", "--samples", "300"),
@@ -311,8 +316,8 @@ def test_explore_tells_a_person_what_to_do_and_what_was_not_chosen(meshlab: Call
 
 
 @pytest.mark.long
-def test_report_limits_its_search_and_names_what_rejected_each_design(
-    meshlab: Callable[..., Done], tmp_path: Path
+def test_report_names_the_limit_behind_each_rejection(
+    meshlab: Callable[..., CliResult], tmp_path: Path
 ) -> None:
     page = tmp_path / "plan.md"
     result = meshlab(
@@ -326,7 +331,7 @@ def test_report_limits_its_search_and_names_what_rejected_each_design(
     text = page.read_text(encoding="utf-8")
     plain = re.sub(r"\[([^\]]*)\]\(#[^)]*\)", r"\1", text)
     limits = plain.split("Limits applied to every design")[1].split("designs are rejected")[0]
-    verdicts = {row.split("|")[1].strip(): row.split("|")[6].strip() for row in _rows(limits)}
+    verdicts = {row.split("|")[1].strip(): row.split("|")[6].strip() for row in _extract_table_rows(limits)}
     assert {name for name, verdict in verdicts.items() if verdict == "rejects designs"} == {
         "load vault-write",
         "max-latency etcd-put",
@@ -334,7 +339,8 @@ def test_report_limits_its_search_and_names_what_rejected_each_design(
     }
     assert verdicts["min-availability etcd"] == verdicts["load etcd-put"] == "met by all designs"
     rejections = {
-        row.split("|")[1].strip(): row.split("|")[2].strip() for row in _rows(plain.split(limits)[1])
+        row.split("|")[1].strip(): row.split("|")[2].strip()
+        for row in _extract_table_rows(plain.split(limits)[1])
     }
     assert rejections["today"] == "load vault-write"
     assert rejections["masters=5, vault=workers"] == "budget"
@@ -342,22 +348,22 @@ def test_report_limits_its_search_and_names_what_rejected_each_design(
     assert "vault=workers" not in rejections
 
 
-def _rows(text: str) -> list[str]:
+def _extract_table_rows(text: str) -> list[str]:
     """Return the rows of a Markdown table, without its header."""
     rows = [line for line in text.splitlines() if line.startswith("|")]
     return [row for row in rows[2:] if not row.startswith("|-")]
 
 
-def test_explore_and_report_search_the_same_designs_with_the_same_limits(
-    meshlab: Callable[..., Done], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_explore_and_report_run_the_same_search(
+    meshlab: Callable[..., CliResult], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from meshlab.api.analysis import designs
 
     calls: list[dict[str, object]] = []
     ignored = ("progress", "worlds")  # `report --samples` sets the sample count of the current design
 
-    def record_call(topology: object, varied: object, **named: object) -> object:
-        calls.append({"varied": varied, **{k: v for k, v in named.items() if k not in ignored}})
+    def record_call(topology: object, varied: object, **kwargs: object) -> object:
+        calls.append({"varied": varied, **{k: v for k, v in kwargs.items() if k not in ignored}})
         raise KeyboardInterrupt  # only the arguments matter; other tests run the search
 
     monkeypatch.setattr(designs, "explore", record_call)
@@ -375,9 +381,7 @@ def test_explore_and_report_search_the_same_designs_with_the_same_limits(
     assert first["service"] == "etcd" and first["load"] == 50.0
 
 
-def test_limits_without_a_search_are_refused_before_anything_is_computed(
-    meshlab: Callable[..., Done], tmp_path: Path
-) -> None:
+def test_report_validates_limits_before_searching(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     page = tmp_path / "plan.html"
     result = meshlab("report", REFERENCE, "-o", str(page), "--budget", "2000", "--service", "etcd", "--json")
     assert result.returncode == 2
@@ -393,7 +397,7 @@ def test_limits_without_a_search_are_refused_before_anything_is_computed(
         assert "design 1 of" not in result.stderr
 
 
-def test_explore_under_load_rejects_what_cannot_carry_it(meshlab: Callable[..., Done]) -> None:
+def test_explore_rejects_designs_saturated_by_load(meshlab: Callable[..., CliResult]) -> None:
     args = (
         *("explore", REFERENCE, "--vary", "vault=masters,workers", "--samples", "300", "--load", "1550"),
         *("--horizon", "12mo"),

@@ -10,11 +10,11 @@ from types import FrameType
 
 import pytest
 
-from meshlab.commands.ctrl_c import Interrupt, run
+from meshlab.commands.ctrl_c import InterruptHandler, run
 from support.clock import until
 
 
-def frame_of(thread: threading.Thread) -> FrameType:
+def get_waiting_frame(thread: threading.Thread) -> FrameType:
     """Return a thread's current frame, once it is blocked inside `threading`."""
     frames: list[FrameType] = []
 
@@ -26,28 +26,28 @@ def frame_of(thread: threading.Thread) -> FrameType:
     return frames[-1]
 
 
-def test_who_is_inside_of_threading_is_interrupted_only_where_it_waits() -> None:
+def test_interrupt_in_threading_is_deferred_until_blocked() -> None:
     gate = threading.Event()
-    retries = list[Interrupt]()
+    retries = list[InterruptHandler]()
     thread = threading.Thread(target=gate.wait, daemon=True)
     thread.start()
-    handler = Interrupt(retries.append)
+    handler = InterruptHandler(retries.append)
     try:
-        handler(signal.SIGINT, frame_of(thread))
+        handler(signal.SIGINT, get_waiting_frame(thread))
         assert retries == [handler]
         with pytest.raises(KeyboardInterrupt):
-            handler(signal.SIGALRM, frame_of(thread))  # still at the same instruction
+            handler(signal.SIGALRM, get_waiting_frame(thread))  # still at the same instruction
     finally:
         gate.set()
         thread.join()
 
 
-def test_anywhere_else_ctrl_c_strikes_at_once() -> None:
+def test_interrupt_outside_threading_is_immediate() -> None:
     with pytest.raises(KeyboardInterrupt):
-        Interrupt(lambda _: None)(signal.SIGINT, sys._getframe())
+        InterruptHandler(lambda _: None)(signal.SIGINT, sys._getframe())
 
 
-def test_ctrl_c_never_strikes_in_the_middle_of_an_event_loop() -> None:
+def test_interrupt_lets_event_loop_callback_finish() -> None:
     """An interrupt inside a callback can lose a gRPC response, which makes `validate etcd` hang."""
     completed: list[str] = []
 
@@ -62,7 +62,7 @@ def test_ctrl_c_never_strikes_in_the_middle_of_an_event_loop() -> None:
         finally:
             completed.append("the clearing up")
 
-    handler = Interrupt()
+    handler = InterruptHandler()
     previous_handler = signal.signal(signal.SIGINT, handler)
     try:
         with pytest.raises(KeyboardInterrupt):

@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import quick_target
+from fakes.fake_world import make_fast_target
 from meshlab import demo, reference
 
 
 @pytest.mark.parametrize("failed_probes", [0, 2])
-def test_it_breaks_once_after_the_calm_and_says_once_that_it_waits(
+def test_fault_is_injected_once_after_the_baseline(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failed_probes: int
 ) -> None:
     injected: list[object] = []
 
     def watch(*_: object, calm_s: float, progress: Any, **__: object) -> int:
-        assert calm_s == demo.CALM_S
+        assert calm_s == demo.BASELINE_S
         for _try in range(failed_probes):
             progress(3.0, 60.0, "machine of master-2")
         for now in range(60):
@@ -28,9 +28,11 @@ def test_it_breaks_once_after_the_calm_and_says_once_that_it_waits(
 
     control = SimpleNamespace(call=lambda _, body: injected.append(body) or {"text": "lost power"})
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
-    monkeypatch.setattr("meshlab.emulate.control.Control.of", lambda _: control)
-    monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
+    monkeypatch.setattr("meshlab.emulate.control.SupervisorClient.load", lambda _: control)
+    monkeypatch.setattr("meshlab.live.omni.reach.create_omni_probe", lambda _: None)
     messages: list[str] = []
-    _, at = demo._break(reference(), quick_target(tmp_path), tmp_path, tmp_path, messages.append)
-    assert (at, injected) == (demo.CALM_S, [{"fault": "fail", "component": "master-1"}])
+    _, at = demo._record_power_loss(
+        reference(), make_fast_target(tmp_path), tmp_path, tmp_path, messages.append
+    )
+    assert (at, injected) == (demo.BASELINE_S, [{"fault": "fail", "component": "master-1"}])
     assert sum("too busy" in line for line in messages) == bool(failed_probes)

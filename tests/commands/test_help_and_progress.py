@@ -8,22 +8,22 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 from meshlab import reference
-from meshlab.api.provisioning.options import request_from
+from meshlab.api.provisioning.options import build_request
 from meshlab.commands.helptext import FORMER_OPTIONS
 from meshlab.model import InputError
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.request import Asked
-from meshlab.provision.run.attach import Progress
-from meshlab.provision.run.progress import SLOW_S, PhaseTelling
-from meshlab.provision.state.records import Kind
+from meshlab.provision.request import PlanRequest
+from meshlab.provision.run.attach import ProgressEvent
+from meshlab.provision.run.progress import SLOW_S, PhaseReporter
+from meshlab.provision.state.records import RecordKind
 
 
 @pytest.mark.parametrize("command", ["", "apply", "pause", "latency", "incident", "emulate", "emulate up"])
-def test_help_shows_no_python_types_or_former_names(meshlab: Callable[..., Done], command: str) -> None:
+def test_help_shows_no_python_types_or_former_names(meshlab: Callable[..., CliResult], command: str) -> None:
     text = meshlab(*command.split(), "--help").stdout
     assert "Usage:" in text and not re.search(r"<\w|x>=", text)
     assert not set(text.split()) & {*FORMER_OPTIONS.values(), "--save", "hold", "weather", "narrow", "say"}
@@ -40,31 +40,31 @@ def test_help_shows_no_python_types_or_former_names(meshlab: Callable[..., Done]
     ],
 )
 def test_both_names_select_the_same_operation(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, new: str, old: str, value: str | bool
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, new: str, old: str, value: str | bool
 ) -> None:
     requests = []
 
-    def record(self: Asked, *_: object) -> None:
+    def record(self: PlanRequest, *_: object) -> None:
         requests.append(self)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Asked, "plan", record)
-    monkeypatch.setattr("meshlab.commands.bringup.plans.target_of", lambda _, topology: topology)
+    monkeypatch.setattr(PlanRequest, "plan", record)
+    monkeypatch.setattr("meshlab.commands.bringup.plans.resolve_target", lambda _, topology: topology)
     for name in (old, new):
         args = ["apply", "reference", "--" + name.replace("_", "-"), *([] if value is True else [value])]
         meshlab(*args)
-        requests.append(request_from(reference(), {name: value}))
-    assert requests == [Asked(**{old: value})] * 4
-    assert requests[0].command("reference").split() == ["meshlab", *args]
+        requests.append(build_request(reference(), {name: value}))
+    assert requests == [PlanRequest(**{old: value})] * 4
+    assert requests[0].format_command("reference").split() == ["meshlab", *args]
 
 
 def test_snapshot_names_a_file_only_in_a_recovery() -> None:
-    assert Asked(recover="etcd", snapshot=Path("etcd")).snapshot == Path("etcd")
+    assert PlanRequest(recover="etcd", snapshot=Path("etcd")).snapshot == Path("etcd")
     with pytest.raises(InputError, match="--recover"):
-        Asked(snapshot=Path("etcd.db"))
+        PlanRequest(snapshot=Path("etcd.db"))
 
 
-def test_capacity_hides_distant_limits(meshlab: Callable[..., Done]) -> None:
+def test_capacity_hides_distant_limits(meshlab: Callable[..., CliResult]) -> None:
     args = ("capacity", "reference", "--samples", "100")
     brief = meshlab(*args).stdout
     full = meshlab(*args, "--verbose").stdout
@@ -72,37 +72,37 @@ def test_capacity_hides_distant_limits(meshlab: Callable[..., Done]) -> None:
     assert len(re.findall(r"\d%", full)) - len(re.findall(r"\d%", brief)) == hidden > 0
 
 
-def quiet(operation: str = "aws.vpc") -> tuple[PhaseTelling, list[str], list[str]]:
+def make_phase_reporter(operation: str = "aws.vpc") -> tuple[PhaseReporter, list[str], list[str]]:
     steps = tuple(Step(id=n, system="aws", title=f"Step {n}", why="", operation=operation) for n in "ab")
     plan = Plan("Test", "bring-up", "hybrid", "embedded", "direct", steps)
     lines = []
     status = []
-    return PhaseTelling(plan, (), lines.append, status.append, dict.fromkeys("ab", "Network")), lines, status
+    return PhaseReporter(plan, (), lines.append, status.append, dict.fromkeys("ab", "Network")), lines, status
 
 
 def test_a_healthy_run_prints_one_line_per_phase() -> None:
-    reporter, lines, status = quiet()
-    reporter.tell(Progress(1, 0.0, "a", Kind.PROGRESS, "polling"))
+    reporter, lines, status = make_phase_reporter()
+    reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.PROGRESS, "polling"))
     reporter.refresh(0.0)
     assert "Step a" in status[-1]
-    reporter.tell(Progress(2, 0.0, "a", Kind.RESULT, ""))
-    reporter.tell(Progress(3, 0.0, "b", Kind.ADOPTED, "exists"))
+    reporter.handle_event(ProgressEvent(2, 0.0, "a", RecordKind.RESULT, ""))
+    reporter.handle_event(ProgressEvent(3, 0.0, "b", RecordKind.ADOPTED, "exists"))
     reporter.refresh(float("inf"))
     reporter.flush()
     assert lines == ["2 of 2 steps  Network: done"]
 
 
 def test_retries_are_reported_once_per_step() -> None:
-    reporter, lines, _ = quiet()
+    reporter, lines, _ = make_phase_reporter()
     for number, step in enumerate("aab"):
-        reporter.tell(Progress(number, 0.0, step, Kind.FAILED, f"timeout {number}"))
+        reporter.handle_event(ProgressEvent(number, 0.0, step, RecordKind.FAILED, f"timeout {number}"))
     assert [line[-1] for line in lines] == ["0", "2"]
 
 
 def test_a_slow_step_reports_its_latest_reason_once() -> None:
-    reporter, lines, _ = quiet()
+    reporter, lines, _ = make_phase_reporter()
     for reason in ("first", "latest"):
-        reporter.tell(Progress(1, 0.0, "a", Kind.PROGRESS, reason))
+        reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.PROGRESS, reason))
     for now in [time.monotonic() + SLOW_S[1]] * 2:
         reporter.refresh(now)
     assert len(lines) == 1 and lines[0].endswith("Step a: latest")
@@ -111,12 +111,15 @@ def test_a_slow_step_reports_its_latest_reason_once() -> None:
 @pytest.mark.parametrize(
     ("operation", "kind", "text"),
     [
-        *(("aws.vpc", kind, "details") for kind in (Kind.FAILED, Kind.REFUSED, Kind.NEEDS_YOU, Kind.RESULT)),
-        ("aws.vpc", Kind.PROGRESS, "FAILED: a check"),
-        ("kubernetes.pod-network", Kind.PROGRESS, "install cilium"),
+        *(
+            ("aws.vpc", kind, "details")
+            for kind in (RecordKind.FAILED, RecordKind.REFUSED, RecordKind.NEEDS_YOU, RecordKind.RESULT)
+        ),
+        ("aws.vpc", RecordKind.PROGRESS, "FAILED: a check"),
+        ("kubernetes.pod-network", RecordKind.PROGRESS, "install cilium"),
     ],
 )
-def test_problems_results_and_manual_steps_always_show(operation: str, kind: Kind, text: str) -> None:
-    reporter, lines, _ = quiet(operation)
-    reporter.tell(Progress(1, 0.0, "a", kind, text))
+def test_problems_results_and_manual_steps_always_show(operation: str, kind: RecordKind, text: str) -> None:
+    reporter, lines, _ = make_phase_reporter(operation)
+    reporter.handle_event(ProgressEvent(1, 0.0, "a", kind, text))
     assert len(lines) == 1 and lines[0].endswith(text)

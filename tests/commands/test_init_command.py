@@ -12,18 +12,18 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 from meshlab.commands import road
 from meshlab.importers import import_design
 from meshlab.model.spec import data_file, dump, load
-from meshlab.model.spec.write import document
+from meshlab.model.spec.write import to_spec_dict
 from meshlab.review import review
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 from meshlab.simulate import load_scenario
 
 DESIGN = str(Path(__file__).parents[1] / "data/design.md")
-Run = Callable[..., Done]
+Run = Callable[..., CliResult]
 
 
 @pytest.fixture(autouse=True)
@@ -31,17 +31,17 @@ def empty_folder(meshlab: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.chdir(tmp_path)
 
 
-def contents() -> dict[Path, bytes | None]:
+def read_folder() -> dict[Path, bytes | None]:
     return {path: path.read_bytes() if path.is_file() else None for path in Path().rglob("*")}
 
 
-def values(data: Any) -> Any:
+def strip_provenance(data: Any) -> Any:
     if isinstance(data, dict):
-        return {key: values(part) for key, part in data.items() if key not in ("gaps", "source")}
-    return [values(part) for part in data] if isinstance(data, list) else data
+        return {key: strip_provenance(part) for key, part in data.items() if key not in ("gaps", "source")}
+    return [strip_provenance(part) for part in data] if isinstance(data, list) else data
 
 
-def test_the_starter_project(meshlab: Run) -> None:
+def test_init_creates_a_valid_starter_project(meshlab: Run) -> None:
     result = meshlab("init", "a b/prod", "--json").document
     folder = Path("a b/prod")
     assert {folder / name for name in result["created"]} == set(folder.rglob("*.*"))
@@ -65,16 +65,19 @@ def test_notebooks_load_the_project_spec_and_have_no_outputs(meshlab: Run) -> No
         assert [line.split()[2] for line in lines] == expected, file
 
 
-def test_an_import_is_short_and_keeps_its_values_and_assumptions(meshlab: Run) -> None:
+def test_condensed_import_keeps_values_and_assumptions(meshlab: Run) -> None:
     result = meshlab("init", "--from", DESIGN, "--json").document
     full = import_design(DESIGN).topology
     short = load("cluster.yaml")
     assert Path("cluster.yaml").read_text().count("\n") < dump(full).count("\n") / 4
-    assert values(document(short)) == values(document(full))
+    assert strip_provenance(to_spec_dict(short)) == strip_provenance(to_spec_dict(full))
     assert {"address", "fails", "memory", "loss", "talos"} <= set(result["assumed"])
     for component in full.machines + full.links + full.services + full.workloads:
         for field in result["assumed"]:
-            assert stated(short[component.name], field) == stated(component, field), (component.name, field)
+            assert is_specified(short[component.name], field) == is_specified(component, field), (
+                component.name,
+                field,
+            )
     assert review(short) == review(full)
 
 
@@ -89,15 +92,15 @@ def test_several_files_are_merged(meshlab: Run, args: str) -> None:
     assert [machine.name for machine in load("cluster.yaml").machines] == ["a", "b"]
 
 
-def test_a_spec_is_copied_and_a_second_run_only_restores_missing_files(meshlab: Run) -> None:
+def test_second_init_only_restores_missing_files(meshlab: Run) -> None:
     meshlab("init", "--from", "reference")
     assert Path("cluster.yaml").read_bytes() == data_file("reference.yaml").read_bytes()
     Path("scenarios/lose-zone.yaml").write_text("edited")
-    before = contents()
+    before = read_folder()
     Path("scenarios/solana-halt.yaml").unlink()
     assert meshlab("init", "--json").document["created"] == ["scenarios/solana-halt.yaml"]
     assert meshlab("init", "--from", "starter").returncode == 2
-    assert contents() == before
+    assert read_folder() == before
 
 
 @pytest.mark.parametrize(
@@ -114,10 +117,10 @@ def test_a_spec_is_copied_and_a_second_run_only_restores_missing_files(meshlab: 
 def test_an_error_leaves_nothing_behind(meshlab: Run, args: str, culprit: str) -> None:
     Path("invalid.yaml").write_text("meshlab: v1\n")
     Path("notebooks").write_text("a file, found only after the spec and the scenarios are written")
-    before = contents()
+    before = read_folder()
     result = meshlab("init", *args.split(), "--json")
     assert result.returncode == 2 and Path(result.document["problems"][0]["file"]).name == culprit
-    assert contents() == before
+    assert read_folder() == before
 
 
 def test_bundled_specs_load_by_name(meshlab: Run) -> None:
@@ -142,5 +145,5 @@ def test_lab_offers_to_create_a_project(
     for stream in (sys.stdin, sys.stderr):
         monkeypatch.setattr(stream, "isatty", lambda: terminal)
     result = meshlab("lab")
-    assert (result.returncode, bool(started), bool(contents())) == (0 if starts else 2, starts, starts)
+    assert (result.returncode, bool(started), bool(read_folder())) == (0 if starts else 2, starts, starts)
     assert "meshlab init" in " ".join(result.stderr.split())

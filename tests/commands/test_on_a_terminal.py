@@ -10,12 +10,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
-from fakes.watching import raw_folder
-from meshlab.commands.incidents.recording import Counting, Watching
-from meshlab.commands.output import working
-from meshlab.incident.record import SAMPLES
+from fakes.watching import write_leader_failure
+from meshlab.commands.incidents.recording import CandidateProgress, RecordingProgress
+from meshlab.commands.output import show_activity
+from meshlab.incident.record import SAMPLES_FILE
 from meshlab.model.spec import reference
 from support.clock import until
 
@@ -26,7 +26,7 @@ HOSTILE = "[/x] [bold]b[/bold] [link=http://evil]l[/link] \x1b[31mRED\x1b]0;own\
 
 
 @pytest.fixture
-def hostile(tmp_path: Path) -> str:
+def hostile_spec(tmp_path: Path) -> str:
     """The reference design with markup and terminal commands in every source and in an instance type."""
     spec = tmp_path / "hostile.yaml"
     text = Path(REFERENCE).read_text(encoding="utf-8")
@@ -36,7 +36,7 @@ def hostile(tmp_path: Path) -> str:
     return str(spec)
 
 
-def harmless(text: str) -> bool:
+def has_no_control_characters(text: str) -> bool:
     return not any(ord(c) < 32 and c not in "\n" for c in text)
 
 
@@ -49,21 +49,21 @@ def harmless(text: str) -> bool:
         ("cost", "--sources", "--samples", "100"),
     ],
 )
-def test_markup_and_escapes_in_a_design_are_text(
-    meshlab: Callable[..., Done], hostile: str, args: tuple[str, ...]
+def test_markup_and_escapes_in_spec_are_not_interpreted(
+    meshlab: Callable[..., CliResult], hostile_spec: str, args: tuple[str, ...]
 ) -> None:
     """Otherwise `[/x]` raises a MarkupError, and escapes change the terminal's colour and title."""
-    result = meshlab(args[0], hostile, *args[1:])
+    result = meshlab(args[0], hostile_spec, *args[1:])
     assert "Traceback" not in result.stderr
-    assert harmless(result.stdout) and harmless(result.stderr)
+    assert has_no_control_characters(result.stdout) and has_no_control_characters(result.stderr)
     if args == ("show", "--sources"):
         assert "[/x] [bold]b[/bold] [link=http://evil]l[/link]" in " ".join(result.stdout.split())
 
 
 @pytest.mark.parametrize("width", [50, 80, 120])
 @pytest.mark.parametrize("command", ["review", "show", "cost", "advise"])
-def test_answers_keep_to_the_width_that_columns_says(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, command: str, width: int
+def test_output_respects_columns_variable(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, command: str, width: int
 ) -> None:
     monkeypatch.setenv("COLUMNS", str(width))
     result = meshlab(command, REFERENCE)
@@ -73,18 +73,18 @@ def test_answers_keep_to_the_width_that_columns_says(
     assert all(" " not in line.strip() for line in long_lines)
 
 
-def test_sources_are_told_to_those_who_ask(meshlab: Callable[..., Done]) -> None:
+def test_urls_are_shown_only_with_sources_option(meshlab: Callable[..., CliResult]) -> None:
     assert "https://" not in meshlab("cost", REFERENCE, "--samples", "100").stdout
     assert "https://" in meshlab("cost", REFERENCE, "--samples", "100", "--sources").stdout
 
 
-def test_services_are_listed_where_one_is_not_known(meshlab: Callable[..., Done]) -> None:
+def test_unknown_service_lists_available_services(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("availability", REFERENCE, "--service", "foo")
     assert result.returncode == 2
     assert "unknown service 'foo'; available: etcd, kubernetes-api, vault, solana" in result.stderr
 
 
-def test_a_document_of_its_own_is_not_asked_for_as_json(meshlab: Callable[..., Done]) -> None:
+def test_json_conflicts_with_yaml_format(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("show", REFERENCE, "--format", "yaml", "--json")
     assert result.returncode == 2
     assert "--format yaml" in result.document["error"]
@@ -94,8 +94,8 @@ def test_a_document_of_its_own_is_not_asked_for_as_json(meshlab: Callable[..., D
     "args",
     [("nosuch",), ("simulate", REFERENCE), ("simulate", REFERENCE, "--replicates", "none"), ("lab", "-x")],
 )
-def test_a_usage_error_is_a_document_too(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, args: tuple[str, ...]
+def test_usage_errors_are_printed_as_json(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, args: tuple[str, ...]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     result = meshlab(*args, "--json")
@@ -103,14 +103,14 @@ def test_a_usage_error_is_a_document_too(
     assert result.document["exit_code"] == 2 and result.document["error"]
 
 
-def test_nothing_up_is_an_answer(meshlab: Callable[..., Done]) -> None:
+def test_emulate_status_succeeds_without_emulator(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("emulate", "status")
     assert (result.returncode, result.stderr) == (0, "")
     assert "no emulator" in result.stdout and "meshlab emulate up" in result.stdout
     assert meshlab("emulate", "status", "--json").document == {"up": False}
 
 
-def test_a_design_that_is_not_there_is_said_in_words(meshlab: Callable[..., Done]) -> None:
+def test_missing_import_file_has_readable_error(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("import", "nosuch.md")
     assert result.returncode == 2
     assert "nosuch.md: no such file" in result.stderr
@@ -118,7 +118,7 @@ def test_a_design_that_is_not_there_is_said_in_words(meshlab: Callable[..., Done
 
 
 @pytest.fixture
-def started(monkeypatch: pytest.MonkeyPatch) -> list[list[str]]:
+def launched_commands(monkeypatch: pytest.MonkeyPatch) -> list[list[str]]:
     """The programs that `lab` would start."""
     from meshlab.commands import road
 
@@ -133,35 +133,35 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[list[str]]:
     return commands
 
 
-def test_lab_passes_on_what_is_jupyters(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, started: list[list[str]]
+def test_lab_forwards_unknown_options(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, launched_commands: list[list[str]]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     assert meshlab("lab", "--port", "8899", "--no-browser").returncode == 0
     assert meshlab("lab", "notebooks", "--ip=::").returncode == 0
-    assert started[0][-3:] == ["--port", "8899", "--no-browser"]
-    assert started[1][-1:] == ["--ip=::"]
-    assert all("--LabApp.default_url=/lab/tree/notebooks" in command for command in started)
+    assert launched_commands[0][-3:] == ["--port", "8899", "--no-browser"]
+    assert launched_commands[1][-1:] == ["--ip=::"]
+    assert all("--LabApp.default_url=/lab/tree/notebooks" in command for command in launched_commands)
 
 
-def test_lab_says_to_root_what_to_do(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, started: list[list[str]]
+def test_lab_as_root_requires_allow_root(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, launched_commands: list[list[str]]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     result = meshlab("lab")
-    assert result.returncode == 2 and "meshlab lab --allow-root" in result.stderr and not started
+    assert result.returncode == 2 and "meshlab lab --allow-root" in result.stderr and not launched_commands
     assert meshlab("lab", "--allow-root").returncode == 0
-    assert "--allow-root" in started[0]
+    assert "--allow-root" in launched_commands[0]
 
 
-def test_a_watch_without_an_end_or_of_no_length_is_told_so(meshlab: Callable[..., Done]) -> None:
+def test_observe_rejects_zero_or_negative_duration(meshlab: Callable[..., CliResult]) -> None:
     for args in (("--for", "0s"), ("--for", "-5s"), ("--interval", "0ms")):
         result = meshlab("observe", REFERENCE, *args, "--target", "live")
         assert result.returncode == 2
         assert "positive duration" in result.stderr or "is not a duration" in result.stderr
 
 
-class Terminal:
+class FakeTerminal:
     """A stream that reports being a terminal and records its output."""
 
     def __init__(self) -> None:
@@ -178,17 +178,17 @@ class Terminal:
         pass
 
 
-def on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> Terminal:
+def patch_terminal(monkeypatch: pytest.MonkeyPatch) -> FakeTerminal:
     """Replace stderr with a 40-column terminal for the rest of the test."""
-    terminal = Terminal()
+    terminal = FakeTerminal()
     monkeypatch.setattr(sys, "stderr", terminal)
     monkeypatch.setenv("COLUMNS", "40")
     return terminal
 
 
-def test_progress_is_one_line_of_the_terminals_width_and_goes_away(monkeypatch: pytest.MonkeyPatch) -> None:
-    terminal = on_a_terminal(monkeypatch)
-    with Watching() as watching, Counting("candidates") as counting:
+def test_progress_line_fits_terminal_and_is_cleared(monkeypatch: pytest.MonkeyPatch) -> None:
+    terminal = patch_terminal(monkeypatch)
+    with RecordingProgress() as watching, CandidateProgress("candidates") as counting:
         watching(3.2, float("inf"), "mesh of master-1, vault of master-1, etcd of master-1")
         watching(4.0, 90.0, "")
         counting(17, 183, "master-2 lost")
@@ -201,36 +201,36 @@ def test_progress_is_one_line_of_the_terminals_width_and_goes_away(monkeypatch: 
     assert all(len(line.removesuffix("\x1b[K")) < 40 for line in lines)
 
 
-def test_long_work_gives_a_sign_of_life_on_a_terminal_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    terminal = on_a_terminal(monkeypatch)
-    with working("solving"):
+def test_activity_is_shown_only_for_slow_work_on_a_tty(monkeypatch: pytest.MonkeyPatch) -> None:
+    terminal = patch_terminal(monkeypatch)
+    with show_activity("solving"):
         until(lambda: "solving" in terminal.text, "a terminal is told that the work goes on")
     assert terminal.text.endswith("\r\x1b[K")
     terminal.text = ""
-    with working("solving"):
+    with show_activity("solving"):
         pass
     assert terminal.text == ""
     monkeypatch.setattr(terminal, "isatty", lambda: False, raising=False)
-    with working("solving"):
+    with show_activity("solving"):
         pass
     assert terminal.text == ""
 
 
 @pytest.fixture(scope="module")
-def night(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def raw_recording(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with only the probe samples of a recording in which master-1 failed."""
-    return raw_folder(tmp_path_factory.mktemp("night"))
+    return write_leader_failure(tmp_path_factory.mktemp("night"))
 
 
 @pytest.mark.long
-def test_an_incident_is_answered_in_its_first_lines(
-    meshlab: Callable[..., Done], night: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_incident_output_is_short_and_leads_with_cause(
+    meshlab: Callable[..., CliResult], raw_recording: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "100")
-    monkeypatch.setattr("meshlab.commands.incidents.recording.SAY_EVERY_S", float("inf"))
-    refused = meshlab("incident", str(night))
+    monkeypatch.setattr("meshlab.commands.incidents.recording.LOG_INTERVAL_S", float("inf"))
+    refused = meshlab("incident", str(raw_recording))
     assert refused.returncode == 2 and "--spec SPEC" in refused.stderr
-    result = meshlab("incident", str(night), "--spec", REFERENCE)
+    result = meshlab("incident", str(raw_recording), "--spec", REFERENCE)
     assert result.returncode == 0, result.stderr
     assert result.stderr == ""
     first, *rest = result.stdout.splitlines()
@@ -240,7 +240,7 @@ def test_an_incident_is_answered_in_its_first_lines(
     assert "now: bring back or replace master-1" in text
     assert "100.0%" not in text and "ruled out: --all" in text
     assert len(rest) < 30
-    full_output = meshlab("incident", str(night), "--all").stdout
+    full_output = meshlab("incident", str(raw_recording), "--all").stdout
     assert (
         "ruled out: --all" not in full_output
         and "less than 1 %" in full_output
@@ -248,27 +248,27 @@ def test_an_incident_is_answered_in_its_first_lines(
     )
 
 
-def test_observe_without_for_watches_until_it_is_stopped(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+def test_observe_records_until_interrupted_by_default(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     import meshlab.incident.watch as watching
-    from meshlab.incident.collect.observe.connections import Connections
+    from meshlab.incident.collect.observe.connections import ObserverConnections
 
     durations: list[float] = []
 
     def watch(topology, target, folder, *, seconds, progress, **_):  # type: ignore[no-untyped-def]
         durations.append(seconds)
 
-        def interrupt(*told: object) -> None:
+        def interrupt(*args: object) -> None:
             raise KeyboardInterrupt
 
-        return watching.watch_through(
-            Connections(reference()), folder, seconds, gather=False, progress=interrupt
+        return watching.record_cluster(
+            ObserverConnections(reference()), folder, seconds, gather=False, progress=interrupt
         )
 
     monkeypatch.setattr(watching, "watch", watch)
-    monkeypatch.setattr("meshlab.commands.incidents.watching.target_of", lambda *_: None)
-    monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
+    monkeypatch.setattr("meshlab.commands.incidents.watching.resolve_target", lambda *_: None)
+    monkeypatch.setattr("meshlab.live.omni.reach.create_omni_probe", lambda _: None)
     result = meshlab("observe", REFERENCE, "-o", str(tmp_path / "i"))
     assert result.returncode == 0, result.stderr
     assert durations == [float("inf")]
@@ -277,26 +277,26 @@ def test_observe_without_for_watches_until_it_is_stopped(
 
 
 @pytest.mark.parametrize("as_json", [False, True], ids=["people", "programs"])
-def test_an_incident_that_is_watched_is_kept_at_ctrl_c(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, as_json: bool
+def test_watch_saves_recording_on_ctrl_c(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, as_json: bool
 ) -> None:
     import meshlab.incident.watch as watching
-    from meshlab.incident.collect.observe.connections import Connections
+    from meshlab.incident.collect.observe.connections import ObserverConnections
 
     def watch(topology, target, folder, *, seconds, progress, anyway, **_):  # type: ignore[no-untyped-def]
         assert anyway, "an incident is watched also where nothing answers yet"
 
-        def interrupt(*told: object) -> None:
-            progress(*told)
+        def interrupt(*args: object) -> None:
+            progress(*args)
             raise KeyboardInterrupt
 
-        return watching.watch_through(
-            Connections(reference()), folder, seconds, gather=False, progress=interrupt
+        return watching.record_cluster(
+            ObserverConnections(reference()), folder, seconds, gather=False, progress=interrupt
         )
 
     monkeypatch.setattr(watching, "watch", watch)
-    monkeypatch.setattr("meshlab.commands.incidents.watching.target_of", lambda *_: None)
-    monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
+    monkeypatch.setattr("meshlab.commands.incidents.watching.resolve_target", lambda *_: None)
+    monkeypatch.setattr("meshlab.live.omni.reach.create_omni_probe", lambda _: None)
     output = tmp_path / "i"
     result = meshlab("incident", "watch", REFERENCE, "-o", str(output), *["--json"] * as_json)
     assert result.returncode == 0, result.stderr
@@ -308,17 +308,17 @@ def test_an_incident_that_is_watched_is_kept_at_ctrl_c(
 @pytest.mark.parametrize(
     "has_samples", [True, False], ids=["while logs are collected", "before the watch began"]
 )
-def test_a_ctrl_c_that_ends_everything_says_where_the_incident_is_if_there_is_one(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, has_samples: bool
+def test_aborted_watch_reports_folder_only_with_samples(
+    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, has_samples: bool
 ) -> None:
     def interrupt_watch(topology: object, target: object, folder: Path, **_: object) -> None:
         if has_samples:
-            (folder / SAMPLES).write_text("")
+            (folder / SAMPLES_FILE).write_text("")
         raise KeyboardInterrupt
 
     monkeypatch.setattr("meshlab.incident.watch.watch", interrupt_watch)
-    monkeypatch.setattr("meshlab.commands.incidents.watching.target_of", lambda *_: None)
-    monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
+    monkeypatch.setattr("meshlab.commands.incidents.watching.resolve_target", lambda *_: None)
+    monkeypatch.setattr("meshlab.live.omni.reach.create_omni_probe", lambda _: None)
     result = meshlab("incident", "watch", REFERENCE, "-o", str(tmp_path / "i"))
     assert result.returncode == 130
     assert (f"the incident is in {tmp_path / 'i'}" in result.stderr) == has_samples

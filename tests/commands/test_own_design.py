@@ -8,7 +8,7 @@ from itertools import combinations
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 from meshlab.views.text_table import text_table
 
@@ -16,7 +16,7 @@ SPEC = Path(__file__).parent / "own-design.yaml"
 MASTERS = ("m1", "m2", "m3", "m4", "m5")
 
 
-def test_a_chain_and_a_vault_of_other_names_are_in_every_answer(meshlab: Callable[..., Done]) -> None:
+def test_renamed_workloads_appear_in_all_results(meshlab: Callable[..., CliResult]) -> None:
     available = meshlab("availability", str(SPEC), "--json").document["services"]
     assert {"sol", "vault", "ethereum", "tron"} <= set(available)
     resources = meshlab("capacity", str(SPEC), "--json").document["resources"]
@@ -26,7 +26,7 @@ def test_a_chain_and_a_vault_of_other_names_are_in_every_answer(meshlab: Callabl
     assert items["IP transit of the chains"]["count"] > 2 * 268
 
 
-def test_each_date_says_what_its_growth_rests_on(meshlab: Callable[..., Done]) -> None:
+def test_forecasts_report_their_growth_basis(meshlab: Callable[..., CliResult]) -> None:
     resources = meshlab("capacity", str(SPEC), "--json").document["resources"]
     kinds = {"sourced", "partly estimated", "estimate", "no growth"}
     assert {entry["rests_on"] for entry in resources} == kinds
@@ -35,7 +35,7 @@ def test_each_date_says_what_its_growth_rests_on(meshlab: Callable[..., Done]) -
 
 
 @pytest.mark.long
-def test_every_set_of_lost_masters_has_advice(meshlab: Callable[..., Done]) -> None:
+def test_advice_covers_every_control_plane_failure(meshlab: Callable[..., CliResult]) -> None:
     for count in range(len(MASTERS) + 1):
         for lost in combinations(MASTERS, count):
             result = meshlab("advise", str(SPEC), "--down", ",".join(lost), "--json")
@@ -44,7 +44,7 @@ def test_every_set_of_lost_masters_has_advice(meshlab: Callable[..., Done]) -> N
             assert f"etcd has {5 - count} of 5 voters" in etcd["verdict"], lost
 
 
-def test_a_risk_lies_within_the_interval_that_is_told(meshlab: Callable[..., Done]) -> None:
+def test_advice_omits_degenerate_risk_interval(meshlab: Callable[..., CliResult]) -> None:
     """Rounding must not produce text such as 9.9e-05 (0.0001 to 0.0001)."""
     output = meshlab("advise", str(SPEC), "--down", "m1").stdout
     assert "probability of losing quorum" in output
@@ -52,13 +52,13 @@ def test_a_risk_lies_within_the_interval_that_is_told(meshlab: Callable[..., Don
     assert "(6e-05 to 6e-05)" not in output
 
 
-def test_an_interval_that_the_spec_leaves_no_room_for_is_not_told(meshlab: Callable[..., Done]) -> None:
+def test_availability_omits_degenerate_interval(meshlab: Callable[..., CliResult]) -> None:
     output = meshlab("availability", str(SPEC), "--service", "sol").stdout
     assert "59 (59 to 59)" not in output
     assert " 59 " in output
 
 
-def test_what_has_no_way_serves_no_load(meshlab: Callable[..., Done]) -> None:
+def test_unroutable_request_has_zero_throughput(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("latency", str(SPEC), "--request", "api-read", "--without", ",".join(MASTERS), "--json")
     [entry] = result.document["requests"]
     assert entry["failing"] == 1
@@ -69,7 +69,7 @@ def test_what_has_no_way_serves_no_load(meshlab: Callable[..., Done]) -> None:
     assert busy["saturated"] and busy["most"] > 0
 
 
-def test_each_region_is_priced_as_itself(meshlab: Callable[..., Done]) -> None:
+def test_each_region_uses_regional_prices(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("cost", str(SPEC))
     assert "EC2 m6i.xlarge, eu-central-1" in result.stdout and "EC2 m6i.xlarge, eu-west-1" in result.stdout
     assert "using us-east-1" not in result.stderr
@@ -77,7 +77,7 @@ def test_each_region_is_priced_as_itself(meshlab: Callable[..., Done]) -> None:
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_the_default_search_leaves_out_what_cannot_be_built(meshlab: Callable[..., Done]) -> None:
+def test_default_search_skips_infeasible_designs(meshlab: Callable[..., CliResult]) -> None:
     """The control plane cannot be spread over three regions, because latencies from eu-central-1 are unknown."""
     result = meshlab("explore", str(SPEC), "--samples", "200", "--json")
     assert result.returncode == 0
@@ -111,7 +111,9 @@ def test_the_default_search_leaves_out_what_cannot_be_built(meshlab: Callable[..
         (("availability", "--samples", "100", "--seed", "-1"), "'--seed'"),
     ],
 )
-def test_bad_input_is_named(meshlab: Callable[..., Done], args: tuple[str, ...], message: str) -> None:
+def test_error_names_the_invalid_input(
+    meshlab: Callable[..., CliResult], args: tuple[str, ...], message: str
+) -> None:
     command = next(word for word in args if word.isalpha() and word != "inf")
     rest = [word for word in args if word != command]
     result = meshlab(command, str(SPEC), *rest)
@@ -121,7 +123,7 @@ def test_bad_input_is_named(meshlab: Callable[..., Done], args: tuple[str, ...],
     assert result.stdout == ""
 
 
-def test_a_folder_is_no_spec(meshlab: Callable[..., Done], tmp_path: Path) -> None:
+def test_folder_is_rejected_as_spec(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     result = meshlab("capacity", str(tmp_path))
     assert result.returncode == 2
     assert "is a folder, not a file" in result.stderr
@@ -129,7 +131,7 @@ def test_a_folder_is_no_spec(meshlab: Callable[..., Done], tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("width", [80, 100, 140])
-def test_the_name_of_a_row_is_in_one_piece_at_any_width(monkeypatch: pytest.MonkeyPatch, width: int) -> None:
+def test_row_labels_are_not_wrapped(monkeypatch: pytest.MonkeyPatch, width: int) -> None:
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True, raising=False)
     monkeypatch.setenv("COLUMNS", str(width))
     long_cell = "etcd quorum (disks and network)"
@@ -143,7 +145,7 @@ def test_the_name_of_a_row_is_in_one_piece_at_any_width(monkeypatch: pytest.Monk
 
 
 @pytest.fixture
-def small(tmp_path: Path) -> Path:
+def undersized_spec(tmp_path: Path) -> Path:
     """The spec with Tron moved to a machine that is too small for it."""
     spec = tmp_path / "small.yaml"
     text = SPEC.read_text()
@@ -152,8 +154,8 @@ def small(tmp_path: Path) -> Path:
     return spec
 
 
-def test_what_does_not_fit_is_said_once(meshlab: Callable[..., Done], small: Path) -> None:
-    output = meshlab("capacity", str(small)).stdout
+def test_shortage_is_reported_once(meshlab: Callable[..., CliResult], undersized_spec: Path) -> None:
+    output = meshlab("capacity", str(undersized_spec)).stdout
     assert output.count("cores, w5 has 8") == 1
     assert "secrets, tron need 12.65 cores, w5 has 8" in output
     assert "0.0 y (0.0 y" not in output
@@ -161,9 +163,7 @@ def test_what_does_not_fit_is_said_once(meshlab: Callable[..., Done], small: Pat
 
 
 @pytest.mark.parametrize("path", ["nowhere/tree.xml", "."])
-def test_a_place_that_cannot_be_written_to_is_bad_input(
-    meshlab: Callable[..., Done], tmp_path: Path, path: str
-) -> None:
+def test_unwritable_output_exits_with_2(meshlab: Callable[..., CliResult], tmp_path: Path, path: str) -> None:
     file = str(tmp_path / path)
     for args in (
         ("availability", str(SPEC), "--service", "etcd", "--export-open-psa", file),

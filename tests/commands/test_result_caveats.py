@@ -11,7 +11,7 @@ ETCD = "raft-groups: [{name: etcd, engine: etcd, voters: [node]}]"
 RATE = ", fails: 1/y, repair: 1h"
 
 
-def spec(folder: Path, services: str = ETCD, machine: str = "", site: str = "") -> str:
+def write_spec(folder: Path, services: str = ETCD, machine: str = "", site: str = "") -> str:
     file = folder / "cluster.yaml"
     file.write_text(
         f"meshlab: v1\nname: small\nsites: [{{name: hall{site}}}]\n"
@@ -20,12 +20,12 @@ def spec(folder: Path, services: str = ETCD, machine: str = "", site: str = "") 
     return str(file)
 
 
-def row(text: str, service: str) -> list[str]:
+def find_row(text: str, service: str) -> list[str]:
     return next(line.split() for line in text.splitlines() if line.startswith(service))
 
 
 def test_a_spec_without_services_is_refused(meshlab, tmp_path: Path) -> None:
-    result = meshlab("availability", spec(tmp_path, ""), "--samples", "10", "--mission", "1d")
+    result = meshlab("availability", write_spec(tmp_path, ""), "--samples", "10", "--mission", "1d")
     assert result.returncode == 2 and "raft-groups" in result.stderr and not result.stdout
 
 
@@ -34,11 +34,11 @@ def test_a_spec_without_services_is_refused(meshlab, tmp_path: Path) -> None:
     [("", "", ["node", "hall"], "unknown"), (RATE, "", ["hall"], "≤99.989"), (RATE, RATE, [], "99.977")],
 )
 def test_missing_failure_rates_are_flagged(meshlab, tmp_path: Path, machine, site, unrated, expected) -> None:
-    file = spec(tmp_path, ETCD, machine, site)
+    file = write_spec(tmp_path, ETCD, machine, site)
     document = json.loads(meshlab("availability", file, "--json").stdout)
     assert document["services"]["etcd"]["unrated"] == unrated
     text = meshlab("availability", file).stdout
-    assert row(text, "etcd")[1] == expected and "inf" not in row(text, "etcd")
+    assert find_row(text, "etcd")[1] == expected and "inf" not in find_row(text, "etcd")
     assert ("`fails`" in text) == ("notes" in document) == bool(unrated)
 
 
@@ -56,7 +56,7 @@ def test_an_outage_at_the_horizon_is_a_lower_bound(meshlab, horizon: str, trunca
     mesh = json.loads(meshlab(*command, "--json").stdout)["services"]["mesh"]
     assert (mesh["truncated"], mesh["recovered"]) == (truncated, 0.0 if truncated else 1.0)
     text = meshlab(*command).stdout
-    assert row(text, "mesh")[1].startswith("≥") == ("bound" in text) == truncated
+    assert find_row(text, "mesh")[1].startswith("≥") == ("bound" in text) == truncated
 
 
 def test_lost_redundancy_is_shown_as_time_degraded(meshlab) -> None:
@@ -64,4 +64,4 @@ def test_lost_redundancy_is_shown_as_time_degraded(meshlab) -> None:
     etcd = json.loads(meshlab(*command, "--json").stdout)["services"]["etcd"]
     assert etcd["degraded_p50_s"] + etcd["downtime_s"]["p50"] == pytest.approx(300.0)
     assert (etcd["recovered"], etcd["still_degraded"]) == (1.0, 1.0)
-    assert row(meshlab(*command).stdout, "etcd")[-1] == f"≥{etcd['degraded_p50_s']:.1f}"
+    assert find_row(meshlab(*command).stdout, "etcd")[-1] == f"≥{etcd['degraded_p50_s']:.1f}"

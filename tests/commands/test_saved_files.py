@@ -7,13 +7,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 LINE = "2026-05-01 10:00:07.250000 W | etcdserver: alarm NOSPACE raised by peer b2"
 
 
 @pytest.fixture
-def saved(tmp_path: Path) -> str:
+def log_folder(tmp_path: Path) -> str:
     folder = tmp_path / "saved"
     folder.mkdir()
     (folder / "etcd-cp-2.log").write_text(f"{LINE}\n\nnobody knows this\n")
@@ -21,10 +21,10 @@ def saved(tmp_path: Path) -> str:
     return str(folder)
 
 
-def test_what_is_read_is_counted_line_by_line(
-    meshlab: Callable[..., Done], saved: str, tmp_path: Path
+def test_ingest_counts_lines_per_file(
+    meshlab: Callable[..., CliResult], log_folder: str, tmp_path: Path
 ) -> None:
-    result = meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"), "--json")
+    result = meshlab("incident", "ingest", log_folder, "-o", str(tmp_path / "out"), "--json")
     document = json.loads(result.stdout)
     assert (
         result.returncode,
@@ -45,8 +45,10 @@ def test_what_is_read_is_counted_line_by_line(
     assert [file["path"] for file in document["unread"]] == ["photo.png"]
 
 
-def test_events_are_one_object_a_line(meshlab: Callable[..., Done], saved: str, tmp_path: Path) -> None:
-    meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"))
+def test_events_are_printed_as_json_lines(
+    meshlab: Callable[..., CliResult], log_folder: str, tmp_path: Path
+) -> None:
+    meshlab("incident", "ingest", log_folder, "-o", str(tmp_path / "out"))
     line, unparsed = meshlab("incident", "events", str(tmp_path / "out"), "--json").stdout.splitlines()
     event = json.loads(line)
     assert json.loads(unparsed)["raw"] == "nobody knows this"
@@ -54,16 +56,16 @@ def test_events_are_one_object_a_line(meshlab: Callable[..., Done], saved: str, 
     assert (event["raw"], event["component"]) == (LINE, "cp-2")
 
 
-def test_a_map_that_names_no_two_things_is_refused(
-    meshlab: Callable[..., Done], saved: str, tmp_path: Path
+def test_malformed_map_option_is_rejected(
+    meshlab: Callable[..., CliResult], log_folder: str, tmp_path: Path
 ) -> None:
-    result = meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"), "--map", "i-0a1b")
+    result = meshlab("incident", "ingest", log_folder, "-o", str(tmp_path / "out"), "--map", "i-0a1b")
     assert (result.returncode, "NAME=MACHINE" in result.stderr) == (2, True)
 
 
 @pytest.mark.parametrize("args", [("ingest", "nofile", "-o", "out"), ("events", "nofolder")])
-def test_what_is_not_there_is_told(
-    meshlab: Callable[..., Done], args: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_missing_path_is_reported(
+    meshlab: Callable[..., CliResult], args: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     result = meshlab("incident", *args)

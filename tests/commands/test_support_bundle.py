@@ -10,25 +10,28 @@ import yaml
 
 from meshlab import load_incident
 from meshlab.incident.report.from_logs.content import excerpt
-from meshlab.incident.store.topology import assumptions
+from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model import MeshlabError, State
 
 NODES = {"ash": "10.8.1.21", "birch": "10.8.2.21", "cedar": "10.8.3.21", "control-room": "10.8.1.22"}
 
 
-def etcd(time, message, level="warn", **fields):
+def make_etcd_line(time, message, level="warn", **fields):
     return json.dumps({"level": level, "ts": f"2026-05-02T{time}.000Z", "msg": message, **fields})
 
 
-SLOW = [etcd(f"09:1{n}:00", "slow fdatasync", took="4s", note="<img src=x> ``` \x1b[2J") for n in range(4)]
-FULL = [
-    etcd("03:10:00", "alarm raised", alarm="NOSPACE"),
-    etcd("03:15:00", "alarm disarmed", alarm="NOSPACE"),
+SLOW = [
+    make_etcd_line(f"09:1{n}:00", "slow fdatasync", took="4s", note="<img src=x> ``` \x1b[2J")
+    for n in range(4)
 ]
-ROUTINE = [etcd(f"{hour:02}:00:00", "compact tree index", "info") for hour in range(21)]
+FULL = [
+    make_etcd_line("03:10:00", "alarm raised", alarm="NOSPACE"),
+    make_etcd_line("03:15:00", "alarm disarmed", alarm="NOSPACE"),
+]
+ROUTINE = [make_etcd_line(f"{hour:02}:00:00", "compact tree index", "info") for hour in range(21)]
 
 
-def node(name, address):
+def make_node(name, address):
     labels = {"topology.kubernetes.io/zone": "eu-west-1" + " abc"[int(address.split(".")[2])]}
     labels |= {} if name == "control-room" else {"node-role.kubernetes.io/control-plane": ""}
     status = {
@@ -39,11 +42,11 @@ def node(name, address):
     return {"metadata": {"name": name, "labels": labels}, "status": status}
 
 
-def resource(kind, identity, **spec):
+def make_resource(kind, identity, **spec):
     return {"metadata": {"type": f"{kind}.talos.dev", "id": identity}, "spec": spec}
 
 
-def bundle_of(folder, documents):
+def write_bundle(folder, documents):
     files = {name: yaml.safe_dump_all(content) for name, content in documents.items()}
     lines = sorted([*SLOW, *FULL, *ROUTINE], key=lambda line: json.loads(line)["ts"])
     for name, text in {**files, "10.8.1.21/service-logs/etcd.log": "\n".join(lines)}.items():
@@ -55,18 +58,18 @@ def bundle_of(folder, documents):
 @pytest.fixture(scope="module")
 def store(tmp_path_factory):
     folder = tmp_path_factory.mktemp("bundle")
-    nodes = {"items": [node(*pair) for pair in NODES.items()]}
+    nodes = {"items": [make_node(*pair) for pair in NODES.items()]}
     nodes["metadata"] = {"resourceVersion": "7"}  # A list without it looks truncated.
-    load_incident(bundle_of(folder, {"kubernetesResources/nodes.yaml": [nodes]}), store=folder / "store")
+    load_incident(write_bundle(folder, {"kubernetesResources/nodes.yaml": [nodes]}), store=folder / "store")
     return str(folder / "store")
 
 
-def test_the_topology_comes_from_node_objects_and_lists_its_assumptions(store):
+def test_topology_is_derived_from_node_objects(store):
     topology = load_incident(store).topology
     assert {machine.name: machine.address for machine in topology.machines} == NODES
     assert topology.raft_group("etcd").voters == ("ash", "birch", "cedar")
     assert (topology.machine("birch").zone, topology.versions.talos) == ("eu-west-1b", "v1.10.2")
-    assumed = {gap.partition(":")[0] for gap in assumptions(topology)}
+    assumed = {gap.partition(":")[0] for gap in collect_assumptions(topology)}
     assert {"voters", "overlay", "latency"} <= assumed and not {"role", "address", "talos"} & assumed
 
 
@@ -74,23 +77,23 @@ def test_talos_resources_suffice_when_kubernetes_is_down(tmp_path):
     roles = {"ash": "controlplane", "control-room": "worker"}
     resources = {
         "members": [
-            resource("Members.cluster", n, addresses=[NODES[n]], machineType=r) for n, r in roles.items()
+            make_resource("Members.cluster", n, addresses=[NODES[n]], machineType=r) for n, r in roles.items()
         ],
-        "peers": [resource("KubeSpanPeerStatuses.kubespan", "key", label="control-room", state="up")],
+        "peers": [make_resource("KubeSpanPeerStatuses.kubespan", "key", label="control-room", state="up")],
         "platform": [
-            resource("PlatformMetadatas", "p", platform="aws", region="eu-west-1", zone="eu-west-1a")
+            make_resource("PlatformMetadatas", "p", platform="aws", region="eu-west-1", zone="eu-west-1a")
         ],
-        "infos": [resource("Infos.cluster", "current", clusterName="forest")],
+        "infos": [make_resource("Infos.cluster", "current", clusterName="forest")],
     }
     files = {f"10.8.1.21/resources/{name}.yaml": content for name, content in resources.items()}
-    topology = load_incident(bundle_of(tmp_path, files)).topology
+    topology = load_incident(write_bundle(tmp_path, files)).topology
     assert (topology.name, topology.raft_group("etcd").voters) == ("forest", ("ash",))
     assert topology.machine("ash").zone == "eu-west-1a" and topology.machine("control-room").role == "worker"
     assert topology.overlay and not any(gap.startswith("overlay") for gap in topology.overlay.gaps)
 
 
-def test_one_log_is_not_taken_for_a_cluster_of_one_node(tmp_path):
-    incident = load_incident(bundle_of(tmp_path, {}))
+def test_single_log_yields_no_topology(tmp_path):
+    incident = load_incident(write_bundle(tmp_path, {}))
     assert incident.topology is None and incident.counterfactuals().to_frame().empty
     with pytest.raises(MeshlabError, match="cluster="):
         incident.widget("replay")
@@ -124,9 +127,7 @@ def test_a_selection_keeps_the_temporary_store_alive():
         (("--since", "2026-05-02T08:00:00Z"), "slow-disk", SLOW),
     ],
 )
-def test_a_narrow_screen_keeps_the_line_and_the_commands_whole(
-    meshlab, store, monkeypatch, options, kind, lines
-):
+def test_narrow_screen_does_not_wrap_quotes_or_commands(meshlab, store, monkeypatch, options, kind, lines):
     monkeypatch.setenv("COLUMNS", "50")
     document = meshlab("triage", store, *options, "--json").document
     result = meshlab("triage", store, *options)

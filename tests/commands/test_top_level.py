@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
 import meshlab as package
 from meshlab.cli import COMMANDS, GROUPS
@@ -23,7 +23,7 @@ def run_program(*arguments: str, **environment: str) -> str:
     return subprocess.run([PROGRAM, *arguments], check=True, capture_output=True, text=True, env=env).stdout
 
 
-def test_version_says_its_own_and_pythons(meshlab: Callable[..., Done]) -> None:
+def test_version_includes_python_version(meshlab: Callable[..., CliResult]) -> None:
     result = meshlab("--version")
     assert result.returncode == 0
     assert result.stdout.split() == [
@@ -35,14 +35,14 @@ def test_version_says_its_own_and_pythons(meshlab: Callable[..., Done]) -> None:
 
 
 @pytest.mark.parametrize("command", [(), ("review",), ("emulate",), ("emulate", "up")])
-def test_h_is_help(meshlab: Callable[..., Done], command: tuple[str, ...]) -> None:
+def test_short_help_flag_matches_long(meshlab: Callable[..., CliResult], command: tuple[str, ...]) -> None:
     short = meshlab(*command, "-h")
     long = meshlab(*command, "--help")
     assert (short.returncode, short.stdout) == (0, long.stdout)
     assert "Usage:" in short.stdout
 
 
-def test_help_lists_every_command_below_its_job(meshlab: Callable[..., Done]) -> None:
+def test_help_groups_commands_by_section(meshlab: Callable[..., CliResult]) -> None:
     lines = meshlab("--help").stdout.splitlines()
     headings = {line.split()[1]: number for number, line in enumerate(lines) if line.startswith("╭─")}
     assert [*headings] == ["Options", *COMMANDS]
@@ -53,7 +53,7 @@ def test_help_lists_every_command_below_its_job(meshlab: Callable[..., Done]) ->
         assert listed == [*commands, *GROUPS.get(section, ())]
 
 
-def test_a_shell_can_be_taught_to_complete_commands() -> None:
+def test_bash_completion() -> None:
     script = run_program("--show-completion", "bash", _TYPER_COMPLETE_TEST_DISABLE_SHELL_DETECTION="1")
     assert "complete -o default -F _meshlab_completion meshlab" in script
     completions = run_program(
@@ -62,7 +62,7 @@ def test_a_shell_can_be_taught_to_complete_commands() -> None:
     assert completions.split() == ["kill", "kubeconfig"]
 
 
-def test_a_command_does_not_wait_for_the_rooms_of_the_others() -> None:
+def test_cli_import_loads_no_heavy_packages() -> None:
     heavy = {"meshlab.incident.parse", "meshlab.importers", "meshlab.simulate", "asyncio", "numpy"}
     code = f"import sys, meshlab.cli; print(sorted({heavy!r} & sys.modules.keys()))"
     result = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)

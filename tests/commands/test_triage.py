@@ -13,26 +13,28 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import Done
+from command_line import CliResult
 
-from fakes.saved_night import saved
-from meshlab.incident.pipeline import gather
-from support.clock import PATIENCE_S, until
-
-
-@pytest.fixture
-def night(tmp_path: Path) -> Path:
-    return saved(tmp_path / "night")
+from fakes.saved_night import write_evidence
+from meshlab.incident.pipeline import analyse_files
+from support.clock import WAIT_TIMEOUT_S, until
 
 
 @pytest.fixture
-def folder(night: Path, tmp_path: Path) -> Path:
-    gather([night], tmp_path / "incident")
+def saved_logs(tmp_path: Path) -> Path:
+    return write_evidence(tmp_path / "night")
+
+
+@pytest.fixture
+def incident_folder(saved_logs: Path, tmp_path: Path) -> Path:
+    analyse_files([saved_logs], tmp_path / "incident")
     return tmp_path / "incident"
 
 
-def test_triage_says_what_is_known_and_what_is_not(meshlab: Callable[..., Done], night: Path) -> None:
-    output = meshlab("triage", str(night)).stdout
+def test_triage_reports_findings_and_missing_evidence(
+    meshlab: Callable[..., CliResult], saved_logs: Path
+) -> None:
+    output = meshlab("triage", str(saved_logs)).stdout
     lines = {line[:12].strip(): line[12:] for line in output.splitlines() if line[:1].strip()}
     assert list(lines)[1:4] == ["state", "episode", "causes"]
     assert "10:00:02" in lines["episode"] and "cp-2" in lines["causes"]
@@ -42,17 +44,17 @@ def test_triage_says_what_is_known_and_what_is_not(meshlab: Callable[..., Done],
     assert lines["missing"].startswith("riddle.txt: 1 of 1 ")
 
 
-def test_triage_leaves_nothing_behind(
-    meshlab: Callable[..., Done], night: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_triage_removes_temporary_files(
+    meshlab: Callable[..., CliResult], saved_logs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "passing").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "passing"))
     before = sorted(tmp_path.rglob("*"))
-    assert meshlab("triage", str(night), "--json").document["findings"]
+    assert meshlab("triage", str(saved_logs), "--json").document["findings"]
     assert sorted(tmp_path.rglob("*")) == before
 
 
-def test_triage_leaves_nothing_behind_when_it_is_ended(tmp_path: Path) -> None:
+def test_triage_removes_temporary_files_on_sigterm(tmp_path: Path) -> None:
     temp_dir = tmp_path / "passing"
     temp_dir.mkdir()
     command = [sys.executable, "-m", "meshlab", "triage", "-"]
@@ -61,20 +63,20 @@ def test_triage_leaves_nothing_behind_when_it_is_ended(tmp_path: Path) -> None:
     ) as process:
         until(lambda: list(temp_dir.glob("meshlab-*/incident/*")), "the folder that is made in passing")
         process.terminate()
-        assert process.wait(PATIENCE_S) == 128 + signal.SIGTERM
+        assert process.wait(WAIT_TIMEOUT_S) == 128 + signal.SIGTERM
     assert list(temp_dir.iterdir()) == []
 
 
-def test_triage_of_an_incidents_folder_is_its_screen(meshlab: Callable[..., Done], folder: Path) -> None:
-    result = meshlab("triage", str(folder))
-    assert result.stdout == meshlab("incident", str(folder)).stdout
+def test_triage_of_incident_folder_matches_explain(
+    meshlab: Callable[..., CliResult], incident_folder: Path
+) -> None:
+    result = meshlab("triage", str(incident_folder))
+    assert result.stdout == meshlab("incident", str(incident_folder)).stdout
     assert result.stderr == ""  # nothing was read again
 
 
-def test_the_cause_is_what_lines_name_and_silence_is_no_evidence(
-    meshlab: Callable[..., Done], folder: Path
-) -> None:
-    result = meshlab("incident", str(folder), "--json").document
+def test_cause_is_based_on_log_lines(meshlab: Callable[..., CliResult], incident_folder: Path) -> None:
+    result = meshlab("incident", str(incident_folder), "--json").document
     assert result["causes"][0]["kind"] == "slow-disk"
     assert result["causes"][0]["for"][0]["file"] == "etcd-cp-2.log"
     probabilities = [
@@ -84,24 +86,24 @@ def test_the_cause_is_what_lines_name_and_silence_is_no_evidence(
     ]
     assert sum(probabilities) == pytest.approx(1.0)
     assert result["impact"]["etcd"]["away"] is None and result["simulation"]["assumed"]
-    output = " ".join(meshlab("incident", str(folder)).stdout.split())
+    output = " ".join(meshlab("incident", str(incident_folder)).stdout.split())
     assert (
         result["causes"][0]["name"] in output and f"{result['causes'][0]['confidence']} confidence" in output
     )
     assert "nothing failed" not in output
 
 
-def test_the_report_of_files_is_a_page_and_markdown_beside_it(
-    meshlab: Callable[..., Done], folder: Path, tmp_path: Path
+def test_log_report_is_written_as_html_and_markdown(
+    meshlab: Callable[..., CliResult], incident_folder: Path, tmp_path: Path
 ) -> None:
-    assert meshlab("incident", str(folder), "--report", str(tmp_path / "night.html")).returncode == 0
+    assert meshlab("incident", str(incident_folder), "--report", str(tmp_path / "night.html")).returncode == 0
     assert "the disk of cp-2 is slow" in (tmp_path / "night.html").read_text()
     assert "(incident/sources/etcd-cp-2.log#L1)" in (tmp_path / "night.md").read_text()
 
 
 @pytest.mark.parametrize("command", [("triage",), ("incident", "ingest")])
-def test_files_that_cannot_be_read_are_no_quiet_night(
-    meshlab: Callable[..., Done], command: tuple[str, ...], tmp_path: Path
+def test_unreadable_files_are_an_error(
+    meshlab: Callable[..., CliResult], command: tuple[str, ...], tmp_path: Path
 ) -> None:
     (tmp_path / "core").write_bytes(bytes(range(256)) * 20)
     options = ("-o", str(tmp_path / "made")) if "ingest" in command else ()
@@ -110,45 +112,47 @@ def test_files_that_cannot_be_read_are_no_quiet_night(
     assert "core: is a binary" in result.stderr and "gone.log: does not exist" in result.stderr
 
 
-def test_nothing_is_learnt_from_times_of_which_nothing_is_known(
-    meshlab: Callable[..., Done], folder: Path, tmp_path: Path
+def test_calibrate_rejects_imported_logs(
+    meshlab: Callable[..., CliResult], incident_folder: Path, tmp_path: Path
 ) -> None:
     """A machine without saved logs would otherwise count as healthy for the whole period."""
     out = str(tmp_path / "learnt.yaml")
-    result = meshlab("calibrate", "data/reference.yaml", "--from", str(folder), "-o", out)
+    result = meshlab("calibrate", "data/reference.yaml", "--from", str(incident_folder), "-o", out)
     assert (result.returncode, "imported from logs" in result.stderr) == (2, True)
 
 
-def test_an_incident_is_served_in_place_of_no_file_and_no_server(
-    meshlab: Callable[..., Done], folder: Path, tmp_path: Path
+def test_serve_rejects_existing_file_and_busy_port(
+    meshlab: Callable[..., CliResult], incident_folder: Path, tmp_path: Path
 ) -> None:
     kubeconfig = tmp_path / "config"
     kubeconfig.write_text("my clusters")
-    refused = meshlab("incident", "serve", str(folder), "-o", str(kubeconfig))
+    refused = meshlab("incident", "serve", str(incident_folder), "-o", str(kubeconfig))
     assert (refused.returncode, kubeconfig.read_text()) == (2, "my clusters")
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        taken = meshlab("incident", "serve", str(folder), "-o", str(tmp_path / "new"), "--port", str(port))
+        taken = meshlab(
+            "incident", "serve", str(incident_folder), "-o", str(tmp_path / "new"), "--port", str(port)
+        )
     assert taken.returncode != 0 and f"cannot listen on 127.0.0.1:{port}" in taken.stderr
 
 
-def advised(meshlab: Callable[..., Done], *options: str) -> Any:
+def run_advise(meshlab: Callable[..., CliResult], *options: str) -> Any:
     return meshlab("advise", "data/reference.yaml", *options, "--json").document
 
 
-def test_advice_is_for_how_a_part_stands_and_never_takes_no_time(meshlab: Callable[..., Done]) -> None:
-    sealed = advised(meshlab, "--state", "master-2=sealed")
+def test_advice_depends_on_component_state(meshlab: Callable[..., CliResult]) -> None:
+    sealed = run_advise(meshlab, "--state", "master-2=sealed")
     etcd, vault = sealed["groups"]
     assert (etcd["margin"], vault["margin"], vault["actions"]) == (1, 0, [])
     assert "unseal master-2" in sealed["advice"][0]["do"]
-    removed = advised(meshlab, "--state", "master-2=removed")
+    removed = run_advise(meshlab, "--state", "master-2=removed")
     assert [group["margin"] for group in removed["groups"]] == [0, 1]
     assert "do not bootstrap" in removed["advice"][0]["never"]
 
-    etcd, vault = advised(meshlab, "--down", "vault,etcd")["groups"]
+    etcd, vault = run_advise(meshlab, "--down", "vault,etcd")["groups"]
     assert etcd["actions"][0]["exposed_s"] is None
     assert vault["actions"][0]["exposed_s"]["mid"] > 600
-    both = advised(meshlab, "--down", "master-2", "--state", "master-2=sealed")
+    both = run_advise(meshlab, "--down", "master-2", "--state", "master-2=sealed")
     assert all(group["actions"] for group in both["groups"])
     refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=seald")
     assert refused.returncode == 2 and "master-2=sealed" in refused.stderr
@@ -156,24 +160,22 @@ def test_advice_is_for_how_a_part_stands_and_never_takes_no_time(meshlab: Callab
     assert twice.returncode == 2 and "combined with --incident" in twice.stderr
 
 
-def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(
-    meshlab: Callable[..., Done], tmp_path: Path
-) -> None:
+def test_advice_uses_final_state_of_incident(meshlab: Callable[..., CliResult], tmp_path: Path) -> None:
     (tmp_path / "vault-master-1.log").write_text("2026-05-02T03:00:05.000Z [INFO]  core: vault is sealed\n")
     folder = str(tmp_path / "incident")
     assert (
         meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml").returncode
         == 0
     )
-    assert advised(meshlab, "--incident", folder)["states"] == {"master-1": "sealed"}
+    assert run_advise(meshlab, "--incident", folder)["states"] == {"master-1": "sealed"}
 
 
 @pytest.mark.parametrize(
     ("refusing", "states", "expected_caveat"),
     [(["vault-1"], {"master-2": "no-vault"}, "ordinal"), (["vault-1", "vault-2"], {}, "not counted")],
 )
-def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_it_does_not(
-    meshlab: Callable[..., Done],
+def test_advice_flags_vault_pods_with_unknown_node(
+    meshlab: Callable[..., CliResult],
     tmp_path: Path,
     refusing: list[str],
     states: dict[str, str],
@@ -189,7 +191,7 @@ def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_i
     )
     folder = str(tmp_path / "incident")
     meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml")
-    document = advised(meshlab, "--incident", folder)
+    document = run_advise(meshlab, "--incident", folder)
     (caveat,) = document["doubts"]
     assert (document["states"], document["groups"][1]["margin"]) == (
         states,
@@ -197,8 +199,8 @@ def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_i
     ) and expected_caveat in caveat
 
 
-def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Callable[..., Done]) -> None:
-    document = advised(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
+def test_advice_counts_dead_voters_and_lists_contacts(meshlab: Callable[..., CliResult]) -> None:
+    document = run_advise(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
     etcd, vault = document["groups"]
     assert (len(etcd["voters"]), etcd["margin"], vault["up"]) == (5, 0, [])
     assert any("unseal keys" in entry["who"] and entry["at_once"] for entry in document["wake"])
@@ -209,25 +211,25 @@ def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Ca
 @pytest.mark.parametrize(
     ("option", "kinds"), [("--since", {"sealed"}), ("--until", {"slow-disk"})], ids=["since", "until"]
 )
-def test_only_lines_of_the_time_that_is_asked_for_are_judged(
-    meshlab: Callable[..., Done], night: Path, option: str, kinds: set[str]
+def test_since_and_until_restrict_diagnosis(
+    meshlab: Callable[..., CliResult], saved_logs: Path, option: str, kinds: set[str]
 ) -> None:
-    args = ("triage", str(night), option, "2026-05-01T12:00:30+02:00")
+    args = ("triage", str(saved_logs), option, "2026-05-01T12:00:30+02:00")
     document = meshlab(*args, "--json").document
     assert {entry["kind"] for entry in document["causes"]} & {"sealed", "slow-disk"} == kinds
     assert document["cut"] and "requested period" in " ".join(meshlab(*args).stdout.split())
 
 
-def test_a_time_of_which_no_line_tells_is_refused_and_not_called_quiet(
-    meshlab: Callable[..., Done], night: Path
-) -> None:
-    result = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
+def test_period_without_log_lines_is_rejected(meshlab: Callable[..., CliResult], saved_logs: Path) -> None:
+    result = meshlab("triage", str(saved_logs), "--since", "2026-05-02T00:00:00Z")
     assert result.returncode == 2 and "2026-05-01T10:00" in result.stderr
 
 
-def test_a_time_that_is_refused_leaves_no_facts_of_the_incident_before(
-    meshlab: Callable[..., Done], night: Path, folder: Path
+def test_rejected_period_leaves_no_stale_findings(
+    meshlab: Callable[..., CliResult], saved_logs: Path, incident_folder: Path
 ) -> None:
-    result = meshlab("incident", "ingest", str(night), "-o", str(folder), "--since", "2026-05-02T00:00:00Z")
-    document = meshlab("triage", str(folder), "--json").document
+    result = meshlab(
+        "incident", "ingest", str(saved_logs), "-o", str(incident_folder), "--since", "2026-05-02T00:00:00Z"
+    )
+    document = meshlab("triage", str(incident_folder), "--json").document
     assert (result.returncode, document["cut"], document["causes"]) == (2, True, [])

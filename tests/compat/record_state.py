@@ -14,22 +14,26 @@ from pathlib import Path
 from typing import Any
 
 
-def _provision(package: str, name: str) -> Any:
+def _import_provision_class(package: str, name: str) -> Any:
     try:
         return getattr(import_module(f"meshlab.provision.{package}.{name.lower()}"), name)
     except ModuleNotFoundError:  # b71deb8 had no subpackages
         return getattr(import_module(f"meshlab.provision.{name.lower()}"), name)
 
 
-def contents(folder: Path) -> dict[str, Any]:
+def summarize_state(folder: Path) -> dict[str, Any]:
     """Summarize what the meshlab on ``sys.path`` reads from a state folder."""
     from meshlab.incident.record import Incident
     from meshlab.live.target import Target
 
     workspace = folder / "clusters" / "hybrid"
-    plan = _provision("plan", "Plan").load(next(workspace.glob("runs/*/plan.json")))
-    store = _provision("cluster", "Strongbox")(workspace / "strongbox.bin", workspace / "strongbox.key")
-    with _provision("cluster", "Journal")(workspace / "journal.sqlite", read_only=True) as journal:
+    plan = _import_provision_class("plan", "Plan").load(next(workspace.glob("runs/*/plan.json")))
+    store = _import_provision_class("cluster", "Strongbox")(
+        workspace / "strongbox.bin", workspace / "strongbox.key"
+    )
+    with _import_provision_class("cluster", "Journal")(
+        workspace / "journal.sqlite", read_only=True
+    ) as journal:
         runs = {run.run: str(run.outcome) for run in journal.runs()}
         records = [(row.step, str(row.kind), row.text, row.data) for row in journal.records()]
     target = Target.embedded(folder)
@@ -37,7 +41,7 @@ def contents(folder: Path) -> dict[str, Any]:
     return {
         "plan": {"hash": plan.hash, "run": plan.run, "steps": len(plan)},
         "journal": {"runs": runs, "records": len(records), "digest": _digest(records)},
-        "secrets": {name: _digest(store.need(name).reveal_bytes().hex()) for name in store.names()},
+        "secrets": {name: _digest(store.require(name).reveal_bytes().hex()) for name in store.names()},
         "target": {"real": target.real, "aws": target.aws_endpoint, "dial": target.dial("10.20.1.11")},
         "incident": {
             "machines": len(incident.topology.machines),
@@ -52,7 +56,7 @@ def _digest(value: object) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def _anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+def _anonymize(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
     if Path(member.name).name.startswith("runner."):
         return None
     member.uid = member.gid = member.mtime = 0
@@ -64,6 +68,6 @@ if __name__ == "__main__":
     source, destination = map(Path, sys.argv[1:])
     for path in source.rglob("target.json"):
         path.write_text(json.dumps(json.loads(path.read_text()) | {"directory": ""}, indent=2))
-    (destination / "contents.json").write_text(json.dumps(contents(source), indent=2) + "\n")
+    (destination / "contents.json").write_text(json.dumps(summarize_state(source), indent=2) + "\n")
     with tarfile.open(destination / "state.tar.xz", "w:xz") as archive:
-        archive.add(source, ".", filter=_anonymous)
+        archive.add(source, ".", filter=_anonymize)

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 from api_surface import commands, parameters, resolve
 
-from meshlab.commands.incidents.group import USUAL
+from meshlab.commands.incidents.group import DEFAULT_COMMAND
 from meshlab.model.spec.load import data_file, parse, reference
 from meshlab.parameters import Parameters
 from meshlab.planning import cost
@@ -93,7 +93,9 @@ def test_released_names_and_arguments(release: str) -> None:
 
 def test_released_commands_and_flags() -> None:
     current = dict(commands())
-    current["meshlab incident"] += current[f"meshlab incident {USUAL}"]  # the group forwards to this command
+    current["meshlab incident"] += current[
+        f"meshlab incident {DEFAULT_COMMAND}"
+    ]  # the group forwards to this command
     for release in RELEASES:
         for command, flags in snapshot(release).items():
             if ":" not in command:
@@ -119,9 +121,9 @@ def test_import_design_accepts_path(location: str, tmp_path: Path) -> None:
 def test_elsewhere_lists_regions_other_than_the_priced_one() -> None:
     cluster = reference()
     assert cluster.sites[0].region == cost.PRICED_REGION
-    assert cost.elsewhere(cluster) == ()
+    assert cost.list_non_default_regions(cluster) == ()
     moved = cluster.with_component(replace(cluster.sites[0], region="eu-west-1"))
-    assert cost.elsewhere(moved) == ("eu-west-1",)
+    assert cost.list_non_default_regions(moved) == ("eu-west-1",)
 
 
 def test_answers_ticks_steps_times_per_design() -> None:

@@ -12,31 +12,31 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from record_state import contents
+from record_state import summarize_state
 
-from meshlab.incident.cases import noted
-from meshlab.incident.collect.files.manifest import BEGINS, lacking
-from meshlab.incident.collect.files.store import changed
+from meshlab.incident.cases import load_case
+from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
+from meshlab.incident.collect.files.store import find_changed_copies
 from meshlab.incident.collect.observe.samples import read_samples
-from meshlab.incident.pipeline import gather, gathered_in, read_incident
-from meshlab.incident.store.store import table
+from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
+from meshlab.incident.store.store import read_columns
 from meshlab.live.secret import Secret
 from meshlab.live.target import DialRule, Target
 from meshlab.model import InputError
-from meshlab.model.formats import VERSIONS, NewerFormat, marker
+from meshlab.model.formats import VERSIONS, NewerFormat, make_format_marker
 from meshlab.model.spec import load, reference
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import BadPlan, Plan
-from meshlab.provision.run.attach import attach, begun, open_runs
-from meshlab.provision.run.stops import Stops
-from meshlab.provision.state.copies import Copies
+from meshlab.provision.run.attach import attach, find_open_plan, list_open_runs
+from meshlab.provision.run.stops import StopPoints
+from meshlab.provision.state.copies import EncryptedSnapshotStore
 from meshlab.provision.state.journal import Journal, JournalDamaged
-from meshlab.provision.state.mend import mend
+from meshlab.provision.state.mend import repair_journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.seal import verify
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
 
@@ -73,27 +73,27 @@ def plan_file(workspace: Workspace) -> Path:
     return next(workspace.directory.glob("runs/*/plan.json"))
 
 
-def edit(path: Path, change: Callable[[dict[str, Any]], object]) -> Path:
+def edit_json(path: Path, change: Callable[[dict[str, Any]], object]) -> Path:
     data = json.loads(path.read_text())
     change(data)
     path.write_text(json.dumps(data))
     return path
 
 
-def sql(path: Path, statement: str) -> list[Any]:
+def run_sql(path: Path, statement: str) -> list[Any]:
     with closing(sqlite3.connect(path, isolation_level=None)) as db:
         return db.execute(statement).fetchall()
 
 
 def downgrade(plan: dict[str, Any]) -> None:
-    plan["format"] = marker("plan", 1)
+    plan["format"] = make_format_marker("plan", 1)
     for step in plan["steps"]:
         del step["reads"]
 
 
 @every_release
 def test_state_reads_as_it_did_in_its_release(release: str, state: Path) -> None:
-    assert contents(state) == json.loads((DATA / release / "contents.json").read_text())
+    assert summarize_state(state) == json.loads((DATA / release / "contents.json").read_text())
     assert read_incident(state / "incident").timeline.events
 
 
@@ -115,8 +115,8 @@ def test_run_can_be_inspected(release: str, state: Path, plan_file: Path) -> Non
 @first_release
 def test_interrupted_format_1_run_is_planned_again(state: Path, plan_file: Path) -> None:
     target = Target.embedded(state)
-    assert open_runs(target, "hybrid") == [plan_file.parent.name]
-    assert begun(target, "hybrid", lambda plan: True) is None
+    assert list_open_runs(target, "hybrid") == [plan_file.parent.name]
+    assert find_open_plan(target, "hybrid", lambda plan: True) is None
     with pytest.raises(BadPlan, match="format 1"):
         attach(target, "hybrid", plan_file.parent.name, runner=["false"]).resume()
 
@@ -124,27 +124,27 @@ def test_interrupted_format_1_run_is_planned_again(state: Path, plan_file: Path)
 def test_interrupted_run_is_resumed_despite_new_wording(
     state: Path, workspace: Workspace, plan_file: Path
 ) -> None:
-    sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
+    run_sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
     cluster = load(state / "reference.yaml")
     target = Target.embedded(state)
     old = Plan.load(plan_file)
-    new = plan_bringup(cluster, target, fresh=True, looked=False)
+    new = plan_bringup(cluster, target, fresh=True, compare_live=False)
     assert {(step.id, step.operation) for step in new} >= {(step.id, step.operation) for step in old}
     assert new.name == old.name  # a plan without changes finds its last finished run by name
-    assert plan_bringup(cluster, target, looked=False).run == old.run != new.run
+    assert plan_bringup(cluster, target, compare_live=False).run == old.run != new.run
 
 
 @pytest.mark.parametrize("release", [THIRD])
 def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path) -> None:
     target = Target.embedded(state / "paused")
     name = plan_file.parent.name
-    assert open_runs(target, "hybrid") == [name]
+    assert list_open_runs(target, "hybrid") == [name]
     run = attach(target, "hybrid", name)
-    status = run.standing()
-    assert status.stops == Stops("aws/vpc", before_irreversible=True, requested=("aws/vpc",))
-    assert not status.stops.allowed(run.plan, status.settled)
+    status = run.read_status()
+    assert status.stops == StopPoints("aws/vpc", before_irreversible=True, requested=("aws/vpc",))
+    assert not status.stops.allowed_steps(run.plan, status.completed_steps)
     assert run.next_step.id == "aws/vpc-dns"
-    assert plan_bringup(load(state / "reference.yaml"), target, looked=False).run == name
+    assert plan_bringup(load(state / "reference.yaml"), target, compare_live=False).run == name
 
 
 @every_release
@@ -152,7 +152,7 @@ def test_saving_a_released_plan_only_adds_the_marker(plan_file: Path) -> None:
     written = json.loads(plan_file.read_text())
     plan = Plan.load(plan_file)
     plan.save(plan_file)
-    assert json.loads(plan_file.read_text()) == written | {"format": marker("plan", plan.format)}
+    assert json.loads(plan_file.read_text()) == written | {"format": make_format_marker("plan", plan.format)}
     assert Plan.load(plan_file).hash == Plan.from_dict(plan.to_dict()).hash == written["hash"]
 
 
@@ -165,24 +165,24 @@ def test_saving_a_released_plan_only_adds_the_marker(plan_file: Path) -> None:
 def test_edited_plan_is_refused(plan_file: Path, tmp_path: Path, change: dict[str, Any]) -> None:
     copy = plan_file.rename(tmp_path / "plan.json")
     with pytest.raises(InputError, match="altered"):
-        Plan.load(edit(copy, lambda plan: plan["steps"][-1].update(change)))
+        Plan.load(edit_json(copy, lambda plan: plan["steps"][-1].update(change)))
 
 
 @pytest.mark.parametrize(
     ("release", "change"),
     [
         (SECOND, downgrade),
-        (SECOND, lambda plan: plan.update(format=marker("plan", 1))),
-        (FIRST, lambda plan: plan.update(format=marker("plan", 2))),
+        (SECOND, lambda plan: plan.update(format=make_format_marker("plan", 1))),
+        (FIRST, lambda plan: plan.update(format=make_format_marker("plan", 2))),
     ],
 )
 def test_forged_format_is_refused(plan_file: Path, tmp_path: Path, change: Any) -> None:
     with pytest.raises(InputError, match="altered"):
-        Plan.load(edit(plan_file.rename(tmp_path / "plan.json"), change))
+        Plan.load(edit_json(plan_file.rename(tmp_path / "plan.json"), change))
 
 
 def test_plan_of_a_run_cannot_be_replaced_by_recomputing_its_hash(plan_file: Path) -> None:
-    Plan.from_dict(json.loads(edit(plan_file, downgrade).read_text())).save(plan_file)
+    Plan.from_dict(json.loads(edit_json(plan_file, downgrade).read_text())).save(plan_file)
     with pytest.raises(InputError, match="altered"):
         Plan.load(plan_file)
 
@@ -200,12 +200,12 @@ def test_plan_of_a_run_cannot_be_replaced_by_recomputing_its_hash(plan_file: Pat
         {"dial_rules": [{"source": "10.0.0.0/24", "to": "192.0.2.0/24"}]},
         {"kubeconfig": "admin.yaml"},
         {"real": True},
-        {"format": marker("target")},
+        {"format": make_format_marker("target")},
     ],
     ids=lambda change: next(iter(change)),
 )
 def test_any_other_target_is_real(state: Path, change: dict[str, Any]) -> None:
-    assert Target.load(edit(state / "target.json", lambda target: target.update(change))).real is True
+    assert Target.load(edit_json(state / "target.json", lambda target: target.update(change))).real is True
 
 
 def test_real_is_inferred_when_omitted_and_survives_saving(tmp_path: Path) -> None:
@@ -220,34 +220,34 @@ def test_real_is_inferred_when_omitted_and_survives_saving(tmp_path: Path) -> No
 
 @every_release
 def test_journal_is_upgraded_and_then_detects_edits(release: str, workspace: Workspace) -> None:
-    assert bool(sql(workspace.journal, "PRAGMA table_info(chain)")) is (release != FIRST)
-    store = Strongbox.of(workspace)
+    assert bool(run_sql(workspace.journal, "PRAGMA table_info(chain)")) is (release != FIRST)
+    store = SecretStore.for_workspace(workspace)
     with Journal(workspace.journal) as journal:
         assert verify(journal, store) is (release != FIRST)  # format 1 was not sealed
-    assert sql(workspace.journal, "PRAGMA user_version") == [(VERSIONS["journal"],)]
-    sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
+    assert run_sql(workspace.journal, "PRAGMA user_version") == [(VERSIONS["journal"],)]
+    run_sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
     with Journal(workspace.journal) as journal, pytest.raises(JournalDamaged):
         verify(journal, store)
 
 
 @later_releases
 def test_sealed_journal_cannot_be_edited_by_downgrading_it(workspace: Workspace) -> None:
-    sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
-    sql(workspace.journal, "DROP TABLE chain")
-    sql(workspace.journal, "PRAGMA user_version = 1")
+    run_sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
+    run_sql(workspace.journal, "DROP TABLE chain")
+    run_sql(workspace.journal, "PRAGMA user_version = 1")
     with Journal(workspace.journal) as journal, pytest.raises(JournalDamaged):
-        verify(journal, Strongbox.of(workspace))
+        verify(journal, SecretStore.for_workspace(workspace))
 
 
 @later_releases
 def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
-    original = Strongbox.of(workspace)
-    restored = Strongbox(state / "new.bin", state / "new.key")
+    original = SecretStore.for_workspace(workspace)
+    restored = SecretStore(state / "new.bin", state / "new.key")
     passphrase = Secret("throwaway test passphrase", name="passphrase")
-    Strongbox(state / "strongbox.backup", passphrase=passphrase).fill(restored)
+    SecretStore(state / "strongbox.backup", passphrase=passphrase).copy_to(restored)
     for name in set(original.names()) - {"copies/key"}:  # the snapshot was taken after the backup
-        assert restored.need(name).reveal_bytes() == original.need(name).reveal_bytes()
-    assert list(Copies(workspace, original).read("sample")) == [b"first", b"second"]
+        assert restored.require(name).reveal_bytes() == original.require(name).reveal_bytes()
+    assert list(EncryptedSnapshotStore(workspace, original).read("sample")) == [b"first", b"second"]
 
 
 READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
@@ -255,12 +255,14 @@ READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
     "target": ("target.json", Target.load),
     "incident": ("incident/incident.json", lambda path: read_incident(path.parent)),
     "samples": ("incident/samples.jsonl", read_samples),
-    "gathered": ("incident/gathered.json", lambda path: gathered_in(path.parent)),
-    "sources": ("incident/sources.json", lambda path: changed(path.parent)),
-    "case": ("incident/case.json", lambda path: noted(path.parent)),
+    "gathered": ("incident/gathered.json", lambda path: load_summary(path.parent)),
+    "sources": ("incident/sources.json", lambda path: find_changed_copies(path.parent)),
+    "case": ("incident/case.json", lambda path: load_case(path.parent)),
     "collection": (
         "manifest.json",
-        lambda path: BEGINS.match(raw := path.read_bytes()) and lacking(path.name, [raw]),
+        lambda path: (
+            MANIFEST_PATTERN.match(raw := path.read_bytes()) and list_missing_evidence(path.name, [raw])
+        ),
     ),
     "calibration": ("calibration.json", lambda path: with_file(Parameters(), path)),
 }
@@ -269,7 +271,9 @@ READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
 @pytest.mark.parametrize("kind", READERS)
 def test_newer_json_is_refused(state: Path, kind: str) -> None:
     name, read = READERS[kind]
-    (state / name).write_text(json.dumps({"format": marker(kind, VERSIONS[kind] + 1), "new": 1}) + "\n")
+    (state / name).write_text(
+        json.dumps({"format": make_format_marker(kind, VERSIONS[kind] + 1), "new": 1}) + "\n"
+    )
     with pytest.raises(NewerFormat):
         read(state / name)
 
@@ -282,20 +286,23 @@ def test_newer_yaml_is_refused(tmp_path: Path, read: Callable[[Path], object]) -
 
 
 def test_newer_journal_is_neither_opened_nor_repaired(workspace: Workspace) -> None:
-    sql(workspace.journal, "PRAGMA user_version = 99")
+    run_sql(workspace.journal, "PRAGMA user_version = 99")
     before = workspace.journal.read_bytes()
     with pytest.raises(NewerFormat):
         Journal(workspace.journal)
     with pytest.raises(NewerFormat):
-        mend(workspace, ())
+        repair_journal(workspace, ())
     assert workspace.journal.read_bytes() == before
 
 
 def test_newer_snapshot_and_secret_store_are_refused(workspace: Workspace) -> None:
-    store = Strongbox.of(workspace)
+    store = SecretStore.for_workspace(workspace)
     for path, use in (
-        (workspace.directory / "copies" / "sample", lambda: list(Copies(workspace, store).read("sample"))),
-        (workspace.strongbox, lambda: store.put("new", Secret("value", name="new"))),
+        (
+            workspace.directory / "copies" / "sample",
+            lambda: list(EncryptedSnapshotStore(workspace, store).read("sample")),
+        ),
+        (workspace.secret_store, lambda: store.put("new", Secret("value", name="new"))),
     ):
         path.write_bytes(path.read_bytes().replace(b" 1\n", b" 99\n", 1))
         with pytest.raises(NewerFormat):
@@ -307,11 +314,11 @@ def test_evidence_table_opens_unless_it_is_newer(state: Path) -> None:
     from pyarrow import parquet
 
     path = state / "incident" / "evidence.parquet"
-    lines = table(path, ["line"])
+    lines = read_columns(path, ["line"])
     assert lines.num_rows > 0
-    parquet.write_table(lines.replace_schema_metadata({"format": marker("evidence", 99)}), path)
+    parquet.write_table(lines.replace_schema_metadata({"format": make_format_marker("evidence", 99)}), path)
     with pytest.raises(NewerFormat):
-        table(path, ["line"])
+        read_columns(path, ["line"])
 
 
 def test_ingest_marks_its_tables_and_never_overwrites_a_newer_incident(tmp_path: Path) -> None:
@@ -320,11 +327,13 @@ def test_ingest_marks_its_tables_and_never_overwrites_a_newer_incident(tmp_path:
     log = tmp_path / "etcd.log"
     folder = tmp_path / "incident"
     log.write_text('{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"starting an etcd server"}\n')
-    gather([log], folder)
-    assert parquet.read_metadata(folder / "evidence.parquet").metadata[b"format"].decode() == marker(
-        "evidence"
+    analyse_files([log], folder)
+    assert parquet.read_metadata(folder / "evidence.parquet").metadata[
+        b"format"
+    ].decode() == make_format_marker("evidence")
+    about = edit_json(
+        folder / "incident.json", lambda about: about.update(format=make_format_marker("incident", 99))
     )
-    about = edit(folder / "incident.json", lambda about: about.update(format=marker("incident", 99)))
     with pytest.raises(NewerFormat):
-        gather([log], folder)
-    assert json.loads(about.read_text())["format"] == marker("incident", 99)
+        analyse_files([log], folder)
+    assert json.loads(about.read_text())["format"] == make_format_marker("incident", 99)

@@ -12,7 +12,7 @@ from typing import TypeVar
 import aiohttp
 import pytest
 
-from fakes.certificates import Authority
+from fakes.certificates import FileCA
 from meshlab.emulate.etcd.client import (
     Compacted,
     Compare,
@@ -28,20 +28,20 @@ from meshlab.emulate.etcd.member import METRICS_PORT, EtcdMember, TlsFiles
 from meshlab.emulate.etcd.wire import Alarm
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
-from meshlab.emulate.processes.processes import ProcessTable, leftovers
+from meshlab.emulate.processes.processes import ProcessTable, find_orphans
 from support.addresses import network
-from support.clock import PATIENCE_S, until
+from support.clock import WAIT_TIMEOUT_S, until
 
 MACHINES = {f"m{i}": f"{network(0)}.20.{i}" for i in (1, 2, 3)}
 CUT = LinkPolicy(cut=True)
 T = TypeVar("T")
 
 
-class Cluster:
+class EtcdLab:
     """etcd members on machines m1, m2 and m3, each with a client that connects from the same machine."""
 
     def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
-        ca = Authority(directory)
+        ca = FileCA(directory)
         self.fabric = Fabric(MACHINES)
         self.processes = ProcessTable(directory / "state", self.fabric)
         self.members: dict[str, EtcdMember] = {}
@@ -64,7 +64,7 @@ class Cluster:
         urls = {name: self.members[name].peer_url for name in names}
         for name in names:
             await self.members[name].start(urls)
-        await asyncio.gather(*(self.members[name].wait_healthy(PATIENCE_S) for name in names))
+        await asyncio.gather(*(self.members[name].wait_healthy(WAIT_TIMEOUT_S) for name in names))
 
     async def client(self, name: str) -> EtcdClient:
         if name not in self._clients:
@@ -72,7 +72,7 @@ class Cluster:
             self._clients[name] = await self._stack.enter_async_context(client)
         return self._clients[name]
 
-    async def leader(self, *names: str) -> str:
+    async def wait_for_leader(self, *names: str) -> str:
         """Wait until the named members agree on a leader among themselves, and return its name."""
         ids: dict[int, str] = {}
         while True:
@@ -91,49 +91,49 @@ class Cluster:
 
 
 @asynccontextmanager
-async def cluster(directory: Path) -> AsyncIterator[Cluster]:
+async def open_etcd_lab(directory: Path) -> AsyncIterator[EtcdLab]:
     async with AsyncExitStack() as stack:
-        lab = Cluster(directory, stack)
+        lab = EtcdLab(directory, stack)
         try:
             yield lab
         finally:
             await stack.aclose()
             await lab.processes.close(grace_s=0)
             await lab.fabric.close()
-    assert leftovers(directory / "state") == []
+    assert find_orphans(directory / "state") == []
 
 
-def run(directory: Path, scenario: Callable[[Cluster], Awaitable[None]]) -> None:
+def run(directory: Path, scenario: Callable[[EtcdLab], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with cluster(directory) as lab, asyncio.timeout(PATIENCE_S):
+        async with open_etcd_lab(directory) as lab, asyncio.timeout(WAIT_TIMEOUT_S):
             await scenario(lab)
 
     asyncio.run(main())
 
 
-async def answered(ask: Callable[[], Awaitable[T]]) -> T:
+async def retry_until_available(request: Callable[[], Awaitable[T]]) -> T:
     """Retry a request while the member may still be waiting for a leader."""
     while True:
         try:
-            return await ask()
+            return await request()
         except EtcdUnavailable:
             await asyncio.sleep(0.05)
 
 
-async def quickest_put_s(client: EtcdClient, below_s: float) -> float:
+async def measure_fastest_put_s(client: EtcdClient, below_s: float) -> float:
     """Write until a put takes less than `below_s` and return its duration. This filters out host load."""
     durations_s = [below_s]
     while durations_s[-1] >= below_s:
         start = time.perf_counter()
-        await answered(lambda: client.put(b"/latency", b"x"))
+        await retry_until_available(lambda: client.put(b"/latency", b"x"))
         durations_s.append(time.perf_counter() - start)
     return min(durations_s)
 
 
-def test_one_member_serves_the_calls_an_api_server_needs(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1")
-        etcd = await it.client("m1")
+def test_single_member_serves_api_server_calls(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1")
+        etcd = await lab.client("m1")
         assert await etcd.health()
 
         created = await etcd.put(b"/pods/a", b"\x00\xff")
@@ -192,11 +192,11 @@ def test_one_member_serves_the_calls_an_api_server_needs(tmp_path: Path) -> None
     run(tmp_path, scenario)
 
 
-def test_a_watch_from_a_revision_sees_every_change_after_it_and_progress(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        it.members["m1"].progress = "200ms"
-        await it.start("m1")
-        etcd = await it.client("m1")
+def test_watch_delivers_changes_and_progress(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        lab.members["m1"].progress_interval = "200ms"
+        await lab.start("m1")
+        etcd = await lab.client("m1")
         revision = await etcd.put(b"/a/1", b"one")
         await etcd.put(b"/b/1", b"elsewhere")
         await etcd.put(b"/a/1", b"two")
@@ -216,12 +216,12 @@ def test_a_watch_from_a_revision_sees_every_change_after_it_and_progress(tmp_pat
     run(tmp_path, scenario)
 
 
-def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1")
-        etcd = await it.client("m1")
-        m1 = it.members["m1"]
-        m2 = it.members["m2"]
+def test_learner_joins_and_is_promoted(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1")
+        etcd = await lab.client("m1")
+        m1 = lab.members["m1"]
+        m2 = lab.members["m2"]
         added = await etcd.member_add([m2.peer_url])
         assert added.is_learner
         await m2.start({"m1": m1.peer_url, "m2": m2.peer_url}, state="existing")
@@ -232,32 +232,32 @@ def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
             except (EtcdError, EtcdUnavailable):  # The learner has not caught up yet.
                 await asyncio.sleep(0.05)
         while True:  # The name is published through Raft, possibly after the promotion.
-            (listed,) = (m for m in await answered(etcd.member_list) if m.id == added.id)
+            (listed,) = (m for m in await retry_until_available(etcd.member_list) if m.id == added.id)
             if listed.name:
                 break
             await asyncio.sleep(0.05)
         assert (listed.name, listed.is_learner) == ("m2", False)
-        while await it.leader("m1", "m2") != "m2":
+        while await lab.wait_for_leader("m1", "m2") != "m2":
             # Raft aborts a transfer that exceeds the election timeout, which can happen on a busy host.
             with suppress(EtcdError, EtcdUnavailable):
                 await etcd.move_leader(added.id)
         m1_id = (await etcd.status()).member_id
         while True:
             try:
-                await (await it.client("m2")).member_remove(m1_id)
+                await (await lab.client("m2")).member_remove(m1_id)
                 break
             except EtcdUnavailable as error:  # until the two have been connected for 5 s
                 assert "unhealthy cluster" in str(error)
                 await asyncio.sleep(0.1)
-        assert [m.name for m in await (await it.client("m2")).member_list()] == ["m2"]
+        assert [m.name for m in await (await lab.client("m2")).member_list()] == ["m2"]
 
     run(tmp_path, scenario)
 
 
-def test_a_member_shows_its_metrics_at_its_address_and_is_well_without(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1")
-        member = it.members["m1"]
+def test_hiding_metrics_does_not_affect_health(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1")
+        member = lab.members["m1"]
 
         async with aiohttp.ClientSession(f"http://{member.host}:{METRICS_PORT}") as session:
 
@@ -265,22 +265,22 @@ def test_a_member_shows_its_metrics_at_its_address_and_is_well_without(tmp_path:
                 return await (await session.get("/metrics")).text()
 
             await metrics()
-            await member.offer_metrics(False)
+            await member.set_metrics_exposed(False)
             with pytest.raises(aiohttp.ClientConnectionError):
                 await metrics()
-            await member.wait_healthy(PATIENCE_S)
-            await member.offer_metrics(True)
+            await member.wait_healthy(WAIT_TIMEOUT_S)
+            await member.set_metrics_exposed(True)
             assert "\netcd_server_has_leader 1" in await metrics()
 
     run(tmp_path, scenario)
 
 
-def test_an_api_servers_storage_is_healthy_at_the_quota_and_not_without_a_quorum(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1", "m2")
-        etcd = await it.client("m1")
+def test_storage_health_ignores_quota_but_needs_quorum(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1", "m2")
+        etcd = await lab.client("m1")
         storage, full = EtcdStorage(etcd), Alarm((await etcd.status()).member_id, "NOSPACE")
-        await answered(lambda: etcd.arm(full))
+        await retry_until_available(lambda: etcd.arm(full))
         assert not await etcd.health()
         loop = asyncio.get_running_loop()
         await asyncio.to_thread(
@@ -288,65 +288,65 @@ def test_an_api_servers_storage_is_healthy_at_the_quota_and_not_without_a_quorum
             lambda: asyncio.run_coroutine_threadsafe(storage.healthy(), loop).result(),
             "a read at the quota",
         )
-        await it.members["m2"].kill()
+        await lab.members["m2"].kill()
         assert not await storage.healthy()
 
     run(tmp_path, scenario)
 
 
-def test_after_a_leaders_power_loss_the_other_two_elect_a_new_one_in_a_later_term(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1", "m2", "m3")
-        leader = await it.leader("m1", "m2", "m3")
-        others = [name for name in it.members if name != leader]
-        survivors = [await it.client(name) for name in others]
-        links = {(flow.source, flow.target) for flow in it.fabric.flows() if flow.port == 2380}
-        assert {(a, b) for a in it.members for b in it.members if a != b} <= links
-        await answered(lambda: survivors[0].put(b"/before", b"x"))
+def test_leader_power_loss_triggers_election(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1", "m2", "m3")
+        leader = await lab.wait_for_leader("m1", "m2", "m3")
+        others = [name for name in lab.members if name != leader]
+        survivors = [await lab.client(name) for name in others]
+        links = {(flow.source, flow.target) for flow in lab.fabric.flows() if flow.port == 2380}
+        assert {(a, b) for a in lab.members for b in lab.members if a != b} <= links
+        await retry_until_available(lambda: survivors[0].put(b"/before", b"x"))
         term = (await survivors[0].status()).raft_term
-        it.fabric.power(leader, False)
-        await it.members[leader].kill()
-        new = await it.leader(*others)
+        lab.fabric.power(leader, False)
+        await lab.members[leader].kill()
+        new = await lab.wait_for_leader(*others)
         assert (await survivors[others.index(new)].status()).raft_term > term
-        await answered(lambda: survivors[1].put(b"/after", b"x"))
-        assert len((await answered(lambda: survivors[1].range(b"/", prefix_end(b"/")))).kvs) == 2
+        await retry_until_available(lambda: survivors[1].put(b"/after", b"x"))
+        assert len((await retry_until_available(lambda: survivors[1].range(b"/", prefix_end(b"/")))).kvs) == 2
 
-        it.fabric.power(leader, True)
-        await it.members[leader].start({name: m.peer_url for name, m in it.members.items()})
-        await it.members[leader].wait_healthy(PATIENCE_S)
-        returned = await it.client(leader)
-        assert (await answered(lambda: returned.range(b"/after"))).count == 1
+        lab.fabric.power(leader, True)
+        await lab.members[leader].start({name: m.peer_url for name, m in lab.members.items()})
+        await lab.members[leader].wait_healthy(WAIT_TIMEOUT_S)
+        returned = await lab.client(leader)
+        assert (await retry_until_available(lambda: returned.range(b"/after"))).count == 1
 
     run(tmp_path, scenario)
 
 
-def test_one_direction_of_the_leaders_links_cut_costs_it_its_leadership(tmp_path: Path) -> None:
+def test_one_way_partition_deposes_leader(tmp_path: Path) -> None:
     """With CheckQuorum, a leader steps down after an election timeout without responses from a quorum."""
 
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1", "m2", "m3")
-        leader = await it.leader("m1", "m2", "m3")
-        others = [name for name in it.members if name != leader]
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1", "m2", "m3")
+        leader = await lab.wait_for_leader("m1", "m2", "m3")
+        others = [name for name in lab.members if name != leader]
         for other in others:
-            it.fabric.set_link(other, leader, CUT)  # The leader can send, but not receive.
-        assert await it.leader(*others) in others
-        other = await it.client(others[0])
-        await answered(lambda: other.put(b"/without", b"x"))
-        etcd = await it.client(leader)
+            lab.fabric.set_link(other, leader, CUT)  # The leader can send, but not receive.
+        assert await lab.wait_for_leader(*others) in others
+        other = await lab.client(others[0])
+        await retry_until_available(lambda: other.put(b"/without", b"x"))
+        etcd = await lab.client(leader)
         for other in others:
-            it.fabric.set_link(other, leader, LinkPolicy())
-        assert (await answered(lambda: etcd.range(b"/without"))).count == 1
+            lab.fabric.set_link(other, leader, LinkPolicy())
+        assert (await retry_until_available(lambda: etcd.range(b"/without"))).count == 1
 
     run(tmp_path, scenario)
 
 
-def test_two_members_lost_of_three_stop_writes_but_not_stale_reads(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1", "m2", "m3")
-        etcd = await it.client("m1")
-        await answered(lambda: etcd.put(b"/a", b"x"))
-        await it.members["m2"].kill()
-        await it.members["m3"].kill()
+def test_quorum_loss_blocks_writes_but_not_stale_reads(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1", "m2", "m3")
+        etcd = await lab.client("m1")
+        await retry_until_available(lambda: etcd.put(b"/a", b"x"))
+        await lab.members["m2"].kill()
+        await lab.members["m3"].kill()
         with pytest.raises(EtcdUnavailable):
             await etcd.put(b"/a", b"y")
         assert (await etcd.range(b"/a", serializable=True)).kvs[0].value == b"x"
@@ -355,29 +355,29 @@ def test_two_members_lost_of_three_stop_writes_but_not_stale_reads(tmp_path: Pat
     run(tmp_path, scenario)
 
 
-def test_delay_between_machines_shows_in_the_commit_latency(tmp_path: Path) -> None:
+def test_link_delay_increases_commit_latency(tmp_path: Path) -> None:
     """A commit takes a round trip to the nearest follower plus disk writes (etcd's performance guide)."""
 
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1", "m2", "m3")
-        leader = await it.leader("m1", "m2", "m3")
-        etcd = await it.client(leader)
-        assert await quickest_put_s(etcd, 0.05) < 0.05
-        for other in it.members.keys() - {leader}:
-            it.fabric.set_link(leader, other, LinkPolicy(delay_s=0.025))
-            it.fabric.set_link(other, leader, LinkPolicy(delay_s=0.025))
-        assert await quickest_put_s(etcd, 0.25) >= 0.05
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1", "m2", "m3")
+        leader = await lab.wait_for_leader("m1", "m2", "m3")
+        etcd = await lab.client(leader)
+        assert await measure_fastest_put_s(etcd, 0.05) < 0.05
+        for other in lab.members.keys() - {leader}:
+            lab.fabric.set_link(leader, other, LinkPolicy(delay_s=0.025))
+            lab.fabric.set_link(other, leader, LinkPolicy(delay_s=0.025))
+        assert await measure_fastest_put_s(etcd, 0.25) >= 0.05
 
     run(tmp_path, scenario)
 
 
-def test_a_client_over_a_cut_meets_its_own_timeout(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        await it.start("m1")
-        member = it.members["m1"]
-        it.fabric.set_link("m2", "m1", CUT)
-        tls = it.tls["m2"].client_context()
-        async with EtcdClient(member.client_url, tls, it.members["m2"].host, timeout_s=0.5) as client:
+def test_partitioned_client_times_out(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        await lab.start("m1")
+        member = lab.members["m1"]
+        lab.fabric.set_link("m2", "m1", CUT)
+        tls = lab.tls["m2"].client_context()
+        async with EtcdClient(member.client_url, tls, lab.members["m2"].host, timeout_s=0.5) as client:
             start = time.monotonic()
             with pytest.raises(EtcdUnavailable):
                 await client.put(b"/a", b"x")
@@ -386,53 +386,53 @@ def test_a_client_over_a_cut_meets_its_own_timeout(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_watch_over_a_cut_ends_when_it_has_been_silent_for_too_long(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        it.members["m1"].progress = "100ms"
-        await it.start("m1")
-        tls = it.tls["m2"].client_context()
-        async with EtcdClient(it.members["m1"].client_url, tls, it.members["m2"].host) as client:
+def test_partitioned_watch_hits_idle_timeout(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        lab.members["m1"].progress_interval = "100ms"
+        await lab.start("m1")
+        tls = lab.tls["m2"].client_context()
+        async with EtcdClient(lab.members["m1"].client_url, tls, lab.members["m2"].host) as client:
             with pytest.raises(EtcdUnavailable, match="sent no data"):
                 async for _ in client.watch(b"/a", progress=True, idle_s=1.0):
-                    it.fabric.set_link("m1", "m2", CUT)
+                    lab.fabric.set_link("m1", "m2", CUT)
 
     run(tmp_path, scenario)
 
 
-def test_etcd_without_a_client_certificate_answers_nobody(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
+def test_client_certificate_is_required(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
         import ssl
 
-        await it.start("m1")
-        context = ssl.create_default_context(cafile=str(it.tls["m1"].ca))
-        async with EtcdClient(it.members["m1"].client_url, context) as client:
+        await lab.start("m1")
+        context = ssl.create_default_context(cafile=str(lab.tls["m1"].ca))
+        async with EtcdClient(lab.members["m1"].client_url, context) as client:
             with pytest.raises(EtcdUnavailable):
                 await client.range(b"/a")
 
     run(tmp_path, scenario)
 
 
-def test_a_member_that_cannot_start_says_why(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        member = it.members["m1"]
-        it.tls["m1"].cert.write_text("not a certificate")
+def test_startup_failure_raises(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        member = lab.members["m1"]
+        lab.tls["m1"].cert.write_text("not a certificate")
         await member.start({"m1": member.peer_url})
         with pytest.raises((EtcdUnavailable, OSError)):
-            await member.wait_healthy(PATIENCE_S)
+            await member.wait_healthy(WAIT_TIMEOUT_S)
 
     run(tmp_path, scenario)
 
 
-def test_data_survives_a_stop_and_is_gone_after_a_wipe(tmp_path: Path) -> None:
-    async def scenario(it: Cluster) -> None:
-        member = it.members["m1"]
-        await it.start("m1")
-        await (await it.client("m1")).put(b"/a", b"x")
+def test_data_survives_restart_but_not_wipe(tmp_path: Path) -> None:
+    async def scenario(lab: EtcdLab) -> None:
+        member = lab.members["m1"]
+        await lab.start("m1")
+        await (await lab.client("m1")).put(b"/a", b"x")
         with pytest.raises(RuntimeError, match="still running"):
             member.wipe()
         await member.stop()
-        await it.start("m1")
-        assert (await (await it.client("m1")).range(b"/a")).count == 1
+        await lab.start("m1")
+        assert (await (await lab.client("m1")).range(b"/a")).count == 1
         await member.stop()
         member.wipe()
         assert not member.has_data

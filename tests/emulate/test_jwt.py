@@ -7,25 +7,25 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from meshlab.emulate.jwt import Signer
+from meshlab.emulate.jwt import JwtSigner
 
 
-def signer(algorithm):
+def create_signer(algorithm):
     key = (
         rsa.generate_private_key(65537, 2048)
         if algorithm == "RS256"
         else ec.generate_private_key(ec.SECP256R1())
     )
-    return Signer(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()), "omni")
+    return JwtSigner(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()), "omni")
 
 
-def encoded(value):
+def encode_segment(value):
     return base64.urlsafe_b64encode(json.dumps(value).encode()).decode().rstrip("=")
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
-def test_only_an_unchanged_token_of_the_same_key_is_accepted(algorithm):
-    issuer = signer(algorithm)
+def test_only_valid_tokens_are_accepted(algorithm):
+    issuer = create_signer(algorithm)
     claims = {"sub": "ops", "exp": 1}
     token = issuer.token(claims)
     header, payload, signature = token.split(".")
@@ -42,6 +42,9 @@ def test_only_an_unchanged_token_of_the_same_key_is_accepted(algorithm):
         {"alg": algorithm, key: value} for key in ("crit", "b64", "kid") for value in (1, False, [[]])
     ]
     invalid = ["", "..", "a.b.c", "é.\udc80.é", token[:-4], f"{token}.x", f"{header}.{payload}."]
-    invalid += [signer(algorithm).token(claims), f"{header}.{encoded({'sub': 'other'})}.{signature}"]
-    invalid += [f"{encoded(other)}.{payload}.{end}" for other in headers for end in (signature, "")]
+    invalid += [
+        create_signer(algorithm).token(claims),
+        f"{header}.{encode_segment({'sub': 'other'})}.{signature}",
+    ]
+    invalid += [f"{encode_segment(other)}.{payload}.{end}" for other in headers for end in (signature, "")]
     assert [text for text in invalid if issuer.claims(text) != {}] == []

@@ -8,15 +8,23 @@ from pathlib import Path
 
 import pytest
 
-from fakes.talos_site import QUICK, Cluster, call, cluster, following, shared_bundle, until
+from fakes.talos_site import (
+    FAST_TIMINGS,
+    TalosTestSite,
+    call,
+    read_next,
+    shared_bundle,
+    start_talos_site,
+    until,
+)
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity, node_address, ula_prefix
-from meshlab.emulate.kubespan.peer import Peer, calculated, next_endpoint, with_endpoint
+from meshlab.emulate.kubespan.peer import PeerTunnel, next_endpoint, recalculate_state, with_endpoint
 from meshlab.emulate.timings import KubeSpanTimings
 from meshlab.live.talos import resources as types
 from meshlab.live.talos.secrets_bundle import SecretsBundle
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
-REAL = KubeSpanTimings()
+TALOS_TIMINGS = KubeSpanTimings()
 
 
 @pytest.fixture(scope="module")
@@ -24,20 +32,20 @@ def bundle() -> SecretsBundle:
     return shared_bundle()
 
 
-def test_addresses_match_the_vector_of_talos() -> None:
+def test_addresses_match_talos_test_vector() -> None:
     # The expected values match Talos' unit test data.
     prefix = ula_prefix("8XuV9TZHW08DOk3bVxQjH9ih_TBKjnh-j44tsCLSBzo=")
     assert str(prefix) == "fd7f:175a:b97c:5602::/64"
     assert str(node_address(prefix, "2e:1a:b6:53:81:69")) == "fd7f:175a:b97c:5602:2c1a:b6ff:fe53:8169"
 
 
-def test_the_siderolink_prefix_is_the_same_scheme_with_no_cluster() -> None:
+def test_siderolink_prefix_uses_empty_cluster_id() -> None:
     assert str(ula_prefix("", purpose=3)) == "fdae:41e4:649b:9303::/64"
 
 
-def test_the_key_survives_a_reboot_and_the_address_follows_the_card(tmp_path: Path) -> None:
-    first = KubeSpanIdentity.load_or_make(tmp_path / "key", "id", "02:00:00:00:00:01")
-    again = KubeSpanIdentity.load_or_make(tmp_path / "key", "id", "02:00:00:00:00:02")
+def test_key_persists_and_address_follows_mac(tmp_path: Path) -> None:
+    first = KubeSpanIdentity.load_or_create(tmp_path / "key", "id", "02:00:00:00:00:01")
+    again = KubeSpanIdentity.load_or_create(tmp_path / "key", "id", "02:00:00:00:00:02")
     assert first.public_key == again.public_key and first.address != again.address
 
 
@@ -58,24 +66,24 @@ STATES = [
 
 
 @pytest.mark.parametrize(("changed", "handshake", "state"), STATES)
-def test_the_state_follows_from_the_times(changed: float, handshake: float | None, state: str) -> None:
+def test_peer_state_follows_handshake_age(changed: float, handshake: float | None, state: str) -> None:
     now = 10_000.0
-    peer = Peer(
+    peer = PeerTunnel(
         last_used_endpoint="a",
         endpoint="a",
         endpoint_changed_at=now - changed,
         handshake_at=None if handshake is None else now - handshake,
     )
-    assert calculated(peer, now, REAL).state == state
+    assert recalculate_state(peer, now, TALOS_TIMINGS).state == state
 
 
-def test_a_peer_without_any_endpoint_yet_is_unknown_not_down() -> None:
-    assert calculated(Peer(), 0.0, REAL).state == "unknown"
+def test_peer_without_endpoint_is_unknown() -> None:
+    assert recalculate_state(PeerTunnel(), 0.0, TALOS_TIMINGS).state == "unknown"
 
 
-def test_endpoints_are_tried_in_turn_and_a_roaming_peer_is_left_alone() -> None:
-    peer = with_endpoint(Peer(), "a", 0.0)
-    assert next_endpoint(Peer(), ["a", "b"]) == "a"
+def test_endpoints_rotate_only_when_down() -> None:
+    peer = with_endpoint(PeerTunnel(), "a", 0.0)
+    assert next_endpoint(PeerTunnel(), ["a", "b"]) == "a"
     assert next_endpoint(peer, ["a", "b"]) is None  # The endpoint has not timed out yet.
     down = replace(peer, state="down")
     assert next_endpoint(down, ["a", "b"]) == "b"
@@ -85,7 +93,7 @@ def test_endpoints_are_tried_in_turn_and_a_roaming_peer_is_left_alone() -> None:
     assert next_endpoint(replace(peer, state="up", endpoint="roamed"), ["a", "b"]) is None
 
 
-def peer_states(site: Cluster, name: str) -> dict[str, str]:
+def peer_states(site: TalosTestSite, name: str) -> dict[str, str]:
     machine = site.site.machines[name]
     return {
         spec.label: ["unknown", "up", "down"][spec.state]
@@ -93,7 +101,7 @@ def peer_states(site: Cluster, name: str) -> dict[str, str]:
     }
 
 
-async def mesh(site: Cluster) -> None:
+async def start_mesh(site: TalosTestSite) -> None:
     """Start two cloud control-plane nodes with public addresses and a worker behind a data centre firewall."""
     for number in (1, 2):
         name = f"master-{number}"
@@ -111,18 +119,16 @@ async def mesh(site: Cluster) -> None:
     await worker.power_on()
 
 
-def all_up(site: Cluster) -> bool:
+def are_all_peers_up(site: TalosTestSite) -> bool:
     expected = {"master-1": 2, "master-2": 2, "worker-1": 2}
     return all(list(peer_states(site, name).values()) == ["up"] * count for name, count in expected.items())
 
 
-def test_three_machines_mesh_across_sites_and_serve_it_as_resources(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_mesh_forms_across_sites(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 31) as site:
-            await mesh(site)
-            await until(lambda: all_up(site), "every peer is up")
+        async with start_talos_site(tmp_path, bundle, 31) as site:
+            await start_mesh(site)
+            await until(lambda: are_all_peers_up(site), "every peer is up")
             client = site.client(11)
             statuses = {
                 status.spec.label: status for status in await call(client.list, "KubeSpanPeerStatuses")
@@ -145,13 +151,11 @@ def test_three_machines_mesh_across_sites_and_serve_it_as_resources(
     asyncio.run(scenario())
 
 
-def test_an_established_peer_goes_down_only_after_its_time_and_comes_back(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_partitioned_peer_times_out_and_recovers(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 32) as site:
-            await mesh(site)
-            await until(lambda: all_up(site), "every peer is up")
+        async with start_talos_site(tmp_path, bundle, 32) as site:
+            await start_mesh(site)
+            await until(lambda: are_all_peers_up(site), "every peer is up")
             loop = asyncio.get_running_loop()
             site.cuts |= {("master-1", "worker-1")}  # one direction is enough
             mesh_node = site.site.machines["worker-1"].mesh
@@ -165,7 +169,7 @@ def test_an_established_peer_goes_down_only_after_its_time_and_comes_back(
             assert last_handshake is not None
             # Rotating to the second endpoint immediately turns "down" into "unknown".
             await until(lambda: peer_states(site, "worker-1")["master-1"] != "up", "the peer is not up")
-            assert loop.time() - last_handshake >= QUICK.kubespan.peer_down_s
+            assert loop.time() - last_handshake >= FAST_TIMINGS.kubespan.peer_down_s
             await until(
                 lambda: (
                     peer_states(site, "worker-1")["master-1"] != "up"
@@ -174,18 +178,16 @@ def test_an_established_peer_goes_down_only_after_its_time_and_comes_back(
                 "only the peer that was cut off is not up",
             )
             site.cuts.clear()
-            await until(lambda: all_up(site), "every peer is up again")
+            await until(lambda: are_all_peers_up(site), "every peer is up again")
 
     asyncio.run(scenario())
 
 
-def test_without_discovery_tunnels_stay_but_a_rebooted_machine_is_alone(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_discovery_outage_isolates_only_rebooted_nodes(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 33) as site:
-            await mesh(site)
-            await until(lambda: all_up(site), "every peer is up")
+        async with start_talos_site(tmp_path, bundle, 33) as site:
+            await start_mesh(site)
+            await until(lambda: are_all_peers_up(site), "every peer is up")
             site.site.discovery.stop()
             worker = site.site.machines["worker-1"]
             await call(site.client(21).reboot)
@@ -194,25 +196,25 @@ def test_without_discovery_tunnels_stay_but_a_rebooted_machine_is_alone(
             assert peer_states(site, "worker-1") == {} and len(worker.store.specs(types.MEMBER)) == 1
             await until(lambda: peer_states(site, "master-1")["master-2"] == "up", "a tunnel stays")
             site.site.discovery.start()
-            await until(lambda: all_up(site), "every peer is up again")
+            await until(lambda: are_all_peers_up(site), "every peer is up again")
 
     asyncio.run(scenario())
 
 
-def test_a_watch_sees_a_peer_appear(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_watch_reports_new_peer(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 34) as site:
+        async with start_talos_site(tmp_path, bundle, 34) as site:
             await site.control_planes(1)
             master = site.site.machines["master-1"]
             await until(
                 lambda: master.services.get("apid") and master.services.get("apid").state == "Running", "apid"
             )
-            changes = site.client(11).watch("KubeSpanPeerSpecs", timeout_s=PATIENCE_S)
-            assert (await following(changes)).kind == "bootstrapped"
+            changes = site.client(11).watch("KubeSpanPeerSpecs", timeout_s=WAIT_TIMEOUT_S)
+            assert (await read_next(changes)).kind == "bootstrapped"
             await site.machine(
                 "worker-1", 21, user_data=site.config("worker-1", "worker"), installed=True
             ).power_on()
-            created = await following(changes)
+            created = await read_next(changes)
             assert (created.kind, created.resource.spec.label) == ("created", "worker-1")
             changes.close()
 

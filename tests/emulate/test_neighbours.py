@@ -18,15 +18,15 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.network import sources
-from meshlab.emulate.network.hidden import Front
-from meshlab.emulate.network.sockets import Listener, listening
-from meshlab.emulate.network.sources import opened_by_this_user, user_of, users_are_told
+from meshlab.emulate.network.hidden import UnixSocketProxy
+from meshlab.emulate.network.sockets import Listener, create_listening_socket
+from meshlab.emulate.network.sources import can_identify_users, find_client_uid, opened_by_this_user
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-from support.addresses import dialled, network
-from support.another_user import NOBODY, answer_to_nobody, as_nobody, needs_root
+from support.addresses import network, to_loopback_prefix
+from support.another_user import NOBODY, connect_as_nobody, needs_root, run_as_nobody
 
 RACKS = network(9)
 SPEC = f"""
@@ -39,7 +39,7 @@ machines:
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def emulator_state_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = tmp_path_factory.mktemp("world")
     (folder / "tiny.yaml").write_text(SPEC)
     lifecycle.up(folder / "tiny.yaml", state=folder / "state")
@@ -47,65 +47,65 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     lifecycle.down(folder / "state")
 
 
-def pair() -> tuple[socket.socket, socket.socket, socket.socket]:
+def open_socket_pair() -> tuple[socket.socket, socket.socket, socket.socket]:
     server = socket.create_server(("127.0.0.1", 0))
     client = socket.create_connection(server.getsockname())
     return server, client, server.accept()[0]
 
 
-def test_the_user_of_a_connection_is_told() -> None:
-    server, client, accepted = pair()
+def test_connection_owner_is_identified() -> None:
+    server, client, accepted = open_socket_pair()
     with server, client, accepted:
-        assert user_of(client.getsockname(), server.getsockname()) == os.geteuid()
-        assert users_are_told()
+        assert find_client_uid(client.getsockname(), server.getsockname()) == os.geteuid()
+        assert can_identify_users()
 
 
-def test_an_end_that_was_closed_belongs_to_nobody_and_not_to_root() -> None:
+def test_closed_socket_has_no_owner() -> None:
     """The kernel reports UID 0 for an orphaned socket. A client that closes early must not count as root."""
-    server, client, accepted = pair()
+    server, client, accepted = open_socket_pair()
     with server, accepted:
         name = client.getsockname()
         client.close()
-        assert user_of(name, server.getsockname()) is None
+        assert find_client_uid(name, server.getsockname()) is None
         assert not opened_by_this_user(name, server.getsockname())
 
 
-def test_the_kernels_answer_and_its_table_say_the_same() -> None:
-    server, client, accepted = pair()
+def test_sock_diag_matches_proc_net_tcp() -> None:
+    server, client, accepted = open_socket_pair()
     with server, client, accepted:
         addresses: tuple[Any, Any] = client.getsockname(), server.getsockname()
-        assert sources._asked(*addresses) == sources._listed(*addresses)
+        assert sources._query_sock_diag(*addresses) == sources._scan_proc_net_tcp(*addresses)
 
 
-def test_a_caller_that_cannot_be_looked_up_is_refused_where_users_are_told(
+def test_failed_owner_lookup_rejects_caller(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def fail_lookup(*ends: Any) -> Any:
+    def fail_lookup(*addresses: Any) -> Any:
         raise OSError("no answer from the kernel")
 
-    assert users_are_told()
-    server, client, accepted = pair()
+    assert can_identify_users()
+    server, client, accepted = open_socket_pair()
     with server, client, accepted:
-        monkeypatch.setattr(sources, "_client_end", fail_lookup)
+        monkeypatch.setattr(sources, "_find_client_socket", fail_lookup)
         assert not opened_by_this_user(client.getsockname(), server.getsockname())
 
 
-def test_where_users_are_not_told_everybody_is_served_and_that_is_known(
+def test_unsupported_platform_accepts_all_users(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This applies to macOS, where `emulate up` prints a warning."""
     monkeypatch.setattr(sources.platform, "system", lambda: "Darwin")
-    users_are_told.cache_clear()
-    server, client, accepted = pair()
+    can_identify_users.cache_clear()
+    server, client, accepted = open_socket_pair()
     with server, client, accepted:
-        can_identify = users_are_told()
+        can_identify = can_identify_users()
         served = opened_by_this_user(client.getsockname(), server.getsockname())
-    users_are_told.cache_clear()
+    can_identify_users.cache_clear()
     assert (can_identify, served) == (False, True)
 
 
 @needs_root
-def test_a_listener_serves_its_own_user_and_resets_every_other() -> None:
+def test_listener_resets_other_users() -> None:
     async def main() -> tuple[str, bytes, int]:
         served = 0
 
@@ -115,7 +115,7 @@ def test_a_listener_serves_its_own_user_and_resets_every_other() -> None:
             await asyncio.get_running_loop().sock_sendall(accepted, b"hello")
 
         listener = Listener("127.0.0.1", 0, serve)
-        refused = await asyncio.to_thread(answer_to_nobody, "127.0.0.1", listener.port)
+        refused = await asyncio.to_thread(connect_as_nobody, "127.0.0.1", listener.port)
         reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
         response = await reader.read()
         writer.close()
@@ -127,24 +127,24 @@ def test_a_listener_serves_its_own_user_and_resets_every_other() -> None:
 
 
 @needs_root
-def test_a_caller_of_another_user_in_front_does_not_keep_out_those_behind() -> None:
-    server = listening("127.0.0.1", 0)
+def test_rejected_connections_do_not_block_backlog() -> None:
+    server = create_listening_socket("127.0.0.1", 0)
     port = server.getsockname()[1]
     with server:
         code = f"them = [socket.create_connection(('127.0.0.1', {port})) for _ in range(3)]\nprint(len(them))"
-        assert as_nobody(code).strip() == "3"
+        assert run_as_nobody(code).strip() == "3"
         with socket.create_connection(("127.0.0.1", port)) as client:
             accepted, peer = server.accept()
             with accepted:
                 assert peer == client.getsockname()
 
 
-def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
+def test_proxy_passes_identity_and_cleans_up() -> None:
     async def main() -> None:
         seen: list[object] = []
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            seen.append(proxy.behind(writer.get_extra_info("peername")))
+            seen.append(proxy.get_identity(writer.get_extra_info("peername")))
             writer.write(await reader.read(4))
             writer.close()
             await writer.wait_closed()
@@ -152,7 +152,7 @@ def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
         async def admit(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str) -> str:
             return f"the caller from {address}"
 
-        proxy = Front(admit=admit)
+        proxy = UnixSocketProxy(admit=admit)
         folder = proxy.server.parent
         server = await asyncio.start_unix_server(serve, proxy.server)
         port = proxy.start("127.0.0.1", 0)
@@ -172,7 +172,7 @@ def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
     asyncio.run(main())
 
 
-def test_who_is_not_admitted_reaches_no_server() -> None:
+def test_rejected_caller_does_not_reach_server() -> None:
     async def main() -> None:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             raise AssertionError("reached")
@@ -180,7 +180,7 @@ def test_who_is_not_admitted_reaches_no_server() -> None:
         async def admit(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str) -> None:
             return None
 
-        proxy = Front(admit=admit)
+        proxy = UnixSocketProxy(admit=admit)
         server = await asyncio.start_unix_server(serve, proxy.server)
         reader, writer = await asyncio.open_connection("127.0.0.1", proxy.start("127.0.0.1", 0))
         with contextlib.suppress(ConnectionResetError):
@@ -193,34 +193,34 @@ def test_who_is_not_admitted_reaches_no_server() -> None:
     asyncio.run(main())
 
 
-def listeners(pid: int) -> list[tuple[str, int]]:
+def list_listen_addresses(pid: int) -> list[tuple[str, int]]:
     connections = psutil.Process(pid).net_connections("inet")
     return sorted({(c.laddr.ip, c.laddr.port) for c in connections if c.status == psutil.CONN_LISTEN})
 
 
 @needs_root
-def test_nobody_is_answered_at_any_port_of_the_world(world: Path) -> None:
-    pid = lifecycle.supervisor_pid(world)
+def test_every_port_rejects_other_users(emulator_state_dir: Path) -> None:
+    pid = lifecycle.supervisor_pid(emulator_state_dir)
     assert pid is not None
-    addresses = listeners(pid)
-    assert (f"{dialled(RACKS)}.0.11", 50000) in addresses
+    addresses = list_listen_addresses(pid)
+    assert (f"{to_loopback_prefix(RACKS)}.0.11", 50000) in addresses
     assert len(addresses) >= 4  # AWS, Omni, the control API, and the Talos API with its internal proxy
-    outcomes = {address: answer_to_nobody(*address) for address in addresses}
+    outcomes = {address: connect_as_nobody(*address) for address in addresses}
     assert set(outcomes.values()) == {"ConnectionResetError"}, outcomes
 
 
-def test_the_children_of_an_empty_world_listen_nowhere(world: Path) -> None:
+def test_children_open_no_tcp_ports_before_bringup(emulator_state_dir: Path) -> None:
     """moto uses a Unix socket. etcd and the other servers start only during bring-up."""
-    pid = lifecycle.supervisor_pid(world)
+    pid = lifecycle.supervisor_pid(emulator_state_dir)
     assert pid is not None
     children = psutil.Process(pid).children(recursive=True)
     assert children
-    assert [listeners(child.pid) for child in children] == [[]] * len(children)
+    assert [list_listen_addresses(child.pid) for child in children] == [[]] * len(children)
 
 
 @needs_root
-def test_nobody_can_read_or_reach_a_hidden_socket(world: Path) -> None:
-    sockets = [path for path in world.rglob("*") if path.is_socket()]
+def test_unix_sockets_reject_other_users(emulator_state_dir: Path) -> None:
+    sockets = [path for path in emulator_state_dir.rglob("*") if path.is_socket()]
     for folder in Path(tempfile.gettempdir()).glob("meshlab-*"):
         with contextlib.suppress(FileNotFoundError):  # Another test may have just removed it.
             sockets += [path for path in folder.iterdir() if path.is_socket()]
@@ -235,26 +235,26 @@ def test_nobody_can_read_or_reach_a_hidden_socket(world: Path) -> None:
         "    except OSError as error:\n"
         "        print(type(error).__name__)\n"
     )
-    assert set(as_nobody(code, *map(str, sockets)).split()) == {"PermissionError"}
+    assert set(run_as_nobody(code, *map(str, sockets)).split()) == {"PermissionError"}
 
 
 @needs_root
-def test_the_keys_of_the_world_are_its_owners_alone(world: Path) -> None:
+def test_credential_files_are_private(emulator_state_dir: Path) -> None:
     for name in ("aws-access-key", "control.json", "omni-service-account"):
-        path = world / name
+        path = emulator_state_dir / name
         assert stat.S_IMODE(path.stat().st_mode) == 0o600, name
         assert path.stat().st_uid == os.geteuid() != NOBODY
 
 
-def test_the_owner_reaches_the_cloud_through_the_target(world: Path) -> None:
-    session = AwsSession.to(Target.embedded(world))
+def test_owner_can_call_aws(emulator_state_dir: Path) -> None:
+    session = AwsSession.for_target(Target.embedded(emulator_state_dir))
     assert session.identity().emulated
     session.close()
 
 
-def test_a_copy_of_the_target_without_the_key_gets_nothing(world: Path, tmp_path: Path) -> None:
+def test_target_without_access_key_is_denied(emulator_state_dir: Path, tmp_path: Path) -> None:
     """A copy of target.json alone does not grant access."""
-    session = AwsSession.to(replace(Target.embedded(world), directory=tmp_path))
+    session = AwsSession.for_target(replace(Target.embedded(emulator_state_dir), directory=tmp_path))
     with pytest.raises(AwsError) as caught:
         session.call("ec2", "describe_vpcs")
     session.close()
@@ -262,12 +262,12 @@ def test_a_copy_of_the_target_without_the_key_gets_nothing(world: Path, tmp_path
 
 
 @needs_root
-def test_a_folder_of_another_user_is_not_taken_for_ours(tmp_path: Path) -> None:
+def test_state_dir_of_another_user_is_rejected(tmp_path: Path) -> None:
     """In a shared location (MESHLAB_STATE=/tmp), another user could create the directory and its marker first."""
     trap = tmp_path / "state"
     trap.mkdir()
-    (trap / lifecycle.MADE_HERE).write_text("")
+    (trap / lifecycle.MARKER_FILE).write_text("")
     os.chown(trap, NOBODY, NOBODY)
     with pytest.raises(MeshlabError, match="not created by"):
         lifecycle.down(trap)
-    assert (trap / lifecycle.MADE_HERE).exists()
+    assert (trap / lifecycle.MARKER_FILE).exists()

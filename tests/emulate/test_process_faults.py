@@ -11,7 +11,7 @@ import pytest
 
 from fakes.talos_site import until
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.faults.in_force import Faults
+from meshlab.emulate.faults.in_force import ClusterFaultInjector
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos.facts import publish_disks
@@ -21,7 +21,7 @@ from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
 
 
-def world(folder: Path) -> SimpleNamespace:
+def build_fake_cluster(folder: Path) -> SimpleNamespace:
     """Build the parts of an `EmulatedCluster` that faults use, with an empty process table."""
     return SimpleNamespace(
         topology=reference(),
@@ -35,10 +35,10 @@ def world(folder: Path) -> SimpleNamespace:
     )
 
 
-def test_a_process_that_fails_ends_whenever_it_is_started_until_it_is_healed(tmp_path: Path) -> None:
+def test_failed_process_crash_loops_until_healed(tmp_path: Path) -> None:
     async def scenario() -> None:
-        cluster = world(tmp_path)
-        faults = Faults(cluster)
+        cluster = build_fake_cluster(tmp_path)
+        faults = ClusterFaultInjector(cluster)
 
         async def start():
             log = tmp_path / "etcd.log"
@@ -55,18 +55,18 @@ def test_a_process_that_fails_ends_whenever_it_is_started_until_it_is_healed(tmp
         assert [fault["components"] for fault in faults.status()] == [("etcd", "master-1")]
         await faults.inject({"fault": "heal", "component": "master-1"})
         third = await start()
-        assert third.running and not faults.in_force
+        assert third.running and not faults.active
         await faults.inject({"fault": "restart", "component": "etcd", "machine": "master-1"})
-        assert not third.running and not faults.in_force
+        assert not third.running and not faults.active
         await cluster.processes.close()
 
     asyncio.run(scenario())
 
 
-def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) -> None:
+def test_paused_process_resumes_when_healed(tmp_path: Path) -> None:
     async def scenario() -> None:
-        cluster = world(tmp_path)
-        faults = Faults(cluster)
+        cluster = build_fake_cluster(tmp_path)
+        faults = ClusterFaultInjector(cluster)
         pause_request = {"fault": "pause", "component": "etcd", "machine": "master-1"}
         child = await cluster.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
         process = psutil.Process(child.pid)
@@ -81,10 +81,10 @@ def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) ->
     asyncio.run(scenario())
 
 
-def test_a_program_that_fails_without_a_machine_ends_wherever_it_runs(tmp_path: Path) -> None:
+def test_component_failure_kills_all_its_processes(tmp_path: Path) -> None:
     async def scenario() -> None:
-        cluster = world(tmp_path)
-        faults = Faults(cluster)
+        cluster = build_fake_cluster(tmp_path)
+        faults = ClusterFaultInjector(cluster)
         with pytest.raises(MeshlabError, match="no process of etcd runs on master-1"):
             await faults.inject({"fault": "fail", "component": "etcd"})
 
@@ -100,16 +100,16 @@ def test_a_program_that_fails_without_a_machine_ends_wherever_it_runs(tmp_path: 
         restarted = await start("master-3")
         await until(lambda: not restarted.running, "it ends again")
         await faults.inject({"fault": "heal", "component": "etcd"})
-        assert (await start("master-3")).running and not faults.in_force
+        assert (await start("master-3")).running and not faults.active
         await cluster.processes.close()
 
     asyncio.run(scenario())
 
 
-def test_a_process_that_is_throttled_goes_on_when_it_is_healed(tmp_path: Path) -> None:
+def test_throttled_process_resumes_when_healed(tmp_path: Path) -> None:
     async def scenario() -> None:
-        cluster = world(tmp_path)
-        faults = Faults(cluster)
+        cluster = build_fake_cluster(tmp_path)
+        faults = ClusterFaultInjector(cluster)
         child = await cluster.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
         process = psutil.Process(child.pid)
         await faults.inject({"fault": "throttle", "component": "etcd", "machine": "master-1"})
@@ -121,9 +121,9 @@ def test_a_process_that_is_throttled_goes_on_when_it_is_healed(tmp_path: Path) -
     asyncio.run(scenario())
 
 
-def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(tmp_path: Path) -> None:
+def test_failed_kubelet_restarts_when_healed(tmp_path: Path) -> None:
     async def scenario() -> None:
-        cluster = world(tmp_path)
+        cluster = build_fake_cluster(tmp_path)
         running_services = ["kubelet"]
 
         async def end_kubelet(machine: object) -> None:
@@ -133,17 +133,17 @@ def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(t
             running_services.append("kubelet")
 
         services = SimpleNamespace(get=lambda name: name, set=lambda *args, healthy: None)
-        cluster.hooks.end_kubelet = end_kubelet
+        cluster.hooks.stop_kubelet_only = end_kubelet
         cluster.site.machines["worker-1"] = SimpleNamespace(
             powered=True, services=services, restart_kubelet=restart_kubelet
         )
-        faults = Faults(cluster)
+        faults = ClusterFaultInjector(cluster)
         await faults.inject({"fault": "fail", "component": "kubelet", "machine": "worker-1"})
         assert not running_services
         running_services.append("started anew")
         await until(lambda: not running_services, "it ends again")
         await faults.inject({"fault": "heal", "component": "worker-1"})
-        assert running_services and not faults.in_force
+        assert running_services and not faults.active
 
     asyncio.run(scenario())
 
@@ -157,17 +157,17 @@ def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(t
         ("kubernetes-api", "master-1", "inside the supervisor"),
     ],
 )
-def test_what_is_no_process_is_refused_with_the_reason(
+def test_invalid_process_target_is_rejected(
     tmp_path: Path, component: str, machine: str, message: str
 ) -> None:
-    faults = Faults(world(tmp_path))
+    faults = ClusterFaultInjector(build_fake_cluster(tmp_path))
     with pytest.raises(MeshlabError, match=message):
         asyncio.run(faults.inject({"fault": "pause", "component": component, "machine": machine}))
 
 
-def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_path: Path) -> None:
+def test_pulled_disk_is_replaced_empty_when_healed(tmp_path: Path) -> None:
     async def scenario() -> None:
-        cluster = world(tmp_path)
+        cluster = build_fake_cluster(tmp_path)
         store = ResourceStore(TALOS_TYPES)
         data = tmp_path / "u-chain" / "head.json"
         data.parent.mkdir()
@@ -182,7 +182,7 @@ def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_
             store=store,
         )
         publish_disks(cluster.site.machines["worker-1"])
-        faults = Faults(cluster)
+        faults = ClusterFaultInjector(cluster)
         await faults.inject({"fault": "pull-disk", "component": "worker-1"})
         assert set(store.specs(DISK)) == {"loop0", "sda"}
         await faults.inject({"fault": "heal"})

@@ -16,74 +16,74 @@ import psutil
 import pytest
 
 from meshlab.emulate.processes import tasks
-from meshlab.emulate.processes.processes import ProcessTable, clean, leftovers
-from support.clock import PATIENCE_S
-from support.needs import lacking
+from meshlab.emulate.processes.processes import ProcessTable, clean, find_orphans
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import format_skip_reason
 
 SLEEPER = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(600)"]
-STUBBORN = [
+IGNORES_SIGTERM = [
     sys.executable,
     "-c",
     "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True); time.sleep(600)",
 ]
 
 
-def eventually(condition, deadline_s: float = PATIENCE_S) -> None:
+def wait_until(condition, deadline_s: float = WAIT_TIMEOUT_S) -> None:
     end = time.monotonic() + deadline_s
     while not condition():
         assert time.monotonic() < end, "did not happen in time"
         time.sleep(0.01)
 
 
-async def up(log: Path) -> None:
-    async with asyncio.timeout(PATIENCE_S):
+async def wait_for_startup(log: Path) -> None:
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
         while "up" not in log.read_text():  # noqa: ASYNC110 (another process writes it)
             await asyncio.sleep(0.01)
 
 
-def gone(pid: int) -> bool:
+def has_exited(pid: int) -> bool:
     return not psutil.pid_exists(pid) or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
 
 
-def test_a_killed_process_is_gone_and_off_the_register(tmp_path: Path) -> None:
+def test_killed_process_is_unregistered(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         child = await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
-        assert [leftover.pid for leftover in leftovers(tmp_path)] == [child.pid]
+        assert [leftover.pid for leftover in find_orphans(tmp_path)] == [child.pid]
         await table.kill("sleeper")
         assert child.returncode == -signal.SIGKILL
-        assert leftovers(tmp_path) == []
+        assert find_orphans(tmp_path) == []
         assert table.running() == []
 
     asyncio.run(scenario())
 
 
-def test_a_process_that_ignores_sigterm_is_killed_after_its_grace(tmp_path: Path) -> None:
+def test_terminate_escalates_to_sigkill(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
-        child = await table.spawn("stubborn", STUBBORN, log=tmp_path / "log")
-        await up(tmp_path / "log")
+        child = await table.spawn("stubborn", IGNORES_SIGTERM, log=tmp_path / "log")
+        await wait_for_startup(tmp_path / "log")
         await table.terminate("stubborn", grace_s=0.2)
         assert child.returncode == -signal.SIGKILL
 
     asyncio.run(scenario())
 
 
-def test_a_paused_process_stands_still_until_resumed(tmp_path: Path) -> None:
+def test_pause_and_resume(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         child = await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
         await table.pause("sleeper")
-        eventually(lambda: psutil.Process(child.pid).status() == psutil.STATUS_STOPPED)
+        wait_until(lambda: psutil.Process(child.pid).status() == psutil.STATUS_STOPPED)
         assert child.running
         await table.resume("sleeper")
-        eventually(lambda: psutil.Process(child.pid).status() != psutil.STATUS_STOPPED)
+        wait_until(lambda: psutil.Process(child.pid).status() != psutil.STATUS_STOPPED)
         await table.close()
 
     asyncio.run(scenario())
 
 
-def test_a_paused_process_can_be_terminated_in_order(tmp_path: Path) -> None:
+def test_paused_process_terminates_gracefully(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         child = await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
@@ -94,7 +94,7 @@ def test_a_paused_process_can_be_terminated_in_order(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_one_name_runs_once(tmp_path: Path) -> None:
+def test_duplicate_process_name_is_rejected(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
@@ -105,31 +105,31 @@ def test_one_name_runs_once(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_start_that_is_cancelled_leaves_no_process_outside_the_table(tmp_path: Path) -> None:
+def test_cancelled_spawn_still_registers_process(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         starting = asyncio.create_task(table.spawn("sleeper", SLEEPER, log=tmp_path / "log"))
         await asyncio.sleep(0)
         starting.cancel()
         await asyncio.gather(starting, return_exceptions=True)
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             while not table.running():  # noqa: ASYNC110 (the spawn continues in the background)
                 await asyncio.sleep(0.01)
         await table.close()
-        assert leftovers(tmp_path) == []
+        assert find_orphans(tmp_path) == []
 
     asyncio.run(scenario())
 
 
-def test_the_owner_is_told_of_start_and_end(tmp_path: Path) -> None:
+def test_ownership_is_updated_on_start_and_exit(tmp_path: Path) -> None:
     class Owners:
         def __init__(self) -> None:
             self.owned: dict[int, str] = {}
 
-        def own(self, pid: int, machine: str) -> None:
+        def register_process(self, pid: int, machine: str) -> None:
             self.owned[pid] = machine
 
-        def disown(self, pid: int) -> None:
+        def unregister_process(self, pid: int) -> None:
             self.owned.pop(pid)
 
     async def scenario() -> None:
@@ -160,21 +160,21 @@ asyncio.run(main())
 
 @pytest.mark.skipif(
     not sys.platform.startswith("linux"),
-    reason=lacking("Linux", "only it tells a child of its parent's death"),
+    reason=format_skip_reason("Linux", "only it tells a child of its parent's death"),
 )
-def test_the_kernel_kills_the_children_of_a_killed_supervisor(tmp_path: Path) -> None:
+def test_children_die_with_killed_supervisor(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", SUPERVISOR, str(tmp_path)], stdout=subprocess.PIPE, text=True
     ) as supervisor:
         assert supervisor.stdout is not None
         pid = int(supervisor.stdout.readline())
-        assert not gone(pid)
+        assert not has_exited(pid)
         supervisor.kill()
-    eventually(lambda: gone(pid))
-    assert leftovers(tmp_path) == []
+    wait_until(lambda: has_exited(pid))
+    assert find_orphans(tmp_path) == []
 
 
-def test_what_an_earlier_supervisor_left_is_found_and_cleaned(tmp_path: Path) -> None:
+def test_clean_kills_orphans(tmp_path: Path) -> None:
     with subprocess.Popen(SLEEPER, process_group=0, stdout=subprocess.DEVNULL) as orphan:
         registry = tmp_path / "processes"
         registry.mkdir()
@@ -182,11 +182,11 @@ def test_what_an_earlier_supervisor_left_is_found_and_cleaned(tmp_path: Path) ->
         record = {"name": "etcd-master-1", "pid": orphan.pid, "started": started, "machine": "master-1"}
         (registry / "etcd-master-1.json").write_text(json.dumps(record))
         assert [leftover.name for leftover in clean(tmp_path)] == ["etcd-master-1"]
-        assert gone(orphan.pid)
+        assert has_exited(orphan.pid)
     assert list(registry.iterdir()) == []
 
 
-def test_a_reused_pid_is_left_alone(tmp_path: Path) -> None:
+def test_clean_ignores_reused_pid(tmp_path: Path) -> None:
     registry = tmp_path / "processes"
     registry.mkdir()
     record = {"name": "etcd", "pid": os.getpid(), "started": 1.0, "machine": None}
@@ -194,9 +194,9 @@ def test_a_reused_pid_is_left_alone(tmp_path: Path) -> None:
     assert clean(tmp_path) == []
 
 
-def test_a_task_ends_although_its_first_cancellation_was_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lost_cancellation_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     """`asyncio.wait_for` can swallow a cancellation, which would hang the emulator's shutdown."""
-    monkeypatch.setattr(tasks, "AGAIN_S", 0.01)
+    monkeypatch.setattr(tasks, "CANCEL_RETRY_S", 0.01)
 
     async def scenario() -> int:
         lost = []
@@ -214,14 +214,14 @@ def test_a_task_ends_although_its_first_cancellation_was_lost(monkeypatch: pytes
 
         task = asyncio.create_task(work())
         await started.wait()
-        await tasks.end(task)
+        await tasks.cancel_and_wait(task)
         return len(lost)
 
     assert asyncio.run(scenario()) == 1
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason=lacking("Linux"))
-def test_a_process_has_the_hostname_of_its_machine_where_it_may_and_this_machine_keeps_its_own(
+@pytest.mark.skipif(sys.platform != "linux", reason=format_skip_reason("Linux"))
+def test_child_hostname_does_not_affect_host(
     tmp_path: Path,
 ) -> None:
     host_name = os.uname().nodename

@@ -19,17 +19,17 @@ from typer.testing import CliRunner
 from meshlab.api import embedded
 from meshlab.commands.emulate import app
 from meshlab.emulate import lifecycle, running
-from meshlab.emulate.aws.instances import Instance
-from meshlab.emulate.cluster import World
-from meshlab.emulate.control import Control, NotUp
+from meshlab.emulate.aws.instances import EmulatedInstance
+from meshlab.emulate.cluster import EmulatedCluster
+from meshlab.emulate.control import EmulatorNotRunningError, SupervisorClient
 from meshlab.emulate.processes import binaries
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import NoTarget, NotRunning, Target
 from meshlab.model import LiveError, MeshlabError, Site, Topology
 from meshlab.model.spec import load, parse
-from support.addresses import dialled, network
-from support.clock import PATIENCE_S
+from support.addresses import network, to_loopback_prefix
+from support.clock import WAIT_TIMEOUT_S
 
 RACKS = network(5)
 SPEC = f"""
@@ -50,7 +50,7 @@ def spec(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def world(spec: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def running_state_dir(spec: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The state directory of an emulator shared by this module. `control` heals it after each test."""
     folder = tmp_path_factory.mktemp("world") / "embedded"
     lifecycle.up(spec, state=folder)
@@ -59,43 +59,43 @@ def world(spec: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path
 
 
 @pytest.fixture
-def control(world: Path) -> Iterator[Control]:
-    yield Control.of(world)
-    Control.of(world).call("/fault", {"fault": "heal"})
+def control(running_state_dir: Path) -> Iterator[SupervisorClient]:
+    yield SupervisorClient.load(running_state_dir)
+    SupervisorClient.load(running_state_dir).call("/fault", {"fault": "heal"})
 
 
-def children_of(pid: int) -> list[psutil.Process]:
+def list_children(pid: int) -> list[psutil.Process]:
     return psutil.Process(pid).children(recursive=True)
 
 
-def test_racked_machines_wait_in_maintenance_mode(world: Path) -> None:
-    machines = lifecycle.status(world)["machines"]
+def test_bare_metal_machines_start_in_maintenance(running_state_dir: Path) -> None:
+    machines = lifecycle.status(running_state_dir)["machines"]
     assert [(m["name"], m["stage"]) for m in machines] == [
         ("rack-1", "maintenance"),
         ("rack-2", "maintenance"),
     ]
 
 
-def test_the_target_dials_loopback(world: Path) -> None:
-    assert Target.embedded(world).dial(f"{RACKS}.0.11") == f"{dialled(RACKS)}.0.11"
+def test_target_dials_loopback(running_state_dir: Path) -> None:
+    assert Target.embedded(running_state_dir).dial(f"{RACKS}.0.11") == f"{to_loopback_prefix(RACKS)}.0.11"
 
 
-def test_the_cloud_is_in_the_region_of_the_design(tmp_path: Path) -> None:
+def test_aws_region_follows_spec(tmp_path: Path) -> None:
     """Planning a cluster outside us-east-1 needs the zones of its own region."""
     site = Site(name="frankfurt", place="aws-region", region="eu-central-1")
-    assert World(Topology("x", [site]), tmp_path).cloud.settings.region == "eu-central-1"
+    assert EmulatedCluster(Topology("x", [site]), tmp_path).cloud.settings.region == "eu-central-1"
 
 
-def test_without_a_vpn_an_instance_without_a_public_address_is_reached_by_nobody(tmp_path: Path) -> None:
+def test_private_instance_is_unreachable_without_vpn(tmp_path: Path) -> None:
     spec = tmp_path / "elsewhere.yaml"
     spec.write_text(SPEC.replace(f"{RACKS}.0.", f"{RACKS}.9."))
     address = f"{RACKS}.9.11"
 
     async def scenario() -> None:
-        cluster = World(load(spec), tmp_path / "state", private=False)
+        cluster = EmulatedCluster(load(spec), tmp_path / "state", private=False)
         try:
-            await cluster._instance_running(Instance("i-1", "a", address, {}, b""))
-            await cluster.site.machines["rack-1"].wait_for("maintenance", PATIENCE_S)
+            await cluster._on_instance_running(EmulatedInstance("i-1", "a", address, {}, b""))
+            await cluster.site.machines["rack-1"].wait_for("maintenance", WAIT_TIMEOUT_S)
             with TalosClient(address, None, dial=cluster.target().dial, timeout_s=0.5) as client:
                 with pytest.raises(TalosError) as caught:
                     await asyncio.to_thread(client.version)
@@ -107,46 +107,47 @@ def test_without_a_vpn_an_instance_without_a_public_address_is_reached_by_nobody
     asyncio.run(scenario())
 
 
-def test_a_second_up_says_that_one_is_up(spec: Path, world: Path) -> None:
+def test_second_up_reports_already_running(spec: Path, running_state_dir: Path) -> None:
     with pytest.raises(MeshlabError, match="already running"):
-        lifecycle.up(spec, state=world)
+        lifecycle.up(spec, state=running_state_dir)
 
 
-def test_start_attaches_after_a_day_two_edit_but_not_to_other_machines(
-    world: Path, monkeypatch: pytest.MonkeyPatch
+def test_start_attaches_only_to_compatible_emulator(
+    running_state_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("MESHLAB_STATE", str(world.parent))
-    assert embedded.start(parse(SPEC + "versions: {talos: v1.13.8}")) == Target.embedded(world)
+    monkeypatch.setenv("MESHLAB_STATE", str(running_state_dir.parent))
+    assert embedded.start(parse(SPEC + "versions: {talos: v1.13.8}")) == Target.embedded(running_state_dir)
     with pytest.raises(running.EmulatorConflict, match="rack-3"):
         embedded.start(parse(SPEC.replace("rack-2", "rack-3")))
     with pytest.raises(running.EmulatorConflict, match="direct mode"):
         embedded.start(parse(SPEC), mode="omni")
 
 
-def test_the_cluster_in_the_way_is_named_across_state_roots_and_left_running(
-    world: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_conflict_across_state_roots_is_reported(
+    running_state_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path))
     other = parse(SPEC.replace("tiny", "other"))
     with pytest.raises(running.EmulatorConflict, match="tiny") as caught:
         embedded.start(other)
-    assert f"meshlab emulate down {world}" in str(caught.value)
-    assert running.select(str(world)) == world
-    assert not embedded.stop(other) and not embedded.stop(other, Target.embedded(world))
-    assert (lifecycle.status(world)["spec"], running.directories()) == ("tiny", [])
+    assert f"meshlab emulate down {running_state_dir}" in str(caught.value)
+    assert running.select(str(running_state_dir)) == running_state_dir
+    assert not embedded.stop(other) and not embedded.stop(other, Target.embedded(running_state_dir))
+    assert (lifecycle.status(running_state_dir)["spec"], running.list_state_dirs()) == ("tiny", [])
 
 
-def test_a_second_cluster_runs_beside_the_first_and_is_selected_by_name(
-    world: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("MESHLAB_STATE", str(world.parent))
+def test_second_cluster_is_selected_by_name(running_state_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MESHLAB_STATE", str(running_state_dir.parent))
     other = parse(SPEC.replace("tiny", "other").replace(f"{RACKS}.0.", f"{RACKS}.8."))
     with pytest.raises(NoTarget, match="tiny"):
         running.target_for(other)
     target = embedded.start(other)
     cli = CliRunner()
     try:
-        assert (running.target_for(other), running.target_for(parse(SPEC)).directory) == (target, world)
+        assert (running.target_for(other), running.target_for(parse(SPEC)).directory) == (
+            target,
+            running_state_dir,
+        )
         assert isinstance(cli.invoke(app, ["down"]).exception, MeshlabError)
         assert cli.invoke(app, ["--name", "other", "kill", "rack-1"]).exit_code == 0
         first = json.loads(cli.invoke(app, ["status", "--json"]).stdout)
@@ -155,18 +156,18 @@ def test_a_second_cluster_runs_beside_the_first_and_is_selected_by_name(
             ("other", 1),
         ]
         assert cli.invoke(app, ["down", "other"]).exit_code == 0
-        assert running.directories() == [world]
+        assert running.list_state_dirs() == [running_state_dir]
     finally:
         embedded.stop(other, target)
 
 
-def test_faults_change_what_status_says_and_heal_takes_them_back(world: Path, control: Control) -> None:
+def test_status_reflects_faults_and_healing(running_state_dir: Path, control: SupervisorClient) -> None:
     assert control.call("/fault", {"fault": "fail", "component": "rack-1"})["text"] == "rack-1 lost power"
-    assert [m["powered"] for m in lifecycle.status(world)["machines"]] == [False, True]
+    assert [m["powered"] for m in lifecycle.status(running_state_dir)["machines"]] == [False, True]
     control.call("/fault", {"fault": "partition", "a": "rack-1", "b": "rack-2", "direction": "forward"})
-    assert len(lifecycle.status(world)["faults"]) == 2
+    assert len(lifecycle.status(running_state_dir)["faults"]) == 2
     control.call("/fault", {"fault": "heal"})
-    status = lifecycle.status(world)
+    status = lifecycle.status(running_state_dir)
     assert (status["faults"], [m["powered"] for m in status["machines"]]) == ([], [True, True])
 
 
@@ -178,7 +179,7 @@ def test_faults_change_what_status_says_and_heal_takes_them_back(world: Path, co
         ({"fault": "partition", "a": "rack-1", "b": "rack-1"}, "two different machines"),
     ],
 )
-def test_a_fault_that_makes_no_sense_is_refused(control: Control, body: dict[str, str], message: str) -> None:
+def test_invalid_fault_is_rejected(control: SupervisorClient, body: dict[str, str], message: str) -> None:
     with pytest.raises(MeshlabError, match=message):
         control.call("/fault", body)
 
@@ -199,33 +200,33 @@ BAD_LINKS: list[tuple[dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("overrides", "message"), BAD_LINKS)
-def test_a_refused_link_fault_is_not_in_force_afterwards(
-    world: Path, control: Control, overrides: dict[str, Any], message: str
+def test_rejected_link_fault_is_not_recorded(
+    running_state_dir: Path, control: SupervisorClient, overrides: dict[str, Any], message: str
 ) -> None:
     body = {"fault": "degrade", "a": "rack-1", "b": "rack-2", "latency": 0.001, "loss": 0.0}
     with pytest.raises(MeshlabError, match=message) as caught:
         control.call("/fault", body | overrides)
     assert type(caught.value) is MeshlabError  # HTTP 400, not an emulator failure
-    assert lifecycle.status(world)["faults"] == []
+    assert lifecycle.status(running_state_dir)["faults"] == []
     control.call("/fault", body)  # A valid request still works.
-    assert len(lifecycle.status(world)["faults"]) == 1
+    assert len(lifecycle.status(running_state_dir)["faults"]) == 1
 
 
-def test_status_says_which_programs_run_their_versions_and_why(world: Path) -> None:
-    programs = {program["name"]: program for program in lifecycle.status(world)["programs"]}
-    etcd = binaries.etcd()
+def test_status_lists_selected_binaries(running_state_dir: Path) -> None:
+    programs = {program["name"]: program for program in lifecycle.status(running_state_dir)["programs"]}
+    etcd = binaries.select_etcd()
     assert programs["etcd"] == etcd.as_document()
     assert {"bao", "kubectl"} <= set(programs) or {"vault", "kubectl"} <= set(programs)
     assert all(program["why"] and Path(program["path"]).is_file() for program in programs.values())
 
 
-def test_a_second_up_meanwhile_says_that_one_is_at_work(spec: Path, tmp_path: Path) -> None:
+def test_concurrent_up_is_rejected(spec: Path, tmp_path: Path) -> None:
     state = tmp_path / "state"
-    with lifecycle._starting(state):
+    with lifecycle._lock_startup(state):
         command = [sys.executable, "-m", "meshlab.cli", "emulate", "up", str(spec)]
         environment = {**os.environ, "MESHLAB_STATE": str(tmp_path)}
         (tmp_path / "embedded").symlink_to(state)
-        with lifecycle._starting(tmp_path / "embedded"):
+        with lifecycle._lock_startup(tmp_path / "embedded"):
             result = subprocess.run(
                 command, env=environment, capture_output=True, text=True, timeout=120, check=False
             )
@@ -236,7 +237,7 @@ def test_a_second_up_meanwhile_says_that_one_is_at_work(spec: Path, tmp_path: Pa
 
 
 @pytest.mark.parametrize("command", ["up", "down"])
-def test_a_folder_that_up_did_not_make_is_left_as_it_is(spec: Path, tmp_path: Path, command: str) -> None:
+def test_unrelated_directory_is_left_untouched(spec: Path, tmp_path: Path, command: str) -> None:
     user_file = tmp_path / "embedded" / "src" / "important.c"
     user_file.parent.mkdir(parents=True)
     user_file.write_text("int main() {}")
@@ -254,7 +255,7 @@ def test_a_folder_that_up_did_not_make_is_left_as_it_is(spec: Path, tmp_path: Pa
     assert user_file.read_text() == "int main() {}"
 
 
-def test_state_without_a_marker_is_removed_only_if_it_holds_nothing_else(tmp_path: Path) -> None:
+def test_legacy_state_is_removed_only_without_other_files(tmp_path: Path) -> None:
     state = tmp_path / "embedded"
     (state / "processes").mkdir(parents=True)
     for name in ("supervisor.json", "supervisor.log", "moto.log", "notes.txt"):
@@ -265,21 +266,21 @@ def test_state_without_a_marker_is_removed_only_if_it_holds_nothing_else(tmp_pat
     assert lifecycle.down(running.select(str(state))) and not state.exists()
 
 
-def test_a_link_in_place_of_the_folder_is_not_followed(tmp_path: Path) -> None:
+def test_symlinked_state_dir_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "mine").mkdir()
-    (tmp_path / "mine" / lifecycle.MADE_HERE).write_text("")
+    (tmp_path / "mine" / lifecycle.MARKER_FILE).write_text("")
     (tmp_path / "state").symlink_to(tmp_path / "mine")
     with pytest.raises(MeshlabError, match="not created by"):
         lifecycle.down(tmp_path / "state")
-    assert (tmp_path / "mine" / lifecycle.MADE_HERE).exists()
+    assert (tmp_path / "mine" / lifecycle.MARKER_FILE).exists()
 
 
-def test_the_control_port_needs_its_token(control: Control) -> None:
+def test_control_api_requires_token(control: SupervisorClient) -> None:
     with pytest.raises(LiveError, match="token"):
-        Control(control.url, "wrong").call("/status")
+        SupervisorClient(control.url, "wrong").call("/status")
 
 
-def test_a_world_that_cannot_start_says_why_and_leaves_nothing(tmp_path: Path) -> None:
+def test_failed_start_reports_reason_and_leaves_no_state(tmp_path: Path) -> None:
     spec = tmp_path / "wrong.yaml"
     state = tmp_path / "state"
     spec.write_text(SPEC.replace(f"{RACKS}.0", "203.0.113"))
@@ -288,37 +289,37 @@ def test_a_world_that_cannot_start_says_why_and_leaves_nothing(tmp_path: Path) -
     assert not state.exists()
 
 
-def test_commands_without_a_cluster_say_how_to_start_one(tmp_path: Path) -> None:
-    with pytest.raises(NotUp, match="meshlab emulate up"):
+def test_status_without_emulator_suggests_up(tmp_path: Path) -> None:
+    with pytest.raises(EmulatorNotRunningError, match="meshlab emulate up"):
         lifecycle.status(tmp_path)
 
 
 @pytest.mark.long
-def test_down_ends_every_process_and_removes_every_file(spec: Path, tmp_path: Path, world: Path) -> None:
-    lifecycle.down(world)
+def test_down_removes_all_processes_and_files(spec: Path, tmp_path: Path, running_state_dir: Path) -> None:
+    lifecycle.down(running_state_dir)
     lifecycle.up(spec, state=tmp_path / "state")
     pid = lifecycle.supervisor_pid(tmp_path / "state")
     assert pid is not None
-    started = [*children_of(pid), psutil.Process(pid)]
+    started = [*list_children(pid), psutil.Process(pid)]
     assert len(started) > 1
     assert lifecycle.down(tmp_path / "state")
     assert not (tmp_path / "state").exists()
-    _, alive = psutil.wait_procs(started, timeout=PATIENCE_S)
+    _, alive = psutil.wait_procs(started, timeout=WAIT_TIMEOUT_S)
     assert not [p for p in alive if p.status() != psutil.STATUS_ZOMBIE]
 
 
 @pytest.mark.long
-def test_after_kill_9_of_the_supervisor_a_later_up_cleans_up(spec: Path, tmp_path: Path, world: Path) -> None:
-    lifecycle.down(world)
+def test_up_cleans_up_after_killed_supervisor(spec: Path, tmp_path: Path, running_state_dir: Path) -> None:
+    lifecycle.down(running_state_dir)
     state = tmp_path / "state"
     lifecycle.up(spec, state=state)
     pid = lifecycle.supervisor_pid(state)
     assert pid is not None
-    started = children_of(pid)
+    started = list_children(pid)
     assert started
     supervisor = psutil.Process(pid)
     os.kill(pid, signal.SIGKILL)
-    psutil.wait_procs([supervisor], timeout=PATIENCE_S)
+    psutil.wait_procs([supervisor], timeout=WAIT_TIMEOUT_S)
     with pytest.raises(NotRunning, match="not running"):
         Target.embedded(state)
     for arguments in (
@@ -331,7 +332,7 @@ def test_after_kill_9_of_the_supervisor_a_later_up_cleans_up(spec: Path, tmp_pat
             result.stderr
         )
     lifecycle.up(spec, state=state)
-    _, alive = psutil.wait_procs(started, timeout=PATIENCE_S)
+    _, alive = psutil.wait_procs(started, timeout=WAIT_TIMEOUT_S)
     assert not [p for p in alive if p.status() != psutil.STATUS_ZOMBIE]
     assert lifecycle.supervisor_pid(state) not in (None, pid)
     lifecycle.down(state)

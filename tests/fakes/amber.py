@@ -49,7 +49,7 @@ name: 0e0f52a8-0000-4000-8000-000000000001
 install: {{disk: /dev/xvda}}
 """
 
-OLD_FORM = f"""version: v1alpha1
+SINGLE_DOCUMENT_CONFIG = f"""version: v1alpha1
 machine:
   type: controlplane
   token: {CANARY}
@@ -83,7 +83,7 @@ cluster:
   etcd: {{ca: {{key: {CANARY}}}, advertisedSubnets: [10.30.0.0/16]}}
 """
 
-NEW_FORM = f"""version: v1alpha1
+MULTI_DOCUMENT_CONFIG = f"""version: v1alpha1
 machine: {{type: controlplane, token: {CANARY}, ca: {{crt: {CANARY}, key: {CANARY}}}}}
 cluster:
   token: {CANARY}
@@ -160,7 +160,7 @@ worker:
 """
 
 
-def resource(kind: str, name: str, values: dict[str, Any], index: int | None = None) -> dict[str, Any]:
+def make_resource(kind: str, name: str, values: dict[str, Any], index: int | None = None) -> dict[str, Any]:
     """A resource as `terraform show -json` prints it."""
     address = f"{kind}.{name}" + ("" if index is None else f"[{index}]")
     sensitive = {key: True for key, value in values.items() if value == CANARY}
@@ -168,7 +168,7 @@ def resource(kind: str, name: str, values: dict[str, Any], index: int | None = N
     return {**mode, "values": values, "sensitive_values": sensitive}
 
 
-def state() -> list[dict[str, Any]]:
+def make_terraform_resources() -> list[dict[str, Any]]:
     """Return the control plane's AWS resources, including a VPC, a subnet per zone and the API's NLB."""
     rules = [
         {
@@ -187,11 +187,11 @@ def state() -> list[dict[str, Any]]:
         },
     ]
     resources = [
-        resource("aws_vpc", "main", {"id": "vpc-1", "cidr_block": "10.30.0.0/16"}),
-        resource("aws_security_group", "masters", {"id": "sg-1", "name": "masters", "ingress": rules}),
-        resource("aws_lb", "api", {"arn": "lb-1", "name": "api", "load_balancer_type": "network"}),
-        resource("aws_lb_target_group", "api", {"arn": "tg-1", "port": 6443, "target_type": "instance"}),
-        resource(
+        make_resource("aws_vpc", "main", {"id": "vpc-1", "cidr_block": "10.30.0.0/16"}),
+        make_resource("aws_security_group", "masters", {"id": "sg-1", "name": "masters", "ingress": rules}),
+        make_resource("aws_lb", "api", {"arn": "lb-1", "name": "api", "load_balancer_type": "network"}),
+        make_resource("aws_lb_target_group", "api", {"arn": "tg-1", "port": 6443, "target_type": "instance"}),
+        make_resource(
             "aws_lb_listener",
             "api",
             {
@@ -201,8 +201,8 @@ def state() -> list[dict[str, Any]]:
                 "default_action": [{"target_group_arn": "tg-1"}],
             },
         ),
-        resource("aws_db_instance", "shop", {"id": "db-1", "password": CANARY}),
-        resource("aws_instance", "bastion", {"id": "i-9", "tags": {"Name": "bastion"}}),
+        make_resource("aws_db_instance", "shop", {"id": "db-1", "password": CANARY}),
+        make_resource("aws_instance", "bastion", {"id": "i-9", "tags": {"Name": "bastion"}}),
     ]
     for i, zone in enumerate(ZONES):
         net = {
@@ -228,20 +228,20 @@ def state() -> list[dict[str, Any]]:
         }
         attachment = {"target_group_arn": "tg-1", "target_id": f"i-{i}", "port": 6443}
         resources += [
-            resource("aws_subnet", "private", net, i),
-            resource("aws_instance", "node", master, i),
-            resource("aws_lb_target_group_attachment", "api", attachment, i),
+            make_resource("aws_subnet", "private", net, i),
+            make_resource("aws_instance", "node", master, i),
+            make_resource("aws_lb_target_group_attachment", "api", attachment, i),
         ]
     return resources
 
 
-def shown(resources: list[dict[str, Any]]) -> str:
+def render_terraform_state(resources: list[dict[str, Any]]) -> str:
     """A state as `terraform show -json` prints it."""
     module = {"root_module": {"resources": resources}}
     return json.dumps({"format_version": "1.0", "terraform_version": "1.13.0", "values": module})
 
 
-def node(
+def make_node(
     name: str, address: str, labels: dict[str, str], uuid: str = "", provider: str = ""
 ) -> dict[str, Any]:
     """A node as kubectl prints it."""
@@ -259,25 +259,27 @@ def node(
     return {"kind": "Node", "metadata": {"name": name, "labels": labels}, "spec": spec, "status": status}
 
 
-def pod(name: str, owner: str, on: str, image: str, claim: str = "", **asked: str) -> dict[str, Any]:
+def make_pod(
+    name: str, owner: str, node_name: str, image: str, claim: str = "", **requests: str
+) -> dict[str, Any]:
     """A pod as kubectl prints it; `owner` is kind and name of its controller."""
     kind, _, controller = owner.partition("/")
     container = {
         "image": image,
-        "resources": {"requests": asked},
+        "resources": {"requests": requests},
         "env": [{"name": "TOKEN", "value": CANARY}],
         "args": [f"--password={CANARY}", "--cluster-cidr=10.80.0.0/16"],
     }
     volumes = [{"persistentVolumeClaim": {"claimName": claim}}] if claim else []
     owners = [{"kind": kind, "name": controller}]
     metadata = {"name": name, "namespace": "kube-system", "ownerReferences": owners}
-    spec = {"nodeName": on, "containers": [container], "volumes": volumes}
+    spec = {"nodeName": node_name, "containers": [container], "volumes": volumes}
     return {"kind": "Pod", "metadata": metadata, "spec": spec, "status": {"phase": "Running"}}
 
 
-def volume(claim: str, on: str, size: str) -> dict[str, Any]:
+def make_volume(claim: str, node_name: str, size: str) -> dict[str, Any]:
     """A local volume as kubectl prints it."""
-    match = {"key": "kubernetes.io/hostname", "operator": "In", "values": [on]}
+    match = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node_name]}
     affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [match]}]}}
     claimed = {"namespace": "kube-system", "name": claim}
     spec = {
@@ -289,14 +291,14 @@ def volume(claim: str, on: str, size: str) -> dict[str, Any]:
     return {"kind": "PersistentVolume", "metadata": {"name": f"pv-{claim}"}, "spec": spec}
 
 
-def listed(*items: dict[str, Any]) -> str:
+def render_object_list(*items: dict[str, Any]) -> str:
     """Objects as `kubectl get -o json` prints them."""
     return json.dumps(
         {"apiVersion": "v1", "items": items, "kind": "List", "metadata": {"resourceVersion": ""}}, indent=4
     )
 
 
-def running() -> str:
+def render_cluster_objects() -> str:
     """Return all nodes, pods and volumes as kubectl JSON."""
     label_prefix = "topology.kubernetes.io/"
     items = []
@@ -308,19 +310,25 @@ def running() -> str:
         }
         name = f"ip-10-30-{i + 1}-11.eu-central-1.compute.internal"
         uuid = f"0E0F52A8-0000-4000-8000-00000000000{i + 1}"
-        items.append(node(name, f"10.30.{i + 1}.11", labels, uuid, f"aws:///{zone}/i-{i}"))
+        items.append(make_node(name, f"10.30.{i + 1}.11", labels, uuid, f"aws:///{zone}/i-{i}"))
         items.append(
-            pod(f"vault-{i}", "StatefulSet/vault", name, "openbao/openbao:2.7.2", f"vault-{i}", cpu="500m")
+            make_pod(
+                f"vault-{i}", "StatefulSet/vault", name, "openbao/openbao:2.7.2", f"vault-{i}", cpu="500m"
+            )
         )
-        items.append(volume(f"vault-{i}", name, "10Gi"))
+        items.append(make_volume(f"vault-{i}", name, "10Gi"))
     for i in (1, 2):
-        items.append(node(f"hall-{i}", f"10.50.0.1{i}", {f"{label_prefix}region": "hall"}))
-        items.append(pod(f"cilium-{i}", "DaemonSet/cilium", f"hall-{i}", "quay.io/cilium/cilium:v1.18.1"))
+        items.append(make_node(f"hall-{i}", f"10.50.0.1{i}", {f"{label_prefix}region": "hall"}))
         items.append(
-            pod(f"shop-{i}", "StatefulSet/shop", f"hall-{i}", "example.org/shop:1", cpu="2", memory="4Gi")
+            make_pod(f"cilium-{i}", "DaemonSet/cilium", f"hall-{i}", "quay.io/cilium/cilium:v1.18.1")
+        )
+        items.append(
+            make_pod(
+                f"shop-{i}", "StatefulSet/shop", f"hall-{i}", "example.org/shop:1", cpu="2", memory="4Gi"
+            )
         )
     items.append(
-        pod(
+        make_pod(
             "geth-0",
             "StatefulSet/geth",
             "hall-1",
@@ -330,6 +338,8 @@ def running() -> str:
             memory="32Gi",
         )
     )
-    items.append(volume("geth-0", "hall-1", "3Ti"))
-    items.append(pod("kube-controller-manager-1", "Node/master", "hall-1", "kube-controller-manager:v1.36.1"))
-    return listed(*items)
+    items.append(make_volume("geth-0", "hall-1", "3Ti"))
+    items.append(
+        make_pod("kube-controller-manager-1", "Node/master", "hall-1", "kube-controller-manager:v1.36.1")
+    )
+    return render_object_list(*items)

@@ -19,15 +19,15 @@ from meshlab.emulate.aws.images import image_id, talos_image_name
 from meshlab.emulate.aws.instances import PowerHooks
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
-from meshlab.live.aws.credentials import Credentials
+from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.secret import Secret
-from support.clock import HandClock
+from support.clock import ManualClock
 
 T = TypeVar("T")
-ANYBODY = Credentials("AKIAANYBODYANYBODYAN", Secret("guessed"))
+UNKNOWN_CREDENTIALS = AwsCredentials("AKIAANYBODYANYBODYAN", Secret("guessed"))
 
 
-class Loop:
+class BackgroundLoop:
     """An event loop running in its own thread, in place of the supervisor's."""
 
     def __init__(self) -> None:
@@ -47,7 +47,9 @@ class Loop:
 _BOTO = boto3.Session(region_name="us-east-1")
 
 
-def client(endpoint: str, name: str, attempts: int = 1, credentials: Credentials = ANYBODY) -> Any:
+def make_client(
+    endpoint: str, name: str, attempts: int = 1, credentials: AwsCredentials = UNKNOWN_CREDENTIALS
+) -> Any:
     config = Config(retries={"total_max_attempts": attempts, "mode": "standard"}, proxies={"none": ""})
     return _BOTO.client(
         name,
@@ -62,7 +64,7 @@ IMAGE = image_id(talos_image_name("v1.13.9", "us-east-1", "amd64"))
 IMAGE_ARM = image_id(talos_image_name("v1.13.9", "us-east-1", "arm64"))
 
 
-def refused(call: Callable[..., Any], **params: Any) -> str:
+def expect_error_code(call: Callable[..., Any], **params: Any) -> str:
     """Assert that a call fails and return its AWS error code."""
     with pytest.raises(ClientError) as caught:
         call(**params)
@@ -70,7 +72,7 @@ def refused(call: Callable[..., Any], **params: Any) -> str:
 
 
 @dataclass
-class Net:
+class LabNetwork:
     """A network with one subnet, in us-east-1a, and one security group."""
 
     vpc: str
@@ -93,25 +95,25 @@ class Net:
 
 
 @dataclass
-class Lab:
+class AwsLab:
     """An AWS emulator and its boto3 clients."""
 
     cloud: AwsCloud
     run: Callable[[Coroutine[Any, Any, Any]], Any]
     clients: dict[tuple[str, int], Any] = field(default_factory=dict)
 
-    def net(self) -> Net:
+    def create_network(self) -> LabNetwork:
         ec2 = self.ec2
         vpc = ec2.create_vpc(CidrBlock="10.20.0.0/16")["Vpc"]["VpcId"]
         subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.20.1.0/24", AvailabilityZone="us-east-1a")
         group = ec2.create_security_group(GroupName="cp", Description="control plane", VpcId=vpc)
-        return Net(vpc, subnet["Subnet"]["SubnetId"], group["GroupId"])
+        return LabNetwork(vpc, subnet["Subnet"]["SubnetId"], group["GroupId"])
 
-    def launch(self, net: Net, **changes: Any) -> str:
+    def launch(self, net: LabNetwork, **changes: Any) -> str:
         """Launch an instance and return its id."""
         return str(self.ec2.run_instances(**net.launch(**changes))["Instances"][0]["InstanceId"])
 
-    def until(self, instance: str, state: str) -> dict[str, Any]:
+    def wait_for_state(self, instance: str, state: str) -> dict[str, Any]:
         """Return the instance's description once it reaches `state`."""
         deadline = time.monotonic() + 120
         while True:
@@ -121,15 +123,15 @@ class Lab:
             assert time.monotonic() < deadline, f"{instance} is {row['State']['Name']}, not {state}"
             time.sleep(0.02)
 
-    def end(self, instance: str) -> None:
+    def terminate(self, instance: str) -> None:
         """Terminate an instance and wait until it has terminated."""
         self.ec2.terminate_instances(InstanceIds=[instance])
-        self.until(instance, "terminated")
+        self.wait_for_state(instance, "terminated")
 
     def client(self, name: str, attempts: int = 1) -> Any:
         key = (name, attempts)
         if key not in self.clients:
-            self.clients[key] = client(self.cloud.endpoint, name, attempts, self.cloud.credentials)
+            self.clients[key] = make_client(self.cloud.endpoint, name, attempts, self.cloud.credentials)
         return self.clients[key]
 
     @property
@@ -138,20 +140,20 @@ class Lab:
 
 
 @pytest.fixture
-def make_lab(loop: Loop, moto: MotoBackend) -> Iterator[Callable[..., Lab]]:
-    labs: list[Lab] = []
+def make_lab(loop: BackgroundLoop, moto: MotoBackend) -> Iterator[Callable[..., AwsLab]]:
+    labs: list[AwsLab] = []
 
     def make(
         timings: Any = INSTANT,
         hooks: PowerHooks | None = None,
-        clock: HandClock | None = None,
+        clock: ManualClock | None = None,
         **settings: Any,
-    ) -> Lab:
+    ) -> AwsLab:
         loop.run(moto.reset())
         clock_options: Any = {} if clock is None else {"clock": clock.now, "sleep": clock.wait}
         cloud = AwsCloud(AwsSettings(timings=timings, **settings), hooks=hooks, backend=moto, **clock_options)
         loop.run(cloud.start())
-        labs.append(Lab(cloud, loop.run))
+        labs.append(AwsLab(cloud, loop.run))
         return labs[-1]
 
     yield make
@@ -162,6 +164,6 @@ def make_lab(loop: Loop, moto: MotoBackend) -> Iterator[Callable[..., Lab]]:
 
 
 @pytest.fixture
-def lab(make_lab: Callable[..., Lab]) -> Lab:
+def lab(make_lab: Callable[..., AwsLab]) -> AwsLab:
     """An AWS emulator without delays."""
     return make_lab()

@@ -22,7 +22,7 @@ from meshlab.model import Distribution, State
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.state.connections import KUBECONFIG
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
@@ -33,7 +33,7 @@ _SHUTDOWN, _WITHOUT_FLUSH = 0x8004587D, 2
 """EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH of linux/ext4.h."""
 
 
-class World:
+class FakeCloud:
     """Named resources in an fsynced, append-only log that survives SIGKILL."""
 
     def __init__(self, path: Path) -> None:
@@ -42,7 +42,7 @@ class World:
 
     def create(self, name: str, token: str = "") -> str:
         """Create a resource and return its id. A repeated client token returns the original id."""
-        permission.insist()
+        permission.check_allowed()
         if token:
             for row in self.log():
                 if row["token"] == token:
@@ -58,7 +58,7 @@ class World:
         return str(row["id"])
 
     def delete(self, name: str) -> None:
-        permission.insist()
+        permission.check_allowed()
         self._append({"op": "delete", "name": name, "token": "", "id": "", "time": time.time()})
 
     def find(self, name: str, lag: float = 0.0) -> str | None:
@@ -68,7 +68,7 @@ class World:
                 resource_id = str(row["id"]) if row["op"] == "create" else None
         return resource_id
 
-    def created(self, name: str) -> int:
+    def count_creations(self, name: str) -> int:
         return sum(row["op"] == "create" and row["name"] == name for row in self.log())
 
     def log(self) -> list[dict[str, object]]:
@@ -84,21 +84,21 @@ class World:
         os.close(descriptor)
 
 
-class _Fake(Operation):
+class _FakeOperation(Operation):
     @property
-    def world(self) -> World:
-        return World(Path(self.settings["world"]))
+    def cloud(self) -> FakeCloud:
+        return FakeCloud(Path(self.settings["world"]))
 
-    def probe(self, context: Context) -> Probe:
-        resource_id = self.world.find(self.step.id)
+    def probe(self, context: OperationContext) -> Probe:
+        resource_id = self.cloud.find(self.step.id)
         return Found({"id": resource_id}) if resource_id else Absent()
 
-    def undo(self, context: Context) -> Result:
-        self.world.delete(self.step.id)
+    def undo(self, context: OperationContext) -> Result:
+        self.cloud.delete(self.step.id)
         return {}
 
 
-def operation(name: str) -> Callable[[type[Operation]], type[Operation]]:
+def register_operation(name: str) -> Callable[[type[Operation]], type[Operation]]:
     """Return a class decorator that registers an operation under `name`."""
 
     def register(cls: type[Operation]) -> type[Operation]:
@@ -109,160 +109,160 @@ def operation(name: str) -> Callable[[type[Operation]], type[Operation]]:
     return register
 
 
-@operation("fake.named")
-class Named(_Fake):
+@register_operation("fake.named")
+class NamedOperation(_FakeOperation):
     """Creates a resource without a client token and finds it by name."""
 
-    def perform(self, context: Context) -> Result:
-        resource_id = self.world.create(self.step.id)
+    def perform(self, context: OperationContext) -> Result:
+        resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
         return {"id": resource_id}
 
 
-@operation("fake.lagging")
-class Lagging(_Fake):
+@register_operation("fake.lagging")
+class LaggingOperation(_FakeOperation):
     """Creates a resource that probes see only after `LAG_S`."""
 
-    lags = True
+    eventually_consistent = True
 
-    def probe(self, context: Context) -> Probe:
-        resource_id = self.world.find(self.step.id, LAG_S)
+    def probe(self, context: OperationContext) -> Probe:
+        resource_id = self.cloud.find(self.step.id, LAG_S)
         return Found({"id": resource_id}) if resource_id else Absent("reads lag")
 
-    def perform(self, context: Context) -> Result:
-        resource_id = self.world.create(self.step.id)
+    def perform(self, context: OperationContext) -> Result:
+        resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
         return {"id": resource_id}
 
 
-@operation("fake.inside")
-class Inside(Named):
+@register_operation("fake.inside")
+class DependentOperation(NamedOperation):
     """Can be probed only once the step it reads from has a result."""
 
-    def probe(self, context: Context) -> Probe:
-        context.result(self.step.reads[0])
+    def probe(self, context: OperationContext) -> Probe:
+        context.require_result(self.step.reads[0])
         return super().probe(context)
 
 
-@operation("fake.token")
-class Token(_Fake):
+@register_operation("fake.token")
+class TokenOperation(_FakeOperation):
     """Idempotent through its client token. Probes never find the resource."""
 
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent()
 
-    def perform(self, context: Context) -> Result:
-        resource_id = self.world.create(self.step.id, context.token)
+    def perform(self, context: OperationContext) -> Result:
+        resource_id = self.cloud.create(self.step.id, context.token)
         kill_inside(self.step.id)
         return {"id": resource_id}
 
 
-@operation("fake.once")
-class Once(_Fake):
+@register_operation("fake.once")
+class IrreversibleOperation(_FakeOperation):
     """Irreversible, but a probe shows whether it ran."""
 
-    def perform(self, context: Context) -> Result:
-        resource_id = self.world.create(self.step.id)
+    def perform(self, context: OperationContext) -> Result:
+        resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
         return {"id": resource_id}
 
-    def never_happened(self, context: Context) -> bool:
-        return self.world.created(self.step.id) == 0
+    def absence_proves_no_effect(self, context: OperationContext) -> bool:
+        return self.cloud.count_creations(self.step.id) == 0
 
 
-@operation("fake.blind-once")
-class BlindOnce(_Fake):
+@register_operation("fake.blind-once")
+class UnobservableOperation(_FakeOperation):
     """Irreversible, and nothing shows whether it happened."""
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent("nothing shows it")
 
-    def perform(self, context: Context) -> Result:
-        resource_id = self.world.create(self.step.id)
+    def perform(self, context: OperationContext) -> Result:
+        resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
         return {"id": resource_id}
 
 
-@operation("fake.secret")
-class SecretMaker(_Fake):
+@register_operation("fake.secret")
+class SecretLeakingOperation(_FakeOperation):
     """Stores a secret, then fails once with that secret in the error message."""
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         context.strongbox.put("canary", Secret(CANARY), replace=True)
-        marker = self.world.path / "failed-once"
+        marker = self.cloud.path / "failed-once"
         if not marker.exists():
             marker.touch()
             raise ValueError(f"cannot parse {CANARY}")
-        return {"id": self.world.create(self.step.id)}
+        return {"id": self.cloud.create(self.step.id)}
 
 
-@operation("fake.kept")
-class Kept(Named):
+@register_operation("fake.kept")
+class SecretStoringOperation(NamedOperation):
     """Stores a secret, then creates a resource that depends on it."""
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         context.strongbox.put("kept", Secret(CANARY))
         return super().perform(context)
 
 
-@operation("fake.caller")
-class Caller(_Fake):
+@register_operation("fake.caller")
+class ConnectedOperation(_FakeOperation):
     """Runs with Talos and Kubernetes credentials in use, as real operations do."""
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         authority = context.connections.talos_secrets.kubernetes
-        context.strongbox.put(KUBECONFIG, kubeconfig(authority), replace=True)
-        context.connections.kubernetes.tls()
+        context.strongbox.put(KUBECONFIG, make_kubeconfig(authority), replace=True)
+        context.connections.kubernetes.create_tls_context()
         with context.connections.talos("10.0.0.1"):
-            resource_id = self.world.create(self.step.id)
+            resource_id = self.cloud.create(self.step.id)
             kill_inside(self.step.id)
         return {"id": resource_id}
 
 
-@operation("fake.flaky")
-class Flaky(_Fake):
+@register_operation("fake.flaky")
+class FlakyOperation(_FakeOperation):
     """Raises a retryable error once in its precondition check and twice in `perform`."""
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
-        marker = self.world.path / "asked"
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        marker = self.cloud.path / "asked"
         if not marker.exists():
             marker.touch()
             raise StepFailed("the answer was lost", "retry")
         return ()
 
-    def perform(self, context: Context) -> Result:
-        tries = self.world.path / "tries"
+    def perform(self, context: OperationContext) -> Result:
+        tries = self.cloud.path / "tries"
         count = int(tries.read_text()) + 1 if tries.exists() else 1
         tries.write_text(str(count))
         if count < 3:
             raise StepFailed(f"throttled ({count})", "retry")
-        return {"id": self.world.create(self.step.id)}
+        return {"id": self.cloud.create(self.step.id)}
 
 
-@operation("fake.claims")
-class Claims(_Fake):
+@register_operation("fake.claims")
+class VerifyingOperation(_FakeOperation):
     """A verification that passes if the file ``holds`` exists."""
 
-    def perform(self, context: Context) -> Result:
-        holds = (self.world.path / "holds").exists()
+    def perform(self, context: OperationContext) -> Result:
+        holds = (self.cloud.path / "holds").exists()
         return {"holds": holds, "said": "all claims hold" if holds else "a claim does not hold"}
 
 
-@operation("fake.slow")
-class Slow(_Fake):
+@register_operation("fake.slow")
+class BlockingOperation(_FakeOperation):
     """Blocks until the file ``gate`` exists."""
 
-    def perform(self, context: Context) -> Result:
-        gate = self.world.path / "gate"
+    def perform(self, context: OperationContext) -> Result:
+        gate = self.cloud.path / "gate"
         context.wait_until(
             lambda: Found() if gate.exists() else Absent("the gate is shut"), 600.0, "the gate"
         )
-        return {"id": self.world.create(self.step.id)}
+        return {"id": self.cloud.create(self.step.id)}
 
 
-def kubeconfig(authority: pki.CertificateAndKey) -> Secret[str]:
+def make_kubeconfig(authority: pki.CertificateAndKey) -> Secret[str]:
     """Return an admin kubeconfig like those that Talos issues."""
     admin = pki.issue(
         authority,
@@ -283,7 +283,7 @@ def kubeconfig(authority: pki.CertificateAndKey) -> Secret[str]:
 
 def kill_inside(step: str) -> None:
     """Crash, if requested, after the server has committed but before its reply is read."""
-    boundary("inside-effect", step)
+    crash_at_boundary("inside-effect", step)
 
 
 def lose_power(folder: Path) -> None:
@@ -295,18 +295,18 @@ def lose_power(folder: Path) -> None:
         os.close(descriptor)
 
 
-def mark_of(marks: Path, boundary: str, step: str) -> Path:
+def get_crash_marker(marks: Path, boundary: str, step: str) -> Path:
     """Return the file that records a crash at this boundary and step."""
     return marks / f"{boundary} {step.replace('/', ' ')}"
 
 
-def boundary(name: str, step: str) -> None:
+def crash_at_boundary(name: str, step: str) -> None:
     """Kill or stop this process, once, if the environment names this boundary."""
     crash_point = os.environ.get("MESHLAB_TEST_KILL")
     marker = os.environ.get("MESHLAB_TEST_KILL_MARK")
     if marker and name in os.environ.get("MESHLAB_TEST_KILL_EACH", "").split():  # once for each step
         crash_point = f"{name}:{step}"
-        marker = str(mark_of(Path(marker), name, step))
+        marker = str(get_crash_marker(Path(marker), name, step))
     if crash_point == f"{name}:{step}" and marker and not Path(marker).exists():
         Path(marker).touch()
         if disk := os.environ.get("MESHLAB_TEST_POWER"):
@@ -314,7 +314,7 @@ def boundary(name: str, step: str) -> None:
         os.kill(os.getpid(), int(os.environ.get("MESHLAB_TEST_SIGNAL", "9")))
 
 
-def step(world: Path, name: str, kind: str, *needs: str, **more: object) -> Step:
+def make_step(world: Path, name: str, kind: str, *needs: str, **overrides: object) -> Step:
     defaults: dict[str, object] = {
         "id": name,
         "system": "aws",
@@ -327,10 +327,10 @@ def step(world: Path, name: str, kind: str, *needs: str, **more: object) -> Step
         "duration": Distribution.constant(1.0),
         "irreversible": kind in ("once", "blind-once"),
     }
-    return Step(**{**defaults, **more})  # type: ignore[arg-type]
+    return Step(**{**defaults, **overrides})  # type: ignore[arg-type]
 
 
-def plan_of(*steps: Step, **more: object) -> Plan:
+def make_plan(*steps: Step, **overrides: object) -> Plan:
     defaults: dict[str, object] = {
         "name": "a test",
         "purpose": "bring-up",
@@ -339,19 +339,19 @@ def plan_of(*steps: Step, **more: object) -> Plan:
         "mode": "direct",
         "steps": steps,
     }
-    return Plan(**{**defaults, **more})  # type: ignore[arg-type]
+    return Plan(**{**defaults, **overrides})  # type: ignore[arg-type]
 
 
-def small_plan(world: Path) -> Plan:
+def make_small_plan(world: Path) -> Plan:
     """Return a four-step plan whose middle steps run in parallel."""
-    return plan_of(
-        step(world, "vpc", "named", effects=(Effect("us-east-1", after=State.UP),)),
-        step(world, "gateway", "lagging", "vpc"),
-        step(world, "instance", "token", "vpc"),
-        step(world, "bootstrap", "once", "gateway", "instance"),
+    return make_plan(
+        make_step(world, "vpc", "named", effects=(Effect("us-east-1", after=State.UP),)),
+        make_step(world, "gateway", "lagging", "vpc"),
+        make_step(world, "instance", "token", "vpc"),
+        make_step(world, "bootstrap", "once", "gateway", "instance"),
     )
 
 
-def quick_target(directory: Path) -> Target:
+def make_fast_target(directory: Path) -> Target:
     patience = Patience(poll=0.05, read_lag=1.5 * LAG_S, retries=60.0)
     return Target.for_loopback(directory, patience=patience, aws_endpoint="http://127.0.0.1:1")

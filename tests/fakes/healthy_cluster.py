@@ -18,10 +18,10 @@ import pytest
 from meshlab.live.aws import compute
 from meshlab.live.aws.names import PrivateZone
 from meshlab.live.aws.objects import (
-    Address,
+    ElasticIp,
     Gateway,
     GroupRule,
-    Key,
+    KmsKey,
     LaunchTemplate,
     RouteTable,
     SecurityGroup,
@@ -37,21 +37,21 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.calls import AwsOperation
 from meshlab.provision.systems.aws.instances import LaunchTemplate as LaunchTemplateStep
-from meshlab.provision.systems.aws.preflight import Preflight
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.aws.preflight import AwsPreflight
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found
-from meshlab.provision.systems.vault.keeping import POLICY, ROLE
+from meshlab.provision.systems.vault.keeping import POLICY, ROLE_PATH
 
 RUNNING = SimpleNamespace(state="Running", health=SimpleNamespace(healthy=True))
 
 
 @cache
-def authority() -> pki.CertificateAndKey:
-    return pki.new_authority("ed25519")
+def get_shared_ca() -> pki.CertificateAndKey:
+    return pki.create_ca("ed25519")
 
 
 @dataclass
-class Broken:
+class ClusterFaults:
     """The components that are broken.
 
     Parameters
@@ -78,12 +78,12 @@ class HealthyCluster:
 
     plan: Plan
     topology: Topology
-    broken: Broken = field(default_factory=Broken)
+    broken: ClusterFaults = field(default_factory=ClusterFaults)
     talosconfig: Any = None
 
     def __post_init__(self) -> None:
         masters = [machine.address for machine in self.topology.control_plane]
-        self.talosconfig = SimpleNamespace(certificate=authority().certificate, endpoints=masters)
+        self.talosconfig = SimpleNamespace(certificate=get_shared_ca().certificate, endpoints=masters)
         self.by_address = {machine.address: machine.name for machine in self.topology.machines}
         self.masters = [machine.name for machine in self.topology.control_plane]
         self.pods = {f"vault-{n}": name for n, name in enumerate(self.masters)}
@@ -94,7 +94,7 @@ class HealthyCluster:
 
     # -- machines
 
-    def away(self, machine: str) -> bool:
+    def is_unreachable(self, machine: str) -> bool:
         """Return whether the machine cannot be reached with the cluster's credentials."""
         return machine in self.broken.dark or bool(
             {f"aws/{machine}", f"talos/{machine}-config"} & self.broken.gone
@@ -106,9 +106,9 @@ class HealthyCluster:
     ) -> Iterator[Any]:
         name = self.by_address[address]
         wiped = f"talos/{name}-config" in self.broken.gone and name not in self.broken.dark
-        if maintenance != wiped or (not maintenance and self.away(name)):
+        if maintenance != wiped or (not maintenance and self.is_unreachable(name)):
             raise TalosError("UNAVAILABLE", "no answer within 4 s", address, "Version", silent=True)
-        yield _Machine(self, name)
+        yield _FakeTalosClient(self, name)
 
     # -- AWS
 
@@ -146,12 +146,12 @@ class HealthyCluster:
 
     @property
     def kubernetes(self) -> Any:
-        if all(map(self.away, self.masters)):
+        if all(map(self.is_unreachable, self.masters)):
             raise KubernetesError("no API server answers")
         return self
 
     def ready(self, address: str) -> bool:
-        return not self.away(self.by_address[address])
+        return not self.is_unreachable(self.by_address[address])
 
     def read(self, manifest: Mapping[str, Any]) -> Mapping[str, Any] | None:
         for step in self.plan:
@@ -161,11 +161,17 @@ class HealthyCluster:
 
     def list(self, api: str, kind: str, namespace: str | None = None) -> list[Any]:
         if kind == "Node":
-            return [_node(m.name, not self.away(m.name)) for m in self.topology.machines]
+            return [_make_node(m.name, not self.is_unreachable(m.name)) for m in self.topology.machines]
         if namespace == "vault":
-            return [_pod(pod, machine, not self.away(machine)) for pod, machine in self.pods.items()]
+            return [
+                _make_pod(pod, machine, not self.is_unreachable(machine))
+                for pod, machine in self.pods.items()
+            ]
         chains = {w.name: w.machines[0] for w in self.topology.workloads if w.role != "vault"}
-        return [_pod(f"{name}-0", machine, not self.away(machine)) for name, machine in chains.items()]
+        return [
+            _make_pod(f"{name}-0", machine, not self.is_unreachable(machine))
+            for name, machine in chains.items()
+        ]
 
     def pages(self, path: str, selectors: Any = None) -> Iterator[Any]:
         *_, namespace, resource = path.split("/")
@@ -176,13 +182,13 @@ class HealthyCluster:
 
     @contextmanager
     def vault(self, pod: str, token: Any = None) -> Iterator[Any]:
-        if self.away(self.pods[pod]):
+        if self.is_unreachable(self.pods[pod]):
             raise VaultError("unreachable", "no answer", pod)
-        yield _Vault(self, pod)
+        yield _FakeVaultClient(self, pod)
 
 
 @dataclass
-class _Machine:
+class _FakeTalosClient:
     cluster: HealthyCluster
     name: str
 
@@ -224,24 +230,30 @@ class _Machine:
                 if disk.system or kind is not resources.SYSTEM_DISK
             ]
         others = [m.name for m in cluster.topology.machines if m.name != self.name]
-        return [SimpleNamespace(data={"state": "up"}, spec=None) for other in others if not self._lost(other)]
+        return [
+            SimpleNamespace(data={"state": "up"}, spec=None)
+            for other in others
+            if not self._is_peer_down(other)
+        ]
 
-    def _lost(self, other: str) -> bool:
-        return self.cluster.away(other) or bool(
+    def _is_peer_down(self, other: str) -> bool:
+        return self.cluster.is_unreachable(other) or bool(
             {(self.name, other), (other, self.name)} & self.cluster.broken.cut
         )
 
 
 @dataclass
-class _Vault:
+class _FakeVaultClient:
     cluster: HealthyCluster
     pod: str
 
-    def _serves(self, pod: str) -> bool:
-        return pod not in self.cluster.broken.sealed and not self.cluster.away(self.cluster.pods[pod])
+    def _is_serving(self, pod: str) -> bool:
+        return pod not in self.cluster.broken.sealed and not self.cluster.is_unreachable(
+            self.cluster.pods[pod]
+        )
 
     def health(self) -> Health:
-        serving = [pod for pod in self.cluster.pods if self._serves(pod)]
+        serving = [pod for pod in self.cluster.pods if self._is_serving(pod)]
         leads = len(serving) > len(self.cluster.pods) // 2 and serving[0] == self.pod
         return Health(200, True, self.pod in self.cluster.broken.sealed, not leads)
 
@@ -249,19 +261,19 @@ class _Vault:
         return Seal("shamir", self.pod in self.cluster.broken.sealed, migrating=False)
 
     def autopilot(self) -> Autopilot:
-        healthy = all(map(self._serves, self.cluster.pods))
+        healthy = all(map(self._is_serving, self.cluster.pods))
         return Autopilot(healthy, int(healthy), self.pod, tuple(self.cluster.pods), ())
 
     def read(self, path: str) -> dict[str, Any]:
         if path.startswith("sys/policy/"):
             chains = self.cluster.plan["vault/policy"].settings["policy"]
             return {"rules": chains if path.endswith("chains") else POLICY}
-        if path == ROLE:
-            return {"certificate": authority().certificate}
+        if path == ROLE_PATH:
+            return {"certificate": get_shared_ca().certificate}
         return {"min_quorum": len(self.cluster.pods), "cleanup_dead_servers": False}
 
     def find(self, path: str) -> dict[str, Any]:
-        return {} if path == ROLE and "vault/may-save" in self.cluster.broken.gone else self.read(path)
+        return {} if path == ROLE_PATH and "vault/may-save" in self.cluster.broken.gone else self.read(path)
 
     def policies(self) -> tuple[str, ...]:
         return ("snapshots", *(() if "vault/policy" in self.cluster.broken.gone else ("chains",)))
@@ -276,33 +288,33 @@ class _Vault:
         return () if "vault/audit" in self.cluster.broken.gone else ("file/", "stdout/")
 
 
-def _node(name: str, ready: bool) -> dict[str, Any]:
+def _make_node(name: str, ready: bool) -> dict[str, Any]:
     status = "True" if ready else "Unknown"
     return {"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": status}]}}
 
 
-def _pod(name: str, machine: str, ready: bool) -> dict[str, Any]:
+def _make_pod(name: str, machine: str, ready: bool) -> dict[str, Any]:
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(ready)}]}
     return {"metadata": {"name": name}, "spec": {"nodeName": machine}, "status": status}
 
 
-def on_aws(cluster: HealthyCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def patch_aws(cluster: HealthyCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the AWS steps find the fake cluster's resources without an account."""
 
-    def find(operation: AwsOperation, context: Context) -> Any:
+    def find(operation: AwsOperation, context: OperationContext) -> Any:
         step = operation.step
-        return None if step.id in cluster.broken.gone else _object(step)
+        return None if step.id in cluster.broken.gone else _make_aws_resource(step)
 
     def instance(aws: object, step: str) -> Any:
         return SimpleNamespace(id=step, state="running", private_ip="", public_ip="", zone="")
 
     monkeypatch.setattr(AwsOperation, "find", find)
-    monkeypatch.setattr(Preflight, "look", lambda *_: Found({"image": "ami"}))
-    monkeypatch.setattr(compute, "instance", instance)
-    monkeypatch.setattr(LaunchTemplateStep, "differences", lambda *_: ())
+    monkeypatch.setattr(AwsPreflight, "check", lambda *_: Found({"image": "ami"}))
+    monkeypatch.setattr(compute, "get_instance", instance)
+    monkeypatch.setattr(LaunchTemplateStep, "find_differences", lambda *_: ())
 
 
-def _object(step: Step) -> Any:
+def _make_aws_resource(step: Step) -> Any:
     settings = step.settings
     if step.operation == "aws.vpc":
         return Vpc("vpc", settings["cidr"], "available")
@@ -323,9 +335,9 @@ def _object(step: Step) -> Any:
     if step.operation == "aws.launch-template":
         return LaunchTemplate("template", "template", 1)
     if step.operation == "aws.disk-key":
-        return Key("key", "arn", "Enabled", (settings["alias"],))
+        return KmsKey("key", "arn", "Enabled", (settings["alias"],))
     if step.operation == "aws.address":
-        return Address(step.id, "198.51.100.1", "association", f"aws/{settings['machine']}")
+        return ElasticIp(step.id, "198.51.100.1", "association", f"aws/{settings['machine']}")
     if step.operation == "aws.endpoint":
         return PrivateZone("zone", settings["name"], "")
     address = settings["address"]

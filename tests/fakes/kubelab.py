@@ -17,69 +17,76 @@ from fakes import pki
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient
 from meshlab.emulate.kubernetes.client.leader import ElectionTimes
-from meshlab.emulate.kubernetes.controllers.managers import Controllers, ManagerTimes
+from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers, ManagerTimes
 from meshlab.emulate.kubernetes.controllers.nodelifecycle import NodeTimes
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTimes, NodeFacts
 from meshlab.emulate.kubernetes.node.serving import KubeletTls
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer, dial_loopback
-from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair
+from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
-from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, ManagerProcesses, beside
-from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess, available
+from meshlab.emulate.kubernetes.upstream.managers import (
+    MANAGER,
+    SCHEDULER,
+    ManagerProcesses,
+    find_manager_binaries,
+)
+from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess, find_api_server_binary
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.pods.commands import Ran
+from meshlab.emulate.pods.commands import ExecResult
 from meshlab.emulate.processes.binaries import find
-from meshlab.emulate.processes.output import Wish
+from meshlab.emulate.processes.output import ContainerLogOptions
 from meshlab.emulate.processes.processes import ProcessTable
-from support.addresses import dialled, network
-from support.clock import PATIENCE_S
+from support.addresses import network, to_loopback_prefix
+from support.clock import WAIT_TIMEOUT_S
 
 T = TypeVar("T")
-ETCD_HOST = f"{dialled(network(3))}.0.1"
+ETCD_HOST = f"{to_loopback_prefix(network(3))}.0.1"
 
 
 @dataclass(frozen=True)
-class Pace:
+class LabTimings:
     managers: ManagerTimes
     balancer: BalancerTimes
     kubelets: KubeletTimes
 
 
-PATIENT = Pace(
+LONG_TIMEOUTS = LabTimings(
     ManagerTimes(
-        election=ElectionTimes(lease_s=2 * PATIENCE_S, renew_deadline_s=PATIENCE_S),
-        nodes=NodeTimes(monitor_s=1.0, grace_s=PATIENCE_S, eviction_per_s=10.0),
+        election=ElectionTimes(lease_s=2 * WAIT_TIMEOUT_S, renew_deadline_s=WAIT_TIMEOUT_S),
+        nodes=NodeTimes(monitor_s=1.0, grace_s=WAIT_TIMEOUT_S, eviction_per_s=10.0),
         orphan_after_s=0.5,
     ),
-    BalancerTimes(check_timeout_s=PATIENCE_S, silence_s=PATIENCE_S, dial_timeout_s=PATIENCE_S),
-    KubeletTimes(lease_s=PATIENCE_S, look_s=0.1),
+    BalancerTimes(
+        check_timeout_s=WAIT_TIMEOUT_S, idle_timeout_s=WAIT_TIMEOUT_S, dial_timeout_s=WAIT_TIMEOUT_S
+    ),
+    KubeletTimes(lease_s=WAIT_TIMEOUT_S, poll_interval_s=0.1),
 )
 """No lease expires during a test. A busy machine cannot keep up with renewing short leases."""
-QUICK = Pace(
+SHORT_TIMEOUTS = LabTimings(
     ManagerTimes(
         election=ElectionTimes(lease_s=6.0, renew_deadline_s=4.5, retry_s=0.3),
         nodes=NodeTimes(monitor_s=0.2, grace_s=6.0, eviction_per_s=10.0),
         orphan_after_s=0.5,
     ),
-    BalancerTimes(check_interval_s=0.5, check_timeout_s=3.0, silence_s=4.0, dial_timeout_s=3.0),
-    KubeletTimes(lease_s=6.0, renew_s=0.5, status_s=0.5, look_s=0.1),
+    BalancerTimes(check_interval_s=0.5, check_timeout_s=3.0, idle_timeout_s=4.0, dial_timeout_s=3.0),
+    KubeletTimes(lease_s=6.0, renew_s=0.5, status_s=0.5, poll_interval_s=0.1),
 )
 """For tests in which a node or leader must time out."""
 
 
 @dataclass
-class FakeState:
+class FakePodState:
     phase: str = "Running"
     ready: bool = True
     restarts: int = 0
     message: str = ""
     started_at: float | None = 0.0
     names: tuple[str, ...] = ()
-    ended_before: int | None = None
+    previous_exit_code: int | None = None
 
     @property
-    def containers(self) -> Mapping[str, FakeState]:
+    def containers(self) -> Mapping[str, FakePodState]:
         """Each container shares the pod's state."""
         return dict.fromkeys(self.names, self)
 
@@ -96,7 +103,7 @@ class FakeState:
 class FakeRuntime:
     """A pod runtime without processes. Started pods are Running until a test changes their state."""
 
-    states: dict[str, FakeState] = field(default_factory=dict)
+    states: dict[str, FakePodState] = field(default_factory=dict)
     seen: dict[str, tuple[Mapping[str, Path], Mapping[str, Mapping[str, bytes]]]] = field(
         default_factory=dict
     )
@@ -113,7 +120,7 @@ class FakeRuntime:
     ) -> None:
         key = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         names = tuple(container["name"] for container in pod["spec"]["containers"])
-        self.states[key] = FakeState(started_at=time.time(), names=names)
+        self.states[key] = FakePodState(started_at=time.time(), names=names)
         self.seen[key] = (volumes, config)
         self.lines.setdefault(key, []).append(f"hello from {key} on {machine}\n".encode())
 
@@ -124,30 +131,32 @@ class FakeRuntime:
     def renew(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
         self.seen[pod_key] = (self.seen[pod_key][0], config)
 
-    def run(self, pod_key: str, container: str, command: Sequence[str]) -> Ran:
+    def run(self, pod_key: str, container: str, command: Sequence[str]) -> ExecResult:
         """Echo the command. `false` fails with exit code 3."""
         if command[0] == "false":
-            return Ran(3, errors=b"no\n")
-        return Ran(output=f"{container}: {' '.join(command)}".encode())
+            return ExecResult(3, errors=b"no\n")
+        return ExecResult(output=f"{container}: {' '.join(command)}".encode())
 
-    def state(self, pod_key: str) -> FakeState:
+    def state(self, pod_key: str) -> FakePodState:
         return self.states[pod_key]
 
-    async def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncIterator[bytes]:
+    async def logs(
+        self, pod_key: str, container: str | None, options: ContainerLogOptions
+    ) -> AsyncIterator[bytes]:
         lines = self.lines[pod_key]
-        for line in lines if wish.tail is None else lines[-wish.tail :]:
+        for line in lines if options.tail is None else lines[-options.tail :]:
             yield line
 
     def address(self, pod_key: str) -> str:
         return self.address_of(pod_key)
 
 
-def node_facts(name: str, zone: str, address: str) -> NodeFacts:
+def make_node_facts(name: str, zone: str, address: str) -> NodeFacts:
     labels = {"topology.kubernetes.io/zone": zone, "topology.kubernetes.io/region": "lab"}
     return NodeFacts(name, address, labels, provider_id=f"lab:///{zone}/{name}")
 
 
-class Lab:
+class KubeLab:
     """A test cluster whose emulated components share one event loop in a background thread."""
 
     def __init__(
@@ -155,11 +164,11 @@ class Lab:
         folder: Path,
         nodes: tuple[str, ...] = ("n1", "n2", "n3"),
         servers: int = 1,
-        pace: Pace = PATIENT,
+        pace: LabTimings = LONG_TIMEOUTS,
     ) -> None:
         self._pace = pace
         self.folder = folder
-        self.authority = pki.authority()
+        self.authority = pki.get_shared_ca()
         self.runtime = FakeRuntime()
         self.kubelets: dict[str, Kubelet] = {}
         self.servers: list[ApiServer] = []
@@ -169,10 +178,10 @@ class Lab:
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._etcd: subprocess.Popen[bytes] | None = None
         self._etcd_clients: list[EtcdClient] = []
-        self._managers: list[Controllers] = []
+        self._managers: list[EmulatedManagers] = []
         self._ports: dict[str, int] = {}
 
-    def run(self, work: Coroutine[Any, Any, T], timeout_s: float = PATIENCE_S) -> T:
+    def run(self, work: Coroutine[Any, Any, T], timeout_s: float = WAIT_TIMEOUT_S) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(timeout_s)
 
     # --- etcd
@@ -211,7 +220,7 @@ class Lab:
 
     # --- lifecycle
 
-    def __enter__(self) -> Lab:
+    def __enter__(self) -> KubeLab:
         self.folder.mkdir(parents=True, exist_ok=True)
         self._thread.start()
         self.start_etcd()
@@ -267,9 +276,9 @@ class Lab:
     async def add_server(self, **options: Any) -> ApiServer:
         client = EtcdClient(self.etcd_url, timeout_s=60.0)
         self._etcd_clients.append(client)
-        server = ApiServer(EtcdStorage(client), self.authority.serving(), dial=self.dial, **options)
+        server = ApiServer(EtcdStorage(client), self.authority.issue_serving_tls(), dial=self.dial, **options)
         await server.start()
-        await server.wait_ready(PATIENCE_S)
+        await server.wait_ready(WAIT_TIMEOUT_S)
         self.servers.append(server)
         return server
 
@@ -280,8 +289,8 @@ class Lab:
         context = self.authority.client_context(user, groups)
         return KubeClient(self.urls(), context, agent=user.rpartition(":")[2], times=self._pace.balancer)
 
-    async def add_manager(self, name: str) -> Controllers:
-        managers = Controllers(
+    async def add_manager(self, name: str) -> EmulatedManagers:
+        managers = EmulatedManagers(
             self.client("system:kube-controller-manager"),
             self.client("system:kube-scheduler"),
             name,
@@ -299,7 +308,7 @@ class Lab:
     async def add_kubelet(self, name: str, zone: str, address: str) -> Kubelet:
         pair = self.authority.issue(f"system:node:{name}", ("system:nodes",))
         kubelet = Kubelet(
-            node_facts(name, zone, address),
+            make_node_facts(name, zone, address),
             self.client(f"system:node:{name}", "system:nodes"),
             self.runtime,
             lambda path: self.folder / name / path.lstrip("/"),
@@ -321,9 +330,9 @@ class Lab:
             self.run(self._stop())
         finally:
             self.kill_etcd()
-            wait_for(lambda: connections(self._loop) == 0, "all connections to be closed")
+            wait_for(lambda: count_connections(self._loop) == 0, "all connections to be closed")
             self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join(PATIENCE_S)
+            self._thread.join(WAIT_TIMEOUT_S)
             self._loop.close()
 
     # --- kubectl
@@ -335,7 +344,7 @@ class Lab:
         return {"HOME": str(self.folder), "PATH": "/usr/bin:/bin"}
 
     def try_kubectl(
-        self, *arguments: str, stdin: str = "", timeout_s: float = PATIENCE_S
+        self, *arguments: str, stdin: str = "", timeout_s: float = WAIT_TIMEOUT_S
     ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             self.argv(*arguments),
@@ -347,7 +356,7 @@ class Lab:
             check=False,
         )
 
-    def kubectl(self, *arguments: str, stdin: str = "", timeout_s: float = PATIENCE_S) -> str:
+    def kubectl(self, *arguments: str, stdin: str = "", timeout_s: float = WAIT_TIMEOUT_S) -> str:
         result = self.try_kubectl(*arguments, stdin=stdin, timeout_s=timeout_s)
         assert result.returncode == 0, f"kubectl {' '.join(arguments)}: {result.stdout}{result.stderr}"
         return result.stdout
@@ -358,35 +367,35 @@ class Lab:
     def wait_nodes(self) -> None:
         wait_for(
             lambda: (
-                all(ready(n) for n in self.get("nodes")["items"])
+                all(is_ready(n) for n in self.get("nodes")["items"])
                 and len(self.get("nodes")["items"]) == len(self._nodes)
             ),
             "all nodes to be ready",
         )
 
 
-class RealLab(Lab):
+class RealKubeLab(KubeLab):
     """A lab with the real API server, controller manager and scheduler. Pod logs are unavailable."""
 
     async def add_server(self, **options: Any) -> Any:
         self._processes = ProcessTable(self.folder / "state")
         etcd = EtcdAccess(self.etcd_url)
-        tls = self.authority.serving()
-        server = ApiServerProcess(etcd, tls, self._pod("kube-apiserver"))
+        tls = self.authority.issue_serving_tls()
+        server = ApiServerProcess(etcd, tls, self._make_static_pod("kube-apiserver"))
         await server.start()
         self.servers.append(server)  # type: ignore[arg-type]
-        await server.wait_ready(PATIENCE_S)
+        await server.wait_ready(WAIT_TIMEOUT_S)
         return server
 
     async def add_manager(self, name: str) -> Any:
         issued = [self.authority.issue(f"system:{program}") for program in (MANAGER, SCHEDULER)]
-        pairs = [Pair(pair.certificate, pair.key) for pair in issued]
+        pairs = [ClientKeyPair(pair.certificate, pair.key) for pair in issued]
         managers = ManagerProcesses(
-            beside(available()),
-            self._pod,
+            find_manager_binaries(find_api_server_binary()),
+            self._make_static_pod,
             self.servers[0],  # type: ignore[arg-type]
-            ControlPlaneTls(self.authority.serving(), self.authority.certificate, *pairs),
-            Pair(self.authority.certificate, self.authority.key),
+            ControlPlaneTls(self.authority.issue_serving_tls(), self.authority.certificate, *pairs),
+            ClientKeyPair(self.authority.certificate, self.authority.key),
             pod_network="10.244.0.0/16",
             service_network="10.96.0.0/12",
         )
@@ -394,25 +403,28 @@ class RealLab(Lab):
         await managers.start()
         return managers
 
-    def _pod(self, program: str) -> StaticPod:
+    def _make_static_pod(self, program: str) -> StaticPod:
         return StaticPod(self._processes, program, self.folder / program)
 
 
-def connections(loop: asyncio.AbstractEventLoop) -> int:
+def count_connections(loop: asyncio.AbstractEventLoop) -> int:
     """Count a loop's registered sockets, excluding its wake-up socket."""
     selector: Any = loop._selector  # type: ignore[attr-defined]
     return len(selector.get_map()) - 1
 
 
-def ready(item: Mapping[str, Any]) -> bool:
+def is_ready(item: Mapping[str, Any]) -> bool:
     conditions = item.get("status", {}).get("conditions") or ()
     return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
 
 
 def wait_for(
-    holds: Callable[[], object], what: str, deadline_s: float = PATIENCE_S, every_s: float = 0.1
+    condition: Callable[[], object],
+    description: str,
+    deadline_s: float = WAIT_TIMEOUT_S,
+    every_s: float = 0.1,
 ) -> None:
     end = time.monotonic() + deadline_s
-    while not holds():
-        assert time.monotonic() < end, f"waited {deadline_s:g} s in vain for {what}"
+    while not condition():
+        assert time.monotonic() < end, f"waited {deadline_s:g} s in vain for {description}"
         time.sleep(every_s)

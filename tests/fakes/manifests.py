@@ -15,7 +15,7 @@ STORAGE_CLASS = {
 }
 
 
-def volume(node: str, name: str | None = None) -> dict[str, Any]:
+def make_volume(node: str, name: str | None = None) -> dict[str, Any]:
     term = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
     return {
         "apiVersion": "v1",
@@ -32,7 +32,7 @@ def volume(node: str, name: str | None = None) -> dict[str, Any]:
     }
 
 
-def vault(namespace: str, replicas: int = 3, **spec: Any) -> list[dict[str, Any]]:
+def make_vault(namespace: str, replicas: int = 3, **spec: Any) -> list[dict[str, Any]]:
     labels = {"app": "vault"}
     anti = [{"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}]
     pod = {
@@ -85,10 +85,10 @@ def vault(namespace: str, replicas: int = 3, **spec: Any) -> list[dict[str, Any]
     ]
 
 
-def text(*items: dict[str, Any]) -> str:
+def render_list(*items: dict[str, Any]) -> str:
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": list(items)})
 
 
-def config_map(name: str, namespace: str = "default", **data: str) -> dict[str, Any]:
+def make_config_map(name: str, namespace: str = "default", **data: str) -> dict[str, Any]:
     metadata = {"name": name, "namespace": namespace}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}

@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 USER = "puller"
 
 
-class Registry(ThreadingHTTPServer):
+class FakeRegistry(ThreadingHTTPServer):
     """`responses` holds (status, headers, body) by path; `requests` records (path, Authorization). GET only."""
 
     def __init__(self, password: str | None) -> None:
@@ -62,7 +62,7 @@ class Registry(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
-    server: Registry
+    server: FakeRegistry
 
     def do_GET(self) -> None:
         status, headers, body = self.server.respond(self.path, self.headers.get("Authorization", ""))
@@ -77,9 +77,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def serving(password: str | None = None) -> Iterator[Registry]:
+def serve_registry(password: str | None = None) -> Iterator[FakeRegistry]:
     """Run a registry. With a password, only `USER` gets a token."""
-    with Registry(password) as registry:
+    with FakeRegistry(password) as registry:
         threading.Thread(target=registry.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield registry
@@ -87,7 +87,7 @@ def serving(password: str | None = None) -> Iterator[Registry]:
             registry.shutdown()
 
 
-def auth_file(directory: Path, host: str, password: str) -> str:
+def write_auth_file(directory: Path, host: str, password: str) -> str:
     """Write a Docker ``config.json`` as ``docker login`` does, and return its path."""
     path = directory / "registry-auth.json"
     path.write_text(

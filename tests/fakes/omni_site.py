@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from fakes.talos_site import Cluster, call, cluster, shared_bundle, until
-from meshlab.emulate.omni.clusters.nodes import NotDone
+from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until
+from meshlab.emulate.omni.clusters.nodes import NodeOperationError
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.omni.service import Omni
 from meshlab.live import private_file
@@ -47,12 +47,12 @@ patches:
 """
 
 
-def patiently(still: Callable[[], list[str]]) -> None:
+def wait_for_cleanup(list_remaining: Callable[[], list[str]]) -> None:
     """Wait until Omni has no resources left to remove."""
-    clock.until(lambda: not still(), "Omni to clean up")
+    clock.until(lambda: not list_remaining(), "Omni to clean up")
 
 
-def in_a_class(topology: Topology) -> Topology:
+def with_machine_class(topology: Topology) -> Topology:
     """Return the topology with its workers in a machine class."""
     return topology.with_component(replace(topology["workers"], technology="machine-class"))
 
@@ -60,10 +60,10 @@ def in_a_class(topology: Topology) -> Topology:
 class FakeNodes:
     """A fake Kubernetes node API that records Omni's cordon and drain calls in order."""
 
-    def __init__(self, site: Cluster) -> None:
+    def __init__(self, site: TalosTestSite) -> None:
         self._site = site
-        self.asked: list[tuple[str, str]] = []
-        self.held: set[str] = set()
+        self.calls: list[tuple[str, str]] = []
+        self.undrainable: set[str] = set()
         """Nodes whose drain is blocked by a PodDisruptionBudget."""
 
     async def versions(self) -> dict[str, str]:
@@ -79,18 +79,18 @@ class FakeNodes:
         }
 
     async def cordon(self, node: str, on: bool = True) -> None:
-        self.asked.append(("cordon" if on else "uncordon", node))
+        self.calls.append(("cordon" if on else "uncordon", node))
 
     async def drain(self, node: str, seconds: float) -> None:
-        self.asked.append(("drain", node))
-        if node in self.held:
-            raise NotDone(f'failed to drain node "{node}"')
+        self.calls.append(("drain", node))
+        if node in self.undrainable:
+            raise NodeOperationError(f'failed to drain node "{node}"')
 
 
-class Joined:
+class OmniSite:
     """An Omni, its client, and two registered machines: a control-plane node and a worker."""
 
-    def __init__(self, site: Cluster, omni: Omni, account: ServiceAccount) -> None:
+    def __init__(self, site: TalosTestSite, omni: Omni, account: ServiceAccount) -> None:
         self.site = site
         self.omni = omni
         self.account = account
@@ -101,7 +101,7 @@ class Joined:
         self.nodes = FakeNodes(site)
         omni.nodes = lambda proxy, cluster: self.nodes  # type: ignore[assignment, return-value]
 
-    def led_to(self, target: Target) -> Target:
+    def configure_target(self, target: Target) -> Target:
         """Point a target at this Omni and write the service account key to its directory."""
         target.directory.mkdir(exist_ok=True)
         private_file.write(target.directory / KEY_FILE, self.account.environment_value().reveal())
@@ -114,7 +114,10 @@ class Joined:
     async def bring_up(self) -> None:
         """Sync the template and wait until Omni reports the cluster ready."""
         await call(
-            clusters.sync, self.client, await call(clusters.changes, self.client, self.template), patiently
+            clusters.sync,
+            self.client,
+            await call(clusters.diff_template, self.client, self.template),
+            wait_for_cleanup,
         )
         await until(lambda: self.master.ready and self.worker.ready, "both are ready")
         await until(lambda: self._status().ready, "Omni says so")
@@ -124,18 +127,21 @@ class Joined:
 
 
 @asynccontextmanager
-async def joined(folder: Path, subnet: int) -> AsyncIterator[Joined]:
+async def start_omni_site(folder: Path, subnet: int) -> AsyncIterator[OmniSite]:
     """Start an Omni and register both machines, without creating a cluster."""
     account = ServiceAccount.generate("meshlab")
-    async with cluster(folder, shared_bundle(), subnet) as site:
+    async with start_talos_site(folder, shared_bundle(), subnet) as site:
         site.site.join = join
         omni = Omni(site.site, [account])
         await omni.start()
-        omni_site = Joined(site, omni, account)
+        omni_site = OmniSite(site, omni, account)
         try:
             for machine in (omni_site.master, omni_site.worker):
                 await machine.power_on()
-            await until(lambda: omni_site.master.joined and omni_site.worker.joined, "both have joined")
+            await until(
+                lambda: omni_site.master.siderolink_address and omni_site.worker.siderolink_address,
+                "both have joined",
+            )
             await until(lambda: omni_site.worker.stage == "maintenance", "the worker waits")
             statuses = partial(omni.store.specs, types.MACHINE_STATUS)
             await until(

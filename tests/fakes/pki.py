@@ -18,12 +18,12 @@ from meshlab.live.key_pair import load_pair
 
 
 @dataclass(frozen=True)
-class Pair:
+class PemPair:
     certificate: bytes
     key: bytes
 
 
-def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def _encode_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
@@ -31,21 +31,21 @@ def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     )
 
 
-class Authority:
+class InMemoryCA:
     def __init__(self, key_usage: bool = True) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test-ca")])
-        self.key = _pem(self._key)
-        self.service_account_key = _pem(ec.generate_private_key(ec.SECP256R1()))
-        builder = self._builder(self._name, self._key, True, [])
+        self.key = _encode_pem(self._key)
+        self.service_account_key = _encode_pem(ec.generate_private_key(ec.SECP256R1()))
+        builder = self._make_builder(self._name, self._key, True, [])
         if key_usage:
             signs_certificates = x509.KeyUsage(True, False, False, False, False, True, False, False, False)
             builder = builder.add_extension(signs_certificates, critical=True)
         certificate = builder.sign(self._key, hashes.SHA256())
         self.certificate = certificate.public_bytes(serialization.Encoding.PEM)
 
-    def _builder(
-        self, name: x509.Name, key: ec.EllipticCurvePrivateKey, authority: bool, hosts: list[str]
+    def _make_builder(
+        self, name: x509.Name, key: ec.EllipticCurvePrivateKey, is_ca: bool, hosts: list[str]
     ) -> x509.CertificateBuilder:
         now = datetime.datetime.now(datetime.UTC)
         builder = (
@@ -56,7 +56,7 @@ class Authority:
             .serial_number(x509.random_serial_number())
             .not_valid_before(now - datetime.timedelta(hours=1))
             .not_valid_after(now + datetime.timedelta(days=1))
-            .add_extension(x509.BasicConstraints(ca=authority, path_length=None), critical=True)
+            .add_extension(x509.BasicConstraints(ca=is_ca, path_length=None), critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
             .add_extension(
                 x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False
@@ -70,14 +70,14 @@ class Authority:
                 names.append(x509.DNSName(host))
         return builder.add_extension(x509.SubjectAlternativeName(names), critical=False) if names else builder
 
-    def issue(self, user: str, groups: tuple[str, ...] = (), hosts: tuple[str, ...] = ()) -> Pair:
+    def issue(self, user: str, groups: tuple[str, ...] = (), hosts: tuple[str, ...] = ()) -> PemPair:
         key = ec.generate_private_key(ec.SECP256R1())
         attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, g) for g in groups]
         name = x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, user)])
-        certificate = self._builder(name, key, False, list(hosts)).sign(self._key, hashes.SHA256())
-        return Pair(certificate.public_bytes(serialization.Encoding.PEM), _pem(key))
+        certificate = self._make_builder(name, key, False, list(hosts)).sign(self._key, hashes.SHA256())
+        return PemPair(certificate.public_bytes(serialization.Encoding.PEM), _encode_pem(key))
 
-    def serving(self, *hosts: str) -> ServingTls:
+    def issue_serving_tls(self, *hosts: str) -> ServingTls:
         pair = self.issue("kube-apiserver", hosts=("localhost", "127.0.0.1", *hosts))
         kubelet = self.issue("apiserver-kubelet-client", ("system:masters",))
         return ServingTls(
@@ -99,5 +99,5 @@ class Authority:
 
 
 @cache
-def authority() -> Authority:
-    return Authority()
+def get_shared_ca() -> InMemoryCA:
+    return InMemoryCA()

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from fakes.fake_world import quick_target
+from fakes.fake_world import make_fast_target
 from fakes.omni_site import FakeNodes
-from fakes.talos_site import Cluster, cluster, shared_bundle
+from fakes.talos_site import TalosTestSite, shared_bundle, start_talos_site
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.omni.service import Omni
 from meshlab.emulate.talos.hardware import DiskSpec
@@ -28,13 +28,13 @@ from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.executor import Executor
-from meshlab.provision.state.approval import approve, consume, phrase
+from meshlab.provision.state.approval import approve, consume, format_approval_phrase
 from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.session import open_context
 from support.clock import until
 
 SUBNET = 83
@@ -58,14 +58,16 @@ machines:
 """
 
 
-class Racks:
+class BareMetalSite:
     """The site. `mode` is ``direct``, ``omni``, or ``class`` for Omni with the worker in a machine class."""
 
     def __init__(
         self, folder: Path, mode: str, loop: asyncio.AbstractEventLoop, stack: AsyncExitStack
     ) -> None:
         self._loop = loop
-        self.site: Cluster = self.wait(stack.enter_async_context(cluster(folder, shared_bundle(), SUBNET)))
+        self.site: TalosTestSite = self.wait(
+            stack.enter_async_context(start_talos_site(folder, shared_bundle(), SUBNET))
+        )
         self.site.site.join = join
         stack.enter_context(
             patch.object(SecretsBundle, "generate", return_value=shared_bundle())
@@ -77,7 +79,7 @@ class Racks:
         stack.push_async_callback(self.omni.stop)
         self.client = stack.enter_context(OmniClient(self.omni.url, self.account))
         self.mode = "direct" if mode == "direct" else "omni"
-        target = quick_target(folder / "state")
+        target = make_fast_target(folder / "state")
         patience = replace(target.patience, poll=0.2)
         self.target = replace(target, omni_endpoint=self.omni.url, mode=self.mode, patience=patience)
         self.target.directory.mkdir(exist_ok=True)
@@ -100,11 +102,11 @@ class Racks:
 
     def plan(self, *goals: str) -> Plan:
         """Return the bring-up, reduced to some steps and their dependencies if any are named."""
-        plan = plan_bringup(self.topology, self.target, fresh=True, looked=False)
+        plan = plan_bringup(self.topology, self.target, fresh=True, compare_live=False)
         required_ids = {*goals}.union(*map(plan.ancestors, goals))
         return replace(plan, steps=tuple(step for step in plan if step.id in required_ids)) if goals else plan
 
-    def installation(self) -> Plan:
+    def plan_installation(self) -> Plan:
         """Return the steps up to the one that starts the worker's installation."""
         return self.plan("omni/cluster" if self.mode == "omni" else "talos/worker-1-config")
 
@@ -115,10 +117,10 @@ class Racks:
         """
         arguments: tuple[str, ...] = ()
         if self.mode == "omni":
-            with opened(self.target, "lab") as context:
+            with open_context(self.target, "lab") as context:
                 if JOIN_TOKEN not in context.strongbox:
-                    operation_for(self.plan()["omni/join-token"]).perform(context)
-                token = context.strongbox.need(JOIN_TOKEN).reveal_text()
+                    create_operation(self.plan()["omni/join-token"]).perform(context)
+                token = context.strongbox.require(JOIN_TOKEN).reveal_text()
             arguments = (f"siderolink.api={self.omni.url}?jointoken={token}",)
         machine = self.site.machine(
             name, HOSTS[name], disks=disks or (DATA, SYSTEM), kernel_arguments=arguments, **hardware
@@ -126,38 +128,41 @@ class Racks:
         if typed:
             self.omni.machines.schematics[machine.hardware.uuid] = ()
         self.wait(machine.power_on())
-        until(lambda: machine.stage == "maintenance" and (machine.joined or not arguments), f"{name} to boot")
+        until(
+            lambda: machine.stage == "maintenance" and (machine.siderolink_address or not arguments),
+            f"{name} to boot",
+        )
         return machine
 
     def run(self, plan: Plan, wipe: str = "", **options: Any) -> Outcome:
         """Approve a plan, naming a disk to wipe if one is given, and run or resume it in this process."""
-        with opened(self.target, "lab") as context:
+        with open_context(self.target, "lab") as context:
             journal = context.journal
-            typed = phrase(plan) + (f" wipe {wipe}" if wipe else "")
+            typed = format_approval_phrase(plan) + (f" wipe {wipe}" if wipe else "")
             consume(approve(plan, typed, journal), plan, journal, plan.run)
             if journal.run(plan.run) is None:
                 for other in journal.runs():
                     if other.outcome not in (Outcome.DONE, Outcome.SUPERSEDED):
                         journal.supersede(other.run, "another plan was approved")
-                directory = Workspace.of(self.target, "lab").run(plan.run)
+                directory = Workspace.ensure(self.target, "lab").run(plan.run)
                 directory.path.mkdir(parents=True)
                 plan.save(directory.plan)
                 journal.begin(plan.run, plan.hash, plan.purpose, journal.next_serial())
-            with Lease(Workspace.of(self.target, "lab")) as fenced:
+            with Lease(Workspace.ensure(self.target, "lab")) as fenced:
                 outcome = Executor(plan, context, fenced, **options).run()
             self.text = journal.run(plan.run).text
         return outcome
 
 
 @contextmanager
-def racks(folder: Path, mode: str = "omni") -> Iterator[Racks]:
+def start_bare_metal_site(folder: Path, mode: str = "omni") -> Iterator[BareMetalSite]:
     """Run the site in a thread, with its machines powered off."""
     loop = asyncio.new_event_loop()
     stack = AsyncExitStack()
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     try:
-        yield Racks(folder, mode, loop, stack)
+        yield BareMetalSite(folder, mode, loop, stack)
     finally:
         for work in (stack.aclose(), loop.shutdown_default_executor()):
             asyncio.run_coroutine_threadsafe(work, loop).result()

@@ -11,7 +11,7 @@ with pytest.MonkeyPatch.context() as patch:
     servers = import_module("kube_scheduler.servers")
 
 
-def shop():
+def make_shop_objects():
     """Return six Nodes, and the Deployments coredns, web and web-2 with their pods."""
     return [
         *running.nodes(6),

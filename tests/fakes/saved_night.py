@@ -22,7 +22,7 @@ c1aa0e7f3b52d804, started, cp-1, https://10.8.0.1:2380, https://10.8.0.1:2379, f
 }
 
 
-def saved(folder: Path) -> Path:
+def write_evidence(folder: Path) -> Path:
     """Create the folder and write the sample files to it."""
     folder.mkdir(parents=True)
     for name, text in FILES.items():

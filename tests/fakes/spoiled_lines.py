@@ -23,7 +23,7 @@ JUNK: st.SearchStrategy[Any] = (
 
 
 @st.composite
-def spoiled(draw: st.DrawFn, lines: Sequence[str]) -> str:
+def corrupted_lines(draw: st.DrawFn, lines: Sequence[str]) -> str:
     """Draw a line with a span replaced by random text, possibly truncated."""
     line = draw(st.sampled_from(lines))
     start = draw(st.integers(0, len(line)))
@@ -32,7 +32,7 @@ def spoiled(draw: st.DrawFn, lines: Sequence[str]) -> str:
 
 
 @st.composite
-def misfitting(draw: st.DrawFn, items: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def mistyped_objects(draw: st.DrawFn, items: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     """Draw an object with one value, at any depth, replaced by a value of arbitrary type."""
     item = copy.deepcopy(dict(draw(st.sampled_from(items))))
     container: Any = item

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from meshlab.emulate.network.api_faults import OF_SOME, Trouble, Weather
+from meshlab.emulate.network.api_faults import CONDITIONAL_FAULT_PROBABILITIES, ApiFault, ApiFaultInjector
 
 
-class Storm(Weather):
+class ScriptedFaultInjector(ApiFaultInjector):
     """Injects ``trouble`` into the next applicable call, and the faults in ``always`` into every one."""
 
-    trouble: Trouble | None = None
-    always: frozenset[Trouble] = frozenset()
-    fair = False
+    trouble: ApiFault | None = None
+    always: frozenset[ApiFault] = frozenset()
+    disabled = False
 
-    def strikes(self, system: str) -> Trouble | None:
-        if self.trouble in OF_SOME:
+    def draw_fault(self, system: str) -> ApiFault | None:
+        if self.trouble in CONDITIONAL_FAULT_PROBABILITIES:
             return None
         trouble, self.trouble = self.trouble, None
         return trouble
 
-    def befalls(self, system: str, trouble: Trouble) -> bool:
-        if trouble is self.trouble:
+    def should_inject(self, system: str, fault: ApiFault) -> bool:
+        if fault is self.trouble:
             self.trouble = None
             return True
-        return trouble in self.always
+        return fault in self.always

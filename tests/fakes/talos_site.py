@@ -16,7 +16,7 @@ from meshlab.emulate.etcd.member import EtcdMember
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
-from meshlab.emulate.pods.pods import Pods
+from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.environment import NoHooks, Site
@@ -26,19 +26,19 @@ from meshlab.emulate.talos.machine import Machine
 from meshlab.emulate.timings import KubeSpanTimings, Timings
 from meshlab.live.secret import Secret
 from meshlab.live.talos.client import TalosClient
-from meshlab.live.talos.config_schema.minors import MINORS, Number
-from meshlab.live.talos.machine_config import machine_config
+from meshlab.live.talos.config_schema.minors import MINORS, MinorVersion
+from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.resources import MEMBER
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 from meshlab.live.talos.talosconfig import Talosconfig
 from support.addresses import network
-from support.clock import PATIENCE_S
-from support.needs import skip, vendor
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import find_program, skip
 
-OF_EVERY_MINOR = "v1.35.4"
+COMMON_KUBERNETES_VERSION = "v1.35.4"
 """A Kubernetes version that runs on every supported Talos release."""
-QUICK = Timings(
+FAST_TIMINGS = Timings(
     boot_s=0.05,
     install_s=0.05,
     shutdown_s=0.1,
@@ -61,10 +61,12 @@ def shared_bundle() -> SecretsBundle:
     return SecretsBundle.generate()
 
 
-def minor_of_talosctl() -> Number:
+def require_talosctl_minor() -> MinorVersion:
     """Return talosctl's major and minor version. Skip the test if meshlab does not support it."""
-    command = [str(vendor("talosctl")), "version", "--client", "--short"]
-    output = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+    command = [str(find_program("talosctl")), "version", "--client", "--short"]
+    output = subprocess.run(
+        command, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=True
+    ).stdout
     match = re.search(r"v(\d+)\.(\d+)\.", output)
     assert match is not None, output
     number = int(match[1]), int(match[2])
@@ -85,7 +87,7 @@ class EtcdHooks(NoHooks):
     async def start_etcd(self, machine: Machine, bootstrap: bool) -> None:
         assert machine.etcd is not None
         self.calls.append(("bootstrap etcd" if bootstrap else "start etcd", machine.name))
-        tls = machine_pki.etcd_tls(machine, machine.directory / "etcd-tls")
+        tls = machine_pki.write_etcd_tls(machine, machine.directory / "etcd-tls")
         member = EtcdMember(
             machine.name,
             machine.hardware.address,
@@ -111,7 +113,7 @@ class EtcdHooks(NoHooks):
             if wipe:
                 member.wipe()
 
-    def etcd_ended(self, machine: Machine) -> bool:
+    def has_etcd_exited(self, machine: Machine) -> bool:
         member = self.members.get(machine.name)
         return member is not None and not member.running
 
@@ -120,10 +122,10 @@ class EtcdHooks(NoHooks):
         if member is not None:
             await member.kill()
 
-    def service_log(self, machine: Machine, service: str) -> Path | None:
+    def get_service_log_path(self, machine: Machine, service: str) -> Path | None:
         return machine.directory / "etcd.log" if service == "etcd" else None
 
-    def etcd(self, machine: Machine) -> EtcdClient | None:
+    def get_etcd_client(self, machine: Machine) -> EtcdClient | None:
         return self.clients.get(machine.name)
 
     async def start_control_plane(self, machine: Machine) -> None:
@@ -138,7 +140,7 @@ class EtcdHooks(NoHooks):
         await self.processes.close()
 
 
-class Cluster:
+class TalosTestSite:
     """Creates emulated machines, their configurations and their API clients."""
 
     def __init__(
@@ -146,7 +148,7 @@ class Cluster:
         directory: Path,
         bundle: SecretsBundle,
         subnet: int,
-        timings: Timings = QUICK,
+        timings: Timings = FAST_TIMINGS,
         network: str = network(1),
     ) -> None:
         self.directory = directory
@@ -181,7 +183,9 @@ class Cluster:
         return Machine(spec, self.site, self.directory / name, user_data=user_data)
 
     def config(self, name: str, role: Any = "controlplane", **settings: Any) -> Secret[str]:
-        return machine_config(self.bundle, self.settings, NodeSettings(role, hostname=name, **settings))
+        return generate_machine_config(
+            self.bundle, self.settings, NodeSettings(role, hostname=name, **settings)
+        )
 
     def client(self, host: int, config: Talosconfig | None = None, **options: Any) -> TalosClient:
         """Return an admin client, or one with the credentials in ``config``."""
@@ -214,10 +218,10 @@ class Cluster:
         config = self.config("worker-1", "worker", **settings)
         machine = self.machine("worker-1", 21, user_data=config, installed=True)
         await machine.power_on()
-        await machine.wait_for("running", PATIENCE_S)
+        await machine.wait_for("running", WAIT_TIMEOUT_S)
         return machine
 
-    async def two_clusters(self) -> list[Machine]:
+    async def bootstrap_split_brain(self) -> list[Machine]:
         """Bootstrap etcd on two partitioned nodes of the same cluster, then reconnect them."""
         names = ("master-1", "master-2")
         self.cuts |= {names, names[::-1]}
@@ -226,7 +230,7 @@ class Cluster:
             await until(lambda m=machine: (s := m.services.get("apid")) and s.state == "Running", "apid")
             await until(lambda m=machine: m.services.get("etcd"), "etcd")
             await call(self.client(host).bootstrap)
-            await machine.wait_for("running", PATIENCE_S)
+            await machine.wait_for("running", WAIT_TIMEOUT_S)
         self.cuts.clear()
         await until(lambda: all(len(m.store.specs(MEMBER)) == 2 for m in masters), "they know each other")
         return masters
@@ -240,10 +244,14 @@ class Cluster:
 
 
 @contextlib.asynccontextmanager
-async def cluster(
-    directory: Path, bundle: SecretsBundle, subnet: int, timings: Timings = QUICK, network: str = network(1)
-) -> AsyncIterator[Cluster]:
-    site = Cluster(directory, bundle, subnet, timings, network)
+async def start_talos_site(
+    directory: Path,
+    bundle: SecretsBundle,
+    subnet: int,
+    timings: Timings = FAST_TIMINGS,
+    network: str = network(1),
+) -> AsyncIterator[TalosTestSite]:
+    site = TalosTestSite(directory, bundle, subnet, timings, network)
     try:
         yield site
     finally:
@@ -251,11 +259,11 @@ async def cluster(
 
 
 @contextlib.asynccontextmanager
-async def with_kubernetes(site: Cluster, addresses: Mapping[str, str]) -> AsyncIterator[ClusterHooks]:
+async def with_kubernetes(site: TalosTestSite, addresses: Mapping[str, str]) -> AsyncIterator[ClusterHooks]:
     """Make the site's machines run etcd, API servers, kubelets and pods, as in the full emulator."""
     fabric = Fabric(addresses)
     processes = ProcessTable(site.directory / "processes", fabric)
-    pods = Pods(fabric, processes, site.directory / "pods", addresses)
+    pods = LocalPodRuntime(fabric, processes, site.directory / "pods", addresses)
     hooks = ClusterHooks(fabric, processes, pods)
     hooks.site = site.site
     site.site.hooks = hooks
@@ -270,15 +278,15 @@ async def with_kubernetes(site: Cluster, addresses: Mapping[str, str]) -> AsyncI
         await fabric.close()
 
 
-async def until(holds: Callable[[], Any], what: str, deadline_s: float = PATIENCE_S) -> Any:
+async def until(condition: Callable[[], Any], description: str, deadline_s: float = WAIT_TIMEOUT_S) -> Any:
     """Poll until `condition` returns a truthy value, and return it. Fail on timeout."""
     try:
         async with asyncio.timeout(deadline_s):
-            while not (result := holds()):  # noqa: ASYNC110 - there is no event to await
+            while not (result := condition()):  # noqa: ASYNC110 - there is no event to await
                 await asyncio.sleep(0.02)
             return result
     except TimeoutError:
-        raise AssertionError(f"not within {deadline_s:g} s: {what}") from None
+        raise AssertionError(f"not within {deadline_s:g} s: {description}") from None
 
 
 async def call(function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
@@ -286,7 +294,7 @@ async def call(function: Callable[..., Any], *arguments: Any, **keywords: Any) -
     return await asyncio.to_thread(function, *arguments, **keywords)
 
 
-async def following(stream: Iterator[Any]) -> Any:
+async def read_next(stream: Iterator[Any]) -> Any:
     """Return a blocking stream's next item. Fail at its end, since StopIteration in a future would hang."""
     item = await call(next, stream, None)
     assert item is not None, "the stream ended"

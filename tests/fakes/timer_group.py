@@ -11,12 +11,12 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft.messages import NOBODY, Kind, Message
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.state import Role
+from meshlab.simulate.raft.messages import NOBODY, MessageType, RaftMessage
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.state import RaftRole
 from meshlab.simulate.raft.timed import quiet
-from meshlab.simulate.raft.timed.environment import World
-from meshlab.simulate.raft.timed.host import Host
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
+from meshlab.simulate.raft.timed.host import RaftHost
 from meshlab.simulate.raft.timed.timed import TimedGroup
 
 if TYPE_CHECKING:
@@ -44,11 +44,11 @@ class TimerGroup(TimedGroup):
     """
 
     writes_first = True
-    timer_runs_on = True
+    timer_survives_term = True
 
     def __init__(
         self,
-        world: World,
+        environment: RaftEnvironment,
         *,
         heartbeat: float,
         election: float,
@@ -66,157 +66,174 @@ class TimerGroup(TimedGroup):
         self.startup = startup
         self.reconnect = reconnect
         self.commit_interval = commit_interval
-        settings = Settings(
+        settings = RaftSettings(
             prevote=prevote, answers_stale=True, refuses_while_led=True, step_down_on_removal=True
         )
         super().__init__(
-            world, settings, _NO_TICK, rng, leader=leader, phases=dict.fromkeys(world.members, 0.0)
+            environment,
+            settings,
+            _NO_TICK,
+            rng,
+            leader=leader,
+            phases=dict.fromkeys(environment.members, 0.0),
         )
-        self.story.alone = "its lease ran out"
+        self.recorder.step_down_reason = "its lease ran out"
 
     # --- timers
 
-    def _draw(self) -> int:
+    def _draw_timeout(self) -> int:
         return _NEVER
 
-    def count(self, host: Host, now: float) -> None:
+    def advance_clock(self, host: RaftHost, now: float) -> None:
         """Do nothing, because this model has no ticks."""
 
-    def _scaled(self, host: Host, timeout: float) -> float:
+    def _scale_timeout(self, host: RaftHost, timeout: float) -> float:
         return timeout * (self.startup if host.fresh else 1.0)
 
-    def _restart(self, host: Host, now: float) -> None:
+    def _restart(self, host: RaftHost, now: float) -> None:
         host.fresh, host.contact = True, -math.inf
         host.seeking.clear()
         super()._restart(host, now)
 
-    def found(self, host: Host) -> None:
+    def on_leader_found(self, host: RaftHost) -> None:
         host.fresh = False
 
-    def arm(self, host: Host, now: float) -> None:
+    def arm(self, host: RaftHost, now: float) -> None:
         """Start the follower or candidate timer, unless it is already running."""
         role = host.member.role
-        if host.calm is not None or not host.acts or role is Role.LEADER:
+        if host.steady_leader is not None or not host.is_active or role is RaftRole.LEADER:
             self.disarm(host)
-        elif host.due < 0:
+        elif host.due_tick < 0:
             factor = 1 + float(self.rng.random())
-            if role is Role.FOLLOWER:
-                self._follow_until(host, now + self._scaled(host, self.heartbeat) * factor)
+            if role is RaftRole.FOLLOWER:
+                self._set_follower_timer(host, now + self._scale_timeout(host, self.heartbeat) * factor)
             else:
-                self._ring(host, now + self._scaled(host, self.election) * factor, self._round)
+                self._set_timer(
+                    host, now + self._scale_timeout(host, self.election) * factor, self._start_round
+                )
 
-    def _follow_until(self, host: Host, due: float) -> None:
+    def _set_follower_timer(self, host: RaftHost, due: float) -> None:
         host.timer_end = due
-        self._ring(host, due, self._look)
+        self._set_timer(host, due, self._check_contact)
 
-    def _ring(self, host: Host, due: float, action: Callable[[Host, float], None]) -> None:
+    def _set_timer(self, host: RaftHost, due: float, action: Callable[[RaftHost, float], None]) -> None:
         host.alarm += 1
-        host.due = 0
+        host.due_tick = 0
         serial = host.alarm
 
         def fire(now: float) -> None:
             if host.alarm == serial:
-                host.due = -1
-                if host.acts:
+                host.due_tick = -1
+                if host.is_active:
                     action(host, now)
 
-        self.agenda.add(due, fire)
+        self.queue.add(due, fire)
 
-    def lost(self, host: Host, now: float) -> None:
+    def on_leader_lost(self, host: RaftHost, now: float) -> None:
         """Draw the remainder of the timer that was already running when the leader was lost."""
-        leader, host.calm = host.calm, None
+        leader, host.steady_leader = host.steady_leader, None
         member = host.member
-        if leader is None or not host.up or member.role is not Role.FOLLOWER or member.lead != leader.ident:
+        if (
+            leader is None
+            or not host.up
+            or member.role is not RaftRole.FOLLOWER
+            or member.lead != leader.member_id
+        ):
             self.arm(host, now)
             return
         gap = float(self.commit_interval.sample(self.rng)) if self.commit_interval else 0.0
         host.contact = now - float(self.rng.random()) * gap
         due = host.timer_end
         if due <= now:  # residual life of a stationary U(T, 2T) renewal process
-            period = self._scaled(host, self.heartbeat) * math.sqrt(1 + 3 * float(self.rng.random()))
+            period = self._scale_timeout(host, self.heartbeat) * math.sqrt(1 + 3 * float(self.rng.random()))
             due = now + period * float(self.rng.random())
-        self._follow_until(host, due)
+        self._set_follower_timer(host, due)
 
-    def _look(self, host: Host, now: float) -> None:
+    def _check_contact(self, host: RaftHost, now: float) -> None:
         """On timer expiry, campaign if the last leader contact is older than the heartbeat timeout."""
-        if now - host.contact < self._scaled(host, self.heartbeat):
+        if now - host.contact < self._scale_timeout(host, self.heartbeat):
             self.arm(host, now)
             return
         if host.member.promotable:
-            self.story.say(now, host, "heartbeat-timeout", f"{host.name} noticed that it has no leader")
-            self._round(host, now)
+            self.recorder.record(now, host, "heartbeat-timeout", f"{host.name} noticed that it has no leader")
+            self._start_round(host, now)
         else:
-            self.step(host, Message(Kind.FORGET_LEADER, sender=host.ident), now)
+            self.step(host, RaftMessage(MessageType.FORGET_LEADER, sender=host.member_id), now)
 
-    def _round(self, host: Host, now: float) -> None:
+    def _start_round(self, host: RaftHost, now: float) -> None:
         """Start a pre-vote or election. The next round follows after an election timeout."""
         member = host.member
         if not member.promotable:
             return
-        if not self.has_a_chance(host):
+        if not self.is_worth_campaigning(host):
             member.become_pre_candidate()
-            host.node.resume()
-            host.asleep = self.stirred = True
+            host.node.sync_state()
+            host.asleep = self.dirty = True
             return
-        before = self.story.seen(host)
-        if before[0] is Role.CANDIDATE:
-            self.story.no_majority(host, now)
-        member.step(Message(Kind.HUP, sender=host.ident))
-        if before[0] is member.role is Role.PRE_CANDIDATE:
-            self.story.asks(host, now)
-        self._after(host, before, now)
+        before = self.recorder.capture(host)
+        if before[0] is RaftRole.CANDIDATE:
+            self.recorder.record_split_vote(host, now)
+        member.step(RaftMessage(MessageType.HUP, sender=host.member_id))
+        if before[0] is member.role is RaftRole.PRE_CANDIDATE:
+            self.recorder.record_pre_vote(host, now)
+        self._finish_step(host, before, now)
 
-    def may_grant(self, host: Host) -> bool:
+    def may_grant(self, host: RaftHost) -> bool:
         return host.member.lead == NOBODY
 
-    def _wake(self, host: Host, now: float) -> None:
+    def _wake(self, host: RaftHost, now: float) -> None:
         host.asleep = False
-        wait = self._scaled(host, self.election) * float(self.rng.random())
-        self._ring(host, now + wait, self._round)
+        wait = self._scale_timeout(host, self.election) * float(self.rng.random())
+        self._set_timer(host, now + wait, self._start_round)
 
     # --- leading
 
-    def watch(self, leader: Host, now: float) -> None:
+    def update_leader(self, leader: RaftHost, now: float) -> None:
         """Retry the reachable followers that are behind, and start the lease countdown if quorum is lost."""
-        lacked_quorum = leader.missing
-        quiet.note_answers(self, leader, now)
-        if leader.missing and not lacked_quorum:
-            self._let_lease_run(leader, now)
+        lacked_quorum = leader.lacks_quorum
+        quiet.update_responders(self, leader, now)
+        if leader.lacks_quorum and not lacked_quorum:
+            self._start_lease_countdown(leader, now)
         for host in self.hosts.values():
-            if host is leader or host.ident in leader.seeking or quiet.settled(leader, host):
+            if host is leader or host.member_id in leader.seeking or quiet.is_in_sync(leader, host):
                 continue
-            if leader.acts and host.acts and self.reaches(leader, host) and self.reaches(host, leader):
-                leader.seeking.add(host.ident)
+            if (
+                leader.is_active
+                and host.is_active
+                and self.reaches(leader, host)
+                and self.reaches(host, leader)
+            ):
+                leader.seeking.add(host.member_id)
                 wait = float(self.reconnect.sample(self.rng)) if self.reconnect else self.heartbeat / 10
-                self.agenda.add(now + wait, self._attempt(leader, host))
+                self.queue.add(now + wait, self._make_reconnect_action(leader, host))
 
-    def _attempt(self, leader: Host, host: Host) -> Callable[[float], None]:
-        incarnation = leader.life
+    def _make_reconnect_action(self, leader: RaftHost, host: RaftHost) -> Callable[[float], None]:
+        incarnation = leader.incarnation
 
         def attempt(now: float) -> None:
-            if leader.life != incarnation:
+            if leader.incarnation != incarnation:
                 return
-            leader.seeking.discard(host.ident)
-            if leader.leads and leader.acts and not quiet.settled(leader, host):
-                self.send(leader, quiet.heartbeat(leader, host), now)
+            leader.seeking.discard(host.member_id)
+            if leader.is_leader and leader.is_active and not quiet.is_in_sync(leader, host):
+                self.send(leader, quiet.build_heartbeat(leader, host), now)
 
         return attempt
 
-    def _let_lease_run(self, leader: Host, now: float) -> None:
+    def _start_lease_countdown(self, leader: RaftHost, now: float) -> None:
         leader.lease += 1
         lease_id = leader.lease
-        incarnation = leader.life
+        incarnation = leader.incarnation
         term = leader.term
 
         def on_expiry(time: float) -> None:
-            valid = leader.life == incarnation and leader.lease == lease_id and leader.missing
-            if not valid or not leader.leads or leader.term != term:
+            valid = leader.incarnation == incarnation and leader.lease == lease_id and leader.lacks_quorum
+            if not valid or not leader.is_leader or leader.term != term:
                 return
             if leader.frozen:
                 leader.backlog.append(on_expiry)
                 return
-            before = self.story.seen(leader)
+            before = self.recorder.capture(leader)
             leader.member.become_follower(term, NOBODY)
-            self._after(leader, before, time)
+            self._finish_step(leader, before, time)
 
-        self.agenda.add(now + self.lease, on_expiry)
+        self.queue.add(now + self.lease, on_expiry)

@@ -12,7 +12,7 @@ import pytest
 from botocore.config import Config
 from kubernetes import client
 
-from meshlab.live.aws.credentials import Credentials
+from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.model import Machine, Topology
 
 
@@ -28,7 +28,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "state"
 
 
-def aws_session(folder: Path, endpoint: str, keys: Credentials) -> tuple[Any, list[str]]:
+def make_aws_session(folder: Path, endpoint: str, keys: AwsCredentials) -> tuple[Any, list[str]]:
     """Return a session whose profile names the endpoint, and the operations that its event hook sees."""
     (folder / "aws-config").write_text(f"[default]\nendpoint_url = {endpoint}\n")
     core = botocore.session.Session()
@@ -49,17 +49,17 @@ def aws_session(folder: Path, endpoint: str, keys: Credentials) -> tuple[Any, li
     return session, calls
 
 
-def node_name(machine: Machine) -> str:
+def format_node_name(machine: Machine) -> str:
     return f"ip-{machine.address.replace('.', '-')}.ec2.internal"
 
 
-def node(machine: Machine, topology: Topology, ready: str = "True") -> dict[str, Any]:
+def make_node(machine: Machine, topology: Topology, ready: str = "True") -> dict[str, Any]:
     labels = {"node-role.kubernetes.io/control-plane": ""} if machine.role == "control-plane" else {}
     versions = topology.versions
     return {
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": {"name": node_name(machine), "labels": labels},
+        "metadata": {"name": format_node_name(machine), "labels": labels},
         "status": {
             "addresses": [{"type": "InternalIP", "address": machine.address}],
             "conditions": [{"type": "Ready", "status": ready}],
@@ -68,16 +68,16 @@ def node(machine: Machine, topology: Topology, ready: str = "True") -> dict[str,
     }
 
 
-def vault_pod(number: int, machine: Machine, **labels: str) -> dict[str, Any]:
+def make_vault_pod(number: int, machine: Machine, **labels: str) -> dict[str, Any]:
     return {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": f"secrets-{number}", "labels": {"app.kubernetes.io/name": "vault", **labels}},
-        "spec": {"nodeName": node_name(machine), "containers": [{"name": "vault", "image": "vault"}]},
+        "spec": {"nodeName": format_node_name(machine), "containers": [{"name": "vault", "image": "vault"}]},
     }
 
 
-def api_client(url: str, **settings: Any) -> Any:
+def make_api_client(url: str, **settings: Any) -> Any:
     configuration = client.Configuration(host=url)
     for name, value in {"proxy": None, "no_proxy": None, **settings}.items():
         setattr(configuration, name, value)

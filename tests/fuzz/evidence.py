@@ -22,21 +22,21 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-from spoiling import spoiled
+from spoiling import mutate
 
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Pieces
-from meshlab.incident.pipeline import gather
+from meshlab.incident.parse.records import FileParser
+from meshlab.incident.pipeline import analyse_files
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 
 TESTS = Path(__file__).parents[1]
-FILE = 100_000
-LONGER = 1_000
+FILE_SIZE_BYTES = 100_000
+MAX_GROWTH_BYTES = 1_000
 """Limit on a mutated sample's growth, so that a token repeated 5,000 times cannot dominate the byte count."""
 
 
-def _texts() -> Iterator[str]:
+def _extract_samples() -> Iterator[str]:
     """Yield the string literals and module-level constants of the parser tests."""
     sys.path += [str(TESTS / folder) for folder in ("", "incident")]
     for folder in ("parse/parsers",):
@@ -61,35 +61,35 @@ def _texts() -> Iterator[str]:
 
 
 @cache
-def sound() -> dict[str, list[str]]:
+def collect_valid_samples() -> dict[str, list[str]]:
     """Return the samples that each parser recognizes."""
     samples: dict[str, list[str]] = defaultdict(list)
-    for text in dict.fromkeys(text for text in _texts() if len(text) > 20):
-        pieces = Pieces(READERS).read(io.BytesIO(text.encode(errors="replace")))
+    for text in dict.fromkeys(text for text in _extract_samples() if len(text) > 20):
+        pieces = FileParser(READERS).read(io.BytesIO(text.encode(errors="replace")))
         for reader in sorted({piece.reader for piece in pieces}):
             samples[reader].append(text)
     return samples
 
 
-def file_of(reader: str, case: int, size: int = FILE) -> bytes:
+def generate_file(reader: str, case: int, size: int = FILE_SIZE_BYTES) -> bytes:
     """Return a file of one parser's samples. A third stay unmutated, so that detection rules still fire."""
     rng = random.Random(f"{reader}/{case}")
     data = bytearray()
     while len(data) < size:
-        text = rng.choice(sound()[reader])
-        sample = spoiled(text, "json" if text[0] == "{" else "text", rng) if rng.random() < 2 / 3 else None
-        if sample is None or len(sample) > len(text) + LONGER or b"\0\0" in sample:
+        text = rng.choice(collect_valid_samples()[reader])
+        sample = mutate(text, "json" if text[0] == "{" else "text", rng) if rng.random() < 2 / 3 else None
+        if sample is None or len(sample) > len(text) + MAX_GROWTH_BYTES or b"\0\0" in sample:
             sample = text.encode(errors="replace")
         data += sample.replace(b"\0", b"") + b"\n"
     return bytes(data)
 
 
-def take(data: bytes) -> bool:
+def ingest(data: bytes) -> bool:
     """Build an incident from a file and return whether the file was accepted."""
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "master-1.log").write_bytes(data)
         try:
-            gather([Path(folder) / "master-1.log"], Path(folder) / "incident", topology=reference())
+            analyse_files([Path(folder) / "master-1.log"], Path(folder) / "incident", topology=reference())
         except InputError:
             return False
         return True
@@ -104,25 +104,23 @@ def main() -> int:
     parser.add_argument("--case", type=int)
     options = parser.parse_args()
     if options.case is not None:
-        print("read" if take(file_of(options.reader, options.case)) else "refused")
+        print("read" if ingest(generate_file(options.reader, options.case)) else "refused")
         return 0
     failed = 0
     for reader in [options.reader] if options.reader else [log_parser.name for log_parser in READERS]:
         read = case = 0
         slowest = 0.0
-        while read < options.bytes and case < 2 * options.bytes / FILE + 10:
-            data = file_of(reader, case)
+        while read < options.bytes and case < 2 * options.bytes / FILE_SIZE_BYTES + 10:
+            data = generate_file(reader, case)
             began = time.process_time()
             try:
-                read += len(data) * take(data)
+                read += len(data) * ingest(data)
             except Exception:
                 failed += 1
                 print(f"--- --reader {reader!r} --case {case}\n{traceback.format_exc(-3)}", file=sys.stderr)
             case = case + 1
             slowest = max(slowest, time.process_time() - began)
-        summary = (
-            f"{read:,} bytes of {len(sound()[reader])} texts in {case} files, the slowest in {slowest:.1f} s"
-        )
+        summary = f"{read:,} bytes of {len(collect_valid_samples()[reader])} texts in {case} files, the slowest in {slowest:.1f} s"
         print(f"{reader}: {summary}", flush=True)
     print(f"{failed} tracebacks; at most {resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024} MiB")
     return int(failed > 0)

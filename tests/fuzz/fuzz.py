@@ -12,30 +12,30 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from watched import HANG_S, KINDS, MEMORY, Case, Outcome, Watched
+from watched import CPU_TIMEOUT_S, KINDS, MEMORY_LIMIT_BYTES, FuzzCase, FuzzOutcome, FuzzWorker
 
 
 @dataclass
-class Tally:
+class FuzzTally:
     """The outcomes of one shard of cases."""
 
     counts: Counter[str] = field(default_factory=Counter)
     by_kind: Counter[tuple[str, str]] = field(default_factory=Counter)
-    failures: list[tuple[Case, Outcome]] = field(default_factory=list)
-    slowest: tuple[float, Case | None] = (0.0, None)
+    failures: list[tuple[FuzzCase, FuzzOutcome]] = field(default_factory=list)
+    slowest: tuple[float, FuzzCase | None] = (0.0, None)
     largest: int = 0
 
-    def add(self, case: Case, found: Outcome) -> None:
-        status = "memory" if found.memory > MEMORY else found.what
+    def add(self, case: FuzzCase, outcome: FuzzOutcome) -> None:
+        status = "memory" if outcome.memory_bytes > MEMORY_LIMIT_BYTES else outcome.status
         self.counts[status] += 1
         self.by_kind[case.kind, status] += 1
         if status not in ("answered", "refused"):
-            self.failures.append((case, found))
-            message = f"--- {status}: --kind {case.kind} --case {case.seed}\n{found.text}"
+            self.failures.append((case, outcome))
+            message = f"--- {status}: --kind {case.kind} --case {case.seed}\n{outcome.text}"
             print(message, file=sys.stderr, flush=True)
-        if found.seconds > self.slowest[0]:
-            self.slowest = (found.seconds, case)
-        self.largest = max(self.largest, found.memory)
+        if outcome.cpu_s > self.slowest[0]:
+            self.slowest = (outcome.cpu_s, case)
+        self.largest = max(self.largest, outcome.memory_bytes)
 
 
 def main() -> None:
@@ -47,13 +47,13 @@ def main() -> None:
     parser.add_argument("--case", type=int, help="this one case of --kind, with what was said of it")
     options = parser.parse_args()
     if options.case is not None:
-        with Watched() as worker:
-            print(worker.outcome(Case(options.kind, options.case)))
+        with FuzzWorker() as worker:
+            print(worker.run_case(FuzzCase(options.kind, options.case)))
         return
     began = time.monotonic()
     shards = [range(start, options.count, options.workers) for start in range(options.workers)]
     with ThreadPoolExecutor(options.workers) as pool:
-        tallies = list(pool.map(lambda shard: _share(shard, options.seed, options.kind), shards))
+        tallies = list(pool.map(lambda shard: _run_shard(shard, options.seed, options.kind), shards))
     totals = sum((t.counts for t in tallies), Counter[str]())
     seconds, slow = max((t.slowest for t in tallies), key=lambda pair: pair[0])
     for kind in KINDS:
@@ -65,24 +65,24 @@ def main() -> None:
     print(
         f"fuzz: {options.count} mutations, seed {options.seed}: "
         f"{totals['refused']} refused, {totals['answered']} answered, {totals['traceback']} tracebacks, "
-        f"{totals['hang']} hangs over {HANG_S:g} s, {totals['memory']} over 1 GiB; "
+        f"{totals['hang']} hangs over {CPU_TIMEOUT_S:g} s, {totals['memory']} over 1 GiB; "
         f"slowest {seconds:.1f} CPU s ({slow and slow.kind} {slow and slow.seed}), most memory "
         f"{max(t.largest for t in tallies) / 2**20:.0f} MiB; {time.monotonic() - began:.0f} s"
     )
     sys.exit(1 if any(t.failures for t in tallies) else 0)
 
 
-def _share(numbers: range, seed: int, kind: str | None) -> Tally:
-    tally = Tally()
-    with Watched() as worker:
-        for case in _cases(numbers, seed, kind):
-            tally.add(case, worker.outcome(case))
+def _run_shard(numbers: range, seed: int, kind: str | None) -> FuzzTally:
+    tally = FuzzTally()
+    with FuzzWorker() as worker:
+        for case in _generate_cases(numbers, seed, kind):
+            tally.add(case, worker.run_case(case))
     return tally
 
 
-def _cases(numbers: range, seed: int, kind: str | None) -> Iterator[Case]:
+def _generate_cases(numbers: range, seed: int, kind: str | None) -> Iterator[FuzzCase]:
     for number in numbers:
-        yield Case(kind or KINDS[number % len(KINDS)], seed * 1_000_000_007 + number)
+        yield FuzzCase(kind or KINDS[number % len(KINDS)], seed * 1_000_000_007 + number)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
-from sound_files import SOUND
+from sound_files import THIRD_PARTY_SEEDS
 
 TESTS = Path(__file__).parent.parent
 DATA = TESTS.parent / "data"
@@ -157,7 +157,7 @@ TARGET = json.dumps(
 
 
 @cache
-def incident() -> dict[str, str]:
+def build_incident_files() -> dict[str, str]:
     """Return the contents of a valid incident folder, by file name."""
     from meshlab.model.spec import data_file
 
@@ -232,7 +232,7 @@ def incident() -> dict[str, str]:
 
 
 @cache
-def documents() -> Mapping[str, tuple[str, ...]]:
+def load_seeds() -> Mapping[str, tuple[str, ...]]:
     """Return the valid documents of each format. For incidents, return the names of the files to mutate."""
     scenarios = tuple(
         path.read_text(encoding="utf-8") for path in sorted((DATA / "scenarios").glob("*.yaml"))
@@ -251,5 +251,5 @@ def documents() -> Mapping[str, tuple[str, ...]]:
             "topology.yaml",
         ),
         "target": (TARGET,),
-        **{kind: texts for kind, (_, _, texts) in SOUND.items()},
+        **{kind: texts for kind, (_, _, texts) in THIRD_PARTY_SEEDS.items()},
     }

@@ -62,7 +62,7 @@ _CHANGE = {
 } | {"change": {"actions": ["create"], "after": _INSTANCE["values"]}}  # fmt: skip
 _RESOURCES = {"root_module": {"resources": [_SUBNET, _INSTANCE]}}
 
-SOUND: dict[str, tuple[str, str, tuple[str, ...]]] = {
+THIRD_PARTY_SEEDS: dict[str, tuple[str, str, tuple[str, ...]]] = {
     "talconfig": (
         "talconfig.yaml",
         "block",

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-STRANGE: tuple[Any, ...] = (
+EDGE_CASE_VALUES: tuple[Any, ...] = (
     None, True, False, 0, -1, 1, 10**30, -(10**30), 1e308, 5e-324, "", " ", "-1", "0", "1e999", "nan", ".inf",
     "NaN", "-5ms", "0s", "1e300s", "1e300GiB", "-1GiB", "101%", "-2%", "99/0", "banana", "../../x",
     "/etc/passwd", "javascript:x", "10.0.0.0/33", "::/0", "256.1.1.1", "<b>", "[red]x[/x]", "[/]",
@@ -32,96 +32,96 @@ TOKENS = (
 ENCODINGS = ("utf-16", "utf-32", "latin-1", "utf-7", "utf-8-sig", "cp037")
 
 
-def spoiled(text: str, form: str, dice: random.Random) -> bytes:
+def mutate(text: str, syntax: str, rng: random.Random) -> bytes:
     """Apply one to three mutations and encode the result. The output depends only on the arguments."""
-    for _ in range(dice.choice((1, 1, 1, 2, 3))):
-        text = _once(text, form, dice)
-    return _bytes(text, dice)
+    for _ in range(rng.choice((1, 1, 1, 2, 3))):
+        text = _mutate_once(text, syntax, rng)
+    return _encode(text, rng)
 
 
-def archived(data: bytes) -> bytes:
+def wrap_in_zip(data: bytes) -> bytes:
     archive = io.BytesIO()
     with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED) as files:
         files.writestr(zipfile.ZipInfo("coral/node.log"), data)
     return archive.getvalue()
 
 
-def with_other_bytes(data: bytes, count: int, dice: random.Random) -> bytes:
+def corrupt_bytes(data: bytes, count: int, rng: random.Random) -> bytes:
     """Overwrite `count` random bytes."""
     buffer = bytearray(data)
     for _ in range(count if data else 0):
-        buffer[dice.randrange(len(buffer))] = dice.randrange(256)
+        buffer[rng.randrange(len(buffer))] = rng.randrange(256)
     return bytes(buffer)
 
 
-def _once(text: str, form: str, dice: random.Random) -> str:
-    if dice.random() < 0.2:
-        return _mild(text, dice)
+def _mutate_once(text: str, syntax: str, rng: random.Random) -> str:
+    if rng.random() < 0.2:
+        return _perturb_value(text, rng)
     mutators: list[Callable[[str, random.Random], str]] = [
-        _cut,
-        _token,
-        _double,
-        _move,
+        _delete_span,
+        _insert_token,
+        _duplicate_lines,
+        _move_line,
         _nest,
-        _number,
-        _word,
+        _replace_number,
+        _replace_word,
     ]
-    if form in ("yaml", "block", "json", "jsonl") and dice.random() < 0.6:
-        return _structure(text, form, dice)
-    if form == "xml" and dice.random() < 0.6:
-        return dice.choice((_attribute, _element, _rename, _nest_xml))(text, dice)
-    return dice.choice(mutators)(text, dice)
+    if syntax in ("yaml", "block", "json", "jsonl") and rng.random() < 0.6:
+        return _mutate_structure(text, syntax, rng)
+    if syntax == "xml" and rng.random() < 0.6:
+        return rng.choice((_replace_attribute, _mutate_element, _rename_tag, _nest_xml))(text, rng)
+    return rng.choice(mutators)(text, rng)
 
 
-def _structure(text: str, form: str, dice: random.Random) -> str:
+def _mutate_structure(text: str, syntax: str, rng: random.Random) -> str:
     """Replace, delete, nest or duplicate one value in the parsed document."""
     try:
-        first, _, rest = text.partition("\n") if form == "jsonl" else (text, "", "")
-        tree = copy.deepcopy(_tree(first, form))
+        first, _, rest = text.partition("\n") if syntax == "jsonl" else (text, "", "")
+        tree = copy.deepcopy(_parse_tree(first, syntax))
     except Exception:
-        return _token(text, dice)
-    slots = list(places(tree))
+        return _insert_token(text, rng)
+    slots = list(iter_slots(tree))
     if not slots:
-        return _token(text, dice)
-    container, key = dice.choice(slots)
-    mutation = dice.randrange(8)
-    other, other_key = dice.choice(slots)
+        return _insert_token(text, rng)
+    container, key = rng.choice(slots)
+    mutation = rng.randrange(8)
+    other, other_key = rng.choice(slots)
     if mutation <= 2:
-        container[key] = copy.deepcopy(dice.choice(STRANGE))
+        container[key] = copy.deepcopy(rng.choice(EDGE_CASE_VALUES))
     elif mutation == 3:
         container[key] = copy.deepcopy(other[other_key])
     elif mutation == 4:
         del container[key]
     elif mutation == 5:
         value = container[key]
-        for _ in range(dice.choice((1, 3, 120, 200 if form in ("yaml", "block") else 2_000))):
-            value = [value] if dice.random() < 0.5 else {"a": value}
+        for _ in range(rng.choice((1, 3, 120, 200 if syntax in ("yaml", "block") else 2_000))):
+            value = [value] if rng.random() < 0.5 else {"a": value}
         container[key] = value
     elif isinstance(container, list):
-        container.extend(copy.deepcopy(container[key]) for _ in range(dice.choice((1, 2, 50))))
+        container.extend(copy.deepcopy(container[key]) for _ in range(rng.choice((1, 2, 50))))
     else:
-        container[dice.choice(("x" * 3_000, "", "name", "at", "<<", str(key) + "s", "é", "null"))] = (
-            container[key]
-        )
+        container[rng.choice(("x" * 3_000, "", "name", "at", "<<", str(key) + "s", "é", "null"))] = container[
+            key
+        ]
     try:
-        if form == "block":  # some importers detect a format by its line prefixes
+        if syntax == "block":  # some importers detect a format by its line prefixes
             return str(yaml.safe_dump(tree, sort_keys=False, allow_unicode=True))
-        serialized = json.dumps(tree, indent=dice.choice((None, 1)), ensure_ascii=False)
+        serialized = json.dumps(tree, indent=rng.choice((None, 1)), ensure_ascii=False)
     except (RecursionError, TypeError, ValueError):
-        return _nest(text, dice)
-    return serialized + (f"\n{rest}" if form == "jsonl" else "")
+        return _nest(text, rng)
+    return serialized + (f"\n{rest}" if syntax == "jsonl" else "")
 
 
 @lru_cache(maxsize=64)
-def _tree(text: str, form: str) -> Any:
-    if form not in ("yaml", "block"):
+def _parse_tree(text: str, syntax: str) -> Any:
+    if syntax not in ("yaml", "block"):
         return json.loads(text)
     from ruamel.yaml import YAML
 
     return YAML(typ="safe", pure=True).load(text)
 
 
-def places(tree: Any) -> Any:
+def iter_slots(tree: Any) -> Any:
     """Yield the container and key of every nested value."""
     pending = [tree]
     while pending:
@@ -135,47 +135,47 @@ def places(tree: Any) -> Any:
                 pending.append(node[key])
 
 
-def _cut(text: str, dice: random.Random) -> str:
-    start = dice.randrange(len(text) + 1)
-    return text[:start] + text[min(len(text), start + dice.choice((1, 5, 50, 10**9))) :]
+def _delete_span(text: str, rng: random.Random) -> str:
+    start = rng.randrange(len(text) + 1)
+    return text[:start] + text[min(len(text), start + rng.choice((1, 5, 50, 10**9))) :]
 
 
-def _token(text: str, dice: random.Random) -> str:
-    at = dice.randrange(len(text) + 1)
-    return text[:at] + dice.choice(TOKENS) * dice.choice((1, 1, 1, 2, 400, 5_000)) + text[at:]
+def _insert_token(text: str, rng: random.Random) -> str:
+    at = rng.randrange(len(text) + 1)
+    return text[:at] + rng.choice(TOKENS) * rng.choice((1, 1, 1, 2, 400, 5_000)) + text[at:]
 
 
-def _double(text: str, dice: random.Random) -> str:
+def _duplicate_lines(text: str, rng: random.Random) -> str:
     lines = text.split("\n")
-    at = dice.randrange(len(lines))
-    count = dice.randrange(1, 6)
+    at = rng.randrange(len(lines))
+    count = rng.randrange(1, 6)
     return "\n".join(
-        lines[: at + count] + lines[at : at + count] * dice.choice((1, 1, 30)) + lines[at + count :]
+        lines[: at + count] + lines[at : at + count] * rng.choice((1, 1, 30)) + lines[at + count :]
     )
 
 
-def _move(text: str, dice: random.Random) -> str:
+def _move_line(text: str, rng: random.Random) -> str:
     lines = text.split("\n")
-    lines.insert(dice.randrange(len(lines)), lines.pop(dice.randrange(len(lines))))
+    lines.insert(rng.randrange(len(lines)), lines.pop(rng.randrange(len(lines))))
     return "\n".join(lines)
 
 
-def _nest(text: str, dice: random.Random) -> str:
-    depth = dice.choice((5, 90, 300, 5_000))
-    opening, closing = dice.choice(
+def _nest(text: str, rng: random.Random) -> str:
+    depth = rng.choice((5, 90, 300, 5_000))
+    opening, closing = rng.choice(
         (("[", "]"), ("{a: ", "}"), ('{"a":', "}"), ("<not>", "</not>"), ("subgraph a\n", "end\n"))
     )
-    at = dice.randrange(len(text) + 1)
-    end = dice.randrange(at, len(text) + 1)
-    return text[:at] + opening * depth + text[at:end] + closing * dice.choice((depth, 0)) + text[end:]
+    at = rng.randrange(len(text) + 1)
+    end = rng.randrange(at, len(text) + 1)
+    return text[:at] + opening * depth + text[at:end] + closing * rng.choice((depth, 0)) + text[end:]
 
 
-def _number(text: str, dice: random.Random) -> str:
+def _replace_number(text: str, rng: random.Random) -> str:
     matches = list(re.finditer(r"-?\d+(?:\.\d+)?", text))
     if not matches:
-        return _token(text, dice)
-    match = dice.choice(matches)
-    value = dice.choice(
+        return _insert_token(text, rng)
+    match = rng.choice(matches)
+    value = rng.choice(
         (
             "-1",
             "0",
@@ -193,39 +193,39 @@ def _number(text: str, dice: random.Random) -> str:
     return text[: match.start()] + value + text[match.end() :]
 
 
-def _mild(text: str, dice: random.Random) -> str:
+def _perturb_value(text: str, rng: random.Random) -> str:
     """Rescale a number or swap a word, which often leaves the document valid."""
     matches = list(re.finditer(r"(?<![\w.])\d+(?:\.\d+)?", text))
     if not matches:
-        return _word(text, dice)
-    match = dice.choice(matches)
+        return _replace_word(text, rng)
+    match = rng.choice(matches)
     value = float(match[0])
-    replacement = dice.choice(
+    replacement = rng.choice(
         (f"{value * 10:.12g}", f"{value + 1:.12g}", f"{value / 2:.12g}", f"{value * 1e6:.12g}", match[0] * 2)
     )
     return text[: match.start()] + replacement + text[match.end() :]
 
 
-def _word(text: str, dice: random.Random) -> str:
+def _replace_word(text: str, rng: random.Random) -> str:
     matches = list(re.finditer(r"[A-Za-z][\w-]+", text))
     if len(matches) < 2:
-        return _token(text, dice)
-    match = dice.choice(matches)
-    other = dice.choice(matches)
+        return _insert_token(text, rng)
+    match = rng.choice(matches)
+    other = rng.choice(matches)
     return (
         text[: match.start()]
-        + dice.choice((other[0], other[0], "x" * 5_000, "[/b]", "%n"))
+        + rng.choice((other[0], other[0], "x" * 5_000, "[/b]", "%n"))
         + text[match.end() :]
     )
 
 
-def _attribute(text: str, dice: random.Random) -> str:
+def _replace_attribute(text: str, rng: random.Random) -> str:
     matches = list(re.finditer(r'"[^"]*"', text))
     if not matches:
-        return _token(text, dice)
-    match = dice.choice(matches)
-    other = dice.choice(matches)
-    value = dice.choice(
+        return _insert_token(text, rng)
+    match = rng.choice(matches)
+    other = rng.choice(matches)
+    value = rng.choice(
         (
             "",
             "-1",
@@ -243,37 +243,37 @@ def _attribute(text: str, dice: random.Random) -> str:
     return f'{text[: match.start()]}"{value}"{text[match.end() :]}'
 
 
-def _element(text: str, dice: random.Random) -> str:
+def _mutate_element(text: str, rng: random.Random) -> str:
     """Delete a leaf XML element or copy it elsewhere."""
     matches = list(re.finditer(r"<[\w-]+[^<>]*/>|<(\w[\w-]*)[^<>]*>[^<>]*</\1>", text))
     if not matches:
-        return _token(text, dice)
-    match = dice.choice(matches)
-    other = dice.choice(matches)
-    if dice.random() < 0.3:
+        return _insert_token(text, rng)
+    match = rng.choice(matches)
+    other = rng.choice(matches)
+    if rng.random() < 0.3:
         return text[: match.start()] + text[match.end() :]
-    return text[: other.start()] + match[0] * dice.choice((1, 1, 2, 500)) + text[other.start() :]
+    return text[: other.start()] + match[0] * rng.choice((1, 1, 2, 500)) + text[other.start() :]
 
 
-def _rename(text: str, dice: random.Random) -> str:
+def _rename_tag(text: str, rng: random.Random) -> str:
     names = sorted(set(re.findall(r"<([\w-]+)", text)))
     if len(names) < 2:
-        return _token(text, dice)
-    old_tag, new_tag = dice.sample(names, 2)
-    return re.sub(rf"(</?){old_tag}\b", rf"\g<1>{new_tag}", text, count=dice.choice((1, 2, 0)))
+        return _insert_token(text, rng)
+    old_tag, new_tag = rng.sample(names, 2)
+    return re.sub(rf"(</?){old_tag}\b", rf"\g<1>{new_tag}", text, count=rng.choice((1, 2, 0)))
 
 
-def _nest_xml(text: str, dice: random.Random) -> str:
-    depth = dice.choice((2, 40, 3_000))
-    tag = dice.choice(("not", "and", "or", "neg", "define-component", "a"))
-    at = dice.choice([m.start() for m in re.finditer("<(?!/)", text)] or [0])
+def _nest_xml(text: str, rng: random.Random) -> str:
+    depth = rng.choice((2, 40, 3_000))
+    tag = rng.choice(("not", "and", "or", "neg", "define-component", "a"))
+    at = rng.choice([m.start() for m in re.finditer("<(?!/)", text)] or [0])
     end = text.find(">", at) + 1
     return text[:at] + f"<{tag}>" * depth + text[at:end] + f"</{tag}>" * depth + text[end:]
 
 
-def _bytes(text: str, dice: random.Random) -> bytes:
-    chance = dice.random()
+def _encode(text: str, rng: random.Random) -> bytes:
+    chance = rng.random()
     if chance < 0.03:
-        return text.encode(dice.choice(ENCODINGS), errors="replace")
+        return text.encode(rng.choice(ENCODINGS), errors="replace")
     data = text.encode("utf-8", errors="surrogatepass")
-    return with_other_bytes(data, dice.choice((1, 3, 30)), dice) if chance < 0.15 else data
+    return corrupt_bytes(data, rng.choice((1, 3, 30)), rng) if chance < 0.15 else data

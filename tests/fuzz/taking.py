@@ -7,42 +7,46 @@ from collections.abc import Callable
 from contextlib import redirect_stderr, redirect_stdout, suppress
 from pathlib import Path
 
-from sound_files import SOUND
+from sound_files import THIRD_PARTY_SEEDS
 
-FORMS = {"spec": "yaml", "scenario": "yaml", "open-psa": "xml", "drawing": "text", "target": "json"} | {
-    kind: form for kind, (_, form, _) in SOUND.items()
+SYNTAX_BY_KIND = {
+    "spec": "yaml",
+    "scenario": "yaml",
+    "open-psa": "xml",
+    "drawing": "text",
+    "target": "json",
+} | {kind: form for kind, (_, form, _) in THIRD_PARTY_SEEDS.items()}
+FILENAME_BY_KIND = {"drawing": "drawing.md", "open-psa": "tree.xml", "target": "target.json"} | {
+    kind: name for kind, (name, _, _) in THIRD_PARTY_SEEDS.items()
 }
-NAMES = {"drawing": "drawing.md", "open-psa": "tree.xml", "target": "target.json"} | {
-    kind: name for kind, (name, _, _) in SOUND.items()
-}
-INCIDENT_FORMS = {".json": "json", ".jsonl": "jsonl", ".yaml": "yaml", ".md": "text"}
+SYNTAX_BY_SUFFIX = {".json": "json", ".jsonl": "jsonl", ".yaml": "yaml", ".md": "text"}
 
 
-def take(kind: str, path: Path) -> None:
+def process_input(kind: str, path: Path) -> None:
     """Process a file or incident folder silently. Invalid input should raise `MeshlabError`."""
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
-        _TAKEN[kind](path)
+        _TARGETS[kind](path)
 
 
-def _spec(path: Path) -> None:
+def _process_spec(path: Path) -> None:
     from meshlab import importers
     from meshlab.availability import availability
     from meshlab.model import Topology
     from meshlab.model.spec import dump, load, parse
     from meshlab.review import review
-    from meshlab.simulate import standing
+    from meshlab.simulate import compute_steady_state
 
     topology: Topology = load(path)
     for finding in review(topology):
         finding.as_json()
     importers.to_mermaid(topology), importers.to_graphml(topology), importers.to_node_link(topology)
     assert parse(dump(topology)).components == topology.components
-    standing(topology, frozenset())
+    compute_steady_state(topology, frozenset())
     for service in topology.services[:1]:
         availability(topology, service.name)
 
 
-def _scenario(path: Path) -> None:
+def _process_scenario(path: Path) -> None:
     from meshlab.model.spec import reference
     from meshlab.simulate import load_scenario, simulate
 
@@ -52,14 +56,14 @@ def _scenario(path: Path) -> None:
         simulate(topology, scenario, replicates=1).to_dict()
 
 
-def _open_psa(path: Path) -> None:
+def _process_open_psa(path: Path) -> None:
     from meshlab.availability.exact.solve import solve
     from meshlab.availability.trees.open_psa.read import read_open_psa
 
     solve(read_open_psa(path), path, True, 5.0, progress=lambda *_: None).to_dict()
 
 
-def _drawing(path: Path) -> None:
+def _process_design(path: Path) -> None:
     from meshlab.importers import import_design
     from meshlab.model.spec import dump, parse
     from meshlab.review import review
@@ -69,26 +73,26 @@ def _drawing(path: Path) -> None:
     review(imported.topology)
 
 
-def _bundle(path: Path) -> None:
-    from meshlab.incident.pipeline import gather
+def _process_bundle(path: Path) -> None:
+    from meshlab.incident.pipeline import analyse_files
 
-    gather([path], path.parent / "gathered")
+    analyse_files([path], path.parent / "gathered")
 
 
-def _incident(folder: Path) -> None:
-    from meshlab.commands.validation.evidence import gather
+def _process_incident(folder: Path) -> None:
+    from meshlab.commands.validation.evidence import load_measurements
     from meshlab.incident.record import Incident
-    from meshlab.parameters.calibration.histories import check_histories, learn_histories
+    from meshlab.parameters.calibration.histories import check_histories, fit_histories
     from meshlab.parameters.table import Parameters
 
     incident = Incident.load(folder)
     incident.timeline.to_frame()
-    evidence = gather([str(folder)], incident.topology)
+    evidence = load_measurements([str(folder)], incident.topology)
     check_histories(evidence.histories)
-    list(learn_histories(evidence.histories, incident.topology, Parameters.defaults()))
+    list(fit_histories(evidence.histories, incident.topology, Parameters.defaults()))
 
 
-def _target(path: Path) -> None:
+def _process_target(path: Path) -> None:
     from meshlab.live.target import NoTarget, Target
 
     target = Target.named(str(path))
@@ -98,13 +102,13 @@ def _target(path: Path) -> None:
     target.cluster_directory("small")
 
 
-_TAKEN: dict[str, Callable[[Path], None]] = {
-    **dict.fromkeys(SOUND, _drawing),
-    "bundle": _bundle,
-    "spec": _spec,
-    "scenario": _scenario,
-    "open-psa": _open_psa,
-    "drawing": _drawing,
-    "incident": _incident,
-    "target": _target,
+_TARGETS: dict[str, Callable[[Path], None]] = {
+    **dict.fromkeys(THIRD_PARTY_SEEDS, _process_design),
+    "bundle": _process_bundle,
+    "spec": _process_spec,
+    "scenario": _process_scenario,
+    "open-psa": _process_open_psa,
+    "drawing": _process_design,
+    "incident": _process_incident,
+    "target": _process_target,
 }

@@ -11,29 +11,29 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
-from sound_documents import documents
-from sound_files import SOUND
-from spoiling import spoiled
-from taking import FORMS
-from watched import KINDS, MEMORY, Case, Watched
+from sound_documents import load_seeds
+from sound_files import THIRD_PARTY_SEEDS
+from spoiling import mutate
+from taking import SYNTAX_BY_KIND
+from watched import KINDS, MEMORY_LIMIT_BYTES, FuzzCase, FuzzWorker
 
 MUTATIONS = 500
-OURS = tuple(kind for kind in KINDS if kind not in SOUND)
+NATIVE_KINDS = tuple(kind for kind in KINDS if kind not in THIRD_PARTY_SEEDS)
 """`make fuzz` also covers the third-party formats."""
-EACH = -(-MUTATIONS // len(OURS))
+MUTATIONS_PER_KIND = -(-MUTATIONS // len(NATIVE_KINDS))
 
 
 @pytest.fixture(scope="module")
-def watched() -> Iterator[Watched]:
-    with Watched() as process:
+def fuzz_worker() -> Iterator[FuzzWorker]:
+    with FuzzWorker() as process:
         yield process
 
 
 @pytest.mark.timeout(3_600)
-@pytest.mark.parametrize("kind", OURS)
-def test_a_spoiled_file_is_answered_or_refused_in_words(kind: str, watched: Watched) -> None:
+@pytest.mark.parametrize("kind", NATIVE_KINDS)
+def test_mutated_file_is_handled_cleanly(kind: str, fuzz_worker: FuzzWorker) -> None:
     @settings(
-        max_examples=EACH,
+        max_examples=MUTATIONS_PER_KIND,
         derandomize=True,
         database=None,
         phases=[Phase.generate],
@@ -41,24 +41,24 @@ def test_a_spoiled_file_is_answered_or_refused_in_words(kind: str, watched: Watc
     )
     @given(st.integers(0, 2**32))
     def run(seed: int) -> None:
-        outcome = watched.outcome(Case(kind, seed))
-        assert outcome.sound, f"--kind {kind} --case {seed}: {outcome.what}\n{outcome.text}"
-        assert outcome.memory < MEMORY
+        outcome = fuzz_worker.run_case(FuzzCase(kind, seed))
+        assert outcome.passed, f"--kind {kind} --case {seed}: {outcome.status}\n{outcome.text}"
+        assert outcome.memory_bytes < MEMORY_LIMIT_BYTES
 
     run()
 
 
-def test_the_same_dice_spoil_a_document_in_the_same_way() -> None:
-    for kind, form in FORMS.items():
+def test_mutation_is_deterministic() -> None:
+    for kind, form in SYNTAX_BY_KIND.items():
         for number in range(20):
-            document = documents()[kind][0]
-            assert spoiled(document, form, random.Random(number)) == spoiled(
+            document = load_seeds()[kind][0]
+            assert mutate(document, form, random.Random(number)) == mutate(
                 document, form, random.Random(number)
             )
 
 
 @pytest.mark.timeout(600)
-def test_the_fuzzer_sees_a_traceback(watched: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
-    unknown = Case("a kind that nothing takes", 1)
-    monkeypatch.setattr(Case, "lay_out", lambda case, folder: folder / "file.yaml")
-    assert watched.outcome(unknown).what == "traceback"
+def test_fuzzer_detects_traceback(fuzz_worker: FuzzWorker, monkeypatch: pytest.MonkeyPatch) -> None:
+    unknown = FuzzCase("a kind that nothing takes", 1)
+    monkeypatch.setattr(FuzzCase, "lay_out", lambda case, folder: folder / "file.yaml")
+    assert fuzz_worker.run_case(unknown).status == "traceback"

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 from sound_documents import OPEN_PSA, SCENARIO, SMALL_SPEC, TARGET
-from spoiling import places
+from spoiling import iter_slots
 
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.live.target import Target
@@ -22,21 +22,21 @@ from meshlab.review import review
 from meshlab.simulate import load_scenario
 
 QUANTITY = re.compile(r"\d[\d.]*\s*(?:ms|s|m|h|GiB|Gbps|%|/y)")
-FREE = {"reason", "source", "image"}
+FREE_TEXT_KEYS = {"reason", "source", "image"}
 
 
-def tree(text: str) -> Any:
+def parse_tree(text: str) -> Any:
     return YAML(typ="safe", pure=True).load(text)
 
 
-def everywhere(text: str, fits: Any, other: Any) -> Iterator[tuple[str, str]]:
+def generate_variants(text: str, matches: Any, replace: Any) -> Iterator[tuple[str, str]]:
     """For each matching value, yield its location and the document with that value replaced."""
-    valid = tree(text)
-    for number, (container, key) in enumerate(places(valid)):
-        if key not in FREE and fits(key, container[key]):
+    valid = parse_tree(text)
+    for number, (container, key) in enumerate(iter_slots(valid)):
+        if key not in FREE_TEXT_KEYS and matches(key, container[key]):
             mutated = copy.deepcopy(valid)
-            target, target_key = list(places(mutated))[number]
-            target[target_key] = other(target[target_key])
+            target, target_key = list(iter_slots(mutated))[number]
+            target[target_key] = replace(target[target_key])
             yield f"{key}: {container[key]!r}", json.dumps(mutated)
 
 
@@ -74,9 +74,9 @@ SPECS = {
 
 
 @pytest.mark.parametrize("kind", SPECS)
-def test_nonsense_in_a_spec_is_refused_wherever_it_stands(kind: str) -> None:
+def test_invalid_spec_is_rejected(kind: str) -> None:
     matches, replace = SPECS[kind]
-    variants = list(everywhere(SMALL_SPEC, matches, replace))
+    variants = list(generate_variants(SMALL_SPEC, matches, replace))
     assert variants
     accepted = []
     for location, text in variants:
@@ -89,7 +89,7 @@ def test_nonsense_in_a_spec_is_refused_wherever_it_stands(kind: str) -> None:
     assert not accepted
 
 
-def test_what_is_merely_doubtful_in_a_spec_is_found_by_the_review() -> None:
+def test_review_flags_implausible_values() -> None:
     doubtful = {
         "link-loses-much": SMALL_SPEC.replace("loss: 0.1%", "loss: 60%"),
         "hardly-ever-up": SMALL_SPEC.replace("{mean: 4h, shape: 2}", "1000y"),
@@ -121,7 +121,7 @@ SCENARIOS = {
 
 
 @pytest.mark.parametrize("kind", SCENARIOS)
-def test_nonsense_in_a_scenario_is_refused(kind: str, tmp_path: Path, cluster: Topology) -> None:
+def test_invalid_scenario_is_rejected(kind: str, tmp_path: Path, cluster: Topology) -> None:
     valid, invalid = SCENARIOS[kind]
     assert valid in SCENARIO
     file = tmp_path / "scenario.yaml"
@@ -147,7 +147,7 @@ TREES = {
 
 
 @pytest.mark.parametrize("kind", TREES)
-def test_nonsense_in_a_fault_tree_is_refused(kind: str, tmp_path: Path) -> None:
+def test_invalid_fault_tree_is_rejected(kind: str, tmp_path: Path) -> None:
     valid, invalid = TREES[kind]
     assert valid in OPEN_PSA
     file = tmp_path / "tree.xml"
@@ -171,14 +171,14 @@ TARGETS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("kind", TARGETS)
-def test_nonsense_in_a_target_file_is_refused(kind: str, tmp_path: Path) -> None:
+def test_invalid_target_file_is_rejected(kind: str, tmp_path: Path) -> None:
     file = tmp_path / "target.json"
     file.write_text(json.dumps(json.loads(TARGET) | TARGETS[kind]), encoding="utf-8")
     with pytest.raises(InputError, match="not a target file"):
         Target.load(file)
 
 
-def test_the_sound_documents_are_accepted(tmp_path: Path, cluster: Topology) -> None:
+def test_seed_documents_are_valid(tmp_path: Path, cluster: Topology) -> None:
     parse(SMALL_SPEC)
     for name, text in (("s.yaml", SCENARIO), ("t.xml", OPEN_PSA), ("t.json", TARGET)):
         (tmp_path / name).write_text(text, encoding="utf-8")

@@ -15,22 +15,22 @@ from pathlib import Path
 from typing import Self
 
 import psutil
-from sound_documents import documents, incident
-from spoiling import archived, spoiled, with_other_bytes
-from taking import FORMS, INCIDENT_FORMS, NAMES, take
+from sound_documents import build_incident_files, load_seeds
+from spoiling import corrupt_bytes, mutate, wrap_in_zip
+from taking import FILENAME_BY_KIND, SYNTAX_BY_KIND, SYNTAX_BY_SUFFIX, process_input
 
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 
-HANG_S = 10.0
+CPU_TIMEOUT_S = 10.0
 """CPU time after which a case counts as a hang."""
-BLOCKED_S = 300.0
+WALL_TIMEOUT_S = 300.0
 """Wall time after which a case counts as a hang, even on a busy machine."""
-MEMORY = 2**30
-KINDS = tuple(sorted(documents()))
+MEMORY_LIMIT_BYTES = 2**30
+KINDS = tuple(sorted(load_seeds()))
 
 
 @dataclass(frozen=True)
-class Case:
+class FuzzCase:
     """A mutated input, fully determined by its format and seed."""
 
     kind: str
@@ -39,37 +39,37 @@ class Case:
     def lay_out(self, folder: Path) -> Path:
         """Write the input into a folder and return the path to pass to the fuzz target."""
         rng = random.Random(f"{self.kind}:{self.seed}")
-        document = rng.choice(documents()[self.kind])
+        document = rng.choice(load_seeds()[self.kind])
         if self.kind != "incident":
-            path = folder / NAMES.get(self.kind, "file.yaml")
-            data = spoiled(document, FORMS[self.kind], rng)
+            path = folder / FILENAME_BY_KIND.get(self.kind, "file.yaml")
+            data = mutate(document, SYNTAX_BY_KIND[self.kind], rng)
             if path.suffix == ".zip":
-                data = with_other_bytes(archived(data), rng.choice((0, 0, 3)), rng)
+                data = corrupt_bytes(wrap_in_zip(data), rng.choice((0, 0, 3)), rng)
             path.write_bytes(data)
             return path
-        for name, text in incident().items():
+        for name, text in build_incident_files().items():
             data = text.encode()
             if name == document:
-                data = spoiled(text, INCIDENT_FORMS[Path(name).suffix], rng)
+                data = mutate(text, SYNTAX_BY_SUFFIX[Path(name).suffix], rng)
             (folder / name).write_bytes(data)
         return folder
 
 
 @dataclass(frozen=True)
-class Outcome:
-    """A case's resource use and status: ``answered``, ``refused``, ``traceback``, ``hang`` or ``memory``."""
+class FuzzOutcome:
+    """A case's resource use and status: ``answered``, ``refused``, ``traceback``, ``hang`` or ``memory_bytes``."""
 
-    what: str
+    status: str
     text: str
-    seconds: float = 0.0
-    memory: int = 0
+    cpu_s: float = 0.0
+    memory_bytes: int = 0
 
     @property
-    def sound(self) -> bool:
-        return self.what in ("answered", "refused")
+    def passed(self) -> bool:
+        return self.status in ("answered", "refused")
 
 
-class Watched:
+class FuzzWorker:
     """A monitored child process, restarted after a hang or crash."""
 
     def __init__(self) -> None:
@@ -80,35 +80,38 @@ class Watched:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._end()
+        self._stop()
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    def outcome(self, case: Case) -> Outcome:
+    def run_case(self, case: FuzzCase) -> FuzzOutcome:
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir()
         path = case.lay_out(self.folder)
         process = psutil.Process(self._process.pid or 0)
         began = time.monotonic()
-        cpu_start_s = self._used(process)
+        cpu_start_s = self._read_cpu_s(process)
         before = process.memory_info().rss
         peak = before
         self._pipe.send((case.kind, path))
         try:
             while not self._pipe.poll(0.05):
                 peak = max(peak, process.memory_info().rss)
-                if self._used(process) - cpu_start_s > HANG_S or time.monotonic() - began > BLOCKED_S:
-                    self._end()
+                if (
+                    self._read_cpu_s(process) - cpu_start_s > CPU_TIMEOUT_S
+                    or time.monotonic() - began > WALL_TIMEOUT_S
+                ):
+                    self._stop()
                     self._start()
-                    return Outcome("hang", "no answer", HANG_S, peak - before)
+                    return FuzzOutcome("hang", "no answer", CPU_TIMEOUT_S, peak - before)
             status, text = self._pipe.recv()
         except (EOFError, psutil.Error):
-            self._end()
+            self._stop()
             self._start()
-            return Outcome("traceback", "the process ended")
-        return Outcome(status, text, self._used(process) - cpu_start_s, max(0, peak - before))
+            return FuzzOutcome("traceback", "the process ended")
+        return FuzzOutcome(status, text, self._read_cpu_s(process) - cpu_start_s, max(0, peak - before))
 
     @staticmethod
-    def _used(process: psutil.Process) -> float:
+    def _read_cpu_s(process: psutil.Process) -> float:
         times = process.cpu_times()
         return times.user + times.system
 
@@ -120,47 +123,47 @@ class Watched:
         child_pipe.close()
         self._pipe.recv()  # wait for the warm-up, so that import memory is not counted
 
-    def _end(self) -> None:
+    def _stop(self) -> None:
         self._process.kill()
         self._process.join()
         self._pipe.close()
 
 
 def _serve(pipe: Connection) -> None:
-    look_seldom()
+    reduce_gc_frequency()
     with tempfile.TemporaryDirectory(prefix="meshlab-fuzz-") as folder:
         for kind in KINDS:
-            _warm(kind, Path(folder))
+            _warm_up(kind, Path(folder))
     size = psutil.Process().memory_info().vms
-    resource.setrlimit(resource.RLIMIT_AS, (size + MEMORY, size + MEMORY))
+    resource.setrlimit(resource.RLIMIT_AS, (size + MEMORY_LIMIT_BYTES, size + MEMORY_LIMIT_BYTES))
     pipe.send("ready")
     while True:
         try:
             kind, path = pipe.recv()
         except EOFError:
             return
-        pipe.send(_taken(kind, path))
+        pipe.send(_run_target(kind, path))
 
 
-def _warm(kind: str, folder: Path) -> None:
+def _warm_up(kind: str, folder: Path) -> None:
     """Process a valid document to trigger imports and JIT compilation."""
-    path = folder / kind / NAMES.get(kind, "file.yaml") if kind != "incident" else folder / kind
+    path = folder / kind / FILENAME_BY_KIND.get(kind, "file.yaml") if kind != "incident" else folder / kind
     path.parent.mkdir(exist_ok=True)
     if kind == "incident":
         path.mkdir()
-        for name, text in incident().items():
+        for name, text in build_incident_files().items():
             (path / name).write_text(text, encoding="utf-8")
     else:
-        data = documents()[kind][0].encode()
-        path.write_bytes(archived(data) if path.suffix == ".zip" else data)
-    take(kind, path)
+        data = load_seeds()[kind][0].encode()
+        path.write_bytes(wrap_in_zip(data) if path.suffix == ".zip" else data)
+    process_input(kind, path)
 
 
-def _taken(kind: str, path: Path) -> tuple[str, str]:
+def _run_target(kind: str, path: Path) -> tuple[str, str]:
     from meshlab.model.errors import MeshlabError
 
     try:
-        take(kind, path)
+        process_input(kind, path)
     except MeshlabError as error:
         return (
             ("refused", str(error)[:2_000])

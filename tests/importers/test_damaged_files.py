@@ -11,7 +11,7 @@ import pytest
 
 from fakes import amber
 from meshlab.importers.configs.cluster_api import ClusterApi
-from meshlab.importers.configs.document import documents
+from meshlab.importers.configs.document import parse_documents
 from meshlab.importers.configs.kubectl import Kubectl
 from meshlab.importers.configs.omni_template import OmniTemplate
 from meshlab.importers.configs.talconfig import Talconfig
@@ -22,41 +22,56 @@ from meshlab.importers.interface import Importer
 from meshlab.model import InputError
 from support.cluster_templates import CLUSTER, TOPF
 
-ODD = (None, -1, "x", "", [], {}, [1], ["a"], {"a": 1}, True, 1e30, [[]], "10.0.0.1/33", "https://[::1")
+INVALID_VALUES = (
+    None,
+    -1,
+    "x",
+    "",
+    [],
+    {},
+    [1],
+    ["a"],
+    {"a": 1},
+    True,
+    1e30,
+    [[]],
+    "10.0.0.1/33",
+    "https://[::1",
+)
 
 
-def parts_of(text: str) -> str:
-    return json.dumps([document.data for document in documents(text, "f")])
+def yaml_to_json(text: str) -> str:
+    return json.dumps([document.data for document in parse_documents(text, "f")])
 
 
 FILES: dict[str, tuple[Importer, str]] = {
-    "template": (OmniTemplate(), parts_of(amber.TEMPLATE)),
-    "old form": (TalosConfig(), parts_of(amber.OLD_FORM)),
-    "new form": (TalosConfig(), parts_of(amber.NEW_FORM)),
-    "talconfig": (Talconfig(), parts_of(amber.TALCONFIG)),
-    "state": (Terraform(), amber.shown(amber.state())),
-    "running": (Kubectl(), amber.running()),
-    "templates": (ClusterApi(), parts_of(CLUSTER)),
-    "topf": (Topf(), parts_of(TOPF)),
+    "template": (OmniTemplate(), yaml_to_json(amber.TEMPLATE)),
+    "old form": (TalosConfig(), yaml_to_json(amber.SINGLE_DOCUMENT_CONFIG)),
+    "new form": (TalosConfig(), yaml_to_json(amber.MULTI_DOCUMENT_CONFIG)),
+    "talconfig": (Talconfig(), yaml_to_json(amber.TALCONFIG)),
+    "state": (Terraform(), amber.render_terraform_state(amber.make_terraform_resources())),
+    "running": (Kubectl(), amber.render_cluster_objects()),
+    "templates": (ClusterApi(), yaml_to_json(CLUSTER)),
+    "topf": (Topf(), yaml_to_json(TOPF)),
 }
 
 
-def places(value: Any) -> Iterator[tuple[Any, Any]]:
+def iter_slots(value: Any) -> Iterator[tuple[Any, Any]]:
     """Yield the container and key of every nested value."""
     for key in value if isinstance(value, dict) else range(len(value)) if isinstance(value, list) else ():
         yield value, key
-        yield from places(value[key])
+        yield from iter_slots(value[key])
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_no_value_of_another_kind_gives_a_traceback(name: str) -> None:
+def test_wrong_value_types_do_not_crash(name: str) -> None:
     importer, original = FILES[name]
     rng = random.Random(0)
     accepted = 0
     for _ in range(40):
         data = json.loads(original)
-        for holder, key in rng.sample(list(places(data)), 2):
-            holder[key] = rng.choice(ODD)
+        for holder, key in rng.sample(list(iter_slots(data)), 2):
+            holder[key] = rng.choice(INVALID_VALUES)
         text = "\n---\n".join(map(json.dumps, data)) if isinstance(data, list) else json.dumps(data)
         try:
             importer.read(text, name, {})

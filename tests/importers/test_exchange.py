@@ -12,16 +12,16 @@ from hypothesis import strategies as st
 
 from meshlab.importers import import_design, to_graphml, to_mermaid, to_node_link
 from meshlab.importers.mermaid import Edge, Flowchart, Node, Subgraph, read, write
-from meshlab.importers.to_mermaid import flowchart
+from meshlab.importers.to_mermaid import build_flowchart
 from meshlab.model import InputError, MachineGroup
 from meshlab.model.spec import dump, parse, reference
 from meshlab.model.topology import Topology
 
 DATA = Path(__file__).parents[1] / "data"
-SEED = DATA / "design.md"
+SAMPLE_DESIGN = DATA / "design.md"
 """An unmodified design document from a user."""
 
-OTHER = """graph LR
+RACK_DIAGRAM = """graph LR
     subgraph rack["Colo rack"]
         direction TB
         cp-1[node one] & cp-2 & cp-3
@@ -36,19 +36,19 @@ OTHER = """graph LR
 """
 
 
-def drawn(text: str, tmp_path: Path, name: str = "design.mmd") -> Path:
+def write_diagram(text: str, tmp_path: Path, name: str = "design.mmd") -> Path:
     file = tmp_path / name
     file.write_text(text, encoding="utf-8")
     return file
 
 
 @pytest.fixture(scope="module")
-def seed() -> Topology:
-    return import_design(SEED).topology
+def sample() -> Topology:
+    return import_design(SAMPLE_DESIGN).topology
 
 
-def test_the_seed_gives_its_machines_zones_and_groups(seed: Topology) -> None:
-    assert [(m.name, m.role, m.place) for m in seed.machines] == [
+def test_sample_machines_zones_and_groups(sample: Topology) -> None:
+    assert [(m.name, m.role, m.place) for m in sample.machines] == [
         ("master-1", "control-plane", "us-east-1a"),
         ("master-2", "control-plane", "us-east-1b"),
         ("master-3", "control-plane", "us-east-1c"),
@@ -56,45 +56,45 @@ def test_the_seed_gives_its_machines_zones_and_groups(seed: Topology) -> None:
         ("worker-2", "worker", "dc-1"),
         ("worker-3", "worker", "dc-1"),
     ]
-    assert [(g.name, g.technology) for g in seed.of(MachineGroup)] == [
+    assert [(g.name, g.technology) for g in sample.get_components(MachineGroup)] == [
         ("control-plane", "autoscaling-group"),
         ("workers", "pool"),
     ]
 
 
-def test_the_seed_gives_what_runs_where(seed: Topology) -> None:
+def test_sample_workload_placement(sample: Topology) -> None:
     masters = ("master-1", "master-2", "master-3")
 
-    assert seed.raft_group("etcd").voters == masters
-    assert seed.raft_group("vault").voters == masters
-    assert {w.role: w.machines for w in seed.workloads} == {
+    assert sample.raft_group("etcd").voters == masters
+    assert sample.raft_group("vault").voters == masters
+    assert {w.role: w.machines for w in sample.workloads} == {
         "vault": masters,
         "solana": ("worker-1",),
         "ethereum": ("worker-2",),
         "tron": ("worker-3",),
     }
-    assert seed.orchestrator is not None
-    assert seed.orchestrator.endpoint == "https://omni.siderolabs.com"
+    assert sample.orchestrator is not None
+    assert sample.orchestrator.endpoint == "https://omni.siderolabs.com"
 
 
-def test_the_seed_gives_the_claims_and_arrows_that_the_review_reads(seed: Topology) -> None:
-    assert seed.overlay is not None
-    assert seed.overlay.claimed_prefix == 24
+def test_sample_overlay_prefix_and_arrows(sample: Topology) -> None:
+    assert sample.overlay is not None
+    assert sample.overlay.claimed_prefix == 24
     assert ("control-plane", "workers", "etcd quorum (encrypted via KubeSpan)", True) in [
-        (e.source, e.target, e.label, e.both) for e in seed.drawn
+        (e.source, e.target, e.label, e.both) for e in sample.drawn
     ]
 
 
-def test_solana_is_taken_from_the_drawing_and_the_silence_of_the_words_is_noted() -> None:
-    gaps = import_design(SEED).gaps
+def test_workload_missing_from_prose_gets_gap() -> None:
+    gaps = import_design(SAMPLE_DESIGN).gaps
 
     notes = [gap for gap in gaps if gap.field == "role"]
     assert [gap.component for gap in notes] == ["solana"]
     assert "not in the text" in notes[0].text
 
 
-def test_everything_the_seed_could_not_know_is_a_gap() -> None:
-    imported = import_design(SEED)
+def test_unspecified_fields_become_gaps() -> None:
+    imported = import_design(SAMPLE_DESIGN)
 
     fields = {(gap.component, gap.field) for gap in imported.gaps}
     for machine in imported.topology.machines:
@@ -105,18 +105,18 @@ def test_everything_the_seed_could_not_know_is_a_gap() -> None:
     assert ("omni", "disk-encryption") in fields
 
 
-def test_the_imported_seed_is_a_valid_spec_with_its_gaps_explained_in_comments(seed: Topology) -> None:
-    text = dump(seed)
+def test_dumped_sample_has_gap_comments(sample: Topology) -> None:
+    text = dump(sample)
 
-    assert parse(text).components == seed.components
-    assert parse(text).drawn == seed.drawn
-    for machine in seed.machines:
+    assert parse(text).components == sample.components
+    assert parse(text).drawn == sample.drawn
+    for machine in sample.machines:
         assert f"# gap: not specified; assuming {machine.address}\n" in text
-    assert text.count("# gap: ") == sum(len(component.gaps) for component in seed)
+    assert text.count("# gap: ") == sum(len(component.gaps) for component in sample)
 
 
-def test_another_drawing_is_imported_too(tmp_path: Path) -> None:
-    cluster = import_design(drawn(OTHER, tmp_path)).topology
+def test_rack_diagram_is_imported(tmp_path: Path) -> None:
+    cluster = import_design(write_diagram(RACK_DIAGRAM, tmp_path)).topology
 
     assert {m.name: m.role for m in cluster.machines} == {
         "cp-1": "control-plane",
@@ -151,7 +151,7 @@ subgraph home["Data centre"]
 {boxes}
 end
 """
-    cluster = import_design(drawn(text, tmp_path)).topology
+    cluster = import_design(write_diagram(text, tmp_path)).topology
 
     assert [m.place for m in cluster.control_plane] == ["us-east-1a", "us-east-1b", "eu-west-1a"]
     assert len(cluster.workers) == 300
@@ -169,9 +169,9 @@ end
         ("", r"drawn\.mmd:1: no diagram"),
     ],
 )
-def test_of_what_has_no_machine_it_is_said_why(text: str, words: str, tmp_path: Path) -> None:
+def test_no_machines_error_includes_reason(text: str, words: str, tmp_path: Path) -> None:
     with pytest.raises(InputError, match=f"no machines .*{words}"):
-        import_design(drawn(text, tmp_path, "drawn.mmd"))
+        import_design(write_diagram(text, tmp_path, "drawn.mmd"))
 
 
 @pytest.mark.parametrize(
@@ -182,8 +182,8 @@ def test_of_what_has_no_machine_it_is_said_why(text: str, words: str, tmp_path: 
         ("# Words\n```mermaid\nflowchart TD\nmaster-1 --> \n```\n", "drawn.mmd:4: expected a node, in '-->'"),
     ],
 )
-def test_what_cannot_be_read_is_left_out_with_its_line(text: str, said: str, tmp_path: Path) -> None:
-    cluster = import_design(drawn(text, tmp_path, "drawn.mmd")).topology
+def test_invalid_statement_is_skipped_with_line(text: str, said: str, tmp_path: Path) -> None:
+    cluster = import_design(write_diagram(text, tmp_path, "drawn.mmd")).topology
 
     assert [machine.name for machine in cluster.machines] == ["master-1"]
     assert cluster.left_out == (said,)
@@ -191,14 +191,14 @@ def test_what_cannot_be_read_is_left_out_with_its_line(text: str, said: str, tmp
 
 @settings(max_examples=80, deadline=None)
 @given(st.text(alphabet=' ab1[](){}"|<>-=.&;%\n', max_size=60))
-def test_no_drawing_gives_a_traceback(text: str) -> None:
+def test_random_flowchart_does_not_crash(text: str) -> None:
     try:
         read("flowchart TD\n" + text)
     except InputError as error:
         assert error.problems
 
 
-def test_a_flowchart_that_is_written_reads_back_the_same() -> None:
+def test_flowchart_round_trip() -> None:
     chart = Flowchart(
         "LR",
         (Node("a-1", 'say "hi"\nsecond line', "s"), Node("b", "b")),
@@ -220,7 +220,7 @@ def test_the_exported_mermaid_keeps_nodes_and_edges() -> None:
     cluster = reference()
 
     round_tripped = read(to_mermaid(cluster))
-    expected = flowchart(cluster)
+    expected = build_flowchart(cluster)
 
     assert set(round_tripped.nodes) == set(expected.nodes)
     assert set(round_tripped.subgraphs) == set(expected.subgraphs)
@@ -228,10 +228,10 @@ def test_the_exported_mermaid_keeps_nodes_and_edges() -> None:
     assert {n.id for n in round_tripped.nodes} >= {m.name for m in cluster.machines}
 
 
-def test_the_exported_mermaid_imports_to_the_same_design(tmp_path: Path) -> None:
+def test_mermaid_export_round_trip(tmp_path: Path) -> None:
     cluster = reference()
 
-    round_tripped = import_design(drawn(to_mermaid(cluster), tmp_path)).topology
+    round_tripped = import_design(write_diagram(to_mermaid(cluster), tmp_path)).topology
 
     assert [(m.name, m.role, m.place) for m in round_tripped.machines] == [
         (m.name, m.role, m.place) for m in cluster.machines
@@ -242,8 +242,8 @@ def test_the_exported_mermaid_imports_to_the_same_design(tmp_path: Path) -> None
     assert {g.name: g.voters for g in round_tripped.raft_groups} == {
         g.name: g.voters for g in cluster.raft_groups
     }
-    assert {(g.name, g.technology) for g in round_tripped.of(MachineGroup)} == {
-        (g.name, g.technology) for g in cluster.of(MachineGroup)
+    assert {(g.name, g.technology) for g in round_tripped.get_components(MachineGroup)} == {
+        (g.name, g.technology) for g in cluster.get_components(MachineGroup)
     }
     assert round_tripped.drawn == cluster.drawn
     assert round_tripped.overlay is not None

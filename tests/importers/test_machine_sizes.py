@@ -8,7 +8,7 @@ import pytest
 
 from meshlab.importers import import_design
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.instances import GIB, of_instance
+from meshlab.model.instances import GIB, get_instance_size
 
 PROXMOX = """
 locals { nodes = yamldecode(file("${path.module}/nodes.yaml")) }
@@ -70,10 +70,10 @@ def size(machine: Machine, unit: float = GIB) -> tuple[int, float, list[float]]:
     ],
 )
 def test_the_catalogue_covers_the_common_clouds(name: str, cores: int, gib: float) -> None:
-    assert of_instance(name) == (cores, gib * GIB)
+    assert get_instance_size(name) == (cores, gib * GIB)
 
 
-def test_proxmox_machines_have_their_host_disks_and_talos_configuration(tmp_path: Path) -> None:
+def test_proxmox_host_disks_and_talos_config(tmp_path: Path) -> None:
     (tmp_path / "nodes.yaml").write_text("pear: controlplane\nplum: worker\n")
     (tmp_path / "patch.tftpl").write_text(PATCH)
     topology = load(tmp_path, "main.tf", PROXMOX)
@@ -108,7 +108,7 @@ variable "talos_version" { default = "v1.10.4" }"""
 
 
 @pytest.mark.parametrize(("kind", "expected"), [("cx43", (8, 16, [160])), ("cx99", (0, 0, []))])
-def test_a_hetzner_type_has_its_own_size_or_none(tmp_path: Path, kind: str, expected: object) -> None:
+def test_hetzner_size_comes_from_catalogue(tmp_path: Path, kind: str, expected: object) -> None:
     (machine,) = load(
         tmp_path, "main.tf", f'resource "hcloud_server" "worker" {{ server_type = "{kind}" }}'
     ).machines
@@ -116,7 +116,7 @@ def test_a_hetzner_type_has_its_own_size_or_none(tmp_path: Path, kind: str, expe
     assert (size(machine, 1e9), machine.network_rate) == (expected, 0)
 
 
-def test_an_auto_scaling_group_without_subnets_is_still_in_aws(tmp_path: Path) -> None:
+def test_scaling_group_without_subnets_is_in_aws(tmp_path: Path) -> None:
     text = """provider "aws" { region = "eu-west-1" }
 resource "aws_launch_configuration" "x" {
   instance_type = "t3.medium"
@@ -197,7 +197,7 @@ def test_unused_inventory_rows_and_columns_are_listed(tmp_path: Path) -> None:
     assert [note.split(":")[1] for note in topology.left_out] == ["1", "3"]
 
 
-def test_a_node_list_gives_the_role_and_address_of_a_dhcp_machine(tmp_path: Path) -> None:
+def test_dhcp_role_and_address_come_from_node_list(tmp_path: Path) -> None:
     entry = '{ pear = { role = "master", ip = "10.7.0.5", gateway_ip = "10.7.0.1" } }'
     (machine,) = load(
         tmp_path, "main.tf", f'resource "proxmox_vm_qemu" "vm" {{ for_each = {entry} }}'

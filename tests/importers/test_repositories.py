@@ -10,7 +10,7 @@ import yaml
 
 from meshlab.importers import import_design
 from meshlab.model import InputError, Topology
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 
 FLUX = "kustomize.toolkit.fluxcd.io/v1"
 TALCONFIG = "clusterName: lab\nnodes:\n- {hostname: a, ipAddress: 10.0.0.5, controlPlane: true}\n"
@@ -28,7 +28,7 @@ REPOSITORY = {
 }
 
 
-def imported(root: Path, files: dict[str, str]) -> Topology:
+def import_repository(root: Path, files: dict[str, str]) -> Topology:
     for name, text in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
@@ -78,21 +78,21 @@ def imported(root: Path, files: dict[str, str]) -> Topology:
         ({"apps/broken.yaml": "apiVersion: apps/v1\nkind: Deployment\nspec: ["}, ["a", "b"], False),
     ],
 )
-def test_equal_names_stay_apart(
+def test_duplicate_names_get_separate_namespaces(
     tmp_path: Path, files: dict[str, str], namespaces: list[str], complete: bool
 ) -> None:
-    topology = imported(tmp_path, REPOSITORY | files)
+    topology = import_repository(tmp_path, REPOSITORY | files)
 
     assert topology.name == "lab"
     assert [application.namespace for application in topology.applications] == namespaces
-    assert scope_of(topology).to_dict()["complete"] is complete
+    assert compute_scope(topology).to_dict()["complete"] is complete
 
 
 def test_helm_releases_are_counted(tmp_path: Path) -> None:
     releases = {
         f"{name}/release.yaml": manifest("helm.toolkit.fluxcd.io/v2", "HelmRelease") for name in "abc"
     }
-    (missing,) = scope_of(imported(tmp_path, {"talconfig.yaml": TALCONFIG, **releases})).missing
+    (missing,) = compute_scope(import_repository(tmp_path, {"talconfig.yaml": TALCONFIG, **releases})).missing
 
     assert "3 HelmReleases" in missing
     assert "--from-cluster" in missing
@@ -101,7 +101,7 @@ def test_helm_releases_are_counted(tmp_path: Path) -> None:
 def test_one_of_several_clusters_must_be_chosen(tmp_path: Path) -> None:
     template = "kind: Cluster\nname: edge\n---\nkind: ControlPlane\nmachineClass: {name: small, size: 3}\n"
     with pytest.raises(InputError, match=r"edge \(omni/edge.yaml\), lab \(talos/talconfig.yaml\)"):
-        imported(tmp_path, REPOSITORY | {"omni/edge.yaml": template})
+        import_repository(tmp_path, REPOSITORY | {"omni/edge.yaml": template})
 
     assert import_design(tmp_path / "omni/edge.yaml", tmp_path).topology.name == "edge"
 
@@ -121,10 +121,10 @@ def test_a_kubeconfig_points_to_the_running_cluster(tmp_path: Path, text: str) -
     assert "hunter2" not in str(caught.value)
 
 
-def test_an_inventory_without_workers_schedules_on_the_control_plane(tmp_path: Path) -> None:
+def test_control_plane_only_inventory_is_schedulable(tmp_path: Path) -> None:
     (tmp_path / "nodes.csv").write_text("name,role,cpu,ram\na,control-plane,8,32GiB\n")
     result = import_design(tmp_path / "nodes.csv")
 
     assert result.topology.settings.allow_scheduling
     assert "allow-scheduling" in {gap.field for gap in result.gaps}
-    assert not imported(tmp_path, REPOSITORY).settings.allow_scheduling
+    assert not import_repository(tmp_path, REPOSITORY).settings.allow_scheduling

@@ -8,7 +8,7 @@ import pytest
 
 from fakes import amber
 from meshlab.importers import import_design
-from meshlab.importers.partial_spec import Part, Stated, merge
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge
 from meshlab.live.target import Target
 from meshlab.model import InputError
 from meshlab.model import components as c
@@ -19,15 +19,15 @@ from meshlab.review import review
 
 FILES = {
     "template.yaml": amber.TEMPLATE,
-    "running.json": amber.running(),
-    "state.json": amber.shown(amber.state()),
+    "running.json": amber.render_cluster_objects(),
+    "state.json": amber.render_terraform_state(amber.make_terraform_resources()),
     "talconfig.yaml": amber.TALCONFIG,
-    "old.yaml": amber.OLD_FORM,
-    "new.yaml": amber.NEW_FORM,
+    "old.yaml": amber.SINGLE_DOCUMENT_CONFIG,
+    "new.yaml": amber.MULTI_DOCUMENT_CONFIG,
 }
 
 
-def one_design(folder: Path, *names: str) -> Topology:
+def import_files(folder: Path, *names: str) -> Topology:
     for name in names:
         (folder / name).write_text(FILES[name], encoding="utf-8")
     return import_design(*(folder / name for name in names)).topology
@@ -35,17 +35,19 @@ def one_design(folder: Path, *names: str) -> Topology:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Topology:
-    return one_design(tmp_path_factory.mktemp("amber"), "state.json", "template.yaml", "running.json")
+    return import_files(tmp_path_factory.mktemp("amber"), "state.json", "template.yaml", "running.json")
 
 
-def test_template_state_and_running_cluster_are_five_machines(cluster: Topology) -> None:
+def test_machines_are_matched_across_sources(cluster: Topology) -> None:
     """The template has UUIDs and counts, Terraform has instance ids, and Kubernetes has both."""
     assert [m.name for m in cluster.machines] == ["master-1", "master-2", "master-3", "hall-1", "hall-2"]
-    assert {g.name: g.machines for g in cluster.of(c.MachineGroup)} == {"big-iron": ("hall-1", "hall-2")}
+    assert {g.name: g.machines for g in cluster.get_components(c.MachineGroup)} == {
+        "big-iron": ("hall-1", "hall-2")
+    }
     assert cluster.raft_group("vault").voters == ("master-1", "master-2", "master-3")
 
 
-def test_what_one_file_leaves_open_another_says(cluster: Topology) -> None:
+def test_files_fill_each_others_gaps(cluster: Topology) -> None:
     master = cluster.machine("master-1")
 
     assert (master.instance_type, master.cores, master.zone) == ("m6i.large", 2, "eu-central-1a")
@@ -53,17 +55,17 @@ def test_what_one_file_leaves_open_another_says(cluster: Topology) -> None:
     assert not any(gap.startswith(("name", "disks", "cores")) for gap in master.gaps)
 
 
-def test_the_design_is_a_sound_spec_and_can_be_reviewed(cluster: Topology) -> None:
+def test_merged_spec_round_trips_and_is_reviewable(cluster: Topology) -> None:
     assert parse(dump(cluster)).components == cluster.components
     assert "omni-kms-reboot" in {finding.rule for finding in review(cluster)}
 
 
 def test_the_design_can_be_planned(cluster: Topology, tmp_path: Path) -> None:
-    plan = plan_bringup(cluster, Target("rack", tmp_path), "direct", looked=False)
+    plan = plan_bringup(cluster, Target("rack", tmp_path), "direct", compare_live=False)
     assert {"aws/master-1", "talos/hall-2-config", "chains/geth"} <= {step.id for step in plan.steps}
 
 
-def test_machines_outside_the_ranges_of_a_cloud_are_somewhere_else(tmp_path: Path) -> None:
+def test_address_outside_vpc_gets_separate_site(tmp_path: Path) -> None:
     (tmp_path / "w.yaml").write_text(
         "machine: {type: worker, network: {hostname: w, interfaces: [{addresses: [10.99.0.5/24]}]}}\n"
     )
@@ -73,7 +75,7 @@ def test_machines_outside_the_ranges_of_a_cloud_are_somewhere_else(tmp_path: Pat
     assert result.machine("w").site == "dc-1"
 
 
-def test_a_machine_that_two_files_have_in_two_regions_is_in_the_first(tmp_path: Path) -> None:
+def test_first_file_wins_region_conflict(tmp_path: Path) -> None:
     (tmp_path / "old.mmd").write_text('flowchart TD\nsubgraph a["AWS us-east-1"]\nmaster-1\nmaster-2\nend\n')
     (tmp_path / "state.json").write_text(FILES["state.json"])
     first = import_design(tmp_path / "old.mmd", tmp_path / "state.json").topology.machine("master-1")
@@ -85,7 +87,7 @@ def test_a_machine_that_two_files_have_in_two_regions_is_in_the_first(tmp_path: 
     )
 
 
-def test_files_of_two_clusters_are_not_made_one(tmp_path: Path) -> None:
+def test_files_of_two_clusters_are_rejected(tmp_path: Path) -> None:
     for name in ("reef", "fjord"):
         text = f"clusterName: {name}\nendpoint: https://{name}.example:6443\nnodes:\n"
         (tmp_path / f"{name}.yaml").write_text(text + f"  - {{hostname: {name}-1, controlPlane: true}}\n")
@@ -93,12 +95,16 @@ def test_files_of_two_clusters_are_not_made_one(tmp_path: Path) -> None:
         import_design(tmp_path / "reef.yaml", tmp_path / "fjord.yaml")
 
 
-def test_documents_that_disagree_are_both_named() -> None:
-    first = Stated(
-        (Part(c.Machine, "a", {"cores": 4}, "x.yaml:3"),), {"talos": "v1.13.1"}, places={"talos": "x.yaml:1"}
+def test_conflict_cites_both_documents() -> None:
+    first = PartialSpec(
+        (PartialComponent(c.Machine, "a", {"cores": 4}, "x.yaml:3"),),
+        {"talos": "v1.13.1"},
+        places={"talos": "x.yaml:1"},
     )
-    second = Stated(
-        (Part(c.Machine, "A", {"cores": 8}, "y.json"),), {"talos": "v1.12.0"}, places={"talos": "y.json"}
+    second = PartialSpec(
+        (PartialComponent(c.Machine, "A", {"cores": 8}, "y.json"),),
+        {"talos": "v1.12.0"},
+        places={"talos": "y.json"},
     )
     result = merge([first, second])
 
@@ -106,24 +112,35 @@ def test_documents_that_disagree_are_both_named() -> None:
     assert result.doubts == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
 
 
-def test_what_is_known_stands_over_what_is_guessed() -> None:
-    guess = Part(c.Machine, "a", {"role": "worker"}, "x", ("role: by its name",))
-    result = merge([Stated((guess,)), Stated((Part(c.Machine, "a", {"role": "control-plane"}, "y"),))])
+def test_explicit_value_overrides_guess() -> None:
+    guess = PartialComponent(c.Machine, "a", {"role": "worker"}, "x", ("role: by its name",))
+    result = merge(
+        [
+            PartialSpec((guess,)),
+            PartialSpec((PartialComponent(c.Machine, "a", {"role": "control-plane"}, "y"),)),
+        ]
+    )
 
     assert (result.parts[0].get("role"), result.parts[0].doubts) == ("control-plane", ())
 
 
-def test_two_machines_of_one_file_stay_two_whatever_they_share() -> None:
-    two = Stated(tuple(Part(c.Machine, name, {"address": "10.0.0.1"}) for name in "ab"))
+def test_machines_of_one_file_are_not_merged() -> None:
+    two = PartialSpec(tuple(PartialComponent(c.Machine, name, {"address": "10.0.0.1"}) for name in "ab"))
 
     assert [
-        part.name for part in merge([two, Stated((Part(c.Machine, "c", {"address": "10.0.0.1"}),))]).parts
+        part.name
+        for part in merge(
+            [two, PartialSpec((PartialComponent(c.Machine, "c", {"address": "10.0.0.1"}),))]
+        ).parts
     ] == ["a", "b"]
 
 
-def test_pods_on_a_machine_that_no_file_has_are_left_to_the_scheduler(tmp_path: Path) -> None:
-    items = amber.node("a", "10.0.0.1", {}), amber.pod("shop-0", "StatefulSet/shop", "gone", "shop:1")
-    (tmp_path / "k.json").write_text(amber.listed(*items))
+def test_pods_on_undefined_machine_are_unbound(tmp_path: Path) -> None:
+    items = (
+        amber.make_node("a", "10.0.0.1", {}),
+        amber.make_pod("shop-0", "StatefulSet/shop", "gone", "shop:1"),
+    )
+    (tmp_path / "k.json").write_text(amber.render_object_list(*items))
     result = import_design(tmp_path / "k.json").topology
 
     assert result.left_out == (
@@ -132,7 +149,7 @@ def test_pods_on_a_machine_that_no_file_has_are_left_to_the_scheduler(tmp_path: 
     assert result["shop"].bound == ("",)
 
 
-def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:
+def test_files_without_machines_are_rejected(tmp_path: Path) -> None:
     (tmp_path / "patch.yaml").write_text("cluster:\n  allowSchedulingOnControlPlanes: true\n")
     with pytest.raises(InputError, match="no machines found"):
         import_design(tmp_path / "patch.yaml")
@@ -141,7 +158,7 @@ def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:
 def test_no_key_or_token_reaches_the_spec(tmp_path: Path) -> None:
     for name, text in FILES.items():
         assert amber.CANARY in text
-        assert amber.CANARY not in dump(one_design(tmp_path, name)), name
+        assert amber.CANARY not in dump(import_files(tmp_path, name)), name
 
 
 @pytest.mark.parametrize("name", ["template.yaml", "talconfig.yaml", "old.yaml", "new.yaml", "state.json"])
@@ -163,7 +180,7 @@ def test_no_key_or_token_reaches_an_error(name: str, tmp_path: Path) -> None:
             assert amber.CANARY[:9] not in str(error)
 
 
-def test_a_range_that_cannot_be_is_a_gap_and_the_rest_is_taken(tmp_path: Path) -> None:
+def test_invalid_cluster_settings_become_gaps(tmp_path: Path) -> None:
     file = tmp_path / "a.yaml"
     file.write_text(
         "machine: {type: controlplane, network: {hostname: a}}\n"

@@ -14,13 +14,13 @@ import pytest
 
 import meshlab
 from meshlab.importers import import_design
-from meshlab.importers.condensed import condensed_spec
+from meshlab.importers.condensed import dump_condensed_spec
 from meshlab.importers.from_snapshot import topology_of, with_node_states, with_workloads
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.observed import desired
+from meshlab.model.observed import without_observed_values
 from meshlab.model.scheduling import n_plus_one, survives
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot, kubernetes_record
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.snapshot.storage import save_snapshot
@@ -177,13 +177,13 @@ def test_contradictions_make_a_saved_spec_unknown(
     objects[position][section] |= change
     imported = topology_of(snapshot(objects))
 
-    for text in (dump(imported), condensed_spec(imported, "test")):
-        assert {key for key, _ in scope_of(parse(text)).gaps} == {gap}
+    for text in (dump(imported), dump_condensed_spec(imported, "test")):
+        assert {key for key, _ in compute_scope(parse(text)).gaps} == {gap}
         assert survives(parse(text)) is None
     assert survives(with_workloads(imported, snapshot(cluster()))) is True
 
 
-def test_a_shortage_is_proven_without_all_pods_but_not_without_all_nodes() -> None:
+def test_proving_shortage_needs_all_nodes_not_all_pods() -> None:
     assert status(topology_of(snapshot(cluster(9), scopes=("shop",)))) == "lost"
     assert (
         status(topology_of(snapshot([entry for entry in cluster(9) if entry != node("wk-3")]))) == "unknown"
@@ -209,7 +209,7 @@ def test_every_result_reports_an_incomplete_import() -> None:
 
 
 def test_a_not_ready_node_does_not_vote() -> None:
-    saved = meshlab.load(parse(condensed_spec(topology_of(snapshot(cluster(not_ready="cp-1"))), "test")))
+    saved = meshlab.load(parse(dump_condensed_spec(topology_of(snapshot(cluster(not_ready="cp-1"))), "test")))
 
     assert {row.name for row in n_plus_one(saved) if not row.survives} == {"cp-2", "cp-3"}
     assert saved.fail("cp-2").states["etcd"] == "no-quorum"
@@ -250,7 +250,7 @@ def test_importing_nodes_leaves_the_plan_unchanged(mode: Any, tmp_path: Path) ->
     target = Target("test", tmp_path)
 
     def plan_hash(topology: Topology) -> str:
-        return plan_bringup(topology, target, mode=mode, looked=False).hash
+        return plan_bringup(topology, target, mode=mode, compare_live=False).hash
 
     assert imported.machine("worker-1").labels == (("disk", "ssd"),)
     assert plan_hash(imported) == plan_hash(design)
@@ -263,7 +263,7 @@ def test_only_edited_labels_become_part_of_the_design() -> None:
     )
     machine: Machine = edited.topology.machine("wk-1")
 
-    assert desired(machine).labels == (("rack", "1"),)
+    assert without_observed_values(machine).labels == (("rack", "1"),)
 
 
 def test_a_snapshot_without_nodes_is_refused() -> None:

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from meshlab.importers import import_design
-from meshlab.importers.condensed import condensed_spec
-from meshlab.importers.told import told
+from meshlab.importers.condensed import dump_condensed_spec
+from meshlab.importers.told import summarize_import
 from meshlab.model.spec import parse, reference
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 
 DRAWING = """flowchart TD
     subgraph dc["Data centre Lyon 10.40.0.0/16"]
@@ -19,15 +19,15 @@ DRAWING = """flowchart TD
 """
 
 
-def lines(folder: Path, machines: int) -> list[str]:
+def summarize_workers(folder: Path, machines: int) -> list[str]:
     file = folder / "design.mmd"
     file.write_text(DRAWING.format("\n        ".join(f'w{i}["worker-{i}"]' for i in range(machines))))
-    return list(told(import_design(file)))
+    return list(summarize_import(import_design(file)))
 
 
-def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_path: Path) -> None:
-    few = lines(tmp_path, 2)
-    many = lines(tmp_path, 60)
+def test_summary_lists_each_assumption_once(tmp_path: Path) -> None:
+    few = summarize_workers(tmp_path, 2)
+    many = summarize_workers(tmp_path, 60)
     assert len(few) == len(many)
     assert "found in lyon: 60 workers (worker-0, worker-1, worker-2 and 57 more)" in many
     assert any(line.startswith("left out: design.mmd:") and "Tape robot" in line for line in many)
@@ -46,8 +46,8 @@ def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_
         ),
     ],
 )
-def test_gaps_are_understood_in_current_and_released_wording(gap: str, fields: tuple[str, ...]) -> None:
+def test_current_and_legacy_gap_wording_is_parsed(gap: str, fields: tuple[str, ...]) -> None:
     machine = replace(reference().machine("master-1"), gaps=(gap,))
-    assert not any(stated(machine, field) for field in fields)
-    assert stated(machine, "disks")
-    assert parse(condensed_spec(reference().with_component(machine), "x"))["master-1"].gaps == fields
+    assert not any(is_specified(machine, field) for field in fields)
+    assert is_specified(machine, "disks")
+    assert parse(dump_condensed_spec(reference().with_component(machine), "x"))["master-1"].gaps == fields

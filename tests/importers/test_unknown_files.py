@@ -22,21 +22,21 @@ from meshlab.model import InputError
         ("meshlab: v1\nname: x\n", "a meshlab spec"),
     ],
 )
-def test_a_file_in_no_known_notation_is_told_what_it_looks_like(text: str, what: str, tmp_path: Path) -> None:
+def test_unsupported_file_error_names_its_format(text: str, what: str, tmp_path: Path) -> None:
     (tmp_path / "file").write_text(text)
     with pytest.raises(InputError, match=f"looks like {what}") as caught:
         import_design(tmp_path / "file")
     assert "known: an Omni cluster template (YAML), " in str(caught.value)
 
 
-def test_a_document_that_quotes_a_configuration_is_still_a_drawing(tmp_path: Path) -> None:
+def test_markdown_quoting_a_config_is_a_diagram(tmp_path: Path) -> None:
     text = "# Ours\n```mermaid\nflowchart TD\nworker-1\n```\n```yaml\nmachine:\n  type: worker\n```\n"
     (tmp_path / "file").write_text(text)
 
     assert [m.name for m in import_design(tmp_path / "file").topology.machines] == ["worker-1"]
 
 
-def test_the_notation_of_a_file_is_known_by_what_is_in_it(tmp_path: Path) -> None:
+def test_format_is_detected_from_content(tmp_path: Path) -> None:
     for text, name in (
         (TEMPLATE, "an Omni cluster template (YAML)"),
         ("a: 1\n", ""),

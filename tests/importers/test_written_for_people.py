@@ -49,7 +49,7 @@ def read(tmp_path: Path, text: str) -> Topology:
     return import_design(tmp_path / "design.md").topology
 
 
-def test_a_deployment_diagram_of_plantuml_is_a_design(tmp_path: Path) -> None:
+def test_plantuml_deployment_diagram(tmp_path: Path) -> None:
     cluster = read(tmp_path, f"# Ours\n```puml{DEPLOYMENT}```\n")
 
     assert [(m.name, m.role, m.site) for m in cluster.machines] == [
@@ -58,15 +58,17 @@ def test_a_deployment_diagram_of_plantuml_is_a_design(tmp_path: Path) -> None:
         ("master-3", "control-plane", "eu-west-3"),
         ("worker-1", "worker", "oslo"),
     ]
-    assert [balancer.targets for balancer in cluster.of(c.LoadBalancer)] == [
+    assert [balancer.targets for balancer in cluster.get_components(c.LoadBalancer)] == [
         ("master-1", "master-2", "master-3")
     ]
-    assert [link.latency.quantile(0.5) for link in cluster.of(c.Link) if link.latency.source == "drawn"] == [
-        0.018
-    ]
+    assert [
+        link.latency.quantile(0.5)
+        for link in cluster.get_components(c.Link)
+        if link.latency.source == "drawn"
+    ] == [0.018]
 
 
-def test_a_diagram_of_plantuml_that_shows_no_machines_is_told_so() -> None:
+def test_plantuml_sequence_diagram_is_rejected() -> None:
     with pytest.raises(InputError, match=r"2: .*PlantUML.* no machines"):
         plantuml.read("@startuml\nparticipant master\nmaster -> worker\n@enduml")
 
@@ -84,7 +86,7 @@ LISTS = """
 ## Requirements
 - 3 worker nodes
 """
-PRINTED = """
+KUBECTL_OUTPUT = """
 NAME    STATUS     ROLES                  AGE   VERSION        INTERNAL-IP
 alpha   Ready      control-plane,master   44m   v1.34.2+k3s1   10.6.0.2      <none>
 beta    NotReady   <none>                 43m   v1.34.2+k3s1   10.6.0.3      <none>
@@ -104,7 +106,7 @@ beta    NotReady   <none>                 43m   v1.34.2+k3s1   10.6.0.3      <no
             ],
         ),
         (
-            f"```\n$ kubectl get nodes -o wide{PRINTED}```",
+            f"```\n$ kubectl get nodes -o wide{KUBECTL_OUTPUT}```",
             [("alpha", "control-plane", "10.6.0.2"), ("beta", "worker", "10.6.0.3")],
         ),
         (
@@ -121,7 +123,7 @@ beta    NotReady   <none>                 43m   v1.34.2+k3s1   10.6.0.3      <no
         ),
     ],
 )
-def test_machines_of_a_list_are_taken(
+def test_host_lists_are_imported(
     tmp_path: Path, text: str, machines: list[tuple[str, str, str | None]]
 ) -> None:
     by_name = {machine.name: machine for machine in read(tmp_path, text).machines}

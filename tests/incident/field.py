@@ -19,26 +19,26 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-CASES = Path(__file__).parents[2].parent / "shared" / "data" / "field" / "post"
-PRECISION_S = 1.5
+CASES_DIR = Path(__file__).parents[2].parent / "shared" / "data" / "field" / "post"
+START_TOLERANCE_S = 1.5
 """The maximum difference between the start of a finding and the published start."""
-KNOWN = ("06", "16")
+KNOWN_START_MISMATCHES = ("06", "16")
 """Cases whose files do not support the published start time; see docs/accuracy.md."""
-_WORD = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
+_TOKEN_PATTERN = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
 _NUMBERS = {"two": "2", "three": "3", "twice": "2"}
-_OWN_WORDS = {
+_EQUIVALENT_PHRASES = {
     ("09", 1): "longer than autopilot's last-contact threshold",
     ("11", 1): "reaches it: the way back works",
     ("12", 1): "2 voters, and both are needed",
     ("14", 2): "waits for it",
 }
 """Accepted rewordings of required phrases, by case number and phrase index."""
-_OWN_ADVICE = {
+_ADVICE_REPLACEMENTS = {
     "14": {"master-2": "10.20.2.11", "master-3": "another member", " as member": ""},
     "24": {"dead member": "master-2"},
 }
 """Replacements in the expected advice, by case number. meshlab names machines as the logs do."""
-_MEANS_NOTHING = {
+_STOP_WORDS = {
     "never",
     "then",
     "times",
@@ -58,54 +58,64 @@ _MEANS_NOTHING = {
 
 
 @dataclass(frozen=True)
-class Verdict:
+class FieldCaseResult:
     """The evaluation of one case. The tuples are empty if it passes."""
 
     name: str
-    understood: float
-    unsaid: tuple[str, ...]
-    false: tuple[str, ...]
-    in_time: bool
-    cause: int
+    parsed_fraction: float
+    missing_phrases: tuple[str, ...]
+    forbidden_phrases: tuple[str, ...]
+    start_matches: bool
+    cause_rank: int
     """The rank of the published cause, starting at 1; 0 if it is not ranked."""
-    unadvised: tuple[str, ...]
+    missing_advice: tuple[str, ...]
 
     @property
-    def holds(self) -> bool:
-        is_accurate = not self.unsaid and not self.false and not self.unadvised and self.in_time
-        return self.understood >= 0.99 and is_accurate and self.cause == 1
+    def passed(self) -> bool:
+        is_accurate = (
+            not self.missing_phrases
+            and not self.forbidden_phrases
+            and not self.missing_advice
+            and self.start_matches
+        )
+        return self.parsed_fraction >= 0.99 and is_accurate and self.cause_rank == 1
 
     @property
-    def as_known(self) -> bool:
+    def matches_baseline(self) -> bool:
         """Whether it passes, with a start mismatch exactly if `KNOWN_START_MISMATCHES` lists it."""
-        return self.in_time == (self.name[:2] not in KNOWN) and replace(self, in_time=True).holds
+        return (
+            self.start_matches == (self.name[:2] not in KNOWN_START_MISMATCHES)
+            and replace(self, start_matches=True).passed
+        )
 
 
-def judge(case: Path, folder: Path) -> Verdict:
+def evaluate_case(case: Path, folder: Path) -> FieldCaseResult:
     """Analyse the files of a case and compare the result with its ``case.json``."""
-    from meshlab.incident.pipeline import gather
+    from meshlab.incident.pipeline import analyse_files
 
     expected = json.loads((case / "case.json").read_text(encoding="utf-8"))["expect"]
-    summary = gather([path for path in sorted(case.iterdir()) if path.name != "case.json"], folder).to_dict()
+    summary = analyse_files(
+        [path for path in sorted(case.iterdir()) if path.name != "case.json"], folder
+    ).to_dict()
     lines = sum(file["lines"] - file["blank"] for file in summary["files"])
     texts = [entry["text"] for entry in summary["findings"]]
-    events = summary["findings"] + _events(folder)
+    events = summary["findings"] + _read_classified_events(folder)
     statements = [*texts, *(entry["name"] for entry in summary["ranking"]["causes"])]
-    return Verdict(
+    return FieldCaseResult(
         case.name,
         sum(file["rows"] for file in summary["files"]) / max(lines, 1),
         tuple(
             phrase
             for index, phrase in enumerate(expected.get("must_say", ()))
-            if not _said(phrase, [" ".join(texts), *_texts(events)])
-            and _OWN_WORDS.get((case.name[:2], index), phrase) not in " ".join(texts)
+            if not _contains_phrase(phrase, [" ".join(texts), *_format_events(events)])
+            and _EQUIVALENT_PHRASES.get((case.name[:2], index), phrase) not in " ".join(texts)
         ),
         tuple(
             entry
             for entry in expected.get("must_not_say", ())
             if any(entry.lower() in text.lower() for text in statements)
         ),
-        _in_time(expected["window_utc"], summary["findings"]),
+        _matches_start_time(expected["window_utc"], summary["findings"]),
         next(
             (
                 rank
@@ -114,51 +124,57 @@ def judge(case: Path, folder: Path) -> Verdict:
             ),
             0,
         ),
-        _unadvised(
-            expected.get("advice") or "", summary["ranking"]["advice"], _OWN_ADVICE.get(case.name[:2], {})
+        _find_missing_advice(
+            expected.get("advice") or "",
+            summary["ranking"]["advice"],
+            _ADVICE_REPLACEMENTS.get(case.name[:2], {}),
         ),
     )
 
 
-def _unadvised(wanted: str, advice: Sequence[Mapping[str, str]], own: Mapping[str, str]) -> tuple[str, ...]:
+def _find_missing_advice(
+    expected: str, advice: Sequence[Mapping[str, str]], replacements: Mapping[str, str]
+) -> tuple[str, ...]:
     """Return the expected steps that the advice lacks. Prohibitions are matched against its ``never`` field."""
-    for old, new in own.items():
-        wanted = wanted.replace(old, new)
+    for old, new in replacements.items():
+        expected = expected.replace(old, new)
     do = [entry["do"] for entry in advice]
     never = [entry["never"] for entry in advice]
-    steps = filter(None, wanted.split("; "))
+    steps = filter(None, expected.split("; "))
     return tuple(
-        step for step in steps if not _said(step, never if step.startswith(("never", "do not")) else do)
+        step
+        for step in steps
+        if not _contains_phrase(step, never if step.startswith(("never", "do not")) else do)
     )
 
 
-def _events(folder: Path) -> list[dict[str, Any]]:
-    from meshlab.incident.store.events import events
+def _read_classified_events(folder: Path) -> list[dict[str, Any]]:
+    from meshlab.incident.store.events import iter_events
 
-    return [event for event in events(folder) if event["kind"]]
+    return [event for event in iter_events(folder) if event["kind"]]
 
 
-def _texts(events: Iterable[Mapping[str, Any]]) -> list[str]:
+def _format_events(events: Iterable[Mapping[str, Any]]) -> list[str]:
     return [f"{event['text']} {event.get('component', '')}" for event in events]
 
 
-def _said(wanted: str, texts: Iterable[str]) -> bool:
+def _contains_phrase(phrase: str, texts: Iterable[str]) -> bool:
     """Return whether one of the texts contains every significant word stem of a phrase."""
-    tokens = _parts(wanted)
-    return any(tokens <= _parts(text) for text in texts)
+    tokens = _tokenize(phrase)
+    return any(tokens <= _tokenize(text) for text in texts)
 
 
-def _parts(text: str) -> set[str]:
+def _tokenize(text: str) -> set[str]:
     words = (_NUMBERS.get(word, word) for word in text.lower().split())
-    return {word[:5] for word in _WORD.findall(" ".join(words)) if word not in _MEANS_NOTHING}
+    return {word[:5] for word in _TOKEN_PATTERN.findall(" ".join(words)) if word not in _STOP_WORDS}
 
 
-def _in_time(window: list[str | None], findings: Iterable[Mapping[str, Any]]) -> bool:
+def _matches_start_time(window: list[str | None], findings: Iterable[Mapping[str, Any]]) -> bool:
     """Return whether any finding starts at the published start of the incident."""
     assert window[0] is not None
     expected_start = datetime.fromisoformat(window[0]).timestamp()
     starts = [datetime.fromisoformat(finding["from"]).timestamp() for finding in findings if finding["from"]]
-    return any(abs(start - expected_start) <= PRECISION_S for start in starts)
+    return any(abs(start - expected_start) <= START_TOLERANCE_S for start in starts)
 
 
 def main() -> int:
@@ -169,19 +185,17 @@ def main() -> int:
         + "|---" * 7
         + "|"
     )
-    for case in sorted(path for path in CASES.iterdir() if path.is_dir()):
+    for case in sorted(path for path in CASES_DIR.iterdir() if path.is_dir()):
         with tempfile.TemporaryDirectory() as folder:
-            result = judge(case, Path(folder) / "incident")
+            result = evaluate_case(case, Path(folder) / "incident")
         results.append(result)
-        in_time = "yes" if result.in_time else "no"
-        columns = (
-            f"{result.understood:.0%} | {in_time} | {'; '.join(result.unsaid)} | {'; '.join(result.false)}"
-        )
+        in_time = "yes" if result.start_matches else "no"
+        columns = f"{result.parsed_fraction:.0%} | {in_time} | {'; '.join(result.missing_phrases)} | {'; '.join(result.forbidden_phrases)}"
         print(
-            f"| {result.name} | {result.cause or 'not ranked'} | {columns} | {'; '.join(result.unadvised)} |"
+            f"| {result.name} | {result.cause_rank or 'not ranked'} | {columns} | {'; '.join(result.missing_advice)} |"
         )
-    print(f"\n{sum(result.holds for result in results)} of {len(results)} hold")
-    return 0 if all(result.as_known for result in results) else 1
+    print(f"\n{sum(result.passed for result in results)} of {len(results)} hold")
+    return 0 if all(result.matches_baseline for result in results) else 1
 
 
 if __name__ == "__main__":

@@ -7,18 +7,18 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from meshlab.incident.detect.interface import Evidence, Finding, Rule
+from meshlab.incident.detect.interface import Detector, Evidence, IncidentFinding
 from meshlab.incident.detect.signatures import scan
-from meshlab.incident.detect.table import findings
-from meshlab.incident.store.events import rows
+from meshlab.incident.detect.table import detect_findings
+from meshlab.incident.store.events import iter_evidence_rows
 from meshlab.incident.store.ingest import ingest
-from meshlab.incident.store.rows import ordered
+from meshlab.incident.store.rows import sort_rows
 from meshlab.model import Topology
 
-NOTHING_DRAWN = Topology("", ())
+EMPTY_TOPOLOGY = Topology("", ())
 
 
-def evidence(files: Mapping[str, str], topology: Topology | None = None) -> Evidence:
+def build_evidence(files: Mapping[str, str], topology: Topology | None = None) -> Evidence:
     """Parse files, given as a map from name to content, into detector input."""
     with tempfile.TemporaryDirectory() as folder:
         input_dir = Path(folder) / "saved"
@@ -29,24 +29,29 @@ def evidence(files: Mapping[str, str], topology: Topology | None = None) -> Evid
             [input_dir / name for name in files], Path(folder) / "incident", topology=topology, year=2026
         )
         return Evidence(
-            ordered(rows(ingested.folder)), topology or NOTHING_DRAWN, ingested.names, scan(ingested.folder)
+            sort_rows(iter_evidence_rows(ingested.folder)),
+            topology or EMPTY_TOPOLOGY,
+            ingested.names,
+            scan(ingested.folder),
         )
 
 
-def found(
-    rules: Rule | Sequence[Rule], files: Mapping[str, str], topology: Topology | None = None
-) -> list[Finding]:
+def run_detectors(
+    rules: Detector | Sequence[Detector], files: Mapping[str, str], topology: Topology | None = None
+) -> list[IncidentFinding]:
     """Return the findings of one or more detectors on some files."""
-    parsed = evidence(files, topology)
+    parsed = build_evidence(files, topology)
     return [finding for rule in ([rules] if callable(rules) else rules) for finding in rule(parsed)]
 
 
-def faults(*ids: str) -> Rule:
+def make_detector(*ids: str) -> Detector:
     """Return a detector that runs all detectors and returns only the findings with these fault ids."""
-    return lambda parsed: [finding for finding in findings(parsed) if (finding.fault or finding.kind) in ids]
+    return lambda parsed: [
+        finding for finding in detect_findings(parsed) if (finding.fault or finding.kind) in ids
+    ]
 
 
-def mentions(finding: Finding | str, *values: str) -> bool:
+def mentions(finding: IncidentFinding | str, *values: str) -> bool:
     """Return whether a finding's text names some values, as whole words and in this order."""
     text = finding if isinstance(finding, str) else finding.text
     return bool(re.search(".*".join(rf"(?<!\w){re.escape(value)}(?!\w)" for value in values), text))

@@ -10,29 +10,29 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from random import Random
 
-from fakes.watching import REFUSES, SILENT, Answer, asked, written
+from fakes.watching import REFUSED, TIMED_OUT, ProbeResponse, merge_samples, sample_probe
 from meshlab.incident.collect.observe.live_probes import BLOCK_S
-from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.hypotheses import Part, scenario_of
 from meshlab.model import State, Timeline, Topology, Workload
 from meshlab.parameters import Parameters
 from meshlab.simulate import Scenario
-from meshlab.simulate.run.run import histories
+from meshlab.simulate.run.run import simulate_with_parts
 
-MISSED = 0.01
+PROBE_LOSS_RATE = 0.01
 """The fraction of probes that time out at random."""
-NO_PATH: Answer = ("no-path", {}, 0.01)
+NO_PATH: ProbeResponse = ("no-path", {}, 0.01)
 
 
-def incident_of(
+def simulate_recording(
     topology: Topology,
     truth: Candidate | Sequence[Candidate],
     seed: int | tuple[int, int],
     *,
     parameters: Parameters | None = None,
     horizon: float = 90.0,
-    missed: float = MISSED,
+    missed: float = PROBE_LOSS_RATE,
 ) -> Timeline:
     """Return the observed timeline of one or more faults. Each recoverable fault recovers with probability 0.5.
 
@@ -53,23 +53,23 @@ def incident_of(
     initial = {group.name: leader_rng.choice(group.voters) for group in topology.raft_groups}
     scenario = scenario_of(parts, rng.uniform(15.0, 25.0), horizon, initial)
     merged_parameters = (parameters or Parameters.defaults()).joined(topology)
-    (history,) = histories(
+    (history,) = simulate_with_parts(
         topology, scenario, merged_parameters, replicates=1, seed=1_000_003 + rng.randrange(10**6)
     )
     learners = {name for candidate in causes for name in candidate.learners}
-    cluster = _Answers(topology, scenario, history, learners, inside=rng.random() < 0.5)
+    cluster = _SimulatedResponder(topology, scenario, history, learners, inside=rng.random() < 0.5)
 
-    def respond_or_drop(says: Callable[[float], Answer], time: float) -> Answer:
-        return SILENT if rng.random() < missed else says(time)
+    def respond_or_drop(respond: Callable[[float], ProbeResponse], time: float) -> ProbeResponse:
+        return TIMED_OUT if rng.random() < missed else respond(time)
 
     runs = (
-        asked(kind, name, horizon, partial(respond_or_drop, respond), 1.0)
-        for kind, name, respond in cluster.probes()
+        sample_probe(kind, name, horizon, partial(respond_or_drop, respond), 1.0)
+        for kind, name, respond in cluster.list_probes()
     )
-    return observed(written(*runs, end=horizon, interval=1.0), topology)
+    return samples_to_timeline(merge_samples(*runs, end=horizon, interval=1.0), topology)
 
 
-class _Answers:
+class _SimulatedResponder:
     """Answers probes from a simulated history. With `inside`, the observer is on the control plane's network."""
 
     def __init__(
@@ -81,46 +81,48 @@ class _Answers:
         self._inside = inside
         self._history = history
         self._parts = Timeline("predicted", history.horizon, history.parts)
-        self._masters = [machine.name for machine in topology.control_plane]
-        self._grown: dict[str, int] = {}
+        self._control_plane = [machine.name for machine in topology.control_plane]
+        self._progress_counters: dict[str, int] = {}
 
-    def probes(self) -> list[tuple[str, str, Callable[[float], Answer]]]:
+    def list_probes(self) -> list[tuple[str, str, Callable[[float], ProbeResponse]]]:
         machines = [component.name for component in self._topology.machines]
         handlers = (
-            ("machine", machines, self._machine),
-            ("mesh", machines, self._mesh),
-            ("etcd", self._masters, self._etcd),
-            ("api-server", self._masters, self._server),
-            ("vault", self._topology.raft_group("vault").voters, self._vault),
-            ("kubernetes-api", ["kubernetes-api"], self._write),
-            ("nodes", ["kubernetes-api"], self._nodes),
-            ("management", ["management"], self._omni),
+            ("machine", machines, self._probe_machine),
+            ("mesh", machines, self._probe_mesh),
+            ("etcd", self._control_plane, self._probe_etcd),
+            ("api-server", self._control_plane, self._probe_api_server),
+            ("vault", self._topology.raft_group("vault").voters, self._probe_vault),
+            ("kubernetes-api", ["kubernetes-api"], self._probe_api_write),
+            ("nodes", ["kubernetes-api"], self._probe_nodes),
+            ("management", ["management"], self._probe_omni),
         )
         probes = [(kind, name, partial(respond, name)) for kind, names, respond in handlers for name in names]
         chains = [component for component in self._topology.workloads if component.role != "vault"]
         for name in dict.fromkeys(component.machines[0] for component in chains):
             probes += [
-                ("disks", name, partial(self._disks, name)),
-                ("width", name, partial(self._width, name)),
+                ("disks", name, partial(self._probe_disks, name)),
+                ("width", name, partial(self._probe_mtu, name)),
             ]
         return [
             *probes,
-            *(("chain", component.name, partial(self._chain, component)) for component in chains),
+            *(("chain", component.name, partial(self._probe_chain, component)) for component in chains),
         ]
 
-    def _is(self, name: str, time: float) -> State:
+    def _get_state(self, name: str, time: float) -> State:
         return self._parts.state_at(name, time) or self._history.state_at(name, time) or State.UP
 
-    def _during(self, kind: str, time: float) -> set[str]:
+    def _get_active_targets(self, kind: str, time: float) -> set[str]:
         faults = (fault for fault in self._scenario.faults if fault.kind == kind and not fault.machine)
         return {fault.targets[0] for fault in faults if fault.at <= time < fault.until}
 
-    def _silent(self, name: str, time: float) -> bool:
-        state = self._is(name, time)
-        is_cut_off = state is State.UNREACHABLE and (self._inside or name in self._during("pause", time))
+    def _is_unresponsive(self, name: str, time: float) -> bool:
+        state = self._get_state(name, time)
+        is_cut_off = state is State.UNREACHABLE and (
+            self._inside or name in self._get_active_targets("pause", time)
+        )
         return is_cut_off or state in (State.DOWN, State.BOOTING)
 
-    def _leader(self, group: str, time: float) -> tuple[str, int]:
+    def _get_leader_and_term(self, group: str, time: float) -> tuple[str, int]:
         elections = [
             event
             for event in self._history.events
@@ -130,122 +132,130 @@ class _Answers:
             elections
         )
 
-    def _machine(self, name: str, time: float) -> Answer:
-        if self._silent(name, time):
-            return SILENT
-        drops_large_packets = self._is(f"large packets to {name}", time) is State.DOWN
+    def _probe_machine(self, name: str, time: float) -> ProbeResponse:
+        if self._is_unresponsive(name, time):
+            return TIMED_OUT
+        drops_large_packets = self._get_state(f"large packets to {name}", time) is State.DOWN
         unmet = [
             f"services: {service} not running"
             for service in (("etcd",) if drops_large_packets else ("etcd", "kubelet"))
-            if self._is(f"{service} on {name}", time) is State.DOWN
+            if self._get_state(f"{service} on {name}", time) is State.DOWN
         ]
-        if self._is(f"etcd on {name}", max(0.0, time - 15.0)) not in (State.UP, State.DOWN):
+        if self._get_state(f"etcd on {name}", max(0.0, time - 15.0)) not in (State.UP, State.DOWN):
             unmet.append("services: etcd not healthy")
-        if self._is(f"kubernetes-api on {name}", max(0.0, time - 10.0)) is State.DOWN:
+        if self._get_state(f"kubernetes-api on {name}", max(0.0, time - 10.0)) is State.DOWN:
             unmet.append("staticPods: kube-apiserver not ready")
-        boot = str(self._is(f"boot of {name}", time))
+        boot = str(self._get_state(f"boot of {name}", time))
         return "answered", {"stage": "running", "ready": not unmet, "unmet": unmet, "boot_id": boot}, 0.01
 
-    def _disks(self, name: str, time: float) -> Answer:
-        data_disk_lost = self._is(f"data disk of {name}", time) is State.DOWN
+    def _probe_disks(self, name: str, time: float) -> ProbeResponse:
+        data_disk_lost = self._get_state(f"data disk of {name}", time) is State.DOWN
         disks = [
             disk.name for disk in self._topology.machine(name).disks if disk.system or not data_disk_lost
         ]
-        return SILENT if self._silent(name, time) else ("answered", {"disks": disks}, 0.01)
+        return TIMED_OUT if self._is_unresponsive(name, time) else ("answered", {"disks": disks}, 0.01)
 
-    def _width(self, name: str, time: float) -> Answer:
+    def _probe_mtu(self, name: str, time: float) -> ProbeResponse:
         chain = next(
             workload
             for workload in self._topology.workloads
             if workload.role != "vault" and name in workload.machines
         )
-        large = self._is(f"large packets to {name}", time) is State.UP
+        large = self._get_state(f"large packets to {name}", time) is State.UP
         return (
             NO_PATH
-            if self._pod(name, self._is(chain.name, time), time)
+            if self._get_pod_failure(name, self._get_state(chain.name, time), time)
             else ("answered", {"large": large}, 0.02)
         )
 
-    def _mesh(self, name: str, time: float) -> Answer:
+    def _probe_mesh(self, name: str, time: float) -> ProbeResponse:
         others = (machine.name for machine in self._topology.machines if machine.name != name)
-        peers = {other: str(self._is("--".join(sorted((name, other))), time)) for other in others}
-        return SILENT if self._silent(name, time) else ("answered", {"peers": peers}, 0.01)
+        peers = {other: str(self._get_state("--".join(sorted((name, other))), time)) for other in others}
+        return TIMED_OUT if self._is_unresponsive(name, time) else ("answered", {"peers": peers}, 0.01)
 
-    def _etcd(self, name: str, time: float) -> Answer:
-        non_voters = [member for member in self._masters if self._is(f"{member} in etcd", time) is State.DOWN]
+    def _probe_etcd(self, name: str, time: float) -> ProbeResponse:
+        non_voters = [
+            member
+            for member in self._control_plane
+            if self._get_state(f"{member} in etcd", time) is State.DOWN
+        ]
         is_learner = name in self._learners and name in non_voters
-        state = State.UP if is_learner else self._is(f"etcd on {name}", time)
-        if self._silent(name, time) or state is State.UNREACHABLE:
-            return SILENT
+        state = State.UP if is_learner else self._get_state(f"etcd on {name}", time)
+        if self._is_unresponsive(name, time) or state is State.UNREACHABLE:
+            return TIMED_OUT
         if state is State.DOWN:
-            return REFUSES
-        leader, term = self._leader("etcd", time)
-        self._grown[name] = self._grown.get(name, 0) + (state is State.UP)
+            return REFUSED
+        leader, term = self._get_leader_and_term("etcd", time)
+        self._progress_counters[name] = self._progress_counters.get(name, 0) + (state is State.UP)
         response = {
             "member_id": f"id-{name}",
             "leader": "0" if state is State.NO_LEADER else f"id-{leader}",
             "term": term,
-            "index": self._grown[name],
+            "index": self._progress_counters[name],
             "learner": is_learner,
-            "errors": ["memberID:1 alarm:NOSPACE"] if self._during("fill", time) else [],
+            "errors": ["memberID:1 alarm:NOSPACE"] if self._get_active_targets("fill", time) else [],
             "voters": [
                 f"id-{member}"
-                for member in (*self._masters, *self._during("add-voter", time))
+                for member in (*self._control_plane, *self._get_active_targets("add-voter", time))
                 if member not in non_voters
             ],
             "learners": [f"id-{member}" for member in non_voters if member in self._learners],
         }
         return "answered", response, 0.01
 
-    def _server(self, name: str, time: float) -> Answer:
-        state = self._is(f"kubernetes-api on {name}", time)
-        if self._silent(name, time):
-            return SILENT
+    def _probe_api_server(self, name: str, time: float) -> ProbeResponse:
+        state = self._get_state(f"kubernetes-api on {name}", time)
+        if self._is_unresponsive(name, time):
+            return TIMED_OUT
         return (
             ("silent", {}, 0.01) if state is State.DOWN else ("answered", {"ready": state is State.UP}, 0.01)
         )
 
-    def _write(self, name: str, time: float) -> Answer:
-        return ("answered", {}, 0.02) if self._is(name, time).serving else SILENT
+    def _probe_api_write(self, name: str, time: float) -> ProbeResponse:
+        return ("answered", {}, 0.02) if self._get_state(name, time).serving else TIMED_OUT
 
-    def _reads(self, time: float) -> bool:
-        return self._is("kubernetes-api", time).serving or bool(self._during("fill", time))
+    def _is_api_readable(self, time: float) -> bool:
+        return self._get_state("kubernetes-api", time).serving or bool(self._get_active_targets("fill", time))
 
-    def _nodes(self, _: str, time: float) -> Answer:
+    def _probe_nodes(self, _: str, time: float) -> ProbeResponse:
         names = [
             machine.name
             for machine in self._topology.machines
-            if self._is(f"Node object of {machine.name}", time) is State.UP
+            if self._get_state(f"Node object of {machine.name}", time) is State.UP
         ]
-        return ("answered", {"nodes": names}, 0.02) if self._reads(time) else NO_PATH
+        return ("answered", {"nodes": names}, 0.02) if self._is_api_readable(time) else NO_PATH
 
-    def _omni(self, name: str, time: float) -> Answer:
-        return ("answered", {}, 0.02) if self._is(name, time).serving else SILENT
+    def _probe_omni(self, name: str, time: float) -> ProbeResponse:
+        return ("answered", {}, 0.02) if self._get_state(name, time).serving else TIMED_OUT
 
-    def _pod(self, machine: str, state: State, time: float) -> Answer | None:
+    def _get_pod_failure(self, machine: str, state: State, time: float) -> ProbeResponse | None:
         """Return the failure that a probe of a pod gets, or None if the pod responds."""
-        if not self._reads(time):
+        if not self._is_api_readable(time):
             return NO_PATH
-        if self._is(f"way to {machine}", time) is State.DOWN or state is State.UNREACHABLE:
-            return SILENT
-        return REFUSES if state is State.DOWN else None
+        if self._get_state(f"way to {machine}", time) is State.DOWN or state is State.UNREACHABLE:
+            return TIMED_OUT
+        return REFUSED if state is State.DOWN else None
 
-    def _vault(self, name: str, time: float) -> Answer:
-        state = self._is(f"vault on {name}", time)
-        group = self._is("vault", time)
-        active = self._leader("vault", time)[0] == name and (group.serving or group is State.DOWN)
+    def _probe_vault(self, name: str, time: float) -> ProbeResponse:
+        state = self._get_state(f"vault on {name}", time)
+        group = self._get_state("vault", time)
+        active = self._get_leader_and_term("vault", time)[0] == name and (
+            group.serving or group is State.DOWN
+        )
         response = {"initialized": True, "sealed": state is State.SEALED, "standby": not active}
-        return self._pod(name, state, time) or ("answered", response, 0.01)
+        return self._get_pod_failure(name, state, time) or ("answered", response, 0.01)
 
-    def _chain(self, chain: Workload, time: float) -> Answer:
-        state = self._is(chain.name, time)
+    def _probe_chain(self, chain: Workload, time: float) -> ProbeResponse:
+        state = self._get_state(chain.name, time)
         machine = chain.machines[0]
-        self._grown[chain.name] = self._grown.get(chain.name, 0) + (state is not State.DEGRADED)
-        latency_s = 0.12 if self._is(f"way to {machine}", time) is State.DEGRADED else 0.02
+        self._progress_counters[chain.name] = self._progress_counters.get(chain.name, 0) + (
+            state is not State.DEGRADED
+        )
+        latency_s = 0.12 if self._get_state(f"way to {machine}", time) is State.DEGRADED else 0.02
         response = {
             "healthy": state.serving,
             "syncing": state is State.SYNCING,
-            "height": self._grown[chain.name],
+            "height": self._progress_counters[chain.name],
         }
         response |= {"waited_s": latency_s, "block_s": BLOCK_S[chain.role]}
-        return self._pod(machine, state, time) or ("answered", response, latency_s)
+        return self._get_pod_failure(machine, state, time) or ("answered", response, latency_s)

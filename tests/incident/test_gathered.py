@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from fakes.watching import raw_folder
-from meshlab.commands.incidents.screen import screen
-from meshlab.incident.pipeline import GATHERED, gather, gathered_in, read_incident
+from fakes.watching import write_leader_failure
+from meshlab.commands.incidents.screen import render_screen
+from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
 from meshlab.incident.post_mortem import post_mortem
-from meshlab.incident.record import SAMPLES, Incident, begin
+from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
 from meshlab.incident.report.from_logs.page import log_report
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.store.events import events
+from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 
-TABLE = """\
+STATUS_TABLE = """\
 +----------------+------------------+---------+---------+-----------+-------------------------------+
 |    ENDPOINT    |        ID        | VERSION | DB SIZE | RAFT TERM |            ERRORS             |
 +----------------+------------------+---------+---------+-----------+-------------------------------+
@@ -34,17 +34,17 @@ LOG = "2026-05-01 10:00:07.250000 W | etcdserver: alarm NOSPACE raised by peer 5
 
 
 @pytest.fixture
-def saved(tmp_path: Path) -> Path:
+def input_dir(tmp_path: Path) -> Path:
     folder = tmp_path / "saved"
     folder.mkdir()
-    for name, text in (("status.txt", TABLE), ("members.txt", MEMBERS), ("etcd-cp-2.log", LOG)):
+    for name, text in (("status.txt", STATUS_TABLE), ("members.txt", MEMBERS), ("etcd-cp-2.log", LOG)):
         (folder / name).write_text(text)
     (folder / "photo.png").write_bytes(b"\x89PNG\r\n\x1a\n" + bytes(200))
     return folder
 
 
-def test_files_become_an_incident_whose_facts_name_machines(saved: Path, tmp_path: Path) -> None:
-    result = gather([saved], tmp_path / "incident")
+def test_findings_use_machine_names(input_dir: Path, tmp_path: Path) -> None:
+    result = analyse_files([input_dir], tmp_path / "incident")
     (finding,) = [entry for entry in result.findings if entry.kind == "nospace"]
     assert (finding.component, "cp-2" in finding.text, "fragment" in finding.text) == ("etcd", True, True)
     assert finding.start[0] <= 1777629607.25 <= finding.start[1]
@@ -52,8 +52,8 @@ def test_files_become_an_incident_whose_facts_name_machines(saved: Path, tmp_pat
     assert [entry for entry in result.incident.not_collected if entry.startswith("photo.png")]
 
 
-def test_the_folder_is_read_like_any_other_incident(saved: Path, tmp_path: Path) -> None:
-    original = gather([saved], tmp_path / "incident").incident
+def test_stored_incident_round_trips(input_dir: Path, tmp_path: Path) -> None:
+    original = analyse_files([input_dir], tmp_path / "incident").incident
     loaded = Incident.load(tmp_path / "incident")
     assert (loaded.timeline, loaded.rows, loaded.topology.machines) == (
         original.timeline,
@@ -62,47 +62,47 @@ def test_the_folder_is_read_like_any_other_incident(saved: Path, tmp_path: Path)
     )
 
 
-def test_every_event_has_its_line_as_it_was_written(saved: Path, tmp_path: Path) -> None:
-    gather([saved], tmp_path / "incident")
-    all_events = list(events(tmp_path / "incident"))
+def test_events_include_original_lines(input_dir: Path, tmp_path: Path) -> None:
+    analyse_files([input_dir], tmp_path / "incident")
+    all_events = list(iter_events(tmp_path / "incident"))
     (raised,) = [event for event in all_events if event["file"] == "etcd-cp-2.log"]
     assert (raised["raw"], raised["line"], raised["component"]) == (LOG.rstrip(), 1, "cp-2")
     undated = [event for event in all_events if event["from"] is None]
     assert {event["file"] for event in undated} == {"status.txt", "members.txt"}
 
 
-def test_no_cause_is_ranked_of_files_whoever_asks(saved: Path, tmp_path: Path) -> None:
+def test_post_mortem_requires_a_recording(input_dir: Path, tmp_path: Path) -> None:
     """Logs leave most states unknown, which the simulation would mistake for health."""
-    gather([saved], tmp_path / "incident")
+    analyse_files([input_dir], tmp_path / "incident")
     with pytest.raises(InputError, match=r"recording.*meshlab incident "):
         post_mortem(tmp_path / "incident")
 
 
-def test_what_was_watched_is_not_written_over(saved: Path, tmp_path: Path) -> None:
-    (tmp_path / SAMPLES).write_text('{"format": "meshlab-samples-1"}\n')
+def test_recording_is_not_overwritten(input_dir: Path, tmp_path: Path) -> None:
+    (tmp_path / SAMPLES_FILE).write_text('{"format": "meshlab-samples-1"}\n')
     with pytest.raises(InputError, match="-o FOLDER"):
-        gather([saved], tmp_path)
-    assert [path.name for path in tmp_path.iterdir() if path != saved] == [SAMPLES]
+        analyse_files([input_dir], tmp_path)
+    assert [path.name for path in tmp_path.iterdir() if path != input_dir] == [SAMPLES_FILE]
 
 
-def test_a_watch_in_the_folder_of_files_is_a_watch(saved: Path, tmp_path: Path) -> None:
+def test_recording_replaces_imported_incident(input_dir: Path, tmp_path: Path) -> None:
     """`observe` and `ingest` share a default output folder."""
-    gather([saved], tmp_path / "incident")
-    begin(tmp_path / "incident", reference(), "night", {})
-    incident = read_incident(raw_folder(tmp_path / "incident"))
-    assert incident.watched is not None
+    analyse_files([input_dir], tmp_path / "incident")
+    begin_recording(tmp_path / "incident", reference(), "night", {})
+    incident = read_incident(write_leader_failure(tmp_path / "incident"))
+    assert incident.recorded_timeline is not None
     assert {row.source for row in incident.rows} == {"logs/etcd-master-2.log"}
 
 
-def test_what_is_known_and_was_spoiled_is_said_to_be(saved: Path, tmp_path: Path) -> None:
-    gather([saved], tmp_path / "incident")
-    summary = json.loads((tmp_path / "incident" / GATHERED).read_text())
-    (tmp_path / "incident" / GATHERED).write_text(json.dumps({**summary, "findings": None}))
+def test_corrupt_summary_raises_input_error(input_dir: Path, tmp_path: Path) -> None:
+    analyse_files([input_dir], tmp_path / "incident")
+    summary = json.loads((tmp_path / "incident" / SUMMARY_FILE).read_text())
+    (tmp_path / "incident" / SUMMARY_FILE).write_text(json.dumps({**summary, "findings": None}))
     with pytest.raises(InputError, match=r"gathered\.json.*: findings .*incident ingest"):
-        gathered_in(tmp_path / "incident")
+        load_summary(tmp_path / "incident")
 
 
-def test_lines_that_contradict_each_other_about_time_are_both_named_to_the_reader(tmp_path: Path) -> None:
+def test_clock_contradiction_cites_both_lines(tmp_path: Path) -> None:
     """One member's clock is set back by ten minutes between two elections."""
     for name, member, minutes in (
         ("cp-1", "a1" * 8, "20 14"),
@@ -118,8 +118,8 @@ def test_lines_that_contradict_each_other_about_time_are_both_named_to_the_reade
                 json.dumps({"level": "info", "ts": f"2026-05-01T10:{minute}:00.000Z", "msg": message})
             )
         (tmp_path / f"etcd-{name}.log").write_text("\n".join(lines))
-    result = gather(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
-    message = result.known["contradictions"][0]
+    result = analyse_files(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
+    message = result.summary["contradictions"][0]
     assert "etcd-cp-1.log:1" in message and "etcd-cp-1.log:2" in message
-    assert "contradicts" in screen(result.known)
-    assert "contradicts" in markdown(log_report(result.incident, result.known))
+    assert "contradicts" in render_screen(result.summary)
+    assert "contradicts" in markdown(log_report(result.incident, result.summary))

@@ -7,18 +7,20 @@ from dataclasses import replace
 
 import pytest
 
-from fakes.watching import UP, master_1_dies, raw_folder
-from meshlab.incident.collect.observe.connections import Connections
-from meshlab.incident.collect.observe.probes import Silent
+from fakes.watching import UP, record_leader_failure, write_leader_failure
+from meshlab.incident.collect.observe.connections import ObserverConnections
+from meshlab.incident.collect.observe.probes import NoResponseError
 from meshlab.incident.collect.observe.samples import read_samples
-from meshlab.incident.pipeline import of_watch, read_incident
-from meshlab.incident.record import Incident, begin, from_samples
-from meshlab.incident.watch import NOT_CALM, watch_through
+from meshlab.incident.pipeline import analyse_recording, read_incident
+from meshlab.incident.record import Incident, begin_recording, build_incident_from_samples
+from meshlab.incident.watch import UNHEALTHY_BASELINE_NOTE, record_cluster
 from meshlab.model import InputError
 
 
-def test_an_incident_comes_back_as_it_was_saved(tmp_path, cluster):
-    incident = replace(from_samples(master_1_dies(), cluster, "night"), notes="paged at 03:12")
+def test_incident_round_trips(tmp_path, cluster):
+    incident = replace(
+        build_incident_from_samples(record_leader_failure(), cluster, "night"), notes="paged at 03:12"
+    )
     incident.save(tmp_path / "night")
     loaded = Incident.load(tmp_path / "night")
     assert loaded.timeline == incident.timeline
@@ -26,27 +28,27 @@ def test_an_incident_comes_back_as_it_was_saved(tmp_path, cluster):
     assert (loaded.name, loaded.notes, loaded.folder) == ("night", "paged at 03:12", tmp_path / "night")
 
 
-def test_raw_files_become_an_incident_with_the_logs_in_its_timeline(tmp_path, cluster):
-    incident = of_watch(raw_folder(tmp_path), cluster, "raw")
+def test_recording_includes_log_rows(tmp_path, cluster):
+    incident = analyse_recording(write_leader_failure(tmp_path), cluster, "raw")
     assert incident.timeline.downtime("vault") > 5
     assert [row.evidence for row in incident.rows] == ["logs/etcd-master-2.log:1"]
-    assert incident.timeline.of("master-1")[1].evidence[0].startswith("samples.jsonl:")
+    assert incident.timeline.get_intervals("master-1")[1].evidence[0].startswith("samples.jsonl:")
 
 
-def interrupted(*_: object) -> None:
+def raise_interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-def test_ctrl_c_ends_a_watch_and_what_was_seen_is_kept(tmp_path, cluster):
-    incident = watch_through(
-        Connections(cluster), tmp_path / "w", math.inf, gather=False, progress=interrupted
+def test_ctrl_c_saves_recording(tmp_path, cluster):
+    incident = record_cluster(
+        ObserverConnections(cluster), tmp_path / "w", math.inf, gather=False, progress=raise_interrupt
     )
     loaded = Incident.load(tmp_path / "w")
     assert loaded.timeline == incident.timeline
     assert loaded.timeline.horizon < 60
 
 
-class Wakes:
+class InitiallyUnresponsiveProbe:
     """A probe that times out until the progress callback has reported it as unresponsive `times` times."""
 
     kind = "machine"
@@ -54,53 +56,51 @@ class Wakes:
 
     def __init__(self, times: float) -> None:
         self.times = times
-        self.told = 0
+        self.report_count = 0
 
     def ask(self) -> dict[str, object]:
-        if self.told < self.times:
-            raise Silent("no answer")
+        if self.report_count < self.times:
+            raise NoResponseError("no answer")
         return dict(UP[1])
 
     def progress(self, now: float, end: float, silent: str) -> None:
-        self.told += bool(silent)
+        self.report_count += bool(silent)
 
 
 @pytest.mark.parametrize(
     ("times", "within_s", "outcome"), [(2, math.inf, "answered"), (math.inf, 0.0, "silent")]
 )
-def test_a_watch_that_should_begin_calm_is_begun_anew_but_not_for_ever(
-    tmp_path, cluster, monkeypatch, times, within_s, outcome
-):
-    probe = Wakes(times)
+def test_unhealthy_baseline_restarts_until_timeout(tmp_path, cluster, monkeypatch, times, within_s, outcome):
+    probe = InitiallyUnresponsiveProbe(times)
     created = []
-    monkeypatch.setattr(Connections, "probes", lambda _: created.append(probe) or (probe,))
-    monkeypatch.setattr("meshlab.incident.watch.CALM_WITHIN_S", within_s)
-    incident = watch_through(
-        Connections(cluster),
+    monkeypatch.setattr(ObserverConnections, "build_probes", lambda _: created.append(probe) or (probe,))
+    monkeypatch.setattr("meshlab.incident.watch.BASELINE_TIMEOUT_S", within_s)
+    incident = record_cluster(
+        ObserverConnections(cluster),
         tmp_path,
         math.inf,
-        calm_s=math.inf,
-        until=lambda timeline: probe.told >= 2 and bool(timeline.of("master-1")),
+        baseline_s=math.inf,
+        until=lambda timeline: probe.report_count >= 2 and bool(timeline.get_intervals("master-1")),
         gather=False,
         progress=probe.progress,
     )
-    samples = read_samples(tmp_path / "samples.jsonl").of("machine")["master-1"]
+    samples = read_samples(tmp_path / "samples.jsonl").group_by_component("machine")["master-1"]
     assert {sample.outcome for sample in samples} == {outcome} and created == [probe]
-    assert (incident.notes == NOT_CALM) is (outcome == "silent")
+    assert (incident.notes == UNHEALTHY_BASELINE_NOTE) is (outcome == "silent")
 
 
-def test_a_watch_that_was_killed_is_read_from_its_samples(tmp_path, cluster):
-    folder = raw_folder(tmp_path)
+def test_interrupted_recording_is_readable(tmp_path, cluster):
+    folder = write_leader_failure(tmp_path)
     with pytest.raises(InputError, match=r"cut short.*--spec SPEC"):
         read_incident(folder)
-    begin(folder, cluster, "night", {"profile": "embedded"})
+    begin_recording(folder, cluster, "night", {"profile": "embedded"})
     incident = read_incident(folder)
-    assert incident.timeline == of_watch(folder, cluster).timeline
+    assert incident.timeline == analyse_recording(folder, cluster).timeline
     assert (incident.name, incident.about["profile"]) == ("night", "embedded")
     assert "cut short" in incident.not_collected[0]
 
 
-def test_a_folder_that_is_no_incident_is_named(tmp_path):
+def test_non_incident_folder_is_rejected(tmp_path):
     with pytest.raises(InputError, match=r"incident\.json.*no such file"):
         Incident.load(tmp_path)
     (tmp_path / "incident.json").write_text("{}")
@@ -132,8 +132,8 @@ def test_a_folder_that_is_no_incident_is_named(tmp_path):
         ("incident.json", b'{"format": "meshlab-incident-1", "about": 7}', "`about`.*map"),
     ],
 )
-def test_a_damaged_file_of_an_incident_is_named(name, content, words, tmp_path, cluster):
-    from_samples(master_1_dies(), cluster, "night").save(tmp_path)
+def test_corrupt_file_is_named_in_error(name, content, words, tmp_path, cluster):
+    build_incident_from_samples(record_leader_failure(), cluster, "night").save(tmp_path)
     (tmp_path / name).write_bytes(content)
     with pytest.raises(InputError, match=words):
         Incident.load(tmp_path)

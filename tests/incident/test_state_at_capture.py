@@ -16,14 +16,14 @@ from typer.testing import CliRunner
 
 import meshlab
 from meshlab.cli import app
-from meshlab.incident.pipeline import Gathered, gather
+from meshlab.incident.pipeline import PipelineResult, analyse_files
 from meshlab.model import InputError
 from meshlab.model.snapshot import Coverage, Health, Outcome, Snapshot, system_record
 from meshlab.model.snapshot.files import read_snapshot
 from meshlab.model.snapshot.storage import MANIFEST, RECORDS, save_snapshot
 
 Object = dict[str, Any]
-Triage = Callable[[dict[str, str] | Snapshot], Gathered]
+Triage = Callable[[dict[str, str] | Snapshot], PipelineResult]
 KINDS = ("Node", "Pod", "Deployment", "StatefulSet", "DaemonSet")
 NODES = """NAME   STATUS   ROLES           AGE   VERSION
 oak    Ready    control-plane   9d    v1.34.1
@@ -63,7 +63,7 @@ def make_object(kind: str, node: str, namespace: str, ready: bool) -> Object:
     return {"metadata": metadata, "spec": {"replicas": 1}, "status": counts}
 
 
-def dump(failing: str = "") -> dict[str, str]:
+def make_dump(failing: str = "") -> dict[str, str]:
     """Return a complete list of each kind. The second object of the kind `failing` is not ready."""
     files = {}
     for kind in KINDS:
@@ -77,7 +77,7 @@ def dump(failing: str = "") -> dict[str, str]:
     return files
 
 
-def write(folder: Path, files: dict[str, str]) -> Path:
+def write_files(folder: Path, files: dict[str, str]) -> Path:
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
@@ -88,49 +88,51 @@ def write(folder: Path, files: dict[str, str]) -> Path:
 def triage(tmp_path: Path) -> Triage:
     runs = count()
 
-    def run(source: dict[str, str] | Snapshot) -> Gathered:
+    def run(source: dict[str, str] | Snapshot) -> PipelineResult:
         path = tmp_path / f"input-{next(runs)}"
         if isinstance(source, Snapshot):
-            return gather([save_snapshot(source, path.with_suffix(".zip"))], path.with_suffix(".store"))
-        return gather([write(path, source)], path.with_suffix(".store"))
+            return analyse_files(
+                [save_snapshot(source, path.with_suffix(".zip"))], path.with_suffix(".store")
+            )
+        return analyse_files([write_files(path, source)], path.with_suffix(".store"))
 
     return run
 
 
-def verdict(result: Gathered) -> tuple[bool | None, bool | None]:
+def get_verdict(result: PipelineResult) -> tuple[bool | None, bool | None]:
     """Return whether the cluster is healthy, and whether the incident is ongoing."""
-    return result.known["capture"]["healthy"], result.known["ongoing"]
+    return result.summary["capture"]["healthy"], result.summary["ongoing"]
 
 
-def checks(result: Gathered, kind: str) -> list[Object]:
-    return [check for check in result.known["capture"]["checks"] if check["kind"] == kind]
+def get_checks(result: PipelineResult, kind: str) -> list[Object]:
+    return [check for check in result.summary["capture"]["checks"] if check["kind"] == kind]
 
 
-def test_a_pod_in_a_table_and_a_description_is_one_record(triage: Triage) -> None:
+def test_table_row_and_description_merge(triage: Triage) -> None:
     result = triage({"nodes.txt": NODES, "pods.txt": POD_HEADER + READY, "describe.txt": DESCRIBED})
-    (pod,) = result.snapshot.of("Pod")
-    assert [check["proof"] for check in checks(result, "pod")] == [["describe.txt:1"]]
+    (pod,) = result.snapshot.get_records("Pod")
+    assert [check["proof"] for check in get_checks(result, "pod")] == [["describe.txt:1"]]
     assert pod.owner == ("ReplicaSet", "shop", "cart-7c9d8b6f5d")
     assert [event.source for event in result.snapshot.events(pod)] == ["describe.txt:13"]
     assert {machine.name for machine in result.incident.topology.machines} == {"oak", "elm"}
 
 
-def test_a_description_does_not_hide_a_failing_table_row(triage: Triage) -> None:
+def test_description_does_not_hide_failing_row(triage: Triage) -> None:
     result = triage({"nodes.txt": NODES, "pods.txt": POD_HEADER + CRASHING, "describe.txt": DESCRIBED})
-    assert verdict(result) == (None, None)
+    assert get_verdict(result) == (None, None)
 
 
 @pytest.mark.parametrize(("rows", "healthy"), [(CRASHING + READY, True), (READY + CRASHING, False)])
-def test_the_last_row_of_a_watch_counts(triage: Triage, rows: str, healthy: bool) -> None:
-    (check,) = checks(triage({"watch.txt": POD_HEADER + rows}), "pod")
+def test_last_row_of_kubectl_watch_wins(triage: Triage, rows: str, healthy: bool) -> None:
+    (check,) = get_checks(triage({"watch.txt": POD_HEADER + rows}), "pod")
     assert (check["healthy"], check["proof"]) == (healthy, ["watch.txt:3"])
 
 
-def test_a_table_next_to_log_lines_is_not_damaged(triage: Triage) -> None:
+def test_table_beside_log_lines_is_parsed(triage: Triage) -> None:
     result = triage(
         {"paste.txt": NODES + "2026-05-04T10:00:00.000Z [INFO]  core: post-unseal setup complete\n"}
     )
-    assert (len(checks(result, "node")), verdict(result)) == (2, (None, False))
+    assert (len(get_checks(result, "node")), get_verdict(result)) == (2, (None, False))
 
 
 @pytest.mark.parametrize(
@@ -138,29 +140,29 @@ def test_a_table_next_to_log_lines_is_not_damaged(triage: Triage) -> None:
 )
 def test_a_deployment_without_ready_pods_fails(triage: Triage, pods: str, fault: str) -> None:
     result = triage({"paste.txt": "\n".join([NODES, DEPLOYMENT, pods])})
-    assert [check["healthy"] for check in checks(result, "deployment")] == [False]
-    assert verdict(result) == (False, True)
+    assert [check["healthy"] for check in get_checks(result, "deployment")] == [False]
+    assert get_verdict(result) == (False, True)
     assert [finding.fault for finding in result.findings] == [fault]
 
 
 def test_a_title_names_the_program(triage: Triage) -> None:
     log = "cp-1/kubernetes-logs/kube-system/kube-scheduler-exited.log"
     result = triage({log: "2026-05-04T10:00:00.000000000Z stderr F Error: unknown flag: --port\n"})
-    assert result.known["ranking"]["causes"][0]["name"].startswith("kube-scheduler on cp-1 ")
+    assert result.summary["ranking"]["causes"][0]["name"].startswith("kube-scheduler on cp-1 ")
 
 
 def test_only_complete_lists_are_healthy(triage: Triage) -> None:
-    assert verdict(triage(dump())) == (True, False)
-    system_pods = json.loads(dump()["pods.json"])
+    assert get_verdict(triage(make_dump())) == (True, False)
+    system_pods = json.loads(make_dump()["pods.json"])
     del system_pods["items"][1]
-    partial = triage({"nodes.json": dump()["nodes.json"], "pods.json": json.dumps(system_pods)})
-    assert verdict(partial) == (None, False)
-    assert "kube-system" in partial.known["headline"]
+    partial = triage({"nodes.json": make_dump()["nodes.json"], "pods.json": json.dumps(system_pods)})
+    assert get_verdict(partial) == (None, False)
+    assert "kube-system" in partial.summary["headline"]
 
 
 @pytest.mark.parametrize("failing", ["", "Node", "Deployment"])
-def test_a_saved_snapshot_gives_the_state_of_its_dump(tmp_path: Path, failing: str) -> None:
-    folder = write(tmp_path / "dump", dump(failing))
+def test_saved_snapshot_matches_its_dump(tmp_path: Path, failing: str) -> None:
+    folder = write_files(tmp_path / "dump", make_dump(failing))
     snapshot = read_snapshot(folder)
     expected = meshlab.load_incident(folder)
     for source in (snapshot, save_snapshot(snapshot, tmp_path / "saved.zip")):
@@ -179,15 +181,15 @@ def test_system_records_of_a_snapshot_are_checked(triage: Triage) -> None:
             "EtcdMember", "oak", Health("up"), "Talos", node="oak", id="a1b2c3d4e5f60718", listed=True
         ),
     ]
-    summary = triage(Snapshot(records)).known
+    summary = triage(Snapshot(records)).summary
     states = {check["name"]: check["healthy"] for check in summary["capture"]["checks"]}
     assert states == {"kubelet": False, "vault-0": False, "oak": True}
     assert summary["members"][0]["voters"] == ["oak"]
     assert summary["seals"][0]["sealed"]
 
 
-def test_a_denied_read_is_on_screen_and_in_the_report(tmp_path: Path) -> None:
-    nodes = read_snapshot(write(tmp_path / "dump", dump())).of("Node")
+def test_denied_read_is_reported(tmp_path: Path) -> None:
+    nodes = read_snapshot(write_files(tmp_path / "dump", make_dump())).get_records("Node")
     reads = [Coverage("Node"), Coverage("Pod", Outcome.DENIED, detail="RBAC forbids it")]
     saved = save_snapshot(Snapshot(nodes, reads), tmp_path / "saved.zip")
     report = tmp_path / "report.html"
@@ -196,15 +198,15 @@ def test_a_denied_read_is_on_screen_and_in_the_report(tmp_path: Path) -> None:
         assert "RBAC forbids it" in text
 
 
-def test_a_saved_snapshot_is_checked_against_its_manifest(triage: Triage, tmp_path: Path) -> None:
+def test_snapshot_is_checked_against_manifest(triage: Triage, tmp_path: Path) -> None:
     saved = save_snapshot(
-        read_snapshot(write(tmp_path / "dump", dump("StatefulSet"))), tmp_path / "saved.zip"
+        read_snapshot(write_files(tmp_path / "dump", make_dump("StatefulSet"))), tmp_path / "saved.zip"
     )
     with zipfile.ZipFile(saved) as archive:
         manifest, records = (archive.read(name).decode() for name in (MANIFEST, RECORDS))
     rest = "".join(line for line in records.splitlines(keepends=True) if "statefulset-elm" not in line)
-    assert verdict(triage({MANIFEST: manifest, RECORDS: rest})) == (None, None)
-    assert verdict(triage({RECORDS: rest})) == (None, None)
+    assert get_verdict(triage({MANIFEST: manifest, RECORDS: rest})) == (None, None)
+    assert get_verdict(triage({RECORDS: rest})) == (None, None)
     with pytest.raises(InputError):
         triage({MANIFEST: manifest.replace("meshlab-snapshot-1", "meshlab-snapshot-99"), RECORDS: records})
 
@@ -213,8 +215,8 @@ def test_a_saved_snapshot_is_checked_against_its_manifest(triage: Triage, tmp_pa
 def test_losing_files_never_makes_a_failing_cluster_healthy(triage: Triage, seed: int) -> None:
     rng = random.Random(seed)
     failing = rng.choice(KINDS)
-    files = dump(failing)
-    assert verdict(triage(files)) == (False, True)
+    files = make_dump(failing)
+    assert get_verdict(triage(files)) == (False, True)
     damaged = False
     for kind in sorted({failing, *rng.sample(KINDS, rng.randrange(3))}):
         resource = f"{kind.lower()}s"
@@ -224,7 +226,7 @@ def test_losing_files_never_makes_a_failing_cluster_healthy(triage: Triage, seed
         if remainder is not None:
             files[f"{resource}.json"] = remainder
             damaged = True
-    healthy, ongoing = verdict(triage(files))
+    healthy, ongoing = get_verdict(triage(files))
     assert healthy is not True
     assert not (damaged and ongoing is False)
 
@@ -235,15 +237,15 @@ def test_losing_reads_never_makes_a_failing_snapshot_healthy(
 ) -> None:
     rng = random.Random(seed)
     kind = rng.choice(KINDS)
-    snapshot = read_snapshot(write(tmp_path / "dump", dump(kind)))
+    snapshot = read_snapshot(write_files(tmp_path / "dump", make_dump(kind)))
     outcome = rng.choice([Outcome.DENIED, Outcome.FAILED, Outcome.ABSENT])
     scope = "" if kind == "Node" else rng.choice(["", "shop"])
-    records = [record for record in snapshot if record not in snapshot.of(kind, scope or None)]
+    records = [record for record in snapshot if record not in snapshot.get_records(kind, scope or None)]
     reads = [
         replace(read, outcome=outcome, scope=scope) if read.kind == kind else read for read in snapshot.reads
     ]
     if scope:
         reads.append(Coverage(kind, scope="kube-system"))
-    healthy, ongoing = verdict(triage(Snapshot(records, reads)))
+    healthy, ongoing = get_verdict(triage(Snapshot(records, reads)))
     assert healthy is None
     assert ongoing is None or outcome == Outcome.ABSENT

@@ -4,37 +4,41 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshlab.commands.incidents.screen import screen
-from meshlab.incident.pipeline import gather
+from meshlab.commands.incidents.screen import render_screen
+from meshlab.incident.pipeline import analyse_files
 
-AT = "2026-05-02T03:00:{:02}.000Z"
-
-
-def said(second: int, level: str, text: str) -> str:
-    return f'{{"level":"{level}","ts":"{AT.format(second)}","caller":"baker/oven.go:7","msg":"{text}"}}\n'
+TIMESTAMP_TEMPLATE = "2026-05-02T03:00:{:02}.000Z"
 
 
-def read(tmp_path: Path, *lines: str) -> dict[str, object]:
+def make_line(second: int, level: str, text: str) -> str:
+    return f'{{"level":"{level}","ts":"{TIMESTAMP_TEMPLATE.format(second)}","caller":"baker/oven.go:7","msg":"{text}"}}\n'
+
+
+def summarize_log(tmp_path: Path, *lines: str) -> dict[str, object]:
     (tmp_path / "oven.log").write_text("".join(lines))
-    return gather([tmp_path / "oven.log"], tmp_path / "incident").to_dict()
+    return analyse_files([tmp_path / "oven.log"], tmp_path / "incident").to_dict()
 
 
-def test_errors_that_differ_in_their_numbers_are_told_once(tmp_path: Path) -> None:
-    cold = [said(second, "error", f"loaf {second} is cold") for second in range(1, 9)]
-    summary = read(tmp_path, said(0, "warn", "the door is open"), *cold, said(30, "info", "bread"))
+def test_errors_differing_only_in_numbers_are_grouped(tmp_path: Path) -> None:
+    cold = [make_line(second, "error", f"loaf {second} is cold") for second in range(1, 9)]
+    summary = summarize_log(
+        tmp_path, make_line(0, "warn", "the door is open"), *cold, make_line(30, "info", "bread")
+    )
     first, second = summary["unexplained"]
     assert (first["text"], first["count"], first["proof"]) == ("loaf 1 is cold", 8, ["oven.log:2"])
     assert (second["severity"], second["text"]) == ("warning", "the door is open")
     assert summary["ranking"]["none_of_these"] > summary["ranking"]["nothing_failed"]
-    assert "loaf 1 is cold" in " ".join(screen(summary).split()) and "oven.log:2" in screen(summary)
+    assert "loaf 1 is cold" in " ".join(render_screen(summary).split()) and "oven.log:2" in render_screen(
+        summary
+    )
 
 
-def test_what_a_fact_rests_on_is_not_told_again(tmp_path: Path) -> None:
-    full = [said(second, "error", f"write {second}: no space left on device") for second in range(9)]
-    summary = read(tmp_path, *full, said(20, "error", "the flour is wet"))
+def test_lines_cited_by_findings_are_excluded(tmp_path: Path) -> None:
+    full = [make_line(second, "error", f"write {second}: no space left on device") for second in range(9)]
+    summary = summarize_log(tmp_path, *full, make_line(20, "error", "the flour is wet"))
     assert [error["text"] for error in summary["unexplained"]] == ["the flour is wet"]
     assert summary["ranking"]["causes"][0]["fault"] == "full-disk"
 
 
-def test_a_quiet_log_has_nothing_to_complain_of(tmp_path: Path) -> None:
-    assert read(tmp_path, said(0, "info", "bread"))["unexplained"] == []
+def test_info_lines_are_not_listed(tmp_path: Path) -> None:
+    assert summarize_log(tmp_path, make_line(0, "info", "bread"))["unexplained"] == []

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.pipeline import gather
+from meshlab.incident.pipeline import analyse_files
 
 MEMBERS = """\
 NODE     ID                 HOSTNAME   PEER URLS               CLIENT URLS             LEARNER
@@ -32,21 +32,19 @@ spec:
     ("machine", "stage", "expected"),
     [("node-1", "maintenance", [["node-1"]]), ("node-1", "booting", []), ("node-4", "maintenance", [])],
 )
-def test_only_a_voter_in_maintenance_mode_has_lost_its_disk(
+def test_only_voter_in_maintenance_is_diskless(
     tmp_path: Path, machine: str, stage: str, expected: list[list[str]]
 ) -> None:
     members = tmp_path / "members.txt"
     status = tmp_path / "status.yaml"
     members.write_text(MEMBERS)
     status.write_text(STATUS.format(machine=machine, stage=stage))
-    causes = gather([members, status], tmp_path / "incident").to_dict()["ranking"]["causes"]
+    causes = analyse_files([members, status], tmp_path / "incident").to_dict()["ranking"]["causes"]
     assert [cause["components"] for cause in causes if cause["fault"] == "diskless"] == expected
 
 
 @pytest.mark.parametrize(("label", "down"), [("node-1", False), ("node-3", True)])
-def test_the_former_key_of_a_replaced_machine_is_not_a_failed_tunnel(
-    tmp_path: Path, label: str, down: bool
-) -> None:
+def test_old_key_of_replaced_machine_is_ignored(tmp_path: Path, label: str, down: bool) -> None:
     peers = tmp_path / "peers.yaml"
     peers.write_text(
         "---\n".join(
@@ -55,5 +53,5 @@ def test_the_former_key_of_a_replaced_machine_is_not_a_failed_tunnel(
             for node in ("node-1", "node-2")
         )
     )
-    causes = gather([peers], tmp_path / "incident").to_dict()["ranking"]["causes"]
+    causes = analyse_files([peers], tmp_path / "incident").to_dict()["ranking"]["causes"]
     assert any(cause["fault"] in ("mesh-down", "mesh-pair-down") for cause in causes) == down

@@ -11,17 +11,17 @@ import pytest
 
 from fakes import pki
 from meshlab.live.key_pair import load_pair
-from meshlab.live.talos.pki import issue, new_authority
+from meshlab.live.talos.pki import create_ca, issue
 
 
-def test_a_pair_longer_than_any_pipe_is_taken_whole() -> None:
-    pair = pki.authority().issue("admin", ())
+def test_pair_larger_than_pipe_buffer_loads() -> None:
+    pair = pki.get_shared_ca().issue("admin", ())
     padding = b"a line between the certificates\n" * 10_000
     load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), pair.certificate + padding, padding + pair.key)
 
 
-def test_a_key_of_another_certificate_is_refused_and_holds_nobody_up() -> None:
-    authority = pki.authority()
+def test_mismatched_key_fails_without_blocking() -> None:
+    authority = pki.get_shared_ca()
     first = authority.issue("one", ())
     other = authority.issue("other", ())
     with pytest.raises(ValueError, match="does not match"):
@@ -29,8 +29,8 @@ def test_a_key_of_another_certificate_is_refused_and_holds_nobody_up() -> None:
 
 
 @pytest.mark.parametrize("free", [0, 4], ids=["no pipe is to be had", "no pipe can be opened by its name"])
-def test_too_many_open_files_are_not_blamed_on_the_pair(free: int) -> None:
-    pair = pki.authority().issue("admin", ())
+def test_descriptor_exhaustion_raises_oserror(free: int) -> None:
+    pair = pki.get_shared_ca().issue("admin", ())
     longer_than_a_pipe = b"\n" * 1_000_000
     next_fd = os.dup(0)
     os.close(next_fd)
@@ -45,8 +45,8 @@ def test_too_many_open_files_are_not_blamed_on_the_pair(free: int) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "server"])
-def test_issued_certificates_pass_the_strict_verification_of_python_3_13(name):
-    authority = new_authority("ecdsa", common_name="ca")
+def test_certificates_pass_strict_verification(name):
+    authority = create_ca("ecdsa", common_name="ca")
     pair = issue(authority, usage="server", common_name=name, names=("localhost",))
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_pair(serving, pair.certificate.encode(), pair.key.reveal_bytes())

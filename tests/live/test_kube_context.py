@@ -27,7 +27,7 @@ def kubeconfig(path, name="prod", port=1, cluster=(), **user):
     return path
 
 
-def test_several_files_are_merged_as_kubectl_merges_them(tmp_path, monkeypatch):
+def test_files_merge_like_kubectl(tmp_path, monkeypatch):
     files = [
         tmp_path / "missing",
         kubeconfig(tmp_path / "a", "staging", 1),
@@ -44,7 +44,7 @@ def test_several_files_are_merged_as_kubectl_merges_them(tmp_path, monkeypatch):
         )
 
 
-def test_a_token_file_is_relative_to_the_kubeconfig_and_is_read_again(tmp_path):
+def test_relative_token_file_is_reread(tmp_path):
     context = load_context(kubeconfig(tmp_path / "config", tokenFile="token"))
     for token in ("first", "second"):
         (tmp_path / "token").write_text(f"{token}\n")
@@ -67,7 +67,7 @@ def test_no_token_is_sent_over_plain_http(tmp_path):
         {"cluster": {"proxy-url": f"ftp://me:{TOKEN}@127.0.0.1:1"}},
     ],
 )
-def test_an_invalid_entry_is_reported_by_line_without_its_value(tmp_path, settings):
+def test_invalid_entry_reports_line_not_value(tmp_path, settings):
     with pytest.raises(InputError) as caught:
         load_context(kubeconfig(tmp_path / "config", **settings))
     assert caught.value.problems[0].line > 0
@@ -77,7 +77,7 @@ def test_an_invalid_entry_is_reported_by_line_without_its_value(tmp_path, settin
 @pytest.mark.parametrize(
     "content", ["", f"token: *{TOKEN}", f"[{TOKEN}]", f"contexts: {{a: {{key: {TOKEN}}}}}"]
 )
-def test_other_files_are_refused_without_quoting_them(tmp_path, content):
+def test_invalid_file_content_is_not_quoted(tmp_path, content):
     (tmp_path / "config").write_text(content)
     with pytest.raises(InputError) as caught:
         load_context(tmp_path / "config")
@@ -87,7 +87,7 @@ def test_other_files_are_refused_without_quoting_them(tmp_path, content):
 @pytest.mark.parametrize(
     ("command", "script"), [("sh", f"echo {TOKEN}"), ("sh", "exit 3"), ("./absent", TOKEN)]
 )
-def test_a_failing_plugin_is_an_error_and_not_an_anonymous_request(tmp_path, command, script):
+def test_failing_plugin_raises_unauthorized(tmp_path, command, script):
     context = load_context(kubeconfig(tmp_path / "config", exec={"command": command, "args": ["-c", script]}))
     with pytest.raises(KubernetesError) as caught:
         context.headers()

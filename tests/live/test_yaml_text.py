@@ -24,19 +24,19 @@ DOCUMENTS = st.recursive(
 @given(document=DOCUMENTS, like_go=st.booleans())
 @example(document={"token": "1234e567", "no": "12:30:45", "0o17": "2026-12-01"}, like_go=False)
 @example(document={"\x85": "a\u2028"}, like_go=True)
-def test_every_reader_takes_a_written_document_for_what_it_was(document: Any, like_go: bool) -> None:
+def test_dump_round_trips_in_both_parsers(document: Any, like_go: bool) -> None:
     written = yaml_text.dump(document, like_go=like_go)
     assert yaml_text.load(written) == document
     assert YAML(typ="safe", pure=True).load(written) == document
 
 
-def test_an_error_has_the_place_and_not_the_text() -> None:
+def test_error_reports_location_not_content() -> None:
     with pytest.raises(ValueError, match="line 2, column") as raised:
         yaml_text.load("token: one\ntoken: geheim\n")
     assert "geheim" not in str(raised.value)
 
 
-def test_an_anchor_that_stands_twice_is_quoted_by_no_warning(recwarn: pytest.WarningsRecorder) -> None:
+def test_duplicate_anchor_emits_no_warning(recwarn: pytest.WarningsRecorder) -> None:
     with pytest.raises(ValueError, match="line 3"):
         yaml_text.load_all("a: &key s3cret\nb: &key other\nc: ]\n")
     assert not recwarn.list

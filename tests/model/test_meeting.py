@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import quick_target
+from fakes.fake_world import make_fast_target
 from meshlab.availability import availability
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.reachability import never_meet
+from meshlab.model.reachability import can_never_connect
 from meshlab.model.spec import reference
 from meshlab.planning.explore import explore
 from meshlab.planning.latency import latency
@@ -19,11 +19,11 @@ from meshlab.planning.report.chapters import verdict
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.simulate import Scenario, simulate, standing
+from meshlab.simulate import Scenario, compute_steady_state, simulate
 
 
 @pytest.fixture(scope="module")
-def apart() -> Topology:
+def split_cluster() -> Topology:
     """Two of three control-plane nodes in a data centre, with no overlay or routed link between the sites."""
     cluster = reference().without("kubespan", "discovery")
     for name in ("master-2", "master-3"):
@@ -34,51 +34,54 @@ def apart() -> Topology:
     return cluster
 
 
-def joined(cluster: Topology) -> Topology:
+def with_routed_link(cluster: Topology) -> Topology:
     link = cluster.link_between("us-east-1", "dc-1")
     assert link is not None
     return cluster.with_component(replace(link, routed=True))
 
 
-def test_without_an_overlay_private_addresses_meet_over_a_routed_way_only(apart: Topology) -> None:
-    in_aws = apart.machine("master-1")
-    on_premises = apart.machine("master-2")
-    assert never_meet(apart, in_aws, on_premises)
-    assert not never_meet(joined(apart), in_aws, on_premises)
+def test_private_addresses_need_overlay_or_routed_link(split_cluster: Topology) -> None:
+    in_aws = split_cluster.machine("master-1")
+    on_premises = split_cluster.machine("master-2")
+    assert can_never_connect(split_cluster, in_aws, on_premises)
+    assert not can_never_connect(with_routed_link(split_cluster), in_aws, on_premises)
 
 
-def test_behind_two_nats_the_mesh_does_not_help() -> None:
+def test_kubespan_cannot_connect_two_nats() -> None:
     cluster = reference()
     worker = cluster.machine("worker-1")
     behind_nat: Machine = replace(cluster.machine("master-1"), nat=True)
-    assert never_meet(cluster, worker, behind_nat)
-    assert not never_meet(cluster, worker, cluster.machine("master-1"))
+    assert can_never_connect(cluster, worker, behind_nat)
+    assert not can_never_connect(cluster, worker, cluster.machine("master-1"))
 
 
-def test_a_quorum_counts_only_who_can_be_reached(apart: Topology) -> None:
-    assert not standing(apart, {"master-2"})["etcd"].serving
-    assert standing(joined(apart), {"master-2"})["etcd"].serving
-    split, routed = (availability(cluster)["etcd"].unavailability for cluster in (apart, joined(apart)))
+def test_quorum_counts_only_reachable_voters(split_cluster: Topology) -> None:
+    assert not compute_steady_state(split_cluster, {"master-2"})["etcd"].serving
+    assert compute_steady_state(with_routed_link(split_cluster), {"master-2"})["etcd"].serving
+    split, routed = (
+        availability(cluster)["etcd"].unavailability
+        for cluster in (split_cluster, with_routed_link(split_cluster))
+    )
     assert split > 1.5 * routed
 
 
-def test_a_chain_node_on_a_machine_that_can_never_join_never_serves() -> None:
+def test_workload_on_isolated_node_is_unavailable() -> None:
     cluster = reference().without("kubespan", "discovery")
     result = availability(cluster, "solana", mission_seconds=60)["solana"]
     assert result.unavailability == 1
     assert result.mission is not None and result.mission.unreliability == (1, 1)
-    assert not standing(cluster, ())["solana"].serving
+    assert not compute_steady_state(cluster, ())["solana"].serving
     assert simulate(cluster, Scenario("quiet", 60.0), replicates=1).timelines[0].downtime("solana") == 60.0
-    assert availability(joined(cluster), "solana")["solana"].unavailability < 0.01
+    assert availability(with_routed_link(cluster), "solana")["solana"].unavailability < 0.01
 
 
-def test_a_request_between_them_never_arrives() -> None:
+def test_latency_without_route_is_infinite() -> None:
     cluster = reference().without("kubespan", "discovery")
     assert latency(cluster, "kubelet-api", samples=100).p50.value == float("inf")
-    assert latency(joined(cluster), "kubelet-api", samples=100).p99.value < 1
+    assert latency(with_routed_link(cluster), "kubelet-api", samples=100).p99.value < 1
 
 
-def test_a_capacity_plan_does_not_call_it_available_or_fast() -> None:
+def test_capacity_verdicts_fail_without_route() -> None:
     cluster = reference().without("kubespan", "discovery")
     results = answers(cluster, samples=100)
     sources = Sources(cluster, "apart")
@@ -87,13 +90,13 @@ def test_a_capacity_plan_does_not_call_it_available_or_fast() -> None:
         assert row is not None and row[1] == (verdict.BAD,)
 
 
-def test_no_design_is_compared_with_one_that_is_no_cluster() -> None:
+def test_explore_rejects_isolated_worker() -> None:
     with pytest.raises(InputError, match="worker-1 cannot reach any control-plane"):
         explore(reference().without("kubespan", "discovery"), ["masters=3,5"])
 
 
-def test_no_plan_is_made_for_a_worker_that_reaches_no_control_plane(tmp_path: Path) -> None:
+def test_bringup_rejects_isolated_worker(tmp_path: Path) -> None:
     cluster = reference().without("kubespan", "discovery")
-    target = quick_target(tmp_path)
+    target = make_fast_target(tmp_path)
     with pytest.raises(CannotPlan, match="worker-1 has no route"):
-        plan_bringup(cluster, target, looked=False)
+        plan_bringup(cluster, target, compare_live=False)

@@ -9,7 +9,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from notebook_lab import Lab, chromium
+from notebook_lab import JupyterLabServer, find_chromium
 
 from support import needs
 
@@ -28,20 +28,20 @@ def script() -> ModuleType:
 @pytest.fixture(scope="session")
 def browser() -> str:
     needs.package("playwright", "playwright")
-    executable = chromium()
+    executable = find_chromium()
     if executable is None:
         needs.skip("Chromium")
     return executable
 
 
 @pytest.fixture(scope="module")
-def lab(browser: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+def lab(browser: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[JupyterLabServer]:
     """A JupyterLab server on a temporary copy of the notebooks, so that the checkout stays clean."""
     scratch = tmp_path_factory.mktemp("lab")
     root = scratch / "project" / "notebooks"
     root.mkdir(parents=True)
     for path in (ROOT / "notebooks").glob("*.ipynb"):
         shutil.copy(path, root)
-    server = Lab(root, scratch)
+    server = JupyterLabServer(root, scratch)
     yield server
     server.stop()

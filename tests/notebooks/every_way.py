@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from notebook_lab import inaccessible, look
+from notebook_lab import find_axe_violations, take_screenshot
 
 THEMES = ("Light", "Dark")
 WIDTHS = (1024, 1920)
@@ -14,18 +14,18 @@ PANEL = ".meshlab-panel"
 CONTROL = "a[href], button, input, select, textarea, summary, [role=slider], [role=listbox]"
 
 
-def choose_theme(shown: Any, theme: str) -> None:
+def choose_theme(tab: Any, theme: str) -> None:
     """Switch JupyterLab's theme and wait until it is applied."""
-    shown.evaluate(
+    tab.evaluate(
         "theme => window.jupyterapp.commands.execute('apputils:change-theme', {theme})", f"JupyterLab {theme}"
     )
-    shown.wait_for_selector(f"body[data-jp-theme-name='JupyterLab {theme}']", state="attached")
-    shown.wait_for_selector("#jupyterlab-splash", state="detached")
+    tab.wait_for_selector(f"body[data-jp-theme-name='JupyterLab {theme}']", state="attached")
+    tab.wait_for_selector("#jupyterlab-splash", state="detached")
 
 
-def too_wide(shown: Any, selector: str) -> list[str]:
+def find_horizontal_overflow(tab: Any, selector: str) -> list[str]:
     """Return the elements under `selector` that need horizontal scrolling."""
-    problems: list[str] = shown.locator(selector).evaluate_all(
+    problems: list[str] = tab.locator(selector).evaluate_all(
         """parts => parts.flatMap(part => [part, ...part.querySelectorAll("*")])
             .filter(n => n.scrollWidth > n.clientWidth + 1)
             .filter(n => ["auto", "scroll"].includes(getComputedStyle(n).overflowX))
@@ -34,7 +34,7 @@ def too_wide(shown: Any, selector: str) -> list[str]:
     return problems
 
 
-def out_of_reach(shown: Any, panel: Any) -> list[str]:
+def find_unreachable_controls(tab: Any, panel: Any) -> list[str]:
     """Return the panel's controls that cannot be reached by tabbing from the first."""
     panel.evaluate(
         """(panel, control) => {
@@ -48,27 +48,31 @@ def out_of_reach(shown: Any, panel: Any) -> list[str]:
         "panel => (panel.unreached.delete(document.activeElement), panel.contains(document.activeElement))"
     )
     while panel.evaluate(inside):
-        shown.keyboard.press("Tab")
+        tab.keyboard.press("Tab")
     unreached: list[str] = panel.evaluate("panel => [...panel.unreached].map(n => n.outerHTML.slice(0, 160))")
     return unreached
 
 
-def hindrances(shown: Any, pictures: Path) -> list[str]:
+def audit_accessibility(tab: Any, screenshot_dir: Path) -> list[str]:
     """Return accessibility problems in each theme and width, and save screenshots of the panels.
 
     Afterwards the page has the light theme and its original width.
     """
-    size = shown.viewport_size
-    panels = shown.locator(PANEL).all()
-    problems = [f"no key reaches {control}" for panel in panels for control in out_of_reach(shown, panel)]
+    size = tab.viewport_size
+    panels = tab.locator(PANEL).all()
+    problems = [
+        f"no key reaches {control}" for panel in panels for control in find_unreachable_controls(tab, panel)
+    ]
     for theme in reversed(THEMES):
-        choose_theme(shown, theme)
+        choose_theme(tab, theme)
         for width in WIDTHS:
-            shown.set_viewport_size({**size, "width": width})
-            shown.wait_for_function("width => window.jupyterapp.shell.node.offsetWidth === width", arg=width)
+            tab.set_viewport_size({**size, "width": width})
+            tab.wait_for_function("width => window.jupyterapp.shell.node.offsetWidth === width", arg=width)
             for number in range(len(panels)):
-                look(shown, f"{PANEL} >> nth={number}", pictures / f"panel-{number}-{theme}-{width}.png")
-            violations = [*inaccessible(shown, OUTPUT), *too_wide(shown, PANEL)]
+                take_screenshot(
+                    tab, f"{PANEL} >> nth={number}", screenshot_dir / f"panel-{number}-{theme}-{width}.png"
+                )
+            violations = [*find_axe_violations(tab, OUTPUT), *find_horizontal_overflow(tab, PANEL)]
             problems += [f"{theme}, {width} px: {violation}" for violation in violations]
-    shown.set_viewport_size(size)
+    tab.set_viewport_size(size)
     return problems

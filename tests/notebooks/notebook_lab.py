@@ -19,26 +19,26 @@ from importlib import resources
 from pathlib import Path
 from typing import Any
 
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
-START_S = PATIENCE_S
+STARTUP_TIMEOUT_S = WAIT_TIMEOUT_S
 POLL_MS = 200
 """By default Playwright polls on every animation frame, which keeps the browser rendering."""
 
 
-def chromium() -> str | None:
+def find_chromium() -> str | None:
     """Return the browser's path, or None if it is not installed."""
     return next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
 
 
-def axe() -> str | None:
+def load_axe_script() -> str | None:
     """Return the source of the axe-core accessibility checker, or None if it is not installed."""
     if importlib.util.find_spec("axe_playwright_python") is None:
         return None
     return (resources.files("axe_playwright_python") / "axe.min.js").read_text(encoding="utf-8")
 
 
-class Lab:
+class JupyterLabServer:
     """A JupyterLab process that serves the parent of the notebook directory `root`."""
 
     def __init__(
@@ -93,20 +93,20 @@ class Lab:
                 cwd=root.parent,
             )
         try:
-            until(lambda: self._answers(), START_S, "JupyterLab", self._why)
+            wait_until(lambda: self._is_ready(), STARTUP_TIMEOUT_S, "JupyterLab", self._read_log_tail)
         except BaseException:
             self.stop()
             raise
 
-    def _answers(self) -> bool:
-        assert self.process.poll() is None, self._why()
+    def _is_ready(self) -> bool:
+        assert self.process.poll() is None, self._read_log_tail()
         try:
             self.api("status")
         except OSError:
             return False
         return True
 
-    def _why(self) -> str:
+    def _read_log_tail(self) -> str:
         return self.log.read_text(errors="replace")[-2000:]
 
     def api(self, path: str, method: str = "GET") -> Any:
@@ -147,22 +147,24 @@ class Lab:
             child.kill()
 
 
-def until(holds: Callable[[], bool], seconds: float, what: str, why: Callable[[], str] = lambda: "") -> None:
+def wait_until(
+    condition: Callable[[], bool], seconds: float, description: str, diagnose: Callable[[], str] = lambda: ""
+) -> None:
     """Poll until `condition` is true; fail the test on timeout."""
     end = time.monotonic() + seconds
-    while not holds():
-        assert time.monotonic() < end, f"{what} took more than {seconds:.0f} s. {why()}"
+    while not condition():
+        assert time.monotonic() < end, f"{description} took more than {seconds:.0f} s. {diagnose()}"
         time.sleep(POLL_MS / 1000)
 
 
 @contextmanager
-def opened() -> Iterator[Any]:
+def launch_browser() -> Iterator[Any]:
     """Yield a headless Chromium."""
     from playwright.sync_api import sync_playwright
 
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(
-            executable_path=chromium(),
+            executable_path=find_chromium(),
             args=[
                 "--no-sandbox",
                 "--disable-gpu",
@@ -178,8 +180,8 @@ def opened() -> Iterator[Any]:
 
 
 @contextmanager
-def page(
-    lab: Lab,
+def open_notebook(
+    lab: JupyterLabServer,
     notebook: str,
     browser: Any = None,
     *,
@@ -192,9 +194,9 @@ def page(
     On exit, assert that the page made no external requests.
     """
     requested_urls: list[str] = []
-    with nullcontext(browser) if browser else opened() as running:
+    with nullcontext(browser) if browser else launch_browser() as running:
         tab = running.new_page(viewport={"width": width, "height": height})
-        tab.set_default_timeout(PATIENCE_S * 1000)
+        tab.set_default_timeout(WAIT_TIMEOUT_S * 1000)
         tab.on("request", lambda request: requested_urls.append(request.url))
         tab.goto(lab.url(notebook))
         tab.wait_for_selector(".jp-Notebook .jp-Cell")
@@ -208,19 +210,19 @@ def page(
     assert requested_urls and not foreign, f"the page asked others: {foreign}"
 
 
-def wait_for_kernel(shown: Any) -> None:
+def wait_for_kernel(tab: Any) -> None:
     """Wait until the notebook's kernel is idle."""
-    shown.wait_for_function(
+    tab.wait_for_function(
         "() => window.jupyterapp.shell.currentWidget?.sessionContext?.session?.kernel?.status === 'idle'",
         polling=POLL_MS,
     )
 
 
-def run_all(shown: Any, seconds: float = 2 * PATIENCE_S) -> None:
+def run_all(tab: Any, seconds: float = 2 * WAIT_TIMEOUT_S) -> None:
     """Run all cells and wait until they finish or one fails."""
-    shown.evaluate("() => window.jupyterapp.commands.execute('notebook:clear-all-cell-outputs')")
-    shown.evaluate("() => { window.jupyterapp.commands.execute('notebook:run-all-cells'); }")
-    shown.wait_for_function(
+    tab.evaluate("() => window.jupyterapp.commands.execute('notebook:clear-all-cell-outputs')")
+    tab.evaluate("() => { window.jupyterapp.commands.execute('notebook:run-all-cells'); }")
+    tab.wait_for_function(
         """() => {
             const panel = window.jupyterapp.shell.currentWidget;
             const cells = [...panel.content.model.cells].filter(c => c.type === 'code');
@@ -233,29 +235,29 @@ def run_all(shown: Any, seconds: float = 2 * PATIENCE_S) -> None:
     )
 
 
-def outputs(shown: Any) -> list[dict[str, Any]]:
+def get_outputs(tab: Any) -> list[dict[str, Any]]:
     """Return all cell outputs in order."""
-    results: list[dict[str, Any]] = shown.evaluate(
+    results: list[dict[str, Any]] = tab.evaluate(
         """() => [...window.jupyterapp.shell.currentWidget.content.model.cells].filter(c => c.type === 'code')
             .flatMap(c => [...Array(c.outputs.length).keys()].map(i => c.outputs.get(i).toJSON()))"""
     )
     return results
 
 
-def errors(shown: Any) -> list[str]:
-    return ["\n".join(output["traceback"]) for output in outputs(shown) if output["output_type"] == "error"]
+def get_tracebacks(tab: Any) -> list[str]:
+    return ["\n".join(output["traceback"]) for output in get_outputs(tab) if output["output_type"] == "error"]
 
 
-def look(shown: Any, selector: str, path: Path) -> None:
+def take_screenshot(tab: Any, selector: str, path: Path) -> None:
     """Save a screenshot of the first element that matches `selector`."""
-    part = shown.locator(selector).first
+    part = tab.locator(selector).first
     part.scroll_into_view_if_needed()
     part.screenshot(path=str(path))
 
 
-def unnamed(shown: Any, selector: str) -> list[str]:
+def find_unlabelled_controls(tab: Any, selector: str) -> list[str]:
     """Return the controls under `selector` that have no accessible name."""
-    text = shown.locator(selector).first.aria_snapshot()
+    text = tab.locator(selector).first.aria_snapshot()
     kinds = ("checkbox", "slider", "combobox", "textbox", "button", "spinbutton", "progressbar", "img")
     lines = [line.strip().removeprefix("- ") for line in text.splitlines()]
     return [
@@ -263,13 +265,13 @@ def unnamed(shown: Any, selector: str) -> list[str]:
     ]
 
 
-def inaccessible(shown: Any, selector: str) -> list[str]:
+def find_axe_violations(tab: Any, selector: str) -> list[str]:
     """Return serious, critical and heading violations under `selector`. Empty if axe-core is not installed."""
-    script = axe()
+    script = load_axe_script()
     if script is None:
         return []
-    shown.evaluate(script)
-    results: list[str] = shown.evaluate(
+    tab.evaluate(script)
+    results: list[str] = tab.evaluate(
         """async (selector) => {
             const parts = [...document.querySelectorAll(selector)];
             const result = await axe.run({include: parts}, {resultTypes: ["violations"]});

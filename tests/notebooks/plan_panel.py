@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from notebook_lab import until
+from notebook_lab import wait_until
 
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 SMALLEST_TEXT_PT = 6.5
 
@@ -47,28 +47,28 @@ class PlanPanel:
         return self.press("Run to here")
 
     def press(self, name: str) -> str:
-        before = self.completed()
+        before = self.count_completed()
         self.button(name).click()
-        return self._stop_after(before)
+        return self._wait_for_stop(before)
 
     def run_and_pause(self) -> str:
-        before = self.completed()
+        before = self.count_completed()
         self.button("Run all").click()
-        until(lambda: self.completed() > before, PATIENCE_S, "a step", self.status)
+        wait_until(lambda: self.count_completed() > before, WAIT_TIMEOUT_S, "a step", self.status)
         self.button("Pause").click()
-        return self._stop_after(before)
+        return self._wait_for_stop(before)
 
-    def completed(self, status: str = "") -> int:
+    def count_completed(self, status: str = "") -> int:
         match = re.search(r"(\d+) of \d+ steps", status or self.status())
         return int(match[1]) if match else 0
 
-    def _stop_after(self, before: int) -> str:
+    def _wait_for_stop(self, before: int) -> str:
         def stopped() -> bool:
             status = self.status()
             assert not status.startswith(("Failed", "Blocked", "Refused", "Verification")), status
-            return self.completed(status) > before and status.startswith(("Paused", "Done"))
+            return self.count_completed(status) > before and status.startswith(("Paused", "Done"))
 
-        until(stopped, 2 * PATIENCE_S, "the next stop", self.status)
+        wait_until(stopped, 2 * WAIT_TIMEOUT_S, "the next stop", self.status)
         if self.status().startswith("Done"):
             return ""
         return str(self.node.locator('[aria-selected="true"]:has(.waiting)').get_attribute("data-step"))

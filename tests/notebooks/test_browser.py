@@ -12,11 +12,28 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from every_way import OUTPUT, choose_theme, hindrances, out_of_reach, too_wide
-from notebook_lab import Lab, axe, errors, inaccessible, look, opened, page, run_all, unnamed, until
+from every_way import (
+    OUTPUT,
+    audit_accessibility,
+    choose_theme,
+    find_horizontal_overflow,
+    find_unreachable_controls,
+)
+from notebook_lab import (
+    JupyterLabServer,
+    find_axe_violations,
+    find_unlabelled_controls,
+    get_tracebacks,
+    launch_browser,
+    load_axe_script,
+    open_notebook,
+    run_all,
+    take_screenshot,
+    wait_until,
+)
 
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 pytestmark = [
     pytest.mark.long,
@@ -25,42 +42,42 @@ pytestmark = [
 ]
 PLANNING = "01-capacity-planning.ipynb"
 VALIDATION = "04-model-validation.ipynb"
-PATIENCE = 2 * PATIENCE_S
+NOTEBOOK_TIMEOUT_S = 2 * WAIT_TIMEOUT_S
 """Enough to run a whole notebook on a busy machine."""
 
 
 @pytest.fixture(scope="module")
-def running(lab: Lab) -> Iterator[Any]:
-    with opened() as browser:
+def running_browser(lab: JupyterLabServer) -> Iterator[Any]:
+    with launch_browser() as browser:
         yield browser
 
 
 @pytest.fixture(scope="module")
-def planning(lab: Lab, running: Any) -> Iterator[Any]:
+def planning_page(lab: JupyterLabServer, running_browser: Any) -> Iterator[Any]:
     """Notebook 01, run once and shared. The test that kills its kernel must come last."""
-    with page(lab, PLANNING, running, height=1300) as tab:
-        run_all(tab, PATIENCE)
-        assert errors(tab) == []
+    with open_notebook(lab, PLANNING, running_browser, height=1300) as tab:
+        run_all(tab, NOTEBOOK_TIMEOUT_S)
+        assert get_tracebacks(tab) == []
         yield tab
 
 
-def test_a_slider_moves_every_answer_and_the_plan_is_exported(
-    lab: Lab, planning: Any, tmp_path: Path
+def test_sliders_update_results_and_plan_exports(
+    lab: JupyterLabServer, planning_page: Any, tmp_path: Path
 ) -> None:
-    tab = planning
+    tab = planning_page
     panel = tab.locator(".meshlab-whatif-panel")
-    assert unnamed(tab, ".meshlab-whatif-panel") == []
+    assert find_unlabelled_controls(tab, ".meshlab-whatif-panel") == []
     answer = panel.locator(".meshlab-answer")
     capacity_table = panel.locator("table.meshlab-room")
-    first, years = _first_to_run_out(answer.inner_text())
-    look(tab, ".meshlab-whatif-panel", tmp_path / "whatif.png")
+    first, years = _parse_first_exhaustion(answer.inner_text())
+    take_screenshot(tab, ".meshlab-whatif-panel", tmp_path / "whatif.png")
 
     panel.get_by_role("slider", name="data growth multiplier").focus()
     for _ in range(10):
         tab.keyboard.press("ArrowRight")
-    until(
-        lambda: abs(_first_to_run_out(answer.inner_text())[1] - years / 2) < 0.1,
-        PATIENCE_S,
+    wait_until(
+        lambda: abs(_parse_first_exhaustion(answer.inner_text())[1] - years / 2) < 0.1,
+        WAIT_TIMEOUT_S,
         "twice the growth to be answered",
     )
     assert first in capacity_table.inner_text().replace(", ", "'s ")
@@ -69,18 +86,18 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     tab.keyboard.press("ArrowRight")
     capacity_table.get_by_text("worker-4, ").first.wait_for()
     assert re.search(r"total.*\+\d{3}", panel.locator("table.meshlab-cost").text_content())
-    look(tab, ".meshlab-whatif-panel", tmp_path / "whatif-turned.png")
+    take_screenshot(tab, ".meshlab-whatif-panel", tmp_path / "whatif-turned.png")
 
     panel.get_by_role("button", name="Export the plan").click()
-    panel.get_by_role("link", name="../out/capacity-plan.html").wait_for(timeout=2_000 * PATIENCE_S)
+    panel.get_by_role("link", name="../out/capacity-plan.html").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
     written = lab.root.parent / "out" / "capacity-plan.html"
     text = re.sub("<[^>]*>", "", written.read_text(encoding="utf-8"))
     assert "reference.yaml, changed: growth x 2, 1 more worker, planning horizon 24 months" in text
     assert (written.parent / "capacity-plan.md").exists()
-    _follow_a_number(tab.context.browser, written, tmp_path / "plan.png")
+    _check_provenance_links(tab.context.browser, written, tmp_path / "plan.png")
 
     choose_theme(tab, "Dark")
-    look(tab, ".meshlab-whatif-panel", tmp_path / "whatif-dark.png")
+    take_screenshot(tab, ".meshlab-whatif-panel", tmp_path / "whatif-dark.png")
     choose_theme(tab, "Light")
 
     tab.locator(".meshlab-links a", has_text="decision.html").click()
@@ -90,13 +107,13 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     tab.wait_for_function(f"{current} === 'notebooks/{PLANNING}'")
 
 
-def _first_to_run_out(answer: str) -> tuple[str, float]:
+def _parse_first_exhaustion(answer: str) -> tuple[str, float]:
     match = re.search(r"(\S+'s [^.]*) runs out first, in ([\d.]+) y", answer)
     assert match, answer
     return match.group(1), float(match.group(2))
 
 
-def _follow_a_number(browser: Any, written: Path, picture: Path) -> None:
+def _check_provenance_links(browser: Any, written: Path, picture: Path) -> None:
     """Open the exported plan and follow the first downtime value to its method and sources."""
     plan = browser.new_page(viewport={"width": 1280, "height": 1000})
     requested_urls: list[str] = []
@@ -113,62 +130,62 @@ def _follow_a_number(browser: Any, written: Path, picture: Path) -> None:
 
 
 @pytest.mark.nightly
-def test_planning_hinders_nobody_in_either_theme_at_any_width(planning: Any, tmp_path: Path) -> None:
-    assert hindrances(planning, tmp_path) == []
+def test_planning_notebook_is_accessible(planning_page: Any, tmp_path: Path) -> None:
+    assert audit_accessibility(planning_page, tmp_path) == []
 
 
 @pytest.mark.nightly
-def test_another_scenario_is_played_when_it_is_chosen(planning: Any, tmp_path: Path) -> None:
-    tab = planning
+def test_selected_scenario_is_simulated(planning_page: Any, tmp_path: Path) -> None:
+    tab = planning_page
     panel = tab.locator(".meshlab-scenario-panel")
-    assert unnamed(tab, ".meshlab-scenario-panel") == []
+    assert find_unlabelled_controls(tab, ".meshlab-scenario-panel") == []
     panel.get_by_label("scenario").select_option("lose-two-masters")
     panel.get_by_label("replicates").select_option("5")
     panel.get_by_text("lose-two-masters: 5 replicates of 3 h each").wait_for()
     assert re.search(r"etcd\s*3\d min", panel.locator("table").text_content())
-    look(tab, ".meshlab-scenario-panel", tmp_path / "scenario.png")
+    take_screenshot(tab, ".meshlab-scenario-panel", tmp_path / "scenario.png")
     _choose_twice_and_reload(tab)
 
 
-def _choose_twice_and_reload(shown: Any) -> None:
+def _choose_twice_and_reload(tab: Any) -> None:
     """Check overlapping selections, which JupyterLab delivers concurrently through kernel subshells.
 
     After a reload, consecutive messages may use different subshells. A panel that was busy during the reload
     must also reconnect.
     """
     for reloaded in (False, True):
-        panel = shown.locator(".meshlab-scenario-panel")
+        panel = tab.locator(".meshlab-scenario-panel")
         panel.get_by_label("replicates").select_option("200")
         panel.get_by_label("scenario").select_option("lose-two-masters")
         panel.get_by_text("simulating lose-two-masters").wait_for()
         if not reloaded:
-            shown.evaluate("() => window.jupyterapp.commands.execute('docmanager:save')")
-            shown.wait_for_function("() => !window.jupyterapp.shell.currentWidget.context.model.dirty")
-            shown.reload()
-            panel = shown.locator(".meshlab-scenario-panel")
-            panel.get_by_label("scenario").wait_for(timeout=2_000 * PATIENCE_S)
+            tab.evaluate("() => window.jupyterapp.commands.execute('docmanager:save')")
+            tab.wait_for_function("() => !window.jupyterapp.shell.currentWidget.context.model.dirty")
+            tab.reload()
+            panel = tab.locator(".meshlab-scenario-panel")
+            panel.get_by_label("scenario").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
         panel.get_by_label("scenario").select_option("lose-zone")
-        panel.get_by_text("lose-zone simulated").wait_for(timeout=2_000 * PATIENCE_S)
+        panel.get_by_text("lose-zone simulated").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
         assert "lose-zone: 200 replicates" in panel.locator("table").inner_text()
         assert "lose-zone" in panel.locator("img").get_attribute("alt")
-    assert shown.get_by_text("model not found").count() == 0
+    assert tab.get_by_text("model not found").count() == 0
 
 
-def test_toggles_change_the_verdicts_and_a_dead_kernel_is_told(
-    lab: Lab, planning: Any, tmp_path: Path
+def test_toggles_work_and_dead_kernel_is_reported(
+    lab: JupyterLabServer, planning_page: Any, tmp_path: Path
 ) -> None:
-    tab = planning
-    assert inaccessible(tab, OUTPUT) == []
+    tab = planning_page
+    assert find_axe_violations(tab, OUTPUT) == []
     panel = tab.locator(".meshlab-failure-panel")
     verdicts = panel.locator("table.meshlab-verdicts")
     assert "no-quorum" not in verdicts.inner_text()
-    assert unnamed(tab, ".meshlab-failure-panel") == []
+    assert find_unlabelled_controls(tab, ".meshlab-failure-panel") == []
 
     panel.get_by_label("master-1", exact=True).check()
     panel.get_by_label("master-2", exact=True).check()
     verdicts.get_by_text("no-quorum").first.wait_for()
     assert re.search(r"etcd\s+✖ no-quorum\s+1 of 3 voters, 2 needed", verdicts.inner_text())
-    look(tab, ".meshlab-failure-panel", tmp_path / "failure.png")
+    take_screenshot(tab, ".meshlab-failure-panel", tmp_path / "failure.png")
 
     panel.get_by_label("master-1", exact=True).focus()
     tab.keyboard.press("Space")
@@ -181,11 +198,11 @@ def test_toggles_change_the_verdicts_and_a_dead_kernel_is_told(
         button = panel.get_by_role("button", name="Clear all failures", include_hidden=True)
         assert button.is_disabled()
         assert "Reload the page" in panel.inner_text() and "Run All Above" in panel.inner_text()
-        look(tab, ".meshlab-failure-panel", tmp_path / "away.png")
+        take_screenshot(tab, ".meshlab-failure-panel", tmp_path / "away.png")
     finally:
         os.kill(kernel, signal.SIGCONT)
     panel.get_by_text("kernel is not responding").wait_for(state="detached")
-    until(button.is_enabled, PATIENCE_S, "the button to come back")
+    wait_until(button.is_enabled, WAIT_TIMEOUT_S, "the button to come back")
     panel.get_by_label("discovery", exact=True).focus()
     tab.keyboard.press("Tab")
     ring = "() => getComputedStyle(document.activeElement).outlineWidth"
@@ -200,12 +217,12 @@ def test_toggles_change_the_verdicts_and_a_dead_kernel_is_told(
     assert whatif.get_by_role("button", name="Export the plan", include_hidden=True).is_disabled()
 
 
-def test_a_notebook_that_was_only_opened_is_not_changed(lab: Lab, running: Any) -> None:
+def test_opening_notebook_does_not_modify_it(lab: JupyterLabServer, running_browser: Any) -> None:
     """The saved Python version must match, because JupyterLab otherwise updates it and marks the file dirty."""
     saved = json.loads((lab.root / VALIDATION).read_text())
     saved["metadata"]["language_info"]["version"] = platform.python_version()
     (lab.root / VALIDATION).write_text(json.dumps(saved))
-    with page(lab, VALIDATION, running) as tab:
+    with open_notebook(lab, VALIDATION, running_browser) as tab:
         assert not tab.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.dirty")
         tab.locator(".jp-RenderedMarkdown a", has_text="capacity planning").click()
         tab.wait_for_function(
@@ -213,32 +230,32 @@ def test_a_notebook_that_was_only_opened_is_not_changed(lab: Lab, running: Any) 
         )
 
 
-def test_a_control_that_no_key_reaches_and_a_table_that_is_too_wide_are_found(running: Any) -> None:
-    tab = running.new_page()
+def test_checks_detect_unreachable_control_and_overflow(running_browser: Any) -> None:
+    tab = running_browser.new_page()
     tab.set_content(
         "<div style='width: 200px; overflow-x: auto'><button>one</button><button tabindex=-1>two</button>"
         "<button>three</button><table width=900><tr><td>wide</table></div><button>outside</button>"
     )
-    assert out_of_reach(tab, tab.locator("div")) == ['<button tabindex="-1">two</button>']
-    assert [problem.split(":")[0] for problem in too_wide(tab, "div")] == ["900 px in 200"]
+    assert find_unreachable_controls(tab, tab.locator("div")) == ['<button tabindex="-1">two</button>']
+    assert [problem.split(":")[0] for problem in find_horizontal_overflow(tab, "div")] == ["900 px in 200"]
     tab.close()
 
 
-def test_panels_were_looked_at_by_axe() -> None:
-    if axe() is None:
+def test_axe_is_available() -> None:
+    if load_axe_script() is None:
         needs.skip("axe-core")
 
 
 @pytest.mark.nightly
-def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
-    lab: Lab, running: Any, tmp_path: Path
+def test_validation_panel_redraws_on_selection(
+    lab: JupyterLabServer, running_browser: Any, tmp_path: Path
 ) -> None:
-    with page(lab, VALIDATION, running) as tab:
-        run_all(tab, PATIENCE)
-        assert errors(tab) == []
-        assert hindrances(tab, tmp_path) == []
+    with open_notebook(lab, VALIDATION, running_browser) as tab:
+        run_all(tab, NOTEBOOK_TIMEOUT_S)
+        assert get_tracebacks(tab) == []
+        assert audit_accessibility(tab, tmp_path) == []
         panel = tab.locator(".meshlab-validation-panel")
-        assert unnamed(tab, ".meshlab-validation-panel") == []
+        assert find_unlabelled_controls(tab, ".meshlab-validation-panel") == []
         status = panel.get_by_role("status").last
         assert "time to a new leader" in status.inner_text()
         before = panel.locator("img").get_attribute("src")
@@ -247,12 +264,12 @@ def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
         panel.get_by_text("kill, 3 members: time to an active Vault pod").wait_for()
         other = panel.locator("img").get_attribute("src")
         assert other != before
-        look(tab, ".meshlab-validation-panel", tmp_path / "vault.png")
+        take_screenshot(tab, ".meshlab-validation-panel", tmp_path / "vault.png")
 
         panel.get_by_label("experiment").select_option("WireGuard: partition for 200 to 210 s")
         panel.get_by_text("partition for 200 to 210 s: time from link repair to two-way traffic").wait_for()
         assert panel.locator("img").get_attribute("src") not in (before, other)
         assert "from the fault to two-way traffic" in panel.locator("table").inner_text()
-        look(tab, ".meshlab-validation-panel", tmp_path / "mesh.png")
+        take_screenshot(tab, ".meshlab-validation-panel", tmp_path / "mesh.png")
         table = tab.locator("table", has_text="every kill was followed by a new leader").first
         assert table.inner_text().count("True") == 5

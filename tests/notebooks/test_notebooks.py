@@ -24,20 +24,20 @@ NAMES = (
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_there_is_a_notebook_for_each_job_and_for_trust(script: ModuleType) -> None:
-    assert tuple(script.names()) == NAMES
+def test_expected_notebooks_exist(script: ModuleType) -> None:
+    assert tuple(script.list_names()) == NAMES
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_notebook_is_what_its_source_says(script: ModuleType, name: str) -> None:
-    committed = script.committed(name)
+def test_notebook_matches_source(script: ModuleType, name: str) -> None:
+    committed = script.read_committed(name)
     assert committed is not None
-    assert script.source_differences(committed, script.from_source(name)) == []
+    assert script.diff_sources(committed, script.from_source(name)) == []
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_notebook_is_kept_with_its_outputs_and_nothing_that_changes(script: ModuleType, name: str) -> None:
-    committed = script.committed(name)
+def test_saved_outputs_have_no_volatile_data(script: ModuleType, name: str) -> None:
+    committed = script.read_committed(name)
     assert "widgets" not in committed.metadata
     assert any(cell.outputs for cell in committed.cells if cell.cell_type == "code")
     text = json.dumps(committed)
@@ -55,16 +55,16 @@ def test_a_notebook_is_kept_with_its_outputs_and_nothing_that_changes(script: Mo
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_whoever_reads_a_notebook_before_running_it_sees_every_answer(script: ModuleType, name: str) -> None:
+def test_display_cells_have_saved_html(script: ModuleType, name: str) -> None:
     """Readers must see the results without running the notebook."""
-    for cell in script.committed(name).cells:
-        if cell.cell_type != "code" or not shows(cell.source):
+    for cell in script.read_committed(name).cells:
+        if cell.cell_type != "code" or not ends_with_expression(cell.source):
             continue
         shown = [output for output in cell.outputs if output.get("data", {}).get("text/html", "").strip()]
         assert shown, f"{cell.id} of {name} shows nothing: {cell.source}"
 
 
-def shows(source: str) -> bool:
+def ends_with_expression(source: str) -> bool:
     """Return whether a cell's last line displays a value."""
     last = source.strip().splitlines()[-1]
     return not re.match(r"(import|from|assert|[\w, ]+ = |\w+ \w+ = )", last) and not last.startswith(
@@ -73,43 +73,47 @@ def shows(source: str) -> bool:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_every_picture_says_in_words_what_it_shows(script: ModuleType, name: str) -> None:
-    pictures = re.findall(r"<img [^>]*>", json.dumps(outputs_of(script.committed(name))).replace('\\"', '"'))
+def test_images_have_alt_text(script: ModuleType, name: str) -> None:
+    pictures = re.findall(
+        r"<img [^>]*>", json.dumps(collect_outputs(script.read_committed(name))).replace('\\"', '"')
+    )
     assert all(re.search(r'alt="[^"]{10,}"', picture) for picture in pictures)
     assert "image/png" not in [
-        kind for output in outputs_of(script.committed(name)) for kind in output.get("data", {})
+        kind for output in collect_outputs(script.read_committed(name)) for kind in output.get("data", {})
     ]
     if name in (NAMES[0], NAMES[3]):
         assert len(pictures) >= 5
 
 
-def outputs_of(notebook: Any) -> list[Any]:
+def collect_outputs(notebook: Any) -> list[Any]:
     return [output for cell in notebook.cells if cell.cell_type == "code" for output in cell.outputs]
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_prose_is_never_printed(script: ModuleType, name: str) -> None:
+def test_notebook_has_no_stream_output(script: ModuleType, name: str) -> None:
     """Printed text wraps mid-word, so notebooks use lists and tables instead."""
     assert [
-        output for output in outputs_of(script.committed(name)) if output["output_type"] == "stream"
+        output for output in collect_outputs(script.read_committed(name)) if output["output_type"] == "stream"
     ] == []
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_headings_of_a_notebook_leave_out_no_level(script: ModuleType, name: str) -> None:
-    cells = [cell.source for cell in script.committed(name).cells if cell.cell_type == "markdown"]
+def test_headings_skip_no_level(script: ModuleType, name: str) -> None:
+    cells = [cell.source for cell in script.read_committed(name).cells if cell.cell_type == "markdown"]
     levels = [len(mark) for text in cells for mark in re.findall(r"^(#+) ", text, re.MULTILINE)]
     assert levels[0] == 1
     assert all(after - before <= 1 for before, after in itertools.pairwise(levels))
 
 
-def test_what_varies_is_recorded_and_not_compared(script: ModuleType) -> None:
-    committed = script.committed(NAMES[3])
-    current = script.committed(NAMES[3])
-    varying = next(c for c in current.cells if c.cell_type == "code" and script.varies(c) and c.outputs)
+def test_variable_outputs_are_saved_but_not_compared(script: ModuleType) -> None:
+    committed = script.read_committed(NAMES[3])
+    current = script.read_committed(NAMES[3])
+    varying = next(
+        c for c in current.cells if c.cell_type == "code" and script.is_nondeterministic(c) and c.outputs
+    )
     varying.outputs = []
-    assert script.differences(committed, current) == []
-    restored = script.with_record(current, committed)
+    assert script.diff_notebooks(committed, current) == []
+    restored = script.restore_recorded_outputs(current, committed)
     assert [cell.get("outputs") for cell in restored.cells] == [
         cell.get("outputs") for cell in committed.cells
     ]
@@ -121,29 +125,27 @@ def test_cells_are_short(script: ModuleType, name: str) -> None:
     assert max(len(cell.source.splitlines()) for cell in cells) < 15
 
 
-def test_capacity_planning_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
-    committed = script.committed(NAMES[0])
-    assert script.differences(committed, script.run(NAMES[0], tmp_path)) == []
+def test_capacity_planning_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
+    committed = script.read_committed(NAMES[0])
+    assert script.diff_notebooks(committed, script.run(NAMES[0], tmp_path)) == []
 
 
 @pytest.mark.nightly
-def test_model_validation_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
+def test_model_validation_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
     """The notebook runs a real etcd and reports pass/fail checks that do not depend on the host."""
-    committed = script.committed(NAMES[3])
+    committed = script.read_committed(NAMES[3])
     current = script.run(NAMES[3], tmp_path)
-    assert script.differences(committed, current) == []
-    assert outputs_of(current)[-1].data["text/html"].count(">True<") == 5
+    assert script.diff_notebooks(committed, current) == []
+    assert collect_outputs(current)[-1].data["text/html"].count(">True<") == 5
 
 
-def test_the_post_mortem_of_the_example_logs_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
-    committed = script.committed(NAMES[2])
-    assert script.differences(committed, script.run(NAMES[2], tmp_path)) == []
+def test_example_post_mortem_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
+    committed = script.read_committed(NAMES[2])
+    assert script.diff_notebooks(committed, script.run(NAMES[2], tmp_path)) == []
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_notebook_has_one_parameter_cell_one_import_and_no_machine_names(
-    script: ModuleType, name: str
-) -> None:
+def test_notebook_is_parameterised_and_generic(script: ModuleType, name: str) -> None:
     cells = script.from_source(name).cells
     code = "\n".join(cell.source for cell in cells if cell.cell_type == "code")
     assert sum("parameters" in cell.metadata.get("tags", []) for cell in cells) == 1
@@ -151,13 +153,13 @@ def test_a_notebook_has_one_parameter_cell_one_import_and_no_machine_names(
     assert not re.search(r"master-\d|worker-\d|us-east|dc-1", code)
 
 
-def test_another_output_is_told(script: ModuleType) -> None:
-    committed = script.committed(NAMES[0])
-    current = script.committed(NAMES[0])
+def test_changed_output_is_reported(script: ModuleType) -> None:
+    committed = script.read_committed(NAMES[0])
+    current = script.read_committed(NAMES[0])
     table = next(
         c
         for c in current.cells
         if c.cell_type == "code" and "cluster.availability()" in c.source and c.outputs
     )
     table.outputs[0].data["text/html"] = table.outputs[0].data["text/html"].replace("0.999", "0.998")
-    assert any("text/html came out another way" in text for text in script.differences(committed, current))
+    assert any("text/html came out another way" in text for text in script.diff_notebooks(committed, current))

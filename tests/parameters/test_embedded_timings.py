@@ -11,7 +11,7 @@ from meshlab.model.spec import data_file
 from meshlab.parameters import Parameters
 from meshlab.parameters.table import read_csv
 
-ROWS = {
+TIMER_PARAMETERS = {
     "tick_s": "kubespan.reconcile-tick",
     "peer_down_s": "kubespan.peer-down-interval",
     "endpoint_timeout_s": "kubespan.endpoint-timeout",
@@ -22,32 +22,32 @@ DERIVED = {"wireguard.reject-after"}
 """Parameters that are derived from another parameter and have no emulator timer."""
 
 
-def test_every_timer_has_its_row_and_every_row_its_timer() -> None:
-    assert set(ROWS) == {part.name for part in fields(KubeSpanTimings)}
+def test_timers_and_parameters_correspond() -> None:
+    assert set(TIMER_PARAMETERS) == {part.name for part in fields(KubeSpanTimings)}
     text = data_file("parameters-embedded.csv").read_text(encoding="utf-8")
     names = {name for name in read_csv(text, "") if name.split(".")[0] in ("kubespan", "wireguard")}
-    assert names == set(ROWS.values()) | DERIVED
+    assert names == set(TIMER_PARAMETERS.values()) | DERIVED
 
 
-@pytest.mark.parametrize("timer", ROWS)
-def test_a_row_starts_at_its_timer(timer: str) -> None:
+@pytest.mark.parametrize("timer", TIMER_PARAMETERS)
+def test_parameter_minimum_equals_timer(timer: str) -> None:
     """Only the handshake retry has a spread, which the next test covers."""
-    row = Parameters.embedded()[ROWS[timer]]
+    row = Parameters.embedded()[TIMER_PARAMETERS[timer]]
     assert row.value.quantile(0.0) == pytest.approx(asdict(Timings().kubespan)[timer])
     assert "emulate/timings.py" in row.source
 
 
-def test_a_handshake_is_retried_within_half_a_timer_more() -> None:
+def test_handshake_retry_is_at_most_half_a_timer_late() -> None:
     retry = Parameters.embedded()["wireguard.retry"].value
     assert retry.quantile(1.0) == pytest.approx(1.5 * Timings().kubespan.handshake_retry_s)
 
 
-def test_the_key_life_keeps_wireguards_proportion() -> None:
+def test_reject_after_keeps_wireguard_ratio() -> None:
     for table in (Parameters.defaults(), Parameters.embedded()):
         assert table.value("wireguard.reject-after") == 1.5 * table.value("wireguard.rekey-after")
 
 
-def test_real_machines_keep_the_real_timers() -> None:
-    for timer, name in ROWS.items():
+def test_defaults_match_real_timers() -> None:
+    for timer, name in TIMER_PARAMETERS.items():
         value = Parameters.defaults()[name].value.quantile(0.0)
-        assert value == pytest.approx(asdict(Timings.faithful().kubespan)[timer])
+        assert value == pytest.approx(asdict(Timings.realistic().kubespan)[timer])

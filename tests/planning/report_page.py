@@ -6,25 +6,25 @@ import re
 from dataclasses import dataclass, field
 from html.parser import HTMLParser
 
-VOID = {"meta", "img", "br", "path", "line", "circle", "rect"}
+VOID_TAGS = {"meta", "img", "br", "path", "line", "circle", "rect"}
 
 
 @dataclass
-class Link:
+class ReportLink:
     target: str
     text: str
     number: bool
 
 
 @dataclass
-class Page(HTMLParser):
+class ReportPageParser(HTMLParser):
     """Collects a page's ids, links and external resources, and the unlinked text of its sections."""
 
     ids: list[str] = field(default_factory=list)
-    links: list[Link] = field(default_factory=list)
-    bare: list[str] = field(default_factory=list)
-    loaded: list[str] = field(default_factory=list)
-    held: dict[str, list[str]] = field(default_factory=dict)
+    links: list[ReportLink] = field(default_factory=list)
+    unlinked_text: list[str] = field(default_factory=list)
+    resource_urls: list[str] = field(default_factory=list)
+    links_by_ancestor: dict[str, list[str]] = field(default_factory=dict)
     _open: list[tuple[str, dict[str, str]]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -34,16 +34,16 @@ class Page(HTMLParser):
         attrs = {name: value or "" for name, value in attributes}
         if "id" in attrs:
             self.ids.append(attrs["id"])
-            self.held[attrs["id"]] = []
-        self.loaded += [attrs[name] for name in ("src", "srcset", "action", "data") if name in attrs]
+            self.links_by_ancestor[attrs["id"]] = []
+        self.resource_urls += [attrs[name] for name in ("src", "srcset", "action", "data") if name in attrs]
         if tag == "link":
-            self.loaded.append(attrs.get("href", "link"))
+            self.resource_urls.append(attrs.get("href", "link"))
         if tag == "a":
-            self.links.append(Link(attrs.get("href", ""), "", attrs.get("class") == "n"))
+            self.links.append(ReportLink(attrs.get("href", ""), "", attrs.get("class") == "n"))
             for _, outer in self._open:
                 if "id" in outer:
-                    self.held[outer["id"]].append(attrs.get("href", ""))
-        if tag not in VOID:
+                    self.links_by_ancestor[outer["id"]].append(attrs.get("href", ""))
+        if tag not in VOID_TAGS:
             self._open.append((tag, attrs))
 
     def handle_endtag(self, tag: str) -> None:
@@ -54,26 +54,26 @@ class Page(HTMLParser):
         tags = [tag for tag, _ in self._open]
         if "a" in tags:
             self.links[-1].text += text
-        elif "section" in tags and not self._inside("sources-and-methods"):
-            self.bare.append(text)
+        elif "section" in tags and not self._is_inside("sources-and-methods"):
+            self.unlinked_text.append(text)
 
-    def _inside(self, name: str) -> bool:
+    def _is_inside(self, name: str) -> bool:
         return any(attrs.get("id") == name for _, attrs in self._open)
 
 
-def numbers_of(text: str) -> list[str]:
+def find_numbers(text: str) -> list[str]:
     """Return the first digit of each number, ignoring names, addresses (10.0.0.0/8) and settings (min = 1)."""
     text = re.sub(r"[Nn]\+1|\d+(\.\d+){3}(/\d+)?(:\d+)?|=\s?[\w.,]+", "", text)
     return re.findall(r"(?<![\w.\-/])\d", text)
 
 
-def parsed(html: str) -> Page:
-    page = Page()
+def parse_page(html: str) -> ReportPageParser:
+    page = ReportPageParser()
     page.feed(html)
     return page
 
 
-def numbers_of_markdown(text: str) -> list[tuple[str, str]]:
+def find_markdown_numbers(text: str) -> list[tuple[str, str]]:
     """Return the (text, anchor) of each linked number before the sources section of a Markdown plan."""
     body = text.split("## Sources and methods")[0]
     matches = re.findall(r"\[((?:[^\[\]\\]|\\.)*)\]\(#(basis\d+)\)", body)

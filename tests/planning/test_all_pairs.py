@@ -16,15 +16,15 @@ from meshlab.planning.latency import all_pairs, latency, relays
 from meshlab.planning.latency.all_pairs import direct_delays, relayed_ways
 
 
-def drawn(count: int, share: float, seed: int) -> np.ndarray:
+def make_random_mesh(count: int, density: float, seed: int) -> np.ndarray:
     """Return a directed delay matrix in which each link exists with probability `density`."""
     rng = np.random.default_rng(seed)
-    delay = np.where(rng.random((count, count)) < share, rng.lognormal(0.0, 1.0, (count, count)), np.inf)
+    delay = np.where(rng.random((count, count)) < density, rng.lognormal(0.0, 1.0, (count, count)), np.inf)
     np.fill_diagonal(delay, 0.0)
     return delay
 
 
-def twin(direct: np.ndarray) -> np.ndarray:
+def naive_floyd_warshall(direct: np.ndarray) -> np.ndarray:
     shortest = direct.copy()
     for via in range(len(shortest)):
         for a in range(len(shortest)):
@@ -35,24 +35,24 @@ def twin(direct: np.ndarray) -> np.ndarray:
 
 @given(st.integers(1, 30), st.floats(0.0, 1.0), st.integers(0, 1_000))
 @settings(max_examples=30, deadline=None)
-def test_small_meshes_are_as_the_twin_has_them(count: int, density: float, seed: int) -> None:
-    direct = drawn(count, density, seed)
-    assert all_pairs(direct) == pytest.approx(twin(direct), rel=1e-14)
+def test_small_meshes_match_naive_implementation(count: int, density: float, seed: int) -> None:
+    direct = make_random_mesh(count, density, seed)
+    assert all_pairs(direct) == pytest.approx(naive_floyd_warshall(direct), rel=1e-14)
 
 
 @pytest.mark.parametrize("count", [63, 64, 65, 300])
-def test_meshes_of_several_tiles_are_as_scipy_has_them(count: int) -> None:
-    direct = drawn(count, 0.3, count)
+def test_multi_tile_meshes_match_scipy(count: int) -> None:
+    direct = make_random_mesh(count, 0.3, count)
     assert all_pairs(direct) == pytest.approx(floyd_warshall(direct), rel=1e-14)
 
 
-def test_the_number_of_threads_changes_no_bit() -> None:
-    direct = drawn(400, 0.5, 1)
+def test_result_is_independent_of_thread_count() -> None:
+    direct = make_random_mesh(400, 0.5, 1)
     assert np.array_equal(all_pairs(direct, threads=1), all_pairs(direct, threads=3))
 
 
-def test_the_argument_is_left_as_it_is() -> None:
-    direct = drawn(70, 0.5, 2)
+def test_input_matrix_is_not_modified() -> None:
+    direct = make_random_mesh(70, 0.5, 2)
     before = direct.copy()
     all_pairs(direct)
     assert np.array_equal(direct, before)
@@ -60,8 +60,8 @@ def test_the_argument_is_left_as_it_is() -> None:
 
 @given(st.integers(2, 40), st.floats(0.05, 0.6), st.integers(0, 1_000))
 @settings(max_examples=20, deadline=None)
-def test_the_relays_add_up_to_what_networkx_finds(count: int, density: float, seed: int) -> None:
-    direct = drawn(count, density, seed)
+def test_relay_paths_match_networkx(count: int, density: float, seed: int) -> None:
+    direct = make_random_mesh(count, density, seed)
     shortest = all_pairs(direct)
     graph = nx.DiGraph()
     graph.add_nodes_from(range(count))
@@ -76,7 +76,7 @@ def test_the_relays_add_up_to_what_networkx_finds(count: int, density: float, se
         assert sum(direct[x, y] for x, y in pairwise(path)) == pytest.approx(lengths[b])
 
 
-def test_what_is_not_a_matrix_of_delays_is_refused() -> None:
+def test_invalid_delay_matrix_is_rejected() -> None:
     with pytest.raises(ValueError, match="square"):
         all_pairs(np.zeros((2, 3)))
     with pytest.raises(ValueError, match="non-negative"):
@@ -86,7 +86,7 @@ def test_what_is_not_a_matrix_of_delays_is_refused() -> None:
         relays(cut, all_pairs(cut), 0, 1)
 
 
-def test_over_a_cut_between_two_zones_the_third_relays() -> None:
+def test_third_zone_relays_around_cut_link() -> None:
     cluster = reference()
     link = cluster.link_between("master-1", "master-2")
     assert link is not None
@@ -96,7 +96,7 @@ def test_over_a_cut_between_two_zones_the_third_relays() -> None:
     assert routes == {("master-1", "master-2"): ("master-3",), ("master-2", "master-1"): ("master-3",)}
 
 
-def test_a_cut_link_fails_requests_that_a_relay_would_carry() -> None:
+def test_cut_link_fails_requests_unless_relayed() -> None:
     cluster = reference()
     link = cluster.link_between("us-east-1a", "us-east-1b")
     assert link is not None
@@ -107,7 +107,7 @@ def test_a_cut_link_fails_requests_that_a_relay_would_carry() -> None:
     assert relayed.p50.value < 0.005
 
 
-def test_nothing_relays_over_a_machine_that_is_down() -> None:
+def test_down_machine_does_not_relay() -> None:
     cluster = reference()
     link = cluster.link_between("us-east-1a", "us-east-1b")
     assert link is not None

@@ -14,49 +14,49 @@ from meshlab.model import Disk, Distribution, Topology
 from meshlab.model.spec import reference
 from meshlab.parameters import Parameters
 from meshlab.planning.capacity import Resource, fits, forecast, recoveries
-from meshlab.planning.capacity.claims import DAY
-from meshlab.planning.clients import Kind
-from meshlab.planning.sampling import Worlds, triangle
-from meshlab.planning.tables import Key, Row, growth, rests_on
+from meshlab.planning.capacity.claims import DAY_S
+from meshlab.planning.clients import RowSelector
+from meshlab.planning.sampling import GrowthSampler, triangular_quantile
+from meshlab.planning.tables import RangeRow, WorkloadRowKey, classify_sources, load_growth_table
 
-DAY_ASKED, FIGURE = date(2026, 12, 1), date(2024, 11, 1)
+REFERENCE_DATE, TRON_SIZE_DATE = date(2026, 12, 1), date(2024, 11, 1)
 """The date of the forecast, and the date of Tron's database size in data/growth.csv."""
 
 
-def row(found: tuple[Resource, ...], subject: str, resource: str) -> Resource:
-    [match] = [r for r in found if (r.subject, r.resource) == (subject, resource)]
+def find_resource(resources: tuple[Resource, ...], subject: str, resource: str) -> Resource:
+    [match] = [r for r in resources if (r.subject, r.resource) == (subject, resource)]
     return match
 
 
-def test_the_inverse_of_the_triangle_is_scipys() -> None:
+def test_triangular_quantile_matches_scipy() -> None:
     from scipy import stats
 
     p = np.linspace(0.001, 0.999, 99)
-    assert triangle(p, 1.0, 2.0, 5.0) == pytest.approx(stats.triang.ppf(p, 0.25, 1.0, 4.0))
-    assert triangle(p, 3.0, 3.0, 3.0) == pytest.approx(np.full(99, 3.0))
+    assert triangular_quantile(p, 1.0, 2.0, 5.0) == pytest.approx(stats.triang.ppf(p, 0.25, 1.0, 4.0))
+    assert triangular_quantile(p, 3.0, 3.0, 3.0) == pytest.approx(np.full(99, 3.0))
 
 
-def test_trons_disk_lasts_as_long_as_the_plain_division_says() -> None:
-    tron = row(forecast(reference(), day=DAY_ASKED), "worker-3", "disk space")
+def test_disk_forecast_matches_arithmetic() -> None:
+    tron = find_resource(forecast(reference(), day=REFERENCE_DATE), "worker-3", "disk space")
     growth_a_day = (1.61 + 1.79 + 3.2) / 3 * 1e9
-    size = (2.2 + 2.3 + 2.42) / 3 * 1e12 + (DAY_ASKED - FIGURE).days * growth_a_day
+    size = (2.2 + 2.3 + 2.42) / 3 * 1e12 + (REFERENCE_DATE - TRON_SIZE_DATE).days * growth_a_day
     assert tron.days_left.mid == pytest.approx((7.68e12 - size) / growth_a_day, rel=0.05)
 
 
-def test_the_median_is_that_of_numpys_own_triangles() -> None:
+def test_median_matches_numpy_sampling() -> None:
     """With 40,000 samples each, the 2 % tolerance is about 6 standard errors."""
     rng = np.random.default_rng(5)
     daily = rng.triangular(1.61, 1.79, 3.2, 40_000) * 1e9
-    used = rng.triangular(2.2, 2.3, 2.42, 40_000) * 1e12 + (DAY_ASKED - FIGURE).days * daily
-    tron = row(forecast(reference(), samples=40_000, day=DAY_ASKED), "worker-3", "disk space")
+    used = rng.triangular(2.2, 2.3, 2.42, 40_000) * 1e12 + (REFERENCE_DATE - TRON_SIZE_DATE).days * daily
+    tron = find_resource(forecast(reference(), samples=40_000, day=REFERENCE_DATE), "worker-3", "disk space")
     assert tron.days_left.mid == pytest.approx(float(np.median((7.68e12 - used) / daily)), rel=0.02)
 
 
-def test_a_disk_smaller_than_the_chain_does_not_fit_and_says_why() -> None:
+def test_undersized_disk_reports_shortfall() -> None:
     cluster = reference()
     disks = (Disk("sda", 4.8e11, "ssd", True), Disk("nvme0n1", 2e12))
     small = cluster.with_component(replace(cluster.machine("worker-3"), disks=disks))
-    tron = row(forecast(small), "worker-3", "disk space")
+    tron = find_resource(forecast(small), "worker-3", "disk space")
     assert not tron.fits
     assert tron.days_left.high == 0
     assert tron.within_horizon == 1
@@ -64,38 +64,38 @@ def test_a_disk_smaller_than_the_chain_does_not_fit_and_says_why() -> None:
     assert "worker-3 has 1.819 TiB" in tron.reason
 
 
-def test_two_chains_on_one_disk_fill_it_together() -> None:
+def test_chains_on_shared_disk_add_up() -> None:
     cluster = reference()
     moved = cluster.with_component(replace(cluster.workload("tron"), machines=("worker-2",)))
-    both = row(forecast(moved), "worker-2", "disk space")
-    alone = row(forecast(cluster), "worker-2", "disk space")
-    tron = row(forecast(cluster), "worker-3", "disk space")
+    both = find_resource(forecast(moved), "worker-2", "disk space")
+    alone = find_resource(forecast(cluster), "worker-2", "disk space")
+    tron = find_resource(forecast(cluster), "worker-3", "disk space")
     assert both.users == ("ethereum", "tron")
     assert both.used.mid == pytest.approx(alone.used.mid + tron.used.mid, rel=0.01)
     assert both.days_left.mid < min(alone.days_left.mid, tron.days_left.mid)
 
 
-def test_what_does_not_grow_is_never_used_up() -> None:
-    tunnel = row(forecast(reference()), "master-1", "WireGuard, one core")
+def test_resource_without_growth_never_runs_out() -> None:
+    tunnel = find_resource(forecast(reference()), "master-1", "WireGuard, one core")
     assert math.isinf(tunnel.days_left.mid)
     assert tunnel.within_horizon == 0
     assert tunnel.to_dict()["days_left"]["mid"] is None
 
 
-def test_the_probability_within_the_horizon_grows_with_it() -> None:
+def test_exhaustion_probability_rises_with_horizon() -> None:
     probabilities = [
-        row(forecast(reference(), horizon=y * 365 * DAY), "worker-3", "disk space").within_horizon
+        find_resource(forecast(reference(), horizon=y * 365 * DAY_S), "worker-3", "disk space").within_horizon
         for y in (2, 5, 9)
     ]
     assert probabilities[0] < probabilities[1] < probabilities[2]
 
 
-def test_more_worlds_begin_with_the_same_bits() -> None:
+def test_forecast_is_deterministic_per_seed() -> None:
     assert forecast(reference(), seed=3) == forecast(reference(), seed=3)
     assert forecast(reference(), seed=3) != forecast(reference(), seed=4)
 
 
-def test_an_outage_is_caught_up_as_the_formula_says() -> None:
+def test_catch_up_time_matches_formula() -> None:
     """Catch-up time is lag / (replay rate - chain rate). At 4 blocks/s, Tron replays a day in 2.2 h."""
     cluster = reference()
     parameters = Parameters.for_topology(cluster).with_value(
@@ -108,7 +108,7 @@ def test_an_outage_is_caught_up_as_the_formula_says() -> None:
     assert day.way == "replay"
 
 
-def test_a_node_that_replays_no_faster_than_its_chain_needs_a_snapshot() -> None:
+def test_slow_replay_requires_snapshot() -> None:
     cluster = reference()
     parameters = Parameters.for_topology(cluster).with_value(
         "solana.catch-up", Distribution.constant(2.5), "[E]"
@@ -121,10 +121,10 @@ def test_a_node_that_replays_no_faster_than_its_chain_needs_a_snapshot() -> None
     assert math.isfinite(hour.seconds.high)
 
 
-def test_a_chain_is_the_sum_of_its_parts() -> None:
-    table = growth()
-    sampler = Worlds(table, 1_000, 0, date(2026, 11, 15))
-    solana = Kind("solana")
+def test_chain_size_is_sum_of_parts() -> None:
+    table = load_growth_table()
+    sampler = GrowthSampler(table, 1_000, 0, date(2026, 11, 15))
+    solana = RowSelector("solana")
     total = sampler(solana, "size")
     low, high = (
         sum(
@@ -136,41 +136,49 @@ def test_a_chain_is_the_sum_of_its_parts() -> None:
     )
     assert low * 1e12 < float(total.min())
     assert float(total.max()) < high * 1e12
-    assert "pruned" in sampler.source(solana, "size")
+    assert "pruned" in sampler.format_sources(solana, "size")
 
 
-def test_a_new_row_does_not_change_the_others_draws() -> None:
-    extended = {Key("aaa", "size"): Row(1, 2, 3, "TB", "[E]"), **growth()}
-    tron = Kind("tron")
-    assert (Worlds(extended, 100, 0)(tron, "growth") == Worlds(growth(), 100, 0)(tron, "growth")).all()
+def test_new_row_does_not_change_other_samples() -> None:
+    extended = {WorkloadRowKey("aaa", "size"): RangeRow(1, 2, 3, "TB", "[E]"), **load_growth_table()}
+    tron = RowSelector("tron")
+    assert (
+        GrowthSampler(extended, 100, 0)(tron, "growth")
+        == GrowthSampler(load_growth_table(), 100, 0)(tron, "growth")
+    ).all()
 
 
-def test_memory_is_used_up_when_what_is_asked_for_has_grown_by_what_is_free() -> None:
+def test_memory_runs_out_when_growth_fills_headroom() -> None:
     cluster = reference()
-    memory = row(forecast(cluster), "worker-1", "memory")
+    memory = find_resource(forecast(cluster), "worker-1", "memory")
     headroom = (512 - 384 - 0.375) / 384
-    fast, slow = (getattr(growth()[Key("solana", "memory-growth")], end) for end in ("high", "mid"))
+    fast, slow = (
+        getattr(load_growth_table()[WorkloadRowKey("solana", "memory-growth")], end)
+        for end in ("high", "mid")
+    )
     assert headroom / fast < memory.days_left.low / 365.25 < headroom / slow
     assert memory.users == ("solana",)
 
 
-def test_a_second_node_of_a_chain_doubles_what_leaves_the_data_centre() -> None:
+def test_second_replica_adds_uplink_traffic() -> None:
     cluster = reference()
     solana = replace(cluster.workload("solana"), machines=("worker-1", "worker-2"), replicas=2)
-    once = row(forecast(cluster), "dc-1", "uplink").used.mid
-    twice = row(forecast(cluster.with_component(solana)), "dc-1", "uplink").used.mid
-    assert twice - once == pytest.approx(row(forecast(cluster), "worker-1", "network").used.mid, rel=0.05)
+    once = find_resource(forecast(cluster), "dc-1", "uplink").used.mid
+    twice = find_resource(forecast(cluster.with_component(solana)), "dc-1", "uplink").used.mid
+    assert twice - once == pytest.approx(
+        find_resource(forecast(cluster), "worker-1", "network").used.mid, rel=0.05
+    )
 
 
-def test_the_tunnels_of_a_master_carry_its_groups_and_the_watches() -> None:
+def test_wireguard_load_covers_raft_and_watches() -> None:
     """Two followers each for etcd and Vault, plus three workers' watches, use tens of kB/s out of 3 Gbit/s."""
-    tunnel = row(forecast(reference()), "master-1", "WireGuard, one core")
+    tunnel = find_resource(forecast(reference()), "master-1", "WireGuard, one core")
     assert 1e5 < tunnel.used.mid < 5e6
     assert tunnel.fits
     assert math.isinf(tunnel.days_left.mid)
 
 
-def test_more_machines_than_pod_networks_do_not_fit() -> None:
+def test_node_count_is_limited_by_pod_cidr() -> None:
     cluster = reference()
     small = replace(cluster, networks=replace(cluster.networks, pods="10.244.0.0/22"))
     [nodes] = [fit for fit in fits(small) if fit.resource == "nodes"]
@@ -178,7 +186,7 @@ def test_more_machines_than_pod_networks_do_not_fit() -> None:
     assert all(fit.fits for fit in fits(cluster))
 
 
-def test_a_voter_without_its_disk_boots_and_copies_the_database() -> None:
+def test_voter_disk_recovery_is_boot_plus_copy() -> None:
     """The boot dominates: copying at most 1 GB of etcd data at 1.562 Gbit/s takes 5 s."""
     cluster = reference()
     parameters = Parameters.for_topology(cluster)
@@ -192,7 +200,7 @@ def test_a_voter_without_its_disk_boots_and_copies_the_database() -> None:
     assert by_group["vault"].seconds.mid < by_group["etcd"].seconds.mid
 
 
-def test_each_date_says_whether_its_growth_is_sourced_or_an_estimate() -> None:
+def test_forecasts_rate_their_growth_sources() -> None:
     basis = {
         (result.subject, result.resource): result.rests_on for result in forecast(reference(), samples=100)
     }
@@ -205,9 +213,9 @@ def test_each_date_says_whether_its_growth_is_sourced_or_an_estimate() -> None:
     assert basis["master-1", "WireGuard, one core"] == "no growth"
 
 
-def test_the_growths_provenance_is_told_beside_that_of_what_is_used() -> None:
+def test_growth_and_usage_have_separate_sources() -> None:
     """Ethereum's disk usage is documented [S]; its growth is derived [D] and estimated [E]."""
-    disk = row(forecast(reference(), samples=100), "worker-2", "disk space")
+    disk = find_resource(forecast(reference(), samples=100), "worker-2", "disk space")
     assert "disk_growth_year" in disk.growth_source
     assert "disk_growth_year" not in disk.source
     assert disk.to_dict()["rests_on"] == "partly estimated"
@@ -226,20 +234,20 @@ def test_the_growths_provenance_is_told_beside_that_of_what_is_used() -> None:
     ],
 )
 def test_sourced_requires_every_row_to_be_sourced(provenances: tuple[str, ...], expected: str) -> None:
-    assert rests_on(provenances) == expected
+    assert classify_sources(provenances) == expected
 
 
-def test_no_growth_of_a_chain_node_is_a_bare_estimate() -> None:
+def test_chain_growth_rows_cite_dated_sources() -> None:
     """Memory, CPU and traffic growth determine the earliest exhaustion date, so they must not be bare estimates."""
-    rows = {key: entry for key, entry in growth().items() if key.quantity.endswith("-growth")}
+    rows = {key: entry for key, entry in load_growth_table().items() if key.quantity.endswith("-growth")}
     assert {key.workload for key in rows} == {"solana", "ethereum", "tron"}
     for key, entry in rows.items():
-        assert rests_on([entry.source]) == "sourced", key
+        assert classify_sources([entry.source]) == "sourced", key
         assert len(re.findall(r"20\d\d", entry.source)) >= 2, key
         assert entry.low <= entry.mid < entry.high, key
 
 
-def own_names() -> Topology:
+def make_renamed_cluster() -> Topology:
     """Return the reference cluster with two Solana workloads and Vault, all under custom names."""
     cluster = reference()
     spare = replace(cluster.machine("worker-1"), name="worker-4", address="10.40.0.14")
@@ -255,18 +263,23 @@ def own_names() -> Topology:
     return renamed
 
 
-def test_a_chain_under_a_name_of_its_own_grows_as_its_role() -> None:
-    named = forecast(own_names())
+def test_renamed_workload_uses_rows_of_its_role() -> None:
+    named = forecast(make_renamed_cluster())
     plain = forecast(reference())
     for resource in ("disk space", "memory", "cores", "network", "endurance of nvme0n1"):
-        expected = replace(row(plain, "worker-1", resource), users=("solana-a",))
-        assert row(named, "worker-1", resource) == expected
-    assert row(named, "worker-4", "disk space").users == ("solana-b",)
-    assert row(named, "secrets", "volume").used == row(plain, "vault-server", "volume").used
-    assert row(named, "dc-1", "uplink").used.mid > 1.7 * row(plain, "dc-1", "uplink").used.mid
+        expected = replace(find_resource(plain, "worker-1", resource), users=("solana-a",))
+        assert find_resource(named, "worker-1", resource) == expected
+    assert find_resource(named, "worker-4", "disk space").users == ("solana-b",)
+    assert (
+        find_resource(named, "secrets", "volume").used == find_resource(plain, "vault-server", "volume").used
+    )
+    assert (
+        find_resource(named, "dc-1", "uplink").used.mid
+        > 1.7 * find_resource(plain, "dc-1", "uplink").used.mid
+    )
 
 
-def test_who_shares_the_way_out_is_named_once() -> None:
+def test_uplink_users_are_listed_once() -> None:
     solana = replace(reference().workload("solana"), machines=("worker-1", "worker-2"), replicas=2)
-    uplink = row(forecast(reference().with_component(solana), samples=100), "dc-1", "uplink")
+    uplink = find_resource(forecast(reference().with_component(solana), samples=100), "dc-1", "uplink")
     assert uplink.users == ("solana", "ethereum", "tron")

@@ -17,30 +17,30 @@ from meshlab.model import Distribution, InputError, MachineGroup, Reliability, T
 from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.cost import monthly_cost
-from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, limits
-from meshlab.planning.explore.data_centre import chain_replicas, erlang_loss, spare_workers
-from meshlab.planning.explore.designs import designs
-from meshlab.planning.explore.dimensions import dimensions
-from meshlab.planning.explore.front import dominators, objectives
-from meshlab.planning.explore.measures import Measurer
+from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, parse_limits
+from meshlab.planning.explore.data_centre import erlang_loss, with_chain_replicas, with_spare_workers
+from meshlab.planning.explore.designs import generate_designs
+from meshlab.planning.explore.dimensions import select_dimensions
+from meshlab.planning.explore.front import compute_objectives, find_dominators
+from meshlab.planning.explore.measures import DesignMeasurer
 from meshlab.planning.latency import latency
 from meshlab.planning.reference_date import today
 
 YEAR = 31_557_600.0
-SMALL = ["masters=3,5", "zones=3,regions", "chain-replicas=1,2", "spare-workers=0,1", "tor=shared,own"]
+SMALL_SEARCH = ["masters=3,5", "zones=3,regions", "chain-replicas=1,2", "spare-workers=0,1", "tor=shared,own"]
 
 YEAR_AHEAD = Limits(horizon=12.0)
 """The reference design meets this horizon; worker-1's memory may run out within two years."""
-FREE = Limits(horizon=0.0)
+UNCONSTRAINED = Limits(horizon=0.0)
 """With a horizon, the data centre's uplink would rule out a second replica of every chain."""
 
 
 @pytest.fixture(scope="module")
-def found() -> Exploration:
-    return explore(reference(), SMALL, asked=FREE, samples=400)
+def exploration() -> Exploration:
+    return explore(reference(), SMALL_SEARCH, asked=UNCONSTRAINED, samples=400)
 
 
-def only_machines_fail(topology: Topology, rate: float, repair: float) -> Topology:
+def with_only_machine_failures(topology: Topology, rate: float, repair: float) -> Topology:
     """Give all machines the same reliability, and make every other component perfectly reliable."""
     for component in topology:
         reliability = (
@@ -50,25 +50,27 @@ def only_machines_fail(topology: Topology, rate: float, repair: float) -> Topolo
     return topology
 
 
-def down(topology: Topology, service: str) -> float:
-    return Measurer(200, 0)._downtime(topology)[service].point
+def compute_unavailability(topology: Topology, service: str) -> float:
+    return DesignMeasurer(200, 0)._measure_downtime(topology)[service].point
 
 
-def test_the_same_seed_gives_the_same_document_in_any_option_order(found: Exploration) -> None:
-    reordered = explore(reference(), list(reversed(SMALL)), asked=FREE, samples=400)
-    assert reordered.to_dict() == found.to_dict()
+def test_result_is_independent_of_option_order(exploration: Exploration) -> None:
+    reordered = explore(reference(), list(reversed(SMALL_SEARCH)), asked=UNCONSTRAINED, samples=400)
+    assert reordered.to_dict() == exploration.to_dict()
 
 
-def test_exploring_leaves_the_topology_as_it_was() -> None:
+def test_explore_does_not_modify_topology() -> None:
     cluster = reference()
     explore(cluster, ["masters=5", "vault=workers"], samples=200)
     assert cluster == reference()
 
 
-def test_the_front_is_what_a_naive_comparison_leaves(found: Exploration) -> None:
-    feasible = [candidate for candidate in found.designs[1:] if candidate.rejected is None]
-    assert found.today.front == found.base.front  # the refined baseline represents the current design
-    points = objectives([candidate.measures for candidate in feasible], found.services)
+def test_pareto_front_matches_naive_comparison(exploration: Exploration) -> None:
+    feasible = [candidate for candidate in exploration.designs[1:] if candidate.rejected is None]
+    assert (
+        exploration.today.front == exploration.base.front
+    )  # the refined baseline represents the current design
+    points = compute_objectives([candidate.measures for candidate in feasible], exploration.services)
 
     def is_dominated(i: int) -> bool:
         for j, other in enumerate(points):
@@ -79,21 +81,23 @@ def test_the_front_is_what_a_naive_comparison_leaves(found: Exploration) -> None
         return False
 
     assert [not candidate.front for candidate in feasible] == [is_dominated(i) for i in range(len(points))]
-    assert not any(candidate.front for candidate in found.designs if candidate.rejected)
+    assert not any(candidate.front for candidate in exploration.designs if candidate.rejected)
 
 
-def test_who_dominates_is_on_the_front_and_no_worse_in_anything(found: Exploration) -> None:
+def test_dominator_is_on_front_and_no_worse(exploration: Exploration) -> None:
     points = dict(
         zip(
-            (candidate.design.name for candidate in found.designs),
-            objectives([candidate.measures for candidate in found.designs], found.services),
+            (candidate.design.name for candidate in exploration.designs),
+            compute_objectives(
+                [candidate.measures for candidate in exploration.designs], exploration.services
+            ),
             strict=True,
         )
     )
-    dominated = [candidate for candidate in found.designs if candidate.dominated_by]
+    dominated = [candidate for candidate in exploration.designs if candidate.dominated_by]
     assert dominated
     for candidate in dominated:
-        assert found[str(candidate.dominated_by)].front
+        assert exploration[str(candidate.dominated_by)].front
         assert all(
             a <= b
             for a, b in zip(points[str(candidate.dominated_by)], points[candidate.design.name], strict=True)
@@ -102,9 +106,9 @@ def test_who_dominates_is_on_the_front_and_no_worse_in_anything(found: Explorati
 
 @given(st.lists(st.tuples(*[st.integers(0, 3)] * 3), min_size=1, max_size=12))
 @settings(max_examples=100, deadline=None)
-def test_the_front_of_any_points_is_not_dominated(points: list[tuple[int, ...]]) -> None:
+def test_front_of_random_points_is_not_dominated(points: list[tuple[int, ...]]) -> None:
     table = [tuple(float(x) for x in point) for point in points]
-    dominated_by = dominators(table)
+    dominated_by = find_dominators(table)
     for i, dominator in enumerate(dominated_by):
         better = [
             j
@@ -120,24 +124,22 @@ def test_the_front_of_any_points_is_not_dominated(points: list[tuple[int, ...]])
 @pytest.mark.long
 @given(st.floats(0.01, 50), st.floats(60, 86_400))
 @settings(max_examples=15, deadline=None)
-def test_five_masters_are_no_less_available_than_three_and_both_are_k_of_n(
-    per_year: float, repair: float
-) -> None:
-    three = only_machines_fail(reference(), per_year / YEAR, repair)
+def test_etcd_availability_matches_k_of_n(per_year: float, repair: float) -> None:
+    three = with_only_machine_failures(reference(), per_year / YEAR, repair)
     five = DIMENSIONS["masters"].change(three, "5")
     p = per_year / YEAR * repair / (1 + per_year / YEAR * repair)
     lost = {
         n: sum(math.comb(n, k) * p**k * (1 - p) ** (n - k) for k in range(n - n // 2, n + 1)) for n in (3, 5)
     }
     # Computing 1 - p in floating point leaves an absolute error of about 1e-16.
-    assert down(three, "etcd") == pytest.approx(lost[3], rel=1e-9, abs=1e-15)
-    assert down(five, "etcd") == pytest.approx(lost[5], rel=1e-9, abs=1e-15)
-    assert down(five, "etcd") <= down(three, "etcd") + 1e-15
+    assert compute_unavailability(three, "etcd") == pytest.approx(lost[3], rel=1e-9, abs=1e-15)
+    assert compute_unavailability(five, "etcd") == pytest.approx(lost[5], rel=1e-9, abs=1e-15)
+    assert compute_unavailability(five, "etcd") <= compute_unavailability(three, "etcd") + 1e-15
 
 
 @given(st.floats(0.01, 50), st.floats(0.01, 50), st.sampled_from(["shared", "own"]))
 @settings(max_examples=10, deadline=None)
-def test_a_second_replica_never_takes_availability(machine: float, site: float, tor: str) -> None:
+def test_second_replica_never_lowers_availability(machine: float, site: float, tor: str) -> None:
     cluster = reference()
     for component in cluster:
         if component.kind in ("machine", "site"):
@@ -145,26 +147,26 @@ def test_a_second_replica_never_takes_availability(machine: float, site: float, 
             cluster = cluster.with_component(
                 replace(component, reliability=Reliability(rate, Distribution.constant(7_200)))
             )
-    once, twice = (DIMENSIONS["tor"].change(chain_replicas(cluster, n), tor) for n in "12")
+    once, twice = (DIMENSIONS["tor"].change(with_chain_replicas(cluster, n), tor) for n in "12")
     for chain in ("solana", "ethereum", "tron"):
-        assert down(twice, chain) <= down(once, chain)
+        assert compute_unavailability(twice, chain) <= compute_unavailability(once, chain)
 
 
-def test_a_shared_switch_costs_two_replicas_more_than_switches_of_their_own(found: Exploration) -> None:
-    dedicated = found["chain-replicas=2, tor=own"]
-    shared = found["chain-replicas=2, tor=shared"]
+def test_dedicated_switches_reduce_replica_downtime(exploration: Exploration) -> None:
+    dedicated = exploration["chain-replicas=2, tor=own"]
+    shared = exploration["chain-replicas=2, tor=shared"]
     for chain in ("solana", "ethereum", "tron"):
         assert dedicated.measures.downtime[chain].point < shared.measures.downtime[chain].point
 
 
-def test_every_design_costs_something_and_more_machines_cost_more(found: Exploration) -> None:
-    for candidate in found.designs:
+def test_cost_is_positive_and_rises_with_machines(exploration: Exploration) -> None:
+    for candidate in exploration.designs:
         assert float(candidate.measures.cost.min()) > 0
     for name in ("masters=5, tor=shared", "chain-replicas=2, tor=shared"):
-        assert (found[name].measures.cost > found.base.measures.cost).all()
+        assert (exploration[name].measures.cost > exploration.base.measures.cost).all()
 
 
-def test_today_is_what_the_other_commands_say() -> None:
+def test_current_design_matches_other_commands() -> None:
     today = explore(reference(), ["masters=3"], samples=4_000).today
     exact = availability(reference())
     for service, downtime in today.measures.downtime.items():
@@ -174,7 +176,7 @@ def test_today_is_what_the_other_commands_say() -> None:
     assert shown == pytest.approx([total.monthly.low, total.monthly.mid, total.monthly.high])
 
 
-def test_three_regions_are_30_to_90_ms_apart_and_etcd_gets_timers_for_it() -> None:
+def test_three_regions_get_latencies_and_timers() -> None:
     multi_region = DIMENSIONS["zones"].change(reference(), "regions")
     sites = {machine.site for machine in multi_region.control_plane}
     assert len(sites) == 3
@@ -188,19 +190,21 @@ def test_three_regions_are_30_to_90_ms_apart_and_etcd_gets_timers_for_it() -> No
     assert multi_region.raft_group("etcd").election >= 10 * 0.0714
 
 
-def test_new_machines_have_names_and_addresses_of_their_own() -> None:
-    for design in designs(reference(), dimensions(reference(), [*SMALL, "spare-workers=2"])):
+def test_new_machines_have_unique_addresses() -> None:
+    for design in generate_designs(
+        reference(), select_dimensions(reference(), [*SMALL_SEARCH, "spare-workers=2"])
+    ):
         addresses = [machine.address for machine in design.topology.machines]
         assert len(set(addresses)) == len(addresses), design.name
 
 
 @pytest.mark.parametrize(("servers", "offered"), [(1, 0.01), (2, 0.5), (5, 3.0)])
-def test_erlangs_loss_is_the_truncated_poisson(servers: int, offered: float) -> None:
+def test_erlang_loss_matches_truncated_poisson(servers: int, offered: float) -> None:
     terms = [offered**k / math.factorial(k) for k in range(servers + 1)]
     assert erlang_loss(servers, offered) == pytest.approx(terms[-1] / sum(terms))
 
 
-def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> None:
+def test_repair_time_with_spare_matches_simulation() -> None:
     """Simulate the mean outage of three frequently failing workers that share one spare.
 
     The spare is busy for about 15 % of the 80,000 failures. The mean has a standard error of about 0.5 %, so
@@ -218,7 +222,7 @@ def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> N
     from meshlab.parameters import Parameters
 
     with patch.object(Parameters, "distribution", lambda self, name: resync):
-        with_spare = spare_workers(cluster, "1")
+        with_spare = with_spare_workers(cluster, "1")
     mean_repairs_s = [with_spare.machine(f"worker-{i}").reliability.repair.mean for i in (1, 2, 3)]  # type: ignore[union-attr]
 
     rng = np.random.default_rng(8)
@@ -237,13 +241,13 @@ def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> N
     assert float(np.mean(mean_repairs_s)) == pytest.approx(float(times.mean()), rel=0.04)
 
 
-def test_each_limit_that_is_missed_is_named_with_its_number() -> None:
-    def find_reasons(**asked: Any) -> dict[str, str]:
-        constraints = limits(
-            asked.get("horizon", 12.0),
-            asked.get("budget"),
-            asked.get("least", []),
-            asked.get("most", []),
+def test_rejections_name_limit_and_value() -> None:
+    def find_reasons(**options: Any) -> dict[str, str]:
+        constraints = parse_limits(
+            options.get("horizon", 12.0),
+            options.get("budget"),
+            options.get("least", []),
+            options.get("most", []),
             ("etcd", "kubernetes-api"),
         )
         result = explore(reference(), ["zones=1,3,regions"], asked=constraints, samples=400)
@@ -259,7 +263,7 @@ def test_each_limit_that_is_missed_is_named_with_its_number() -> None:
     assert "120-month horizon" in find_reasons(horizon=120.0)["today"]
 
 
-def test_what_does_not_fit_is_rejected_with_both_numbers() -> None:
+def test_capacity_shortfall_rejects_design() -> None:
     cluster = reference()
     small = cluster.with_component(replace(cluster.machine("worker-1"), memory=2.0**34))
     result = explore(small, ["masters=3"], samples=200)
@@ -269,8 +273,8 @@ def test_what_does_not_fit_is_rejected_with_both_numbers() -> None:
     assert result.recommendation.design is None
 
 
-def test_a_limit_that_only_one_design_keeps_decides_the_recommendation() -> None:
-    constraints = limits(12, None, ["etcd=0.999999"], [], ("etcd",))
+def test_only_feasible_design_is_recommended() -> None:
+    constraints = parse_limits(12, None, ["etcd=0.999999"], [], ("etcd",))
     advice = explore(
         reference(), ["zones=3,regions", "masters=3,5"], asked=constraints, samples=400
     ).recommendation
@@ -281,14 +285,14 @@ def test_a_limit_that_only_one_design_keeps_decides_the_recommendation() -> None
     assert advice.buys.quicker["etcd-put"].low > 0.1  # the slowdown is reported
 
 
-def test_nothing_is_recommended_that_makes_something_worse_without_being_asked() -> None:
+def test_unaccepted_regression_is_not_recommended() -> None:
     advice = explore(reference(), ["zones=3,regions"], asked=YEAR_AHEAD, samples=400).recommendation
     assert advice.design == "today"
     [multi_region] = advice.alternatives
     assert "--max-latency" in multi_region.why
 
 
-def test_a_difference_is_narrower_than_the_two_intervals_apart() -> None:
+def test_paired_sampling_narrows_difference() -> None:
     """With common random numbers, the difference is more certain than either design's value."""
     result = explore(reference(), ["spare-workers=0,1"], asked=YEAR_AHEAD, samples=400)
     comparison = result.recommendation.buys
@@ -299,30 +303,30 @@ def test_a_difference_is_narrower_than_the_two_intervals_apart() -> None:
     assert comparison.sure == 1.0
 
 
-def test_bad_words_say_what_was_meant() -> None:
+def test_invalid_arguments_suggest_corrections() -> None:
     with pytest.raises(InputError, match="did you mean 'masters'"):
-        dimensions(reference(), ["mastres=3"])
+        select_dimensions(reference(), ["mastres=3"])
     with pytest.raises(InputError, match="did you mean 'workers'"):
-        dimensions(reference(), ["vault=worker"])
+        select_dimensions(reference(), ["vault=worker"])
     with pytest.raises(InputError, match="use disk=gp3,io2"):
-        dimensions(reference(), ["disk"])
+        select_dimensions(reference(), ["disk"])
     with pytest.raises(InputError, match="did you mean 'etcd'"):
-        limits(24, None, ["etdc=0.9"], [], ["etcd", "vault"])
+        parse_limits(24, None, ["etdc=0.9"], [], ["etcd", "vault"])
     with pytest.raises(InputError, match="between 0 and 1"):
-        limits(24, None, ["etcd=1.5"], [], ["etcd"])
+        parse_limits(24, None, ["etcd=1.5"], [], ["etcd"])
     with pytest.raises(UnknownComponent, match="did you mean 'solana'"):
         explore(reference(), ["masters=3"], service="solanna", samples=200)
 
 
-def test_a_spec_with_switches_of_its_own_is_not_given_others() -> None:
+def test_tor_does_not_apply_to_spec_with_switches() -> None:
     cluster = reference()
     rack = MachineGroup(name="rack", technology="switch", machines=("worker-1", "worker-2"))
     with pytest.raises(InputError, match="does not apply"):
-        dimensions(cluster.with_component(rack), ["tor=own"])
-    assert "tor" not in dimensions(cluster.with_component(rack))
+        select_dimensions(cluster.with_component(rack), ["tor=own"])
+    assert "tor" not in select_dimensions(cluster.with_component(rack))
 
 
-def test_a_wider_way_out_carries_what_a_second_replica_of_every_chain_brings() -> None:
+def test_faster_uplink_allows_second_replicas() -> None:
     year = Limits(horizon=12)
     result = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], asked=year, samples=1_000)
     narrow = result["chain-replicas=2"]
@@ -333,7 +337,7 @@ def test_a_wider_way_out_carries_what_a_second_replica_of_every_chain_brings() -
     assert wide.measures.cost_mid > narrow.measures.cost_mid
 
 
-def test_more_memory_lasts_longer_and_is_paid_for() -> None:
+def test_more_memory_meets_horizon_at_extra_cost() -> None:
     """In the reference spec, worker-1's memory may run out within two years. The rejection suggests a fix."""
     result = explore(reference(), ["worker-memory=1x,1.5x"], samples=2_000)
     today = result.today
@@ -349,7 +353,7 @@ def test_more_memory_lasts_longer_and_is_paid_for() -> None:
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_the_default_set_has_what_todays_design_runs_out_of() -> None:
+def test_default_search_varies_exhausted_resource() -> None:
     lasting = explore(reference(), (), asked=Limits(horizon=12), samples=300)
     assert not any("worker-memory" in candidate.design.choices for candidate in lasting.designs)
     result = explore(reference(), (), asked=Limits(horizon=26), samples=1_000)
@@ -358,25 +362,25 @@ def test_the_default_set_has_what_todays_design_runs_out_of() -> None:
     assert result.recommendation.design == "worker-memory=1.5x, tor=shared"
 
 
-def test_a_switch_each_is_no_advice_where_every_chain_has_one_machine() -> None:
+def test_negligible_gain_is_not_recommended() -> None:
     """Dedicated switches reliably save 1e-5 minutes of mesh downtime per year, for 200 USD per month."""
     advice = explore(reference(), ["tor=shared,own"], asked=YEAR_AHEAD, samples=400).recommendation
     assert advice.design == "today"
 
 
-def test_todays_p99_is_the_latency_commands() -> None:
+def test_current_p99_matches_latency_command() -> None:
     today = explore(reference(), ["masters=3"], samples=2_000).today
     for kind, tail in today.measures.latency.items():
         expected = latency(reference(), kind).p99
         assert (tail.p99, tail.low, tail.high) == pytest.approx((expected.value, expected.low, expected.high))
 
 
-def test_the_first_exhaustion_is_no_later_than_any_and_as_early_as_the_draws_say() -> None:
+def test_first_exhaustion_matches_independent_sampling() -> None:
     """Sample the five earliest resources independently with NumPy, 20,000 times each.
 
     The medians have standard errors below 1 %. The tolerance allows 4 %, plus the effect of the omitted resources.
     """
-    measures = Measurer(20_000, 0)(reference())
+    measures = DesignMeasurer(20_000, 0)(reference())
     rows = forecast(reference())
     assert measures.exhaustion_quantile(0.5) <= min(resource.days_left.mid for resource in rows) / 30.4375
     rng = np.random.default_rng(6)
@@ -399,9 +403,9 @@ def test_the_first_exhaustion_is_no_later_than_any_and_as_early_as_the_draws_say
 
 
 @pytest.mark.parametrize("missing", ["dc-1", "us-east-1", "vault", "us-east-1b"])
-def test_a_design_without_a_part_is_explored_by_what_is_left(missing: str) -> None:
+def test_partial_topology_can_be_explored(missing: str) -> None:
     cluster = reference().without(missing)
-    choices = dimensions(cluster)
+    choices = select_dimensions(cluster)
     name = next(iter(choices))
     result = explore(cluster, [f"{name}={choices[name][-1]}"], samples=200)
     assert result.to_dict()["designs"]

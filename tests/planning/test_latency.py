@@ -24,17 +24,17 @@ from meshlab.planning.latency import (
 )
 from meshlab.planning.latency.commit import commit_at_rest, commit_under_load
 from meshlab.planning.latency.queueing import Queue
-from meshlab.simulate.raft_groups.commit_latency import CommitPath, Costs
+from meshlab.simulate.raft_groups.commit_latency import CommitCosts, CommitPath
 
 
-def with_links(way: Distribution, loss: float = 0.0) -> Topology:
+def with_links(delay: Distribution, loss: float = 0.0) -> Topology:
     cluster = reference()
     for link in cluster.links:
-        cluster = cluster.with_component(replace(link, latency=way, loss=loss))
+        cluster = cluster.with_component(replace(link, latency=delay, loss=loss))
     return cluster
 
 
-def test_at_rest_a_commit_is_the_quorums_slowest_disk_and_way() -> None:
+def test_idle_commit_waits_for_slowest_of_quorum() -> None:
     leader_fsync = np.array([0.010])
     outbound = np.array([[0.001], [0.040]])
     disks = np.array([[0.004], [0.004]])
@@ -44,7 +44,7 @@ def test_at_rest_a_commit_is_the_quorums_slowest_disk_and_way() -> None:
     assert commit_at_rest(leader_fsync, outbound, disks, inbound, 3) == pytest.approx([0.084])
 
 
-def test_far_apart_entries_under_load_commit_as_at_rest() -> None:
+def test_sparse_arrivals_commit_as_when_idle() -> None:
     rng = np.random.default_rng(0)
     leader_fsync = rng.random(50)
     outbound = rng.random((2, 50))
@@ -55,7 +55,7 @@ def test_far_apart_entries_under_load_commit_as_at_rest() -> None:
     assert commit == pytest.approx(commit_at_rest(leader_fsync, outbound, disks, inbound, 2))
 
 
-def test_entries_that_come_while_the_leader_writes_share_the_next_write() -> None:
+def test_entries_arriving_during_write_are_batched() -> None:
     arrivals = np.array([0.0, 0.1, 0.2, 0.3])
     no_followers = np.empty((0, 4))
     wait, commit = commit_under_load(arrivals, np.full(4, 1.0), no_followers, no_followers, no_followers, 1)
@@ -71,7 +71,7 @@ def test_entries_that_come_while_the_leader_writes_share_the_next_write() -> Non
     st.integers(0, 99),
 )
 @settings(max_examples=60, deadline=None)
-def test_commits_under_load_are_those_of_the_readable_twin_to_the_bit(
+def test_commit_under_load_matches_naive_version(
     followers: int, entries: int, rate: float, cut: bool, seed: int
 ) -> None:
     rng = np.random.default_rng(seed)
@@ -82,33 +82,33 @@ def test_commits_under_load_are_those_of_the_readable_twin_to_the_bit(
         outbound[0] = np.inf
     quorum = (followers + 1) // 2 + 1
     actual = commit_under_load(arrivals, leader_fsync, outbound, disks, inbound, quorum)
-    expected = batch_by_batch(arrivals, leader_fsync, outbound, disks, inbound, quorum)
+    expected = naive_commit_under_load(arrivals, leader_fsync, outbound, disks, inbound, quorum)
     assert [x.tolist() for x in actual] == [x.tolist() for x in expected]
 
 
-def batch_by_batch(
+def naive_commit_under_load(
     arrivals: NDArray[np.float64],
-    own: NDArray[np.float64],
-    there: NDArray[np.float64],
+    leader_fsync: NDArray[np.float64],
+    outbound: NDArray[np.float64],
     disks: NDArray[np.float64],
-    back: NDArray[np.float64],
+    inbound: NDArray[np.float64],
     quorum: int,
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """A straightforward, unoptimised implementation of `commit_under_load`."""
-    followers = range(len(there))
+    followers = range(len(outbound))
     wait = np.empty(len(arrivals))
     commit = np.empty(len(arrivals))
     leader_free_at = 0.0
-    follower_free_at = [0.0] * len(there)
+    follower_free_at = [0.0] * len(outbound)
     first = 0
     batch = 0
     while first < len(arrivals):
         start = max(leader_free_at, arrivals[first])
         batched = [entry for entry in range(first, len(arrivals)) if arrivals[entry] <= start]
-        leader_free_at = start + own[batch]
+        leader_free_at = start + leader_fsync[batch]
         for i in followers:
-            follower_free_at[i] = max(start + there[i][batch], follower_free_at[i]) + disks[i][batch]
-        acks = sorted(follower_free_at[i] + back[i][batch] for i in followers)
+            follower_free_at[i] = max(start + outbound[i][batch], follower_free_at[i]) + disks[i][batch]
+        acks = sorted(follower_free_at[i] + inbound[i][batch] for i in followers)
         committed = max(leader_free_at, acks[quorum - 2]) if quorum > 1 else leader_free_at
         for entry in batched:
             wait[entry] = start - arrivals[entry]
@@ -118,12 +118,12 @@ def batch_by_batch(
     return wait, commit
 
 
-def test_one_client_alone_sees_what_the_simulators_commit_path_gives() -> None:
+def test_single_client_matches_simulator() -> None:
     """Compare two independent models with no overhead and one closed-loop client."""
     rng = np.random.default_rng(4)
     fsync = Distribution.lognormal(0.001, 0.3)
     hop = Distribution.lognormal(0.0005, 0.3)
-    costs = Costs(
+    costs = CommitCosts(
         overhead=lambda: 0.0,
         fsync=lambda: float(fsync.sample(rng)),
         hop=lambda: float(hop.sample(rng)),
@@ -136,7 +136,7 @@ def test_one_client_alone_sees_what_the_simulators_commit_path_gives() -> None:
 
 
 @pytest.mark.parametrize("servers", [1, 3])
-def test_the_wait_for_a_processor_is_erlangs(servers: int) -> None:
+def test_cpu_wait_matches_erlang_c(servers: int) -> None:
     """M/M/c simulated by Kiefer and Wolfowitz' recursion; mean wait within 6 % (4 standard errors at this size)."""
     rng = np.random.default_rng(servers)
     queue = Queue(servers, 1.0)
@@ -154,7 +154,7 @@ def test_the_wait_for_a_processor_is_erlangs(servers: int) -> None:
     assert float(queue.sample(rate, count, rng).mean()) == pytest.approx(queue.mean_wait(rate), rel=0.03)
 
 
-def test_every_kind_of_request_is_answered_on_the_reference() -> None:
+def test_reference_serves_every_request_type() -> None:
     for kind in REQUESTS:
         result = latency(reference(), kind, samples=2_000)
         assert 0 < result.p50.low <= result.p50.value <= result.p95.value <= result.p99.value, kind
@@ -162,7 +162,7 @@ def test_every_kind_of_request_is_answered_on_the_reference() -> None:
         assert result.dominant in {share.name for share in result.shares}
 
 
-def test_a_control_plane_90_ms_away_is_dominated_by_the_way_there() -> None:
+def test_network_dominates_at_90_ms_round_trip() -> None:
     far = with_links(Distribution.constant(0.045))
     result = latency(far, "kubelet-api", samples=2_000)
     # Round trips of 90 ms: to the API server, to the leader (two times in three) and to the quorum.
@@ -170,14 +170,14 @@ def test_a_control_plane_90_ms_away_is_dominated_by_the_way_there() -> None:
     assert {share.kind for share in result.shares if share.of_mean > 0.25} <= {"network", "quorum"}
 
 
-def test_without_a_zone_a_put_still_commits_and_without_two_it_does_not() -> None:
+def test_put_survives_one_lost_zone_but_not_two() -> None:
     assert latency(reference(), "etcd-put", without=["us-east-1a"], samples=2_000).failing == 0
     no_quorum = latency(reference(), "etcd-put", without=["us-east-1a", "us-east-1b"], samples=2_000)
     assert no_quorum.failing == 1
     assert no_quorum.to_dict()["p50"]["value"] is None
 
 
-def test_a_load_that_a_station_cannot_keep_up_with_names_it() -> None:
+def test_overload_names_saturated_stage() -> None:
     max_rate = latency(reference(), "etcd-put", samples=500).most
     assert latency(reference(), "etcd-put", load=max_rate / 4, samples=2_000).saturated == ""
     overloaded = latency(reference(), "etcd-put", load=max_rate * 1.1, samples=500)
@@ -191,7 +191,7 @@ def test_latency_grows_with_the_load() -> None:
     assert p99s[0] < p99s[1] < p99s[2]
 
 
-def test_a_slow_disk_under_one_leader_shows_in_the_tail() -> None:
+def test_one_slow_disk_raises_tail_latency() -> None:
     cluster = reference()
     slow = replace(
         cluster.machine("master-1"), disks=(Disk("x", 1e11, system=True, fsync=Distribution.constant(0.05)),)
@@ -201,12 +201,12 @@ def test_a_slow_disk_under_one_leader_shows_in_the_tail() -> None:
     assert result.p99.value > 0.05
 
 
-def test_an_unknown_kind_is_an_error_with_the_known_ones() -> None:
+def test_unknown_request_type_lists_valid_ones() -> None:
     with pytest.raises(NoSuchRequest, match=r"'teleport'.*api-read"):
         latency(reference(), "teleport")
 
 
-def test_near_members_keep_etcds_defaults_and_far_ones_get_longer_timers() -> None:
+def test_recommended_timers_grow_with_round_trip() -> None:
     cluster = reference()
     assert advised(cluster, cluster.raft_group("etcd")) == (0.1, 1.0)
     far = with_links(Distribution.constant(0.045))
@@ -215,7 +215,7 @@ def test_near_members_keep_etcds_defaults_and_far_ones_get_longer_timers() -> No
     assert election == pytest.approx(1.5)
 
 
-def test_failover_and_false_elections_are_the_published_arithmetic() -> None:
+def test_failover_and_false_elections_match_formula() -> None:
     """The minimum of two draws from 10..19 ticks averages 12.85 ticks; failover is half a heartbeat shorter."""
     lossy = with_links(Distribution.constant(0.001), loss=0.01)
     result = timers(lossy, lossy.raft_group("etcd"), 0.1, 1.0)
@@ -229,20 +229,18 @@ def test_failover_and_false_elections_are_the_published_arithmetic() -> None:
 
 
 @pytest.mark.parametrize(("ticks", "loss"), [(10, 0.04), (10, 0.08), (5, 0.02)])
-def test_false_alarms_are_those_of_the_simulators_member_behind_a_lossy_stream(
-    ticks: int, loss: float
-) -> None:
+def test_false_election_bound_matches_simulation(ticks: int, loss: float) -> None:
     """Send 4 million heartbeats to a `simulate.raft` member over an ordered, retransmitting stream.
 
     The member is ticked through each long stall at a random phase. The election count must not exceed the bound
     by more than 5 standard errors (false-alarm probability below 1e-6), and must reach half of it. The bound is
     not tight because one stall can hide two losses.
     """
-    from meshlab.simulate.raft.member import Member
-    from meshlab.simulate.raft.messages import Kind, Membership, Message, Snapshot
-    from meshlab.simulate.raft.settings import Settings
-    from meshlab.simulate.raft.state import Role
-    from meshlab.simulate.raft.storage import Storage
+    from meshlab.simulate.raft.member import RaftMember
+    from meshlab.simulate.raft.messages import Membership, MessageType, RaftMessage, RaftSnapshot
+    from meshlab.simulate.raft.settings import RaftSettings
+    from meshlab.simulate.raft.state import RaftRole
+    from meshlab.simulate.raft.storage import RaftStorage
 
     rng = np.random.default_rng(11)
     count = 4_000_000
@@ -253,19 +251,21 @@ def test_false_alarms_are_those_of_the_simulators_member_behind_a_lossy_stream(
     stalls = np.flatnonzero(np.diff(arrives) > (ticks - 1) * beat)
     alarms = 0
     for index in stalls:
-        storage = Storage()
-        storage.apply_snapshot(Snapshot(1, 1, Membership(voters=(1, 2, 3))))
-        member = Member(2, Settings(election=ticks, prevote=True, check_quorum=True), storage, lambda: ticks)
-        member.step(Message(Kind.HEARTBEAT, to=2, sender=1, term=1))
+        storage = RaftStorage()
+        storage.apply_snapshot(RaftSnapshot(1, 1, Membership(voters=(1, 2, 3))))
+        member = RaftMember(
+            2, RaftSettings(election=ticks, prevote=True, check_quorum=True), storage, lambda: ticks
+        )
+        member.step(RaftMessage(MessageType.HEARTBEAT, to=2, sender=1, term=1))
         ticked = int((arrives[index + 1] - arrives[index] - rng.random() * beat) / beat) + 1
         for _ in range(ticked):
             member.tick()
-        alarms += member.role is Role.PRE_CANDIDATE
+        alarms += member.role is RaftRole.PRE_CANDIDATE
     cluster = with_links(Distribution.constant(0.001), loss=loss)
     bound = timers(cluster, replace(cluster.raft_group("etcd")), beat, ticks * beat)
     # Here one follower and one time-out; `timers` has two followers and the mean over ticks..2 ticks - 1.
     expected = sum(
-        loss ** _tries_of(ticks * beat - (1 + phase) * beat, initial_rto_s)
+        loss ** _count_losses_to_exceed(ticks * beat - (1 + phase) * beat, initial_rto_s)
         for phase in (0.125, 0.375, 0.625, 0.875)
     ) * (count / 4)
     assert alarms <= expected + 5 * expected**0.5
@@ -273,16 +273,16 @@ def test_false_alarms_are_those_of_the_simulators_member_behind_a_lossy_stream(
     assert bound.false_elections <= 2 * 864_000 / count * expected
 
 
-def _tries_of(gap: float, first: float) -> int:
+def _count_losses_to_exceed(gap_s: float, initial_rto_s: float) -> int:
     stalled_s = 0.0
     tries = 0
-    while stalled_s <= gap:
-        stalled_s += first * 2**tries
+    while stalled_s <= gap_s:
+        stalled_s += initial_rto_s * 2**tries
         tries += 1
     return tries
 
 
-def test_the_simulated_failover_is_the_arithmetic_and_two_rounds_of_votes() -> None:
+def test_simulated_failover_adds_two_vote_rounds() -> None:
     """Pre-vote and vote each take a 90 ms round trip and an fsync, ignoring split votes.
 
     The median of 1,000 leader failures has a standard error of about 1 %, so 6 % exceeds five standard errors.
@@ -296,7 +296,7 @@ def test_the_simulated_failover_is_the_arithmetic_and_two_rounds_of_votes() -> N
     assert default.serving.mid > default.elected.mid + 0.08
 
 
-def test_the_chosen_timers_keep_to_etcds_guide_and_are_among_the_quickest() -> None:
+def test_chosen_timers_are_fast_and_follow_etcd_guide() -> None:
     far = stretched(reference(), masters=0.09)
     tried = choices(far, far.raft_group("etcd"), samples=300)
     [best] = [choice for choice in tried if choice.chosen]
@@ -307,7 +307,7 @@ def test_the_chosen_timers_keep_to_etcds_guide_and_are_among_the_quickest() -> N
     assert any("below 10 times" in choice.against for choice in tried)
 
 
-def test_stretching_changes_the_ways_that_were_asked_for_and_no_other() -> None:
+def test_stretch_changes_only_requested_links() -> None:
     cluster = reference()
     far = stretched(cluster, masters=0.09, workers=0.02)
     between = far.link_between("master-1", "master-2")
@@ -320,7 +320,7 @@ def test_stretching_changes_the_ways_that_were_asked_for_and_no_other() -> None:
     assert cluster == reference()
 
 
-def test_a_tunnel_costs_what_its_delay_is_times_the_ways() -> None:
+def test_tunnel_cost_is_delay_times_crossings() -> None:
     """An API read crosses the tunnel twice, unless client and server are on the same machine."""
     cost = tunnel_cost(reference(), "api-read", samples=4_000)
     mean = (20e-6 + 50e-6 + 150e-6) / 3

@@ -22,7 +22,7 @@ def with_constant_delays(latency: float, fsync: float):  # type: ignore[no-untyp
     return cluster
 
 
-def test_commit_takes_a_round_trip_and_a_followers_disk() -> None:
+def test_commit_is_round_trip_plus_follower_fsync() -> None:
     """etcd docs: the floor is RTT to the nearest quorum follower + its fdatasync, the leader's disk in parallel."""
     [first, *_] = commit_latency(with_constant_delays(0.001, 0.0007))
     low = 2 * WIREGUARD_DELAY.a
@@ -30,7 +30,7 @@ def test_commit_takes_a_round_trip_and_a_followers_disk() -> None:
     assert 0.0027 + low < first.p50 < 0.0027 + high
 
 
-def test_a_slow_leader_disk_hides_the_network() -> None:
+def test_slow_leader_disk_dominates_commit() -> None:
     cluster = with_constant_delays(0.0001, 0.0001)
     slow = replace(
         cluster.machine("master-1"), disks=(Disk("x", 1e11, system=True, fsync=Distribution.constant(0.05)),)
@@ -40,7 +40,7 @@ def test_a_slow_leader_disk_hides_the_network() -> None:
     assert latencies[1].p50 < 0.001
 
 
-def test_the_same_seed_gives_the_same_bits() -> None:
+def test_commit_latency_is_deterministic_per_seed() -> None:
     assert commit_latency(reference(), seed=3) == commit_latency(reference(), seed=3)
 
 
@@ -48,7 +48,7 @@ def test_everything_fits_in_the_reference() -> None:
     assert [f.reason for f in fits(reference()) if not f.fits] == []
 
 
-def test_too_little_memory_is_said_with_both_numbers() -> None:
+def test_memory_shortfall_reports_both_sizes() -> None:
     cluster = reference()
     small = replace(cluster.machine("worker-1"), memory=64 * 2.0**30)
     [bad] = [f for f in fits(cluster.with_component(small)) if not f.fits]

@@ -10,36 +10,47 @@ from meshlab.availability import availability
 from meshlab.model.spec import reference
 from meshlab.planning import fits, forecast, monthly_cost
 from meshlab.planning.latency import REQUESTS, latency
-from meshlab.planning.tables import growth as growth_table
-from meshlab.planning.whatif import Change, Quick, changed, crossing, farthest, grown
+from meshlab.planning.tables import load_growth_table
+from meshlab.planning.whatif import (
+    Change,
+    WhatIfEvaluator,
+    apply_change,
+    forecast_with_growth,
+    get_max_inter_site_latency,
+    list_inter_site_links,
+)
 from meshlab.review import review
 
 YEAR = 31_557_600.0
 
 
 @pytest.fixture(scope="module")
-def quick() -> Quick:
+def evaluator() -> WhatIfEvaluator:
     """An evaluator whose caches hold earlier changes, as in an interactive panel."""
-    warmed = Quick(reference(), worlds=900, few=300)
+    warmed = WhatIfEvaluator(reference(), samples=900, comparison_samples=300)
     for change in (Change(workers=1), Change(load=60.0), Change(distance=2.0), Change(growth=2.0)):
         warmed(change, YEAR)
     return warmed
 
 
-def test_no_change_is_the_same_design() -> None:
-    assert changed(reference(), Change()) == reference()
+def test_empty_change_keeps_topology() -> None:
+    assert apply_change(reference(), Change()) == reference()
 
 
-def test_distance_lengthens_only_the_ways_between_sites() -> None:
+def test_distance_scales_only_inter_site_links() -> None:
     cluster = reference()
-    far = changed(cluster, Change(distance=10.0))
-    (link,) = crossing(cluster)
-    assert farthest(far) == pytest.approx(10 * farthest(cluster)) == pytest.approx(0.04)
+    far = apply_change(cluster, Change(distance=10.0))
+    (link,) = list_inter_site_links(cluster)
+    assert (
+        get_max_inter_site_latency(far)
+        == pytest.approx(10 * get_max_inter_site_latency(cluster))
+        == pytest.approx(0.04)
+    )
     assert [x for x in far.links if x not in cluster.links] == [far[link.name]]
 
 
-def test_further_workers_are_twins_with_a_second_replica() -> None:
-    expanded = changed(reference(), Change(workers=3))
+def test_added_workers_run_second_replicas() -> None:
+    expanded = apply_change(reference(), Change(workers=3))
     assert [m.name for m in expanded.workers][3:] == ["worker-4", "worker-5", "worker-6"]
     assert len({m.address for m in expanded.machines}) == 9
     assert {w.name: w.machines for w in expanded.workloads if not w.group} == {
@@ -50,11 +61,11 @@ def test_further_workers_are_twins_with_a_second_replica() -> None:
     assert not [f for f in review(expanded) if f.rule == "machine-overcommitted"]
 
 
-def test_a_twin_halves_what_the_machine_itself_loses() -> None:
+def test_second_replica_removes_machine_downtime() -> None:
     """Of Tron's 123 minutes, the worker's 63 become negligible and the data centre's 59 remain."""
     before, after = (
         availability(design, "tron")["tron"]
-        for design in (reference(), changed(reference(), Change(workers=1)))
+        for design in (reference(), apply_change(reference(), Change(workers=1)))
     )
     site_reliability = reference()["dc-1"].reliability
     assert site_reliability is not None
@@ -62,11 +73,11 @@ def test_a_twin_halves_what_the_machine_itself_loses() -> None:
     assert before.unavailability > 2 * after.unavailability * 0.99
 
 
-def test_growth_is_the_forecast_of_a_table_that_grows_faster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_growth_factor_matches_scaled_table(monkeypatch: pytest.MonkeyPatch) -> None:
     """Scaling time must equal multiplying every growth and wear rate, starting from the same sizes."""
-    undated = {key: replace(row, day=None) for key, row in growth_table().items()}
+    undated = {key: replace(row, day=None) for key, row in load_growth_table().items()}
     monkeypatch.setitem(forecast.__globals__, "growth", lambda _: undated)
-    scaled = grown(reference(), horizon=5 * YEAR, growth=3.0, samples=2_000)
+    scaled = forecast_with_growth(reference(), horizon=5 * YEAR, growth=3.0, samples=2_000)
     table = {
         key: replace(row, low=3 * row.low, mid=3 * row.mid, high=3 * row.high)
         if key.quantity == "writes" or key.quantity.endswith("growth")
@@ -79,19 +90,19 @@ def test_growth_is_the_forecast_of_a_table_that_grows_faster(monkeypatch: pytest
         assert actual.within_horizon == pytest.approx(expected.within_horizon, abs=1 / 2_000)
 
 
-def test_without_growth_nothing_is_used_up() -> None:
-    resources = grown(reference(), horizon=5 * YEAR, growth=0.0, samples=500)
+def test_zero_growth_never_exhausts_resources() -> None:
+    resources = forecast_with_growth(reference(), horizon=5 * YEAR, growth=0.0, samples=500)
     assert all(
         resource.days_left.mid == float("inf") and resource.within_horizon == 0 for resource in resources
     )
 
 
-def test_an_answer_does_not_depend_on_what_was_asked_before() -> None:
+def test_result_is_independent_of_earlier_calls() -> None:
     target = Change(growth=2.0, load=100.0, distance=3.0, workers=1)
-    warmed = Quick(reference(), worlds=300)
+    warmed = WhatIfEvaluator(reference(), samples=300)
     for change in (Change(), Change(load=100.0), Change(workers=2), Change(distance=3.0)):
         warmed(change, YEAR)
-    assert warmed(target, YEAR) == Quick(reference(), worlds=300)(target, YEAR)
+    assert warmed(target, YEAR) == WhatIfEvaluator(reference(), samples=300)(target, YEAR)
 
 
 @pytest.mark.parametrize(
@@ -104,20 +115,20 @@ def test_an_answer_does_not_depend_on_what_was_asked_before() -> None:
         Change(growth=3.0, load=40.0, workers=2),
     ],
 )
-def test_a_quick_answer_is_every_model_asked_anew(quick: Quick, change: Change) -> None:
+def test_cached_result_matches_fresh_models(evaluator: WhatIfEvaluator, change: Change) -> None:
     """Results match exactly, except for latencies, which scale the plan's values by the sampled change."""
-    design = changed(reference(), change)
-    sampling = {"samples": quick.worlds, "seed": quick.seed}
-    result = quick(change, YEAR)
+    design = apply_change(reference(), change)
+    sampling = {"samples": evaluator.samples, "seed": evaluator.seed}
+    result = evaluator(change, YEAR)
     assert result.services == availability(design, top=1)
     assert result.total == monthly_cost(design, **sampling)[-1]
     assert result.fits == fits(design)
-    resources = grown(design, horizon=YEAR, growth=change.growth, **sampling)
+    resources = forecast_with_growth(design, horizon=YEAR, growth=change.growth, **sampling)
     assert sorted(result.resources, key=repr) == sorted(resources, key=repr)
     for actual in result.requests:
         precise = latency(reference(), actual.request, **sampling).p50.value
         before, after = (
-            latency(topology, actual.request, load=load, samples=quick.few).p50.value
+            latency(topology, actual.request, load=load, samples=evaluator.comparison_samples).p50.value
             for topology, load in ((reference(), 0.0), (design, change.load))
         )
         if actual.saturated:
@@ -126,8 +137,8 @@ def test_a_quick_answer_is_every_model_asked_anew(quick: Quick, change: Change) 
             assert actual.p50.value == pytest.approx(precise * after / before)
 
 
-def test_the_design_as_it_is_has_the_plans_numbers_to_the_bit() -> None:
-    result = Quick(reference())(Change(), 2 * YEAR)
+def test_unchanged_design_matches_plan_exactly() -> None:
+    result = WhatIfEvaluator(reference())(Change(), 2 * YEAR)
     assert result.total == monthly_cost(reference())[-1]
     assert result.requests == tuple(latency(reference(), kind) for kind in REQUESTS)
     assert sorted(result.resources, key=repr) == sorted(forecast(reference(), horizon=2 * YEAR), key=repr)
@@ -136,9 +147,9 @@ def test_the_design_as_it_is_has_the_plans_numbers_to_the_bit() -> None:
     }
 
 
-def test_what_a_change_does_not_touch_keeps_its_number() -> None:
+def test_unaffected_latencies_do_not_change() -> None:
     """Half of the API clients are remote, so the median of a small sample can jump between the two groups."""
-    evaluate = Quick(reference())
+    evaluate = WhatIfEvaluator(reference())
     before = {result.request: result for result in evaluate(Change(), YEAR).requests}
     after = {result.request: result for result in evaluate(Change(distance=1.01), YEAR).requests}
     assert after["kubectl-omni"] == before["kubectl-omni"]

@@ -14,28 +14,28 @@ from meshlab.planning.report.chapters.verdict import BAD, LOOK
 DAY = date(2027, 1, 1)
 
 
-def lab(replicas=6, **machine):
+def make_lab(replicas=6, **machine):
     """Return a cluster with three workers, each of which fits two of the pods."""
     cluster = meshlab.new_cluster("lab", cores=8, memory="16GiB", **machine)
     return cluster.add_workload("shop", replicas=replicas, memory="6GiB")
 
 
-def in_aws(zones="abc"):
+def make_aws_cluster(zones="abc"):
     cluster = meshlab.reference().remove("solana", "ethereum", "tron", "dc-1")
     for n, zone in enumerate(zones, 1):
         cluster = cluster.add_machine(f"node-{n}", like="master-1", role="worker", zone=f"us-east-1{zone}")
     return cluster
 
 
-def on_hosts(**host):
-    spec = lab().to_dict()
+def make_virtualised_lab(**host):
+    spec = make_lab().to_dict()
     spec["hosts"] = [{"name": f"pve-{n}", "monthly-cost": 100, **host} for n in (1, 2, 3)]
     for machine in spec["machines"]:
         machine["host"] = f"pve-{machine['name'][-1]}"
     return meshlab.load(spec)
 
 
-def fix(cluster):
+def find_verified_fix(cluster):
     sizing = cluster.size_workers(on=DAY)
     assert survives(meshlab.load(sizing.fixed.to_dict()), capacity_only=True)
     return json.loads(json.dumps(sizing.to_dict(), allow_nan=False))["fix"]
@@ -43,7 +43,7 @@ def fix(cluster):
 
 @pytest.mark.parametrize(("replicas", "added"), [(5, 1), (6, 1), (7, 2), (40, 18)])
 def test_the_fix_adds_just_enough_workers(replicas, added):
-    result = fix(lab(replicas, monthly_cost=40))
+    result = find_verified_fix(make_lab(replicas, monthly_cost=40))
     assert (len(result["added"]), result["resized"], result["costs_more_per_month"]) == (
         added,
         [],
@@ -52,13 +52,13 @@ def test_the_fix_adds_just_enough_workers(replicas, added):
 
 
 def test_a_cluster_with_spare_capacity_needs_no_fix():
-    sizing = lab(4).size_workers()
+    sizing = make_lab(4).size_workers()
     assert (sizing.status, sizing.fixed, len(sizing.to_frame())) == ("no-growth-data", None, 0)
 
 
 def test_the_fix_lasts_until_the_horizon():
     row = {"workload": "shop", "quantity": "replicas-growth", "mid": 0.01, "unit": "pods/day"}
-    cluster = lab(4, monthly_cost=40).update("lab", growth=[row])
+    cluster = make_lab(4, monthly_cost=40).update("lab", growth=[row])
     sizing = cluster.size_workers("730d", on=DAY)
     assert (sizing.status, sizing.date) == ("ends", DAY + timedelta(100))
     assert len(sizing.fixed.workers) == 7  # eleven pods on six workers, and one to lose
@@ -70,43 +70,47 @@ def test_unknown_sizes_give_no_recommendation():
     assert (sizing.status, sizing.fixed) == ("unknown", None)
 
 
-def test_a_pod_larger_than_every_node_needs_a_resize_whose_price_is_unknown():
-    result = fix(lab(2, monthly_cost=40).update("shop", memory="20GiB"))
+def test_oversized_pod_needs_unpriced_resize():
+    result = find_verified_fix(make_lab(2, monthly_cost=40).update("shop", memory="20GiB"))
     assert (result["size"], result["added"], result["costs_more_per_month"]) == ("1.5x-memory", [], None)
 
 
-def test_new_workers_join_the_pool_that_the_pending_pods_select():
-    cluster = lab(1, monthly_cost=40).add_machine("gpu-1", like="worker-1", labels={"node_pool": "gpu"})
+def test_new_workers_join_selected_pool():
+    cluster = make_lab(1, monthly_cost=40).add_machine("gpu-1", like="worker-1", labels={"node_pool": "gpu"})
     cluster = cluster.add_workload("model", memory="4GiB", node_selector="node_pool=gpu")
-    assert [worker["like"] for worker in fix(cluster)["added"]] == ["gpu-1"]
+    assert [worker["like"] for worker in find_verified_fix(cluster)["added"]] == ["gpu-1"]
 
 
 def test_a_pod_beyond_every_size_has_no_fix():
-    result = lab().update("shop", memory="1TiB").size_workers().to_dict()
+    result = make_lab().update("shop", memory="1TiB").size_workers().to_dict()
     assert (result["status"], result["fix"], result["covered_domains"]) == ("lost", None, [])
 
 
 def test_workers_in_one_zone_get_a_peer_in_another():
-    (added,) = fix(in_aws("aa").add_workload("shop", replicas=2, memory="4GiB"))["added"]
+    (added,) = find_verified_fix(make_aws_cluster("aa").add_workload("shop", replicas=2, memory="4GiB"))[
+        "added"
+    ]
     assert added["zone"] != "us-east-1a"
 
 
-def test_a_zonal_volume_needs_a_second_worker_in_its_zone():
-    cluster = in_aws().add_workload("db", machines="node-2", memory="4GiB", storage="10GiB", volume="zonal")
-    assert [worker["zone"] for worker in fix(cluster)["added"]] == ["us-east-1b"]
+def test_zonal_volume_needs_worker_in_same_zone():
+    cluster = make_aws_cluster().add_workload(
+        "db", machines="node-2", memory="4GiB", storage="10GiB", volume="zonal"
+    )
+    assert [worker["zone"] for worker in find_verified_fix(cluster)["added"]] == ["us-east-1b"]
 
 
 @pytest.mark.parametrize(
     ("host", "price"), [({"memory": "32GiB"}, 100), ({"memory": "64GiB"}, 0), ({}, None)]
 )
-def test_virtual_machines_are_free_only_on_a_host_known_to_have_room(host, price):
-    assert fix(on_hosts(**host))["costs_more_per_month"] == price
+def test_vm_is_free_only_with_known_host_capacity(host, price):
+    assert find_verified_fix(make_virtualised_lab(**host))["costs_more_per_month"] == price
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_no_uniform_count_and_size_is_cheaper(seed):
     rng = random.Random(seed)
-    cluster = in_aws()
+    cluster = make_aws_cluster()
     for name in "abc":
         requests = {"cores": rng.choice([0.25, 1]), "memory": f"{rng.randint(2, 7)}GiB"}
         cluster = cluster.add_workload(name, replicas=rng.randint(4, 6), **requests)
@@ -125,7 +129,7 @@ def test_no_uniform_count_and_size_is_cheaper(seed):
 
 @pytest.mark.parametrize("machine", [{"monthly_cost": 40}, {}])
 def test_explore_rejects_designs_without_n_plus_one(machine):
-    result = lab(**machine).explore(workers=[3, 4, 5], samples=200).to_dict()
+    result = make_lab(**machine).explore(workers=[3, 4, 5], samples=200).to_dict()
     assert [design["missed"] for design in result["designs"][:2]] == [["n+1"], []]
     assert result["recommendation"]["design"] == "workers=4"
     assert result["recommendation"]["buys"]["fully_priced"] == bool(machine)
@@ -142,29 +146,29 @@ def test_an_impossible_count_or_size_is_an_input_error(varied):
 
 
 def test_the_report_recommends_the_fix_with_its_price():
-    cluster = lab(monthly_cost=40)
+    cluster = make_lab(monthly_cost=40)
     report = cluster.report(samples=200)
     assert report.to_frame().loc["Until when?", "verdict"] == BAD
     actions = report.actions().to_frame()
-    row = actions[actions["action"].str.lower() == fix(cluster)["description"].lower()]
+    row = actions[actions["action"].str.lower() == find_verified_fix(cluster)["description"].lower()]
     assert row["monthly_cost"].tolist() == ["+40"]
 
 
 def test_a_saved_spec_still_finds_its_price_table(tmp_path):
     (tmp_path / "copy").mkdir()
     (tmp_path / "ours.csv").write_text("item,mid,unit\nworker-1,12,USD/month\n")
-    cluster = meshlab.load(lab().save(tmp_path / "lab.yaml")).update("lab", prices="ours.csv")
+    cluster = meshlab.load(make_lab().save(tmp_path / "lab.yaml")).update("lab", prices="ours.csv")
     saved = meshlab.load(cluster.save(tmp_path / "copy/lab.yaml"))
     assert saved.cost(samples=200).to_dict()["total"]["mid"] == pytest.approx(12)
 
 
-def test_the_default_search_moves_overflowing_pods_and_does_not_take_a_resize_for_free():
-    cluster = lab(12, monthly_cost=40).update("shop", machines=["worker-1", "worker-2", "worker-3"])
+def test_default_search_rebalances_and_rejects_unpriced():
+    cluster = make_lab(12, monthly_cost=40).update("shop", machines=["worker-1", "worker-2", "worker-3"])
     result = cluster.explore(samples=200)
     assert result.recommended == "workers=7"
     assert result.to_frame().loc["worker-size=2x", "verdict"] == "rejected: price"
 
 
-def test_the_report_confirms_nothing_that_rests_on_assumed_links_or_generic_growth():
-    verdicts = lab(2).report(samples=200).to_frame()["verdict"]
+def test_report_does_not_confirm_assumed_inputs():
+    verdicts = make_lab(2).report(samples=200).to_frame()["verdict"]
     assert verdicts[["Is it fast enough?", "Until when?"]].tolist() == [LOOK, LOOK]

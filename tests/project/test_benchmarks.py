@@ -30,15 +30,17 @@ def runner(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return module
 
 
-def run(*words: str) -> str:
-    result = subprocess.run([sys.executable, *words], cwd=ROOT, capture_output=True, text=True, check=False)
+def run(*arguments: str) -> str:
+    result = subprocess.run(
+        [sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True, check=False
+    )
     assert result.returncode == 0, result.stderr[-2000:]
     return result.stdout
 
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.nightly
-def test_a_benchmark_says_what_came_out_and_gives_rows(name: str, runner: ModuleType) -> None:
+def test_benchmark_reports_valid_rows(name: str, runner: ModuleType) -> None:
     documents = [json.loads(line) for line in run(f"benchmarks/{name}.py", "--small").splitlines()]
     assert documents
     for document in documents:
@@ -54,7 +56,7 @@ def test_a_benchmark_says_what_came_out_and_gives_rows(name: str, runner: Module
                 assert row.ratio is not None and row.ratio > 0
 
 
-def test_all_benchmarks_end_in_one_table_with_the_machine_its_load_and_the_date() -> None:
+def test_summary_includes_machine_and_load() -> None:
     output = run("benchmarks", "startup", "--small")
     above, table, below = output.strip().split("\n\n")
     assert above.startswith("== startup\n{")
@@ -64,28 +66,28 @@ def test_all_benchmarks_end_in_one_table_with_the_machine_its_load_and_the_date(
     assert "load before" in below and "python 3" in below
 
 
-def test_a_benchmark_that_fails_fails_the_run(runner: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_benchmark_fails_run(runner: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "FOLDER", ROOT / "nowhere")
     with pytest.raises(SystemExit, match="des ended with exit code"):
-        runner.documents("des", small=True)
+        runner.run_benchmark("des", small=True)
 
 
-def test_the_ratio_says_how_many_times_as_fast(runner: ModuleType) -> None:
+def test_ratio_is_speedup(runner: ModuleType) -> None:
     assert runner.Row("a time", 2.0, 6.0, "s").ratio == 3
     assert runner.Row("a rate", 6.0, 2.0, "million/s").ratio == 3
     assert runner.Row("a time, theirs faster", 6.0, 2.0, "s").ratio == pytest.approx(1 / 3)
     assert runner.Row("nothing beside it", 6.0, None, "s").ratio is None
 
 
-def test_what_is_missing_is_said_in_the_table(runner: ModuleType) -> None:
+def test_table_notes_missing_tools(runner: ModuleType) -> None:
     rows = [runner.Row("fault trees", None, None, "s", note="missing: SCRAM"), runner.Row("b", 1, 4, "s")]
-    head, missing, other = runner.table(rows).splitlines()
+    head, missing, other = runner.format_table(rows).splitlines()
     assert missing.endswith("missing: SCRAM")
     assert missing.split()[2:5] == ["-", "-", "-"]
     assert other.split() == ["b", "1", "4", "4", "s", "1"]
     assert head.startswith("what")
 
 
-def test_make_bench_runs_all_of_them() -> None:
+def test_make_bench_runs_all_benchmarks() -> None:
     recipe = (ROOT / "Makefile").read_text().split("\nbench:")[1].split("\n\n")[0]
     assert recipe.strip().endswith("python benchmarks")

@@ -12,34 +12,38 @@ from pathlib import Path
 import psutil
 import pytest
 
-from support.clock import PATIENCE_S, until
-from support.processes import offspring
+from support.clock import WAIT_TIMEOUT_S, until
+from support.processes import find_descendants
 
 SCRIPT = Path(__file__).parents[2] / "scripts" / "busy.py"
-NUMBER = 4 * (os.cpu_count() or 1)
+SPINNER_COUNT = 4 * (os.cpu_count() or 1)
 
 
-def spinners(of: int) -> list[psutil.Process]:
-    return offspring(of, lambda process: "select.select" in " ".join(process.cmdline()))
+def find_spinners(parent_pid: int) -> list[psutil.Process]:
+    return find_descendants(parent_pid, lambda process: "select.select" in " ".join(process.cmdline()))
 
 
-def test_a_commands_end_is_its_exit_code_and_the_load_is_said() -> None:
+def test_reports_load_and_forwards_exit_code() -> None:
     code = f"import psutil; n = len(psutil.Process({os.getpid()}).children(recursive=True)); print('seen', n); exit(3)"
     result = subprocess.run(
         [sys.executable, str(SCRIPT), sys.executable, "-c", code],
         capture_output=True,
         text=True,
         check=False,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
     )
     assert result.returncode == 3, result.stderr
-    assert re.search(rf"^beside {NUMBER} spinning processes on \d+ processors$", result.stdout, re.MULTILINE)
-    assert int(re.search(r"seen (\d+)", result.stdout)[1]) >= NUMBER + 2
-    assert re.search(rf"load over .*; {NUMBER} of {NUMBER} were spinning to the end", result.stdout)
+    assert re.search(
+        rf"^beside {SPINNER_COUNT} spinning processes on \d+ processors$", result.stdout, re.MULTILINE
+    )
+    assert int(re.search(r"seen (\d+)", result.stdout)[1]) >= SPINNER_COUNT + 2
+    assert re.search(
+        rf"load over .*; {SPINNER_COUNT} of {SPINNER_COUNT} were spinning to the end", result.stdout
+    )
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_the_spinning_processes_end_however_the_script_ends(how: signal.Signals) -> None:
+def test_spinners_exit_on_signal(how: signal.Signals) -> None:
     sleeper = "import time; print('up', flush=True); time.sleep(600)"
     with subprocess.Popen(
         [sys.executable, str(SCRIPT), sys.executable, "-c", sleeper], stdout=subprocess.PIPE, text=True
@@ -47,18 +51,18 @@ def test_the_spinning_processes_end_however_the_script_ends(how: signal.Signals)
         assert busy.stdout is not None
         while busy.stdout.readline() != "up\n":
             assert busy.poll() is None
-        started = spinners(busy.pid)
+        started = find_spinners(busy.pid)
         others = [p for p in psutil.Process(busy.pid).children() if p not in started]
-        assert len(started) == NUMBER
+        assert len(started) == SPINNER_COUNT
         busy.send_signal(how)
         if how is signal.SIGKILL:
             for other in others:
                 other.kill()  # as closing the terminal would
-        assert busy.wait(PATIENCE_S) != 0
-        until(lambda: not any(map(alive, started)), "the spinning processes to end")
+        assert busy.wait(WAIT_TIMEOUT_S) != 0
+        until(lambda: not any(map(is_alive, started)), "the spinning processes to end")
 
 
-def alive(process: psutil.Process) -> bool:
+def is_alive(process: psutil.Process) -> bool:
     try:
         return bool(process.status() != psutil.STATUS_ZOMBIE)
     except psutil.NoSuchProcess:

@@ -23,7 +23,7 @@ SSH_HOST = "openssh-server"
     ],
     ids=str,
 )
-def test_each_missing_program_is_asked_for_by_itself(
+def test_missing_programs_install_independently(
     installed: tuple[str, ...], expected: list[str], tmp_path: Path
 ) -> None:
     """Every installation fails here, which must not stop the run."""

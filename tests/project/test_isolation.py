@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from meshlab.live.target import Target
-from meshlab.model.user_cache import user_cache
-from meshlab.provision.state.workspace import keys_root
+from meshlab.model.user_cache import get_user_cache_dir
+from meshlab.provision.state.workspace import get_keys_root
 from support import isolation
 
 CONFTEST = """
@@ -59,8 +59,8 @@ def test_this_run_is_isolated(pytestconfig: pytest.Config) -> None:
     assert Path.home() == private
     assert private.stat().st_mode & 0o777 == 0o700
     assert Target.live().directory.is_relative_to(private)
-    assert keys_root().is_relative_to(private)
-    assert not user_cache().is_relative_to(private)
+    assert get_keys_root().is_relative_to(private)
+    assert not get_user_cache_dir().is_relative_to(private)
 
 
 def test_each_run_has_a_new_home_and_the_same_cache(home: Path) -> None:

@@ -9,57 +9,57 @@ from pathlib import Path
 
 import pytest
 
-from support.needs import NEEDS, counted, lacking
+from support.needs import NEEDS, format_skip_reason, summarize_skips
 
 TESTS = Path(__file__).parents[1]
 PAGE = (TESTS.parent / "docs" / "contributing.md").read_text(encoding="utf-8")
-SKIPPING = {"pytest.skip", "pytest.importorskip", "pytest.mark.skip", "pytest.mark.skipif"}
+SKIP_FUNCTIONS = {"pytest.skip", "pytest.importorskip", "pytest.mark.skip", "pytest.mark.skipif"}
 pytest_plugins = ["pytester"]
 
 
-def calls(tree: ast.AST) -> list[tuple[str, ast.Call]]:
+def find_calls(tree: ast.AST) -> list[tuple[str, ast.Call]]:
     return [(ast.unparse(node.func), node) for node in ast.walk(tree) if isinstance(node, ast.Call)]
 
 
-def reasons_of_their_own(tree: ast.AST) -> list[str]:
+def find_unregistered_skips(tree: ast.AST) -> list[str]:
     """Return the skip calls whose reason does not come from `NEEDS`."""
     violations = []
-    for name, call in calls(tree):
+    for name, call in find_calls(tree):
         reason = next((argument.value for argument in call.keywords if argument.arg == "reason"), None)
         is_registered = isinstance(reason, ast.Call) and ast.unparse(reason.func) in (
             "lacking",
             "needs.lacking",
         )
-        if name in SKIPPING and not (name == "pytest.mark.skipif" and is_registered):
+        if name in SKIP_FUNCTIONS and not (name == "pytest.mark.skipif" and is_registered):
             violations.append(f"line {call.lineno}: {ast.unparse(call)}")
     return violations
 
 
-def names_asked_for(tree: ast.AST) -> set[str]:
+def find_required_dependencies(tree: ast.AST) -> set[str]:
     argument_index = {"lacking": 0, "needs.lacking": 0, "needs.skip": 0, "needs.package": 1}
-    arguments = [call.args[argument_index[name]] for name, call in calls(tree) if name in argument_index]
+    arguments = [call.args[argument_index[name]] for name, call in find_calls(tree) if name in argument_index]
     return {str(argument.value) for argument in arguments if isinstance(argument, ast.Constant)}
 
 
 @pytest.mark.long
-def test_every_reason_for_skipping_is_of_the_list_and_all_of_the_list_is_asked_for() -> None:
+def test_skip_reasons_match_registry() -> None:
     used: set[str] = set()
     for path in sorted(TESTS.rglob("*.py")):
         if path.name in ("needs.py", Path(__file__).name):
             continue
         tree = ast.parse(path.read_text(encoding="utf-8"))
-        assert reasons_of_their_own(tree) == [], path
-        used |= names_asked_for(tree)
+        assert find_unregistered_skips(tree) == [], path
+        used |= find_required_dependencies(tree)
     assert used == NEEDS.keys()
 
 
-def test_a_reason_that_is_not_of_the_list_is_found() -> None:
+def test_unregistered_skip_is_detected() -> None:
     tree = ast.parse("pytest.skip('no talosctl')\n@pytest.mark.skipif(True, reason='none')\ndef test(): ...")
-    assert len(reasons_of_their_own(tree)) == 2
-    assert reasons_of_their_own(ast.parse("pytest.mark.skipif(True, reason=lacking('Go'))")) == []
+    assert len(find_unregistered_skips(tree)) == 2
+    assert find_unregistered_skips(ast.parse("pytest.mark.skipif(True, reason=lacking('Go'))")) == []
 
 
-def test_the_page_for_contributors_has_the_list_with_how_to_get_each() -> None:
+def test_contributing_lists_optional_dependencies() -> None:
     table = PAGE.partition("## Optional test dependencies")[2]
     rows = dict(re.findall(r"^\| ([^|]+?) \| [^|]+ \| ([^|]+?) \|$", table, re.MULTILINE))
     del rows["Dependency"], rows["---"]
@@ -68,17 +68,21 @@ def test_the_page_for_contributors_has_the_list_with_how_to_get_each() -> None:
         assert install_hint in rows[name].replace("`", ""), name
 
 
-def test_the_skipped_are_counted_by_what_they_lack() -> None:
-    reasons = [f"Skipped: {lacking('Go')}", *[f"Skipped: {lacking('SCRAM', 'none')}"] * 2, "Skipped: odd"]
-    assert counted(reasons) == (
+def test_skips_are_counted_by_dependency() -> None:
+    reasons = [
+        f"Skipped: {format_skip_reason('Go')}",
+        *[f"Skipped: {format_skip_reason('SCRAM', 'none')}"] * 2,
+        "Skipped: odd",
+    ]
+    assert summarize_skips(reasons) == (
         "4 skipped: 2 for want of SCRAM (apt install scram), 1 for want of ? (with reasons of their own), "
         "1 for want of Go (conda install -c conda-forge go)"
     )
-    assert counted([]) == "nothing was skipped"
+    assert summarize_skips([]) == "nothing was skipped"
 
 
 @pytest.mark.long
-def test_the_line_comes_before_pytests_own_last_one_in_one_process_and_in_several(pytester) -> None:
+def test_skip_summary_precedes_final_line(pytester) -> None:
     pytester.maketxtfile(slow="# none")
     pytester.makeconftest((TESTS / "conftest.py").read_text(encoding="utf-8"))
     shutil.copytree(TESTS / "support", pytester.path / "support")

@@ -16,15 +16,15 @@ import pytest
 SOURCES = Path(__file__).parents[2] / "src" / "meshlab"
 _POSSESSIVE = re.compile(r"(?:\)|\{[A-Za-z_]\w*\})(?:[*+?]|\{[\d,]+\})\+")
 """A closing parenthesis or f-string field, followed by a possessive quantifier."""
-_PART = re.compile(rf"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|{_POSSESSIVE.pattern}|[()]")
+_TOKEN_PATTERN = re.compile(rf"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|{_POSSESSIVE.pattern}|[()]")
 
 
-def not_atomic(line: str) -> Iterator[int]:
+def find_unsafe_groups(line: str) -> Iterator[int]:
     """Yield the offsets of possessively repeated groups that are not atomic."""
     if not _POSSESSIVE.search(line):
         return
     opened = []
-    for token in _PART.finditer(line):
+    for token in _TOKEN_PATTERN.finditer(line):
         if token[0] == "(":
             opened.append(token.start())
         elif token[0][0] == "{":
@@ -35,13 +35,13 @@ def not_atomic(line: str) -> Iterator[int]:
                 yield begin
 
 
-def test_what_is_repeated_possessively_is_an_atomic_group() -> None:
+def test_possessive_groups_are_atomic() -> None:
     wrong = [
         f"{path.relative_to(SOURCES)}:{number}:{begin + 1}"
         for path in sorted(SOURCES.rglob("*.py"))
         if _POSSESSIVE.search(text := path.read_text(encoding="utf-8"))
         for number, line in enumerate(text.split("\n"), 1)
-        for begin in not_atomic(line)
+        for begin in find_unsafe_groups(line)
     ]
     assert wrong == [], "write (?>...)*+ for (?:...)*+"
 
@@ -50,10 +50,10 @@ def test_what_is_repeated_possessively_is_an_atomic_group() -> None:
     ("pattern", "wrong"),
     [(r"x(?:a[)]\))*+", [1]), (r"(?>(a)b){1,9}+", []), (r"(?>a(b)?+)++", [4]), (r"a{word}*+\)++", [1])],
 )
-def test_a_group_that_is_not_atomic_is_seen(pattern: str, wrong: list[int]) -> None:
-    assert list(not_atomic(pattern)) == wrong
+def test_non_atomic_group_is_detected(pattern: str, wrong: list[int]) -> None:
+    assert list(find_unsafe_groups(pattern)) == wrong
 
 
-def test_an_atomic_group_gives_back_what_a_failed_turn_took() -> None:
+def test_atomic_group_discards_failed_iteration() -> None:
     assert re.findall(r"(?>ab?c)++", "aca") == ["ac"]
     assert re.findall(r"(?>(?!C).)++", "ABC") == ["AB"]

@@ -8,21 +8,21 @@ from pathlib import Path
 import pytest
 
 from fakes import fake_world
-from fakes.fake_world import World, quick_target
+from fakes.fake_world import FakeCloud, make_fast_target
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> World:
+def world(tmp_path: Path) -> FakeCloud:
     """A fake live system that records resource creations on disk."""
-    return World(tmp_path / "world")
+    return FakeCloud(tmp_path / "world")
 
 
 @pytest.fixture
 def target(tmp_path: Path) -> Target:
-    return quick_target(tmp_path / "state")
+    return make_fast_target(tmp_path / "state")
 
 
 @pytest.fixture(scope="session")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from fakes.talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
+from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until, with_kubernetes
 from meshlab.api.live.binding import bind
 from meshlab.cli import app
 from meshlab.live.secret import Secret
@@ -20,18 +20,18 @@ from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import ReachRule, Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import load
-from meshlab.provision.adopt import keep, running
+from meshlab.provision.adopt import discover_cluster, store_credentials
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.state.connections import TALOSCONFIG
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from support import clock
 
 SUBNET = 73
 
 
-async def made(site: Cluster) -> None:
+async def create_external_cluster(site: TalosTestSite) -> None:
     """Bring up one control-plane node and one worker without meshlab."""
     (master,) = await site.control_planes(1)
     await until(lambda: (s := master.services.get("apid")) and s.state == "Running", "apid")
@@ -39,32 +39,36 @@ async def made(site: Cluster) -> None:
     await site.worker(labels={"topology.kubernetes.io/region": "cellar"})
 
 
-def sized(config: Talosconfig, target: Target) -> set[str]:
+def list_sized_components(config: Talosconfig, target: Target) -> set[str]:
     """Return the nodes and workloads for which Kubernetes reports CPU, once its API is up."""
     try:
-        discovered = running(config, target)
+        discovered = discover_cluster(config, target)
     except (InputError, TalosError):
         return set()
-    parts = (part for partial_spec in discovered.stated for part in partial_spec.parts if part.get("cores"))
+    parts = (
+        part for partial_spec in discovered.partial_specs for part in partial_spec.parts if part.get("cores")
+    )
     return {part.name for part in parts if part.get("controller") not in ("static", "daemonset")}
 
 
 @pytest.mark.long
-def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
-    tmp_path: Path, target: Target
-) -> None:
+def test_imported_cluster_is_operated_but_not_recreated(tmp_path: Path, target: Target) -> None:
     async def run_scenario() -> None:
         async with (
-            cluster(tmp_path / "site", shared_bundle(), SUBNET) as site,
+            start_talos_site(tmp_path / "site", shared_bundle(), SUBNET) as site,
             with_kubernetes(site, {"master-1": site.address(11), "worker-1": site.address(21)}),
         ):
-            await made(site)
+            await create_external_cluster(site)
             config = replace(site.talosconfig, endpoints=(site.address(11),))
             expected = {"master-1", "worker-1", "coredns"}
-            await call(clock.until, lambda: sized(config, target) == expected, "both nodes, and their DNS")
+            await call(
+                clock.until,
+                lambda: list_sized_components(config, target) == expected,
+                "both nodes, and their DNS",
+            )
             await call(check_import, config, site)
 
-    def check_import(config: Talosconfig, site: Cluster) -> None:
+    def check_import(config: Talosconfig, site: TalosTestSite) -> None:
         talosconfig_file, spec, target_file = (
             tmp_path / name for name in ("talosconfig", "cluster.yaml", "target.json")
         )
@@ -77,35 +81,35 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
         assert "PRIVATE KEY" not in spec.read_text()
         check_operations(load(spec), Target.load(target_file), site)
         check_renewal(load(spec), target_file, argv)
-        discovered = running(config, Target.load(target_file))
+        discovered = discover_cluster(config, Target.load(target_file))
         other = replace(discovered, secrets=replace(discovered.secrets, cluster_id="another's"))
         with pytest.raises(InputError, match="already holds secrets"):
-            keep(other, load(spec), Target.load(target_file))
+            store_credentials(other, load(spec), Target.load(target_file))
 
-    def check_renewal(topology: Topology, where: Path, words: list[str]) -> None:
+    def check_renewal(topology: Topology, target_file: Path, argv: list[str]) -> None:
         """Expiring credentials are renewed by a plan, or by repeating the import."""
-        spec = words[-1]
+        spec = argv[-1]
         short = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(days=20))
-        with opened(Target.load(where), topology.name) as context:
+        with open_context(Target.load(target_file), topology.name) as context:
             context.strongbox.put(TALOSCONFIG, short.to_yaml(), replace=True)
-        status = CliRunner().invoke(app, ["status", spec, "--target", str(where)])
-        assert f"`meshlab apply {spec} --target {where}` renews them" in " ".join(status.output.split())
-        assert [step.id for step in plan_bringup(topology, Target.load(where)).changes] == [
+        status = CliRunner().invoke(app, ["status", spec, "--target", str(target_file)])
+        assert f"`meshlab apply {spec} --target {target_file}` renews them" in " ".join(status.output.split())
+        assert [step.id for step in plan_bringup(topology, Target.load(target_file)).changes] == [
             "strongbox/talosconfig"
         ]
-        assert CliRunner().invoke(app, words).exit_code == 0
-        status = CliRunner().invoke(app, ["status", spec, "--target", str(where)])
+        assert CliRunner().invoke(app, argv).exit_code == 0
+        status = CliRunner().invoke(app, ["status", spec, "--target", str(target_file)])
         assert status.exit_code == 0 and "renews" not in status.output, status.output
 
-    def check_operations(topology: Topology, target: Target, site: Cluster) -> None:
+    def check_operations(topology: Topology, target: Target, site: TalosTestSite) -> None:
         assert {(machine.name, machine.role, machine.address) for machine in topology.machines} == {
             ("master-1", "control-plane", site.address(11)),
             ("worker-1", "worker", site.address(21)),
         }
-        with opened(target, topology.name) as context:
+        with open_context(target, topology.name) as context:
             assert context.connections.talos_secrets == shared_bundle()
             assert context.connections.kubernetes.ready()
-            assert context.connections.api_ready(site.address(11))
+            assert context.connections.is_api_ready(site.address(11))
             with context.connections.talos(site.address(21)) as client:
                 assert "kubelet" in client.service_list()
         assert len(plan_reboot(topology, target, ["worker-1"]))
@@ -119,12 +123,12 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
     asyncio.run(run_scenario())
 
 
-def test_who_cannot_tell_enough_is_named(target: Target) -> None:
+def test_unusable_import_sources_are_explained(target: Target) -> None:
     config = Talosconfig.issue(shared_bundle(), "theirs", endpoints=["10.191.73.99"])
     with pytest.raises(InputError, match="cannot connect"):
-        running(config, target)
+        discover_cluster(config, target)
     omni = Talosconfig("theirs", ("https://omni.example",), identity="ana", cluster="theirs")
     with pytest.raises(InputError, match="through Omni"):
-        running(omni, target)
+        discover_cluster(omni, target)
     with pytest.raises(SecretsBundleError, match="is missing"):
         SecretsBundle.from_configuration(Secret("machine: {token: a.b}\ncluster: {id: a}", name="a worker's"))

@@ -17,16 +17,16 @@ from meshlab.model import InputError, MeshlabError
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.doctor.preflight import PreflightFailed, approve_more_wipes, preflight
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.state.approval import NotApproved, phrase
+from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.views.panels.bringup import BringUpPanel
-from support.clock import PATIENCE_S, until
-from support.e2e_cluster import carried_through_kills, start
-from support.provision.doctor_lab import DATA, READS, SYSTEM, Lab, lab
+from support.clock import WAIT_TIMEOUT_S, until
+from support.e2e_cluster import run_through_crashes, start
+from support.provision.doctor_lab import DATA_DISK, READ_ONLY_CALLS, SYSTEM_DISK, DoctorLab, lab
 
 __all__ = ["lab"]
 
@@ -34,17 +34,17 @@ WIPE = "rack-1:sda:S4X9"
 NIGHTLY = [pytest.mark.long, pytest.mark.nightly]
 
 
-def in_another_cluster(lab: Lab) -> None:
+def join_another_cluster(lab: DoctorLab) -> None:
     lab.site.insecure(21).apply_configuration(lab.site.config("theirs"))
     until(lambda: lab.rack.services.get("etcd"), "the other cluster's node")
 
 
-def with_wrong_fingerprint(lab: Lab) -> None:
+def pin_wrong_fingerprint(lab: DoctorLab) -> None:
     lab.target = replace(lab.target, fingerprints={lab.site.address(21): "A" * 43 + "="})
 
 
 OCCUPIED: dict[str, Any] = {"system": {"holds": ("postgres",)}}
-PLANTED: dict[str, tuple[str, dict[str, Any]]] = {
+INJECTED_PROBLEMS: dict[str, tuple[str, dict[str, Any]]] = {
     "vCPU quota": ("aws.quota.vcpus", {"aws": {"standard_vcpus": 2}}),
     "Elastic IP quota": ("aws.quota.addresses", {"aws": {"addresses": 0}}),
     "VPC quota": ("aws.quota.vpcs", {"aws": {"vpcs": 1}}),
@@ -73,26 +73,26 @@ PLANTED: dict[str, tuple[str, dict[str, Any]]] = {
     "MBR install disk through Omni": ("disk.contents", {"omni": True, "system": {"mbr_partitions": 2}}),
     "MBR on a second data disk": (
         "disk.data",
-        {"disks": (SYSTEM, DATA, replace(DATA, name="nvme1n1", mbr_partitions=1))},
+        {"disks": (SYSTEM_DISK, DATA_DISK, replace(DATA_DISK, name="nvme1n1", mbr_partitions=1))},
     ),
     "LVM on the install disk": ("disk.contents", {"system": {"signature": "lvm2-pv"}}),
     "no install disk": ("disk.install", {"system": {"name": "vda"}}),
     "read-only install disk": ("disk.install", {"system": {"readonly": True}}),
     "tiny install disk": ("disk.install", {"system": {"size": 4 * 10**9}}),
-    "no data disk": ("disk.data", {"disks": (SYSTEM,)}),
+    "no data disk": ("disk.data", {"disks": (SYSTEM_DISK,)}),
     "SATA instead of NVMe": ("disk.data", {"data": {"transport": "sata"}}),
     "formatted data disk": ("disk.data", {"data": {"signature": "xfs"}}),
     "full data disk": ("disk.data", {"data": {"holds": ("backup",), "free": 10**12}}),
     "powered off": ("talos.reachable", {"then": lambda lab: lab.loop.run(lab.rack.power_off())}),
-    "in another cluster": ("talos.reachable", {"then": in_another_cluster}),
-    "wrong fingerprint": ("talos.fingerprint", {"then": with_wrong_fingerprint}),
+    "in another cluster": ("talos.reachable", {"then": join_another_cluster}),
+    "wrong fingerprint": ("talos.fingerprint", {"then": pin_wrong_fingerprint}),
     "old boot media": ("talos.version", {"talos": "v1.12.11"}),
     "no such image": ("image.pull", {"edit": ("v1.17.0", "v1.17.99")}),
     "private image": ("image.pull", {"then": lambda lab: setattr(lab.registry, "password", "secret")}),
 }
 
 
-def failures(live: Any) -> set[str]:
+def list_failed_checks(live: Any) -> set[str]:
     frame = live.doctor().to_frame()
     assert all(frame.query("status != 'pass'")["fix"])
     return {check.partition("/")[0] for check in frame.query("status == 'fail'").index}
@@ -101,13 +101,16 @@ def failures(live: Any) -> set[str]:
 @pytest.mark.parametrize(
     ("problem", "aws"),
     [
-        *((name, None) for name, (_, plant) in PLANTED.items() if "aws" not in plant),
-        *(pytest.param(name, {}, marks=() if name == "no right to launch" else NIGHTLY) for name in PLANTED),
+        *((name, None) for name, (_, plant) in INJECTED_PROBLEMS.items() if "aws" not in plant),
+        *(
+            pytest.param(name, {}, marks=() if name == "no right to launch" else NIGHTLY)
+            for name in INJECTED_PROBLEMS
+        ),
     ],
 )
-def test_doctor_finds_a_planted_problem_and_apply_changes_nothing(lab: Lab, problem: str, aws: Any) -> None:
-    expected, setup = PLANTED[problem]
-    assert failures(lab.start(**{"aws": aws, **setup})) == set(expected.split())
+def test_problem_is_detected_and_blocks_apply(lab: DoctorLab, problem: str, aws: Any) -> None:
+    expected, setup = INJECTED_PROBLEMS[problem]
+    assert list_failed_checks(lab.start(**{"aws": aws, **setup})) == set(expected.split())
     lab.assert_untouched()
     error = lab.command("apply", "--yes").exception
     assert isinstance(error, MeshlabError) and not isinstance(error, InputError)
@@ -115,20 +118,20 @@ def test_doctor_finds_a_planted_problem_and_apply_changes_nothing(lab: Lab, prob
 
 
 @pytest.mark.parametrize("omni", [pytest.param(False, marks=NIGHTLY), True])
-def test_a_healthy_site_has_no_failure(lab: Lab, omni: bool) -> None:
+def test_a_healthy_site_has_no_failure(lab: DoctorLab, omni: bool) -> None:
     lab.start(aws={}, omni=omni)
     result = lab.command("doctor", "--json", *(["--strict"] if omni else []))
     document = json.loads(result.stdout)
     assert (result.exit_code, document["ok"]) == (3 if omni else 0, True)
     checks = {row["id"]: row for row in document["checks"]}
     assert checks["image.unchecked"]["status"] == "unknown"
-    assert SYSTEM.serial in checks["disk.install/rack-1"]["detail"]
-    assert DATA.serial in checks["disk.data/rack-1"]["detail"]
+    assert SYSTEM_DISK.serial in checks["disk.install/rack-1"]["detail"]
+    assert DATA_DISK.serial in checks["disk.data/rack-1"]["detail"]
     assert lab.calls and list(lab.cloud.log)
     lab.assert_untouched()
 
 
-def test_no_interface_starts_without_the_name_of_the_occupied_disk(lab: Lab) -> None:
+def test_occupied_disk_needs_explicit_wipe_approval(lab: DoctorLab) -> None:
     live = lab.start(**OCCUPIED)
     plan = live.plan()
     report = live.doctor()
@@ -145,26 +148,26 @@ def test_no_interface_starts_without_the_name_of_the_occupied_disk(lab: Lab) -> 
     lab.assert_untouched()
 
 
-def test_a_machine_that_was_reset_reuses_its_system_and_its_volume(lab: Lab) -> None:
+def test_reset_machine_reuses_its_disks(lab: DoctorLab) -> None:
     live = lab.start()
     lab.site.insecure(21).apply_configuration(
         lab.site.config("old", user_volumes=(UserVolume("ethereum", min_size="2TiB"),))
     )
     until(lambda: lab.rack.services.get("etcd"), "the installation")
     lab.site.client(21).reset(graceful=False, wipe=("STATE", "EPHEMERAL"))
-    lab.loop.run(lab.rack.wait_for("maintenance", PATIENCE_S))
+    lab.loop.run(lab.rack.wait_for("maintenance", WAIT_TIMEOUT_S))
     assert ("u-ethereum",) in [disk.contents for disk in read_disks(lab.site.insecure(21))]
     report = live.doctor()
     assert report.ok and report.to_frame()["status"]["disk.data/rack-1"] == "pass"
 
 
-def test_a_members_pending_volume_is_not_widened_to_an_mbr_disk(lab: Lab) -> None:
+def test_pending_volume_never_claims_mbr_disk(lab: DoctorLab) -> None:
     live = lab.start(data={"transport": "sata", "mbr_partitions": 1}, edit=("4TB", "4TB, medium: ssd"))
     lab.site.insecure(21).apply_configuration(
         lab.site.config("old", user_volumes=(UserVolume("ethereum", min_size="2TiB"),))
     )
     until(lambda: lab.rack.services.get("etcd"), "the installation")
-    step = plan_bringup(live, lab.target, looked=False)["talos/rack-1-config"]
+    step = plan_bringup(live, lab.target, compare_live=False)["talos/rack-1-config"]
     context: Any = SimpleNamespace(connections=SimpleNamespace(talos=lambda *_, **__: lab.site.client(21)))
     with pytest.raises(StepFailed, match="nvme0n1p1"):
         ApplyConfiguration(step)._send(context, maintenance=False)
@@ -172,31 +175,33 @@ def test_a_members_pending_volume_is_not_widened_to_an_mbr_disk(lab: Lab) -> Non
 
 
 @pytest.mark.parametrize(("kind", "failed"), [("m6i", {"aws.storage"}), ("m6id", set())])
-def test_an_ec2_data_disk_needs_instance_storage(lab: Lab, kind: str, failed: set[str]) -> None:
+def test_an_ec2_data_disk_needs_instance_storage(lab: DoctorLab, kind: str, failed: set[str]) -> None:
     disks = "[{name: xvda, size: 50GiB, medium: gp3, system: true}, {name: nvme1n1, size: 200GB}]"
-    assert failures(lab.start(aws={}, edit=("m6i.xlarge", f"{kind}.xlarge, disks: {disks}"))) == failed
+    assert (
+        list_failed_checks(lab.start(aws={}, edit=("m6i.xlarge", f"{kind}.xlarge, disks: {disks}"))) == failed
+    )
 
 
-def test_failures_do_not_block_resuming_repairs_or_destroy(lab: Lab) -> None:
-    live = lab.start(disks=(SYSTEM,))
-    plan = plan_bringup(live, lab.target, looked=False)
+def test_failures_do_not_block_resuming_repairs_or_destroy(lab: DoctorLab) -> None:
+    live = lab.start(disks=(SYSTEM_DISK,))
+    plan = plan_bringup(live, lab.target, compare_live=False)
     assert [result.id for result in preflight(plan, live, lab.target).blocking] == ["disk.data/rack-1"]
     assert not preflight(plan, live, lab.target, ["disk.data"]).blocking
     with pytest.raises(InputError, match=r"disk\.data"):
         preflight(plan, live, lab.target, ["disk.dta"])
-    assert not preflight(destroy(live, lab.target, looked=False), live, lab.target).checklist.results
-    with opened(lab.target, "shop") as context:
+    assert not preflight(destroy(live, lab.target, compare_live=False), live, lab.target).checklist.results
+    with open_context(lab.target, "shop") as context:
         context.journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         assert not preflight(plan, live, lab.target).checklist.results
         context.strongbox.put(KUBECONFIG, Secret("stored", name=KUBECONFIG))
     repair = preflight(replace(plan, serial=1), live, lab.target)
-    assert [result.id for result in repair.checklist.having("fail")] == ["disk.data/rack-1"]
+    assert [result.id for result in repair.checklist.filter_by_status("fail")] == ["disk.data/rack-1"]
     assert not repair.blocking
 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_an_approval_that_names_the_disk_installs_on_it(lab: Lab) -> None:
+def test_an_approval_that_names_the_disk_installs_on_it(lab: DoctorLab) -> None:
     plan = lab.start(**OCCUPIED).plan()
     result = lab.command(
         "apply", "--approve", f"{plan.approval} wipe {WIPE}", "--until", "talos/rack-1-config"
@@ -206,27 +211,27 @@ def test_an_approval_that_names_the_disk_installs_on_it(lab: Lab) -> None:
     assert lab.rack.disk.device == "sda" and "ApplyConfiguration" in lab.calls
 
 
-def stopped_at_the_occupied_disk(lab: Lab) -> tuple[Any, Plan]:
+def run_until_occupied_disk(lab: DoctorLab) -> tuple[Any, Plan]:
     """Start the machine's steps without the checklist, as when a disk first appears during a run."""
     live = lab.start(**OCCUPIED)
-    full_plan = plan_bringup(live, lab.target, looked=False)
+    full_plan = plan_bringup(live, lab.target, compare_live=False)
     last = "talos/rack-1-volumes"
     # Without the bootstrap step, the quorum guard would assume that etcd is running.
     steps = (replace(step, effects=()) for step in full_plan if step.id in {last, *full_plan.ancestors(last)})
     plan = replace(full_plan, steps=tuple(steps))
     assert start(plan, live, lab.target).wait() is Outcome.NEEDS_YOU
-    assert set(lab.calls) <= READS
+    assert set(lab.calls) <= READ_ONLY_CALLS
     return live, plan
 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_the_panel_of_a_stopped_run_accepts_a_wipe(lab: Lab) -> None:
-    live, plan = stopped_at_the_occupied_disk(lab)
+def test_the_panel_of_a_stopped_run_accepts_a_wipe(lab: DoctorLab) -> None:
+    live, plan = run_until_occupied_disk(lab)
     panel = BringUpPanel(plan, live, lab.target)
     panel.widget()
-    assert not panel._typed.disabled
-    panel._typed.value = f"{phrase(plan)} wipe {WIPE}"
+    assert not panel._approval_input.disabled
+    panel._approval_input.value = f"{format_approval_phrase(plan)} wipe {WIPE}"
     panel._run_all.click()
     assert panel.run.wait() is Outcome.DONE and lab.rack.disk.installed
     panel.settle()
@@ -234,18 +239,18 @@ def test_the_panel_of_a_stopped_run_accepts_a_wipe(lab: Lab) -> None:
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_a_wipe_approved_mid_run_survives_crashes_and_ends_with_the_run(
-    lab: Lab, fake_runner: tuple[str, str], monkeypatch: pytest.MonkeyPatch
+def test_wipe_approval_survives_crashes_until_run_ends(
+    lab: DoctorLab, fake_runner: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    live, plan = stopped_at_the_occupied_disk(lab)
-    approve_more_wipes(plan, lab.target, f"{phrase(plan)} wipe {WIPE}")
-    with opened(lab.target, "shop") as context:
+    live, plan = run_until_occupied_disk(lab)
+    approve_more_wipes(plan, lab.target, f"{format_approval_phrase(plan)} wipe {WIPE}")
+    with open_context(lab.target, "shop") as context:
         (marks := lab.folder / "killed").mkdir()
         monkeypatch.setenv(
             "MESHLAB_TEST_KILL_EACH", "before-intent after-intent after-effect before-result after-result"
         )
         monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-        carried_through_kills(plan, live, lab.target, fake_runner, marks, lambda: plan)
+        run_through_crashes(plan, live, lab.target, fake_runner, marks, lambda: plan)
 
         assert len(list(marks.iterdir())) >= 5
         assert lab.calls.count("ApplyConfiguration") == 1 and lab.rack.disk.installed

@@ -12,19 +12,19 @@ import pytest
 
 from fakes.ownership_checks import settle
 from fakes.talos_site import shared_bundle
-from meshlab.importers.table import stated_in
+from meshlab.importers.table import import_text
 from meshlab.live.clients import Clients
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.adopt import _member
+from meshlab.provision.adopt import _parse_member
 from meshlab.provision.bringup import plan_adoption
-from meshlab.provision.ownership import WITHOUT_STATE, find_unowned
+from meshlab.provision.ownership import ALLOWED_WITHOUT_STATE, find_unowned
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.operations import OPERATIONS, operation_for
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.operations import OPERATIONS, create_operation
+from meshlab.provision.systems.session import open_context
 
 RELEASES = sorted((Path(__file__).parents[1] / "compat" / "data").glob("*/state.tar.xz"))
 WITHOUT_NAMED_RESOURCES = {
@@ -47,19 +47,17 @@ WITHOUT_NAMED_RESOURCES = {
 WRITERS = {
     name: kind
     for name, kind in OPERATIONS.items()
-    if kind.__module__.startswith("meshlab.") and not issubclass(kind, Waiting)
+    if kind.__module__.startswith("meshlab.") and not issubclass(kind, WaitOperation)
 }
 
 
-def test_an_operation_lists_its_resources_or_has_a_reason_not_to() -> None:
+def test_every_operation_lists_resources_or_is_exempt() -> None:
     """Each system's ownership test plants a resource for every operation that implements `resources`."""
-    without = {name for name, kind in WRITERS.items() if kind.resources is Operation.resources}
+    without = {name for name, kind in WRITERS.items() if kind.find_resources is Operation.find_resources}
     assert without == {name for names in WITHOUT_NAMED_RESOURCES.values() for name in names.split()}
 
 
-def test_a_bound_talos_cluster_allows_only_reboots_and_snapshots_until_adopted(
-    cluster: Topology, target: Target
-) -> None:
+def test_unadopted_cluster_allows_only_reboot_and_snapshot(cluster: Topology, target: Target) -> None:
     config = Talosconfig.issue(shared_bundle(), cluster.name, endpoints=["127.0.0.1"])
     bound = replace(target, clients=Clients(talos=config))
     names = {name for name in WRITERS if name.startswith("talos.")} | {
@@ -67,28 +65,28 @@ def test_a_bound_talos_cluster_allows_only_reboots_and_snapshots_until_adopted(
         "strongbox.followed",
     }
     steps = [Step(id=name, system="talos", title="", why="", operation=name) for name in sorted(names)]
-    with opened(bound, cluster.name) as context:
+    with open_context(bound, cluster.name) as context:
         refused = {name for name, resources in find_unowned(steps, context).by_step.items() if resources}
-        assert refused == names - WITHOUT_STATE
+        assert refused == names - ALLOWED_WITHOUT_STATE
         (adoption,) = plan_adoption(cluster, bound)
         settle(adoption, context)
         assert not find_unowned(steps, context).distinct
 
 
 @pytest.mark.parametrize("archive", RELEASES, ids=lambda path: path.parent.name)
-def test_the_journal_of_a_release_owns_its_ec2_resources_and_no_others(archive: Path, tmp_path: Path) -> None:
+def test_legacy_journal_owns_only_its_ec2_resources(archive: Path, tmp_path: Path) -> None:
     with tarfile.open(archive) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)
         files.extractall(tmp_path)
     plan = Plan.load(next(tmp_path.glob("clusters/hybrid/runs/bring-up-*/plan.json")))
-    with opened(Target.for_loopback(tmp_path), "hybrid") as context:
-        results = context.journal.settled(plan.run)
+    with open_context(Target.for_loopback(tmp_path), "hybrid") as context:
+        results = context.journal.read_results(plan.run)
         steps = [
             step for step in plan if step.system == "aws" and getattr(OPERATIONS[step.operation], "kind", "")
         ]
         assert len(steps) >= 7
         for step in steps:
-            classify = operation_for(step).classify
+            classify = create_operation(step).classify
             assert classify(SimpleNamespace(id=results[step.id]["id"], tags={}), context).owned
             assert not classify(SimpleNamespace(id="other", tags={}), context).owned
 
@@ -113,7 +111,7 @@ def test_the_journal_of_a_release_owns_its_ec2_resources_and_no_others(archive: 
     ],
     ids=["interface", "document", "kube-vip", "no VIP"],
 )
-def test_an_import_does_not_record_a_vip_as_a_machines_address(
+def test_import_does_not_use_vip_as_node_address(
     network: str, endpoint: str, addresses: str, expected: str
 ) -> None:
     text = (
@@ -122,4 +120,4 @@ def test_an_import_does_not_record_a_vip_as_a_machines_address(
     )
     listed = [SimpleNamespace(ip=ip_address(address).packed) for address in addresses.split()]
     member = SimpleNamespace(hostname="master-1", machine_type=2, addresses=listed)
-    assert _member(member, [stated_in(text, "master-1.yaml")]).get("address") == expected
+    assert _parse_member(member, [import_text(text, "master-1.yaml")]).get("address") == expected

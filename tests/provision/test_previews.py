@@ -10,32 +10,32 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from fakes.fake_world import World, small_plan
+from fakes.fake_world import FakeCloud, make_small_plan
 from fakes.user_clients import state  # noqa: F401
 from meshlab import Cluster
 from meshlab.cli import app
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.run.attach import Attached
+from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.state.approval import NotApproved
 from meshlab.provision.state.journal import Journal, JournalError
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.stuck import protect_this_process
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from support.addresses import network
-from support.provision.doctor_lab import Lab, lab  # noqa: F401
+from support.provision.doctor_lab import DoctorLab, lab  # noqa: F401
 
 # ruff: noqa: F811
 
 
-def start(lab: Lab, omni: bool) -> Cluster:
+def start(lab: DoctorLab, omni: bool) -> Cluster:
     return lab.start(aws={}, omni=omni, edit=("10.20.", f"{network(6)}."))
 
 
 @pytest.mark.parametrize("omni", [False, True], ids=["direct", "omni"])
-def test_commands_create_no_state(lab: Lab, state: Path, tmp_path: Path, omni: bool) -> None:
+def test_commands_create_no_state(lab: DoctorLab, state: Path, tmp_path: Path, omni: bool) -> None:
     start(lab, omni)
     for command in (
         ["plan"],
@@ -51,7 +51,7 @@ def test_commands_create_no_state(lab: Lab, state: Path, tmp_path: Path, omni: b
     assert not state.exists()
 
 
-def test_python_previews_create_no_state(lab: Lab, state: Path) -> None:
+def test_python_previews_create_no_state(lab: DoctorLab, state: Path) -> None:
     cluster = start(lab, omni=False)
     plan = cluster.plan()
     previews: dict[str, Callable[[], object]] = {
@@ -79,18 +79,18 @@ def test_export_creates_no_state(state: Path, tmp_path: Path, mode: str) -> None
     assert not state.exists()
 
 
-def test_the_first_secret_creates_the_store_with_its_key_elsewhere(state: Path) -> None:
+def test_first_secret_creates_store_and_separate_key(state: Path) -> None:
     workspace = Workspace.locate(Target.live(), "shop")
-    reader = Strongbox.of(workspace)
-    with opened(Target.live(), "shop") as context:
+    reader = SecretStore.for_workspace(workspace)
+    with open_context(Target.live(), "shop") as context:
         assert context.strongbox.names() == ()
         assert not state.exists()
         context.strongbox.put("token", Secret(b"value"))
-    assert reader.need("token") == Secret(b"value")
-    assert list(state.rglob("*.key")) == [state / "keys" / workspace.strongbox_key.name]
+    assert reader.require("token") == Secret(b"value")
+    assert list(state.rglob("*.key")) == [state / "keys" / workspace.secret_store_key.name]
 
 
-def test_the_first_journal_write_is_durable_and_reaches_earlier_readers(state: Path) -> None:
+def test_first_journal_write_reaches_open_readers(state: Path) -> None:
     workspace = Workspace.locate(Target.live(), "shop")
     protect_this_process(workspace.journal)
     with workspace.open_journal() as reader, workspace.open_journal() as writer:
@@ -103,8 +103,8 @@ def test_the_first_journal_write_is_durable_and_reaches_earlier_readers(state: P
     assert (workspace.directory / f".user-process-{os.getpid()}").exists()
 
 
-def test_a_run_does_not_recreate_deleted_state(world: World, cluster: Topology, target: Target) -> None:
-    run = Attached(small_plan(world.path), cluster, target)
+def test_a_run_does_not_recreate_deleted_state(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    run = RunHandle(make_small_plan(world.path), cluster, target)
     run.hold()
     assert not run.started
     shutil.rmtree(target.directory)

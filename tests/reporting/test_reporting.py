@@ -15,7 +15,7 @@ TEXT = '"><i>a|b & *c* [d](e) {{ 1 }}\x1b'
 SHOWN = TEXT.replace("\x1b", "\ufffd")
 
 
-def document(text):
+def make_document(text):
     basis = b.Basis("method", ())
     line = (text, b.Number(text, basis), b.Link(text, "#x", text), b.Link(text, anchor="y"))
     blocks = (
@@ -32,8 +32,8 @@ def document(text):
 
 
 WRITERS = {
-    "page": lambda text: html_report(document(text), {"plot": b"png"}, "plan"),
-    "markdown": lambda text: MarkdownIt().enable("table").render(markdown_report(document(text), {})),
+    "page": lambda text: html_report(make_document(text), {"plot": b"png"}, "plan"),
+    "markdown": lambda text: MarkdownIt().enable("table").render(markdown_report(make_document(text), {})),
     "table": lambda text: html_table("t", text, [text, text], [(text, Cell(text, text, text))]),
 }
 
@@ -46,15 +46,15 @@ def test_text_is_escaped_exactly_once(write):
     assert written.count("<") == harmless.count("<") and "\x1b" not in written
 
 
-def test_a_table_is_an_ordinary_string_with_row_and_column_headers():
+def test_table_is_plain_string_with_headers():
     table = html_table("t", "", ["", "b"], [("row", Cell(markup="<svg></svg>"))])
     assert type(table) is str  # Markup would escape the HTML that callers append to it
     assert table.count('scope="col"') == table.count('scope="row"') == table.count("<svg>") == 1
 
 
-def test_a_page_allows_only_its_own_script():
+def test_csp_allows_only_embedded_script():
     script = "1 < 2 && 3;\n"
     digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
-    page = html_report(document("a"), {}, "post-mortem", script)
+    page = html_report(make_document("a"), {}, "post-mortem", script)
     assert f"script-src 'sha256-{digest}'" in page and f"<script>{script}</script>" in page
-    assert "script" not in html_report(document("a"), {}, "post-mortem")
+    assert "script" not in html_report(make_document("a"), {}, "post-mortem")

@@ -12,38 +12,41 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model import Topology
-from meshlab.model.parsing import parse_yaml, plain
+from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import parse
 
 HERE = Path(__file__).parent
 
 
 @cache
-def read(name: str) -> dict[str, Any]:
+def read_yaml(name: str) -> dict[str, Any]:
     """Read a YAML file in this directory."""
     file = HERE / name
-    return dict(plain(parse_yaml(file.read_text(encoding="utf-8"), name)))
+    return dict(strip_positions(parse_yaml(file.read_text(encoding="utf-8"), name)))
 
 
-def examples() -> dict[str, dict[str, Any]]:
+def load_examples() -> dict[str, dict[str, Any]]:
     """Return the examples of every rule, keyed by rule id."""
     by_rule: dict[str, dict[str, Any]] = {}
     for file in sorted(HERE.glob("*.yaml")):
         if file.name != "small.yaml":
-            by_rule |= read(file.name)
+            by_rule |= read_yaml(file.name)
     return by_rule
 
 
 def design(change: dict[str, Any] | None = None) -> Topology:
     """Parse the small design with a patch applied."""
-    return parse(json.dumps(merged(read("small.yaml"), change or {})))
+    return parse(json.dumps(apply_patch(read_yaml("small.yaml"), change or {})))
 
 
-def merged(before: Any, change: Any) -> Any:
+def apply_patch(before: Any, change: Any) -> Any:
     if not isinstance(change, dict):
         return change
     if isinstance(before, list):
         parts = {part["name"]: part for part in before}
-        changed = {name: merged(parts.get(name, {"name": name}), part) for name, part in change.items()}
+        changed = {name: apply_patch(parts.get(name, {"name": name}), part) for name, part in change.items()}
         return [part for part in (parts | changed).values() if part is not None]
-    return {**(before or {}), **{key: merged((before or {}).get(key), part) for key, part in change.items()}}
+    return {
+        **(before or {}),
+        **{key: apply_patch((before or {}).get(key), part) for key, part in change.items()},
+    }

@@ -7,32 +7,32 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from examples import design, examples
+from examples import design, load_examples
 
 from meshlab.model import Machine, Topology
 from meshlab.review import Finding, review
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 
 
-def found(rule: str, topology: Topology) -> Finding:
+def get_finding(rule: str, topology: Topology) -> Finding:
     """Return a rule's only finding."""
     (finding,) = [finding for finding in review(topology) if finding.rule == rule]
     return finding
 
 
-def grave(change: dict[str, Any]) -> set[str]:
+def find_violated_rules(change: dict[str, Any]) -> set[str]:
     """Return the rules that report an error or warning for the patched small design."""
     return {finding.rule for finding in review(design(change)) if finding.severity != "info"}
 
 
-def test_a_talos_newer_than_the_table_is_said_not_to_be_known() -> None:
-    finding = found("kubernetes-talos-mismatch", design({"versions": {"talos": "v1.99.0"}}))
+def test_unknown_talos_version_is_info() -> None:
+    finding = get_finding("kubernetes-talos-mismatch", design({"versions": {"talos": "v1.99.0"}}))
 
     assert finding.severity == "info"
     assert "no Kubernetes compatibility data" in finding.message
 
 
-def test_a_size_that_an_import_assumed_is_not_held_against_a_design() -> None:
+def test_assumed_memory_is_not_flagged() -> None:
     small = design({"machines": {"master-1": {"memory": "1GiB"}}})
     assumed = replace(small.machine("master-1"), gaps=("memory: the design does not say",))
 
@@ -50,75 +50,77 @@ def test_a_size_that_an_import_assumed_is_not_held_against_a_design() -> None:
         ("http://k8s.small.example:6443", "error"),
     ],
 )
-def test_an_endpoint_that_nobody_has_is_as_grave_as_it_is_surely_wrong(endpoint: str, severity: str) -> None:
-    assert found("endpoint-of-nobody", design({"networks": {"endpoint": endpoint}})).severity == severity
+def test_unowned_endpoint_severity(endpoint: str, severity: str) -> None:
+    assert (
+        get_finding("endpoint-of-nobody", design({"networks": {"endpoint": endpoint}})).severity == severity
+    )
 
 
 @pytest.mark.parametrize(
     "endpoint",
     ["https://master-2.small.example:6443", "https://ip-10-20-2-11.eu-west-1.compute.internal:6443"],
 )
-def test_a_name_that_is_one_masters_own_is_an_endpoint_on_one_machine(endpoint: str) -> None:
-    finding = found("endpoint-is-one-machine", design({"networks": {"endpoint": endpoint}}))
+def test_node_hostname_is_a_single_machine_endpoint(endpoint: str) -> None:
+    finding = get_finding("endpoint-is-one-machine", design({"networks": {"endpoint": endpoint}}))
 
     assert finding.components == ("master-2",)
 
 
-def test_a_load_balancer_before_one_master_is_no_better_than_that_master() -> None:
+def test_balancer_with_one_target_is_flagged() -> None:
     balancer = {"api": {"address": "10.20.1.5", "targets": ["master-3"]}}
     change = {"networks": {"endpoint": "https://10.20.1.5:6443"}, "load-balancers": balancer}
 
-    assert found("endpoint-is-one-machine", design(change)).components == ("master-3", "api")
+    assert get_finding("endpoint-is-one-machine", design(change)).components == ("master-3", "api")
 
 
-def test_ports_are_the_machines_own_affair_while_an_overlay_carries_all() -> None:
+def test_node_ports_may_be_closed_with_an_overlay() -> None:
     closed = {
         "firewalls": {"around-masters": {"rules": [{"protocol": "udp", "ports": 51820, "sources": ["::/0"]}]}}
     }
 
-    assert "node-ports-closed" not in grave(closed)
-    assert "node-ports-closed" in grave({"overlay": None, **closed})
+    assert "node-ports-closed" not in find_violated_rules(closed)
+    assert "node-ports-closed" in find_violated_rules({"overlay": None, **closed})
 
 
-def test_two_private_sites_without_an_overlay_are_told_even_where_no_nat_is_stated() -> None:
+def test_private_sites_without_overlay_or_nat_warn() -> None:
     private = {name: {"nat": False, "public-address": False} for name in ("master-1", "worker-1", "worker-2")}
 
-    finding = found("sites-cannot-meet", design({"overlay": None, "machines": private}))
+    finding = get_finding("sites-cannot-meet", design({"overlay": None, "machines": private}))
 
     assert finding.severity == "warning"
     assert {"region", "hall", "master-1", "worker-1"} <= set(finding.components)
 
 
-def test_what_an_import_left_out_and_what_is_not_simulated_are_one_finding() -> None:
+def test_unreviewed_items_share_one_finding() -> None:
     change = {
         "applications": {"gitea": {"machines": ["worker-1"]}},
         "load-balancers": {"api": {"targets": ["master-1", "master-2"]}},
         "left-out": ["design.md:5: 'nas'"],
     }
 
-    finding = found("not-judged", design(change))
+    finding = get_finding("not-judged", design(change))
 
     assert (finding.severity, finding.components) == ("info", ("gitea", "api"))
     assert "design.md:5: 'nas'" in finding.evidence
 
 
-def test_a_floating_tag_is_taken_for_its_newest_patch() -> None:
+def test_floating_tag_means_latest_patch() -> None:
     chain = {"role": "solana", "machines": ["worker-1"]}
     old, new = (
         {"workloads": {"solana": {**chain, "image": f"anzaxyz/agave:v{tag}"}}} for tag in ("4.1", "4.2")
     )
 
-    assert "chain-client-too-old" in grave(old)
-    assert "chain-client-too-old" not in grave(new)
+    assert "chain-client-too-old" in find_violated_rules(old)
+    assert "chain-client-too-old" not in find_violated_rules(new)
 
 
-def test_a_finding_is_plain_data() -> None:
-    finding = found("endpoint-of-nobody", design({"networks": {"endpoint": "https://localhost"}}))
+def test_finding_is_json_serializable() -> None:
+    finding = get_finding("endpoint-of-nobody", design({"networks": {"endpoint": "https://localhost"}}))
 
     assert json.loads(json.dumps(finding.as_json()))["components"] == ["master-1", "master-2", "master-3"]
 
 
-ASSUMABLE = {
+ASSUMABLE_FIELDS = {
     "machines": {"address", "cores", "disks", "memory", "nat", "site", "zone"},
     "links": {"bandwidth", "latency", "loss", "mtu"},
     "workloads": {"cores", "memory", "storage"},
@@ -127,7 +129,7 @@ ASSUMABLE = {
 """Fields that importers fill in if a design omits them."""
 
 
-BESIDE = {
+UNAFFECTED_RULES = {
     "control-plane-without-vote",
     "etcd-shares-its-disk",
     "single-replica-local-disk",
@@ -136,10 +138,10 @@ BESIDE = {
 """Rules whose examples must set such a field on a new component, but whose findings do not depend on it."""
 
 
-def assumed(change: dict[str, Any]) -> dict[str, Any]:
+def mark_assumed(change: dict[str, Any]) -> dict[str, Any]:
     """Return the patch with every assumable field marked as assumed."""
     marked = dict(change)
-    for kind, fields in ASSUMABLE.items():
+    for kind, fields in ASSUMABLE_FIELDS.items():
         for name, part in change.get(kind, {}).items():
             gaps = [
                 f"{field}: the design does not say; this is assumed"
@@ -151,35 +153,37 @@ def assumed(change: dict[str, Any]) -> dict[str, Any]:
     return marked
 
 
-ARGUED = [
+ASSUMPTION_CASES = [
     (rule, severity)
-    for rule, example in examples().items()
+    for rule, example in load_examples().items()
     for severity in ("error", "warning")
-    if severity in example and assumed(example[severity]) != example[severity] and rule not in BESIDE
+    if severity in example
+    and mark_assumed(example[severity]) != example[severity]
+    and rule not in UNAFFECTED_RULES
 ]
 
 
-@pytest.mark.parametrize(("rule", "severity"), ARGUED)
-def test_what_was_assumed_is_no_reproach(rule: str, severity: str) -> None:
+@pytest.mark.parametrize(("rule", "severity"), ASSUMPTION_CASES)
+def test_findings_disclose_assumed_values(rule: str, severity: str) -> None:
     """For example, a template without zones must not be blamed for the single zone that the importer chose."""
-    for finding in review(design(assumed(examples()[rule][severity]))):
+    for finding in review(design(mark_assumed(load_examples()[rule][severity]))):
         if finding.rule == rule and finding.severity != "info":
             assert "assumed" in finding.message or "specif" in finding.message
 
 
-def test_one_gap_may_stand_for_several_fields() -> None:
+def test_one_gap_can_cover_several_fields() -> None:
     gap = "cores: the design gives no cores or memory; as elsewhere, with disks"
     machine = Machine(name="m", role="worker", site="hall", gaps=(gap,))
-    assert [stated(machine, field) for field in ("cores", "memory", "disks")] == [False, False, True]
+    assert [is_specified(machine, field) for field in ("cores", "memory", "disks")] == [False, False, True]
 
 
-def test_an_instance_type_tells_the_size_where_the_spec_does_not() -> None:
+def test_size_falls_back_to_instance_type() -> None:
     cluster = design()
     micro = replace(cluster.machine("master-1"), instance_type="t3.micro", cores=0, memory=0.0)
 
-    assert found("below-talos-minimum", cluster.with_component(micro)).severity == "error"
+    assert get_finding("below-talos-minimum", cluster.with_component(micro)).severity == "error"
 
 
-def test_an_etcd_that_kubernetes_takes_may_be_too_old_for_talos() -> None:
-    assert "etcd-too-old" not in grave({"versions": {"talos": "v1.13.9", "etcd": "3.5.21"}})
-    assert "etcd-too-old" in grave({"versions": {"talos": "v1.14.0", "etcd": "3.5.21"}})
+def test_minimum_etcd_version_depends_on_talos() -> None:
+    assert "etcd-too-old" not in find_violated_rules({"versions": {"talos": "v1.13.9", "etcd": "3.5.21"}})
+    assert "etcd-too-old" in find_violated_rules({"versions": {"talos": "v1.14.0", "etcd": "3.5.21"}})

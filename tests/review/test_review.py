@@ -9,7 +9,7 @@ from types import ModuleType
 from typing import Any
 
 import pytest
-from examples import design, examples
+from examples import design, load_examples
 
 from meshlab.importers import import_design
 from meshlab.model import Discovery, Distribution, Firewall, FirewallRule, Link, Machine, Topology
@@ -17,7 +17,7 @@ from meshlab.model.spec import reference
 from meshlab.review import RULES, Finding, review, rule_id, table
 from meshlab.review.quorum import check_even_voters
 
-FIXED = (
+REFERENCE_RULES = (
     "overlay-slash-24",
     "asg-around-etcd",
     "shared-fate-vault-etcd",
@@ -31,34 +31,38 @@ FIXED = (
     "mtu-pod-overlay",
 )
 BY_ID = {rule_id(rule): rule for rule in RULES}
-EXAMPLES = examples()
-SEED = Path(__file__).parents[1] / "data" / "design.md"
+EXAMPLES = load_examples()
+DIAGRAM_PATH = Path(__file__).parents[1] / "data" / "design.md"
 CLUSTER = reference()
 MASTERS = ("master-1", "master-2", "master-3")
-GRAVER = {"error": ("error",), "warning": ("error", "warning"), "info": ("error", "warning", "info")}
+AT_LEAST_AS_SEVERE = {
+    "error": ("error",),
+    "warning": ("error", "warning"),
+    "info": ("error", "warning", "info"),
+}
 
 
-def edit(name: str, **changes: Any) -> Topology:
+def edit_component(name: str, **changes: Any) -> Topology:
     return CLUSTER.with_component(replace(CLUSTER[name], **changes))
 
 
-def rules(*given: tuple[str, int, str]) -> Topology:
+def with_firewall_rules(*entries: tuple[str, int, str]) -> Topology:
     """Return the reference cluster with only these (protocol, port, source) rules on the control plane."""
-    ingress = tuple(FirewallRule(p, (port, port), (source,)) for p, port, source in given)  # type: ignore[arg-type]
-    return edit("control-plane-firewall", rules=ingress)
+    ingress = tuple(FirewallRule(p, (port, port), (source,)) for p, port, source in entries)  # type: ignore[arg-type]
+    return edit_component("control-plane-firewall", rules=ingress)
 
 
-def said(rule: str, topology: Topology, *severities: str) -> list[Finding]:
+def run_rule(rule: str, topology: Topology, *severities: str) -> list[Finding]:
     """Return a rule's findings, optionally filtered by severity."""
     return [f for f in BY_ID[rule].look(topology) if not severities or f.severity in severities]
 
 
-def severity_of(rule: str) -> str:
+def get_example_severity(rule: str) -> str:
     (severity,) = set(EXAMPLES[rule]) - {"sound"}
     return severity
 
 
-def test_every_rule_has_its_examples_and_a_public_source() -> None:
+def test_every_rule_has_examples_and_a_source() -> None:
     assert set(EXAMPLES) == set(BY_ID)
     for rule in RULES:
         assert rule.__doc__
@@ -67,11 +71,11 @@ def test_every_rule_has_its_examples_and_a_public_source() -> None:
 
 
 @pytest.mark.parametrize("rule", sorted(BY_ID))
-def test_a_rule_finds_what_it_is_for(rule: str) -> None:
-    severity = severity_of(rule)
+def test_rule_flags_its_failing_example(rule: str) -> None:
+    severity = get_example_severity(rule)
     faulty = design(EXAMPLES[rule][severity])
 
-    findings = said(rule, faulty, severity)
+    findings = run_rule(rule, faulty, severity)
 
     assert findings
     for finding in findings:
@@ -82,25 +86,25 @@ def test_a_rule_finds_what_it_is_for(rule: str) -> None:
 
 
 @pytest.mark.parametrize("rule", sorted(BY_ID))
-def test_a_rule_is_silent_where_all_is_well(rule: str) -> None:
+def test_rule_accepts_its_passing_example(rule: str) -> None:
     sound = design(EXAMPLES[rule].get("sound"))
 
-    assert said(rule, sound, *GRAVER[severity_of(rule)]) == []
+    assert run_rule(rule, sound, *AT_LEAST_AS_SEVERE[get_example_severity(rule)]) == []
 
 
-def test_no_rule_has_a_word_against_the_small_design() -> None:
+def test_small_design_has_no_warnings() -> None:
     assert [f for f in review(design()) if f.severity != "info"] == []
 
 
-@pytest.mark.parametrize("rule", FIXED)
-def test_the_users_own_design_gets_a_word_on_each_of_the_eleven(rule: str) -> None:
+@pytest.mark.parametrize("rule", REFERENCE_RULES)
+def test_reference_design_has_expected_findings(rule: str) -> None:
     assert rule in {finding.rule for finding in review(CLUSTER)}
 
 
 @pytest.mark.parametrize(
     "rule", ["api-public", "wireguard-port-closed", "omni-kms-reboot", "nat-peers-cannot-meet"]
 )
-def test_what_holds_by_design_is_said_to_be_checked(rule: str) -> None:
+def test_passed_checks_are_reported_as_info(rule: str) -> None:
     (finding,) = [f for f in review(CLUSTER) if f.rule == rule]
 
     assert finding.severity == "info"
@@ -118,33 +122,33 @@ def test_what_holds_by_design_is_said_to_be_checked(rule: str) -> None:
         "shamir-seal-needs-people",
     ],
 )
-def test_what_the_drawing_leaves_open_is_a_warning(rule: str) -> None:
-    (finding,) = [f for f in review(import_design(SEED).topology) if f.rule == rule]
+def test_values_missing_from_a_diagram_warn(rule: str) -> None:
+    (finding,) = [f for f in review(import_design(DIAGRAM_PATH).topology) if f.rule == rule]
 
     assert finding.severity == "warning"
     assert "specif" in finding.message
 
 
-@pytest.mark.parametrize("rule", FIXED)
-def test_the_imported_drawing_gets_a_word_on_each_of_the_eleven(rule: str) -> None:
-    assert rule in {finding.rule for finding in review(import_design(SEED).topology)}
+@pytest.mark.parametrize("rule", REFERENCE_RULES)
+def test_imported_diagram_has_expected_findings(rule: str) -> None:
+    assert rule in {finding.rule for finding in review(import_design(DIAGRAM_PATH).topology)}
 
 
-def test_wireguard_on_tcp_is_called_by_its_name() -> None:
-    (finding,) = said("wireguard-port-closed", rules(("tcp", 51820, "0.0.0.0/0")))
+def test_wireguard_on_tcp_is_explained() -> None:
+    (finding,) = run_rule("wireguard-port-closed", with_firewall_rules(("tcp", 51820, "0.0.0.0/0")))
 
     assert finding.severity == "error"
     assert "TCP" in finding.message
 
 
-def test_wireguard_for_a_known_range_only_is_not_enough_for_peers_behind_nat() -> None:
-    (finding,) = said("wireguard-port-closed", rules(("udp", 51820, "10.40.0.0/24")))
+def test_restricted_wireguard_source_warns_with_nat() -> None:
+    (finding,) = run_rule("wireguard-port-closed", with_firewall_rules(("udp", 51820, "10.40.0.0/24")))
 
     assert finding.severity == "warning"
     assert "worker-1" in finding.components
 
 
-def test_a_port_range_that_holds_6443_is_seen() -> None:
+def test_wide_port_range_exposes_apis() -> None:
     firewall = CLUSTER["control-plane-firewall"]
     assert isinstance(firewall, Firewall)
     wide = FirewallRule("tcp", (1, 65535), ("0.0.0.0/0",))
@@ -156,7 +160,7 @@ def test_a_port_range_that_holds_6443_is_seen() -> None:
     }
 
 
-def test_three_voters_over_the_ocean_break_the_ten_round_trips_rule() -> None:
+def test_election_timeout_below_ten_rtts_is_an_error() -> None:
     slow_link = Link(
         name="us-east-1--dc-1", a="us-east-1", b="dc-1", latency=Distribution.lognormal(0.08, 0.2)
     )
@@ -164,55 +168,55 @@ def test_three_voters_over_the_ocean_break_the_ten_round_trips_rule() -> None:
         replace(CLUSTER.raft_group("etcd"), voters=("master-1", "master-2", "worker-1"))
     )
 
-    (finding,) = said("etcd-over-slow-link", topology)
+    (finding,) = run_rule("etcd-over-slow-link", topology)
 
     assert finding.severity == "error"
     assert "us-east-1--dc-1" in finding.components
 
 
-def test_a_peer_without_any_public_address_cannot_be_met_from_behind_nat() -> None:
-    (finding,) = said("nat-peers-cannot-meet", edit("master-2", public_address=False))
+def test_private_peer_is_unreachable_from_nat() -> None:
+    (finding,) = run_rule("nat-peers-cannot-meet", edit_component("master-2", public_address=False))
 
     assert finding.severity == "warning"
     assert "master-2" in finding.components
 
 
-def test_the_order_is_gravest_first_and_the_same_every_time() -> None:
+def test_findings_are_sorted_and_deterministic() -> None:
     order = [f.severity for f in review(CLUSTER)]
 
     assert order == sorted(order, key=["error", "warning", "info"].index)
     assert review(CLUSTER) == review(reference())
 
 
-def test_the_json_form_has_the_fields_that_scripts_read() -> None:
+def test_finding_json_fields() -> None:
     for finding in review(CLUSTER):
         document = json.loads(json.dumps(finding.as_json()))
         assert set(document) == {"rule", "severity", "components", "message", "fix", "why", "evidence"}
         assert isinstance(document["components"], list)
 
 
-def test_every_component_that_is_named_is_there() -> None:
+def test_findings_name_existing_components() -> None:
     for finding in review(CLUSTER):
         assert all(name in CLUSTER for name in finding.components), finding.rule
 
 
 @pytest.mark.parametrize("gone", [c.name for c in CLUSTER if not isinstance(c, Machine)] + list(MASTERS))
-def test_the_review_copes_with_any_part_missing(gone: str) -> None:
+def test_review_tolerates_a_missing_component(gone: str) -> None:
     assert isinstance(review(CLUSTER.without(gone)), tuple)
 
 
-def test_discovery_in_omni_is_told_to_give_no_help_with_nat() -> None:
-    (finding,) = said(
+def test_embedded_discovery_finding_mentions_nat() -> None:
+    (finding,) = run_rule(
         "discovery-embedded", CLUSTER.with_component(Discovery(name="discovery", within="omni"))
     )
 
     assert "NAT" in finding.why
 
 
-def test_an_nlb_of_which_nothing_is_said_may_keep_the_clients_address() -> None:
+def test_nlb_preserves_client_ip_by_default() -> None:
     def check_hairpin(technology: str) -> list[Finding]:
         balancer = {"technology": technology, "targets": list(MASTERS)}
-        return said("load-balancer-hairpin", design({"load-balancers": {"api": balancer}}))
+        return run_rule("load-balancer-hairpin", design({"load-balancers": {"api": balancer}}))
 
     (finding,) = check_hairpin("aws-nlb")
     assert "may get" in finding.message

@@ -19,11 +19,11 @@ HORIZON = 4000.0
 MACHINES = ("master-1", "master-2", "master-3", "worker-1", "worker-2")
 FAILING = (*MACHINES, "us-east-1a", "us-east-1", "dc-1", "us-east-1--dc-1", "us-east-1a--us-east-1b", "kubespan",
            "discovery", "omni", "etcd", "vault", "vault-server", "solana", "kubernetes-api", "workers")  # fmt: skip
-PLACES = ("us-east-1", "dc-1", "us-east-1a", "us-east-1b", "master-1", "worker-1")
+LOCATIONS = ("us-east-1", "dc-1", "us-east-1a", "us-east-1b", "master-1", "worker-1")
 
 
 @cache
-def topologies() -> tuple[Topology, ...]:
+def build_topologies() -> tuple[Topology, ...]:
     full = reference()
     bare = Topology("bare", tuple(c for c in full if not isinstance(c, (Overlay, Discovery, Orchestrator))))
     return full, full.without("master-3"), full.without("us-east-1a"), full.without("dc-1"), bare
@@ -35,31 +35,31 @@ PROCESSES = (
     *((name, machine) for name in ("etcd", "vault", "kubernetes-api") for machine in MACHINES[:3]),
     *(("solana", "worker-1"), ("ethereum", "worker-2"), ("kubelet", "worker-1"), ("kubelet", "master-1")),
 )
-OF_ONE = {
+COMPONENT_TARGETS = {
     "stall-disk": MACHINES, "delete-node": MACHINES, "fill": ("etcd",), "halt": ("solana",), "seal": ("vault",),
     "block-audit": ("vault",), "refuse-pods": ("kubernetes-api",), "add-voter": ("etcd",),
 }  # fmt: skip
-OF_A_PROCESS = {"fail": PROCESSES, "pause": PROCESSES, "remove": PROCESSES[:6], "seal": PROCESSES[3:6]}
+PROCESS_TARGETS = {"fail": PROCESSES, "pause": PROCESSES, "remove": PROCESSES[:6], "seal": PROCESSES[3:6]}
 
 
-def any_of(table: dict[str, tuple[Any, ...]]) -> st.SearchStrategy[tuple[str, Any]]:
+def sample_kind_and_target(table: dict[str, tuple[Any, ...]]) -> st.SearchStrategy[tuple[str, Any]]:
     return st.sampled_from([(kind, target) for kind, targets in table.items() for target in targets])
 
 
 faults = st.one_of(
     st.builds(
         lambda pair, at, lasts: Fault(pair[0], at, (pair[1],), lasts),
-        any_of(OF_ONE), times, spans,
+        sample_kind_and_target(COMPONENT_TARGETS), times, spans,
     ),
     st.builds(
         lambda pair, at, lasts: Fault(pair[0], at, pair[1][:1], lasts, machine=pair[1][1]),
-        any_of(OF_A_PROCESS), times, spans,
+        sample_kind_and_target(PROCESS_TARGETS), times, spans,
     ),
     st.builds(lambda process, at: Fault.restart(process[0], at, process[1]), st.sampled_from(PROCESSES), times),
     st.builds(lambda at, back: Fault("rewind", at, ("ethereum",), 0.0, back=back), times, st.floats(0, 1e6)),
     st.builds(
         lambda end, at, lasts: Fault("narrow", at, (), lasts, (("us-east-1",), (end,))),
-        st.sampled_from(PLACES), times, spans,
+        st.sampled_from(LOCATIONS), times, spans,
     ),
     st.builds(Fault.fail, st.sampled_from(FAILING), times, spans),
     st.builds(Fault.restart, st.sampled_from(MACHINES), times),
@@ -67,22 +67,22 @@ faults = st.one_of(
     st.builds(Fault.lose_disk, st.sampled_from(MACHINES), times, spans),
     st.builds(
         lambda a, b, at, lasts, direction: Fault.partition((a,), (b,), at=at, lasts=lasts, direction=direction),
-        st.sampled_from(PLACES), st.sampled_from(PLACES), times, spans, st.sampled_from(["both", "forward"]),
+        st.sampled_from(LOCATIONS), st.sampled_from(LOCATIONS), times, spans, st.sampled_from(["both", "forward"]),
     ),
     st.builds(
-        Fault.degrade, st.sampled_from(PLACES), st.sampled_from(PLACES), times, st.floats(0, 2), st.floats(0, 1), spans
+        Fault.degrade, st.sampled_from(LOCATIONS), st.sampled_from(LOCATIONS), times, st.floats(0, 2), st.floats(0, 1), spans
     ),
 )  # fmt: skip
 
 
-def test_every_kind_of_fault_is_drawn() -> None:
+def test_strategy_covers_every_fault_kind() -> None:
     others = {"restart", "rewind", "lose-disk", "partition", "degrade", "narrow"}
-    assert {*OF_ONE, *OF_A_PROCESS, *others} == set(KINDS)
+    assert {*COMPONENT_TARGETS, *PROCESS_TARGETS, *others} == set(KINDS)
 
 
-def whole(timeline: Timeline) -> None:
+def assert_contiguous(timeline: Timeline) -> None:
     for component in timeline.components:
-        intervals = timeline.of(component)
+        intervals = timeline.get_intervals(component)
         assert intervals[0].start == 0.0 and intervals[-1].end == HORIZON
         for before, after in itertools.pairwise(intervals):
             assert before.end == after.start, component
@@ -92,24 +92,22 @@ def whole(timeline: Timeline) -> None:
 
 @settings(max_examples=120, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(faults, max_size=5), st.integers(0, 4), st.integers(0, 3))
-def test_any_sound_scenario_gives_whole_timelines_and_the_same_ones_again(
-    chosen: list[Fault], which: int, seed: int
-) -> None:
-    topology = topologies()[which]
+def test_timelines_are_contiguous_and_deterministic(chosen: list[Fault], which: int, seed: int) -> None:
+    topology = build_topologies()[which]
     scenario = Scenario("any", HORIZON, tuple(chosen))
     try:
         prediction = simulate(topology, scenario, replicates=2, seed=seed)
     except InputError:
         return  # conflicting faults, or a target that this topology lacks
     for timeline in prediction.timelines:
-        whole(timeline)
+        assert_contiguous(timeline)
     assert simulate(topology, scenario, replicates=2, seed=seed).timelines == prediction.timelines
 
 
 @settings(max_examples=80, deadline=None)
 @given(st.lists(faults, min_size=1, max_size=3), st.integers(0, 3))
-def test_what_has_not_happened_yet_changes_nothing(chosen: list[Fault], seed: int) -> None:
-    topology = topologies()[0]
+def test_fault_does_not_affect_earlier_history(chosen: list[Fault], seed: int) -> None:
+    topology = build_topologies()[0]
     last = max(chosen, key=lambda f: f.at)
     others = tuple(f for f in chosen if f is not last)
     try:

@@ -13,9 +13,9 @@ import psutil
 import pytest
 
 from meshlab.model.spec import data_file
-from meshlab.simulate.run.run import _interrupts_held as interrupts_held
-from support.clock import PATIENCE_S, until
-from support.processes import offspring
+from meshlab.simulate.run.run import _defer_interrupts
+from support.clock import WAIT_TIMEOUT_S, until
+from support.processes import find_descendants
 
 COMMAND = (
     sys.executable, "-m", "meshlab.cli", "simulate", str(data_file("reference.yaml")),
@@ -23,13 +23,13 @@ COMMAND = (
 )  # fmt: skip
 
 
-def workers_of(process: subprocess.Popen[str]) -> list[psutil.Process]:
+def list_workers(process: subprocess.Popen[str]) -> list[psutil.Process]:
     """Return the worker processes, excluding multiprocessing's resource tracker."""
-    return offspring(process.pid, lambda child: "spawn_main" in " ".join(child.cmdline()))
+    return find_descendants(process.pid, lambda child: "spawn_main" in " ".join(child.cmdline()))
 
 
 @pytest.mark.parametrize("settled", [False, True], ids=["while its workers start", "while they work"])
-def test_ctrl_c_ends_the_command_with_130_without_a_traceback_or_a_process_left(settled: bool) -> None:
+def test_ctrl_c_exits_130_without_traceback_or_orphans(settled: bool) -> None:
     process = subprocess.Popen(
         [*COMMAND, "--replicates", "1000000"],
         stdout=subprocess.PIPE,
@@ -40,7 +40,7 @@ def test_ctrl_c_ends_the_command_with_130_without_a_traceback_or_a_process_left(
     started: list[psutil.Process] = []
 
     def has_started() -> bool:
-        started[:] = workers_of(process)
+        started[:] = list_workers(process)
         return bool(started) or process.poll() is not None
 
     until(has_started, "a worker", pause_s=0.1)  # each poll scans all processes
@@ -48,21 +48,21 @@ def test_ctrl_c_ends_the_command_with_130_without_a_traceback_or_a_process_left(
     if settled:
         until(lambda: started[0].cpu_times().user >= 1.0, "a worker at work")
     os.killpg(process.pid, signal.SIGINT)
-    out, err = process.communicate(timeout=PATIENCE_S)
+    out, err = process.communicate(timeout=WAIT_TIMEOUT_S)
     assert process.returncode == 130
     assert out == ""
     assert "Traceback" not in err
-    _, alive = psutil.wait_procs(started, timeout=PATIENCE_S)
+    _, alive = psutil.wait_procs(started, timeout=WAIT_TIMEOUT_S)
     assert not alive
 
 
-def test_an_interrupt_that_another_thread_takes_waits_until_a_worker_is_born() -> None:
+def test_interrupt_on_another_thread_is_deferred() -> None:
     finished = threading.Event()
     idle = threading.Thread(target=finished.wait)
     idle.start()
     steps = 0
     try:
-        with pytest.raises(KeyboardInterrupt), interrupts_held():
+        with pytest.raises(KeyboardInterrupt), _defer_interrupts():
             os.kill(os.getpid(), signal.SIGINT)  # blocked in this thread, so the idle one receives it
             for _ in range(1_000_000):
                 steps += 1
@@ -73,7 +73,7 @@ def test_an_interrupt_that_another_thread_takes_waits_until_a_worker_is_born() -
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
-def test_progress_counts_every_replicate_whatever_the_number_of_workers(tmp_path: Path) -> None:
+def test_progress_is_complete_for_any_worker_count(tmp_path: Path) -> None:
     code = """
 from meshlab.model.spec import data_file, reference
 from meshlab.simulate import load_scenario, simulate
@@ -91,4 +91,4 @@ if __name__ == "__main__":
 """
     script = tmp_path / "run.py"
     script.write_text(code, encoding="utf-8")
-    subprocess.run([sys.executable, str(script)], check=True, timeout=PATIENCE_S)
+    subprocess.run([sys.executable, str(script)], check=True, timeout=WAIT_TIMEOUT_S)

@@ -11,14 +11,14 @@ import functools
 import socket
 
 _SECOND_OCTETS = range(160, 250)
-_EACH = 10
+_NETWORKS_PER_PROCESS = 10
 _LOCK_PORT = 1999
 
 
 @functools.cache
-def _first() -> int:
+def _reserve_range() -> int:
     """Reserve ten networks and return the lowest second octet. A bound socket locks them until exit."""
-    for first in range(_SECOND_OCTETS.start, _SECOND_OCTETS.stop, _EACH):
+    for first in range(_SECOND_OCTETS.start, _SECOND_OCTETS.stop, _NETWORKS_PER_PROCESS):
         lock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         try:
             lock.bind((f"127.{first}.255.254", _LOCK_PORT))
@@ -39,16 +39,16 @@ def network(number: int) -> str:
     log collection; 3 Kubernetes; 4 the Kubernetes client; 5 emulator lifecycle; 6 to 8 end-to-end tests; 9 SSH
     bastion.
     """
-    assert 0 <= number < _EACH
-    return f"10.{_first() + number}"
+    assert 0 <= number < _NETWORKS_PER_PROCESS
+    return f"10.{_reserve_range() + number}"
 
 
-def dialled(network: str) -> str:
+def to_loopback_prefix(network: str) -> str:
     """Return the two-octet loopback prefix that serves a network.
 
     Examples
     --------
-    >>> dialled("10.160")
+    >>> to_loopback_prefix("10.160")
     '127.160'
     """
     return "127" + network.removeprefix("10")

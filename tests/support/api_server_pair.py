@@ -8,25 +8,25 @@ from pathlib import Path
 
 import pytest
 
-from fakes.kubelab import Lab
+from fakes.kubelab import KubeLab
 from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.processes.processes import ProcessTable
 
 
 @pytest.fixture(scope="module")
-def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lab, Lab]]:
+def emulated_and_real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[KubeLab, KubeLab]]:
     """Two labs without nodes: one with the emulated API server and one with the real server."""
     with (
-        Lab(tmp_path_factory.mktemp("ours") / "c", nodes=()) as emulated,
-        Lab(tmp_path_factory.mktemp("real") / "c", nodes=()) as real,
+        KubeLab(tmp_path_factory.mktemp("ours") / "c", nodes=()) as emulated,
+        KubeLab(tmp_path_factory.mktemp("real") / "c", nodes=()) as real,
     ):
-        processes = real.run(_table(real.folder))
+        processes = real.run(_create_process_table(real.folder))
         emulated.stop_managers()
         real.stop_managers()
         real.run(real.servers.pop().stop())
         pod = StaticPod(processes, "kube-apiserver", real.folder / "kube-apiserver")
-        process = ApiServerProcess(EtcdAccess(real.etcd_url), real.authority.serving(), pod)
+        process = ApiServerProcess(EtcdAccess(real.etcd_url), real.authority.issue_serving_tls(), pod)
         real.run(process.start())
         try:
             real.run(process.wait_ready(), 70.0)
@@ -41,5 +41,5 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lab, Lab]]:
             real.run(process.stop())
 
 
-async def _table(folder: Path) -> ProcessTable:
+async def _create_process_table(folder: Path) -> ProcessTable:
     return ProcessTable(folder / "state")

@@ -6,11 +6,11 @@ import asyncio
 import time
 from collections.abc import Callable
 
-PATIENCE_S = 300.0
+WAIT_TIMEOUT_S = 300.0
 """The timeout for waits in tests. It only guards against hangs, and no assertion depends on it."""
 
 
-class HandClock:
+class ManualClock:
     """A clock that only the test advances, from any thread. Pass its methods as `clock` and `sleep`."""
 
     def __init__(self, start_s: float = 1000.0) -> None:
@@ -33,10 +33,14 @@ class HandClock:
 
 
 def until(
-    holds: Callable[[], object], what: str, deadline_s: float = PATIENCE_S, *, pause_s: float = 0.01
+    condition: Callable[[], object],
+    description: str,
+    deadline_s: float = WAIT_TIMEOUT_S,
+    *,
+    pause_s: float = 0.01,
 ) -> None:
     """Poll until `condition` is true. Use a longer `pause_s` for third-party servers."""
     end = time.monotonic() + deadline_s
-    while not holds():
-        assert time.monotonic() < end, f"waited {deadline_s:g} s in vain for {what}"
+    while not condition():
+        assert time.monotonic() < end, f"waited {deadline_s:g} s in vain for {description}"
         time.sleep(pause_s)

@@ -7,52 +7,54 @@ import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from fakes.fake_world import mark_of
+from fakes.fake_world import get_crash_marker
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, load
-from meshlab.provision.compare import waits
+from meshlab.provision.compare import is_wait_step
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import Attached, start_or_attach
-from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.run.attach import RunHandle, start_or_attach
+from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from support.addresses import network
 
-WHOLE_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
+FULL_CRASH_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
 """Whether to crash at all five points of each step, and also inject API faults."""
-MOMENTS = (
-    "before-intent after-intent after-effect before-result after-result" if WHOLE_MATRIX else "after-effect"
+CRASH_POINTS = (
+    "before-intent after-intent after-effect before-result after-result"
+    if FULL_CRASH_MATRIX
+    else "after-effect"
 )
-_MOVED = {f"10.{old}.": f"{network(new)}." for old, new in ((20, 6), (40, 7), (244, 8))}
+_PREFIX_REPLACEMENTS = {f"10.{old}.": f"{network(new)}." for old, new in ((20, 6), (40, 7), (244, 8))}
 
 
-def moved_reference(folder: Path) -> Topology:
+def load_isolated_reference(folder: Path) -> Topology:
     """Return the reference cluster, readdressed to avoid other emulators on this machine."""
     text = data_file("reference.yaml").read_text()
-    for old, new in _MOVED.items():
+    for old, new in _PREFIX_REPLACEMENTS.items():
         text = text.replace(old, new)
     path = folder / "moved.yaml"
     path.write_text(text)
     return load(path)
 
 
-def start(plan: Plan, topology: Topology, target: Target) -> Attached:
+def start(plan: Plan, topology: Topology, target: Target) -> RunHandle:
     """Approve a plan, then start or attach to its run."""
-    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
-        approval = approve(plan, phrase(plan), journal) if plan.changes else None
+    with Journal(Workspace.ensure(target, plan.cluster).journal) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal) if plan.changes else None
     return start_or_attach(plan, topology, target, approval)
 
 
-def spare_the_waits(plan: Plan, marks: Path) -> int:
+def skip_read_only_crashes(plan: Plan, marks: Path) -> int:
     """Limit read-only steps to one crash each. Return the number of crashes skipped."""
-    only_point = "after-intent" if WHOLE_MATRIX else MOMENTS
-    read_only_steps = [step.id for step in plan if waits(step) or step.intent == "check"]
+    only_point = "after-intent" if FULL_CRASH_MATRIX else CRASH_POINTS
+    read_only_steps = [step.id for step in plan if is_wait_step(step) or step.intent == "check"]
     markers = [
-        mark_of(marks, crash_point, step)
+        get_crash_marker(marks, crash_point, step)
         for step in read_only_steps
-        for crash_point in MOMENTS.split()
+        for crash_point in CRASH_POINTS.split()
         if crash_point != only_point
     ]
     for marker in markers:
@@ -60,14 +62,14 @@ def spare_the_waits(plan: Plan, marks: Path) -> int:
     return len(markers)
 
 
-def carried_through_kills(
+def run_through_crashes(
     plan: Plan,
     topology: Topology,
     target: Target,
     runner: Sequence[str],
     marks: Path,
-    ask: Callable[[], Plan],
-) -> Attached:
+    replan: Callable[[], Plan],
+) -> RunHandle:
     """Restart a run until it finishes, asserting that every crash was an injected one.
 
     Parameters
@@ -77,8 +79,8 @@ def carried_through_kills(
     replan
         Returns the plan, as the command would after each crash.
     """
-    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
-        approval = approve(plan, phrase(plan), journal) if plan.changes else None
+    with Journal(Workspace.ensure(target, plan.cluster).journal) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal) if plan.changes else None
     while True:
         before = len(list(marks.iterdir()))
         run = start_or_attach(plan, topology, target, approval, runner=runner)
@@ -87,13 +89,13 @@ def carried_through_kills(
             assert run.outcome is Outcome.DONE, run.text
             return run
         assert len(list(marks.iterdir())) > before, run.text
-        assert ask().hash == plan.hash
+        assert replan().hash == plan.hash
 
 
-def kill_runner_at(run: Attached, step: str) -> None:
+def kill_runner_at(run: RunHandle, step: str) -> None:
     """Send SIGKILL to the runner as soon as it starts `step`."""
     for progress in run.follow():
-        if (progress.step, progress.kind) == (step, Kind.INTENT):
+        if (progress.step, progress.kind) == (step, RecordKind.INTENT):
             assert run.runner_pid is not None
             os.kill(run.runner_pid, signal.SIGKILL)
             break

@@ -9,7 +9,7 @@ from meshlab.model import Topology
 from meshlab.model.spec import dump, parse
 
 
-def imported(tmp_path: Path, *lines: str, words: str = "", **said_as: str) -> Imported:
+def import_diagram(tmp_path: Path, *lines: str, words: str = "", **said_as: str) -> Imported:
     """Import a flowchart preceded by the prose in `words`, and check that its spec round-trips."""
     file = tmp_path / "design.md"
     drawing = "\n".join(("```mermaid", "flowchart LR", *lines, "```", ""))
@@ -19,9 +19,9 @@ def imported(tmp_path: Path, *lines: str, words: str = "", **said_as: str) -> Im
     return design
 
 
-def roles(cluster: Topology) -> dict[str, str]:
+def get_roles(cluster: Topology) -> dict[str, str]:
     return {machine.name: machine.role for machine in cluster.machines}
 
 
-def gaps_of(found: Imported, component: str) -> set[str]:
-    return {gap.field for gap in found.gaps if gap.component == component}
+def find_gap_fields(design: Imported, component: str) -> set[str]:
+    return {gap.field for gap in design.gaps if gap.component == component}

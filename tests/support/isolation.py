@@ -59,7 +59,7 @@ WRITTEN_ARGUMENTS = {
 Signature = tuple[int, ...] | None
 
 
-def signature(path: Path) -> Signature:
+def read_signature(path: Path) -> Signature:
     """Return metadata that changes when a file is written; None if there is no such file."""
     try:
         status = path.lstat()
@@ -70,7 +70,7 @@ def signature(path: Path) -> Signature:
     return (status.st_mode, status.st_ino, status.st_size, status.st_mtime_ns)
 
 
-def shared_settings(home: Path) -> dict[str, Path]:
+def find_shared_settings(home: Path) -> dict[str, Path]:
     """Return the variables that keep compile caches and build tools working in another home."""
     config = Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config")
     files = {
@@ -79,10 +79,10 @@ def shared_settings(home: Path) -> dict[str, Path]:
         "PIP_CONFIG_FILE": config / "pip" / "pip.conf",
     }
     caches = {"XDG_CACHE_HOME": home / ".cache", "GOPATH": home / "go"}
-    return caches | {name: path for name, path in files.items() if signature(path)}
+    return caches | {name: path for name, path in files.items() if read_signature(path)}
 
 
-def user_folders(variable: str) -> set[Path]:
+def find_user_folders(variable: str) -> set[Path]:
     """Return the default folder for a variable of `PRIVATE`, and the configured one."""
     default = Path.home() / PRIVATE[variable]
     return {default.resolve(), Path(os.environ.get(variable) or default).expanduser().resolve()}
@@ -94,8 +94,8 @@ class Isolation:
     def __init__(self, checkout: Path) -> None:
         home = Path.home().resolve()
         temporary = Path(tempfile.gettempdir()).resolve()
-        states = user_folders("MESHLAB_STATE")
-        self._watched = {*states, *user_folders("MESHLAB_KEYS"), temporary / "meshlab-test-keys"}
+        states = find_user_folders("MESHLAB_STATE")
+        self._watched = {*states, *find_user_folders("MESHLAB_KEYS"), temporary / "meshlab-test-keys"}
         self._watched.update(home / name for name in CLIENT_FILES)
         # An emulator that the user has started writes all the time.
         self._emulators = {
@@ -117,7 +117,7 @@ class Isolation:
         self._writable.update(dict.fromkeys(self._watched, False))
 
     def _switch_home(self, previous: Path) -> None:
-        for name, path in shared_settings(previous).items():
+        for name, path in find_shared_settings(previous).items():
             os.environ[name] = os.environ.get(name) or str(path)
         for name in list(os.environ):
             if name.startswith(REMOVED_PREFIXES):
@@ -135,7 +135,7 @@ class Isolation:
                 folders[:] = [name for name in folders if Path(folder, name) not in self._emulators]
 
     def _scan(self) -> dict[Path, Signature]:
-        return {path: signature(path) for path in self._watched_paths()}
+        return {path: read_signature(path) for path in self._watched_paths()}
 
     def _trace(self, name: object) -> None:
         """Remember the state of a path outside the writable folders before it is changed."""
@@ -150,7 +150,7 @@ class Isolation:
             return
         innermost = next(folder for folder in (path, *path.parents) if folder in self._writable)
         if not self._writable[innermost]:
-            self._traced.setdefault(path, signature(path))
+            self._traced.setdefault(path, read_signature(path))
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         if basetemp := session.config.option.basetemp:
@@ -170,7 +170,7 @@ class Isolation:
     def pytest_runtest_teardown(self) -> Generator[None, None, None]:
         yield
         traced, self._traced = self._traced, {}
-        changed = sorted(str(path) for path, before in list(traced.items()) if signature(path) != before)
+        changed = sorted(str(path) for path, before in list(traced.items()) if read_signature(path) != before)
         if changed:
             pytest.fail(f"wrote outside the test folders (use tmp_path): {', '.join(changed)}", pytrace=False)
 

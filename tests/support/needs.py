@@ -78,33 +78,33 @@ IN_CI = {
 }
 """The programs that CI installs, each with its key in `NEEDS`."""
 
-_REASON = re.compile(r"needs (?P<name>[^:]+): ")
+_REASON_PATTERN = re.compile(r"needs (?P<name>[^:]+): ")
 
 
-def lacking(name: str, why: str = "") -> str:
+def format_skip_reason(name: str, detail: str = "") -> str:
     """Return the skip reason for a missing dependency, with an optional detail."""
-    return f"needs {name}: {NEEDS[name]}" + (f" ({why})" if why else "")
+    return f"needs {name}: {NEEDS[name]}" + (f" ({detail})" if detail else "")
 
 
-def skip(name: str, why: str = "") -> NoReturn:
+def skip(name: str, detail: str = "") -> NoReturn:
     """Skip the current test because a dependency is missing."""
-    pytest.skip(lacking(name, why))
+    pytest.skip(format_skip_reason(name, detail))
 
 
 def package(module: str, name: str) -> Any:
     """Import a module, or skip the test if it is not installed."""
-    return pytest.importorskip(module, reason=lacking(name))
+    return pytest.importorskip(module, reason=format_skip_reason(name))
 
 
-def vendor(name: str) -> str | None:
+def find_program(name: str) -> str | None:
     """Locate a third-party program through ``MESHLAB_<NAME>``, then `VENDOR_BIN`, then PATH."""
     path = os.pathsep.join(filter(None, (os.environ.get(VENDOR_BIN), os.environ.get("PATH"))))
     return os.environ.get(f"MESHLAB_{name.upper()}") or shutil.which(name, path=path)
 
 
-def required(program: str) -> str:
+def require_program(program: str) -> str:
     """Return the path of a program that CI installs. If it is missing, fail when `VENDOR_BIN` is set, else skip."""
-    executable = vendor(program)
+    executable = find_program(program)
     if executable is None and os.environ.get(VENDOR_BIN):
         pytest.fail(f"{VENDOR_BIN} is set, but {program} is missing: {NEEDS[IN_CI[program]]}")
     return executable or skip(IN_CI[program])
@@ -115,15 +115,15 @@ def on_path(*programs: str) -> Iterator[None]:
     """Put those of these programs that exist on PATH. Outside this block, the emulator ignores `VENDOR_BIN`."""
     with pytest.MonkeyPatch.context() as patch:
         for folder in sorted(
-            {str(Path(executable).parent) for executable in map(vendor, programs) if executable}
+            {str(Path(executable).parent) for executable in map(find_program, programs) if executable}
         ):
             patch.setenv("PATH", folder, prepend=os.pathsep)
         yield
 
 
-def counted(reasons: Iterable[str]) -> str:
+def summarize_skips(reasons: Iterable[str]) -> str:
     """Return one line of skip counts and installation hints, most frequent dependency first."""
-    names = [match["name"] if (match := _REASON.search(reason)) else "?" for reason in reasons]
+    names = [match["name"] if (match := _REASON_PATTERN.search(reason)) else "?" for reason in reasons]
     parts = [
         f"{number} for want of {name} ({NEEDS.get(name, 'with reasons of their own')})"
         for name, number in sorted(Counter(names).items(), key=lambda item: (-item[1], item[0]))

@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from support.clock import PATIENCE_S
-from support.needs import lacking, vendor
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import find_program, format_skip_reason
 
 if TYPE_CHECKING:
     from meshlab.emulate.aws.cloud import AwsCloud
 
-TOFU = vendor("tofu") or vendor("terraform")
+TOFU = find_program("tofu") or find_program("terraform")
 PROVIDER = os.environ.get("MESHLAB_AWS_PROVIDER")
-needs_tofu = pytest.mark.skipif(TOFU is None, reason=lacking("OpenTofu"))
-needs_provider = pytest.mark.skipif(not PROVIDER, reason=lacking("the provider for AWS"))
+needs_tofu = pytest.mark.skipif(TOFU is None, reason=format_skip_reason("OpenTofu"))
+needs_provider = pytest.mark.skipif(not PROVIDER, reason=format_skip_reason("the provider for AWS"))
 
 
 class Tofu:
@@ -47,24 +47,24 @@ class Tofu:
                 "AWS_MAX_ATTEMPTS": "1",
             }
 
-    def run(self, command: str, *more: str, told: str = "") -> subprocess.CompletedProcess[str]:
+    def run(self, command: str, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [str(TOFU), command, "-no-color", *more],
+            [str(TOFU), command, "-no-color", *arguments],
             cwd=self.folder,
             env=self._environment,
-            input=told,
+            input=stdin,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=WAIT_TIMEOUT_S,
             check=False,
         )
 
-    def __call__(self, command: str, *more: str) -> str:
+    def __call__(self, command: str, *arguments: str) -> str:
         """Run a command, assert that it succeeds and return its stdout."""
-        result = self.run(command, *more)
+        result = self.run(command, *arguments)
         assert result.returncode == 0, f"{command}: {result.stdout[-6000:]}{result.stderr}"
         return result.stdout
 
-    def shown(self, *plan: str) -> Any:
+    def show_json(self, *plan: str) -> Any:
         """Return the parsed `show -json` output for a plan file or the state."""
         return json.loads(self("show", "-json", *plan))

@@ -10,19 +10,19 @@ from contextlib import contextmanager, suppress
 import psutil
 
 
-def offspring(of: int | None, such: Callable[[psutil.Process], bool]) -> list[psutil.Process]:
+def find_descendants(pid: int | None, predicate: Callable[[psutil.Process], bool]) -> list[psutil.Process]:
     """Return the descendants that match the predicate, ignoring any that exit meanwhile."""
     matches = []
     with suppress(psutil.NoSuchProcess):
-        for process in psutil.Process(of).children(recursive=True):
+        for process in psutil.Process(pid).children(recursive=True):
             with suppress(psutil.NoSuchProcess):
-                if such(process):
+                if predicate(process):
                     matches.append(process)
     return matches
 
 
 @contextmanager
-def running(code: str) -> Iterator[subprocess.Popen[str]]:
+def spawn_python(code: str) -> Iterator[subprocess.Popen[str]]:
     """Run Python code in a piped subprocess. Clean up with SIGKILL, which also terminates a stopped process."""
     with subprocess.Popen(
         [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

@@ -7,61 +7,64 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from fakes.talos_site import Cluster, call, cluster, shared_bundle
+from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site
 from meshlab.live.target import Target
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Probe
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.configuration import wanted_config
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.configuration import render_desired_config
 from support.clock import until
 
 SUBNET = 77
 
 
-def moved(step: Step, address: str) -> Step:
+def readdress_step(step: Step, address: str) -> Step:
     """Return the step retargeted at a bare-metal machine with this address."""
     settings = dict(step.settings) | {"address": address, "made_by": []}
     return Step.from_dict(step.to_dict() | {"settings": settings})
 
 
-def told(
+def run_on_control_plane(
     tmp_path: Path,
     target: Target,
     step: Step,
-    story: Callable[[Cluster, Context, Step], Any],
+    scenario: Callable[[TalosTestSite, OperationContext, Step], Any],
     talos: str = "v1.13.9",
     **hardware: Any,
 ) -> None:
     """Boot a node with the step's configuration and the given Talos version, then run `scenario`."""
 
     async def run() -> None:
-        async with cluster(tmp_path / "site", shared_bundle(), SUBNET) as site:
-            with opened(target, "hybrid") as context:
+        async with start_talos_site(tmp_path / "site", shared_bundle(), SUBNET) as site:
+            with open_context(target, "hybrid") as context:
                 context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
-                config = wanted_config(context, step.settings)
+                config = render_desired_config(context, step.settings)
                 master = site.machine(
                     "master-2", 21, user_data=config, installed=True, platform="aws", talos=talos, **hardware
                 )
                 await master.power_on()
-                local_step = moved(step, site.address(21))
-                await story(site, context, local_step)
+                local_step = readdress_step(step, site.address(21))
+                await scenario(site, context, local_step)
 
     asyncio.run(run())
 
 
-async def looked(
-    step: Step, context: Context, wanted: type[Probe], such: Callable[[Any], object] = lambda probe: True
+async def wait_for_probe(
+    step: Step,
+    context: OperationContext,
+    probe_type: type[Probe],
+    predicate: Callable[[Any], object] = lambda probe: True,
 ) -> Any:
     """Probe a step until the result has the given type and satisfies the predicate. Return that result."""
     latest: list[Any] = []
 
     def matches() -> bool:
-        latest[:] = [operation_for(step).probe(context)]
-        return isinstance(latest[0], wanted) and bool(such(latest[0]))
+        latest[:] = [create_operation(step).probe(context)]
+        return isinstance(latest[0], probe_type) and bool(predicate(latest[0]))
 
-    await call(until, matches, f"{step.id} to be {wanted.__name__}")
+    await call(until, matches, f"{step.id} to be {probe_type.__name__}")
     return latest[0]

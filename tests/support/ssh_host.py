@@ -18,8 +18,8 @@ from support.clock import until
 
 
 @contextmanager
-def ssh_host(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, knows: tuple[str, str] = ("127.0", "127.0")
+def start_ssh_host(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, prefix_map: tuple[str, str] = ("127.0", "127.0")
 ) -> Iterator[str]:
     """Start sshd, put an `ssh` wrapper that trusts it on PATH, and yield its address.
 
@@ -45,7 +45,7 @@ def ssh_host(
     programs = folder / "programs"
     programs.mkdir()
     (programs / "ssh").write_text(
-        f'#!/bin/bash\nexec {client} -F {folder / "ssh_config"} "${{@/:{knows[0]}./:{knows[1]}.}}"\n'
+        f'#!/bin/bash\nexec {client} -F {folder / "ssh_config"} "${{@/:{prefix_map[0]}./:{prefix_map[1]}.}}"\n'
     )
     (programs / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
@@ -56,12 +56,12 @@ def ssh_host(
         subprocess.Popen([server, "-D", "-e", "-f", str(folder / "sshd_config")], stderr=log) as process,
     ):
         try:
-            until(lambda: listens("127.0.0.1", port) or process.poll() is not None, "sshd")
+            until(lambda: is_listening("127.0.0.1", port) or process.poll() is not None, "sshd")
             yield f"127.0.0.1:{port}"
         finally:
             process.terminate()
 
 
-def listens(host: str, port: int) -> bool:
+def is_listening(host: str, port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex((host, port)) == 0

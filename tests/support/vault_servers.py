@@ -47,7 +47,7 @@ _AUDIT = 'audit "file" "stdout" {\n  options {\n    file_path = "stdout"\n  }\n}
 _AUDIT += f'audit "file" "file" {{\n  options {{\n    file_path = "{AUDIT_FILE}"\n  }}\n}}\n'
 
 
-def program(server: str) -> Path:
+def require_server_binary(server: str) -> Path:
     """Return the path of ``bao`` or ``vault``, or skip the test if it is missing."""
     try:
         return find(server)
@@ -66,11 +66,11 @@ class VaultSite:
     ports: list[int] = field(default_factory=lambda: [free_port() for _ in range(3)])
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     authority: pki.CertificateAndKey = field(
-        default_factory=lambda: pki.new_authority("ecdsa", organization="vault")
+        default_factory=lambda: pki.create_ca("ecdsa", organization="vault")
     )
 
     def start(self) -> None:
-        self.bring(
+        self.install_certificate(
             pki.issue(
                 self.authority,
                 usage="both",
@@ -101,14 +101,14 @@ class VaultSite:
             (self.folder / f"{number}.hcl").write_text(text + (_AUDIT if self.server == "bao" else ""))
             self.processes.append(self._run(number))
 
-    def bring(self, pair: pki.CertificateAndKey) -> None:
+    def install_certificate(self, pair: pki.CertificateAndKey) -> None:
         """Write the servers' shared TLS files, as the kubelet does for a Secret."""
         (self.folder / "tls.crt").write_text(pair.certificate)
         (self.folder / "tls.key").write_text(pair.key.reveal())
 
     def _run(self, number: int) -> subprocess.Popen[bytes]:
         with (self.folder / f"{number}.log").open("ab") as log:
-            argv = [str(program(self.server)), "server", f"-config={self.folder}/{number}.hcl"]
+            argv = [str(require_server_binary(self.server)), "server", f"-config={self.folder}/{number}.hcl"]
             return subprocess.Popen(argv, stdout=log, stderr=log, cwd=self.pod(number))
 
     def pod(self, number: int) -> Path:
@@ -126,7 +126,7 @@ class VaultSite:
         self.processes[number].wait()
         self.processes[number] = self._run(number)
 
-    def empty(self, numbers: Sequence[int] = (0, 1, 2)) -> None:
+    def wipe(self, numbers: Sequence[int] = (0, 1, 2)) -> None:
         """Kill servers and restart them with empty storage."""
         for number in numbers:
             self.processes[number].kill()
@@ -136,11 +136,11 @@ class VaultSite:
             (self.folder / f"data-{number}").mkdir()
             self.processes[number] = self._run(number)
 
-    def hang_up(self, number: int) -> None:
+    def send_sighup(self, number: int) -> None:
         """Make a server reload its certificate."""
         self.processes[number].send_signal(signal.SIGHUP)
 
-    def end(self) -> None:
+    def stop(self) -> None:
         for process in self.processes:
             process.kill()
             process.wait()
@@ -153,20 +153,22 @@ class VaultSite:
         url = f"https://127.0.0.1:{self.ports[number]}"
         return VaultClient(url, name=f"vault-{number}", token=token, tls=self.tls, timeout_s=60.0)
 
-    def found(self, keep: Callable[[Secret[bytes]], None], shares: int = 3, threshold: int = 2) -> InitKeys:
+    def initialize(
+        self, keep: Callable[[Secret[bytes]], None], shares: int = 3, threshold: int = 2
+    ) -> InitKeys:
         """Initialize the first server and wait until all three are unsealed voters."""
         with self.client(0) as client:
             until(lambda: client.health().code == 501)
             keys = client.initialize(keep, shares=shares, threshold=threshold)
         for number in range(3):
             with self.client(number) as client:
-                until(lambda client=client: _unsealed(client, keys))
+                until(lambda client=client: _try_unseal(client, keys))
         with self.client(0, keys.root_token) as client:
             client.configure_autopilot(server_stabilization_time="1s", min_quorum=3)
             until(lambda: len(client.autopilot().voters) == 3)
         return keys
 
-    def whole(self, token: Secret[str]) -> None:
+    def wait_for_voters(self, token: Secret[str]) -> None:
         """Wait until all three servers are voters. Until then, losing one can break quorum."""
 
         def has_three_voters() -> bool:
@@ -190,17 +192,17 @@ class VaultSite:
 
 
 @contextmanager
-def vault_site(folder: Path, server: str) -> Iterator[VaultSite]:
+def start_vault_site(folder: Path, server: str) -> Iterator[VaultSite]:
     """Run three uninitialized servers. Skip the test if the binary is missing."""
     site = VaultSite(folder, server)
     try:
         site.start()
         yield site
     finally:
-        site.end()
+        site.stop()
 
 
-def _unsealed(client: VaultClient, keys: InitKeys) -> bool:
+def _try_unseal(client: VaultClient, keys: InitKeys) -> bool:
     try:
         return client.unseal(keys.unseal_keys) or not client.health().sealed
     except VaultError as error:
@@ -208,12 +210,12 @@ def _unsealed(client: VaultClient, keys: InitKeys) -> bool:
         return False
 
 
-def until(holds: Callable[[], bool]) -> None:
+def until(condition: Callable[[], bool]) -> None:
     """Poll a condition, retrying on any Vault error except permission denied."""
 
     def check() -> bool:
         try:
-            return holds()
+            return condition()
         except VaultError as error:
             assert error.kind != "denied", error
             return False

@@ -8,19 +8,19 @@ from meshlab.model import Distribution, Reliability, Topology
 from meshlab.model.components import Application, Component, Host, Link, Machine, RaftGroup, Service, Site
 
 GIB = 2**30
-YEAR = 31_557_600
-REPAIR = 7200.0
-YEARLY = Reliability(1 / YEAR, Distribution.constant(REPAIR))
+YEAR_S = 31_557_600
+REPAIR_S = 7200.0
+YEARLY = Reliability(1 / YEAR_S, Distribution.constant(REPAIR_S))
 VOTERS = ("cp0", "cp1", "cp2")
 
 
-def app(name: str, machines: str, gib: float = 1, **fields) -> Application:
+def make_app(name: str, machines: str, gib: float = 1, **fields) -> Application:
     """Return a workload with one pod on each of the space-separated machines."""
     homes = tuple(machines.split())
     return Application(name=name, machines=homes, replicas=len(homes), memory=gib * GIB, **fields)
 
 
-def rack(*more: Component, workers: int = 3, hosts: dict[str, str] | None = None) -> Topology:
+def make_rack(*more: Component, workers: int = 3, hosts: dict[str, str] | None = None) -> Topology:
     """Return cp0 to cp2 and workers w0, w1, ... with 16 GiB each. Machines and hosts fail once a year for two hours."""
     roles = dict.fromkeys(VOTERS, "control-plane") | {f"w{i}": "worker" for i in range(workers)}
     host_of = {machine: host for host, machines in (hosts or {}).items() for machine in machines.split()}

@@ -20,7 +20,7 @@ from meshlab.model.errors import MeshlabError
 HERE = Path(__file__).parent
 
 
-class _Consented:
+class _LabPlugin:
     """The only provider of the `lab` fixture, so pytest alone cannot run a scenario."""
 
     def __init__(self, lab: Lab) -> None:
@@ -31,9 +31,9 @@ class _Consented:
         return self._lab
 
 
-def consent_phrase(lab: Lab) -> str:
+def build_consent_phrase(lab: Lab) -> str:
     """Return a phrase that changes with the machines, their disks and the disks' contents."""
-    digest = hashlib.sha256(lab.inventory().encode()).hexdigest()[:8]
+    digest = hashlib.sha256(lab.describe_disks().encode()).hexdigest()[:8]
     return f"wipe {' '.join(lab.disks)} {digest}"
 
 
@@ -71,9 +71,9 @@ def main(arguments: list[str] | None = None) -> int:
     except MeshlabError as error:
         print(f"{error}\nNo machine was changed.", file=sys.stderr)
         return 2
-    phrase = consent_phrase(lab)
+    phrase = build_consent_phrase(lab)
     typed = options.consent
-    print(f"This suite DESTROYS DATA on these machines:\n\n{lab.inventory()}\n")
+    print(f"This suite DESTROYS DATA on these machines:\n\n{lab.describe_disks()}\n")
     if not typed and sys.stdin.isatty():
         typed = input(f"To continue, type `{phrase}`: ")
     if typed.split() != phrase.split():
@@ -83,14 +83,14 @@ def main(arguments: list[str] | None = None) -> int:
     omitted = {}
     if not lab.target.real:
         omitted["encrypted volumes"] = "the emulator does not encrypt volumes"
-    if not lab.spare_volume():
+    if not lab.find_spare_volume():
         omitted["encrypted volumes"] = "no control-plane node has 512 MiB left beside its user volumes"
     selection = ["-k", "not encrypted"] if omitted else []
     if not lab.full:
         omitted["Kubernetes, workloads and verification"] = "add FULL=1"
     # tests/conftest.py is excluded: it redirects the key directory and disables registry checks.
     flags = ["-vsx", "--tb=short", "--timeout=0", "--durations=0", f"--confcutdir={HERE}", *selection]
-    code = pytest.main([str(HERE / "talos_scenarios.py"), *flags], plugins=[_Consented(lab)])
+    code = pytest.main([str(HERE / "talos_scenarios.py"), *flags], plugins=[_LabPlugin(lab)])
     for name, reason in omitted.items():
         print(f"Not run: {name} ({reason})")
     print(f"Bundles and triage results: {lab.output}")

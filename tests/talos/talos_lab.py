@@ -26,8 +26,8 @@ from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import MeshlabError
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.systems.session import opened
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import layout
 from meshlab.provision.systems.talos.disks import OccupiedDisk, check_disks
 
@@ -42,7 +42,10 @@ class Lab:
         self.target_file = output / "target.json"
         self._bind(target)
         self.machines, self.control_plane = self.live.topology.machines, self.live.topology.control_plane
-        self.needs = {m.name: layout.disk_needs(Draft(self.live.topology, target), m) for m in self.machines}
+        self.needs = {
+            m.name: layout.build_disk_settings(PlanBuilder(self.live.topology, target), m)
+            for m in self.machines
+        }
         self.disks: dict[str, tuple[BlockDevice, ...]] = {}
         self.occupied: list[str] = []
         self.configured = False
@@ -62,7 +65,7 @@ class Lab:
         if not machine.address:
             raise MeshlabError(f"{self.spec}: {machine.name} needs an `address`")
         try:
-            self.disks[machine.name] = disks = self.maintenance_disks(machine)
+            self.disks[machine.name] = disks = self.read_maintenance_disks(machine)
         except TalosError as error:
             raise MeshlabError(f"{machine.name} does not respond in maintenance mode: {error}") from None
         for result in check_disks(self.needs[machine.name], disks):
@@ -71,18 +74,18 @@ class Lab:
             elif result.status == "fail":
                 raise MeshlabError(f"{machine.name}: {result}")
 
-    def _installed(self, name: str) -> list[BlockDevice]:
+    def _predict_installed_disks(self, name: str) -> list[BlockDevice]:
         """Return a machine's disks as they will be once Talos is installed."""
         disks = self.disks[name]
         path = self.needs[name]["install_disk"]
         if any(disk.system for disk in disks):
             return list(disks)
         return [
-            layout.after_installation(device) if path in (device.path, *device.symlinks) else device
+            layout.predict_installed_disk(device) if path in (device.path, *device.symlinks) else device
             for device in disks
         ]
 
-    def inventory(self) -> str:
+    def describe_disks(self) -> str:
         """Describe every disk, its contents and what the scenarios do to it."""
         lines = []
         for machine in self.machines:
@@ -91,7 +94,9 @@ class Lab:
                 layout.SELECTORS[volume["disk_match"]][1]
                 for volume in self.needs[machine.name]["user_volumes"]
             ]
-            for disk, installed in zip(self.disks[machine.name], self._installed(machine.name), strict=True):
+            for disk, installed in zip(
+                self.disks[machine.name], self._predict_installed_disks(machine.name), strict=True
+            ):
                 reused = any(label.startswith("u-") for label in disk.contents)
                 used = reused or any(matches(installed) for matches in selectors)
                 if installed.system:
@@ -102,7 +107,7 @@ class Lab:
                 lines.append(f"  {effect}: {disk}: {contents or 'empty'}")
         return "\n".join(lines)
 
-    def spare_volume(self) -> tuple[Machine, str] | None:
+    def find_spare_volume(self) -> tuple[Machine, str] | None:
         """Return a control-plane node and one of its disk selectors that has space for the encrypted volume."""
         for machine in self.control_plane:
             needs = self.needs[machine.name]
@@ -110,7 +115,7 @@ class Lab:
             if volumes and all(volume["max_size"] for volume in volumes):
                 extra = volumes[0] | {"name": "test-encrypted", "min_size": "512MiB", "max_size": "512MiB"}
                 needs = needs | {"user_volumes": [*volumes, extra]}
-                if all(layout.allocate(needs, self._installed(machine.name)).values()):
+                if all(layout.allocate(needs, self._predict_installed_disks(machine.name)).values()):
                     return machine, extra["disk_match"]
         return None
 
@@ -131,7 +136,7 @@ class Lab:
             # A maintenance certificate lasts for one boot.
             self._bind(replace(self.target, fingerprints={}))
 
-    def wait(self, condition: Callable[[], Any], what: str) -> Any:
+    def wait(self, condition: Callable[[], Any], description: str) -> Any:
         """Return the first true result. Machines may be unreachable meanwhile."""
         deadline = time.monotonic() + self.target.patience.machine_running
         last = ""
@@ -142,42 +147,42 @@ class Lab:
             except (TalosError, grpc.RpcError) as error:
                 last = f"; last error: {error}"
             time.sleep(self.target.patience.poll)
-        raise TimeoutError(f"timed out waiting for {what}{last}")
+        raise TimeoutError(f"timed out waiting for {description}{last}")
 
     @contextmanager
     def talos(self, machine: Machine, maintenance: bool = False) -> Iterator[TalosClient]:
         pin = self.target.fingerprints.get(machine.address, "") if maintenance else ""
         with (
-            opened(self.target, self.live.topology.name) as context,
+            open_context(self.target, self.live.topology.name) as context,
             context.connections.talos(machine.address, maintenance=maintenance, fingerprint=pin) as client,
         ):
             yield client
 
-    def maintenance_disks(self, machine: Machine) -> tuple[BlockDevice, ...]:
+    def read_maintenance_disks(self, machine: Machine) -> tuple[BlockDevice, ...]:
         with self.talos(machine, maintenance=True) as client:
             return read_disks(client)
 
-    def ask(self, machine: Machine, read: Callable[[TalosClient], Any], what: str) -> Any:
+    def poll(self, machine: Machine, read: Callable[[TalosClient], Any], description: str) -> Any:
         """Repeat a read on a configured machine until its result is true."""
 
         def attempt() -> Any:
             with self.talos(machine) as client:
                 return read(client)
 
-        return self.wait(attempt, f"{what} on {machine.name}")
+        return self.wait(attempt, f"{description} on {machine.name}")
 
-    def voters(self) -> dict[str, int]:
+    def check_voters(self) -> dict[str, int]:
         """Return etcd's member ids by host name, checking that all three nodes vote and list the same members."""
         views = []
         for machine in self.control_plane:
-            members = self.ask(machine, lambda client: client.etcd_member_list(query_local=True), "etcd")
+            members = self.poll(machine, lambda client: client.etcd_member_list(query_local=True), "etcd")
             assert sorted(member.hostname for member in members) == sorted(m.name for m in self.control_plane)
             assert not any(member.is_learner for member in members)
             views.append({member.hostname: member.id for member in members})
         assert views[0] == views[1] == views[2]
         return views[0]
 
-    def volume(self, machine: Machine, name: str, phase: str = "ready") -> dict[str, Any]:
+    def wait_for_volume(self, machine: Machine, name: str, phase: str = "ready") -> dict[str, Any]:
         """Wait for a user volume to reach a phase, or to be ``absent``, and return its status."""
 
         def status(client: TalosClient) -> Any:
@@ -185,39 +190,41 @@ class Lab:
             volume_status = statuses.get(f"u-{name}", {"phase": "absent"})
             return volume_status["phase"] == phase and volume_status
 
-        return dict(self.ask(machine, status, f"volume {name} to be {phase}"))
+        return dict(self.poll(machine, status, f"volume {name} to be {phase}"))
 
-    def volume_ids(self) -> dict[tuple[str, str], tuple[str, str | None]]:
+    def read_volume_ids(self) -> dict[tuple[str, str], tuple[str, str | None]]:
         """Return the partition and file system UUID of each volume in the spec."""
         statuses = {
-            (machine.name, volume["name"]): self.volume(machine, volume["name"])
+            (machine.name, volume["name"]): self.wait_for_volume(machine, volume["name"])
             for machine in self.machines
             for volume in self.needs[machine.name]["user_volumes"]
         }
         return {key: (status["location"], status.get("uuid")) for key, status in statuses.items()}
 
     @contextmanager
-    def extra_volume(self, machine: Machine, name: str, match: str, size: str, **more: Any) -> Iterator[None]:
+    def extra_volume(
+        self, machine: Machine, name: str, match: str, size: str, **fields: Any
+    ) -> Iterator[None]:
         """Add a user volume to a machine's configuration for the duration of the block."""
         provisioning = {"diskSelector": {"match": match}, "minSize": size, "maxSize": size}
         document = {"apiVersion": "v1alpha1", "kind": "UserVolumeConfig", "name": name}
-        text = yaml.safe_dump(document | {"provisioning": provisioning} | more)
+        text = yaml.safe_dump(document | {"provisioning": provisioning} | fields)
         with self.talos(machine) as client:
             original = client.machine_configuration()
             client.apply_configuration(f"{original.reveal()}\n---\n{text}", mode="no-reboot")
         yield
         with self.talos(machine) as client:
             client.apply_configuration(original, mode="no-reboot")
-        self.volume(machine, name, "absent")
+        self.wait_for_volume(machine, name, "absent")
 
     def put_key(self, machine: Machine, key: str) -> None:
-        self._etcd(machine, "Put", key)
+        self._call_etcd(machine, "Put", key)
 
     def has_key(self, machine: Machine, key: str) -> bool:
-        return key.encode() in self._etcd(machine, "Range", key)
+        return key.encode() in self._call_etcd(machine, "Range", key)
 
-    def _etcd(self, machine: Machine, method: str, key: str) -> bytes:
-        with opened(self.target, self.live.topology.name) as context:
+    def _call_etcd(self, machine: Machine, method: str, key: str) -> bytes:
+        with open_context(self.target, self.live.topology.name) as context:
             ca = context.connections.talos_secrets.etcd
         client_pair = pki.issue(ca, usage="client", common_name="meshlab-test", lifetime=timedelta(hours=1))
         credentials = grpc.ssl_channel_credentials(
@@ -240,16 +247,16 @@ class Lab:
         since = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
         self.faults[name] = since, set(components)
         arguments = self.spec, "--target", self.target_file, "-o", self.output / name
-        return lambda: _command("incident", "collect", *arguments)
+        return lambda: _run_cli("incident", "collect", *arguments)
 
     def triage(self, name: str) -> list[dict[str, Any]]:
         """Return the ranked causes for a bundle, leaving out the faults of earlier scenarios."""
-        text = _command("triage", self.output / name, "--since", self.faults[name][0], "--json")
+        text = _run_cli("triage", self.output / name, "--since", self.faults[name][0], "--json")
         (self.output / f"{name}.triage.json").write_text(text)
         return list(json.loads(text)["causes"])
 
 
-def _command(*arguments: object) -> str:
+def _run_cli(*arguments: object) -> str:
     process = subprocess.run(
         [sys.executable, "-m", "meshlab", *map(str, arguments)], capture_output=True, text=True, check=False
     )

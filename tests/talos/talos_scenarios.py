@@ -8,12 +8,12 @@ import pytest
 from talos_lab import Lab
 
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.layout import size_of
-from meshlab.provision.systems.talos.maintenance.recovering import copies
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.layout import parse_size
+from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store
 
-BEFORE = "/meshlab-test/before-snapshot"
-AFTER = "/meshlab-test/after-snapshot"
+KEY_BEFORE_SNAPSHOT = "/meshlab-test/before-snapshot"
+KEY_AFTER_SNAPSHOT = "/meshlab-test/after-snapshot"
 EXPECTED_CAUSES = {
     "volume-too-large": {"talos-volume"},
     "encrypted-wrong-key": {"talos-volume"},
@@ -32,26 +32,29 @@ def test_doctor_finds_no_problem(lab: Lab) -> None:
 
 def test_bring_up_forms_one_etcd_cluster(lab: Lab) -> None:
     lab.apply(lab.live.plan())
-    lab.voters()
-    lab.put_key(lab.control_plane[0], BEFORE)
-    assert all(lab.has_key(machine, BEFORE) for machine in lab.control_plane)
+    lab.check_voters()
+    lab.put_key(lab.control_plane[0], KEY_BEFORE_SNAPSHOT)
+    assert all(lab.has_key(machine, KEY_BEFORE_SNAPSHOT) for machine in lab.control_plane)
 
 
 def test_user_volumes_are_mounted(lab: Lab) -> None:
     for machine in lab.machines:
         for volume in lab.needs[machine.name]["user_volumes"]:
-            assert int(lab.volume(machine, volume["name"])["size"]) >= size_of(volume["min_size"])
+            assert int(lab.wait_for_volume(machine, volume["name"])["size"]) >= parse_size(volume["min_size"])
             path = f"/var/mnt/{volume['name']}"
-            lab.ask(machine, lambda client, path=path: path in [m.mounted_on for m in client.mounts()], path)
+            lab.poll(machine, lambda client, path=path: path in [m.mounted_on for m in client.mounts()], path)
 
 
 def test_snapshot_is_saved(lab: Lab) -> None:
     lab.apply(lab.live.plan(snapshot="etcd"))
-    with opened(lab.target, lab.live.topology.name) as context:
-        lab.snapshot = max(name for name in copies(context).names() if name.startswith("etcd-"))
-        saved = any(BEFORE.encode() in bytes(part) for part in copies(context).read(lab.snapshot))
+    with open_context(lab.target, lab.live.topology.name) as context:
+        lab.snapshot = max(name for name in open_snapshot_store(context).names() if name.startswith("etcd-"))
+        saved = any(
+            KEY_BEFORE_SNAPSHOT.encode() in bytes(part)
+            for part in open_snapshot_store(context).read(lab.snapshot)
+        )
     assert saved
-    lab.put_key(lab.control_plane[0], AFTER)
+    lab.put_key(lab.control_plane[0], KEY_AFTER_SNAPSHOT)
 
 
 def test_healthy_cluster_needs_no_change_and_refuses_recovery(lab: Lab) -> None:
@@ -65,13 +68,13 @@ def test_oversized_volume_fails_and_shows_as_drift(lab: Lab) -> None:
     machine = lab.control_plane[2]
     collect = lab.begin_fault("volume-too-large", machine.name)
     with lab.extra_volume(machine, "test-oversized", "system_disk", "900TiB"):
-        lab.volume(machine, "test-oversized", "failed")
+        lab.wait_for_volume(machine, "test-oversized", "failed")
         assert lab.live.plan().to_frame()["action"][f"talos/{machine.name}-config"] == "change"
         collect()
 
 
 def test_encrypted_volume_opens_only_with_its_key(lab: Lab) -> None:
-    machine, match = lab.spare_volume()
+    machine, match = lab.find_spare_volume()
     name = "test-encrypted"
 
     def with_key(passphrase: str):
@@ -82,14 +85,14 @@ def test_encrypted_volume_opens_only_with_its_key(lab: Lab) -> None:
     right = "meshlab-test-right-key"
     wrong = "meshlab-test-wrong-key"
     with with_key(right):
-        created = lab.volume(machine, name)
+        created = lab.wait_for_volume(machine, name)
         assert created["encryptionProvider"] == "luks2"
     collect = lab.begin_fault("encrypted-wrong-key", machine.name)
     with with_key(wrong):
-        lab.volume(machine, name, "failed")
+        lab.wait_for_volume(machine, name, "failed")
         collect()
     with with_key(right):
-        assert lab.volume(machine, name)["partitionUUID"] == created["partitionUUID"]
+        assert lab.wait_for_volume(machine, name)["partitionUUID"] == created["partitionUUID"]
     files = [path for path in (lab.output / "encrypted-wrong-key").rglob("*") if path.is_file()]
     assert files
     assert not [path for path in files for key in (right, wrong) if key.encode() in path.read_bytes()]
@@ -98,29 +101,29 @@ def test_encrypted_volume_opens_only_with_its_key(lab: Lab) -> None:
 def test_wiped_bootstrap_node_is_replaced(lab: Lab) -> None:
     """This is the node on which a repeated bootstrap would create a second cluster."""
     machine = lab.control_plane[0]
-    members = lab.voters()
-    volumes = lab.volume_ids()
+    members = lab.check_voters()
+    volumes = lab.read_volume_ids()
     collect = lab.begin_fault("node-wiped", machine.name)
     with lab.talos(machine) as client:
         client.reset(graceful=False, wipe=("STATE", "EPHEMERAL"))
-    lab.wait(partial(lab.maintenance_disks, machine), f"maintenance mode on {machine.name}")
+    lab.wait(partial(lab.read_maintenance_disks, machine), f"maintenance mode on {machine.name}")
     collect()
 
     lab.apply(lab.live.plan())
-    assert {name for name, member in lab.voters().items() if member != members[name]} == {machine.name}
-    assert lab.has_key(machine, AFTER)
-    assert lab.volume_ids() == volumes
+    assert {name for name, member in lab.check_voters().items() if member != members[name]} == {machine.name}
+    assert lab.has_key(machine, KEY_AFTER_SNAPSHOT)
+    assert lab.read_volume_ids() == volumes
 
 
 def test_etcd_is_recovered_from_the_snapshot(lab: Lab) -> None:
     lost = lab.control_plane[1:]
-    volumes = lab.volume_ids()
+    volumes = lab.read_volume_ids()
     collect = lab.begin_fault("quorum-lost", *(machine.name for machine in lost))
     for machine in lost:
         with lab.talos(machine) as client:
             client.reset(graceful=False, wipe=("EPHEMERAL",))
     for machine in lost:
-        lab.ask(
+        lab.poll(
             machine,
             lambda client: (etcd := client.service_list().get("etcd")) and etcd.state == "Preparing",
             "etcd to wait without data",
@@ -128,18 +131,18 @@ def test_etcd_is_recovered_from_the_snapshot(lab: Lab) -> None:
     collect()
 
     lab.apply(lab.live.plan(recover="etcd", snapshot=lab.snapshot))
-    lab.voters()
+    lab.check_voters()
     for machine in lab.control_plane:
-        assert lab.has_key(machine, BEFORE)
-        assert not lab.has_key(machine, AFTER)
-    assert lab.volume_ids() == volumes
+        assert lab.has_key(machine, KEY_BEFORE_SNAPSHOT)
+        assert not lab.has_key(machine, KEY_AFTER_SNAPSHOT)
+    assert lab.read_volume_ids() == volumes
 
 
 def test_destroy_returns_to_maintenance_mode_and_keeps_user_volumes(lab: Lab) -> None:
     lab.apply(lab.live.plan(destroy=True))
     lab.configured = False
     for machine in lab.machines:
-        labels = {label for disk in lab.maintenance_disks(machine) for label in disk.contents}
+        labels = {label for disk in lab.read_maintenance_disks(machine) for label in disk.contents}
         assert labels >= {f"u-{volume['name']}" for volume in lab.needs[machine.name]["user_volumes"]}
 
 

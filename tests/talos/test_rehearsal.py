@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from rehearse import HERE, consent_phrase, main, prepare
+from rehearse import HERE, build_consent_phrase, main, prepare
 
 import meshlab
 from meshlab.live.talos.disks import Partition
@@ -18,7 +18,7 @@ from support.addresses import network
 
 
 @pytest.fixture(autouse=True)
-def own_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def isolated_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
 
 
@@ -40,15 +40,13 @@ def test_a_spec_with_aws_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.embedded
-def test_consent_covers_only_the_listed_disks_of_unconfigured_machines(
-    spec: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_consent_covers_only_listed_unconfigured_disks(spec: str, capsys: pytest.CaptureFixture[str]) -> None:
     lab = prepare(spec, "embedded", full=False)
-    phrase, (disk, *others) = consent_phrase(lab), lab.disks["cp-2"]
+    phrase, (disk, *others) = build_consent_phrase(lab), lab.disks["cp-2"]
     refused = ["", "yes"]
     for change in ({"serial": "another"}, {"partitions": (Partition("backups", 0, 1),)}):
         lab.disks["cp-2"] = (replace(disk, **change), *others)
-        refused.append(consent_phrase(lab))
+        refused.append(build_consent_phrase(lab))
     for consent in refused:
         assert main([spec, "embedded", "--consent", consent]) == 2
         printed = capsys.readouterr().out
@@ -66,6 +64,6 @@ def test_consent_covers_only_the_listed_disks_of_unconfigured_machines(
 @pytest.mark.embedded
 @pytest.mark.parametrize("flags", [[], ["--full"]], ids=["etcd", "full"])
 def test_the_scenarios_pass_on_the_emulator(spec: str, flags: list[str]) -> None:
-    phrase = consent_phrase(prepare(spec, "embedded", full=False))
+    phrase = build_consent_phrase(prepare(spec, "embedded", full=False))
     command = [sys.executable, str(HERE / "rehearse.py"), spec, "embedded", "--consent", phrase, *flags]
     assert subprocess.run(command, check=False).returncode == 0

@@ -23,17 +23,17 @@ import pytest
 
 from meshlab.model.spec import data_file, reference
 from meshlab.simulate import load_scenario, simulate
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft_groups.etcd import EtcdGroup
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from meshlab.simulate.tracks import Track
 
-HERE = Path(__file__).parent
-FILES = sorted(HERE.rglob("*.txt"))
+TRACES_DIR = Path(__file__).parent
+FILES = sorted(TRACES_DIR.rglob("*.txt"))
 
 
 @dataclass
-class Story:
+class TraceScript:
     """The parsed directives of a trace."""
 
     engine: str = "etcd"
@@ -43,11 +43,11 @@ class Story:
     prevote: bool = True
     scenario: str = ""
     replicate: int = 0
-    deeds: list[list[str]] = field(default_factory=list)
+    faults: list[list[str]] = field(default_factory=list)
 
 
-def read(text: str) -> Story:
-    script = Story()
+def parse_script(text: str) -> TraceScript:
+    script = TraceScript()
     for line in text.splitlines():
         words = line.split("#")[0].split()
         match words:
@@ -68,19 +68,19 @@ def read(text: str) -> Story:
             case ["replicate", number]:
                 script.replicate = int(number)
             case ["kill" | "stop" | "cut" | "pause", *_]:
-                script.deeds.append(words)
+                script.faults.append(words)
             case _:
                 raise ValueError(f"not a directive: {line}")
     return script
 
 
-def world_of(story: Story) -> World:
-    names = tuple(f"m{i}" for i in range(story.members))
+def build_environment(script: TraceScript) -> RaftEnvironment:
+    names = tuple(f"m{i}" for i in range(script.members))
     running = {m: Track(True) for m in names}
     frozen = {m: Track(False) for m in names}
     flows = {(a, b): Track(True) for a in names for b in names if a != b}
     leaving: dict[str, set[float]] = {}
-    for fault in story.deeds:
+    for fault in script.faults:
         match fault:
             case ["kill" | "stop" as action, member, "at", at, *back]:
                 running[member].set(float(at), False, action)
@@ -101,26 +101,28 @@ def world_of(story: Story) -> World:
                 frozen[member].set(float(end), False, "resumed")
             case _:
                 raise ValueError(f"invalid fault: {' '.join(fault)}")
-    return World(names, running, frozen, flows, lambda a, b, t: 0.0005, lambda m: 0.001, leaving=leaving)
+    return RaftEnvironment(
+        names, running, frozen, flows, lambda a, b, t: 0.0005, lambda m: 0.001, leaving=leaving
+    )
 
 
-def tell(story: Story) -> str:
-    return _tell_cluster(story) if story.scenario else _tell_raft(story)
+def run_script(script: TraceScript) -> str:
+    return _run_cluster_script(script) if script.scenario else _run_raft_script(script)
 
 
-def _tell_raft(story: Story) -> str:
-    rng = np.random.default_rng(story.seed)
-    environment = world_of(story)
+def _run_raft_script(script: TraceScript) -> str:
+    rng = np.random.default_rng(script.seed)
+    environment = build_environment(script)
     engine: EtcdGroup | HashicorpGroup
-    if story.engine == "etcd":
+    if script.engine == "etcd":
         engine = EtcdGroup(
-            environment, heartbeat=0.1, election=1.0, rng=rng, leader="m0", prevote=story.prevote
+            environment, heartbeat=0.1, election=1.0, rng=rng, leader="m0", prevote=script.prevote
         )
     else:
         engine = HashicorpGroup(
-            environment, heartbeat=5.0, election=5.0, lease=2.5, rng=rng, leader="m0", prevote=story.prevote
+            environment, heartbeat=5.0, election=5.0, lease=2.5, rng=rng, leader="m0", prevote=script.prevote
         )
-    leaderships, log = engine.run(story.until)
+    leaderships, log = engine.run(script.until)
     lines = [f"{e.time:9.4f}  {e.kind:18}{e.text}" for e in log]
     lines.append("reigns")
     for leadership in sorted(leaderships, key=lambda r: r.elected):
@@ -130,34 +132,34 @@ def _tell_raft(story: Story) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _tell_cluster(story: Story) -> str:
+def _run_cluster_script(script: TraceScript) -> str:
     cluster = reference()
-    scenario = load_scenario(data_file(f"scenarios/{story.scenario}.yaml"), cluster)
-    timeline = simulate(cluster, scenario, replicates=story.replicate + 1, seed=story.seed).timelines[-1]
+    scenario = load_scenario(data_file(f"scenarios/{script.scenario}.yaml"), cluster)
+    timeline = simulate(cluster, scenario, replicates=script.replicate + 1, seed=script.seed).timelines[-1]
     lines = []
     for component in timeline.components:
-        for interval in timeline.of(component):
-            if len(timeline.of(component)) == 1:
+        for interval in timeline.get_intervals(component):
+            if len(timeline.get_intervals(component)) == 1:
                 continue
             lines.append(
                 f"{component:16}{interval.state:12}{interval.start:10.2f}{interval.end:10.2f}"
                 f"  {interval.cause}".rstrip()
             )
-    unchanged = [name for name in timeline.components if len(timeline.of(name)) == 1]
+    unchanged = [name for name in timeline.components if len(timeline.get_intervals(name)) == 1]
     lines.append(f"up throughout: {', '.join(unchanged)}")
     lines += [f"{e.time:10.2f}  {e.component:20}{e.kind:14}{e.text}" for e in timeline.events]
     return "\n".join(lines) + "\n"
 
 
-@pytest.mark.parametrize("file", FILES, ids=[file.relative_to(HERE).as_posix() for file in FILES])
-def test_a_story_goes_as_it_went(file: Path) -> None:
+@pytest.mark.parametrize("file", FILES, ids=[file.relative_to(TRACES_DIR).as_posix() for file in FILES])
+def test_output_matches_trace(file: Path) -> None:
     header, _, expected = file.read_text(encoding="utf-8").partition("----\n")
-    actual = tell(read(header))
+    actual = run_script(parse_script(header))
     if os.environ.get("REWRITE_TRACES"):
         file.write_text(f"{header}----\n{actual}", encoding="utf-8")
         return
-    assert actual == expected, f"{file.relative_to(HERE)} differs; regenerate it with REWRITE_TRACES=1"
+    assert actual == expected, f"{file.relative_to(TRACES_DIR)} differs; regenerate it with REWRITE_TRACES=1"
 
 
-def test_there_are_stories() -> None:
+def test_trace_files_exist() -> None:
     assert len(FILES) >= 10

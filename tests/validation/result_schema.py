@@ -10,13 +10,13 @@ from typing import Any
 SCHEMA = json.loads((Path(__file__).parent / "result.schema.json").read_text())
 
 
-def conforms(document: Any) -> None:
+def validate_result(document: Any) -> None:
     """Raise if the document violates the schema. `jsonschema` is imported lazily because it takes seconds to load."""
-    _validator().validate(document)
+    _load_validator().validate(document)
 
 
 @cache
-def _validator() -> Any:
+def _load_validator() -> Any:
     from jsonschema.validators import validator_for
 
     validator_class = validator_for(SCHEMA)

@@ -15,22 +15,22 @@ from pathlib import Path
 
 import psutil
 import pytest
-from result_schema import conforms
+from result_schema import validate_result
 from typer.testing import CliRunner
 
 from meshlab.cli import app
-from support.clock import PATIENCE_S
-from support.processes import offspring
+from support.clock import WAIT_TIMEOUT_S
+from support.processes import find_descendants
 
-FAST = ["--heartbeat", "50ms", "--election", "500ms"]
+FAST_TIMERS = ["--heartbeat", "50ms", "--election", "500ms"]
 
 
-def etcd_children(of: int | None = None) -> list[psutil.Process]:
-    return offspring(of, lambda process: "etcd" in process.name())
+def find_etcd_children(parent_pid: int | None = None) -> list[psutil.Process]:
+    return find_descendants(parent_pid, lambda process: "etcd" in process.name())
 
 
 @pytest.mark.long
-def test_three_kills_end_in_a_document_with_both_sides(tmp_path: Path) -> None:
+def test_three_kills_produce_a_full_comparison(tmp_path: Path) -> None:
     options = [
         "validate",
         "etcd",
@@ -38,7 +38,7 @@ def test_three_kills_end_in_a_document_with_both_sides(tmp_path: Path) -> None:
         "3",
         "--simulations",
         "300",
-        *FAST,
+        *FAST_TIMERS,
         "--output",
         str(tmp_path),
         "--json",
@@ -46,31 +46,31 @@ def test_three_kills_end_in_a_document_with_both_sides(tmp_path: Path) -> None:
     result = CliRunner().invoke(app, options)
     assert result.exit_code == 0, result.output
     document = json.loads(result.stdout)
-    conforms(document)
+    validate_result(document)
     assert json.loads((tmp_path / "etcd-3-kill-leadership-50-500-delay0.json").read_text()) == document
     times = document["real"]["leader_after_ms"]
     assert len(times) == 3 and all(t > 0 for t in times)
     assert all(terms >= 1 for terms in document["real"]["terms"])
     assert document["comparison"]["leader_after_ms"]["simulated_n"] > 250
-    assert etcd_children() == []
+    assert find_etcd_children() == []
 
 
 @pytest.mark.long
-def test_ctrl_c_ends_every_process() -> None:
-    command = [sys.executable, "-m", "meshlab.cli", "validate", "etcd", "--repeats", "99", *FAST]
+def test_ctrl_c_terminates_all_processes() -> None:
+    command = [sys.executable, "-m", "meshlab.cli", "validate", "etcd", "--repeats", "99", *FAST_TIMERS]
     process = subprocess.Popen(
         command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True
     )
     try:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + WAIT_TIMEOUT_S
         children: list[psutil.Process] = []
         while len(children) < 3:
             assert time.monotonic() < deadline and process.poll() is None
-            children = etcd_children(process.pid)
+            children = find_etcd_children(process.pid)
             time.sleep(0.05)
         os.kill(process.pid, signal.SIGINT)
-        assert process.wait(PATIENCE_S) == 130
-        _, alive = psutil.wait_procs(children, timeout=PATIENCE_S)
+        assert process.wait(WAIT_TIMEOUT_S) == 130
+        _, alive = psutil.wait_procs(children, timeout=WAIT_TIMEOUT_S)
         assert alive == []
     finally:
         process.kill()

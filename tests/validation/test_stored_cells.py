@@ -8,10 +8,10 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from result_schema import conforms
+from result_schema import validate_result
 
 from meshlab.validation import stored
-from meshlab.validation.experiment import Setting
+from meshlab.validation.experiment import Experiment
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = sorted((ROOT / "data" / "validation").glob("*.json"))
@@ -26,7 +26,7 @@ def script() -> ModuleType:
     return module
 
 
-def test_there_are_results_of_every_fault_of_both_systems() -> None:
+def test_every_fault_has_a_result() -> None:
     covered = {(d["system"], d["fault"]) for d in (json.loads(p.read_text())["setting"] for p in RESULTS)}
     for fault in ("kill", "kill-follower", "pause", "partition", "partition-one-way", "disk-stall"):
         assert ("etcd", fault) in covered
@@ -39,19 +39,19 @@ def test_there_are_results_of_every_fault_of_both_systems() -> None:
 
 
 @pytest.mark.parametrize("path", RESULTS, ids=[p.stem for p in RESULTS])
-def test_a_result_is_whole_and_its_name_is_its_settings(path: Path) -> None:
+def test_result_is_valid_and_named_by_slug(path: Path) -> None:
     document = json.loads(path.read_text())
-    conforms(document)
-    assert Setting(**document["setting"]).slug == path.stem
+    validate_result(document)
+    assert Experiment(**document["setting"]).slug == path.stem
     assert path.stat().st_size < 60_000
 
 
-def test_the_page_says_what_the_results_say(script: ModuleType) -> None:
-    assert script.PAGE.read_text() == script.page(), "run: python scripts/validation.py write"
+def test_validation_page_is_up_to_date(script: ModuleType) -> None:
+    assert script.PAGE.read_text() == script.render_page(), "run: python scripts/validation.py write"
 
 
-def test_the_leadership_targets_are_met_by_the_committed_results(script: ModuleType) -> None:
-    goals = dict(stored.goals(stored.compared()))
+def test_results_meet_leadership_targets(script: ModuleType) -> None:
+    goals = dict(stored.evaluate_targets(stored.load_compared_results()))
     kills = next(results for title, results in goals.items() if title.startswith("etcd leader kill, 3 and 5"))
     assert len(kills) >= 4 and sum(met for _, _, met in kills) >= 4
     vault = next(results for title, results in goals.items() if title.startswith("Vault"))

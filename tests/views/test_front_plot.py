@@ -7,14 +7,14 @@ import pytest
 
 from meshlab.model.spec import reference
 from meshlab.planning.explore import Limits, explore
-from meshlab.views.plots.front import front_figure
+from meshlab.views.plots.front import plot_pareto_front
 
 
-def test_every_design_is_drawn_at_its_bill_and_its_downtime() -> None:
+def test_designs_are_plotted_at_cost_and_downtime() -> None:
     exploration = explore(
         reference(), ["spare-workers=0,1", "chain-replicas=1,2"], asked=Limits(horizon=12), samples=400
     )
-    (ax,) = front_figure(exploration).axes
+    (ax,) = plot_pareto_front(exploration).axes
     drawn = {tuple(np.round(point, 3)) for item in ax.collections for point in item.get_offsets()}
     expected = {
         (

@@ -12,16 +12,16 @@ from meshlab.model import Topology
 from meshlab.model.spec import data_file, reference
 from meshlab.planning.whatif import Change
 from meshlab.simulate import simulate
-from meshlab.validation.stored import compared
+from meshlab.validation.stored import load_compared_results
 from meshlab.views.panels import scenarios as scenario_panel
-from meshlab.views.panels.components.background import Later
-from meshlab.views.panels.components.panel import STALE
+from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.panels.scenarios import Question, ScenarioPanel
+from meshlab.views.panels.scenarios import ScenarioPanel, ScenarioRequest
 from meshlab.views.panels.validation import ValidationPanel
 from meshlab.views.panels.whatif import WhatIfPanel
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 """Generous, because no test depends on speed."""
 
 
@@ -31,36 +31,34 @@ def cluster() -> Topology:
 
 
 @pytest.fixture(autouse=True)
-def alone() -> Iterator[None]:
+def widget_cleanup() -> Iterator[None]:
     yield
     Widget.close_all()
 
 
-def at_once(*acts: Callable[[], object]) -> None:
+def run_concurrently(*actions: Callable[[], object]) -> None:
     """Start the actions simultaneously in separate threads and re-raise the first error."""
-    start = threading.Barrier(len(acts))
+    start = threading.Barrier(len(actions))
     raised = []
 
-    def work(act: Callable[[], object]) -> None:
-        start.wait(PATIENCE_S)
+    def work(action: Callable[[], object]) -> None:
+        start.wait(TIMEOUT_S)
         try:
-            act()
+            action()
         except Exception as error:
             raised.append(error)
 
-    threads = [threading.Thread(target=work, args=(action,)) for action in acts]
+    threads = [threading.Thread(target=work, args=(action,)) for action in actions]
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE_S)
+        thread.join(TIMEOUT_S)
         assert not thread.is_alive()
     if raised:
         raise raised[0]
 
 
-def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
-    cluster: Topology, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_scenario_result_matches_latest_selection(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two quick selections run their callbacks in different threads."""
     files = [data_file(f"scenarios/{name}.yaml") for name in ("lose-two-masters", "lose-zone")]
     expected = ScenarioPanel(cluster, files, "lose-zone", replicates=5).table()
@@ -69,14 +67,14 @@ def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
     started = threading.Event()
     gate = threading.Event()
 
-    def slow(*args: object, **named: object) -> object:
+    def slow(*args: object, **kwargs: object) -> object:
         if not started.is_set():
             started.set()
-            assert gate.wait(PATIENCE_S)
-        return simulate(*args, **named)  # type: ignore[arg-type]
+            assert gate.wait(TIMEOUT_S)
+        return simulate(*args, **kwargs)  # type: ignore[arg-type]
 
     monkeypatch.setattr(scenario_panel, "simulate", slow)
-    scenario_picker, replicate_picker = panel._whole.children[1].children[:2]
+    scenario_picker, replicate_picker = panel._container.children[1].children[:2]
 
     def first() -> None:
         scenario_picker.value = "lose-two-masters"
@@ -87,46 +85,49 @@ def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
 
     first_thread = threading.Thread(target=first)
     first_thread.start()
-    assert started.wait(PATIENCE_S)
+    assert started.wait(TIMEOUT_S)
     second_thread = threading.Thread(target=second)
     second_thread.start()
-    second_thread.join(PATIENCE_S)
+    second_thread.join(TIMEOUT_S)
     assert not second_thread.is_alive(), "the second choice waits for the first one's answer"
-    assert STALE in panel._table._dom_classes and "simulating lose-zone, 5 replicates" in panel._status.value
+    assert (
+        STALE_CSS_CLASS in panel._table._dom_classes
+        and "simulating lose-zone, 5 replicates" in panel._status.value
+    )
     gate.set()
-    first_thread.join(PATIENCE_S)
+    first_thread.join(TIMEOUT_S)
     assert panel.settle()
-    assert panel.answer.question == panel.asked == Question("lose-zone", 5)
+    assert panel.answer.request == panel.request == ScenarioRequest("lose-zone", 5)
     assert panel._table.value == expected
     assert "lose-zone simulated" in panel._status.value
     assert "typical run of lose-zone" in panel._lanes.value
 
 
-def test_an_overtaken_answer_is_never_shown() -> None:
+def test_superseded_result_is_not_shown() -> None:
     shown: list[int] = []
     gate = threading.Event()
     started = threading.Event()
 
-    def work(what: int) -> int:
+    def work(request: int) -> int:
         started.set()
-        assert gate.wait(PATIENCE_S)
-        return what
+        assert gate.wait(TIMEOUT_S)
+        return request
 
-    worker = Later(work, shown.append)
-    worker.ask(1)
-    assert started.wait(PATIENCE_S)
-    worker.ask(2)
+    worker = LatestRequestWorker(work, shown.append)
+    worker.submit(1)
+    assert started.wait(TIMEOUT_S)
+    worker.submit(2)
     gate.set()
-    assert worker.settle(PATIENCE_S)
+    assert worker.wait_until_idle(TIMEOUT_S)
     assert shown == [2]
 
 
-def test_two_sliders_moved_at_once_are_both_in_the_answer(cluster: Topology) -> None:
+def test_concurrent_slider_changes_all_apply(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
     growth, _, load, _, workers = panel._sliders
     for iteration in range(1, 6):
-        at_once(
+        run_concurrently(
             lambda iteration=iteration: setattr(growth, "value", 1.0 + 0.1 * iteration),
             lambda iteration=iteration: setattr(load, "value", 20.0 * iteration),
             lambda iteration=iteration: setattr(workers, "value", iteration % 3),
@@ -137,11 +138,11 @@ def test_two_sliders_moved_at_once_are_both_in_the_answer(cluster: Topology) -> 
         assert panel.answer == panel.quick(panel.change, panel.horizon)
 
 
-def test_toggles_in_two_threads_leave_the_verdicts_of_what_is_down(cluster: Topology) -> None:
+def test_concurrent_failure_toggles_all_apply(cluster: Topology) -> None:
     panel = FailurePanel(cluster)
     panel.widget()
     names = ["master-1", "master-2", "worker-1", "worker-2"]
-    at_once(*(lambda name=name: setattr(panel._boxes[name], "value", True) for name in names))
+    run_concurrently(*(lambda name=name: setattr(panel._boxes[name], "value", True) for name in names))
     assert panel.settle()
     assert panel.down == tuple(names)
     assert panel.states == FailurePanel(cluster, names).states
@@ -149,17 +150,20 @@ def test_toggles_in_two_threads_leave_the_verdicts_of_what_is_down(cluster: Topo
     assert f'alt="With {", ".join(names)} down' in panel._image.value
 
 
-def test_a_cell_and_a_quantity_chosen_in_two_threads_are_shown_together() -> None:
-    cells = compared()
+def test_concurrent_experiment_and_metric_stay_in_sync() -> None:
+    cells = load_compared_results()
     names = ["vault-3-kill-leadership-delay0", "mesh-partition-200s-delay0"]
     panel = ValidationPanel({name: cells[name] for name in names}, names[0])
     panel.widget()
     assert panel.settle()
-    at_once(
-        lambda: setattr(panel._which, "value", names[1]),
-        lambda: setattr(panel._what, "value", panel._what.options[-1][1]),
+    run_concurrently(
+        lambda: setattr(panel._experiment_picker, "value", names[1]),
+        lambda: setattr(panel._metric_picker, "value", panel._metric_picker.options[-1][1]),
     )
     assert panel.settle()
-    assert panel.shown.question == panel.asked
-    assert (panel._which.value, panel._what.value) == (panel.asked.cell, panel.asked.quantity)
+    assert panel.shown.request == panel.request
+    assert (panel._experiment_picker.value, panel._metric_picker.value) == (
+        panel.request.cell,
+        panel.request.quantity,
+    )
     assert panel.table() == panel._table.value

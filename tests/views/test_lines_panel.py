@@ -6,23 +6,23 @@ import json
 from html.parser import HTMLParser
 from pathlib import Path
 
-from meshlab.incident.pipeline import gather
+from meshlab.incident.pipeline import analyse_files
 from meshlab.views.panels.lines import LinesPanel
 
 HOSTILE = '"></iframe></script><img src=x onerror=alert(1)>'
 
 
-class _Tags(HTMLParser):
+class _TagCollector(HTMLParser):
     def __init__(self, text: str) -> None:
         super().__init__()
-        self.found: list[tuple[str, dict[str, str | None]]] = []
+        self.tags: list[tuple[str, dict[str, str | None]]] = []
         self.feed(text)
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.found.append((tag, dict(attrs)))
+        self.tags.append((tag, dict(attrs)))
 
 
-def test_a_strangers_line_leaves_neither_its_frame_nor_its_text(tmp_path: Path) -> None:
+def test_log_markup_is_escaped_and_sandboxed(tmp_path: Path) -> None:
     log = tmp_path / "etcd-master-1.log"
     record = {
         "level": "warn",
@@ -31,13 +31,13 @@ def test_a_strangers_line_leaves_neither_its_frame_nor_its_text(tmp_path: Path) 
         "msg": HOSTILE,
     }
     log.write_text(json.dumps(record) + "\n")
-    gather([log], tmp_path / "incident")
+    analyse_files([log], tmp_path / "incident")
     panel = LinesPanel(tmp_path / "incident")
 
     assert "master-1" in panel.html()
     _, frame = panel.widget().children
-    ((tag, attributes),) = _Tags(frame.value).found
+    ((tag, attributes),) = _TagCollector(frame.value).tags
     assert (tag, attributes["sandbox"]) == ("iframe", "allow-scripts")
     page = attributes["srcdoc"] or ""
     assert "onerror=alert(1)" in page, "the line is there"
-    assert "img" not in [tag for tag, _ in _Tags(page).found]
+    assert "img" not in [tag for tag, _ in _TagCollector(page).tags]

@@ -7,7 +7,7 @@ import pytest
 from meshlab import demo
 from meshlab.incident.rank.simulation.replay import Replay, outages
 from meshlab.model import State, Timeline
-from meshlab.model.timeline import Lane
+from meshlab.model.timeline import IntervalBuilder
 from meshlab.simulate import Prediction, Scenario
 from meshlab.simulate.layers.objectives import ServiceOutlook
 from meshlab.views.plots.outages import plot_comparison
@@ -24,11 +24,11 @@ API = "kubernetes-api"
         (State.DOWN, 20.0, [18.0, 22.0], True),
     ],
 )
-def test_figure_and_table_show_what_the_verdict_compares(state, seconds, apparent, inside) -> None:
-    lane = Lane(API)
-    lane.at(10.0, state)
-    lane.at(10.0 + seconds, State.UP)
-    observed = Timeline("observed", 60.0, tuple(lane.until(60.0)))
+def test_figure_and_table_agree_with_verdict(state, seconds, apparent, inside) -> None:
+    lane = IntervalBuilder(API)
+    lane.set_state(10.0, state)
+    lane.set_state(10.0 + seconds, State.UP)
+    observed = Timeline("observed", 60.0, tuple(lane.build(60.0)))
     prediction = Prediction(0, 60.0, 1, (), {API: ServiceOutlook(1.3, 0.96, 1.3, 1.76, 0.98)})
     results = outages(prediction, observed, {API: apparent})
     assert results[0].inside is inside
@@ -39,5 +39,5 @@ def test_figure_and_table_show_what_the_verdict_compares(state, seconds, apparen
     assert drawn == pytest.approx(seconds)
     assert (low <= drawn <= high) == inside
 
-    table = demo._table(Replay(Scenario("test", 60.0), prediction, observed, results))
+    table = demo._format_outages(Replay(Scenario("test", 60.0), prediction, observed, results))
     assert f"({low:.2f} to {high:.2f})" in table and f"{drawn:.2f} (" in table

@@ -15,31 +15,31 @@ import pytest
 from ipywidgets import Widget
 
 from fakes import fake_world
-from fakes.fake_world import CANARY, World, plan_of, quick_target, small_plan, step
-from meshlab.incident.record import ABOUT, Incident
+from fakes.fake_world import CANARY, FakeCloud, make_fast_target, make_plan, make_small_plan, make_step
+from meshlab.incident.record import HEADER_FILE, Incident
 from meshlab.live.aws.errors import AwsError, ErrorKind
-from meshlab.live.aws.session import AwsSession, Identity
+from meshlab.live.aws.session import AwsSession, CallerIdentity
 from meshlab.live.target import Target
-from meshlab.model import Interval, Lane, MeshlabError, State, Timeline, Topology
+from meshlab.model import Interval, IntervalBuilder, MeshlabError, State, Timeline, Topology
 from meshlab.model.spec import data_file, reference
 from meshlab.model.timeline import Event
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run import others
-from meshlab.provision.state.approval import NotApproved, phrase
+from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.records import Outcome
 from meshlab.views.panels.breaking import BreakPanel
 from meshlab.views.panels.bringup import BringUpPanel
 from meshlab.views.panels.components.gate import NotYet
-from meshlab.views.panels.components.lit import in_words, lit
-from meshlab.views.panels.components.panel import STALE
-from meshlab.views.panels.components.step_preview import Consequences, preview_html
-from meshlab.views.panels.components.steps import STEP_MARKS
+from meshlab.views.panels.components.lit import compute_expected_states, describe_expected_states
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS
+from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
+from meshlab.views.panels.components.steps import STEP_SYMBOLS
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.incident import IncidentPanel
 from meshlab.views.panels.scenarios import ScenarioPanel
-from support.clock import PATIENCE_S, until
+from support.clock import WAIT_TIMEOUT_S, until
 
 RUNNER = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
 
@@ -50,17 +50,17 @@ def cluster() -> Topology:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> World:
-    return World(tmp_path / "world")
+def world(tmp_path: Path) -> FakeCloud:
+    return FakeCloud(tmp_path / "world")
 
 
 @pytest.fixture
 def target(tmp_path: Path) -> Target:
-    return quick_target(tmp_path / "state")
+    return make_fast_target(tmp_path / "state")
 
 
 @pytest.fixture(autouse=True)
-def alone(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def isolated_widgets(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Clear any pre-approval, and close all widgets after the test."""
     monkeypatch.delenv("MESHLAB_APPROVE", raising=False)
     yield
@@ -73,21 +73,21 @@ def drawing_finished() -> Iterator[None]:
     yield
     for thread in threading.enumerate():
         if thread.name == "meshlab-later":
-            thread.join(PATIENCE_S)
+            thread.join(WAIT_TIMEOUT_S)
 
 
-def panel_of(plan: Plan, cluster: Topology, target: Target) -> BringUpPanel:
+def make_panel(plan: Plan, cluster: Topology, target: Target) -> BringUpPanel:
     return BringUpPanel(plan, cluster, target, runner=RUNNER)
 
 
-def done(panel: BringUpPanel, monkeypatch: pytest.MonkeyPatch) -> BringUpPanel:
+def run_to_completion(panel: BringUpPanel, monkeypatch: pytest.MonkeyPatch) -> BringUpPanel:
     """Pre-approve the plan and wait for the run to finish."""
     monkeypatch.setenv("MESHLAB_APPROVE", "embedded")
-    panel.result(PATIENCE_S)
+    panel.result(WAIT_TIMEOUT_S)
     return panel
 
 
-def enabled(panel: BringUpPanel) -> set[str]:
+def get_enabled_buttons(panel: BringUpPanel) -> set[str]:
     buttons = (panel._next, panel._run_to, panel._run_all, panel._pause, panel._abort)
     return {button.description for button in buttons if not button.disabled}
 
@@ -98,32 +98,32 @@ def wait_for_pause(panel: BringUpPanel, before: str) -> list[str]:
     return [name for name, state in panel.steps.items() if state != "waiting"]
 
 
-def test_the_buttons_step_through_a_plan_and_pause_before_each_irreversible_step(
-    world: World, cluster: Topology, target: Target
-) -> None:
+def test_buttons_pause_before_irreversible_steps(world: FakeCloud, cluster: Topology, target: Target) -> None:
     kinds = {"a": "named", "b": "named", "c": "named", "d": "slow", "e": "named", "f": "once", "g": "once"}
-    plan = plan_of(*(step(world.path, name, kind, *["d"] * (name == "e")) for name, kind in kinds.items()))
-    panel = panel_of(plan, cluster, target)
-    observer = panel_of(plan, cluster, target)
+    plan = make_plan(
+        *(make_step(world.path, name, kind, *["d"] * (name == "e")) for name, kind in kinds.items())
+    )
+    panel = make_panel(plan, cluster, target)
+    observer = make_panel(plan, cluster, target)
     panel.widget()
     observer.widget()
     assert panel._steps.irreversible == ["f", "g"]
     for button in (panel._next, panel._run_to, panel._run_all):
         button.click()
         assert panel.run is None
-    panel._typed.value = phrase(plan)
+    panel._approval_input.value = format_approval_phrase(plan)
     panel._next.click()
     try:
         assert wait_for_pause(panel, "b") == ["a"] and panel._steps.chosen == "b"
         panel._steps.chosen = "a"
-        assert enabled(panel) == {"Next step", "Run all", "Abort"}
+        assert get_enabled_buttons(panel) == {"Next step", "Run all", "Abort"}
         panel._steps.chosen = "c"
         panel._run_to.click()
         assert wait_for_pause(panel, "d") == wait_for_pause(observer, "d") == list("abc")
 
         panel._run_all.click()
         until(lambda: panel.steps["d"] == "working", "the slow step")
-        assert enabled(panel) == {"Pause", "Abort"}
+        assert get_enabled_buttons(panel) == {"Pause", "Abort"}
         panel._pause.click()
         panel._run_all.click()  # disabled, so it must not cancel the pause
         (world.path / "gate").touch()
@@ -132,9 +132,9 @@ def test_the_buttons_step_through_a_plan_and_pause_before_each_irreversible_step
         for irreversible in "fg":
             panel._run_all.click()
             assert irreversible not in wait_for_pause(panel, irreversible)
-            assert "caution" in panel._status.value and world.created(irreversible) == 0
+            assert "caution" in panel._status.value and world.count_creations(irreversible) == 0
         panel._next.click()
-        panel._follower.join(PATIENCE_S)
+        panel._follower.join(WAIT_TIMEOUT_S)
         assert panel.result().outcome is Outcome.DONE
     finally:
         panel.abort()
@@ -142,22 +142,24 @@ def test_the_buttons_step_through_a_plan_and_pause_before_each_irreversible_step
     assert "Make a" not in panel.log_html("a")
 
 
-def test_the_approval_shows_target_account_and_mode(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_approval_shows_target_account_and_mode(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = plan_of(step(world.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE})
+    plan = make_plan(
+        make_step(world.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE}
+    )
     monkeypatch.setattr(BringUpPanel, "_draw", lambda *_: "")
 
     def get_destination_html(where: Target) -> str:
-        panel = panel_of(plan, cluster, where)
+        panel = make_panel(plan, cluster, where)
         panel.widget()
         assert panel.settle()
         return panel._destination.value
 
-    def denied(_: AwsSession) -> Identity:
+    def denied(_: AwsSession) -> CallerIdentity:
         raise AwsError(ErrorKind.DENIED, "ExpiredToken", "the token has expired")
 
-    monkeypatch.setattr(AwsSession, "identity", lambda _: Identity("210987654321", "arn", False))
+    monkeypatch.setattr(AwsSession, "identity", lambda _: CallerIdentity("210987654321", "arn", False))
     real = get_destination_html(replace(target, name="prod", real=True))
     assert all(text in real for text in ("meshlab-target real", "prod", "210987654321", "omni", "&lt;i&gt;"))
     monkeypatch.setattr(AwsSession, "identity", denied)
@@ -165,83 +167,81 @@ def test_the_approval_shows_target_account_and_mode(
     assert "unknown" in emulated and "ExpiredToken" in emulated and "real" not in emulated
 
 
-def test_the_wrong_words_start_nothing(world: World, cluster: Topology, target: Target) -> None:
-    panel = panel_of(small_plan(world.path), cluster, target)
+def test_wrong_approval_phrase_starts_nothing(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    panel = make_panel(make_small_plan(world.path), cluster, target)
     with pytest.raises(NotApproved, match="type exactly: apply"):
         panel.apply("apply")
     assert panel.run is None
     assert world.log() == []
 
 
-def test_wrong_words_in_the_field_are_answered_in_the_panel(
-    world: World, cluster: Topology, target: Target
-) -> None:
-    panel = panel_of(small_plan(world.path), cluster, target)
+def test_wrong_approval_phrase_shows_alert(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    panel = make_panel(make_small_plan(world.path), cluster, target)
     panel.widget()
-    panel._typed.value = "yes"
+    panel._approval_input.value = "yes"
     panel._run_all.click()
     assert "type exactly" in panel._status.value
     assert 'role="alert"' in panel._status.value
     assert world.log() == []
 
 
-def test_the_right_words_apply_and_every_step_gets_done(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_correct_approval_phrase_runs_all_steps(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = small_plan(world.path)
-    panel = panel_of(plan, cluster, target)
+    plan = make_small_plan(world.path)
+    panel = make_panel(plan, cluster, target)
     panel.widget()
-    panel._typed.value = phrase(plan)
+    panel._approval_input.value = format_approval_phrase(plan)
     panel._run_all.click()
-    done(panel, monkeypatch)
-    panel._follower.join(PATIENCE_S)
+    run_to_completion(panel, monkeypatch)
+    panel._follower.join(WAIT_TIMEOUT_S)
     assert set(panel.steps.values()) == {"done"}
     assert panel._bar.value == panel._bar.max == len(plan)
     assert panel._status.value.count("Done; 4 of 4 steps") == 1
-    assert f"{STEP_MARKS['done']} done" in panel.html() and "pending" not in panel.html()
+    assert f"{STEP_SYMBOLS['done']} done" in panel.html() and "pending" not in panel.html()
     assert panel._steps.stands == panel.steps
-    assert panel._typed.value == "" and "type:" not in panel._ask.value
-    assert enabled(panel) == set()
+    assert panel._approval_input.value == "" and "type:" not in panel._prompt.value
+    assert get_enabled_buttons(panel) == set()
 
 
-def test_running_the_cell_again_attaches_and_changes_nothing(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_rerunning_cell_attaches_without_changes(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = small_plan(world.path)
-    done(panel_of(plan, cluster, target), monkeypatch)
+    plan = make_small_plan(world.path)
+    run_to_completion(make_panel(plan, cluster, target), monkeypatch)
     before = world.log()
-    reopened = panel_of(plan, cluster, target)
+    reopened = make_panel(plan, cluster, target)
     assert reopened.outcome is Outcome.DONE
     assert reopened.result().plan == plan
     assert world.log() == before
 
 
-def test_after_a_run_the_panel_shows_it_or_says_what_is_left_to_do(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_new_panel_shows_completed_run_or_drift(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = small_plan(world.path)
-    done(panel_of(plan, cluster, target), monkeypatch)
-    empty_plan = plan_of(*plan.steps, serial=1, actions={s.id: "unchanged" for s in plan})
-    reopened = panel_of(empty_plan, cluster, target)
+    plan = make_small_plan(world.path)
+    run_to_completion(make_panel(plan, cluster, target), monkeypatch)
+    empty_plan = make_plan(*plan.steps, serial=1, actions={s.id: "unchanged" for s in plan})
+    reopened = make_panel(empty_plan, cluster, target)
     assert (reopened.plan, reopened.outcome) == (plan, Outcome.DONE)
     monkeypatch.delenv("MESHLAB_APPROVE")
-    unseen = plan_of(*plan.steps, serial=1, actions={**empty_plan.actions, "gateway": Action.UNREACHABLE})
+    unseen = make_plan(*plan.steps, serial=1, actions={**empty_plan.actions, "gateway": Action.UNREACHABLE})
     with pytest.raises(NotYet, match=f"but “{plan['gateway'].title}” could not be verified. Run all"):
-        panel_of(unseen, cluster, target).result()
+        make_panel(unseen, cluster, target).result()
 
 
-def test_an_interrupted_run_is_not_gone_on_with_until_somebody_says_so(
-    world: World, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_interrupted_run_needs_explicit_resume(
+    world: FakeCloud, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "after-effect:gateway")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = small_plan(world.path)
-    first = panel_of(plan, cluster, target)
-    first.apply(phrase(plan))
+    plan = make_small_plan(world.path)
+    first = make_panel(plan, cluster, target)
+    first.apply(format_approval_phrase(plan))
     first.run.wait()
     before = world.log()
 
-    reopened = panel_of(plan, cluster, target)
+    reopened = make_panel(plan, cluster, target)
     reopened.widget()
     assert "Interrupted" in reopened.status()
     with pytest.raises(NotYet, match="interrupted"):
@@ -250,164 +250,166 @@ def test_an_interrupted_run_is_not_gone_on_with_until_somebody_says_so(
     assert not reopened._run_all.disabled
 
     reopened._run_all.click()
-    done(reopened, monkeypatch)
-    assert world.created("gateway") == 1
+    run_to_completion(reopened, monkeypatch)
+    assert world.count_creations("gateway") == 1
 
 
-def test_hold_is_in_the_journal_and_outlives_the_panel(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_pause_persists_across_panels(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = plan_of(step(world.path, "one", "slow"), step(world.path, "two", "named", "one"))
-    panel = panel_of(plan, cluster, target)
-    panel.apply(phrase(plan))
+    plan = make_plan(make_step(world.path, "one", "slow"), make_step(world.path, "two", "named", "one"))
+    panel = make_panel(plan, cluster, target)
+    panel.apply(format_approval_phrase(plan))
     panel.hold()
     (world.path / "gate").touch()
-    other = panel_of(plan, cluster, target)
+    other = make_panel(plan, cluster, target)
 
     def is_paused() -> bool:
-        other._await(0)
+        other._wait_for_run(0)
         return other.outcome is Outcome.HELD
 
     until(is_paused, "the hold to be heard of")
-    assert world.created("two") == 0
+    assert world.count_creations("two") == 0
     other.resume()
-    done(other, monkeypatch)
-    assert world.created("two") == 1
+    run_to_completion(other, monkeypatch)
+    assert world.count_creations("two") == 1
 
 
-def test_a_run_says_how_long_it_may_take_is_aborted_in_a_wait_and_goes_on(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_waiting_run_shows_eta_aborts_and_resumes(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = plan_of(step(world.path, "one", "slow"), step(world.path, "two", "named", "one"))
-    panel = panel_of(plan, cluster, target)
+    plan = make_plan(make_step(world.path, "one", "slow"), make_step(world.path, "two", "named", "one"))
+    panel = make_panel(plan, cluster, target)
     panel.widget()
-    panel.apply(phrase(plan))
-    until(lambda: "the gate is shut" in panel._own_log.value, "the chosen step's own log")
+    panel.apply(format_approval_phrase(plan))
+    until(lambda: "the gate is shut" in panel._step_log.value, "the chosen step's own log")
     assert "the gate is shut" not in panel.log_html("two") and "about 2.0 s left" in panel.status()
     panel._abort.click()
-    assert panel.run is not None and not panel.run.alive and world.created("two") == 0
+    assert panel.run is not None and not panel.run.alive and world.count_creations("two") == 0
     assert panel._abort.disabled and not panel._run_all.disabled
     (world.path / "gate").touch()
     panel.resume()
-    done(panel, monkeypatch)
+    run_to_completion(panel, monkeypatch)
 
 
-def test_the_topology_lights_up_as_its_parts_come(cluster: Topology, target: Target) -> None:
-    plan = plan_bringup(cluster, target, looked=False)
+def test_diagram_tracks_completed_steps(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(cluster, target, compare_live=False)
 
     def after(last: str) -> dict[str, State]:
         completed = {last, *plan.ancestors(last)}
-        return lit(plan, cluster, {step.id: "done" if step.id in completed else "waiting" for step in plan})
+        return compute_expected_states(
+            plan, cluster, {step.id: "done" if step.id in completed else "waiting" for step in plan}
+        )
 
     assert not any(after("aws/vpc")[name].serving for name in ("master-1", "worker-1", "etcd", "vault"))
     bootstrapped = after("talos/etcd-voters")
     assert bootstrapped["master-1"] is bootstrapped["etcd"] is State.UP and not bootstrapped["vault"].serving
-    assert in_words(after("verify/claims")).endswith("everything is up")
-    panel = panel_of(plan, cluster, target)
+    assert describe_expected_states(after("verify/claims")).endswith("everything is up")
+    panel = make_panel(plan, cluster, target)
     panel.widget()
     assert panel.settle() and "master-1 is down" in panel._picture.value
 
 
-def test_the_hold_command_is_there_while_a_run_is_and_short(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_pause_command_is_shown_only_during_run(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = plan_of(step(world.path, "one", "slow"), step(world.path, "two", "named", "one"))
-    panel = panel_of(plan, cluster, target)
+    plan = make_plan(make_step(world.path, "one", "slow"), make_step(world.path, "two", "named", "one"))
+    panel = make_panel(plan, cluster, target)
     assert panel.hold_command() == "" and "meshlab pause" not in panel.advice()
-    panel.apply(phrase(plan))
+    panel.apply(format_approval_phrase(plan))
     assert panel.hold_command() == f"meshlab pause {cluster.origin}"
     assert panel.hold_command() in panel.advice()
     (world.path / "gate").touch()
-    done(panel, monkeypatch)
+    run_to_completion(panel, monkeypatch)
     assert panel.hold_command() == ""
 
 
-def test_every_panel_that_dies_says_what_helps(world: World, cluster: Topology, target: Target) -> None:
+def test_panels_provide_reconnect_advice(world: FakeCloud, cluster: Topology, target: Target) -> None:
     """A lost connection needs a reload; a restarted kernel needs the cells above to be rerun."""
-    for panel in (FailurePanel(cluster), panel_of(small_plan(world.path), cluster, target)):
+    for panel in (FailurePanel(cluster), make_panel(make_small_plan(world.path), cluster, target)):
         assert "Reload the page" in panel.advice() and "Run All Above" in panel.advice()
 
 
-def test_the_words_to_type_stay_in_sight_until_they_are_not_needed(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_approval_prompt_stays_until_approved(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = small_plan(world.path)
-    panel = panel_of(plan, cluster, target)
+    plan = make_small_plan(world.path)
+    panel = make_panel(plan, cluster, target)
     panel.widget()
-    panel._typed.value = "yes"
+    panel._approval_input.value = "yes"
     panel._run_all.click()
-    assert f"To approve this plan, type: <code>{phrase(plan)}</code>" in panel._ask.value
-    panel._typed.value = phrase(plan)
+    assert f"To approve this plan, type: <code>{format_approval_phrase(plan)}</code>" in panel._prompt.value
+    panel._approval_input.value = format_approval_phrase(plan)
     panel._run_all.click()
-    assert panel._typed.value == "" and "type exactly" not in panel._status.value
-    assert f"Approved: <code>{phrase(plan)}</code>" in panel._ask.value
-    done(panel, monkeypatch)
+    assert panel._approval_input.value == "" and "type exactly" not in panel._status.value
+    assert f"Approved: <code>{format_approval_phrase(plan)}</code>" in panel._prompt.value
+    run_to_completion(panel, monkeypatch)
 
 
-def test_what_grows_stands_below_what_is_pressed(world: World, cluster: Topology, target: Target) -> None:
-    panel = panel_of(small_plan(world.path), cluster, target)
+def test_status_is_below_buttons(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    panel = make_panel(make_small_plan(world.path), cluster, target)
     children = list(panel.widget().children[1].children[0].children)
     controls = next(k for k, child in enumerate(children) if panel._pause in getattr(child, "children", ()))
     assert controls < children.index(panel._status)
 
 
-def test_choosing_a_step_in_the_list_previews_it(world: World, cluster: Topology, target: Target) -> None:
-    plan = small_plan(world.path)
-    panel = panel_of(plan, cluster, target)
+def test_selecting_step_shows_preview(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    plan = make_small_plan(world.path)
+    panel = make_panel(plan, cluster, target)
     panel.widget()
     for plan_step in plan:
         panel._steps.chosen = plan_step.id
         assert plan_step.id in panel._preview.value
 
 
-def test_a_machine_is_previewed_with_type_image_disk_and_address(cluster: Topology, world: World) -> None:
-    account = step(world.path, "aws/preflight", "named", settings={"talos": "1.11.0"})
-    template = step(
+def test_machine_preview_includes_inherited_settings(cluster: Topology, world: FakeCloud) -> None:
+    account = make_step(world.path, "aws/preflight", "named", settings={"talos": "1.11.0"})
+    template = make_step(
         world.path,
         "aws/launch-template",
         "named",
         "aws/preflight",
         settings={"instance_type": "m6i.xlarge", "volume_gib": 50},
     )
-    launch = step(
+    launch = make_step(
         world.path,
         "aws/master-1",
         "named",
         "aws/launch-template",
         settings={"machine": "master-1", "address": "10.20.1.11"},
     )
-    plan = plan_of(account, template, launch)
-    markup = preview_html(plan, launch, Consequences(plan, cluster), cluster)
+    plan = make_plan(account, template, launch)
+    markup = render_step_preview(plan, launch, StepImpacts(plan, cluster), cluster)
     for expected in ("type: m6i.xlarge", "Talos version: 1.11.0", "disk, GiB: 50", "address: 10.20.1.11"):
         assert expected in markup
     assert markup.index("Cost") < markup.index("Components affected")
 
 
-def test_cells_below_wait_for_the_panel(world: World, cluster: Topology, target: Target) -> None:
-    plan = small_plan(world.path)
-    with pytest.raises(NotYet, match=f"type `{phrase(plan)}`"):
-        panel_of(plan, cluster, target).result()
+def test_result_raises_before_approval(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    plan = make_small_plan(world.path)
+    with pytest.raises(NotYet, match=f"type `{format_approval_phrase(plan)}`"):
+        make_panel(plan, cluster, target).result()
 
 
-def test_an_approval_from_outside_never_counts_on_a_real_target(
-    world: World, cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_preapproval_is_ignored_for_real_target(
+    world: FakeCloud, cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MESHLAB_APPROVE", "live")
     real = Target(name="live", directory=tmp_path / "live")
     with pytest.raises(NotYet):
-        panel_of(small_plan(world.path), cluster, real).result()
+        make_panel(make_small_plan(world.path), cluster, real).result()
     assert world.log() == []
 
 
-def test_a_failed_step_is_told_and_no_secret_is_in_any_trait(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_failed_step_is_reported_without_secrets(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = plan_of(step(world.path, "vpc", "secret"))
-    panel = panel_of(plan, cluster, target)
+    plan = make_plan(make_step(world.path, "vpc", "secret"))
+    panel = make_panel(plan, cluster, target)
     panel.widget()
-    panel.apply(phrase(plan))
+    panel.apply(format_approval_phrase(plan))
     panel.run.wait()
-    panel._follower.join(PATIENCE_S)
+    panel._follower.join(WAIT_TIMEOUT_S)
     assert panel.steps["vpc"] in ("failed", "needs-you")
     assert 'role="alert"' in panel._status.value
     state = repr([w.get_state() for w in Widget._instances.values()] if hasattr(Widget, "_instances") else "")
@@ -415,8 +417,8 @@ def test_a_failed_step_is_told_and_no_secret_is_in_any_trait(
     assert CANARY not in shown
 
 
-def test_a_panel_whose_run_has_failed_follows_who_works_on_the_cluster_from_elsewhere(
-    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_failed_panel_follows_other_operator(
+    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shown: list[str] = []
 
@@ -425,59 +427,57 @@ def test_a_panel_whose_run_has_failed_follows_who_works_on_the_cluster_from_else
             yield f"ana@laptop works on this cluster: Upgrade Talos ({done} of 2 steps)"
             shown.append(panel._status.value)
 
-    monkeypatch.setattr(others, "at_work", lambda *_: "ana@laptop")
-    monkeypatch.setattr(others, "following", following)
-    plan = plan_of(step(world.path, "vpc", "secret"))
-    panel = panel_of(plan, cluster, target)
+    monkeypatch.setattr(others, "describe_remote_run", lambda *_: "ana@laptop")
+    monkeypatch.setattr(others, "follow_remote_run", following)
+    plan = make_plan(make_step(world.path, "vpc", "secret"))
+    panel = make_panel(plan, cluster, target)
     panel.widget()
-    panel.apply(phrase(plan))
+    panel.apply(format_approval_phrase(plan))
 
     until(lambda: len(shown) == 2, "both words of the other")
     assert "(1 of 2 steps)" in shown[0] and "(2 of 2 steps)" in shown[1]
 
 
-def test_a_preview_says_what_the_simulator_makes_of_a_step(world: World, cluster: Topology) -> None:
+def test_preview_shows_simulated_impact(world: FakeCloud, cluster: Topology) -> None:
     steps = [
-        step(world.path, name, "named", effects=(Effect(name, after=State.UP),))
+        make_step(world.path, name, "named", effects=(Effect(name, after=State.UP),))
         for name in ("master-1", "master-2", "master-3")
     ]
-    plan = plan_of(*steps)
-    consequences = Consequences(plan, cluster)
-    assert consequences.afterwards(plan["master-1"]) == (("mesh", State.DOWN, State.UP),)
-    changed = {name: (old, new) for name, old, new in consequences.afterwards(plan["master-2"])}
+    plan = make_plan(*steps)
+    consequences = StepImpacts(plan, cluster)
+    assert consequences.predict_after(plan["master-1"]) == (("mesh", State.DOWN, State.UP),)
+    changed = {name: (old, new) for name, old, new in consequences.predict_after(plan["master-2"])}
     assert changed["etcd"][0] is State.NO_QUORUM and changed["etcd"][1].serving
-    html = preview_html(plan, plan["master-2"], consequences, cluster)
+    html = render_step_preview(plan, plan["master-2"], consequences, cluster)
     assert "etcd: ✖ no-quorum" in html
 
 
-def test_a_reboot_in_a_maintenance_plan_shows_what_is_away_meanwhile(world: World, cluster: Topology) -> None:
-    reboot = step(world.path, "reboot", "named", effects=(Effect("worker-3", during=State.BOOTING),))
-    plan = plan_of(reboot, purpose="maintenance")
-    consequences = Consequences(plan, cluster)
-    (change,) = [c for c in consequences.meanwhile(reboot) if c[0] == "tron"]
+def test_reboot_preview_shows_temporary_outage(world: FakeCloud, cluster: Topology) -> None:
+    reboot = make_step(world.path, "reboot", "named", effects=(Effect("worker-3", during=State.BOOTING),))
+    plan = make_plan(reboot, purpose="maintenance")
+    consequences = StepImpacts(plan, cluster)
+    (change,) = [c for c in consequences.predict_during(reboot) if c[0] == "tron"]
     assert change[1] is State.UP and not change[2].serving
-    assert consequences.afterwards(reboot) == ()
+    assert consequences.predict_after(reboot) == ()
 
 
-def test_masters_that_are_away_one_after_the_other_take_no_quorum_in_a_preview(
-    world: World, cluster: Topology
-) -> None:
+def test_rolling_reboot_preview_keeps_quorum(world: FakeCloud, cluster: Topology) -> None:
     effects = tuple(Effect(machine.name, during=State.BOOTING) for machine in cluster.control_plane)
-    request_step = step(
+    request_step = make_step(
         world.path, "asked", "named", effects=effects, until="followed", caution="mind the gap"
     )
-    plan = plan_of(request_step, step(world.path, "followed", "named", "asked"), purpose="maintenance")
-    consequences = Consequences(plan, cluster)
-    assert State.NO_QUORUM not in {new for _, _, new in consequences.meanwhile(request_step)}
-    assert "mind the gap" in preview_html(plan, request_step, consequences, cluster)
+    plan = make_plan(request_step, make_step(world.path, "followed", "named", "asked"), purpose="maintenance")
+    consequences = StepImpacts(plan, cluster)
+    assert State.NO_QUORUM not in {new for _, _, new in consequences.predict_during(request_step)}
+    assert "mind the gap" in render_step_preview(plan, request_step, consequences, cluster)
 
 
-def test_a_preview_escapes_what_a_step_says(world: World, cluster: Topology) -> None:
-    plan = plan_of(step(world.path, "vpc", "named", why="<script>x</script>"))
-    assert "<script>" not in preview_html(plan, plan["vpc"], Consequences(plan, cluster), cluster)
+def test_preview_escapes_step_text(world: FakeCloud, cluster: Topology) -> None:
+    plan = make_plan(make_step(world.path, "vpc", "named", why="<script>x</script>"))
+    assert "<script>" not in render_step_preview(plan, plan["vpc"], StepImpacts(plan, cluster), cluster)
 
 
-def test_a_toggle_changes_the_verdict_and_back(cluster: Topology) -> None:
+def test_failure_toggles_update_and_reset(cluster: Topology) -> None:
     panel = FailurePanel(cluster)
     panel.widget()
     panel._boxes["master-1"].value = True
@@ -491,22 +491,22 @@ def test_a_toggle_changes_the_verdict_and_back(cluster: Topology) -> None:
     assert not panel._boxes["master-1"].value
 
 
-def test_the_slider_shows_the_states_of_that_moment(cluster: Topology) -> None:
-    lane = Lane("etcd")
-    lane.at(10.0, State.NO_LEADER, "master-1 is silent")
-    lane.at(12.0, State.DEGRADED, "master-2 leads")
-    observed = Timeline("observed", 60.0, (*lane.until(60.0), Interval("master-1", State.UP, 0, 60)))
+def test_slider_shows_states_at_selected_time(cluster: Topology) -> None:
+    lane = IntervalBuilder("etcd")
+    lane.set_state(10.0, State.NO_LEADER, "master-1 is silent")
+    lane.set_state(12.0, State.DEGRADED, "master-2 leads")
+    observed = Timeline("observed", 60.0, (*lane.build(60.0), Interval("master-1", State.UP, 0, 60)))
     panel = IncidentPanel(cluster, observed)
     panel.widget()
     assert "● up" in panel._table.value
     panel._slider.value = 11.0
     assert "◇ no-leader" in panel._table.value and "master-1 is silent" in panel._table.value
-    assert ("12 s: etcd degraded", 12.0) in panel.moments()
+    assert ("12 s: etcd degraded", 12.0) in panel.list_state_changes()
     assert panel.settle()
     assert 'alt="At 11 s: etcd ◇ no-leader"' in panel._image.value
 
 
-def test_long_lines_of_a_moment_do_not_bury_its_states(cluster: Topology) -> None:
+def test_long_events_are_truncated_in_caption(cluster: Topology) -> None:
     lines = tuple(Event(10.0, "master-1", "apply request took too long, " + "key " * 40) for _ in range(5))
     observed = Timeline("observed", 60.0, (Interval("master-1", State.UP, 0, 60),), lines)
     (caption,) = re.findall("<caption[^>]*>(.*)</caption>", IncidentPanel(cluster, observed).table(10.0))
@@ -514,12 +514,10 @@ def test_long_lines_of_a_moment_do_not_bury_its_states(cluster: Topology) -> Non
     assert len(caption) < 150
 
 
-def test_the_map_follows_the_slider_and_is_marked_until_it_has(
-    cluster: Topology, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    lane = Lane("etcd")
-    lane.at(10.0, State.NO_LEADER)
-    panel = IncidentPanel(cluster, Timeline("observed", 60.0, tuple(lane.until(60.0))))
+def test_diagram_is_marked_stale_until_redrawn(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> None:
+    lane = IntervalBuilder("etcd")
+    lane.set_state(10.0, State.NO_LEADER)
+    panel = IncidentPanel(cluster, Timeline("observed", 60.0, tuple(lane.build(60.0))))
     panel.widget()
     assert panel.settle()
     started = threading.Event()
@@ -533,22 +531,25 @@ def test_the_map_follows_the_slider_and_is_marked_until_it_has(
         assert gate.wait(60)
         return draw(time)
 
-    panel._pictures._draw = slow
+    panel._diagram_worker._compute = slow
     panel._slider.value = 5.0
     assert started.wait(60)
     for time in (8.0, 11.0, 12.5):
         panel._slider.value = time
         assert f"At {time:g} s" in panel._table.value
-        assert STALE in panel._image._dom_classes
+        assert STALE_CSS_CLASS in panel._image._dom_classes
     gate.set()
     assert panel.settle()
     assert drawn == [5.0, 12.5]
-    assert STALE not in panel._image._dom_classes and 'alt="At 12.5 s' in panel._image.value
-    positions = [re.search(r"left:([\d.]+)%", line) for line in (panel._now.value, panel._drawn.line(12.0))]
+    assert STALE_CSS_CLASS not in panel._image._dom_classes and 'alt="At 12.5 s' in panel._image.value
+    positions = [
+        re.search(r"left:([\d.]+)%", line)
+        for line in (panel._cursor.value, panel._timeline_image.render_cursor(12.0))
+    ]
     assert all(positions) and float(positions[0].group(1)) > float(positions[1].group(1))
 
 
-def test_a_chosen_scenario_is_simulated_and_the_same_choice_gives_the_same_table(cluster: Topology) -> None:
+def test_scenario_selection_is_reproducible(cluster: Topology) -> None:
     files = [data_file("scenarios/lose-zone.yaml"), data_file("scenarios/lose-master.yaml")]
     panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
     panel.choose("lose-master")
@@ -560,12 +561,12 @@ def test_a_chosen_scenario_is_simulated_and_the_same_choice_gives_the_same_table
     assert "lose-master: 2 replicates" in first
 
 
-def test_a_machine_of_a_real_target_is_never_broken(cluster: Topology, tmp_path: Path) -> None:
+def test_fault_injection_refuses_real_target(cluster: Topology, tmp_path: Path) -> None:
     with pytest.raises(MeshlabError, match="real"):
         BreakPanel(cluster, Target(name="live", directory=tmp_path), tmp_path / "incident")
 
 
-def test_without_a_recorded_incident_the_cells_below_say_what_to_press(
+def test_result_without_recording_gives_instructions(
     cluster: Topology, target: Target, tmp_path: Path
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident")
@@ -573,25 +574,25 @@ def test_without_a_recorded_incident_the_cells_below_say_what_to_press(
         panel.result()
 
 
-def recorded(folder: Path) -> bytes:
+def write_incident(folder: Path) -> bytes:
     """Save a small incident and return the contents of its metadata file."""
-    lane = Lane("etcd")
-    lane.at(10.0, State.NO_LEADER, "master-1 is silent")
-    lane.at(12.0, State.UP, "master-2 leads")
-    Incident("small", reference(), Timeline("observed", 60.0, tuple(lane.until(60.0)))).save(folder)
-    return (folder / ABOUT).read_bytes()
+    lane = IntervalBuilder("etcd")
+    lane.set_state(10.0, State.NO_LEADER, "master-1 is silent")
+    lane.set_state(12.0, State.UP, "master-2 leads")
+    Incident("small", reference(), Timeline("observed", 60.0, tuple(lane.build(60.0)))).save(folder)
+    return (folder / HEADER_FILE).read_bytes()
 
 
-def test_a_new_incident_gets_a_folder_of_its_own_and_the_recorded_one_stays(
+def test_new_recording_does_not_overwrite_previous(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = tmp_path / "incident"
-    before = recorded(first)
+    before = write_incident(first)
     watched: list[Path] = []
 
     def watch(topology: Topology, target: Target, folder: Path, **_: object) -> None:
         watched.append(folder)
-        recorded(folder)
+        write_incident(folder)
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     panel = BreakPanel(cluster, target, first)
@@ -603,10 +604,10 @@ def test_a_new_incident_gets_a_folder_of_its_own_and_the_recorded_one_stays(
         if panel._worker is not None:
             panel._worker.join(60)
         assert watched[-1] == panel.result() == tmp_path / f"incident-{count}"
-    assert (first / ABOUT).read_bytes() == before
+    assert (first / HEADER_FILE).read_bytes() == before
 
 
-def test_what_heal_did_is_said(
+def test_heal_reports_result(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident")
@@ -616,29 +617,31 @@ def test_what_heal_did_is_said(
         requests.append(body)
         return "healed: master-1 lost power"
 
-    monkeypatch.setattr(panel, "_fault", fault)
+    monkeypatch.setattr(panel, "_post_fault", fault)
     panel.widget()
-    heal = panel._whole.children[1].children[2]
+    heal = panel._container.children[1].children[2]
     heal.click()
     assert requests == [{"fault": "heal"}]
     assert "● healed: master-1 lost power" in panel._status.value
     assert "sealed" in panel._status.value and "meshlab drift" in panel._status.value
 
 
-def test_more_can_be_broken_than_a_machine(
+def test_link_partition_can_be_injected(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident", calm=1.0)
     panel.widget()
-    panel._choice.value = next(option for option in panel.blows if option.words == "cut us-east-1 - dc-1")
+    panel._choice.value = next(
+        option for option in panel.blows if option.button_label == "cut us-east-1 - dc-1"
+    )
     assert panel._button.description == "Record and cut us-east-1 - dc-1"
     injected: list[dict[str, object]] = []
-    monkeypatch.setattr(panel, "_fault", lambda body: injected.append(body) or "cut")
+    monkeypatch.setattr(panel, "_post_fault", lambda body: injected.append(body) or "cut")
 
     def watch(topology: Topology, target: Target, folder: Path, *, progress: Any, **_: object) -> None:
         for now in (0.5, 1.5, 2.5):
             progress(now, 3.0, "")
-        recorded(folder)
+        write_incident(folder)
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     panel.start()
@@ -647,12 +650,12 @@ def test_more_can_be_broken_than_a_machine(
     assert injected == [{"fault": "partition", "a": "us-east-1", "b": "dc-1"}]
 
 
-def test_nothing_is_broken_before_the_watch_was_calm(
+def test_fault_is_injected_after_baseline_period(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident")
     injected = []
-    monkeypatch.setattr(panel, "_fault", lambda body: injected.append(panel._now))
+    monkeypatch.setattr(panel, "_post_fault", lambda body: injected.append(panel._elapsed_s))
 
     def watch(*_: object, calm_s: float, progress: Any, **__: object) -> None:
         assert calm_s == panel.calm
@@ -660,16 +663,16 @@ def test_nothing_is_broken_before_the_watch_was_calm(
             progress(float(now), 75.0, "")
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
-    panel._watch(tmp_path, panel.blow)
+    panel._run_recording(tmp_path, panel.fault)
     assert injected == [panel.calm]
 
 
-def test_a_saved_notebook_tells_the_story_without_a_kernel(
-    world: World, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_panels_have_static_html_fallback(
+    world: FakeCloud, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = done(panel_of(small_plan(world.path), cluster, target), monkeypatch)
+    run = run_to_completion(make_panel(make_small_plan(world.path), cluster, target), monkeypatch)
     assert run._repr_mimebundle_()["text/html"].count("● done") == 4
-    recorded(tmp_path / "incident")
+    write_incident(tmp_path / "incident")
     observed = Timeline.from_dict(json.loads((tmp_path / "incident" / "timeline.json").read_text()))
     broken = BreakPanel(cluster, target, tmp_path / "incident")._repr_mimebundle_()["text/html"]
     assert 'alt="Timeline of observed states" src="data:image/png;base64,' in broken
@@ -677,9 +680,9 @@ def test_a_saved_notebook_tells_the_story_without_a_kernel(
     assert "<img" in markup and "◇ no-leader" in markup and "master-1 is silent" in markup
 
 
-def test_a_gate_stops_a_notebook_with_one_line() -> None:
+def test_not_yet_renders_as_single_line() -> None:
     assert NotYet("press Apply")._render_traceback_() == ["○ press Apply"]
 
 
-def test_every_step_state_has_its_own_shape() -> None:
-    assert len(set(STEP_MARKS.values())) == len(STEP_MARKS)
+def test_step_symbols_are_unique() -> None:
+    assert len(set(STEP_SYMBOLS.values())) == len(STEP_SYMBOLS)

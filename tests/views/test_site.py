@@ -12,15 +12,15 @@ import pytest
 
 from meshlab.model import Topology
 from meshlab.model.spec import reference
-from meshlab.planning.whatif import Change, Quick
-from meshlab.simulate import standing
+from meshlab.planning.whatif import Change, WhatIfEvaluator
+from meshlab.simulate import compute_steady_state
 from meshlab.views.design_page import grid as points
 from meshlab.views.design_page import site_page
-from meshlab.views.whatif_tables import sections
+from meshlab.views.whatif_tables import render_sections
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
-WORLDS = 500
+SAMPLES = 500
 
 
 @pytest.fixture(scope="module")
@@ -34,32 +34,32 @@ def page(cluster: Topology) -> str:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(points, "AXES", small_axes)
         patch.setattr("meshlab.views.design_page.page.AXES", small_axes)
-        return site_page(cluster, "a <design>.yaml", worlds=WORLDS)
+        return site_page(cluster, "a <design>.yaml", samples=SAMPLES)
 
 
-def data(page: str) -> dict[str, Any]:
+def parse_page_data(page: str) -> dict[str, Any]:
     match = re.search(r'<script type="application/json" id="data">(.*?)</script>', page, re.DOTALL)
     assert match
     return dict(json.loads(match[1]))
 
 
-def test_each_answer_is_that_of_the_panel_at_that_point(cluster: Topology, page: str) -> None:
-    quick = Quick(cluster, worlds=WORLDS)
-    base = quick(Change(), 24 * points.MONTH)
-    changed = quick(Change(growth=2, workers=1), 24 * points.MONTH)
-    grid = data(page)["grid"]
-    assert grid["room"]["1,1,0"] == sections(changed, base)["room"]
-    assert grid["cost"]["1"] == sections(changed, base)["cost"] != grid["cost"]["0"]
+def test_grid_matches_whatif_results(cluster: Topology, page: str) -> None:
+    quick = WhatIfEvaluator(cluster, samples=SAMPLES)
+    base = quick(Change(), 24 * points.SECONDS_PER_MONTH)
+    changed = quick(Change(growth=2, workers=1), 24 * points.SECONDS_PER_MONTH)
+    grid = parse_page_data(page)["grid"]
+    assert grid["room"]["1,1,0"] == render_sections(changed, base)["room"]
+    assert grid["cost"]["1"] == render_sections(changed, base)["cost"] != grid["cost"]["0"]
 
 
-def test_the_page_needs_nothing_and_asks_nobody(page: str) -> None:
+def test_page_is_self_contained_and_escaped(page: str) -> None:
     assert "a &lt;design&gt;.yaml" in page and "<design>" not in page
     assert not re.search(r'(?:src|href)="(?!data:)', page)
     assert "default-src 'none'" in page
 
 
 @pytest.mark.browser
-def test_the_browser_says_what_the_model_says(cluster: Topology, page: str, tmp_path: Path) -> None:
+def test_browser_verdicts_match_model(cluster: Topology, page: str, tmp_path: Path) -> None:
     sync_api = needs.package("playwright.sync_api", "playwright")
     browser = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
     if browser is None:
@@ -68,7 +68,7 @@ def test_the_browser_says_what_the_model_says(cluster: Topology, page: str, tmp_
     with sync_api.sync_playwright() as playwright:
         chromium = playwright.chromium.launch(executable_path=browser, args=["--no-sandbox", "--disable-gpu"])
         tab = chromium.new_page(viewport={"width": 390, "height": 844})
-        tab.set_default_timeout(1000 * PATIENCE_S)
+        tab.set_default_timeout(1000 * WAIT_TIMEOUT_S)
         problems: list[str] = []
         tab.on("pageerror", lambda error: problems.append(str(error)))
         tab.goto((tmp_path / "site.html").as_uri())
@@ -83,7 +83,9 @@ def test_the_browser_says_what_the_model_says(cluster: Topology, page: str, tmp_
                 tab.locator(f"[data-part='{part}']").click()
             rows = tab.locator("#services tbody tr").all()
             available = {row.locator("th").inner_text(): " available" in row.inner_text() for row in rows}
-            assert available == {name: standing(cluster, lost)[name].serving for name in available}, lost
+            assert available == {
+                name: compute_steady_state(cluster, lost)[name].serving for name in available
+            }, lost
             tab.get_by_role("button", name="Clear all failures").click()
         assert set(available) == set(cluster.service_names)
         assert tab.evaluate("document.documentElement.scrollWidth") <= 390

@@ -8,17 +8,17 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
-from fakes.fake_world import plan_of, step
+from fakes.fake_world import make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action
 from meshlab.views.plots.steps import critical_path, plot_steps
-from meshlab.views.state_badges import png
+from meshlab.views.state_badges import render_png
 
 
-def test_the_chain_that_decides_the_end_is_the_longest_path_that_networkx_finds() -> None:
-    plan = plan_bringup(reference(), Target.live(), "direct", looked=False)
+def test_critical_path_matches_networkx() -> None:
+    plan = plan_bringup(reference(), Target.live(), "direct", compare_live=False)
     durations = {item.id: item.duration.quantile(0.5) for item in plan}
     graph = nx.DiGraph(
         (need, item.id, {"weight": durations[item.id]}) for item in plan for need in ("start", *item.needs)
@@ -28,20 +28,22 @@ def test_the_chain_that_decides_the_end_is_the_longest_path_that_networkx_finds(
     assert sum(durations[name] for name in chain) == pytest.approx(nx.dag_longest_path_length(graph))
 
 
-def test_what_is_there_is_left_out_and_what_waited_through_it_still_waits(tmp_path: Path) -> None:
+def test_unchanged_steps_are_hidden_but_keep_edges(tmp_path: Path) -> None:
     first, unchanged, last = (
-        step(tmp_path, *item) for item in (("a", "once"), ("b", "tagged", "a"), ("$c^$", "tagged", "b"))
+        make_step(tmp_path, *item) for item in (("a", "once"), ("b", "tagged", "a"), ("$c^$", "tagged", "b"))
     )
     actions = {"a": Action.CREATE, "b": Action.UNCHANGED, "$c^$": Action.CHANGE}
 
-    figure = plot_steps(replace(plan_of(first, unchanged, last), actions=actions))
+    figure = plot_steps(replace(make_plan(first, unchanged, last), actions=actions))
 
     (axes,) = figure.axes
     assert [item.get_text() for item in axes.texts] == ["Make a · about 1.0 s", "Make $c^$ · about 1.0 s"]
     assert [[0, 0], [0, 1], [1, 1]] in [line.get_xydata().tolist() for line in axes.lines]
-    assert figure.get_suptitle().endswith("about 2.0 s") and png(figure, 50)
+    assert figure.get_suptitle().endswith("about 2.0 s") and render_png(figure, 50)
 
 
-def test_a_plan_with_nothing_to_do_is_an_empty_picture(tmp_path: Path) -> None:
-    figure = plot_steps(replace(plan_of(step(tmp_path, "a", "tagged")), actions={"a": Action.UNCHANGED}))
-    assert not figure.axes[0].texts and png(figure, 50)
+def test_empty_plan_gives_empty_figure(tmp_path: Path) -> None:
+    figure = plot_steps(
+        replace(make_plan(make_step(tmp_path, "a", "tagged")), actions={"a": Action.UNCHANGED})
+    )
+    assert not figure.axes[0].texts and render_png(figure, 50)

@@ -6,8 +6,8 @@ import io
 
 import pytest
 
-from meshlab.model.sanitize import plain
-from meshlab.views.terminal import told, width
+from meshlab.model.sanitize import sanitize_text
+from meshlab.views.terminal import format_for_terminal, get_terminal_width
 from meshlab.views.text_table import text_table
 
 COLUMNS = ["service", "available", "minutes down a year (90 %)", "source", "limited by"]
@@ -18,7 +18,7 @@ ROWS = [
 ]
 
 
-class Terminal(io.StringIO):
+class FakeTerminal(io.StringIO):
     def isatty(self) -> bool:
         return True
 
@@ -29,7 +29,7 @@ def columns(monkeypatch: pytest.MonkeyPatch):
 
 
 @pytest.mark.parametrize("wide", [30, 40, 60, 80, 100, 140, 200])
-def test_no_line_is_wider_than_the_terminal_and_no_number_is_parted_from_its_unit(columns, wide):
+def test_table_fits_width_without_splitting_units(columns, wide):
     columns(wide)
     lines = text_table("a table", COLUMNS, ROWS).splitlines()
     assert all(len(line) <= wide for line in lines)
@@ -37,7 +37,7 @@ def test_no_line_is_wider_than_the_terminal_and_no_number_is_parted_from_its_uni
     assert all("us-east-" not in line.replace("us-east-1", "") for line in lines)
 
 
-def test_numbers_end_below_each_other_and_words_begin_so(columns):
+def test_numbers_align_right_and_text_left(columns):
     columns(140)
     _, rule, *rows = text_table("", COLUMNS, ROWS).splitlines()
     assert set(rule) == {"─"}
@@ -48,12 +48,12 @@ def test_numbers_end_below_each_other_and_words_begin_so(columns):
     )
 
 
-def test_a_column_without_content_is_left_out(columns):
+def test_empty_column_is_omitted(columns):
     columns(140)
     assert "source" not in text_table("", COLUMNS, ROWS)
 
 
-def test_a_word_that_must_be_broken_is_broken_after_a_mark(columns):
+def test_long_words_break_at_punctuation(columns):
     columns(80)
     step = "kubernetes/vault-clusterrolebinding-vault-token-review"
     rows = [[f"Apply {step}", "create", "0.2 s", "+151.81", "guard: not-founded", step, "because " * 9]]
@@ -63,58 +63,64 @@ def test_a_word_that_must_be_broken_is_broken_after_a_mark(columns):
     assert pieces and all(word.endswith(("-", "/", "review")) for word in pieces)
 
 
-def test_below_the_room_for_columns_each_row_is_a_block(columns):
+def test_narrow_terminal_shows_rows_as_blocks(columns):
     columns(40)
     lines = text_table("", COLUMNS, ROWS).splitlines()
     assert lines[:2] == ["etcd", "  available: 99.9987 %"]
 
 
-def test_columns_are_kept_to_when_the_table_goes_to_a_file(columns, monkeypatch):
+def test_columns_env_applies_to_redirected_output(columns, monkeypatch):
     columns(90)
-    assert width() == 90
+    assert get_terminal_width() == 90
     monkeypatch.delenv("COLUMNS")
-    assert width() == 140
+    assert get_terminal_width() == 140
 
 
 @pytest.mark.parametrize(
     "hostile", ["[/x]", "[bold]b[/bold]", "[link=http://evil]x[/link]", "[red]", ":smile:", "\\[x]"]
 )
-def test_markup_in_data_is_text(columns, hostile):
+def test_rich_markup_is_not_interpreted(columns, hostile):
     columns(140)
     assert hostile in text_table(hostile, ["a", hostile], [["x", hostile]]).splitlines()[-1]
 
 
-def test_what_a_terminal_would_obey_is_made_visible(columns):
+def test_control_characters_are_replaced(columns):
     columns(140)
     evil = "a\x1b[31mRED\x1b]0;own\x07\x9b2J\r\n\u202eb"
-    for text in (plain(evil), text_table("", ["x"], [[evil]]), told(evil, Terminal())):
+    for text in (
+        sanitize_text(evil),
+        text_table("", ["x"], [[evil]]),
+        format_for_terminal(evil, FakeTerminal()),
+    ):
         assert not any((ord(c) < 32 and c != "\n") or 0x7F <= ord(c) < 0xA0 or c == "\u202e" for c in text)
-    assert "a\ufffd[31mRED" in plain(evil)
+    assert "a\ufffd[31mRED" in sanitize_text(evil)
 
 
-def test_a_long_line_goes_on_under_its_beginning(columns):
+def test_long_lines_get_hanging_indent(columns):
     columns(40)
-    lines = told("  why: " + "a quorum of voters is lost " * 4).splitlines()
+    lines = format_for_terminal("  why: " + "a quorum of voters is lost " * 4).splitlines()
     assert len(lines) > 2 and all(len(line) <= 40 for line in lines)
     assert all(line.startswith("    a") or line.startswith("    ") for line in lines[1:])
 
 
-def test_severity_has_a_colour_on_a_terminal_only_and_not_where_that_is_unwanted(columns, monkeypatch):
+def test_colour_requires_tty_and_respects_no_color(columns, monkeypatch):
     columns(100)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
     text = "ERROR    etcd-in-asg\n" + text_table(
         "", ["machine", "state"], [["master-1", "down"], ["w", "up"]]
     )
-    assert "\x1b[31mERROR\x1b[0m" in told(text, Terminal())
-    assert "\x1b[31mdown\x1b[0m" in told(text, Terminal()) and "\x1b[32mup\x1b[0m" in told(text, Terminal())
-    assert "\x1b" not in told(text, io.StringIO())
+    assert "\x1b[31mERROR\x1b[0m" in format_for_terminal(text, FakeTerminal())
+    assert "\x1b[31mdown\x1b[0m" in format_for_terminal(
+        text, FakeTerminal()
+    ) and "\x1b[32mup\x1b[0m" in format_for_terminal(text, FakeTerminal())
+    assert "\x1b" not in format_for_terminal(text, io.StringIO())
     monkeypatch.setenv("NO_COLOR", "1")
-    assert "\x1b" not in told(text, Terminal())
+    assert "\x1b" not in format_for_terminal(text, FakeTerminal())
 
 
-def test_a_word_of_the_data_is_no_severity(columns, monkeypatch):
+def test_keywords_in_prose_are_not_coloured(columns, monkeypatch):
     columns(100)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
-    assert "\x1b" not in told("the link is down for good, no error", Terminal())
+    assert "\x1b" not in format_for_terminal("the link is down for good, no error", FakeTerminal())

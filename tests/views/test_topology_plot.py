@@ -46,7 +46,7 @@ ALL_STATES = {
 }
 
 
-def larger() -> Topology:
+def make_large_cluster() -> Topology:
     """Five masters, twelve workers, two sites."""
     master = CLUSTER.machine("master-1")
     worker = CLUSTER.machine("worker-2")
@@ -63,9 +63,9 @@ def larger() -> Topology:
     return cluster
 
 
-def three_sites() -> Topology:
+def make_three_site_cluster() -> Topology:
     """A second data centre with thirty workers, and etcd over two sites."""
-    cluster = larger().with_component(replace(CLUSTER.sites[-1], name="dc-2"))
+    cluster = make_large_cluster().with_component(replace(CLUSTER.sites[-1], name="dc-2"))
     worker = CLUSTER.machine("worker-2")
     wan = CLUSTER.links[-1]
     for i in range(20, 50):
@@ -77,7 +77,7 @@ def three_sites() -> Topology:
     return cluster.with_component(etcd)
 
 
-def long_names() -> Topology:
+def make_cluster_with_long_names() -> Topology:
     site = replace(CLUSTER.sites[-1], name="the-data-centre-behind-the-railway-station")
     worker = replace(
         CLUSTER.machine("worker-1"), name="bare-metal-worker-with-a-very-long-name-1", site=site.name
@@ -88,22 +88,25 @@ def long_names() -> Topology:
 CASES = {
     "reference": (CLUSTER, None),
     "states": (CLUSTER, ALL_STATES),
-    "larger": (larger(), None),
-    "larger-states": (larger(), ALL_STATES | {f"worker-{i}": State.UNREACHABLE for i in range(4, 13)}),
-    "three-sites": (three_sites(), ALL_STATES),
+    "larger": (make_large_cluster(), None),
+    "larger-states": (
+        make_large_cluster(),
+        ALL_STATES | {f"worker-{i}": State.UNREACHABLE for i in range(4, 13)},
+    ),
+    "three-sites": (make_three_site_cluster(), ALL_STATES),
     "one-site": (CLUSTER.without("us-east-1"), None),
     "one-machine": (
         CLUSTER.without("us-east-1", "worker-2", "worker-3", "omni", "discovery", "kubespan"),
         None,
     ),
     "no-management": (CLUSTER.without("omni", "discovery"), ALL_STATES),
-    "long-names": (long_names(), ALL_STATES),
+    "long-names": (make_cluster_with_long_names(), ALL_STATES),
     "compact": (CLUSTER, ALL_STATES),
-    "compact-long-names": (long_names(), ALL_STATES),
+    "compact-long-names": (make_cluster_with_long_names(), ALL_STATES),
 }
 
 
-def texts(figure: Figure) -> Iterator[tuple[str, Bbox]]:
+def iter_text_boxes(figure: Figure) -> Iterator[tuple[str, Bbox]]:
     for text in figure.findobj(Text):
         assert isinstance(text, Text)
         if text.get_text() and text.get_visible():
@@ -112,7 +115,7 @@ def texts(figure: Figure) -> Iterator[tuple[str, Bbox]]:
             yield text.get_text(), box
 
 
-def drawn_parts(figure: Figure) -> list[Artist]:
+def get_artists(figure: Figure) -> list[Artist]:
     parts = figure.axes[0].get_children()
     return [
         part
@@ -122,7 +125,7 @@ def drawn_parts(figure: Figure) -> list[Artist]:
 
 
 @cache
-def drawn(case: str) -> Figure:
+def draw_case(case: str) -> Figure:
     topology, states = CASES[case]
     figure = plot_topology(topology, timeline_state=states, compact=case.startswith("compact"))
     figure.draw_without_rendering()
@@ -131,7 +134,7 @@ def drawn(case: str) -> Figure:
 
 @pytest.mark.parametrize("case", CASES)
 def test_no_two_texts_overlap(case: str) -> None:
-    text_boxes = list(texts(drawn(case)))
+    text_boxes = list(iter_text_boxes(draw_case(case)))
 
     clashes = [
         (a, b)
@@ -144,70 +147,70 @@ def test_no_two_texts_overlap(case: str) -> None:
 
 @pytest.mark.parametrize("case", CASES)
 def test_nothing_is_outside_the_frame(case: str) -> None:
-    figure = drawn(case)
+    figure = draw_case(case)
     frame = figure.bbox
 
-    for artist in drawn_parts(figure):
+    for artist in get_artists(figure):
         box = artist.get_window_extent()
         assert box.x0 >= frame.x0 - 1 and box.x1 <= frame.x1 + 1, artist
         assert box.y0 >= frame.y0 - 1 and box.y1 <= frame.y1 + 1, artist
 
 
 @pytest.mark.parametrize("dpi", [50, 72, 80, 100, 150, 300])
-def test_every_service_is_told_inside_the_frame_at_any_resolution(dpi: int) -> None:
+def test_service_labels_fit_at_any_dpi(dpi: int) -> None:
     figure = plot_topology(CLUSTER, timeline_state=dict.fromkeys(SERVICES, State.DEGRADED))
     figure.set_dpi(dpi)
     figure.draw_without_rendering()
 
-    rows = {text: box for text, box in texts(figure) if text in SERVICES}
+    rows = {text: box for text, box in iter_text_boxes(figure) if text in SERVICES}
     assert set(rows) == set(SERVICES)
     for box in rows.values():
         assert box.x0 >= 0 and box.x1 <= figure.bbox.x1
         assert box.y0 >= 0 and box.y1 <= figure.bbox.y1
 
 
-def test_every_machine_is_named_with_what_runs_on_it() -> None:
-    labels = [text for text, _ in texts(drawn("reference"))]
+def test_machines_show_names_and_services() -> None:
+    labels = [text for text, _ in iter_text_boxes(draw_case("reference"))]
 
     assert {m.name for m in CLUSTER.machines} <= set(labels)
     assert labels.count("etcd") == labels.count("Vault") == labels.count("API") == 3
     assert {"Solana", "Ethereum", "Tron", "us-east-1a", "Omni", "Discovery service"} <= set(labels)
 
 
-def test_the_compact_diagram_fits_a_panel_and_names_every_machine_and_service() -> None:
-    figure = drawn("compact")
+def test_compact_diagram_fits_panel_with_all_labels() -> None:
+    figure = draw_case("compact")
 
     assert figure.get_figwidth() <= 5.7 and figure.get_figheight() <= 7.9
-    assert {*(m.name for m in CLUSTER.machines), *SERVICES} <= {text for text, _ in texts(figure)}
+    assert {*(m.name for m in CLUSTER.machines), *SERVICES} <= {text for text, _ in iter_text_boxes(figure)}
 
 
-def test_link_and_quorums_are_told_in_numbers() -> None:
-    labels = {text for text, _ in texts(drawn("reference"))}
+def test_links_and_quorums_have_numeric_labels() -> None:
+    labels = {text for text, _ in iter_text_boxes(draw_case("reference"))}
 
     assert {"4 ms one way", "0.05% loss", "3 × 3 = 9 tunnels"} <= labels
     assert {"etcd: quorum 2 of 3", "vault: quorum 2 of 3"} <= labels
 
 
-def test_with_states_the_quorum_says_what_is_left_of_it() -> None:
-    labels = {text for text, _ in texts(drawn("states"))}
+def test_quorum_label_shows_remaining_voters() -> None:
+    labels = {text for text, _ in iter_text_boxes(draw_case("states"))}
 
     assert "etcd: 0 of 3, needs 2" in labels
 
 
-def test_each_state_is_told_by_its_word_and_a_hatch() -> None:
-    figure = drawn("states")
-    labels = " ".join(text for text, _ in texts(figure))
+def test_states_have_label_and_hatch() -> None:
+    figure = draw_case("states")
+    labels = " ".join(text for text, _ in iter_text_boxes(figure))
 
     for state in set(ALL_STATES.values()) - {State.UP}:
         assert str(state) in labels
-    hatches = {part.get_hatch() for part in drawn_parts(figure) if isinstance(part, FancyBboxPatch)}
+    hatches = {part.get_hatch() for part in get_artists(figure) if isinstance(part, FancyBboxPatch)}
     assert {
-        style.STATES[s].hatch for s in (State.DOWN, State.UNREACHABLE, State.BOOTING, State.DEGRADED)
+        style.STATE_STYLES[s].hatch for s in (State.DOWN, State.UNREACHABLE, State.BOOTING, State.DEGRADED)
     } <= hatches
 
 
-def test_more_machines_than_fit_are_counted() -> None:
-    assert "and 15 more" in {text for text, _ in texts(drawn("three-sites"))}
+def test_overflow_machines_are_counted() -> None:
+    assert "and 15 more" in {text for text, _ in iter_text_boxes(draw_case("three-sites"))}
 
 
 def test_states_differ_in_grey() -> None:
@@ -215,15 +218,15 @@ def test_states_differ_in_grey() -> None:
         red, green, blue = (int(colour[i : i + 2], 16) for i in (1, 3, 5))
         return 0.2126 * red + 0.7152 * green + 0.0722 * blue
 
-    styles = style.STATES.values()
-    assert set(style.STATES) == set(State)
+    styles = style.STATE_STYLES.values()
+    assert set(style.STATE_STYLES) == set(State)
     assert len({state_style.hatch for state_style in styles}) == len(styles)
-    assert grey(style.STATES[State.UP].colour) - grey(style.STATES[State.DOWN].colour) > 120
+    assert grey(style.STATE_STYLES[State.UP].colour) - grey(style.STATE_STYLES[State.DOWN].colour) > 120
     for state_style in styles:
         assert abs(grey(state_style.colour) - grey(state_style.text)) > 90
 
 
-def test_it_draws_on_axes_that_are_given() -> None:
+def test_draws_on_supplied_axes() -> None:
     figure = Figure(figsize=(12, 5))
     left, right = figure.subplots(1, 2)
 
@@ -235,7 +238,7 @@ def test_it_draws_on_axes_that_are_given() -> None:
     assert max(sizes) < 12
 
 
-def test_the_topology_is_left_as_it_was() -> None:
+def test_topology_is_not_modified() -> None:
     before = [m for m in CLUSTER.machines if isinstance(m, Machine)]
     plot_topology(CLUSTER, timeline_state=ALL_STATES)
 

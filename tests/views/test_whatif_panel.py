@@ -16,17 +16,17 @@ from meshlab.model.spec import reference
 from meshlab.planning.latency import latency
 from meshlab.planning.progress import Progress
 from meshlab.planning.report import Answers, answers
-from meshlab.planning.report.document import plain
+from meshlab.planning.report.document import to_plain_text
 from meshlab.planning.report.formatting import money, years
-from meshlab.views.interval_bar import interval_bar
-from meshlab.views.panels.components.background import Later
-from meshlab.views.panels.components.panel import STALE
+from meshlab.views.interval_bar import render_interval_bar
+from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.whatif import WhatIfPanel
-from meshlab.views.plots.plan_figures import KINDS, plan_figures
+from meshlab.views.plots.plan_figures import HOP_STYLES, render_plan_figures
 from meshlab.views.plots.plan_files import write_plan
-from meshlab.views.whatif_tables import answer_html, mark, words
-from support.clock import PATIENCE_S
+from meshlab.views.whatif_tables import get_status_symbol, render_answer, summarize_answer
+from support.clock import WAIT_TIMEOUT_S
 
 
 @pytest.fixture(scope="module")
@@ -35,38 +35,38 @@ def cluster() -> Topology:
 
 
 @pytest.fixture(scope="module")
-def found(cluster: Topology) -> Answers:
+def plan_results(cluster: Topology) -> Answers:
     return answers(cluster, samples=300)
 
 
 @pytest.fixture(autouse=True)
-def alone() -> Iterator[None]:
+def widget_cleanup() -> Iterator[None]:
     yield
     Widget.close_all()
 
 
-def test_a_moved_slider_changes_every_answer_that_it_touches(cluster: Topology) -> None:
+def test_sliders_update_affected_results(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
     growth, months, load, delay, workers = panel._sliders
-    first = panel._shown.value
+    first = panel._results.value
     growth.value = 2.0
     halved = years(panel.base.first.days_left.mid / 2)
-    assert halved in panel._shown.value and panel._shown.value != first
+    assert halved in panel._results.value and panel._results.value != first
     months.value = 120
-    assert "within 120 months" in panel._shown.value
+    assert "within 120 months" in panel._results.value
     load.value = 600.0
-    assert "chain-rpc saturates (chain node)" in panel._shown.value
+    assert "chain-rpc saturates (chain node)" in panel._results.value
     delay.value = 80.0
     assert panel.change.distance == pytest.approx(20.0)
     workers.value = 1
-    assert f"+{money(panel.answer.total.monthly.mid - panel.base.total.monthly.mid)}" in panel._shown.value
+    assert f"+{money(panel.answer.total.monthly.mid - panel.base.total.monthly.mid)}" in panel._results.value
     panel.reset()
     assert panel.answer == panel.base
-    assert panel.said() == "current design"
+    assert panel.describe_changes() == "current design"
 
 
-def test_the_sign_is_that_of_the_first_words(cluster: Topology) -> None:
+def test_status_symbol_matches_first_statement(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     for settings, symbol, first in (
         ({"months": 12}, "▲", "Monthly cost: at least"),
@@ -76,16 +76,19 @@ def test_the_sign_is_that_of_the_first_words(cluster: Topology) -> None:
     ):
         panel.reset()
         panel.turn(**settings)
-        assert (mark(panel.answer), words(panel.answer)[: len(first)]) == (symbol, first)
-        assert f"{symbol} {words(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
+        assert (get_status_symbol(panel.answer), summarize_answer(panel.answer)[: len(first)]) == (
+            symbol,
+            first,
+        )
+        assert f"{symbol} {summarize_answer(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
 
 
-def test_the_panel_as_it_is_has_the_plans_numbers(cluster: Topology) -> None:
+def test_baseline_latency_matches_capacity_plan(cluster: Topology) -> None:
     shown = {result.request: result.p50.value for result in WhatIfPanel(cluster).base.requests}
     assert shown["api-read"] == latency(cluster, "api-read").p50.value
 
 
-def test_sliders_stand_where_a_cell_turned_them(cluster: Topology) -> None:
+def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
     panel.turn(growth=8.0, load=400.0, distance=2.0, workers=1)
@@ -93,79 +96,77 @@ def test_sliders_stand_where_a_cell_turned_them(cluster: Topology) -> None:
     assert panel.change.growth == 8.0
     panel.reset()
     assert [slider.value for slider in panel._sliders] == [1.0, 24, 0.0, pytest.approx(4.0), 0]
-    assert panel._shown.value == answer_html(panel.base, panel.base) and panel.answer == panel.base
+    assert panel._results.value == render_answer(panel.base, panel.base) and panel.answer == panel.base
 
 
-def test_a_toggle_does_not_wait_for_its_picture(cluster: Topology) -> None:
+def test_toggle_does_not_block_on_diagram(cluster: Topology) -> None:
     panel = FailurePanel(cluster)
     panel.widget()
     assert panel.settle()
     drawing = threading.Event()
     gate = threading.Event()
 
-    def blocking_draw(asked: object) -> str:
+    def blocking_draw(request: object) -> str:
         drawing.set()
-        gate.wait(PATIENCE_S)
-        return f"picture of {asked[1]}"  # type: ignore[index]
+        gate.wait(WAIT_TIMEOUT_S)
+        return f"picture of {request[1]}"  # type: ignore[index]
 
-    panel._pictures = Later(blocking_draw, panel._show)
+    panel._diagram_worker = LatestRequestWorker(blocking_draw, panel._show)
     panel._boxes["master-1"].value = True
     assert "loses quorum" in panel._verdicts.value
-    assert drawing.wait(PATIENCE_S)
-    assert STALE in panel._image._dom_classes
+    assert drawing.wait(WAIT_TIMEOUT_S)
+    assert STALE_CSS_CLASS in panel._image._dom_classes
     panel._boxes["master-2"].value = True
     gate.set()
     assert panel.settle()
     assert panel._image.value.startswith("picture of With master-1, master-2 down")
-    assert STALE not in panel._image._dom_classes
+    assert STALE_CSS_CLASS not in panel._image._dom_classes
 
 
-def test_what_is_overtaken_is_never_drawn() -> None:
+def test_superseded_requests_are_skipped() -> None:
     gate = threading.Event()
     started = threading.Event()
     drawn = []
     shown = []
 
-    def draw(what: int) -> int:
-        drawn.append(what)
+    def draw(request: int) -> int:
+        drawn.append(request)
         started.set()
-        gate.wait(PATIENCE_S)
-        return what
+        gate.wait(WAIT_TIMEOUT_S)
+        return request
 
-    worker = Later(draw, shown.append)
-    worker.ask(1)
-    assert started.wait(PATIENCE_S)
+    worker = LatestRequestWorker(draw, shown.append)
+    worker.submit(1)
+    assert started.wait(WAIT_TIMEOUT_S)
     for request in (2, 3, 4):
-        worker.ask(request)
+        worker.submit(request)
     gate.set()
-    assert worker.settle()
+    assert worker.wait_until_idle()
     assert drawn == [1, 4] and shown == [4]
 
 
-def test_a_picture_that_fails_is_told_and_the_next_one_is_drawn() -> None:
+def test_worker_reports_error_and_recovers() -> None:
     shown: list[float] = []
-    worker = Later(lambda request: 1 / request, shown.append)
-    worker.ask(0)
+    worker = LatestRequestWorker(lambda request: 1 / request, shown.append)
+    worker.submit(0)
     with pytest.raises(ZeroDivisionError):
-        worker.settle()
-    worker.ask(2)
-    assert worker.settle()
+        worker.wait_until_idle()
+    worker.submit(2)
+    assert worker.wait_until_idle()
     assert shown == [0.5]
 
 
-def test_what_cannot_be_written_is_told_in_the_panel(
-    cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_export_failure_is_shown(cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "taken").write_text("")
     panel = WhatIfPanel(cluster, tmp_path / "taken" / "out")
     panel.widget()
-    panel._export()
+    panel._start_export()
     panel._writer.join(60)
-    assert not panel._save.disabled
+    assert not panel._export_button.disabled
     assert 'role="alert"' in panel._status.value and "export failed" in panel._status.value
 
 
-def test_export_runs_in_the_background_and_writes_the_current_design(
+def test_background_export_writes_current_design(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = WhatIfPanel(cluster, tmp_path / "out", design="reference.yaml")
@@ -184,49 +185,51 @@ def test_export_runs_in_the_background_and_writes_the_current_design(
         return written
 
     monkeypatch.setattr(panel, "export", blocking_export)
-    panel._export()
+    panel._start_export()
     assert started.wait(60)
-    assert '<progress value="3" max="20"' in panel._status.value and panel._save.disabled
+    assert '<progress value="3" max="20"' in panel._status.value and panel._export_button.disabled
     panel._sliders[0].value = 2.0
     assert panel.change.growth == 2.0
     gate.set()
     panel._writer.join(120)
     for name in ("capacity-plan.html", "capacity-plan.md"):
         assert re.search(f'<a href="[^"]*{re.escape(name)}"', panel._status.value)
-    assert not panel._save.disabled
+    assert not panel._export_button.disabled
     page, text = written
     assert page.files[0].read_text(encoding="utf-8").startswith("<!DOCTYPE html>")
     assert page.report == text.report
     shown = page.files[0].read_text(encoding="utf-8")
-    assert plain(page.report.subtitle).startswith("reference.yaml, changed: growth x 2, 1 more worker, ")
+    assert to_plain_text(page.report.subtitle).startswith(
+        "reference.yaml, changed: growth x 2, 1 more worker, "
+    )
     assert "worker-4" in shown
     assert shown.count("data:image/png;base64,") == 5
     assert [path.suffix for path in text.files] == [".md", *[".png"] * 5]
     assert all(path.name in text.files[0].read_text(encoding="utf-8") for path in text.files[1:])
 
 
-def test_a_plan_goes_to_html_or_markdown_only(found: Answers, tmp_path: Path) -> None:
+def test_invalid_output_path_is_rejected(plan_results: Answers, tmp_path: Path) -> None:
     with pytest.raises(InputError, match=r"for example plan\.html"):
-        write_plan(found, tmp_path / "plan.pdf")
+        write_plan(plan_results, tmp_path / "plan.pdf")
     with pytest.raises(InputError, match="does not exist"):
-        write_plan(found, tmp_path / "none" / "plan.md")
+        write_plan(plan_results, tmp_path / "none" / "plan.md")
 
 
 @pytest.mark.long
-def test_the_pictures_of_a_plan_are_the_same_each_time(found: Answers) -> None:
-    first = plan_figures(found, dpi=60)
-    again = plan_figures(found, dpi=60)
+def test_plan_figures_are_reproducible(plan_results: Answers) -> None:
+    first = render_plan_figures(plan_results, dpi=60)
+    again = render_plan_figures(plan_results, dpi=60)
     assert set(first) == {"design", "availability", "latency", "runout", "cost"}
     assert first == again
 
 
-def test_kinds_of_hops_differ_in_grey() -> None:
+def test_hop_styles_differ_in_greyscale() -> None:
     """Hop types that share a bar must differ in lightness or hatch."""
     from matplotlib.colors import to_rgb
 
     def get_greyscale_style(kind: str) -> tuple[float, str]:
-        r, g, b = to_rgb(KINDS[kind][0])
-        return 0.2126 * r + 0.7152 * g + 0.0722 * b, KINDS[kind][1]
+        r, g, b = to_rgb(HOP_STYLES[kind][0])
+        return 0.2126 * r + 0.7152 * g + 0.0722 * b, HOP_STYLES[kind][1]
 
     kinds = ["network", "quorum", "processor", "queue"]
     for i, a in enumerate(kinds):
@@ -237,14 +240,14 @@ def test_kinds_of_hops_differ_in_grey() -> None:
             )
 
 
-def test_a_bar_beyond_its_edge_says_so() -> None:
-    inside = interval_bar(1, 2, 3, ends=(0, 10), said="<two>")
-    beyond = interval_bar(11, 12, float("inf"), ends=(0, 10))
+def test_out_of_range_bar_shows_arrow() -> None:
+    inside = render_interval_bar(1, 2, 3, axis_range=(0, 10), alt_text="<two>")
+    beyond = render_interval_bar(11, 12, float("inf"), axis_range=(0, 10))
     assert "<path" not in inside and "&lt;two&gt;" in inside
     assert "<path" in beyond
 
 
-def test_the_panel_says_it_without_a_browser(cluster: Topology) -> None:
+def test_panel_has_text_and_html_fallbacks(cluster: Topology) -> None:
     text = repr(WhatIfPanel(cluster))
     assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory ")
     assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory runs out")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
-from meshlab.api.result import Table, frame_of, plotted
+from meshlab.api.result import Table, build_frame, finish_plot
 from meshlab.model import UnknownComponent
 
 if TYPE_CHECKING:
@@ -33,18 +33,18 @@ class Accuracy(Table):
     """The accuracy targets, and in how many experiments each is met. Returned by `meshlab.accuracy`."""
 
     def __init__(self) -> None:
-        from meshlab.validation.stored import compared, goals, target
+        from meshlab.validation.stored import evaluate_targets, format_target_row, load_compared_results
 
-        self.experiments = compared()
+        self.experiments = load_compared_results()
         rows = [
-            (title, len(results), sum(met for *_, met in results), target(title, results)[3])
-            for title, results in goals(self.experiments)
+            (title, len(results), sum(met for *_, met in results), format_target_row(title, results)[3])
+            for title, results in evaluate_targets(self.experiments)
         ]
         faults = sum(d["real"]["n"] for d in self.experiments.values() if d["setting"]["measure"] != "commit")
         super().__init__(
             f"{sum(0 < count == met for _, count, met, _ in rows)} of {len(rows)} targets are met in every "
             f"experiment ({len(self.experiments)} experiments, {faults:,} injected faults)",
-            frame_of(rows, {"target": str, "experiments": int, "met": int, "worst": str}),
+            build_frame(rows, {"target": str, "experiments": int, "met": int, "worst": str}),
         )
 
     def widget(self, experiment: str = _LEADER_KILL) -> ValidationPanel:
@@ -64,16 +64,19 @@ class Accuracy(Table):
         panel.choose(experiment, quantity)
         if quantity and panel.quantity != quantity:
             raise UnknownComponent(quantity, panel.shown.samples, "quantity")
-        return plotted(panel.figure(ax), ax)
+        return finish_plot(panel.figure(ax), ax)
 
     async def measure(self) -> Table:
         """Kill the leader of three local etcd processes three times, and check the elections against Raft's bounds.
 
         Takes about ten seconds, on loopback only, and needs the ``emulate`` extra.
         """
-        with arguments.extras_named():
-            from meshlab.validation.live import checks, quick_run
+        with arguments.explain_missing_extras():
+            from meshlab.validation.live import evaluate_checks, run_quick_validation
 
-            run = await quick_run()
+            run = await run_quick_validation()
         times = ", ".join(f"{ms:,.0f} ms" for ms in run["real"]["leader_after_ms"])
-        return Table(f"Time to a new leader: {times}", frame_of(checks(run), {"check": str, "passed": bool}))
+        return Table(
+            f"Time to a new leader: {times}",
+            build_frame(evaluate_checks(run), {"check": str, "passed": bool}),
+        )

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.latency import Latencies
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.api.analysis.review import Review
-    from meshlab.api.live.binding import Observed
+    from meshlab.api.live.binding import InitialClusterState
     from meshlab.api.result import Result
     from meshlab.model import Component, Topology
     from meshlab.parameters import Parameters
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 class Analyses(Design):
     """A design that can be simulated and evaluated; see `Cluster`."""
 
-    def _analysed(self) -> Topology:
+    def _prepare_design(self) -> Topology:
         """Return the design to analyse. A bound cluster adds its running workloads."""
-        return self._valid
+        return self._validated_topology
 
-    def _observed(self, design: Topology) -> Observed | None:
+    def _observe_state(self, design: Topology) -> InitialClusterState | None:
         """The live state to start from, if there is one."""
         return None
 
@@ -67,10 +67,14 @@ class Analyses(Design):
         >>> meshlab.reference().fail("us-east-1a", "us-east-1b").to_frame().loc["etcd", "state"]
         'no-quorum'
         """
-        from meshlab.api.analysis.failures import SteadyState, failable
+        from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
 
-        design = self._analysed()
-        return SteadyState(design, failable(self._with(design), *components), self._observed(design))
+        design = self._prepare_design()
+        return SteadyState(
+            design,
+            resolve_failure_targets(self._with_topology(design), *components),
+            self._observe_state(design),
+        )
 
     def scenarios(self) -> dict[str, Scenario]:
         """Return the bundled scenarios that apply to this cluster, with their targets chosen by role.
@@ -83,7 +87,7 @@ class Analyses(Design):
         """
         from meshlab.simulate.scenario.bundled import bundled_scenarios
 
-        return bundled_scenarios(self._valid)
+        return bundled_scenarios(self._validated_topology)
 
     def simulate(
         self,
@@ -135,11 +139,13 @@ class Analyses(Design):
         >>> bool(outage.to_frame().loc["etcd", "degraded_p50_s"] > 1200)
         True
         """
-        from meshlab.api.analysis.failures import Simulation, scenario_of
+        from meshlab.api.analysis.failures import Simulation, build_scenario
 
-        design = self._analysed()
-        resolved = scenario_of(design, scenario, fail, duration, at, horizon, leaders)
-        return Simulation(design, resolved, self._observed(design), replicates, seed, parameters, workers)
+        design = self._prepare_design()
+        resolved = build_scenario(design, scenario, fail, duration, at, horizon, leaders)
+        return Simulation(
+            design, resolved, self._observe_state(design), replicates, seed, parameters, workers
+        )
 
     def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
         """Compute the exact long-run availability of each service from the failure and repair rates.
@@ -164,7 +170,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.availability import Availability
 
-        return Availability(self._analysed(), service and arguments.name(service), seed)
+        return Availability(self._prepare_design(), service and arguments.get_name(service), seed)
 
     def latency(
         self,
@@ -206,8 +212,8 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.latency import Latencies
 
-        endpoints = [self[arguments.name(endpoint)].name for endpoint in (a, b) if endpoint is not None]
-        return Latencies(self._valid, endpoints, request, load, fail, samples=samples, seed=seed)
+        endpoints = [self[arguments.get_name(endpoint)].name for endpoint in (a, b) if endpoint is not None]
+        return Latencies(self._validated_topology, endpoints, request, load, fail, samples=samples, seed=seed)
 
     def review(self, *, upgrade: str | None = None) -> Review:
         """Check the design against known pitfalls: ``severity``, ``message`` and ``fix`` by rule.
@@ -230,7 +236,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.review import Review
 
-        design = self._analysed()
+        design = self._prepare_design()
         try:
             return Review(design, upgrade)
         except InputError as error:
@@ -263,7 +269,9 @@ class Analyses(Design):
 
         state = self.fail(*down)
         return RecoveryOptions(
-            self._valid, build_condition(self._valid, state.down, state.stopped), state.notes
+            self._validated_topology,
+            build_condition(self._validated_topology, state.down, state.stopped),
+            state.notes,
         )
 
     def with_inputs(
@@ -308,7 +316,7 @@ class Analyses(Design):
         """
         from meshlab.planning.inputs import with_inputs
 
-        history_s = arguments.seconds("history", history)
+        history_s = arguments.parse_duration("history", history)
         with_tables = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
         return with_inputs(
             with_tables, usage=usage, prometheus=prometheus, selector=selector, history=history_s
@@ -360,11 +368,11 @@ class Analyses(Design):
         from meshlab.api.analysis.capacity import Capacity
         from meshlab.planning.inputs import with_inputs
 
-        horizon_s = arguments.seconds("horizon", horizon)
-        day = arguments.day(on)
+        horizon_s = arguments.parse_duration("horizon", horizon)
+        day = arguments.parse_date(on)
         table: Any = None if isinstance(growth, Real) else growth
-        factor = arguments.number("growth", growth) if table is None else 1.0
-        design = with_inputs(self._analysed(), growth=table, requirements=requirements)
+        factor = arguments.check_number("growth", growth) if table is None else 1.0
+        design = with_inputs(self._prepare_design(), growth=table, requirements=requirements)
         design = with_inputs(
             design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
         )
@@ -404,7 +412,7 @@ class Analyses(Design):
         from meshlab.api.analysis.capacity import Cost
         from meshlab.planning.inputs import with_inputs
 
-        design = with_inputs(self._valid, prices=prices)
+        design = with_inputs(self._validated_topology, prices=prices)
         aws = None
         if live_prices and (binding := getattr(self, "binding", None)):
             from meshlab.live.aws.prices import pricing_session
@@ -438,7 +446,9 @@ class Analyses(Design):
         from meshlab.api.analysis.designs import WorkerSizing
 
         return WorkerSizing(
-            self._with(self._analysed()), arguments.seconds("horizon", horizon), arguments.day(on)
+            self._with_topology(self._prepare_design()),
+            arguments.parse_duration("horizon", horizon),
+            arguments.parse_date(on),
         )
 
     def explore(
@@ -483,9 +493,11 @@ class Analyses(Design):
         from meshlab.api.analysis.designs import compare
 
         options = {"load": load, "service": service, "samples": samples, "seed": seed}
-        min_availability = arguments.mapping("min_availability", min_availability, "{'etcd': 0.9999}")
-        max_latency = arguments.mapping("max_latency", max_latency, "{'api-write': '50ms'}")
-        return compare(self._analysed(), dimensions, horizon, budget, min_availability, max_latency, options)
+        min_availability = arguments.check_mapping("min_availability", min_availability, "{'etcd': 0.9999}")
+        max_latency = arguments.check_mapping("max_latency", max_latency, "{'api-write': '50ms'}")
+        return compare(
+            self._prepare_design(), dimensions, horizon, budget, min_availability, max_latency, options
+        )
 
     def dimensions(self) -> dict[str, tuple[str, ...]]:
         """Return the dimensions that `explore` can vary in this cluster, with their possible values.
@@ -496,9 +508,12 @@ class Analyses(Design):
         >>> meshlab.reference().dimensions()["masters"]
         ('3', '5')
         """
-        from meshlab.planning.explore.dimensions import applicable
+        from meshlab.planning.explore.dimensions import list_applicable_dimensions
 
-        return {name.replace("-", "_"): values for name, values in applicable(self._valid).items()}
+        return {
+            name.replace("-", "_"): values
+            for name, values in list_applicable_dimensions(self._validated_topology).items()
+        }
 
     def sweep(
         self, component: str | Component, measure: Callable[[Self], Result], **field: Iterable[Any]
@@ -530,7 +545,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.designs import Sweep
 
-        return Sweep(arguments.name(component), lambda new: self.update(component, **new), measure, field)
+        return Sweep(arguments.get_name(component), lambda new: self.update(component, **new), measure, field)
 
     def report(
         self,
@@ -569,9 +584,9 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.report import CapacityReport
 
-        horizon_s = arguments.seconds("horizon", horizon)
+        horizon_s = arguments.parse_duration("horizon", horizon)
         exploration = comparison.exploration if comparison else None
-        against = arguments.mapping("against", against, "{'bigger': other_cluster}")
+        against = arguments.check_mapping("against", against, "{'bigger': other_cluster}")
         return CapacityReport(
-            self._analysed(), files, horizon_s, against, exploration, samples=samples, seed=seed
+            self._prepare_design(), files, horizon_s, against, exploration, samples=samples, seed=seed
         )

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model import Component, InputError, Topology
-from meshlab.model.extras import missing, require
-from meshlab.model.units import UnitError, parse
+from meshlab.model.extras import require_modules, to_missing_extra_error
+from meshlab.model.units import UnitError, parse_with_unit
 
 Duration = str | timedelta
 """A duration with its unit (``"20m"``, ``"1h30m"``, ``"24mo"``) or a `datetime.timedelta`."""
@@ -21,10 +21,12 @@ Names = str | Component | Iterable[str | Component]
 """One component or several, by name or as objects."""
 
 
-def seconds(argument: str, value: Duration, *, allow_zero: bool = False, hint: str = "") -> float:
+def parse_duration(argument: str, value: Duration, *, allow_zero: bool = False, hint: str = "") -> float:
     """Convert a positive duration to seconds."""
     try:
-        duration_s = value.total_seconds() if isinstance(value, timedelta) else parse(str(value), "duration")
+        duration_s = (
+            value.total_seconds() if isinstance(value, timedelta) else parse_with_unit(str(value), "duration")
+        )
     except UnitError as error:
         raise InputError.single(argument, str(error), hint) from None
     if duration_s < 0 or (duration_s == 0 and not allow_zero):
@@ -32,7 +34,7 @@ def seconds(argument: str, value: Duration, *, allow_zero: bool = False, hint: s
     return duration_s
 
 
-def integer(argument: str, value: Any, minimum: int, maximum: int = 2**63 - 1) -> int:
+def check_integer(argument: str, value: Any, minimum: int, maximum: int = 2**63 - 1) -> int:
     """Check an integer against its limits."""
     if isinstance(value, bool) or not isinstance(value, Integral) or int(value) < minimum:
         raise InputError.single(argument, f"must be an integer of at least {minimum}, got {value!r}")
@@ -41,7 +43,7 @@ def integer(argument: str, value: Any, minimum: int, maximum: int = 2**63 - 1) -
     return int(value)
 
 
-def number(argument: str, value: Any) -> float:
+def check_number(argument: str, value: Any) -> float:
     """Check that a number is finite and not negative."""
     if not isinstance(value, Real) or not 0 <= float(value) < math.inf:
         raise InputError.single(argument, f"must be a finite number of at least 0, got {value!r}")
@@ -50,41 +52,41 @@ def number(argument: str, value: Any) -> float:
 
 def check_sampling(samples: int, seed: int) -> tuple[int, int]:
     """Check and return a Monte Carlo sample count and seed."""
-    return integer("samples", samples, 100, 10_000_000), integer("seed", seed, 0)
+    return check_integer("samples", samples, 100, 10_000_000), check_integer("seed", seed, 0)
 
 
-def path(argument: str, value: Any) -> Path:
+def check_path(argument: str, value: Any) -> Path:
     """Check a file name, and expand a leading ``~/``."""
     if not isinstance(value, (str, os.PathLike)):
         raise InputError.single(argument, f"must be a file name or a Path, got {type(value).__name__}")
     return Path(value).expanduser() if str(value).startswith("~/") else Path(value)
 
 
-def day(value: date | str | None) -> date:
+def parse_date(value: date | str | None) -> date:
     """Convert the `on` argument to a date; the default is today."""
-    from meshlab.planning.reference_date import day_of, today
+    from meshlab.planning.reference_date import parse_date_option, today
 
     if isinstance(value, date):
         return date(value.year, value.month, value.day)
-    return day_of("on", str(value or "")) or today()
+    return parse_date_option("on", str(value or "")) or today()
 
 
-def names(topology: Topology, *given: Names) -> tuple[str, ...]:
+def resolve_names(topology: Topology, *components: Names) -> tuple[str, ...]:
     """Flatten components to their names, each once. A name that is not in the topology raises."""
     flattened: list[object] = []
-    for item in given:
+    for item in components:
         flattened += list(item) if isinstance(item, Iterable) and not isinstance(item, str) else [item]
-    return tuple(dict.fromkeys(topology[name(item)].name for item in flattened))
+    return tuple(dict.fromkeys(topology[get_name(item)].name for item in flattened))
 
 
-def name(value: object) -> str:
+def get_name(value: object) -> str:
     """Return a component's name. Any other value becomes text, which a lookup then reports as unknown."""
     if isinstance(value, (list, tuple)):
-        return ", ".join(map(name, value))
+        return ", ".join(map(get_name, value))
     return str(getattr(value, "name", value))
 
 
-def mapping(argument: str, value: Any, example: str) -> Mapping[str, Any]:
+def check_mapping(argument: str, value: Any, example: str) -> Mapping[str, Any]:
     """Check an optional dict argument."""
     if value is not None and not isinstance(value, Mapping):
         raise InputError.single(argument, f"must be a dict such as {example}, got {type(value).__name__}")
@@ -92,14 +94,14 @@ def mapping(argument: str, value: Any, example: str) -> Mapping[str, Any]:
 
 
 @contextmanager
-def extras_named() -> Iterator[None]:
+def explain_missing_extras() -> Iterator[None]:
     """Turn a failed import into an error that names the extra to install."""
     try:
         yield
     except ModuleNotFoundError as error:
-        raise missing(error) from None
+        raise to_missing_extra_error(error) from None
 
 
 def require_widgets() -> None:
     """Name the missing extra now, rather than when the widget is displayed."""
-    require("ipywidgets", "anywidget")
+    require_modules("ipywidgets", "anywidget")

@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
-from meshlab.api.arguments import extras_named
+from meshlab.api.arguments import explain_missing_extras
 from meshlab.model import Machine, MeshlabError, Topology
-from meshlab.views.bar import Bar
+from meshlab.views.bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from meshlab.api.live.binding import Binding, Observed
+    from meshlab.api.live.binding import Binding, InitialClusterState
     from meshlab.api.live.drift import DriftReport
     from meshlab.api.live.status import Status
     from meshlab.api.provisioning.doctor import DoctorReport
     from meshlab.api.provisioning.plans import ClusterPlan
     from meshlab.api.snapshots import Snapshot
-    from meshlab.importers.partial_spec import Question
+    from meshlab.importers.partial_spec import UnclassifiedItem
     from meshlab.live.target import Target
     from meshlab.model.snapshot import Snapshot as CapturedState
     from meshlab.provision.media import BootMedia
@@ -50,7 +50,7 @@ class Cluster(Analyses):
     """The live systems, after `bind`."""
     captured: CapturedState | None = field(default=None, kw_only=True)
     """The snapshot that is used instead of live systems, after `Snapshot.cluster`."""
-    questions: tuple[Question, ...] = field(default=(), kw_only=True)
+    questions: tuple[UnclassifiedItem, ...] = field(default=(), kw_only=True)
     """Parts of an imported design that were not recognised; answer them with ``said_as``."""
 
     def bind(
@@ -99,10 +99,10 @@ class Cluster(Analyses):
         True
         """
         clients = {"aws": aws, "talos": talos, "kubernetes": kubernetes, "vault": vault, "omni": omni}
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.api.live.binding import bind
 
-            binding = bind(self._valid, target, state_dir=state_dir, **clients)
+            binding = bind(self._validated_topology, target, state_dir=state_dir, **clients)
         return replace(self, binding=binding, captured=None)
 
     def emulate(self, *, mode: Mode | None = None, state_dir: str | Path | None = None) -> Self:
@@ -127,12 +127,15 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> live = meshlab.reference().emulate()  # doctest: +SKIP
         """
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.api.embedded import start
 
-            with Bar("Starting the embedded cluster") as bar:
+            with NotebookProgressBar("Starting the embedded cluster") as bar:
                 target = start(
-                    self._valid, state_dir=state_dir, mode=mode, progress=lambda text: bar.at(0, 0, text)
+                    self._validated_topology,
+                    state_dir=state_dir,
+                    mode=mode,
+                    progress=lambda text: bar.update(0, 0, text),
                 )
         return self.bind(target)
 
@@ -149,7 +152,7 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().stop_emulator()  # doctest: +SKIP
         """
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.api.embedded import stop
 
             stop(self.topology, self.binding.target if self.binding else None)
@@ -174,12 +177,12 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().status().to_frame()  # doctest: +SKIP
         """
-        with extras_named():
-            from meshlab.api.live.status import status
+        with explain_missing_extras():
+            from meshlab.api.live.status import build_status
 
             if self.captured is not None:
-                return status(self._valid, self.captured)
-            return self._bound("status").status(self._valid, timeout=timeout)
+                return build_status(self._validated_topology, self.captured)
+            return self._require_binding("status").status(self._validated_topology, timeout=timeout)
 
     def drift(self, *, timeout: float = 15.0) -> DriftReport:
         """List the differences between the live systems and the design, and the skipped checks. Nothing is changed.
@@ -199,12 +202,12 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().drift().to_frame()  # doctest: +SKIP
         """
-        with extras_named():
-            from meshlab.api.live.drift import drift
+        with explain_missing_extras():
+            from meshlab.api.live.drift import detect_drift
 
             if self.captured is not None:
-                return drift(self._valid, self.captured)
-            return self._bound("drift").drift(self._valid, timeout=timeout)
+                return detect_drift(self._validated_topology, self.captured)
+            return self._require_binding("drift").drift(self._validated_topology, timeout=timeout)
 
     def snapshot(self, *, timeout: float = 120.0) -> Snapshot:
         """Read every bound system once. A denied or failed read is recorded in the snapshot's coverage.
@@ -227,10 +230,12 @@ class Cluster(Analyses):
         from meshlab.api.snapshots import Snapshot
 
         if self.captured is not None:
-            return Snapshot._of(self.captured)
-        with extras_named(), Bar("Reading the cluster") as bar:
-            return Snapshot._of(
-                self._bound("snapshot").snapshot(self._valid, timeout=timeout, progress=bar.at)
+            return Snapshot._from_state(self.captured)
+        with explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
+            return Snapshot._from_state(
+                self._require_binding("snapshot").snapshot(
+                    self._validated_topology, timeout=timeout, progress=bar.update
+                )
             )
 
     def import_workloads(self, *files: str | Path, timeout: float = 60.0) -> Self:
@@ -265,10 +270,12 @@ class Cluster(Analyses):
         if files:
             from meshlab.importers import import_design
 
-            paths = (arguments.path("file", file) for file in files)
-            return self._with(import_design(*paths, base=self._valid).topology)
-        with extras_named():
-            return self._with(self._bound("import_workloads").workloads(self._valid, timeout=timeout))
+            paths = (arguments.check_path("file", file) for file in files)
+            return self._with_topology(import_design(*paths, base=self._validated_topology).topology)
+        with explain_missing_extras():
+            return self._with_topology(
+                self._require_binding("import_workloads").workloads(self._validated_topology, timeout=timeout)
+            )
 
     def machine(self, name: str) -> Machine:
         """Return a machine. On a bound cluster it has ``status()``: EC2 state, Talos stage and Node condition.
@@ -289,7 +296,7 @@ class Cluster(Analyses):
         >>> meshlab.reference().machine("master-1").zone
         'us-east-1a'
         """
-        name = arguments.name(name)
+        name = arguments.get_name(name)
         return self.binding.machine(self.topology, name) if self.binding else super().machine(name)
 
     def doctor(self, *, mode: Mode | None = None) -> DoctorReport:
@@ -313,10 +320,10 @@ class Cluster(Analyses):
         >>> meshlab.reference().emulate().doctor().ok  # doctest: +SKIP
         True
         """
-        with extras_named():
-            from meshlab.api.provisioning.doctor import doctor
+        with explain_missing_extras():
+            from meshlab.api.provisioning.doctor import run_doctor
 
-            return doctor(self._valid, self._bound("doctor").target, mode)
+            return run_doctor(self._validated_topology, self._require_binding("doctor").target, mode)
 
     def plan(self, **options: Any) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
@@ -341,10 +348,10 @@ class Cluster(Analyses):
         >>> "aws/vpc" in meshlab.reference().plan().to_frame().index
         True
         """
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.api.provisioning.plans import plan
 
-            return plan(self._valid, self.binding.target if self.binding else None, **options)
+            return plan(self._validated_topology, self.binding.target if self.binding else None, **options)
 
     def media(self, output: str | Path = "media", *, approve: str | None = None) -> BootMedia:
         """Write the Image Factory schematic with which bare-metal machines join Omni. It contains the join token.
@@ -366,10 +373,12 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate(mode="omni").media(approve="apply 1a2b3c4d")  # doctest: +SKIP
         """
-        with extras_named():
-            from meshlab.api.provisioning.media import media
+        with explain_missing_extras():
+            from meshlab.api.provisioning.media import write_boot_media
 
-            return media(self._valid, self._bound("media").target, output, approve)
+            return write_boot_media(
+                self._validated_topology, self._require_binding("media").target, output, approve
+            )
 
     def drill(self, **options: Any) -> Any:
         """Return a panel that injects a fault into the emulated cluster and records the incident.
@@ -390,32 +399,36 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().drill()  # doctest: +SKIP
         """
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.api.incidents.drill import drill
 
-            return drill(self._valid, self._bound("drill").target, **options)
+            return drill(self._validated_topology, self._require_binding("drill").target, **options)
 
-    def _bound(self, method: str) -> Binding:
+    def _require_binding(self, method: str) -> Binding:
         if self.binding is None:
             raise NotBound(
                 f"{method}() needs live systems: call it on cluster.bind(...) or cluster.emulate()"
             )
         return self.binding
 
-    def _analysed(self) -> Topology:
-        with extras_named():
-            return self.binding.for_analysis(self._valid) if self.binding else self._valid
+    def _prepare_design(self) -> Topology:
+        with explain_missing_extras():
+            return (
+                self.binding.prepare_for_analysis(self._validated_topology)
+                if self.binding
+                else self._validated_topology
+            )
 
-    def _observed(self, design: Topology) -> Observed | None:
+    def _observe_state(self, design: Topology) -> InitialClusterState | None:
         if self.captured is not None:
             from meshlab.api.live.observed import observe
 
             return observe(design, self.captured)
-        with extras_named():
+        with explain_missing_extras():
             return self.binding.observe(design) if self.binding else None
 
-    def _summary(self) -> list[str]:
-        return [*super()._summary(), *([f"Bound to {self.binding.description}"] if self.binding else [])]
+    def _summarize(self) -> list[str]:
+        return [*super()._summarize(), *([f"Bound to {self.binding.description}"] if self.binding else [])]
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave the binding out of pickles and copies: its clients hold credentials."""

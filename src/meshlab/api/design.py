@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments, edits
-from meshlab.api.result import frame_of, listed, missing_attribute, plotted, shorten
+from meshlab.api.result import build_frame, finish_plot, format_name_list, raise_missing_attribute, shorten
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from meshlab.importers.interface import Gap
 
 
-def topology_fields(topology: Topology) -> dict[str, Any]:
+def get_topology_fields(topology: Topology) -> dict[str, Any]:
     """Return the constructor arguments of a topology."""
     return {field.name: getattr(topology, field.name) for field in dataclass_fields(Topology) if field.init}
 
@@ -33,12 +33,12 @@ class Design(Topology):
     @cached_property
     def topology(self) -> Topology:
         """The same design as a plain `Topology`, without any live binding."""
-        return Topology(**topology_fields(self))
+        return Topology(**get_topology_fields(self))
 
     @cached_property
-    def _valid(self) -> Topology:
+    def _validated_topology(self) -> Topology:
         """The topology after validation, which `with_component` and `dataclasses.replace` bypass."""
-        edits.validated(self.to_dict(), self.name)
+        edits.validate_spec(self.to_dict(), self.name)
         return self.topology
 
     @property
@@ -46,10 +46,10 @@ class Design(Topology):
         """The values that were assumed rather than specified, each with its component and field."""
         from meshlab.importers.interface import Imported
 
-        return Imported.of(self).gaps
+        return Imported.from_topology(self).gaps
 
-    def _with(self, topology: Topology) -> Self:
-        return replace(self, **topology_fields(topology) | {"inputs": self.inputs})
+    def _with_topology(self, topology: Topology) -> Self:
+        return replace(self, **get_topology_fields(topology) | {"inputs": self.inputs})
 
     def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
         """Return the cluster with one more machine.
@@ -82,8 +82,8 @@ class Design(Topology):
         >>> bigger.machine("worker-4").address
         '10.40.0.14'
         """
-        model = self.topology.machine(arguments.name(like)) if like else None
-        return self._with(edits.add_machine(self.topology, name, model, fields))
+        model = self.topology.machine(arguments.get_name(like)) if like else None
+        return self._with_topology(edits.add_machine(self.topology, name, model, fields))
 
     def add_site(self, name: str, **fields: Any) -> Self:
         """Return the cluster with one more site. Link it to the other sites before adding machines to it.
@@ -109,7 +109,7 @@ class Design(Topology):
         """
         if isinstance(fields.get("zones"), (list, tuple)):
             fields["zones"] = [{"name": z} if isinstance(z, str) else z for z in fields["zones"]]
-        return self._with(
+        return self._with_topology(
             edits.add(self.topology, "sites", {"name": name, **fields}, None, f"add_site({name!r})")
         )
 
@@ -136,12 +136,14 @@ class Design(Topology):
         >>> cluster.links[-1].name
         'dc-1--dc-2'
         """
-        endpoints = edits.plain([a, b])
+        endpoints = edits.to_yaml_value([a, b])
         call = f"add_link({endpoints[0]!r}, {endpoints[1]!r})"
         for link in self.links:
             if endpoints in ([link.a, link.b], [link.b, link.a]):
                 raise InputError.single(call, "this link already exists", f"use update({link.name!r}, ...)")
-        return self._with(edits.add(self.topology, "links", {"between": endpoints, **fields}, None, call))
+        return self._with_topology(
+            edits.add(self.topology, "links", {"between": endpoints, **fields}, None, call)
+        )
 
     def add_workload(
         self, name: str, *, machines: arguments.Names = (), like: str | Component | None = None, **fields: Any
@@ -175,15 +177,17 @@ class Design(Topology):
         >>> "sepolia" in cluster.service_names
         True
         """
-        hosts = arguments.names(self, machines)
+        hosts = arguments.resolve_names(self, machines)
         call = f"add_workload({name!r})"
-        model = self[arguments.name(like)] if like else None
+        model = self[arguments.get_name(like)] if like else None
         if model and model.kind not in ("workload", "application"):
             raise InputError.single(call, f"like={model.name!r} is a {model.kind}, not a workload")
         section = "workloads" if "role" in fields or (model and model.kind == "workload") else "applications"
         placement = {"machines": hosts, "replicas": len(hosts)} if hosts else {"machines": None}
         entry = {"name": name, **placement, "unscheduled": None, "group": None, **fields}
-        return self._with(edits.add(self.topology, section, entry, model.name if model else None, call))
+        return self._with_topology(
+            edits.add(self.topology, section, entry, model.name if model else None, call)
+        )
 
     def update(self, component: str | Component, /, **fields: Any) -> Self:
         """Return the cluster with fields of one component changed.
@@ -210,7 +214,7 @@ class Design(Topology):
         >>> meshlab.reference().update("master-1", name="cp-1").raft_group("etcd").voters
         ('cp-1', 'master-2', 'master-3')
         """
-        return self._with(edits.update(self.topology, arguments.name(component), fields))
+        return self._with_topology(edits.update(self.topology, arguments.get_name(component), fields))
 
     def remove(self, *components: arguments.Names) -> Self:
         """Return a design without these components. Raft groups shrink; to model an outage, use `fail`.
@@ -233,7 +237,7 @@ class Design(Topology):
         >>> len(meshlab.reference().remove("worker-3", "tron").workers)
         2
         """
-        return self._with(edits.remove(self.topology, arguments.names(self, *components)))
+        return self._with_topology(edits.remove(self.topology, arguments.resolve_names(self, *components)))
 
     def save(self, file: str | Path) -> Path:
         """Write the spec as YAML and return its path.
@@ -260,9 +264,9 @@ class Design(Topology):
 
         from meshlab.model.spec import dump
 
-        path = arguments.path("file", file)
-        spec = edits.relocated(self.to_dict(), self.origin, path.parent)
-        text = dump(edits.validated(spec, self.name, str(path)), compact=True)
+        path = arguments.check_path("file", file)
+        spec = edits.relocate_table_paths(self.to_dict(), self.origin, path.parent)
+        text = dump(edits.validate_spec(spec, self.name, str(path)), compact=True)
         real = path.resolve()
         if real.exists() and not real.is_file():
             raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")
@@ -286,7 +290,7 @@ class Design(Topology):
         >>> meshlab.reference().to_dict()["machines"][0]["memory"]
         '16GiB'
         """
-        return edits.spec_of(self.topology)
+        return edits.to_spec(self.topology)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per machine. A size that the spec does not give is NaN.
@@ -302,10 +306,10 @@ class Design(Topology):
                 *(m.name, m.role, m.site, m.zone, m.address, m.instance_type),
                 *(n or None for n in (m.cores, m.memory / 2**30, sum(d.size for d in m.disks) / 2**30)),
             )
-            for m in self._valid.machines
+            for m in self._validated_topology.machines
         )
         text = dict.fromkeys(("machine", "role", "site", "zone", "address", "instance_type"), str)
-        return frame_of(rows, {**text, "cores": float, "memory_gib": float, "disk_gib": float})
+        return build_frame(rows, {**text, "cores": float, "memory_gib": float, "disk_gib": float})
 
     def to_networkx(self, view: str = "network") -> nx.Graph[str]:
         """Return the cluster as a new networkx graph.
@@ -331,11 +335,15 @@ class Design(Topology):
         >>> round(meshlab.reference().to_networkx().edges["worker-1", "master-1"]["latency_ms"], 1)
         4.1
         """
-        from meshlab.api.graph import network_graph
+        from meshlab.api.graph import build_network_graph
 
         if view not in ("network", "components"):
             raise UnknownComponent(str(view), ("network", "components"), "view")
-        return network_graph(self._valid) if view == "network" else self._valid.graph.copy()
+        return (
+            build_network_graph(self._validated_topology)
+            if view == "network"
+            else self._validated_topology.graph.copy()
+        )
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the diagram.
@@ -352,28 +360,28 @@ class Design(Topology):
         """
         from meshlab.views.topology.plot import plot_topology
 
-        return plotted(plot_topology(self._valid, ax=ax), ax, self._summary()[0])
+        return finish_plot(plot_topology(self._validated_topology, ax=ax), ax, self._summarize()[0])
 
-    def _summary(self) -> list[str]:
+    def _summarize(self) -> list[str]:
         lines = [
             f"Cluster {self.name}: {len(self.control_plane)} control-plane and {len(self.workers)} worker nodes "
-            f"in {listed(site.name for site in self.sites)}",
+            f"in {format_name_list(site.name for site in self.sites)}",
             f"Talos {self.versions.talos}, Kubernetes {self.versions.kubernetes}",
-            f"Services: {listed(self.service_names, 10) or 'none'}",
+            f"Services: {format_name_list(self.service_names, 10) or 'none'}",
         ]
         if assumed := sum(len(component.gaps) for component in self):
             lines.append(f"Assumed values: {assumed} (see .gaps)")
         return lines
 
     def __repr__(self) -> str:
-        return "\n".join(shorten(line, 350) for line in self._summary())
+        return "\n".join(shorten(line, 350) for line in self._summarize())
 
     def _repr_html_(self) -> str:
         from meshlab.views.pictures import Picture
         from meshlab.views.topology.plot import plot_topology
 
-        lines = self._summary()
-        picture = Picture(plot_topology(self._valid), lines[0])._repr_mimebundle_()["text/html"]
+        lines = self._summarize()
+        picture = Picture(plot_topology(self._validated_topology), lines[0])._repr_mimebundle_()["text/html"]
         return f"{picture}<p>{'<br>'.join(map(escape, lines))}</p>"
 
     def _ipython_key_completions_(self) -> list[str]:
@@ -382,11 +390,11 @@ class Design(Topology):
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Topology):
             return NotImplemented
-        return topology_fields(self) == topology_fields(other)
+        return get_topology_fields(self) == get_topology_fields(other)
 
     __hash__ = Topology.__hash__
 
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            return missing_attribute(self, name)
+            return raise_missing_attribute(self, name)

@@ -15,19 +15,19 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.model import Component, InputError, Machine, Topology, UnknownComponent
-from meshlab.model.instances import of_instance
+from meshlab.model.instances import get_instance_size
 from meshlab.model.spec import build
-from meshlab.model.spec.checks import check
-from meshlab.model.spec.repair import Repair
-from meshlab.model.spec.source_map import Places
-from meshlab.model.spec.write import document
+from meshlab.model.spec.checks import run_spec_checks
+from meshlab.model.spec.repair import SchemaRecovery
+from meshlab.model.spec.source_map import YamlSourceMap
+from meshlab.model.spec.write import to_spec_dict
 
 Entry = dict[str, Any]
 
-SETTINGS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
+SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
-TABLES = ("prices", "growth", "requirements")
-_REFERENCES = (
+TABLE_KEYS = ("prices", "growth", "requirements")
+_REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
@@ -37,27 +37,27 @@ _AWS_RESERVED = 4
 """AWS reserves the first four addresses of a subnet; elsewhere gateways usually have them."""
 
 
-def validated(spec: Entry, where: str, origin: str = "") -> Topology:
+def validate_spec(spec: Entry, context: str, origin: str = "") -> Topology:
     """Build the topology of a spec document, or raise `InputError` with all its problems."""
-    parsed = Repair(spec, Places(where, None))
+    parsed = SchemaRecovery(spec, YamlSourceMap(context, None))
     problems = list(parsed.problems)
     if parsed.spec is not None:
-        problems += check(parsed.spec, parsed.place, parsed.doubt, where)
+        problems += run_spec_checks(parsed.spec, parsed.locate, parsed.placeholders, context)
     if problems:
         raise InputError({replace(problem, line=0, column=0) for problem in problems})
     if parsed.spec is None:
-        raise InputError.single(where, "this is not a valid spec")
-    return build.topology(parsed.spec, origin)
+        raise InputError.single(context, "this is not a valid spec")
+    return build.topology_from_spec(parsed.spec, origin)
 
 
-def spec_of(topology: Topology) -> Entry:
+def to_spec(topology: Topology) -> Entry:
     """Return the spec document of a topology, without the references that `without()` leaves dangling."""
     try:
-        spec = document(topology)
+        spec = to_spec_dict(topology)
     except (TypeError, AttributeError, ValueError) as error:
         hint = "with_component() takes bytes and seconds; use update() for values with units"
         raise InputError.single(topology.name, f"a field has the wrong type ({error})", hint) from None
-    for entry in _entries(spec):
+    for entry in _iter_entries(spec):
         for key in ("discovery", "within", "group"):
             if key in entry and entry[key] not in topology:
                 del entry[key]
@@ -76,9 +76,9 @@ def spec_of(topology: Topology) -> Entry:
     return spec
 
 
-def relocated(spec: Entry, origin: str, folder: Path) -> Entry:
+def relocate_table_paths(spec: Entry, origin: str, folder: Path) -> Entry:
     """Return the spec with its table file names relative to the folder in which it will be saved."""
-    files = {key: spec[key] for key in TABLES if isinstance(spec.get(key), str)}
+    files = {key: spec[key] for key in TABLE_KEYS if isinstance(spec.get(key), str)}
     return spec | {
         key: os.path.relpath(Path(origin).parent / name, folder)
         for key, name in files.items()
@@ -86,7 +86,7 @@ def relocated(spec: Entry, origin: str, folder: Path) -> Entry:
     }
 
 
-def plain(value: Any) -> Any:
+def to_yaml_value(value: Any) -> Any:
     """Convert Python arguments to what YAML holds: dashed keys, lists, names and plain numbers."""
     if isinstance(value, Component):
         return value.name
@@ -95,41 +95,43 @@ def plain(value: Any) -> Any:
     if isinstance(value, Mapping):
         keys = {key: str(key).replace("_", "-") for key in value}
         return {
-            keys[key]: dict(item) if keys[key] in _USER_KEYS and isinstance(item, Mapping) else plain(item)
+            keys[key]: dict(item)
+            if keys[key] in _USER_KEYS and isinstance(item, Mapping)
+            else to_yaml_value(item)
             for key, item in value.items()
         }
     if hasattr(value, "tolist"):
-        return plain(value.tolist())
+        return to_yaml_value(value.tolist())
     if isinstance(value, (set, frozenset)):
-        return sorted(map(plain, value))
+        return sorted(map(to_yaml_value, value))
     if isinstance(value, (list, tuple, Iterator)):
-        return [plain(item) for item in value]
+        return [to_yaml_value(item) for item in value]
     return value
 
 
-def add(topology: Topology, section: str, fields: Entry, like: str | None, where: str) -> Topology:
+def add(topology: Topology, section: str, fields: Entry, like: str | None, context: str) -> Topology:
     """Add a site, link, workload or application, optionally starting from a copy of another."""
-    spec = spec_of(topology)
-    entry = copy.deepcopy(_entry(spec, like)) if like else {}
-    set_fields(entry, plain(fields))
+    spec = to_spec(topology)
+    entry = copy.deepcopy(_find_entry(spec, like)) if like else {}
+    set_fields(entry, to_yaml_value(fields))
     spec.setdefault(section, []).append(entry)
     if entry.get("role") == "vault" and "group" not in entry:
         entry["group"] = "vault" if "vault" not in topology and entry["name"] != "vault" else "vault-raft"
         group = {"name": entry["group"], "engine": "hashicorp", "voters": entry.get("machines", [])}
         spec.setdefault("raft-groups", []).append(group)
-    return validated(spec, where, topology.origin)
+    return validate_spec(spec, context, topology.origin)
 
 
 def add_machine(topology: Topology, name: str, like: Machine | None, fields: Entry) -> Topology:
     """Add a machine, with a free address and the memberships of its role."""
     context = f"add_machine({name!r})"
-    spec = spec_of(topology)
+    spec = to_spec(topology)
     if str(name) in topology:
         raise InputError.single(context, f"the name is taken by a {topology[name].kind}", "choose another")
-    entry = copy.deepcopy(_entry(spec, like.name)) if like else {"role": "worker"}
+    entry = copy.deepcopy(_find_entry(spec, like.name)) if like else {"role": "worker"}
     for key in ("address", "other-addresses", "not-ready"):
         entry.pop(key, None)
-    set_fields(entry, plain(fields) | {"name": name or ""})
+    set_fields(entry, to_yaml_value(fields) | {"name": name or ""})
     peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
     if not {"site", "zone"} & entry.keys():
         places = {("zone" if m.zone else "site", m.place) for m in peers or topology.machines}
@@ -138,24 +140,24 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
         _assign_address(topology, entry, context)
     spec["machines"].append(entry)
     _join_peers(topology, spec, entry, like)
-    return validated(spec, context, topology.origin)
+    return validate_spec(spec, context, topology.origin)
 
 
 def update(topology: Topology, name: str, fields: Entry) -> Topology:
     """Change fields of a component or of a settings section; a new name is applied to all references."""
     context = f"update({name!r})"
-    spec = spec_of(topology)
-    changes = plain(fields)
+    spec = to_spec(topology)
+    changes = to_yaml_value(fields)
     if name not in topology:
-        if name in SETTINGS:
-            set_fields(spec.setdefault(SETTINGS[name], {}), changes)
+        if name in SETTINGS_SECTIONS:
+            set_fields(spec.setdefault(SETTINGS_SECTIONS[name], {}), changes)
         elif name == topology.name:
             set_fields(spec, changes)
         else:
-            raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS])
-        return validated(spec, context, topology.origin)
+            raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS_SECTIONS])
+        return validate_spec(spec, context, topology.origin)
     component = topology[name]
-    entry = _entry(spec, name)
+    entry = _find_entry(spec, name)
     set_fields(entry, changes)
     moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
     if moved and "address" not in changes:
@@ -164,12 +166,12 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in changes:
         entry["replicas"] = changes.get("replicas", len(entry["machines"]))
         if str(entry.get("group")) in topology:
-            _entry(spec, entry["group"])["voters"] = list(entry["machines"])
+            _find_entry(spec, entry["group"])["voters"] = list(entry["machines"])
     if isinstance(component, Machine) and entry.get("role") != component.role:
         former = {machine.name for machine in topology.machines if machine.role == component.role}
         former_in_site = former & {machine.name for machine in topology.machines_in(component.site)}
         sections = ("raft-groups", "services", "load-balancers", "groups", "firewalls")
-        for members in _member_lists(spec, *sections):
+        for members in _find_member_lists(spec, *sections):
             # Leave the lists that are defined by the former role.
             if former_in_site <= set(members) <= former:
                 members.remove(name)
@@ -177,7 +179,7 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         _join_peers(topology, spec, entry | {"name": name}, None)
     if changes.get("name"):
         _rename(spec, name, changes["name"])
-    return validated(spec, context, topology.origin)
+    return validate_spec(spec, context, topology.origin)
 
 
 def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
@@ -199,67 +201,73 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
     if lost:
         hint = "move the component to another machine with update(), or name it in remove() too"
         raise InputError.single(context, f"no machine would be left for {', '.join(lost)}", hint)
-    return validated(spec_of(rest), context, topology.origin)
+    return validate_spec(to_spec(rest), context, topology.origin)
 
 
-def _entries(spec: Entry) -> Iterator[Entry]:
+def _iter_entries(spec: Entry) -> Iterator[Entry]:
     for section, value in spec.items():
         if section in ("overlay", "discovery", "orchestrator"):
             yield value
-        elif isinstance(value, list) and section not in ("drawn", "left-out", *TABLES):
+        elif isinstance(value, list) and section not in ("drawn", "left-out", *TABLE_KEYS):
             for entry in value:
                 yield entry
                 yield from entry.get("zones", ())
 
 
-def _entry(spec: Entry, name: str) -> Entry:
-    return next(e for e in _entries(spec) if (e.get("name") or build.link_name(*e["between"])) == name)
+def _find_entry(spec: Entry, name: str) -> Entry:
+    return next(
+        e for e in _iter_entries(spec) if (e.get("name") or build.default_link_name(*e["between"])) == name
+    )
 
 
-def set_fields(entry: Entry, given: Entry) -> None:
+def set_fields(entry: Entry, changes: Entry) -> None:
     """Apply fields, and drop the old values and recorded assumptions that they make wrong."""
     implied: Entry = {}
-    if "fails" in given:
-        implied |= dict.fromkeys(("fails-between", "source", *(["repair"] if given["fails"] is None else [])))
-    if {"site", "zone"} & given.keys():
+    if "fails" in changes:
+        implied |= dict.fromkeys(
+            ("fails-between", "source", *(["repair"] if changes["fails"] is None else []))
+        )
+    if {"site", "zone"} & changes.keys():
         implied |= {"site": None, "zone": None}
-    if given.get("instance-type") not in (None, entry.get("instance-type")):
-        size = of_instance(str(given["instance-type"]))
+    if changes.get("instance-type") not in (None, entry.get("instance-type")):
+        size = get_instance_size(str(changes["instance-type"]))
         implied |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
-    given = implied | given
+    changes = implied | changes
     if "observed" in entry:
-        entry["observed"] = [marker for marker in entry["observed"] if _still_observed(marker, entry, given)]
+        entry["observed"] = [
+            marker for marker in entry["observed"] if _is_still_observed(marker, entry, changes)
+        ]
     if "gaps" in entry:
         entry["gaps"] = [
-            remaining for gap in entry["gaps"] for remaining in _still_assumed(gap, entry, given)
+            remaining for gap in entry["gaps"] for remaining in _find_remaining_gaps(gap, entry, changes)
         ]
-    for key, value in given.items():
+    for key, value in changes.items():
         if value is None:
             entry.pop(key, None)
         else:
             entry[key] = [value] if key in ("machines", "voters") and isinstance(value, str) else value
 
 
-def _still_observed(marker: str, entry: Entry, given: Entry) -> bool:
+def _is_still_observed(marker: str, entry: Entry, changes: Entry) -> bool:
     """A value that the user sets becomes part of the design. Labels and taints that are only carried over do not."""
     field, _, key = marker.partition(".")
-    if field not in given:
+    if field not in changes:
         return True
-    if field == "labels" and isinstance(given[field], dict):
-        return bool(given[field].get(key) == entry.get(field, {}).get(key))
-    return field == "taints" and isinstance(given[field], list) and key in given[field]
+    if field == "labels" and isinstance(changes[field], dict):
+        return bool(changes[field].get(key) == entry.get(field, {}).get(key))
+    return field == "taints" and isinstance(changes[field], list) and key in changes[field]
 
 
-def _still_assumed(gap: str, entry: Entry, given: Entry) -> list[str]:
+def _find_remaining_gaps(gap: str, entry: Entry, changes: Entry) -> list[str]:
     """One gap can cover several fields ("cores: the design gives no cores or memory")."""
     words = re.findall(r"[\w-]+", gap.partition("gives no ")[2].partition(";")[0])
     covered = dict.fromkeys([gap.partition(":")[0], *(w for w in words if w in entry and w != "name")])
-    if not covered.keys() & given.keys():
+    if not covered.keys() & changes.keys():
         return [gap]
-    return [f"{field}: assumed by the import" for field in covered if field not in given]
+    return [f"{field}: assumed by the import" for field in covered if field not in changes]
 
 
-def _member_lists(spec: Entry, *sections: str) -> list[list[str]]:
+def _find_member_lists(spec: Entry, *sections: str) -> list[list[str]]:
     """Return the machine lists of these sections, except Vault's voters, which follow its workload."""
     entries = (e for section in sections for e in spec.get(section, ()) if e.get("engine", "etcd") == "etcd")
     return [e[key] for e in entries for key in ("voters", "members", "machines", "targets") if key in e]
@@ -276,15 +284,15 @@ def _join_peers(topology: Topology, spec: Entry, entry: Entry, like: Machine | N
         (("load-balancers",), models),
         (("groups", "firewalls"), [machine for machine in models if machine.site == site]),
     ):
-        for members in _member_lists(spec, *sections):
+        for members in _find_member_lists(spec, *sections):
             if required and all(m.name in members for m in required) and entry["name"] not in members:
                 members.append(entry["name"])
 
 
 def _rename(spec: Entry, old: str, new: str) -> None:
     edges = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
-    parts = (part for e in _entries(spec) for part in (e, *e.get("rules", ()), *e.get("egress", ())))
-    for entry, keys in chain(edges, ((part, _REFERENCES) for part in parts)):
+    parts = (part for e in _iter_entries(spec) for part in (e, *e.get("rules", ()), *e.get("egress", ())))
+    for entry, keys in chain(edges, ((part, _REFERENCE_KEYS) for part in parts)):
         for key in entry.keys() & set(keys):
             if isinstance(entry[key], list):
                 entry[key] = [new if name == old else name for name in entry[key]]
@@ -292,7 +300,7 @@ def _rename(spec: Entry, old: str, new: str) -> None:
                 entry[key] = new
 
 
-def _assign_address(topology: Topology, entry: Entry, where: str) -> None:
+def _assign_address(topology: Topology, entry: Entry, context: str) -> None:
     """Use the first free address after the highest one in the zone or site; none if no range is known."""
     place = str(entry.get("zone") or entry.get("site"))
     if place not in topology:
@@ -316,4 +324,4 @@ def _assign_address(topology: Topology, entry: Entry, where: str) -> None:
                 gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith("address:")]
                 entry["gaps"] = [*gaps, "address: the next free address is assumed"]
             return
-    raise InputError.single(where, f"{subnet} of {place} has no free address", "use a larger subnet")
+    raise InputError.single(context, f"{subnet} of {place} has no free address", "use a larger subnet")

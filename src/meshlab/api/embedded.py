@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.extras import require
+from meshlab.model.extras import require_modules
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
@@ -59,7 +59,7 @@ def start(
     """
     if mode not in (None, "omni", "direct"):
         raise MeshlabError(f"mode must be 'omni' or 'direct', got {mode!r}")
-    require("moto", "aiohttp")
+    require_modules("moto", "aiohttp")
     from meshlab.emulate import lifecycle
 
     state = None if state_dir is None else Path(state_dir).expanduser()
@@ -105,5 +105,5 @@ def stop(topology: Topology, target: Target | None = None) -> bool:
         emulator = running.find(topology)
         return emulator is not None and lifecycle.down(emulator.directory)
     # State directories are reused: the one in an old target may belong to another cluster by now.
-    emulator = running.Emulator.at(target.directory)
+    emulator = running.Emulator.from_directory(target.directory)
     return (emulator is None or emulator.belongs_to(topology)) and lifecycle.down(target.directory)

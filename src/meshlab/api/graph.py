@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from meshlab.model import InputError, Topology
-from meshlab.model.reachability import never_meet
+from meshlab.model.reachability import can_never_connect
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 MAX_MACHINES = 1_000
 
 
-def network_graph(topology: Topology) -> nx.Graph[str]:
+def build_network_graph(topology: Topology) -> nx.Graph[str]:
     """Build the graph with one edge for each pair of machines that can reach each other directly."""
     import networkx as nx
 
@@ -38,7 +38,7 @@ def network_graph(topology: Topology) -> nx.Graph[str]:
     tunnel_delay_s = WIREGUARD_DELAY.quantile(0.5) if topology.overlay else 0.0
     for a, b in combinations(topology.machines, 2):
         link = topology.link_between(a.name, b.name)
-        if never_meet(topology, a, b) or (link is None and a.site != b.site):
+        if can_never_connect(topology, a, b) or (link is None and a.site != b.site):
             continue
         latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel_delay_s)
         rates = (a.network_rate, b.network_rate, link.bandwidth if link else 0.0)

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments, edits
 from meshlab.api.cluster import Cluster
-from meshlab.api.design import topology_fields
+from meshlab.api.design import get_topology_fields
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.snapshot import Snapshot
-from meshlab.views.bar import Bar
+from meshlab.views.bar import NotebookProgressBar
 
 if TYPE_CHECKING:
-    from meshlab.importers.partial_spec import Stated
+    from meshlab.importers.partial_spec import PartialSpec
 
 
 def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
@@ -39,12 +39,12 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     'hybrid'
     """
     if isinstance(file, Topology):
-        return Cluster(**topology_fields(file))
+        return Cluster(**get_topology_fields(file))
     if isinstance(file, Snapshot):
-        return _captured_cluster(file)
+        return _load_captured_cluster(file)
     if isinstance(file, Mapping):
-        return load(edits.validated({"meshlab": "v1", **edits.plain(file)}, "spec"))
-    path = _expanded(file)
+        return load(edits.validate_spec({"meshlab": "v1", **edits.to_yaml_value(file)}, "spec"))
+    path = _expand_home(file)
     try:
         return load(spec.load(path))
     except InputError:
@@ -56,11 +56,11 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
         raise
 
 
-def _captured_cluster(snapshot: Snapshot) -> Cluster:
+def _load_captured_cluster(snapshot: Snapshot) -> Cluster:
     from meshlab.api.live.usage import read_usage
     from meshlab.importers.from_snapshot import topology_of
 
-    cluster = Cluster(**topology_fields(topology_of(snapshot)), captured=snapshot)
+    cluster = Cluster(**get_topology_fields(topology_of(snapshot)), captured=snapshot)
     return cluster.with_inputs(usage=read_usage(snapshot, None, prometheus=False))
 
 
@@ -105,14 +105,14 @@ def connect(
     >>> import meshlab
     >>> meshlab.connect("~/.kube/config", context="prod").capacity()  # doctest: +SKIP
     """
-    with arguments.extras_named(), Bar("Reading the cluster") as bar:
+    with arguments.explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
         from meshlab.api.live.discovery import bind_running, discover
 
         empty, binding = bind_running(kubeconfig, context, talos=talos, omni=omni, aws=aws, vault=vault)
         if context is None and isinstance(kubeconfig, str | Path | None):
             print(f"Using {binding.description}", file=sys.stderr)
-        discovered = discover(empty, binding, prometheus, timeout, bar.at)
-    return Cluster(**topology_fields(discovered.topology), binding=binding).with_inputs(
+        discovered = discover(empty, binding, prometheus, timeout, bar.update)
+    return Cluster(**get_topology_fields(discovered.topology), binding=binding).with_inputs(
         usage=discovered.usage
     )
 
@@ -133,7 +133,7 @@ def reference() -> Cluster:
 def import_design(
     *files: str | Path,
     said_as: Mapping[str, str] | None = None,
-    beside: Sequence[Stated] = (),
+    beside: Sequence[PartialSpec] = (),
     path: str | Path | None = None,
 ) -> Cluster:
     """Build a cluster from existing definitions. Values that they leave open are assumed and listed in ``gaps``.
@@ -169,8 +169,8 @@ def import_design(
     files = files if path is None else (path, *files)
     if not files and not beside:
         raise InputError.single("import_design", "pass at least one file")
-    imported = importers.import_design(*map(_expanded, files), said_as=said_as, beside=beside)
-    return Cluster(**topology_fields(imported.topology), questions=imported.questions)
+    imported = importers.import_design(*map(_expand_home, files), said_as=said_as, beside=beside)
+    return Cluster(**get_topology_fields(imported.topology), questions=imported.questions)
 
 
 def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields: Any) -> Cluster:
@@ -199,23 +199,23 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
     2
     """
     from meshlab.importers.defaults import complete
-    from meshlab.importers.partial_spec import Part, Stated
+    from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 
     counts = {
-        "control-plane": arguments.integer("control_plane", control_plane, 1, 9),
-        "worker": arguments.integer("workers", workers, 0, 200),
+        "control-plane": arguments.check_integer("control_plane", control_plane, 1, 9),
+        "worker": arguments.check_integer("workers", workers, 0, 200),
     }
     parts = tuple(
-        Part(Machine, f"{role}-{n}", said={"role": role})
+        PartialComponent(Machine, f"{role}-{n}", said={"role": role})
         for role in counts
         for n in range(1, counts[role] + 1)
     )
-    document = edits.spec_of(complete(Stated(parts=parts), name, ""))
+    document = edits.to_spec(complete(PartialSpec(parts=parts), name, ""))
     for machine in document["machines"]:
-        edits.set_fields(machine, edits.plain(fields))
-    return load(edits.validated(document, f"new_cluster({name!r})"))
+        edits.set_fields(machine, edits.to_yaml_value(fields))
+    return load(edits.validate_spec(document, f"new_cluster({name!r})"))
 
 
-def _expanded(file: str | Path) -> str | Path:
-    path = arguments.path("file", file)
+def _expand_home(file: str | Path) -> str | Path:
+    path = arguments.check_path("file", file)
     return file if path == Path(file) else path

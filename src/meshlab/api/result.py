@@ -8,14 +8,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-MAX_REPR = 1_900
+MAX_REPR_LENGTH = 1_900
 MAX_HTML_ROWS = 40
 
 
@@ -46,12 +46,12 @@ class Result(ABC):
         notes = [f"Note: {shorten(note, 220)}" for note in self.notes[:3]]
         if len(self.notes) > len(notes):
             notes.append(f"({len(self.notes) - len(notes)} more in .notes)")
-        cells = _formatted(frame.head(20))
+        cells = _format_frame(frame.head(20))
         for rows in range(len(cells), -1, -1):
             table = [cells.head(rows).to_string(max_colwidth=48)] if rows else []
             more = [f"({len(frame) - rows} more rows in .to_frame())"] if rows < len(frame) else []
             text = "\n".join([head, *table, *more, *notes])
-            if len(text) <= MAX_REPR:
+            if len(text) <= MAX_REPR_LENGTH:
                 break
         return text
 
@@ -62,7 +62,7 @@ class Result(ABC):
         notes = list(self.notes)
         if len(frame) > MAX_HTML_ROWS:
             notes.insert(0, f"{len(frame) - MAX_HTML_ROWS} more rows are in .to_frame().")
-        cells = _formatted(frame.head(MAX_HTML_ROWS))
+        cells = _format_frame(frame.head(MAX_HTML_ROWS))
         if cells.index.nlevels > 1:
             cells = cells.reset_index(list(range(1, cells.index.nlevels)))
         table = Sheet(cells.rename(columns=lambda name: str(name).replace("_", " ")))
@@ -75,7 +75,7 @@ class Result(ABC):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            return missing_attribute(self, name)
+            return raise_missing_attribute(self, name)
 
 
 class Table(Result):
@@ -101,7 +101,7 @@ class Table(Result):
         return self._frame.copy()
 
 
-def frame_of(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index: int = 1) -> pd.DataFrame:
+def build_frame(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index: int = 1) -> pd.DataFrame:
     """Build a frame that has its columns and types even without rows. The first `index` columns are the index."""
     import pandas as pd
 
@@ -109,7 +109,7 @@ def frame_of(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index
     return pd.DataFrame(list(rows), columns=names).astype(dict(columns)).set_index(names[:index])
 
 
-def plotted(figure: Figure, ax: Axes | None = None, description: str = "") -> Figure | Axes:
+def finish_plot(figure: Figure, ax: Axes | None = None, description: str = "") -> Figure | Axes:
     """Return the caller's axes if given, or else the figure, set up to display in a notebook without pyplot."""
     from meshlab.views.pictures import Picture
 
@@ -119,20 +119,22 @@ def plotted(figure: Figure, ax: Axes | None = None, description: str = "") -> Fi
     return figure
 
 
-def missing_attribute(owner: object, name: str) -> Any:
+def raise_missing_attribute(owner: object, name: str) -> Any:
     """Raise the `AttributeError` for a wrong name, with the nearest public one."""
     if hasattr(type(owner), name):
         # A property raised AttributeError itself; raise that error rather than hide it.
         return object.__getattribute__(owner, name)
-    near = [] if name.startswith("_") else near_names(name, (n for n in dir(owner) if not n.startswith("_")))
+    near = (
+        [] if name.startswith("_") else suggest_names(name, (n for n in dir(owner) if not n.startswith("_")))
+    )
     hint = f"; did you mean {near[0]!r}?" if near else ""
     raise AttributeError(f"{type(owner).__name__} has no attribute {name!r}{hint}")
 
 
-def listed(names: Iterable[str], most: int = 5) -> str:
+def format_name_list(names: Iterable[str], limit: int = 5) -> str:
     """Join names with commas, counting those past the first few."""
     items = list(names)
-    return ", ".join(items[:most]) + (f" and {len(items) - most} more" if len(items) > most else "")
+    return ", ".join(items[:limit]) + (f" and {len(items) - limit} more" if len(items) > limit else "")
 
 
 def shorten(text: str, width: int) -> str:
@@ -140,11 +142,11 @@ def shorten(text: str, width: int) -> str:
     return text if len(text) <= width else text[: width - 1] + "…"
 
 
-def _formatted(frame: pd.DataFrame) -> pd.DataFrame:
-    return frame.astype(object).map(_cell)
+def _format_frame(frame: pd.DataFrame) -> pd.DataFrame:
+    return frame.astype(object).map(_format_cell)
 
 
-def _cell(value: Any) -> str:
+def _format_cell(value: Any) -> str:
     import pandas as pd
 
     if pd.isna(value) is True:

@@ -13,10 +13,10 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from meshlab.importers import import_design, notation_of
-from meshlab.importers.condensed import assumed_fields, condensed_spec
+from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.parsing import JSON, read_text
+from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
 from meshlab.model.spec.bundled import bundled_path
@@ -26,8 +26,8 @@ from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenar
 if TYPE_CHECKING:
     from meshlab.api.live.discovery import DiscoveredCluster
 
-SPEC = "cluster.yaml"
-SNAPSHOT = "snapshot.zip"
+SPEC_FILE = "cluster.yaml"
+SNAPSHOT_FILE = "snapshot.zip"
 _SCENARIO_NOTE = "# Targets that start with $ are selected by role. Names from cluster.yaml work too.\n"
 
 
@@ -73,9 +73,9 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     ('cluster.yaml', ['solana-halt'])
     """
     folder = Path(directory).expanduser()
-    text, topology = _spec(folder / SPEC, sources)
+    text, topology = _choose_spec(folder / SPEC_FILE, sources)
     captures = [os.path.relpath(source, folder) for source in sources if is_snapshot_source(source)]
-    return _create(folder, topology, {SPEC: text}, {"LOGS": captures[0]} if captures else {})
+    return _create_project(folder, topology, {SPEC_FILE: text}, {"LOGS": captures[0]} if captures else {})
 
 
 def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCluster]) -> Project:
@@ -86,53 +86,53 @@ def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCl
     InputError
         The folder has one of these files already. The cluster is not contacted then.
     """
-    from meshlab.api.live.usage import FILE_NAME, save_usage
+    from meshlab.api.live.usage import USAGE_FILE, save_usage
     from meshlab.model.snapshot.storage import save_snapshot
 
     folder = Path(directory).expanduser()
-    for name in (SPEC, SNAPSHOT, FILE_NAME):
+    for name in (SPEC_FILE, SNAPSHOT_FILE, USAGE_FILE):
         if os.path.lexists(folder / name):
-            raise _not_overwritten(folder / name)
+            raise _file_exists_error(folder / name)
     discovered = discover()
-    text = condensed_spec(discovered.topology, f"the running cluster {discovered.topology.name}")
-    files: dict[str, str | bytes] = {SPEC: text}
-    inputs = {"LOGS": SNAPSHOT}
+    text = dump_condensed_spec(discovered.topology, f"the running cluster {discovered.topology.name}")
+    files: dict[str, str | bytes] = {SPEC_FILE: text}
+    inputs = {"LOGS": SNAPSHOT_FILE}
     with TemporaryDirectory() as scratch:
-        save_snapshot(discovered.snapshot, Path(scratch, SNAPSHOT))
+        save_snapshot(discovered.snapshot, Path(scratch, SNAPSHOT_FILE))
         if save_usage(discovered.usage, scratch):
-            inputs["USAGE"] = FILE_NAME
+            inputs["USAGE"] = USAGE_FILE
         files |= {name: Path(scratch, name).read_bytes() for name in inputs.values()}
-    return _create(folder, parse(text, SPEC), files, inputs)
+    return _create_project(folder, parse(text, SPEC_FILE), files, inputs)
 
 
-def _not_overwritten(file: Path) -> InputError:
+def _file_exists_error(file: Path) -> InputError:
     hint = "choose another folder, or move the file away first"
     return InputError.single(file, "already exists and will not be overwritten", hint)
 
 
-def _create(
-    folder: Path, topology: Topology, own: Mapping[str, str | bytes], inputs: Mapping[str, str]
+def _create_project(
+    folder: Path, topology: Topology, project_files: Mapping[str, str | bytes], inputs: Mapping[str, str]
 ) -> Project:
     """Write the project. `inputs` maps notebook parameters to paths relative to the folder."""
     skipped = inapplicable_scenarios(topology)
-    files = dict(own)
+    files = dict(project_files)
     for name, file in bundled_files().items():
         if name not in skipped:
             files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
-    for file in _bundled_notebooks():
-        files[f"notebooks/{file.name}"] = _project_notebook(file, {"SPEC": SPEC, **inputs})
+    for file in _list_bundled_notebooks():
+        files[f"notebooks/{file.name}"] = _adapt_notebook(file, {"SPEC": SPEC_FILE, **inputs})
     existing_files = tuple(name for name in files if os.path.lexists(folder / name))
     created = tuple(name for name in files if name not in existing_files)
     _write_all({folder / name: files[name] for name in created})
     return Project(folder, topology, created, existing_files, skipped, assumed_fields(topology))
 
 
-def _spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:
+def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:
     existing = read_text(destination) if os.path.lexists(destination) else None
     if sources:
-        text, topology = _from_sources(sources)
+        text, topology = _read_sources(sources)
         if existing not in (None, text):
-            raise _not_overwritten(destination)
+            raise _file_exists_error(destination)
         return text, topology
     if existing is not None and (notation := notation_of(destination)):
         hint = f"import it into a new folder: meshlab init DIR --from {destination}"
@@ -141,19 +141,21 @@ def _spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topolo
     return text, parse(text, str(destination))
 
 
-def _from_sources(sources: Sequence[str | Path]) -> tuple[str, Topology]:
+def _read_sources(sources: Sequence[str | Path]) -> tuple[str, Topology]:
     files = [Path(source) if os.path.lexists(source) else spec_file(source) for source in sources]
     for file in (file for file in files if not is_snapshot_source(file)):
         # A pipe can be read only once, and a folder is a Terraform configuration: both go to the importer.
-        if os.path.isfile(file) and is_spec(text := read_text(file, JSON)):  # noqa: PTH113 - never raises
+        if os.path.isfile(file) and is_spec(text := read_text(file, JSON_LIMITS)):  # noqa: PTH113 - never raises
             if len(files) > 1:
                 raise InputError.single(file, "a spec cannot be merged with other files", "pass it alone")
             return text, parse(text, str(file))
-    text = condensed_spec(import_design(*files).topology, ", ".join(file.absolute().name for file in files))
-    return text, parse(text, SPEC)
+    text = dump_condensed_spec(
+        import_design(*files).topology, ", ".join(file.absolute().name for file in files)
+    )
+    return text, parse(text, SPEC_FILE)
 
 
-def _bundled_notebooks() -> list[Path]:
+def _list_bundled_notebooks() -> list[Path]:
     folder = bundled_path("notebooks")
     notebooks = sorted(folder.glob("[0-9][0-9]-*.ipynb")) if folder else []
     if not notebooks:
@@ -161,7 +163,7 @@ def _bundled_notebooks() -> list[Path]:
     return notebooks
 
 
-def _project_notebook(file: Path, inputs: Mapping[str, str]) -> str:
+def _adapt_notebook(file: Path, inputs: Mapping[str, str]) -> str:
     """Return a notebook that loads the project's spec, without the outputs of the reference cluster."""
     notebook = json.loads(file.read_text(encoding="utf-8"))
     notebook["metadata"].pop("widgets", None)
@@ -169,11 +171,11 @@ def _project_notebook(file: Path, inputs: Mapping[str, str]) -> str:
         if cell["cell_type"] == "code":
             cell.update(outputs=[], execution_count=None)
         if "parameters" in cell["metadata"].get("tags", ()):
-            cell["source"] = [_with_input(line, inputs) for line in cell["source"]]
+            cell["source"] = [_substitute_input(line, inputs) for line in cell["source"]]
     return json.dumps(notebook, indent=1, ensure_ascii=False) + "\n"
 
 
-def _with_input(line: str, inputs: Mapping[str, str]) -> str:
+def _substitute_input(line: str, inputs: Mapping[str, str]) -> str:
     """Replace the default in a line such as ``SPEC = None  # comment``."""
     default = re.match(r"(\w+) = None\b", line)
     if default is None or default[1] not in inputs:
@@ -197,7 +199,7 @@ def _write_all(files: Mapping[Path, str | bytes]) -> None:
                         )
                 with file.open("xb") as stream:
                     rollback.callback(file.unlink, missing_ok=True)
-                    if file.name == SNAPSHOT:
+                    if file.name == SNAPSHOT_FILE:
                         file.chmod(0o600)
                     stream.write(content.encode() if isinstance(content, str) else content)
             except OSError as error:

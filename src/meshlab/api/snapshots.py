@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Self
 
 import meshlab
 from meshlab.api import arguments
-from meshlab.api.live.coverage import coverage_notes
-from meshlab.api.result import Result, frame_of
+from meshlab.api.live.coverage import describe_coverage_gaps
+from meshlab.api.result import Result, build_frame
 from meshlab.model import InputError, snapshot
-from meshlab.model.sanitize import plain
+from meshlab.model.sanitize import sanitize_text
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class Snapshot(snapshot.Snapshot, Result):
     """
 
     @classmethod
-    def _of(cls, source: snapshot.Snapshot) -> Self:
+    def _from_state(cls, source: snapshot.Snapshot) -> Self:
         return cls([*source, *source.superseded], source.reads, source.name, source.source_notes)
 
     @property
@@ -47,7 +47,7 @@ class Snapshot(snapshot.Snapshot, Result):
     @property
     def notes(self) -> Sequence[str]:
         """Notes on denied, failed and absent reads."""
-        return coverage_notes(self, KUBERNETES_KINDS)
+        return describe_coverage_gaps(self, KUBERNETES_KINDS)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per object: ``kind``, ``namespace``, ``name``, ``state``, ``reason`` and more.
@@ -60,10 +60,10 @@ class Snapshot(snapshot.Snapshot, Result):
         >>> meshlab.load_snapshot("support.zip").to_frame().query("state == 'down'")  # doctest: +SKIP
         """
         names = ("kind", "namespace", "name", "state", "reason", "message", "node", "owner", "source")
-        rows = (self._row(record) for record in sorted(self, key=lambda record: record.key))
-        return frame_of(rows, {**dict.fromkeys(names, str), "events": int}).reset_index()
+        rows = (self._build_row(record) for record in sorted(self, key=lambda record: record.key))
+        return build_frame(rows, {**dict.fromkeys(names, str), "events": int}).reset_index()
 
-    def _row(self, record: snapshot.Record) -> tuple[object, ...]:
+    def _build_row(self, record: snapshot.Record) -> tuple[object, ...]:
         state, reason, message, _ = self.health(record)
         if record.kind == "Event":
             reason = record.get("reason") or ""
@@ -84,9 +84,9 @@ class Snapshot(snapshot.Snapshot, Result):
         state_columns = ("up", "degraded", "down", "unknown")
         rows = []
         for kind in sorted({record.kind for record in self}):
-            states = Counter(self.health(record).state for record in self.of(kind))
-            rows.append((plain(kind), states.total(), *(states[state] for state in state_columns)))
-        return frame_of(rows, {"kind": str, "objects": int, **dict.fromkeys(state_columns, int)})
+            states = Counter(self.health(record).state for record in self.get_records(kind))
+            rows.append((sanitize_text(kind), states.total(), *(states[state] for state in state_columns)))
+        return build_frame(rows, {"kind": str, "objects": int, **dict.fromkeys(state_columns, int)})
 
     def coverage(self) -> pd.DataFrame:
         """Return one row per read: ``system``, ``kind``, ``scope``, ``outcome``, ``at``, ``source`` and ``detail``.
@@ -126,7 +126,7 @@ class Snapshot(snapshot.Snapshot, Result):
         """
         from meshlab.model.snapshot.storage import save_snapshot
 
-        path = arguments.path("file", file)
+        path = arguments.check_path("file", file)
         save_snapshot(self, path)
         return path
 
@@ -168,4 +168,4 @@ def load_snapshot(*files: str | Path) -> Snapshot:
 
     if not files:
         raise InputError.single("load_snapshot", "pass at least one file")
-    return Snapshot._of(read_snapshot(*(arguments.path("file", file) for file in files)))
+    return Snapshot._from_state(read_snapshot(*(arguments.check_path("file", file) for file in files)))

@@ -12,12 +12,12 @@ from collections.abc import Callable, Coroutine
 from types import FrameType
 from typing import Any, TypeVar
 
-LATER_S = 0.02
+RETRY_DELAY_S = 0.02
 
 T = TypeVar("T")
 
 
-class Interrupt:
+class InterruptHandler:
     """A SIGINT handler that raises `KeyboardInterrupt`, but defers it inside `threading` unless the thread is
     blocked.
 
@@ -27,34 +27,34 @@ class Interrupt:
         Calls the handler again shortly. A thread that is then still at the same instruction is blocked.
     """
 
-    def __init__(self, later: Callable[[Interrupt], None] | None = None) -> None:
-        self._later = later or _by_alarm
-        self._seen: tuple[int, int] | None = None
+    def __init__(self, schedule_retry: Callable[[InterruptHandler], None] | None = None) -> None:
+        self._schedule_retry = schedule_retry or _retry_on_alarm
+        self._last_position: tuple[int, int] | None = None
 
-    def __call__(self, number: int, frame: FrameType | None) -> None:
+    def __call__(self, signum: int, frame: FrameType | None) -> None:
         if frame is not None and frame.f_code.co_filename == threading.__file__:
             position = id(frame), frame.f_lasti
-            if position != self._seen:
-                self._seen = position
-                self._later(self)
+            if position != self._last_position:
+                self._last_position = position
+                self._schedule_retry(self)
                 return
-        self._seen = None
+        self._last_position = None
         raise KeyboardInterrupt
 
 
-def _by_alarm(handler: Interrupt) -> None:
+def _retry_on_alarm(handler: InterruptHandler) -> None:
     signal.signal(signal.SIGALRM, handler)
-    signal.setitimer(signal.ITIMER_REAL, LATER_S)
+    signal.setitimer(signal.ITIMER_REAL, RETRY_DELAY_S)
 
 
 def install() -> None:
     """Install `InterruptHandler`, unless SIGINT already has a custom handler."""
     is_main_thread = threading.current_thread() is threading.main_thread()
     if is_main_thread and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-        signal.signal(signal.SIGINT, Interrupt())
+        signal.signal(signal.SIGINT, InterruptHandler())
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
     """Call `asyncio.run` with the default SIGINT handler, so that Ctrl-C cancels the coroutine at an ``await``.
 
     asyncio takes over SIGINT only from the default handler. Any other handler raises inside the event loop,
@@ -63,10 +63,10 @@ def run(work: Coroutine[Any, Any, T]) -> T:
     import asyncio
 
     handler = signal.getsignal(signal.SIGINT)
-    if not isinstance(handler, Interrupt):
-        return asyncio.run(work)
+    if not isinstance(handler, InterruptHandler):
+        return asyncio.run(coroutine)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        return asyncio.run(work)
+        return asyncio.run(coroutine)
     finally:
         signal.signal(signal.SIGINT, handler)

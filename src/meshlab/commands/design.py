@@ -15,26 +15,26 @@ from meshlab.commands.output import (
     Seed,
     Sources,
     Spec,
-    answer,
+    ensure_writable,
     errors_as_options,
-    hand_over,
+    load_topology,
+    parse_duration_option,
+    print_notice,
+    print_result,
+    print_unwrapped,
     progress_bar,
-    ready,
-    say,
-    span,
+    report_write_errors,
+    show_activity,
     table,
-    topology_of,
-    working,
-    write,
-    writing,
+    write_output,
 )
 from meshlab.model.errors import CheckFailed, InputError
 
 if TYPE_CHECKING:
-    from meshlab.importers.partial_spec import Question
+    from meshlab.importers.partial_spec import UnclassifiedItem
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.adopt import Running
+    from meshlab.provision.adopt import DiscoveredCluster
     from meshlab.review import Finding
     from meshlab.simulate.layers.objectives import ServiceOutlook
 
@@ -66,21 +66,21 @@ def review(
     """
     from meshlab.api.analysis.review import Review
 
-    result = Review(topology_of(spec), to)
+    result = Review(load_topology(spec), to)
     findings = result.findings
     if rehearsal := result.upgrade_path:
         lines = [f"{i}. {step}" for i, step in enumerate(rehearsal.steps, 1)]
         for finding in rehearsal.findings:
-            text = _told(finding, f" (step {finding.step})", finding.source)
+            text = _format_finding(finding, f" (step {finding.step})", finding.source)
             lines.append("\n" + text.rstrip("\n"))
         empty_message = "the spec already has these versions"
     else:
-        lines = [_told(finding) for finding in findings]
+        lines = [_format_finding(finding) for finding in findings]
         empty_message = "no findings"
     if counts := Counter(finding.severity for finding in findings):
         totals = (f"{n} {severity}{'s' * (n > 1 and severity != 'info')}" for severity, n in counts.items())
         lines.insert(0, ", ".join(totals) + "\n")
-    answer(result.to_dict(), as_json, "\n".join([*(lines or [empty_message]), *result.coverage.notes]))
+    print_result(result.to_dict(), as_json, "\n".join([*(lines or [empty_message]), *result.coverage.notes]))
     failing_severities = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[
         fail_on
     ]
@@ -88,10 +88,10 @@ def review(
         raise typer.Exit(CheckFailed.exit_code)
 
 
-def _told(finding: Finding, when: str = "", source: str = "") -> str:
+def _format_finding(finding: Finding, step_label: str = "", source: str = "") -> str:
     details = {"why": finding.why, "evidence": finding.evidence, "source": source, "fix": finding.fix}
     lines = [f"  {label}: {text}\n" for label, text in details.items() if text]
-    return f"{finding.severity.upper():8} {finding.rule}{when}\n  {finding.message}\n{''.join(lines)}"
+    return f"{finding.severity.upper():8} {finding.rule}{step_label}\n  {finding.message}\n{''.join(lines)}"
 
 
 def show(
@@ -106,8 +106,8 @@ def show(
     as_json: Json = False,
 ) -> None:
     """Show or convert the topology. Example: `meshlab show cluster.yaml --format png -o topology.png`"""
-    ready(output)
-    topology = topology_of(spec)
+    ensure_writable(output)
+    topology = load_topology(spec)
     if as_json and form not in ("table", "node-link", "png"):
         raise InputError.single("--json", f"cannot be combined with --format {form}", "use only one of them")
     if form == "png":
@@ -115,51 +115,51 @@ def show(
             raise InputError.single("--format png", "requires an output file", "add `-o topology.png`")
         from meshlab.views.topology.plot import plot_topology
 
-        with writing(output):
+        with report_write_errors(output):
             plot_topology(topology).savefig(output, dpi=150, format="png")
-        answer({"file": str(output)}, as_json, f"wrote {output}")
+        print_result({"file": str(output)}, as_json, f"wrote {output}")
         return
-    text = _exported(topology, form, as_json, sources)
+    text = _export_topology(topology, form, as_json, sources)
     if output:
-        write(output, text + "\n")
-        say(f"wrote {output}")
+        write_output(output, text + "\n")
+        print_notice(f"wrote {output}")
     elif form == "table" and not as_json:
-        answer(None, False, text)
+        print_result(None, False, text)
     else:
-        hand_over(text)
+        print_unwrapped(text)
 
 
-def _exported(topology: Topology, form: str, as_json: bool, sources: bool) -> str:
+def _export_topology(topology: Topology, output_format: str, as_json: bool, sources: bool) -> str:
     from meshlab.importers import EXPORTERS
     from meshlab.planning.provenance import describe
 
     if as_json:
         return EXPORTERS["node-link"](topology)
-    if form == "table":
+    if output_format == "table":
         rows = [
             [
                 component.name,
                 component.kind,
-                _fails(component),
+                _format_reliability(component),
                 describe(component.source, urls=True) if sources else "",
             ]
             for component in topology
         ]
         return table(topology.name, ["component", "kind", "failure rate, repair time", "source"], rows)
-    if form not in EXPORTERS:
+    if output_format not in EXPORTERS:
         raise InputError.single(
-            "--format", f"unknown format {form!r}", f"available: table, png, {', '.join(EXPORTERS)}"
+            "--format", f"unknown format {output_format!r}", f"available: table, png, {', '.join(EXPORTERS)}"
         )
-    return EXPORTERS[form](topology)
+    return EXPORTERS[output_format](topology)
 
 
-def _fails(component: Any) -> str:
-    from meshlab.model.units import duration
+def _format_reliability(component: Any) -> str:
+    from meshlab.model.units import humanize_duration
 
     reliability = component.reliability
     if reliability is None:
         return ""
-    return f"{reliability.rate * 31557600:.3g}/y, {duration(reliability.repair.mean)}"
+    return f"{reliability.rate * 31557600:.3g}/y, {humanize_duration(reliability.repair.mean)}"
 
 
 def import_(
@@ -205,52 +205,52 @@ def import_(
     `meshlab import cluster.yaml apps.yaml -o full.yaml`.
     """
     from meshlab.importers import import_design
-    from meshlab.importers.told import told
+    from meshlab.importers.told import summarize_import
     from meshlab.model.spec import dump
 
-    ready(output)
+    ensure_writable(output)
     if not designs and live is None:
         raise InputError.single("import", "no input given", "specify files or --live TALOSCONFIG")
-    box_kinds = dict(_said_as(entry) for entry in said or ())
-    live_cluster, live_target = _running(live, target) if live else (None, None)
-    live_specs = live_cluster.stated if live_cluster else ()
+    box_kinds = dict(_parse_box_kind(entry) for entry in said or ())
+    live_cluster, live_target = _query_running_cluster(live, target) if live else (None, None)
+    live_specs = live_cluster.partial_specs if live_cluster else ()
     imported = import_design(*designs or (), said_as=box_kinds, beside=live_specs)
     if interactive and imported.questions:
-        box_kinds |= {question.id: _asked(question) for question in imported.questions}
+        box_kinds |= {question.id: _prompt_for_box_kind(question) for question in imported.questions}
         imported = import_design(*designs or (), said_as=box_kinds, beside=live_specs)
     if live_cluster and live_target:
-        from meshlab.provision.adopt import keep
+        from meshlab.provision.adopt import store_credentials
 
-        keep(live_cluster, imported.topology, live_target)
+        store_credentials(live_cluster, imported.topology, live_target)
     text = dump(imported.topology)
     if output:
-        write(output, text)
-        say(f"wrote {output}")
+        write_output(output, text)
+        print_notice(f"wrote {output}")
     gaps = [{"component": gap.component, "field": gap.field, "message": gap.text} for gap in imported.gaps]
     left_out = imported.topology.left_out
     if as_json:
         path = str(output) if output else None
-        answer({"spec": text, "gaps": gaps, "left-out": left_out, "output": path}, True, "")
+        print_result({"spec": text, "gaps": gaps, "left-out": left_out, "output": path}, True, "")
         return
     if not output:
-        hand_over(text)
-    for line in told(imported):
-        say(line)
-    for entry in live_cluster.silent if live_cluster else ():
-        say(f"could not query: {entry}")
+        print_unwrapped(text)
+    for line in summarize_import(imported):
+        print_notice(line)
+    for entry in live_cluster.read_errors if live_cluster else ():
+        print_notice(f"could not query: {entry}")
     if live_cluster and live_target:
-        say(
+        print_notice(
             f"credentials stored in {live_target.directory}; try `meshlab status {output or 'SPEC'} --target {target}`"
         )
 
 
-def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
+def _query_running_cluster(talosconfig: Path, target: str) -> tuple[DiscoveredCluster, Target]:
     """Query the cluster in a talosconfig. Create the target file if it does not exist yet."""
     from meshlab.live.secret import Secret
     from meshlab.live.talos.talosconfig import Talosconfig, TalosconfigError
     from meshlab.live.target import Target
     from meshlab.model.parsing import read_text
-    from meshlab.provision.adopt import running, through_its_endpoints
+    from meshlab.provision.adopt import create_endpoint_target, discover_cluster
 
     try:
         config = Talosconfig.from_yaml(Secret(read_text(talosconfig), name="talosconfig"))
@@ -260,35 +260,37 @@ def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
         ) from None
     path = Path(target)
     is_new_file = path.suffix == ".json" and not path.exists()
-    live_target = through_its_endpoints(config, path) if is_new_file else Target.named(target)
-    with working("querying the cluster"):
-        live_cluster = running(config, live_target)
+    live_target = create_endpoint_target(config, path) if is_new_file else Target.named(target)
+    with show_activity("querying the cluster"):
+        live_cluster = discover_cluster(config, live_target)
     if is_new_file:
         live_target.save(path)
-        say(f"wrote {path}: machines are reached through {', '.join(config.endpoints)}")
+        print_notice(f"wrote {path}: machines are reached through {', '.join(config.endpoints)}")
     return live_cluster, live_target
 
 
-def _said_as(text: str) -> tuple[str, str]:
+def _parse_box_kind(text: str) -> tuple[str, str]:
     """Parse a value of ``--as``, such as ``lb=load-balancer``."""
-    from meshlab.importers.diagrams.kinds import AS
+    from meshlab.importers.diagrams.kinds import ASSIGNABLE_KINDS
 
     box, _, kind = text.rpartition("=")
-    if not box or kind not in AS:
-        raise InputError.single("--as", f"expected BOX=KIND, got {text!r}", f"BOX={' or BOX='.join(AS)}")
+    if not box or kind not in ASSIGNABLE_KINDS:
+        raise InputError.single(
+            "--as", f"expected BOX=KIND, got {text!r}", f"BOX={' or BOX='.join(ASSIGNABLE_KINDS)}"
+        )
     return box, kind
 
 
-def _asked(question: Question) -> str:
+def _prompt_for_box_kind(question: UnclassifiedItem) -> str:
     """Ask the user to classify a diagram box. An empty answer omits the box."""
-    from meshlab.importers.diagrams.kinds import AS
+    from meshlab.importers.diagrams.kinds import ASSIGNABLE_KINDS
 
     label = question.label.split("\n")[0]
     while True:
         answer = typer.prompt(f"line {question.line}: what is {label!r}?", default="nothing", err=True)
-        if answer in AS:
+        if answer in ASSIGNABLE_KINDS:
             return str(answer)
-        say(f"one of: {', '.join(AS)}")
+        print_notice(f"one of: {', '.join(ASSIGNABLE_KINDS)}")
 
 
 def simulate(
@@ -310,14 +312,14 @@ def simulate(
     ] = None,
 ) -> None:
     """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
-    from meshlab.api.analysis.failures import Simulation, scenario_of
+    from meshlab.api.analysis.failures import Simulation, build_scenario
     from meshlab.model.scope import PARTIAL_RESULT
-    from meshlab.views.shortlist import most_affected, omitted, simulated_harm
+    from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
 
-    topology = topology_of(spec)
-    faults = scenario_of(topology, scenario)
+    topology = load_topology(spec)
+    faults = build_scenario(topology, scenario)
     if horizon is not None:
-        faults = replace(faults, horizon=span("--horizon", horizon, "for example 30m, 4h"))
+        faults = replace(faults, horizon=parse_duration_option("--horizon", horizon, "for example 30m, 4h"))
     with errors_as_options(), progress_bar("replicates") as progress:
         result = Simulation(
             topology,
@@ -331,18 +333,18 @@ def simulate(
             progress=lambda done, _: progress(done, replicates, ""),
         )
     prediction = result.prediction
-    shown = most_affected(topology, simulated_harm(prediction))
-    rows = [[name, *_outlook_cells(prediction.services[name])] for name in shown]
+    shown = most_affected(topology, get_simulated_impact(prediction))
+    rows = [[name, *_format_downtime_cells(prediction.services[name])] for name in shown]
     title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
     if result.coverage.missing:
         lines.insert(0, PARTIAL_RESULT)
-    lines += omitted(len(prediction.services) - len(shown), "--json")
-    answer(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
+    lines += describe_omitted(len(prediction.services) - len(shown), "--json")
+    print_result(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
 
 
-def _outlook_cells(outlook: ServiceOutlook) -> list[str]:
+def _format_downtime_cells(outlook: ServiceOutlook) -> list[str]:
     """Format one service's figures, as bounds where the horizon cut them off."""
     at_least = "≥" if outlook.truncated else ""
     return [

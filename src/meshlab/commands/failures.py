@@ -7,7 +7,7 @@ import os
 
 from meshlab.model.errors import InputError, MeshlabError
 
-_PLACES = {
+_FILESYSTEM_ERRNOS = {
     errno.EACCES,
     errno.EPERM,
     errno.EROFS,
@@ -22,9 +22,9 @@ _PLACES = {
 }
 
 
-def meant_for_a_person(error: BaseException) -> MeshlabError | None:
+def to_user_error(error: BaseException) -> MeshlabError | None:
     """Return an error that the user can act on, or None if the failure is a bug in meshlab."""
-    if isinstance(error, OSError) and error.errno in _PLACES:
+    if isinstance(error, OSError) and error.errno in _FILESYSTEM_ERRNOS:
         path = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
         reason = (error.strerror or str(error)).lower()
         hint = "check free space and permissions, or use another path ($MESHLAB_STATE for state)"

@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.capacity.inputs import Headers, Selector, server
-from meshlab.commands.output import Json, answer, hand_over, progress_bar, say
+from meshlab.commands.capacity.inputs import Headers, Selector, build_prometheus_client
+from meshlab.commands.output import Json, print_notice, print_result, print_unwrapped, progress_bar
 from meshlab.commands.snapshot import (
     FromCluster,
     Kubeconfig,
     Timeout,
     bind_context,
-    timeout_seconds,
-    unread_notes,
+    describe_failed_reads,
+    parse_timeout,
 )
 from meshlab.model.errors import InputError
 from meshlab.model.extras import install_command
@@ -79,10 +79,14 @@ def init(
         hint = "save the cluster with `meshlab snapshot -o FILE`, and add that file to --from"
         raise InputError.single("--from-cluster", "cannot be combined with --from", hint)
     else:
-        history = False if prometheus == "none" else server(prometheus, headers, selector, discover=True)
-        discover = partial(_discover, kubeconfig, from_cluster, history, timeout_seconds(timeout))
+        history = (
+            False
+            if prometheus == "none"
+            else build_prometheus_client(prometheus, headers, selector, discover=True)
+        )
+        discover = partial(_discover, kubeconfig, from_cluster, history, parse_timeout(timeout))
         project = init_from_cluster(directory, discover)
-    commands = _next_commands(project)
+    commands = _suggest_next_commands(project)
     document = {
         "directory": str(project.directory),
         "cluster": project.topology.name,
@@ -93,9 +97,9 @@ def init(
         "left_out": project.topology.left_out,
         "next": commands,
     }
-    answer(document, as_json, summary(project))
+    print_result(document, as_json, format_summary(project))
     if not as_json:
-        hand_over("\n  ".join(["\nNext:", *commands]))
+        print_unwrapped("\n  ".join(["\nNext:", *commands]))
 
 
 def _discover(
@@ -107,35 +111,37 @@ def _discover(
     empty, binding = bind_context(kubeconfig, context)
     with progress_bar("reading the cluster") as progress:
         discovered = discover(empty, binding, prometheus, timeout_s, progress)
-    for note in (*unread_notes(discovered.snapshot, binding), *discovered.usage.notes):
-        say(f"Note: {note}")
+    for note in (*describe_failed_reads(discovered.snapshot, binding), *discovered.usage.notes):
+        print_notice(f"Note: {note}")
     return discovered
 
 
-def summary(project: Project) -> str:
+def format_summary(project: Project) -> str:
     """Summarize the files written, the scenarios skipped and the values assumed."""
-    from meshlab.model.scope import scope_of
+    from meshlab.model.scope import compute_scope
 
     cluster = project.topology
     lines = [
-        f"Cluster {cluster.name}: {_count(len(cluster.control_plane), 'control-plane node')},"
-        f" {_count(len(cluster.workers), 'worker')}, {_count(len(cluster.sites), 'site')}",
-        f"Created in {project.directory.absolute()}: {_files(project.created) or 'nothing'}",
+        f"Cluster {cluster.name}: {_format_count(len(cluster.control_plane), 'control-plane node')},"
+        f" {_format_count(len(cluster.workers), 'worker')}, {_format_count(len(cluster.sites), 'site')}",
+        f"Created in {project.directory.absolute()}: {_summarize_files(project.created) or 'nothing'}",
     ]
     if project.kept:
-        lines.append(f"Already there, left unchanged: {_files(project.kept)}")
+        lines.append(f"Already there, left unchanged: {_summarize_files(project.kept)}")
     skipped = project.skipped_scenarios
     for reason in dict.fromkeys(skipped.values()):
         lines.append(f"Skipped {', '.join(name for name in skipped if skipped[name] == reason)}: {reason}")
     if project.assumed:
         lines.append(f"Assumed, please check (`gaps` in cluster.yaml): {', '.join(project.assumed)}")
     if cluster.left_out:
-        lines.append(f"Not imported (`left-out` in cluster.yaml): {_count(len(cluster.left_out), 'item')}")
-    scope = scope_of(cluster)
+        lines.append(
+            f"Not imported (`left-out` in cluster.yaml): {_format_count(len(cluster.left_out), 'item')}"
+        )
+    scope = compute_scope(cluster)
     return "\n".join([*lines, *scope.notes, *scope.not_ready_notes()])
 
 
-def _next_commands(project: Project) -> list[str]:
+def _suggest_next_commands(project: Project) -> list[str]:
     commands = [] if project.directory.samefile(".") else [f"cd {shlex.quote(str(project.directory))}"]
     commands.append("meshlab review cluster.yaml")
     if "lose-master" not in project.skipped_scenarios:
@@ -145,10 +151,12 @@ def _next_commands(project: Project) -> list[str]:
     return [*commands, "meshlab lab"]
 
 
-def _files(names: Sequence[str]) -> str:
+def _summarize_files(names: Sequence[str]) -> str:
     counts = Counter(name.partition("/")[0] for name in names)
-    return ", ".join(top if top in names else _count(n, top.removesuffix("s")) for top, n in counts.items())
+    return ", ".join(
+        top if top in names else _format_count(n, top.removesuffix("s")) for top, n in counts.items()
+    )
 
 
-def _count(number: int, noun: str) -> str:
+def _format_count(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"

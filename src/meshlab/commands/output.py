@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.sanitize import plain
-from meshlab.views.terminal import told, width
+from meshlab.model.sanitize import sanitize_text
+from meshlab.views.terminal import format_for_terminal, get_terminal_width
 from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
@@ -41,9 +41,9 @@ TargetName = Annotated[
 ]
 
 
-def complain(error: MeshlabError) -> None:
+def print_error(error: MeshlabError) -> None:
     """Print an error on stderr and, with ``--json``, also as JSON on stdout."""
-    say("\n".join([str(error), *getattr(error, "__notes__", ())]))
+    print_notice("\n".join([str(error), *getattr(error, "__notes__", ())]))
     if "--json" not in sys.argv:
         return
     document: dict[str, Any] = {"error": str(error), "exit_code": error.exit_code, **error.details}
@@ -55,48 +55,48 @@ def complain(error: MeshlabError) -> None:
     print(json.dumps(document, indent=2))
 
 
-def say(text: str) -> None:
+def print_notice(text: str) -> None:
     """Print progress or a warning on stderr, so that stdout contains only the result."""
-    print(told(text, sys.stderr), file=sys.stderr, flush=True)
+    print(format_for_terminal(text, sys.stderr), file=sys.stderr, flush=True)
 
 
 @contextmanager
-def progress_bar(what: str) -> Iterator[Progress]:
+def progress_bar(label: str) -> Iterator[Progress]:
     """Yield a callback that updates a progress bar. The bar is hidden unless stderr is a terminal."""
     from tqdm import tqdm
 
-    with tqdm(total=0, desc=what, file=sys.stderr, leave=False, disable=not sys.stderr.isatty()) as bar:
+    with tqdm(total=0, desc=label, file=sys.stderr, leave=False, disable=not sys.stderr.isatty()) as bar:
 
-        def update(done: int, count: int, begun: str) -> None:
-            bar.total = count
+        def update(done: int, total: int, current_step: str) -> None:
+            bar.total = total
             bar.n = done
-            bar.set_postfix_str(begun)
+            bar.set_postfix_str(current_step)
 
         yield update
 
 
-def answer(document: Any, as_json: bool, text: str) -> None:
+def print_result(document: Any, as_json: bool, text: str) -> None:
     """Print `document` as JSON, or `text` formatted for the terminal."""
-    print(json.dumps(document, indent=2) if as_json else told(text))
+    print(json.dumps(document, indent=2) if as_json else format_for_terminal(text))
 
 
-def hand_over(text: str) -> None:
+def print_unwrapped(text: str) -> None:
     """Print machine-readable text, such as YAML or Mermaid, without wrapping its lines."""
-    print(plain(text))
+    print(sanitize_text(text))
 
 
-def one_line(text: str) -> None:
+def update_status_line(text: str) -> None:
     """Overwrite the status line on a terminal. An empty string clears it."""
     if not sys.stderr.isatty():
         return
-    max_width = width(sys.stderr) - 1
-    line = plain(text, line=True)
+    max_width = get_terminal_width(sys.stderr) - 1
+    line = sanitize_text(text, single_line=True)
     line = line if len(line) <= max_width else line[: max_width - 1] + "…"
     print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)
 
 
 @contextmanager
-def working(on: str) -> Iterator[None]:
+def show_activity(label: str) -> Iterator[None]:
     """Show a label and the elapsed time on a terminal, once the block has run for 1.5 seconds."""
     if not sys.stderr.isatty():
         yield
@@ -108,9 +108,9 @@ def working(on: str) -> Iterator[None]:
         delay_s = 1.5
         while not finished.wait(delay_s):
             delay_s = 0.5
-            one_line(f"{on} … {time.monotonic() - start:.0f} s")
+            update_status_line(f"{label} … {time.monotonic() - start:.0f} s")
         if delay_s != 1.5:
-            one_line("")
+            update_status_line("")
 
     thread = threading.Thread(target=show, name="working", daemon=True)
     thread.start()
@@ -121,11 +121,11 @@ def working(on: str) -> Iterator[None]:
         thread.join()
 
 
-def span(option: str, text: str, hint: str) -> float:
+def parse_duration_option(option: str, text: str, hint: str) -> float:
     """Parse an option's positive duration to seconds."""
     from meshlab.api import arguments
 
-    return arguments.seconds(option, text, hint=hint)
+    return arguments.parse_duration(option, text, hint=hint)
 
 
 @contextmanager
@@ -146,7 +146,7 @@ def errors_as_options(**options: str) -> Iterator[None]:
 
 
 @contextmanager
-def writing(file: Path) -> Iterator[None]:
+def report_write_errors(file: Path) -> Iterator[None]:
     """Turn an `OSError` in the block into an `InputError` that names the file."""
     try:
         yield
@@ -155,7 +155,7 @@ def writing(file: Path) -> Iterator[None]:
         raise InputError.single(str(file), f"cannot be written: {reason}", "choose another path") from None
 
 
-def ready(file: Path | None, *, folder: bool = False) -> None:
+def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
     """Check that an output path is writable before slow work starts. With `folder`, create the directory.
 
     Raises
@@ -167,7 +167,7 @@ def ready(file: Path | None, *, folder: bool = False) -> None:
 
     if file is None:
         return
-    with writing(file):
+    with report_write_errors(file):
         if folder:
             file.mkdir(parents=True, exist_ok=True)
         elif file.is_dir():
@@ -181,13 +181,13 @@ def ready(file: Path | None, *, folder: bool = False) -> None:
             probe.flush()
 
 
-def write(file: Path, text: str) -> None:
+def write_output(file: Path, text: str) -> None:
     """Write a UTF-8 text file, raising `InputError` on failure."""
-    with writing(file):
+    with report_write_errors(file):
         file.write_text(text, encoding="utf-8")
 
 
-def topology_of(spec: Path) -> Topology:
+def load_topology(spec: Path) -> Topology:
     """Load a spec. If the file is in an importable format instead, the error suggests `meshlab import`."""
     from meshlab.model.spec import load
 
@@ -203,7 +203,7 @@ def topology_of(spec: Path) -> Topology:
         raise InputError.single(spec, f"expected a meshlab spec, found {notation}", hint, 1) from None
 
 
-def target_of(name: str, topology: Topology) -> Target:
+def resolve_target(name: str, topology: Topology) -> Target:
     """Resolve ``--target``. ``embedded`` selects the emulator that runs this cluster's machines."""
     from meshlab.live.target_lookup import target_for
 

@@ -13,14 +13,24 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.init import summary
-from meshlab.commands.output import Json, Verbose, answer, one_line, ready, say
+from meshlab.commands.init import format_summary
+from meshlab.commands.output import (
+    Json,
+    Verbose,
+    ensure_writable,
+    print_notice,
+    print_result,
+    update_status_line,
+)
 from meshlab.model.errors import CheckFailed, MeshlabError
-from meshlab.model.extras import require
+from meshlab.model.extras import require_modules
 
-QUIET = ("--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate", "--LabApp.news_url=None")
+OFFLINE_OPTIONS = (
+    "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate",
+    "--LabApp.news_url=None",
+)
 """Stop JupyterLab from fetching updates and news."""
-NO_QUESTION = {"disabledExtensions": {"@jupyterlab/apputils-extension:announcements": True}}
+PAGE_CONFIG = {"disabledExtensions": {"@jupyterlab/apputils-extension:announcements": True}}
 """Disable JupyterLab's news prompt, which would cover the first figure."""
 
 
@@ -32,10 +42,10 @@ def demo(
     """Bring up an emulated cluster, break it and diagnose the failure. Example: `meshlab demo`"""
     from meshlab.demo import run
 
-    ready(output, folder=True)
-    result = run(output, say, None if verbose else one_line)
-    answer(result.summary, as_json, result.text)
-    if not result.holds:
+    ensure_writable(output, folder=True)
+    result = run(output, print_notice, None if verbose else update_status_line)
+    print_result(result.summary, as_json, result.text)
+    if not result.passed:
         raise typer.Exit(CheckFailed.exit_code)
 
 
@@ -55,8 +65,8 @@ def lab(
         notebooks = Path("notebooks")
     can_offer = notebooks.name == "notebooks" and not as_json and sys.stdin.isatty() and sys.stderr.isatty()
     if not notebooks.is_dir() and not can_offer:
-        raise _no_notebooks(notebooks)
-    require("jupyterlab")
+        raise _missing_notebooks_error(notebooks)
+    require_modules("jupyterlab")
     if os.geteuid() == 0 and "--allow-root" not in extra_args:
         raise MeshlabError(
             "JupyterLab refuses to run as root. Switch user, or run `meshlab lab --allow-root`, which gives"
@@ -64,11 +74,13 @@ def lab(
         )
     if not notebooks.is_dir():
         _offer_init(notebooks)
-    command = lab_command(notebooks, extra_args)
+    command = build_lab_command(notebooks, extra_args)
     if as_json:
         print(json.dumps({"command": command}))
     with tempfile.TemporaryDirectory() as config:
-        raise typer.Exit(subprocess.run(command, check=False, env=lab_environment(Path(config))).returncode)
+        raise typer.Exit(
+            subprocess.run(command, check=False, env=build_lab_environment(Path(config))).returncode
+        )
 
 
 def _offer_init(notebooks: Path) -> None:
@@ -76,11 +88,11 @@ def _offer_init(notebooks: Path) -> None:
 
     question = f"No notebooks in {notebooks.absolute().parent}. Create a project there (meshlab init)?"
     if not typer.confirm(question, default=True, err=True):
-        raise _no_notebooks(notebooks)
-    say(summary(init_project(notebooks.parent)))
+        raise _missing_notebooks_error(notebooks)
+    print_notice(format_summary(init_project(notebooks.parent)))
 
 
-def _no_notebooks(notebooks: Path) -> MeshlabError:
+def _missing_notebooks_error(notebooks: Path) -> MeshlabError:
     project = notebooks.parent if notebooks.name == "notebooks" else notebooks
     return MeshlabError(
         f"directory {notebooks} not found. Create a project with `meshlab init"
@@ -89,24 +101,24 @@ def _no_notebooks(notebooks: Path) -> MeshlabError:
     )
 
 
-def lab_environment(config: Path) -> dict[str, str]:
+def build_lab_environment(config: Path) -> dict[str, str]:
     """Write `PAGE_CONFIG` under `config`, and return an environment that adds it to the user's Jupyter settings."""
     page = config / "labconfig" / "page_config.json"
     page.parent.mkdir()
-    page.write_text(json.dumps(NO_QUESTION), encoding="utf-8")
+    page.write_text(json.dumps(PAGE_CONFIG), encoding="utf-8")
     existing_path = os.environ.get("JUPYTER_CONFIG_PATH")
     return {**os.environ, "JUPYTER_CONFIG_PATH": os.pathsep.join(filter(None, [str(config), existing_path]))}
 
 
-def lab_command(notebooks: Path, given: list[str]) -> list[str]:
+def build_lab_command(notebooks: Path, extra_args: list[str]) -> list[str]:
     """Return the JupyterLab command that serves the parent of `notebooks` and opens that directory."""
     folder = notebooks.resolve()
     return [
         sys.executable,
         "-m",
         "jupyterlab",
-        *QUIET,
+        *OFFLINE_OPTIONS,
         f"--ServerApp.root_dir={folder.parent}",
         f"--LabApp.default_url=/lab/tree/{folder.name}",
-        *given,
+        *extra_args,
     ]

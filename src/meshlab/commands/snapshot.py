@@ -8,7 +8,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.output import Json, answer, hand_over, progress_bar, ready, say, span, working
+from meshlab.commands.output import (
+    Json,
+    ensure_writable,
+    parse_duration_option,
+    print_notice,
+    print_result,
+    print_unwrapped,
+    progress_bar,
+    show_activity,
+)
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
@@ -61,20 +70,20 @@ def snapshot(
     from meshlab.model.snapshot.storage import check_destination
 
     check_destination(output)
-    ready(output)
-    timeout_s = timeout_seconds(timeout)
+    ensure_writable(output)
+    timeout_s = parse_timeout(timeout)
     empty, binding = bind_context(kubeconfig, context, talos=talosconfig)
     with progress_bar("reading the cluster") as progress:
-        captured = Snapshot._of(snapshot_running(empty, binding, timeout_s, progress))
+        captured = Snapshot._from_state(snapshot_running(empty, binding, timeout_s, progress))
     captured.save(output)
-    lines = [captured.title, *unread_notes(captured, binding)]
+    lines = [captured.title, *describe_failed_reads(captured, binding)]
     document = {
         "file": str(output),
         "cluster": captured.name,
         "objects": len(list(captured)),
         "coverage": [asdict(read) for read in captured.reads],
     }
-    return answer(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
+    return print_result(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
 
 
 def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
@@ -82,17 +91,17 @@ def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -
     from meshlab.api.live.discovery import bind_running
 
     empty, binding = bind_running(kubeconfig, context or None, **clients)
-    say(f"Using {binding.description}")
+    print_notice(f"Using {binding.description}")
     return empty, binding
 
 
-def unread_notes(state: ClusterState, binding: Binding) -> list[str]:
+def describe_failed_reads(state: ClusterState, binding: Binding) -> list[str]:
     """Describe the failed reads of the bound systems, and how to get the missing permissions."""
-    from meshlab.api.live.coverage import coverage_notes
+    from meshlab.api.live.coverage import describe_coverage_gaps
     from meshlab.api.live.discovery import ROLE_HINT
     from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
-    notes = coverage_notes(state, KUBERNETES_KINDS, binding.systems)
+    notes = describe_coverage_gaps(state, KUBERNETES_KINDS, binding.systems)
     if any(read.outcome == "denied" and read.system == "kubernetes" for read in state.reads):
         notes.append(ROLE_HINT)
     return notes
@@ -105,15 +114,15 @@ def read_state(topology: Topology, kubeconfig: Path | None, context: str | None,
     if target != "embedded":  # the default of --target
         raise InputError.single("--target", "cannot be combined with --from-cluster or --kubeconfig")
     _, binding = bind_context(kubeconfig, context)
-    with working("reading the cluster"):
-        state = binding.state(topology, timeout=TIMEOUT_S)
+    with show_activity("reading the cluster"):
+        state = binding.read_state(topology, timeout=TIMEOUT_S)
     require_nodes(state, binding)
     return state
 
 
-def timeout_seconds(text: str) -> float:
+def parse_timeout(text: str) -> float:
     """Parse the value of ``--timeout``."""
-    return span("--timeout", text, "for example 5m")
+    return parse_duration_option("--timeout", text, "for example 5m")
 
 
 def _print_role(as_json: bool) -> None:
@@ -121,8 +130,8 @@ def _print_role(as_json: bool) -> None:
     from meshlab.live.kubernetes_snapshot import ROLE_NAME, reader_role
 
     if as_json:
-        return answer(reader_role(), as_json, "")
+        return print_result(reader_role(), as_json, "")
     grant = f"kubectl create clusterrolebinding {ROLE_NAME} --clusterrole={ROLE_NAME} --user=NAME"
-    return hand_over(
+    return print_unwrapped(
         f"# Apply this role, then grant it:\n# {grant}\n{yaml_text.dump(reader_role()).rstrip()}"
     )

@@ -15,20 +15,20 @@ from typing import Any
 
 from meshlab.emulate import requirements
 from meshlab.emulate.aws.cloud import AwsCloud
-from meshlab.emulate.aws.instances import Instance, PowerHooks
+from meshlab.emulate.aws.instances import EmulatedInstance, PowerHooks
 from meshlab.emulate.aws.settings import AwsSettings
-from meshlab.emulate.kubernetes.own_objects import cni_placeholder
+from meshlab.emulate.kubernetes.own_objects import build_cni_placeholder
 from meshlab.emulate.kubespan.discovery import DiscoveryService
-from meshlab.emulate.network.addresses import RANGES, loopback, range_of
-from meshlab.emulate.network.api_faults import Weather
+from meshlab.emulate.network.addresses import RANGES, find_private_range, loopback
+from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
-from meshlab.emulate.network.sources import users_are_told
+from meshlab.emulate.network.sources import can_identify_users
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.omni.service import Omni
-from meshlab.emulate.pods.pods import Pods
+from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.emulate.talos.environment import Host, Site
+from meshlab.emulate.talos.environment import MachineProtocol, Site
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
@@ -44,13 +44,13 @@ from meshlab.model import Machine as Planned
 from meshlab.model.components import Networks
 
 Progress = Callable[[str], None]
-PUBLIC, PUBLIC_HERE = "54.214.0.0/16", "127.214.0.0/16"
+PUBLIC_CIDR, PUBLIC_LOOPBACK_CIDR = "54.214.0.0/16", "127.214.0.0/16"
 """The range of emulated public IP addresses, and the loopback range that it maps to."""
-START_S = 300.0
+BOOT_TIMEOUT_S = 300.0
 """Timeout for bare-metal machines to reach maintenance mode. An idle host needs a second or two."""
 
 
-class World:
+class EmulatedCluster:
     """All emulators and machines that one supervisor runs.
 
     Parameters
@@ -62,7 +62,7 @@ class World:
     private
         Whether clients can reach the private addresses of EC2 machines, as through a VPN.
         Otherwise only the public addresses are reachable.
-    weather
+    api_faults
         Seed for random faults in user calls to AWS, Talos, Kubernetes and Vault. None disables them.
     omni
         Whether bare-metal machines boot from Omni installation media and join Omni.
@@ -78,13 +78,13 @@ class World:
         *,
         timings: Timings | None = None,
         private: bool = True,
-        weather: int | None = None,
+        api_faults: int | None = None,
         omni: bool = False,
         install_cni: bool = False,
     ) -> None:
         cni = topology.versions.cni
-        self._cni = cni_placeholder(cni) if install_cni and cni != "flannel" else []
-        self._from_media = omni
+        self._cni = build_cni_placeholder(cni) if install_cni and cni != "flannel" else []
+        self._boots_from_omni_media = omni
         self.topology = topology
         self.state = state
         self.timings = timings or Timings()
@@ -93,20 +93,20 @@ class World:
         self.private = private
         self.fabric = Fabric(addresses)
         self.processes = ProcessTable(state, self.fabric)
-        self.pods = Pods(
+        self.pods = LocalPodRuntime(
             self.fabric,
             self.processes,
             state,
             addresses,
             network=topology.networks.pods,
-            cloud=self._cloud_of,
+            cloud=self._build_aws_environment,
         )
         self.hooks = ClusterHooks(
             self.fabric,
             self.processes,
             self.pods,
             service_network=topology.networks.services,
-            cores={m.name: _size(topology, m)[0] for m in topology.machines},
+            cores={m.name: _resolve_cores_and_memory(topology, m)[0] for m in topology.machines},
             extra_manifests=self._cni,
         )
         self.discovery = DiscoveryService(ttl_s=self.timings.discovery_ttl_s)
@@ -115,41 +115,41 @@ class World:
             discovery=self.discovery,
             timings=self.timings,
             exposure=self.fabric,
-            reachable_by=self.reachable,
-            switched_off=self._switched_off,
+            reachable_by=self.is_reachable,
+            on_shutdown=self._on_machine_shutdown,
             join=join,
             planned_addresses=tuple(addresses.values()),
         )
-        self.weather = self.site.weather = Weather(weather)
+        self.api_faults = self.site.api_faults = ApiFaultInjector(api_faults)
         self.hooks.site = self.site
         self.cloud = AwsCloud(
-            _account(topology),
+            _build_aws_settings(topology),
             hooks=PowerHooks(
-                on_running=self._instance_running,
-                on_stopped=self._instance_stopped,
-                on_terminated=self._instance_terminated,
-                on_rebooted=self._instance_rebooted,
-                on_addressed=self._instance_addressed,
-                console=self._console,
+                on_running=self._on_instance_running,
+                on_stopped=self._on_instance_stopped,
+                on_terminated=self._on_instance_terminated,
+                on_rebooted=self._on_instance_rebooted,
+                on_public_ip_changed=self._on_public_ip_changed,
+                console=self._read_console,
             ),
             processes=self.processes,
             state_dir=state,
         )
-        self.cloud.faults.weather = self.weather
+        self.cloud.faults.api_faults = self.api_faults
         self.account = ServiceAccount.generate("meshlab")
         self.omni = Omni(self.site, [self.account], folder=state)
         self._omni_port = 0
 
     async def start(self, progress: Progress) -> None:
         """Start AWS and Omni, power on the bare-metal machines and wait for maintenance mode."""
-        self._lay_links()
-        if not users_are_told():
+        self._configure_links()
+        if not can_identify_users():
             progress(
                 "warning: this OS does not report who owns a connection, so other users of this machine can reach "
                 "the embedded cluster"
             )
         with contextlib.suppress(binaries.MissingBinary):
-            etcd = await asyncio.to_thread(binaries.etcd)
+            etcd = await asyncio.to_thread(binaries.select_etcd)
             if etcd.concern:
                 progress(f"warning: {etcd}")
         if self._cni:
@@ -161,7 +161,7 @@ class World:
         await self.cloud.start()
         self.cloud.credentials.save(self.state)
         progress("starting Omni")
-        await self.omni_up()
+        await self.start_omni()
         if self.topology.orchestrator and self.topology.orchestrator.backup_every:
             self.omni.configure_backup_store()
             progress("note: the emulated Omni accepts `backup-every`, but takes no etcd backups")
@@ -170,20 +170,20 @@ class World:
         bare_metal = [m for m in self.topology.machines if m.site not in regions]
         progress(f"powering on bare-metal machines: {len(bare_metal)}")
         for machine_spec in bare_metal:
-            await self._machine(machine_spec).power_on()
+            await self._create_machine(machine_spec).power_on()
         for machine_spec in bare_metal:
-            await self.site.machines[machine_spec.name].wait_for("maintenance", START_S)
+            await self.site.machines[machine_spec.name].wait_for("maintenance", BOOT_TIMEOUT_S)
 
-    async def omni_up(self) -> None:
+    async def start_omni(self) -> None:
         """Start the Omni API. A restart reuses the same port."""
         url = await self.omni.start(port=self._omni_port)
         self._omni_port = int(url.rpartition(":")[2])
 
-    async def omni_down(self) -> None:
+    async def stop_omni(self) -> None:
         """Stop the Omni API. Its machines keep running."""
         await self.omni.stop()
 
-    def _lay_links(self) -> None:
+    def _configure_links(self) -> None:
         """Apply the spec's latency and loss to every pair of machines."""
         for source in self.topology.machines:
             for target in self.topology.machines:
@@ -202,7 +202,7 @@ class World:
         p90 = link.latency.quantile(0.9)
         return LinkPolicy(delay_s=median, jitter_s=max(0.0, min(median, p90 - median)), loss=link.loss)
 
-    def reachable(self, source: str, target: str) -> bool:
+    def is_reachable(self, source: str, target: str) -> bool:
         """Return whether the underlay currently carries packets from `source` to `target`."""
         return (
             self.fabric.powered(source)
@@ -210,16 +210,16 @@ class World:
             and not self.fabric.link(source, target).cut
         )
 
-    def _machine(self, planned: Planned, instance: Instance | None = None) -> Machine:
-        hardware = _hardware(self.topology, planned, instance)
-        if self._from_media and instance is None:
+    def _create_machine(self, machine_spec: Planned, instance: EmulatedInstance | None = None) -> Machine:
+        hardware = _build_hardware(self.topology, machine_spec, instance)
+        if self._boots_from_omni_media and instance is None:
             url = f"{self.omni.url}?jointoken={self.omni.join_token.reveal()}"
             hardware = replace(hardware, kernel_arguments=(f"siderolink.api={url}",))
         data = instance.user_data.decode() if instance and instance.user_data else ""
         secret = Secret(data, name="user data") if data else None
-        return Machine(hardware, self.site, self.state / "machines" / planned.name, user_data=secret)
+        return Machine(hardware, self.site, self.state / "machines" / machine_spec.name, user_data=secret)
 
-    def _cloud_of(self, name: str) -> dict[str, str]:
+    def _build_aws_environment(self, name: str) -> dict[str, str]:
         """Return environment variables that point a machine's pods at the AWS emulator instead of real AWS.
 
         There is no metadata service, so pods on an instance receive the instance's credentials directly.
@@ -228,58 +228,64 @@ class World:
         machine = self.site.machines.get(name)
         if machine is None or not machine.hardware.instance_id:
             return environment
-        key = self.cloud.roles.key_of(machine.hardware.instance_id)
+        key = self.cloud.roles.get_credentials(machine.hardware.instance_id)
         return environment | {
             "AWS_ACCESS_KEY_ID": key.access_key,
             "AWS_SECRET_ACCESS_KEY": key.secret_key.reveal(),
         }
 
-    def _planned(self, instance: Instance) -> Planned | None:
+    def _find_machine_spec(self, instance: EmulatedInstance) -> Planned | None:
         return next((m for m in self.topology.machines if m.address == instance.private_ip), None)
 
-    async def _instance_running(self, instance: Instance) -> None:
-        machine_spec = self._planned(instance)
+    async def _on_instance_running(self, instance: EmulatedInstance) -> None:
+        machine_spec = self._find_machine_spec(instance)
         if machine_spec is None:
             return  # An instance at an address outside the spec runs without a Talos machine.
         machine = self.site.machines.get(machine_spec.name)
         if machine is None or machine.hardware.instance_id != instance.id:
-            machine = self._machine(machine_spec, instance)
-        machine.hardware = replace(machine.hardware, external_address=instance.public_ip, external_told=True)
+            machine = self._create_machine(machine_spec, instance)
+        machine.hardware = replace(
+            machine.hardware, external_address=instance.public_ip, external_known_at_boot=True
+        )
         self.fabric.power(machine_spec.name, True)
         self._expose(machine_spec, instance)
         await machine.power_on()
 
-    async def _instance_addressed(self, instance: Instance) -> None:
-        machine_spec = self._planned(instance)
+    async def _on_public_ip_changed(self, instance: EmulatedInstance) -> None:
+        machine_spec = self._find_machine_spec(instance)
         machine = self.site.machines.get(machine_spec.name) if machine_spec else None
         if machine_spec is not None and machine is not None and machine.hardware.instance_id == instance.id:
             machine.hardware = replace(
-                machine.hardware, external_address=instance.public_ip, external_told=False
+                machine.hardware, external_address=instance.public_ip, external_known_at_boot=False
             )
             self._expose(machine_spec, instance)
 
-    def _expose(self, planned: Planned, instance: Instance) -> None:
+    def _expose(self, machine_spec: Planned, instance: EmulatedInstance) -> None:
         if not self.private:
-            public = DialRule(PUBLIC, PUBLIC_HERE).apply(instance.public_ip) if instance.public_ip else None
-            self.fabric.hide(planned.name, behind=public)
+            public = (
+                DialRule(PUBLIC_CIDR, PUBLIC_LOOPBACK_CIDR).apply(instance.public_ip)
+                if instance.public_ip
+                else None
+            )
+            self.fabric.restrict_to_public_address(machine_spec.name, public_address=public)
 
-    def _switched_off(self, machine: Host) -> None:
+    def _on_machine_shutdown(self, machine: MachineProtocol) -> None:
         """Stop an instance that shuts itself down, following `InstanceInitiatedShutdownBehavior`."""
         instance = machine.hardware.instance_id
         if instance and self.cloud.instances.state(instance) == "running":
             self.cloud.instances.stop([instance])
 
-    async def _instance_stopped(self, instance: Instance) -> None:
-        await self._off(instance)
+    async def _on_instance_stopped(self, instance: EmulatedInstance) -> None:
+        await self._power_off_instance(instance)
 
-    async def _instance_terminated(self, instance: Instance) -> None:
-        machine_spec = await self._off(instance)
+    async def _on_instance_terminated(self, instance: EmulatedInstance) -> None:
+        machine_spec = await self._power_off_instance(instance)
         if machine_spec is not None:
             self.site.machines.pop(machine_spec.name, None)
-            _remove(self.state / "machines" / machine_spec.name)
+            _remove_directory(self.state / "machines" / machine_spec.name)
 
-    async def _off(self, instance: Instance) -> Planned | None:
-        machine_spec = self._planned(instance)
+    async def _power_off_instance(self, instance: EmulatedInstance) -> Planned | None:
+        machine_spec = self._find_machine_spec(instance)
         if machine_spec is None or machine_spec.name not in self.site.machines:
             return None
         if self.site.machines[machine_spec.name].hardware.instance_id != instance.id:
@@ -287,14 +293,14 @@ class World:
         await self.site.machines[machine_spec.name].power_off()
         return machine_spec
 
-    async def _instance_rebooted(self, instance: Instance) -> None:
-        machine_spec = await self._off(instance)
+    async def _on_instance_rebooted(self, instance: EmulatedInstance) -> None:
+        machine_spec = await self._power_off_instance(instance)
         if machine_spec is not None:
             self.fabric.power(machine_spec.name, True)
             await self.site.machines[machine_spec.name].power_on()
 
-    def _console(self, instance: Instance) -> str:
-        machine_spec = self._planned(instance)
+    def _read_console(self, instance: EmulatedInstance) -> str:
+        machine_spec = self._find_machine_spec(instance)
         machine = self.site.machines.get(machine_spec.name) if machine_spec else None
         return (
             "".join(machine.kernel.lines) if machine and machine.hardware.instance_id == instance.id else ""
@@ -303,7 +309,10 @@ class World:
     def target(self) -> Target:
         """Return the target that live clients use to connect to this cluster."""
         cloud_networks = {site.network for site in self.topology.sites if site.place == "aws-region"}
-        used_ranges = {RANGES[0], *(range_of(machine.address) for machine in self.topology.machines)}
+        used_ranges = {
+            RANGES[0],
+            *(find_private_range(machine.address) for machine in self.topology.machines),
+        }
         rules = [DialRule(cidr, loopback(cidr)) for cidr in RANGES if cidr in used_ranges]
         return Target(
             name="embedded",
@@ -311,21 +320,21 @@ class World:
             real=False,
             region=self.cloud.settings.region,
             aws_endpoint=self.cloud.endpoint,
-            dial_rules=(*rules, DialRule(PUBLIC, PUBLIC_HERE)),
+            dial_rules=(*rules, DialRule(PUBLIC_CIDR, PUBLIC_LOOPBACK_CIDR)),
             reach=()
             if self.private
             else tuple(ReachRule(network, "public") for network in sorted(cloud_networks)),
             patience=Patience.short(),
             omni_endpoint=self.omni.url,
-            mode="omni" if self._from_media else "direct",
+            mode="omni" if self._boots_from_omni_media else "direct",
         )
 
     def status(self) -> dict[str, Any]:
         """Return the status of all machines, pods and processes."""
         return {
             "spec": self.topology.name,
-            "struck": dict(self.weather.struck),
-            "machines": [self._machine_status(m) for m in self.topology.machines],
+            "struck": dict(self.api_faults.injected_counts),
+            "machines": [self._describe_machine(m) for m in self.topology.machines],
             "api_server": self.hooks.api_server,
             "controller_manager": self.hooks.controller_manager,
             "scheduler": self.hooks.scheduler,
@@ -337,16 +346,16 @@ class World:
             "aws_endpoint": self.cloud.endpoint,
         }
 
-    def _machine_status(self, planned: Planned) -> dict[str, Any]:
-        machine = self.site.machines.get(planned.name)
+    def _describe_machine(self, machine_spec: Planned) -> dict[str, Any]:
+        machine = self.site.machines.get(machine_spec.name)
         return {
-            "name": planned.name,
-            "address": planned.address,
-            "dial": self.fabric_address(planned.name),
+            "name": machine_spec.name,
+            "address": machine_spec.address,
+            "dial": self.fabric_address(machine_spec.name),
             "stage": machine.stage if machine else "not there",
-            "powered": self.fabric.powered(planned.name) and machine is not None and machine.powered,
+            "powered": self.fabric.powered(machine_spec.name) and machine is not None and machine.powered,
             "instance": machine.hardware.instance_id if machine else "",
-            "running": [child.name for child in self.processes.running(planned.name)],
+            "running": [child.name for child in self.processes.running(machine_spec.name)],
         }
 
     def fabric_address(self, name: str) -> str:
@@ -364,7 +373,7 @@ class World:
         await self.fabric.close()
 
 
-def _account(topology: Topology) -> AwsSettings:
+def _build_aws_settings(topology: Topology) -> AwsSettings:
     """An AWS account in the cluster's region, whose quotas suffice to replace every instance."""
     instances = [machine for machine in topology.machines if machine.instance_type]
     networks = (topology.networks.pods, topology.networks.services)
@@ -383,7 +392,7 @@ def _account(topology: Topology) -> AwsSettings:
     )
 
 
-def _size(topology: Topology, machine: Planned) -> tuple[int, int]:
+def _resolve_cores_and_memory(topology: Topology, machine: Planned) -> tuple[int, int]:
     """Return a machine's cores and memory in bytes. Unspecified values are sized to fit its workloads."""
     workloads = [workload for workload in topology.workloads if machine.name in workload.machines]
     return (
@@ -392,16 +401,16 @@ def _size(topology: Topology, machine: Planned) -> tuple[int, int]:
     )
 
 
-def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -> Hardware:
+def _build_hardware(topology: Topology, machine_spec: Planned, instance: EmulatedInstance | None) -> Hardware:
     # A replacement instance gets a new hardware identity, even at the same address.
-    identity = f"{topology.name}/{planned.name}" + (f"/{instance.id}" if instance else "")
+    identity = f"{topology.name}/{machine_spec.name}" + (f"/{instance.id}" if instance else "")
     digest = hashlib.sha256(identity.encode()).digest()
-    site = next(s for s in topology.sites if s.name == planned.site)
-    zone = next((z for z in topology.zones if z.name == planned.zone), None)
+    site = next(s for s in topology.sites if s.name == machine_spec.site)
+    zone = next((z for z in topology.zones if z.name == machine_spec.zone), None)
     # A disk of unstated size is the default EBS volume, or on bare metal large enough for the workloads.
-    volume_bytes = sum(sum(w.volumes.values()) for w in topology.workloads if planned.name in w.machines)
+    volume_bytes = sum(sum(w.volumes.values()) for w in topology.workloads if machine_spec.name in w.machines)
     default_size_bytes = 50 * 2**30 if instance else 100e9 + volume_bytes
-    system_disk = next((disk for disk in planned.disks if disk.system), Disk("xvda", 0))
+    system_disk = next((disk for disk in machine_spec.disks if disk.system), Disk("xvda", 0))
     disks = tuple(
         DiskSpec(
             disk.name,
@@ -411,31 +420,33 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
             rotational=disk.medium == "hdd",
         )
         for number, disk in enumerate(
-            (system_disk, *(disk for disk in planned.disks if disk is not system_disk))
+            (system_disk, *(disk for disk in machine_spec.disks if disk is not system_disk))
         )
     )
     return Hardware(
-        name=planned.name,
-        address=planned.address,
+        name=machine_spec.name,
+        address=machine_spec.address,
         uuid=str(uuid.UUID(bytes=digest[:16], version=4)),
         mac=":".join(f"{byte:02x}" for byte in (0x02, *digest[16:21])),
-        network=(zone.subnet if zone else "") or site.network or str(range_of(planned.address)),
+        network=(zone.subnet if zone else "")
+        or site.network
+        or str(find_private_range(machine_spec.address)),
         location=site.name,
         external_address=(instance.public_ip if instance else None),
         platform="aws" if instance else "metal",
         region=site.region,
-        zone=planned.zone,
-        instance_type=planned.instance_type,
+        zone=machine_spec.zone,
+        instance_type=machine_spec.instance_type,
         instance_id=instance.id if instance else "",
         installed=instance is not None,
         extensions=OFFICIAL_AMI if instance else Extensions(),
         talos=(instance and instance.talos) or topology.versions.talos,
         disks=disks,
-        memory_bytes=_size(topology, planned)[1],
+        memory_bytes=_resolve_cores_and_memory(topology, machine_spec)[1],
     )
 
 
-def _remove(folder: Path) -> None:
+def _remove_directory(folder: Path) -> None:
     import shutil
 
     shutil.rmtree(folder, ignore_errors=True)

@@ -12,22 +12,22 @@ from typing import Any
 from meshlab.live import private_file
 from meshlab.model import LiveError, MeshlabError
 
-CONTROL = "control.json"
+CONTROL_FILE = "control.json"
 
 
-class NotUp(MeshlabError):
+class EmulatorNotRunningError(MeshlabError):
     """No emulated cluster is running in the state directory."""
 
 
 @dataclass(frozen=True)
-class Control:
+class SupervisorClient:
     """A client for the control API. Only the cluster's owner can read the saved token."""
 
     url: str
     token: str
 
     @classmethod
-    def of(cls, state: Path) -> Control:
+    def load(cls, state: Path) -> SupervisorClient:
         """Load the URL and token from a state directory.
 
         Raises
@@ -36,13 +36,15 @@ class Control:
             The control file is missing or invalid.
         """
         try:
-            data = json.loads((state / CONTROL).read_text())
+            data = json.loads((state / CONTROL_FILE).read_text())
             return cls(data["url"], data["token"])
         except (OSError, ValueError, KeyError):
-            raise NotUp("no embedded cluster is running; start one with `meshlab emulate up`") from None
+            raise EmulatorNotRunningError(
+                "no embedded cluster is running; start one with `meshlab emulate up`"
+            ) from None
 
     def save(self, state: Path) -> None:
-        private_file.write(state / CONTROL, json.dumps({"url": self.url, "token": self.token}))
+        private_file.write(state / CONTROL_FILE, json.dumps({"url": self.url, "token": self.token}))
 
     def call(self, path: str, body: dict[str, Any] | None = None, timeout: float = 60.0) -> dict[str, Any]:
         """Send a POST request, or GET if there is no body, and return the JSON response.
@@ -70,6 +72,6 @@ class Control:
             raise LiveError(f"the request to the emulator failed: {text}") from None
         except (urllib.error.URLError, ConnectionError, TimeoutError) as error:
             reason = getattr(error, "reason", error)
-            raise NotUp(
+            raise EmulatorNotRunningError(
                 f"the embedded cluster is not responding ({reason}); `meshlab emulate down` deletes it and its state"
             ) from None

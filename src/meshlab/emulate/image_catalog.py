@@ -10,11 +10,16 @@ from __future__ import annotations
 import os
 import re
 
-from meshlab.review.versions.compatibility import numbers, span, spans, written
+from meshlab.review.versions.compatibility import (
+    find_compatibility_range,
+    format_version,
+    load_compatibility_ranges,
+    parse_version,
+)
 
-WORD = "MESHLAB_PUBLISHED"
+PUBLISHED_ENV_VAR = "MESHLAB_PUBLISHED"
 INSTALLER = "ghcr.io/siderolabs/installer"
-_OF = {
+_REPOSITORY_PATTERNS = {
     "talos": re.compile(
         r"ghcr\.io/siderolabs/installer|factory\.talos\.dev/([a-z-]+-)?installer(-secureboot)?/[0-9a-f]{64}"
     ),
@@ -40,39 +45,47 @@ EXTENSIONS = tuple(_EXTENSIONS.split())
 """The official system extensions that every release of Talos 1.12 and 1.13 has, according to talhelper's index."""
 
 
-def releases(software: str) -> list[str]:
+def list_releases(software: str) -> list[str]:
     """Return the releases of ``talos`` or ``kubernetes``, oldest first, in the form ``1.13.9``."""
     known = {
         (*row.version, patch)
-        for row in spans()
-        if (row.what, row.needs) == ("published", software)
+        for row in load_compatibility_ranges()
+        if (row.subject, row.dependency) == ("published", software)
         for patch in range(row.highest[2] + 1)
     }
-    declared = (_parts(image) for image in _vouched())
-    known |= {numbers(tag) for repository, tag in declared if _OF[software].fullmatch(repository)}
-    return [written(version) for version in sorted(known)]
+    declared = (_split_image(image) for image in _read_declared_images())
+    known |= {
+        parse_version(tag)
+        for repository, tag in declared
+        if _REPOSITORY_PATTERNS[software].fullmatch(repository)
+    }
+    return [format_version(version) for version in sorted(known)]
 
 
-def missing(image: str) -> str:
+def find_pull_error(image: str) -> str:
     """Return the error from pulling a Talos or Kubernetes image, or an empty string if it is available."""
-    repository, tag = _parts(image)
-    software = next((name for name, pattern in _OF.items() if pattern.fullmatch(repository)), None)
-    if image in _vouched() or (software and tag in (f"v{release}" for release in releases(software))):
+    repository, tag = _split_image(image)
+    software = next(
+        (name for name, pattern in _REPOSITORY_PATTERNS.items() if pattern.fullmatch(repository)), None
+    )
+    if image in _read_declared_images() or (
+        software and tag in (f"v{release}" for release in list_releases(software))
+    ):
         return ""
-    return f"{image}: not found (if it is published, start the embedded cluster with {WORD}={image})"
+    return f"{image}: not found (if it is published, start the embedded cluster with {PUBLISHED_ENV_VAR}={image})"
 
 
-def discontinued(image: str) -> bool:
+def is_discontinued(image: str) -> bool:
     """Return whether the vendor is known not to publish this version of a workload image."""
-    repository, tag = _parts(image)
-    row = span("image", repository.removeprefix("docker.io/"))
-    return row is not None and bool(numbers(tag)) and not row.has(numbers(tag))
+    repository, tag = _split_image(image)
+    row = find_compatibility_range("image", repository.removeprefix("docker.io/"))
+    return row is not None and bool(parse_version(tag)) and not row.includes(parse_version(tag))
 
 
-def _vouched() -> list[str]:
-    return os.environ.get(WORD, "").split()
+def _read_declared_images() -> list[str]:
+    return os.environ.get(PUBLISHED_ENV_VAR, "").split()
 
 
-def _parts(image: str) -> tuple[str, str]:
+def _split_image(image: str) -> tuple[str, str]:
     repository, _, tag = image.partition("@")[0].rpartition(":")
     return repository, tag

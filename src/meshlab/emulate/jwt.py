@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 
-class Signer:
+class JwtSigner:
     """Sign and verify tokens with a single key.
 
     Parameters
@@ -28,13 +28,13 @@ class Signer:
         self._key: RSAKey | ECKey = RSAKey(private, key) if rsa else ECKey(private, key)
         self._header = {"alg": "RS256" if rsa else "ES256", **({"kid": name} if name else {})}
 
-    def token(self, claims: Mapping[str, Any]) -> str:
+    def sign(self, claims: Mapping[str, Any]) -> str:
         """Return a signed token."""
         from joserfc import jwt
 
         return jwt.encode(self._header, dict(claims), self._key)
 
-    def claims(self, token: str) -> dict[str, Any]:
+    def verify(self, token: str) -> dict[str, Any]:
         """Return a token's claims; empty if it is malformed or this key did not sign it."""
         from joserfc import jwt
         from joserfc.errors import JoseError

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any, Literal
 
 from meshlab.emulate import own_loopback, requirements, reservations, running
-from meshlab.emulate.control import CONTROL, Control, NotUp
+from meshlab.emulate.control import CONTROL_FILE, EmulatorNotRunningError, SupervisorClient
 from meshlab.emulate.reservations import TALOS_PORT as TALOS_PORT
-from meshlab.emulate.running import MADE_HERE as MADE_HERE
-from meshlab.emulate.running import SUPERVISOR as SUPERVISOR
+from meshlab.emulate.running import MARKER_FILE as MARKER_FILE
+from meshlab.emulate.running import SUPERVISOR_FILE as SUPERVISOR_FILE
 from meshlab.emulate.running import Emulator, EmulatorConflict
 from meshlab.emulate.running import supervisor_pid as supervisor_pid
 from meshlab.live.target import Target
@@ -42,7 +42,7 @@ def attach(topology: Topology, *, state: Path | None = None, mode: str | None = 
     EmulatorConflict
         The emulator was started with other machines or networks, or in another mode than the given one.
     """
-    emulator = running.find(topology) if state is None else Emulator.at(state)
+    emulator = running.find(topology) if state is None else Emulator.from_directory(state)
     if emulator is None or not (emulator.directory / "target.json").exists():
         return None
     target = Target.embedded(emulator.directory)
@@ -97,8 +97,8 @@ def up(
     topology = spec if isinstance(spec, Topology) else load(spec)
     requirements.check(topology, omni=mode == "omni")
     folder = (state or running.directory_for(topology)).absolute()
-    with _starting(folder):
-        return _up(
+    with _lock_startup(folder):
+        return _start_supervisor(
             folder,
             topology,
             progress or (lambda _: None),
@@ -110,17 +110,19 @@ def up(
         )
 
 
-def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *how: str) -> Target:
+def _start_supervisor(
+    folder: Path, topology: Topology, progress: Progress, timeout_s: float, *options: str
+) -> Target:
     if supervisor_pid(folder) is not None:
-        emulator = Emulator.at(folder) or Emulator(folder, None)
+        emulator = Emulator.from_directory(folder) or Emulator(folder, None)
         raise EmulatorConflict(f"{emulator} is already running; delete it with `{emulator.stop_command}`")
     clean(folder)
-    own_loopback.insist(own_loopback.needed(topology))
+    own_loopback.require_addresses(own_loopback.list_required_addresses(topology))
     log = folder / "supervisor.log"
-    spec = folder / running.SPEC
-    argv = [sys.executable, "-P", "-m", running.SUPERVISOR_MODULE, str(folder), str(spec), *how]
-    with reservations.reserved(topology) as reservation_fds:
-        _make(folder)
+    spec = folder / running.SPEC_FILE
+    argv = [sys.executable, "-P", "-m", running.SUPERVISOR_MODULE, str(folder), str(spec), *options]
+    with reservations.reserve_addresses(topology) as reservation_fds:
+        _create_state_dir(folder)
         spec.write_text(dump(topology), encoding="utf-8")
         with log.open("ab") as output:
             process = subprocess.Popen(
@@ -132,11 +134,11 @@ def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *
                 cwd=folder,
                 pass_fds=reservation_fds,
             )
-    _register(folder, process.pid)
+    _write_pid_file(folder, process.pid)
     # Reap the supervisor when it exits, even if the caller has stopped polling it.
     threading.Thread(target=process.wait, name="reap-supervisor", daemon=True).start()
     try:
-        _await_ready(folder, process, progress, time.monotonic() + deadline)
+        _await_ready(folder, process, progress, time.monotonic() + timeout_s)
     except BaseException:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
@@ -150,7 +152,7 @@ def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *
 
 
 @contextlib.contextmanager
-def _starting(folder: Path) -> Iterator[None]:
+def _lock_startup(folder: Path) -> Iterator[None]:
     """Lock a state directory against a concurrent ``up``. The lock is released if the process exits.
 
     Raises
@@ -172,39 +174,41 @@ def _starting(folder: Path) -> Iterator[None]:
         yield
 
 
-def _make(folder: Path) -> None:
+def _create_state_dir(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    (folder / MADE_HERE).write_text("meshlab emulate up made this folder; meshlab emulate down removes it.\n")
+    (folder / MARKER_FILE).write_text(
+        "meshlab emulate up made this folder; meshlab emulate down removes it.\n"
+    )
 
 
-def _insist_it_is_ours(folder: Path) -> None:
+def _require_state_dir(folder: Path) -> None:
     """Raise `MeshlabError` unless the folder is empty or was created by ``up``, so user data is never deleted."""
     owned_by_user = not folder.is_symlink() and folder.is_dir() and folder.stat().st_uid == os.geteuid()
-    if not owned_by_user or (any(folder.iterdir()) and not _is_ours(folder)):
+    if not owned_by_user or (any(folder.iterdir()) and not _is_state_dir(folder)):
         raise MeshlabError(
             f"{folder} was not created by `meshlab emulate up` and was left untouched: set MESHLAB_STATE to another "
             "directory, or delete this one if you do not need its contents"
         )
 
 
-def _is_ours(folder: Path) -> bool:
-    mark = folder / MADE_HERE
-    return (mark.is_file() and not mark.is_symlink()) or _from_first_release(folder)
+def _is_state_dir(folder: Path) -> bool:
+    mark = folder / MARKER_FILE
+    return (mark.is_file() and not mark.is_symlink()) or _is_legacy_state_dir(folder)
 
 
-def _from_first_release(folder: Path) -> bool:
+def _is_legacy_state_dir(folder: Path) -> bool:
     """Whether a directory holds the first release's emulator state, which had no marker file, and nothing else."""
-    required = {SUPERVISOR, "supervisor.log", "moto.log", "processes"}
-    files = {CONTROL, "target.json", "images.json", "aws-requests.jsonl", "omni-service-account"}
+    required = {SUPERVISOR_FILE, "supervisor.log", "moto.log", "processes"}
+    files = {CONTROL_FILE, "target.json", "images.json", "aws-requests.jsonl", "omni-service-account"}
     runtime = {"clusters", "machines", "pods", "port", "progress"}
     return required <= {path.name for path in folder.iterdir()} <= required | files | runtime
 
 
-def _register(folder: Path, pid: int) -> None:
+def _write_pid_file(folder: Path, pid: int) -> None:
     import psutil
 
     record = {"pid": pid, "started": psutil.Process(pid).create_time()}
-    (folder / SUPERVISOR).write_text(json.dumps(record))
+    (folder / SUPERVISOR_FILE).write_text(json.dumps(record))
 
 
 def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progress, deadline: float) -> None:
@@ -226,7 +230,7 @@ def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progr
 
 def status(state: Path | None = None) -> dict[str, Any]:
     """Return the status that the supervisor reports."""
-    return Control.of(state or running.select()).call("/status")
+    return SupervisorClient.load(state or running.select()).call("/status")
 
 
 def down(state: Path | None = None, *, deadline: float = 30.0) -> bool:
@@ -242,23 +246,23 @@ def down(state: Path | None = None, *, deadline: float = 30.0) -> bool:
     folder = state or running.select()
     if not folder.exists():
         return False
-    _insist_it_is_ours(folder)
+    _require_state_dir(folder)
     pid = supervisor_pid(folder)
     if pid is not None:
-        with contextlib.suppress(NotUp, MeshlabError):
-            Control.of(folder).call("/down", {}, timeout=deadline)
-        _await_end(pid, deadline)
+        with contextlib.suppress(EmulatorNotRunningError, MeshlabError):
+            SupervisorClient.load(folder).call("/down", {}, timeout=deadline)
+        _wait_or_kill(pid, deadline)
     clean(folder)
     return True
 
 
-def _await_end(pid: int, deadline: float) -> None:
+def _wait_or_kill(pid: int, timeout_s: float) -> None:
     import psutil
 
     with contextlib.suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
         try:
-            process.wait(deadline)
+            process.wait(timeout_s)
         except psutil.TimeoutExpired:
             os.kill(pid, signal.SIGKILL)
             process.wait(10.0)
@@ -276,18 +280,18 @@ def clean(folder: Path) -> None:
 
     if not folder.exists():
         return
-    _insist_it_is_ours(folder)
+    _require_state_dir(folder)
     pid = supervisor_pid(folder)
     if pid is not None:
         os.kill(pid, signal.SIGKILL)
-        _await_end(pid, 10.0)
-    _end_runners(folder)
+        _wait_or_kill(pid, 10.0)
+    _kill_runners(folder)
     processes.clean(folder)
-    (folder / CONTROL).unlink(missing_ok=True)
+    (folder / CONTROL_FILE).unlink(missing_ok=True)
     shutil.rmtree(folder, ignore_errors=True)
 
 
-def _end_runners(folder: Path) -> None:
+def _kill_runners(folder: Path) -> None:
     """Kill provisioning runners that still target this emulated cluster."""
     import psutil
 

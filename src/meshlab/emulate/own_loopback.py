@@ -10,24 +10,27 @@ import socket
 import sys
 from collections.abc import Iterable
 
-from meshlab.emulate.network.addresses import loopback, range_of
+from meshlab.emulate.network.addresses import find_private_range, loopback
 from meshlab.emulate.pods.pod_spec import PodAddresses
 from meshlab.model import MeshlabError, Topology, Workload
 from meshlab.provision.manifests import chains, vault
 
 
-def needed(topology: Topology) -> list[str]:
+def list_required_addresses(topology: Topology) -> list[str]:
     """Return the loopback addresses of all machines in the spec and all pods that bring-up will start."""
-    machines = [machine.address for machine in topology.machines if range_of(machine.address)]
+    machines = [machine.address for machine in topology.machines if find_private_range(machine.address)]
     pod_addresses = PodAddresses(topology.networks.pods, machines)
-    return [loopback(address) for address in (*machines, *map(pod_addresses.of, _pods(topology)))]
+    return [
+        loopback(address)
+        for address in (*machines, *map(pod_addresses.get_address, _list_pod_names(topology)))
+    ]
 
 
-def _pods(topology: Topology) -> list[str]:
+def _list_pod_names(topology: Topology) -> list[str]:
     names = []
-    for workload in topology.of(Workload):
+    for workload in topology.get_components(Workload):
         if workload.role == "vault":
-            names += [f"{vault.NAMESPACE}/{pod}" for pod in vault.pods(workload.replicas)]
+            names += [f"{vault.NAMESPACE}/{pod}" for pod in vault.list_pod_names(workload.replicas)]
         elif len(workload.machines) == 1:
             names.append(f"{chains.NAMESPACE}/{workload.name}-0")
         else:
@@ -35,12 +38,12 @@ def _pods(topology: Topology) -> list[str]:
     return names
 
 
-def missing(addresses: Iterable[str]) -> list[str]:
+def find_missing_addresses(addresses: Iterable[str]) -> list[str]:
     """Return the addresses that are not configured on this host, in input order."""
-    return [address for address in addresses if not _is_ours(address)]
+    return [address for address in addresses if not _is_local_address(address)]
 
 
-def _is_ours(address: str) -> bool:
+def _is_local_address(address: str) -> bool:
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         try:
             probe.bind((address, 0))
@@ -49,7 +52,7 @@ def _is_ours(address: str) -> bool:
     return True
 
 
-def insist(addresses: Iterable[str], system: str = sys.platform) -> None:
+def require_addresses(addresses: Iterable[str], system: str = sys.platform) -> None:
     """Check that all addresses are configured on this host.
 
     Raises
@@ -57,16 +60,16 @@ def insist(addresses: Iterable[str], system: str = sys.platform) -> None:
     MeshlabError
         Some are missing. The message includes a command that adds them until the next reboot.
     """
-    absent = missing(addresses)
+    absent = find_missing_addresses(addresses)
     if absent:
         raise MeshlabError(
             f"this machine lacks {len(absent)} of the loopback addresses that the embedded cluster needs: "
             f"{', '.join(absent)}. Nothing was started. To add them until the next reboot, run:\n  for address in "
-            f"{' '.join(absent)}; do {_command(system)}; done"
+            f"{' '.join(absent)}; do {_format_alias_command(system)}; done"
         )
 
 
-def _command(system: str) -> str:
+def _format_alias_command(system: str) -> str:
     if system == "darwin":
         return 'sudo ifconfig lo0 alias "$address"'
     return 'sudo ip address add "$address/32" dev lo'

@@ -5,15 +5,22 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.emulate.image_catalog import EXTENSIONS, INSTALLER, WORD, discontinued, missing, releases
-from meshlab.emulate.network.addresses import RANGES, loopback, range_of
+from meshlab.emulate.image_catalog import (
+    EXTENSIONS,
+    INSTALLER,
+    PUBLISHED_ENV_VAR,
+    find_pull_error,
+    is_discontinued,
+    list_releases,
+)
+from meshlab.emulate.network.addresses import RANGES, find_private_range, loopback
 from meshlab.live.talos.config_schema.minors import MINORS
 from meshlab.model import LiveError, Topology
-from meshlab.model.suggestions import near_names
-from meshlab.review.versions.compatibility import numbers
+from meshlab.model.suggestions import suggest_names
+from meshlab.review.versions.compatibility import parse_version
 
-_PRIVATE = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
-_LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+_PRIVATE_RANGES_TEXT = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
+_DNS_LABEL_PATTERN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 
 
 class CannotEmulate(LiveError):
@@ -23,54 +30,54 @@ class CannotEmulate(LiveError):
 def check(topology: Topology, *, omni: bool = False) -> None:
     """Raise `CannotEmulate` with every reason why a cluster cannot be emulated."""
     problems = [
-        *_address_problems(topology),
-        *_version_problems(topology),
-        *_aws_problems(topology),
-        *_kubernetes_problems(topology),
+        *_find_address_problems(topology),
+        *_find_version_problems(topology),
+        *_find_aws_problems(topology),
+        *_find_kubernetes_problems(topology),
     ]
     if omni:
-        problems += _omni_problems(topology)
+        problems += _find_omni_problems(topology)
     if problems:
         raise CannotEmulate("\n  - ".join([f"cluster {topology.name} cannot be emulated:", *problems]))
 
 
-def _address_problems(topology: Topology) -> Iterator[str]:
+def _find_address_problems(topology: Topology) -> Iterator[str]:
     used = {"127.0.0.1": "localhost"}
     for machine in topology.machines:
         name = machine.name
         address = machine.address
-        if range_of(address) is None:
+        if find_private_range(address) is None:
             description = f"the address {address}" if address else "no address"
-            yield f"{name} has {description}: set its `address` to one in {_PRIVATE}"
+            yield f"{name} has {description}: set its `address` to one in {_PRIVATE_RANGES_TEXT}"
         elif (other := used.setdefault(loopback(address), name)) != name:
             yield (
                 f"{name} ({address}) would share {loopback(address)} with {other}: "
                 "change one of the last three octets of its `address`"
             )
-    if range_of(topology.networks.pods) is None:
-        yield f"the pod network is {topology.networks.pods}: set `networks.pods` to a block in {_PRIVATE}"
+    if find_private_range(topology.networks.pods) is None:
+        yield f"the pod network is {topology.networks.pods}: set `networks.pods` to a block in {_PRIVATE_RANGES_TEXT}"
 
 
-def _version_problems(topology: Topology) -> Iterator[str]:
+def _find_version_problems(topology: Topology) -> Iterator[str]:
     versions = topology.versions
     for software, version, repository in (
         ("talos", versions.talos, INSTALLER),
         ("kubernetes", versions.kubernetes, "ghcr.io/siderolabs/kubelet"),
     ):
-        newest = {numbers(release)[:2]: f"v{release}" for release in releases(software)}
-        minor = numbers(version)[:2]
+        newest = {parse_version(release)[:2]: f"v{release}" for release in list_releases(software)}
+        minor = parse_version(version)[:2]
         image = f"{repository}:{version}"
         change = (
             f"{software.title()} {version} is not available in the emulator: set `versions.{software}` to"
         )
         if software == "talos" and minor not in MINORS:
             yield f"{change} {' or '.join(newest[known] for known in MINORS)}"
-        elif missing(image):
+        elif find_pull_error(image):
             nearest = newest.get(minor) or newest[max(newest) if minor > max(newest) else min(newest)]
-            yield f"{change} {nearest}, or, if {version} exists, set {WORD}={image}"
+            yield f"{change} {nearest}, or, if {version} exists, set {PUBLISHED_ENV_VAR}={image}"
 
 
-def _aws_problems(topology: Topology) -> Iterator[str]:
+def _find_aws_problems(topology: Topology) -> Iterator[str]:
     region = topology.aws_region
     cloud = {site.name for site in topology.sites if site.place == "aws-region"}
     for zone in dict.fromkeys(m.zone for m in topology.machines if m.site in cloud and m.zone):
@@ -81,25 +88,25 @@ def _aws_problems(topology: Topology) -> Iterator[str]:
             )
 
 
-def _kubernetes_problems(topology: Topology) -> Iterator[str]:
+def _find_kubernetes_problems(topology: Topology) -> Iterator[str]:
     """Yield problems that the API server or a kubelet would otherwise report late in a bring-up."""
     for machine in topology.machines:
-        if not re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", machine.name):
+        if not re.fullmatch(rf"{_DNS_LABEL_PATTERN}(\.{_DNS_LABEL_PATTERN})*", machine.name):
             yield f"{machine.name} is not a valid node name: use lowercase letters, digits, '-' and '.'"
     for workload in topology.workloads:
-        if workload.is_blockchain and not re.fullmatch(_LABEL, workload.name):
+        if workload.is_blockchain and not re.fullmatch(_DNS_LABEL_PATTERN, workload.name):
             yield f"{workload.name} is not a valid StatefulSet name: use lowercase letters, digits and '-'"
         if not workload.image:
             yield f"workload {workload.name} has no container image: set its `image`"
-        elif discontinued(workload.image):
+        elif is_discontinued(workload.image):
             yield f"{workload.image} is not published: set the `image` of {workload.name} to one that is"
 
 
-def _omni_problems(topology: Topology) -> Iterator[str]:
+def _find_omni_problems(topology: Topology) -> Iterator[str]:
     for extension in topology.orchestrator.extensions if topology.orchestrator else ():
         if (name := extension.removeprefix("siderolabs/")) not in EXTENSIONS:
             hint = "".join(
-                f" (did you mean siderolabs/{suggestion}?)" for suggestion in near_names(name, EXTENSIONS)
+                f" (did you mean siderolabs/{suggestion}?)" for suggestion in suggest_names(name, EXTENSIONS)
             )
             yield f"the emulated Omni does not offer {extension}{hint}: change `orchestrator.extensions`"
     for machine in topology.machines:

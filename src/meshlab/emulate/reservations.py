@@ -21,7 +21,7 @@ TALOS_PORT = 50000
 
 
 @contextlib.contextmanager
-def reserved(topology: Topology) -> Iterator[list[int]]:
+def reserve_addresses(topology: Topology) -> Iterator[list[int]]:
     """Reserve the addresses of a cluster's machines and pods, and yield the file descriptors that hold them.
 
     Raises
@@ -32,7 +32,7 @@ def reserved(topology: Topology) -> Iterator[list[int]]:
     machines = {loopback(machine.address) for machine in topology.machines}
     with contextlib.ExitStack() as stack:
         descriptors = []
-        for host in dict.fromkeys(own_loopback.needed(topology)):
+        for host in dict.fromkeys(own_loopback.list_required_addresses(topology)):
             reservation = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             _bind(reservation, host, RESERVATION_PORT, topology)
             descriptors.append(reservation.fileno())
@@ -50,8 +50,8 @@ def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> N
         machine = next((m for m in topology.machines if loopback(m.address) == host), None)
         user = f"{machine.name} ({machine.address})" if machine else "one of its pods"
         change = f"change {'the machine addresses' if machine else '`networks.pods`'} in the spec"
-        pid = _holder(host, port)
-        if pid is not None and (other := Emulator.of_process(pid)):
+        pid = _find_port_owner(host, port)
+        if pid is not None and (other := Emulator.from_pid(pid)):
             conflict = f"{host}, which is in use by {other}. Stop it with `{other.stop_command}`"
         else:
             holder = f"Process {pid} holds it" if pid else "A process of another user may hold it"
@@ -61,7 +61,7 @@ def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> N
         ) from None
 
 
-def _holder(host: str, port: int) -> int | None:
+def _find_port_owner(host: str, port: int) -> int | None:
     """The pid of the process that has bound an address and port, if this user may see it."""
     import psutil
 

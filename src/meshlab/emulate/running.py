@@ -14,13 +14,13 @@ from pathlib import Path
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec import load
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
-SUPERVISOR = "supervisor.json"
+SUPERVISOR_FILE = "supervisor.json"
 SUPERVISOR_MODULE = "meshlab.emulate.supervisor"
-SPEC = "spec.yaml"
+SPEC_FILE = "spec.yaml"
 """In a state directory: the spec as it was when the emulator started."""
-MADE_HERE = "made-by-meshlab-emulate-up"
+MARKER_FILE = "made-by-meshlab-emulate-up"
 """In a state directory: marks it as created by ``up``, so that ``down`` may remove it."""
 
 
@@ -36,7 +36,7 @@ class Emulator:
     topology: Topology | None
 
     @classmethod
-    def of_process(cls, pid: int) -> Emulator | None:
+    def from_pid(cls, pid: int) -> Emulator | None:
         """The emulator that a process supervises; None for any other process."""
         import psutil
 
@@ -51,10 +51,10 @@ class Emulator:
             return cls(Path(directory), None)
 
     @classmethod
-    def at(cls, directory: Path) -> Emulator | None:
+    def from_directory(cls, directory: Path) -> Emulator | None:
         """The emulator that runs in a state directory, if any."""
         pid = supervisor_pid(directory)
-        return None if pid is None else cls.of_process(pid)
+        return None if pid is None else cls.from_pid(pid)
 
     @property
     def name(self) -> str:
@@ -119,7 +119,7 @@ def supervisor_pid(folder: Path) -> int | None:
     import psutil
 
     try:
-        record = json.loads((folder / SUPERVISOR).read_text())
+        record = json.loads((folder / SUPERVISOR_FILE).read_text())
         process = psutil.Process(int(record["pid"]))
         same = abs(process.create_time() - float(record["started"])) < 1.0
         return process.pid if same and process.status() != psutil.STATUS_ZOMBIE else None
@@ -127,7 +127,7 @@ def supervisor_pid(folder: Path) -> int | None:
         return None
 
 
-def directories() -> list[Path]:
+def list_state_dirs() -> list[Path]:
     """The emulators' state directories in the state root, including those left by a crash."""
     candidates = [default_directory(), *sorted(state_root().glob("embedded-[0-9]*"))]
     return [directory for directory in candidates if _has_state(directory)]
@@ -135,17 +135,17 @@ def directories() -> list[Path]:
 
 def _has_state(directory: Path) -> bool:
     # The first release wrote no marker file.
-    return (directory / MADE_HERE).is_file() or (directory / SUPERVISOR).is_file()
+    return (directory / MARKER_FILE).is_file() or (directory / SUPERVISOR_FILE).is_file()
 
 
-def emulators() -> list[Emulator]:
+def list_emulators() -> list[Emulator]:
     """The emulators that run in the state root."""
-    return [emulator for directory in directories() if (emulator := Emulator.at(directory))]
+    return [emulator for directory in list_state_dirs() if (emulator := Emulator.from_directory(directory))]
 
 
 def find(topology: Topology) -> Emulator | None:
     """The emulator in the state root that has a cluster's name and some of its addresses."""
-    return next((emulator for emulator in emulators() if emulator.belongs_to(topology)), None)
+    return next((emulator for emulator in list_emulators() if emulator.belongs_to(topology)), None)
 
 
 def directory_for(topology: Topology) -> Path:
@@ -164,7 +164,7 @@ def target_for(topology: Topology) -> Target:
     NoTarget
         None is running, or only emulators of other clusters are.
     """
-    running = emulators()
+    running = list_emulators()
     for emulator in running:
         if emulator.shares_addresses(topology):
             return Target.embedded(emulator.directory)
@@ -176,7 +176,7 @@ def target_for(topology: Topology) -> Target:
     return Target.embedded()
 
 
-def select(which: str | None = None) -> Path:
+def select(name_or_path: str | None = None) -> Path:
     """The state directory that a cluster name or a path refers to; by default that of the only emulator.
 
     Raises
@@ -184,11 +184,11 @@ def select(which: str | None = None) -> Path:
     MeshlabError
         Nothing matches, or several emulators do.
     """
-    state_dirs = directories()
-    if which is None and len(state_dirs) < 2:
+    state_dirs = list_state_dirs()
+    if name_or_path is None and len(state_dirs) < 2:
         return state_dirs[0] if state_dirs else default_directory()
-    running = emulators()
-    matching = [emulator for emulator in running if which in (None, emulator.name)]
+    running = list_emulators()
+    matching = [emulator for emulator in running if name_or_path in (None, emulator.name)]
     if len(matching) > 1:
         raise MeshlabError(
             "several embedded clusters are running; select one by its name or state directory with "
@@ -196,13 +196,13 @@ def select(which: str | None = None) -> Path:
         )
     if matching:
         return matching[0].directory
-    if which is None:
+    if name_or_path is None:
         return state_dirs[0]
-    if _has_state(Path(which)):
-        return Path(which).absolute()
+    if _has_state(Path(name_or_path)):
+        return Path(name_or_path).absolute()
     names = [emulator.name for emulator in running]
-    hint = "".join(f"; did you mean {name}?" for name in near_names(which, names))
+    hint = "".join(f"; did you mean {name}?" for name in suggest_names(name_or_path, names))
     raise NoTarget(
-        f"{which!r} is neither the name nor the state directory of an embedded cluster "
+        f"{name_or_path!r} is neither the name nor the state directory of an embedded cluster "
         f"(running: {', '.join(names) or 'none'}){hint}"
     )

@@ -18,25 +18,31 @@ from typing import TYPE_CHECKING
 from meshlab.emulate.kubernetes.objects import protobuf, selectors, status
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server import tables
-from meshlab.emulate.kubernetes.server.answers import JSON, answer, document, dumps, wanted_table
-from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse
-from meshlab.emulate.kubernetes.server.watching import INITIAL_END
-from meshlab.emulate.kubernetes.storage.events import as_new_event
-from meshlab.emulate.saved_logs import Asked, count, said, wished
-from meshlab.emulate.saved_objects import objects, programs
+from meshlab.emulate.kubernetes.server.answers import (
+    JSON,
+    build_response,
+    encode_json,
+    get_table_include_policy,
+    serve_discovery,
+)
+from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
+from meshlab.emulate.kubernetes.server.watching import INITIAL_EVENTS_END
+from meshlab.emulate.kubernetes.storage.events import to_events_v1
+from meshlab.emulate.saved_logs import SavedLogOptions, parse_count, parse_flag, read_log_rows
+from meshlab.emulate.saved_objects import build_objects, map_pods_to_log_sources
 from meshlab.incident.record import Incident
 from meshlab.live.key_pair import load_pair
-from meshlab.live.talos.pki import issue, new_authority
+from meshlab.live.talos.pki import create_ca, issue
 from meshlab.model import MeshlabError
 
 if TYPE_CHECKING:
     from aiohttp import web
 
 HOST = "127.0.0.1"
-LONGEST_WATCH_S = 300.0
-MAY_I = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+MAX_WATCH_S = 300.0
+ACCESS_REVIEW_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 """The only path that accepts POST. k9s shows a resource only after an access review allows it."""
-_UNCHANGING = "this cluster is a read-only snapshot of an incident"
+_READ_ONLY_MESSAGE = "this cluster is a read-only snapshot of an incident"
 
 
 class SavedCluster:
@@ -44,13 +50,13 @@ class SavedCluster:
 
     def __init__(self, incident: Incident) -> None:
         self.token = secrets.token_urlsafe(32)
-        self._authority = new_authority("ecdsa", common_name="incident")
+        self._ca = create_ca("ecdsa", common_name="incident")
         self._incident = incident
-        self._programs = programs(incident)
-        self._objects = objects(incident, self._programs)
+        self._log_sources = map_pods_to_log_sources(incident)
+        self._objects = build_objects(incident, self._log_sources)
 
     @asynccontextmanager
-    async def served(self, port: int = 0) -> AsyncIterator[str]:
+    async def serve(self, port: int = 0) -> AsyncIterator[str]:
         """Serve the API for the duration of the context and yield its URL.
 
         Raises
@@ -66,7 +72,7 @@ class SavedCluster:
         await runner.setup()
         try:
             try:
-                await web.TCPSite(runner, HOST, port, ssl_context=self._tls()).start()
+                await web.TCPSite(runner, HOST, port, ssl_context=self._create_tls_context()).start()
             except OSError as error:
                 reason = os.strerror(error.errno) if error.errno else error
                 raise MeshlabError(f"cannot listen on {HOST}:{port}: {reason}") from None
@@ -74,9 +80,9 @@ class SavedCluster:
         finally:
             await runner.cleanup()
 
-    def _tls(self) -> ssl.SSLContext:
+    def _create_tls_context(self) -> ssl.SSLContext:
         """Create the server's TLS context. kubectl sends bearer tokens only over TLS."""
-        key_pair = issue(self._authority, usage="server", common_name="incident", addresses=[HOST])
+        key_pair = issue(self._ca, usage="server", common_name="incident", addresses=[HOST])
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         load_pair(context, key_pair.certificate.encode(), key_pair.key.reveal().encode())
         return context
@@ -84,7 +90,7 @@ class SavedCluster:
     def kubeconfig(self, address: str) -> Object:
         """Return a kubeconfig for this server."""
         name = "incident"
-        ca_data = base64.b64encode(self._authority.certificate.encode()).decode()
+        ca_data = base64.b64encode(self._ca.certificate.encode()).decode()
         return {
             "apiVersion": "v1",
             "kind": "Config",
@@ -101,93 +107,101 @@ class SavedCluster:
         from aiohttp import web
 
         try:
-            return await self._answered(request)
+            return await self._dispatch(request)
         except ApiError as error:
-            return web.Response(status=error.code, body=dumps(error.status), content_type=JSON)
+            return web.Response(status=error.code, body=encode_json(error.status), content_type=JSON)
 
-    async def _answered(self, request: web.Request) -> web.StreamResponse:
+    async def _dispatch(self, request: web.Request) -> web.StreamResponse:
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
         if not secrets.compare_digest(token.encode(), self.token.encode()):
             raise status.unauthorized()
-        if (request.method, request.path) == ("POST", MAY_I):
-            return answer(_reviewed(await request.read()), 201)
+        if (request.method, request.path) == ("POST", ACCESS_REVIEW_PATH):
+            return build_response(_review_access(await request.read()), 201)
         if request.method not in ("GET", "HEAD"):
-            raise ApiError(405, "MethodNotAllowed", _UNCHANGING)
+            raise ApiError(405, "MethodNotAllowed", _READ_ONLY_MESSAGE)
         if not is_resource_path(request.path):
-            return document(request, request.path.rstrip("/"), HOST)
-        info = parse(request.rel_url.raw_path, request.method, request.query)
+            return serve_discovery(request, request.path.rstrip("/"), HOST)
+        info = parse_request(request.rel_url.raw_path, request.method, request.query)
         if info.subresource == "log":
-            return await self._log(request, info)
-        matches = self._found(request, info)
+            return await self._serve_log(request, info)
+        matches = self._select_objects(request, info)
         if info.name and not info.watch:
             if not matches:
                 raise status.not_found(info.resource.plural, info.resource.group, info.name)
-            table_mode = wanted_table(request)
-            return answer(matches[0] if table_mode is None else _table(info, matches, table_mode))
+            table_mode = get_table_include_policy(request)
+            return build_response(
+                matches[0] if table_mode is None else _build_table(info, matches, table_mode)
+            )
         if info.watch:
             return await self._watch(request, info, matches)
-        if (table_mode := wanted_table(request)) is not None:
-            return answer(_table(info, matches, table_mode))
+        if (table_mode := get_table_include_policy(request)) is not None:
+            return build_response(_build_table(info, matches, table_mode))
         kind = {"kind": f"{info.resource.kind}List", "apiVersion": info.resource.api_version}
-        return answer({**kind, "metadata": {"resourceVersion": "1"}, "items": matches})
+        return build_response({**kind, "metadata": {"resourceVersion": "1"}, "items": matches})
 
-    def _found(self, request: web.Request, info: RequestInfo) -> list[Object]:
-        by_label = selectors.label_query(request.query.get("labelSelector", ""))
-        by_field = selectors.field_query(request.query.get("fieldSelector", ""), info.resource.plural)
+    def _select_objects(self, request: web.Request, info: RequestInfo) -> list[Object]:
+        by_label = selectors.parse_label_selector(request.query.get("labelSelector", ""))
+        by_field = selectors.parse_field_selector(
+            request.query.get("fieldSelector", ""), info.resource.plural
+        )
         return [
-            obj if info.resource.storage is None else as_new_event(obj)
+            obj if info.resource.storage is None else to_events_v1(obj)
             for obj in self._objects.get(info.resource.plural, ())
             if info.namespace in ("", obj["metadata"].get("namespace"))
             and info.name in ("", obj["metadata"]["name"])
-            and by_label(selectors.labels_of(obj))
+            and by_label(selectors.get_labels(obj))
             and by_field(obj)
         ]
 
     async def _watch(
-        self, request: web.Request, info: RequestInfo, found: list[Object]
+        self, request: web.Request, info: RequestInfo, matches: list[Object]
     ) -> web.StreamResponse:
         """Send the initial events if the client needs them, then stay idle until the watch times out."""
         from aiohttp import web
 
-        timeout_s = min(count(request.query, "timeoutSeconds") or LONGEST_WATCH_S, LONGEST_WATCH_S)
+        timeout_s = min(parse_count(request.query, "timeoutSeconds") or MAX_WATCH_S, MAX_WATCH_S)
         response = web.StreamResponse(headers={"Content-Type": JSON})
         await response.prepare(request)
-        send_initial_events = wished(request.query, "sendInitialEvents")
-        table_mode = wanted_table(request)
+        send_initial_events = parse_flag(request.query, "sendInitialEvents")
+        table_mode = get_table_include_policy(request)
         if send_initial_events or request.query.get("resourceVersion", "") in ("", "0"):
-            for obj in found:
-                item = obj if table_mode is None else _table(info, [obj], table_mode)
-                await response.write(dumps({"type": "ADDED", "object": item}))
+            for obj in matches:
+                item = obj if table_mode is None else _build_table(info, [obj], table_mode)
+                await response.write(encode_json({"type": "ADDED", "object": item}))
         if send_initial_events:
             # client-go uses this instead of a list request, and shows nothing until the bookmark arrives.
-            metadata = {"resourceVersion": "1", "annotations": {INITIAL_END: "true"}}
+            metadata = {"resourceVersion": "1", "annotations": {INITIAL_EVENTS_END: "true"}}
             bookmark = {
                 "kind": info.resource.kind,
                 "apiVersion": info.resource.api_version,
                 "metadata": metadata,
             }
-            item = bookmark if table_mode is None else tables.table(info.resource, [], metadata, table_mode)
-            await response.write(dumps({"type": "BOOKMARK", "object": item}))
+            item = (
+                bookmark
+                if table_mode is None
+                else tables.build_table(info.resource, [], metadata, table_mode)
+            )
+            await response.write(encode_json({"type": "BOOKMARK", "object": item}))
         await asyncio.sleep(timeout_s)
         await response.write_eof()
         return response
 
-    async def _log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
+    async def _serve_log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         from aiohttp import web
 
-        log_source = self._programs.get((info.namespace, info.name))
+        log_source = self._log_sources.get((info.namespace, info.name))
         if log_source is None:
             raise status.not_found("pods", "", info.name)
-        if wished(request.query, "previous"):
+        if parse_flag(request.query, "previous"):
             raise status.bad_request(
                 f'no previous log for pod "{info.name}": all saved lines are in its current log'
             )
-        options = Asked.of(request.query)
-        body = await asyncio.to_thread(lambda: options.cut(said(self._incident, log_source)))
+        options = SavedLogOptions.from_query(request.query)
+        body = await asyncio.to_thread(lambda: options.render(read_log_rows(self._incident, log_source)))
         return web.Response(body=body, content_type="text/plain", charset="utf-8")
 
 
-def _reviewed(body: bytes) -> Object:
+def _review_access(body: bytes) -> Object:
     """Answer a SelfSubjectAccessReview, allowing only read verbs."""
     try:
         spec = (protobuf.decode(body) if body.startswith(protobuf.MAGIC) else json.loads(body))["spec"]
@@ -195,7 +209,9 @@ def _reviewed(body: bytes) -> Object:
         is_read = attributes.get("verb") in ("get", "list", "watch")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         raise status.bad_request("invalid SelfSubjectAccessReview: attributes are missing") from None
-    verdict = {"allowed": True} if is_read else {"allowed": False, "denied": True, "reason": _UNCHANGING}
+    verdict = (
+        {"allowed": True} if is_read else {"allowed": False, "denied": True, "reason": _READ_ONLY_MESSAGE}
+    )
     return {
         "kind": "SelfSubjectAccessReview",
         "apiVersion": "authorization.k8s.io/v1",
@@ -204,5 +220,5 @@ def _reviewed(body: bytes) -> Object:
     }
 
 
-def _table(info: RequestInfo, found: list[Object], how: str) -> Object:
-    return tables.table(info.resource, found, {"resourceVersion": "1"}, how)
+def _build_table(info: RequestInfo, matches: list[Object], table_mode: str) -> Object:
+    return tables.build_table(info.resource, matches, {"resourceVersion": "1"}, table_mode)

@@ -9,48 +9,48 @@ from datetime import datetime
 
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.incident.record import Incident
-from meshlab.incident.store.events import rfc3339, rows, speakers
-from meshlab.incident.store.rows import Row
-from meshlab.incident.store.store import FILE
-from meshlab.model.sanitize import plain
+from meshlab.incident.store.events import find_log_writers, format_rfc3339, iter_evidence_rows
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.store.store import ENTRIES_FILE
+from meshlab.model.sanitize import sanitize_text
 
-NO_TIME = "0001-01-01T00:00:00.000000Z"
+ZERO_TIME = "0001-01-01T00:00:00.000000Z"
 """Go's zero time, used for undated lines. k9s and stern parse the first word of every line as a timestamp."""
 
 
-def who_spoke(incident: Incident) -> set[tuple[str, str]]:
+def list_log_sources(incident: Incident) -> set[tuple[str, str]]:
     """Return every (machine, program) pair that has log lines, including routine ones."""
-    if incident.folder is not None and (incident.folder / FILE).exists():
-        return speakers(incident.folder)
+    if incident.folder is not None and (incident.folder / ENTRIES_FILE).exists():
+        return find_log_writers(incident.folder)
     return {(row.component, row.actor) for row in incident.rows}
 
 
-def said(incident: Incident, whose: tuple[str, str]) -> list[Row]:
+def read_log_rows(incident: Incident, log_source: tuple[str, str]) -> list[EvidenceRow]:
     """Return the rows of a (machine, program) pair. Sources are sorted by start time and keep their line order."""
-    if incident.folder is not None and (incident.folder / FILE).exists():
-        log_rows = list(rows(incident.folder, of_note=False, whose=whose))
+    if incident.folder is not None and (incident.folder / ENTRIES_FILE).exists():
+        log_rows = list(iter_evidence_rows(incident.folder, classified_only=False, logged_by=log_source))
     else:
-        log_rows = [row for row in incident.rows if (row.component, row.actor) == whose]
+        log_rows = [row for row in incident.rows if (row.component, row.actor) == log_source]
     start_times = {row.source: row.time for row in reversed(log_rows) if row.dated}
     return sorted(log_rows, key=lambda row: (start_times.get(row.source, math.inf), row.source))
 
 
 @dataclass(frozen=True)
-class Asked:
+class SavedLogOptions:
     """The part of a log that a request selects. `since` is a Unix time.
 
     `last_s` counts back from the last line instead of the current time, because stern requests the last 48
     hours by default.
     """
 
-    stamped: bool = False
+    timestamps: bool = False
     since: float = -math.inf
     last_s: int | None = None
     last_lines: int | None = None
     first_bytes: int | None = None
 
     @classmethod
-    def of(cls, query: Mapping[str, str]) -> Asked:
+    def from_query(cls, query: Mapping[str, str]) -> SavedLogOptions:
         """Parse the query parameters. Raise `ApiError` 400 for an invalid number or timestamp."""
         since = -math.inf
         if text := query.get("sinceTime"):
@@ -58,29 +58,29 @@ class Asked:
                 since = datetime.fromisoformat(text).timestamp()
             except (ValueError, OverflowError):
                 raise status.bad_request(f"sinceTime must be an RFC 3339 timestamp, got {text!r}") from None
-        counts = [count(query, name) for name in ("sinceSeconds", "tailLines", "limitBytes")]
-        return cls(wished(query, "timestamps"), since, *counts)
+        counts = [parse_count(query, name) for name in ("sinceSeconds", "tailLines", "limitBytes")]
+        return cls(parse_flag(query, "timestamps"), since, *counts)
 
-    def cut(self, every: Sequence[Row]) -> bytes:
+    def render(self, log_rows: Sequence[EvidenceRow]) -> bytes:
         """Return the selected lines with clock-corrected timestamps. Undated rows pass the time filter."""
         since = self.since
         lines = []
         if self.last_s is not None:
-            since = max((row.time for row in every if row.dated), default=0.0) - self.last_s
-        for row in every:
+            since = max((row.time for row in log_rows if row.dated), default=0.0) - self.last_s
+        for row in log_rows:
             if row.t_hi >= since:
-                prefix = f"{rfc3339(row.time) if row.dated else NO_TIME} " if self.stamped else ""
-                lines += [f"{prefix}{line}\n" for line in plain(row.text).split("\n")]
+                prefix = f"{format_rfc3339(row.time) if row.dated else ZERO_TIME} " if self.timestamps else ""
+                lines += [f"{prefix}{line}\n" for line in sanitize_text(row.text).split("\n")]
         first = 0 if self.last_lines is None else max(0, len(lines) - self.last_lines)
         return "".join(lines[first:]).encode(errors="replace")[: self.first_bytes]
 
 
-def wished(query: Mapping[str, str], name: str) -> bool:
+def parse_flag(query: Mapping[str, str], name: str) -> bool:
     """Return whether a boolean query parameter is true."""
     return query.get(name, "").lower() in ("1", "true")
 
 
-def count(query: Mapping[str, str], name: str) -> int | None:
+def parse_count(query: Mapping[str, str], name: str) -> int | None:
     """Return a non-negative integer query parameter, or None if absent. Raise `ApiError` 400 if it is invalid."""
     text = query.get(name, "")
     if text and not (text.isascii() and text.isdigit() and len(text) < 20):

@@ -16,16 +16,16 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.cluster import World
-from meshlab.emulate.control import Control
-from meshlab.emulate.faults.in_force import Faults
+from meshlab.emulate.cluster import EmulatedCluster
+from meshlab.emulate.control import SupervisorClient
+from meshlab.emulate.faults.in_force import ClusterFaultInjector
 from meshlab.emulate.network.fabric import PortTaken
-from meshlab.emulate.network.sockets import listening
+from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.emulate.pods.pod_spec import is_openbao
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
-from meshlab.gc_tuning import look_seldom
-from meshlab.live.target import hold
+from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.live.target import acquire_supervisor_lock
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load
 
@@ -47,49 +47,51 @@ class Supervisor:
         install_cni: bool = False,
     ) -> None:
         self.state = state
-        self.world = World(
-            load(spec), state, private=private, weather=weather, omni=omni, install_cni=install_cni
+        self.cluster = EmulatedCluster(
+            load(spec), state, private=private, api_faults=weather, omni=omni, install_cni=install_cni
         )
-        self.faults = Faults(self.world)
-        self._ending = asyncio.Event()
+        self.faults = ClusterFaultInjector(self.cluster)
+        self._stop_requested = asyncio.Event()
         self._token = secrets.token_urlsafe(24)
 
     async def run(self) -> None:
         """Start the cluster, serve until a stop is requested, then shut down."""
         loop = asyncio.get_running_loop()
         for signum in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(signum, self._ending.set)
-        loop.add_signal_handler(signal.SIGUSR1, _say_what_waits)
+            loop.add_signal_handler(signum, self._stop_requested.set)
+        loop.add_signal_handler(signal.SIGUSR1, _dump_task_stacks)
         runner = None
         try:
-            hold(self.state)
-            await self.world.start(self._progress)
-            components = await asyncio.to_thread(self._components)
+            acquire_supervisor_lock(self.state)
+            await self.cluster.start(self._report_progress)
+            components = await asyncio.to_thread(self._describe_components)
             summary = "; ".join(f"{name}: {program}" for name, program in components.items())
-            self._progress(f"programs: {summary.replace('stand-in', 'emulated')}")
+            self._report_progress(f"programs: {summary.replace('stand-in', 'emulated')}")
             runner = await self._serve()
-            self.world.target().save(self.state / "target.json")
-            await self._ending.wait()
+            self.cluster.target().save(self.state / "target.json")
+            await self._stop_requested.wait()
         finally:
-            await self.world.stop()
+            await self.cluster.stop()
             if runner is not None:
                 await runner.cleanup()
 
-    def _components(self) -> dict[str, str]:
+    def _describe_components(self) -> dict[str, str]:
         """Return the program that runs each component: a vendor's, with its version, or ``stand-in``."""
-        hooks = self.world.hooks
+        hooks = self.cluster.hooks
         components = {
-            "etcd": binaries.named("etcd"),
+            "etcd": binaries.format_name_and_version("etcd"),
             "API server": hooks.api_server,
             "controller manager": hooks.controller_manager,
             "scheduler": hooks.scheduler,
         }
-        for workload in self.world.topology.workloads:
+        for workload in self.cluster.topology.workloads:
             if workload.role == "vault":
-                components["Vault"] = binaries.named(binaries.vault_for(openbao=is_openbao(workload.image)))
+                components["Vault"] = binaries.format_name_and_version(
+                    binaries.select_vault_name(openbao=is_openbao(workload.image))
+                )
         return components | {"AWS, Omni, Talos, kubelets, chain nodes": "stand-in"}
 
-    def _progress(self, text: str) -> None:
+    def _report_progress(self, text: str) -> None:
         print(text, flush=True)
         with (self.state / "progress").open("a") as file:
             print(text, file=file)
@@ -97,18 +99,18 @@ class Supervisor:
     async def _serve(self) -> web.AppRunner:
         from aiohttp import web
 
-        application = web.Application(middlewares=[self._guarded()])
-        application.router.add_get("/status", self._status)
-        application.router.add_post("/fault", self._fault)
-        application.router.add_post("/down", self._down)
+        application = web.Application(middlewares=[self._create_auth_middleware()])
+        application.router.add_get("/status", self._handle_status)
+        application.router.add_post("/fault", self._handle_fault)
+        application.router.add_post("/down", self._handle_down)
         runner = web.AppRunner(application, access_log=None, shutdown_timeout=2.0)
         await runner.setup()
-        site = web.SockSite(runner, listening("127.0.0.1", 0))
+        site = web.SockSite(runner, create_listening_socket("127.0.0.1", 0))
         await site.start()
-        Control(f"http://127.0.0.1:{runner.addresses[0][1]}", self._token).save(self.state)
+        SupervisorClient(f"http://127.0.0.1:{runner.addresses[0][1]}", self._token).save(self.state)
         return runner
 
-    def _guarded(self) -> Any:
+    def _create_auth_middleware(self) -> Any:
         from aiohttp import web
 
         @web.middleware
@@ -125,15 +127,15 @@ class Supervisor:
 
         return guard
 
-    async def _status(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_status(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
-        programs = await asyncio.to_thread(binaries.in_use)
+        programs = await asyncio.to_thread(binaries.list_available)
         documents = [program.as_document() for program in programs]
-        running = {"programs": documents, "components": await asyncio.to_thread(self._components)}
-        return web.json_response({**self.world.status(), "faults": self.faults.status(), **running})
+        running = {"programs": documents, "components": await asyncio.to_thread(self._describe_components)}
+        return web.json_response({**self.cluster.status(), "faults": self.faults.status(), **running})
 
-    async def _fault(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_fault(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         try:
@@ -145,14 +147,14 @@ class Supervisor:
         text = await self.faults.inject(payload)
         return web.json_response({"text": text, "faults": self.faults.status()})
 
-    async def _down(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_down(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
-        self._ending.set()
+        self._stop_requested.set()
         return web.json_response({"text": "going down"})
 
 
-def _say_what_waits() -> None:
+def _dump_task_stacks() -> None:
     """Log the stack of every asyncio task. Trigger this with ``kill -USR1`` to debug a hang."""
     for task in asyncio.all_tasks():
         try:
@@ -171,7 +173,7 @@ def main() -> None:
     fault_seed = next((int(argument) for argument in sys.argv[5:] if argument != "--install-cni"), None)
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     # Garbage collection pauses all relayed traffic, on a busy host for longer than etcd's election timeout.
-    look_seldom()
+    reduce_gc_frequency()
 
     async def supervise() -> None:
         private = reach == "private"

@@ -95,7 +95,7 @@ class Timings:
     kubespan: KubeSpanTimings = field(default_factory=lambda: KubeSpanTimings().scaled(0.1))
 
     @classmethod
-    def faithful(cls) -> Timings:
+    def realistic(cls) -> Timings:
         """Return the durations of Talos 1.13 on a cloud machine. Boot and install times are assumptions."""
         return cls(
             boot_s=60.0,

@@ -33,7 +33,7 @@ _COMMENTS = {
 }
 
 
-def condensed_spec(topology: Topology, origin: str) -> str:
+def dump_condensed_spec(topology: Topology, origin: str) -> str:
     """Return the YAML of an imported design, with every value unchanged.
 
     Only annotations are shortened. A gap that just reports a missing value becomes the name of its field, and

@@ -9,14 +9,13 @@ from typing import Any
 
 from meshlab.importers.defaults.machines import explicit_labels
 from meshlab.importers.defaults.services import on_known_machines
-from meshlab.importers.partial_spec import Part, Stated, node_metadata, same_machines
-from meshlab.model.components import Application, Component, Machine, Workload
-from meshlab.model.components import stated as is_stated
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, node_metadata
+from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
-from meshlab.model.observed import HARDWARE, desired
-from meshlab.model.sanitize import listed
+from meshlab.model.observed import HARDWARE, without_observed_values
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
-from meshlab.model.spec.sound import objections
+from meshlab.model.spec.sound import find_spec_violations
 from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("needs", "min_ready", "startup", "reliability", "source")
@@ -26,7 +25,7 @@ _NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "
 _HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
 
 
-def extended(base: Topology, stated: Stated) -> Topology:
+def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
     """Return `base` with the stated workloads; an application of the same name and namespace is replaced.
 
     Machines gain their labels, taints and allocatable amounts, and sizes that were unknown. Nothing is removed, and
@@ -38,53 +37,56 @@ def extended(base: Topology, stated: Stated) -> Topology:
         The result is not a valid spec.
     """
     base_machines = tuple(
-        Part(
+        PartialComponent(
             Machine,
             m.name,
-            {"address": m.address if is_stated(m, "address") else "", "other_addresses": m.other_addresses},
+            {
+                "address": m.address if is_specified(m, "address") else "",
+                "other_addresses": m.other_addresses,
+            },
         )
         for m in base.machines
     )
-    pairs = same_machines(base_machines, stated.of(Machine))
+    pairs = match_machines(base_machines, stated.find_all(Machine))
     names = {m.name: m.name for m in base.machines} | {node.name: part.name for part, node in pairs}
     components: dict[str, Component] = {component.name: component for component in base}
     for part, node in pairs:
-        components[part.name] = _machine(base.machine(part.name), node)
+        components[part.name] = _update_machine(base.machine(part.name), node)
     notes = [
         f"{node.where}: {node.name} is not a machine of the spec"
-        for node in stated.of(Machine)
+        for node in stated.find_all(Machine)
         if node.name not in names
     ]
     updated: set[str] = set()
-    for part in (*stated.of(Workload), *stated.of(Application)):
+    for part in (*stated.find_all(Workload), *stated.find_all(Application)):
         part = on_known_machines(part, names)
-        if designed := next(_designed(base, part), None):
+        if designed := next(_find_existing_workloads(base, part), None):
             notes.append(f"{part.where}: already in the spec as {designed.name}, which was kept")
             continue
-        application = _application(part, components, updated)
+        application = _build_application(part, components, updated)
         components[application.name] = application
         updated.add(application.name)
     left_out = tuple(dict.fromkeys((*base.left_out, *stated.left_out, *notes)))
     topology = replace(base, components=tuple(components.values()), left_out=left_out)
-    if errors := objections(topology):
+    if errors := find_spec_violations(topology):
         message = f"the imported workloads are inconsistent with the spec: {errors[0].message}"
         raise InputError.single(base.origin or base.name, message, "correct the source file")
     if stated.running:
         # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
         unread = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in stated.doubts)
-        all_matched = not unread and len(pairs) == len(stated.of(Machine))
+        all_matched = not unread and len(pairs) == len(stated.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
     return with_workload_gaps(topology, _coverage_gaps(base, stated, {part.name for part, _ in pairs}))
 
 
-def _coverage_gaps(base: Topology, stated: Stated, matched: set[str]) -> Iterator[str]:
+def _coverage_gaps(base: Topology, stated: PartialSpec, matched: set[str]) -> Iterator[str]:
     """The spec lists the machines, so only the state of an unread node is missing."""
     for gap in stated.doubts:
         key, _, reason = gap.partition(":")
         yield f"{NODE_STATES}:{reason}" if key == NODES else gap
     absent = [machine.name for machine in base.machines if machine.name not in matched]
-    if stated.running and stated.of(Machine) and absent:
-        yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({listed(absent, 3)})"
+    if stated.running and stated.find_all(Machine) and absent:
+        yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({join_truncated(absent, 3)})"
 
 
 def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
@@ -103,7 +105,7 @@ def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
     return topology
 
 
-def _designed(base: Topology, part: Part) -> Iterator[Workload]:
+def _find_existing_workloads(base: Topology, part: PartialComponent) -> Iterator[Workload]:
     for workload in base.workloads:
         if workload.role == part.ids.get("profile") and (
             workload.role == "vault"
@@ -113,7 +115,9 @@ def _designed(base: Topology, part: Part) -> Iterator[Workload]:
             yield workload
 
 
-def _application(part: Part, components: dict[str, Component], updated: set[str]) -> Workload:
+def _build_application(
+    part: PartialComponent, components: dict[str, Component], updated: set[str]
+) -> Workload:
     fields = {key: value for key, value in part.said.items() if key not in _PROFILE_FIELDS}
     gaps = ("role: imported as an application, so that plans do not deploy it",) if part.get("role") else ()
     if part.get("role") == "vault":
@@ -140,15 +144,15 @@ def _application(part: Part, components: dict[str, Component], updated: set[str]
     return Application(name=name, gaps=(*part.doubts, *gaps), **fields)
 
 
-def _machine(machine: Machine, node: Part) -> Machine:
+def _update_machine(machine: Machine, node: PartialComponent) -> Machine:
     fields: dict[str, Any] = {key: node.get(key) for key in _NODE_FIELDS if key in node.said}
     from_node = "observed" in node.said
-    unknown = [key for key in _HARDWARE if key in node.said and _is_open(machine, key, from_node)]
+    unknown = [key for key in _HARDWARE if key in node.said and _may_override(machine, key, from_node)]
     fields |= {key: node.get(key) for key in unknown}
-    fields |= _metadata(machine, node)
+    fields |= _merge_metadata(machine, node)
     for marker in HARDWARE:
         key = marker.replace("-", "_")
-        unspecified = not getattr(desired(machine), key)
+        unspecified = not getattr(without_observed_values(machine), key)
         if unspecified and (from_node if key in unknown else marker in machine.observed):
             fields["observed"] += (marker,)
     for key in ("cores", "memory"):
@@ -161,21 +165,21 @@ def _machine(machine: Machine, node: Part) -> Machine:
     return replace(machine, **fields, gaps=tuple(gaps))
 
 
-def _is_open(machine: Machine, key: str, from_node: bool) -> bool:
+def _may_override(machine: Machine, key: str, from_node: bool) -> bool:
     """Return whether an import may set a size. A Node does not replace the assumed values that plans build on."""
-    if not getattr(desired(machine), key):
+    if not getattr(without_observed_values(machine), key):
         return True
     planned = key in ("disks", "instance_type")
-    return not is_stated(machine, key.replace("_", "-")) and not (from_node and planned)
+    return not is_specified(machine, key.replace("_", "-")) and not (from_node and planned)
 
 
-def _metadata(machine: Machine, node: Part) -> dict[str, Any]:
+def _merge_metadata(machine: Machine, node: PartialComponent) -> dict[str, Any]:
     """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
     imported: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
     new = explicit_labels(replace(machine, **imported))
     if "observed" in node.said:
-        order = desired(machine), new
+        order = without_observed_values(machine), new
     else:
         order = new, replace(machine, taints=()) if new.taints else machine
-    first, second = (Part(Machine, source.name, vars(source)) for source in order)
+    first, second = (PartialComponent(Machine, source.name, vars(source)) for source in order)
     return node_metadata(first, second)

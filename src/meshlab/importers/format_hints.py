@@ -11,7 +11,7 @@ _HELM_VALUES = (
     r"^(?:replicaCount|replicas|(?:full)?nameOverride|image|global|persistence|controllers?|ingress|appVersion):"
     r"|^ *resources:\s*\{?\s*(?:requests|limits):"
 )
-_KNOWN: tuple[tuple[str, str, str], ...] = (
+_UNSUPPORTED_FORMATS: tuple[tuple[str, str, str], ...] = (
     (r"^\ufeff?meshlab:", "a meshlab spec", "use it directly: `meshlab review FILE`"),
     (
         r'^current-context:|"current-context"\s*:|^kind: Config\s*$|^contexts:\s*[-\[]',
@@ -48,11 +48,11 @@ _FENCE = re.compile(r"^[ \t>]*(?:```+|~~~+).*mermaid", re.MULTILINE)
 _KEYS = re.compile(r"\A(?:\s*(?:#.*|---.*|%YAML.*)?\n)*[\w.\"'-]+:(?:\s|$)")
 
 
-def looks_like(text: str) -> tuple[str, str]:
+def guess_format(text: str) -> tuple[str, str]:
     """Return a description of the format and a hint. Both are empty for a diagram or prose."""
     if _DRAWING.search(text):
         return "", ""
-    for pattern, description, hint in _KNOWN:
+    for pattern, description, hint in _UNSUPPORTED_FORMATS:
         if re.search(pattern, text, re.MULTILINE):
             return description, hint
     return ("YAML in an unknown format", "") if _KEYS.match(text) else ("", "")
@@ -64,7 +64,7 @@ def is_helm_values(file: str, text: str) -> bool:
     return bool(named) and not re.search(r"^(?:apiVersion|machine|meshlab):", text, re.MULTILINE)
 
 
-def is_for_people(file: str, text: str) -> bool:
+def is_documentation(file: str, text: str) -> bool:
     """Return whether a file is Markdown or Mermaid, even if it quotes a configuration."""
     return file.lower().endswith((".md", ".markdown", ".mmd")) or bool(_FENCE.search(text))
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from meshlab.importers.configs.kubectl import stated_snapshot
-from meshlab.importers.configs.normalize import name_of
-from meshlab.importers.extend import extended, without_gaps
-from meshlab.importers.partial_spec import few_enough, merge
-from meshlab.importers.possible import possible
+from meshlab.importers.configs.kubectl import import_snapshot
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.extend import extend_topology, without_gaps
+from meshlab.importers.partial_spec import check_machine_limit, merge
+from meshlab.importers.possible import build_valid_topology
 from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
 from meshlab.model.scope import NODE_STATES
@@ -25,14 +25,14 @@ def topology_of(snapshot: Snapshot, name: str = "") -> Topology:
     InputError
         The snapshot has no nodes, or an object is malformed.
     """
-    origin = next((record.file for record in snapshot.of("Node")), "Kubernetes")
-    stated = merge([stated_snapshot(snapshot)])
-    if not stated.of(Machine):
+    origin = next((record.file for record in snapshot.get_records("Node")), "Kubernetes")
+    stated = merge([import_snapshot(snapshot)])
+    if not stated.find_all(Machine):
         reason = snapshot.why_unread("Node") or "the cluster has no Node objects"
         hint = "check the result of `kubectl get nodes`"
         raise InputError.single(origin, f"no machines found: {reason}", hint)
-    few_enough([len(stated.of(Machine))], origin)
-    return possible(stated, name_of(name or snapshot.name) or "imported", origin)
+    check_machine_limit([len(stated.find_all(Machine))], origin)
+    return build_valid_topology(stated, normalize_name(name or snapshot.name) or "imported", origin)
 
 
 def with_workloads(topology: Topology, snapshot: Snapshot) -> Topology:
@@ -43,7 +43,7 @@ def with_workloads(topology: Topology, snapshot: Snapshot) -> Topology:
     InputError
         An object is malformed, or the result is not a valid spec.
     """
-    return extended(topology, stated_snapshot(snapshot, running=True))
+    return extend_topology(topology, import_snapshot(snapshot, running=True))
 
 
 def with_node_states(topology: Topology, failed: Mapping[str, bool]) -> Topology:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from meshlab.importers.partial_spec import Question, Stated
+from meshlab.importers.partial_spec import PartialSpec, UnclassifiedItem
 from meshlab.model.topology import Topology
 
 
@@ -31,10 +31,10 @@ class Imported:
 
     topology: Topology
     gaps: tuple[Gap, ...]
-    questions: tuple[Question, ...] = ()
+    questions: tuple[UnclassifiedItem, ...] = ()
 
     @classmethod
-    def of(cls, topology: Topology, questions: tuple[Question, ...] = ()) -> Imported:
+    def from_topology(cls, topology: Topology, questions: tuple[UnclassifiedItem, ...] = ()) -> Imported:
         """Collect the gaps of all components, which have the form "field: text"."""
         gaps = []
         for component in topology:
@@ -53,7 +53,7 @@ class Importer(Protocol):
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the file's name or text matches this format."""
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return only what the text specifies. Defaults are applied later, for all formats.
 
         `said_as` maps names in the document to the kinds that the user assigned to them.

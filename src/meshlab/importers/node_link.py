@@ -6,7 +6,7 @@ import json
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from meshlab.model.topology import Topology, attributes
+from meshlab.model.topology import Topology, get_component_fields
 
 
 def to_node_link(topology: Topology) -> str:
@@ -26,7 +26,7 @@ def plain_graph(topology: Topology) -> Any:
     plain: Any = nx.MultiDiGraph(name=topology.name)
     for name, data in topology.graph.nodes(data=True):
         component = data["component"]
-        values = {key: plain_value(value) for key, value in attributes(component).items()}
+        values = {key: plain_value(value) for key, value in get_component_fields(component).items()}
         values.pop("name")
         plain.add_node(
             name, kind=component.kind, **{k: v for k, v in values.items() if v not in (None, "", [])}

@@ -12,18 +12,18 @@ from itertools import accumulate
 from typing import Any
 
 from meshlab.model.components import Component, Disk, DrawnEdge, Machine
-from meshlab.model.observed import desired_labels, desired_taints, markers
-from meshlab.model.parsing import YAML, beyond
-from meshlab.model.units import size
+from meshlab.model.observed import build_observed_markers, desired_labels, desired_taints
+from meshlab.model.parsing import YAML_LIMITS, make_limit_error
+from meshlab.model.units import humanize_bytes
 
-_LISTS = ("machines", "voters", "members", "targets", "other_addresses")
+_LIST_FIELDS = ("machines", "voters", "members", "targets", "other_addresses")
 """Fields whose items are combined across documents."""
-_VALUES_OF_A_MACHINE = 100
+_VALUES_PER_MACHINE = 100
 """A machine's share of the limit on a spec's values. With its gaps, it uses a similar share of the size limit."""
 
 
 @dataclass(frozen=True)
-class Part:
+class PartialComponent:
     """The specified fields of one component.
 
     `said` maps field names of the component class to values in model units. `where` is the source location,
@@ -44,7 +44,7 @@ class Part:
     named: bool = True
     places: Mapping[str, str] = field(default_factory=dict)
 
-    def at(self, name: str) -> str:
+    def locate(self, name: str) -> str:
         """Return the source location of a field."""
         return self.places.get(name, self.where)
 
@@ -54,7 +54,7 @@ class Part:
 
 
 @dataclass(frozen=True)
-class Question:
+class UnclassifiedItem:
     """A diagram element whose kind could not be determined."""
 
     id: str
@@ -63,7 +63,7 @@ class Question:
 
 
 @dataclass(frozen=True)
-class Stated:
+class PartialSpec:
     """Everything that one or more documents specify.
 
     `versions`, `networks` and `settings` hold fields of `Versions`, `Networks` and `ControlPlane`; `places` has
@@ -75,19 +75,19 @@ class Stated:
     interfaces.
     """
 
-    parts: tuple[Part, ...] = ()
+    parts: tuple[PartialComponent, ...] = ()
     versions: Mapping[str, Any] = field(default_factory=dict)
     networks: Mapping[str, Any] = field(default_factory=dict)
     settings: Mapping[str, Any] = field(default_factory=dict)
     absent: frozenset[type[Component]] = frozenset()
     drawn: tuple[DrawnEdge, ...] = ()
     left_out: tuple[str, ...] = ()
-    questions: tuple[Question, ...] = ()
+    questions: tuple[UnclassifiedItem, ...] = ()
     places: Mapping[str, str] = field(default_factory=dict)
     doubts: tuple[str, ...] = ()
     name: str = ""
     ranges: tuple[str, ...] = ()
-    classes: tuple[Part, ...] = ()
+    classes: tuple[PartialComponent, ...] = ()
     """Machine fields that hold for every member of the group of the same name."""
     sketch: bool = False
     """Whether a source is a diagram or prose rather than a configuration."""
@@ -96,42 +96,44 @@ class Stated:
     running: bool = False
     """Whether a source is a snapshot of a running cluster."""
 
-    def of(self, kind: type[Component]) -> tuple[Part, ...]:
+    def find_all(self, kind: type[Component]) -> tuple[PartialComponent, ...]:
         """Return the components of one type, in document order."""
         return self._by_kind.get(kind, ())
 
     @cached_property
-    def _by_kind(self) -> dict[type[Component], tuple[Part, ...]]:
+    def _by_kind(self) -> dict[type[Component], tuple[PartialComponent, ...]]:
         kinds = dict.fromkeys(part.kind for part in self.parts)
         return {kind: tuple(part for part in self.parts if part.kind is kind) for kind in kinds}
 
-    def one(self, kind: type[Component]) -> Part | None:
+    def find_first(self, kind: type[Component]) -> PartialComponent | None:
         """Return the first component of a type, or None."""
-        return next(iter(self.of(kind)), None)
+        return next(iter(self.find_all(kind)), None)
 
 
-def few_enough(counts: Iterable[int], file: str) -> None:
+def check_machine_limit(counts: Iterable[int], file: str) -> None:
     """Raise `InputError` as soon as the counts exceed the number of machines that a loadable spec can hold."""
-    max_machines = YAML.raised().values // _VALUES_OF_A_MACHINE
+    max_machines = YAML_LIMITS.with_env_overrides().values // _VALUES_PER_MACHINE
     if any(total > max_machines for total in accumulate(counts)):
-        raise beyond(file, f"has more than {max_machines:,} machines", "values")
+        raise make_limit_error(file, f"has more than {max_machines:,} machines", "values")
 
 
-def merge(documents: Iterable[Stated]) -> Stated:
+def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
     """Combine several partial specs, merging duplicate components.
 
     Machines match by name, id or address. An unnamed machine, such as one of a machine class, matches a
     compatible named one. On a conflict the earlier document wins, and a gap cites both locations.
     """
-    merged = Stated()
+    merged = PartialSpec()
     for document in documents:
         merged, document = _with_cni(merged, document), _with_cni(document, merged)
-        pairs = same_machines(merged.of(Machine), document.of(Machine))
-        old_renames, new_renames = _names(pairs)
-        before = _called(_doubted(merged, pairs), old_renames)
-        document = _called(_doubted(document, [(second, first) for first, second in pairs]), new_renames)
-        merged = Stated(
-            united((*before.parts, *document.parts)),
+        pairs = match_machines(merged.find_all(Machine), document.find_all(Machine))
+        old_renames, new_renames = _choose_names(pairs)
+        before = _rename_machines(_mark_inferred_sites(merged, pairs), old_renames)
+        document = _rename_machines(
+            _mark_inferred_sites(document, [(second, first) for first, second in pairs]), new_renames
+        )
+        merged = PartialSpec(
+            merge_duplicates((*before.parts, *document.parts)),
             {**document.versions, **before.versions},
             {**document.networks, **before.networks},
             {**document.settings, **before.settings},
@@ -140,7 +142,9 @@ def merge(documents: Iterable[Stated]) -> Stated:
             tuple(dict.fromkeys((*before.left_out, *document.left_out))),
             (*before.questions, *document.questions),
             {**document.places, **before.places},
-            tuple(dict.fromkeys((*before.doubts, *document.doubts, *_contradictions(before, document)))),
+            tuple(
+                dict.fromkeys((*before.doubts, *document.doubts, *_find_cluster_conflicts(before, document)))
+            ),
             before.name or document.name,
             tuple(dict.fromkeys((*before.ranges, *document.ranges))),
             (*before.classes, *document.classes),
@@ -152,7 +156,7 @@ def merge(documents: Iterable[Stated]) -> Stated:
     return replace(merged, absent=merged.absent - present)
 
 
-def _with_cni(document: Stated, other: Stated) -> Stated:
+def _with_cni(document: PartialSpec, other: PartialSpec) -> PartialSpec:
     """Talos' ``cni: none`` only means that Talos installs none, so another document may name the CNI."""
     if document.versions.get("cni") in ("none", "other") and other.versions.get("cni") in (
         "cilium",
@@ -162,16 +166,18 @@ def _with_cni(document: Stated, other: Stated) -> Stated:
     return document
 
 
-def united(parts: Iterable[Part]) -> tuple[Part, ...]:
+def merge_duplicates(parts: Iterable[PartialComponent]) -> tuple[PartialComponent, ...]:
     """Merge components that have the same type and name."""
-    merged: dict[tuple[type[Component], str], Part] = {}
+    merged: dict[tuple[type[Component], str], PartialComponent] = {}
     for part in parts:
         key = part.kind, part.name
-        merged[key] = _both(merged[key], part) if key in merged else part
+        merged[key] = _merge_components(merged[key], part) if key in merged else part
     return tuple(merged.values())
 
 
-def _doubted(document: Stated, pairs: list[tuple[Part, Part]]) -> Stated:
+def _mark_inferred_sites(
+    document: PartialSpec, pairs: list[tuple[PartialComponent, PartialComponent]]
+) -> PartialSpec:
     """Add a gap wherever an unnamed machine supplies the site of a named one."""
     site_sources = {
         machine.name
@@ -180,7 +186,7 @@ def _doubted(document: Stated, pairs: list[tuple[Part, Part]]) -> Stated:
         if not machine.get("address") or machine.get("address") != other.get("address")
     }
 
-    def add_gap(part: Part) -> Part:
+    def add_gap(part: PartialComponent) -> PartialComponent:
         gap = f"site: {part.where} lists unnamed machines in this site; assuming this is one of them"
         return replace(part, doubts=(*part.doubts, gap))
 
@@ -188,7 +194,9 @@ def _doubted(document: Stated, pairs: list[tuple[Part, Part]]) -> Stated:
     return replace(document, parts=tuple(parts)) if site_sources else document
 
 
-def _names(pairs: list[tuple[Part, Part]]) -> tuple[dict[str, str], dict[str, str]]:
+def _choose_names(
+    pairs: list[tuple[PartialComponent, PartialComponent]],
+) -> tuple[dict[str, str], dict[str, str]]:
     """Return the machine renames for each document, preferring the first name that was not generated."""
     known: dict[str, str] = {}
     new: dict[str, str] = {}
@@ -201,18 +209,20 @@ def _names(pairs: list[tuple[Part, Part]]) -> tuple[dict[str, str], dict[str, st
     return known, new
 
 
-def same_machines(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[Part, Part]]:
+def match_machines(
+    known: tuple[PartialComponent, ...], new: tuple[PartialComponent, ...]
+) -> list[tuple[PartialComponent, PartialComponent]]:
     """Pair the machines of two documents by name, id or address, then pair unnamed ones by compatibility."""
-    owner: dict[tuple[str, str], Part] = {}
+    owner: dict[tuple[str, str], PartialComponent] = {}
     for part in known:
-        for key in _keys(part):
+        for key in _identity_keys(part):
             owner.setdefault(key, part)
-    pairs: list[tuple[Part, Part]] = []
+    pairs: list[tuple[PartialComponent, PartialComponent]] = []
     matched: set[str] = set()
     unmatched = list(new)
     for kinds in ({"hostname", "uuid", "instance"}, {"address"}):
         for part in tuple(unmatched):
-            keys = (key for key in _keys(part) if key[0] in kinds and key in owner)
+            keys = (key for key in _identity_keys(part) if key[0] in kinds and key in owner)
             if match := next((owner[key] for key in keys if owner[key].name not in matched), None):
                 matched.add(match.name)
                 unmatched.remove(part)
@@ -220,7 +230,7 @@ def same_machines(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[
     free = [part for part in known if part.name not in matched]
     unnamed = [part for part in free if not part.named]
     for part in unmatched:
-        fitting = (other for other in (unnamed if part.named else free) if fits(other, part))
+        fitting = (other for other in (unnamed if part.named else free) if are_compatible(other, part))
         if match := next(fitting, None):
             free.remove(match)
             if match in unnamed:
@@ -229,7 +239,7 @@ def same_machines(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[
     return pairs
 
 
-def _keys(part: Part) -> Iterable[tuple[str, str]]:
+def _identity_keys(part: PartialComponent) -> Iterable[tuple[str, str]]:
     """Yield a machine's identifiers, most reliable first."""
     if part.named:
         yield "hostname", part.name.lower()
@@ -239,22 +249,24 @@ def _keys(part: Part) -> Iterable[tuple[str, str]]:
     )
 
 
-def fits(one: Part, other: Part) -> bool:
+def are_compatible(machine: PartialComponent, other: PartialComponent) -> bool:
     """Return whether two descriptions could refer to the same machine."""
-    ids_conflict = any(other.ids.get(kind, name).lower() != name.lower() for kind, name in one.ids.items())
-    guessed = _guessed(one) | _guessed(other)
+    ids_conflict = any(
+        other.ids.get(kind, name).lower() != name.lower() for kind, name in machine.ids.items()
+    )
+    guessed = _guessed_fields(machine) | _guessed_fields(other)
     compared_fields = {"role", "zone", "instance_type", "address"} - guessed
     return not ids_conflict and all(
-        other.get(key, one.get(key)) == one.get(key, other.get(key)) for key in compared_fields
+        other.get(key, machine.get(key)) == machine.get(key, other.get(key)) for key in compared_fields
     )
 
 
-def _called(document: Stated, names: Mapping[str, str]) -> Stated:
+def _rename_machines(document: PartialSpec, names: Mapping[str, str]) -> PartialSpec:
     if not names:
         return document
     return replace(
         document,
-        parts=tuple(_renamed(part, names) for part in document.parts),
+        parts=tuple(_apply_renames(part, names) for part in document.parts),
         drawn=tuple(
             replace(
                 edge, source=names.get(edge.source, edge.source), target=names.get(edge.target, edge.target)
@@ -264,20 +276,20 @@ def _called(document: Stated, names: Mapping[str, str]) -> Stated:
     )
 
 
-def _renamed(part: Part, names: Mapping[str, str]) -> Part:
+def _apply_renames(part: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
     values = {
-        key: tuple(names.get(item, item) for item in value) if key in _LISTS else value
+        key: tuple(names.get(item, item) for item in value) if key in _LIST_FIELDS else value
         for key, value in part.said.items()
     }
     name = names.get(part.name, part.name) if part.kind is Machine else part.name
     return replace(part, name=name, said=values)
 
 
-def _both(first: Part, second: Part) -> Part:
+def _merge_components(first: PartialComponent, second: PartialComponent) -> PartialComponent:
     """Merge two descriptions of a component. The first wins unless its value is a guess."""
     values = {**second.said, **first.said}
-    guessed = _guessed(first)
-    certain = second.said.keys() - _guessed(second)
+    guessed = _guessed_fields(first)
+    certain = second.said.keys() - _guessed_fields(second)
     disagreements = []
     metadata = node_metadata(first, second) if "observed" in values else {}
     values |= metadata
@@ -290,25 +302,34 @@ def _both(first: Part, second: Part) -> Part:
             values[key] = tuple(sorted(dict((*second_value, *first_value)).items()))
         elif key == "memory" and (hidden := _kernel_memory(first, second)) is not None:
             values["reserved_memory"] += hidden
-        elif key in _LISTS:
+        elif key in _LIST_FIELDS:
             values[key] = tuple(dict.fromkeys((*first_value, *second_value)))
         elif key in guessed and key in certain:
             values[key] = second_value
         elif (
             first_value != second_value
             and key in certain
-            and not (key == "address" and (_has(first, second_value) or _has(second, first_value)))
+            and not (
+                key == "address"
+                and (
+                    _has_secondary_address(first, second_value) or _has_secondary_address(second, first_value)
+                )
+            )
         ):
-            disagreements.append(_disagreement(key, first_value, first.at(key), second_value, second.at(key)))
+            disagreements.append(
+                _describe_conflict(key, first_value, first.locate(key), second_value, second.locate(key))
+            )
     if second.get("site", values.get("site")) != values.get("site") and "zone" not in first.said:
         values.pop("zone", None)  # the zone belongs to the other site
     if values.get("address") in values.get("other_addresses", ()):
         values["other_addresses"] = tuple(a for a in values["other_addresses"] if a != values["address"])
     named = first.named or second.named
-    unresolved = [*_unsettled(first, certain), *_unsettled(second, first.said.keys())]
+    unresolved = [*_unresolved_gaps(first, certain), *_unresolved_gaps(second, first.said.keys())]
     gaps = [gap for gap in unresolved if not (named and gap.startswith("name:"))] + disagreements
     places = {
-        key: second.at(key) for key in values if key not in first.said or (key in guessed and key in certain)
+        key: second.locate(key)
+        for key in values
+        if key not in first.said or (key in guessed and key in certain)
     }
     return replace(
         first,
@@ -320,7 +341,7 @@ def _both(first: Part, second: Part) -> Part:
     )
 
 
-def node_metadata(first: Part, second: Part) -> dict[str, Any]:
+def node_metadata(first: PartialComponent, second: PartialComponent) -> dict[str, Any]:
     """Merge the labels and taints of one machine. A configured value takes precedence over an observed one."""
     labels = dict((*second.get("labels", ()), *first.get("labels", ())))
     taints = tuple(dict.fromkeys((*first.get("taints", ()), *second.get("taints", ()))))
@@ -329,13 +350,15 @@ def node_metadata(first: Part, second: Part) -> dict[str, Any]:
         observed = part.get("observed", ())
         configured_labels = desired_labels(part.get("labels", ()), observed)
         labels.update(configured_labels)
-        configured.update(markers(configured_labels, desired_taints(part.get("taints", ()), observed)))
+        configured.update(
+            build_observed_markers(configured_labels, desired_taints(part.get("taints", ()), observed))
+        )
     merged = tuple(sorted(labels.items()))
-    observed = tuple(marker for marker in markers(merged, taints) if marker not in configured)
+    observed = tuple(marker for marker in build_observed_markers(merged, taints) if marker not in configured)
     return {"labels": merged, "taints": taints, "observed": observed}
 
 
-def _kernel_memory(first: Part, second: Part) -> float | None:
+def _kernel_memory(first: PartialComponent, second: PartialComponent) -> float | None:
     """Return how much of the first part's memory the kubelet does not see, or None if the two sizes conflict."""
     installed, node = (second, first) if "reserved_memory" in first.said else (first, second)
     hidden: float = installed.get("memory") - node.get("memory")
@@ -344,20 +367,20 @@ def _kernel_memory(first: Part, second: Part) -> float | None:
     return hidden if installed is first else 0.0
 
 
-def _guessed(part: Part) -> set[str]:
+def _guessed_fields(part: PartialComponent) -> set[str]:
     return {gap.partition(":")[0].replace("-", "_") for gap in part.doubts}
 
 
-def _unsettled(part: Part, settled: Iterable[str]) -> list[str]:
+def _unresolved_gaps(part: PartialComponent, settled: Iterable[str]) -> list[str]:
     """Return the component's gaps for fields that are not in `settled`."""
     return [gap for gap in part.doubts if gap.partition(":")[0].replace("-", "_") not in set(settled)]
 
 
-def _has(part: Part, address: Any) -> bool:
+def _has_secondary_address(part: PartialComponent, address: Any) -> bool:
     return address in part.get("other_addresses", ())
 
 
-def _contradictions(first: Stated, second: Stated) -> list[str]:
+def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str]:
     """Describe the cluster-wide settings on which two documents disagree."""
     conflicts = []
     for first_values, second_values in (
@@ -369,11 +392,11 @@ def _contradictions(first: Stated, second: Stated) -> list[str]:
             if first_values[key] != second_values[key]:
                 places = first.places.get(key, "one document"), second.places.get(key, "another")
                 conflicts.append(
-                    _disagreement(key, first_values[key], places[0], second_values[key], places[1])
+                    _describe_conflict(key, first_values[key], places[0], second_values[key], places[1])
                 )
     for without, having in ((first, second), (second, first)):
         for kind in sorted(without.absent, key=lambda kind: kind.kind):
-            if part := having.one(kind):
+            if part := having.find_first(kind):
                 location = without.places.get(kind.kind, "one document")
                 conflicts.append(
                     f"{kind.kind}: disabled in {location} but present in {part.where or 'another'}; keeping it"
@@ -381,14 +404,14 @@ def _contradictions(first: Stated, second: Stated) -> list[str]:
     return conflicts
 
 
-def _disagreement(key: str, one: Any, here: str, other: Any, there: str) -> str:
+def _describe_conflict(key: str, first: Any, first_location: str, second: Any, second_location: str) -> str:
     name = key.replace("_", "-")
-    return f"{name}: {here} has {_told(key, one)}, {there} has {_told(key, other)}; using the first"
+    return f"{name}: {first_location} has {_format_value(key, first)}, {second_location} has {_format_value(key, second)}; using the first"
 
 
-def _told(key: str, value: Any) -> str:
+def _format_value(key: str, value: Any) -> str:
     if isinstance(value, tuple):
-        return ", ".join(_told(key, item) for item in value) or "none"
+        return ", ".join(_format_value(key, item) for item in value) or "none"
     if isinstance(value, Disk):
-        return f"{value.name} of {size(value.size)}"
-    return size(value) if key in ("memory", "storage") else str(value)
+        return f"{value.name} of {humanize_bytes(value.size)}"
+    return humanize_bytes(value) if key in ("memory", "storage") else str(value)

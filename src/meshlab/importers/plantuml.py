@@ -23,24 +23,24 @@ _BOX = re.compile(
     r"|\s*\$\w+|\s*\[\[.{1,300}?\]\])*)\s*(?P<open>[{\[])?"
 )
 _MACRO = re.compile(r"(?P<macro>[A-Za-z]\w*)\((?P<given>.{0,2000})\)\s*(?P<open>\{)?")
-_GIVEN = re.compile(r"\s*(?:\$\w+\s*=\s*)?(?:\"([^\"]*)\"|([^,\"]*))\s*(?:,|$)")
+_MACRO_ARGUMENT = re.compile(r"\s*(?:\$\w+\s*=\s*)?(?:\"([^\"]*)\"|([^,\"]*))\s*(?:,|$)")
 _ARROW = re.compile(
     rf"(?P<a>{_NAME})\s*(?:\"(?P<one>[^\"]{{0,80}})\"\s*)?(?P<arrow>[<*o|^+#0]{{0,2}}[-.=~]++(?:\[[^\]]{{0,80}}\])?"
     rf"(?:(?:left|right|up|down|le?|ri?|up?|do?)(?=[-.=~]))?[-.=~]*[>*o|^+#0]{{0,2}})\s*"
     rf"(?:\"(?P<other>[^\"]{{0,80}})\"\s*)?(?P<b>{_NAME})\s*(?:<<.{{1,80}}?>>|#\S+)?\s*(?::\s*(?P<label>.{{0,2000}}))?"
 )
-_PASSED = re.compile(
+_IGNORED_STATEMENT = re.compile(
     r"@|!|skinparam|scale|hide|show|title|caption|header|footer|sprite|allow_?mixing|(?:left to right|top to bottom) "
     r"direction|SHOW_|HIDE_|LAYOUT_|UpdateElementStyle|AddElementTag|AddRelTag|Lay_|\}\s*$|note .*:",
     re.IGNORECASE,
 )
-_BLOCKS = re.compile(r"(note|legend|skinparam|header|footer|title|<style>)\b", re.IGNORECASE)
-_ENDS = re.compile(r"end ?(?:note|legend|header|footer|title)|</style>|\}", re.IGNORECASE)
-_OTHER = re.compile(
+_BLOCK_START = re.compile(r"(note|legend|skinparam|header|footer|title|<style>)\b", re.IGNORECASE)
+_BLOCK_END = re.compile(r"end ?(?:note|legend|header|footer|title)|</style>|\}", re.IGNORECASE)
+_UNSUPPORTED_DIAGRAM = re.compile(
     r"^[ \t]*(?:participant|activate|autonumber|class|state|object|start$|:.*;$|\[\*\])", re.MULTILINE
 )
 _COMMENT = re.compile(r"/'(?>[^']|'(?!/))*+'/")
-_MARKS = re.compile(r"</?[a-zA-Z$&][^>]{0,60}>|\*\*|__|~~")
+_MARKUP = re.compile(r"</?[a-zA-Z$&][^>]{0,60}>|\*\*|__|~~")
 
 
 def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
@@ -48,61 +48,63 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
 
     Raise `InputError` if the diagram type is unsupported or no statement can be parsed.
     """
-    if other := _OTHER.search(text):
+    if other := _UNSUPPORTED_DIAGRAM.search(text):
         line = first_line + text.count("\n", 0, other.start())
         raise InputError.single(
             file, "the PlantUML diagram shows no machines", "draw a deployment diagram", line
         )
-    return _Reading(file).read(_lines(text, first_line))
+    return _PlantUmlParser(file).read(_iter_statements(text, first_line))
 
 
-def _lines(text: str, first: int) -> Iterator[tuple[int, str]]:
+def _iter_statements(text: str, first: int) -> Iterator[tuple[int, str]]:
     """Yield each statement with its line number, skipping comments, notes and styles."""
     text = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), text)
     inside = False
     for number, line in enumerate(text.split("\n"), first):
         line = line.strip()
         if inside:
-            inside = not _ENDS.match(line)
-        elif (block := _BLOCKS.match(line)) and (line.endswith("{") or line == block[0] or _over_lines(line)):
+            inside = not _BLOCK_END.match(line)
+        elif (block := _BLOCK_START.match(line)) and (
+            line.endswith("{") or line == block[0] or _is_multiline_note(line)
+        ):
             inside = True
         elif line and not line.startswith("'"):
             yield number, line[:4_000]
 
 
-def _over_lines(line: str) -> bool:
+def _is_multiline_note(line: str) -> bool:
     return line.startswith(("note", "legend")) and ":" not in line and not line.startswith('note "')
 
 
-class _Reading:
+class _PlantUmlParser:
     def __init__(self, file: str) -> None:
         self.file = file
         self.boxes: dict[str, Node | Subgraph] = {}
         self.edges: list[Edge] = []
         self.unread: list[Problem] = []
-        self.around: list[str] = []
+        self.open_subgraphs: list[str] = []
 
     def read(self, lines: Iterator[tuple[int, str]]) -> Flowchart:
         for number, line in lines:
             if line.startswith("}"):
-                self.around = self.around[:-1]
+                self.open_subgraphs = self.open_subgraphs[:-1]
             elif arrow := _ARROW.fullmatch(line):
-                self.arrow(arrow, number)
-            elif _PASSED.match(line):
+                self.add_arrow(arrow, number)
+            elif _IGNORED_STATEMENT.match(line):
                 continue
             elif macro := _MACRO.fullmatch(line):
-                self.macro(macro, number)
+                self.add_macro(macro, number)
             elif (box := _BOX.fullmatch(line)) and (box["kind"] or box["name"] or "").strip():
-                label = "\n".join(self.text_of(lines)) if box["open"] == "[" else ""
-                self.box(box, label, number)
+                label = "\n".join(self.read_multiline_label(lines)) if box["open"] == "[" else ""
+                self.add_box(box, label, number)
             else:
                 message = f"unrecognised PlantUML statement {line[:40]!r}"
                 self.unread.append(Problem(self.file, number, 0, message))
         nodes = tuple(box for box in self.boxes.values() if isinstance(box, Node))
         frames = tuple(box for box in self.boxes.values() if isinstance(box, Subgraph))
-        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).whole(self.file)
+        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).normalize(self.file)
 
-    def text_of(self, lines: Iterator[tuple[int, str]]) -> Iterator[str]:
+    def read_multiline_label(self, lines: Iterator[tuple[int, str]]) -> Iterator[str]:
         """Yield the lines of a label up to its closing bracket."""
         for _, line in lines:
             if line.endswith("]"):
@@ -111,51 +113,61 @@ class _Reading:
             if not re.fullmatch(r"[-=_.]{2,}", line):
                 yield line
 
-    def box(self, found: re.Match[str], label: str, line: int) -> None:
-        name = found["name"] or ""
-        other = found["as"] or ""
+    def add_box(self, match: re.Match[str], label: str, line: int) -> None:
+        name = match["name"] or ""
+        other = match["as"] or ""
         id_, title = (name, other) if other[:1] in '"[' and other else (other or name, name)
-        kind = found["kind"] or ""
-        stereotype = "\n".join(re.findall(r"<<\s*([^$>]{1,60}?)\s*>>", found["rest"] or ""))
-        full_label = "\n".join(filter(None, (label or _plain(title), stereotype)))
-        self.add(_id(id_) or f"{kind}-{line}", full_label, line, frame=found["open"] == "{")
+        kind = match["kind"] or ""
+        stereotype = "\n".join(re.findall(r"<<\s*([^$>]{1,60}?)\s*>>", match["rest"] or ""))
+        full_label = "\n".join(filter(None, (label or _strip_markup(title), stereotype)))
+        self.add(_parse_id(id_) or f"{kind}-{line}", full_label, line, frame=match["open"] == "{")
 
-    def macro(self, found: re.Match[str], line: int) -> None:
+    def add_macro(self, match: re.Match[str], line: int) -> None:
         """Add the node or edge of a standard library macro, whose arguments are ids followed by labels."""
-        arguments = [argument[1] or argument[2].strip() for argument in _GIVEN.finditer(found["given"])]
-        if re.match(r"(?:Bi)?Rel", found["macro"]) and len(arguments) > 1:
-            both = found["macro"].startswith("Bi")
+        arguments = [
+            argument[1] or argument[2].strip() for argument in _MACRO_ARGUMENT.finditer(match["given"])
+        ]
+        if re.match(r"(?:Bi)?Rel", match["macro"]) and len(arguments) > 1:
+            both = match["macro"].startswith("Bi")
             self.edges.append(
-                Edge(_id(arguments[0]), _id(arguments[1]), _plain("\n".join(arguments[2:3])), both, line=line)
+                Edge(
+                    _parse_id(arguments[0]),
+                    _parse_id(arguments[1]),
+                    _strip_markup("\n".join(arguments[2:3])),
+                    both,
+                    line=line,
+                )
             )
         elif arguments:
-            label = "\n".join(_plain(argument) for argument in arguments[1:] if argument) or arguments[0]
-            self.add(_id(arguments[0]), label, line, frame=bool(found["open"]))
+            label = (
+                "\n".join(_strip_markup(argument) for argument in arguments[1:] if argument) or arguments[0]
+            )
+            self.add(_parse_id(arguments[0]), label, line, frame=bool(match["open"]))
 
     def add(self, id_: str, label: str, line: int, *, frame: bool = False) -> None:
-        parent = self.around[-1] if self.around else ""
+        parent = self.open_subgraphs[-1] if self.open_subgraphs else ""
         kind = Subgraph if frame else Node
         if frame or id_ not in self.boxes:
             self.boxes[id_] = kind(id_, label or id_, parent if parent != id_ else "", line)
         if frame:
-            self.around.append(id_)
+            self.open_subgraphs.append(id_)
 
-    def arrow(self, found: re.Match[str], line: int) -> None:
-        ends = [_id(found["a"]), _id(found["b"])]
-        for end, written in zip(ends, (found["a"], found["b"]), strict=True):
+    def add_arrow(self, match: re.Match[str], line: int) -> None:
+        ends = [_parse_id(match["a"]), _parse_id(match["b"])]
+        for end, written in zip(ends, (match["a"], match["b"]), strict=True):
             if end not in self.boxes:
-                self.add(end, _plain(written), line)
-        left = found["arrow"][:1] == "<"
-        right = found["arrow"][-1:] == ">"
+                self.add(end, _strip_markup(written), line)
+        left = match["arrow"][:1] == "<"
+        right = match["arrow"][-1:] == ">"
         a, b = reversed(ends) if left and not right else ends
-        label = _plain("\n".join(filter(None, (found["label"], found["one"], found["other"]))))
-        self.edges.append(Edge(a, b, label, left and right, "." in found["arrow"], line))
+        label = _strip_markup("\n".join(filter(None, (match["label"], match["one"], match["other"]))))
+        self.edges.append(Edge(a, b, label, left and right, "." in match["arrow"], line))
 
 
-def _id(name: str) -> str:
+def _parse_id(name: str) -> str:
     """Strip the shape delimiters from ``[etcd]``, ``:admin:``, ``() api`` or ``"etcd"``."""
     return re.sub(r"^\(\)\s*", "", name).strip('"[]():').strip()
 
 
-def _plain(text: str) -> str:
-    return _MARKS.sub("", _id(text).replace("\\n", "\n").replace("\\l", "\n")).strip()
+def _strip_markup(text: str) -> str:
+    return _MARKUP.sub("", _parse_id(text).replace("\\n", "\n").replace("\\l", "\n")).strip()

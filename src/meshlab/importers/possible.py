@@ -7,24 +7,24 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.importers.defaults import complete
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import RaftGroup
 from meshlab.model.errors import InputError
-from meshlab.model.spec.found import Found
-from meshlab.model.spec.sound import objections
+from meshlab.model.spec.found import SpecViolation
+from meshlab.model.spec.sound import find_spec_violations
 from meshlab.model.topology import Topology
 
-_TIMES = {"heartbeat", "election", "quota"}
+_RAFT_SETTINGS = {"heartbeat", "election", "quota"}
 
 
-def possible(stated: Stated, name: str, origin: str) -> Topology:
+def build_valid_topology(stated: PartialSpec, name: str, origin: str) -> Topology:
     """Complete a partial spec. Invalid cluster-wide settings become gaps; other errors raise `InputError`."""
     topology = complete(stated, name, origin)
-    errors = objections(topology)
-    cleaned = _without(stated, errors)
+    errors = find_spec_violations(topology)
+    cleaned = _drop_invalid_settings(stated, errors)
     if cleaned != stated:
         topology = complete(cleaned, name, origin)
-        errors = objections(topology)
+        errors = find_spec_violations(topology)
     if errors:
         messages = "; ".join(error.message for error in errors[:5])
         raise InputError.single(
@@ -33,27 +33,29 @@ def possible(stated: Stated, name: str, origin: str) -> Topology:
     return topology
 
 
-def _without(stated: Stated, found: Iterable[Found]) -> Stated:
+def _drop_invalid_settings(stated: PartialSpec, errors: Iterable[SpecViolation]) -> PartialSpec:
     """Remove the rejected ranges and Raft settings, and record each reason as a gap."""
-    for error in found:
+    for error in errors:
         key = (
             str(error.path[1]).replace("-", "_") if error.path[:1] == ("networks",) and error.path[1:] else ""
         )
         if key in stated.networks:
             rest = {other: value for other, value in stated.networks.items() if other != key}
-            gap = _doubt(key, stated.places.get(key, "the design"), stated.networks[key], error)
+            gap = _describe_invalid_value(
+                key, stated.places.get(key, "the design"), stated.networks[key], error
+            )
             stated = replace(stated, networks=rest, doubts=(*stated.doubts, gap))
         elif error.path[:1] == ("raft-groups",):
-            stated = replace(stated, parts=tuple(_without_times(part, error) for part in stated.parts))
+            stated = replace(stated, parts=tuple(_drop_raft_settings(part, error) for part in stated.parts))
     return stated
 
 
-def _without_times(part: Part, found: Found) -> Part:
-    if part.kind is not RaftGroup or not _TIMES & part.said.keys():
+def _drop_raft_settings(part: PartialComponent, error: SpecViolation) -> PartialComponent:
+    if part.kind is not RaftGroup or not _RAFT_SETTINGS & part.said.keys():
         return part
-    rest = {key: value for key, value in part.said.items() if key not in _TIMES}
-    return replace(part, said=rest, doubts=(*part.doubts, f"election: {part.where}: {found.message}"))
+    rest = {key: value for key, value in part.said.items() if key not in _RAFT_SETTINGS}
+    return replace(part, said=rest, doubts=(*part.doubts, f"election: {part.where}: {error.message}"))
 
 
-def _doubt(key: str, place: str, value: Any, found: Found) -> str:
-    return f"{key.replace('_', '-')}: {place} specifies {value}, which is invalid: {found.message}"
+def _describe_invalid_value(key: str, place: str, value: Any, error: SpecViolation) -> str:
+    return f"{key.replace('_', '-')}: {place} specifies {value}, which is invalid: {error.message}"

@@ -11,10 +11,10 @@ from meshlab.importers.configs.cluster_api import ClusterApi
 from meshlab.importers.configs.inventory import SUFFIXES, Inventory
 from meshlab.importers.configs.kubectl import (
     Kubectl,
-    intact_export,
-    left_out_releases,
-    stated_snapshot,
-    unrendered,
+    describe_unrendered,
+    find_unrendered,
+    import_snapshot,
+    parse_intact_export,
     unrendered_error,
 )
 from meshlab.importers.configs.kubernetes.gitops import (
@@ -27,33 +27,33 @@ from meshlab.importers.configs.omni_template import OmniTemplate
 from meshlab.importers.configs.talconfig import Talconfig
 from meshlab.importers.configs.talos_config import TalosConfig
 from meshlab.importers.configs.terraform import Terraform
-from meshlab.importers.configs.terraform_source import VALUES, TerraformSource, configuration_at
+from meshlab.importers.configs.terraform_source import VAR_FILE_SUFFIXES, TerraformSource, find_module_folder
 from meshlab.importers.configs.topf import Topf
-from meshlab.importers.diagrams.importer import Drawn
-from meshlab.importers.extend import extended
+from meshlab.importers.diagrams.importer import DiagramImporter
+from meshlab.importers.extend import extend_topology
 from meshlab.importers.folders import manifest_files
 from meshlab.importers.format_hints import (
     CLUSTER_HINT,
+    guess_format,
+    is_documentation,
     is_drawing,
-    is_for_people,
     is_helm_values,
     is_spec,
-    looks_like,
 )
 from meshlab.importers.graphml import to_graphml
 from meshlab.importers.interface import Exporter, Imported, Importer
 from meshlab.importers.node_link import to_node_link
-from meshlab.importers.partial_spec import Stated, few_enough, merge
-from meshlab.importers.possible import possible
+from meshlab.importers.partial_spec import PartialSpec, check_machine_limit, merge
+from meshlab.importers.possible import build_valid_topology
 from meshlab.importers.to_mermaid import to_mermaid
 from meshlab.model.components import Application, Machine, Workload
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON, Limits, beyond, read_bytes, read_text
+from meshlab.model.parsing import JSON_LIMITS, Limits, make_limit_error, read_bytes, read_text
 from meshlab.model.parsing.table import decode_table
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import WORKLOADS
 from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot, snapshot_of
+from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot, snapshot_from_exports
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.kubectl import HELM_HINT
 from meshlab.model.spec.load import parse
@@ -71,7 +71,7 @@ IMPORTERS: tuple[Importer, ...] = (
     TerraformSource(),
     Kubectl(),
     Inventory(),
-    Drawn(),
+    DiagramImporter(),
 )
 """Tried in order; the first importer that recognises a file reads it."""
 EXPORTERS: dict[str, Exporter] = {
@@ -81,14 +81,14 @@ EXPORTERS: dict[str, Exporter] = {
     "yaml": dump,
 }
 
-DRAWING = Limits(size=2.0**18)
+DIAGRAM_LIMITS = Limits(size=2.0**18)
 """Diagrams are written by hand, so a larger file is unlikely to be one."""
 
 
 def import_design(
     *files: str | Path,
     said_as: Mapping[str, str] | None = None,
-    beside: Sequence[Stated] = (),
+    beside: Sequence[PartialSpec] = (),
     path: str | Path | None = None,
     base: Topology | None = None,
 ) -> Imported:
@@ -114,18 +114,20 @@ def import_design(
     """
     if path is not None:
         files = (path, *files)
-    sources = _Sources(said_as or {}, base)
+    sources = _SourceReader(said_as or {}, base)
     read = sources.read(files)
-    _of_one_cluster(read)
+    _require_single_cluster(read)
     for file, partial in read.items():
-        few_enough([len(partial.of(Machine))], file)
-    stated = merge([*beside, *(partial for partial in read.values() if partial != Stated())])
+        check_machine_limit([len(partial.find_all(Machine))], file)
+    stated = merge([*beside, *(partial for partial in read.values() if partial != PartialSpec())])
     if sources.base is not None:
-        before = Imported.of(sources.base).gaps
-        imported = Imported.of(extended(sources.base, stated))
+        before = Imported.from_topology(sources.base).gaps
+        imported = Imported.from_topology(extend_topology(sources.base, stated))
         return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(before), key=str)))
-    if not stated.of(Machine):
-        skipped = left_out_releases(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
+    if not stated.find_all(Machine):
+        skipped = (
+            describe_unrendered(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
+        )
         raise InputError.single(
             str(next(iter(files), "--live")),
             f"no machines found in the imported files{f' ({skipped})' * bool(skipped)}",
@@ -133,17 +135,19 @@ def import_design(
             f"or {CLUSTER_HINT}",
         )
     origin = ", ".join(str(file) for file in files)
-    few_enough([len(stated.of(Machine))], origin or "--live")
-    topology = possible(stated, stated.name or _name(Path(next(iter(files), "")).stem), origin)
-    return Imported.of(topology, stated.questions)
+    check_machine_limit([len(stated.find_all(Machine))], origin or "--live")
+    topology = build_valid_topology(
+        stated, stated.name or _derive_cluster_name(Path(next(iter(files), "")).stem), origin
+    )
+    return Imported.from_topology(topology, stated.questions)
 
 
-def _of_one_cluster(read: Mapping[str, Stated]) -> None:
+def _require_single_cluster(read: Mapping[str, PartialSpec]) -> None:
     """Reject files that define control planes under different cluster names."""
     named = {
         partial.name: file
         for file, partial in read.items()
-        if partial.name and any(part.get("role") == "control-plane" for part in partial.of(Machine))
+        if partial.name and any(part.get("role") == "control-plane" for part in partial.find_all(Machine))
     }
     if len(named) > 1:
         root = os.path.commonpath([Path(file).absolute().parent for file in named.values()])
@@ -159,30 +163,34 @@ def notation_of(file: str | Path) -> str:
     """Return the display name of a file's format, or an empty string if it is unknown."""
     if is_snapshot_source(file):
         return "an archive, such as a snapshot or a support bundle"
-    text = read_text(file, JSON)
-    detected = _importer(str(file), text)
-    return "" if is_spec(text) or (isinstance(detected, Drawn) and not is_drawing(text)) else detected.name
-
-
-def _importer(file: str, text: str) -> Importer:
-    """Return the first importer that recognises a file. The diagram importer accepts any text."""
-    if re.match(r'\s*\{\s*"(?:apiVersion|kind)"', text) and Kubectl().recognises(file, text):
-        return Kubectl()  # spares a large dump the searches of the other importers
-    documentation = is_for_people(file, text)
-    return next(
-        importer
-        for importer in IMPORTERS
-        if (isinstance(importer, Drawn) or not documentation) and importer.recognises(file, text)
+    text = read_text(file, JSON_LIMITS)
+    detected = _select_importer(str(file), text)
+    return (
+        ""
+        if is_spec(text) or (isinstance(detected, DiagramImporter) and not is_drawing(text))
+        else detected.name
     )
 
 
-class _Sources:
+def _select_importer(file: str, text: str) -> Importer:
+    """Return the first importer that recognises a file. The diagram importer accepts any text."""
+    if re.match(r'\s*\{\s*"(?:apiVersion|kind)"', text) and Kubectl().recognises(file, text):
+        return Kubectl()  # spares a large dump the searches of the other importers
+    documentation = is_documentation(file, text)
+    return next(
+        importer
+        for importer in IMPORTERS
+        if (isinstance(importer, DiagramImporter) or not documentation) and importer.recognises(file, text)
+    )
+
+
+class _SourceReader:
     """Reads the inputs of one import. The files of a Terraform module belong together, as do all Kubernetes objects."""
 
     def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
         self.said_as = said_as
         self.base = base
-        self.stated: dict[str, Stated] = {}
+        self.stated: dict[str, PartialSpec] = {}
         self.releases: list[Record] = []
         """The Helm releases and overlays that were not rendered."""
         self._exports: list[Export] = []
@@ -190,40 +198,40 @@ class _Sources:
         self._definitions: dict[str, dict[str, str]] = {}
         """For each folder, the text of the talconfig, topf and Omni template files in it."""
 
-    def read(self, files: Sequence[str | Path]) -> dict[str, Stated]:
-        source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VALUES)))
+    def read(self, files: Sequence[str | Path]) -> dict[str, PartialSpec]:
+        source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VAR_FILE_SUFFIXES)))
         captures = [file for file in map(str, files) if is_snapshot_source(file)]
         name = ""
         for file in map(str, files):
             if file in captures:
                 if file == captures[0]:
-                    name = self._captures(captures)
-            elif folder := configuration_at(file):
+                    name = self._read_captures(captures)
+            elif folder := find_module_folder(file):
                 if str(folder) not in self.stated:
-                    self.stated[str(folder)] = source.folder(folder)
+                    self.stated[str(folder)] = source.read_folder(folder)
             elif os.path.isdir(file):  # noqa: PTH112 - never raises
-                self._folder(file)
+                self._read_folder(file)
             elif file.lower().endswith(SUFFIXES):
                 self.stated[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
             elif file not in source.values:
-                self._file(file, _text(file), alone=len(files) == 1)
+                self._read_file(file, _read_normalized_text(file), alone=len(files) == 1)
         if self._exports:
-            self._kubernetes(name)
-        self._cluster_definitions()
+            self._read_kubernetes_objects(name)
+        self._read_cluster_definitions()
         return self.stated
 
     def _add(self, export: Export) -> None:
         self._exports.append(export)
-        self.stated[export.file] = Stated()  # keeps the file's place in the order of precedence
+        self.stated[export.file] = PartialSpec()  # keeps the file's place in the order of precedence
 
-    def _captures(self, paths: list[str]) -> str:
+    def _read_captures(self, paths: list[str]) -> str:
         """Read snapshots, bundles and dumps together, and return the name of their cluster."""
         snapshot = read_snapshot(*paths)
         records = [*snapshot, *snapshot.superseded]
         self._add(Export(paths[0], records, reads=list(snapshot.reads), notes=list(snapshot.source_notes)))
         return snapshot.name
 
-    def _kubernetes(self, name: str) -> None:
+    def _read_kubernetes_objects(self, name: str) -> None:
         manifests = [
             record for export in self._folder_exports for record in export.records if not record.live
         ]
@@ -234,43 +242,47 @@ class _Sources:
                 for record in export.records
                 if (resolved_record := resolved.get(record, record))
             ]
-        snapshot = snapshot_of(self._exports, name)
-        self.releases = unrendered(snapshot)
-        stated = stated_snapshot(snapshot)
+        snapshot = snapshot_from_exports(self._exports, name)
+        self.releases = find_unrendered(snapshot)
+        stated = import_snapshot(snapshot)
         # A repository is still worth importing for its machines. A release that was named on its own is not.
-        if self.releases and not self._folder_exports and not (stated.of(Application) or stated.of(Workload)):
+        if (
+            self.releases
+            and not self._folder_exports
+            and not (stated.find_all(Application) or stated.find_all(Workload))
+        ):
             raise unrendered_error(self.releases)
         self.stated[self._exports[0].file] = stated
 
-    def _cluster_definitions(self) -> None:
+    def _read_cluster_definitions(self) -> None:
         """Read the cluster definitions that were found in folders, unless another input lists the machines."""
-        needed = self.base is None and not any(partial.of(Machine) for partial in self.stated.values())
+        needed = self.base is None and not any(partial.find_all(Machine) for partial in self.stated.values())
         for folder, texts in self._definitions.items():
             if needed:
-                self.stated |= _one_cluster_in(folder, texts)
+                self.stated |= _read_single_cluster(folder, texts)
                 continue
             for file in texts:
                 path = os.path.relpath(file, folder)
                 note = f"{path}: another input lists the machines; name the file to import it"
-                self.stated.setdefault(file, Stated(left_out=(note,)))
+                self.stated.setdefault(file, PartialSpec(left_out=(note,)))
 
-    def _file(self, file: str, text: str, *, alone: bool = False) -> None:
-        if is_spec(text) and not alone and self.base is None and not is_for_people(file, text):
+    def _read_file(self, file: str, text: str, *, alone: bool = False) -> None:
+        if is_spec(text) and not alone and self.base is None and not is_documentation(file, text):
             self.base = parse(text, file)
         elif not alone and (not text.strip() or re.fullmatch(r"No resources found.*\s*", text)):
-            self.stated[file] = Stated(left_out=(f"{Path(file).name}: the file is empty",))
-        elif isinstance(_importer(file, text), Kubectl):
-            self._add(intact_export(text, file))
+            self.stated[file] = PartialSpec(left_out=(f"{Path(file).name}: the file is empty",))
+        elif isinstance(_select_importer(file, text), Kubectl):
+            self._add(parse_intact_export(text, file))
         else:
-            self.stated[file] = stated_in(text, file, self.said_as)
+            self.stated[file] = import_text(text, file, self.said_as)
 
-    def _folder(self, folder: str) -> None:
+    def _read_folder(self, folder: str) -> None:
         skipped: dict[str, list[str]] = {}
         unreadable = []
         before = len(self.stated)
         for file in list(manifest_files(folder)):
             try:
-                reason = self._folder_file(file, folder)
+                reason = self._read_folder_file(file, folder)
             except InputError as error:
                 reason = "; ".join(filter(None, (error.problems[0].message, error.problems[0].hint)))
                 unreadable.append(os.path.relpath(file, folder))
@@ -283,21 +295,21 @@ class _Sources:
         if len(self.stated) == before and folder not in self._definitions:
             message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
             raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
-        gap = f"{WORKLOADS}: files that may define pods could not be read ({listed(unreadable, 3)})"
-        self.stated[folder] = Stated(left_out=notes, doubts=(gap,) if unreadable else ())
+        gap = f"{WORKLOADS}: files that may define pods could not be read ({join_truncated(unreadable, 3)})"
+        self.stated[folder] = PartialSpec(left_out=notes, doubts=(gap,) if unreadable else ())
 
-    def _folder_file(self, file: str, folder: str) -> str:
+    def _read_folder_file(self, file: str, folder: str) -> str:
         """Read one file of a folder, and return the reason if it is skipped."""
-        text = _text(file)
-        detected = _importer(file, text)
+        text = _read_normalized_text(file)
+        detected = _select_importer(file, text)
         if Path(file).name in KUSTOMIZATION_FILES and "kustomize.toolkit.fluxcd.io/" not in text:
             export = Export(file, [kustomization_record(text, file, folder)])
         elif isinstance(detected, Kubectl):
-            export = intact_export(text, file)
+            export = parse_intact_export(text, file)
         elif is_helm_values(file, text):
             return f"the file looks like Helm values; {HELM_HINT}"
         elif isinstance(detected, OmniClasses):
-            self._file(file, text)
+            self._read_file(file, text)
             return ""
         elif isinstance(detected, Talconfig | Topf | OmniTemplate):
             self._definitions.setdefault(folder, {})[file] = text
@@ -305,7 +317,7 @@ class _Sources:
         else:
             return (
                 "not a manifest"
-                if isinstance(detected, Drawn)
+                if isinstance(detected, DiagramImporter)
                 else f"{detected.name}; name the file to import it"
             )
         self._add(export)
@@ -313,18 +325,20 @@ class _Sources:
         return ""
 
 
-def _one_cluster_in(folder: str, texts: Mapping[str, str]) -> dict[str, Stated]:
+def _read_single_cluster(folder: str, texts: Mapping[str, str]) -> dict[str, PartialSpec]:
     """Read the cluster definitions of a repository. Files of one name in one directory describe the same cluster."""
-    read: dict[str, Stated] = {}
+    read: dict[str, PartialSpec] = {}
     errors = []
     for file, text in texts.items():
         try:
-            read[file] = stated_in(text, file)
+            read[file] = import_text(text, file)
         except InputError as error:
             errors.append(error)
-            read[file] = Stated(left_out=(f"{os.path.relpath(file, folder)}: {error.problems[0].message}",))
+            read[file] = PartialSpec(
+                left_out=(f"{os.path.relpath(file, folder)}: {error.problems[0].message}",)
+            )
     clusters = {
-        (partial.name, Path(file).parent): file for file, partial in read.items() if partial.of(Machine)
+        (partial.name, Path(file).parent): file for file, partial in read.items() if partial.find_all(Machine)
     }
     if errors and not clusters:
         raise errors[0]
@@ -334,37 +348,37 @@ def _one_cluster_in(folder: str, texts: Mapping[str, str]) -> dict[str, Stated]:
         )
         example = f"meshlab import {next(iter(clusters.values()))} FOLDER"
         hint = f"name one of these files and the folder with its manifests: `{example}`"
-        raise InputError.single(folder, f"defines {len(clusters)} clusters: {listed(names)}", hint)
+        raise InputError.single(folder, f"defines {len(clusters)} clusters: {join_truncated(names)}", hint)
     return read
 
 
-def _text(file: str) -> str:
-    return read_text(file, JSON).removeprefix("\ufeff").replace("\r\n", "\n")
+def _read_normalized_text(file: str) -> str:
+    return read_text(file, JSON_LIMITS).removeprefix("\ufeff").replace("\r\n", "\n")
 
 
-def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) -> Stated:
+def import_text(text: str, file: str, said_as: Mapping[str, str] | None = None) -> PartialSpec:
     """Import a text in any supported format, or raise `InputError`. `file` is the name used in messages."""
     if is_helm_values(file, text):
         raise InputError.single(
             file, "the file looks like Helm values, which cannot be imported", HELM_HINT, 1
         )
-    detected = _importer(file, text)
+    detected = _select_importer(file, text)
     if isinstance(detected, OmniTemplate) and OmniClasses().recognises(file, text):
         return merge(reader.read(text, file, {}) for reader in (detected, OmniClasses()))
-    if isinstance(detected, Drawn):
-        description, hint = ("", "") if is_for_people(file, text) else looks_like(text)
+    if isinstance(detected, DiagramImporter):
+        description, hint = ("", "") if is_documentation(file, text) else guess_format(text)
         if description:
             known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
             if hint != CLUSTER_HINT:
                 hint = "; ".join(filter(None, (hint, known)))
             message = f"the file looks like {description}, which cannot be imported"
             raise InputError.single(file, message, hint, 1)
-        if len(text) > DRAWING.raised().size:
-            raise beyond(file, "is too large to import as a diagram", "size")
+        if len(text) > DIAGRAM_LIMITS.with_env_overrides().size:
+            raise make_limit_error(file, "is too large to import as a diagram", "size")
     return detected.read(text, file, said_as or {})
 
 
-def _name(stem: str) -> str:
+def _derive_cluster_name(stem: str) -> str:
     """Name the cluster after its file, unless the file name is a number or a digest."""
     words = re.sub(r"[^A-Za-z0-9]+", "-", stem).strip("-").lower()
     return words[:63] if re.fullmatch(r"[a-z][a-z-]*\d*", words) else "imported"

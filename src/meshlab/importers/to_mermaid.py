@@ -7,7 +7,7 @@ from meshlab.model.components import Machine, MachineGroup, Site
 from meshlab.model.profiles import CHAINS, PROFILES
 from meshlab.model.topology import Topology
 
-_PODS = {
+_POD_LABELS = {
     name: f"{profile.title}-node pod" if name in CHAINS else profile.title
     for name, profile in PROFILES.items()
 }
@@ -19,10 +19,10 @@ def to_mermaid(topology: Topology) -> str:
     Links are dotted and labelled with their latency. A group that spans sites is omitted because subgraphs
     cannot overlap.
     """
-    return write(flowchart(topology))
+    return write(build_flowchart(topology))
 
 
-def flowchart(topology: Topology) -> Flowchart:
+def build_flowchart(topology: Topology) -> Flowchart:
     """Return the flowchart that `to_mermaid` renders."""
     nodes = []
     if topology.orchestrator:
@@ -38,7 +38,7 @@ def flowchart(topology: Topology) -> Flowchart:
         nodes.append(Node(topology.discovery.name, f"Discovery service\n({topology.discovery.endpoint})"))
     subgraphs = [Subgraph(site.name, _site_label(site)) for site in topology.sites]
     parents: dict[str, str] = {}
-    for group in topology.of(MachineGroup):
+    for group in topology.get_components(MachineGroup):
         sites = {topology.machine(name).site for name in group.machines}
         if len(sites) == 1 and not set(group.machines) & set(parents):
             kind = "Auto Scaling group" if group.technology == "autoscaling-group" else "pool"
@@ -78,5 +78,5 @@ def _machine_label(topology: Topology, machine: Machine) -> str:
     if any(machine.name in s.members for s in topology.services if s.role == "api"):
         lines.append("• kube-api-server")
     lines += ["• etcd" for g in topology.raft_groups if g.engine == "etcd" and machine.name in g.voters]
-    lines += [f"• {_PODS[w.role]}" for w in topology.workloads if machine.name in w.machines]
+    lines += [f"• {_POD_LABELS[w.role]}" for w in topology.workloads if machine.name in w.machines]
     return "\n".join(lines)

@@ -11,11 +11,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from meshlab.incident.advise.watched import document
+from meshlab.incident.advise.watched import serialize_explanation
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.loading import stored_options
-from meshlab.incident.pipeline import gather, gathered_in, read_incident
+from meshlab.incident.loading import get_stored_options
+from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.rank.scenario import NotPlayedError, fact_of, staged
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
@@ -24,20 +24,20 @@ from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
 from meshlab.model.formats import check_document
 from meshlab.model.parsing import read_json
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.scenario.written import dump_scenario
 
-CASE = "case.json"
-SCENARIO = "scenario.yaml"
+CASE_FILE = "case.json"
+SCENARIO_FILE = "scenario.yaml"
 FORMAT = "meshlab-case-1"
-NOTHING = "nothing"
+NO_FAULT = "nothing"
 """The fault kind that marks a false alarm."""
 
 
 @dataclass(frozen=True)
-class Truth:
+class KnownCause:
     """A confirmed fault: its catalogue id and the components that it affected."""
 
     kind: str
@@ -48,7 +48,7 @@ class Truth:
 
 
 @dataclass(frozen=True)
-class Judged:
+class CaseResult:
     """The position of the known cause in a ranking.
 
     `rank` starts at 1, and is None if no entry matches. An entry also matches if it is indistinguishable from
@@ -60,11 +60,11 @@ class Judged:
     first: str
     first_probability: float
 
-    def is_worse(self, before: Judged) -> bool:
+    def is_worse(self, before: CaseResult) -> bool:
         return before.rank is not None and (self.rank is None or self.rank > before.rank)
 
 
-def truth_of(text: str) -> Truth:
+def parse_known_cause(text: str) -> KnownCause:
     """Parse ``machine-lost=master-1``, ``mesh-pair-down=master-1+worker-2`` or ``nothing``.
 
     Raises
@@ -73,14 +73,14 @@ def truth_of(text: str) -> Truth:
         The fault is not in the catalogue.
     """
     kind, _, components = text.partition("=")
-    if kind != NOTHING and kind not in FAULTS:
-        suggestions = near_names(kind, [*FAULTS, NOTHING])
+    if kind != NO_FAULT and kind not in FAULTS:
+        suggestions = suggest_names(kind, [*FAULTS, NO_FAULT])
         hint = f"did you mean {suggestions[0]!r}?" if suggestions else "docs/faults.md lists the faults"
         raise InputError.single("--cause", f"there is no fault {kind[:60]!r}", hint)
-    return Truth(kind, tuple(filter(None, components.split("+"))))
+    return KnownCause(kind, tuple(filter(None, components.split("+"))))
 
 
-def keep(folder: Path, truths: Sequence[Truth]) -> tuple[Judged, Path | None]:
+def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, Path | None]:
     """Save the known causes and their current rank in an incident folder.
 
     Return the rank and the path of the scenario file, which is written only if the cause can be simulated.
@@ -93,35 +93,38 @@ def keep(folder: Path, truths: Sequence[Truth]) -> tuple[Judged, Path | None]:
     incident = read_incident(folder)
     component_names = {part.name for part in incident.topology} | {row.component for row in incident.rows}
     component_names |= {name for finding in incident.findings for name in finding.component.split("--")}
-    for name in (name for cause in truths for name in cause.components if name not in component_names):
+    for name in (name for cause in causes for name in cause.components if name not in component_names):
         hint = next(
-            (f"did you mean {suggestion!r}?" for suggestion in near_names(name, component_names)),
+            (f"did you mean {suggestion!r}?" for suggestion in suggest_names(name, component_names)),
             "`meshlab triage` lists the components",
         )
         raise InputError.single("--cause", f"this incident has no component called {name[:60]!r}", hint)
-    result, scenario = _judged(incident, truths)
-    _write(folder, truths, result)
-    (folder / SCENARIO).unlink(missing_ok=True)
+    result, scenario = _evaluate_case(incident, causes)
+    _write_case(folder, causes, result)
+    (folder / SCENARIO_FILE).unlink(missing_ok=True)
     if scenario is not None and scenario.faults:
-        (folder / SCENARIO).write_text(dump_scenario(scenario), encoding="utf-8")
-        return result, folder / SCENARIO
+        (folder / SCENARIO_FILE).write_text(dump_scenario(scenario), encoding="utf-8")
+        return result, folder / SCENARIO_FILE
     return result, None
 
 
-def note(folder: Path, truths: Sequence[Truth]) -> None:
+def save_unranked_case(folder: Path, causes: Sequence[KnownCause]) -> None:
     """Save the known causes of an incident, leaving the ranking to `recheck`."""
-    _write(folder, truths, Judged(None, 0.0, "", 0.0))
+    _write_case(folder, causes, CaseResult(None, 0.0, "", 0.0))
 
 
-def cases_in(paths: Iterable[Path]) -> list[Path]:
+def find_cases(paths: Iterable[Path]) -> list[Path]:
     """Return the folders of all saved cases in or below `paths`."""
     case_files = (
-        file for path in paths for file in path.rglob(CASE) if SOURCES not in file.relative_to(path).parts
+        file
+        for path in paths
+        for file in path.rglob(CASE_FILE)
+        if SOURCES not in file.relative_to(path).parts
     )
     return sorted({file.parent for file in case_files if (file.parent / "incident.json").exists()})
 
 
-def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[Truth, ...], Judged, Judged]:
+def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[KnownCause, ...], CaseResult, CaseResult]:
     """Analyse a saved case again, and return its known causes, its saved result and its new result.
 
     The folder is modified only with `accept`, which saves the new result.
@@ -131,42 +134,52 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[Truth, ...], J
     InputError
         The folder or its case file cannot be read.
     """
-    causes, before = noted(folder)
+    causes, before = load_case(folder)
     stored = Incident.load(folder)
     with TemporaryDirectory(prefix="meshlab-") as scratch:
-        analysis = gather(
+        analysis = analyse_files(
             [folder if "read" in stored.about else folder / SOURCES],
             Path(scratch) / "incident",
-            **stored_options(stored),
+            **get_stored_options(stored),
         )
-        after = _judged(analysis.incident, causes, stored.about.get("profile"))[0]
+        after = _evaluate_case(analysis.incident, causes, stored.about.get("profile"))[0]
     if accept:
-        _write(folder, causes, after)
+        _write_case(folder, causes, after)
     return causes, before, after
 
 
-def _judged(
-    incident: Incident, truths: Sequence[Truth], profile: str | None = None
-) -> tuple[Judged, Scenario | None]:
+def _evaluate_case(
+    incident: Incident, causes: Sequence[KnownCause], profile: str | None = None
+) -> tuple[CaseResult, Scenario | None]:
     scenarios: dict[str, Scenario] = {}
-    if incident.watched is None:
+    if incident.recorded_timeline is None:
         assert incident.folder is not None
-        ranking = (gathered_in(incident.folder) or {})["ranking"]
+        ranking = (load_summary(incident.folder) or {})["ranking"]
     else:
         embedded = (profile or incident.about.get("profile")) == "embedded"
         explanation = explained(incident, parameters=Parameters.embedded() if embedded else None)
-        ranking = document(explanation, incident.timeline, incident.topology)
+        ranking = serialize_explanation(explanation, incident.timeline, incident.topology)
         scenarios = {(cause.behind or cause).name: cause.scenario for cause in reversed(explanation.causes)}
-    entries = entries_of(ranking)
-    matching = (position for position, entry in enumerate(entries) if holds(entry, truths, incident.topology))
+    entries = list_ranking_entries(ranking)
+    matching = (
+        position
+        for position, entry in enumerate(entries)
+        if matches_known_causes(entry, causes, incident.topology)
+    )
     index = next(matching, None)
     top = entries[0]["name"], entries[0]["probability"]
     if index is None:
-        return Judged(None, 0.0, *top), None
-    if incident.watched is None:
-        return Judged(index + 1, entries[index]["probability"], *top), _of_lines(incident, entries[index])
+        return CaseResult(None, 0.0, *top), None
+    if incident.recorded_timeline is None:
+        return CaseResult(index + 1, entries[index]["probability"], *top), _build_scenario_from_logs(
+            incident, entries[index]
+        )
     scenario = scenarios.get(entries[index]["name"])
-    for candidate in _played(truths[0], incident.topology) if scenario and len(scenario.faults) == 1 else ():
+    for candidate in (
+        _find_matching_candidates(causes[0], incident.topology)
+        if scenario and len(scenario.faults) == 1
+        else ()
+    ):
         if (
             scenario and candidate.name in entries[index]["alike"]
         ):  # the entry is named after another candidate
@@ -174,10 +187,10 @@ def _judged(
             scenario = candidate.scenario(
                 fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial
             )
-    return Judged(index + 1, entries[index]["probability"], *top), scenario
+    return CaseResult(index + 1, entries[index]["probability"], *top), scenario
 
 
-def _of_lines(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
+def _build_scenario_from_logs(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
     """Return the scenario of a cause found in logs, or None if the logs and the spec do not determine one."""
     finding = fact_of(incident, entry) if "chain" in entry else None
     try:
@@ -186,61 +199,66 @@ def _of_lines(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
         return None
 
 
-def _played(truth: Truth, topology: Topology) -> list[Candidate]:
+def _find_matching_candidates(cause: KnownCause, topology: Topology) -> list[Candidate]:
     """Return the candidates that match a known cause. A cause without components matches all of its kind."""
     same_kind = (
         candidate
         for candidate in candidates(topology)
-        if candidate.fault and word_of(candidate, topology) == truth.kind
+        if candidate.fault and word_of(candidate, topology) == cause.kind
     )
     return [
         candidate
         for candidate in same_kind
-        if not truth.components or {*truth.components} == {*candidate.components}
+        if not cause.components or {*cause.components} == {*candidate.components}
     ]
 
 
-def entries_of(told: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def list_ranking_entries(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the causes of a JSON ranking plus "nothing failed" and "unknown cause", most probable first."""
     entries = [
-        *told["causes"],
-        {"name": "nothing failed", "kind": NOTHING, "components": [], "probability": told["nothing_failed"]},
-        {"name": "unknown cause", "kind": "", "components": [], "probability": told["none_of_these"]},
+        *ranking["causes"],
+        {
+            "name": "nothing failed",
+            "kind": NO_FAULT,
+            "components": [],
+            "probability": ranking["nothing_failed"],
+        },
+        {"name": "unknown cause", "kind": "", "components": [], "probability": ranking["none_of_these"]},
     ]
     return sorted(entries, key=lambda entry: -entry["probability"])
 
 
-def holds(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> bool:
+def matches_known_causes(entry: Mapping[str, Any], causes: Sequence[KnownCause], topology: Topology) -> bool:
     """Return whether a ranking entry names exactly these causes, or is indistinguishable from one that does."""
     roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
     kinds = entry.get("kinds", [entry["kind"]])
     components = set(entry["components"])
-    if len(roots) <= len(truths) and all(
-        cause.kind in kinds and components.issuperset(cause.components) for cause in truths
+    if len(roots) <= len(causes) and all(
+        cause.kind in kinds and components.issuperset(cause.components) for cause in causes
     ):
         return True
-    names = ([candidate.name for candidate in _played(cause, topology)] for cause in truths)
+    names = ([candidate.name for candidate in _find_matching_candidates(cause, topology)] for cause in causes)
     accepted_names = {
         " and ".join(order) for combination in product(*names) for order in permutations(combination)
     }
     return not accepted_names.isdisjoint(entry.get("alike", ()))
 
 
-def _write(folder: Path, truths: Sequence[Truth], judged: Judged) -> None:
-    case = {"format": FORMAT, "causes": list(map(str, truths)), **asdict(judged)}
-    (folder / CASE).write_text(json.dumps(case, indent=2), encoding="utf-8")
+def _write_case(folder: Path, causes: Sequence[KnownCause], result: CaseResult) -> None:
+    case = {"format": FORMAT, "causes": list(map(str, causes)), **asdict(result)}
+    (folder / CASE_FILE).write_text(json.dumps(case, indent=2), encoding="utf-8")
 
 
-def noted(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
+def load_case(folder: Path) -> tuple[tuple[KnownCause, ...], CaseResult]:
     """Return the saved causes and result of a case. Raise `InputError` if the case file is missing or invalid."""
     hint = "save it again: meshlab incident keep"
-    case = read_json(folder / CASE, hint)
-    check_document("case", case, folder / CASE)
+    case = read_json(folder / CASE_FILE, hint)
+    check_document("case", case, folder / CASE_FILE)
     try:
         rank = None if case["rank"] is None else int(case["rank"])
-        result = Judged(
+        result = CaseResult(
             rank, float(case["probability"]), str(case["first"]), float(case["first_probability"])
         )
-        return tuple(truth_of(str(cause)) for cause in case["causes"]), result
+        return tuple(parse_known_cause(str(cause)) for cause in case["causes"]), result
     except (KeyError, TypeError, ValueError) as error:
-        raise InputError.single(folder / CASE, f"is not a valid saved case: {error!r}", hint) from None
+        raise InputError.single(folder / CASE_FILE, f"is not a valid saved case: {error!r}", hint) from None

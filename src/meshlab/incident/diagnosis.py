@@ -8,21 +8,21 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from meshlab.incident.advise.actions import advice, check_command
+from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.detect.capture import Capture
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import Evidence, Finding, cited_line
-from meshlab.incident.detect.vault.pods import pod
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, serialize_citation
+from meshlab.incident.detect.vault.pods import find_vault_pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.grouping import NOTABLE, Episode, episodes, uncited
 from meshlab.incident.episodes.selection import MAX_ERRORS
 from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
 from meshlab.incident.rank.ranking import SURE, nothing_failed
-from meshlab.incident.store.events import rfc3339
-from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 
-PER_LOG = 3
+MAX_ERRORS_PER_LOG = 3
 """Errors of one log beyond this number are listed after those of all other logs."""
 MAX_ANOMALIES = 10
 MAX_CHANGES = 5
@@ -31,12 +31,12 @@ Json = dict[str, Any]
 
 
 def diagnose(
-    found: Sequence[Finding],
+    findings: Sequence[IncidentFinding],
     evidence: Evidence,
     capture: Capture,
     baseline: Baseline,
     read_lines: Callable[[Iterable[str]], Mapping[str, str]],
-    within: tuple[float, float] = ALWAYS,
+    within: tuple[float, float] = UNBOUNDED_WINDOW,
 ) -> Json:
     """Run the episode, rank and advise stages. `episodes.selection.select` completes the result.
 
@@ -47,16 +47,16 @@ def diagnose(
     within
         The period that `findings` was limited to, in Unix seconds.
     """
-    bursts = uncited(found, baseline, within)
-    classified = signals(found, bursts, evidence, capture, baseline, within[1])
+    bursts = uncited(findings, baseline, within)
+    classified = signals(findings, bursts, evidence, capture, baseline, within[1])
     all_episodes = episodes(classified, evidence)
     rankings = [rank_episode(episode, evidence) for episode in all_episodes]
 
-    writer = _Writer(found, evidence, capture, baseline, bursts)
+    writer = _DiagnosisWriter(findings, evidence, capture, baseline, bursts)
     related = {signal for episode in all_episodes for signal in episode.context}
     passing = capture.passing and not capture.scope.gaps
     has_errors = not passing and any(burst.template.level != "warning" for burst in bursts)
-    no_fault_probability = nothing_failed(found, complaints=has_errors, healthy=passing)
+    no_fault_probability = nothing_failed(findings, complaints=has_errors, healthy=passing)
     active_errors = (
         burst
         for burst in bursts
@@ -64,18 +64,21 @@ def diagnose(
         if burst.unusual or burst.count * GAP_S > burst.last - burst.start
     )
     document = {
-        "ongoing": _ongoing(all_episodes, classified, capture, within[1]),
+        "ongoing": _is_ongoing(all_episodes, classified, capture, within[1]),
         "capture": capture.to_dict(),
-        "episodes": [writer.episode(*pair) for pair in zip(all_episodes, rankings, strict=True)],
+        "episodes": [writer.serialize_episode(*pair) for pair in zip(all_episodes, rankings, strict=True)],
         "background": [
-            {"finding": writer.numbers[id(signal.finding)], "reason": signal.background}
+            {"finding": writer.finding_indexes[id(signal.finding)], "reason": signal.background}
             for signal in classified
             if signal.finding and signal.background and signal not in related
         ],
         "active_errors": [
-            writer.error(burst, burst.reason) for burst in _varied(active_errors, MAX_ANOMALIES)
+            writer.serialize_error(burst, burst.reason)
+            for burst in _select_varied_bursts(active_errors, MAX_ANOMALIES)
         ],
-        "other_errors": [writer.error(burst, "background") for burst in _varied(bursts, MAX_ERRORS)],
+        "other_errors": [
+            writer.serialize_error(burst, "background") for burst in _select_varied_bursts(bursts, MAX_ERRORS)
+        ],
         "ranking": {
             **{key: [] for key in ("causes", "decide_by", "advice")},
             "none_of_these": 1 - no_fault_probability,
@@ -83,15 +86,15 @@ def diagnose(
             "quiet": True,
         },
     }
-    writer.quote(read_lines)
+    writer.fill_quotes(read_lines)
     return document
 
 
-def _ongoing(
-    split: Sequence[Episode], classified: Sequence[Signal], capture: Capture, until: float
+def _is_ongoing(
+    all_episodes: Sequence[Episode], classified: Sequence[Signal], capture: Capture, until: float
 ) -> bool | None:
     """Return whether the incident is ongoing, or None if the evidence does not show it."""
-    states = {episode.status.resolved for episode in split}
+    states = {episode.status.resolved for episode in all_episodes}
     if capture.failing or False in states:
         return True
     if None in states or capture.scope.gaps:
@@ -101,74 +104,79 @@ def _ongoing(
     return False
 
 
-def _varied(bursts: Iterable[Burst], limit: int) -> list[Burst]:
+def _select_varied_bursts(bursts: Iterable[Burst], limit: int) -> list[Burst]:
     """Return the first burst of each template, moving those beyond `MAX_ERRORS_PER_LOG` to the end."""
     first_by_template: dict[object, Burst] = {}
     for burst in bursts:
         first_by_template.setdefault(burst.template.id, burst)
     counts: Counter[tuple[str, str]] = Counter()
 
-    def exceeds_log_limit(one: Burst) -> bool:
-        log = (one.template.file, one.template.program)
+    def exceeds_log_limit(burst: Burst) -> bool:
+        log = (burst.template.file, burst.template.program)
         counts[log] += 1
-        return counts[log] > PER_LOG
+        return counts[log] > MAX_ERRORS_PER_LOG
 
     return sorted(first_by_template.values(), key=exceeds_log_limit)[:limit]
 
 
-class _Writer:
+class _DiagnosisWriter:
     """Builds the JSON objects, and fills in their original lines with a single read at the end."""
 
     def __init__(
         self,
-        found: Sequence[Finding],
+        findings: Sequence[IncidentFinding],
         evidence: Evidence,
         capture: Capture,
         baseline: Baseline,
         bursts: Sequence[Burst],
     ) -> None:
-        self.numbers = {id(finding): number for number, finding in enumerate(found)}
+        self.finding_indexes = {id(finding): number for number, finding in enumerate(findings)}
         self._evidence = evidence
         self._capture = capture
         self._baseline = baseline
         self._bursts = [burst for burst in bursts if burst.reason != "background"]
         events = (
             (midpoint(finding.start), index)
-            for index, finding in enumerate(found)
+            for index, finding in enumerate(findings)
             if not finding.state and not finding.fault
         )
         self._events = sorted(event for event in events if math.isfinite(event[0]))
-        self._found = found
+        self._findings = findings
         self._texts = {row.evidence: row.text for row in reversed(evidence.rows)}
         self._quotes: list[tuple[Json, str, str]] = []
 
-    def quote(self, read_lines: Callable[[Iterable[str]], Mapping[str, str]]) -> None:
+    def fill_quotes(self, read_lines: Callable[[Iterable[str]], Mapping[str, str]]) -> None:
         lines = read_lines(sorted({location for _, _, location in self._quotes}))
         for target, key, location in self._quotes:
             target[key] = lines.get(location) or target["text"]
             target["text"] = target["text"] or target[key]
 
-    def episode(self, episode: Episode, ranking: EpisodeRanking) -> Json:
+    def serialize_episode(self, episode: Episode, ranking: EpisodeRanking) -> Json:
         status = episode.status
         hypotheses = ranking.hypotheses
         end = self._capture.at if status.confirmed and math.isfinite(episode.start) else episode.last
-        causes = [self._cause(hypothesis, hypotheses) for hypothesis in hypotheses]
+        causes = [self._serialize_cause(hypothesis, hypotheses) for hypothesis in hypotheses]
         members = [signal for signal in (*episode.signals, *episode.context) if signal.finding]
-        indexes = {self.numbers[id(signal.finding)] for signal in members}
-        indexes |= {index for _, index in self._between(episode.start - 1, end + 1)}
-        preceding = self._between(episode.start - 6 * GAP_S, episode.start + RETRY_S)
+        indexes = {self.finding_indexes[id(signal.finding)] for signal in members}
+        indexes |= {index for _, index in self._get_events_between(episode.start - 1, end + 1)}
+        preceding = self._get_events_between(episode.start - 6 * GAP_S, episode.start + RETRY_S)
         changes = [
-            {"at": rfc3339(time), "component": LANE, "text": change.text, "proof": list(change.proof)}
+            {
+                "at": format_rfc3339(time),
+                "component": CHANGES_COMPONENT,
+                "text": change.text,
+                "proof": list(change.proof),
+            }
             for time, index in sorted(preceding, key=lambda event: -event[0])
-            if (change := self._found[index]).component == LANE
+            if (change := self._findings[index]).component == CHANGES_COMPONENT
         ]
         spans = self._baseline.spans
         return {
-            "from": rfc3339(episode.start),
-            "to": rfc3339(max(end, episode.last)),
+            "from": format_rfc3339(episode.start),
+            "to": format_rfc3339(max(end, episode.last)),
             "resolved": status.resolved,
             "resolution": status.resolution,
-            "title": causes[0]["name"] if causes else self._found[min(indexes)].text,
+            "title": causes[0]["name"] if causes else self._findings[min(indexes)].text,
             "severity": round(episode.severity, 2),
             "notable": episode.severity >= NOTABLE or status.confirmed,
             "components": sorted(
@@ -180,19 +188,21 @@ class _Writer:
             "causes": causes,
             "none_of_these": ranking.none_of_these,
             "nothing_failed": ranking.nothing_failed,
-            **self._advice(hypotheses),
+            **self._serialize_advice(hypotheses),
             "quiet": not members,
             "findings": sorted(indexes),
             "changes": changes[:MAX_CHANGES],
-            "anomalies": [self.error(burst, burst.reason) for burst in self._anomalies(episode, end)],
+            "anomalies": [
+                self.serialize_error(burst, burst.reason) for burst in self._select_anomalies(episode, end)
+            ],
         }
 
-    def _between(self, start: float, end: float) -> list[tuple[float, int]]:
+    def _get_events_between(self, start: float, end: float) -> list[tuple[float, int]]:
         return self._events[
             bisect_left(self._events, (start, 0)) : bisect_left(self._events, (end, math.inf))
         ]
 
-    def _anomalies(self, episode: Episode, end: float) -> list[Burst]:
+    def _select_anomalies(self, episode: Episode, end: float) -> list[Burst]:
         """Return the episode's unclassified errors, then the other unusual messages of its period."""
         unclassified = sorted(
             (signal for signal in episode.signals if signal.burst),
@@ -207,23 +217,25 @@ class _Writer:
             return since <= burst.start and (burst.start <= episode.last + GAP_S or end - burst.last < GAP_S)
 
         others = [burst for burst in self._bursts if burst.start <= end and is_related(burst)]
-        return _varied([*(signal.burst for signal in unclassified if signal.burst), *others], MAX_ANOMALIES)
+        return _select_varied_bursts(
+            [*(signal.burst for signal in unclassified if signal.burst), *others], MAX_ANOMALIES
+        )
 
-    def _advice(self, hypotheses: Sequence[Hypothesis]) -> Json:
+    def _serialize_advice(self, hypotheses: Sequence[Hypothesis]) -> Json:
         best = hypotheses[0] if hypotheses else None
         if best is None or best.lead.finding is None:
             return {"decide_by": [], "advice": []}
         close = len(hypotheses) > 1 and best.probability < SURE
-        command = check_command(best.lead.finding, self._evidence) if close else ""
+        command = build_check_command(best.lead.finding, self._evidence) if close else ""
         cautious = bool(best.lead.resolved) or best.confidence == "low"
         return {
-            "decide_by": [{"between": list(map(_name, hypotheses[:2])), "command": command}]
+            "decide_by": [{"between": list(map(_describe_cause, hypotheses[:2])), "command": command}]
             if command
             else [],
-            "advice": [advice(best.lead.finding, self._evidence, resolved=cautious)],
+            "advice": [build_advice(best.lead.finding, self._evidence, resolved=cautious)],
         }
 
-    def _cause(self, cause: Hypothesis, ranked: Sequence[Hypothesis]) -> Json:
+    def _serialize_cause(self, cause: Hypothesis, ranked: Sequence[Hypothesis]) -> Json:
         lead = cause.lead
         findings = [signal.finding for signal in cause.signals if signal.finding]
         effects = [signal.finding for signal in cause.explains if signal.finding]
@@ -238,21 +250,23 @@ class _Writer:
         chain = dict.fromkeys((finding.kind, finding.component) for finding in effects)
         pods = [str(finding.details["pod"]) for finding in findings if finding.details.get("pod")]
         if lead.fault and lead.fault.subject == "vault":
-            pods += [pod(self._evidence, finding.component) for finding in findings]
+            pods += [find_vault_pod(self._evidence, finding.component) for finding in findings]
         return {
             "kind": kind,
             "fault": lead.fault.id if lead.fault else kind,
             "role": lead.role,
-            "name": _name(cause),
+            "name": _describe_cause(cause),
             "components": list(dict.fromkeys(filter(None, (*components, *pods)))),
             "probability": cause.probability,
             "confidence": cause.confidence,
             "confidence_evidence": list(cause.confidence_evidence),
             "resolved": all(signal.resolved for signal in cause.signals),
-            "at": rfc3339(min((signal.start for signal in cause.signals if signal.dated), default=math.nan)),
+            "at": format_rfc3339(
+                min((signal.start for signal in cause.signals if signal.dated), default=math.nan)
+            ),
             "text": lead.burst.template.example if lead.burst else findings[0].text,
-            "quote": self._line(locations[0], "text") if locations else None,
-            "findings": [self.numbers[id(finding)] for finding in findings],
+            "quote": self._cite_line(locations[0], "text") if locations else None,
+            "findings": [self.finding_indexes[id(finding)] for finding in findings],
             "chain": [
                 {"kind": kind, "components": components, "caused_by": None},
                 *(
@@ -260,41 +274,41 @@ class _Writer:
                     for effect, affected in chain
                 ),
             ],
-            "for": self._lines(locations),
-            "against": self._lines(
+            "for": self._cite_lines(locations),
+            "against": self._cite_lines(
                 signal.finding.proof[0] for signal in cause.leaves if signal.finding and signal.finding.proof
             ),
             "alike": [
-                _name(other)
+                _describe_cause(other)
                 for other in ranked
                 if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
             ],
         }
 
-    def _lines(self, places: Iterable[str]) -> list[Json]:
+    def _cite_lines(self, locations: Iterable[str]) -> list[Json]:
         """Return a few lines, preferring different messages to repeats of one."""
-        unique = list(dict.fromkeys(places))[: 10 * MAX_LINES]
+        unique = list(dict.fromkeys(locations))[: 10 * MAX_LINES]
         first: dict[object, str] = {}
         for location in unique:
             template, _ = self._baseline.locate(location)
             first.setdefault(template.id if template else location, location)
         return [
-            self._line(location, "raw")
+            self._cite_line(location, "raw")
             for location in list(dict.fromkeys((*first.values(), *unique)))[:MAX_LINES]
         ]
 
-    def _line(self, place: str, key: str) -> Json:
-        line = cited_line(place, self._texts.get(place, ""))
-        self._quotes.append((line, key, place))
+    def _cite_line(self, location: str, key: str) -> Json:
+        line = serialize_citation(location, self._texts.get(location, ""))
+        self._quotes.append((line, key, location))
         return line
 
-    def error(self, burst: Burst, reason: str) -> Json:
+    def serialize_error(self, burst: Burst, reason: str) -> Json:
         template = burst.template
         error = {
             "severity": template.level,
             "count": burst.count,
-            "at": rfc3339(burst.start),
-            "last": rfc3339(burst.last),
+            "at": format_rfc3339(burst.start),
+            "last": format_rfc3339(burst.last),
             "component": template.component or template.program,
             "text": template.example,
             "proof": [burst.place],
@@ -305,7 +319,7 @@ class _Writer:
         return error
 
 
-def _name(cause: Hypothesis) -> str:
+def _describe_cause(cause: Hypothesis) -> str:
     lead = cause.lead
     if lead.fault is None:
         source = " on ".join(dict.fromkeys(filter(None, (lead.program, lead.component)))) or lead.file

@@ -8,10 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.collect.files.store import SOURCES, is_ours
+from meshlab.incident.collect.files.store import SOURCES, is_incident_folder
 from meshlab.incident.episodes.selection import select
-from meshlab.incident.pipeline import asked_within, gather, gathered_in
-from meshlab.incident.record import ABOUT, SAMPLES, Incident
+from meshlab.incident.pipeline import analyse_files, get_requested_period, load_summary
+from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, Incident
 from meshlab.incident.store.ingest import Progress
 from meshlab.model import InputError
 
@@ -40,20 +40,20 @@ def open_incident(
     name = paths[0].resolve().name
     if len(paths) > 1:
         name += f" and {len(paths) - 1} more"
-    elif (first / ABOUT).is_file() and is_ours(first):
+    elif (first / HEADER_FILE).is_file() and is_incident_folder(first):
         if reuse and not options:
             incident, summary = _open_stored(first, folder)
             return incident, summary if at is None else select(summary, at=at)
-        if not (first / SAMPLES).is_file():
+        if not (first / SAMPLES_FILE).is_file():
             stored = Incident.load(first)
             paths = [first / SOURCES]
             name = stored.name
-            options = stored_options(stored) | options
-    analysis = gather(paths, folder, name=name, progress=progress, at=at, **options)
+            options = get_stored_options(stored) | options
+    analysis = analyse_files(paths, folder, name=name, progress=progress, at=at, **options)
     return analysis.incident, analysis.to_dict()
 
 
-def stored_options(incident: Incident) -> dict[str, Any]:
+def get_stored_options(incident: Incident) -> dict[str, Any]:
     """Return the arguments of `analyse_files` that an incident was created with."""
     options = incident.about.get("asked", {})
     return {
@@ -61,18 +61,18 @@ def stored_options(incident: Incident) -> dict[str, Any]:
         "given": options.get("map"),
         "zone": options.get("zone", ""),
         "year": options.get("year"),
-        "within": asked_within(incident),
+        "within": get_requested_period(incident),
     }
 
 
 def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any]]:
     folder = original.absolute()
     # Reading and explaining a recording both update its folder, so they work on a copy.
-    if (original / SAMPLES).is_file() or Incident.load(original).samples:
+    if (original / SAMPLES_FILE).is_file() or Incident.load(original).samples:
         folder = scratch / original.resolve().name
-        _copy(original, folder)
+        _copy_regular_files(original, folder)
     try:
-        summary = gathered_in(folder)
+        summary = load_summary(folder)
     except InputError as error:
         raise InputError(
             replace(problem, file=problem.file.replace(str(folder), str(original), 1))
@@ -83,7 +83,7 @@ def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any
     return Incident.load(folder), summary
 
 
-def _copy(original: Path, copy: Path) -> None:
+def _copy_regular_files(original: Path, copy: Path) -> None:
     """Copy the regular files of a folder. Permissions are not copied, and symbolic links are skipped."""
     for path in original.rglob("*"):
         if path.is_file() and not path.is_symlink():

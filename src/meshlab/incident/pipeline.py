@@ -14,29 +14,48 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.incident.catalogue.table import Catalogue, load_catalogue
-from meshlab.incident.collect.files.store import LIST, LOGS
-from meshlab.incident.collect.observe.observed import observed
-from meshlab.incident.collect.observe.samples import Samples, is_of_samples, read_samples
-from meshlab.incident.detect.capture import Capture, capture_state, unreported
-from meshlab.incident.detect.interface import Evidence, Finding, as_said
-from meshlab.incident.detect.metrics import without_mixed_clusters
-from meshlab.incident.detect.observations import facts
+from meshlab.incident.collect.files.store import INDEX_FILE, LOGS_FOLDER
+from meshlab.incident.collect.observe.observed import samples_to_timeline
+from meshlab.incident.collect.observe.samples import WatchSamples, is_samples_file, read_samples
+from meshlab.incident.detect.capture import Capture, capture_state, detect_unreported_failures
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, sort_in_log_order
+from meshlab.incident.detect.metrics import exclude_mixed_clusters
+from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.incident.detect.signatures import scan
-from meshlab.incident.detect.state import heard, leaders, members, seals, silent
-from meshlab.incident.detect.table import findings, in_order
-from meshlab.incident.detect.timeline import timeline
+from meshlab.incident.detect.state import (
+    find_machines_without_logs,
+    list_leader_history,
+    read_logged_periods,
+    summarize_members,
+    summarize_seals,
+)
+from meshlab.incident.detect.table import detect_findings, sort_findings
+from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.diagnosis import diagnose
 from meshlab.incident.episodes.baseline import Baseline
 from meshlab.incident.episodes.selection import select, with_episodes
-from meshlab.incident.record import ABOUT, SAMPLES, TOPOLOGY, Incident, begin, head
-from meshlab.incident.store.events import rows
-from meshlab.incident.store.ingest import Ingested, Progress, ingest, insist_on_lines, told
-from meshlab.incident.store.lines import original_lines
-from meshlab.incident.store.rows import ALWAYS, Row, ordered
+from meshlab.incident.record import (
+    HEADER_FILE,
+    SAMPLES_FILE,
+    TOPOLOGY_FILE,
+    Incident,
+    begin_recording,
+    read_incident_header,
+)
+from meshlab.incident.store.events import iter_evidence_rows
+from meshlab.incident.store.ingest import (
+    IngestResult,
+    Progress,
+    ingest,
+    require_lines_in_window,
+    summarize_ingest,
+)
+from meshlab.incident.store.lines import read_original_lines
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW, EvidenceRow, sort_rows
 from meshlab.incident.store.snapshot import assemble
-from meshlab.incident.store.spans import capture_time, log_spans
-from meshlab.incident.store.templates import templates
-from meshlab.incident.store.topology import derived, seen
+from meshlab.incident.store.spans import estimate_capture_time, read_log_spans
+from meshlab.incident.store.templates import build_templates
+from meshlab.incident.store.topology import build_provisional_topology, derive_topology
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.errors import Problem
 from meshlab.model.formats import check_document
@@ -44,39 +63,39 @@ from meshlab.model.parsing import read_json
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec import load
 
-GATHERED = "gathered.json"
+SUMMARY_FILE = "gathered.json"
 FORMAT = "meshlab-gathered-1"
-CUT_SHORT = "logs and events: the recording was cut short before they were collected"
-_NOTHING_YET = Timeline("observed", 0.0)
-MOST_LINES = 20
+INTERRUPTED_NOTE = "logs and events: the recording was cut short before they were collected"
+_EMPTY_TIMELINE = Timeline("observed", 0.0)
+MAX_LISTED_LINES = 20
 """The number of unparsed lines per file whose line numbers are stored."""
-_PARTS = {
+_REQUIRED_KEYS = {
     **dict.fromkeys(
         ("files", "unread", "clocks", "findings", "members", "seals", "unexplained", "silent"), list
     ),
     **dict.fromkeys(("not_understood", "heard", "ranking"), dict),
 }
 """The keys that a stored summary must have, and their types."""
-_EPISODE_PARTS = {"episodes": list, "background": list, "other_errors": list, "capture": dict}
-_AGAIN = "read the files again: meshlab incident ingest"
+_REQUIRED_EPISODE_KEYS = {"episodes": list, "background": list, "other_errors": list, "capture": dict}
+_REINGEST_HINT = "read the files again: meshlab incident ingest"
 
 
 @dataclass(frozen=True)
-class Gathered:
+class PipelineResult:
     """An analysed incident with its ingested files, its findings and a JSON summary."""
 
     incident: Incident
-    read: Ingested
-    findings: tuple[Finding, ...]
-    known: Mapping[str, Any]
+    ingested: IngestResult
+    findings: tuple[IncidentFinding, ...]
+    summary: Mapping[str, Any]
     snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON summary of the inputs, the findings and the cluster state."""
-        return dict(self.known)
+        return dict(self.summary)
 
 
-def gather(
+def analyse_files(
     paths: Sequence[str | Path],
     folder: Path,
     *,
@@ -84,12 +103,12 @@ def gather(
     given: Mapping[str, str] | None = None,
     zone: str = "",
     year: int | None = None,
-    within: tuple[float, float] = ALWAYS,
+    within: tuple[float, float] = UNBOUNDED_WINDOW,
     name: str = "",
     progress: Progress | None = None,
     at: float | None = None,
     rules: str | Path | Sequence[str | Path] | None = None,
-) -> Gathered:
+) -> PipelineResult:
     """Diagnose files, folders, archives or standard input, and store the incident in `folder`.
 
     See `ingest` for the parameters not listed here.
@@ -109,48 +128,54 @@ def gather(
     InputError
         No input is readable or within the period, a rule is invalid, or `folder` holds other data.
     """
-    if (folder / SAMPLES).exists():
+    if (folder / SAMPLES_FILE).exists():
         message = "contains a recorded incident, which would be overwritten"
-        hint = f"copy the files into {folder / LOGS}, or pass it as an input and write elsewhere: -o FOLDER"
+        hint = f"copy the files into {folder / LOGS_FOLDER}, or pass it as an input and write elsewhere: -o FOLDER"
         raise InputError.single(folder, message, hint)
     catalogue = load_catalogue(rules)
     recordings = [
-        Path(path) for path in paths if (Path(path) / SAMPLES).is_file() and (Path(path) / TOPOLOGY).is_file()
+        Path(path)
+        for path in paths
+        if (Path(path) / SAMPLES_FILE).is_file() and (Path(path) / TOPOLOGY_FILE).is_file()
     ]
     if topology is None and recordings:
-        topology = load(recordings[0] / TOPOLOGY)
+        topology = load(recordings[0] / TOPOLOGY_FILE)
     profile = (
-        _about(head(recordings[0])).get("profile")
-        if recordings and (recordings[0] / ABOUT).exists()
+        _get_metadata(read_incident_header(recordings[0])).get("profile")
+        if recordings and (recordings[0] / HEADER_FILE).exists()
         else None
     )
-    ingested = ingest(paths, folder, topology=topology, given=given, zone=zone, year=year, progress=progress)
+    ingested = ingest(
+        paths, folder, topology=topology, aliases=given, zone=zone, year=year, progress=progress
+    )
     if not ingested.tallies:
-        problems = [Problem(skipped.name, 0, 0, skipped.why) for skipped in ingested.not_read[:MOST_LINES]]
+        problems = [
+            Problem(skipped.name, 0, 0, skipped.why) for skipped in ingested.not_read[:MAX_LISTED_LINES]
+        ]
         raise InputError(problems or [Problem(str(path), 0, 0, "contains nothing to read") for path in paths])
     options = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
-    if within != ALWAYS:
+    if within != UNBOUNDED_WINDOW:
         options["within"] = [end if math.isfinite(end) else None for end in within]
     draft = Incident(
         name or folder.name,
-        topology or seen(ingested.names, name or folder.name),
-        _NOTHING_YET,
+        topology or build_provisional_topology(ingested.names, name or folder.name),
+        _EMPTY_TIMELINE,
         not_collected=tuple(f"{skipped.name} {skipped.why}" for skipped in ingested.not_read),
         about={"asked": options, **({"profile": profile} if profile else {})},
     )
-    result = _analyse(ingested, draft, catalogue, designed=topology is not None, at=at)
-    if within != ALWAYS:
-        insist_on_lines(ingested, within)  # Checked last, so that the folder never mixes two runs.
+    result = _analyse(ingested, draft, catalogue, has_spec=topology is not None, at=at)
+    if within != UNBOUNDED_WINDOW:
+        require_lines_in_window(ingested, within)  # Checked last, so that the folder never mixes two runs.
     return result
 
 
-def asked_within(incident: Incident) -> tuple[float, float]:
+def get_requested_period(incident: Incident) -> tuple[float, float]:
     """Return the period that the analysis of an incident was limited to, in Unix seconds."""
     since, until = incident.about.get("asked", {}).get("within") or (None, None)
     return -math.inf if since is None else since, math.inf if until is None else until
 
 
-def of_watch(
+def analyse_recording(
     folder: Path,
     topology: Topology,
     name: str = "",
@@ -166,10 +191,10 @@ def of_watch(
     InputError
         The samples file is corrupt. The error names the line.
     """
-    samples = read_samples(folder / SAMPLES)
-    if not (folder / ABOUT).exists():
-        begin(folder, topology, name or folder.name, about or {})
-    file_sizes = _left_in(folder)
+    samples = read_samples(folder / SAMPLES_FILE)
+    if not (folder / HEADER_FILE).exists():
+        begin_recording(folder, topology, name or folder.name, about or {})
+    file_sizes = _read_file_sizes(folder)
     ingested = ingest([folder], folder, topology=topology)
     # An empty log is not missing evidence, and the collectors have already reported their own failures.
     unread = (
@@ -179,7 +204,7 @@ def of_watch(
     draft = Incident(
         name or folder.name,
         topology,
-        _NOTHING_YET,
+        _EMPTY_TIMELINE,
         (),
         notes,
         None,
@@ -197,18 +222,20 @@ def read_incident(folder: Path) -> Incident:
     InputError
         The folder is not an incident, or one of its files cannot be read.
     """
-    header = head(folder)
+    header = read_incident_header(folder)
     if header.get("unfinished"):
-        topology = load(folder / TOPOLOGY)
+        topology = load(folder / TOPOLOGY_FILE)
         name = str(header.get("name", folder.name))
-        return of_watch(folder, topology, name, not_collected=(CUT_SHORT,), about=_about(header))
+        return analyse_recording(
+            folder, topology, name, not_collected=(INTERRUPTED_NOTE,), about=_get_metadata(header)
+        )
     incident = Incident.load(folder)
-    if not (folder / SAMPLES).is_file() or (
-        "names" in incident.about and incident.about.get("read") == _left_in(folder)
+    if not (folder / SAMPLES_FILE).is_file() or (
+        "names" in incident.about and incident.about.get("read") == _read_file_sizes(folder)
     ):
         return incident
-    missing = [note for note in incident.not_collected if not note.startswith(f"{LOGS}/")]
-    return of_watch(
+    missing = [note for note in incident.not_collected if not note.startswith(f"{LOGS_FOLDER}/")]
+    return analyse_recording(
         folder,
         incident.topology,
         incident.name,
@@ -218,30 +245,35 @@ def read_incident(folder: Path) -> Incident:
     )
 
 
-def _about(said: Mapping[str, Any]) -> dict[str, Any]:
-    return said["about"] if isinstance(said.get("about"), dict) else {}
+def _get_metadata(header: Mapping[str, Any]) -> dict[str, Any]:
+    return header["about"] if isinstance(header.get("about"), dict) else {}
 
 
-def _left_in(folder: Path) -> dict[str, int]:
+def _read_file_sizes(folder: Path) -> dict[str, int]:
     """Return the size in bytes of each file of a recording, by relative path."""
-    files = [folder / SAMPLES, *sorted(path for path in (folder / LOGS).rglob("*") if path.is_file())]
+    files = [
+        folder / SAMPLES_FILE,
+        *sorted(path for path in (folder / LOGS_FOLDER).rglob("*") if path.is_file()),
+    ]
     return {path.relative_to(folder).as_posix(): path.stat().st_size for path in files}
 
 
-def _watch(read: Ingested, topology: Topology, designed: bool) -> tuple[Samples | None, list[str]]:
+def _select_recording(
+    ingested: IngestResult, topology: Topology, has_spec: bool
+) -> tuple[WatchSamples | None, list[str]]:
     """Return the longest usable recording, and a note on why each of the others is read only as a log."""
-    recordings: list[Samples] = []
+    recordings: list[WatchSamples] = []
     notes = []
-    for source in read.sources:
-        if not is_of_samples(source.path):
+    for source in ingested.sources:
+        if not is_samples_file(source.path):
             continue
         try:
             samples = read_samples(source.path, source.name)
         except InputError as error:
             notes.append(f"{source.name} is an incomplete recording: {error.problems[0].message}")
             continue
-        probed = samples.of("machine").keys()
-        if designed and probed and all(name in topology for name in probed):
+        probed = samples.group_by_component("machine").keys()
+        if has_spec and probed and all(name in topology for name in probed):
             recordings.append(samples)
         else:
             notes.append(
@@ -254,10 +286,10 @@ def _watch(read: Ingested, topology: Topology, designed: bool) -> tuple[Samples 
     return next(iter(recordings), None), notes
 
 
-def _on_one_clock(samples: Samples, noted: Sequence[Row]) -> Samples:
+def _correct_epoch(samples: WatchSamples, stored_rows: Sequence[EvidenceRow]) -> WatchSamples:
     """Correct the epoch of the samples if the logs prove that the observer's clock is skewed."""
     first = min(
-        (row for row in noted if row.source == samples.source), key=lambda row: row.line, default=None
+        (row for row in stored_rows if row.source == samples.source), key=lambda row: row.line, default=None
     )
     if first is None or not first.dated or first.t_lo <= samples.epoch <= first.t_hi:
         return samples
@@ -265,110 +297,126 @@ def _on_one_clock(samples: Samples, noted: Sequence[Row]) -> Samples:
 
 
 def _analyse(
-    read: Ingested,
-    known: Incident,
+    ingested: IngestResult,
+    draft: Incident,
     catalogue: Catalogue,
     *,
-    designed: bool = True,
-    samples: Samples | None = None,
+    has_spec: bool = True,
+    samples: WatchSamples | None = None,
     at: float | None = None,
-) -> Gathered:
+) -> PipelineResult:
     """Run the stages that follow the store, and save the result. `draft` holds the incident's name and options."""
-    folder = read.folder
-    cluster = known.topology
-    within = asked_within(known)
-    samples, recording_notes = (samples, []) if samples else _watch(read, cluster, designed)
+    folder = ingested.folder
+    cluster = draft.topology
+    within = get_requested_period(draft)
+    samples, recording_notes = (samples, []) if samples else _select_recording(ingested, cluster, has_spec)
 
-    stored_rows, metrics_notes = without_mixed_clusters(ordered(rows(folder, bursts=True)))
-    all_evidence = Evidence(stored_rows, cluster, read.names, scan(folder, catalogue))
-    status_rows = as_said(row for row in all_evidence.rows if "capture" in row.keys)
-    snapshot = assemble(read.objects, read.not_read, read.names, status_rows)
-    capture = capture_state(snapshot, all_evidence, capture_time(folder) or math.nan, read.not_read)
-    evidence = _limited(all_evidence, capture, within)
-    log_findings = findings(evidence)
+    stored_rows, metrics_notes = exclude_mixed_clusters(
+        sort_rows(iter_evidence_rows(folder, fold_bursts=True))
+    )
+    all_evidence = Evidence(stored_rows, cluster, ingested.names, scan(folder, catalogue))
+    status_rows = sort_in_log_order(row for row in all_evidence.rows if "capture" in row.keys)
+    snapshot = assemble(ingested.objects, ingested.not_read, ingested.names, status_rows)
+    capture = capture_state(
+        snapshot, all_evidence, estimate_capture_time(folder) or math.nan, ingested.not_read
+    )
+    evidence = _limit_to_period(all_evidence, capture, within)
+    log_findings = detect_findings(evidence)
     if not samples and not within[1] < capture.at:
-        log_findings = (*log_findings, *unreported(capture, log_findings, evidence))
-    recording = observed(_on_one_clock(samples, evidence.rows), cluster) if samples else None
-    all_findings = in_order((*log_findings, *(facts(recording, cluster) if recording else ())))
-
-    messages = [template for template in templates(folder) if not samples or template.file != samples.source]
-    baseline = Baseline(messages, log_spans(folder), catalogue.is_harmless)
-    diagnosis = diagnose(
-        all_findings, all_evidence, capture, baseline, partial(original_lines, folder), within
+        log_findings = (*log_findings, *detect_unreported_failures(capture, log_findings, evidence))
+    recording = samples_to_timeline(_correct_epoch(samples, evidence.rows), cluster) if samples else None
+    all_findings = sort_findings(
+        (*log_findings, *(detect_recorded_findings(recording, cluster) if recording else ()))
     )
 
-    summary = select({**_summary(read, known, evidence, all_findings, samples), **diagnosis}, at=at)
-    summary["silent"] = silent(summary, [machine.name for machine in cluster.machines] if designed else ())
-    named_rows = _with_names(evidence, samples)
+    messages = [
+        template for template in build_templates(folder) if not samples or template.file != samples.source
+    ]
+    baseline = Baseline(messages, read_log_spans(folder), catalogue.is_harmless)
+    diagnosis = diagnose(
+        all_findings, all_evidence, capture, baseline, partial(read_original_lines, folder), within
+    )
+
+    summary = select({**_build_summary(ingested, draft, evidence, all_findings, samples), **diagnosis}, at=at)
+    summary["silent"] = find_machines_without_logs(
+        summary, [machine.name for machine in cluster.machines] if has_spec else ()
+    )
+    named_rows = _resolve_member_ids(evidence, samples)
     metadata = (
-        _about_watch(read, samples) if samples else {"gathered": True, "leaders": leaders(all_evidence)}
+        _build_recording_metadata(ingested, samples)
+        if samples
+        else {"gathered": True, "leaders": list_leader_history(all_evidence)}
     )
     incident = replace(
-        known,
-        topology=cluster if designed else derived(read, snapshot, summary["members"], cluster),
-        timeline=timeline(named_rows, log_findings, recording),
+        draft,
+        topology=cluster if has_spec else derive_topology(ingested, snapshot, summary["members"], cluster),
+        timeline=build_observed_timeline(named_rows, log_findings, recording),
         rows=named_rows,
         findings=all_findings,
-        not_collected=(*known.not_collected, *recording_notes, *metrics_notes),
-        about={**known.about, **metadata},
+        not_collected=(*draft.not_collected, *recording_notes, *metrics_notes),
+        about={**draft.about, **metadata},
     ).save(folder)
-    (folder / GATHERED).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
-    return Gathered(incident, read, all_findings, summary, snapshot)
+    (folder / SUMMARY_FILE).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
+    return PipelineResult(incident, ingested, all_findings, summary, snapshot)
 
 
-def _limited(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
+def _limit_to_period(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
     """Return the evidence of a period, including status checks that failed earlier and still fail."""
-    if within == ALWAYS:
+    if within == UNBOUNDED_WINDOW:
         return evidence
     failing = {location for check in capture.failing for location in check.proofs}
 
-    def is_selected(row: Row) -> bool:
+    def is_selected(row: EvidenceRow) -> bool:
         return row.t_lo <= within[1] and (row.t_hi + row.took >= within[0] or row.evidence in failing)
 
     matches = tuple(match for match in evidence.matched if is_selected(match.row))
     return replace(evidence, rows=tuple(filter(is_selected, evidence.rows)), matches=matches)
 
 
-def _with_names(evidence: Evidence, samples: Samples | None) -> tuple[Row, ...]:
+def _resolve_member_ids(evidence: Evidence, samples: WatchSamples | None) -> tuple[EvidenceRow, ...]:
     """Return the log rows with member ids replaced by machine names. Samples reach the timeline separately."""
     return tuple(
-        row if (text := evidence.names.told(row.text)) == row.text else replace(row, text=text)
+        row if (text := evidence.names.replace_ids(row.text)) == row.text else replace(row, text=text)
         for row in evidence.rows
         if not samples or row.source != samples.source
     )
 
 
-def _about_watch(read: Ingested, samples: Samples) -> dict[str, Any]:
+def _build_recording_metadata(ingested: IngestResult, samples: WatchSamples) -> dict[str, Any]:
     """Return the recording's file, and the other names of each machine, including its Vault pods."""
-    names = {name: list(aliases) for name, aliases in read.names.machines.items()}
-    for machine, vault_samples in samples.of("vault").items():
+    names = {name: list(aliases) for name, aliases in ingested.names.machines.items()}
+    for machine, vault_samples in samples.group_by_component("vault").items():
         pods = (str(sample.answer["pod"]) for sample in vault_samples if sample.answer.get("pod"))
         names[machine] = list(dict.fromkeys((*names.get(machine, ()), *pods)))
     return {"watch": samples.source, "names": names}
 
 
-def _summary(
-    read: Ingested, known: Incident, evidence: Evidence, found: Sequence[Finding], samples: Samples | None
+def _build_summary(
+    ingested: IngestResult,
+    draft: Incident,
+    evidence: Evidence,
+    all_findings: Sequence[IncidentFinding],
+    samples: WatchSamples | None,
 ) -> dict[str, Any]:
     """Return the JSON summary of the input files and findings."""
     return {
         "format": FORMAT,
-        "name": known.name,
-        **told(read, asked_within(known)),
+        "name": draft.name,
+        **summarize_ingest(ingested, get_requested_period(draft)),
         **({"watched": samples.source} if samples else {}),
         "not_understood": {
-            path: [line for line, _ in tally.listed[:MOST_LINES]]
-            for path, tally in read.tallies.items()
+            path: [line for line, _ in tally.listed[:MAX_LISTED_LINES]]
+            for path, tally in ingested.tallies.items()
             if tally.listed
         },
-        "heard": heard(read.folder),
-        "findings": [finding.to_dict() for finding in found],
-        "members": members(evidence),
-        "seals": seals(evidence),
+        "heard": read_logged_periods(ingested.folder),
+        "findings": [finding.to_dict() for finding in all_findings],
+        "members": summarize_members(evidence),
+        "seals": summarize_seals(evidence),
     }
 
 
-def gathered_in(folder: Path) -> dict[str, Any] | None:
+def load_summary(folder: Path) -> dict[str, Any] | None:
     """Return the stored `PipelineResult.to_dict` of a folder, or None if it holds no analysed incident.
 
     Raises
@@ -376,25 +424,30 @@ def gathered_in(folder: Path) -> dict[str, Any] | None:
     InputError
         The summary is missing, invalid or in another format version.
     """
-    if not (folder / ABOUT).exists():
+    if not (folder / HEADER_FILE).exists():
         return None
-    if (folder / SAMPLES).exists():
+    if (folder / SAMPLES_FILE).exists():
         read_incident(folder)
-    if not _about(head(folder)).keys() & {"gathered", "read"} and not (folder / LIST).exists():
+    if (
+        not _get_metadata(read_incident_header(folder)).keys() & {"gathered", "read"}
+        and not (folder / INDEX_FILE).exists()
+    ):
         return None
-    summary = read_json(folder / GATHERED, _AGAIN)
-    check_document("gathered", summary, folder / GATHERED)
+    summary = read_json(folder / SUMMARY_FILE, _REINGEST_HINT)
+    check_document("gathered", summary, folder / SUMMARY_FILE)
     if not isinstance(summary, dict) or summary.get("format") != FORMAT:
-        raise InputError.single(folder / GATHERED, f"its format must be {FORMAT!r}", _AGAIN)
-    required = _PARTS | (_EPISODE_PARTS if "episodes" in summary else {})
+        raise InputError.single(folder / SUMMARY_FILE, f"its format must be {FORMAT!r}", _REINGEST_HINT)
+    required = _REQUIRED_KEYS | (_REQUIRED_EPISODE_KEYS if "episodes" in summary else {})
     invalid = [
         name for name, expected_type in required.items() if not isinstance(summary.get(name), expected_type)
     ]
     if invalid:
         raise InputError.single(
-            folder / GATHERED, f"has missing or invalid keys: {', '.join(invalid)}", _AGAIN
+            folder / SUMMARY_FILE, f"has missing or invalid keys: {', '.join(invalid)}", _REINGEST_HINT
         )
     try:
         return select(with_episodes(summary), index=summary.get("episode"))
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        raise InputError.single(folder / GATHERED, f"has an invalid diagnosis: {error!r}", _AGAIN) from None
+        raise InputError.single(
+            folder / SUMMARY_FILE, f"has an invalid diagnosis: {error!r}", _REINGEST_HINT
+        ) from None

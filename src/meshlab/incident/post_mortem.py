@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.advise.watched import document
+from meshlab.incident.advise.watched import serialize_explanation
 from meshlab.incident.pipeline import read_incident
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.rank.simulation.explain import Explanation
@@ -32,7 +32,7 @@ class PostMortem:
         return {
             "incident": self.incident.name,
             **self.explanation.to_dict(),
-            **document(self.explanation, self.incident.timeline, self.incident.topology),
+            **serialize_explanation(self.explanation, self.incident.timeline, self.incident.topology),
             "services": {outage.service: outage.to_dict() for outage in self.replay.outages},
         }
 
@@ -65,7 +65,7 @@ def post_mortem(
         mistake that for the absence of failures.
     """
     loaded = read_incident(incident) if isinstance(incident, Path) else incident
-    recording = loaded.watched
+    recording = loaded.recorded_timeline
     if recording is None:
         location = loaded.folder or loaded.name
         message = "was imported from logs; ranking by simulation needs a recording"

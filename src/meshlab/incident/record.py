@@ -8,28 +8,28 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.collect.observe.observed import observed
-from meshlab.incident.collect.observe.samples import Samples
-from meshlab.incident.detect.interface import Finding
-from meshlab.incident.detect.observations import facts
-from meshlab.incident.detect.table import in_order
-from meshlab.incident.store.rows import Row, read_rows, write_rows
+from meshlab.incident.collect.observe.observed import samples_to_timeline
+from meshlab.incident.collect.observe.samples import WatchSamples
+from meshlab.incident.detect.interface import IncidentFinding
+from meshlab.incident.detect.observations import detect_recorded_findings
+from meshlab.incident.detect.table import sort_findings
+from meshlab.incident.store.rows import EvidenceRow, read_rows, write_rows
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.formats import check_document
 from meshlab.model.parsing import read_json, read_text
 from meshlab.model.spec import dump, load
 
 FORMAT = "meshlab-incident-1"
-FINDINGS = "findings.json"
-SAMPLES = "samples.jsonl"
-TIMELINE = "timeline.json"
-TOPOLOGY = "topology.yaml"
-NOTES = "notes.md"
-ROWS = "rows.jsonl"
-ABOUT = "incident.json"
+FINDINGS_FILE = "findings.json"
+SAMPLES_FILE = "samples.jsonl"
+TIMELINE_FILE = "timeline.json"
+TOPOLOGY_FILE = "topology.yaml"
+NOTES_FILE = "notes.md"
+ROWS_FILE = "rows.jsonl"
+HEADER_FILE = "incident.json"
 
 
-_AGAIN = "is this an incident's folder? `meshlab observe` writes one"
+_FOLDER_HINT = "is this an incident's folder? `meshlab observe` writes one"
 
 
 @dataclass(frozen=True)
@@ -44,20 +44,20 @@ class Incident:
     name: str
     topology: Topology
     timeline: Timeline
-    rows: tuple[Row, ...] = ()
+    rows: tuple[EvidenceRow, ...] = ()
     notes: str = ""
     folder: Path | None = None
     not_collected: tuple[str, ...] = ()
     about: Mapping[str, Any] = field(default_factory=dict, hash=False)
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[IncidentFinding, ...] = ()
 
     @property
     def samples(self) -> str:
         """The name under which the samples file is cited, or "" if there is no recording."""
-        return "" if self.about.get("gathered") else str(self.about.get("watch", SAMPLES))
+        return "" if self.about.get("gathered") else str(self.about.get("watch", SAMPLES_FILE))
 
     @property
-    def watched(self) -> Timeline | None:
+    def recorded_timeline(self) -> Timeline | None:
         """The timeline without log events, or None if there is no recording.
 
         Only in a recording does the absence of an event show that it did not happen.
@@ -70,9 +70,9 @@ class Incident:
             events=tuple(event for event in timeline.events if all(map(self.is_sample, event.evidence))),
         )
 
-    def is_sample(self, place: str) -> bool:
+    def is_sample(self, location: str) -> bool:
         """Return whether a ``file:line`` refers to the samples file."""
-        return bool(self.samples) and place.rpartition(":")[0] == self.samples
+        return bool(self.samples) and location.rpartition(":")[0] == self.samples
 
     def save(self, folder: Path) -> Incident:
         """Write the incident and return a copy with `folder` set. Samples and logs are not modified."""
@@ -83,15 +83,15 @@ class Incident:
             "not_collected": list(self.not_collected),
             "about": dict(self.about),
         }
-        _write(folder / TIMELINE, self.timeline.to_json())
-        _write(folder / TOPOLOGY, dump(self.topology))
-        _write(folder / NOTES, self.notes)
-        write_rows(self.rows, folder / ROWS)
-        _write(
-            folder / FINDINGS,
+        _write_atomically(folder / TIMELINE_FILE, self.timeline.to_json())
+        _write_atomically(folder / TOPOLOGY_FILE, dump(self.topology))
+        _write_atomically(folder / NOTES_FILE, self.notes)
+        write_rows(self.rows, folder / ROWS_FILE)
+        _write_atomically(
+            folder / FINDINGS_FILE,
             json.dumps({"findings": [finding.to_dict() for finding in self.findings]}, indent=2),
         )
-        _write(folder / ABOUT, json.dumps(header, indent=2))
+        _write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
         return replace(self, folder=folder)
 
     @classmethod
@@ -103,51 +103,51 @@ class Incident:
         InputError
             The folder is not an incident, or one of its files cannot be read.
         """
-        header = head(folder)
+        header = read_incident_header(folder)
         if header.get("unfinished"):
             raise InputError.single(
                 folder, "contains a recording that was cut short", f"meshlab incident {folder} reads it"
             )
         if header.get("format") != FORMAT:
             raise InputError.single(
-                folder / ABOUT, "this is not an incident", f"its format must be {FORMAT!r}"
+                folder / HEADER_FILE, "this is not an incident", f"its format must be {FORMAT!r}"
             )
         metadata = header.get("about", {})
         missing = header.get("not_collected", [])
         if not isinstance(metadata, dict) or not isinstance(missing, list):
             raise InputError.single(
-                folder / ABOUT, "`about` must be a map and `not_collected` a list", _AGAIN
+                folder / HEADER_FILE, "`about` must be a map and `not_collected` a list", _FOLDER_HINT
             )
-        rows_path = folder / ROWS
-        notes_path = folder / NOTES
+        rows_path = folder / ROWS_FILE
+        notes_path = folder / NOTES_FILE
         try:
-            timeline = Timeline.from_dict(_json(folder / TIMELINE))
+            timeline = Timeline.from_dict(_read_json_object(folder / TIMELINE_FILE))
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise InputError.single(
-                folder / TIMELINE, f"not a timeline: {error}", "recreate it from the samples"
+                folder / TIMELINE_FILE, f"not a timeline: {error}", "recreate it from the samples"
             ) from error
         return cls(
             str(header.get("name", folder.name)),
-            load(folder / TOPOLOGY),
+            load(folder / TOPOLOGY_FILE),
             timeline,
             read_rows(rows_path) if rows_path.exists() else (),
             read_text(notes_path) if notes_path.exists() else "",
             folder,
             tuple(str(part) for part in missing),
             metadata,
-            _findings(folder / FINDINGS),
+            _read_findings(folder / FINDINGS_FILE),
         )
 
 
-def begin(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
+def begin_recording(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
     """Write the topology and header before recording, so that an interrupted recording is still readable."""
     folder.mkdir(parents=True, exist_ok=True)
-    _write(folder / TOPOLOGY, dump(topology))
+    _write_atomically(folder / TOPOLOGY_FILE, dump(topology))
     header = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
-    _write(folder / ABOUT, json.dumps(header, indent=2))
+    _write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
 
 
-def head(folder: Path) -> dict[str, Any]:
+def read_incident_header(folder: Path) -> dict[str, Any]:
     """Return the contents of ``incident.json``: format, name, metadata and the ``unfinished`` flag.
 
     Raises
@@ -155,41 +155,53 @@ def head(folder: Path) -> dict[str, Any]:
     InputError
         The file is missing or invalid.
     """
-    if not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
+    if not (folder / HEADER_FILE).exists() and (folder / SAMPLES_FILE).exists():
         raise InputError.single(
             folder,
             "has samples but no topology: the recording was cut short",
             "pass the spec: meshlab incident FOLDER --spec SPEC",
         )
-    header = _json(folder / ABOUT)
-    check_document("incident", header, folder / ABOUT)
+    header = _read_json_object(folder / HEADER_FILE)
+    check_document("incident", header, folder / HEADER_FILE)
     return header
 
 
-def from_samples(samples: Samples, topology: Topology, name: str, *, notes: str = "") -> Incident:
+def build_incident_from_samples(
+    samples: WatchSamples, topology: Topology, name: str, *, notes: str = ""
+) -> Incident:
     """Build an in-memory incident from the samples of a recording."""
-    timeline = observed(samples, topology)
+    timeline = samples_to_timeline(samples, topology)
     about = {"watch": samples.source}
     return Incident(
-        name, topology, timeline, (), notes, about=about, findings=in_order(facts(timeline, topology))
+        name,
+        topology,
+        timeline,
+        (),
+        notes,
+        about=about,
+        findings=sort_findings(detect_recorded_findings(timeline, topology)),
     )
 
 
-def _findings(path: Path) -> tuple[Finding, ...]:
+def _read_findings(path: Path) -> tuple[IncidentFinding, ...]:
     try:
-        return tuple(map(Finding.from_dict, _json(path)["findings"])) if path.exists() else ()
+        return (
+            tuple(map(IncidentFinding.from_dict, _read_json_object(path)["findings"]))
+            if path.exists()
+            else ()
+        )
     except (KeyError, TypeError, ValueError) as error:
         raise InputError.single(
             path, f"not a list of findings: {error!r}", "read the evidence again"
         ) from None
 
 
-def _json(path: Path) -> dict[str, Any]:
-    data = read_json(path, _AGAIN)
+def _read_json_object(path: Path) -> dict[str, Any]:
+    data = read_json(path, _FOLDER_HINT)
     return data if isinstance(data, dict) else {"items": data}
 
 
-def _write(path: Path, text: str) -> None:
+def _write_atomically(path: Path, text: str) -> None:
     temporary = path.with_name(path.name + ".part")
     temporary.write_text(text, encoding="utf-8")
     temporary.replace(path)

@@ -10,29 +10,29 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.incident.collect.collection import collect
-from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.collect.files.store import LOGS
-from meshlab.incident.collect.observe.connections import Connections, connect
-from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.collectors.interface import LiveSources
+from meshlab.incident.collect.files.store import LOGS_FOLDER
+from meshlab.incident.collect.observe.connections import ObserverConnections, connect
+from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.collect.observe.observer import Observer, Progress
-from meshlab.incident.collect.systems import reached
-from meshlab.incident.pipeline import of_watch
-from meshlab.incident.record import SAMPLES, Incident, begin
+from meshlab.incident.collect.systems import open_live_sources
+from meshlab.incident.pipeline import analyse_recording
+from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
 from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 
-BEFORE_S = 3600.0
+LOG_LOOKBACK_S = 3600.0
 """Logs are collected from this long before the recording, because an earlier change is often the cause."""
-CALM_WITHIN_S = 30.0
+BASELINE_TIMEOUT_S = 30.0
 """How long to keep restarting a recording that needs a healthy baseline."""
-NOT_CALM = (
+UNHEALTHY_BASELINE_NOTE = (
     "Some probes timed out before the fault was injected; the observer's host may have been overloaded."
 )
 
 
-class _NotCalm(Exception):
+class _UnhealthyBaselineError(Exception):
     """A component was unresponsive before any fault was injected."""
 
 
@@ -48,8 +48,8 @@ def watch(
     until: Callable[[Timeline], bool] | None = None,
     gather: bool = True,
     omni: Callable[[], object] | None = None,
-    anyway: bool = False,
-    calm_s: float = 0.0,
+    allow_unreachable: bool = False,
+    baseline_s: float = 0.0,
     progress: Progress | None = None,
 ) -> Incident:
     """Record the cluster on a target and save the incident in `folder`.
@@ -74,13 +74,15 @@ def watch(
     CheckFailed
         There are no credentials, because the cluster was not provisioned from this host.
     """
-    secret_store = Strongbox.of(Workspace.locate(target, topology.name))
+    secret_store = SecretStore.for_workspace(Workspace.locate(target, topology.name))
     about = {"target": target.name, "profile": "live" if target.real else "embedded"}
     with (
-        connect(topology, target, secret_store, omni=omni, anyway=anyway) as connections,
-        reached(topology, target, 0.0) as extra_sources,
+        connect(
+            topology, target, secret_store, omni=omni, allow_unreachable=allow_unreachable
+        ) as connections,
+        open_live_sources(topology, target, 0.0) as extra_sources,
     ):
-        return watch_through(
+        return record_cluster(
             connections,
             folder,
             seconds,
@@ -90,14 +92,14 @@ def watch(
             until=until,
             gather=gather,
             about=about,
-            others=extra_sources,
-            calm_s=calm_s,
+            extra_sources=extra_sources,
+            baseline_s=baseline_s,
             progress=progress,
         )
 
 
-def watch_through(
-    connections: Connections,
+def record_cluster(
+    connections: ObserverConnections,
     folder: Path,
     seconds: float,
     *,
@@ -107,8 +109,8 @@ def watch_through(
     until: Callable[[Timeline], bool] | None = None,
     gather: bool = True,
     about: Mapping[str, Any] | None = None,
-    others: Sources | None = None,
-    calm_s: float = 0.0,
+    extra_sources: LiveSources | None = None,
+    baseline_s: float = 0.0,
     progress: Progress | None = None,
 ) -> Incident:
     """Record a cluster over open connections, collect the logs of reachable machines and save the incident.
@@ -128,64 +130,70 @@ def watch_through(
     extra_sources
         The sources of the AWS and Omni audit logs and of meshlab's journal.
     """
-    begin(folder, connections.topology, name or folder.name, dict(about or {}))
-    probes = connections.probes()
-    deadline = time.monotonic() + CALM_WITHIN_S
+    begin_recording(folder, connections.topology, name or folder.name, dict(about or {}))
+    probes = connections.build_probes()
+    deadline = time.monotonic() + BASELINE_TIMEOUT_S
     baseline_note = ""
 
-    def on_progress(now: float, end: float, silent: str) -> None:
+    def on_progress(now: float, end: float, unresponsive: str) -> None:
         nonlocal baseline_note
         if progress:
-            progress(now, end, silent)
-        if silent and now < calm_s:
+            progress(now, end, unresponsive)
+        if unresponsive and now < baseline_s:
             if time.monotonic() < deadline:
-                raise _NotCalm
-            baseline_note = NOT_CALM
+                raise _UnhealthyBaselineError
+            baseline_note = UNHEALTHY_BASELINE_NOTE
 
     while True:
         observer = Observer(
             probes,
-            folder / SAMPLES,
+            folder / SAMPLES_FILE,
             interval_s=interval_s,
             topology=connections.topology.name,
             through_omni=connections.through_omni,
         )
-        with suppress(_NotCalm):
+        with suppress(_UnhealthyBaselineError):
             with observer, suppress(KeyboardInterrupt):
-                observer.watch(seconds, on_progress, _asked_now_and_then(observer, connections, until))
+                observer.watch(seconds, on_progress, _throttle_stop_condition(observer, connections, until))
             break
     missing: tuple[str, ...] = ()
     if gather:
-        timeline = observed(observer.samples(), connections.topology)
+        timeline = samples_to_timeline(observer.samples(), connections.topology)
         end = timeline.horizon - 1e-6
         unreachable = frozenset(
             machine.name
             for machine in connections.topology.machines
             if timeline.state_at(machine.name, end) is State.UNREACHABLE
         )
-        sources = _held(connections, (timeline.epoch or 0.0) - BEFORE_S, unreachable)
-        if others is not None:
-            sources = replace(sources, aws=others.aws, omni=others.omni, journal=others.journal)
-        missing = collect(sources, folder / LOGS).missing
+        sources = _build_sources(connections, (timeline.epoch or 0.0) - LOG_LOOKBACK_S, unreachable)
+        if extra_sources is not None:
+            sources = replace(
+                sources, aws=extra_sources.aws, omni=extra_sources.omni, journal=extra_sources.journal
+            )
+        missing = collect(sources, folder / LOGS_FOLDER).missing
     not_collected = (*connections.notes, *missing)
     notes = " ".join(filter(None, (notes, baseline_note)))
-    return of_watch(folder, connections.topology, name, notes=notes, not_collected=not_collected, about=about)
+    return analyse_recording(
+        folder, connections.topology, name, notes=notes, not_collected=not_collected, about=about
+    )
 
 
-def _held(connections: Connections, since: float, quiet: frozenset[str]) -> Sources:
+def _build_sources(
+    connections: ObserverConnections, since: float, unreachable: frozenset[str]
+) -> LiveSources:
     """Return evidence sources that reuse the observer's connections."""
-    api_client = connections.door
-    return Sources(
+    api_client = connections.api_client
+    return LiveSources(
         connections.topology,
         since,
-        quiet=quiet,
+        quiet=unreachable,
         talos=connections.talos,
         door=None if api_client is None else lambda: api_client,
     )
 
 
-def _asked_now_and_then(
-    observer: Observer, connections: Connections, until: Callable[[Timeline], bool] | None
+def _throttle_stop_condition(
+    observer: Observer, connections: ObserverConnections, until: Callable[[Timeline], bool] | None
 ) -> Callable[[], bool] | None:
     if until is None:
         return None
@@ -195,6 +203,6 @@ def _asked_now_and_then(
         if observer.now - last_check_s[0] < 1.0:
             return False
         last_check_s[0] = observer.now
-        return until(observed(observer.samples(), connections.topology))
+        return until(samples_to_timeline(observer.samples(), connections.topology))
 
     return should_stop

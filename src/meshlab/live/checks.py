@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.review.versions.compatibility import numbers, span, written
+from meshlab.review.versions.compatibility import find_compatibility_range, format_version, parse_version
 
 Status = Literal["pass", "fail", "unknown"]
 
@@ -63,15 +63,17 @@ def check_version(software: str, version: str) -> CheckResult:
     ('pass', 'unknown')
     """
     check = f"version.{software}"
-    supported = span("meshlab", software)
+    supported = find_compatibility_range("meshlab", software)
     if supported is None:
-        return CheckResult(check, "unknown", f"meshlab has no supported versions of {software}", _REHEARSE)
-    limits = " to ".join(dict.fromkeys(map(written, (supported.lowest, supported.highest))))
-    version_numbers = numbers(version)
-    if len(version_numbers) > 1 and supported.has(version_numbers):
+        return CheckResult(
+            check, "unknown", f"meshlab has no supported versions of {software}", _REHEARSAL_HINT
+        )
+    limits = " to ".join(dict.fromkeys(map(format_version, (supported.lowest, supported.highest))))
+    version_numbers = parse_version(version)
+    if len(version_numbers) > 1 and supported.includes(version_numbers):
         return CheckResult(check, "pass", f"{software} {version} is supported ({limits})")
     detail = f"{software} {version} is untested" if version_numbers else f"the {software} version is unknown"
-    return CheckResult(check, "unknown", detail, f"use {software} {limits}, or {_REHEARSE}")
+    return CheckResult(check, "unknown", detail, f"use {software} {limits}, or {_REHEARSAL_HINT}")
 
 
-_REHEARSE = "rehearse on disposable machines first"
+_REHEARSAL_HINT = "rehearse on disposable machines first"

@@ -54,12 +54,12 @@ class Clients:
         raise TypeError("bound clients hold credentials and cannot be pickled; pickle the unbound cluster")
 
 
-def not_bound(system: str) -> str:
+def describe_unbound(system: str) -> str:
     """Return the message for a system that has no client."""
     return f"{SYSTEMS[system]} is not bound: pass {system}= to bind() or connect()"
 
 
-def client_raised(system: str, error: BaseException) -> str:
+def describe_client_error(system: str, error: BaseException) -> str:
     """Describe an exception from the user's client by its type only: its message may quote a credential."""
     return f"the {SYSTEMS[system]} client raised {type(error).__name__}; call it directly to see the message"
 

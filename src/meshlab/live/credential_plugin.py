@@ -13,7 +13,7 @@ from typing import Any
 
 from meshlab.live.kubernetes_transport import KubernetesError
 from meshlab.live.secret import Secret
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot.health import unix_time
 
 LOGIN_TIMEOUT_S = 300.0
@@ -26,7 +26,7 @@ class CredentialPlugin:
     def __init__(self, settings: dict[str, Any], folder: Path, cluster: dict[str, Any]) -> None:
         self._settings = settings
         self._cluster = cluster
-        command = text(settings.get("command"))
+        command = as_string(settings.get("command"))
         self._command = str(folder / command) if os.sep in command else command
         self.token = Secret("", name="token")
         self.key = Secret("", name="client key")
@@ -48,12 +48,12 @@ class CredentialPlugin:
         """
         output = self._execute()
         try:
-            status = mapping(dig(json.loads(output), "status"))
+            status = as_mapping(dig(json.loads(output), "status"))
         except ValueError:
             status = {}
-        self.token = Secret(text(status.get("token")), name="token")
-        self.key = Secret(text(status.get("clientKeyData")), name="client key")
-        self.certificate = text(status.get("clientCertificateData"))
+        self.token = Secret(as_string(status.get("token")), name="token")
+        self.key = Secret(as_string(status.get("clientKeyData")), name="client key")
+        self.certificate = as_string(status.get("clientCertificateData"))
         if not self.token and not self.certificate:
             raise self._error("returned no credential")
         self.expires_at = unix_time(status.get("expirationTimestamp")) or math.inf
@@ -64,7 +64,7 @@ class CredentialPlugin:
         try:
             finished = subprocess.run(
                 [self._command, *map(str, self._settings.get("args") or ())],
-                env=self._environment(interactive),
+                env=self._build_environment(interactive),
                 stdin=None if interactive else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 timeout=LOGIN_TIMEOUT_S,
@@ -78,14 +78,14 @@ class CredentialPlugin:
             raise self._error(f"exited with code {finished.returncode}")
         return finished.stdout
 
-    def _environment(self, interactive: bool) -> dict[str, str]:
+    def _build_environment(self, interactive: bool) -> dict[str, str]:
         spec: dict[str, Any] = {"interactive": interactive}
         if self._settings.get("provideClusterInfo"):
             spec["cluster"] = self._cluster
         request = {"apiVersion": self._settings.get("apiVersion"), "kind": "ExecCredential", "spec": spec}
         plugin_env = {
             str(variable.get("name")): str(variable.get("value"))
-            for variable in mappings(self._settings.get("env"))
+            for variable in as_mappings(self._settings.get("env"))
         }
         return {**os.environ, **plugin_env, "KUBERNETES_EXEC_INFO": json.dumps(request)}
 

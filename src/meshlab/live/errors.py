@@ -5,5 +5,5 @@ from __future__ import annotations
 from meshlab.model.errors import LiveError
 
 
-class NoWay(LiveError):
+class NoRouteError(LiveError):
     """An intermediary such as a jump host or Omni is unusable, so the machine's state is unknown."""

@@ -24,7 +24,7 @@ def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
         A system call failed, for example because too many files are open.
     """
     try:
-        with _named(certificate) as public, _named(key) as private:
+        with _serve_through_pipe(certificate) as public, _serve_through_pipe(key) as private:
             context.load_cert_chain(public, private)
     except OSError as error:
         # Invalid PEM data causes either an SSLError or a failed seek on the pipe.
@@ -34,7 +34,7 @@ def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
 
 
 @contextmanager
-def _named(data: bytes) -> Iterator[str]:
+def _serve_through_pipe(data: bytes) -> Iterator[str]:
     """Yield a path from which `data` can be read once."""
     read_fd, write_fd = os.pipe()
     # A pipe may buffer only one page, so a thread writes while OpenSSL reads.

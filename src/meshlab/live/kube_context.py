@@ -20,15 +20,15 @@ import urllib3
 from meshlab.live.clients import without_userinfo
 from meshlab.live.credential_plugin import CredentialPlugin
 from meshlab.live.key_pair import load_pair
-from meshlab.live.kubernetes_transport import CONNECTIONS, KubernetesError
+from meshlab.live.kubernetes_transport import POOL_SIZE, KubernetesError
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import parse_yaml, read_bytes, read_text
-from meshlab.model.parsing.coercion import mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 
 _HINT = "pass the file that kubectl uses; `talosctl kubeconfig` or `omnictl kubeconfig` creates one"
 
 
-class _Entry(NamedTuple):
+class _KubeconfigEntry(NamedTuple):
     """A cluster, user or context, and the file that defines it."""
 
     values: dict[str, Any]
@@ -38,13 +38,13 @@ class _Entry(NamedTuple):
         return f"<entry of {self.file}>"
 
     def text(self, key: str) -> str:
-        return text(self.values.get(key))
+        return as_string(self.values.get(key))
 
     def error(self, key: str, message: str, hint: str = _HINT) -> InputError:
         line, _ = getattr(self.values, "places", {}).get(key, (0, 0))
         return InputError.single(self.file, message, hint, line)
 
-    def pem(self, key: str) -> bytes:
+    def read_pem(self, key: str) -> bytes:
         """Return the value of ``KEY-data``, or else the content of the file that ``KEY`` names."""
         if encoded := self.text(f"{key}-data"):
             try:
@@ -63,7 +63,9 @@ class _Entry(NamedTuple):
 class KubeContext:
     """One kubeconfig context: the server's URL, a connection pool, and the headers that authenticate a request."""
 
-    def __init__(self, name: str, cluster_name: str, cluster: _Entry, user: _Entry) -> None:
+    def __init__(
+        self, name: str, cluster_name: str, cluster: _KubeconfigEntry, user: _KubeconfigEntry
+    ) -> None:
         self.name = name
         self.cluster_name = cluster_name
         self.server = without_userinfo(cluster.text("server")).rstrip("/")
@@ -73,12 +75,12 @@ class KubeContext:
             hint = "use an exec plugin such as kubelogin, or pass kubernetes.config.new_client_from_config()"
             raise user.error("auth-provider", "auth-provider is not supported", hint)
         self._user = user
-        self._tls = _tls_context(cluster, user)
+        self._tls = _create_tls_context(cluster, user)
         self._lock = threading.Lock()
         self._plugin = None
-        if settings := mapping(user.values.get("exec")):
-            self._plugin = CredentialPlugin(settings, user.file.parent, _cluster_info(cluster))
-        self.pool = _pool(self.server, cluster, self._tls)
+        if settings := as_mapping(user.values.get("exec")):
+            self._plugin = CredentialPlugin(settings, user.file.parent, _build_cluster_info(cluster))
+        self.pool = _create_pool(self.server, cluster, self._tls)
 
     def __repr__(self) -> str:
         return f"<KubeContext {self.name} at {self.server}>"
@@ -87,12 +89,12 @@ class KubeContext:
         """Return the request headers. This runs the credential plugin if its last credential has expired."""
         headers = urllib3.HTTPHeaderDict({"User-Agent": "meshlab"})
         # Like kubectl, send no credential over plain HTTP.
-        if self.server.startswith("https:") and (token := self._token()):
+        if self.server.startswith("https:") and (token := self._get_token()):
             headers["Authorization"] = f"Bearer {token}"
         for key, header in (("as", "Impersonate-User"), ("as-uid", "Impersonate-Uid")):
             if self._user.text(key):
                 headers[header] = self._user.text(key)
-        for group in texts(self._user.values.get("as-groups")):
+        for group in as_strings(self._user.values.get("as-groups")):
             headers.add("Impersonate-Group", group)
         return headers
 
@@ -101,7 +103,7 @@ class KubeContext:
         if self._plugin is not None:
             self._plugin.expires_at = 0.0
 
-    def _token(self) -> str:
+    def _get_token(self) -> str:
         if file := self._user.text("tokenFile"):
             return read_text(self._user.file.parent / file).strip()
         if self._plugin is None or self._user.text("token"):
@@ -134,20 +136,22 @@ def load_context(file: str | os.PathLike[str] | None = None, context: str | None
         A file is missing or invalid, or does not have the context.
     """
     paths = _default_paths() if file is None else [Path(file).expanduser().absolute()]
-    sections: dict[str, dict[str, _Entry]] = {"context": {}, "cluster": {}, "user": {}}
+    sections: dict[str, dict[str, _KubeconfigEntry]] = {"context": {}, "cluster": {}, "user": {}}
     for path in paths:
         document = _read_document(path)
-        context = context or text(document.get("current-context"))
+        context = context or as_string(document.get("current-context"))
         for section, entries in sections.items():
-            for item in mappings(document.get(f"{section}s")):
-                entries.setdefault(str(item.get("name")), _Entry(mapping(item.get(section)), path))
+            for item in as_mappings(document.get(f"{section}s")):
+                entries.setdefault(
+                    str(item.get("name")), _KubeconfigEntry(as_mapping(item.get(section)), path)
+                )
     if not sections["context"]:
         raise InputError.single(paths[0], "is not a kubeconfig, or has no contexts", _HINT)
     if context is None or context not in sections["context"]:
         problem = f"has no context {context!r}" if context else "has no current context"
         raise InputError.single(paths[0], problem, f"choose one of: {', '.join(sections['context'])}")
     chosen = sections["context"][context]
-    sections["user"].setdefault("", _Entry({}, chosen.file))
+    sections["user"].setdefault("", _KubeconfigEntry({}, chosen.file))
     for section in ("cluster", "user"):
         if chosen.text(section) not in sections[section]:
             message = f"context {context!r} refers to the undefined {section} {chosen.text(section)!r}"
@@ -165,53 +169,53 @@ def _default_paths() -> list[Path]:
 def _read_document(path: Path) -> dict[str, Any]:
     content = read_text(path, hint=_HINT)
     try:
-        return mapping(parse_yaml(content, str(path), unique=False))
+        return as_mapping(parse_yaml(content, str(path), unique=False))
     except InputError as error:  # the parser's message may quote a token
         raise InputError.single(path, "is not valid YAML", _HINT, error.problems[0].line) from None
 
 
-def _tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
+def _create_tls_context(cluster: _KubeconfigEntry, user: _KubeconfigEntry) -> ssl.SSLContext:
     try:
-        tls = ssl.create_default_context(cadata=cluster.pem("certificate-authority").decode() or None)
+        tls = ssl.create_default_context(cadata=cluster.read_pem("certificate-authority").decode() or None)
     except (ssl.SSLError, ValueError, TypeError):
         raise cluster.error("certificate-authority-data", "the CA certificate is invalid") from None
     tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # see `Kubeconfig.create_tls_context`
     if cluster.values.get("insecure-skip-tls-verify") is True:
         tls.check_hostname = False
         tls.verify_mode = ssl.CERT_NONE
-    if certificate := user.pem("client-certificate"):
+    if certificate := user.read_pem("client-certificate"):
         try:
-            load_pair(tls, certificate, user.pem("client-key"))
+            load_pair(tls, certificate, user.read_pem("client-key"))
         except ValueError as error:
             raise user.error("client-key-data", str(error)) from None
     return tls
 
 
-def _cluster_info(cluster: _Entry) -> dict[str, Any]:
+def _build_cluster_info(cluster: _KubeconfigEntry) -> dict[str, Any]:
     """Return the ``spec.cluster`` of an ExecCredential."""
     keys = ("server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url")
     info = {key: cluster.values[key] for key in keys if key in cluster.values}
-    info["certificate-authority-data"] = base64.b64encode(cluster.pem("certificate-authority")).decode()
-    for extension in mappings(cluster.values.get("extensions")):
+    info["certificate-authority-data"] = base64.b64encode(cluster.read_pem("certificate-authority")).decode()
+    for extension in as_mappings(cluster.values.get("extensions")):
         if extension.get("name") == "client.authentication.k8s.io/exec":
             info["config"] = extension.get("extension")
     return info
 
 
-def _pool(server: str, cluster: _Entry, tls: ssl.SSLContext) -> urllib3.PoolManager:
-    options: dict[str, Any] = {"maxsize": CONNECTIONS, "ssl_context": tls, "cert_reqs": tls.verify_mode}
+def _create_pool(server: str, cluster: _KubeconfigEntry, tls: ssl.SSLContext) -> urllib3.PoolManager:
+    options: dict[str, Any] = {"maxsize": POOL_SIZE, "ssl_context": tls, "cert_reqs": tls.verify_mode}
     if name := cluster.text("tls-server-name"):
         options["server_hostname"] = name
     try:
-        proxy = cluster.text("proxy-url") or _environment_proxy(server)
-        return _proxy_pool(proxy, options) if proxy else urllib3.PoolManager(**options)
+        proxy = cluster.text("proxy-url") or _get_environment_proxy(server)
+        return _create_proxy_pool(proxy, options) if proxy else urllib3.PoolManager(**options)
     except ValueError:
         raise cluster.error("server", "the URL of the server or of its proxy is invalid") from None
     except ImportError:
         raise cluster.error("proxy-url", "a SOCKS proxy needs PySocks", "pip install pysocks") from None
 
 
-def _environment_proxy(server: str) -> str:
+def _get_environment_proxy(server: str) -> str:
     """Apply ``HTTPS_PROXY`` and ``NO_PROXY``, which may list CIDRs. Loopback is never proxied, as in kubectl."""
     from requests.utils import get_environ_proxies
 
@@ -221,7 +225,7 @@ def _environment_proxy(server: str) -> str:
     return str(get_environ_proxies(server).get(url.scheme, ""))
 
 
-def _proxy_pool(proxy: str, options: dict[str, Any]) -> urllib3.PoolManager:
+def _create_proxy_pool(proxy: str, options: dict[str, Any]) -> urllib3.PoolManager:
     if proxy.startswith("socks5"):
         from urllib3.contrib.socks import SOCKSProxyManager
 

@@ -46,14 +46,14 @@ class Kubeconfig:
         """
         try:
             config = yaml_text.load(text.reveal_text())
-            context = _entry(config, "context", config.get("current-context"))
-            cluster = _entry(config, "cluster", context["cluster"])
-            user = _entry(config, "user", context["user"])
+            context = _find_entry(config, "context", config.get("current-context"))
+            cluster = _find_entry(config, "cluster", context["cluster"])
+            user = _find_entry(config, "user", context["user"])
             kubeconfig = cls(
                 str(cluster["server"]).rstrip("/"),
-                _pem(cluster, "certificate-authority-data"),
-                _pem(user, "client-certificate-data"),
-                Secret(_pem(user, "client-key-data"), name="client key"),
+                _decode_pem(cluster, "certificate-authority-data"),
+                _decode_pem(user, "client-certificate-data"),
+                Secret(_decode_pem(user, "client-key-data"), name="client key"),
                 Secret(str(user.get("token", "")), name="token"),
             )
         except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -63,7 +63,7 @@ class Kubeconfig:
         return kubeconfig
 
     @property
-    def token_ends(self) -> datetime | None:
+    def token_expires_at(self) -> datetime | None:
         """The token's expiry time, or None unless it is a JWT with an ``exp`` claim."""
         body = self.token.reveal().split(".")[1:2]
         try:
@@ -72,7 +72,7 @@ class Kubeconfig:
         except (IndexError, ValueError, KeyError, TypeError):
             return None
 
-    def tls(self) -> ssl.SSLContext:
+    def create_tls_context(self) -> ssl.SSLContext:
         """Create a TLS context. Each client needs a separate one, because libraries modify it.
 
         Raises
@@ -96,26 +96,26 @@ class Kubeconfig:
         return {"Accept": "application/json", **auth_headers}
 
 
-def reissued(
+def replace_credentials(
     text: Secret[str] | Secret[bytes], authority: str, certificate: str, key: Secret[str]
 ) -> Secret[str]:
     """Return the kubeconfig with a new PEM CA, client certificate and key in its current context."""
     config = yaml_text.load(text.reveal_text())
-    context = _entry(config, "context", config.get("current-context"))
-    cluster = _entry(config, "cluster", context["cluster"])
-    user = _entry(config, "user", context["user"])
+    context = _find_entry(config, "context", config.get("current-context"))
+    cluster = _find_entry(config, "cluster", context["cluster"])
+    user = _find_entry(config, "user", context["user"])
     cluster["certificate-authority-data"] = base64.b64encode(authority.encode()).decode()
     user["client-certificate-data"] = base64.b64encode(certificate.encode()).decode()
     user["client-key-data"] = base64.b64encode(key.reveal_bytes()).decode()
     return Secret(yaml_text.dump(config), name="kubeconfig")
 
 
-def _entry(config: Mapping[str, Any], kind: str, name: object) -> dict[str, Any]:
+def _find_entry(config: Mapping[str, Any], kind: str, name: object) -> dict[str, Any]:
     """Return the named context, cluster or user, or the first if `name` is empty."""
     entries = {item["name"]: item[kind] for item in reversed(config[f"{kind}s"])}
     entry: dict[str, Any] = entries[name or config[f"{kind}s"][0]["name"]]
     return entry
 
 
-def _pem(entry: Mapping[str, Any], name: str) -> str:
+def _decode_pem(entry: Mapping[str, Any], name: str) -> str:
     return base64.b64decode(entry.get(name, ""), validate=True).decode()

@@ -15,12 +15,12 @@ from urllib.parse import quote, urlencode
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.kubernetes_transport import (
     KubernetesError,
+    KubernetesTransport,
     Object,
     Objects,
     Timeouts,
-    Transport,
     error_text,
-    refusal,
+    parse_api_error,
 )
 from meshlab.live.secret import Secret
 from meshlab.model.errors import LiveError
@@ -38,10 +38,10 @@ __all__ = [
 ]
 
 PAGE_SIZE = 500
-_APPLY = "application/apply-patch+yaml"
-_MERGE = "application/strategic-merge-patch+json"
-_RETRYABLE = {429, 500, 502, 503, 504}
-_TRIES = 5
+_APPLY_CONTENT_TYPE = "application/apply-patch+yaml"
+_MERGE_CONTENT_TYPE = "application/strategic-merge-patch+json"
+_RETRYABLE_STATUSES = {429, 500, 502, 503, 504}
+_MAX_WATCH_RETRIES = 5
 """The number of consecutive retryable errors that a watch tolerates."""
 
 
@@ -76,7 +76,7 @@ def connect(
     return KubernetesApi(parsed, dial or (lambda host: host), timeouts or Timeouts(), endpoints)
 
 
-class KubernetesApi(Transport):
+class KubernetesApi(KubernetesTransport):
     """The Kubernetes API of one cluster. A context manager: connections live until :meth:`close`."""
 
     readiness_error = ""
@@ -87,7 +87,7 @@ class KubernetesApi(Transport):
 
     # --- paths ---
 
-    def _resource(self, api_version: str, kind: str) -> Object:
+    def _discover_resource(self, api_version: str, kind: str) -> Object:
         if api_version not in self._kinds:
             root = f"/apis/{api_version}" if "/" in api_version else f"/api/{api_version}"
             resources = self.request("GET", root)["resources"]
@@ -101,7 +101,7 @@ class KubernetesApi(Transport):
 
     def path(self, api_version: str, kind: str, namespace: str | None = None, name: str | None = None) -> str:
         """The URL path of an object or a collection."""
-        resource = self._resource(api_version, kind)
+        resource = self._discover_resource(api_version, kind)
         path = f"/apis/{api_version}" if "/" in api_version else f"/api/{api_version}"
         if namespace and resource["namespaced"]:
             path += f"/namespaces/{quote(namespace)}"
@@ -133,7 +133,7 @@ class KubernetesApi(Transport):
             query["force"] = "true"
         if dry_run:
             query["dryRun"] = "All"
-        return self.request("PATCH", path, query=query, body=dict(manifest), content_type=_APPLY)
+        return self.request("PATCH", path, query=query, body=dict(manifest), content_type=_APPLY_CONTENT_TYPE)
 
     def get(self, api_version: str, kind: str, name: str, namespace: str | None = None) -> Object:
         """Return an object.
@@ -170,10 +170,10 @@ class KubernetesApi(Transport):
         labels, fields
             Selectors, such as ``app=vault`` and ``spec.nodeName=master-1``.
         """
-        items, _ = self._listed(api_version, kind, namespace, labels, fields)
+        items, _ = self._list_with_version(api_version, kind, namespace, labels, fields)
         return items
 
-    def _listed(
+    def _list_with_version(
         self, api_version: str, kind: str, namespace: str | None, labels: str, fields: str
     ) -> tuple[Objects, str]:
         query = {}
@@ -263,7 +263,7 @@ class KubernetesApi(Transport):
         """Apply a strategic merge patch to an object."""
         metadata = item["metadata"]
         path = self.path(item["apiVersion"], item["kind"], metadata.get("namespace"), metadata["name"])
-        return self.request("PATCH", path, body=dict(change), content_type=_MERGE)
+        return self.request("PATCH", path, body=dict(change), content_type=_MERGE_CONTENT_TYPE)
 
     def cordon(self, node: str, on: bool = True) -> None:
         """Cordon a node, or uncordon it if `on` is False."""
@@ -280,7 +280,7 @@ class KubernetesApi(Transport):
             if not host:
                 return self.text("GET", "/readyz").startswith("ok")
             index = self._hosts.index(host)
-            url, pool = self._url(index), self._servers[index][1]
+            url, pool = self._resolve_url(index), self._servers[index][1]
             timeout = urllib3.Timeout(connect=self._timeouts.connect_s, read=self._timeouts.answer_s)
             response = pool.request(
                 "GET", url + "/readyz", headers=self._headers, timeout=timeout, retries=False
@@ -365,9 +365,9 @@ class KubernetesApi(Transport):
         while deadline is None or time.monotonic() < deadline:
             try:
                 if not version:
-                    items, version = self._listed(api_version, kind, namespace, labels, fields)
+                    items, version = self._list_with_version(api_version, kind, namespace, labels, fields)
                     before, objects_by_uid = objects_by_uid, {item["metadata"]["uid"]: item for item in items}
-                    yield from _changes(before, objects_by_uid)
+                    yield from _diff_objects(before, objects_by_uid)
                 for event, item in self._stream(
                     api_version, kind, namespace, labels, fields, version, deadline
                 ):
@@ -382,7 +382,7 @@ class KubernetesApi(Transport):
             except KubernetesError as error:
                 if error.code == 410:
                     version = ""
-                elif error.code not in _RETRYABLE or failures == _TRIES:
+                elif error.code not in _RETRYABLE_STATUSES or failures == _MAX_WATCH_RETRIES:
                     raise
                 else:
                     failures += 1
@@ -396,11 +396,11 @@ class KubernetesApi(Transport):
         labels: str,
         fields: str,
         version: str,
-        end: float | None,
+        deadline: float | None,
     ) -> Iterator[tuple[str, Object]]:
         import urllib3
 
-        remaining_s = 300.0 if end is None else max(1.0, end - time.monotonic())
+        remaining_s = 300.0 if deadline is None else max(1.0, deadline - time.monotonic())
         query = {
             "watch": "1",
             "resourceVersion": version,
@@ -417,7 +417,7 @@ class KubernetesApi(Transport):
         )
         try:
             if status >= 400:
-                raise refusal(status, response.data.decode(errors="replace"))
+                raise parse_api_error(status, response.data.decode(errors="replace"))
             partial_line = b""
             for chunk in response.stream(65536):
                 *lines, partial_line = (partial_line + chunk).split(b"\n")
@@ -426,10 +426,12 @@ class KubernetesApi(Transport):
                         continue
                     event = json.loads(line)
                     if event["type"] == "ERROR":
-                        raise refusal(int(event["object"].get("code", 500)), json.dumps(event["object"]))
+                        raise parse_api_error(
+                            int(event["object"].get("code", 500)), json.dumps(event["object"])
+                        )
                     yield event["type"], event["object"]
         except urllib3.exceptions.HTTPError:
-            self.turn()
+            self.fail_over()
         finally:
             response.close()
 
@@ -443,7 +445,7 @@ class KubernetesApi(Transport):
         namespace: str | None = None,
         name: str | None = None,
         labels: str = "",
-        what: str = "",
+        description: str = "",
         every_s: float = 0.25,
     ) -> Objects:
         """Poll the objects selected by name or labels until they satisfy `predicate`, and return them.
@@ -465,11 +467,11 @@ class KubernetesApi(Transport):
                 if predicate(items):
                     return items
             except KubernetesError as error:
-                if error.code not in _RETRYABLE | {0, 404}:
+                if error.code not in _RETRYABLE_STATUSES | {0, 404}:
                     raise
                 last_status = str(error)
             if time.monotonic() + every_s > deadline:
-                wanted = what or f"{kind} {name or labels or 'as wanted'}"
+                wanted = description or f"{kind} {name or labels or 'as wanted'}"
                 raise KubernetesError(
                     f"timed out after {deadline_s:g} s waiting for {wanted} ({last_status})", 0, "Timeout"
                 )
@@ -502,7 +504,7 @@ class KubernetesApi(Transport):
         return self.text("GET", f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/log", query=query)
 
 
-def _changes(before: Mapping[str, Object], now: Mapping[str, Object]) -> Iterator[tuple[str, Object]]:
+def _diff_objects(before: Mapping[str, Object], now: Mapping[str, Object]) -> Iterator[tuple[str, Object]]:
     """Yield the watch events between two listings keyed by UID, deletions first."""
     for uid, item in before.items():
         if uid not in now:

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import urllib3
 
-from meshlab.live.clients import client_raised, without_userinfo
+from meshlab.live.clients import describe_client_error, without_userinfo
 from meshlab.live.kube_context import KubeContext
 from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.kubernetes_transport import KubernetesError, Timeouts
@@ -28,15 +28,17 @@ class BoundKubernetesApi(KubernetesApi):
 
     def __init__(self, client: Any, timeouts: Timeouts) -> None:
         self._client = client
-        self._pool = _Pool(client if isinstance(client, KubeContext) else _BorrowedClient(client))
+        self._pool = _AuthenticatedPool(
+            client if isinstance(client, KubeContext) else _BorrowedClient(client)
+        )
         self._timeouts = timeouts
         self._headers = {"Accept": "application/json"}
-        self._hosts = [urlsplit(self._url(0)).hostname or ""]
+        self._hosts = [urlsplit(self._resolve_url(0)).hostname or ""]
         self._servers = [("", self._pool)]
         self._current = 0
         self._kinds = {}
 
-    def _url(self, number: int) -> str:
+    def _resolve_url(self, index: int) -> str:
         return self._pool.access.server
 
     def authenticate(self) -> None:
@@ -44,7 +46,7 @@ class BoundKubernetesApi(KubernetesApi):
         self._pool.pinned_headers = self._pool.access.headers()
 
     @property
-    def proof(self) -> dict[str, str]:
+    def auth_headers(self) -> dict[str, str]:
         """The client's headers, including authorization and impersonation."""
         return dict(self._pool.headers())
 
@@ -70,7 +72,7 @@ class BoundKubernetesApi(KubernetesApi):
         if not isinstance(self._client, KubeContext):
             return self._client
         client = super().official()
-        client.default_headers.update(self.proof)
+        client.default_headers.update(self.auth_headers)
         client.rest_client.pool_manager = self._client.pool
         return client
 
@@ -101,14 +103,16 @@ class _BorrowedClient:
             with _REFRESH_LOCK:
                 settings = self._client.configuration.auth_settings().values()
         except Exception as error:
-            raise KubernetesError(f"cannot refresh the token: {client_raised('kubernetes', error)}") from None
+            raise KubernetesError(
+                f"cannot refresh the token: {describe_client_error('kubernetes', error)}"
+            ) from None
         headers |= {
             auth["key"]: auth["value"] for auth in settings if auth["in"] == "header" and auth["value"]
         }
         return {name.title(): value for name, value in headers.items()}
 
 
-class _Pool:
+class _AuthenticatedPool:
     """Adds the client's headers to each request and sends it through the client's pool."""
 
     def __init__(self, access: KubeContext | _BorrowedClient) -> None:
@@ -126,7 +130,7 @@ class _Pool:
         except urllib3.exceptions.HTTPError:
             raise
         except Exception as error:
-            raise KubernetesError(client_raised("kubernetes", error)) from None
+            raise KubernetesError(describe_client_error("kubernetes", error)) from None
         if response.status == 401 and isinstance(self.access, KubeContext):
             self.access.expire()
         return response

@@ -44,7 +44,9 @@ def list_kind(
             records = _list_records(api, kind, namespace, node, progress)
     except KubernetesError as error:
         detail = str(error).removeprefix(f"{SOURCE}: ")[:400]
-        return Snapshot((), [Coverage(kind, _outcome(kind, error), scope, time.time(), SOURCE, detail)])
+        return Snapshot(
+            (), [Coverage(kind, _classify_error(kind, error), scope, time.time(), SOURCE, detail)]
+        )
     return Snapshot(records, [Coverage(kind, Outcome.READ, scope, time.time(), SOURCE)])
 
 
@@ -64,7 +66,7 @@ def _list_records(
     return records
 
 
-def _outcome(kind: str, error: KubernetesError) -> Outcome:
+def _classify_error(kind: str, error: KubernetesError) -> Outcome:
     if error.code in (401, 403):
         return Outcome.DENIED
     if error.code == 404 and kind not in ("Node", "Pod"):

@@ -18,15 +18,15 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from meshlab.live import permission
 from meshlab.live.kubernetes import KubernetesApi
-from meshlab.live.kubernetes_transport import KubernetesError, refusal
+from meshlab.live.kubernetes_transport import KubernetesError, parse_api_error
 
 _PROTOCOL = "v4.channel.k8s.io"
-_OUT = 1
-_ERRORS = 2
-_STATUS = 3
-_DATA = 0
-_PORT_ERRORS = 1
-_PIECE = 1 << 16
+_STDOUT_CHANNEL = 1
+_STDERR_CHANNEL = 2
+_STATUS_CHANNEL = 3
+_DATA_CHANNEL = 0
+_PORT_ERROR_CHANNEL = 1
+_CHUNK_BYTES = 1 << 16
 _PORT_BYTES = 2
 """Length of the port number that starts each port-forward channel."""
 
@@ -49,25 +49,25 @@ def run(api: KubernetesApi, namespace: str, pod: str, container: str, command: S
     """
     query = [("container", container), ("stdout", "true"), ("stderr", "true")]
     query += [("command", argument) for argument in command]
-    output = {_OUT: b"", _ERRORS: b"", _STATUS: b""}
+    output = {_STDOUT_CHANNEL: b"", _STDERR_CHANNEL: b"", _STATUS_CHANNEL: b""}
     api.text("GET", "/version")  # fail over first if the current API server is unreachable
-    with _channels(api, namespace, pod, "exec", query) as channels:
+    with _open_websocket(api, namespace, pod, "exec", query) as channels:
         for channel, data in channels:
             output[channel] = output.get(channel, b"") + data
-            if channel == _STATUS:
+            if channel == _STATUS_CHANNEL:
                 break
-    status = json.loads(output[_STATUS] or "{}")
+    status = json.loads(output[_STATUS_CHANNEL] or "{}")
     if status.get("status") != "Success":
-        stderr = output[_ERRORS].decode(errors="replace").strip()
+        stderr = output[_STDERR_CHANNEL].decode(errors="replace").strip()
         reason = stderr or status.get("message") or "the connection closed before the command finished"
         for cause in status.get("details", {}).get("causes", ()):
             if cause.get("reason") == "ExitCode":
                 raise CommandFailed(f"{command[0]} in {pod}: {reason}", int(cause["message"]))
         raise KubernetesError(f"{command[0]} in {pod}: {reason}", 400, str(status.get("reason", "")))
-    return output[_OUT]
+    return output[_STDOUT_CHANNEL]
 
 
-def certificate(api: KubernetesApi, namespace: str, pod: str, port: int) -> str:
+def fetch_pod_certificate(api: KubernetesApi, namespace: str, pod: str, port: int) -> str:
     """Return the PEM certificate that a pod presents on a port, without verifying it.
 
     Raises
@@ -76,11 +76,11 @@ def certificate(api: KubernetesApi, namespace: str, pod: str, port: int) -> str:
         The port is unreachable or does not serve TLS.
     """
     api.text("GET", "/version")  # fail over first if the current API server is unreachable
-    with secured(api, namespace, pod, port, None) as connection:
+    with open_pod_tls(api, namespace, pod, port, None) as connection:
         return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True) or b"")
 
 
-def secured(
+def open_pod_tls(
     api: KubernetesApi, namespace: str, pod: str, port: int, trusted: tuple[str, str] | None
 ) -> ssl.SSLSocket:
     """Open an end-to-end TLS connection to a pod. The API server forwards it but cannot read it.
@@ -104,10 +104,10 @@ def secured(
         context.load_verify_locations(cadata=trusted[0])
     with ExitStack() as cleanup:
         channels = cleanup.enter_context(
-            _channels(api, namespace, pod, "portforward", [("ports", str(port))])
+            _open_websocket(api, namespace, pod, "portforward", [("ports", str(port))])
         )
         client_socket, relay_socket = socket.socketpair()
-        relay = _Relay(channels, relay_socket, cleanup.pop_all())
+        relay = _PortForwardRelay(channels, relay_socket, cleanup.pop_all())
     client_socket.settimeout(api.timeouts.answer_s)
     relay.start()
     connection = context.wrap_socket(
@@ -121,26 +121,28 @@ def secured(
             raise
         if isinstance(error, TimeoutError):
             raise KubernetesError(f"no answer from {pod} through the Kubernetes API") from None
-        reason = relay.refusal or f"TLS: {getattr(error, 'reason', None) or 'the connection was closed'}"
+        reason = (
+            relay.kubelet_error or f"TLS: {getattr(error, 'reason', None) or 'the connection was closed'}"
+        )
         raise KubernetesError(f"{pod} port {port}: {reason}", 502, "BadGateway") from None
     return connection
 
 
-class _Relay(threading.Thread):
+class _PortForwardRelay(threading.Thread):
     """A thread that copies bytes between a socket and a forwarded port, closing both when either closes."""
 
-    def __init__(self, channels: _Channels, end: socket.socket, opened: ExitStack) -> None:
+    def __init__(self, channels: _PodWebSocket, local_socket: socket.socket, cleanup: ExitStack) -> None:
         super().__init__(name="port-forward", daemon=True)
         self._channels = channels
-        self._end = end
-        self._opened = opened
-        self._greeted = {_DATA: 0, _PORT_ERRORS: 0}
-        self.refusal = ""
+        self._socket = local_socket
+        self._cleanup = cleanup
+        self._header_bytes_read = {_DATA_CHANNEL: 0, _PORT_ERROR_CHANNEL: 0}
+        self.kubelet_error = ""
         """The kubelet's error message if the port is unreachable."""
 
     def run(self) -> None:
-        with suppress(KubernetesError), self._opened, self._end, selectors.DefaultSelector() as selector:
-            selector.register(self._end, selectors.EVENT_READ, self._send)
+        with suppress(KubernetesError), self._cleanup, self._socket, selectors.DefaultSelector() as selector:
+            selector.register(self._socket, selectors.EVENT_READ, self._send)
             selector.register(self._channels.socket, selectors.EVENT_READ, self._receive)
             while True:
                 # select() does not see data that the TLS layer has already buffered.
@@ -153,9 +155,9 @@ class _Relay(threading.Thread):
                     return
 
     def _send(self) -> bool:
-        data = self._end.recv(_PIECE)
+        data = self._socket.recv(_CHUNK_BYTES)
         if data:
-            self._channels.send(_DATA, data)
+            self._channels.send(_DATA_CHANNEL, data)
         return bool(data)
 
     def _receive(self) -> bool:
@@ -163,16 +165,16 @@ class _Relay(threading.Thread):
         if message is None:
             return False
         channel, data = message
-        skipped = min(len(data), _PORT_BYTES - self._greeted.get(channel, 0))
-        self._greeted[channel] = self._greeted.get(channel, 0) + skipped
-        if channel == _DATA:
-            self._end.sendall(data[skipped:])
-        elif channel == _PORT_ERRORS:
-            self.refusal = data[skipped:].decode(errors="replace")
-        return not self.refusal
+        skipped = min(len(data), _PORT_BYTES - self._header_bytes_read.get(channel, 0))
+        self._header_bytes_read[channel] = self._header_bytes_read.get(channel, 0) + skipped
+        if channel == _DATA_CHANNEL:
+            self._socket.sendall(data[skipped:])
+        elif channel == _PORT_ERROR_CHANNEL:
+            self.kubelet_error = data[skipped:].decode(errors="replace")
+        return not self.kubelet_error
 
 
-class _Channels:
+class _PodWebSocket:
     """An open WebSocket to a pod that carries (channel, data) messages."""
 
     def __init__(self, connection: Any) -> None:
@@ -198,16 +200,16 @@ class _Channels:
 
 
 @contextmanager
-def _channels(
-    api: KubernetesApi, namespace: str, pod: str, what: str, query: Sequence[tuple[str, str]]
-) -> Iterator[_Channels]:
+def _open_websocket(
+    api: KubernetesApi, namespace: str, pod: str, subresource: str, query: Sequence[tuple[str, str]]
+) -> Iterator[_PodWebSocket]:
     """Open a WebSocket to a pod through the current API server. Raise `KubernetesError` on failure."""
     import websocket
 
     server = urlsplit(api.server)
     timeouts = api.timeouts
-    path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{what}?{urlencode(query)}"
-    permission.insist()
+    path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{subresource}?{urlencode(query)}"
+    permission.check_allowed()
     try:
         with api.open_socket() as api_socket:
             api_socket.settimeout(timeouts.answer_s)
@@ -216,16 +218,16 @@ def _channels(
                 f"wss://{server.netloc}{server.path}{path}",
                 socket=api_socket,
                 subprotocols=[_PROTOCOL],
-                header=[f"{name}: {value}" for name, value in api.proof.items()],
+                header=[f"{name}: {value}" for name, value in api.auth_headers.items()],
             )
             try:
-                yield _Channels(connection)
+                yield _PodWebSocket(connection)
             finally:
                 connection.shutdown()
     except websocket.WebSocketBadStatusException as error:
         body = error.resp_body or b""
         if error.status_code == 500 and urlsplit(api.server) == server:
-            api.turn()  # each server uses its local etcd member, so the others may be healthy
-        raise refusal(error.status_code, body.decode(errors="replace")) from None
+            api.fail_over()  # each server uses its local etcd member, so the others may be healthy
+        raise parse_api_error(error.status_code, body.decode(errors="replace")) from None
     except (OSError, websocket.WebSocketException) as error:
         raise KubernetesError(f"no answer from {pod} through the Kubernetes API: {error}") from None

@@ -22,7 +22,7 @@ Object = dict[str, Any]
 """A Kubernetes object or list as decoded JSON."""
 
 Objects = list[Object]
-CONNECTIONS = 16
+POOL_SIZE = 16
 """Connections pooled per server. This exceeds the number of threads that read state for a plan."""
 
 
@@ -97,7 +97,7 @@ def decode_object(body: str | bytes) -> Object:
     return decoded if isinstance(decoded, dict) else {}
 
 
-class Transport:
+class KubernetesTransport:
     """Sends each request to the first reachable API server."""
 
     def __init__(
@@ -116,16 +116,16 @@ class Transport:
         for url in endpoints or (kubeconfig.server,):
             parts = urlsplit(url)
             host = parts.hostname or ""
-            pool = create_pool(host, self.tls(), CONNECTIONS)
+            pool = create_pool(host, self.create_tls_context(), POOL_SIZE)
             self._hosts.append(host)
             self._servers.append((f"{parts.scheme}://{{}}:{parts.port or 443}", pool))
         self._current = 0
         self._kinds: dict[str, dict[str, Object]] = {}
 
-    def tls(self) -> ssl.SSLContext:
+    def create_tls_context(self) -> ssl.SSLContext:
         """Create a TLS context for the API server. Raise `KubernetesError` if the certificates are invalid."""
         try:
-            return self._kubeconfig.tls()
+            return self._kubeconfig.create_tls_context()
         except ValueError as error:
             raise KubernetesError(str(error)) from None
 
@@ -134,7 +134,7 @@ class Transport:
         server = urlsplit(self.server)
         plain = socket.create_connection((server.hostname, server.port or 443), self._timeouts.connect_s)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each small message waits for an ack
-        return self.tls().wrap_socket(plain, server_hostname=self.host)
+        return self.create_tls_context().wrap_socket(plain, server_hostname=self.host)
 
     @property
     def timeouts(self) -> Timeouts:
@@ -147,7 +147,7 @@ class Transport:
         return tuple(self._hosts)
 
     @property
-    def proof(self) -> dict[str, str]:
+    def auth_headers(self) -> dict[str, str]:
         """The Authorization header. Empty with client certificate authentication."""
         return {name: value for name, value in self._headers.items() if name == "Authorization"}
 
@@ -168,18 +168,18 @@ class Transport:
     @property
     def server(self) -> str:
         """Base URL of the API server in use, as it is dialled."""
-        return self._url(self._current)
+        return self._resolve_url(self._current)
 
-    def _url(self, number: int) -> str:
+    def _resolve_url(self, index: int) -> str:
         """Return a server's current URL. Its address may change after the machine has been stopped."""
-        return self._servers[number][0].format(self._dial(self._hosts[number]))
+        return self._servers[index][0].format(self._dial(self._hosts[index]))
 
     @property
     def host(self) -> str:
         """The host of the current API server, as listed in its certificate."""
         return self._hosts[self._current]
 
-    def turn(self) -> None:
+    def fail_over(self) -> None:
         """Switch to the next API server."""
         self._current = (self._current + 1) % len(self._servers)
 
@@ -210,9 +210,9 @@ class Transport:
             timeout = urllib3.Timeout(
                 connect=self._timeouts.connect_s, read=answer_s or self._timeouts.answer_s
             )
-            permission.insist()
+            permission.check_allowed()
             try:
-                url = self._url(index)
+                url = self._resolve_url(index)
                 response = send_request(
                     pool,
                     method,
@@ -227,7 +227,7 @@ class Transport:
             except (urllib3.exceptions.HTTPError, LiveError) as error:
                 failures.append(f"{url}: {error_text(error)}")
                 if self._current == index:  # concurrent failures must not rotate back to this server
-                    self.turn()
+                    self.fail_over()
         raise KubernetesError("no Kubernetes API server answers: " + "; ".join(failures))
 
     def request(
@@ -279,22 +279,22 @@ class Transport:
             try:
                 text = response.data.decode(errors="replace")
             except urllib3.exceptions.HTTPError:
-                self.turn()
+                self.fail_over()
                 continue
             finally:
                 response.release_conn()
             if status < 400:
                 return str(text)
-            failure = refusal(status, text)
+            failure = parse_api_error(status, text)
             if status < 500:
                 break
-            self.turn()  # each server uses its local etcd member, so the others may be healthy
+            self.fail_over()  # each server uses its local etcd member, so the others may be healthy
             if method != "GET":
                 break
         raise failure
 
 
-def refusal(status: int, text: str) -> KubernetesError:
+def parse_api_error(status: int, text: str) -> KubernetesError:
     body = decode_object(text)
     message = body.get("message") or text.strip()[:300] or f"HTTP {status}"
     return KubernetesError(f"Kubernetes: {message}", status, body.get("reason", ""))

@@ -14,16 +14,16 @@ import socket
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-Serve = Callable[[socket.socket, Any], Coroutine[Any, Any, None]]
+ConnectionHandler = Callable[[socket.socket, Any], Coroutine[Any, Any, None]]
 """A coroutine function that takes an accepted socket and the peer's address."""
 
-Ends = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 """One side of a relayed connection."""
 
-CHUNK = 64 * 1024
+CHUNK_BYTES = 64 * 1024
 _LINGER_S = 1.0
-_FULL = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
-_FULL_PAUSE_S = 0.5
+_EXHAUSTION_ERRNOS = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+_EXHAUSTION_PAUSE_S = 0.5
 
 
 class SocketListener:
@@ -41,7 +41,7 @@ class SocketListener:
         The maximum number of connections accepted per event loop iteration.
     """
 
-    def __init__(self, listening: socket.socket, serve: Serve, *, backlog: int = 256) -> None:
+    def __init__(self, listening: socket.socket, serve: ConnectionHandler, *, backlog: int = 256) -> None:
         self._loop = asyncio.get_running_loop()
         self._serve = serve
         self._backlog = backlog
@@ -63,10 +63,10 @@ class SocketListener:
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:
-                if error.errno not in _FULL:
+                if error.errno not in _EXHAUSTION_ERRNOS:
                     raise
                 self._loop.remove_reader(self._socket)  # it stays readable, so pause to avoid spinning
-                self._pause = self._loop.call_later(_FULL_PAUSE_S, self._again)
+                self._pause = self._loop.call_later(_EXHAUSTION_PAUSE_S, self._resume_accepting)
                 return
             accepted.setblocking(False)
             task = self._loop.create_task(self._serve(accepted, peer), name=f"connection from {peer}")
@@ -74,7 +74,7 @@ class SocketListener:
             task.add_done_callback(self._tasks.discard)
             task.add_done_callback(functools.partial(_close, accepted))
 
-    def _again(self) -> None:
+    def _resume_accepting(self) -> None:
         self._pause = None
         self._loop.add_reader(self._socket, self._accept)
 
@@ -111,27 +111,27 @@ def abort(transport: asyncio.WriteTransport) -> None:
         transport.abort()
 
 
-async def opened(accepted: socket.socket, protocol: asyncio.Protocol) -> asyncio.Transport:
+async def attach_protocol(accepted: socket.socket, protocol: asyncio.Protocol) -> asyncio.Transport:
     """Connect a protocol to an accepted socket and return the transport."""
     transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, accepted)
     assert isinstance(transport, asyncio.Transport)
     return transport
 
 
-async def streams(accepted: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def open_streams(accepted: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Return a reader and a writer for an accepted socket."""
     reader = asyncio.StreamReader()
     writers: list[asyncio.StreamWriter] = []
     protocol = asyncio.StreamReaderProtocol(reader, lambda _, writer: writers.append(writer))
-    await opened(accepted, protocol)
+    await attach_protocol(accepted, protocol)
     return reader, writers[0]
 
 
-async def both_ways(
-    near: Ends,
-    far: Ends,
-    broke: Callable[[BaseException], None] = lambda _: None,
-    heard: Callable[[], None] = lambda: None,
+async def relay_streams(
+    client: StreamPair,
+    upstream: StreamPair,
+    on_error: Callable[[BaseException], None] = lambda _: None,
+    on_data: Callable[[], None] = lambda: None,
 ) -> None:
     """Copy data in both directions until either side closes, then briefly flush pending data.
 
@@ -144,17 +144,20 @@ async def both_ways(
     on_data
         Called whenever data arrives from upstream.
     """
-    tasks = [asyncio.create_task(_copy(near[0], far[1])), asyncio.create_task(_copy(far[0], near[1], heard))]
+    tasks = [
+        asyncio.create_task(_copy(client[0], upstream[1])),
+        asyncio.create_task(_copy(upstream[0], client[1], on_data)),
+    ]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in tasks:
             if task.done() and (error := task.exception()) is not None:
-                broke(error)
+                on_error(error)
         with contextlib.suppress(OSError, TimeoutError):
             async with asyncio.timeout(_LINGER_S):
-                await asyncio.gather(near[1].drain(), far[1].drain())
-                near[1].close()
-                await near[1].wait_closed()
+                await asyncio.gather(client[1].drain(), upstream[1].drain())
+                client[1].close()
+                await client[1].wait_closed()
     finally:
         for task in tasks:
             task.cancel()
@@ -162,9 +165,9 @@ async def both_ways(
 
 
 async def _copy(
-    source: asyncio.StreamReader, target: asyncio.StreamWriter, heard: Callable[[], None] = lambda: None
+    source: asyncio.StreamReader, target: asyncio.StreamWriter, on_data: Callable[[], None] = lambda: None
 ) -> None:
-    while data := await source.read(CHUNK):
-        heard()
+    while data := await source.read(CHUNK_BYTES):
+        on_data()
         target.write(data)
         await target.drain()

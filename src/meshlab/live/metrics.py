@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
 
 ETCD_PORT = 2379
-_PART = 1 << 16
+_CHUNK_BYTES = 1 << 16
 
 
 class MetricsError(LiveError):
@@ -27,7 +27,7 @@ class MetricsError(LiveError):
         self.silent = silent
 
 
-def etcd_metrics(
+def stream_etcd_metrics(
     address: str,
     authority: CertificateAndKey,
     *,
@@ -52,7 +52,7 @@ def etcd_metrics(
     )
     context = ssl.create_default_context(cadata=authority.certificate)
     load_pair(context, client_pair.certificate.encode(), pki.standard_key_pem(client_pair.key).reveal_bytes())
-    permission.insist()
+    permission.check_allowed()
     pool = urllib3.PoolManager(ssl_context=context, server_hostname=address, retries=False)
     try:
         response = pool.request(
@@ -63,14 +63,16 @@ def etcd_metrics(
         )
         if response.status != 200:
             raise MetricsError(f"etcd on {address} returned HTTP {response.status}")
-        yield from response.stream(_PART)
+        yield from response.stream(_CHUNK_BYTES)
     except urllib3.exceptions.HTTPError as error:
-        raise MetricsError(f"cannot read etcd metrics on {address}: {_cause(error)}", silent=True) from None
+        raise MetricsError(
+            f"cannot read etcd metrics on {address}: {_describe_cause(error)}", silent=True
+        ) from None
     finally:
         pool.clear()
 
 
-def _cause(error: Exception) -> str:
+def _describe_cause(error: Exception) -> str:
     """Return an error's underlying reason, without object representations or the URL."""
     inner = error.args[0] if error.args else error
     text = str(getattr(inner, "reason", None) or getattr(error, "reason", None) or inner)

@@ -11,23 +11,23 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 
 
-def _anybody() -> None:
+def _allow_all() -> None:
     """Allow every request. This is the default outside a run."""
 
 
-_asked: ContextVar[Callable[[], None]] = ContextVar("permission", default=_anybody)
+_current_check: ContextVar[Callable[[], None]] = ContextVar("permission", default=_allow_all)
 
 
 @contextmanager
-def given_by(permit: Callable[[], None]) -> Iterator[None]:
+def guard_requests(permit: Callable[[], None]) -> Iterator[None]:
     """Call `permit` before each request that this thread sends in the block. It raises to block the request."""
-    token = _asked.set(permit)
+    token = _current_check.set(permit)
     try:
         yield
     finally:
-        _asked.reset(token)
+        _current_check.reset(token)
 
 
-def insist() -> None:
+def check_allowed() -> None:
     """Run the installed check, which raises if no request may be sent."""
-    _asked.get()()
+    _current_check.get()()

@@ -23,7 +23,9 @@ _ACCEPT = (
 )
 _COMPONENT = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
 _DIGEST = r"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}"
-_NAME = re.compile(rf"({_COMPONENT}(?:/{_COMPONENT})*)(?::(\w[\w.-]{{0,127}}))?(?:@({_DIGEST}))?", re.ASCII)
+_IMAGE_NAME_PATTERN = re.compile(
+    rf"({_COMPONENT}(?:/{_COMPONENT})*)(?::(\w[\w.-]{{0,127}}))?(?:@({_DIGEST}))?", re.ASCII
+)
 _MAX_BYTES = 4 * 2**20
 _MAX_REDIRECTS = 5
 
@@ -59,7 +61,7 @@ class ImageReference:
         if not slash or not (re.search(r"[.:A-Z]", host) or host == "localhost"):
             host = DOCKER_HUB
             name = image
-        match = _NAME.fullmatch(name)
+        match = _IMAGE_NAME_PATTERN.fullmatch(name)
         if match is None or not re.fullmatch(HOST, host):
             raise RegistryError("invalid", "not a valid image reference")
         host = endpoint(host)
@@ -83,7 +85,7 @@ def is_loopback(url: str) -> bool:
         return False
 
 
-def architectures(
+def fetch_architectures(
     image: ImageReference, login: RegistryLogin | None = None, *, timeout_s: float = 10.0
 ) -> frozenset[str]:
     """Return the architectures for which a registry has a Linux build of an image.

@@ -15,7 +15,7 @@ from meshlab.model.parsing import read_json
 
 DOCKER_HUB = "registry-1.docker.io"
 HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
-_KEY = re.compile(rf"(?:https?://)?({HOST})(?:/[\w./-]*)?")
+_AUTH_KEY_PATTERN = re.compile(rf"(?:https?://)?({HOST})(?:/[\w./-]*)?")
 # `docker login` stores these beside the login that pulls use.
 _BROWSER_LOGIN = ("https://index.docker.io/v1/access-token", "https://index.docker.io/v1/refresh-token")
 _HINT = 'registry_auth_file must contain {"auths": {"HOST": {"username": "...", "password": "..."}}}'
@@ -64,10 +64,10 @@ def read_logins(path: str) -> dict[str, RegistryLogin]:
     for number, (key, entry) in enumerate(entries.items(), 1):
         if key in _BROWSER_LOGIN:
             continue
-        if not (match := _KEY.fullmatch(key)):
+        if not (match := _AUTH_KEY_PATTERN.fullmatch(key)):
             raise InputError.single(path, f"key {number} of `auths` is not a registry host", _HINT)
         host = endpoint(match[1])
-        login = _login(entry)
+        login = _parse_login(entry)
         if login is None:
             problem = "no user name and password (credential helpers and identity tokens are not supported)"
             raise InputError.single(path, f"{host} has {problem}", _HINT)
@@ -76,7 +76,7 @@ def read_logins(path: str) -> dict[str, RegistryLogin]:
     return dict(sorted(logins.items()))
 
 
-def _login(entry: Any) -> RegistryLogin | None:
+def _parse_login(entry: Any) -> RegistryLogin | None:
     if not isinstance(entry, dict):
         return None
     username = entry.get("username")

@@ -14,7 +14,7 @@ MAX_MESSAGE_BYTES = 32 * 1024 * 1024
 """The maximum message size in either direction, matching the limit of Talos."""
 
 
-def methods(service: Any) -> Iterator[tuple[Any, str, Any, Any]]:
+def iter_methods(service: Any) -> Iterator[tuple[Any, str, Any, Any]]:
     """Yield each method of a service descriptor with its path, request class and response class."""
     from google.protobuf.message_factory import GetMessageClass
 
@@ -31,7 +31,7 @@ class Stub:
     """A client stub with one callable attribute per service method, on a sync or asyncio channel."""
 
     def __init__(self, channel: Any, service: Any) -> None:
-        for method, path, request, response in methods(service):
+        for method, path, request, response in iter_methods(service):
             kind = ("stream" if method.client_streaming else "unary") + (
                 "_stream" if method.server_streaming else "_unary"
             )
@@ -45,7 +45,7 @@ class Stub:
         raise AttributeError(f"the gRPC service has no method {name}")
 
 
-def handler(service: Any, implementation: object) -> Any:
+def create_handler(service: Any, implementation: object) -> Any:
     """Create a generic handler that dispatches each RPC to the method of the same name on `implementation`.
 
     Methods that it lacks are answered with UNIMPLEMENTED by gRPC itself.
@@ -53,7 +53,7 @@ def handler(service: Any, implementation: object) -> Any:
     import grpc
 
     table = {}
-    for method, _, request, response in methods(service):
+    for method, _, request, response in iter_methods(service):
         behaviour = getattr(implementation, method.name, None)
         if behaviour is None:
             continue

@@ -49,7 +49,7 @@ class Secret(Generic[T]):
             raise TypeError(f"a Secret holds text or bytes, not {type(value).__name__}")
         self.__name = name
         # The closure hides the value from debuggers and object dumpers that walk slots.
-        self.__open: Callable[[], T] = _closed(value)
+        self.__open: Callable[[], T] = _wrap_in_closure(value)
 
     @property
     def name(self) -> str:
@@ -106,7 +106,7 @@ class Secret(Generic[T]):
     __radd__ = __add__
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return (_masked, (self.__name,))
+        return (_unpickle_masked, (self.__name,))
 
     def __copy__(self) -> Secret[T]:
         return self
@@ -128,9 +128,9 @@ class Secret(Generic[T]):
         print(repr(self))
 
 
-def _closed(value: T) -> Callable[[], T]:
+def _wrap_in_closure(value: T) -> Callable[[], T]:
     return lambda: value
 
 
-def _masked(name: str) -> Secret[str]:
+def _unpickle_masked(name: str) -> Secret[str]:
     return Secret(MASK, name=name)

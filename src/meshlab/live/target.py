@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from meshlab.live.clients import Clients
 from meshlab.model.errors import InputError, LiveError, MeshlabError
-from meshlab.model.formats import check_document, marker
+from meshlab.model.formats import check_document, make_format_marker
 from meshlab.model.parsing import read_json
 
 
@@ -26,24 +26,24 @@ class NotRunning(LiveError):
     """The embedded cluster's supervisor has exited."""
 
 
-_RUNNING = "running"
+_SUPERVISOR_LOCK_FILE = "running"
 """A file in an emulated cluster's directory that is locked while the supervisor runs."""
 
 
-def hold(directory: Path) -> None:
+def acquire_supervisor_lock(directory: Path) -> None:
     """Mark this process as the supervisor of the emulated cluster in `directory`, until it exits."""
     import fcntl
 
-    descriptor = os.open(directory / _RUNNING, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(directory / _SUPERVISOR_LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     fcntl.flock(descriptor, fcntl.LOCK_EX)  # never closed: process exit releases the lock
 
 
-def ended(directory: Path) -> bool:
+def has_supervisor_exited(directory: Path) -> bool:
     """Return whether the directory's supervisor has exited. False if none was ever started."""
     import fcntl
 
     try:
-        with (directory / _RUNNING).open("rb") as file:
+        with (directory / _SUPERVISOR_LOCK_FILE).open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             return True
     except OSError:
@@ -102,7 +102,7 @@ class ReachRule:
     by: str = "private"
     through: str = ""
 
-    def holds_for(self, address: str) -> bool:
+    def matches(self, address: str) -> bool:
         """Return whether the address is in the rule's network."""
         try:
             return ipaddress.ip_address(address) in ipaddress.ip_network(self.source)
@@ -238,13 +238,13 @@ class Target:
         translated = next(
             (to for rule in self.dial_rules if (to := rule.apply(address)) is not None), address
         )
-        if not self.real and not _on_this_machine(translated):
+        if not self.real and not _is_loopback(translated):
             raise NoTarget(f"refusing to connect to {address}: outside the embedded cluster")
         return translated
 
-    def way_to(self, address: str) -> ReachRule:
+    def get_reach_rule(self, address: str) -> ReachRule:
         """Return the `reach` rule for an address."""
-        return next((rule for rule in self.reach if rule.holds_for(address)), ReachRule("0.0.0.0/0"))
+        return next((rule for rule in self.reach if rule.matches(address)), ReachRule("0.0.0.0/0"))
 
     def cluster_directory(self, cluster: str) -> Path:
         """Return the directory of a cluster's journal, secret store and runs on this target."""
@@ -288,7 +288,7 @@ class Target:
             The file describes an embedded cluster whose supervisor has exited.
         """
         target = cls._read(Path(path))
-        if not target.real and ended(target.directory):
+        if not target.real and has_supervisor_exited(target.directory):
             raise NotRunning(
                 f"the embedded cluster in {target.directory} is not running: its supervisor exited unexpectedly; run"
                 " `meshlab emulate up` to start a new one, or `meshlab emulate down` to clean up"
@@ -310,23 +310,23 @@ class Target:
                 if key not in known_keys:
                     raise ValueError(f"unknown key {key[:40]!r}; known: {', '.join(known_keys)}")
             target = cls(
-                name=_text(data, "name", _NAME),
-                directory=Path(_text(data, "directory", _ANY, "") or path.parent),
-                region=_text(data, "region", _REGION, "us-east-1"),
-                aws_endpoint=_text(data, "aws_endpoint", _URL, ""),
-                aws_profile=_text(data, "aws_profile", _ANY, ""),
-                dial_rules=tuple(_rule(rule) for rule in _listed(data, "dial_rules")),
+                name=_parse_text(data, "name", _NAME_PATTERN),
+                directory=Path(_parse_text(data, "directory", _TEXT_PATTERN, "") or path.parent),
+                region=_parse_text(data, "region", _REGION_PATTERN, "us-east-1"),
+                aws_endpoint=_parse_text(data, "aws_endpoint", _URL_PATTERN, ""),
+                aws_profile=_parse_text(data, "aws_profile", _TEXT_PATTERN, ""),
+                dial_rules=tuple(_parse_dial_rule(rule) for rule in _parse_list(data, "dial_rules")),
                 patience=Patience.from_dict(data.get("patience", {})),
-                omni_endpoint=_text(data, "omni_endpoint", _URL, ""),
-                real=_INFERRED if data.keys() == _FORMAT_1_KEYS else _flag(data, "real", True),
-                reach=tuple(_reach_rule(rule) for rule in _listed(data, "reach")),
-                fingerprints=_fingerprints(data.get("fingerprints", {})),
-                mode=_text(data, "mode", _MODE, ""),
-                kubeconfig=_file(data, "kubeconfig", path),
-                vault_token_file=_file(data, "vault_token_file", path),
-                registry_auth_file=_file(data, "registry_auth_file", path),
+                omni_endpoint=_parse_text(data, "omni_endpoint", _URL_PATTERN, ""),
+                real=_INFERRED if data.keys() == _FORMAT_1_KEYS else _parse_bool(data, "real", True),
+                reach=tuple(_parse_reach_rule(rule) for rule in _parse_list(data, "reach")),
+                fingerprints=_parse_fingerprints(data.get("fingerprints", {})),
+                mode=_parse_text(data, "mode", _MODE_PATTERN, ""),
+                kubeconfig=_parse_path(data, "kubeconfig", path),
+                vault_token_file=_parse_path(data, "vault_token_file", path),
+                registry_auth_file=_parse_path(data, "registry_auth_file", path),
             )
-            _insist_on_this_machine(target)
+            _require_loopback_if_emulated(target)
             return target
         except ValueError as error:
             raise InputError.single(path, f"not a target file: {error}", hint) from None
@@ -338,7 +338,7 @@ class Target:
         del data["clients"]
         if registry_auth_file := data.pop("registry_auth_file"):
             data["registry_auth_file"] = str(Path(registry_auth_file).expanduser().absolute())
-        data["format"] = marker("target")
+        data["format"] = make_format_marker("target")
         scratch = path.with_suffix(".new")
         scratch.write_text(json.dumps(data, indent=2))
         scratch.replace(path)
@@ -359,46 +359,48 @@ _FORMAT_1_KEYS = frozenset(
     {"name", "directory", "region", "aws_endpoint", "aws_profile", "dial_rules", "patience", "omni_endpoint"}
 )
 """Format 1 always wrote exactly these keys. It had neither ``format`` nor ``real``."""
-_MODE = re.compile(r"|omni|direct")
-_ANY = re.compile(r"[^\0]*")
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-_REGION = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
-_URL = re.compile(r"|https?://[^\s/?#]+[^\s]*")
-_FINGERPRINT = re.compile(r"[A-Za-z0-9+/]{43}=|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}")
-_HOST = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]*")
-_SSH_HOST = re.compile(r"|(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?[A-Za-z0-9][A-Za-z0-9.-]*(?::\d{1,5})?")
+_MODE_PATTERN = re.compile(r"|omni|direct")
+_TEXT_PATTERN = re.compile(r"[^\0]*")
+_NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_REGION_PATTERN = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
+_URL_PATTERN = re.compile(r"|https?://[^\s/?#]+[^\s]*")
+_FINGERPRINT_PATTERN = re.compile(r"[A-Za-z0-9+/]{43}=|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}")
+_HOST_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]*")
+_SSH_HOST_PATTERN = re.compile(r"|(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?[A-Za-z0-9][A-Za-z0-9.-]*(?::\d{1,5})?")
 
 
-def _text(data: Mapping[str, Any], key: str, form: re.Pattern[str], default: str | None = None) -> str:
+def _parse_text(
+    data: Mapping[str, Any], key: str, pattern: re.Pattern[str], default: str | None = None
+) -> str:
     value = data.get(key, default)
     if value is None:
         raise ValueError(f"missing key {key}")
-    if not isinstance(value, str) or not form.fullmatch(value):
+    if not isinstance(value, str) or not pattern.fullmatch(value):
         raise ValueError(f"invalid {key}: {str(value)[:60]!r}")
     return value
 
 
-def _file(data: Mapping[str, Any], key: str, beside: Path) -> str:
+def _parse_path(data: Mapping[str, Any], key: str, target_file: Path) -> str:
     """Resolve a path relative to the target file. Return an empty string if the key is unset."""
-    value = _text(data, key, _ANY, "")
-    return str(beside.parent.absolute() / Path(value).expanduser()) if value else ""
+    value = _parse_text(data, key, _TEXT_PATTERN, "")
+    return str(target_file.parent.absolute() / Path(value).expanduser()) if value else ""
 
 
-def _flag(data: Mapping[str, Any], key: str, default: bool) -> bool:
+def _parse_bool(data: Mapping[str, Any], key: str, default: bool) -> bool:
     value = data.get(key, default)
     if not isinstance(value, bool):
         raise ValueError(f"{key} must be true or false, got {str(value)[:60]!r}")
     return value
 
 
-def _listed(data: Mapping[str, Any], key: str) -> list[Any]:
+def _parse_list(data: Mapping[str, Any], key: str) -> list[Any]:
     value = data.get(key, [])
     if not isinstance(value, list):
         raise ValueError(f"{key} must be a list, got {str(value)[:60]!r}")
     return value
 
 
-def _rule(value: Any) -> DialRule:
+def _parse_dial_rule(value: Any) -> DialRule:
     if not isinstance(value, dict) or set(value) != {"source", "to"}:
         raise ValueError(f"each of `dial_rules` needs exactly `source` and `to`, got {str(value)[:60]!r}")
     source, to = (ipaddress.ip_network(str(value[key])) for key in ("source", "to"))
@@ -407,7 +409,7 @@ def _rule(value: Any) -> DialRule:
     return DialRule(str(value["source"]), str(value["to"]))
 
 
-def _reach_rule(value: Any) -> ReachRule:
+def _parse_reach_rule(value: Any) -> ReachRule:
     if not isinstance(value, dict) or not {"source", "by"} <= set(value) <= {"source", "by", "through"}:
         raise ValueError(
             f"a `reach` rule needs the keys `source` (the machines' CIDR) and `by` (how to connect: "
@@ -420,20 +422,20 @@ def _reach_rule(value: Any) -> ReachRule:
     if rule.by not in ("private", "public", "jump", "endpoint"):
         raise ValueError(f"reach.by must be private, public, jump or endpoint, got {rule.by[:40]!r}")
     if rule.by == "endpoint":
-        if not all(map(_HOST.fullmatch, rule.through.split(","))):
+        if not all(map(_HOST_PATTERN.fullmatch, rule.through.split(","))):
             raise ValueError("`by: endpoint` needs comma-separated control-plane hosts in `through`")
-    elif (rule.by == "jump") != bool(rule.through) or not _SSH_HOST.fullmatch(rule.through):
+    elif (rule.by == "jump") != bool(rule.through) or not _SSH_HOST_PATTERN.fullmatch(rule.through):
         raise ValueError("`by: jump` needs `through: user@host[:port]`; private and public take no `through`")
     return rule
 
 
-def _fingerprints(value: Any) -> dict[str, str]:
+def _parse_fingerprints(value: Any) -> dict[str, str]:
     if not isinstance(value, dict):
         raise ValueError(f"`fingerprints` must map IP addresses to fingerprints, got {str(value)[:60]!r}")
     for address, fingerprint in value.items():
         if not _is_address(address):
             raise ValueError(f"`fingerprints` key {address[:40]!r} is not an IP address")
-        if not isinstance(fingerprint, str) or not _FINGERPRINT.fullmatch(fingerprint):
+        if not isinstance(fingerprint, str) or not _FINGERPRINT_PATTERN.fullmatch(fingerprint):
             raise ValueError(
                 f"the fingerprint of {address} must be the base64 SHA-256 from its console (its UUID in Omni mode),"
                 f" got {str(fingerprint)[:60]!r}"
@@ -449,7 +451,7 @@ def _is_address(text: str) -> bool:
     return True
 
 
-def _on_this_machine(address: str) -> bool:
+def _is_loopback(address: str) -> bool:
     try:
         return ipaddress.ip_address(address).is_loopback
     except ValueError:
@@ -465,13 +467,13 @@ def _is_embedded(target: Target) -> bool:
     return (
         target.name == "embedded"
         and tuple(target.dial_rules) == (DialRule("10.0.0.0/8", "127.0.0.0/8"),)
-        and all(_on_this_machine(urlsplit(url).hostname or "") for url in endpoints)
+        and all(_is_loopback(urlsplit(url).hostname or "") for url in endpoints)
         and not (target.aws_profile or target.reach or target.kubeconfig or target.vault_token_file)
         and target.clients is None
     )
 
 
-def _insist_on_this_machine(target: Target) -> None:
+def _require_loopback_if_emulated(target: Target) -> None:
     """Reject a target that is marked as emulated but could contact a remote host."""
     if target.real:
         return
@@ -479,7 +481,7 @@ def _insist_on_this_machine(target: Target) -> None:
     hosts += [urlsplit(url).hostname or "" for url in (target.aws_endpoint, target.omni_endpoint) if url]
     # Talos endpoints need no check here, because `dial` rejects remote addresses.
     hosts += [rule.through.rpartition("@")[2].partition(":")[0] for rule in target.reach if rule.by == "jump"]
-    remote_hosts = [host for host in hosts if not _on_this_machine(host)]
+    remote_hosts = [host for host in hosts if not _is_loopback(host)]
     if remote_hosts:
         raise ValueError(f"`real` is false, but {remote_hosts[0]} is not a loopback address")
     if not target.aws_endpoint:

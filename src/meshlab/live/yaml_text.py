@@ -7,18 +7,18 @@ from contextlib import suppress
 from typing import Any
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import parse_yaml_documents, plain
-from meshlab.model.spec.plain_yaml import WIDTH, written
+from meshlab.model.parsing import parse_yaml_documents, strip_positions
+from meshlab.model.spec.plain_yaml import WIDTH, dump_portable_yaml
 
 
 def dump(value: Any, *, like_go: bool = False) -> str:
     """Serialize a document in block style, preserving key order. `like_go` sorts keys and indents by four, as
     Go does.
     """
-    return _like_go(value) if like_go else written(value)
+    return _dump_like_go(value) if like_go else dump_portable_yaml(value)
 
 
-def _like_go(value: Any) -> str:
+def _dump_like_go(value: Any) -> str:
     from ruamel.yaml import YAML
     from ruamel.yaml.representer import SafeRepresenter
 
@@ -58,7 +58,7 @@ def load_all(text: str) -> list[Any]:
     from ruamel.yaml.error import MarkedYAMLError, YAMLError
 
     with suppress(InputError):  # its messages quote the content
-        return [plain(document) for document in parse_yaml_documents(text, "")]
+        return [strip_positions(document) for document in parse_yaml_documents(text, "")]
     yaml = YAML(typ="safe", pure=True)
     yaml.composer.warn_double_anchors = False  # the warning quotes both lines
     try:

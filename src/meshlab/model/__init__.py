@@ -32,7 +32,7 @@ from meshlab.model.components import (
 from meshlab.model.distribution import Distribution, Estimate
 from meshlab.model.errors import CheckFailed, InputError, LiveError, MeshlabError, Problem
 from meshlab.model.states import SERVICES, State
-from meshlab.model.timeline import Event, Interval, Lane, Series, Timeline
+from meshlab.model.timeline import Event, Interval, IntervalBuilder, Series, Timeline
 from meshlab.model.topology import Topology, UnknownComponent
 
 __all__ = [
@@ -51,7 +51,7 @@ __all__ = [
     "Host",
     "InputError",
     "Interval",
-    "Lane",
+    "IntervalBuilder",
     "Link",
     "LiveError",
     "Machine",

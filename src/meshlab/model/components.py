@@ -45,7 +45,7 @@ class Component:
     gaps: tuple[str, ...] = ()
 
 
-def stated(component: Component, field: str) -> bool:
+def is_specified(component: Component, field: str) -> bool:
     """Return whether a field was stated in the design, rather than assumed by an import.
 
     One gap may cover several fields: "cores: the design gives no cores or memory".
@@ -476,12 +476,12 @@ class Versions:
     flannel_policies: bool = False
 
     @property
-    def keeps_policies(self) -> bool:
+    def enforces_network_policies(self) -> bool:
         """Whether the CNI is known to enforce Kubernetes' network policies."""
         return self.cni in ("cilium", "calico") or (self.cni == "flannel" and self.flannel_policies)
 
     @property
-    def without_policies(self) -> str:
+    def network_policy_warning(self) -> str:
         """A description of the risk when the CNI is not known to enforce network policies."""
         reason = (
             "flannel does not enforce network policies"

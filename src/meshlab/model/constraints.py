@@ -30,7 +30,7 @@ _REQUIREMENT = re.compile(
 _TAINT = re.compile(rf"(\*|{_KEY})(?:=({_VALUE}))?(?::({'|'.join(EFFECTS)}))?", re.ASCII)
 _OPERATORS = {"=": "In", "==": "In", "in": "In", "!=": "NotIn", "notin": "NotIn", ">": "Gt", "<": "Lt"}
 _INTEGER = re.compile(r"-?\d{1,19}")
-_MAX_SELECTOR = 50_000
+_MAX_SELECTOR_LENGTH = 50_000
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ class DisruptionBudget:
     min_available: int | str | None = None
     max_unavailable: int | str | None = None
 
-    def allowed(self, replicas: int, healthy: int | None = None) -> int:
+    def count_allowed_evictions(self, replicas: int, healthy: int | None = None) -> int:
         """Return how many pods may be evicted while `healthy` (default: all) of `replicas` are ready.
 
         Examples
@@ -123,8 +123,8 @@ def parse_selector(text: str) -> tuple[Requirement, ...]:
     """Parse a selector in the syntax of ``kubectl --selector``; raise ValueError if it is invalid."""
     if text.strip() in ("", "*"):
         return ()
-    if len(text) > _MAX_SELECTOR:
-        raise ValueError(f"a label selector cannot exceed {_MAX_SELECTOR:,} characters")
+    if len(text) > _MAX_SELECTOR_LENGTH:
+        raise ValueError(f"a label selector cannot exceed {_MAX_SELECTOR_LENGTH:,} characters")
     requirements = []
     for part in re.findall(r"(?:^|,)((?:[^,(]|\([^)]*\)?)*)", text):
         match = _REQUIREMENT.fullmatch(part.strip())
@@ -144,7 +144,7 @@ def parse_selector(text: str) -> tuple[Requirement, ...]:
     return tuple(requirements)
 
 
-def selects(selector: str, labels: Mapping[str, str]) -> bool:
+def matches_selector(selector: str, labels: Mapping[str, str]) -> bool:
     """Return whether labels match a selector.
 
     Examples
@@ -155,7 +155,7 @@ def selects(selector: str, labels: Mapping[str, str]) -> bool:
     return all(requirement.matches(labels) for requirement in parse_selector(selector))
 
 
-def selector_text(selector: Mapping[str, Any]) -> str:
+def format_selector(selector: Mapping[str, Any]) -> str:
     """Convert a Kubernetes LabelSelector or NodeSelectorTerm to text; raise ValueError for an unknown operator."""
     templates = {
         "In": "{} in ({})",

@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-Kind = Literal["constant", "uniform", "lognormal", "exponential", "triangular", "gamma"]
-_PHI = NormalDist()
+DistributionKind = Literal["constant", "uniform", "lognormal", "exponential", "triangular", "gamma"]
+_STANDARD_NORMAL = NormalDist()
 
 
 @dataclass(frozen=True)
@@ -33,7 +33,7 @@ class Distribution:
     ``source`` cites the document, measurement or estimate behind the numbers.
     """
 
-    kind: Kind
+    kind: DistributionKind
     a: float
     b: float = 0.0
     c: float = 0.0
@@ -93,12 +93,12 @@ class Distribution:
                 return self.a + p * (self.b - self.a)
             case "lognormal":
                 if 0 < p < 1 and self.a > 0:
-                    return self.a * math.exp(self.b * _PHI.inv_cdf(p))
+                    return self.a * math.exp(self.b * _STANDARD_NORMAL.inv_cdf(p))
                 return 0.0 if p <= 0 else self.a
             case "exponential":
                 return -self.a * math.log1p(-p)
             case "triangular":
-                return self._triangular(p)
+                return self._triangular_quantile(p)
             case "gamma":
                 from scipy.special import gammaincinv
 
@@ -106,7 +106,7 @@ class Distribution:
             case _:
                 return self.a
 
-    def _triangular(self, p: float) -> float:
+    def _triangular_quantile(self, p: float) -> float:
         width = self.c - self.a
         if width == 0:
             return self.a
@@ -130,10 +130,12 @@ class Distribution:
                 return rng.gamma(self.b, self.a / self.b, size)
             case "triangular":
                 return (
-                    rng.triangular(self.a, self.b, self.c, size) if self.c > self.a else _full(self.a, size)
+                    rng.triangular(self.a, self.b, self.c, size)
+                    if self.c > self.a
+                    else _sample_constant(self.a, size)
                 )
             case _:
-                return _full(self.a, size)
+                return _sample_constant(self.a, size)
 
     def scaled(self, factor: float) -> Distribution:
         """Return the distribution multiplied by `factor`."""
@@ -142,7 +144,7 @@ class Distribution:
         return Distribution(self.kind, self.a * factor, self.b * factor, self.c * factor, source=self.source)
 
 
-def _full(value: float, size: int | None) -> float | NDArray[np.float64]:
+def _sample_constant(value: float, size: int | None) -> float | NDArray[np.float64]:
     if size is None:
         return value
     import numpy
@@ -161,7 +163,7 @@ class Estimate:
     method: str = ""
 
     @classmethod
-    def of(
+    def from_samples(
         cls, samples: NDArray[np.float64] | list[float], confidence: float = 0.9, method: str = "sampled"
     ) -> Estimate:
         import numpy

@@ -15,24 +15,24 @@ from meshlab.model.errors import MeshlabError
 
 _DISTRIBUTIONS = {"google": "protobuf", "grpc": "grpcio"}
 """Distribution names by import name, where the two differ."""
-_BROUGHT = re.compile(r"""^(?P<package>[\w.-]+).*;.*\bextra == ["'](?P<extra>[\w-]+)["']""")
+_EXTRA_REQUIREMENT_PATTERN = re.compile(r"""^(?P<package>[\w.-]+).*;.*\bextra == ["'](?P<extra>[\w-]+)["']""")
 
 
 class MissingExtra(MeshlabError):
     """An optional dependency is not installed. The message includes the install command."""
 
 
-def require(*modules: str) -> None:
+def require_modules(*modules: str) -> None:
     """Raise `MissingExtra` for the first of these modules that is not installed."""
     for module in modules:
         if find_spec(module) is None:
-            raise missing(ModuleNotFoundError(name=module))
+            raise to_missing_extra_error(ModuleNotFoundError(name=module))
 
 
-def missing(error: ModuleNotFoundError) -> MissingExtra:
+def to_missing_extra_error(error: ModuleNotFoundError) -> MissingExtra:
     """Convert a failed import to `MissingExtra`. Re-raise `error` if no extra provides the module."""
     module = (error.name or "").partition(".")[0]
-    extra = _extra(module, rooms=set(_rooms(error)))
+    extra = _choose_extra(module, subpackages=set(_iter_importing_subpackages(error)))
     if extra is None:
         raise error
     return MissingExtra(
@@ -54,16 +54,16 @@ def install_command(extra: str) -> str:
         return f"pip install '/path/to/meshlab[{extra}]'"
     pip = ["uv", "pip"] if (installed.read_text("INSTALLER") or "").strip() == "uv" else ["pip"]
     origin = json.loads(installed.read_text("direct_url.json") or "{}")
-    arguments = _from_origin(extra, origin)
+    arguments = _build_pip_arguments(extra, origin)
     if not arguments:
         for requirement in installed.requires or ():
-            match = _BROUGHT.match(requirement)
+            match = _EXTRA_REQUIREMENT_PATTERN.match(requirement)
             if match and match["extra"] == extra:
                 arguments.append(requirement.partition(";")[0].strip())
     return shlex.join([*pip, "install", *arguments])
 
 
-def _from_origin(extra: str, origin: dict[str, Any]) -> list[str]:
+def _build_pip_arguments(extra: str, origin: dict[str, Any]) -> list[str]:
     """Return pip's arguments for the recorded origin; none if it is gone or its URL may hold a credential."""
     url = origin.get("url", "")
     parts = urlsplit(url)
@@ -81,20 +81,21 @@ def _from_origin(extra: str, origin: dict[str, Any]) -> list[str]:
     return [f"meshlab[{extra}] @ {url}"]
 
 
-def _extra(module: str, rooms: set[str]) -> str | None:
+def _choose_extra(module: str, subpackages: set[str]) -> str | None:
     """Return an extra that provides `module`, preferring one named after the `subpackages`, then the smallest."""
     candidates = sorted(
-        _bringing(module), key=lambda extra: (extra not in rooms, len(_extras()[extra]), extra)
+        _find_extras_providing(module),
+        key=lambda extra: (extra not in subpackages, len(_read_extras()[extra]), extra),
     )
     return candidates[0] if candidates else None
 
 
-def _bringing(module: str) -> list[str]:
-    package = _normal(_DISTRIBUTIONS.get(module, module))
-    return [extra for extra, packages in _extras().items() if package in packages]
+def _find_extras_providing(module: str) -> list[str]:
+    package = _normalize_package_name(_DISTRIBUTIONS.get(module, module))
+    return [extra for extra, packages in _read_extras().items() if package in packages]
 
 
-def _extras() -> dict[str, set[str]]:
+def _read_extras() -> dict[str, set[str]]:
     """Return the packages of each extra, including those of nested extras."""
     from importlib import metadata
 
@@ -104,16 +105,16 @@ def _extras() -> dict[str, set[str]]:
         return {}
     packages_by_extra: dict[str, set[str]] = {}
     for requirement in requirements:
-        if match := _BROUGHT.match(requirement):
-            packages_by_extra.setdefault(match["extra"], set()).add(_normal(match["package"]))
+        if match := _EXTRA_REQUIREMENT_PATTERN.match(requirement):
+            packages_by_extra.setdefault(match["extra"], set()).add(_normalize_package_name(match["package"]))
     return packages_by_extra
 
 
-def _normal(name: str) -> str:
+def _normalize_package_name(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def _rooms(error: ModuleNotFoundError) -> Iterator[str]:
+def _iter_importing_subpackages(error: ModuleNotFoundError) -> Iterator[str]:
     """Yield the meshlab subpackages in the traceback of a failed import."""
     traceback = error.__traceback__
     while traceback is not None:

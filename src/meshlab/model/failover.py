@@ -14,9 +14,9 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
-from meshlab.model.reachability import stranded
-from meshlab.model.sanitize import listed
-from meshlab.model.scope import scope_of
+from meshlab.model.reachability import cannot_join_cluster
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.scope import compute_scope
 from meshlab.model.serving import kubernetes_api
 from meshlab.model.topology import Topology
 
@@ -42,7 +42,7 @@ _UNHEALTHY_ZONE_THRESHOLD = 0.55
 _LARGE_CLUSTER_SIZE = 50
 
 
-def obstacle(workload: Workload) -> str:
+def find_failover_blocker(workload: Workload) -> str:
     """Return the id in `REASONS` that keeps a workload's pods on an unreachable node; empty if they are replaced.
 
     Examples
@@ -67,7 +67,7 @@ def initial_placement(topology: Topology) -> Placement:
     """Return the placement before any failure. Machines that can never join the cluster run no pods."""
     from meshlab.model.scheduling import place
 
-    unjoined = [machine.name for machine in topology.machines if stranded(topology, machine)]
+    unjoined = [machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)]
     return place(topology).after_loss(unjoined, drain=True) if unjoined else place(topology)
 
 
@@ -82,10 +82,10 @@ class Failover:
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
         self._zone_sizes = Counter(machine.place for machine in topology.machines)
-        self._replaced = [not obstacle(workload) for workload in topology.all_workloads]
+        self._replaced = [not find_failover_blocker(workload) for workload in topology.all_workloads]
         self.initial = initial_placement(topology)
 
-    def suspended(self, unreachable: Collection[str]) -> set[str]:
+    def find_eviction_suspended_nodes(self, unreachable: Collection[str]) -> set[str]:
         """Return the unreachable machines that keep their pods because their zone is in partial disruption."""
         zones = {name: self._topology.machine(name).place for name in unreachable}
         disrupted = {
@@ -96,7 +96,7 @@ class Failover:
         }
         return {name for name, zone in zones.items() if zone in disrupted}
 
-    def after(self, unreachable: Collection[str]) -> Placement:
+    def reschedule(self, unreachable: Collection[str]) -> Placement:
         """Return the placement after all eviction delays, given a working control plane.
 
         Pods that are not replaced stay bound to their unreachable node.
@@ -106,20 +106,22 @@ class Failover:
         state = self.initial.scheduler()
         index = state.cluster.node_index
         state.open[[index[name] for name in unreachable]] = False
-        tainted = sorted(index[name] for name in set(unreachable) - self.suspended(unreachable))
+        tainted = sorted(
+            index[name] for name in set(unreachable) - self.find_eviction_suspended_nodes(unreachable)
+        )
         evicted = [pod for node in tainted for pod in state.pods[node] if self._replaced[pod[0]]]
         for pod in evicted:
             state.remove(pod)
         return Placement(state, state.run(evicted), {}, self.initial.pending)
 
 
-def _gap(component: Component, key: str) -> bool:
+def _has_gap(component: Component, key: str) -> bool:
     return any(gap.partition(":")[0] == key for gap in component.gaps)
 
 
 def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     """Return notes on the coverage of the results and their assumptions about ordinary workloads."""
-    notes = list(scope_of(topology).notes)
+    notes = list(compute_scope(topology).notes)
     if not topology.applications:
         return tuple(notes)
     from meshlab.model.scheduling import allocatable
@@ -129,32 +131,32 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         notes.append(
             "The spec has no Kubernetes API service, so the control plane is assumed to be external and never to fail."
         )
-    movable = [workload for workload in topology.applications if not obstacle(workload)]
+    movable = [workload for workload in topology.applications if not find_failover_blocker(workload)]
     unsized = {m.name for m in topology.machines if math.isinf(max(map(allocatable(m).__getitem__, _SIZES)))}
     used = {name for w in movable if unsized for name in unsized.intersection(placement.eligible(w.name))}
     if used:
         notes.append(
-            f"The size of {listed(sorted(used))} is unknown: rescheduled pods are assumed to fit there."
+            f"The size of {join_truncated(sorted(used))} is unknown: rescheduled pods are assumed to fit there."
         )
     if unstated := [w.name for w in movable if not (w.cores or w.memory)]:
         notes.append(
-            f"No requests are stated for {listed(unstated)}: the pods are assumed to fit on any node."
+            f"No requests are stated for {join_truncated(unstated)}: the pods are assumed to fit on any node."
         )
     if mounted := [w.name for w in movable if w.claims]:
         notes.append(
-            f"The network volumes of {listed(mounted)} are assumed to need no detach, like NFS. A ReadWriteOnce block "
+            f"The network volumes of {join_truncated(mounted)} are assumed to need no detach, like NFS. A ReadWriteOnce block "
             "volume stays attached to a failed node; set `volume: zonal` to model that."
         )
     if unplaced := [w.name for w in topology.applications if w.bound and not w.machines]:
-        notes.append(f"The placement of {listed(unplaced)} is predicted; set `machines` to state it.")
+        notes.append(f"The placement of {join_truncated(unplaced)} is predicted; set `machines` to state it.")
     assumed = [
         f"{key} of {component.name}"
         for component in topology
         for key in _GAPS.get(component.kind, ())
-        if _gap(component, key)
+        if _has_gap(component, key)
     ]
     if assumed:
-        notes.append(f"Assumed by the import (see `gaps` in the spec): {listed(assumed, 5)}.")
+        notes.append(f"Assumed by the import (see `gaps` in the spec): {join_truncated(assumed, 5)}.")
     if placement.pending:
-        notes.append(f"Pending even with no failures: {listed(map(str, placement.pending), 3)}.")
+        notes.append(f"Pending even with no failures: {join_truncated(map(str, placement.pending), 3)}.")
     return tuple(notes)

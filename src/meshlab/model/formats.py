@@ -34,7 +34,7 @@ class NewerFormat(InputError):
     """A file was written by a newer release. It is not damaged and must not be repaired or overwritten."""
 
 
-def marker(kind: str, version: int | None = None) -> str:
+def make_format_marker(kind: str, version: int | None = None) -> str:
     """Return the value of the ``format`` key for a kind of file, by default in its current version.
 
     Examples
@@ -45,7 +45,7 @@ def marker(kind: str, version: int | None = None) -> str:
     return f"meshlab-{kind}-{version or VERSIONS[kind]}"
 
 
-def check_format(kind: str, found: object, file: str | Path, line: int = 0) -> int | None:
+def check_format(kind: str, value: object, file: str | Path, line: int = 0) -> int | None:
     """Return the version that a format marker names, or None if it is not a marker of this kind.
 
     Parameters
@@ -67,7 +67,7 @@ def check_format(kind: str, found: object, file: str | Path, line: int = 0) -> i
     >>> check_format("plan", "meshlab-plan-1", "plan.json")
     1
     """
-    text = found.decode("ascii", "replace") if isinstance(found, bytes) else str(found)
+    text = value.decode("ascii", "replace") if isinstance(value, bytes) else str(value)
     match = re.fullmatch(rf"(?:meshlab[- ]{kind}[- ]|v)?([1-9][0-9]{{0,8}})", text)
     if match is None:
         return None

@@ -29,7 +29,7 @@ class InstanceType:
 
 
 @cache
-def _catalogue() -> dict[str, InstanceType]:
+def _load_catalogue() -> dict[str, InstanceType]:
     from meshlab.model.parsing.table import read_table
     from meshlab.model.spec.bundled import data_file
 
@@ -56,22 +56,22 @@ def instance_type(name: str) -> InstanceType | None:
     for provider, pattern, unit in _SIZE_IN_NAME:
         if match := re.fullmatch(pattern, name.lower()):
             return InstanceType(name, provider, int(match[1]), int(match[2]) * unit)
-    return _catalogue().get(name.lower()) if name else None
+    return _load_catalogue().get(name.lower()) if name else None
 
 
 def instance_types(provider: str) -> list[InstanceType]:
     """Return the catalogue of one provider (``aws``, ``azure``, ``gcp``, ``hetzner``), smallest first."""
-    matching = (instance for instance in _catalogue().values() if instance.provider == provider)
+    matching = (instance for instance in _load_catalogue().values() if instance.provider == provider)
     return sorted(matching, key=lambda instance: (instance.cores, instance.memory, instance.name))
 
 
-def of_instance(name: str) -> tuple[int, float] | None:
+def get_instance_size(name: str) -> tuple[int, float] | None:
     """Return the vCPUs and bytes of memory of an instance type, or None if it is unknown."""
     instance = instance_type(name)
     return (instance.cores, instance.memory) if instance else None
 
 
-def fitting(cores: int, memory: float) -> str:
+def find_smallest_aws_instance(cores: int, memory: float) -> str:
     """Return the smallest c6i, m6i or r6i type with at least these vCPUs and bytes, or an empty string."""
     candidates = (
         instance for instance in instance_types("aws") if re.fullmatch(r"[cmr]6i\.\w*large", instance.name)

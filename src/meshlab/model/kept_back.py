@@ -17,7 +17,7 @@ NETWORK_PODS = {"cores": 0.1, "memory": 50 * MIB, "pods": 2}
 """The requests of flannel and kube-proxy together."""
 
 
-def kept_back(control_plane: bool) -> tuple[float, float]:
+def get_system_overhead(control_plane: bool) -> tuple[float, float]:
     """Return the cores and bytes of memory that a default node reserves or gives to system pods, except CoreDNS."""
     parts = (
         [RESERVED["control-plane"], NETWORK_PODS, STATIC_PODS]

@@ -17,7 +17,7 @@ HARDWARE: dict[str, Any] = {"cores": 0, "memory": 0.0, "disks": (), "instance-ty
 """The sizes that a Node can supply, each with the value that means unspecified."""
 
 
-def markers(labels: Labels, taints: Iterable[str]) -> tuple[str, ...]:
+def build_observed_markers(labels: Labels, taints: Iterable[str]) -> tuple[str, ...]:
     """Return the entries of `Machine.observed` for these labels and taints."""
     return (*(f"labels.{key}" for key, _ in labels), *(f"taints.{taint}" for taint in taints))
 
@@ -32,7 +32,7 @@ def desired_taints(taints: Iterable[str], observed: Collection[str]) -> tuple[st
     return tuple(taint for taint in taints if f"taints.{taint}" not in observed)
 
 
-def desired(machine: Machine) -> Machine:
+def without_observed_values(machine: Machine) -> Machine:
     """Return a machine without its observed values."""
     if not machine.observed:
         return machine

@@ -8,15 +8,15 @@ from meshlab.model.components import Machine
 from meshlab.model.topology import Topology
 
 
-def meet(topology: Topology, a: Machine, b: Machine) -> bool:
+def can_connect_directly(topology: Topology, a: Machine, b: Machine) -> bool:
     """Return whether two machines share a site, are both public, or have a routed link between them."""
-    if a.site == b.site or (reached(a) and reached(b)):
+    if a.site == b.site or (is_publicly_reachable(a) and is_publicly_reachable(b)):
         return True
     link = topology.link_between(a.name, b.name)
     return link is not None and link.routed
 
 
-def never_meet(topology: Topology, a: Machine, b: Machine) -> bool:
+def can_never_connect(topology: Topology, a: Machine, b: Machine) -> bool:
     """Return whether two machines have no network path even when nothing has failed.
 
     KubeSpan connects two peers unless both are behind NAT at different sites; it does not relay through a third
@@ -24,16 +24,16 @@ def never_meet(topology: Topology, a: Machine, b: Machine) -> bool:
     """
     if a.site == b.site:
         return False
-    return a.nat and b.nat if topology.overlay is not None else not meet(topology, a, b)
+    return a.nat and b.nat if topology.overlay is not None else not can_connect_directly(topology, a, b)
 
 
-def reached(machine: Machine) -> bool:
+def is_publicly_reachable(machine: Machine) -> bool:
     """Return whether a machine has a public address and is not behind NAT."""
     has_global_address = bool(machine.address) and ipaddress.ip_address(machine.address).is_global
     return not machine.nat and (machine.public_address or has_global_address)
 
 
-def stranded(topology: Topology, machine: Machine) -> bool:
+def cannot_join_cluster(topology: Topology, machine: Machine) -> bool:
     """Return whether a machine has no network path to any control-plane node, and therefore never runs pods."""
     control_plane = topology.control_plane
-    return bool(control_plane) and all(never_meet(topology, machine, node) for node in control_plane)
+    return bool(control_plane) and all(can_never_connect(topology, machine, node) for node in control_plane)

@@ -5,22 +5,22 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-_OBEYED = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_CONTROL_CHARACTERS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """C0 and C1 control characters, and Unicode bidirectional controls."""
 
 
-def plain(text: str, *, line: bool = False) -> str:
+def sanitize_text(text: str, *, single_line: bool = False) -> str:
     """Replace control characters with ``�``. With `single_line`, also join the lines.
 
     All printed text passes through here, so that input files and API responses cannot inject terminal escape
     sequences.
     """
-    if line and any(c in text for c in "\n\r\t\v\f\x85\u2028\u2029"):
+    if single_line and any(c in text for c in "\n\r\t\v\f\x85\u2028\u2029"):
         text = " ".join(text.split())
-    return _OBEYED.sub("\ufffd", text.replace("\r\n", "\n"))
+    return _CONTROL_CHARACTERS.sub("\ufffd", text.replace("\r\n", "\n"))
 
 
-def listed(names: Iterable[str], most: int = 8) -> str:
+def join_truncated(names: Iterable[str], limit: int = 8) -> str:
     """Join the first `limit` names with commas, followed by "and N more" if there are others."""
     items = list(names)
-    return ", ".join(items[:most]) + (f" and {len(items) - most} more" if len(items) > most else "")
+    return ", ".join(items[:limit]) + (f" and {len(items) - limit} more" if len(items) > limit else "")

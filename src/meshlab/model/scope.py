@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
 WORKLOADS = "workloads"
@@ -54,9 +54,9 @@ class Scope:
     @property
     def summary(self) -> str:
         """The covered nodes, workloads and namespaces, as a phrase."""
-        text = f"{_counted(self.nodes, 'node')} and {_counted(self.workloads, 'workload')}"
+        text = f"{_format_count(self.nodes, 'node')} and {_format_count(self.workloads, 'workload')}"
         if self.namespaces:
-            text += f" in {_counted(len(self.namespaces), 'namespace')} ({listed(self.namespaces, 4)})"
+            text += f" in {_format_count(len(self.namespaces), 'namespace')} ({join_truncated(self.namespaces, 4)})"
         return text
 
     @property
@@ -71,7 +71,7 @@ class Scope:
 
     def not_ready_notes(self, treatment: str = "counted as failed") -> tuple[str, ...]:
         """Return a sentence on how a result treats the NotReady nodes, if there are any."""
-        return (f"NotReady and {treatment}: {listed(self.not_ready, 5)}.",) if self.not_ready else ()
+        return (f"NotReady and {treatment}: {join_truncated(self.not_ready, 5)}.",) if self.not_ready else ()
 
     def to_dict(self) -> dict[str, Any]:
         """Return the ``coverage`` value of JSON results."""
@@ -90,7 +90,7 @@ class Scope:
         return {"coverage": self.to_dict()} if self.notes or self.not_ready else {}
 
 
-def scope_of(topology: Topology) -> Scope:
+def compute_scope(topology: Topology) -> Scope:
     """Return the part of the cluster that a topology's results cover.
 
     Examples
@@ -119,5 +119,5 @@ def scope_of(topology: Topology) -> Scope:
     )
 
 
-def _counted(count: int, noun: str) -> str:
+def _format_count(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"

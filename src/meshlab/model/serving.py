@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Generic, TypeVar
 
 from meshlab.model.components import Component, Link, LoadBalancer, Machine, RaftGroup, Service, Workload
-from meshlab.model.reachability import never_meet, reached, stranded
+from meshlab.model.reachability import can_never_connect, cannot_join_cluster, is_publicly_reachable
 from meshlab.model.topology import Topology
 
 T = TypeVar("T")
@@ -93,7 +93,7 @@ def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...]
     same_site = source.site == target.site
     directions = (topology.link_between(a, b), topology.link_between(b, a))
     links = tuple({link.name: link for link in directions if link}.values())
-    if never_meet(topology, source, target) or not (links or same_site):
+    if can_never_connect(topology, source, target) or not (links or same_site):
         return None
     if any(exceeds_mtu(topology, link) for link in links):
         return None
@@ -112,30 +112,32 @@ def network_classes(
     classes: dict[Hashable, list[Machine]] = {}
     for machine in machines:
         place = machine.name if machine.name in linked else machine.place
-        exposure = machine.nat if topology.overlay else reached(machine)
+        exposure = machine.nat if topology.overlay else is_publicly_reachable(machine)
         classes.setdefault((place, exposure, key(machine.name) if key else None), []).append(machine)
     return list(classes.values())
 
 
-def raft_available(given: Conditions[T], group: RaftGroup) -> T:
+def raft_available(conditions: Conditions[T], group: RaftGroup) -> T:
     """A running voter reaches enough other running voters for a quorum."""
-    leader = given.any_of(_can_lead(given, group, voter) for voter in group.voters)
-    return given.all_of([_raft_software(given, group), leader])
+    leader = conditions.any_of(_can_lead(conditions, group, voter) for voter in group.voters)
+    return conditions.all_of([_raft_software_works(conditions, group), leader])
 
 
-def _can_lead(given: Conditions[T], group: RaftGroup, voter: str) -> T:
-    followers = (_follows(given, other, voter) for other in group.voters if other != voter)
+def _can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
+    followers = (_follows(conditions, other, voter) for other in group.voters if other != voter)
     missing = max(0, group.quorum - group.voters.count(voter))
-    return given.all_of([given.running(voter), given.at_least(missing, followers)])
+    return conditions.all_of([conditions.running(voter), conditions.at_least(missing, followers)])
 
 
-def _follows(given: Conditions[T], member: str, leader: str) -> T:
-    return given.all_of([] if member == leader else [given.running(member), given.path(leader, member)])
+def _follows(conditions: Conditions[T], member: str, leader: str) -> T:
+    return conditions.all_of(
+        [] if member == leader else [conditions.running(member), conditions.path(leader, member)]
+    )
 
 
-def _raft_software(given: Conditions[T], group: RaftGroup) -> T:
-    servers = (w for w in given.topology.workloads if w.role == "vault" and w.group == group.name)
-    return given.all_of(given.works(part) for part in (group, *servers))
+def _raft_software_works(conditions: Conditions[T], group: RaftGroup) -> T:
+    servers = (w for w in conditions.topology.workloads if w.role == "vault" and w.group == group.name)
+    return conditions.all_of(conditions.works(part) for part in (group, *servers))
 
 
 def kubernetes_api(topology: Topology) -> Service | None:
@@ -143,7 +145,7 @@ def kubernetes_api(topology: Topology) -> Service | None:
     return next((service for service in topology.services if service.role == "api"), None)
 
 
-def datastore(topology: Topology, api: Service) -> RaftGroup | None:
+def find_datastore(topology: Topology, api: Service) -> RaftGroup | None:
     """Return the Raft group behind an API service.
 
     The first API service is the Kubernetes API, which uses etcd whether or not the spec lists it under ``needs``.
@@ -153,27 +155,29 @@ def datastore(topology: Topology, api: Service) -> RaftGroup | None:
     return next((group for group in topology.raft_groups if group.name in api.needs), None)
 
 
-def api_available(given: Conditions[T], api: Service, only: Sequence[str] | None = None) -> T:
+def api_available(conditions: Conditions[T], api: Service, only: Sequence[str] | None = None) -> T:
     """The datastore has a quorum, and a server is running whose local member, if any, is part of it.
 
     `only` restricts the servers to those on these machines.
     """
     members = [server for server in api.members if only is None or server in only]
-    group = datastore(given.topology, api)
+    group = find_datastore(conditions.topology, api)
     if group is None:
-        return given.all_of([given.works(api), given.any_of(map(given.running, members))])
+        return conditions.all_of([conditions.works(api), conditions.any_of(map(conditions.running, members))])
     options = [
-        given.all_of([raft_available(given, group), given.running(server)])
+        conditions.all_of([raft_available(conditions, group), conditions.running(server)])
         for server in members
         if server not in group.voters
     ]
     for leader in group.voters:
-        servers = (_follows(given, server, leader) for server in members if server in group.voters)
-        options.append(given.all_of([_can_lead(given, group, leader), given.any_of(servers)]))
-    return given.all_of([given.works(api), _raft_software(given, group), given.any_of(options)])
+        servers = (_follows(conditions, server, leader) for server in members if server in group.voters)
+        options.append(conditions.all_of([_can_lead(conditions, group, leader), conditions.any_of(servers)]))
+    return conditions.all_of(
+        [conditions.works(api), _raft_software_works(conditions, group), conditions.any_of(options)]
+    )
 
 
-def fronted_api(topology: Topology, endpoint: LoadBalancer) -> Service | None:
+def find_backend_api(topology: Topology, endpoint: LoadBalancer) -> Service | None:
     """Return the Kubernetes API if this is its endpoint, judging by the targets and the port or address."""
     api = kubernetes_api(topology)
     if api is None or not set(endpoint.targets) & set(api.members):
@@ -184,48 +188,59 @@ def fronted_api(topology: Topology, endpoint: LoadBalancer) -> Service | None:
     return api if named or API_PORT in endpoint.ports else None
 
 
-def endpoint_available(given: Conditions[T], endpoint: LoadBalancer) -> T:
+def endpoint_available(conditions: Conditions[T], endpoint: LoadBalancer) -> T:
     """The endpoint works and a target serves: an API server, or for other traffic any running machine."""
-    if api := fronted_api(given.topology, endpoint):
-        return given.all_of([given.works(endpoint), api_available(given, api, endpoint.targets)])
-    return given.all_of([given.works(endpoint), given.any_of(map(given.running, endpoint.targets))])
+    if api := find_backend_api(conditions.topology, endpoint):
+        return conditions.all_of(
+            [conditions.works(endpoint), api_available(conditions, api, endpoint.targets)]
+        )
+    return conditions.all_of(
+        [conditions.works(endpoint), conditions.any_of(map(conditions.running, endpoint.targets))]
+    )
 
 
-def control_plane_available(given: Conditions[T]) -> T:
+def control_plane_available(conditions: Conditions[T]) -> T:
     """Pods can be evicted and scheduled. A control plane that is not in the spec is assumed to work."""
-    api = kubernetes_api(given.topology)
-    controllers = [service for service in given.topology.services if service.role == "controller"]
-    parts = [given.works(controller) for controller in controllers]
+    api = kubernetes_api(conditions.topology)
+    controllers = [service for service in conditions.topology.services if service.role == "controller"]
+    parts = [conditions.works(controller) for controller in controllers]
     if api is not None:
         # A controller uses the API server on its own node.
         local_servers = (
             tuple(m for m in api.members if m in controller.members) for controller in controllers
         )
         parts += [
-            api_available(given, api, servers)
+            api_available(conditions, api, servers)
             for servers in dict.fromkeys([api.members, *filter(None, local_servers)])
         ]
-    return given.all_of(parts)
+    return conditions.all_of(parts)
 
 
-def node_ready(given: Conditions[T], machine: str) -> T:
+def node_ready(conditions: Conditions[T], machine: str) -> T:
     """The machine is running and reaches a running API server node. Kubelets use KubePrism, not the endpoint."""
-    api = kubernetes_api(given.topology)
+    api = kubernetes_api(conditions.topology)
     if api is None or not api.members or machine in api.members:
-        return given.running(machine)
-    return given.all_of(
-        [given.running(machine), given.any_of(_follows(given, m, machine) for m in api.members)]
+        return conditions.running(machine)
+    return conditions.all_of(
+        [
+            conditions.running(machine),
+            conditions.any_of(_follows(conditions, m, machine) for m in api.members),
+        ]
     )
 
 
 def replica_hosts(topology: Topology, workload: Workload) -> list[str]:
     """Return the machines that run a replica; one that can never join the cluster runs none."""
-    return [m for m in workload.machines[: workload.replicas] if not stranded(topology, topology.machine(m))]
+    return [
+        m
+        for m in workload.machines[: workload.replicas]
+        if not cannot_join_cluster(topology, topology.machine(m))
+    ]
 
 
-def workload_available(given: Conditions[T], workload: Workload) -> T:
+def workload_available(conditions: Conditions[T], workload: Workload) -> T:
     """Enough pods are ready. Running pods need neither the control plane nor the mesh."""
-    return given.all_of([given.works(workload), given.pods_ready(workload)])
+    return conditions.all_of([conditions.works(workload), conditions.pods_ready(workload)])
 
 
 def serving_machines(topology: Topology, component: Component) -> Sequence[str]:
@@ -240,7 +255,7 @@ def serving_machines(topology: Topology, component: Component) -> Sequence[str]:
     return ()
 
 
-def dependencies(topology: Topology, workload: Workload) -> list[tuple[str, str]]:
+def list_dependency_edges(topology: Topology, workload: Workload) -> list[tuple[str, str]]:
     """Return each (client, service) pair that a workload depends on, directly or through other workloads.
 
     Vault's pods stand for their Raft group and a controller for the Kubernetes API. Jobs are not services.
@@ -263,21 +278,23 @@ def dependencies(topology: Topology, workload: Workload) -> list[tuple[str, str]
     return list(edges)
 
 
-def reaches(given: Conditions[T], clients: Iterable[str], servers: Iterable[str]) -> T:
+def reaches(conditions: Conditions[T], clients: Iterable[str], servers: Iterable[str]) -> T:
     """The two sets of machines share a site, or a network path between them works."""
     client_machines, server_machines = (
-        [given.topology.machine(name) for name in names if name] for names in (clients, servers)
+        [conditions.topology.machine(name) for name in names if name] for names in (clients, servers)
     )
     if (
         not client_machines
         or not server_machines
         or not {m.site for m in client_machines}.isdisjoint(m.site for m in server_machines)
     ):
-        return given.all_of(())
+        return conditions.all_of(())
     client_classes, server_classes = (
-        network_classes(given.topology, machines) for machines in (client_machines, server_machines)
+        network_classes(conditions.topology, machines) for machines in (client_machines, server_machines)
     )
-    return given.any_of(given.path(a[0].name, b[0].name) for a in client_classes for b in server_classes)
+    return conditions.any_of(
+        conditions.path(a[0].name, b[0].name) for a in client_classes for b in server_classes
+    )
 
 
 def workers_by_site(topology: Topology, key: Callable[[str], Hashable] | None = None) -> list[list[str]]:
@@ -288,65 +305,73 @@ def workers_by_site(topology: Topology, key: Callable[[str], Hashable] | None = 
     return list(sites.values())
 
 
-def mesh_available(given: Conditions[T], mesh: Service, sites: Iterable[list[str]]) -> T:
+def mesh_available(conditions: Conditions[T], mesh: Service, sites: Iterable[list[str]]) -> T:
     """No site's workers are cut off from the control plane.
 
     At each of `sites` (see `workers_by_site`), some worker has a network path to a running control-plane node that
     itself has paths to a majority of the control plane. Only that node has to be running: a stopped worker or a
     lost etcd quorum is not a network outage, and counts against the services on those machines instead.
     """
-    nodes = [machine.name for machine in given.topology.control_plane]
+    nodes = [machine.name for machine in conditions.topology.control_plane]
     in_majority = {}
     for node in nodes:
-        peers = given.at_least(len(nodes) // 2, (given.path(node, peer) for peer in nodes if peer != node))
-        in_majority[node] = given.all_of([given.running(node), peers])
+        peers = conditions.at_least(
+            len(nodes) // 2, (conditions.path(node, peer) for peer in nodes if peer != node)
+        )
+        in_majority[node] = conditions.all_of([conditions.running(node), peers])
     connected = [
-        given.any_of(given.all_of([in_majority[n], given.path(n, w)]) for n in nodes for w in workers)
+        conditions.any_of(
+            conditions.all_of([in_majority[n], conditions.path(n, w)]) for n in nodes for w in workers
+        )
         for workers in sites
     ]
-    return given.all_of([given.works(mesh), *(connected or [given.any_of(in_majority.values())])])
+    return conditions.all_of(
+        [conditions.works(mesh), *(connected or [conditions.any_of(in_majority.values())])]
+    )
 
 
-def management_available(given: Conditions[T], service: Service) -> T:
+def management_available(conditions: Conditions[T], service: Service) -> T:
     """Every member, normally just Omni, is working."""
-    members = (given.topology[name] for name in service.members if name in given.topology)
-    working = (given.running(m.name) if isinstance(m, Machine) else given.works(m) for m in members)
-    return given.all_of([given.works(service), *working])
+    members = (conditions.topology[name] for name in service.members if name in conditions.topology)
+    working = (conditions.running(m.name) if isinstance(m, Machine) else conditions.works(m) for m in members)
+    return conditions.all_of([conditions.works(service), *working])
 
 
 def services_available(
-    given: Conditions[T], key: Callable[[str], Hashable] | None = None, only: Iterable[str] | None = None
+    conditions: Conditions[T], key: Callable[[str], Hashable] | None = None, only: Iterable[str] | None = None
 ) -> dict[str, T]:
     """Return the availability condition of every service, or `only` of some. `key` is as for `network_classes`."""
-    topology = given.topology
+    topology = conditions.topology
 
     @cache
     def available_in_isolation(name: str) -> T:
         match component := topology[name]:
             case RaftGroup():
-                return raft_available(given, component)
+                return raft_available(conditions, component)
             case Workload():
-                return workload_available(given, component)
+                return workload_available(conditions, component)
             case LoadBalancer():
-                return endpoint_available(given, component)
+                return endpoint_available(conditions, component)
             case Service(role="api"):
-                return api_available(given, component)
+                return api_available(conditions, component)
             case Service(role="mesh"):
-                return mesh_available(given, component, workers_by_site(topology, key))
+                return mesh_available(conditions, component, workers_by_site(topology, key))
             case Service(role="management"):
-                return management_available(given, component)
-        return given.works(component)
+                return management_available(conditions, component)
+        return conditions.works(component)
 
     @cache
     def dependency_met(client: str, service: str) -> T:
         need = topology[service]
-        client_nodes = given.nodes_of(topology[client])
-        service_nodes = given.nodes_of(need)
+        client_nodes = conditions.nodes_of(topology[client])
+        service_nodes = conditions.nodes_of(need)
         # A DaemonSet on all of the client's nodes is ready wherever the client is; its other nodes do not matter.
         daemon = isinstance(need, Workload) and need.controller == "daemonset" and need.min_ready == 1
         if daemon and all(service_nodes) and set(service_nodes).issuperset(client_nodes):
-            return given.works(need)
-        return given.all_of([available_in_isolation(service), reaches(given, client_nodes, service_nodes)])
+            return conditions.works(need)
+        return conditions.all_of(
+            [available_in_isolation(service), reaches(conditions, client_nodes, service_nodes)]
+        )
 
     if only is None:
         services = {*topology.service_names, *(w.name for w in topology.workloads if not w.group)}
@@ -357,8 +382,8 @@ def services_available(
     availability = {}
     for name in only:
         component = topology[name]
-        edges = dependencies(topology, component) if isinstance(component, Workload) else ()
-        availability[name] = given.all_of(
+        edges = list_dependency_edges(topology, component) if isinstance(component, Workload) else ()
+        availability[name] = conditions.all_of(
             [available_in_isolation(name), *(dependency_met(*edge) for edge in edges)]
         )
     return availability

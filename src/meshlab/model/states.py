@@ -52,6 +52,6 @@ SERVICES = ("etcd", "kubernetes-api", *PROFILES, "mesh", "management")
 """The service names of the reference cluster; `Topology.service_names` gives those of any other."""
 
 
-def worse(a: State, b: State) -> State:
+def pick_worse_state(a: State, b: State) -> State:
     """Return the more severe of two states."""
     return a if a.severity >= b.severity else b

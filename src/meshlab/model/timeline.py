@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 Origin = Literal["predicted", "planned", "executed", "observed"]
 Span = tuple[float, float]
 """The earliest and latest possible time of an instant, in seconds from the start of a timeline."""
-LAST_EPOCH = 253402300799.0
+MAX_UNIX_TIME = 253402300799.0
 """The last second of the year 9999, which is the upper limit of `datetime`."""
 
 
-NOT_THERE_YET = "not there yet"
+NOT_CREATED_YET = "not there yet"
 """The cause of an initial state in which a component does not exist yet. This is not a failure."""
 
 
@@ -52,11 +52,11 @@ class Interval:
         return self.end - self.start
 
     @property
-    def began(self) -> Span:
+    def start_bounds(self) -> Span:
         return self.start - self.uncertainty, self.start + self.uncertainty
 
     @property
-    def ended(self) -> Span:
+    def end_bounds(self) -> Span:
         return self.end - self.end_uncertainty, self.end + self.end_uncertainty
 
 
@@ -143,13 +143,13 @@ class Timeline:
         """The earliest time covered, in seconds: zero or negative."""
         return min((0.0, *(i.start for i in self.intervals), *(e.time for e in self.events[:1])))
 
-    def of(self, component: str) -> tuple[Interval, ...]:
+    def get_intervals(self, component: str) -> tuple[Interval, ...]:
         """Return a component's intervals in time order; empty for an unknown component."""
         return self._by_component.get(component, ())
 
     def state_at(self, component: str, time: float) -> State | None:
         """Return a component's state at `time` seconds, or None if it is unknown."""
-        for interval in self.of(component):
+        for interval in self.get_intervals(component):
             if interval.start <= time < interval.end:
                 return interval.state
         return None
@@ -159,7 +159,7 @@ class Timeline:
         stop = self.horizon if end is None else end
         return sum(
             max(0.0, min(i.end, stop) - max(i.start, start))
-            for i in self.of(component)
+            for i in self.get_intervals(component)
             if not i.state.serving
         )
 
@@ -220,7 +220,7 @@ class Timeline:
 
     def __sub__(self, other: Timeline) -> tuple[Difference, ...]:
         """Return the periods in which both timelines cover a component and its states differ."""
-        return tuple(_differences(self, other))
+        return tuple(_iter_differences(self, other))
 
     def to_frame(self) -> pd.DataFrame:
         """Return the intervals as a DataFrame: component, state, start_s, end_s, length_s, cause."""
@@ -234,7 +234,7 @@ class Timeline:
             "origin": self.origin,
             "horizon_s": self.horizon,
             "epoch": self.epoch,
-            "intervals": [_interval_dict(i) for i in self.intervals],
+            "intervals": [_interval_to_dict(i) for i in self.intervals],
             "events": [
                 {
                     "time_s": e.time,
@@ -242,7 +242,7 @@ class Timeline:
                     "text": e.text,
                     "kind": e.kind,
                     "evidence": list(e.evidence),
-                    **_given(earlier_s=e.earlier, later_s=e.later),
+                    **_omit_empty(earlier_s=e.earlier, later_s=e.later),
                 }
                 for e in self.events
             ],
@@ -253,12 +253,12 @@ class Timeline:
                     "unit": s.unit,
                     "times_s": list(s.times),
                     "values": list(s.values),
-                    **_given(evidence=list(s.evidence)),
+                    **_omit_empty(evidence=list(s.evidence)),
                 }
                 for s in self.series
             ],
             "notes": list(self.notes),
-            **_given(parts=[_interval_dict(i) for i in self.parts]),
+            **_omit_empty(parts=[_interval_to_dict(i) for i in self.parts]),
         }
 
     def to_json(self) -> str:
@@ -277,74 +277,74 @@ class Timeline:
             raise ValueError(
                 f"the timeline's origin must be one of {', '.join(get_args(Origin))}: {data['origin']!r}"
             )
-        horizon = _number(data["horizon_s"], "horizon_s")
+        horizon = _require_number(data["horizon_s"], "horizon_s")
         epoch = data.get("epoch")
         if horizon < 0:
             raise ValueError(f"the timeline's horizon is not a valid duration: {horizon:g}")
-        if epoch is not None and not 0 <= _number(epoch, "epoch") <= LAST_EPOCH:
+        if epoch is not None and not 0 <= _require_number(epoch, "epoch") <= MAX_UNIX_TIME:
             raise ValueError(f"the timeline's epoch is not a valid Unix time: {epoch:g}")
         return cls(
             origin=data["origin"],
             horizon=horizon,
             epoch=epoch,
-            intervals=tuple(map(_interval, data["intervals"])),
-            parts=tuple(map(_interval, data.get("parts", ()))),
+            intervals=tuple(map(_interval_from_dict, data["intervals"])),
+            parts=tuple(map(_interval_from_dict, data.get("parts", ()))),
             events=tuple(
                 Event(
-                    _number(e["time_s"], "time_s"),
-                    _word(e["component"], "component"),
-                    _word(e["text"], "text"),
-                    _word(e.get("kind", "event"), "kind"),
-                    _words(e.get("evidence", ()), "evidence"),
-                    _number(e.get("earlier_s", 0.0), "earlier_s"),
-                    _number(e.get("later_s", 0.0), "later_s"),
+                    _require_number(e["time_s"], "time_s"),
+                    _require_string(e["component"], "component"),
+                    _require_string(e["text"], "text"),
+                    _require_string(e.get("kind", "event"), "kind"),
+                    _require_strings(e.get("evidence", ()), "evidence"),
+                    _require_number(e.get("earlier_s", 0.0), "earlier_s"),
+                    _require_number(e.get("later_s", 0.0), "later_s"),
                 )
                 for e in data.get("events", ())
             ),
             series=tuple(
                 Series(
-                    _word(s["component"], "component"),
-                    _word(s["quantity"], "quantity"),
-                    _word(s["unit"], "unit"),
-                    tuple(_number(t, "times_s") for t in s["times_s"]),
-                    tuple(_number(v, "values") for v in s["values"]),
-                    _words(s.get("evidence", ()), "evidence"),
+                    _require_string(s["component"], "component"),
+                    _require_string(s["quantity"], "quantity"),
+                    _require_string(s["unit"], "unit"),
+                    tuple(_require_number(t, "times_s") for t in s["times_s"]),
+                    tuple(_require_number(v, "values") for v in s["values"]),
+                    _require_strings(s.get("evidence", ()), "evidence"),
                 )
                 for s in data.get("series", ())
             ),
-            notes=_words(data.get("notes", ()), "notes"),
+            notes=_require_strings(data.get("notes", ()), "notes"),
         )
 
 
-def _interval(i: Mapping[str, Any]) -> Interval:
+def _interval_from_dict(data: Mapping[str, Any]) -> Interval:
     return Interval(
-        _word(i["component"], "component"),
-        State(i["state"]),
-        _number(i["start_s"], "start_s"),
-        _number(i["end_s"], "end_s"),
-        _word(i.get("cause", ""), "cause"),
-        _words(i.get("evidence", ()), "evidence"),
-        _number(i.get("uncertainty_s", 0.0), "uncertainty_s"),
-        _number(i.get("end_uncertainty_s", 0.0), "end_uncertainty_s"),
+        _require_string(data["component"], "component"),
+        State(data["state"]),
+        _require_number(data["start_s"], "start_s"),
+        _require_number(data["end_s"], "end_s"),
+        _require_string(data.get("cause", ""), "cause"),
+        _require_strings(data.get("evidence", ()), "evidence"),
+        _require_number(data.get("uncertainty_s", 0.0), "uncertainty_s"),
+        _require_number(data.get("end_uncertainty_s", 0.0), "end_uncertainty_s"),
     )
 
 
-def _number(value: object, what: str) -> float:
+def _require_number(value: object, field_name: str) -> float:
     if isinstance(value, (int, float)) and not isinstance(value, bool) and math.isfinite(value):
         return value
-    raise ValueError(f"{what} is not a finite number: {str(value)[:40]!r}")
+    raise ValueError(f"{field_name} is not a finite number: {str(value)[:40]!r}")
 
 
-def _word(value: object, what: str) -> str:
+def _require_string(value: object, field_name: str) -> str:
     if isinstance(value, str):
         return value
-    raise ValueError(f"{what} is not a string: {str(value)[:40]!r}")
+    raise ValueError(f"{field_name} is not a string: {str(value)[:40]!r}")
 
 
-def _words(value: object, what: str) -> tuple[str, ...]:
+def _require_strings(value: object, field_name: str) -> tuple[str, ...]:
     if isinstance(value, (list, tuple)):
-        return tuple(_word(item, what) for item in value)
-    raise ValueError(f"{what} is not a list of strings: {str(value)[:40]!r}")
+        return tuple(_require_string(item, field_name) for item in value)
+    raise ValueError(f"{field_name} is not a list of strings: {str(value)[:40]!r}")
 
 
 @dataclass(frozen=True)
@@ -358,11 +358,16 @@ class Difference:
     theirs: State
 
 
-def _differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
+def _iter_differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
     for component in sorted(set(a.components) & set(b.components)):
         end = min(a.horizon, b.horizon)
         boundaries = sorted(
-            {t for i in (*a.of(component), *b.of(component)) for t in (i.start, i.end) if t <= end}
+            {
+                t
+                for i in (*a.get_intervals(component), *b.get_intervals(component))
+                for t in (i.start, i.end)
+                if t <= end
+            }
         )
         last: Difference | None = None
         for start, stop in itertools.pairwise(boundaries):
@@ -380,14 +385,14 @@ def _differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
             yield last
 
 
-def _interval_dict(interval: Interval) -> dict[str, Any]:
+def _interval_to_dict(interval: Interval) -> dict[str, Any]:
     return {
         "component": interval.component,
         "state": str(interval.state),
         "start_s": interval.start,
         "end_s": interval.end,
         "cause": interval.cause,
-        **_given(
+        **_omit_empty(
             evidence=list(interval.evidence),
             uncertainty_s=interval.uncertainty,
             end_uncertainty_s=interval.end_uncertainty,
@@ -395,11 +400,11 @@ def _interval_dict(interval: Interval) -> dict[str, Any]:
     }
 
 
-def _given(**said: object) -> dict[str, object]:
-    return {name: value for name, value in said.items() if value}
+def _omit_empty(**values: object) -> dict[str, object]:
+    return {name: value for name, value in values.items() if value}
 
 
-class Lane:
+class IntervalBuilder:
     """Build one component's intervals from state changes, merging equal neighbours.
 
     Examples
@@ -419,7 +424,7 @@ class Lane:
     def state(self) -> State:
         return self._changes[-1][1]
 
-    def at(self, time: float, state: State, cause: str = "") -> None:
+    def set_state(self, time: float, state: State, cause: str = "") -> None:
         """Record a change to `state` at `time` seconds. Times must not decrease."""
         last_time, last_state, _ = self._changes[-1]
         if time < last_time - 1e-9:
@@ -433,7 +438,7 @@ class Lane:
             return
         self._changes.append((time, state, cause))
 
-    def until(self, end: float) -> list[Interval]:
+    def build(self, end: float) -> list[Interval]:
         """Return the intervals up to `end` seconds."""
         ends = [time for time, _, _ in self._changes[1:]] + [end]
         return [

@@ -53,7 +53,7 @@ _MEMBER_FIELDS = {
 class UnknownComponent(MeshlabError):
     """The topology has no component with this name. The message suggests the closest match."""
 
-    def __init__(self, name: str, known: Iterable[str], what: str = "component") -> None:
+    def __init__(self, name: str, known: Iterable[str], noun: str = "component") -> None:
         known_names = list(known)
         close_matches = get_close_matches(name, known_names, n=1)
         if close_matches:
@@ -62,7 +62,7 @@ class UnknownComponent(MeshlabError):
             hint = f"available: {', '.join(known_names)}"
         else:
             hint = ""
-        super().__init__(f"unknown {what} {name!r}" + (f"; {hint}" if hint else ""))
+        super().__init__(f"unknown {noun} {name!r}" + (f"; {hint}" if hint else ""))
         self.name = name
 
 
@@ -111,7 +111,7 @@ class Topology:
     def __iter__(self) -> Iterator[Component]:
         return iter(self.components)
 
-    def of(self, cls: type[C]) -> tuple[C, ...]:
+    def get_components(self, cls: type[C]) -> tuple[C, ...]:
         """Return the components of one kind, in spec order. Applications are a kind of their own."""
         instances = (component for component in self.components if isinstance(component, cls))
         return tuple(
@@ -121,11 +121,11 @@ class Topology:
     @cached_property
     def hosts(self) -> tuple[Host, ...]:
         """The hypervisors."""
-        return self.of(Host)
+        return self.get_components(Host)
 
     @cached_property
     def sites(self) -> tuple[Site, ...]:
-        return self.of(Site)
+        return self.get_components(Site)
 
     @cached_property
     def aws_region(self) -> str:
@@ -134,11 +134,11 @@ class Topology:
 
     @cached_property
     def zones(self) -> tuple[Zone, ...]:
-        return self.of(Zone)
+        return self.get_components(Zone)
 
     @cached_property
     def machines(self) -> tuple[Machine, ...]:
-        return self.of(Machine)
+        return self.get_components(Machine)
 
     @cached_property
     def control_plane(self) -> tuple[Machine, ...]:
@@ -155,15 +155,15 @@ class Topology:
 
     @cached_property
     def links(self) -> tuple[Link, ...]:
-        return self.of(Link)
+        return self.get_components(Link)
 
     @cached_property
     def raft_groups(self) -> tuple[RaftGroup, ...]:
-        return self.of(RaftGroup)
+        return self.get_components(RaftGroup)
 
     @cached_property
     def services(self) -> tuple[Service, ...]:
-        return self.of(Service)
+        return self.get_components(Service)
 
     @cached_property
     def service_names(self) -> tuple[str, ...]:
@@ -180,7 +180,7 @@ class Topology:
         return (
             *(name for name, engine in engines.items() if engine == "etcd"),
             *roles["api"],
-            *(endpoint.name for endpoint in self.of(LoadBalancer) if endpoint.targets),
+            *(endpoint.name for endpoint in self.get_components(LoadBalancer) if endpoint.targets),
             *(name for name, engine in engines.items() if engine != "etcd"),
             *(w.name for w in self.workloads if w.role != "vault"),
             *roles["mesh"],
@@ -209,33 +209,33 @@ class Topology:
 
     @cached_property
     def overlay(self) -> Overlay | None:
-        return next(iter(self.of(Overlay)), None)
+        return next(iter(self.get_components(Overlay)), None)
 
     @cached_property
     def discovery(self) -> Discovery | None:
-        return next(iter(self.of(Discovery)), None)
+        return next(iter(self.get_components(Discovery)), None)
 
     @cached_property
     def orchestrator(self) -> Orchestrator | None:
-        return next(iter(self.of(Orchestrator)), None)
+        return next(iter(self.get_components(Orchestrator)), None)
 
     def machine(self, name: str) -> Machine:
-        return self._typed(name, Machine)
+        return self._get_typed(name, Machine)
 
     def raft_group(self, name: str) -> RaftGroup:
-        return self._typed(name, RaftGroup)
+        return self._get_typed(name, RaftGroup)
 
     def workload(self, name: str) -> Workload:
-        return self._typed(name, Workload)
+        return self._get_typed(name, Workload)
 
     def pods_needed(self, workload: Workload) -> int:
         """Return how many pods a workload needs to serve: `min_ready`, or the quorum of its Raft group."""
         quorum = self.raft_group(workload.group).quorum if workload.group in self else 1
         return max(workload.min_ready, min(quorum, workload.replicas))
 
-    def _typed(self, name: str, cls: type[C]) -> C:
+    def _get_typed(self, name: str, cls: type[C]) -> C:
         if name not in self:
-            raise UnknownComponent(name, (candidate.name for candidate in self.of(cls)))
+            raise UnknownComponent(name, (candidate.name for candidate in self.get_components(cls)))
         component = self[name]
         if not isinstance(component, cls):
             raise MeshlabError(f"{name!r} is a {component.kind}, not a {cls.kind}")
@@ -258,17 +258,17 @@ class Topology:
 
     def link_between(self, a: str, b: str) -> Link | None:
         """Return the most specific link between two machines, zones or sites, or None."""
-        if (a, b) not in self._links_found:
-            self._links_found[a, b] = self._most_specific_link(a, b)
-        return self._links_found[a, b]
+        if (a, b) not in self._link_cache:
+            self._link_cache[a, b] = self._most_specific_link(a, b)
+        return self._link_cache[a, b]
 
     @cached_property
-    def _links_found(self) -> dict[tuple[str, str], Link | None]:
+    def _link_cache(self) -> dict[tuple[str, str], Link | None]:
         return {}
 
     def _most_specific_link(self, a: str, b: str) -> Link | None:
-        for place_a in self._places(a):
-            for place_b in self._places(b):
+        for place_a in self._list_enclosing_places(a):
+            for place_b in self._list_enclosing_places(b):
                 if place_a == place_b and a != b and place_a in (a, b):
                     continue
                 link = self._link_index.get(frozenset((place_a, place_b)))
@@ -280,7 +280,7 @@ class Topology:
     def _link_index(self) -> dict[frozenset[str], Link]:
         return {frozenset((link.a, link.b)): link for link in self.links}
 
-    def _places(self, name: str) -> list[str]:
+    def _list_enclosing_places(self, name: str) -> list[str]:
         component = self[name]
         if isinstance(component, Machine):
             return [name, *([component.zone] if component.zone else []), component.site]
@@ -345,12 +345,12 @@ class Topology:
         graph: nx.MultiDiGraph[str] = nx.MultiDiGraph(name=self.name)
         for component in self.components:
             graph.add_node(component.name, component=component, kind=component.kind)
-        for source, relation, target in self._relations():
+        for source, relation, target in self._iter_relations():
             if source in graph and target in graph:
                 graph.add_edge(source, target, key=relation, relation=relation)
         return graph
 
-    def _relations(self) -> Iterator[tuple[str, str, str]]:
+    def _iter_relations(self) -> Iterator[tuple[str, str, str]]:
         for component in self.components:
             match component:
                 case Zone():
@@ -387,12 +387,12 @@ class Topology:
                     pass
 
 
-def _without_machines(workload: Workload, gone: set[str]) -> Workload:
+def _without_machines(workload: Workload, removed: set[str]) -> Workload:
     """Return the workload with the pods of removed machines left to the scheduler."""
-    if gone.isdisjoint(workload.machines):
+    if removed.isdisjoint(workload.machines):
         return workload
     pods = workload.bound
-    remaining = tuple(machine for machine in pods if machine and machine not in gone)
+    remaining = tuple(machine for machine in pods if machine and machine not in removed)
     if workload.controller in ("daemonset", "static"):
         return replace(workload, machines=remaining, replicas=len(remaining), unscheduled=0)
     return replace(
@@ -403,6 +403,6 @@ def _without_machines(workload: Workload, gone: set[str]) -> Workload:
     )
 
 
-def attributes(component: Component) -> dict[str, Any]:
+def get_component_fields(component: Component) -> dict[str, Any]:
     """Return a component's field values by name, for exports and tables."""
     return {f.name: getattr(component, f.name) for f in fields(component)}

@@ -72,7 +72,7 @@ class UnitError(ValueError):
     """A value whose unit is missing, unknown or of another dimension."""
 
 
-def parse(text: str | int | float, dimension: Dimension) -> float:
+def parse_with_unit(text: str | int | float, dimension: Dimension) -> float:
     """Parse a value to seconds, bits per second, bytes, a fraction, or events per second.
 
     Parameters
@@ -90,18 +90,18 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
 
     Examples
     --------
-    >>> parse_with_unit("250ms", "duration")
+    >>> parse_with_unit("250ms", "humanize_duration")
     0.25
-    >>> parse_with_unit("1h30m", "duration")
+    >>> parse_with_unit("1h30m", "humanize_duration")
     5400.0
-    >>> parse_with_unit("4TiB", "size")
+    >>> parse_with_unit("4TiB", "humanize_bytes")
     4398046511104.0
     """
     if isinstance(text, bool):
         raise UnitError(f"{text!r} is not a {dimension}; write for example {EXAMPLES[dimension]}")
     if isinstance(text, (int, float)):
         if dimension == "share" or text == 0:
-            return _finite(float(text), text)
+            return _require_finite(float(text), text)
         raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
     if dimension == "duration" and _COMPOUND.fullmatch(text.strip()):
         return sum_duration(text.strip(), _DURATION) or 0.0
@@ -112,7 +112,7 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
     unit = (match[2] or "").strip()
     table = UNITS[dimension]
     if unit in table:
-        return _finite(number * table[unit], text)
+        return _require_finite(number * table[unit], text)
     if not unit:
         if number == 0:
             return 0.0
@@ -129,20 +129,20 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
     )
 
 
-def _finite(value: float, text: object) -> float:
+def _require_finite(value: float, text: object) -> float:
     if not math.isfinite(value):
         raise UnitError(f"{text!r} is not a finite number")
     return value
 
 
-def quantity(value: object) -> float | None:
+def parse_kubernetes_quantity(value: object) -> float | None:
     """Parse a Kubernetes quantity (``500m``, ``16Gi``, ``1e3``); return None if it is invalid."""
     match = _QUANTITY.fullmatch(str(value))
     # Decimal arithmetic makes equal quantities (700m, 0.7) equal floats.
     return float(Decimal(match[1]) * _SUFFIXES[match[2]]) if match and match[2] in _SUFFIXES else None
 
 
-def go_duration(text: str) -> float | None:
+def parse_go_duration(text: str) -> float | None:
     """Parse a duration to seconds as Go's ``time.ParseDuration`` does; return None if it is invalid."""
     unsigned = text[1:] if text.startswith(("+", "-")) else text
     seconds = 0.0 if unsigned == "0" else sum_duration(unsigned, GO_UNITS)
@@ -164,7 +164,7 @@ def sum_duration(text: str, units: Mapping[str, float]) -> float | None:
     return total if position else None
 
 
-def duration(seconds: float) -> str:
+def humanize_duration(seconds: float) -> str:
     """Format seconds for display: ``1.3 s``, ``4 min 10 s``, ``2.5 h``, ``3.1 d``."""
     magnitude = abs(seconds)
     if magnitude == 0:
@@ -184,9 +184,9 @@ def duration(seconds: float) -> str:
     return f"{seconds / 86400:.3g} d"
 
 
-def size(count: float) -> str:
+def humanize_bytes(size_bytes: float) -> str:
     """Format bytes in binary units: ``3.6 TiB``."""
-    value = float(count)
+    value = float(size_bytes)
     for unit in ("B", "KiB", "MiB", "GiB", "TiB"):
         if abs(value) < 1024:
             return f"{value:.4g} {unit}"
@@ -194,7 +194,7 @@ def size(count: float) -> str:
     return f"{value:.4g} PiB"
 
 
-def rate(bits_per_second: float) -> str:
+def humanize_bandwidth(bits_per_second: float) -> str:
     """Format a bandwidth in decimal units: ``1 Gbps``."""
     value = float(bits_per_second)
     for unit in ("bps", "kbps", "Mbps", "Gbps"):

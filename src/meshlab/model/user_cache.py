@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 
-def user_cache() -> Path:
+def get_user_cache_dir() -> Path:
     """Return meshlab's cache directory (XDG Base Directory Specification). It may not exist yet."""
     cache_home = os.environ.get("XDG_CACHE_HOME")
     return (Path(cache_home) if cache_home else Path.home() / ".cache") / "meshlab"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshlab.model.parsing import JSON, read_bytes, text_of
+from meshlab.model.parsing import JSON_LIMITS, decode_text, read_bytes
 from meshlab.model.parsing.table import decode_table
 from meshlab.model.topology import Topology
 from meshlab.parameters.calibration.outcome import Calibration
@@ -22,8 +22,8 @@ def with_file(parameters: Parameters, path: str | Path, topology: Topology | Non
         The file cannot be read, or has invalid rows or unknown names.
     """
     file = str(path)
-    data = read_bytes(path, JSON)
+    data = read_bytes(path, JSON_LIMITS)
     if Path(path).suffix.lower() not in (".csv", ".tsv", ".txt") or data.lstrip().startswith(b"{"):
-        return parameters.with_rows(Calibration.parse(text_of(data, file), file).rows())
+        return parameters.with_rows(Calibration.parse(decode_text(data, file), file).rows())
     known = (Parameters.for_topology(topology) if topology else Parameters.defaults()).with_rows(parameters)
     return parameters.with_rows(read_csv(decode_table(data, file), file, known.rows).values())

@@ -56,12 +56,14 @@ class Parameters:
     @classmethod
     def defaults(cls) -> Parameters:
         """Return the bundled defaults (``data/parameters.csv``)."""
-        return cls(_shipped("parameters.csv"))
+        return cls(_load_bundled_table("parameters.csv"))
 
     @classmethod
     def embedded(cls) -> Parameters:
         """Return the defaults with the emulator's overrides (``data/parameters-embedded.csv``)."""
-        return cls({**_shipped("parameters.csv"), **_shipped("parameters-embedded.csv")})
+        return cls(
+            {**_load_bundled_table("parameters.csv"), **_load_bundled_table("parameters-embedded.csv")}
+        )
 
     @classmethod
     def for_topology(cls, topology: Topology) -> Parameters:
@@ -101,7 +103,7 @@ class Parameters:
     ) -> Parameters:
         """Return a copy with one value and its source replaced. Pass `unit` to add a new parameter."""
         old = self.rows.get(name)
-        if old is None and unit is None and not self._concerns_a_part(name):
+        if old is None and unit is None and not self._is_component_parameter(name):
             self[name]  # Raises UnknownParameter with a suggestion.
         distribution = value if isinstance(value, Distribution) else Distribution.constant(float(value))
         row = Parameter(
@@ -128,7 +130,7 @@ class Parameters:
         return updated
 
     @staticmethod
-    def _concerns_a_part(name: str) -> bool:
+    def _is_component_parameter(name: str) -> bool:
         return name.split(".")[0] in ("machine", "link", "raft")
 
     def __getitem__(self, name: str) -> Parameter:
@@ -181,7 +183,14 @@ class UnknownParameter(MeshlabError):
         )
 
 
-_FORMS = {"constant": 1, "uniform": 2, "lognormal": 2, "exponential": 1, "triangular": 3, "gamma": 2}
+_ARGUMENT_COUNTS = {
+    "constant": 1,
+    "uniform": 2,
+    "lognormal": 2,
+    "exponential": 1,
+    "triangular": 3,
+    "gamma": 2,
+}
 
 
 def parse_distribution(text: str, source: str = "") -> Distribution:
@@ -193,16 +202,16 @@ def parse_distribution(text: str, source: str = "") -> Distribution:
         The kind is unknown, or the number or values of the arguments are invalid.
     """
     kind, *numbers = text.split()
-    if _FORMS.get(kind) != len(numbers):
-        known = ", ".join(f"{name} ({count} numbers)" for name, count in _FORMS.items())
+    if _ARGUMENT_COUNTS.get(kind) != len(numbers):
+        known = ", ".join(f"{name} ({count} numbers)" for name, count in _ARGUMENT_COUNTS.items())
         raise ValueError(f"invalid distribution {text!r}; use one of: {known}")
     a, b, c = [*(float(number) for number in numbers), 0.0, 0.0][:3]
     return Distribution(kind, a, b, c, source)  # type: ignore[arg-type]
 
 
-def write_distribution(value: Distribution) -> str:
+def format_distribution(value: Distribution) -> str:
     """Format a distribution so that `parse_distribution` restores it exactly."""
-    numbers = (value.a, value.b, value.c)[: _FORMS[value.kind]]
+    numbers = (value.a, value.b, value.c)[: _ARGUMENT_COUNTS[value.kind]]
     return " ".join([value.kind, *(repr(float(number)) for number in numbers)])
 
 
@@ -228,7 +237,7 @@ def read_csv(text: str, file: str, known: Mapping[str, Parameter] | None = None)
                 if known is None:
                     raise ValueError("missing source tag: start `source` with [S], [D], [R], [M], [E] or [T]")
                 source = f"[T] {source or f'{file}:{row.line}'}"
-            parameter = _parameter(row, source, table.decimal, table.units.get("value", ""), known)
+            parameter = _parse_row(row, source, table.decimal, table.units.get("value", ""), known)
             if rows.setdefault(parameter.name, parameter) is not parameter:
                 raise ValueError(f"{parameter.name!r} appears twice")
         except (ValueError, UnknownParameter) as error:
@@ -237,27 +246,27 @@ def read_csv(text: str, file: str, known: Mapping[str, Parameter] | None = None)
     return rows
 
 
-def _parameter(
+def _parse_row(
     row: TableRow, source: str, decimal: str, unit: str, known: Mapping[str, Parameter] | None
 ) -> Parameter:
     name = row["name"].lower()
     unit = row["unit"] or unit
     if row["value"][:1].isalpha():
         kind, *words = row["value"].lower().split()
-        numbers = [cells.number(word, decimal) for word in words]
+        numbers = [cells.parse_number_cell(word, decimal) for word in words]
     else:
-        number, inline_unit = cells.amount(row["value"], decimal)
+        number, inline_unit = cells.parse_amount(row["value"], decimal)
         kind = "constant"
         numbers = [number]
         unit = inline_unit or unit
     value = parse_distribution(" ".join([kind, *map(repr, numbers)]), source)
     low, high = (
-        cells.number(row[column], decimal) if row[column] else value.quantile(probability)
+        cells.parse_number_cell(row[column], decimal) if row[column] else value.quantile(probability)
         for column, probability in (("low", 0.05), ("high", 0.95))
     )
     if known is None:
         return Parameter(name, value, unit, low, high, source, row["meaning"])
-    expected = _expected_unit(name, known)
+    expected = _get_expected_unit(name, known)
     scales = {
         "s": {**UNITS["duration"], "seconds": 1.0, "minutes": 60.0, "hours": 3600.0},
         "share": {"%": 0.01},
@@ -271,7 +280,7 @@ def _parameter(
     return Parameter(name, value, expected, low * scale, high * scale, source, row["meaning"])
 
 
-def _expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
+def _get_expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
     """Return a parameter's unit. Component names are checked only if `known` has rows for a topology."""
     if name in known:
         return known[name].unit
@@ -289,7 +298,7 @@ def _expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
 
 
 @lru_cache
-def _shipped(name: str) -> dict[str, Parameter]:
+def _load_bundled_table(name: str) -> dict[str, Parameter]:
     from meshlab.model.spec import data_file
 
     return read_csv(data_file(name).read_text(encoding="utf-8"), name)

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from meshlab.model import Topology
-from meshlab.review.interface import names, stated
+from meshlab.review.interface import is_specified, join_names
 
-_FEW = 3
+_MAX_LISTED_NAMES = 3
 
 
-def assumed(topology: Topology, what: str, *fields: str) -> tuple[str, ...]:
+def describe_assumed_fields(topology: Topology, description: str, *fields: str) -> tuple[str, ...]:
     """Return one note naming the components for which any of `fields` was assumed, or an empty tuple."""
     components = [
-        component.name for component in topology if not all(stated(component, field) for field in fields)
+        component.name
+        for component in topology
+        if not all(is_specified(component, field) for field in fields)
     ]
     if not components:
         return ()
-    remainder = [f"{len(components) - _FEW} more"] if len(components) > _FEW else []
-    return (f"{what} of {names([*components[:_FEW], *remainder])}: not in the design, assumed during import",)
+    remainder = [f"{len(components) - _MAX_LISTED_NAMES} more"] if len(components) > _MAX_LISTED_NAMES else []
+    return (
+        f"{description} of {join_names([*components[:_MAX_LISTED_NAMES], *remainder])}: not in the design, assumed during import",
+    )

@@ -7,15 +7,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from meshlab.model import Topology, Workload
-from meshlab.planning.tables import Client, Key, Row, clients
+from meshlab.planning.tables import ClientSoftware, RangeRow, WorkloadRowKey, load_clients
 
-_TAG = re.compile(r"v?(\d+(?:\.\d+)*)")
+_VERSION_TAG_PATTERN = re.compile(r"v?(\d+(?:\.\d+)*)")
 EVERY_WORKLOAD = "*"
-_SCALING = ("cores-growth", "memory-growth", "replicas-growth")
+_SCALING_QUANTITIES = ("cores-growth", "memory-growth", "replicas-growth")
 
 
 @dataclass(frozen=True)
-class Program:
+class ClientProgram:
     """One program of a workload: its part (such as ``ethereum/consensus``), client, version and mode.
 
     ``client`` and ``version`` are empty if the image does not identify them. ``assumed`` is true if the spec
@@ -28,7 +28,7 @@ class Program:
     mode: str = ""
     assumed: bool = False
 
-    def told(self) -> str:
+    def describe(self) -> str:
         """Return a description such as ``geth 1.17.2, full (assumed)``."""
         version = ".".join(str(number) for number in self.version)
         client = f"{self.client} {version}".strip() or f"any {self.part.rpartition('/')[2]} client"
@@ -37,22 +37,24 @@ class Program:
 
 
 @dataclass(frozen=True)
-class Kind:
+class RowSelector:
     """Selects a workload's table rows: those under its name if there are any, otherwise those under its role."""
 
     name: str
     role: str = ""
-    programs: tuple[Program, ...] = ()
+    programs: tuple[ClientProgram, ...] = ()
     user_rows_only: bool = False
     excluded_parts: tuple[str, ...] = ()
 
-    def rows(self, table: Mapping[Key, Row], quantity: str) -> tuple[tuple[Key, Row], ...]:
+    def select_rows(
+        self, table: Mapping[WorkloadRowKey, RangeRow], quantity: str
+    ) -> tuple[tuple[WorkloadRowKey, RangeRow], ...]:
         """Return the rows that add up to a quantity, one per part of the workload.
 
         Each part uses the row that is most specific about client, mode and version. A row for the whole role is
         returned in addition to the rows for its parts.
         """
-        by_part: dict[str, list[Key]] = {}
+        by_part: dict[str, list[WorkloadRowKey]] = {}
         names = (self.name, self.role or self.name)
         for key, row in table.items():
             if key.quantity != quantity or not key.workload.startswith(names):
@@ -64,50 +66,58 @@ class Kind:
             matching_parts = {
                 part: keys for part, keys in by_part.items() if name and f"{part}/".startswith(f"{name}/")
             }
-            best_keys = [_best(part, keys, programs) for part, keys in matching_parts.items()]
+            best_keys = [
+                _find_most_specific_key(part, keys, programs) for part, keys in matching_parts.items()
+            ]
             if any(best_keys):
                 return tuple((key, table[key]) for key in best_keys if key)
-        default = Key(EVERY_WORKLOAD, quantity)
-        return ((default, table[default]),) if quantity in _SCALING and default in table else ()
+        default = WorkloadRowKey(EVERY_WORKLOAD, quantity)
+        return ((default, table[default]),) if quantity in _SCALING_QUANTITIES and default in table else ()
 
 
-def _best(part: str, keys: Iterable[Key], programs: Sequence[Program]) -> Key | None:
-    program = next((candidate for candidate in programs if _same(candidate.part, part)), None)
+def _find_most_specific_key(
+    part: str, keys: Iterable[WorkloadRowKey], programs: Sequence[ClientProgram]
+) -> WorkloadRowKey | None:
+    program = next((candidate for candidate in programs if _parts_overlap(candidate.part, part)), None)
     if program is None and programs:
         return None  # another workload runs this part
-    program = program or Program(part)
-    applicable = [key for key in keys if _applies(key, program)]
+    program = program or ClientProgram(part)
+    applicable = [key for key in keys if _applies_to(key, program)]
     return max(
-        applicable, key=lambda key: (bool(key.client), bool(key.mode), _numbers(key.since)), default=None
+        applicable,
+        key=lambda key: (bool(key.client), bool(key.mode), _parse_version(key.since)),
+        default=None,
     )
 
 
-def _same(one: str, other: str) -> bool:
-    return one == other or one.startswith(f"{other}/") or other.startswith(f"{one}/")
+def _parts_overlap(first: str, second: str) -> bool:
+    return first == second or first.startswith(f"{second}/") or second.startswith(f"{first}/")
 
 
-def _applies(key: Key, program: Program) -> bool:
-    is_too_old = program.version and _numbers(key.since) > program.version
+def _applies_to(key: WorkloadRowKey, program: ClientProgram) -> bool:
+    is_too_old = program.version and _parse_version(key.since) > program.version
     return key.client in ("", program.client) and key.mode in ("", program.mode) and not is_too_old
 
 
-def _numbers(text: str) -> tuple[int, ...]:
+def _parse_version(text: str) -> tuple[int, ...]:
     return tuple(int(number) for number in text.split(".")) if text else ()
 
 
-def kind_of(workload: Workload, topology: Topology) -> Kind:
+def build_row_selector(workload: Workload, topology: Topology) -> RowSelector:
     """Build the row selector for a workload from its image and mode.
 
     An Ethereum node consists of two programs. A program that another workload in the spec runs is left out.
     """
     if not workload.role:
         # An application that shares its name with bundled rows does not necessarily run that software.
-        bundled = {"etcd", "talos", *(client.part.split("/")[0] for client in clients())}
-        return Kind(workload.name, user_rows_only=workload.name in bundled)
-    role_clients = [client for client in clients() if client.part.split("/")[0] == workload.role]
-    image_client = _client(workload.image, role_clients)
+        bundled = {"etcd", "talos", *(client.part.split("/")[0] for client in load_clients())}
+        return RowSelector(workload.name, user_rows_only=workload.name in bundled)
+    role_clients = [client for client in load_clients() if client.part.split("/")[0] == workload.role]
+    image_client = _identify_client(workload.image, role_clients)
     peers = [peer for peer in topology.workloads if peer.role == workload.role and peer.name != workload.name]
-    peer_parts = {peer_client.part for peer in peers if (peer_client := _client(peer.image, role_clients))}
+    peer_parts = {
+        peer_client.part for peer in peers if (peer_client := _identify_client(peer.image, role_clients))
+    }
     programs = []
     for part in dict.fromkeys(client.part for client in role_clients):
         part_client = image_client if image_client and image_client.part == part else None
@@ -115,31 +125,31 @@ def kind_of(workload: Workload, topology: Topology) -> Kind:
             continue
         default_mode = next(client.mode for client in role_clients if client.part == part)
         programs.append(
-            Program(
+            ClientProgram(
                 part,
                 part_client.name if part_client else "",
-                version_of(workload.image) if part_client else (),
+                parse_image_version(workload.image) if part_client else (),
                 (workload.mode or default_mode) if default_mode else "",
                 bool(default_mode and not workload.mode),
             )
         )
     rotated_parts = (f"{workload.role}/audit",) if workload.audit_storage else ()
-    return Kind(workload.name, workload.role, tuple(programs), excluded_parts=rotated_parts)
+    return RowSelector(workload.name, workload.role, tuple(programs), excluded_parts=rotated_parts)
 
 
-def _client(image: str, known: Iterable[Client]) -> Client | None:
+def _identify_client(image: str, candidates: Iterable[ClientSoftware]) -> ClientSoftware | None:
     """Return the client named in an image path: ``ghcr.io/paradigmxyz/reth:v2.1.0`` is Reth."""
-    segments = _path(image)
+    segments = _split_image_path(image)
     matches = [
         (len(name), client)
-        for client in known
+        for client in candidates
         for name in client.images
         if any(segment == name or segment.startswith(f"{name}-") for segment in segments)
     ]
     return max(matches, key=lambda pair: pair[0])[1] if matches else None
 
 
-def _path(image: str) -> list[str]:
+def _split_image_path(image: str) -> list[str]:
     """Return the segments of an image name, without its registry, tag and digest."""
     name = image.split("@")[0]
     head, _, last = name.rpartition("/")
@@ -148,8 +158,8 @@ def _path(image: str) -> list[str]:
     return [segment.lower() for segment in segments[has_registry:] if segment]
 
 
-def version_of(image: str) -> tuple[int, ...]:
+def parse_image_version(image: str) -> tuple[int, ...]:
     """Return the version in an image tag (``reth:v2.1.0``), or an empty tuple."""
     tag = image.split("@")[0].rpartition("/")[2].partition(":")[2]
-    match = _TAG.match(tag) or re.search(r"-v(\d+(?:\.\d+)+)", tag)
-    return _numbers(match[1]) if match else ()
+    match = _VERSION_TAG_PATTERN.match(tag) or re.search(r"-v(\d+(?:\.\d+)+)", tag)
+    return _parse_version(match[1]) if match else ()

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_of_rows
-from meshlab.model.suggestions import near_names
+from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
+from meshlab.model.suggestions import suggest_names
 from meshlab.planning import tables
-from meshlab.planning.clients import Kind, kind_of
+from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.progress import Progress
-from meshlab.planning.table_validation import COLUMNS, REQUIRED, is_exchange_rate
+from meshlab.planning.table_validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -30,7 +30,7 @@ UsageSource: TypeAlias = (
     "str | os.PathLike[str] | pd.DataFrame | Usage | Sequence[str | os.PathLike[str] | pd.DataFrame]"
 )
 T = TypeVar("T", bound=Topology)
-HISTORY = 30 * 86_400.0
+DEFAULT_HISTORY_S = 30 * 86_400.0
 
 
 def with_inputs(
@@ -42,7 +42,7 @@ def with_inputs(
     usage: UsageSource | None = None,
     prometheus: str | Prometheus | None = None,
     selector: str = "",
-    history: float = HISTORY,
+    history: float = DEFAULT_HISTORY_S,
     day: date | None = None,
     progress: Progress | None = None,
 ) -> T:
@@ -60,11 +60,11 @@ def with_inputs(
     """
     inputs = topology.inputs
     for kind, source in (("prices", prices), ("growth", growth), ("requirements", requirements)):
-        if _given(source):
-            table = _table(source, kind)
-            tables.rows_of(table, kind)
+        if _is_provided(source):
+            table = _load_table(source, kind)
+            tables.get_validated_rows(table, kind)
             inputs = replace(inputs, tables=(*inputs.tables, (kind, table)))
-    if _given(usage) or prometheus:
+    if _is_provided(usage) or prometheus:
         from meshlab.planning.usage.measure import measure
         from meshlab.planning.usage.series import Usage
 
@@ -82,19 +82,19 @@ def with_inputs(
     return topology if inputs is topology.inputs else replace(topology, inputs=inputs)
 
 
-def _given(source: object) -> bool:
+def _is_provided(source: object) -> bool:
     return bool(source) if isinstance(source, (str, list, tuple)) else source is not None
 
 
-def _table(source: Any, kind: str) -> CsvTable:
-    layout = (COLUMNS[kind], REQUIRED[kind])
+def _load_table(source: Any, kind: str) -> CsvTable:
+    layout = (COLUMNS[kind], REQUIRED_COLUMNS[kind])
     if isinstance(source, (str, os.PathLike)):
         return read_table(Path(source).expanduser(), *layout)
     if hasattr(source, "to_csv"):
         return parse_table(source.to_csv(index=any(source.index.names)), kind, *layout)
     if isinstance(source, (list, tuple)) and all(isinstance(row, dict) for row in source):
         rows = ({str(key): str(cell) for key, cell in row.items() if cell is not None} for row in source)
-        return table_of_rows(f"`{kind}` row", enumerate(rows, 1), *layout)
+        return table_from_rows(f"`{kind}` row", enumerate(rows, 1), *layout)
     raise InputError.single(
         kind, f"must be a CSV file, a DataFrame or a list of dicts, got {type(source).__name__}"
     )
@@ -114,20 +114,20 @@ def _read_usage(
     from meshlab.prometheus.client import Prometheus
     from meshlab.prometheus.selector import parse_selector
 
-    sources = list(_usage_sources(usage)) if _given(usage) else []
+    sources = list(_load_usage_sources(usage)) if _is_provided(usage) else []
     series = select(
         [time_series for source in sources for time_series in source.series], parse_selector(selector)
     )
     notes = [note for source in sources for note in source.notes]
     if prometheus:
-        queried = query_usage(Prometheus.of(prometheus).with_selector(selector), end, history, progress)
+        queried = query_usage(Prometheus.coerce(prometheus).with_selector(selector), end, history, progress)
         series += queried.series
         notes += queried.notes
     require_one_cluster(series)
     return Usage(tuple(series), tuple(dict.fromkeys(notes)))
 
 
-def _usage_sources(source: Any) -> Iterator[Usage]:
+def _load_usage_sources(source: Any) -> Iterator[Usage]:
     from meshlab.planning.usage.node_dashboard import from_node_dashboard
     from meshlab.planning.usage.series import Usage, from_frame, read_series
 
@@ -145,16 +145,16 @@ def _usage_sources(source: Any) -> Iterator[Usage]:
             raise InputError.single("usage", f"must be files or DataFrames, got {type(item).__name__}")
 
 
-def table_notes(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
+def describe_unused_entries(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
     """Yield a note for each unknown column of the user's tables, and each row whose origin is not in `used`."""
     names = [*(component.name for component in topology), *(m.instance_type for m in topology.machines)]
-    for table in tables.user_tables(topology, kind):
+    for table in tables.load_user_tables(topology, kind):
         for column in table.columns:
             if column not in COLUMNS[kind]:
                 yield f"{table.file}:{table.header_line}: unused column {column!r}"
-        for (name, *_), row in tables.rows_of(table, kind).items():
+        for (name, *_), row in tables.get_validated_rows(table, kind).items():
             if row.origin not in used and not is_exchange_rate(name):
-                suggestions = near_names(name, names) if name not in names else []
+                suggestions = suggest_names(name, names) if name not in names else []
                 hint = (
                     f"did you mean {suggestions[0]!r}?"
                     if suggestions
@@ -163,29 +163,38 @@ def table_notes(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
                 yield f"{row.origin}: unused row {name!r}; {hint}"
 
 
-def input_notes(topology: Topology) -> tuple[str, ...]:
+def describe_unused_inputs(topology: Topology) -> tuple[str, ...]:
     """Return notes on unused growth rows, requirement rows and series."""
     notes: list[str] = []
-    for name, table in (("growth", tables.growth(topology)), ("requirements", tables.needs(topology))):
+    for name, table in (
+        ("growth", tables.load_growth_table(topology)),
+        ("requirements", tables.load_requirements_table(topology)),
+    ):
         quantities = {key.quantity for key, row in table.items() if row.origin}
-        lookups = [(kind_of(w, topology), quantities) for w in topology.all_workloads if quantities]
-        lookups.append((Kind("etcd"), quantities & {"size", "growth", "iops", "throughput"}))
+        lookups = [
+            (build_row_selector(w, topology), quantities) for w in topology.all_workloads if quantities
+        ]
+        lookups.append((RowSelector("etcd"), quantities & {"size", "growth", "iops", "throughput"}))
         if name == "growth":
-            lookups += [(Kind(m.name), quantities & {"size", "growth"}) for m in topology.machines]
+            lookups += [(RowSelector(m.name), quantities & {"size", "growth"}) for m in topology.machines]
         else:
-            lookups += [(Kind(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}]
+            lookups += [
+                (RowSelector(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}
+            ]
         used = {
             row.origin
             for selector, wanted in lookups
             for quantity in wanted
-            for _, row in selector.rows(table, quantity)
+            for _, row in selector.select_rows(table, quantity)
         }
-        notes += table_notes(topology, name, used)
-    table = tables.growth(topology)
+        notes += describe_unused_entries(topology, name, used)
+    table = tables.load_growth_table(topology)
     measured = {measurement.subject for measurement in topology.inputs.measurements}
-    for selector in (kind_of(w, topology) for w in topology.applications if w.name not in measured):
+    for selector in (
+        build_row_selector(w, topology) for w in topology.applications if w.name not in measured
+    ):
         for present, missing in (("growth", "size"), ("size", "growth")):
-            if (rows := selector.rows(table, present)) and not selector.rows(table, missing):
+            if (rows := selector.select_rows(table, present)) and not selector.select_rows(table, missing):
                 notes.append(
                     f"{rows[0][1].origin}: {selector.name} needs a `{missing}` row too for a forecast"
                 )

@@ -23,7 +23,7 @@ def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) 
     return report
 
 
-class Steps:
+class StepCounter:
     """Counts the steps of a computation and reports each one as it begins."""
 
     def __init__(self, count: int, progress: Progress | None = None) -> None:
@@ -31,10 +31,10 @@ class Steps:
         self.done = 0
         self._progress = progress
 
-    def begin(self, what: str) -> None:
+    def begin(self, description: str) -> None:
         """Report that the previous step is complete and the next one is starting."""
         if self._progress is not None:
-            self._progress(self.done, self.count, what)
+            self._progress(self.done, self.count, description)
         self.done += 1
 
     def end(self) -> None:

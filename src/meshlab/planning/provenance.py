@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from meshlab.planning.tables import Document, documents
+from meshlab.planning.tables import SourceDocument, load_source_documents
 
-_KEY = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
+_SOURCE_KEY_PATTERN = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
 _ESTIMATE = "meshlab estimate"
 _TAGS = {"S": "documented", "D": "derived", "R": "unverified", "E": _ESTIMATE, "M": "measured", "T": "spec"}
 # Spellings in the reference spec and its copies: old abbreviations, and titles that have a link.
@@ -28,7 +28,7 @@ _ALIASES = {
 def describe(text: str, *, urls: bool = False) -> str:
     """Return a stored source as plain text, optionally with the URL of each document."""
     parts = []
-    for piece in pieces(text):
+    for piece in split_source(text):
         if isinstance(piece, str):
             parts.append(piece)
         elif urls and piece.url:
@@ -38,7 +38,7 @@ def describe(text: str, *, urls: bool = False) -> str:
     return "".join(parts)
 
 
-def pieces(text: str) -> tuple[str | Document, ...]:
+def split_source(text: str) -> tuple[str | SourceDocument, ...]:
     """Split a stored source into text and documents (keys of ``data/sources.csv``); tags become words."""
     for old, new in _ALIASES.items():
         text = text.replace(old, new)
@@ -46,10 +46,10 @@ def pieces(text: str) -> tuple[str | Document, ...]:
     text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_TAGS[tag[1]]}: ", text)
     text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_TAGS[tag[1]]})", text.removesuffix(": "))
     text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_TAGS[tag[1]]}: {tag[2]})", text)
-    documents_by_key = documents()
+    documents_by_key = load_source_documents()
     position = 0
-    parts: list[str | Document] = []
-    for match in _KEY.finditer(text):
+    parts: list[str | SourceDocument] = []
+    for match in _SOURCE_KEY_PATTERN.finditer(text):
         key = match[0] if match[0] in documents_by_key else match[0].split()[0]
         if key in documents_by_key:
             before = text[position : match.start()]

@@ -26,7 +26,7 @@ def today() -> date:
         ) from None
 
 
-def day_of(option: str, text: str) -> date | None:
+def parse_date_option(option: str, text: str) -> date | None:
     """Parse an ISO date such as 2027-06-30; return None for an empty string.
 
     Raises

@@ -10,13 +10,13 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import Columns, CsvTable, TableRow, normalised, raise_problems
-from meshlab.model.suggestions import near_names
+from meshlab.model.parsing.table import Columns, CsvTable, TableRow, normalize_column_name, raise_problems
+from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UNITS
 
 
 @dataclass(frozen=True)
-class Row:
+class RangeRow:
     """A figure with its range, unit, source and date. `origin` is ``file:line`` for a row that the user supplied."""
 
     low: float
@@ -28,7 +28,7 @@ class Row:
     origin: str = ""
 
 
-SCALE = {
+UNIT_SCALE = {
     "TB": 1e12,
     "GB": 1e9,
     "GiB": 2.0**30,
@@ -44,47 +44,53 @@ SCALE = {
     "/y": 1 / 365.25,
 }
 """Factors from the units of validated rows to bytes, bits per second and counts; growth is per day."""
-RELATIVE = "/y"
+RELATIVE_GROWTH_UNIT = "/y"
 
-_COMMON: Columns = {"unit": ("units",), "date": ("as-of",), "source": ("note", "notes", "comment")}
-_RANGE: Columns = {"low": ("min",), "mid": ("value", "price", "cost", "amount"), "high": ("max",)}
-_WORKLOAD: Columns = {
+_COMMON_COLUMNS: Columns = {"unit": ("units",), "date": ("as-of",), "source": ("note", "notes", "comment")}
+_RANGE_COLUMNS: Columns = {"low": ("min",), "mid": ("value", "price", "cost", "amount"), "high": ("max",)}
+_WORKLOAD_COLUMNS: Columns = {
     "workload": ("name", "application", "component"),
     "quantity": ("resource",),
     **dict.fromkeys(("client", "mode", "since"), ()),
 }
 COLUMNS: dict[str, Columns] = {
-    "prices": {"item": ("name", "instance-type"), "region": (), "currency": (), **_RANGE, **_COMMON},
-    "growth": {**_WORKLOAD, **_RANGE, **_COMMON},
+    "prices": {
+        "item": ("name", "instance-type"),
+        "region": (),
+        "currency": (),
+        **_RANGE_COLUMNS,
+        **_COMMON_COLUMNS,
+    },
+    "growth": {**_WORKLOAD_COLUMNS, **_RANGE_COLUMNS, **_COMMON_COLUMNS},
     "requirements": {
-        **_WORKLOAD,
+        **_WORKLOAD_COLUMNS,
         "least": ("minimum", "min", "value"),
         "advised": ("recommended",),
-        **_COMMON,
+        **_COMMON_COLUMNS,
     },
 }
-REQUIRED = {
+REQUIRED_COLUMNS = {
     "prices": ("item", "mid"),
     "growth": ("workload", "quantity", "mid"),
     "requirements": ("workload", "quantity"),
 }
-_KEYS = ("workload", "quantity", "client", "mode", "since")
-_SIZE = ("GB", "GiB", "TB")
-_QUANTITIES: dict[str, dict[str, tuple[str, ...]]] = {
+_KEY_COLUMNS = ("workload", "quantity", "client", "mode", "since")
+_SIZE_UNITS = ("GB", "GiB", "TB")
+_UNITS_BY_QUANTITY: dict[str, dict[str, tuple[str, ...]]] = {
     "growth": {
-        "size": _SIZE,
-        "growth": ("GB/day", RELATIVE),
+        "size": _SIZE_UNITS,
+        "growth": ("GB/day", RELATIVE_GROWTH_UNIT),
         "writes": ("GB/day",),
         "traffic": ("Mbps",),
-        "traffic-growth": (RELATIVE,),
-        "cores-growth": (RELATIVE, "cores/day"),
-        "memory-growth": (RELATIVE, "GB/day"),
-        "replicas-growth": (RELATIVE, "pods/day"),
+        "traffic-growth": (RELATIVE_GROWTH_UNIT,),
+        "cores-growth": (RELATIVE_GROWTH_UNIT, "cores/day"),
+        "memory-growth": (RELATIVE_GROWTH_UNIT, "GB/day"),
+        "replicas-growth": (RELATIVE_GROWTH_UNIT, "pods/day"),
     },
     "requirements": {
         "cores": ("cores",),
-        "memory": _SIZE,
-        "disk": _SIZE,
+        "memory": _SIZE_UNITS,
+        "disk": _SIZE_UNITS,
         "iops": ("IOPS",),
         "throughput": ("MB/s", "MiB/s"),
         **dict.fromkeys(("bandwidth", "network"), ("Mbps", "Gbps")),
@@ -107,7 +113,7 @@ _PRICE_UNITS = {
     "*": "USD/h",
 }
 """The billing unit of each item, keyed by space-separated glob patterns."""
-_WORDS = {
+_UNIT_SPELLINGS = {
     "s sec second": ("time", 1.0),
     "min minute": ("time", 60.0),
     "h hr hour": ("time", 3_600.0),
@@ -126,13 +132,15 @@ _WORDS = {
     "% percent": ("", 0.01),
     "1 server machine node piece": ("", 1.0),
 }
-_TERMS = {word: term for words, term in _WORDS.items() for word in words.split()}
+_TERMS = {word: term for words, term in _UNIT_SPELLINGS.items() for word in words.split()}
 _TERMS |= {unit.lower(): ("bandwidth", scale) for unit, scale in UNITS["rate"].items()}
-_CURRENCY = re.compile("(?i)aud|brl|cad|chf|cny|czk|dkk|eur|gbp|hkd|inr|jpy|krw|nok|nzd|pln|sek|sgd|zar")
+_CURRENCY_PATTERN = re.compile(
+    "(?i)aud|brl|cad|chf|cny|czk|dkk|eur|gbp|hkd|inr|jpy|krw|nok|nzd|pln|sek|sgd|zar"
+)
 _SYMBOLS = {"$": "usd", "€": "eur", "£": "gbp", "bit/s": "bps"}
 
 
-def figures(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], Row]:
+def validate_rows(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], RangeRow]:
     """Return the rows of a ``prices``, ``growth`` or ``requirements`` table by their key columns.
 
     Raises
@@ -140,19 +148,21 @@ def figures(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], 
     InputError
         Cells are invalid or rows repeat; each problem has its line.
     """
-    validated: dict[tuple[str, ...], Row] = {}
+    validated: dict[tuple[str, ...], RangeRow] = {}
     problems = []
     rates: dict[str, float] = {}
-    dayfirst = cells.day_first(row["date"] for row in table.rows)
+    dayfirst = cells.detect_day_first(row["date"] for row in table.rows)
     for row in sorted(table.rows, key=lambda row: not is_exchange_rate(row["item"])):
         try:
-            key, units = _key(row, kind)
+            key, units = _parse_key(row, kind)
             if user and key in validated:
                 raise ValueError(f"this row repeats {validated[key].origin}")
-            low, mid, high, unit = _amounts(table, row, kind, units, rates)
+            low, mid, high, unit = _parse_amounts(table, row, kind, units, rates)
             origin = f"{table.file}:{row.line}" if user else ""
-            day = day_of(row["date"], dayfirst) if kind == "growth" else None
-            validated[key] = Row(low, mid, high, unit, source_of(row, Path(origin).name), day, origin)
+            day = parse_row_date(row["date"], dayfirst) if kind == "growth" else None
+            validated[key] = RangeRow(
+                low, mid, high, unit, format_row_source(row, Path(origin).name), day, origin
+            )
             if is_exchange_rate(row["item"]):
                 rates[key[0]] = mid
         except ValueError as error:
@@ -163,10 +173,10 @@ def figures(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], 
 
 def is_exchange_rate(item: str) -> bool:
     """Return whether a price item is the code of a currency."""
-    return bool(_CURRENCY.fullmatch(item))
+    return bool(_CURRENCY_PATTERN.fullmatch(item))
 
 
-def source_of(row: TableRow, origin: str = "") -> str:
+def format_row_source(row: TableRow, origin: str = "") -> str:
     """Return a row's source with its date. A user's row also names its file, and is tagged as stated."""
     text = ", ".join(filter(None, (origin, row["source"])))
     if origin and not re.search(r"\[[SDREMT]\]", text):
@@ -174,19 +184,19 @@ def source_of(row: TableRow, origin: str = "") -> str:
     return f"{text}, {row['date']}" if row["date"] else text
 
 
-def day_of(text: str, dayfirst: bool | None = None) -> date | None:
+def parse_row_date(text: str, dayfirst: bool | None = None) -> date | None:
     """Return the date of a figure; None for an empty cell, a year or a version."""
     if text.lower() in cells.MISSING or re.fullmatch(r"\d{4}|v[\d.]+", text):
         return None
-    return cells.timestamp(text, dayfirst).date()
+    return cells.parse_date_cell(text, dayfirst).date()
 
 
-def conversion(unit: str, target: str, rates: Mapping[str, float] | None = None) -> float | None:
+def get_conversion_factor(unit: str, target: str, rates: Mapping[str, float] | None = None) -> float | None:
     """Return the factor from one unit to another, or None if they measure different things.
 
     Examples
     --------
-    >>> round(conversion("TB per week", "GB/day"), 2), conversion("GB", "USD/h")
+    >>> round(get_conversion_factor("TB per week", "GB/day"), 2), get_conversion_factor("GB", "USD/h")
     (142.86, None)
     """
     if unit == target:
@@ -194,12 +204,12 @@ def conversion(unit: str, target: str, rates: Mapping[str, float] | None = None)
     if target == "USD/GB-month":  # storage is billed by the GiB, which price lists call GB
         unit = re.sub("(?i)gib?", "GB", unit)
     unit = {("m", "cores"): "millicore", ("W", "kW"): "watt"}.get((unit, target), unit)
-    dimensions, scale = _dimension(unit, rates or {})
-    target_dimensions, target_scale = _dimension(target, {})
+    dimensions, scale = _parse_unit(unit, rates or {})
+    target_dimensions, target_scale = _parse_unit(target, {})
     return scale / target_scale if dimensions == target_dimensions else None
 
 
-def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, int]], float]:
+def _parse_unit(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, int]], float]:
     """Return a unit's dimensions with their exponents, and its factor to base units."""
     text = re.sub(r"\bper\b", "/", re.sub(r"([MG])b/s", r"\1bps", unit).lower())
     for symbol, word in _SYMBOLS.items():
@@ -209,7 +219,7 @@ def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, i
     for index, word in enumerate(part.strip() for part in re.split("[/-]", text)):
         if is_exchange_rate(word) and word not in rates:
             raise ValueError(f"bills are in USD; add a row with the item {word.upper()} and its price in USD")
-        size = cells.size_unit(word)
+        size = cells.parse_size_unit(word)
         if size:
             fallback = ("bytes", size)
         elif word in rates:
@@ -223,23 +233,25 @@ def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, i
     return sorted(dimensions), scale
 
 
-def _key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _parse_key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return a row's key and the units that its figure may have."""
-    name = normalised(row[REQUIRED[kind][0]])
+    name = normalize_column_name(row[REQUIRED_COLUMNS[kind][0]])
     if not name:
-        raise ValueError(f"`{REQUIRED[kind][0]}` is empty")
+        raise ValueError(f"`{REQUIRED_COLUMNS[kind][0]}` is empty")
     if kind == "prices":
         units = (
             unit
             for patterns, unit in _PRICE_UNITS.items()
             if any(fnmatchcase(name, pattern) for pattern in patterns.split())
         )
-        return (name, normalised(row["region"])), ("USD" if is_exchange_rate(name) else next(units),)
-    _, quantity, client, mode, since = (normalised(row[column]) for column in _KEYS)
+        return (name, normalize_column_name(row["region"])), (
+            "USD" if is_exchange_rate(name) else next(units),
+        )
+    _, quantity, client, mode, since = (normalize_column_name(row[column]) for column in _KEY_COLUMNS)
     quantity = quantity.replace("cpu", "cores").removeprefix("storage-")
-    units_by_quantity = _QUANTITIES[kind]
+    units_by_quantity = _UNITS_BY_QUANTITY[kind]
     if quantity not in units_by_quantity:
-        suggestions = near_names(quantity, units_by_quantity)
+        suggestions = suggest_names(quantity, units_by_quantity)
         hint = (
             f"did you mean {suggestions[0]!r}?"
             if suggestions
@@ -251,7 +263,7 @@ def _key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return (name, quantity, client, mode, since.lstrip("v").replace(",", ".")), units_by_quantity[quantity]
 
 
-def _amounts(
+def _parse_amounts(
     table: CsvTable, row: TableRow, kind: str, units: tuple[str, ...], rates: Mapping[str, float]
 ) -> tuple[float, float, float, str]:
     """Return a row's low, mid and high values, converted to one of `units`, and that unit."""
@@ -261,19 +273,23 @@ def _amounts(
     headers = dict(zip(table.columns, table.headers, strict=True))
     for column in (column for column in columns if row[column].lower() not in cells.MISSING):
         try:
-            value, cell_unit = cells.amount(row[column], table.decimal)
+            value, cell_unit = cells.parse_amount(row[column], table.decimal)
         except ValueError as error:
             raise ValueError(f"`{headers[column]}`: {error}") from None
-        unit = _unit(cell_unit, row["unit"] or table.units.get(column, default_unit), row["currency"])
+        unit = _combine_units(
+            cell_unit, row["unit"] or table.units.get(column, default_unit), row["currency"]
+        )
         unit = unit or (units[0] if units[0] in ("cores", "IOPS") else "")
         factors = (
-            (candidate, conversion(unit, candidate, rates))
+            (candidate, get_conversion_factor(unit, candidate, rates))
             for candidate in ([unit] if unit in units else units)
         )
         target, factor = next(((candidate, factor) for candidate, factor in factors if factor), ("", 0.0))
         if not factor:
             expected = (
-                " or ".join(units[:2]).replace(RELATIVE, "%/year").replace("USD/h", "USD/h or USD/month")
+                " or ".join(units[:2])
+                .replace(RELATIVE_GROWTH_UNIT, "%/year")
+                .replace("USD/h", "USD/h or USD/month")
             )
             problem = f"the unit {unit!r} does not apply here" if unit else f"`{headers[column]}` has no unit"
             raise ValueError(f"{problem}; use a unit such as {expected}")
@@ -296,10 +312,10 @@ def _amounts(
     return low, mid, high, units[0]
 
 
-def _unit(own: str, stated: str, currency: str) -> str:
+def _combine_units(cell_unit: str, column_unit: str, currency: str) -> str:
     """Combine the unit in a cell (``$``, ``%``) with the unit and currency columns."""
-    if currency and not stated.lower().startswith(currency.lower()):
-        stated = f"{currency}/{stated}"
-    if not own or "/" in own or "/" not in stated:
-        return own or stated
-    return f"{own}/{stated.partition('/')[2]}"
+    if currency and not column_unit.lower().startswith(currency.lower()):
+        column_unit = f"{currency}/{column_unit}"
+    if not cell_unit or "/" in cell_unit or "/" not in column_unit:
+        return cell_unit or column_unit
+    return f"{cell_unit}/{column_unit.partition('/')[2]}"

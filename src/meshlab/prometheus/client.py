@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, quote_plus, unquote, urlencode, urlsplit
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON, beyond, parse_json
+from meshlab.model.parsing import JSON_LIMITS, make_limit_error, parse_json
 from meshlab.prometheus.selector import parse_selector, restrict, selector_text
 from meshlab.prometheus.services import ServiceAddress
 from meshlab.prometheus.transport import PrometheusError, Transport, direct_get
@@ -74,7 +74,7 @@ class Prometheus:
         self._parameters: list[tuple[str, str]] = []
         self._password = ""
         self._transport: Transport | None = None
-        self._headers = _checked_headers(headers or {})
+        self._headers = _validate_headers(headers or {})
         if token:
             self._authorize(f"Bearer {token.strip()}")
         if url and not self.service:
@@ -108,10 +108,10 @@ class Prometheus:
 
     def _authorize(self, value: str) -> None:
         if "Authorization" not in self._headers:
-            self._headers |= _checked_headers({"Authorization": value})
+            self._headers |= _validate_headers({"Authorization": value})
 
     @classmethod
-    def of(cls, server: str | Prometheus) -> Prometheus:
+    def coerce(cls, server: str | Prometheus) -> Prometheus:
         """Return the client for a ``prometheus=`` argument."""
         return server if isinstance(server, Prometheus) else cls(server)
 
@@ -165,31 +165,31 @@ class Prometheus:
         try:
             status, body = self._transport(url, {"Accept-Encoding": "gzip", **self._headers}, timeout_s)
         except OSError as error:
-            reason = self._masked(getattr(error, "reason", None) or error)
+            reason = self._redact(getattr(error, "reason", None) or error)
             raise PrometheusError(f"cannot reach Prometheus at {self.address}: {reason}") from None
-        if len(body) > JSON.raised().size:
-            raise beyond(self.address, "a query result exceeds the size limit", "size")
+        if len(body) > JSON_LIMITS.with_env_overrides().size:
+            raise make_limit_error(self.address, "a query result exceeds the size limit", "size")
         text = body.decode(errors="replace").strip()
         if status != 200:
-            raise self._refusal(status, text)
-        return self._result(text)
+            raise self._build_error(status, text)
+        return self._parse_result(text)
 
-    def _result(self, text: str) -> QueryResult:
+    def _parse_result(self, text: str) -> QueryResult:
         document = parse_json(text, self.address) if text.startswith("{") else {}
         if document.get("status") == "error":
-            raise self._refusal(200, text)
+            raise self._build_error(200, text)
         data = document.get("data")
         series = (data.get("result") or []) if isinstance(data, dict) else None
         if not isinstance(series, list) or not all(map(_is_series, series)):
             raise PrometheusError(f"{self.address} did not return a query result; {_BASE_URL_HINT}", 200)
-        return QueryResult(series, tuple(map(self._masked, response_warnings(document))))
+        return QueryResult(series, tuple(map(self._redact, response_warnings(document))))
 
-    def _refusal(self, status: int, text: str) -> PrometheusError:
+    def _build_error(self, status: int, text: str) -> PrometheusError:
         try:
             document = dict(json.loads(text))
         except (ValueError, TypeError, RecursionError):
             document = {"error": "" if text.startswith("<") else text}
-        reason = self._masked(document.get("error") or document.get("message") or "")
+        reason = self._redact(document.get("error") or document.get("message") or "")
         hint = self._hint(status, reason)
         if self.service and document.get("kind") == "Status":  # the API server's own response
             hint = "check the Service and its endpoints"
@@ -213,7 +213,7 @@ class Prometheus:
             return "check the selector and the URL parameters"
         return _BASE_URL_HINT
 
-    def _masked(self, message: object) -> str:
+    def _redact(self, message: object) -> str:
         """Return a server's message on one line, without the credentials that it may have echoed."""
         text = str(message)
         sent = (*self._headers.items(), *self._parameters)
@@ -239,7 +239,7 @@ def _is_series(entry: object) -> bool:
     return isinstance(labels, dict) and all(isinstance(value, str) for value in labels.values())
 
 
-def _checked_headers(headers: Mapping[str, str]) -> dict[str, str]:
+def _validate_headers(headers: Mapping[str, str]) -> dict[str, str]:
     hint = "use a name and a single line of ASCII text, as in {'X-Scope-OrgID': 'tenant'}"
     if not isinstance(headers, Mapping):
         raise InputError.single("prometheus", "headers must be a dict", hint)

@@ -38,7 +38,7 @@ _RELABELLING_SAMPLES = 3
 """When a label is added, range queries return both the old and the new series for up to this many steps."""
 
 
-class Sampled(NamedTuple):
+class SampledSeries(NamedTuple):
     """The metric name, labels and sample times of a series."""
 
     metric: str
@@ -87,7 +87,7 @@ def is_infrastructure(metric: str) -> bool:
     return metric.startswith(_INFRASTRUCTURE)
 
 
-def mixed_clusters(series: Collection[Sampled]) -> MixedClusters | None:
+def mixed_clusters(series: Collection[SampledSeries]) -> MixedClusters | None:
     """Return the first cluster label with several values, if any.
 
     Unlabelled series count as another cluster if they overlap in time with labelled series of the same metric.
@@ -97,19 +97,19 @@ def mixed_clusters(series: Collection[Sampled]) -> MixedClusters | None:
     for label in sorted(labels, key=lambda name: (_CLUSTER_KEYS.index(label_key(name)), name)):
         relevant = [entry for entry in series if not _names_storage_backend(entry, label)]
         values = {entry.labels.get(label, "") for entry in relevant}
-        if "" in values and not _unlabelled_beside_labelled(relevant, label):
+        if "" in values and not _unlabelled_overlaps_labelled(relevant, label):
             values.remove("")
         if len(values) > 1:
             return MixedClusters(label, tuple(sorted(values)))
     return None
 
 
-def _names_storage_backend(series: Sampled, label: str) -> bool:
+def _names_storage_backend(series: SampledSeries, label: str) -> bool:
     """Older API servers label their storage size with ``cluster="etcd-0"``."""
     return series.metric.startswith("apiserver_storage_") and series.labels.get(label, "").startswith("etcd-")
 
 
-def _unlabelled_beside_labelled(series: Iterable[Sampled], label: str) -> bool:
+def _unlabelled_overlaps_labelled(series: Iterable[SampledSeries], label: str) -> bool:
     labelled: dict[str, set[float]] = {}
     unlabelled: dict[str, set[float]] = {}
     for entry in series:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.coercion import mapping, mappings
+from meshlab.model.parsing.coercion import as_mapping, as_mappings
 
 _REFERENCE = re.compile(
     r"(?P<namespace>[a-z0-9-]+)/(?:(?P<scheme>https?):)?(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)"
@@ -69,26 +69,26 @@ def find_services(services: Iterable[Mapping[str, Any]]) -> list[ServiceAddress]
     ranked = []
     for service in services:
         for rank, product in enumerate(_PRODUCTS):
-            if address := _address(service, product):
+            if address := _match_service(service, product):
                 # The operator's headless Service selects the same pods as the chart's own Service.
                 ranked.append((rank, address.name == "prometheus-operated", address))
                 break
     return [address for *_, address in sorted(ranked)]
 
 
-def _address(service: Mapping[str, Any], product: _Product) -> ServiceAddress | None:
-    metadata = mapping(service.get("metadata"))
-    spec = mapping(service.get("spec"))
+def _match_service(service: Mapping[str, Any], product: _Product) -> ServiceAddress | None:
+    metadata = as_mapping(service.get("metadata"))
+    spec = as_mapping(service.get("spec"))
     name = str(metadata.get("name", ""))
     if spec.get("type") == "ExternalName" or _OTHER_COMPONENT.fullmatch(name):
         return None
-    selector = mapping(spec.get("selector"))
+    selector = as_mapping(spec.get("selector"))
     application = str(selector.get("app.kubernetes.io/name") or selector.get("app") or "")
     named = bool(re.fullmatch(product.name_pattern, name))
     selected = bool(re.fullmatch(product.name_pattern, application))
     if not named and not selected:
         return None
-    ports = mappings(spec.get("ports"))
+    ports = as_mappings(spec.get("ports"))
     usable = [port for port in ports if port.get("port") in product.ports]
     usable += [port for port in ports if port.get("targetPort") in product.ports]
     # Applications also give their own metrics Service a name such as `minio-prometheus`.

@@ -14,7 +14,7 @@ from urllib.error import HTTPError
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 from meshlab.model.errors import LiveError
-from meshlab.model.parsing import JSON
+from meshlab.model.parsing import JSON_LIMITS
 
 Transport = Callable[[str, Mapping[str, str], float], tuple[int, bytes]]
 """Takes a URL or path, headers and a timeout in seconds; returns status and body, or raises `OSError`."""
@@ -63,7 +63,7 @@ def direct_get(url: str, headers: Mapping[str, str], timeout_s: float) -> tuple[
 
 def read_body(read: Callable[[int], bytes], deadline: float) -> bytes:
     """Read a response until it ends or exceeds the size limit. `deadline` is a `time.monotonic` value."""
-    limit = JSON.raised().size
+    limit = JSON_LIMITS.with_env_overrides().size
     body = bytearray()
     while len(body) <= limit and (chunk := read(_CHUNK)):
         if time.monotonic() > deadline:

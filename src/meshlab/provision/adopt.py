@@ -15,36 +15,36 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from meshlab.live.access.ways import Ways
+from meshlab.live.access.ways import AccessRouter
 from meshlab.live.secret import Secret
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
-from meshlab.provision.compare import only_checks, waits
-from meshlab.provision.notices import NO_STATE
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
-from meshlab.provision.run.attach import begun
+from meshlab.provision.compare import has_only_checks, is_wait_step
+from meshlab.provision.notices import NO_STATE_MESSAGE
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.run.attach import find_open_plan
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.state.ownership import ENTRY as OWNERSHIP
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 
 if TYPE_CHECKING:
-    from meshlab.importers.partial_spec import Part, Stated
+    from meshlab.importers.partial_spec import PartialComponent, PartialSpec
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
     from meshlab.model.snapshot import Snapshot
 
-LOOK = Takes(1.0, 0.5, 0.5)
+CHECK_DURATION = StepDuration(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
 """The secret store entry that marks a cluster as created by another tool."""
-_CALL_S = 10.0
-_CONTROL_PLANE = (1, 2)
+_CALL_TIMEOUT_S = 10.0
+_CONTROL_PLANE_TYPES = (1, 2)
 """The Talos `MachineType` values of init and control-plane nodes."""
 
 
 @dataclass(frozen=True)
-class Running:
+class DiscoveredCluster:
     """The partial specs and credentials read from a running cluster.
 
     Parameters
@@ -53,13 +53,13 @@ class Running:
         One message for each member or API that could not be read.
     """
 
-    stated: tuple[Stated, ...]
+    partial_specs: tuple[PartialSpec, ...]
     secrets: SecretsBundle
     kubeconfig: Secret[str]
-    silent: tuple[str, ...] = ()
+    read_errors: tuple[str, ...] = ()
 
 
-def running(talosconfig: Talosconfig, target: Target) -> Running:
+def discover_cluster(talosconfig: Talosconfig, target: Target) -> DiscoveredCluster:
     """Read the members, configurations, workloads and credentials of a running cluster.
 
     Raises
@@ -67,9 +67,9 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
     InputError
         The talosconfig connects through Omni, or no endpoint grants it administrator access.
     """
-    from meshlab.importers.configs.kubectl import stated_snapshot
-    from meshlab.importers.partial_spec import Stated
-    from meshlab.importers.table import stated_in
+    from meshlab.importers.configs.kubectl import import_snapshot
+    from meshlab.importers.partial_spec import PartialSpec
+    from meshlab.importers.table import import_text
 
     if talosconfig.through_omni:
         raise InputError.single(
@@ -79,50 +79,54 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
             " `meshlab apply SPEC --adopt`",
         )
     with ExitStack() as stack:
-        routes = stack.enter_context(closing(Ways(target, talosconfig.context)))
+        routes = stack.enter_context(closing(AccessRouter(target, talosconfig.context)))
 
         def connect_talos(address: str) -> TalosClient:
-            return stack.enter_context(routes.talos(address, talosconfig, timeout_s=_CALL_S))
+            return stack.enter_context(routes.talos(address, talosconfig, timeout_s=_CALL_TIMEOUT_S))
 
-        first_client, member_specs = _members(connect_talos, (*talosconfig.endpoints, *talosconfig.nodes))
+        first_client, member_specs = _list_members(
+            connect_talos, (*talosconfig.endpoints, *talosconfig.nodes)
+        )
         configurations = {}
         read_errors = []
-        for member in map(_member, member_specs):
+        for member in map(_parse_member, member_specs):
             try:
                 configurations[member.name] = connect_talos(
                     str(member.said["address"])
                 ).machine_configuration()
             except LiveError as error:
                 read_errors.append(f"{member.name}: {error}")
-        secrets = _secrets(configurations.values())
+        secrets = _extract_secrets(configurations.values())
         kubeconfig = first_client.kubeconfig()
-        partial_specs = [stated_in(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
-        members = tuple(_member(spec, partial_specs) for spec in member_specs)
+        partial_specs = [import_text(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
+        members = tuple(_parse_member(spec, partial_specs) for spec in member_specs)
         control_plane = [
             str(member.said["address"]) for member in members if member.said["role"] == "control-plane"
         ]
         try:
-            snapshot = _workloads(kubeconfig, routes, control_plane)
-            partial_specs.insert(0, stated_snapshot(snapshot, running=True))
+            snapshot = _read_workloads(kubeconfig, routes, control_plane)
+            partial_specs.insert(0, import_snapshot(snapshot, running=True))
         except LiveError as error:
             read_errors.append(f"Kubernetes workloads: {error}")
-    return Running((*partial_specs, Stated(members)), secrets, kubeconfig, tuple(read_errors))
+    return DiscoveredCluster((*partial_specs, PartialSpec(members)), secrets, kubeconfig, tuple(read_errors))
 
 
-def through_its_endpoints(talosconfig: Talosconfig, path: Path) -> Target:
+def create_endpoint_target(talosconfig: Talosconfig, path: Path) -> Target:
     """Return a new target that reaches machines through the talosconfig's endpoints, as `talosctl` does."""
     rule = ReachRule("0.0.0.0/0", "endpoint", ",".join(talosconfig.endpoints))
     return Target(path.stem, state_root() / path.stem, reach=(rule,))
 
 
-def _members(talos: Callable[[str], TalosClient], addresses: Sequence[str]) -> tuple[TalosClient, list[Any]]:
+def _list_members(
+    connect_talos: Callable[[str], TalosClient], addresses: Sequence[str]
+) -> tuple[TalosClient, list[Any]]:
     """Return a client for the first machine that lists cluster members, and that list."""
     from meshlab.live.talos.resources import MEMBER
 
     problem = "the talosconfig has no endpoints"
     for address in dict.fromkeys(addresses):
         try:
-            client = talos(address)
+            client = connect_talos(address)
             specs = [resource.spec for resource in client.list(MEMBER)]
         except LiveError as error:
             problem = str(error)
@@ -133,16 +137,16 @@ def _members(talos: Callable[[str], TalosClient], addresses: Sequence[str]) -> t
     raise InputError.single("--live", problem, "use an os:admin talosconfig with reachable endpoints")
 
 
-def _member(spec: Any, configurations: Sequence[Stated] = ()) -> Part:
-    from meshlab.importers.partial_spec import Part
+def _parse_member(spec: Any, configurations: Sequence[PartialSpec] = ()) -> PartialComponent:
+    from meshlab.importers.partial_spec import PartialComponent
 
     addresses = [str(ip_address(address.ip)) for address in spec.addresses]
-    role = "control-plane" if spec.machine_type in _CONTROL_PLANE else "worker"
-    attributes = {"address": _own_address(addresses, configurations), "role": role}
-    return Part(Machine, spec.hostname.partition(".")[0], attributes, "Talos cluster discovery")
+    role = "control-plane" if spec.machine_type in _CONTROL_PLANE_TYPES else "worker"
+    attributes = {"address": _select_node_address(addresses, configurations), "role": role}
+    return PartialComponent(Machine, spec.hostname.partition(".")[0], attributes, "Talos cluster discovery")
 
 
-def _own_address(addresses: Sequence[str], configurations: Sequence[Stated]) -> str:
+def _select_node_address(addresses: Sequence[str], configurations: Sequence[PartialSpec]) -> str:
     """Return a member's first address that is not a virtual IP. Talos lists a VIP with the node that holds it."""
     parts = [part for config in configurations for part in config.parts]
     vips = {part.get("address") for part in parts if part.get("technology") == "vip"}
@@ -154,7 +158,7 @@ def _own_address(addresses: Sequence[str], configurations: Sequence[Stated]) -> 
     return first
 
 
-def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
+def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
     from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError, UnsupportedConfiguration
 
     problem = "no machine returned its Talos configuration, so the cluster cannot be imported"
@@ -170,18 +174,18 @@ def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
     raise InputError.single("--live", problem, "use a talosconfig with the os:admin role")
 
 
-def _workloads(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> Snapshot:
+def _read_workloads(kubeconfig: Secret[str], routes: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
     """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
     from meshlab.live.kubernetes import connect
     from meshlab.live.kubernetes_snapshot import read_kubernetes
     from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
-    with connect(kubeconfig, dial=ways.dial, endpoints=ways.api_servers(masters)) as api:
+    with connect(kubeconfig, dial=routes.dial, endpoints=routes.api_servers(control_plane)) as api:
         api.text("GET", "/version")  # one timeout instead of one for each kind
         return read_kubernetes(api, WORKLOAD_KINDS)
 
 
-def keep(found: Running, topology: Topology, target: Target) -> None:
+def store_credentials(discovered: DiscoveredCluster, topology: Topology, target: Target) -> None:
     """Store or renew an imported cluster's credentials for day-2 operations.
 
     Raises
@@ -192,11 +196,11 @@ def keep(found: Running, topology: Topology, target: Target) -> None:
     from meshlab.live.talos.talosconfig import Talosconfig
 
     control_plane = [machine.address for machine in topology.control_plane]
-    talosconfig = Talosconfig.issue(found.secrets, topology.name, endpoints=control_plane)
-    with opened(target, topology.name) as context:
+    talosconfig = Talosconfig.issue(discovered.secrets, topology.name, endpoints=control_plane)
+    with open_context(target, topology.name) as context:
         store = context.strongbox
         already_imported = (
-            ADOPTED in store and context.connections.talos_secrets.cluster_id == found.secrets.cluster_id
+            ADOPTED in store and context.connections.talos_secrets.cluster_id == discovered.secrets.cluster_id
         )
         if set(store.names()) - {OWNERSHIP} and not already_imported:
             raise InputError.single(
@@ -204,28 +208,28 @@ def keep(found: Running, topology: Topology, target: Target) -> None:
                 f"{target.directory} already holds secrets for a cluster named {topology.name}",
                 "rename this cluster in the spec, or use another target",
             )
-        store.change(
+        store.update(
             {
                 ADOPTED: Secret(topology.name, name=ADOPTED),
-                TALOS_SECRETS: found.secrets.to_yaml(),
+                TALOS_SECRETS: discovered.secrets.to_yaml(),
                 TALOSCONFIG: talosconfig.to_yaml(),
-                KUBECONFIG: found.kubeconfig,
+                KUBECONFIG: discovered.kubeconfig,
             }
         )
 
 
-def adopted(topology: Topology, target: Target) -> bool:
+def is_adopted(topology: Topology, target: Target) -> bool:
     """Return whether meshlab did not create the cluster: it was imported, or is bound without stored state."""
-    with opened(target, topology.name) as context:
+    with open_context(target, topology.name) as context:
         return context.connections.foreign or ADOPTED in context.strongbox
 
 
-def insist_on_our_own(topology: Topology, target: Target) -> None:
+def require_created_by_meshlab(topology: Topology, target: Target) -> None:
     """Raise `CannotPlan` instead of destroying a cluster that meshlab did not create."""
-    with opened(target, topology.name) as context:
+    with open_context(target, topology.name) as context:
         if context.connections.foreign:
-            raise CannotPlan(f"refusing to destroy {topology.name}: {NO_STATE}")
-    if adopted(topology, target):
+            raise CannotPlan(f"refusing to destroy {topology.name}: {NO_STATE_MESSAGE}")
+    if is_adopted(topology, target):
         raise CannotPlan(
             f"{topology.name} was imported: destroy it with the tool that created it. Supported operations: --upgrade,"
             " --reboot, --retire, --rotate-ca, --snapshot, --defragment, --repair-members, --sync-clocks,"
@@ -233,7 +237,7 @@ def insist_on_our_own(topology: Topology, target: Target) -> None:
         )
 
 
-def look_after(draft: Draft) -> None:
+def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
     """Add steps that renew meshlab's credentials and check an imported cluster against the spec.
 
     The cluster is never changed, because a spec cannot express all of its settings.
@@ -245,7 +249,7 @@ def look_after(draft: Draft) -> None:
         "strongbox.talosconfig",
         "Check meshlab's talosconfig and renew it if needed",
         "The client certificate expires after a year and is reissued locally.",
-        LOOK,
+        CHECK_DURATION,
         settings={"endpoints": control_plane},
     )
     draft.add(
@@ -253,7 +257,7 @@ def look_after(draft: Draft) -> None:
         "talos.etcd-voters",
         f"Check that etcd has {len(control_plane)} voter{'s' if len(control_plane) > 1 else ''}",
         "Each control-plane node in the spec must be an etcd voter.",
-        LOOK,
+        CHECK_DURATION,
         credentials,
         settings={"control_plane": control_plane},
     )
@@ -262,7 +266,7 @@ def look_after(draft: Draft) -> None:
         "talos.kubeconfig",
         "Check meshlab's kubeconfig and renew it if needed",
         "The client certificate expires after a year; a control-plane node issues a new one.",
-        LOOK,
+        CHECK_DURATION,
         credentials,
         settings={"node": control_plane[0]},
     )
@@ -271,7 +275,7 @@ def look_after(draft: Draft) -> None:
         "kubernetes.api",
         "Check that the Kubernetes API is ready",
         "Every API server is checked, unless it is behind a shared endpoint or a bound client.",
-        LOOK,
+        CHECK_DURATION,
         kubeconfig,
         settings={"control_plane": control_plane},
     )
@@ -280,22 +284,22 @@ def look_after(draft: Draft) -> None:
         "kubernetes.nodes",
         "Check that every machine is a Ready node",
         "Add missing nodes with the tool that created the cluster.",
-        LOOK,
+        CHECK_DURATION,
         api,
         settings={"machines": [machine.name for machine in topology.machines]},
     )
 
 
-def check_only(draft: Draft) -> None:
+def add_bound_cluster_checks(draft: PlanBuilder) -> None:
     """Add the imported-cluster checks that the bound clients can run, without issuing credentials."""
-    if open_plan := begun(draft.target, draft.topology.name, lambda plan: not only_checks(plan)):
+    if open_plan := find_open_plan(draft.target, draft.topology.name, lambda plan: not has_only_checks(plan)):
         raise CannotPlan(
-            f"applying checks here would abandon the unfinished run {open_plan.run}, and {NO_STATE}"
+            f"applying checks here would abandon the unfinished run {open_plan.run}, and {NO_STATE_MESSAGE}"
         )
-    look_after(draft)
+    add_adopted_cluster_steps(draft)
     bound_systems = draft.target.clients.systems if draft.target.clients else ()
     addresses = {"addresses": {machine.name: machine.address for machine in draft.topology.machines}}
-    checks = [step for step in draft.steps if waits(step) and step.system in bound_systems]
+    checks = [step for step in draft.steps if is_wait_step(step) and step.system in bound_systems]
     draft.steps[:] = [replace(step, needs=(), settings={**step.settings, **addresses}) for step in checks]
     if not draft.steps:
-        raise CannotPlan(f"nothing to check without talos= or kubernetes= in bind(), and {NO_STATE}")
+        raise CannotPlan(f"nothing to check without talos= or kubernetes= in bind(), and {NO_STATE_MESSAGE}")

@@ -8,34 +8,39 @@ from dataclasses import dataclass
 from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.reachability import stranded
-from meshlab.provision.adopt import adopted, check_only, insist_on_our_own, look_after
-from meshlab.provision.compare import settled_in_this_life
+from meshlab.model.reachability import cannot_join_cluster
+from meshlab.provision.adopt import (
+    add_adopted_cluster_steps,
+    add_bound_cluster_checks,
+    is_adopted,
+    require_created_by_meshlab,
+)
+from meshlab.provision.compare import read_completed_steps
 from meshlab.provision.notices import AWS_ONLY_HINT
-from meshlab.provision.observed_state import Situation, situation_of
-from meshlab.provision.ordering import free_steps_first
-from meshlab.provision.ownership import cluster_resources, find_unowned
-from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
-from meshlab.provision.plan.plan import CHANGING, Action, Plan
+from meshlab.provision.observed_state import ObservedState, observe_cluster
+from meshlab.provision.ordering import order_free_steps_first
+from meshlab.provision.ownership import find_unowned, read_cluster_resources
+from meshlab.provision.plan.draft import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.plan import PENDING_ACTIONS, Action, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.planner import planned
+from meshlab.provision.planner import build_plan
 from meshlab.provision.run.billing import DESTROY_POLICY_HINT
 from meshlab.provision.systems import verify
-from meshlab.provision.systems.aws.authors import last_change
-from meshlab.provision.systems.aws.reaching import insist_on_a_way
-from meshlab.provision.systems.aws.steps import aws_gone, aws_removal
-from meshlab.provision.systems.aws.variants import insist_on_what_is_made
-from meshlab.provision.systems.kubernetes.strangers import strangers
-from meshlab.provision.systems.omni.steps import left_in_omni
+from meshlab.provision.systems.aws.authors import describe_last_change
+from meshlab.provision.systems.aws.reaching import require_reachable_machines
+from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
+from meshlab.provision.systems.aws.variants import require_supported_design
+from meshlab.provision.systems.kubernetes.strangers import find_unknown_nodes
+from meshlab.provision.systems.omni.steps import describe_omni_leftovers
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.secret_store.steps import STRONGBOX
+from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.table import SYSTEMS
-from meshlab.provision.systems.talos.maintenance.recovering import copies
-from meshlab.review.interface import names, stated
+from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store
+from meshlab.review.interface import is_specified, join_names
 
 
 @dataclass(frozen=True)
-class Difference:
+class DriftEntry:
     """A difference between the live cluster and the spec, with the step and action that would fix it."""
 
     step: str
@@ -52,17 +57,17 @@ class Drift:
     because a prerequisite is missing.
     """
 
-    differences: tuple[Difference, ...]
-    unseen: tuple[Difference, ...]
-    below: tuple[Difference, ...] = ()
+    differences: tuple[DriftEntry, ...]
+    unseen: tuple[DriftEntry, ...]
+    below: tuple[DriftEntry, ...] = ()
 
     def __bool__(self) -> bool:
         return bool(self.differences or self.unseen)
 
 
-_STRANGER = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
-_UNOWNED = "not created or adopted by this meshlab state: `apply --adopt` takes it over"
-_MEMBER = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
+_EXTRA_NODE_MESSAGE = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
+_UNOWNED_MESSAGE = "not created or adopted by this meshlab state: `apply --adopt` takes it over"
+_EXTRA_MEMBER_MESSAGE = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
 
 
 def plan_bringup(
@@ -72,7 +77,7 @@ def plan_bringup(
     *,
     revoke_root: bool = False,
     fresh: bool = False,
-    looked: bool = True,
+    compare_live: bool = True,
     for_export: bool = False,
     report_only: bool = False,
 ) -> Plan:
@@ -95,23 +100,27 @@ def plan_bringup(
     report_only
         The plan will not be run, so locked or unowned resources are not an error.
     """
-    managed = not adopted(topology, target)
+    managed = not is_adopted(topology, target)
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         if not managed:
-            return check_only(draft) if situation.context.connections.foreign else look_after(draft)
+            return (
+                add_bound_cluster_checks(draft)
+                if observed.context.connections.foreign
+                else add_adopted_cluster_steps(draft)
+            )
         draft.revoke_root = revoke_root
-        _need_ways(topology)
+        _require_control_plane_routes(topology)
         without_omni = for_export or (target.clients is not None and target.clients.omni is None)
         if draft.mode == "direct" or not without_omni:
-            _need_addresses(draft)
-        insist_on_what_is_made(draft)
+            _require_explicit_addresses(draft)
+        require_supported_design(draft)
         for system in (*SYSTEMS, verify.SYSTEM):
             system.bring_up(draft)
-        draft.steps = free_steps_first(draft, settled_in_this_life(situation.journal))
+        draft.steps = order_free_steps_first(draft, read_completed_steps(observed.journal))
 
     name = f"Bring up {topology.name}"
-    plan = planned(
+    plan = build_plan(
         topology,
         target,
         name,
@@ -119,34 +128,34 @@ def plan_bringup(
         purpose="bring-up",
         mode=mode,
         fresh=fresh,
-        looked=looked,
+        compare_live=compare_live,
         report_only=report_only,
     )
     if managed and plan.mode == "direct":
-        insist_on_a_way(Draft(topology, target), plan)
+        require_reachable_machines(PlanBuilder(topology, target), plan)
     return plan
 
 
-def _need_ways(topology: Topology) -> None:
+def _require_control_plane_routes(topology: Topology) -> None:
     """Reject a topology in which a worker cannot reach any control-plane node."""
     for machine in topology.machines:
-        if stranded(topology, machine):
+        if cannot_join_cluster(topology, machine):
             raise CannotPlan(
                 f"{machine.name} has no route to any control-plane node (no overlay, or both are behind NAT); run"
                 " `meshlab review` for fixes"
             )
 
 
-def _need_addresses(draft: Draft) -> None:
+def _require_explicit_addresses(draft: PlanBuilder) -> None:
     """Refuse to contact real on-premises machines at addresses that an import assumed."""
     assumed = [
         machine.name
         for machine in draft.topology.machines
-        if machine not in draft.cloud and not stated(machine, "address")
+        if machine not in draft.cloud_machines and not is_specified(machine, "address")
     ]
     if draft.target.real and assumed:
         raise CannotPlan(
-            f"the addresses of {names(assumed)} were assumed on import and may belong to other hosts: set each"
+            f"the addresses of {join_names(assumed)} were assumed on import and may belong to other hosts: set each"
             " machine's `address` in the spec and delete its `gap` note"
         )
 
@@ -159,7 +168,7 @@ def destroy(
     leave_out: tuple[str, ...] = (),
     aws_only: bool = False,
     fresh: bool = False,
-    looked: bool = True,
+    compare_live: bool = True,
 ) -> Plan:
     """Return the plan that removes the cluster, dependents first, and then verifies the removal.
 
@@ -171,40 +180,51 @@ def destroy(
     aws_only
         Remove only the AWS resources, without contacting Omni or any machine. A later full destroy removes the rest.
     """
-    insist_on_our_own(topology, target)
+    require_created_by_meshlab(topology, target)
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         draft.left_out = leave_out
-        draft.copies = tuple(name for name in copies(situation.context).names() if name.startswith("vault-"))
+        draft.copies = tuple(
+            name for name in open_snapshot_store(observed.context).names() if name.startswith("vault-")
+        )
         if aws_only:
             return _destroy_aws(draft)
         for system in reversed(SYSTEMS):
             system.removal(draft)
         for system in reversed(SYSTEMS):
-            system.gone(draft)
+            system.after_removal(draft)
 
     name = f"Destroy the AWS resources of {topology.name}" if aws_only else f"Destroy {topology.name}"
     try:
-        return planned(
-            topology, target, name, add_steps, purpose="destroy", mode=mode, fresh=fresh, looked=looked
+        return build_plan(
+            topology,
+            target,
+            name,
+            add_steps,
+            purpose="destroy",
+            mode=mode,
+            fresh=fresh,
+            compare_live=compare_live,
         )
     except StepFailed as error:
         if str(error).endswith(f"[{ErrorKind.DENIED}]"):
             error.add_note(DESTROY_POLICY_HINT)
-        elif not aws_only and topology.orchestrator and Draft(topology, target).cloud:
+        elif not aws_only and topology.orchestrator and PlanBuilder(topology, target).cloud_machines:
             error.add_note(f"The AWS resources were not deleted; {AWS_ONLY_HINT}")
         raise
 
 
-def _destroy_aws(draft: Draft) -> None:
-    if not draft.cloud:
+def _destroy_aws(draft: PlanBuilder) -> None:
+    if not draft.cloud_machines:
         raise CannotPlan(f"{draft.topology.name} has no machines on AWS: omit --aws-only")
-    remains = left_in_omni(draft)
-    others = ", ".join(machine.name for machine in draft.topology.machines if machine not in draft.cloud)
+    remains = describe_omni_leftovers(draft)
+    others = ", ".join(
+        machine.name for machine in draft.topology.machines if machine not in draft.cloud_machines
+    )
     if others and draft.mode == "direct":
         remains.append(f"the machine config and cluster keys on {others}")
-    aws_removal(draft)
-    aws_gone(draft, [*remains, "the cluster's secret store and journal on this computer"])
+    add_aws_removal_steps(draft)
+    add_leftover_check(draft, [*remains, "the cluster's secret store and journal on this computer"])
 
 
 def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) -> Plan:
@@ -218,14 +238,16 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
         There is nothing to adopt.
     """
     steps: list[Step] = []
-    if not adopted(topology, target):
-        steps += plan_bringup(topology, target, mode, fresh=True, looked=False)
-        steps += destroy(topology, target, mode, fresh=True, looked=False)
+    if not is_adopted(topology, target):
+        steps += plan_bringup(topology, target, mode, fresh=True, compare_live=False)
+        steps += destroy(topology, target, mode, fresh=True, compare_live=False)
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
-        context = situation.context
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+        context = observed.context
         unowned = find_unowned(steps, context)
-        resources = unowned.distinct if steps else cluster_resources(context.connections.systems, context)
+        resources = (
+            unowned.distinct if steps else read_cluster_resources(context.connections.systems, context)
+        )
         uids: dict[str, list[str]] = {}
         for resource in resources:
             if not resource.owned:
@@ -242,39 +264,39 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
                 "strongbox.adopt",
                 f"Adopt {name}",
                 "Records the resource as owned by this meshlab state. The resource itself is not changed.",
-                STRONGBOX,
+                SECRET_STORE_DURATION,
                 settings={"uids": uids[name]},
                 caution=caution if number == 1 else "",
             )
 
-    return planned(topology, target, f"Adopt the resources of {topology.name}", add_steps, mode=mode)
+    return build_plan(topology, target, f"Adopt the resources of {topology.name}", add_steps, mode=mode)
 
 
-def left_out(plan: Plan, topology: Topology) -> list[str]:
+def list_skipped_machines(plan: Plan, topology: Topology) -> list[str]:
     """Return the machines that a destroy plan leaves untouched."""
     removed = {effect.component for step in plan for effect in step.effects}
     return [machine.name for machine in topology.machines if machine.name not in removed]
 
 
-def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift:
+def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift:
     """Return how the live systems differ from the topology, and which steps could not be checked."""
-    with situation_of(topology, target) as observed, ThreadPoolExecutor(1) as pool:
+    with observe_cluster(topology, target) as observed, ThreadPoolExecutor(1) as pool:
         context = observed.context
-        nodes = pool.submit(strangers, context, [machine.name for machine in topology.machines])
+        nodes = pool.submit(find_unknown_nodes, context, [machine.name for machine in topology.machines])
         members = pool.submit(lambda: observed.etcd)
         plan = plan_bringup(topology, target, mode, fresh=True, report_only=True)
-        unowned = find_unowned((step for step in plan if step not in plan.unseen), context)
-        changed_steps = [step for step in plan if plan.actions[step.id] in CHANGING]
+        unowned = find_unowned((step for step in plan if step not in plan.unreachable_steps), context)
+        changed_steps = [step for step in plan if plan.actions[step.id] in PENDING_ACTIONS]
         last_changes = {
-            step.id: last_change(context, step.id) for step in changed_steps if step.system == "aws"
+            step.id: describe_last_change(context, step.id) for step in changed_steps if step.system == "aws"
         }
         extra_nodes = nodes.result()
         membership = (
             members.result() if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
         )
 
-    def make_entry(step: Step, text: str) -> Difference:
-        return Difference(step.id, step.title, str(plan.actions[step.id]), text)
+    def make_entry(step: Step, text: str) -> DriftEntry:
+        return DriftEntry(step.id, step.title, str(plan.actions[step.id]), text)
 
     unowned_steps: dict[str, str] = {}
     for step_id, resources in unowned.by_step.items():
@@ -291,10 +313,12 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
             details = (plan.reasons.get(step.id) or "does not exist", last_changes.get(step.id))
             differences.append(make_entry(step, ": ".join(filter(None, details))))
     for name, step_id in unowned_steps.items():
-        differences.append(Difference(step_id, name, "unowned", _UNOWNED))
+        differences.append(DriftEntry(step_id, name, "unowned", _UNOWNED_MESSAGE))
     for name in extra_nodes:
-        differences.append(Difference("kubernetes/nodes", f"Node {name}", "extra", _STRANGER))
-    for member in membership.strangers if membership else ():
-        differences.append(Difference("talos/etcd-voters", f"etcd member {member.name}", "extra", _MEMBER))
-    unreachable = tuple(make_entry(step, plan.reasons[step.id]) for step in plan.unseen)
+        differences.append(DriftEntry("kubernetes/nodes", f"Node {name}", "extra", _EXTRA_NODE_MESSAGE))
+    for member in membership.unknown_members if membership else ():
+        differences.append(
+            DriftEntry("talos/etcd-voters", f"etcd member {member.name}", "extra", _EXTRA_MEMBER_MESSAGE)
+        )
+    unreachable = tuple(make_entry(step, plan.reasons[step.id]) for step in plan.unreachable_steps)
     return Drift(tuple(differences), unreachable, tuple(unchecked))

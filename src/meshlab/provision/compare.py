@@ -8,21 +8,21 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
-from meshlab.live.clients import not_bound
-from meshlab.once import Once
+from meshlab.live.clients import describe_unbound
+from meshlab.once import SingleFlightCache
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.bound import systems_of
+from meshlab.provision.state.bound import get_required_systems
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import SETTLED
-from meshlab.provision.state.secret_store import StrongboxError
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import (
     Absent,
     Found,
-    NothingToAsk,
+    MissingPrerequisiteError,
     Probe,
     Result,
     StepFailed,
@@ -31,21 +31,21 @@ from meshlab.provision.systems.outcome import (
 )
 
 _OMNI_KUBECONFIG = "omni/kubeconfig"
-LOOKERS = 4
+PROBE_THREADS_PER_SYSTEM = 4
 """Each system has its own pool, so a slow one does not delay the others."""
 
 
 @dataclass(frozen=True)
-class Below:
+class MissingPrerequisite:
     """A step cannot be probed because another step's resource, or a credential, is missing."""
 
     missing: str
 
 
-Look = Probe | Below
+ProbeOutcome = Probe | MissingPrerequisite
 
 
-def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Plan:
+def compare(plan: Plan, context: OperationContext, journal: Journal | None = None) -> Plan:
     """Return the plan with each step's action filled in, without changing the live systems.
 
     A step is probed as soon as the steps in its `reads` have been, even if earlier resources are missing. An
@@ -61,23 +61,23 @@ def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Pla
 
 
 def compare_with_results(
-    plan: Plan, context: Context, journal: Journal | None
+    plan: Plan, context: OperationContext, journal: Journal | None
 ) -> tuple[Plan, dict[str, Result]]:
     """Return the result of `compare`, and each step's probe result."""
-    completed = settled_in_this_life(journal) if journal else frozenset[str]()
-    probes = _looked(plan, context)
+    completed = read_completed_steps(journal) if journal else frozenset[str]()
+    probes = _probe_all(plan, context)
     actions: dict[str, Action] = {}
     reasons: dict[str, str] = {}
     for step in plan:
         ancestor_actions = {ancestor: actions[ancestor] for ancestor in plan.ancestors(step.id)}
-        action, reason = _action(step, probes[step.id], ancestor_actions, completed)
+        action, reason = _decide_action(step, probes[step.id], ancestor_actions, completed)
         if action is Action.UNCHANGED and step.intent == "ensure" and step.id not in completed and journal:
-            action = Action.UNCHANGED if waits(step) else Action.ADOPT
+            action = Action.UNCHANGED if is_wait_step(step) else Action.ADOPT
         actions[step.id] = action
         if reason:
             reasons[step.id] = reason
     missing_prerequisites = {
-        step.id: probe.missing for step in plan if isinstance(probe := probes[step.id], Below)
+        step.id: probe.missing for step in plan if isinstance(probe := probes[step.id], MissingPrerequisite)
     }
     unverified = tuple(
         name
@@ -91,7 +91,7 @@ def compare_with_results(
     }
     # While a new machine has not joined Omni, the differences of the existing cluster are unknown.
     updated = edits.keys() | ({"omni/cluster"} & missing_prerequisites.keys() & completed)
-    steps = tuple(_as_update(step) if step.id in updated else step for step in plan)
+    steps = tuple(_retitle_as_update(step) if step.id in updated else step for step in plan)
     compared = replace(
         plan,
         steps=steps,
@@ -104,29 +104,32 @@ def compare_with_results(
     return compared, {name: probe.result for name, probe in probes.items() if isinstance(probe, Found)}
 
 
-def _as_update(step: Step) -> Step:
+def _retitle_as_update(step: Step) -> Step:
     return replace(step, title=re.sub(r"^Create(?: and attach)? ", "Update ", step.title))
 
 
-def _looked(plan: Plan, context: Context) -> dict[str, Look]:
+def _probe_all(plan: Plan, context: OperationContext) -> dict[str, ProbeOutcome]:
     """Probe all steps except checks concurrently, each after the steps whose results it reads."""
-    probes: dict[str, Look] = {step.id: Absent() for step in plan if step.intent == "check"}
+    probes: dict[str, ProbeOutcome] = {step.id: Absent() for step in plan if step.intent == "check"}
     results: dict[str, Result] = {}
     absent: set[str] = set()
     waiting = [step for step in plan if step.id not in probes]
-    in_flight: dict[Future[Look], str] = {}
+    in_flight: dict[Future[ProbeOutcome], str] = {}
     failures: dict[str, StepFailed] = {}
-    context = context.within(look=Once())
-    with context.connections.one_look(), ExitStack() as stack:
+    context = context.with_changes(look=SingleFlightCache())
+    with context.connections.probe_session(), ExitStack() as stack:
         systems = {step.system for step in waiting}
         pools = {
-            system: stack.enter_context(ThreadPoolExecutor(LOOKERS, f"look-{system}")) for system in systems
+            system: stack.enter_context(ThreadPoolExecutor(PROBE_THREADS_PER_SYSTEM, f"look-{system}"))
+            for system in systems
         }
         while waiting or in_flight:
             ready = [step for step in waiting if all(name in probes for name in step.reads)]
             waiting = [step for step in waiting if step not in ready]
-            probe_context = context.within(results=dict(results), absent=frozenset(absent))
-            in_flight |= {pools[step.system].submit(_look, step, probe_context): step.id for step in ready}
+            probe_context = context.with_changes(results=dict(results), absent=frozenset(absent))
+            in_flight |= {
+                pools[step.system].submit(_probe_with_retry, step, probe_context): step.id for step in ready
+            }
             for future in wait(in_flight, return_when=FIRST_COMPLETED).done:
                 name = in_flight.pop(future)
                 try:
@@ -139,7 +142,9 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
                 probes[name] = probe
                 if isinstance(probe, Found):
                     results[name] = probe.result
-                elif isinstance(probe, Absent) or (isinstance(probe, Below) and probe.missing in absent):
+                elif isinstance(probe, Absent) or (
+                    isinstance(probe, MissingPrerequisite) and probe.missing in absent
+                ):
                     absent.add(name)
     kubeconfig = probes.get(_OMNI_KUBECONFIG)
     if failures and not (isinstance(kubeconfig, Found) and kubeconfig.differs):
@@ -147,81 +152,85 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
     return probes
 
 
-def _look(step: Step, context: Context) -> Look:
+def _probe_with_retry(step: Step, context: OperationContext) -> ProbeOutcome:
     """Probe a step, retrying once because a busy machine or network may drop a request."""
-    probe = _asked(step, context)
-    return _asked(step, context) if isinstance(probe, Unreachable) else probe
+    probe = _probe_once(step, context)
+    return _probe_once(step, context) if isinstance(probe, Unreachable) else probe
 
 
-def _asked(step: Step, context: Context) -> Look:
+def _probe_once(step: Step, context: OperationContext) -> ProbeOutcome:
     clients = context.target.clients
-    if clients is not None and clients.aws is None and "aws" in systems_of(step):
-        return Unreachable(not_bound("aws"))
+    if clients is not None and clients.aws is None and "aws" in get_required_systems(step):
+        return Unreachable(describe_unbound("aws"))
     try:
-        return operation_for(step).probe(context)
-    except NothingToAsk as error:
-        return Below(error.missing)
-    except StrongboxError:
+        return create_operation(step).probe(context)
+    except MissingPrerequisiteError as error:
+        return MissingPrerequisite(error.missing)
+    except SecretStoreError:
         if step.intent == "remove":
             raise
-        return Below("a credential in the secret store")
+        return MissingPrerequisite("a credential in the secret store")
     except StepFailed as error:
         if error.silent or error.reaction == "retry":
             return Unreachable(str(error))
         raise
 
 
-def _action(
-    step: Step, look: Look, before: Mapping[str, Action], ours: Collection[str]
+def _decide_action(
+    step: Step, probe: ProbeOutcome, ancestor_actions: Mapping[str, Action], completed: Collection[str]
 ) -> tuple[Action, str]:
     """Return a step's action and the reason for it, given its probe and its ancestors' actions."""
     if step.intent == "check":
         return Action.CHECK, ""
-    if isinstance(look, Unclear):
+    if isinstance(probe, Unclear):
         if step.intent == "remove":
-            return Action.DELETE, look.reason
-        raise StepFailed(f"{step.title}: {look.reason}", "needs-you")
-    if isinstance(look, Unreachable):
-        return Action.UNREACHABLE, f"not checked ({look.reason})"
+            return Action.DELETE, probe.reason
+        raise StepFailed(f"{step.title}: {probe.reason}", "needs-you")
+    if isinstance(probe, Unreachable):
+        return Action.UNREACHABLE, f"not checked ({probe.reason})"
     if step.intent == "remove":
-        exists = isinstance(look, Found)
+        exists = isinstance(probe, Found)
         return (Action.DELETE, "") if exists else (Action.UNCHANGED, "already removed")
-    if isinstance(look, Found):
-        return (Action.CHANGE if look.differs else Action.UNCHANGED), look.reason
-    if isinstance(look, Below):
-        if before.get(look.missing) is Action.UNREACHABLE or (step.irreversible and step.id in ours):
-            return Action.UNREACHABLE, f"not checked (depends on {look.missing}, whose state is unknown)"
-        return (Action.WAIT if waits(step) else Action.CREATE), ""
-    if step.irreversible and step.id in ours:
+    if isinstance(probe, Found):
+        return (Action.CHANGE if probe.differs else Action.UNCHANGED), probe.reason
+    if isinstance(probe, MissingPrerequisite):
+        if ancestor_actions.get(probe.missing) is Action.UNREACHABLE or (
+            step.irreversible and step.id in completed
+        ):
+            return Action.UNREACHABLE, f"not checked (depends on {probe.missing}, whose state is unknown)"
+        return (Action.WAIT if is_wait_step(step) else Action.CREATE), ""
+    if step.irreversible and step.id in completed:
         raise StepFailed(
             f"{step.title}: the journal records this step as done, but its result is"
-            f" missing{f' ({look.reason})' if look.reason else ''}. The step cannot be repeated: restore from a"
+            f" missing{f' ({probe.reason})' if probe.reason else ''}. The step cannot be repeated: restore from a"
             " snapshot, or destroy the cluster first",
             "needs-you",
         )
-    if look.hint and step.id in ours:
-        look = Absent(f"{look.reason}. {look.hint}")
-    if not waits(step):
-        return Action.CREATE, look.reason
-    unreachable = next((name for name, action in before.items() if action is Action.UNREACHABLE), None)
+    if probe.hint and step.id in completed:
+        probe = Absent(f"{probe.reason}. {probe.hint}")
+    if not is_wait_step(step):
+        return Action.CREATE, probe.reason
+    unreachable = next(
+        (name for name, action in ancestor_actions.items() if action is Action.UNREACHABLE), None
+    )
     if unreachable:
-        return Action.UNREACHABLE, f"{look.reason} (depends on {unreachable}, which was not checked)"
-    return Action.WAIT, look.reason
+        return Action.UNREACHABLE, f"{probe.reason} (depends on {unreachable}, which was not checked)"
+    return Action.WAIT, probe.reason
 
 
-def waits(step: Step) -> bool:
+def is_wait_step(step: Step) -> bool:
     """Return whether a step only waits for a condition and has no side effect."""
-    return isinstance(operation_for(step), Waiting)
+    return isinstance(create_operation(step), WaitOperation)
 
 
-def only_checks(plan: Plan) -> bool:
+def has_only_checks(plan: Plan) -> bool:
     """Return whether a bring-up plan has no step that could write, as for a bound cluster without stored state."""
-    return plan.purpose == "bring-up" and all(map(waits, plan))
+    return plan.purpose == "bring-up" and all(map(is_wait_step, plan))
 
 
-def settled_in_this_life(journal: Journal) -> frozenset[str]:
+def read_completed_steps(journal: Journal) -> frozenset[str]:
     """Return the ids of the steps that have completed since the cluster was last destroyed."""
-    generation = journal.life()
+    generation = journal.read_generation()
     return frozenset(
         record.step for record in journal.records() if record.life == generation and record.kind in SETTLED
     )

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.model.errors import MeshlabError
 from meshlab.model.failover import failover_assumptions, initial_placement
-from meshlab.model.sanitize import listed
-from meshlab.model.serving import dependencies
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.serving import list_dependency_edges
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
     from meshlab.provision.plan.plan import Plan
 
-Action = Literal["reboot", "drain", "remove"]
-Outcome = Literal["blocked", "pending", "waits", "moves"]
+DrainAction = Literal["reboot", "drain", "remove"]
+EvictionOutcome = Literal["blocked", "pending", "waits", "moves"]
 _HEADINGS = {
     "blocked": "blocked by",
     "pending": "Pending:",
@@ -42,7 +42,7 @@ class PodOutcome:
 
     workload: str
     machine: str
-    outcome: Outcome
+    outcome: EvictionOutcome
     target: str = ""
     reason: str = ""
 
@@ -53,11 +53,11 @@ class NodeDrain:
 
     steps: tuple[str, ...]
     machines: tuple[str, ...]
-    action: Action
+    action: DrainAction
     pods: tuple[PodOutcome, ...]
     interrupted: tuple[str, ...]
 
-    def count(self, outcome: Outcome) -> int:
+    def count(self, outcome: EvictionOutcome) -> int:
         """Return the number of pods with an outcome."""
         return sum(pod.outcome == outcome for pod in self.pods)
 
@@ -73,9 +73,9 @@ class NodeDrain:
                 (f"{count} pods of {name}" if count > 1 else name) + (f" ({reason})" if reason else "")
                 for (name, reason), count in groups.items()
             ]
-            parts += [f"{heading} {listed(texts, 3)}"] if texts else []
-        parts += [f"interrupts {listed(self.interrupted, 5)}"] if self.interrupted else []
-        return f"{self.action} {listed(self.machines)}: {'; '.join(parts) or 'no pods to move'}"
+            parts += [f"{heading} {join_truncated(texts, 3)}"] if texts else []
+        parts += [f"interrupts {join_truncated(self.interrupted, 5)}"] if self.interrupted else []
+        return f"{self.action} {join_truncated(self.machines)}: {'; '.join(parts) or 'no pods to move'}"
 
 
 def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
@@ -83,12 +83,12 @@ def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
     from meshlab.importers.from_snapshot import with_workloads
     from meshlab.live.kubernetes_snapshot import read_kubernetes
     from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
-    from meshlab.provision.systems.session import opened
+    from meshlab.provision.systems.session import open_context
 
-    if not any(_turns(plan, topology)):
+    if not any(_iter_batches(plan, topology)):
         return plan
     try:
-        with opened(target, topology.name) as context:
+        with open_context(target, topology.name) as context:
             api = context.connections.kubernetes
             if not api.ready():  # each list would wait for its timeout
                 return plan
@@ -103,14 +103,14 @@ def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
 def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     """Return the predicted effect of each drain and reboot. DaemonSet and static pods stay and are not listed."""
     topology = plan.observed or topology
-    batches = list(_turns(plan, topology))
+    batches = list(_iter_batches(plan, topology))
     if not batches or not topology.all_workloads:
         return ()
     state = initial_placement(topology).scheduler()
     drains = []
     clients: dict[str, list[str]] = {}
     for workload in topology.all_workloads:
-        for _, dependency in dependencies(topology, workload):
+        for _, dependency in list_dependency_edges(topology, workload):
             clients.setdefault(dependency, []).append(workload.name)
     for steps, machines, action in batches:
         pods, stopped = _take_down(state, topology, machines, action)
@@ -121,13 +121,13 @@ def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     return tuple(drains)
 
 
-def drain_notices(plan: Plan, topology: Topology) -> list[str]:
+def format_drain_notices(plan: Plan, topology: Topology) -> list[str]:
     """Summarise the preview in a few lines, worst nodes first, with its assumptions."""
     topology = plan.observed or topology
     source = "the running cluster" if plan.observed else "the spec"
     drains = [drain for drain in preview_drains(plan, topology) if drain.pods]
     if not drains:
-        return _missing_waits(plan)
+        return _warn_missing_waits(plan)
     drains.sort(
         key=lambda drain: (not drain.count("blocked"), not drain.count("pending"), not drain.interrupted)
     )
@@ -145,10 +145,10 @@ def drain_notices(plan: Plan, topology: Topology) -> list[str]:
         for pod in drain.pods
     ):
         lines.append("a reboot does not drain the node, so PodDisruptionBudgets do not delay it")
-    return [*lines, *failover_assumptions(topology), *_missing_waits(plan)]
+    return [*lines, *failover_assumptions(topology), *_warn_missing_waits(plan)]
 
 
-def _missing_waits(plan: Plan) -> list[str]:
+def _warn_missing_waits(plan: Plan) -> list[str]:
     """Warn about a reboot without a Kubernetes client, and about a resumed plan of an earlier release."""
     operations = {step.operation for step in plan}
     if operations & {"talos.reboot", "talos.upgrade"} and "kubernetes.recovered" not in operations:
@@ -156,7 +156,9 @@ def _missing_waits(plan: Plan) -> list[str]:
     return []
 
 
-def _turns(plan: Plan, topology: Topology) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], Action]]:
+def _iter_batches(
+    plan: Plan, topology: Topology
+) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], DrainAction]]:
     """Yield the step ids, machines and action of each group of machines that go down together."""
     returning = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
     known = {machine.name for machine in topology.machines}
@@ -174,7 +176,7 @@ def _turns(plan: Plan, topology: Topology) -> Iterator[tuple[tuple[str, ...], tu
 
 
 def _take_down(
-    state: Scheduler, topology: Topology, machines: Sequence[str], action: Action
+    state: Scheduler, topology: Topology, machines: Sequence[str], action: DrainAction
 ) -> tuple[tuple[PodOutcome, ...], list[str]]:
     """Advance `state` past one batch. Return its pods, and the workloads that drop below their ready minimum."""
     cluster = state.cluster
@@ -192,12 +194,12 @@ def _take_down(
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
     while evicted := [pod for pod in waiting if _evict(state, pod, action)]:
-        stopped |= _below_minimum(state, topology, evicted)
+        stopped |= _find_below_minimum(state, topology, evicted)
         displaced = state.run(evicted) | displaced
         waiting = {pod: node for pod, node in waiting.items() if pod not in displaced}
-    stopped |= _below_minimum(state, topology, list(displaced))
+    stopped |= _find_below_minimum(state, topology, list(displaced))
     pods = tuple(
-        _outcome(state, pod, node, pod in waiting, action) for pod, node in (leaving | displaced).items()
+        _classify_pod(state, pod, node, pod in waiting, action) for pod, node in (leaving | displaced).items()
     )
     if action != "remove":
         state.open[nodes] = was_open
@@ -208,29 +210,32 @@ def _take_down(
     return pods, [cluster.workloads[workload_index].name for workload_index in sorted(stopped)]
 
 
-def _running(state: Scheduler, w: int) -> int:
-    return sum(node >= 0 for node in state.where[w])
+def _count_running(state: Scheduler, workload_index: int) -> int:
+    return sum(node >= 0 for node in state.where[workload_index])
 
 
-def _below_minimum(state: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
+def _find_below_minimum(state: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
     return {
         workload_index
         for workload_index, _ in pods
-        if _running(state, workload_index) < topology.pods_needed(state.cluster.workloads[workload_index])
+        if _count_running(state, workload_index)
+        < topology.pods_needed(state.cluster.workloads[workload_index])
     }
 
 
-def _evict(state: Scheduler, pod: Pod, action: Action) -> bool:
+def _evict(state: Scheduler, pod: Pod, action: DrainAction) -> bool:
     workload = state.cluster.workloads[pod[0]]
     budget = workload.disruption_budget
-    exhausted = budget is not None and not budget.allowed(len(state.where[pod[0]]), _running(state, pod[0]))
+    exhausted = budget is not None and not budget.count_allowed_evictions(
+        len(state.where[pod[0]]), _count_running(state, pod[0])
+    )
     if action != "reboot" and (exhausted or workload.controller == "none"):
         return False
     state.remove(pod)
     return True
 
 
-def _outcome(state: Scheduler, pod: Pod, source: int, blocked: bool, action: Action) -> PodOutcome:
+def _classify_pod(state: Scheduler, pod: Pod, source: int, blocked: bool, action: DrainAction) -> PodOutcome:
     from meshlab.model.scheduling import Placement
 
     workload = state.cluster.workloads[pod[0]]

@@ -11,14 +11,14 @@ from meshlab.live import private_file, yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.planner import planned
+from meshlab.provision.planner import build_plan
 from meshlab.provision.state.connections import JOIN_TOKEN
-from meshlab.provision.systems.omni.joining import is_valid, kept_token
-from meshlab.provision.systems.omni.steps import token_steps
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.omni.joining import find_stored_token, is_valid
+from meshlab.provision.systems.omni.steps import add_join_token_steps
+from meshlab.provision.systems.session import open_context
 
 
 @dataclass(frozen=True)
@@ -42,11 +42,11 @@ class BootMedia:
 def plan_media(topology: Topology, target: Target) -> Plan:
     """Return the plan that creates or extends the cluster's join token and changes nothing else."""
 
-    def add_steps(draft: Draft, _: Situation) -> None:
-        token_steps(draft, media=True)
+    def add_steps(draft: PlanBuilder, _: ObservedState) -> None:
+        add_join_token_steps(draft, media=True)
 
     try:
-        return planned(topology, target, f"Create boot media for {topology.name}", add_steps, mode="omni")
+        return build_plan(topology, target, f"Create boot media for {topology.name}", add_steps, mode="omni")
     except CannotPlan:
         raise CannotPlan(f"{topology.name} is configured directly: boot a standard Talos image") from None
 
@@ -66,10 +66,10 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
     LiveError
         Omni is unreachable or refuses a call.
     """
-    join_settings = _join_arguments(topology, target)
+    join_settings = _read_join_arguments(topology, target)
     if join_settings is None:
         run(plan_media(topology, target))
-        join_settings = _join_arguments(topology, target)
+        join_settings = _read_join_arguments(topology, target)
     if join_settings is None:
         raise LiveError(f"{topology.name} has no valid Omni join token yet: see `meshlab status`")
     arguments = join_settings[0].reveal()
@@ -92,9 +92,9 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
     return BootMedia(tuple(files), topology.versions.talos, expires)
 
 
-def _join_arguments(topology: Topology, target: Target) -> tuple[Secret[str], datetime] | None:
-    with opened(target, topology.name) as context, context.connections.omni() as omni:
-        token = kept_token(context, omni)
+def _read_join_arguments(topology: Topology, target: Target) -> tuple[Secret[str], datetime] | None:
+    with open_context(target, topology.name) as context, context.connections.omni() as omni:
+        token = find_stored_token(context, omni)
         if token is None or not is_valid(token):
             return None
         expires = token.spec.expiration_time.ToDatetime(tzinfo=UTC)

@@ -10,15 +10,15 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
 
-MOST_REASONS = 5
-NO_STATE = (
+MAX_REASONS = 5
+NO_STATE_MESSAGE = (
     "meshlab has no state for the bound cluster. If meshlab created or imported it, pass its target or state_dir= to"
     " bind(). To import it, run `meshlab import --live TALOSCONFIG`. To create a new cluster, bind only aws= and omni="
 )
 AWS_ONLY_HINT = "to delete them and stop their charges without Omni, use --aws-only"
 
 
-def remaining(plan: Plan) -> list[str]:
+def describe_remaining_resources(plan: Plan) -> list[str]:
     """Describe the resources that an AWS-only destroy leaves. Return nothing for other plans."""
     if not plan.aws_only:
         return []
@@ -28,19 +28,21 @@ def remaining(plan: Plan) -> list[str]:
     ]
 
 
-def left_out(made: Plan, names: Sequence[str]) -> list[str]:
+def format_destroy_notices(plan: Plan, skipped_machines: Sequence[str]) -> list[str]:
     """Return notices about the machines that a destroy skips and the unreachable systems that would block it."""
-    lines = remaining(made)
-    omni_unreachable = any(step.system == "omni" for step in made.unseen)
-    if omni_unreachable and any(step.id.startswith("remove/aws/") for step in made.changes):
+    lines = describe_remaining_resources(plan)
+    omni_unreachable = any(step.system == "omni" for step in plan.unreachable_steps)
+    if omni_unreachable and any(step.id.startswith("remove/aws/") for step in plan.changes):
         lines.append(
             f"Omni is unreachable, and AWS resources are deleted only after it responds; {AWS_ONLY_HINT}"
         )
-    if names:
-        lines.append(f"not wiped, so cluster secrets remain on their disks: {', '.join(names)}")
+    if skipped_machines:
+        lines.append(f"not wiped, so cluster secrets remain on their disks: {', '.join(skipped_machines)}")
     wipe_prefix = "remove/talos/"
     unreachable = [
-        step.id.removeprefix(wipe_prefix) for step in made.unseen if step.id.startswith(wipe_prefix)
+        step.id.removeprefix(wipe_prefix)
+        for step in plan.unreachable_steps
+        if step.id.startswith(wipe_prefix)
     ]
     if unreachable:
         flags = "".join(f" --leave-out {name}" for name in unreachable)
@@ -51,26 +53,26 @@ def left_out(made: Plan, names: Sequence[str]) -> list[str]:
     return lines
 
 
-def passed_over(plan: Plan, topology: Topology) -> list[str]:
+def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     """Return the notices to show before approval: a bring-up's omissions, or the effect of maintenance on pods."""
     from meshlab.model.components import LoadBalancer
-    from meshlab.provision.compare import only_checks
-    from meshlab.provision.drain_preview import drain_notices
-    from meshlab.provision.systems.aws.variants import scaling_groups
-    from meshlab.provision.systems.chains.anew import begun_anew
-    from meshlab.provision.unapplied import unapplied_settings
+    from meshlab.provision.compare import has_only_checks
+    from meshlab.provision.drain_preview import format_drain_notices
+    from meshlab.provision.systems.aws.variants import list_scaling_groups
+    from meshlab.provision.systems.chains.anew import describe_resyncs
+    from meshlab.provision.unapplied import describe_unapplied_settings
 
-    if only_checks(plan):
+    if has_only_checks(plan):
         failed = [step for step in plan if plan.actions.get(step.id) == "wait"]
         return [
-            *f"This plan only runs checks and changes nothing, because {NO_STATE}".split(". "),
+            *f"This plan only runs checks and changes nothing, because {NO_STATE_MESSAGE}".split(". "),
             *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed),
         ]
     if plan.purpose != "bring-up" or not plan.changes:
-        return drain_notices(plan, topology)
+        return format_drain_notices(plan, topology)
     lines = [
         f"this plan does not create load balancer {balancer.name}: create it before using it to reach the API"
-        for balancer in topology.of(LoadBalancer)
+        for balancer in topology.get_components(LoadBalancer)
     ]
     clouds = {site.name for site in topology.sites if site.place == "aws-region"}
     lines += [
@@ -101,26 +103,26 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
             f"this plan does not install the CNI ({topology.versions.cni}): once the Kubernetes API is up, the run"
             " waits for you to install it"
         )
-    if topology.workloads and not topology.versions.keeps_policies:
-        lines.append(f"no NetworkPolicies are created: {topology.versions.without_policies}")
+    if topology.workloads and not topology.versions.enforces_network_policies:
+        lines.append(f"no NetworkPolicies are created: {topology.versions.network_policy_warning}")
     lines += [
         f"{name} will be standalone instances: an Auto Scaling group could terminate voters at any time."
         " Set `provision: true` on it for suspended groups"
-        for name in scaling_groups(topology)
+        for name in list_scaling_groups(topology)
     ]
     lines += [
         f"{name} will be one suspended Auto Scaling group per machine. AWS neither replaces nor automatically recovers"
         " these instances: run `meshlab apply` after a loss, and include that delay in each machine's `repair` time"
-        for name in scaling_groups(topology, provisioned=True)
+        for name in list_scaling_groups(topology, provisioned=True)
     ]
-    return [*lines, *unapplied_settings(topology), *begun_anew(plan, topology)]
+    return [*lines, *describe_unapplied_settings(topology), *describe_resyncs(plan, topology)]
 
 
-def unseen(plan: Plan) -> list[str]:
+def describe_unreachable_steps(plan: Plan) -> list[str]:
     """Return the distinct reasons why steps could not be checked, most common first."""
-    reasons = Counter(plan.reasons.get(step.id, "") for step in plan.unseen)
+    reasons = Counter(plan.reasons.get(step.id, "") for step in plan.unreachable_steps)
     return [
         f"{count} step{'' if count == 1 else 's'} {reason}"
-        for reason, count in reasons.most_common(MOST_REASONS)
+        for reason, count in reasons.most_common(MAX_REASONS)
         if reason
     ]

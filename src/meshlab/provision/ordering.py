@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.plan.phases import AWS_NETWORK, prepares_machines
 from meshlab.provision.plan.step import Step
 
 
-def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
+def order_free_steps_first(draft: PlanBuilder, settled: Collection[str]) -> list[Step]:
     """Return the draft's steps, with AWS waiting for Omni's account and billed steps for the inspections.
 
     Every AWS step other than the network is treated as billed.
@@ -28,7 +28,7 @@ def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
     inspections = tuple(
         inspected.format(machine.name)
         for machine in draft.topology.machines
-        if machine not in draft.cloud
+        if machine not in draft.cloud_machines
         and not ("talos/etcd-voters" in settled and added.format(machine.name) in settled)
     )
     account = ("omni/account",) if omni else ()

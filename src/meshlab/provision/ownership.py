@@ -13,23 +13,28 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from meshlab.model import LiveError
-from meshlab.once import Once
+from meshlab.once import SingleFlightCache
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.bound import systems_of
+from meshlab.provision.state.bound import get_required_systems
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.state.secret_store import StrongboxError
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting, require_owned, unowned_message
-from meshlab.provision.systems.kubernetes.ownership import kubernetes_cluster
-from meshlab.provision.systems.omni.locks import cluster_locks
-from meshlab.provision.systems.omni.ownership import omni_cluster
-from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.outcome import NothingToAsk, StepFailed
+from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import (
+    Operation,
+    WaitOperation,
+    format_unowned_message,
+    require_owned,
+)
+from meshlab.provision.systems.kubernetes.ownership import identify_cluster
+from meshlab.provision.systems.omni.locks import read_locks
+from meshlab.provision.systems.omni.ownership import find_omni_cluster
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.outcome import MissingPrerequisiteError, StepFailed
 
 T = TypeVar("T")
-WITHOUT_STATE = frozenset(
+ALLOWED_WITHOUT_STATE = frozenset(
     {
         "kubernetes.drain",
         "kubernetes.uncordon",
@@ -50,19 +55,19 @@ _OTHER_SCOPES = {
     "verify.claims": ("kubernetes",),
 }
 _ALLOWED_WHILE_LOCKED = ("omni.talosconfig", "omni.kubeconfig", "talos.save-etcd")
-_READERS = 4
+_READER_THREADS = 4
 
 
 class NotOwned(CannotPlan):
     """A plan would touch `resources`, which this state neither created nor adopted."""
 
     def __init__(self, resources: Sequence[LiveResource]) -> None:
-        super().__init__(unowned_message(resources))
+        super().__init__(format_unowned_message(resources))
         self.resources = tuple(resources)
 
 
 @dataclass(frozen=True)
-class Findings(Generic[T]):
+class StepFindings(Generic[T]):
     """A check's findings by step id, and the error for each system that could not be read."""
 
     by_step: dict[str, list[T]]
@@ -74,32 +79,32 @@ class Findings(Generic[T]):
         return list(dict.fromkeys(finding for findings in self.by_step.values() for finding in findings))
 
 
-def cluster_resources(systems: Sequence[str], context: Context) -> list[LiveResource]:
+def read_cluster_resources(systems: Sequence[str], context: OperationContext) -> list[LiveResource]:
     """Return the cluster that calls to these systems would reach, unless the stored credentials prove it is ours."""
     resources: list[LiveResource] = []
     clients = context.target.clients
-    if _through_omni(systems, context):
-        resources += context.shared("Omni cluster", lambda: omni_cluster(context))
+    if _is_routed_through_omni(systems, context):
+        resources += context.get_cached("Omni cluster", lambda: find_omni_cluster(context))
     elif "talos" in systems and clients and clients.talos and context.connections.foreign:
         digest = hashlib.sha256(clients.talos.ca.encode()).hexdigest()
         resources.append(
             context.ownership.classify(f"Talos cluster with CA {digest[:12]}", f"talos/{digest}")
         )
     if "kubernetes" in systems:
-        resources += context.shared("Kubernetes cluster", lambda: kubernetes_cluster(context))
+        resources += context.get_cached("Kubernetes cluster", lambda: identify_cluster(context))
     return resources
 
 
-def find_unowned(steps: Iterable[Step], context: Context) -> Findings[LiveResource]:
+def find_unowned(steps: Iterable[Step], context: OperationContext) -> StepFindings[LiveResource]:
     """Return the existing resources of these steps that are not owned. Reads only."""
 
-    def list_unowned(operation: Operation, shared: Context) -> list[LiveResource]:
-        return [resource for resource in _resources(operation, shared) if not resource.owned]
+    def list_unowned(operation: Operation, shared: OperationContext) -> list[LiveResource]:
+        return [resource for resource in _list_resources(operation, shared) if not resource.owned]
 
     return _inspect(steps, context, list_unowned)
 
 
-def check_plan(plan: Plan, context: Context) -> None:
+def check_plan(plan: Plan, context: OperationContext) -> None:
     """Refuse a plan before it is approved. Unreachable systems are checked when their steps run.
 
     Raises
@@ -109,16 +114,20 @@ def check_plan(plan: Plan, context: Context) -> None:
     CannotPlan
         Omni has locked something that the plan would change.
     """
-    unreachable = {step.id for step in plan.unseen if step.operation != "omni.cluster"}
+    unreachable = {step.id for step in plan.unreachable_steps if step.operation != "omni.cluster"}
     unowned = find_unowned((step for step in plan if step.id not in unreachable), context)
     if unowned.distinct:
         raise NotOwned(unowned.distinct)
-    changes = (step for step in plan.changes if step not in plan.unseen and step.system not in unowned.unread)
-    if locks := _inspect(changes, context, _locks).distinct:
+    changes = (
+        step
+        for step in plan.changes
+        if step not in plan.unreachable_steps and step.system not in unowned.unread
+    )
+    if locks := _inspect(changes, context, _list_locks).distinct:
         raise CannotPlan("; ".join(locks))
 
 
-def check_step(operation: Operation, context: Context, *, writing: bool) -> None:
+def check_step(operation: Operation, context: OperationContext, *, writing: bool) -> None:
     """Check a step just before it writes, or before it accepts an existing resource as its result.
 
     Owned resources are recorded, so that a backup of the secret store proves their ownership without the journal.
@@ -128,22 +137,22 @@ def check_step(operation: Operation, context: Context, *, writing: bool) -> None
     StepFailed
         A resource is not owned or is locked, or that could not be determined.
     """
-    resources = _resources(operation, context) if writing else operation.resources(context)
+    resources = _list_resources(operation, context) if writing else operation.find_resources(context)
     require_owned(resources)
-    if writing and (locks := _locks(operation, context)):
+    if writing and (locks := _list_locks(operation, context)):
         raise StepFailed("; ".join(locks), "needs-you")
     if resources:
         context.ownership.record(resource.uid for resource in resources)
 
 
-def _scopes(operation: Operation) -> tuple[str, ...]:
+def _get_scopes(operation: Operation) -> tuple[str, ...]:
     """Return the systems through which an operation changes the cluster. By default that follows from its name."""
-    if isinstance(operation, Waiting):
+    if isinstance(operation, WaitOperation):
         return ()
-    return _OTHER_SCOPES.get(operation.step.operation, systems_of(operation.step))
+    return _OTHER_SCOPES.get(operation.step.operation, get_required_systems(operation.step))
 
 
-def _through_omni(systems: Sequence[str], context: Context) -> bool:
+def _is_routed_through_omni(systems: Sequence[str], context: OperationContext) -> bool:
     """Omni routes Talos calls by cluster name. Its Kubernetes tokens are bound to one cluster's UUID."""
     if "talos" not in systems:
         return "omni" in systems
@@ -151,18 +160,20 @@ def _through_omni(systems: Sequence[str], context: Context) -> bool:
     return bool(bound.through_omni if bound else context.connections.through_omni)
 
 
-def _resources(operation: Operation, context: Context) -> list[LiveResource]:
+def _list_resources(operation: Operation, context: OperationContext) -> list[LiveResource]:
     bound = context.target.clients is not None
-    if bound and operation.step.operation in WITHOUT_STATE and context.connections.foreign:
+    if bound and operation.step.operation in ALLOWED_WITHOUT_STATE and context.connections.foreign:
         return []
-    return [*cluster_resources(_scopes(operation), context), *operation.resources(context)]
+    return [*read_cluster_resources(_get_scopes(operation), context), *operation.find_resources(context)]
 
 
-def _locks(operation: Operation, context: Context) -> list[str]:
+def _list_locks(operation: Operation, context: OperationContext) -> list[str]:
     step = operation.step
-    if step.operation in _ALLOWED_WHILE_LOCKED or not _through_omni(_scopes(operation), context):
+    if step.operation in _ALLOWED_WHILE_LOCKED or not _is_routed_through_omni(
+        _get_scopes(operation), context
+    ):
         return []
-    locks = context.shared("Omni locks", lambda: cluster_locks(context))
+    locks = context.get_cached("Omni locks", lambda: read_locks(context))
     if locks.cluster:
         return [locks.cluster]
     affected = operation.affected_machines(context, locks.addresses) if locks.machines else ()
@@ -170,10 +181,10 @@ def _locks(operation: Operation, context: Context) -> list[str]:
 
 
 def _inspect(
-    steps: Iterable[Step], context: Context, check: Callable[[Operation, Context], list[T]]
-) -> Findings[T]:
+    steps: Iterable[Step], context: OperationContext, check: Callable[[Operation, OperationContext], list[T]]
+) -> StepFindings[T]:
     """Run a check on all steps concurrently. A system that did not respond is not called again."""
-    shared = context.within(look=Once())
+    shared = context.with_changes(look=SingleFlightCache())
     clients = context.target.clients
     unread = {"aws": "no AWS session is bound"} if clients and clients.aws is None else {}
 
@@ -181,8 +192,11 @@ def _inspect(
         if step.system in unread:
             return []
         try:
-            return check(operation_for(step), shared)
-        except (NothingToAsk, StrongboxError):  # no credentials for the system have been issued yet
+            return check(create_operation(step), shared)
+        except (
+            MissingPrerequisiteError,
+            SecretStoreError,
+        ):  # no credentials for the system have been issued yet
             return []
         except LiveError as error:
             if isinstance(error, StepFailed) and not (error.silent or error.reaction == "retry"):
@@ -191,10 +205,10 @@ def _inspect(
             return []
 
     step_list = list(steps)
-    with context.connections.one_look(), ThreadPoolExecutor(_READERS) as pool:
+    with context.connections.probe_session(), ThreadPoolExecutor(_READER_THREADS) as pool:
         by_step = {
             step.id: findings
             for step, findings in zip(step_list, pool.map(run_check, step_list), strict=True)
         }
     systems = {step.system for step in step_list}
-    return Findings(by_step, {system: unread[system] for system in sorted(systems & unread.keys())})
+    return StepFindings(by_step, {system: unread[system] for system in sorted(systems & unread.keys())})

@@ -12,13 +12,13 @@ from meshlab.model.errors import InputError
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.maintenance.rotation.authority import Of
-    from meshlab.provision.maintenance.snapshots import Saved
+    from meshlab.provision.maintenance.rotation.authority import CaComponent
+    from meshlab.provision.maintenance.snapshots import SnapshotSubject
     from meshlab.provision.maintenance.upgrade import Software
     from meshlab.provision.plan.draft import Mode
     from meshlab.provision.plan.plan import Plan
 
-Recovered = Literal["etcd", "vault"]
+RecoverySystem = Literal["etcd", "vault"]
 OPTION_NAMES = {
     "reseal": "migrate_seal",
     "save": "snapshot",
@@ -30,12 +30,12 @@ OPTION_NAMES = {
 _MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
 
 
-def _flag(field: str) -> str:
+def _format_flag(field: str) -> str:
     return "--" + OPTION_NAMES.get(field, field).replace("_", "-")
 
 
 @dataclass(frozen=True)
-class Asked:
+class PlanRequest:
     """The operation to plan. The default is a bring-up.
 
     Parameters
@@ -81,14 +81,14 @@ class Asked:
     reboot: tuple[str, ...] = ()
     upgrade: Software | None = None
     retire: tuple[str, ...] = ()
-    recover: Recovered | None = None
+    recover: RecoverySystem | None = None
     lost: tuple[str, ...] = ()
     snapshot: Path | None = None
     rekey: str = ""
     reseal: bool = False
-    rotate_ca: Of | None = None
+    rotate_ca: CaComponent | None = None
     rotate_jwt: bool = False
-    save: Saved | None = None
+    save: SnapshotSubject | None = None
     defragment: bool = False
     mend_members: bool = False
     mend_clocks: bool = False
@@ -100,11 +100,13 @@ class Asked:
     adopt: bool = False
 
     def __post_init__(self) -> None:
-        if not (self.recover or self.save) and str(self.snapshot) in get_args(Recovered):
+        if not (self.recover or self.save) and str(self.snapshot) in get_args(RecoverySystem):
             # Outside a recovery, the option names what to take a snapshot of.
             object.__setattr__(self, "save", str(self.snapshot))
             object.__setattr__(self, "snapshot", None)
-        flags = [_flag(name) for name, value in asdict(self).items() if value and name not in _MODIFIERS]
+        flags = [
+            _format_flag(name) for name, value in asdict(self).items() if value and name not in _MODIFIERS
+        ]
         if len(flags) > 1:
             raise InputError.single(
                 flags[0], f"cannot be combined with {flags[1]}", "run one operation at a time"
@@ -132,9 +134,9 @@ class Asked:
             )
 
     @classmethod
-    def of(cls, plan: Plan, topology: Topology) -> Asked:
+    def from_plan(cls, plan: Plan, topology: Topology) -> PlanRequest:
         """Reconstruct the request from a plan's steps."""
-        from meshlab.provision.bringup import left_out
+        from meshlab.provision.bringup import list_skipped_machines
         from meshlab.provision.maintenance import (
             clocks,
             defragment,
@@ -153,36 +155,36 @@ class Asked:
         if plan.aws_only:
             return cls(destroy=True, aws_only=True)
         if plan.purpose == "destroy":
-            return cls(destroy=True, leave_out=tuple(left_out(plan, topology)))
+            return cls(destroy=True, leave_out=tuple(list_skipped_machines(plan, topology)))
         if plan.purpose == "recovery":
-            if recovery := etcd.recovered(plan, topology):
+            if recovery := etcd.get_recovery_arguments(plan, topology):
                 return cls(recover="etcd", lost=recovery[0], snapshot=recovery[1])
-            return cls(recover="vault", snapshot=vault_copy.restored(plan))
-        if seal.reseals(plan):
+            return cls(recover="vault", snapshot=vault_copy.get_restored_snapshot(plan))
+        if seal.get_target_seal(plan):
             return cls(reseal=True)
-        if defragment.defragments(plan):
+        if defragment.is_defragmentation_plan(plan):
             return cls(defragment=True)
-        if members.mends_members(plan):
+        if members.is_member_repair_plan(plan):
             return cls(mend_members=True)
-        if clocks.mends_clocks(plan):
+        if clocks.is_clock_sync_plan(plan):
             return cls(mend_clocks=True)
-        if machine := room.emptied(plan):
+        if machine := room.get_wiped_machine(plan):
             return cls(make_room=machine)
-        if jwt.renews_jwt(plan):
+        if jwt.is_jwt_rotation_plan(plan):
             return cls(rotate_jwt=True)
-        if ca_system := authority.rotated(plan):
+        if ca_system := authority.get_rotated_component(plan):
             return cls(rotate_ca=ca_system)
-        if snapshot_system := snapshots.saved(plan):
+        if snapshot_system := snapshots.get_snapshot_subject(plan):
             return cls(save=snapshot_system)
-        if split := shares.rekeyed(plan):
+        if split := shares.get_rekey_shares(plan):
             return cls(rekey=split)
-        if leaving := retire.retired(plan):
-            return cls(retire=leaving, lost=retire.lost_ones(plan))
-        rolling = upgrade.upgraded(plan)
-        return cls(upgrade=rolling[0]) if rolling else cls(reboot=tuple(reboot.rebooted(plan)))
+        if leaving := retire.get_retired_machines(plan):
+            return cls(retire=leaving, lost=retire.get_lost_machines(plan))
+        rolling = upgrade.get_upgrade_target(plan)
+        return cls(upgrade=rolling[0]) if rolling else cls(reboot=tuple(reboot.get_rebooted_machines(plan)))
 
     def plan(
-        self, topology: Topology, target: Target, mode: Mode | None = None, *, looked: bool = True
+        self, topology: Topology, target: Target, mode: Mode | None = None, *, compare_live: bool = True
     ) -> Plan:
         """Return a new plan, or the plan of a matching unfinished run.
 
@@ -195,10 +197,10 @@ class Asked:
         """
         from meshlab.provision.drain_preview import with_running_pods
 
-        plan = self._select(topology, target, mode, looked)
-        return with_running_pods(plan, topology, target) if looked else plan
+        plan = self._select(topology, target, mode, compare_live)
+        return with_running_pods(plan, topology, target) if compare_live else plan
 
-    def _select(self, topology: Topology, target: Target, mode: Mode | None, looked: bool) -> Plan:
+    def _select(self, topology: Topology, target: Target, mode: Mode | None, compare_live: bool) -> Plan:
         from meshlab.provision.bringup import destroy, plan_adoption, plan_bringup
         from meshlab.provision.maintenance import (
             clocks,
@@ -217,7 +219,12 @@ class Asked:
             return plan_adoption(topology, target, mode)
         if self.destroy:
             return destroy(
-                topology, target, mode, leave_out=self.leave_out, aws_only=self.aws_only, looked=looked
+                topology,
+                target,
+                mode,
+                leave_out=self.leave_out,
+                aws_only=self.aws_only,
+                compare_live=compare_live,
             )
         if self.reboot:
             return reboot.plan_reboot(topology, target, self.reboot)
@@ -230,17 +237,17 @@ class Asked:
         if self.rotate_ca:
             return authority.plan_rotation(topology, target, self.rotate_ca)
         if self.rotate_jwt:
-            return jwt.plan_jwt(topology, target)
+            return jwt.plan_jwt_rotation(topology, target)
         if self.save:
-            return snapshots.plan_save(topology, target, self.save)
+            return snapshots.plan_snapshot(topology, target, self.save)
         if self.defragment:
             return defragment.plan_defragmentation(topology, target)
         if self.mend_members:
-            return members.plan_members(topology, target)
+            return members.plan_member_repair(topology, target)
         if self.mend_clocks:
-            return clocks.plan_clocks(topology, target)
+            return clocks.plan_clock_sync(topology, target)
         if self.make_room:
-            return room.plan_room(topology, target, self.make_room)
+            return room.plan_ephemeral_wipe(topology, target, self.make_room)
         if self.recover == "vault" and self.snapshot:
             return vault_copy.plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":
@@ -249,16 +256,20 @@ class Asked:
             return etcd.plan_recovery(topology, target, self.lost, self.snapshot)
         if self.upgrade:
             return upgrade.plan_upgrade(
-                topology, target, self.upgrade, looked=looked, installer_images=self.installer_image
+                topology,
+                target,
+                self.upgrade,
+                compare_live=compare_live,
+                installer_images=self.installer_image,
             )
-        return plan_bringup(topology, target, mode, looked=looked)
+        return plan_bringup(topology, target, mode, compare_live=compare_live)
 
-    def command(self, spec: str, target: str = "embedded") -> str:
+    def format_command(self, spec: str, target: str = "embedded") -> str:
         """Return the shell command that starts or resumes this operation."""
         argv = ["meshlab", "destroy" if self.destroy else "apply", spec]
         argv += [] if target == "embedded" else ["--target", target]
         for name, value in asdict(self).items():
             if value and name != "destroy":
                 for item in value if isinstance(value, (tuple, list)) else (value,):
-                    argv += [_flag(name)] if item is True else [_flag(name), str(item)]
+                    argv += [_format_flag(name)] if item is True else [_format_flag(name), str(item)]
         return shlex.join(argv)

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from dataclasses import fields
 
 from meshlab.model import Topology
-from meshlab.model.observed import desired
-from meshlab.provision.systems.talos.node_metadata import applied_labels, applied_taints
-from meshlab.provision.systems.talos.sizes import size_notices
+from meshlab.model.observed import without_observed_values
+from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
+from meshlab.provision.systems.talos.sizes import format_size_notices
 
-_FIELDS = {
+_UNAPPLIED_FIELDS = {
     "machine": "unschedulable reserved_cores reserved_memory max_pods",
     "workload": "ephemeral_storage extended_resources controller namespace labels node_selector node_affinity "
     "tolerations affinity anti_affinity spread host_ports priority preempts disruption_budget extra_volumes "
@@ -18,13 +18,13 @@ _FIELDS = {
 }
 
 
-def unapplied_settings(topology: Topology) -> Iterator[str]:
+def describe_unapplied_settings(topology: Topology) -> Iterator[str]:
     """Yield a notice for each set of components that state such settings, and one for undeployed workloads."""
     from meshlab.model.scheduling.redundancy import first_few
 
     components: dict[str, list[str]] = {}
     for component in topology:
-        names = _FIELDS.get(component.kind, "").split()
+        names = _UNAPPLIED_FIELDS.get(component.kind, "").split()
         customized = [
             field.name
             for field in fields(component)
@@ -34,23 +34,23 @@ def unapplied_settings(topology: Topology) -> Iterator[str]:
             components.setdefault(", ".join(customized).replace("_", "-"), []).append(component.name)
     for keys, names in components.items():
         yield f"this plan does not apply these settings of {first_few(names)}: {keys}"
-    yield from _node_notices(topology)
-    yield from size_notices(topology)
-    if notice := unencrypted_volumes(topology):
+    yield from _describe_node_settings(topology)
+    yield from format_size_notices(topology)
+    if notice := describe_unencrypted_volumes(topology):
         yield notice
     if topology.applications:
         applications = [workload.name for workload in topology.applications]
         yield f"this plan omits workloads without a role: {first_few(applications)}"
 
 
-def _node_notices(topology: Topology) -> Iterator[str]:
+def _describe_node_settings(topology: Topology) -> Iterator[str]:
     from meshlab.model.scheduling.redundancy import first_few
 
     notices: dict[str, list[str]] = {}
-    for machine in map(desired, topology.machines):
-        taints = applied_taints(machine, topology)
+    for machine in map(without_observed_values, topology.machines):
+        taints = select_taints(machine, topology)
         machine_notices = []
-        if labels := sorted(dict(machine.labels).keys() - applied_labels(machine).keys()):
+        if labels := sorted(dict(machine.labels).keys() - select_labels(machine).keys()):
             machine_notices.append(
                 f"this plan does not apply the reserved labels {', '.join(labels)}; use `kubectl label`"
             )
@@ -69,7 +69,7 @@ def _node_notices(topology: Topology) -> Iterator[str]:
         yield f"{first_few(names)}: {notice}"
 
 
-def unencrypted_volumes(topology: Topology) -> str:
+def describe_unencrypted_volumes(topology: Topology) -> str:
     """Return a notice naming the user volumes that ``disk-encryption: true`` does not cover, if there are any."""
     names = sorted(
         {name for workload in topology.workloads if workload.volume == "local" for name in workload.volumes}

@@ -36,14 +36,14 @@ Line = tuple[str | Number, ...]
 Text = str | tuple[str | Number | Link, ...]
 
 
-def pieces(text: Text) -> tuple[str | Number | Link, ...]:
+def get_fragments(text: Text) -> tuple[str | Number | Link, ...]:
     """Return the strings, numbers and links of a text."""
     return (text,) if isinstance(text, str) else text
 
 
-def plain(line: Text) -> str:
+def to_plain_text(line: Text) -> str:
     """Return text without its links."""
-    return "".join(piece if isinstance(piece, str) else piece.text for piece in pieces(line))
+    return "".join(piece if isinstance(piece, str) else piece.text for piece in get_fragments(line))
 
 
 @dataclass(frozen=True)

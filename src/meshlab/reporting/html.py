@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.model import sanitize
-from meshlab.reporting.blocks import Document, Text, pieces, plain
+from meshlab.reporting.blocks import Document, Text, get_fragments, to_plain_text
 
 if TYPE_CHECKING:
     from jinja2 import Environment
 
 _PACKAGE = Path(__file__).parents[1]
-_TONES = {"●": "good", "▲": "look", "✖": "bad"}
+_CSS_CLASS_BY_SYMBOL = {"●": "good", "▲": "look", "✖": "bad"}
 _SHORT_CELL = 13
 _LONG_CELL = 32
 _LONG_WORD = 26
@@ -36,10 +36,10 @@ class Cell:
 
 def render(template: str, **values: object) -> str:
     """Render a template, named by its path inside the meshlab package."""
-    return _environment().get_template(template).render(values)
+    return _get_environment().get_template(template).render(values)
 
 
-def asset(path: str) -> str:
+def read_asset(path: str) -> str:
     """Return a style sheet or script, named by its path inside the meshlab package."""
     return (_PACKAGE / path).read_text(encoding="utf-8")
 
@@ -57,7 +57,7 @@ def html_table(
 
     Column `header` names the rows. Screen readers announce changes to a `live` table.
     """
-    table = vars(_environment().get_template("reporting/table.html").module)["table"]
+    table = vars(_get_environment().get_template("reporting/table.html").module)["table"]
     cells = [[Cell(cell) if isinstance(cell, str) else cell for cell in row] for row in rows]
     return str(table(headings, cells, caption, name, header, live, inline=True))
 
@@ -72,11 +72,11 @@ def html_report(document: Document, figures: Mapping[str, bytes | str], kind: st
     )
 
 
-def _cell_class(cell: Text) -> str:
+def _choose_cell_class(cell: Text) -> str:
     """Choose a cell's colour and line wrapping from its text."""
-    text = plain(cell)
-    if text[:1] in _TONES:
-        return f"tone {_TONES[text[0]]}"
+    text = to_plain_text(cell)
+    if text[:1] in _CSS_CLASS_BY_SYMBOL:
+        return f"tone {_CSS_CLASS_BY_SYMBOL[text[0]]}"
     if any(len(word) > _LONG_WORD for word in text.split()):
         return "long"
     if len(text) <= _SHORT_CELL:
@@ -85,7 +85,7 @@ def _cell_class(cell: Text) -> str:
 
 
 @cache
-def _environment() -> Environment:
+def _get_environment() -> Environment:
     from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
     environment = Environment(
@@ -93,17 +93,17 @@ def _environment() -> Environment:
         autoescape=True,
         extensions=["jinja2.ext.do"],
         undefined=StrictUndefined,
-        finalize=lambda value: value if hasattr(value, "__html__") else sanitize.plain(str(value)),
+        finalize=lambda value: value if hasattr(value, "__html__") else sanitize.sanitize_text(str(value)),
         trim_blocks=True,
         lstrip_blocks=True,
         auto_reload=False,
     )
     environment.policies["json.dumps_kwargs"] = {"separators": (",", ":")}
-    environment.globals.update(asset=asset, Cell=Cell)
+    environment.globals.update(asset=read_asset, Cell=Cell)
     environment.filters.update(
-        plain=plain,
-        pieces=pieces,
-        cell_class=_cell_class,
+        plain=to_plain_text,
+        pieces=get_fragments,
+        cell_class=_choose_cell_class,
         by_type=lambda blocks: groupby(blocks, lambda block: type(block).__name__),
         base64=lambda data: b64encode(data).decode(),
         sha256=lambda text: sha256(text.encode()).digest(),

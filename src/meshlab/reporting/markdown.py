@@ -11,56 +11,56 @@ from urllib.parse import quote
 from meshlab.model import sanitize
 from meshlab.reporting import blocks
 
-_SPECIAL = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
+_SPECIAL_CHAR_PATTERN = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
 
 
 def markdown_report(document: blocks.Document, figures: Mapping[str, str]) -> str:
     """Return a report as Markdown. `figures` holds the image files by name."""
-    writer = _Writer(document, figures)
-    parts = [f"# {_escape(document.title)}", *map(writer.line, document.subtitles)]
+    writer = _MarkdownWriter(document, figures)
+    parts = [f"# {_escape(document.title)}", *map(writer.render_text, document.subtitles)]
     for section in document.sections:
         parts.append(f"## {_escape(section.title)}")
         groups = groupby(section.blocks, lambda block: isinstance(block, blocks.Statement | blocks.Fact))
         for is_list, group in groups:
             separator = "\n" if is_list else "\n\n"
-            parts.append(separator.join(filter(None, map(writer.block, group))))
+            parts.append(separator.join(filter(None, map(writer.render_block, group))))
     return "\n\n".join(filter(None, parts)) + "\n"
 
 
 def _escape(text: str) -> str:
-    return _SPECIAL.sub(r"\\\1", sanitize.plain(re.sub(r"\s+", " ", text)))
+    return _SPECIAL_CHAR_PATTERN.sub(r"\\\1", sanitize.sanitize_text(re.sub(r"\s+", " ", text)))
 
 
 @dataclass(frozen=True)
-class _Writer:
+class _MarkdownWriter:
     document: blocks.Document
     figures: Mapping[str, str]
 
-    def block(self, block: blocks.Block) -> str:
+    def render_block(self, block: blocks.Block) -> str:
         match block:
             case blocks.Sentence():
-                return self.line(block.line)
+                return self.render_text(block.line)
             case blocks.Heading():
                 return f"### {_escape(block.text)}"
             case blocks.Statement():
-                return f"- {_escape(block.text)}{self.cite(block.evidence)}"
+                return f"- {_escape(block.text)}{self.render_citations(block.evidence)}"
             case blocks.Fact():
-                head = f"- **{block.number}** {_escape(block.head)}: {_escape(block.text)}{self.cite(block.evidence)}"
+                head = f"- **{block.number}** {_escape(block.head)}: {_escape(block.text)}{self.render_citations(block.evidence)}"
                 excerpts = block.excerpts(self.document.quotes).values()
                 return head + "".join(f"\n  > {_escape(text)}\n" for text in excerpts)
             case blocks.Code():
-                text = sanitize.plain(block.content(self.document.quotes))
+                text = sanitize.sanitize_text(block.content(self.document.quotes))
                 fence = "```" + max(re.findall("`+", text), key=len, default="")
-                return f"{fence}\n{text}\n{fence}" + self.cite(block.evidence, "\n{}")
+                return f"{fence}\n{text}\n{fence}" + self.render_citations(block.evidence, "\n{}")
             case blocks.Definitions():
                 return "\n\n".join(
-                    f'<a id="{quote(anchor)}"></a>**{_escape(term)}.** {self.line(text)}'
+                    f'<a id="{quote(anchor)}"></a>**{_escape(term)}.** {self.render_text(text)}'
                     for anchor, term, text in block.entries
                 )
             case blocks.Table():
-                return self.table(block)
+                return self.render_table(block)
             case blocks.Figure():
-                caption = _escape(blocks.plain(block.caption))
+                caption = _escape(blocks.to_plain_text(block.caption))
                 description = _escape(block.description)
                 if file := self.figures.get(block.name):
                     return f"![{caption}]({quote(file, safe='/:')})" + (
@@ -68,25 +68,28 @@ class _Writer:
                     )
                 return description and f"*{caption}*: {description}"
 
-    def table(self, table: blocks.Table) -> str:
-        caption = f"*{self.line(table.caption)}*"
+    def render_table(self, table: blocks.Table) -> str:
+        caption = f"*{self.render_text(table.caption)}*"
         if not table.rows:
             return f"{caption} (none)"
-        head, *rows = ([self.line(cell) for cell in row] for row in (table.headings, *table.rows))
+        head, *rows = ([self.render_text(cell) for cell in row] for row in (table.headings, *table.rows))
         if any(table.evidence):
             head.append("evidence")
-            rows = [[*row, self.cite(places, "{}")] for row, places in zip(rows, table.evidence, strict=True)]
+            rows = [
+                [*row, self.render_citations(places, "{}")]
+                for row, places in zip(rows, table.evidence, strict=True)
+            ]
         lines = (f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
-        return "\n".join([caption + self.cite(table.source), "", *lines])
+        return "\n".join([caption + self.render_citations(table.source), "", *lines])
 
-    def cite(self, places: Iterable[str], form: str = " ({})") -> str:
-        links = ", ".join(self.piece(self.document.cite(place)) for place in places)
+    def render_citations(self, places: Iterable[str], form: str = " ({})") -> str:
+        links = ", ".join(self.render_fragment(self.document.cite(place)) for place in places)
         return links and form.format(links)
 
-    def line(self, text: blocks.Text) -> str:
-        return "".join(map(self.piece, blocks.pieces(text)))
+    def render_text(self, text: blocks.Text) -> str:
+        return "".join(map(self.render_fragment, blocks.get_fragments(text)))
 
-    def piece(self, piece: str | blocks.Number | blocks.Link) -> str:
+    def render_fragment(self, piece: str | blocks.Number | blocks.Link) -> str:
         if isinstance(piece, str):
             return _escape(piece)
         link = self.document.bases[piece.basis] if isinstance(piece, blocks.Number) else piece

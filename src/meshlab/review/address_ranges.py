@@ -9,54 +9,60 @@ from typing import Literal
 
 from meshlab.model.components import LoadBalancer
 from meshlab.model.topology import Topology
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
+IpNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 @dataclass(frozen=True)
-class Range:
+class AddressRange:
     """An IP range and its purpose. `owner` is a component name, or "" for a cluster-wide range."""
 
-    network: Network
+    network: IpNetwork
     kind: Literal["site", "zone", "machine", "pods", "services", "operators"]
     owner: str
     site: str
-    words: str
+    description: str
 
-    def overlaps(self, other: Range) -> bool:
+    def overlaps(self, other: AddressRange) -> bool:
         return self.network.version == other.network.version and self.network.overlaps(other.network)
 
 
-def ranges(topology: Topology) -> Iterator[Range]:
+def iter_address_ranges(topology: Topology) -> Iterator[AddressRange]:
     """Yield the specified ranges. A machine's primary address is included only if its site and zone have no range."""
     networks = topology.networks
     covered = {site.name for site in topology.sites if site.network}
     covered |= {zone.name for zone in topology.zones if zone.subnet}
     for site in topology.sites:
-        if site.network and stated(site, "network"):
-            yield Range(
-                _network(site.network), "site", site.name, site.name, f"{site.network} of {site.name}"
+        if site.network and is_specified(site, "network"):
+            yield AddressRange(
+                _parse_network(site.network), "site", site.name, site.name, f"{site.network} of {site.name}"
             )
     for zone in topology.zones:
-        if zone.subnet and stated(zone, "subnet"):
-            yield Range(_network(zone.subnet), "zone", zone.name, zone.site, f"{zone.subnet} of {zone.name}")
+        if zone.subnet and is_specified(zone, "subnet"):
+            yield AddressRange(
+                _parse_network(zone.subnet), "zone", zone.name, zone.site, f"{zone.subnet} of {zone.name}"
+            )
     for machine in topology.machines:
         primary = (machine.address,) if not {machine.site, machine.zone} & covered else ()
         for address in filter(None, (*primary, *machine.other_addresses)):
-            if stated(machine, "address"):
+            if is_specified(machine, "address"):
                 description = f"{address} of {machine.name}"
-                yield Range(_network(address), "machine", machine.name, machine.site, description)
-    for balancer in topology.of(LoadBalancer):
+                yield AddressRange(
+                    _parse_network(address), "machine", machine.name, machine.site, description
+                )
+    for balancer in topology.get_components(LoadBalancer):
         if balancer.address:
             description = f"{balancer.address} of {balancer.name}"
-            yield Range(_network(balancer.address), "machine", balancer.name, "", description)
-    yield Range(_network(networks.pods), "pods", "", "", f"the pod CIDR {networks.pods}")
-    yield Range(_network(networks.services), "services", "", "", f"the service CIDR {networks.services}")
+            yield AddressRange(_parse_network(balancer.address), "machine", balancer.name, "", description)
+    yield AddressRange(_parse_network(networks.pods), "pods", "", "", f"the pod CIDR {networks.pods}")
+    yield AddressRange(
+        _parse_network(networks.services), "services", "", "", f"the service CIDR {networks.services}"
+    )
     # A /0 or /1 stands for the whole internet, not for a specific network.
-    for cidr in (cidr for cidr in networks.operators if _network(cidr).prefixlen > 1):
-        yield Range(_network(cidr), "operators", "", "", f"the operators' range {cidr}")
+    for cidr in (cidr for cidr in networks.operators if _parse_network(cidr).prefixlen > 1):
+        yield AddressRange(_parse_network(cidr), "operators", "", "", f"the operators' range {cidr}")
 
 
-def _network(text: str) -> Network:
+def _parse_network(text: str) -> IpNetwork:
     return ipaddress.ip_network(text)

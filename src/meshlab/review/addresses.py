@@ -8,10 +8,10 @@ from itertools import combinations
 
 from meshlab.model.components import Machine
 from meshlab.model.topology import Topology
-from meshlab.review.address_ranges import Range, ranges
-from meshlab.review.interface import Finding, Severity, names, review_rule, stated
+from meshlab.review.address_ranges import AddressRange, iter_address_ranges
+from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
 
-TAKEN: tuple[tuple[str, Severity, str], ...] = (
+RESERVED_RANGES: tuple[tuple[str, Severity, str], ...] = (
     ("172.17.0.0/16", "warning", "Docker's default bridge and some AWS services"),
     ("127.0.0.0/8", "error", "loopback interfaces"),
     ("169.254.0.0/16", "error", "link-local addresses and cloud metadata services"),
@@ -28,14 +28,14 @@ TAKEN: tuple[tuple[str, Severity, str], ...] = (
 )
 def check_etcd_advertised_subnet(topology: Topology) -> Iterator[Finding]:
     """Flag multihomed control-plane nodes, which may advertise an unreachable etcd address after a reboot."""
-    multihomed = [machine for machine in topology.control_plane if _choice(machine)]
+    multihomed = [machine for machine in topology.control_plane if _is_multihomed(machine)]
     if not multihomed or topology.settings.advertised_subnets:
         return
     yield Finding(
         "etcd-address-open",
         "warning",
         tuple(machine.name for machine in multihomed),
-        f"{names([machine.name for machine in multihomed])}: multiple addresses, "
+        f"{join_names([machine.name for machine in multihomed])}: multiple addresses, "
         "but etcd's advertised subnet is not set",
         "Talos advertises the first address it finds to etcd peers. A late interface, a new VLAN or an address added "
         "by a pod can change that choice.",
@@ -45,7 +45,7 @@ def check_etcd_advertised_subnet(topology: Topology) -> Iterator[Finding]:
     )
 
 
-def _choice(machine: Machine) -> bool:
+def _is_multihomed(machine: Machine) -> bool:
     """Return whether a machine has two addresses of the same IP family.
 
     Its public address is ignored: a cloud provider may map it without assigning it to an interface.
@@ -54,7 +54,7 @@ def _choice(machine: Machine) -> bool:
     families = [
         address.version for address in addresses if not (address.is_global and machine.public_address)
     ]
-    return stated(machine, "address") and len(families) > len(set(families))
+    return is_specified(machine, "address") and len(families) > len(set(families))
 
 
 @review_rule(
@@ -90,15 +90,15 @@ def check_pod_network_size(topology: Topology) -> Iterator[Finding]:
 def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
     """Flag ranges that overlap Docker's default bridge or special-purpose addresses."""
     all_machines = tuple(machine.name for machine in topology.machines)
-    for cidr, severity, used_by in TAKEN:
+    for cidr, severity, used_by in RESERVED_RANGES:
         reserved = ipaddress.ip_network(cidr)
         overlapping = [
             address_range
-            for address_range in ranges(topology)
+            for address_range in iter_address_ranges(topology)
             if address_range.network.version == reserved.version and address_range.network.overlaps(reserved)
         ]
         if overlapping:
-            description = names([address_range.words for address_range in overlapping])
+            description = join_names([address_range.description for address_range in overlapping])
             yield Finding(
                 "range-taken-elsewhere",
                 severity,
@@ -122,21 +122,21 @@ def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
 def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
     """Flag overlapping ranges, of which only one can be routed."""
     all_machines = tuple(machine.name for machine in topology.machines)
-    for a, b in combinations(ranges(topology), 2):
-        if not a.overlaps(b) or _may(a, b):
+    for a, b in combinations(iter_address_ranges(topology), 2):
+        if not a.overlaps(b) or _may_overlap(a, b):
             continue
         affects_operators = "operators" in (a.kind, b.kind)
         yield Finding(
             "ranges-overlap",
             "warning" if affects_operators else "error",
             tuple(filter(None, (a.owner, b.owner))) or all_machines,
-            f"{b.words} overlaps {a.words}",
+            f"{b.description} overlaps {a.description}",
             "Nodes route pod and service addresses inside the cluster. Once a pod or service gets an operator's "
             "address, that operator receives no replies."
             if affects_operators
             else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
             "peer that announces it. Other hosts in the overlapping range become unreachable.",
-            f"{a.words}; {b.words}",
+            f"{a.description}; {b.description}",
             "Change one of the two ranges"
             + (
                 "; pod and service CIDRs cannot be changed after the cluster is created."
@@ -146,7 +146,7 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _may(a: Range, b: Range) -> bool:
+def _may_overlap(a: AddressRange, b: AddressRange) -> bool:
     """Return whether an overlap is expected: a zone or address within its site, or operators on a node network."""
     kinds = {a.kind, b.kind}
     if kinds <= {"site", "zone", "machine"}:

@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.components import LoadBalancer
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, names, review_rule
+from meshlab.review.interface import Finding, join_names, review_rule
 
-_FEW = 3
+_MAX_LISTED = 3
 
 
 @review_rule("not-judged", sources=["https://aws.amazon.com/elasticloadbalancing/sla/"])
 def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
     """List what is not modelled, so that the absence of findings is not mistaken for approval."""
     applications = [w.name for w in topology.applications if not (w.cores or w.memory)]
-    balancers = [b.name for b in topology.of(LoadBalancer) if b.reliability is None]
+    balancers = [b.name for b in topology.get_components(LoadBalancer) if b.reliability is None]
     notes = []
     if not topology.control_plane:
         notes.append("the design has no control plane, so etcd and the API were not reviewed")
     if applications:
-        notes.append(f"{names(applications)}: no CPU or memory request, so resource use is not counted")
+        notes.append(f"{join_names(applications)}: no CPU or memory request, so resource use is not counted")
     if balancers:
-        notes.append(f"{names(balancers)}: assumed to never fail, as `fails` (failure rate) is not set")
+        notes.append(f"{join_names(balancers)}: assumed to never fail, as `fails` (failure rate) is not set")
     if topology.left_out:
         notes.append(f"items left out of the import: {len(topology.left_out)}")
     if notes:
@@ -33,13 +33,14 @@ def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
             (*applications, *balancers) or tuple(site.name for site in topology.sites),
             "; ".join(notes),
             "Availability, simulations and advice exclude failures of components that are not modelled.",
-            "; ".join(topology.left_out[:_FEW]) + _more(topology) or "applications, load-balancers",
+            "; ".join(topology.left_out[:_MAX_LISTED]) + _describe_remainder(topology)
+            or "applications, load-balancers",
             "Set `fails` and `repair` on load balancers, and check `left-out` for missing dependencies.",
         )
 
 
-def _more(topology: Topology) -> str:
-    remaining = len(topology.left_out) - _FEW
+def _describe_remainder(topology: Topology) -> str:
+    remaining = len(topology.left_out) - _MAX_LISTED
     return f"; and {remaining} more (see `left-out` in the spec)" if remaining > 0 else ""
 
 
@@ -51,7 +52,7 @@ def _more(topology: Topology) -> str:
 )
 def check_import_incomplete(topology: Topology) -> Iterator[Finding]:
     """Warn that the review does not cover the parts of a cluster that were not imported."""
-    scope = scope_of(topology)
+    scope = compute_scope(topology)
     if scope.missing:
         yield Finding(
             "import-incomplete",

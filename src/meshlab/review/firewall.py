@@ -7,21 +7,21 @@ from collections.abc import Iterator
 from meshlab.model.components import Firewall
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import (
-    GUIDE,
-    is_everybody,
-    open_to_world,
-    opens,
-    port_range,
-    unwalled,
-    walls_around,
+    TALOS_AWS_GUIDE,
+    find_firewalls,
+    find_public_rules,
+    find_unprotected_control_plane,
+    format_port_range,
+    is_internet,
+    opens_port,
 )
-from meshlab.review.interface import Finding, names, review_rule
-from meshlab.review.node_ports import VXLAN, closed, services
+from meshlab.review.interface import Finding, join_names, review_rule
+from meshlab.review.node_ports import VXLAN_PORTS, find_blocked_pairs, iter_node_services
 
-SERVICES = (
+INTERNAL_SERVICES = (
     ("the kubelet", "tcp", 10250),
     ("trustd", "tcp", 50001),
-    *(("pod VXLAN", "udp", port) for port in sorted(set(VXLAN.values()))),
+    *(("pod VXLAN", "udp", port) for port in sorted(set(VXLAN_PORTS.values()))),
 )
 
 
@@ -32,7 +32,7 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
         "Scanners find a public API server within minutes, and one authentication bug or leaked kubeconfig "
         "compromises it. Workers can connect through KubeSpan, and operators through Omni or a VPN."
     )
-    public = open_to_world(topology, 6443)
+    public = find_public_rules(topology, 6443)
     for firewall, rule in public:
         yield Finding(
             "api-public",
@@ -40,35 +40,35 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
             (firewall.name, *firewall.machines),
             f"{firewall.name} opens the Kubernetes API (TCP 6443) to the internet",
             reason,
-            f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
+            f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}",
             "Allow TCP 6443 only from the security group itself and your administrators' CIDR.",
         )
-    unprotected = unwalled(topology)
+    unprotected = find_unprotected_control_plane(topology)
     if unprotected:
         yield Finding(
             "api-public",
             "warning",
             unprotected,
-            f"no inbound rules are specified for {names(unprotected)}, so TCP 6443 may be public",
+            f"no inbound rules are specified for {join_names(unprotected)}, so TCP 6443 may be public",
             reason,
             "no `firewalls` entry lists these machines",
-            f"Add the rules to `firewalls`. {GUIDE} opens 6443 to the internet; do not copy that rule.",
+            f"Add the rules to `firewalls`. {TALOS_AWS_GUIDE} opens 6443 to the internet; do not copy that rule.",
         )
     elif topology.control_plane and not public:
         rules = [
-            f"{firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}"
-            for firewall in topology.of(Firewall)
+            f"{firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}"
+            for firewall in topology.get_components(Firewall)
             for rule in firewall.rules
-            if opens(rule, "tcp", 6443)
+            if opens_port(rule, "tcp", 6443)
         ]
         yield Finding(
             "api-public",
             "info",
-            tuple(dict.fromkeys(w.name for m in topology.control_plane for w in walls_around(topology, m))),
+            tuple(dict.fromkeys(w.name for m in topology.control_plane for w in find_firewalls(topology, m))),
             "checked: the Kubernetes API (TCP 6443) is open only to known ranges",
             reason,
             "firewalls " + ("; ".join(rules) or "allow no traffic on tcp 6443"),
-            f"No action needed. {GUIDE} opens 6443 to 0.0.0.0/0: do not copy that rule or add a "
+            f"No action needed. {TALOS_AWS_GUIDE} opens 6443 to 0.0.0.0/0: do not copy that rule or add a "
             "public load balancer, as either would expose the Kubernetes API to the internet.",
         )
 
@@ -81,7 +81,7 @@ def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
     exposed = {
         firewall.name: (firewall, rule)
         for port in (2379, 2380)
-        for firewall, rule in open_to_world(topology, port)
+        for firewall, rule in find_public_rules(topology, port)
     }
     for firewall, rule in exposed.values():
         yield Finding(
@@ -90,7 +90,7 @@ def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
             (firewall.name, *firewall.machines),
             f"{firewall.name} opens the etcd ports to the internet",
             "etcd stores all cluster secrets; only API servers and other etcd members need access.",
-            f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
+            f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}",
             "Allow the etcd ports (TCP 2379-2380) only from members of the same security group.",
         )
 
@@ -100,13 +100,13 @@ def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
 )
 def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
     """Flag workers without a firewall, which expose the kubelet and NodePorts to their whole network."""
-    unprotected = tuple(m.name for m in topology.workers if not walls_around(topology, m))
+    unprotected = tuple(m.name for m in topology.workers if not find_firewalls(topology, m))
     if unprotected:
         yield Finding(
             "no-worker-firewall",
             "warning",
             unprotected,
-            f"no firewall is specified for {names(unprotected)}",
+            f"no firewall is specified for {join_names(unprotected)}",
             "The Talos API (50000), the kubelet (10250), unauthenticated VXLAN (4789) and all NodePorts are open to "
             "the whole data centre network.",
             "no `firewalls` entry lists these machines",
@@ -126,28 +126,30 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
     """Flag firewalls that block node-to-node ports in a cluster without an overlay."""
     if topology.overlay is not None:
         return  # All node-to-node traffic uses the overlay's single UDP port.
-    pairs_by_service = {service: list(closed(topology, service)) for service in services(topology)}
+    pairs_by_service = {
+        service: list(find_blocked_pairs(topology, service)) for service in iter_node_services(topology)
+    }
     blocked = {service: pairs for service, pairs in pairs_by_service.items() if pairs}
     if not blocked:
         return
     targets = {target.name: target for pairs in blocked.values() for _, target in pairs}
     firewalls = dict.fromkeys(
-        firewall.name for target in targets.values() for firewall in walls_around(topology, target)
+        firewall.name for target in targets.values() for firewall in find_firewalls(topology, target)
     )
     source, target = next(iter(blocked.values()))[0]
     yield Finding(
         "node-ports-closed",
         "error",
         (*firewalls, *targets),
-        f"{names(list(firewalls))} block node-to-node traffic to {names([s.words for s in blocked])}, so {source.name} "
+        f"{join_names(list(firewalls))} block node-to-node traffic to {join_names([s.description for s in blocked])}, so {source.name} "
         f"cannot reach {target.name}"
         if len(firewalls) > 1
-        else f"{names(list(firewalls))} blocks node-to-node traffic to {names([s.words for s in blocked])}, so "
+        else f"{join_names(list(firewalls))} blocks node-to-node traffic to {join_names([s.description for s in blocked])}, so "
         f"{source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
         "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
         "overlay: not set; "
-        + "; ".join(f"{s.words}: {len(pairs)} node pairs blocked" for s, pairs in blocked.items()),
+        + "; ".join(f"{s.description}: {len(pairs)} node pairs blocked" for s, pairs in blocked.items()),
         "Allow each port from the firewall's own machines, a site or the node CIDR; or use KubeSpan, "
         "which needs only UDP "
         "51820.",
@@ -165,18 +167,18 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
 def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
     """Flag kubelet, trustd and VXLAN ports open to the internet."""
     exposed: dict[str, dict[str, str]] = {}
-    for name, protocol, port in SERVICES:
-        for firewall, rule in open_to_world(topology, port, protocol):
+    for name, protocol, port in INTERNAL_SERVICES:
+        for firewall, rule in find_public_rules(topology, port, protocol):
             exposed.setdefault(firewall.name, {})[name] = (
-                f"{protocol} {port_range(rule)} from {names(rule.sources)}"
+                f"{protocol} {format_port_range(rule)} from {join_names(rule.sources)}"
             )
-    for firewall in (firewall for firewall in topology.of(Firewall) if firewall.name in exposed):
+    for firewall in (firewall for firewall in topology.get_components(Firewall) if firewall.name in exposed):
         exposed_services = exposed[firewall.name]
         yield Finding(
             "node-ports-public",
             "error" if "pod VXLAN" in exposed_services else "warning",
             (firewall.name, *firewall.machines),
-            f"{firewall.name} exposes {names(list(exposed_services))} to the internet",
+            f"{firewall.name} exposes {join_names(list(exposed_services))} to the internet",
             "The kubelet can run commands in any pod on its node, trustd signs certificates for anyone with the "
             "machine token, and VXLAN is unauthenticated, so outsiders can forge pod traffic.",
             f"firewalls {firewall.name}: " + "; ".join(dict.fromkeys(exposed_services.values())),
@@ -189,14 +191,14 @@ def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
 )
 def check_talos_api_public(topology: Topology) -> Iterator[Finding]:
     """Flag a Talos API open to the internet. It can wipe a node and is protected only by mTLS."""
-    for firewall, rule in open_to_world(topology, 50000):
+    for firewall, rule in find_public_rules(topology, 50000):
         yield Finding(
             "talos-api-public",
             "warning",
             (firewall.name, *firewall.machines),
             f"{firewall.name} opens the Talos API (TCP 50000) to the internet",
             "The Talos API can reboot, reset and wipe nodes, and is unauthenticated in maintenance mode.",
-            f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
+            f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}",
             "Allow TCP 50000 only from your administrators' CIDR, or close the port if all access goes through Omni.",
         )
 
@@ -211,49 +213,53 @@ def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
     reason = (
         f"Unless the control plane allows UDP {port} (WireGuard), workers behind NAT cannot join or run pods."
     )
-    unprotected = unwalled(topology)
+    unprotected = find_unprotected_control_plane(topology)
     if unprotected:
         yield Finding(
             "wireguard-port-closed",
             "warning",
             (overlay.name, *unprotected),
-            f"no inbound rules are specified for {names(unprotected)}, so UDP {port} may be closed",
+            f"no inbound rules are specified for {join_names(unprotected)}, so UDP {port} may be closed",
             reason,
             "no `firewalls` entry lists these machines; a new AWS security group denies all inbound traffic",
-            f"Allow UDP {port} from all peer addresses. {GUIDE} incorrectly lists TCP.",
+            f"Allow UDP {port} from all peer addresses. {TALOS_AWS_GUIDE} incorrectly lists TCP.",
         )
-    firewalls = {w.name: w for m in topology.control_plane for w in walls_around(topology, m)}
+    firewalls = {w.name: w for m in topology.control_plane for w in find_firewalls(topology, m)}
     for firewall in firewalls.values():
-        yield from _wireguard_at(topology, firewall, port, reason)
+        yield from _check_wireguard_ingress(topology, firewall, port, reason)
 
 
-def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> Iterator[Finding]:
-    rules = [rule for rule in wall.rules if opens(rule, "udp", port)]
-    tcp_rules = [rule for rule in wall.rules if opens(rule, "tcp", port) and rule.ports[0] == rule.ports[1]]
+def _check_wireguard_ingress(
+    topology: Topology, firewall: Firewall, port: int, reason: str
+) -> Iterator[Finding]:
+    rules = [rule for rule in firewall.rules if opens_port(rule, "udp", port)]
+    tcp_rules = [
+        rule for rule in firewall.rules if opens_port(rule, "tcp", port) and rule.ports[0] == rule.ports[1]
+    ]
     sources = {source for rule in rules for source in rule.sources}
-    local_sites = {topology.machine(name).site for name in wall.machines}
+    local_sites = {topology.machine(name).site for name in firewall.machines}
     behind_nat = [m.name for m in topology.machines if m.site not in local_sites and m.nat]
-    name = (wall.name, *wall.machines)
+    name = (firewall.name, *firewall.machines)
     if not rules:
         yield Finding(
             "wireguard-port-closed",
             "error",
             name,
-            f"{wall.name} blocks inbound UDP {port}"
+            f"{firewall.name} blocks inbound UDP {port}"
             + (" (it allows TCP, but WireGuard uses UDP)" if tcp_rules else ""),
-            why,
-            f"firewalls {wall.name}: no udp rule for {port}"
+            reason,
+            f"firewalls {firewall.name}: no udp rule for {port}"
             + (f"; tcp {port} is allowed" if tcp_rules else ""),
             f"Add the firewall rule {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}.",
         )
-    elif behind_nat and not any(is_everybody(source) for source in sources):
+    elif behind_nat and not any(is_internet(source) for source in sources):
         yield Finding(
             "wireguard-port-closed",
             "warning",
             (*name, *behind_nat),
-            f"{wall.name} allows UDP {port} only from {names(sorted(sources))}, but {names(behind_nat)} are behind NAT",
-            f"{why} Their traffic arrives from the NAT's public address.",
-            f"firewalls {wall.name}: udp {port}; machines {names(behind_nat)}: nat true",
+            f"{firewall.name} allows UDP {port} only from {join_names(sorted(sources))}, but {join_names(behind_nat)} are behind NAT",
+            f"{reason} Their traffic arrives from the NAT's public address.",
+            f"firewalls {firewall.name}: udp {port}; machines {join_names(behind_nat)}: nat true",
             "Allow the NAT's public address if it is static, otherwise 0.0.0.0/0; WireGuard ignores unknown peers.",
         )
     else:
@@ -261,8 +267,8 @@ def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> It
             "wireguard-port-closed",
             "info",
             name,
-            f"checked: UDP {port} is open on {names(wall.machines)}",
-            why,
-            f"firewalls {wall.name}: udp {port} from {names(sorted(sources))}",
-            f"No action needed. {GUIDE} opens {port} as TCP; copying that rule would block KubeSpan (UDP).",
+            f"checked: UDP {port} is open on {join_names(firewall.machines)}",
+            reason,
+            f"firewalls {firewall.name}: udp {port} from {join_names(sorted(sources))}",
+            f"No action needed. {TALOS_AWS_GUIDE} opens {port} as TCP; copying that rule would block KubeSpan (UDP).",
         )

@@ -5,42 +5,42 @@ from __future__ import annotations
 from meshlab.model.components import Firewall, FirewallRule, Machine
 from meshlab.model.topology import Topology
 
-GUIDE = "The Talos guide for AWS"
-_EVERYBODY = ("0.0.0.0/0", "::/0")
+TALOS_AWS_GUIDE = "The Talos guide for AWS"
+_INTERNET_CIDRS = ("0.0.0.0/0", "::/0")
 
 
-def walls_around(topology: Topology, machine: Machine) -> list[Firewall]:
+def find_firewalls(topology: Topology, machine: Machine) -> list[Firewall]:
     """Return the firewalls that apply to a machine."""
-    return [firewall for firewall in topology.of(Firewall) if machine.name in firewall.machines]
+    return [firewall for firewall in topology.get_components(Firewall) if machine.name in firewall.machines]
 
 
-def unwalled(topology: Topology) -> tuple[str, ...]:
+def find_unprotected_control_plane(topology: Topology) -> tuple[str, ...]:
     """Return the names of the control-plane nodes that no firewall applies to."""
-    return tuple(m.name for m in topology.control_plane if not walls_around(topology, m))
+    return tuple(m.name for m in topology.control_plane if not find_firewalls(topology, m))
 
 
-def opens(rule: FirewallRule, protocol: str, port: int) -> bool:
+def opens_port(rule: FirewallRule, protocol: str, port: int) -> bool:
     return rule.protocol == protocol and rule.ports[0] <= port <= rule.ports[1]
 
 
-def open_to_world(
+def find_public_rules(
     topology: Topology, port: int, protocol: str = "tcp"
 ) -> list[tuple[Firewall, FirewallRule]]:
     """Return the rules that open a port to the internet, each with its firewall."""
     return [
         (firewall, rule)
-        for firewall in topology.of(Firewall)
+        for firewall in topology.get_components(Firewall)
         for rule in firewall.rules
-        if opens(rule, protocol, port) and any(is_everybody(source) for source in rule.sources)
+        if opens_port(rule, protocol, port) and any(is_internet(source) for source in rule.sources)
     ]
 
 
-def is_everybody(source: str) -> bool:
+def is_internet(source: str) -> bool:
     """Return whether a source CIDR is the whole internet. A /1 also counts."""
-    return source in _EVERYBODY or source.endswith("/1")
+    return source in _INTERNET_CIDRS or source.endswith("/1")
 
 
-def port_range(rule: FirewallRule) -> str:
+def format_port_range(rule: FirewallRule) -> str:
     """Format a rule's ports, such as ``2379-2380``."""
     first, last = rule.ports
     return str(first) if first == last else f"{first}-{last}"

@@ -7,13 +7,13 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal, Protocol, Self
 
 from meshlab.model.components import Component, Machine
-from meshlab.model.components import stated as stated
+from meshlab.model.components import is_specified as is_specified
 from meshlab.model.topology import Topology
 
 Severity = Literal["error", "warning", "info"]
-Ground = tuple[Component, str]
+FieldReference = tuple[Component, str]
 """A component and the name of a field that a finding depends on."""
-ORDER: tuple[Severity, ...] = ("error", "warning", "info")
+SEVERITY_ORDER: tuple[Severity, ...] = ("error", "warning", "info")
 
 
 class Rule(Protocol):
@@ -47,14 +47,16 @@ class Finding:
     evidence: str
     fix: str
 
-    def on(self, *grounds: Ground) -> Self:
+    def on(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
         assumed = dict.fromkeys(
-            f"{field} of {component.name}" for component, field in grounds if not stated(component, field)
+            f"{field} of {component.name}"
+            for component, field in grounds
+            if not is_specified(component, field)
         )
         if not assumed:
             return self
-        message = f"{self.message}; based on assumed values: {names(list(assumed))}"
+        message = f"{self.message}; based on assumed values: {join_names(list(assumed))}"
         return replace(self, severity="info", message=message)
 
     def as_json(self) -> dict[str, Any]:
@@ -99,12 +101,12 @@ def review_rule(rule_id: str, *, sources: Iterable[str]) -> Callable[[RuleFuncti
     return lambda function: ReviewRule(rule_id, sources, function)
 
 
-def whereabouts(topology: Topology, machine: Machine) -> tuple[Ground, ...]:
+def list_location_fields(topology: Topology, machine: Machine) -> tuple[FieldReference, ...]:
     """Return the fields that determine a machine's location: its zone, its site, and the site's own definition."""
     sites = [site for site in topology.sites if site.name == machine.site]
     return (machine, "zone"), (machine, "site"), *((site, "site") for site in sites)
 
 
-def names(given: tuple[str, ...] | list[str]) -> str:
+def join_names(given: tuple[str, ...] | list[str]) -> str:
     """Join names as ``a, b and c``."""
     return " and ".join(filter(None, [", ".join(given[:-1]), *given[-1:]]))

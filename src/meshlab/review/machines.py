@@ -7,23 +7,23 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.model.components import Machine
-from meshlab.model.instances import of_instance
-from meshlab.model.sanitize import listed
+from meshlab.model.instances import get_instance_size
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration, size
-from meshlab.review.endpoint.host import machine_at
-from meshlab.review.interface import Finding, names, review_rule, stated
+from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.review.endpoint.host import find_machine_by_host
+from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 GIB = 2.0**30
-NEEDS = {
+TALOS_REQUIREMENTS = {
     "control-plane": {"minimum": (2 * GIB, 2), "recommended": (4 * GIB, 4)},
     "worker": {"minimum": (1 * GIB, 1), "recommended": (2 * GIB, 2)},
 }
 """Memory in bytes and CPU cores by role, from the Talos system requirements."""
-MEANT = 0.93
+MEMORY_TOLERANCE = 0.93
 """The ratio of GB to GiB: a spec that gives 2GB of memory means 2 GiB."""
-REPAIR_S = 2 * 31_557_600.0
-DOWN = 0.5
+MAX_PLAUSIBLE_REPAIR_S = 2 * 31_557_600.0
+MAX_PLAUSIBLE_UNAVAILABILITY = 0.5
 SOLANA_SYSCTLS = {"net.core.rmem_max": 134217728, "net.core.wmem_max": 134217728, "vm.max_map_count": 1000000}
 
 
@@ -36,7 +36,7 @@ def check_below_talos_minimum(topology: Topology) -> Iterator[Finding]:
     undersized: dict[tuple[str, str, str], list[str]] = defaultdict(list)
     for machine in topology.machines:
         for level in ("minimum", "recommended"):
-            shortfall = _lacks(machine, level)
+            shortfall = _describe_shortfall(machine, level)
             if shortfall:
                 undersized[machine.role, level, shortfall].append(machine.name)
                 break
@@ -47,35 +47,40 @@ def check_below_talos_minimum(topology: Topology) -> Iterator[Finding]:
             "below-talos-minimum",
             "error" if level == "minimum" else "warning",
             tuple(machines),
-            f"{names(machines)}: only {shortfall}; "
-            f"the Talos {level_label} for a {role_label} is {_words(*NEEDS[role][level])}",
+            f"{join_names(machines)}: only {shortfall}; "
+            f"the Talos {level_label} for a {role_label} is {_format_resources(*TALOS_REQUIREMENTS[role][level])}",
             "etcd, the API server, controllers and the kubelet share memory. All control-plane nodes carry the same "
             "load, so OOM kills hit them at about the same time."
             if role == "control-plane"
             else "Talos, the kubelet and CNI pods use part of each node before any workload starts.",
-            f"machines {names(machines)}: memory, cores",
-            f"Provide at least {_words(*NEEDS[role]['recommended'])}, plus capacity for your pods.",
+            f"machines {join_names(machines)}: memory, cores",
+            f"Provide at least {_format_resources(*TALOS_REQUIREMENTS[role]['recommended'])}, plus capacity for your pods.",
         )
 
 
-def _lacks(machine: Machine, level: str) -> str:
+def _describe_shortfall(machine: Machine, level: str) -> str:
     """Describe the resources that are below a requirement level; "" if they are sufficient or unknown."""
-    required_memory, required_cores = NEEDS[machine.role][level]
-    instance_size = of_instance(machine.instance_type) if stated(machine, "instance-type") else None
+    required_memory, required_cores = TALOS_REQUIREMENTS[machine.role][level]
+    instance_size = (
+        get_instance_size(machine.instance_type) if is_specified(machine, "instance-type") else None
+    )
     actual_cores, actual_memory = instance_size or (0, 0.0)
-    if machine.memory and stated(machine, "memory"):
+    if machine.memory and is_specified(machine, "memory"):
         actual_memory = machine.memory
-    if machine.cores and stated(machine, "cores"):
+    if machine.cores and is_specified(machine, "cores"):
         actual_cores = machine.cores
-    return _words(
-        actual_memory if actual_memory < MEANT * required_memory else 0,
+    return _format_resources(
+        actual_memory if actual_memory < MEMORY_TOLERANCE * required_memory else 0,
         actual_cores if actual_cores < required_cores else 0,
     )
 
 
-def _words(memory: float, cores: int) -> str:
+def _format_resources(memory_bytes: float, cores: int) -> str:
     """Format memory and cores, omitting zero values."""
-    parts = [size(memory) if memory else "", f"{cores} core{'s' * (cores > 1)}" if cores else ""]
+    parts = [
+        humanize_bytes(memory_bytes) if memory_bytes else "",
+        f"{cores} core{'s' * (cores > 1)}" if cores else "",
+    ]
     return " and ".join(filter(None, parts))
 
 
@@ -87,16 +92,16 @@ def check_low_uptime(topology: Topology) -> Iterator[Finding]:
             continue
         unavailability = component.reliability.unavailability
         repair_s = component.reliability.repair.mean
-        if unavailability <= DOWN and repair_s <= REPAIR_S:
+        if unavailability <= MAX_PLAUSIBLE_UNAVAILABILITY and repair_s <= MAX_PLAUSIBLE_REPAIR_S:
             continue
         yield Finding(
             "hardly-ever-up",
             "warning",
             (component.name,),
             f"the spec implies that {component.name} is down {unavailability:.0%} of the time, "
-            f"{duration(repair_s)} per failure",
+            f"{humanize_duration(repair_s)} per failure",
             "A wrong unit in `fails` or `repair` invalidates availability figures, forecasts and advice.",
-            f"{component.name}: fails {component.reliability.rate * 31_557_600:.3g}/y, repair {duration(repair_s)}",
+            f"{component.name}: fails {component.reliability.rate * 31_557_600:.3g}/y, repair {humanize_duration(repair_s)}",
             "Check the units of `fails` (failure rate) and `repair` (time to recover) in the spec.",
         )
 
@@ -119,7 +124,7 @@ def check_machine_overcommitted(topology: Topology) -> Iterator[Finding]:
             if not workloads or requested <= limit + 1e-6:
                 continue
             amounts = [
-                size(n) if resource in ("memory", "ephemeral-storage") else f"{n:g}"
+                humanize_bytes(n) if resource in ("memory", "ephemeral-storage") else f"{n:g}"
                 for n in (requested, limit)
             ]
             yield Finding(
@@ -149,7 +154,7 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
                 for key, minimum in SOLANA_SYSCTLS.items()
                 if not sysctls.get(key, "0").isdecimal() or int(sysctls.get(key, "0")) < minimum
             ]
-            if not machine.sysctls or not too_low or not stated(machine, "sysctls"):
+            if not machine.sysctls or not too_low or not is_specified(machine, "sysctls"):
                 continue
             yield Finding(
                 "solana-sysctls",
@@ -173,7 +178,7 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
 def check_single_time_server(topology: Topology) -> Iterator[Finding]:
     """Flag fewer than two external time servers. The kubelet and etcd wait for time sync."""
     servers = topology.networks.time_servers
-    internal = [machine.name for server in servers if (machine := machine_at(topology, server))]
+    internal = [machine.name for server in servers if (machine := find_machine_by_host(topology, server))]
     external_count = len(servers) - len(internal)
     if not servers or external_count > 1:
         return
@@ -181,9 +186,9 @@ def check_single_time_server(topology: Topology) -> Iterator[Finding]:
         "time-server-alone",
         "error" if not external_count else "warning",
         tuple(internal) or tuple(machine.name for machine in topology.machines),
-        f"the only time servers are the cluster's own machines, {names(internal)}"
+        f"the only time servers are the cluster's own machines, {join_names(internal)}"
         if not external_count
-        else f"all machines depend on one time server, {next(s for s in servers if not machine_at(topology, s))}",
+        else f"all machines depend on one time server, {next(s for s in servers if not find_machine_by_host(topology, s))}",
         "Talos starts the kubelet and etcd only after time sync. After a power failure, "
         + (
             "the machines wait for each other indefinitely."
@@ -191,7 +196,7 @@ def check_single_time_server(topology: Topology) -> Iterator[Finding]:
             else "no node recovers until that server does."
         )
         + " A wrong clock also goes undetected: certificates are rejected and tokens expire early.",
-        f"networks: time-servers {names(servers)}",
+        f"networks: time-servers {join_names(servers)}",
         "Use four time servers outside the cluster, or omit `time-servers` to use time.cloudflare.com.",
     )
 
@@ -207,7 +212,7 @@ def check_host_overcommitted(topology: Topology) -> Iterator[Finding]:
                 "host-overcommitted",
                 "warning",
                 (host.name, *(machine.name for machine in guests)),
-                f"the machines on {host.name} have {size(total)} of memory, but the host has {size(host.memory)}",
+                f"the machines on {host.name} have {humanize_bytes(total)} of memory, but the host has {humanize_bytes(host.memory)}",
                 "kube-scheduler counts on all of a node's memory. When pods use it, the host swaps or kills a machine.",
                 f"hosts {host.name}: memory; machines: memory",
                 "Reduce the machines' memory, or move one to another host.",
@@ -220,7 +225,7 @@ def check_node_not_ready(topology: Topology) -> Iterator[Finding]:
     failed = topology.not_ready
     if not failed:
         return
-    statements = [f"{listed(failed, 5)} {'is' if len(failed) == 1 else 'are'} NotReady"]
+    statements = [f"{join_truncated(failed, 5)} {'is' if len(failed) == 1 else 'are'} NotReady"]
     for group in topology.raft_groups:
         ready_voters = sum(voter not in failed for voter in group.voters)
         if ready_voters < len(group.voters):
@@ -233,6 +238,6 @@ def check_node_not_ready(topology: Topology) -> Iterator[Finding]:
         failed,
         "; ".join(statements),
         "N+1 results and simulations count a NotReady node as failed, including its votes.",
-        f"`not-ready` of {listed(failed, 5)}",
+        f"`not-ready` of {join_truncated(failed, 5)}",
         "Repair or remove each NotReady node. Then import the cluster again, or delete `not-ready` from the spec.",
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, review_rule, stated
+from meshlab.review.interface import Finding, is_specified, review_rule
 
 
 @review_rule(
@@ -100,7 +100,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
         "With Omni as the disk encryption KMS, a node fetches its key at every boot. If Omni is unreachable, the node "
         "cannot unlock its disk partitions, so a power failure during an Omni outage keeps the cluster down."
     )
-    if not stated(omni, "disk-encryption"):
+    if not is_specified(omni, "disk-encryption"):
         yield Finding(
             "omni-kms-reboot",
             "warning",

@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from itertools import combinations
 
 from meshlab.model.components import Machine
-from meshlab.model.reachability import meet, reached
+from meshlab.model.reachability import can_connect_directly, is_publicly_reachable
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, names, review_rule, stated, whereabouts
+from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 
-LOSS = 0.2
-VXLAN = 50
+MAX_PACKET_LOSS = 0.2
+VXLAN_OVERHEAD_BYTES = 50
 """The outer Ethernet, IPv4, UDP and VXLAN headers."""
-_POD_MTU = {"flannel": 1450, "cilium": 1450, "calico": 1450}
-WIREGUARD = 80
+_DEFAULT_POD_MTU = {"flannel": 1450, "cilium": 1450, "calico": 1450}
+WIREGUARD_OVERHEAD_BYTES = 80
 """The overhead over IPv6, which is the worst case. The KubeSpan documentation uses the same figure."""
 
 
@@ -84,7 +84,7 @@ def check_double_encapsulation(topology: Topology) -> Iterator[Finding]:
 def check_link_packet_loss(topology: Topology) -> Iterator[Finding]:
     """Flag links whose packet loss is too high for TCP to work."""
     for link in topology.links:
-        if link.loss > LOSS and stated(link, "loss"):
+        if link.loss > MAX_PACKET_LOSS and is_specified(link, "loss"):
             yield Finding(
                 "link-loses-much",
                 "warning",
@@ -101,15 +101,15 @@ def check_link_packet_loss(topology: Topology) -> Iterator[Finding]:
 def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
     """Check that VXLAN-encapsulated pod packets fit the KubeSpan tunnel."""
     overlay = topology.overlay
-    if overlay is None or topology.versions.cni not in _POD_MTU:
+    if overlay is None or topology.versions.cni not in _DEFAULT_POD_MTU:
         return
     configured_mtu = topology.networks.pod_mtu
-    pod_mtu = configured_mtu or _POD_MTU[topology.versions.cni]
-    max_mtu = overlay.mtu - VXLAN
+    pod_mtu = configured_mtu or _DEFAULT_POD_MTU[topology.versions.cni]
+    max_mtu = overlay.mtu - VXLAN_OVERHEAD_BYTES
     if (
         not configured_mtu
         and topology.versions.cni == "flannel"
-        and _minor(topology.versions.talos) >= (1, 14)
+        and _parse_minor_version(topology.versions.talos) >= (1, 14)
     ):
         pod_mtu = min(pod_mtu, 1370)  # Talos PR 13547
     mtu_origin = (
@@ -117,10 +117,10 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
         if not configured_mtu
         else f"pod-mtu is {configured_mtu}"
     )
-    if not all(stated(component, "cni") for component in topology):
+    if not all(is_specified(component, "cni") for component in topology):
         mtu_origin += " (assuming the default Talos CNI)"
     unfixed = f"Talos issue 13457, not fixed in {topology.versions.talos}"
-    evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {mtu_origin}; VXLAN adds {VXLAN}"
+    evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {mtu_origin}; VXLAN adds {VXLAN_OVERHEAD_BYTES}"
     reason = (
         "Pod traffic between sites is encapsulated in both VXLAN and WireGuard. Oversized packets are fragmented or "
         "dropped, so small requests work and large responses hang. KubeSpan does not clamp TCP MSS for pods."
@@ -147,7 +147,7 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _minor(version: str) -> tuple[int, int]:
+def _parse_minor_version(version: str) -> tuple[int, int]:
     match = re.match(r"v?(\d+)\.(\d+)", version)
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
@@ -165,7 +165,9 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         return
     behind_nat = [m for m in topology.machines if m.nat]
     confirmed = [
-        m for m in behind_nat if all(stated(*field) for field in ((m, "nat"), *whereabouts(topology, m)))
+        m
+        for m in behind_nat
+        if all(is_specified(*field) for field in ((m, "nat"), *list_location_fields(topology, m)))
     ]
     nat_pairs = [(a, b) for a, b in combinations(confirmed, 2) if a.site != b.site]
     reason = (
@@ -178,7 +180,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "error",
             tuple(sorted({m.name for pair in nat_pairs for m in pair})),
-            f"{len(nat_pairs)} node pairs in {names(sites)} cannot connect because both ends are behind NAT",
+            f"{len(nat_pairs)} node pairs in {join_names(sites)} cannot connect because both ends are behind NAT",
             reason,
             "nat: true on both, in different sites: "
             + "; ".join(f"{a.name} - {b.name}" for a, b in nat_pairs[:4]),
@@ -197,19 +199,19 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "warning",
             tuple(sorted({m.name for pair in unreachable_pairs for m in pair})),
-            f"nodes behind NAT in {names(sorted({a.site for a, _ in unreachable_pairs}))} cannot reach "
-            f"{names(sorted({b.name for _, b in unreachable_pairs}))}: no public address",
+            f"nodes behind NAT in {join_names(sorted({a.site for a, _ in unreachable_pairs}))} cannot reach "
+            f"{join_names(sorted({b.name for _, b in unreachable_pairs}))}: no public address",
             reason,
             "nat: true on one side, no public-address on the other",
             "Set public-address: true and open UDP 51820, or connect the sites with a private link.",
         )
-    elif any(not stated(m, "nat") for m in topology.machines):
-        unknown = tuple(m.name for m in topology.machines if not stated(m, "nat"))
+    elif any(not is_specified(m, "nat") for m in topology.machines):
+        unknown = tuple(m.name for m in topology.machines if not is_specified(m, "nat"))
         yield Finding(
             "nat-peers-cannot-meet",
             "warning",
             unknown,
-            f"the design does not specify whether other sites can reach {names(unknown)} on UDP 51820",
+            f"the design does not specify whether other sites can reach {join_names(unknown)} on UDP 51820",
             reason,
             "`nat` is assumed: the imported files do not specify it",
             "Check whether the site is behind NAT and set `nat`. If it is, nodes in other sites need public addresses.",
@@ -220,10 +222,10 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "info",
             tuple(m.name for m in behind_nat),
-            f"checked: only {names(sites)} is behind NAT; its nodes reach each other locally and other sites by "
+            f"checked: only {join_names(sites)} is behind NAT; its nodes reach each other locally and other sites by "
             "public address",
             reason,
-            f"nat: true on {names([m.name for m in behind_nat])}; public-address: true on the others",
+            f"nat: true on {join_names([m.name for m in behind_nat])}; public-address: true on the others",
             "No action needed unless you add a second site behind NAT or remove the public addresses.",
         )
 
@@ -265,12 +267,12 @@ def check_overlay_subnet(topology: Topology) -> Iterator[Finding]:
 def check_pod_isolation(topology: Topology) -> Iterator[Finding]:
     """Note a CNI that does not enforce NetworkPolicy objects, which the API server accepts regardless."""
     sensitive_workloads = tuple(w.name for w in topology.workloads if w.role)
-    if sensitive_workloads and not topology.versions.keeps_policies:
+    if sensitive_workloads and not topology.versions.enforces_network_policies:
         yield Finding(
             "pods-reach-all-pods",
             "info",
             sensitive_workloads,
-            f"pods are not isolated: {topology.versions.without_policies}",
+            f"pods are not isolated: {topology.versions.network_policy_warning}",
             "A compromised pod can reach unauthenticated blockchain APIs and Vault's Raft port. NetworkPolicy objects "
             "are accepted but have no effect.",
             f"versions: cni {topology.versions.cni}",
@@ -294,21 +296,25 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
     for a, b in combinations(topology.sites, 2):
         machines_a = [machine for machine in topology.machines if machine.site == a.name]
         machines_b = [machine for machine in topology.machines if machine.site == b.name]
-        if all(meet(topology, source, target) for source in machines_a for target in machines_b):
+        if all(
+            can_connect_directly(topology, source, target) for source in machines_a for target in machines_b
+        ):
             continue
-        unreachable = [machine for machine in (*machines_a, *machines_b) if not reached(machine)]
-        behind_nat = [machine.name for machine in unreachable if machine.nat and stated(machine, "nat")]
+        unreachable = [
+            machine for machine in (*machines_a, *machines_b) if not is_publicly_reachable(machine)
+        ]
+        behind_nat = [machine.name for machine in unreachable if machine.nat and is_specified(machine, "nat")]
         yield Finding(
             "sites-cannot-meet",
             "error" if behind_nat else "warning",
             (a.name, b.name, *(machine.name for machine in unreachable)),
             f"{a.name} and {b.name} cannot form one cluster: without an overlay, the other site cannot reach "
-            f"{names([machine.name for machine in unreachable])}",
+            f"{join_names([machine.name for machine in unreachable])}",
             "API server, kubelet and pod traffic needs every node to reach every other node. Private addresses are "
             "not routed between sites" + (", and NAT blocks inbound connections." if behind_nat else "."),
             "overlay: not set; "
             + (
-                f"nat true on {names(behind_nat)}"
+                f"nat true on {join_names(behind_nat)}"
                 if behind_nat
                 else "private addresses, and no link is `routed`"
             ),
@@ -325,19 +331,19 @@ def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
     if overlay is None:
         return
     for link in topology.links:
-        if link.mtu < overlay.mtu + WIREGUARD:
+        if link.mtu < overlay.mtu + WIREGUARD_OVERHEAD_BYTES:
             yield Finding(
                 "underlay-mtu-too-small",
                 "warning",
                 (link.name, overlay.name),
-                f"tunnel packets of up to {overlay.mtu + WIREGUARD} bytes exceed the MTU of {link.name} ({link.mtu})",
+                f"tunnel packets of up to {overlay.mtu + WIREGUARD_OVERHEAD_BYTES} bytes exceed the MTU of {link.name} ({link.mtu})",
                 "WireGuard adds up to 80 bytes. Oversized packets are fragmented or lost, so connections hang on "
                 "their first large packet, such as a TLS certificate or a snapshot.",
                 f"link {link.name}: mtu {link.mtu}; overlay {overlay.name}: mtu {overlay.mtu}",
-                f"Set overlay mtu to {link.mtu - WIREGUARD}"
+                f"Set overlay mtu to {link.mtu - WIREGUARD_OVERHEAD_BYTES}"
                 + (
                     " - but KubeSpan needs at least 1280, so raise the link's MTU."
-                    if link.mtu - WIREGUARD < 1280
+                    if link.mtu - WIREGUARD_OVERHEAD_BYTES < 1280
                     else "."
                 ),
             ).on((link, "mtu"))

@@ -8,86 +8,93 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.model.components import Firewall, Machine
-from meshlab.model.reachability import meet
+from meshlab.model.reachability import can_connect_directly
 from meshlab.model.topology import Topology
-from meshlab.review.ingress import is_everybody, opens, walls_around
-from meshlab.review.interface import stated
+from meshlab.review.ingress import find_firewalls, is_internet, opens_port
+from meshlab.review.interface import is_specified
 
 
 @dataclass(frozen=True)
-class Service:
+class NodeService:
     """A Talos or Kubernetes service that listens on nodes."""
 
     name: str
     protocol: Literal["tcp", "udp"]
     ports: tuple[int, int]
-    by: tuple[str, ...]
-    on: tuple[str, ...]
+    client_roles: tuple[str, ...]
+    server_roles: tuple[str, ...]
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         first, last = self.ports
         return f"{self.name} ({self.protocol.upper()} {first if first == last else f'{first}-{last}'})"
 
 
-_MASTERS = ("control-plane",)
-_ALL = ("control-plane", "worker")
-VXLAN = {"flannel": 4789, "calico": 4789, "cilium": 8472}
-SERVICES = (
-    Service("etcd", "tcp", (2379, 2380), _MASTERS, _MASTERS),
-    Service("the Kubernetes API", "tcp", (6443, 6443), _ALL, _MASTERS),
-    Service("kubelet", "tcp", (10250, 10250), _MASTERS, _ALL),
-    Service("trustd", "tcp", (50001, 50001), _ALL, _MASTERS),
+_CONTROL_PLANE = ("control-plane",)
+_ALL_ROLES = ("control-plane", "worker")
+VXLAN_PORTS = {"flannel": 4789, "calico": 4789, "cilium": 8472}
+NODE_SERVICES = (
+    NodeService("etcd", "tcp", (2379, 2380), _CONTROL_PLANE, _CONTROL_PLANE),
+    NodeService("the Kubernetes API", "tcp", (6443, 6443), _ALL_ROLES, _CONTROL_PLANE),
+    NodeService("kubelet", "tcp", (10250, 10250), _CONTROL_PLANE, _ALL_ROLES),
+    NodeService("trustd", "tcp", (50001, 50001), _ALL_ROLES, _CONTROL_PLANE),
 )
 """From "Ingress Firewall" in the Talos documentation."""
 
 
-def services(topology: Topology) -> Iterator[Service]:
+def iter_node_services(topology: Topology) -> Iterator[NodeService]:
     """Yield the standard node services and, if the CNI is known, its VXLAN port."""
-    yield from SERVICES
-    port = VXLAN.get(topology.versions.cni)
+    yield from NODE_SERVICES
+    port = VXLAN_PORTS.get(topology.versions.cni)
     if port:
-        yield Service("pod VXLAN", "udp", (port, port), _ALL, _ALL)
+        yield NodeService("pod VXLAN", "udp", (port, port), _ALL_ROLES, _ALL_ROLES)
 
 
-def closed(topology: Topology, service: Service) -> Iterator[tuple[Machine, Machine]]:
+def find_blocked_pairs(topology: Topology, service: NodeService) -> Iterator[tuple[Machine, Machine]]:
     """Yield the (client, server) pairs of machines for which a firewall blocks a service.
 
     Servers without a firewall are skipped because their rules are unknown. So are pairs without a network path.
     """
-    for target in (machine for machine in topology.machines if machine.role in service.on):
-        firewalls = walls_around(topology, target)
+    for target in (machine for machine in topology.machines if machine.role in service.server_roles):
+        firewalls = find_firewalls(topology, target)
         for source in topology.machines if firewalls else ():
-            if source == target or source.role not in service.by or not meet(topology, source, target):
+            if (
+                source == target
+                or source.role not in service.client_roles
+                or not can_connect_directly(topology, source, target)
+            ):
                 continue
             if not all(
-                _admits(topology, firewalls, service.protocol, port, source) for port in service.ports
+                _is_allowed(topology, firewalls, service.protocol, port, source) for port in service.ports
             ):
                 yield source, target
 
 
-def _admits(topology: Topology, walls: list[Firewall], protocol: str, port: int, source: Machine) -> bool:
+def _is_allowed(
+    topology: Topology, firewalls: list[Firewall], protocol: str, port: int, source: Machine
+) -> bool:
     return any(
-        opens(rule, protocol, port) and any(_is(topology, text, source) for text in rule.sources)
-        for firewall in walls
+        opens_port(rule, protocol, port)
+        and any(_matches_source(topology, text, source) for text in rule.sources)
+        for firewall in firewalls
         for rule in firewall.rules
     )
 
 
-def _within(address: str, network: str) -> bool:
+def _is_in_network(address: str, network: str) -> bool:
     return ipaddress.ip_address(address) in ipaddress.ip_network(network)
 
 
-def _is(topology: Topology, text: str, machine: Machine) -> bool:
+def _matches_source(topology: Topology, source: str, machine: Machine) -> bool:
     """Return whether a firewall source (a CIDR or a component name) includes a machine."""
-    if "/" in text:
-        has_address = bool(machine.address) and stated(machine, "address")
-        return is_everybody(text) or not has_address or _within(machine.address, text)
-    if text not in topology:
+    if "/" in source:
+        has_address = bool(machine.address) and is_specified(machine, "address")
+        return is_internet(source) or not has_address or _is_in_network(machine.address, source)
+    if source not in topology:
         return False
-    component = topology[text]
+    component = topology[source]
     return (
         machine.name in component.machines
         if isinstance(component, Firewall)
-        else machine in topology.machines_in(text)
+        else machine in topology.machines_in(source)
     )

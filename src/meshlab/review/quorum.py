@@ -9,10 +9,10 @@ from itertools import combinations
 
 from meshlab.model.components import MachineGroup
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, names, review_rule, stated, whereabouts
-from meshlab.review.voting import etcd_groups
+from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
+from meshlab.review.voting import find_etcd_groups
 
-MOST_VOTERS = 7
+MAX_VOTERS = 7
 
 
 @review_rule(
@@ -24,8 +24,8 @@ MOST_VOTERS = 7
 )
 def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
     """Flag etcd voters in an Auto Scaling group, which replaces instances without regard to quorum."""
-    for group in topology.of(MachineGroup):
-        voters = [v for raft in etcd_groups(topology) for v in raft.voters if v in group.machines]
+    for group in topology.get_components(MachineGroup):
+        voters = [v for raft in find_etcd_groups(topology) for v in raft.voters if v in group.machines]
         if group.technology != "autoscaling-group" or not voters:
             continue
         if group.provision:
@@ -33,11 +33,11 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
                 "asg-around-etcd",
                 "warning",
                 (group.name, *voters),
-                f"the suspended Auto Scaling groups of {group.name} do not replace or recover {names(voters)}",
+                f"the suspended Auto Scaling groups of {group.name} do not replace or recover {join_names(voters)}",
                 "With scaling and health checks suspended, a group cannot terminate a voter, but it repairs nothing "
                 "either, and EC2's simplified automatic recovery does not apply to members of a group. Availability "
                 "estimates use only each machine's `repair` time.",
-                f"groups {group.name}: provision true; raft-groups etcd: voters {names(voters)}",
+                f"groups {group.name}: provision true; raft-groups etcd: voters {join_names(voters)}",
                 "Alert on failed status checks, and set `repair` to the time it takes an operator to restart the "
                 "instance or replace it with `meshlab apply`.",
             )
@@ -46,11 +46,11 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
             "asg-around-etcd",
             "error",
             (group.name, *voters),
-            f"the Auto Scaling group {group.name} can terminate the etcd voters {names(voters)} at any time",
+            f"the Auto Scaling group {group.name} can terminate the etcd voters {join_names(voters)} at any time",
             "An ASG terminates before it replaces, and volumes and addresses are not carried over. AZRebalance can "
             "terminate healthy voters, scale-in protection does not stop health-check replacement, and instance "
             "refresh ignores etcd health. Dead members stay registered, so two replacements in a row lose quorum.",
-            f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {names(voters)}",
+            f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {join_names(voters)}",
             "Use three standalone instances from a launch template, with termination protection and fixed private "
             "addresses. If you need ASGs, use one per voter and suspend AZRebalance, ReplaceUnhealthy and Terminate; "
             "`provision: true` on the group makes meshlab create them that way.",
@@ -66,22 +66,22 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
 )
 def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
     """Flag control-plane nodes that are not listed as voters. Talos makes them etcd members anyway."""
-    groups = etcd_groups(topology)
+    groups = find_etcd_groups(topology)
     voters = {voter for group in groups for voter in group.voters}
     control_plane = tuple(machine.name for machine in topology.control_plane)
     unlisted = [name for name in control_plane if name not in voters]
-    if not unlisted or len(groups) != 1 or not stated(groups[0], "voters"):
+    if not unlisted or len(groups) != 1 or not is_specified(groups[0], "voters"):
         return
     (group,) = groups
     yield Finding(
         "control-plane-without-vote",
         "warning",
         (group.name, *unlisted),
-        f"{names(unlisted)} will also join {group.name}, "
+        f"{join_names(unlisted)} will also join {group.name}, "
         f"giving it {len(control_plane)} voters, not {len(group.voters)}",
         f"Talos makes every control-plane node an etcd voter. With {len(control_plane)} voters, quorum is "
         f"{len(control_plane) // 2 + 1}, so results computed from the listed voters are wrong.",
-        f"raft-groups {group.name}: voters {names(group.voters)}; machines {names(unlisted)}: role control-plane",
+        f"raft-groups {group.name}: voters {join_names(group.voters)}; machines {join_names(unlisted)}: role control-plane",
         "List all control-plane nodes in etcd's `voters`, or make the unlisted nodes workers.",
     )
 
@@ -91,7 +91,7 @@ def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_edge_to_workers(topology: Topology) -> Iterator[Finding]:
     """Flag diagram arrows that wrongly suggest that workers are etcd members."""
-    voters = {v for group in etcd_groups(topology) for v in group.voters}
+    voters = {v for group in find_etcd_groups(topology) for v in group.voters}
     for edge in topology.drawn:
         if not re.search(r"etcd|quorum", edge.label, re.IGNORECASE):
             continue
@@ -107,10 +107,10 @@ def check_etcd_edge_to_workers(topology: Topology) -> Iterator[Finding]:
                 "etcd-edge-to-workers",
                 "warning",
                 (edge.source, edge.target, *non_members),
-                f"the diagram's arrow {edge.label!r} points to {names(non_members)}, which are not etcd members",
+                f"the diagram's arrow {edge.label!r} points to {join_names(non_members)}, which are not etcd members",
                 "Workers connect to the API server (6443, through KubePrism), never to etcd. Readers of the diagram "
                 "may open 2379-2380 to workers, miscount voters, or put a voter behind the slow link.",
-                f"drawn: {edge.source} -> {edge.target}; etcd voters: {names(sorted(voters)) or 'none'}",
+                f"drawn: {edge.source} -> {edge.target}; etcd voters: {join_names(sorted(voters)) or 'none'}",
                 f"Label the arrow between {edge.source} and {edge.target} 'Kubernetes API, kubelet', and draw 'etcd "
                 "quorum' inside the control plane.",
             )
@@ -131,7 +131,7 @@ def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
             continue
         round_trip, link = max(slow_links, key=lambda pair: pair[0])
         election_too_short = group.election < 10 * round_trip
-        note = "" if stated(link, "latency") else " (assumed)"
+        note = "" if is_specified(link, "latency") else " (assumed)"
         yield Finding(
             "etcd-over-slow-link",
             "error" if election_too_short else "warning",
@@ -151,16 +151,16 @@ def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_voter_on_worker(topology: Topology) -> Iterator[Finding]:
     """Flag workers listed as etcd voters. Talos runs etcd only on control-plane nodes."""
-    for group in etcd_groups(topology):
+    for group in find_etcd_groups(topology):
         workers = [v for v in group.voters if v in topology and topology.machine(v).role == "worker"]
         if workers:
             yield Finding(
                 "etcd-voter-on-worker",
                 "error",
                 (group.name, *workers),
-                f"workers are listed as {group.name} voters: {names(workers)}",
+                f"workers are listed as {group.name} voters: {join_names(workers)}",
                 "Talos runs etcd only on control-plane nodes, so these voters never start or help form a quorum.",
-                f"raft-groups {group.name}: voters; machines {names(workers)}: role worker",
+                f"raft-groups {group.name}: voters; machines {join_names(workers)}: role worker",
                 "Make these machines control-plane nodes, or remove them from `voters`.",
             ).on(*((topology.machine(name), "role") for name in workers))
 
@@ -178,7 +178,7 @@ def check_even_voters(topology: Topology) -> Iterator[Finding]:
                 f"{group.name} has {count} voters and tolerates losing {group.tolerance}, the same as with {count - 1}",
                 f"{count} voters need {group.quorum} for quorum. The extra voter adds a point of failure, and an even "
                 "split leaves neither side with quorum.",
-                f"raft-groups {group.name}: voters {names(group.voters)}",
+                f"raft-groups {group.name}: voters {join_names(group.voters)}",
                 f"Use {count + 1} voters, or {count - 1}, so that the count is odd.",
             )
 
@@ -204,7 +204,7 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
             continue
         by_size = sorted(sites.items(), key=lambda item: (-item[1], item[0]))
         (largest_site, largest_count), *others = by_size
-        spread = names(
+        spread = join_names(
             [f"{largest_count} are in {largest_site}", *(f"{count} in {site}" for site, count in others)]
         )
         yield Finding(
@@ -214,10 +214,17 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
             f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(critical_sites)} loses quorum",
             "With two sites, quorum always depends on at least one of them. Voters in the other site add write latency "
             "without protecting against the loss of the first.",
-            f"raft-groups {group.name}: voters {names(group.voters)}, quorum {group.quorum}",
+            f"raft-groups {group.name}: voters {join_names(group.voters)}, quorum {group.quorum}",
             "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
             "store snapshots in the other.",
-        ).on(*(field for m in voters if m.site in critical_sites for field in whereabouts(topology, m)))
+        ).on(
+            *(
+                field
+                for m in voters
+                if m.site in critical_sites
+                for field in list_location_fields(topology, m)
+            )
+        )
 
 
 @review_rule(
@@ -240,30 +247,37 @@ def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
                     "A power, cooling or network failure in this one location stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters in {place}, quorum {group.quorum}",
                     "Spread the voters across three zones or three nearby sites.",
-                ).on(*(field for m in voters if m.place == place for field in whereabouts(topology, m)))
+                ).on(
+                    *(
+                        field
+                        for m in voters
+                        if m.place == place
+                        for field in list_location_fields(topology, m)
+                    )
+                )
 
 
 @review_rule("shared-fate-vault-etcd", sources=["https://etcd.io/docs/v3.6/op-guide/hardware/"])
 def check_shared_fate_vault_etcd(topology: Topology) -> Iterator[Finding]:
     """Flag Vault and etcd voters on the same machines, where they fail together and compete for resources."""
-    for etcd in etcd_groups(topology):
+    for etcd in find_etcd_groups(topology):
         for vault in (g for g in topology.raft_groups if g.engine == "hashicorp"):
             shared = [v for v in etcd.voters if v in vault.voters]
             if not shared:
                 continue
             shares_quorum = len(shared) >= vault.quorum and len(shared) >= etcd.quorum
             machines = [topology.machine(v) for v in shared if v in topology]
-            single_disk = [m.name for m in machines if len(m.disks) == 1 and stated(m, "disks")]
+            single_disk = [m.name for m in machines if len(m.disks) == 1 and is_specified(m, "disks")]
             yield Finding(
                 "shared-fate-vault-etcd",
                 "warning",
                 (etcd.name, vault.name, *shared),
-                f"{vault.name} and {etcd.name} share {len(shared)} machines, {names(shared)}"
+                f"{vault.name} and {etcd.name} share {len(shared)} machines, {join_names(shared)}"
                 + (", so they lose quorum together" if shares_quorum else ""),
                 "Vault and the control plane fail together, when each is needed to repair the other. Every "
                 "control-plane reboot takes a voter from both groups. On a shared disk, their fsyncs delay each other.",
-                f"raft-groups {etcd.name} and {vault.name}: voters {names(shared)}"
-                + (f"; one disk each on {names(single_disk)}" if single_disk else ""),
+                f"raft-groups {etcd.name} and {vault.name}: voters {join_names(shared)}"
+                + (f"; one disk each on {join_names(single_disk)}" if single_disk else ""),
                 "Reboot one node at a time and wait until both Raft groups are healthy. Give "
                 f"{vault.name} its own disk or three "
                 "dedicated nodes, or spread the groups differently over five control-plane nodes.",
@@ -292,7 +306,7 @@ def check_single_voter(topology: Topology) -> Iterator[Finding]:
 def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
     """Flag more than seven voters, which slow writes for no practical gain in fault tolerance."""
     for group in topology.raft_groups:
-        if len(group.voters) <= MOST_VOTERS:
+        if len(group.voters) <= MAX_VOTERS:
             continue
         yield Finding(
             "too-many-voters",

@@ -15,7 +15,7 @@ from meshlab.review import (
     workloads,
 )
 from meshlab.review.endpoint import rules as endpoint
-from meshlab.review.interface import ORDER, Finding, ReviewRule, Rule
+from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule
 from meshlab.review.storage import rules as storage
 from meshlab.review.versions import rules as versions
 
@@ -118,4 +118,4 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     'asg-around-etcd'
     """
     findings = [finding for rule in RULES for finding in rule.look(topology)]
-    return tuple(sorted(findings, key=lambda f: (ORDER.index(f.severity), f.rule, f.components)))
+    return tuple(sorted(findings, key=lambda f: (SEVERITY_ORDER.index(f.severity), f.rule, f.components)))

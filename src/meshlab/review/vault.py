@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from meshlab.model.components import Machine
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
-from meshlab.review.interface import Finding, names, review_rule, stated
+from meshlab.model.units import humanize_duration
+from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 
 @review_rule(
@@ -21,17 +21,17 @@ def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
     """Flag dead-server cleanup that removes a voter before it can reboot or be repaired."""
     for group in topology.raft_groups:
         voters = [topology.machine(name) for name in group.voters if name in topology]
-        if not group.dead_server_after or not voters or not stated(group, "dead-server-after"):
+        if not group.dead_server_after or not voters or not is_specified(group, "dead-server-after"):
             continue
-        downtime_s, slowest = max((_away(machine), machine.name) for machine in voters)
+        downtime_s, slowest = max((_estimate_downtime_s(machine), machine.name) for machine in voters)
         if group.dead_server_after >= downtime_s:
             continue
         yield Finding(
             "autopilot-removes-too-soon",
             "warning",
             (group.name, slowest),
-            f"{group.name} removes voters unreachable for {duration(group.dead_server_after)}, but {slowest} can take "
-            f"{duration(downtime_s)} to recover",
+            f"{group.name} removes voters unreachable for {humanize_duration(group.dead_server_after)}, but {slowest} can take "
+            f"{humanize_duration(downtime_s)} to recover",
             "After autopilot's dead-server cleanup, a returning pod must be wiped before it can rejoin. Until then, "
             "the group tolerates fewer failures.",
             f"raft-groups {group.name}: dead-server-after; machines {slowest}: boot, repair",
@@ -39,7 +39,7 @@ def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _away(machine: Machine) -> float:
+def _estimate_downtime_s(machine: Machine) -> float:
     """Return the longer of a machine's p99 boot time and its median repair time."""
     repair = machine.reliability.repair.quantile(0.5) if machine.reliability else 0.0
     return max(machine.boot.quantile(0.99), repair)
@@ -63,13 +63,13 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             "Use auto-unseal (seal: awskms) with a deletion-protected KMS key in the control plane's region, and "
             "distribute recovery keys. Otherwise document who is paged and how long unsealing takes."
         )
-        seal_specified = stated(workload, "seal") and workload.seal != ""
+        seal_specified = is_specified(workload, "seal") and workload.seal != ""
         if seal_specified and workload.seal == "shamir":
             yield Finding(
                 "shamir-seal-needs-people",
                 "warning",
                 (workload.name, *workload.machines),
-                f"Vault must be unsealed manually after every reboot of {names(workload.machines)}",
+                f"Vault must be unsealed manually after every reboot of {join_names(workload.machines)}",
                 reason,
                 f"workloads {workload.name}: seal shamir",
                 fix,
@@ -96,7 +96,7 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
 def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
     """Flag a single audit device. Vault rejects every request that it cannot audit."""
     for workload in (w for w in topology.workloads if w.role == "vault" and len(w.audit_devices) == 1):
-        if not stated(workload, "audit-devices"):
+        if not is_specified(workload, "audit-devices"):
             continue
         (device,) = workload.audit_devices
         yield Finding(
@@ -139,16 +139,18 @@ def check_vault_voter_placement(topology: Topology) -> Iterator[Finding]:
     for group in (g for g in topology.raft_groups if g.engine == "hashicorp"):
         pods = [w for w in topology.workloads if w.role == "vault" and w.group == group.name]
         machines = sorted({name for workload in pods for name in workload.machines})
-        assumed = not stated(group, "voters") or not all(stated(workload, "machines") for workload in pods)
+        assumed = not is_specified(group, "voters") or not all(
+            is_specified(workload, "machines") for workload in pods
+        )
         if not pods or assumed or set(machines) == set(group.voters):
             continue
         yield Finding(
             "vault-voters-elsewhere",
             "error",
             (group.name, *(workload.name for workload in pods), *sorted(set(machines) ^ set(group.voters))),
-            f"{group.name} lists voters on {names(sorted(group.voters))}, but its pods run on {names(machines)}",
+            f"{group.name} lists voters on {join_names(sorted(group.voters))}, but its pods run on {join_names(machines)}",
             "Each Vault voter is a pod. Availability is computed from `voters` and pods are deployed to `machines`, "
             "so the lists must match.",
-            f"raft-groups {group.name}: voters; workloads {names([workload.name for workload in pods])}: machines",
+            f"raft-groups {group.name}: voters; workloads {join_names([workload.name for workload in pods])}: machines",
             "List the same machines in the Raft group and the workload.",
         )

@@ -6,5 +6,5 @@ from meshlab.model.components import RaftGroup
 from meshlab.model.topology import Topology
 
 
-def etcd_groups(topology: Topology) -> tuple[RaftGroup, ...]:
+def find_etcd_groups(topology: Topology) -> tuple[RaftGroup, ...]:
     return tuple(group for group in topology.raft_groups if group.engine == "etcd")

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, names, review_rule
+from meshlab.review.interface import Finding, join_names, review_rule
 
 
 @review_rule(
@@ -18,12 +18,12 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
         budget = workload.disruption_budget
         replicas = len(workload.bound)
         needed = topology.pods_needed(workload)
-        if budget and replicas - budget.allowed(replicas) < needed < replicas:
+        if budget and replicas - budget.count_allowed_evictions(replicas) < needed < replicas:
             yield Finding(
                 "budget-allows-outage",
                 "warning",
                 (workload.name,),
-                f"the disruption budget of {workload.name} allows evicting {budget.allowed(replicas)} of {replicas} "
+                f"the disruption budget of {workload.name} allows evicting {budget.count_allowed_evictions(replicas)} of {replicas} "
                 f"pods, but it needs {needed} to serve",
                 "Draining several nodes at once can stop the workload without violating its budget.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
@@ -44,7 +44,7 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
             continue
         replicas = len(workload.bound)
         running = place(topology).running(workload.name)
-        if running and not budget.allowed(replicas, running):
+        if running and not budget.count_allowed_evictions(replicas, running):
             yield Finding(
                 "budget-blocks-drain",
                 "warning",
@@ -70,7 +70,7 @@ def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding
             "placement-violates-constraints",
             "warning",
             (workload, *machines),
-            f"{workload} is placed on {'a node' if len(machines) == 1 else 'nodes'} {CAUSES[cause]}: {names(machines)}",
+            f"{workload} is placed on {'a node' if len(machines) == 1 else 'nodes'} {CAUSES[cause]}: {join_names(machines)}",
             "kube-scheduler will not put a replacement pod there. A pod with a local volume then stays Pending.",
             f"workloads {workload}: machines, {cause}",
             "Correct `machines`, the constraint, or the node's labels and taints.",
@@ -82,7 +82,7 @@ def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding
 )
 def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
     """Check that the remaining nodes can run the pods of any one lost node, host or zone (N+1)."""
-    from meshlab.model.scheduling import Loss, Pending, losses
+    from meshlab.model.scheduling import Loss, Pending, iter_losses
     from meshlab.model.scheduling.placement import place_on_ready_nodes
     from meshlab.model.scheduling.redundancy import first_few
 
@@ -91,7 +91,7 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
     # Other rules report pods that are already Pending and losses of quorum.
     already_pending = set(place_on_ready_nodes(topology, reschedule=True).pending)
     failed: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}
-    for loss in losses(topology):
+    for loss in iter_losses(topology):
         pending = [entry for entry in loss.pending if entry not in already_pending]
         if pending and loss.quorum:
             lacks_capacity = any(entry.insufficient for entry in pending)

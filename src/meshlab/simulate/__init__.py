@@ -10,7 +10,7 @@ from __future__ import annotations
 from meshlab.simulate.layers.objectives import ServiceOutlook
 from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.run import simulate
-from meshlab.simulate.run.steady_state import standing
+from meshlab.simulate.run.steady_state import compute_steady_state
 from meshlab.simulate.scenario.file import load_scenario, parse_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
@@ -19,8 +19,8 @@ __all__ = [
     "Prediction",
     "Scenario",
     "ServiceOutlook",
+    "compute_steady_state",
     "load_scenario",
     "parse_scenario",
     "simulate",
-    "standing",
 ]

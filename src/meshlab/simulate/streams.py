@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     import numpy as np
 
 
-class Streams:
+class RandomStreams:
     """The random streams of one replicate.
 
     Each is a Philox generator keyed by a hash of (seed, replicate, component). A stream is therefore
@@ -20,22 +20,22 @@ class Streams:
     def __init__(self, seed: int, replicate: int) -> None:
         self.seed = seed
         self.replicate = replicate
-        self._open: dict[str, np.random.Generator] = {}
+        self._generators: dict[str, np.random.Generator] = {}
 
-    def of(self, component: str) -> np.random.Generator:
+    def get(self, component: str) -> np.random.Generator:
         """Return the component's generator, creating it on first use."""
-        generator = self._open.get(component)
+        generator = self._generators.get(component)
         if generator is None:
             from numpy.random import Generator, Philox
 
             key = blake2b(f"{self.seed}/{self.replicate}/{component}".encode(), digest_size=16).digest()
-            generator = Generator(Philox(_first_state()(key)))
-            self._open[component] = generator
+            generator = Generator(Philox(_create_seed_class()(key)))
+            self._generators[component] = generator
         return generator
 
 
 @cache
-def _first_state() -> Any:
+def _create_seed_class() -> Any:
     """Return a seed sequence class that passes a key to numpy unchanged.
 
     ``Philox(key=...)`` builds the same generator, but spends two thirds of its time gathering unused system entropy.

@@ -76,29 +76,29 @@ class Track(Generic[V]):
         return len(self.times) == 1
 
 
-def either(*tracks: Track[bool]) -> Track[bool]:
+def union_tracks(*tracks: Track[bool]) -> Track[bool]:
     """Return the logical OR of the tracks. The cause comes from the first track that is true."""
     changing = [track for track in tracks if not track.constant or track.values[0]]
     if len(changing) < 2:
         return changing[0] if changing else tracks[0]
     union: Track[bool] = Track(False)
-    for time in moments(changing):
+    for time in collect_change_times(changing):
         active = next((track for track in changing if track.at(time)), None)
         union.set(time, active is not None, (active or changing[0]).cause_at(time))
     return union
 
 
-def unless(track: Track[bool], other: Track[bool]) -> Track[bool]:
+def subtract_track(track: Track[bool], other: Track[bool]) -> Track[bool]:
     """Return ``track and not other``. While the result is false, its cause comes from the track responsible."""
     if other.constant and not other.values[0]:
         return track
     difference: Track[bool] = Track(track.values[0] and not other.values[0])
-    for time in moments((track, other)):
+    for time in collect_change_times((track, other)):
         cause_track = other if other.at(time) or track.at(time) else track
         difference.set(time, track.at(time) and not other.at(time), cause_track.cause_at(time))
     return difference
 
 
-def moments(*groups: Iterable[Track[V]]) -> list[float]:
+def collect_change_times(*groups: Iterable[Track[V]]) -> list[float]:
     """Return the sorted times at which any of the tracks changes, including 0."""
     return sorted({time for tracks in groups for track in tracks for time in track.times})

@@ -7,11 +7,11 @@ from typing import Any
 
 from meshlab.model.errors import MeshlabError
 
-FAULTS = ("kill", "kill-follower", "pause", "partition", "partition-one-way", "disk-stall")
+ETCD_FAULTS = ("kill", "kill-follower", "pause", "partition", "partition-one-way", "disk-stall")
 VAULT_FAULTS = ("kill", "kill-before-promotion", "full-restart", "seal-after-restart")
 MESH_FAULTS = ("partition", "partition-one-way", "restart")
 API_FAULTS = ("kill", "kill-machine")
-KNOWN_FAULTS = {"etcd": FAULTS, "vault": VAULT_FAULTS, "mesh": MESH_FAULTS, "api": API_FAULTS}
+KNOWN_FAULTS = {"etcd": ETCD_FAULTS, "vault": VAULT_FAULTS, "mesh": MESH_FAULTS, "api": API_FAULTS}
 MEASURES = ("leadership", "outage", "commit", "traffic")
 SERVERS = ("kube-apiserver", "stand-in")
 KNOWN_MEASURES = {"vault": ("leadership",), "mesh": ("traffic",), "api": ("outage",)}
@@ -22,7 +22,7 @@ class CannotValidate(MeshlabError):
 
 
 @dataclass(frozen=True)
-class Setting:
+class Experiment:
     """One comparison of a real system with the simulator. Times are in seconds.
 
     Parameters
@@ -70,11 +70,11 @@ class Setting:
     server: str = ""
 
     def __post_init__(self) -> None:
-        problems = list(self._problems())
+        problems = list(self._find_problems())
         if problems:
             raise CannotValidate("; ".join(problems))
 
-    def _problems(self) -> list[str]:
+    def _find_problems(self) -> list[str]:
         problems = []
         if self.members < 1 or self.members > 9:
             problems.append(f"--members {self.members}: must be 1 to 9")
@@ -108,13 +108,13 @@ class Setting:
                 f"--measure {self.measure}: for {self.system} choose one of {', '.join(measures)}"
             )
         if self.system == "vault":
-            problems += self._vault_problems()
+            problems += self._find_vault_problems()
         if self.system == "mesh" and not 1.0 <= self.cut <= 3600.0:
             problems.append(f"--cut {self.cut:g} s: must be 1 s to 1 h")
         if self.system != "mesh" and self.cut:
             problems.append("--cut (fault duration) applies only to mesh validation")
         if self.system == "api":
-            problems += self._api_problems()
+            problems += self._find_api_problems()
         elif self.system == "vault" and self.server not in ("", "vault"):
             problems.append(f"--server {self.server}: use vault for HashiCorp Vault, or omit for OpenBao")
         elif self.server and self.system != "vault":
@@ -127,7 +127,7 @@ class Setting:
             problems.append("--poll and --client-timeout must be above 0")
         return problems
 
-    def _api_problems(self) -> list[str]:
+    def _find_api_problems(self) -> list[str]:
         problems = []
         if self.server not in SERVERS:
             problems.append(f"--server {self.server or '(none)'}: choose one of {', '.join(SERVERS)}")
@@ -135,7 +135,7 @@ class Setting:
             problems.append("--link-delay is not supported for api validation; omit it")
         return problems
 
-    def _vault_problems(self) -> list[str]:
+    def _find_vault_problems(self) -> list[str]:
         problems = []
         if self.link_delay:
             problems.append("--link-delay is not supported for vault validation; omit it")
@@ -151,7 +151,7 @@ class Setting:
         return problems
 
     @property
-    def relayed(self) -> bool:
+    def needs_relays(self) -> bool:
         """Whether the members' traffic must cross the link relays: a delay is set, or a link will be cut."""
         return self.link_delay > 0 or self.fault.startswith("partition")
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 QUANTILES = (0.5, 0.9, 0.99)
 RESAMPLES = 1000
-_AT_ONCE = 100
+_RESAMPLE_BATCH_SIZE = 100
 
 
 @dataclass(frozen=True)
@@ -27,7 +27,7 @@ class Quantile:
 
 
 @dataclass(frozen=True)
-class Share:
+class Proportion:
     """`count` successes in `of` trials, with an exact (Clopper-Pearson) 95 % confidence interval."""
 
     count: int
@@ -36,13 +36,13 @@ class Share:
     low: float
     high: float
 
-    def holds(self, probability: float) -> bool:
+    def contains(self, probability: float) -> bool:
         """Whether a probability lies inside the interval."""
         return self.low <= probability <= self.high
 
 
 @dataclass(frozen=True)
-class Comparison:
+class SampleComparison:
     """A real and a simulated sample; errors are (simulated - real) / real, in percent, by quantile."""
 
     real_n: int
@@ -57,7 +57,7 @@ class Comparison:
         return asdict(self)
 
 
-def quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quantile, ...]:
+def estimate_quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quantile, ...]:
     """Return p50, p90 and p99 with their confidence intervals.
 
     Raises
@@ -72,42 +72,42 @@ def quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quantile, ...]
         raise ValueError("cannot compute percentiles of an empty sample")
     rng = np.random.default_rng(seed)
     estimates = np.quantile(values, QUANTILES)
-    low, high = np.quantile(_resampled(values, rng), (0.025, 0.975), axis=0)
+    low, high = np.quantile(_bootstrap_quantiles(values, rng), (0.025, 0.975), axis=0)
     return tuple(
         Quantile(p, float(v), float(a), float(b))
         for p, v, a, b in zip(QUANTILES, estimates, low, high, strict=True)
     )
 
 
-def _resampled(values: NDArray[np.float64], rng: np.random.Generator) -> NDArray[np.float64]:
+def _bootstrap_quantiles(values: NDArray[np.float64], rng: np.random.Generator) -> NDArray[np.float64]:
     import numpy as np
 
     estimates = np.empty((RESAMPLES, len(QUANTILES)))
-    for start in range(0, RESAMPLES, _AT_ONCE):
-        indices = rng.integers(values.size, size=(min(_AT_ONCE, RESAMPLES - start), values.size))
+    for start in range(0, RESAMPLES, _RESAMPLE_BATCH_SIZE):
+        indices = rng.integers(values.size, size=(min(_RESAMPLE_BATCH_SIZE, RESAMPLES - start), values.size))
         estimates[start : start + len(indices)] = np.quantile(values[indices], QUANTILES, axis=1).T
     return estimates
 
 
-def share(count: int, of: int) -> Share:
+def estimate_proportion(count: int, total: int) -> Proportion:
     from scipy.stats import binomtest
 
-    interval = binomtest(count, of).proportion_ci(confidence_level=0.95, method="exact")
-    return Share(count, of, count / of, float(interval.low), float(interval.high))
+    interval = binomtest(count, total).proportion_ci(confidence_level=0.95, method="exact")
+    return Proportion(count, total, count / total, float(interval.low), float(interval.high))
 
 
-def compare(real: Sequence[float], simulated: Sequence[float], *, seed: int = 0) -> Comparison:
+def compare(real: Sequence[float], simulated: Sequence[float], *, seed: int = 0) -> SampleComparison:
     """Compare a real and a simulated sample of one quantity."""
     from scipy.stats import ks_2samp
 
-    simulated_quantiles = quantiles(simulated, seed=seed)
-    real_quantiles = quantiles(real, seed=seed)
+    simulated_quantiles = estimate_quantiles(simulated, seed=seed)
+    real_quantiles = estimate_quantiles(real, seed=seed)
     test = ks_2samp(real, simulated, method="auto")
     errors = {
-        name(a.p): round(100.0 * (b.value - a.value) / a.value, 2) if a.value else float("nan")
+        format_percentile(a.p): round(100.0 * (b.value - a.value) / a.value, 2) if a.value else float("nan")
         for a, b in zip(real_quantiles, simulated_quantiles, strict=True)
     }
-    return Comparison(
+    return SampleComparison(
         len(real),
         len(simulated),
         real_quantiles,
@@ -118,6 +118,6 @@ def compare(real: Sequence[float], simulated: Sequence[float], *, seed: int = 0)
     )
 
 
-def name(p: float) -> str:
+def format_percentile(p: float) -> str:
     """Return a label such as ``p50`` or ``p99``."""
     return f"p{100 * p:g}"

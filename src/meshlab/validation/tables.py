@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.validation.statistics import name
+from meshlab.validation.statistics import format_percentile
 
 COLUMNS = ("metric (ms)", "side", "n", "p50 [95 %]", "p90 [95 %]", "p99 [95 %]")
 TITLES = {
@@ -20,7 +20,7 @@ TITLES = {
     "marked_down_ms": "time until Talos marks the peer down",
 }
 """The display name of each compared quantity."""
-SHARES = {
+PROPORTION_TITLES = {
     "split_vote": "elections that took more than one term",
     "no_leader": "no leader elected",
     "leader_changed": "the leader or the term changed",
@@ -29,7 +29,7 @@ SHARES = {
 }
 
 
-def rows(document: dict[str, Any]) -> list[list[str]]:
+def format_rows(document: dict[str, Any]) -> list[list[str]]:
     """Return rows with the real and simulated values (ms) and the error of each quantity."""
     table = []
     for key, title in TITLES.items():
@@ -39,15 +39,15 @@ def rows(document: dict[str, Any]) -> list[list[str]]:
         for side in ("real", "simulated"):
             cells = [f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison[side]]
             table.append([title, side, str(comparison[f"{side}_n"]), *cells])
-        errors = [f"{comparison['error_percent'][name(p)]:+.1f} %" for p in (0.5, 0.9, 0.99)]
+        errors = [f"{comparison['error_percent'][format_percentile(p)]:+.1f} %" for p in (0.5, 0.9, 0.99)]
         table.append(["", f"error; KS {comparison['ks']:.3f}, p {comparison['p_value']:.2g}", "", *errors])
     return table
 
 
-def remarks(document: dict[str, Any]) -> list[str]:
+def format_notes(document: dict[str, Any]) -> list[str]:
     """Return lines that describe the compared proportions and the measurement conditions."""
     lines = []
-    for key, title in SHARES.items():
+    for key, title in PROPORTION_TITLES.items():
         comparison = document["comparison"].get(key)
         if comparison is not None:
             real = comparison["real"]

@@ -7,10 +7,10 @@ import time
 from html import escape
 from typing import Any, Self, cast
 
-EVERY_S = 0.2
+MIN_UPDATE_INTERVAL_S = 0.2
 
 
-class Bar:
+class NotebookProgressBar:
     """A progress bar in the running notebook cell. Shows nothing outside a notebook.
 
     Parameters
@@ -20,22 +20,24 @@ class Bar:
 
     Examples
     --------
-    >>> with Bar("counting") as bar:
+    >>> with NotebookProgressBar("counting") as bar:
     ...     for done in range(3):
     ...         bar.at(done, 3)
     """
 
-    def __init__(self, words: str) -> None:
-        self.words = words
+    def __init__(self, label: str) -> None:
+        self.label = label
         self._handle: Any = None
-        self._last = 0.0
+        self._last_update = 0.0
 
-    def at(self, done: int, of: int, what: str = "") -> None:
+    def update(self, done: int, total: int, current_item: str = "") -> None:
         """Report the number of completed steps and the item in progress."""
         now = time.monotonic()
-        if self._handle is not None and now - self._last >= EVERY_S:
-            self._last = now
-            self._show(bar_html(f"{self.words}{': ' if what else ''}{what}", done, of))
+        if self._handle is not None and now - self._last_update >= MIN_UPDATE_INTERVAL_S:
+            self._last_update = now
+            self._show(
+                render_progress_bar(f"{self.label}{': ' if current_item else ''}{current_item}", done, total)
+            )
 
     def __enter__(self) -> Self:
         if "IPython" not in sys.modules:
@@ -46,7 +48,7 @@ class Bar:
             from IPython.core.display_functions import DisplayHandle
 
             self._handle = cast("Any", DisplayHandle)()
-            self._handle.display(_bundle(bar_html(self.words, 0, 0)), raw=True)
+            self._handle.display(_make_mime_bundle(render_progress_bar(self.label, 0, 0)), raw=True)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -54,15 +56,15 @@ class Bar:
             self._show("")
 
     def _show(self, html: str) -> None:
-        self._handle.update(_bundle(html), raw=True)
+        self._handle.update(_make_mime_bundle(html), raw=True)
 
 
-def _bundle(html: str) -> dict[str, str]:
+def _make_mime_bundle(html: str) -> dict[str, str]:
     return {"text/html": html, "text/plain": ""}
 
 
-def bar_html(words: str, done: int, of: int) -> str:
+def render_progress_bar(label: str, done: int, total: int) -> str:
     """Return a labelled HTML progress bar, which is indeterminate if `total` is 0."""
-    attributes = f' value="{done}" max="{of}"' if of else ""
-    suffix = f", {done} of {of}" if of else " …"
-    return f'<progress{attributes} aria-label="{escape(words)}"></progress> ▶ {escape(words)}{suffix}'
+    attributes = f' value="{done}" max="{total}"' if total else ""
+    suffix = f", {done} of {total}" if total else " …"
+    return f'<progress{attributes} aria-label="{escape(label)}"></progress> ▶ {escape(label)}{suffix}'

@@ -8,7 +8,7 @@ from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.reporting.html import render
 
 
-def diagnosis_html(summary: Summary) -> str:
+def render_diagnosis(summary: Summary) -> str:
     """Return the state at capture and the selected episode, with the content of the triage screen."""
     causes = limited(content.causes(summary), 3, ".causes()")
     others = len(summary["episodes"]) - 1

@@ -7,41 +7,43 @@ from pathlib import Path
 
 from meshlab.model import State
 from meshlab.reporting.html import render
-from meshlab.views.panels.components.lanes import Lanes
-from meshlab.views.panels.incident import LANES, IncidentPanel
-from meshlab.views.state_badges import svg
+from meshlab.views.panels.components.lanes import TimelineImage
+from meshlab.views.panels.incident import TIMELINE_ALT_TEXT, IncidentPanel
+from meshlab.views.state_badges import render_svg
 
-MOST = 120
+MAX_FRAMES = 120
 """State changes after this many frames are omitted."""
 
 
-def incident_page(panel: IncidentPanel, title: str, said: str = "") -> str:
+def render_incident_page(panel: IncidentPanel, title: str, summary: str = "") -> str:
     """Return a self-contained incident page that makes no network requests.
 
     `panel` supplies the observed and predicted timelines. `summary` describes the incident in a sentence or two.
     """
-    times = [0.0, *(time for _, time in panel.moments())][:MOST]
-    maps, map_indices = _maps(panel, times)
-    lanes = Lanes(panel.lanes(), LANES)
+    times = [0.0, *(time for _, time in panel.list_state_changes())][:MAX_FRAMES]
+    maps, map_indices = _render_maps(panel, times)
+    lanes = TimelineImage(panel.lanes(), TIMELINE_ALT_TEXT)
     frames = {
         "times": times,
-        "words": [panel.words(time) for time in times],
+        "words": [panel.describe(time) for time in times],
         "tables": [panel.table(time) for time in times],
         "maps": maps,
         "map": map_indices,
         "lanes": {"start": lanes.start, "end": lanes.end, "left": lanes.left, "width": lanes.width},
     }
-    slider = {"first": panel.worst(), "horizon": panel.observed.horizon}
-    return render("views/incident_page.html", title=title, summary=said, frames=frames, lanes=lanes, **slider)
+    slider = {"first": panel.find_worst_time(), "horizon": panel.observed.horizon}
+    return render(
+        "views/incident_page.html", title=title, summary=summary, frames=frames, lanes=lanes, **slider
+    )
 
 
-def write_page(panel: IncidentPanel, path: Path, title: str, said: str = "") -> Path:
+def write_page(panel: IncidentPanel, path: Path, title: str, summary: str = "") -> Path:
     """Write the page from `render_incident_page` and return its path."""
-    path.write_text(incident_page(panel, title, said), encoding="utf-8")
+    path.write_text(render_incident_page(panel, title, summary), encoding="utf-8")
     return path
 
 
-def _maps(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int]]:
+def _render_maps(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int]]:
     """Return the distinct topology diagrams as data URLs, and the index of the diagram for each time."""
     import matplotlib
 
@@ -49,10 +51,10 @@ def _maps(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int
     index_by_url: dict[str, int] = {}
     map_indices = []
     for time in times:
-        states = tuple(panel.seen(time).items())
+        states = tuple(panel.get_observed_states(time).items())
         if states not in url_by_states:  # each diagram takes about 0.2 s to draw
             with matplotlib.rc_context({"svg.fonttype": "none"}):  # a third of the size
-                picture = base64.b64encode(svg(panel.map(time))).decode("ascii")
+                picture = base64.b64encode(render_svg(panel.map(time))).decode("ascii")
             url_by_states[states] = f"data:image/svg+xml;base64,{picture}"
         map_indices.append(index_by_url.setdefault(url_by_states[states], len(index_by_url)))
     return list(index_by_url), map_indices

@@ -26,12 +26,12 @@ class Links:
 
     def _repr_html_(self) -> str:
         items = "".join(
-            f"<li>{link_html(path)}: {escape(description)}</li>" for path, description in self.files
+            f"<li>{render_link(path)}: {escape(description)}</li>" for path, description in self.files
         )
         return f'<ul class="meshlab-links">{items}</ul>'
 
 
-def link_html(path: Path) -> str:
+def render_link(path: Path) -> str:
     """Return an HTML link relative to the kernel's working directory, which contains the notebook."""
     relative_path = Path(os.path.relpath(path)).as_posix()
     return f'<a href="{quote(relative_path)}" target="_blank" rel="noopener">{escape(relative_path)}</a>'

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from meshlab.views.state_badges import PIXELS, picture_html, png
+from meshlab.views.state_badges import PIXELS_PER_INCH, render_image, render_png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 DPI = 130
-DARK = (
+DARK_THEME_STYLE = (
     '<style>body[data-jp-theme-light="false"] img.meshlab-picture'
     "{filter:invert(0.93) hue-rotate(180deg)}</style>"
 )
@@ -20,20 +20,22 @@ DARK = (
 class Picture:
     """A figure wrapped for notebook output. `alt_text` defaults to the figure's title."""
 
-    def __init__(self, figure: Figure, said: str = "") -> None:
+    def __init__(self, figure: Figure, alt_text: str = "") -> None:
         self.figure = figure
-        self.said = said or title(figure) or "a figure"
+        self.alt_text = alt_text or find_title(figure) or "a figure"
 
     def __repr__(self) -> str:
-        return f"Picture: {self.said}"
+        return f"Picture: {self.alt_text}"
 
     def _repr_mimebundle_(self, **_: Any) -> dict[str, str]:
-        width = round(self.figure.get_figwidth() * PIXELS)
-        html = DARK + picture_html(png(self.figure, DPI, signed=True), self.said, width=width)
+        width = round(self.figure.get_figwidth() * PIXELS_PER_INCH)
+        html = DARK_THEME_STYLE + render_image(
+            render_png(self.figure, DPI, signed=True), self.alt_text, width=width
+        )
         return {"text/html": html, "text/plain": repr(self)}
 
 
-def title(figure: Figure) -> str:
+def find_title(figure: Figure) -> str:
     """Return the first non-empty text among the figure title, the axes titles and the figure's text elements."""
     candidates = [figure.get_suptitle()]
     candidates += [axes.get_title(loc=place) for axes in figure.axes for place in ("left", "center", "right")]

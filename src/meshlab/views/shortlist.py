@@ -12,19 +12,21 @@ if TYPE_CHECKING:
 MAX_WORKLOADS = 15
 
 
-def most_affected(topology: Topology, harm: Mapping[str, Any], most: int | None = MAX_WORKLOADS) -> list[str]:
+def most_affected(
+    topology: Topology, impact: Mapping[str, Any], limit: int | None = MAX_WORKLOADS
+) -> list[str]:
     """Return the keys of `impact`: cluster services first, then up to `limit` application workloads, worst first."""
     ordinary = {workload.name for workload in topology.applications}
-    ranked = sorted((name for name in harm if name in ordinary), key=harm.__getitem__, reverse=True)
-    return [*(name for name in harm if name not in ordinary), *ranked[:most]]
+    ranked = sorted((name for name in impact if name in ordinary), key=impact.__getitem__, reverse=True)
+    return [*(name for name in impact if name not in ordinary), *ranked[:limit]]
 
 
-def simulated_harm(prediction: Prediction) -> dict[str, tuple[float, float]]:
+def get_simulated_impact(prediction: Prediction) -> dict[str, tuple[float, float]]:
     """Return each service's rank for `most_affected`: downtime, then time degraded."""
     return {name: (outlook.mean, outlook.degraded_p50) for name, outlook in prediction.services.items()}
 
 
-def omitted(count: int, where: str) -> list[str]:
+def describe_omitted(count: int, where: str) -> list[str]:
     """Return the note about workloads that `most_affected` left out, if any."""
     if not count:
         return []

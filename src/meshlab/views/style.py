@@ -13,7 +13,7 @@ from meshlab.model.states import State
 
 
 @dataclass(frozen=True)
-class Look:
+class StateStyle:
     """The fill colour, hatch, point marker and text colour of a state."""
 
     colour: str
@@ -22,16 +22,16 @@ class Look:
     text: str
 
 
-STATES: dict[State, Look] = {
-    State.UP: Look("#bfe3d3", "", "o", "#10302a"),
-    State.DEGRADED: Look("#f3e27a", "..", "h", "#3a3200"),
-    State.SYNCING: Look("#9ccdf0", "//", ">", "#0b2c45"),
-    State.BOOTING: Look("#d9a3c2", "\\\\", "^", "#3d1530"),
-    State.NO_LEADER: Look("#e69f00", "xx", "D", "#2e1f00"),
-    State.UNREACHABLE: Look("#a9adb3", "++", "P", "#17191c"),
-    State.SEALED: Look("#0072b2", "oo", "s", "#ffffff"),
-    State.NO_QUORUM: Look("#d55e00", "XX", "X", "#ffffff"),
-    State.DOWN: Look("#4a1a24", "--", "v", "#ffffff"),
+STATE_STYLES: dict[State, StateStyle] = {
+    State.UP: StateStyle("#bfe3d3", "", "o", "#10302a"),
+    State.DEGRADED: StateStyle("#f3e27a", "..", "h", "#3a3200"),
+    State.SYNCING: StateStyle("#9ccdf0", "//", ">", "#0b2c45"),
+    State.BOOTING: StateStyle("#d9a3c2", "\\\\", "^", "#3d1530"),
+    State.NO_LEADER: StateStyle("#e69f00", "xx", "D", "#2e1f00"),
+    State.UNREACHABLE: StateStyle("#a9adb3", "++", "P", "#17191c"),
+    State.SEALED: StateStyle("#0072b2", "oo", "s", "#ffffff"),
+    State.NO_QUORUM: StateStyle("#d55e00", "XX", "X", "#ffffff"),
+    State.DOWN: StateStyle("#4a1a24", "--", "v", "#ffffff"),
 }
 
 INK = "#1d2733"
@@ -44,14 +44,14 @@ FAINT = "#c9d2dc"
 MESH = "#5aa9a1"
 """The WireGuard mesh."""
 
-PLACES = {
+SITE_COLOURS = {
     "aws-region": ("#fdf3e1", "#d98a00"),
     "cloud": ("#e6f4f1", "#1f7a6d"),
     "datacentre": ("#e8f0fb", "#2f63b8"),
 }
 """Fill and edge colours by site type."""
 
-BADGES = {
+BADGE_COLOURS = {
     "etcd": ("#356aa0", "#ffffff"),
     "api": ("#3f4a57", "#ffffff"),
     **{name: (profile.color, "#ffffff") for name, profile in PROFILES.items()},
@@ -59,6 +59,6 @@ BADGES = {
 """Fill and text colours of the service badges on a machine."""
 
 
-def look(state: State | None) -> Look:
+def get_state_style(state: State | None) -> StateStyle:
     """Return the style of a state. An unknown state is drawn blank."""
-    return STATES[state] if state is not None else Look(PAPER, "", ".", INK)
+    return STATE_STYLES[state] if state is not None else StateStyle(PAPER, "", ".", INK)

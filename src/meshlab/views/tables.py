@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from meshlab.model.units import duration, size
-from meshlab.reporting.blocks import plain
+from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.reporting.blocks import to_plain_text
 from meshlab.reporting.html import html_table
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class Sheet(pd.DataFrame):
         return html_table("dataframe", "", headings, rows, live=False)
 
 
-def _frame(rows: Iterable[Mapping[str, object]], index: str) -> Sheet:
+def _build_sheet(rows: Iterable[Mapping[str, object]], index: str) -> Sheet:
     records = list(rows)
     return Sheet(records, columns=None if records else [index]).set_index(index)
 
@@ -61,11 +61,11 @@ class Prose:
                 points[-1][1].append(escape(line.strip()))
             else:
                 points.append((escape(line), []))
-        items = "".join(f"<li>{head}{_points(below)}</li>" for head, below in points)
+        items = "".join(f"<li>{head}{_render_sublist(below)}</li>" for head, below in points)
         return f'<ul style="max-width:60em">{items}</ul>'
 
 
-def _points(lines: list[str]) -> str:
+def _render_sublist(lines: list[str]) -> str:
     return "<ul>" + "".join(f"<li>{line}</li>" for line in lines) + "</ul>" if lines else ""
 
 
@@ -74,71 +74,73 @@ def plan_table(plan: CapacityPlan, caption: str) -> Sheet:
     from meshlab.planning.report.captions import find_table
 
     table = find_table(plan, caption)
-    rows = [dict(zip(table.headings, map(plain, row), strict=True)) for row in table.rows]
-    return _frame(rows, table.headings[0])
+    rows = [dict(zip(table.headings, map(to_plain_text, row), strict=True)) for row in table.rows]
+    return _build_sheet(rows, table.headings[0])
 
 
-def findings(found: Iterable[Finding]) -> Sheet:
+def findings(results: Iterable[Finding]) -> Sheet:
     """Tabulate review findings and their fixes, most severe first."""
     order = {"error": 0, "warning": 1, "info": 2}
     rows = [
         {"rule": finding.rule, "severity": finding.severity, "what": finding.message, "way out": finding.fix}
-        for finding in sorted(found, key=lambda finding: order[finding.severity])
+        for finding in sorted(results, key=lambda finding: order[finding.severity])
     ]
-    return _frame(rows, "rule")
+    return _build_sheet(rows, "rule")
 
 
-def room(found: Iterable[Fit]) -> Sheet:
+def resource_fit(fits: Iterable[Fit]) -> Sheet:
     """Tabulate required and available resources per machine, with the reason for any shortfall."""
     rows = [
         {
             "machine": fit.machine,
             "resource": fit.resource,
-            "needed": _amount(fit.resource, fit.used),
-            "there is": _amount(fit.resource, fit.available),
+            "needed": _format_amount(fit.resource, fit.used),
+            "there is": _format_amount(fit.resource, fit.available),
             "fits": "● yes" if fit.fits else f"✖ no: {fit.reason}",
         }
-        for fit in found
+        for fit in fits
     ]
-    return _frame(rows, "machine")
+    return _build_sheet(rows, "machine")
 
 
-def requests(found: Iterable[Latency]) -> Sheet:
+def requests(latencies: Iterable[Latency]) -> Sheet:
     """Tabulate the latency of each request type and its largest contributor."""
     rows = [
         {
             "request": latency.request,
-            "median": _milliseconds(latency.p50.value),
-            "p95": _milliseconds(latency.p95.value),
-            "p99": _milliseconds(latency.p99.value),
+            "median": _format_milliseconds(latency.p50.value),
+            "p95": _format_milliseconds(latency.p95.value),
+            "p99": _format_milliseconds(latency.p99.value),
             "mostly": latency.dominant,
             "saturates at": f"{latency.most:,.0f} requests/s",
         }
-        for latency in found
+        for latency in latencies
     ]
-    return _frame(rows, "request")
+    return _build_sheet(rows, "request")
 
 
-def _between(estimate: Estimate) -> str:
-    return f"{_short(estimate.low)} to {_short(estimate.high)}"
+def _format_interval(estimate: Estimate) -> str:
+    return f"{_format_duration(estimate.low)} to {_format_duration(estimate.high)}"
 
 
-def _meanwhile(exposure: Exposure | None) -> str:
+def _format_quorum_risk(exposure: Exposure | None) -> str:
     return f"{exposure.risk.mid:.1g}" if exposure else "unknown"
 
 
-def ways_out(advice: Advice) -> Sheet:
+def recovery_options(advice: Advice) -> Sheet:
     """Tabulate the recovery options for a Raft group, safest first."""
     rows = [
         {
             "do": action.what,
-            "takes (90 %)": _between(action.exposure.seconds) if action.exposure else "unknown",
-            "quorum lost meanwhile": _meanwhile(action.exposure) if advice.now.serving else "already lost",
+            "takes (90 %)": _format_interval(action.exposure.seconds) if action.exposure else "unknown",
+            "quorum lost meanwhile": _format_quorum_risk(action.exposure)
+            if advice.now.serving
+            else "already lost",
             "data kept": "● yes" if action.keeps_data else "▲ not all",
         }
         for action in advice.actions
     ]
-    return _frame(rows, "do")
+    return _build_sheet(rows, "do")
 
 
 def outlooks(prediction: Prediction) -> Sheet:
@@ -146,22 +148,24 @@ def outlooks(prediction: Prediction) -> Sheet:
     rows = [
         {
             "service": name,
-            "down (median)": _short(outlook.p50),
-            "90 % between": f"{_short(outlook.p05)} to {_short(outlook.p95)}",
+            "down (median)": _format_duration(outlook.p50),
+            "90 % between": f"{_format_duration(outlook.p05)} to {_format_duration(outlook.p95)}",
         }
         for name, outlook in prediction.services.items()
     ]
-    return _frame(rows, "service")
+    return _build_sheet(rows, "service")
 
 
-def outages(found: Iterable[Outage]) -> Sheet:
+def outages(service_outages: Iterable[Outage]) -> Sheet:
     """Tabulate the predicted and observed outage of each service."""
     rows = []
-    for outage in found:
-        low, mid, high = map(_short, (outage.expected.low, outage.expected.mid, outage.expected.high))
+    for outage in service_outages:
+        low, mid, high = map(
+            _format_duration, (outage.expected.low, outage.expected.mid, outage.expected.high)
+        )
         observed = "not observed"
         if outage.measured is not None and outage.measured_range is not None:
-            observed = f"{_short(outage.measured)} ({' to '.join(map(_short, outage.measured_range))})"
+            observed = f"{_format_duration(outage.measured)} ({' to '.join(map(_format_duration, outage.measured_range))})"
         inside = {True: "● inside", False: "▲ outside", None: "– not compared"}[outage.inside]
         rows.append(
             {
@@ -171,75 +175,75 @@ def outages(found: Iterable[Outage]) -> Sheet:
                 "interval": inside,
             }
         )
-    return _frame(rows, "service")
+    return _build_sheet(rows, "service")
 
 
-def _milliseconds(seconds: float) -> str:
+def _format_milliseconds(seconds: float) -> str:
     return "unbounded" if math.isinf(seconds) else f"{1000 * seconds:.3g} ms"
 
 
-def _amount(resource: str, value: float) -> str:
-    return f"{value:g}" if resource in ("cores", "pods", "nodes") else size(value)
+def _format_amount(resource: str, value: float) -> str:
+    return f"{value:g}" if resource in ("cores", "pods", "nodes") else humanize_bytes(value)
 
 
-def _short(value: float) -> str:
-    return duration(round(value, 1) if value < 60 else round(value))
+def _format_duration(value: float) -> str:
+    return humanize_duration(round(value, 1) if value < 60 else round(value))
 
 
-def plan(made: Plan) -> Sheet:
+def plan(provision_plan: Plan) -> Sheet:
     """Tabulate each step of a plan with its reason, duration and reversibility."""
-    from meshlab.provision.plan.preview import duration as how_long
+    from meshlab.provision.plan.preview import format_step_duration
 
     rows = [
         {
             "step": step.id,
             "what": step.title,
             "why": step.why,
-            "takes": how_long(step),
+            "takes": format_step_duration(step),
             "once": "▲ irreversible" if step.irreversible else "",
         }
-        for step in made
+        for step in provision_plan
     ]
-    return _frame(rows, "step")
+    return _build_sheet(rows, "step")
 
 
-def plan_in_short(made: Plan) -> Sheet:
+def plan_summary(provision_plan: Plan) -> Sheet:
     """Summarise a plan by system: step count, duration, irreversible steps and cost."""
     rows = []
-    for system in dict.fromkeys(step.system for step in made):
-        system_steps = [step for step in made if step.system == system]
+    for system in dict.fromkeys(step.system for step in provision_plan):
+        system_steps = [step for step in provision_plan if step.system == system]
         cost = sum(step.cost.monthly for step in system_steps)
         prefix = "at least " if any(step.cost.missing for step in system_steps) else ""
         rows.append(
             {
                 "system": system,
                 "steps": len(system_steps),
-                "take together": _short(sum(step.duration.quantile(0.5) for step in system_steps)),
+                "take together": _format_duration(sum(step.duration.quantile(0.5) for step in system_steps)),
                 "done once, never retried blindly": "; ".join(s.title for s in system_steps if s.irreversible)
                 or "-",
                 "USD a month": f"{prefix}{cost:,.0f}" if cost or prefix else "-",
             }
         )
-    return _frame(rows, "system")
+    return _build_sheet(rows, "system")
 
 
-def claims(result: Mapping[str, object], *, measured: bool = False) -> Sheet:
+def verification_results(result: Mapping[str, object], *, measured: bool = False) -> Sheet:
     """Tabulate verification checks and their results, optionally with the measured values."""
-    from meshlab.provision.systems.verify import checks
+    from meshlab.provision.systems.verify import list_checks
 
     rows = []
-    for check in checks(result):
+    for check in list_checks(result):
         verdict = {"passed": "● yes", "failed": "✖ no", "not run": "○ not run"}[check["status"]]
         row = {"claim": check["claim"], "holds": verdict}
         rows.append(row | {"measured": check["measured"]} if measured else row)
-    return _frame(rows, "claim")
+    return _build_sheet(rows, "claim")
 
 
-def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
+def completed_steps(provision_plan: Plan, steps: Mapping[str, str]) -> Sheet:
     """Tabulate the total and completed steps of each system."""
     rows = []
-    for system in dict.fromkeys(step.system for step in made):
-        system_steps = [step for step in made if step.system == system]
+    for system in dict.fromkeys(step.system for step in provision_plan):
+        system_steps = [step for step in provision_plan if step.system == system]
         done_count = sum(steps[step.id] in ("done", "adopted") for step in system_steps)
         rows.append(
             {
@@ -249,10 +253,10 @@ def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
                 "the last of them": system_steps[-1].title,
             }
         )
-    return _frame(rows, "system")
+    return _build_sheet(rows, "system")
 
 
-def causes(explanation: Explanation, most: int = 6) -> Sheet:
+def causes(explanation: Explanation, limit: int = 6) -> Sheet:
     """Tabulate the most likely causes, each with the causes that are indistinguishable from it."""
     from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent, unknown_share
 
@@ -263,7 +267,7 @@ def causes(explanation: Explanation, most: int = 6) -> Sheet:
             "looks the same": ", ".join(cause.alike),
             "why": str(cause.why),
         }
-        for cause in explanation.causes[:most]
+        for cause in explanation.causes[:limit]
     ]
     named = [
         {
@@ -272,33 +276,35 @@ def causes(explanation: Explanation, most: int = 6) -> Sheet:
             "looks the same": "",
             "why": cause.text,
         }
-        for cause in explanation.named[:most]
+        for cause in explanation.named[:limit]
     ]
     rows = [*named, *rows] if explanation.first_named else [*rows, *named]
     if unknown_probability := unknown_share(explanation):
         rows.append(
             {"cause": UNKNOWN_CAUSE, "probability": unknown_probability, "looks the same": "", "why": ""}
         )
-    return _frame(rows, "cause")
+    return _build_sheet(rows, "cause")
 
 
 def proposals(report: Report) -> Sheet:
     """Tabulate a report's recommended actions and their reasons, most urgent first."""
     rows = [{"kind": action.kind, "action": action.text, "because": action.why} for action in report.actions]
-    return _frame(rows, "kind")
+    return _build_sheet(rows, "kind")
 
 
 def targets(results: Iterable[tuple[str, list[tuple[str, float, bool]]]]) -> Sheet:
     """Tabulate the validation targets and the number of experiment cells that meet each."""
-    from meshlab.validation.stored import target
+    from meshlab.validation.stored import format_target_row
 
     rows = []
     for title, cell_results in results:
-        label, cells, reached, worst = target(title, cell_results)
+        label, cells, reached, worst = format_target_row(title, cell_results)
         rows.append({"target": label, "cells": int(cells), "reached in": reached, "worst": worst})
-    return _frame(rows, "target")
+    return _build_sheet(rows, "target")
 
 
-def held(checks: Iterable[tuple[str, bool]]) -> Sheet:
+def check_results(checks: Iterable[tuple[str, bool]]) -> Sheet:
     """Tabulate named checks as passed or failed."""
-    return _frame(({"check": name, "holds": "yes" if passed else "NO"} for name, passed in checks), "check")
+    return _build_sheet(
+        ({"check": name, "holds": "yes" if passed else "NO"} for name, passed in checks), "check"
+    )

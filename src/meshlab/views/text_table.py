@@ -8,16 +8,16 @@ from collections.abc import Sequence
 from functools import cache
 from textwrap import wrap
 
-from meshlab.model.sanitize import plain
-from meshlab.views.terminal import GLUE, UNIT, glued, width
+from meshlab.model.sanitize import sanitize_text
+from meshlab.views.terminal import NO_BREAK_MARKER, UNIT_PATTERN, get_terminal_width, protect_quantities
 
 NAME_WIDTH = 24
 """Row names up to this length are never wrapped. Nor are words, if their column fits."""
-GAP = 2
+COLUMN_GAP = 2
 """Characters between two columns."""
-_NUMBER = r"[-+<>~±≤≥]?\s?\d[\d,]*(?:\.\d+)?(?:e[-+]?\d+)?"
-_QUANTITY = re.compile(rf"{_NUMBER}\*?(?: ?{UNIT}){{0,2}}(?: ±.*| \(.*\))?")
-_WORDS_FOR_NUMBERS = frozenset({"", "-", "never", "now", "not seen"})
+_NUMBER_PATTERN = r"[-+<>~±≤≥]?\s?\d[\d,]*(?:\.\d+)?(?:e[-+]?\d+)?"
+_QUANTITY_PATTERN = re.compile(rf"{_NUMBER_PATTERN}\*?(?: ?{UNIT_PATTERN}){{0,2}}(?: ±.*| \(.*\))?")
+_NUMERIC_PLACEHOLDERS = frozenset({"", "-", "never", "now", "not seen"})
 
 
 def text_table(title: str, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
@@ -26,23 +26,23 @@ def text_table(title: str, columns: Sequence[str], rows: Sequence[Sequence[str]]
     A number stays on the same line as its unit. If the columns do not fit side by side, each row becomes a
     block with one line per column.
     """
-    cells = [[plain(cell, line=True) for cell in row] for row in rows]
+    cells = [[sanitize_text(cell, single_line=True) for cell in row] for row in rows]
     visible_columns = [
         index for index in range(len(columns)) if index == 0 or any(row[index] for row in cells)
     ]
     headings = [columns[index] for index in visible_columns]
     cells = [[row[index] for index in visible_columns] for row in cells]
-    max_width = width()
-    widths = _widths(
+    max_width = get_terminal_width()
+    widths = _fit_column_widths(
         [[name, *(row[index] for row in cells)] for index, name in enumerate(headings)], max_width
     )
-    heading = [plain(title, line=True)] if title else []
+    heading = [sanitize_text(title, single_line=True)] if title else []
     if widths is None:
-        return "\n".join([*heading, *_blocks(headings, cells, max_width)])
-    return "\n".join([*heading, _grid(headings, cells, widths)])
+        return "\n".join([*heading, *_render_blocks(headings, cells, max_width)])
+    return "\n".join([*heading, _render_grid(headings, cells, widths)])
 
 
-def _grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> str:
+def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> str:
     from io import StringIO
 
     from rich.box import Box
@@ -51,90 +51,103 @@ def _grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequenc
     from rich.text import Text
 
     ruled = Box("    \n    \n ── \n    \n    \n    \n    \n    \n")
-    grid = Table(box=ruled, show_edge=False, pad_edge=False, padding=(0, GAP - 1, 0, 0))
+    grid = Table(box=ruled, show_edge=False, pad_edge=False, padding=(0, COLUMN_GAP - 1, 0, 0))
     for index, column in enumerate(columns):
-        numbers = _numeric([row[index] for row in rows])
+        numbers = _is_numeric([row[index] for row in rows])
         grid.add_column(
-            Text(_folded(column, widths[index])), justify="right" if numbers else "left", width=widths[index]
+            Text(_wrap_cell(column, widths[index])),
+            justify="right" if numbers else "left",
+            width=widths[index],
         )
     for row in rows:
         grid.add_row(
-            *(Text(_folded(cell, column_width)) for cell, column_width in zip(row, widths, strict=True))
+            *(Text(_wrap_cell(cell, column_width)) for cell, column_width in zip(row, widths, strict=True))
         )
     stream = StringIO()
-    total_width = sum(widths) + GAP * len(widths)
+    total_width = sum(widths) + COLUMN_GAP * len(widths)
     Console(file=stream, width=total_width, color_system=None, legacy_windows=False).print(grid)
-    return "\n".join(line[: total_width - GAP].rstrip() for line in stream.getvalue().rstrip().splitlines())
+    return "\n".join(
+        line[: total_width - COLUMN_GAP].rstrip() for line in stream.getvalue().rstrip().splitlines()
+    )
 
 
-def _blocks(columns: Sequence[str], rows: Sequence[Sequence[str]], room: int) -> list[str]:
+def _render_blocks(columns: Sequence[str], rows: Sequence[Sequence[str]], max_width: int) -> list[str]:
     """Each row as lines of "heading: content", for terminals too narrow for columns."""
     lines: list[str] = []
     for row in rows:
         for index, (column, cell) in enumerate(zip(columns, row, strict=True)):
             if index == 0:
-                lines += wrap(glued(cell), room) or [""]
+                lines += wrap(protect_quantities(cell), max_width) or [""]
             elif cell:
-                lines += wrap(glued(f"{column}: {cell}"), room, initial_indent="  ", subsequent_indent="    ")
-    return [line.replace(GLUE, " ") for line in lines]
+                lines += wrap(
+                    protect_quantities(f"{column}: {cell}"),
+                    max_width,
+                    initial_indent="  ",
+                    subsequent_indent="    ",
+                )
+    return [line.replace(NO_BREAK_MARKER, " ") for line in lines]
 
 
-def _numeric(cells: Sequence[str]) -> bool:
+def _is_numeric(cells: Sequence[str]) -> bool:
     """Return whether a column contains only quantities and placeholders."""
-    values = [cell for cell in cells if cell not in _WORDS_FOR_NUMBERS]
-    return bool(values) and all(_QUANTITY.fullmatch(cell) for cell in values)
+    values = [cell for cell in cells if cell not in _NUMERIC_PLACEHOLDERS]
+    return bool(values) and all(_QUANTITY_PATTERN.fullmatch(cell) for cell in values)
 
 
-def _folded(text: str, room: int) -> str:
+def _wrap_cell(text: str, max_width: int) -> str:
     """Wrap a cell at word boundaries, keeping each number with its unit."""
-    words = " ".join(piece for word in glued(text).split(" ") for piece in _pieces(word, room))
-    return "\n".join(wrap(words, room, break_on_hyphens=False)).replace(GLUE, " ")
+    words = " ".join(
+        piece for word in protect_quantities(text).split(" ") for piece in _split_long_word(word, max_width)
+    )
+    return "\n".join(wrap(words, max_width, break_on_hyphens=False)).replace(NO_BREAK_MARKER, " ")
 
 
-def _pieces(word: str, room: int) -> list[str]:
+def _split_long_word(word: str, max_width: int) -> list[str]:
     """Split a word that does not fit, preferably after a hyphen, slash, dot or underscore."""
     pieces = []
-    while len(word) > room:
-        split_at = max(word.rfind(separator, 0, room) for separator in "-/._") + 1
-        pieces.append(word[: split_at or room])
-        word = word[split_at or room :]
+    while len(word) > max_width:
+        split_at = max(word.rfind(separator, 0, max_width) for separator in "-/._") + 1
+        pieces.append(word[: split_at or max_width])
+        word = word[split_at or max_width :]
     return [*pieces, word]
 
 
-def _words(text: str) -> list[str]:
-    return glued(text).split() or [""]
+def _split_words(text: str) -> list[str]:
+    return protect_quantities(text).split() or [""]
 
 
-def _widths(columns: Sequence[Sequence[str]], room: int) -> list[int] | None:
+def _fit_column_widths(columns: Sequence[Sequence[str]], max_width: int) -> list[int] | None:
     """Return column widths that fit `max_width`, splitting only very long words, or None if impossible."""
-    room -= GAP * (len(columns) - 1)
+    max_width -= COLUMN_GAP * (len(columns) - 1)
     full_widths = [max(map(len, cells)) for cells in columns]
-    if sum(full_widths) <= room:
+    if sum(full_widths) <= max_width:
         return full_widths
-    longest = [max(len(word) for cell in cells for word in _words(cell)) for cells in columns]
+    longest = [max(len(word) for cell in cells for word in _split_words(cell)) for cells in columns]
     # Keep row names on one line so that they can be read and searched for.
     if max(len(cell) for cell in columns[0][1:] or [""]) <= NAME_WIDTH:
         longest[0] = full_widths[0]
     for word_limit in (2 * NAME_WIDTH, NAME_WIDTH, NAME_WIDTH * 2 // 3):
         min_widths = [min(word_limit, length) for length in longest]
-        if sum(min_widths) <= room:
-            return _widened(columns, min_widths, full_widths, room)
+        if sum(min_widths) <= max_width:
+            return _distribute_spare_width(columns, min_widths, full_widths, max_width)
     return None
 
 
-def _widened(
-    columns: Sequence[Sequence[str]], least: Sequence[int], full: Sequence[int], room: int
+def _distribute_spare_width(
+    columns: Sequence[Sequence[str]], min_widths: Sequence[int], full_widths: Sequence[int], max_width: int
 ) -> list[int]:
     """Greedily widen the columns that save the most lines per added character."""
-    lengths = [Counter(tuple(map(len, _words(cell))) for cell in cells) for cells in columns]
+    lengths = [Counter(tuple(map(len, _split_words(cell))) for cell in cells) for cells in columns]
 
     @cache
-    def count_column_lines(column: int, wide: int) -> int:
-        return sum(count * _lines(words, wide) for words, count in lengths[column].items())
+    def count_column_lines(column: int, column_width: int) -> int:
+        return sum(
+            count * _count_wrapped_lines(words, column_width) for words, count in lengths[column].items()
+        )
 
-    widths = list(least)
+    widths = list(min_widths)
     while True:
-        spare = room - sum(widths)
+        spare = max_width - sum(widths)
         gains = [
             (
                 (count_column_lines(index, column_width) - count_column_lines(index, column_width + extra))
@@ -143,7 +156,7 @@ def _widened(
                 extra,
             )
             for index, column_width in enumerate(widths)
-            for extra in range(1, min(spare, full[index] - column_width) + 1)
+            for extra in range(1, min(spare, full_widths[index] - column_width) + 1)
         ]
         gain, column, extra = max(gains, default=(0.0, 0, 0))
         if gain <= 0:
@@ -151,15 +164,15 @@ def _widened(
         widths[column] += extra
 
 
-def _lines(words: Sequence[int], room: int) -> int:
+def _count_wrapped_lines(word_lengths: Sequence[int], max_width: int) -> int:
     """Return the number of lines needed for words of the given lengths."""
     count = 1
     used = 0
-    for length in words:
-        if used and used + 1 + length > room:
+    for length in word_lengths:
+        if used and used + 1 + length > max_width:
             count = count + 1
             used = 0
         used += length + (1 if used else 0)
-        count = count + (used - 1) // room
-        used = (used - 1) % room + 1
+        count = count + (used - 1) // max_width
+        used = (used - 1) % max_width + 1
     return count

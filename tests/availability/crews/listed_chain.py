@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 import numpy as np
 from scipy.linalg import expm
 
-from meshlab.availability.crews import Crews, Order
-from meshlab.availability.crews.phases import phases
+from meshlab.availability.crews import Crews, RepairOrder
+from meshlab.availability.crews.phases import fit_phase_type
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.model import Reliability
 
@@ -17,54 +17,62 @@ State = tuple[tuple[tuple[str, int], ...], tuple[str, ...]]
 """The stage of each component in repair, and the queue in order of arrival."""
 
 
-def moves(state: State, parts: Mapping[str, Reliability], crews: Crews) -> Iterator[tuple[float, State]]:
+def iter_transitions(
+    state: State, parts: Mapping[str, Reliability], crews: Crews
+) -> Iterator[tuple[float, State]]:
     """Yield (rate, next state) for every transition."""
     in_repair = dict(state[0])
     queue = state[1]
     for name, part in parts.items():
         if name not in in_repair and name not in queue:
-            yield from begun(part.rate, in_repair, (*queue, name), parts, crews)
+            yield from dispatch_crew(part.rate, in_repair, (*queue, name), parts, crews)
     for name, stage in in_repair.items():
-        repair = law_of(parts[name], crews)
+        repair = fit_repair_time(parts[name], crews)
         others = {k: v for k, v in in_repair.items() if k != name}
         rate = repair.rates[stage]
-        for following, probability in repair.onward[stage]:
+        for following, probability in repair.successors[stage]:
             yield rate * probability, (tuple(sorted({**others, name: following}.items())), queue)
-        if not repair.onward[stage]:
-            yield from begun(rate, others, queue, parts, crews)
-    if crews.order is Order.SEARCH:
+        if not repair.successors[stage]:
+            yield from dispatch_crew(rate, others, queue, parts, crews)
+    if crews.order is RepairOrder.SEARCH:
         for name in queue:
             colocated = sum(crews.place(other) == crews.place(name) for other in queue)
             rate = (crews.count - len(in_repair)) / crews.inspection / colocated
-            yield from started(rate, name, in_repair, queue, parts, crews)
+            yield from start_repair(rate, name, in_repair, queue, parts, crews)
 
 
-def begun(rate, mended, line, parts, crews) -> Iterator[tuple[float, State]]:  # type: ignore[no-untyped-def]
+def dispatch_crew(rate, in_repair, queue, parts, crews) -> Iterator[tuple[float, State]]:  # type: ignore[no-untyped-def]
     """Assign a free crew, if there is one, to the next waiting component."""
-    if crews.order is Order.SEARCH or len(mended) >= crews.count or not line:
-        yield rate, (tuple(sorted(mended.items())), line)
+    if crews.order is RepairOrder.SEARCH or len(in_repair) >= crews.count or not queue:
+        yield rate, (tuple(sorted(in_repair.items())), queue)
         return
-    best_rank = min(map(crews.rank, line))
+    best_rank = min(map(crews.rank, queue))
     candidates = (
-        line[:1] if crews.order is Order.FIRST_COME else [n for n in line if crews.rank(n) == best_rank]
+        queue[:1]
+        if crews.order is RepairOrder.FIRST_COME
+        else [n for n in queue if crews.rank(n) == best_rank]
     )
     for name in candidates:
-        yield from started(rate / len(candidates), name, mended, line, parts, crews)
+        yield from start_repair(rate / len(candidates), name, in_repair, queue, parts, crews)
 
 
-def started(rate, name, mended, line, parts, crews) -> Iterator[tuple[float, State]]:  # type: ignore[no-untyped-def]
-    for stage, probability in enumerate(law_of(parts[name], crews).start):
+def start_repair(rate, name, in_repair, queue, parts, crews) -> Iterator[tuple[float, State]]:  # type: ignore[no-untyped-def]
+    for stage, probability in enumerate(fit_repair_time(parts[name], crews).start):
         if probability:
-            repairs = tuple(sorted({**mended, name: stage}.items()))
-            yield rate * probability, (repairs, tuple(other for other in line if other != name))
+            repairs = tuple(sorted({**in_repair, name: stage}.items()))
+            yield rate * probability, (repairs, tuple(other for other in queue if other != name))
 
 
-def law_of(part: Reliability, crews: Crews):  # type: ignore[no-untyped-def]
-    repair = phases(part.repair)
-    return repair.after(crews.inspection) if crews.inspection and crews.order is not Order.SEARCH else repair
+def fit_repair_time(part: Reliability, crews: Crews):  # type: ignore[no-untyped-def]
+    repair = fit_phase_type(part.repair)
+    return (
+        repair.prepend_stage(crews.inspection)
+        if crews.inspection and crews.order is not RepairOrder.SEARCH
+        else repair
+    )
 
 
-def answers(
+def solve_reference_chain(
     circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews, end: float
 ) -> tuple[float, float, float, float]:
     """Return the steady-state unavailability and the mission's unavailability, outages and unreliability."""
@@ -72,7 +80,7 @@ def answers(
     rates: dict[tuple[int, int], float] = defaultdict(float)
     states = [((), ())]
     for state in states:  # grows during iteration
-        for rate, target in moves(state, parts, crews):
+        for rate, target in iter_transitions(state, parts, crews):
             if target not in numbers:
                 numbers[target] = len(states)
                 states.append(target)
@@ -82,15 +90,15 @@ def answers(
     for (a, b), rate in rates.items():
         q[a, b] += rate
     q -= np.diag(q.sum(axis=1))
-    down = np.array([circuit.holds({*dict(in_repair), *queue}) for in_repair, queue in states])
+    down = np.array([circuit.evaluate({*dict(in_repair), *queue}) for in_repair, queue in states])
     steady = np.linalg.lstsq(np.vstack([q.T, np.ones(size)]), np.eye(size + 1)[size], rcond=None)[0]
     outage_rates = np.where(down, 0.0, np.where(down, q, 0.0).sum(axis=1))
-    downtime, outages = (gathered(q, values, end) for values in (down.astype(float), outage_rates))
+    downtime, outages = (integrate_rewards(q, values, end) for values in (down.astype(float), outage_rates))
     absorbing = np.where(down[:, None], 0.0, q)  # down states have no exit
     return float(steady[down].sum()), downtime / end, outages, float(expm(absorbing * end)[0, down].sum())
 
 
-def gathered(q: np.ndarray, values: np.ndarray, end: float) -> float:
+def integrate_rewards(q: np.ndarray, values: np.ndarray, end: float) -> float:
     """Return the expected total reward from state 0, using an extra state that accumulates it."""
     size = len(q)
     augmented = np.zeros((size + 1, size + 1))

@@ -13,18 +13,18 @@ from meshlab import cli
 SPEC = str(Path(__file__).parents[3] / "data" / "reference.yaml")
 
 
-def run(monkeypatch: pytest.MonkeyPatch, *options: str) -> int:
+def run_cli(monkeypatch: pytest.MonkeyPatch, *options: str) -> int:
     monkeypatch.setattr(sys, "argv", ["meshlab", "availability", SPEC, "--service", "solana", *options])
     with pytest.raises(SystemExit) as exit_info:
         cli.main()
     return int(exit_info.value.code or 0)
 
 
-def test_the_document_says_that_it_is_exact_and_of_how_many_states(
+def test_json_reports_exact_method_and_state_count(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = ("--crews", "1", "--repair-order", "site,machine", "--inspection", "30m", "--mission", "30d")
-    assert run(monkeypatch, *options, "--json") == 0
+    assert run_cli(monkeypatch, *options, "--json") == 0
     solana = json.loads(capsys.readouterr().out)["services"]["solana"]
     crews = solana["crews"]
     assert (crews["count"], crews["order"], crews["method"]) == (1, "priority", "exact")
@@ -34,10 +34,10 @@ def test_the_document_says_that_it_is_exact_and_of_how_many_states(
     assert 0 < crews["mission"]["unavailability"] < crews["unavailability"]  # a mission starts all up
 
 
-def test_the_table_has_few_crews_beside_enough(
+def test_table_compares_limited_and_unlimited_crews(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(monkeypatch, "--crews", "1") == 0
+    assert run_cli(monkeypatch, "--crews", "1") == 0
     table = capsys.readouterr().out.partition("repair crews: 1, order: first come")[2]
     assert "with unlimited crews" in table
     assert "exact: " in table

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from meshlab.availability.exact.solve import solve
-from meshlab.availability.trees.open_psa.read import fault_trees
+from meshlab.availability.trees.open_psa.read import read_fault_trees
 from meshlab.model import InputError
 
 A = '<basic-event name="a"/>'
@@ -20,33 +20,33 @@ EVENTS = """<model-data>
 </model-data>"""
 
 
-def document(*parts: str) -> str:
+def document_xml(*parts: str) -> str:
     """Return a document in which each part starts on a new line, beginning at line 2."""
     return "\n".join(["<opsa-mef>", *parts, "</opsa-mef>"])
 
 
-def gate(name: str, formula: str) -> str:
+def gate_xml(name: str, formula: str) -> str:
     return f'<define-gate name="{name}">{formula}</define-gate>'
 
 
-def tree(name: str, *parts: str) -> str:
+def tree_xml(name: str, *parts: str) -> str:
     return "\n".join([f'<define-fault-tree name="{name}">', *parts, "</define-fault-tree>"])
 
 
-def written(folder: Path, text: str, name: str = "tree.xml") -> Path:
+def write_model(folder: Path, text: str, name: str = "tree.xml") -> Path:
     file = folder / name
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text, encoding="utf-8")
     return file
 
 
-def answers(*files: Path, top: str | None = None) -> dict[str, float | None]:
+def solve_files(*files: Path, top: str | None = None) -> dict[str, float | None]:
     """Return the probability of each top gate."""
-    return {model.top: solve(model, cut_sets=False).probability for model in fault_trees(files, top)}
+    return {model.top: solve(model, cut_sets=False).probability for model in read_fault_trees(files, top)}
 
 
-def refusal(*files: Path, top: str | None = None, timeout: float = float("inf")) -> tuple[int, str]:
+def read_first_error(*files: Path, top: str | None = None, timeout: float = float("inf")) -> tuple[int, str]:
     """Return the line and message of the first problem."""
     with pytest.raises(InputError) as caught:
-        fault_trees(files, top, timeout=timeout)
+        read_fault_trees(files, top, timeout=timeout)
     return caught.value.problems[0].line, caught.value.problems[0].message

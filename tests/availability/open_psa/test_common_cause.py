@@ -6,15 +6,15 @@ from math import comb
 from pathlib import Path
 
 import pytest
-from small_models import answers, document, gate, refusal, tree, written
+from small_models import document_xml, gate_xml, read_first_error, solve_files, tree_xml, write_model
 
-from meshlab.availability.trees.open_psa.common_cause import shares
+from meshlab.availability.trees.open_psa.common_cause import compute_level_shares
 
 PUMPS = ["p1", "p2", "p3"]
 MEMBERS = "".join(f'<basic-event name="{pump}"/>' for pump in PUMPS)
 
 
-def group(model: str, factors: dict[int, float], total: float = 0.04) -> str:
+def group_xml(model: str, factors: dict[int, float], total: float = 0.04) -> str:
     xml = "".join(f'<factor level="{k}"><float value="{value}"/></factor>' for k, value in factors.items())
     return (
         f'<define-CCF-group name="pumps" model="{model}"><members>{MEMBERS}</members>'
@@ -22,13 +22,15 @@ def group(model: str, factors: dict[int, float], total: float = 0.04) -> str:
     )
 
 
-def all_fail(folder: Path, said: str) -> float | None:
-    return answers(written(folder, document(tree("t", gate("top", f"<and>{MEMBERS}</and>")), said)))["top"]
+def solve_all_members_fail(folder: Path, xml: str) -> float | None:
+    return solve_files(
+        write_model(folder, document_xml(tree_xml("t", gate_xml("top", f"<and>{MEMBERS}</and>")), xml))
+    )["top"]
 
 
-def test_a_beta_factor_is_the_share_of_the_cause_that_takes_all(tmp_path: Path) -> None:
+def test_beta_factor_probability(tmp_path: Path) -> None:
     """Each pump fails independently with probability 0.036, and all fail together with 0.004."""
-    actual = all_fail(tmp_path, group("beta-factor", {3: 0.1}))
+    actual = solve_all_members_fail(tmp_path, group_xml("beta-factor", {3: 0.1}))
     assert actual == pytest.approx(1 - (1 - 0.004) * (1 - 0.036**3))
 
 
@@ -42,10 +44,10 @@ def test_a_beta_factor_is_the_share_of_the_cause_that_takes_all(tmp_path: Path) 
         ("phi-factor", {1: 0.7, 2: 0.2, 3: 0.1}, {1: 0.7, 2: 0.2, 3: 0.1}),
     ],
 )
-def test_each_model_shares_out_a_members_probability(
+def test_level_shares_for_each_model(
     model: str, factors: dict[int, float], expected: dict[int, float]
 ) -> None:
-    actual = shares(model, 4, factors)
+    actual = compute_level_shares(model, 4, factors)
     assert actual == pytest.approx(expected)
     if model != "phi-factor":
         assert sum(comb(3, k - 1) * share for k, share in actual.items()) == pytest.approx(1)
@@ -54,27 +56,33 @@ def test_each_model_shares_out_a_members_probability(
 @pytest.mark.parametrize(
     ("xml", "message"),
     [
-        (group("beta-factor", {2: 0.1}), "group 'pumps': beta-factor of 3 members needs a factor of level 3"),
         (
-            group("MGL", {3: 0.1}),
+            group_xml("beta-factor", {2: 0.1}),
+            "group 'pumps': beta-factor of 3 members needs a factor of level 3",
+        ),
+        (
+            group_xml("MGL", {3: 0.1}),
             "group 'pumps': MGL of 3 members needs a factor of each level from 2, to 3 at most",
         ),
-        (group("phi-factor", {1: 0.5, 2: 0.2}), "group 'pumps': the common-cause factors must add up to 1"),
-        (group("gamma", {1: 0.5}), "unsupported common-cause model 'gamma'"),
-        (group("MGL", {2: 1.5}), "1.5 is not a probability between 0 and 1"),
         (
-            group("MGL", {2: 0.1}).replace("distribution", "label"),
+            group_xml("phi-factor", {1: 0.5, 2: 0.2}),
+            "group 'pumps': the common-cause factors must add up to 1",
+        ),
+        (group_xml("gamma", {1: 0.5}), "unsupported common-cause model 'gamma'"),
+        (group_xml("MGL", {2: 1.5}), "1.5 is not a probability between 0 and 1"),
+        (
+            group_xml("MGL", {2: 0.1}).replace("distribution", "label"),
             "common-cause group 'pumps' has no distribution",
         ),
     ],
 )
-def test_a_group_that_says_too_little_or_nonsense_is_refused(xml: str, message: str, tmp_path: Path) -> None:
-    file = written(tmp_path, document(tree("t", gate("top", f"<and>{MEMBERS}</and>")), xml))
-    assert refusal(file)[1] == message
+def test_invalid_group_is_rejected(xml: str, message: str, tmp_path: Path) -> None:
+    file = write_model(tmp_path, document_xml(tree_xml("t", gate_xml("top", f"<and>{MEMBERS}</and>")), xml))
+    assert read_first_error(file)[1] == message
 
 
-def test_a_group_that_stands_for_too_many_causes_is_refused(tmp_path: Path) -> None:
+def test_group_with_too_many_causes_is_rejected(tmp_path: Path) -> None:
     members = "".join(f'<basic-event name="m{i}"/>' for i in range(60))
-    xml = group("MGL", dict.fromkeys(range(2, 31), 0.1)).replace(MEMBERS, members)
-    file = written(tmp_path, document(tree("t", gate("top", f"<and>{members}</and>")), xml))
-    assert "combinations; the limit is 100000" in refusal(file)[1]
+    xml = group_xml("MGL", dict.fromkeys(range(2, 31), 0.1)).replace(MEMBERS, members)
+    file = write_model(tmp_path, document_xml(tree_xml("t", gate_xml("top", f"<and>{members}</and>")), xml))
+    assert "combinations; the limit is 100000" in read_first_error(file)[1]

@@ -5,11 +5,22 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from small_models import EVENTS, A, B, C, answers, document, gate, refusal, tree, written
+from small_models import (
+    EVENTS,
+    A,
+    B,
+    C,
+    document_xml,
+    gate_xml,
+    read_first_error,
+    solve_files,
+    tree_xml,
+    write_model,
+)
 
 from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.open_psa.read import read_open_psa
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 
 @pytest.mark.parametrize(
@@ -29,12 +40,12 @@ from support.clock import PATIENCE_S
         (f'<or>{A}<event name="off"/><house-event name="unsaid"/></or>', 0.1),
     ],
 )
-def test_a_formula_is_read_as_the_format_means_it(formula: str, probability: float, tmp_path: Path) -> None:
+def test_connective_probabilities(formula: str, probability: float, tmp_path: Path) -> None:
     houses = '<define-house-event name="on"><constant value="1"/></define-house-event>'
     houses += '<define-house-event name="off"><constant value="0"/></define-house-event>'
     houses += '<define-house-event name="unsaid"/>'
-    file = written(tmp_path, document(tree("t", gate("top", formula), houses), EVENTS))
-    assert answers(file)["top"] == pytest.approx(probability)
+    file = write_model(tmp_path, document_xml(tree_xml("t", gate_xml("top", formula), houses), EVENTS))
+    assert solve_files(file)["top"] == pytest.approx(probability)
 
 
 @pytest.mark.parametrize(
@@ -56,31 +67,31 @@ def test_a_formula_is_read_as_the_format_means_it(formula: str, probability: flo
         (f"{A}{B}", "gate 'top' has 2 formulas"),
     ],
 )
-def test_a_formula_that_is_none_is_refused_with_its_line(formula: str, message: str, tmp_path: Path) -> None:
-    file = written(tmp_path, document(tree("t", gate("top", formula)), EVENTS))
-    assert refusal(file) == (3, message)
+def test_invalid_formula_is_rejected_with_line(formula: str, message: str, tmp_path: Path) -> None:
+    file = write_model(tmp_path, document_xml(tree_xml("t", gate_xml("top", formula)), EVENTS))
+    assert read_first_error(file) == (3, message)
 
 
-def test_a_circle_of_gates_is_named(tmp_path: Path) -> None:
-    cycle = [gate("x", f'<and>{A}<or>{B}<gate name="y"/></or></and>'), gate("y", '<gate name="x"/>')]
-    file = written(tmp_path, document(tree("t", *cycle), EVENTS))
-    assert refusal(file) == (3, "gate 'x' depends on itself: x → y → x")
+def test_gate_cycle_is_reported(tmp_path: Path) -> None:
+    cycle = [gate_xml("x", f'<and>{A}<or>{B}<gate name="y"/></or></and>'), gate_xml("y", '<gate name="x"/>')]
+    file = write_model(tmp_path, document_xml(tree_xml("t", *cycle), EVENTS))
+    assert read_first_error(file) == (3, "gate 'x' depends on itself: x → y → x")
 
 
-def test_formulas_nest_as_deep_as_they_like(tmp_path: Path) -> None:
+def test_deeply_nested_formula(tmp_path: Path) -> None:
     depth = 5_000
     formula = "<or>" * depth + A + f"{B}</or>" * depth
-    file = written(tmp_path, document(tree("t", gate("top", formula)), EVENTS))
-    assert answers(file)["top"] == pytest.approx(1 - 0.9 * 0.8)
+    file = write_model(tmp_path, document_xml(tree_xml("t", gate_xml("top", formula)), EVENTS))
+    assert solve_files(file)["top"] == pytest.approx(1 - 0.9 * 0.8)
 
 
-def test_the_cut_sets_of_a_tree_that_is_not_coherent_are_those_of_its_hull(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_non_coherent_tree_uses_hull_cut_sets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """In "(a and not b) or c", a alone causes the top event when everything else works."""
-    monkeypatch.setattr("meshlab.availability.exact.solve._FOR_HULL_S", PATIENCE_S)
+    monkeypatch.setattr("meshlab.availability.exact.solve._MIN_HULL_TIME_S", WAIT_TIMEOUT_S)
     formula = f"<or><and>{A}<not>{B}</not></and>{C}</or>"
-    result = solve(read_open_psa(written(tmp_path, document(tree("t", gate("top", formula)), EVENTS))))
+    result = solve(
+        read_open_psa(write_model(tmp_path, document_xml(tree_xml("t", gate_xml("top", formula)), EVENTS)))
+    )
     assert result.probability == pytest.approx(1 - (1 - 0.1 * 0.8) * 0.7)
     assert result.cut_set_count == 2
     assert result.coherent is False

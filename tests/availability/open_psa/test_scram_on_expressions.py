@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from scram_beside import scram
-from small_models import answers, document, gate, tree, written
+from scram_beside import run_scram
+from small_models import document_xml, gate_xml, solve_files, tree_xml, write_model
 
 EXPRESSIONS = {
     "tested": "<periodic-test> 1e-4 730 100 8760 </periodic-test>",
@@ -20,31 +20,29 @@ EXPRESSIONS = {
 }
 
 
-def expression(words: str) -> str:
+def expression_xml(words: str) -> str:
     return "".join(word if word.startswith("<") else f'<float value="{word}"/>' for word in words.split())
 
 
-def test_scram_gives_the_same_probability_for_every_expression(tmp_path: Path) -> None:
-    gates = [gate(f"{name}-top", f'<basic-event name="{name}"/>') for name in EXPRESSIONS]
+def test_expressions_match_scram(tmp_path: Path) -> None:
+    gates = [gate_xml(f"{name}-top", f'<basic-event name="{name}"/>') for name in EXPRESSIONS]
     events = [
-        f'<define-basic-event name="{name}">{expression(words)}</define-basic-event>'
+        f'<define-basic-event name="{name}">{expression_xml(words)}</define-basic-event>'
         for name, words in EXPRESSIONS.items()
     ]
-    file = written(tmp_path, document(tree("t", *gates, *events)))
-    assert answers(file) == pytest.approx(scram(file), rel=5e-6)
+    file = write_model(tmp_path, document_xml(tree_xml("t", *gates, *events)))
+    assert solve_files(file) == pytest.approx(run_scram(file), rel=5e-6)
 
 
 @pytest.mark.parametrize("model", ["beta-factor", "MGL", "alpha-factor", "phi-factor"])
-def test_scram_gives_the_same_probability_for_every_model_of_common_causes(
-    model: str, tmp_path: Path
-) -> None:
+def test_common_cause_models_match_scram(model: str, tmp_path: Path) -> None:
     members = "".join(f'<basic-event name="m{i}"/>' for i in range(4))
     values = ["0.1"] if model == "beta-factor" else ["0.7", "0.2", "0.1"]
-    factors = "".join(f"<factor>{expression(value)}</factor>" for value in values)
+    factors = "".join(f"<factor>{expression_xml(value)}</factor>" for value in values)
     group = (
         f'<define-CCF-group name="g" model="{model}"><members>{members}</members>'
-        f"<distribution>{expression('0.1')}</distribution><factors>{factors}</factors></define-CCF-group>"
+        f"<distribution>{expression_xml('0.1')}</distribution><factors>{factors}</factors></define-CCF-group>"
     )
-    top = gate("top", f'<atleast min="2">{members}</atleast>')
-    file = written(tmp_path, document(tree("t", top), group))
-    assert answers(file) == pytest.approx(scram(file), rel=5e-6)
+    top = gate_xml("top", f'<atleast min="2">{members}</atleast>')
+    file = write_model(tmp_path, document_xml(tree_xml("t", top), group))
+    assert solve_files(file) == pytest.approx(run_scram(file), rel=5e-6)

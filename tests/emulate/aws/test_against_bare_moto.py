@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from fakes.awslab import IMAGE, Lab, Loop, client
+from fakes.awslab import IMAGE, AwsLab, BackgroundLoop, make_client
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.network.hidden import Front
+from meshlab.emulate.network.hidden import UnixSocketProxy
 
 
-def _net(ec2: Any) -> dict[str, str]:
+def _create_network(ec2: Any) -> dict[str, str]:
     vpc = ec2.create_vpc(CidrBlock="10.20.0.0/16")["Vpc"]["VpcId"]
     subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.20.1.0/24", AvailabilityZone="us-east-1a")["Subnet"]
     group = ec2.create_security_group(GroupName="cp", Description="d", VpcId=vpc)["GroupId"]
@@ -32,7 +32,7 @@ def _launch(ec2: Any, net: dict[str, str], **changes: Any) -> str:
     return str(response["Instances"][0]["InstanceId"])
 
 
-def _outcome(call: Callable[[], Any]) -> str:
+def _capture_outcome(call: Callable[[], Any]) -> str:
     try:
         call()
     except ClientError as error:
@@ -40,54 +40,58 @@ def _outcome(call: Callable[[], Any]) -> str:
     return "done"
 
 
-def _launch_token(ec2: Any) -> str:
-    net = _net(ec2)
+def _launch_twice_with_token(ec2: Any) -> str:
+    net = _create_network(ec2)
     return "one" if _launch(ec2, net, ClientToken="t") == _launch(ec2, net, ClientToken="t") else "two"
 
 
-def _table_token(ec2: Any) -> str:
-    vpc = _net(ec2)["vpc"]
+def _create_route_table_twice_with_token(ec2: Any) -> str:
+    vpc = _create_network(ec2)["vpc"]
     table_ids = {
         ec2.create_route_table(VpcId=vpc, ClientToken="t")["RouteTable"]["RouteTableId"] for _ in range(2)
     }
     return "one" if len(table_ids) == 1 else "two"
 
 
-def _vpc_dry_run(ec2: Any) -> str:
+def _create_vpc_with_dry_run(ec2: Any) -> str:
     before = len(ec2.describe_vpcs()["Vpcs"])
-    _outcome(lambda: ec2.create_vpc(CidrBlock="10.20.0.0/16", DryRun=True))
+    _capture_outcome(lambda: ec2.create_vpc(CidrBlock="10.20.0.0/16", DryRun=True))
     return f"{len(ec2.describe_vpcs()['Vpcs']) - before} made"
 
 
-def _protection(ec2: Any) -> str:
-    instance = _launch(ec2, _net(ec2), DisableApiTermination=True)
-    return _outcome(lambda: ec2.terminate_instances(InstanceIds=[instance]))
+def _terminate_protected_instance(ec2: Any) -> str:
+    instance = _launch(ec2, _create_network(ec2), DisableApiTermination=True)
+    return _capture_outcome(lambda: ec2.terminate_instances(InstanceIds=[instance]))
 
 
-def _group_in_use(ec2: Any) -> str:
-    net = _net(ec2)
+def _delete_group_in_use(ec2: Any) -> str:
+    net = _create_network(ec2)
     _launch(ec2, net)
-    return _outcome(lambda: ec2.delete_security_group(GroupId=net["group"]))
+    return _capture_outcome(lambda: ec2.delete_security_group(GroupId=net["group"]))
 
 
-def _subnet_in_use(ec2: Any) -> str:
-    net = _net(ec2)
+def _delete_subnet_in_use(ec2: Any) -> str:
+    net = _create_network(ec2)
     _launch(ec2, net)
-    return _outcome(lambda: ec2.delete_subnet(SubnetId=net["subnet"]))
+    return _capture_outcome(lambda: ec2.delete_subnet(SubnetId=net["subnet"]))
 
 
 def _launch_with(**changes: Any) -> Callable[[Any], str]:
-    return lambda ec2: _outcome(lambda: _launch(ec2, _net(ec2), **changes))
+    return lambda ec2: _capture_outcome(lambda: _launch(ec2, _create_network(ec2), **changes))
 
 
-_TABLE: dict[str, tuple[Callable[[Any], str], str, str]] = {
+_CASES: dict[str, tuple[Callable[[Any], str], str, str]] = {
     # name: (scenario, result with moto, result with the emulator)
-    "RunInstances twice with one token": (_launch_token, "two", "one"),
-    "CreateRouteTable twice with one token": (_table_token, "two", "one"),
-    "CreateVpc with DryRun": (_vpc_dry_run, "1 made", "0 made"),
-    "terminate what was protected at launch": (_protection, "done", "OperationNotPermitted"),
-    "delete a group in use": (_group_in_use, "done", "DependencyViolation"),
-    "delete a subnet in use": (_subnet_in_use, "done", "DependencyViolation"),
+    "RunInstances twice with one token": (_launch_twice_with_token, "two", "one"),
+    "CreateRouteTable twice with one token": (_create_route_table_twice_with_token, "two", "one"),
+    "CreateVpc with DryRun": (_create_vpc_with_dry_run, "1 made", "0 made"),
+    "terminate what was protected at launch": (
+        _terminate_protected_instance,
+        "done",
+        "OperationNotPermitted",
+    ),
+    "delete a group in use": (_delete_group_in_use, "done", "DependencyViolation"),
+    "delete a subnet in use": (_delete_subnet_in_use, "done", "DependencyViolation"),
     "launch an unknown image": (
         _launch_with(ImageId="ami-00000000000000000"),
         "done",
@@ -99,9 +103,9 @@ _TABLE: dict[str, tuple[Callable[[Any], str], str, str]] = {
 
 
 @pytest.fixture(scope="module")
-def bare_endpoint(loop: Loop, moto: MotoBackend) -> Iterator[str]:
+def bare_endpoint(loop: BackgroundLoop, moto: MotoBackend) -> Iterator[str]:
     """A TCP endpoint for plain moto, which accepts any credentials."""
-    proxy = Front(server=moto.socket)
+    proxy = UnixSocketProxy(server=moto.socket)
 
     async def start() -> int:
         return proxy.start("127.0.0.1", 0)
@@ -110,12 +114,12 @@ def bare_endpoint(loop: Loop, moto: MotoBackend) -> Iterator[str]:
     loop.run(proxy.stop())
 
 
-@pytest.mark.parametrize("case", sorted(_TABLE))
-def test_the_layer_is_stricter_than_moto(
-    lab: Lab, loop: Loop, moto: MotoBackend, bare_endpoint: str, case: str
+@pytest.mark.parametrize("case", sorted(_CASES))
+def test_emulator_is_stricter_than_moto(
+    lab: AwsLab, loop: BackgroundLoop, moto: MotoBackend, bare_endpoint: str, case: str
 ) -> None:
-    scenario, expected_moto, expected_emulator = _TABLE[case]
-    bare = client(bare_endpoint, "ec2")
+    scenario, expected_moto, expected_emulator = _CASES[case]
+    bare = make_client(bare_endpoint, "ec2")
     with_moto = scenario(bare)
     bare.close()
     loop.run(moto.reset())

@@ -8,20 +8,20 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fakes.awslab import client
+from fakes.awslab import make_client
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
-from meshlab.emulate.processes.processes import ProcessTable, leftovers
+from meshlab.emulate.processes.processes import ProcessTable, find_orphans
 
 
-def test_the_cloud_in_a_process_table_ends_with_nothing_running(tmp_path: Path) -> None:
+def test_stop_leaves_no_process_or_temporary_file(tmp_path: Path) -> None:
     async def scenario() -> tuple[int, bool]:
         table = ProcessTable(tmp_path)
         cloud = AwsCloud(AwsSettings(timings=INSTANT), processes=table, state_dir=tmp_path / "aws")
         await cloud.start()
         child = table.get("aws-moto")
-        assert child is not None and [orphan.name for orphan in leftovers(tmp_path)] == ["aws-moto"]
-        zones = await asyncio.to_thread(_zones, cloud)
+        assert child is not None and [orphan.name for orphan in find_orphans(tmp_path)] == ["aws-moto"]
+        zones = await asyncio.to_thread(_list_zones, cloud)
         await cloud.stop()
         await table.close()
         return child.pid, "us-east-1c" in zones
@@ -29,20 +29,18 @@ def test_the_cloud_in_a_process_table_ends_with_nothing_running(tmp_path: Path) 
     pid, answered = asyncio.run(scenario())
     assert answered
     assert not psutil.pid_exists(pid)
-    assert leftovers(tmp_path) == []
+    assert find_orphans(tmp_path) == []
     assert sorted(path.name for path in (tmp_path / "aws").iterdir()) == ["aws-requests.jsonl", "moto.log"]
 
 
-def _zones(cloud: AwsCloud) -> list[str]:
-    ec2 = client(cloud.endpoint, "ec2", credentials=cloud.credentials)
+def _list_zones(cloud: AwsCloud) -> list[str]:
+    ec2 = make_client(cloud.endpoint, "ec2", credentials=cloud.credentials)
     names = [zone["ZoneName"] for zone in ec2.describe_availability_zones()["AvailabilityZones"]]
     ec2.close()
     return names
 
 
-def test_a_moto_that_does_not_start_says_what_its_log_says(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_moto_startup_failure_gives_install_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("meshlab.emulate.aws.moto.backend.sys.executable", "/bin/false")
 
     async def scenario() -> None:

@@ -8,32 +8,34 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
 
-from fakes.awslab import Lab, refused
-from fakes.storm import Storm
+from fakes.awslab import AwsLab, expect_error_code
+from fakes.storm import ScriptedFaultInjector
 from meshlab.emulate.aws.settings import AwsTimings
-from meshlab.emulate.aws.visibility import PAST_S
-from meshlab.emulate.network.api_faults import Trouble
-from support.clock import HandClock
+from meshlab.emulate.aws.visibility import MAX_STALENESS_S
+from meshlab.emulate.network.api_faults import ApiFault
+from support.clock import ManualClock
 
 _LAG_S = 0.4
 
 
-def test_a_new_object_is_not_found_then_found(make_lab: Callable[..., Lab]) -> None:
-    clock = HandClock()
+def test_new_resource_is_visible_only_after_lag(make_lab: Callable[..., AwsLab]) -> None:
+    clock = ManualClock()
     ec2 = make_lab(AwsTimings(0, 0, 0, 0, (_LAG_S, _LAG_S), 0, 0), clock=clock).ec2
     vpc = ec2.create_vpc(CidrBlock="10.20.0.0/16")["Vpc"]["VpcId"]
     clock.sleep(0.99 * _LAG_S)
-    assert refused(ec2.describe_vpcs, VpcIds=[vpc]) == "InvalidVpcID.NotFound"
+    assert expect_error_code(ec2.describe_vpcs, VpcIds=[vpc]) == "InvalidVpcID.NotFound"
     assert vpc not in [row["VpcId"] for row in ec2.describe_vpcs()["Vpcs"]]
-    assert refused(ec2.create_subnet, VpcId=vpc, CidrBlock="10.20.1.0/24") == "InvalidVpcID.NotFound"
+    assert (
+        expect_error_code(ec2.create_subnet, VpcId=vpc, CidrBlock="10.20.1.0/24") == "InvalidVpcID.NotFound"
+    )
     clock.sleep(0.01 * _LAG_S)
     assert ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["VpcId"] == vpc
 
 
-def test_a_new_profile_is_unknown_to_ec2_for_a_while(make_lab: Callable[..., Lab]) -> None:
-    clock = HandClock()
+def test_instance_profile_propagates_with_delay(make_lab: Callable[..., AwsLab]) -> None:
+    clock = ManualClock()
     lab = make_lab(AwsTimings(0, 0, 0, 0, (0, 0), 3.0, 0), clock=clock)
-    net = lab.net()
+    net = lab.create_network()
     iam = lab.client("iam")
     iam.create_role(RoleName="cp", AssumeRolePolicyDocument="{}")
     iam.create_instance_profile(InstanceProfileName="cp")
@@ -56,64 +58,66 @@ def test_a_new_profile_is_unknown_to_ec2_for_a_while(make_lab: Callable[..., Lab
         ("allocate_address", {"Domain": "vpc"}),
     ],
 )
-def test_dry_run_says_yes_and_makes_nothing(lab: Lab, operation: str, params: dict[str, Any]) -> None:
-    assert refused(getattr(lab.ec2, operation), DryRun=True, **params) == "DryRunOperation"
+def test_dry_run_checks_permission_without_committing(
+    lab: AwsLab, operation: str, params: dict[str, Any]
+) -> None:
+    assert expect_error_code(getattr(lab.ec2, operation), DryRun=True, **params) == "DryRunOperation"
     lab.cloud.faults.deny("*")
-    assert refused(getattr(lab.ec2, operation), DryRun=True, **params) == "UnauthorizedOperation"
+    assert expect_error_code(getattr(lab.ec2, operation), DryRun=True, **params) == "UnauthorizedOperation"
     assert [entry for entry in lab.cloud.log if entry.committed] == []
 
 
-def test_throttling_refuses_and_commits_nothing(lab: Lab) -> None:
+def test_throttled_call_is_not_committed(lab: AwsLab) -> None:
     lab.cloud.faults.throttle("CreateVpc", 1)
-    assert refused(lab.ec2.create_vpc, CidrBlock="10.20.0.0/16") == "RequestLimitExceeded"
-    assert lab.cloud.log.committed("CreateVpc") == []
+    assert expect_error_code(lab.ec2.create_vpc, CidrBlock="10.20.0.0/16") == "RequestLimitExceeded"
+    assert lab.cloud.log.find_committed("CreateVpc") == []
     lab.cloud.faults.throttle("CreateKey", 1)
-    assert refused(lab.client("kms").create_key) == "Throttling"
+    assert expect_error_code(lab.client("kms").create_key) == "Throttling"
     assert lab.ec2.create_vpc(CidrBlock="10.20.0.0/16")["Vpc"]
 
 
-def test_an_error_after_commit_has_committed(lab: Lab) -> None:
+def test_error_after_commit_keeps_change(lab: AwsLab) -> None:
     lab.cloud.faults.error_after_commit("CreateVpc")
-    assert refused(lab.ec2.create_vpc, CidrBlock="10.20.0.0/16") == "InternalError"
-    assert [e.code for e in lab.cloud.log.committed("CreateVpc")] == ["InternalError"]
+    assert expect_error_code(lab.ec2.create_vpc, CidrBlock="10.20.0.0/16") == "InternalError"
+    assert [e.code for e in lab.cloud.log.find_committed("CreateVpc")] == ["InternalError"]
     assert "10.20.0.0/16" in [row["CidrBlock"] for row in lab.ec2.describe_vpcs()["Vpcs"]]
 
 
-def test_an_error_before_commit_has_not(lab: Lab) -> None:
+def test_error_before_commit_makes_no_change(lab: AwsLab) -> None:
     lab.cloud.faults.error_before_commit("CreateVpc")
-    assert refused(lab.ec2.create_vpc, CidrBlock="10.20.0.0/16") == "InternalError"
+    assert expect_error_code(lab.ec2.create_vpc, CidrBlock="10.20.0.0/16") == "InternalError"
     assert "10.20.0.0/16" not in [row["CidrBlock"] for row in lab.ec2.describe_vpcs()["Vpcs"]]
 
 
-def test_a_lost_reply_breaks_the_connection_after_the_commit(lab: Lab) -> None:
+def test_lost_reply_drops_connection_after_commit(lab: AwsLab) -> None:
     lab.cloud.faults.lose_reply("CreateVpc")
     with pytest.raises(ConnectionClosedError):
         lab.ec2.create_vpc(CidrBlock="10.20.0.0/16")
-    assert [e.code for e in lab.cloud.log.committed("CreateVpc")] == ["lost-reply"]
+    assert [e.code for e in lab.cloud.log.find_committed("CreateVpc")] == ["lost-reply"]
 
 
-def test_bad_weather_keeps_a_refusal_from_the_caller_too(lab: Lab) -> None:
-    lab.cloud.faults.weather = injector = Storm()
-    injector.trouble = Trouble.DONE_AND_FAILED
-    assert refused(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InternalError"
-    injector.trouble = Trouble.UNANSWERED
+def test_random_faults_also_replace_error_responses(lab: AwsLab) -> None:
+    lab.cloud.faults.api_faults = injector = ScriptedFaultInjector()
+    injector.trouble = ApiFault.DONE_AND_FAILED
+    assert expect_error_code(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InternalError"
+    injector.trouble = ApiFault.UNANSWERED
     with pytest.raises(ConnectionClosedError):
         lab.ec2.delete_vpc(VpcId="vpc-00000000")
-    assert refused(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InvalidVpcID.NotFound"
+    assert expect_error_code(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InvalidVpcID.NotFound"
 
 
-def test_in_bad_weather_what_was_changed_or_deleted_is_shown_as_it_was_for_some_seconds(
-    make_lab: Callable[..., Lab],
+def test_stale_reads_expire(
+    make_lab: Callable[..., AwsLab],
 ) -> None:
-    clock = HandClock()
+    clock = ManualClock()
     lab = make_lab(clock=clock)
-    lab.cloud.faults.weather = injector = Storm()
-    injector.always = frozenset({Trouble.OUTDATED})
-    net = lab.net()
+    lab.cloud.faults.api_faults = injector = ScriptedFaultInjector()
+    injector.always = frozenset({ApiFault.OUTDATED})
+    net = lab.create_network()
     ec2 = lab.ec2
     iam = lab.client("iam")
     kms = lab.client("kms")
-    clock.sleep(PAST_S + 0.1)
+    clock.sleep(MAX_STALENESS_S + 0.1)
     iam.create_role(RoleName="r", AssumeRolePolicyDocument="{}")
     key = kms.create_key()["KeyMetadata"]["KeyId"]
 
@@ -131,20 +135,20 @@ def test_in_bad_weather_what_was_changed_or_deleted_is_shown_as_it_was_for_some_
     iam.delete_role(RoleName="r")
     kms.schedule_key_deletion(KeyId=key)
     ec2.delete_subnet(SubnetId=net.subnet)
-    clock.sleep(PAST_S)
+    clock.sleep(MAX_STALENESS_S)
     assert read_state() == before
     clock.sleep(0.1)
     assert read_state() == (0, 1, [], "PendingDeletion")
 
 
-def test_the_sdk_alone_makes_two_vpcs_of_one_lost_reply(lab: Lab) -> None:
+def test_sdk_retry_duplicates_vpc_after_lost_reply(lab: AwsLab) -> None:
     """This is why meshlab's client never retries a create call that has no token."""
     lab.cloud.faults.lose_reply("CreateVpc")
     lab.client("ec2", attempts=3).create_vpc(CidrBlock="10.20.0.0/16")
-    assert len(lab.cloud.log.committed("CreateVpc")) == 2
+    assert len(lab.cloud.log.find_committed("CreateVpc")) == 2
 
 
-def test_an_unsigned_request_is_refused(lab: Lab) -> None:
+def test_unsigned_request_is_rejected(lab: AwsLab) -> None:
     import urllib.error
     import urllib.request
 
@@ -155,10 +159,10 @@ def test_an_unsigned_request_is_refused(lab: Lab) -> None:
     caught.value.close()
 
 
-def test_a_role_that_was_taken_out_of_its_profile_is_not_found_there_again(lab: Lab) -> None:
+def test_removing_absent_role_returns_no_such_entity(lab: AwsLab) -> None:
     """A destroy repeats this call after a lost reply, and would retry an internal error forever."""
     iam = lab.client("iam")
     names = {"InstanceProfileName": "twice", "RoleName": "twice"}
     iam.create_role(RoleName="twice", AssumeRolePolicyDocument="{}")
     iam.create_instance_profile(InstanceProfileName="twice")
-    assert refused(iam.remove_role_from_instance_profile, **names) == "NoSuchEntity"
+    assert expect_error_code(iam.remove_role_from_instance_profile, **names) == "NoSuchEntity"

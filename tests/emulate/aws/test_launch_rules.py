@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from fakes.awslab import IMAGE_ARM, Lab, refused
+from fakes.awslab import IMAGE_ARM, AwsLab, expect_error_code
 from meshlab.emulate.aws.instances import PowerHooks
 from meshlab.emulate.aws.settings import INSTANT
 
-_REFUSED: dict[str, tuple[dict[str, Any], str]] = {
+_INVALID_LAUNCHES: dict[str, tuple[dict[str, Any], str]] = {
     "unknown image": ({"ImageId": "ami-00000000000000000"}, "InvalidAMIID.NotFound"),
     "unknown type": ({"InstanceType": "m99.large"}, "InvalidParameterValue"),
     "t2 does not boot Talos": ({"InstanceType": "t2.medium"}, "InvalidParameterCombination"),
@@ -26,10 +26,10 @@ _REFUSED: dict[str, tuple[dict[str, Any], str]] = {
 }
 
 
-@pytest.mark.parametrize("case", sorted(_REFUSED))
-def test_a_launch_is_refused_for(lab: Lab, case: str) -> None:
-    changes, code = _REFUSED[case]
-    assert refused(lab.ec2.run_instances, **lab.net().launch(**changes)) == code
+@pytest.mark.parametrize("case", sorted(_INVALID_LAUNCHES))
+def test_invalid_launch_is_rejected(lab: AwsLab, case: str) -> None:
+    changes, code = _INVALID_LAUNCHES[case]
+    assert expect_error_code(lab.ec2.run_instances, **lab.create_network().launch(**changes)) == code
     assert lab.cloud.instances.all() == []
 
 
@@ -45,69 +45,69 @@ def test_a_launch_is_refused_for(lab: Lab, case: str) -> None:
     ],
     ids=["plain", "16 KiB", "arm64", "lowest address", "any address", "the whole quota"],
 )
-def test_a_launch_is_carried_out_for(lab: Lab, changes: dict[str, Any]) -> None:
-    assert lab.launch(lab.net(), **changes) in lab.cloud.instances
+def test_valid_launch_succeeds(lab: AwsLab, changes: dict[str, Any]) -> None:
+    assert lab.launch(lab.create_network(), **changes) in lab.cloud.instances
 
 
-def test_a_type_that_the_zone_does_not_offer_is_refused(lab: Lab) -> None:
-    net = lab.net()
+def test_type_not_offered_in_zone_is_rejected(lab: AwsLab) -> None:
+    net = lab.create_network()
     ec2 = lab.ec2
     subnet = ec2.create_subnet(VpcId=net.vpc, CidrBlock="10.20.5.0/24", AvailabilityZone="us-east-1e")
     launch = net.launch(SubnetId=subnet["Subnet"]["SubnetId"], PrivateIpAddress=None)
-    assert refused(ec2.run_instances, **launch) == "Unsupported"
+    assert expect_error_code(ec2.run_instances, **launch) == "Unsupported"
 
 
-def test_a_taken_address_is_refused_and_free_after_the_end(lab: Lab) -> None:
-    net = lab.net()
+def test_private_address_is_reusable_after_termination(lab: AwsLab) -> None:
+    net = lab.create_network()
     first = lab.launch(net)
-    assert refused(lab.ec2.run_instances, **net.launch()) == "InvalidIPAddress.InUse"
-    lab.end(first)
+    assert expect_error_code(lab.ec2.run_instances, **net.launch()) == "InvalidIPAddress.InUse"
+    lab.terminate(first)
     assert lab.launch(net) != first
 
 
-def test_a_group_of_another_network_is_refused(lab: Lab) -> None:
-    net = lab.net()
+def test_group_from_another_vpc_is_rejected(lab: AwsLab) -> None:
+    net = lab.create_network()
     ec2 = lab.ec2
     other = ec2.create_vpc(CidrBlock="10.30.0.0/16")["Vpc"]["VpcId"]
     group = ec2.create_security_group(GroupName="cp", Description="d", VpcId=other)["GroupId"]
-    assert refused(ec2.run_instances, **net.launch(SecurityGroupIds=[group])) == "InvalidParameter"
+    assert expect_error_code(ec2.run_instances, **net.launch(SecurityGroupIds=[group])) == "InvalidParameter"
 
 
-def test_a_full_zone_launches_and_starts_nothing(lab: Lab) -> None:
-    net = lab.net()
+def test_full_zone_rejects_launch_and_start(lab: AwsLab) -> None:
+    net = lab.create_network()
     ec2 = lab.ec2
     instance = lab.launch(net)
-    lab.until(instance, "running")
+    lab.wait_for_state(instance, "running")
     ec2.stop_instances(InstanceIds=[instance])
-    lab.until(instance, "stopped")
-    lab.cloud.faults.insufficient_capacity("us-east-1a")
+    lab.wait_for_state(instance, "stopped")
+    lab.cloud.faults.exhaust_capacity("us-east-1a")
     another = net.launch(PrivateIpAddress="10.20.1.12")
-    assert refused(ec2.run_instances, **another) == "InsufficientInstanceCapacity"
-    assert refused(ec2.start_instances, InstanceIds=[instance]) == "InsufficientInstanceCapacity"
-    lab.cloud.faults.enough_capacity("us-east-1a")
+    assert expect_error_code(ec2.run_instances, **another) == "InsufficientInstanceCapacity"
+    assert expect_error_code(ec2.start_instances, InstanceIds=[instance]) == "InsufficientInstanceCapacity"
+    lab.cloud.faults.restore_capacity("us-east-1a")
     ec2.start_instances(InstanceIds=[instance])
-    lab.until(instance, "running")
+    lab.wait_for_state(instance, "running")
 
 
-def test_protection_set_at_launch_is_honoured(lab: Lab) -> None:
-    net = lab.net()
+def test_protection_set_at_launch_is_honoured(lab: AwsLab) -> None:
+    net = lab.create_network()
     ec2 = lab.ec2
     instance = lab.launch(net, DisableApiTermination=True, DisableApiStop=True)
-    lab.until(instance, "running")
-    assert refused(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
-    assert refused(ec2.stop_instances, InstanceIds=[instance]) == "OperationNotPermitted"
+    lab.wait_for_state(instance, "running")
+    assert expect_error_code(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
+    assert expect_error_code(ec2.stop_instances, InstanceIds=[instance]) == "OperationNotPermitted"
     ec2.modify_instance_attribute(InstanceId=instance, DisableApiTermination={"Value": False})
-    lab.end(instance)
+    lab.terminate(instance)
 
 
-def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., Lab]) -> None:
+def test_launch_template_fills_unset_parameters(make_lab: Callable[..., AwsLab]) -> None:
     started: list[Any] = []
 
     async def on_running(instance: Any) -> None:
         started.append(instance)
 
     lab = make_lab(INSTANT, PowerHooks(on_running=on_running))
-    net = lab.net()
+    net = lab.create_network()
     ec2 = lab.ec2
     data = {
         **{k: v for k, v in net.launch().items() if k in ("ImageId", "InstanceType", "SecurityGroupIds")},
@@ -132,7 +132,7 @@ def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., La
         PrivateIpAddress="10.20.1.11",
         TagSpecifications=tags,
     )["Instances"][0]
-    row = lab.until(launched["InstanceId"], "running")
+    row = lab.wait_for_state(launched["InstanceId"], "running")
     assert row["MetadataOptions"]["HttpTokens"] == "required"
     assert {tag["Key"] for tag in row["Tags"]} >= {"Name", "role", "aws:ec2launchtemplate:id"}
     volume = ec2.describe_volumes()["Volumes"][0]
@@ -140,26 +140,29 @@ def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., La
     assert (volume["Size"], volume["Encrypted"]) == (50, True)
     assert volume["Tags"] == interface["TagSet"] == [{"Key": "Name", "Value": "master-1"}]
     assert [group["GroupId"] for group in interface["Groups"]] == [net.group]
-    assert refused(ec2.terminate_instances, InstanceIds=[launched["InstanceId"]]) == "OperationNotPermitted"
+    assert (
+        expect_error_code(ec2.terminate_instances, InstanceIds=[launched["InstanceId"]])
+        == "OperationNotPermitted"
+    )
     assert [(i.private_ip, i.zone, i.user_data) for i in started] == [
         ("10.20.1.11", "us-east-1a", b"machine config")
     ]
 
 
-def test_template_user_data_that_is_not_base64_is_refused(lab: Lab) -> None:
+def test_template_user_data_must_be_base64(lab: AwsLab) -> None:
     """boto3 encodes user data in RunInstances but not inside LaunchTemplateData."""
     data = {"InstanceType": "m6i.large", "UserData": "#!machine: config"}
-    code = refused(lab.ec2.create_launch_template, LaunchTemplateName="cp", LaunchTemplateData=data)
+    code = expect_error_code(lab.ec2.create_launch_template, LaunchTemplateName="cp", LaunchTemplateData=data)
     assert code == "InvalidUserData.Malformed"
 
 
-def test_an_unknown_template_is_refused(lab: Lab) -> None:
-    launch = lab.net().launch(LaunchTemplate={"LaunchTemplateId": "lt-00000000000000000"})
-    assert refused(lab.ec2.run_instances, **launch) == "InvalidLaunchTemplateId.NotFound"
+def test_unknown_template_is_rejected(lab: AwsLab) -> None:
+    launch = lab.create_network().launch(LaunchTemplate={"LaunchTemplateId": "lt-00000000000000000"})
+    assert expect_error_code(lab.ec2.run_instances, **launch) == "InvalidLaunchTemplateId.NotFound"
 
 
-def test_beside_an_interface_not_even_the_template_names_a_security_group(lab: Lab) -> None:
-    net = lab.net()
+def test_template_groups_conflict_with_interfaces(lab: AwsLab) -> None:
+    net = lab.create_network()
     tags = [{"ResourceType": "launch-template", "Tags": [{"Key": "Name", "Value": "t"}]}]
     data = {"SecurityGroupIds": [net.group]}
     lab.ec2.create_launch_template(LaunchTemplateName="one", LaunchTemplateData=data, TagSpecifications=tags)
@@ -171,11 +174,11 @@ def test_beside_an_interface_not_even_the_template_names_a_security_group(lab: L
     launch = net.launch(SubnetId=None, SecurityGroupIds=None, PrivateIpAddress=None)
     launch |= {"NetworkInterfaces": [{"DeviceIndex": 0, "SubnetId": net.subnet}]}
     by_template = {"LaunchTemplate": {"LaunchTemplateName": "one"}}
-    assert refused(lab.ec2.run_instances, **launch, **by_template) == "InvalidParameterCombination"
+    assert expect_error_code(lab.ec2.run_instances, **launch, **by_template) == "InvalidParameterCombination"
 
 
-def test_an_instance_is_described_as_it_was_launched(lab: Lab) -> None:
-    net = lab.net()
+def test_description_matches_launch_parameters(lab: AwsLab) -> None:
+    net = lab.create_network()
     disks = {
         "/dev/xvda": {"VolumeType": "io2", "Iops": 4000},
         "/dev/xvdb": {"VolumeType": "gp3", "Iops": 6000, "Throughput": 250},
@@ -186,19 +189,21 @@ def test_an_instance_is_described_as_it_was_launched(lab: Lab) -> None:
         InstanceId=instance, InstanceInitiatedShutdownBehavior={"Value": "stop"}
     )
 
-    row = lab.until(instance, "running")
+    row = lab.wait_for_state(instance, "running")
     assert [group["GroupId"] for group in row["SecurityGroups"]] == [net.group]
     assert "Association" not in row["NetworkInterfaces"][0], "it has no public address"
     volumes = {volume["Attachments"][0]["Device"]: volume for volume in lab.ec2.describe_volumes()["Volumes"]}
     assert all(disk.items() <= volumes[name].items() for name, disk in disks.items())
 
 
-def test_a_tag_is_for_an_instance_that_is_there_and_has_no_key_of_aws(lab: Lab) -> None:
+def test_create_tags_rejects_unknown_id_and_aws_prefix(lab: AwsLab) -> None:
     tag = lab.ec2.create_tags
     unknown_ids = ["i-0123456789abcdef0"]
     assert (
-        refused(tag, Resources=unknown_ids, Tags=[{"Key": "a", "Value": ""}]) == "InvalidInstanceID.NotFound"
+        expect_error_code(tag, Resources=unknown_ids, Tags=[{"Key": "a", "Value": ""}])
+        == "InvalidInstanceID.NotFound"
     )
     assert (
-        refused(tag, Resources=unknown_ids, Tags=[{"Key": "aws:a", "Value": ""}]) == "InvalidParameterValue"
+        expect_error_code(tag, Resources=unknown_ids, Tags=[{"Key": "aws:a", "Value": ""}])
+        == "InvalidParameterValue"
     )

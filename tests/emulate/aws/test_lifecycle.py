@@ -6,25 +6,25 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
-from fakes.awslab import Lab, refused
+from fakes.awslab import AwsLab, expect_error_code
 from meshlab.emulate.aws.instances import PowerHooks
 from meshlab.emulate.aws.settings import AwsTimings
-from support.clock import HandClock
+from support.clock import ManualClock
 
 _SLOW = AwsTimings(10, 0, 10, 10, (0, 0), 0, 0)
 
 
-def _state(lab: Lab, instance: str) -> str:
+def _get_state(lab: AwsLab, instance: str) -> str:
     rows = lab.ec2.describe_instances(InstanceIds=[instance])["Reservations"][0]["Instances"]
     return str(rows[0]["State"]["Name"])
 
 
-def test_every_state_is_seen_and_every_callback_called(make_lab: Callable[..., Lab]) -> None:
+def test_lifecycle_visits_all_states_and_callbacks(make_lab: Callable[..., AwsLab]) -> None:
     calls: list[tuple[str, str]] = []
 
-    def make_recorder(what: str) -> Any:
+    def make_recorder(event: str) -> Any:
         async def callback(instance: Any) -> None:
-            calls.append((what, instance.tags.get("Name", "")))
+            calls.append((event, instance.tags.get("Name", "")))
 
         return callback
 
@@ -34,59 +34,60 @@ def test_every_state_is_seen_and_every_callback_called(make_lab: Callable[..., L
         make_recorder("terminated"),
         make_recorder("rebooted"),
     )
-    clock = HandClock()
+    clock = ManualClock()
     lab = make_lab(_SLOW, hooks, clock)
-    net = lab.net()
+    net = lab.create_network()
     ec2 = lab.ec2
     tags = [{"ResourceType": "instance", "Tags": [{"Key": "Name", "Value": "master-1"}]}]
     instance = lab.launch(net, TagSpecifications=tags)
-    assert _state(lab, instance) == "pending"
-    assert refused(ec2.stop_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
+    assert _get_state(lab, instance) == "pending"
+    assert expect_error_code(ec2.stop_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
     clock.sleep(10)
-    lab.until(instance, "running")
+    lab.wait_for_state(instance, "running")
     ec2.reboot_instances(InstanceIds=[instance])
     ec2.stop_instances(InstanceIds=[instance])
-    assert _state(lab, instance) == "stopping"
-    assert refused(ec2.start_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
+    assert _get_state(lab, instance) == "stopping"
+    assert expect_error_code(ec2.start_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
     clock.sleep(10)
-    lab.until(instance, "stopped")
+    lab.wait_for_state(instance, "stopped")
     ec2.start_instances(InstanceIds=[instance])
-    assert _state(lab, instance) == "pending"
+    assert _get_state(lab, instance) == "pending"
     clock.sleep(10)
-    lab.until(instance, "running")
+    lab.wait_for_state(instance, "running")
     ec2.terminate_instances(InstanceIds=[instance])
-    assert _state(lab, instance) == "shutting-down"
+    assert _get_state(lab, instance) == "shutting-down"
     clock.sleep(10)
-    row = lab.until(instance, "terminated")
+    row = lab.wait_for_state(instance, "terminated")
     assert row["StateReason"]["Code"] == "Client.UserInitiatedShutdown"
     assert calls == [(w, "master-1") for w in ("running", "rebooted", "stopped", "running", "terminated")]
     assert ec2.describe_network_interfaces()["NetworkInterfaces"] == []
     assert ec2.describe_volumes()["Volumes"] == []
 
 
-def test_terminating_twice_is_allowed_and_rebooting_the_dead_is_not(lab: Lab) -> None:
-    instance = lab.launch(lab.net())
-    lab.end(instance)
+def test_terminated_instance_allows_terminate_not_reboot(lab: AwsLab) -> None:
+    instance = lab.launch(lab.create_network())
+    lab.terminate(instance)
     change = lab.ec2.terminate_instances(InstanceIds=[instance])["TerminatingInstances"][0]
     assert change["CurrentState"]["Name"] == "terminated"
-    assert refused(lab.ec2.reboot_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
+    assert expect_error_code(lab.ec2.reboot_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
 
 
-def test_the_console_is_of_now_only_where_that_is_asked_for(make_lab: Callable[..., Lab]) -> None:
+def test_console_output_requires_latest(make_lab: Callable[..., AwsLab]) -> None:
     lab = make_lab(_SLOW, PowerHooks(console=lambda instance: "x" * 70_000 + instance.zone))
-    instance = lab.launch(lab.net())
+    instance = lab.launch(lab.create_network())
     output = lab.ec2.get_console_output(InstanceId=instance, Latest=True)["Output"]
     assert len(output) == 64 * 1024 and output.endswith("us-east-1a")
     assert lab.ec2.get_console_output(InstanceId=instance)["Output"] == ""  # AWS takes minutes to post it.
     assert (
-        refused(lab.ec2.get_console_output, InstanceId="i-0123456789abcdef0") == "InvalidInstanceID.NotFound"
+        expect_error_code(lab.ec2.get_console_output, InstanceId="i-0123456789abcdef0")
+        == "InvalidInstanceID.NotFound"
     )
 
 
-def test_states_can_be_filtered(make_lab: Callable[..., Lab]) -> None:
-    clock = HandClock()
+def test_states_can_be_filtered(make_lab: Callable[..., AwsLab]) -> None:
+    clock = ManualClock()
     lab = make_lab(_SLOW, clock=clock)
-    instance = lab.launch(lab.net())
+    instance = lab.launch(lab.create_network())
 
     def list_in_state(name: str) -> list[str]:
         response = lab.ec2.describe_instances(Filters=[{"Name": "instance-state-name", "Values": [name]}])
@@ -94,15 +95,15 @@ def test_states_can_be_filtered(make_lab: Callable[..., Lab]) -> None:
 
     assert (list_in_state("pending"), list_in_state("running")) == ([instance], [])
     clock.sleep(10)
-    lab.until(instance, "running")
+    lab.wait_for_state(instance, "running")
     assert (list_in_state("pending"), list_in_state("running")) == ([], [instance])
 
 
-def test_a_failed_zone_shows_impaired_instances_and_takes_no_new_ones(lab: Lab) -> None:
-    net = lab.net()
+def test_zone_failure_impairs_instances_and_launches(lab: AwsLab) -> None:
+    net = lab.create_network()
     ec2 = lab.ec2
     instance = lab.launch(net)
-    lab.until(instance, "running")
+    lab.wait_for_state(instance, "running")
 
     def status() -> str:
         statuses = ec2.describe_instance_status(InstanceIds=[instance])["InstanceStatuses"]
@@ -112,16 +113,16 @@ def test_a_failed_zone_shows_impaired_instances_and_takes_no_new_ones(lab: Lab) 
     assert lab.cloud.fail_zone("us-east-1a") == [instance]
     assert status() == "impaired"
     another = net.launch(PrivateIpAddress="10.20.1.12")
-    assert refused(ec2.run_instances, **another) == "InsufficientInstanceCapacity"
+    assert expect_error_code(ec2.run_instances, **another) == "InsufficientInstanceCapacity"
     lab.cloud.restore_zone("us-east-1a")
     assert status() == "ok"
     lab.cloud.impair(instance)
     assert status() == "impaired"
 
 
-def test_announced_events_are_described(lab: Lab) -> None:
-    instance = lab.launch(lab.net())
-    lab.until(instance, "running")
+def test_scheduled_events_are_described(lab: AwsLab) -> None:
+    instance = lab.launch(lab.create_network())
+    lab.wait_for_state(instance, "running")
     lab.cloud.instances.schedule_event(instance, "instance-retirement", datetime(2027, 1, 2, tzinfo=UTC))
     response = lab.ec2.describe_instance_status(
         Filters=[{"Name": "event.code", "Values": ["instance-retirement"]}]
@@ -130,12 +131,12 @@ def test_announced_events_are_described(lab: Lab) -> None:
     assert (event["Code"], event["NotBefore"]) == ("instance-retirement", datetime(2027, 1, 2, tzinfo=UTC))
 
 
-def test_a_callback_that_fails_is_shown_and_stops_nothing(make_lab: Callable[..., Lab]) -> None:
+def test_callback_error_is_recorded_and_not_fatal(make_lab: Callable[..., AwsLab]) -> None:
     async def fail(_: Any) -> None:
         raise RuntimeError("no power")
 
     lab = make_lab(hooks=PowerHooks(on_running=fail))
-    instance = lab.launch(lab.net())
-    lab.until(instance, "running")
-    lab.end(instance)
+    instance = lab.launch(lab.create_network())
+    lab.wait_for_state(instance, "running")
+    lab.terminate(instance)
     assert lab.cloud.instances.hook_errors == [f"{instance}: RuntimeError: no power"]

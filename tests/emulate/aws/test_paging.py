@@ -5,10 +5,10 @@ from __future__ import annotations
 import botocore.exceptions
 import pytest
 
-from fakes.awslab import Lab
+from fakes.awslab import AwsLab
 
 
-def test_a_listing_comes_in_pages_and_is_whole_when_they_are_followed(lab: Lab) -> None:
+def test_pages_cover_all_results(lab: AwsLab) -> None:
     ec2 = lab.client("ec2")
     subnet_ids = {
         subnet["SubnetId"]
@@ -23,8 +23,8 @@ def test_a_listing_comes_in_pages_and_is_whole_when_they_are_followed(lab: Lab) 
     assert len(ec2.describe_subnets(SubnetIds=sorted(subnet_ids))["Subnets"]) == len(subnet_ids)
 
 
-def test_what_goes_meanwhile_moves_nothing_out_of_the_next_page(lab: Lab) -> None:
-    net = lab.net()
+def test_deletion_between_pages_skips_no_result(lab: AwsLab) -> None:
+    net = lab.create_network()
     for number in range(6):
         lab.ec2.create_security_group(GroupName=f"g{number}", Description="x", VpcId=net.vpc)
     filters = [{"Name": "vpc-id", "Values": [net.vpc]}]
@@ -36,13 +36,13 @@ def test_what_goes_meanwhile_moves_nothing_out_of_the_next_page(lab: Lab) -> Non
 
 
 @pytest.mark.parametrize("params", [{"NextToken": "x"}, {"NextToken": "meshlab-page-x"}])
-def test_a_page_that_cannot_be_is_refused(lab: Lab, params: dict[str, object]) -> None:
+def test_invalid_token_is_rejected(lab: AwsLab, params: dict[str, object]) -> None:
     with pytest.raises(botocore.exceptions.ClientError, match="Invalid"):
         lab.client("ec2").describe_subnets(**params)
 
 
-def test_the_second_page_of_instances_is_had_by_the_token_of_the_first(lab: Lab) -> None:
-    net = lab.net()
+def test_instances_are_paginated(lab: AwsLab) -> None:
+    net = lab.create_network()
     ids = {lab.launch(net, PrivateIpAddress=f"10.20.1.{host}") for host in range(11, 18)}
     for params in ({}, {"MaxResults": 5}):
         pages = list(lab.ec2.get_paginator("describe_instances").paginate(**params))
@@ -52,7 +52,7 @@ def test_the_second_page_of_instances_is_had_by_the_token_of_the_first(lab: Lab)
         assert len(pages) == 2 and sorted(listed_ids) == sorted(ids)
 
 
-def test_more_things_than_the_backend_lists_at_once_are_all_listed(lab: Lab) -> None:
+def test_results_beyond_moto_page_limit_are_listed(lab: AwsLab) -> None:
     """moto truncates or paginates results after 15 launch templates or 100 tags."""
     tags = [{"Key": f"part-{number}", "Value": "x"} for number in range(8)]
     template_ids = {

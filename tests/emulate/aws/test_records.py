@@ -5,18 +5,18 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from fakes.awslab import Lab, refused
+from fakes.awslab import AwsLab, expect_error_code
 from meshlab.emulate.aws.settings import AwsTimings
 
 
-def test_cloudtrail_tells_who_did_what_without_user_data(lab: Lab) -> None:
-    net = lab.net()
+def test_cloudtrail_records_call_and_redacts_user_data(lab: AwsLab) -> None:
+    net = lab.create_network()
     instance = lab.launch(net, UserData="cluster-key-canary", ClientToken="run-1")
     trail = lab.client("cloudtrail")
     by_name = [{"AttributeKey": "EventName", "AttributeValue": "RunInstances"}]
     event = trail.lookup_events(LookupAttributes=by_name)["Events"][0]
     record = json.loads(event["CloudTrailEvent"])
-    entry = lab.cloud.log.of("RunInstances")[0]
+    entry = lab.cloud.log.find("RunInstances")[0]
     assert record["requestID"] == entry.request_id
     assert record["requestParameters"]["ClientToken"] == entry.token == "run-1"
     assert record["readOnly"] is False
@@ -26,9 +26,9 @@ def test_cloudtrail_tells_who_did_what_without_user_data(lab: Lab) -> None:
     assert "Y2x1c3Rlci1rZXktY2FuYXJ5" not in everything, "nor in base64"
 
 
-def test_cloudtrail_tells_errors_and_pages_newest_first(lab: Lab) -> None:
+def test_cloudtrail_records_errors_and_paginates(lab: AwsLab) -> None:
     for _ in range(3):
-        refused(lab.ec2.create_vpc, CidrBlock="10.96.0.0/16")
+        expect_error_code(lab.ec2.create_vpc, CidrBlock="10.96.0.0/16")
     trail = lab.client("cloudtrail")
     first = trail.lookup_events(MaxResults=2)
     rest = trail.lookup_events(MaxResults=50, NextToken=first["NextToken"])
@@ -38,23 +38,23 @@ def test_cloudtrail_tells_errors_and_pages_newest_first(lab: Lab) -> None:
     assert "CreateVpc" in [e["EventName"] for e in rest["Events"]]
 
 
-def test_cloudtrail_is_late(make_lab: Callable[..., Lab]) -> None:
+def test_cloudtrail_events_are_delayed(make_lab: Callable[..., AwsLab]) -> None:
     lab = make_lab(AwsTimings(0, 0, 0, 0, (0, 0), 0, 60))
     lab.ec2.create_vpc(CidrBlock="10.20.0.0/16")
     assert lab.client("cloudtrail").lookup_events()["Events"] == []
 
 
-def test_boto3_sees_the_request_id_that_the_log_holds(lab: Lab) -> None:
+def test_response_request_id_matches_log(lab: AwsLab) -> None:
     response = lab.ec2.create_vpc(CidrBlock="10.20.0.0/16")
-    assert response["ResponseMetadata"]["RequestId"] == lab.cloud.log.of("CreateVpc")[0].request_id
+    assert response["ResponseMetadata"]["RequestId"] == lab.cloud.log.find("CreateVpc")[0].request_id
     key = lab.client("kms").create_key()
-    assert key["ResponseMetadata"]["RequestId"] == lab.cloud.log.of("CreateKey")[0].request_id
+    assert key["ResponseMetadata"]["RequestId"] == lab.cloud.log.find("CreateKey")[0].request_id
 
 
-def test_every_kind_of_tagged_object_is_in_the_tagging_api_also_after_it_is_deleted(lab: Lab) -> None:
+def test_tagging_api_lists_deleted_resources(lab: AwsLab) -> None:
     ec2 = lab.ec2
     tagging = lab.client("resourcegroupstaggingapi")
-    net = lab.net()
+    net = lab.create_network()
     ec2.create_tags(Resources=[net.vpc, net.subnet, net.group], Tags=[{"Key": "cluster", "Value": "ref"}])
 
     def list_resource_types() -> list[str]:
@@ -69,7 +69,7 @@ def test_every_kind_of_tagged_object_is_in_the_tagging_api_also_after_it_is_dele
     assert list_resource_types() == ["subnet", "vpc"]
 
 
-def test_talos_images_of_both_processors_are_published_by_their_vendor(lab: Lab) -> None:
+def test_talos_amis_exist_for_both_architectures(lab: AwsLab) -> None:
     pages = lab.ec2.get_paginator("describe_images").paginate(Owners=["540036508848"])
     images = [image for page in pages for image in page["Images"]]
     published = {(image["Name"], image["Architecture"]) for image in images}
@@ -79,18 +79,18 @@ def test_talos_images_of_both_processors_are_published_by_their_vendor(lab: Lab)
     assert len(published) == len(images)
 
 
-def test_zones_have_ids_and_the_vcpu_quota_is_known(lab: Lab) -> None:
+def test_zone_ids_and_vcpu_quota_are_reported(lab: AwsLab) -> None:
     zones = lab.ec2.describe_availability_zones()["AvailabilityZones"]
     assert {"us-east-1a", "us-east-1b", "us-east-1c"} <= {zone["ZoneName"] for zone in zones}
     assert all(zone["ZoneId"].startswith("use1-az") for zone in zones)
     quotas = lab.client("service-quotas")
     assert quotas.get_service_quota(ServiceCode="ec2", QuotaCode="L-1216C47A")["Quota"]["Value"] == 64
     unknown = {"ServiceCode": "ec2", "QuotaCode": "L-00000000"}
-    assert refused(quotas.get_service_quota, **unknown) == "NoSuchResourceException"
+    assert expect_error_code(quotas.get_service_quota, **unknown) == "NoSuchResourceException"
 
 
-def test_the_same_load_balancer_is_made_once_and_another_is_refused(lab: Lab) -> None:
-    net = lab.net()
+def test_create_load_balancer_is_idempotent(lab: AwsLab) -> None:
+    net = lab.create_network()
     elb = lab.client("elbv2")
     params = {"Name": "api", "Type": "network", "Scheme": "internal", "Subnets": [net.subnet]}
     first, second = (
@@ -98,13 +98,13 @@ def test_the_same_load_balancer_is_made_once_and_another_is_refused(lab: Lab) ->
     )
     assert first == second
     other = {**params, "Scheme": "internet-facing"}
-    assert refused(elb.create_load_balancer, **other) == "DuplicateLoadBalancerName"
+    assert expect_error_code(elb.create_load_balancer, **other) == "DuplicateLoadBalancerName"
 
 
-def test_the_same_target_group_is_made_once_and_another_is_refused(lab: Lab) -> None:
-    net = lab.net()
+def test_create_target_group_is_idempotent(lab: AwsLab) -> None:
+    net = lab.create_network()
     elb = lab.client("elbv2")
     params = {"Name": "api", "Protocol": "TCP", "Port": 6443, "VpcId": net.vpc, "TargetType": "ip"}
     first, second = (elb.create_target_group(**params)["TargetGroups"][0]["TargetGroupArn"] for _ in range(2))
     assert first == second
-    assert refused(elb.create_target_group, **{**params, "Port": 443}) == "DuplicateTargetGroupName"
+    assert expect_error_code(elb.create_target_group, **{**params, "Port": 443}) == "DuplicateTargetGroupName"

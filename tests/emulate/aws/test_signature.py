@@ -11,24 +11,24 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoCredentials
 
-from fakes.awslab import Lab, client, refused
+from fakes.awslab import AwsLab, expect_error_code, make_client
 from meshlab.emulate.aws import signature, wire
-from meshlab.live.aws.credentials import Credentials
+from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.secret import Secret
 
-KEY = Credentials("AKIAEXAMPLEEXAMPLEEX", Secret("a secret of forty characters, more or less"))
+KEY = AwsCredentials("AKIAEXAMPLEEXAMPLEEX", Secret("a secret of forty characters, more or less"))
 NOW = datetime(2026, 11, 29, 12, 0, tzinfo=UTC)
 
 
-def signed(
+def sign_request(
     monkeypatch: pytest.MonkeyPatch,
     *,
     service: str = "ec2",
     body: bytes = b"Action=DescribeVpcs&Version=2016-11-15",
     query: str = "",
-    credentials: Credentials = KEY,
+    credentials: AwsCredentials = KEY,
     **headers: str,
-) -> wire.Call:
+) -> wire.AwsRequest:
     """Sign a request with botocore and parse it as the server does."""
     import botocore.auth
 
@@ -39,17 +39,19 @@ def signed(
     request = AWSRequest("POST", url, headers={"Host": "127.0.0.1:5000", **headers}, data=body)
     pair = BotoCredentials(credentials.access_key, credentials.secret_key.reveal())
     SigV4Auth(pair, service, "us-east-1").add_auth(request)
-    return wire.addressed("POST", "/" + (f"?{query}" if query else ""), dict(request.headers), body)
+    return wire.parse_envelope("POST", "/" + (f"?{query}" if query else ""), dict(request.headers), body)
 
 
-def moment(call: wire.Call) -> datetime:
+def parse_signing_time(call: wire.AwsRequest) -> datetime:
     return datetime.strptime(call.headers["X-Amz-Date"], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
 
 
-def code(call: wire.Call, *, query: str = "", late: timedelta = timedelta(0), key: Credentials = KEY) -> str:
+def check_signature(
+    call: wire.AwsRequest, *, query: str = "", late: timedelta = timedelta(0), key: AwsCredentials = KEY
+) -> str:
     """Return the error code, or "passes" if the signature is valid."""
     try:
-        signature.check(call, query, key, moment(call) + late)
+        signature.check(call, query, key, parse_signing_time(call) + late)
     except wire.AwsFault as fault:
         return fault.code
     return "passes"
@@ -57,44 +59,44 @@ def code(call: wire.Call, *, query: str = "", late: timedelta = timedelta(0), ke
 
 @pytest.mark.parametrize("query", ["", "b=2&a=1", "a=x%20y&a=%2F~&c=", "z=%C3%A9"])
 @pytest.mark.parametrize("body", [b"", b"Action=DescribeVpcs", "é".encode()])
-def test_what_botocore_signs_passes(monkeypatch: pytest.MonkeyPatch, query: str, body: bytes) -> None:
-    assert code(signed(monkeypatch, query=query, body=body), query=query) == "passes"
+def test_botocore_signature_is_accepted(monkeypatch: pytest.MonkeyPatch, query: str, body: bytes) -> None:
+    assert check_signature(sign_request(monkeypatch, query=query, body=body), query=query) == "passes"
 
 
 @pytest.mark.parametrize("header", ["X-Amz-Target", "X-Amz-Security-Token"])
-def test_a_header_that_was_signed_counts(monkeypatch: pytest.MonkeyPatch, header: str) -> None:
-    call = signed(monkeypatch, **{header: "one   two "})
-    assert code(call) == "passes"
+def test_modified_signed_header_is_rejected(monkeypatch: pytest.MonkeyPatch, header: str) -> None:
+    call = sign_request(monkeypatch, **{header: "one   two "})
+    assert check_signature(call) == "passes"
     call.headers = {**call.headers, header: "another"}
-    assert code(call) == "AuthFailure"
+    assert check_signature(call) == "AuthFailure"
 
 
-def test_a_header_of_amazons_that_was_not_signed_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    call = signed(monkeypatch)
+def test_unsigned_amz_header_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    call = sign_request(monkeypatch)
     call.headers = {**call.headers, "X-Amz-Target": "TrentService.CreateKey"}
-    assert code(call) == "AuthFailure"
+    assert check_signature(call) == "AuthFailure"
 
 
-def test_a_body_is_counted_whatever_a_header_says_of_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    call = signed(monkeypatch)
+def test_modified_body_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    call = sign_request(monkeypatch)
     call.body = b"Action=DeleteVpc&VpcId=vpc-1"
-    assert code(call) == "AuthFailure"
+    assert check_signature(call) == "AuthFailure"
 
 
-def test_a_query_and_a_path_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    call = signed(monkeypatch, query="a=1")
-    assert code(call, query="a=2") == "AuthFailure"
+def test_modified_query_or_path_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    call = sign_request(monkeypatch, query="a=1")
+    assert check_signature(call, query="a=2") == "AuthFailure"
     call.path = "/moto-api/reset"
-    assert code(call, query="a=1") == "AuthFailure"
+    assert check_signature(call, query="a=1") == "AuthFailure"
 
 
 @pytest.mark.parametrize(
     ("late", "expected"), [(14, "passes"), (16, "RequestExpired"), (-16, "RequestExpired")]
 )
-def test_a_signature_is_good_for_a_quarter_of_an_hour(
+def test_signature_expires_after_15_minutes(
     monkeypatch: pytest.MonkeyPatch, late: int, expected: str
 ) -> None:
-    assert code(signed(monkeypatch), late=timedelta(minutes=late)) == expected
+    assert check_signature(sign_request(monkeypatch), late=timedelta(minutes=late)) == expected
 
 
 @pytest.mark.parametrize(
@@ -105,17 +107,17 @@ def test_a_signature_is_good_for_a_quarter_of_an_hour(
         ("kms", "UnrecognizedClientException", "InvalidSignatureException"),
     ],
 )
-def test_each_service_refuses_in_its_own_words(
+def test_error_codes_are_service_specific(
     monkeypatch: pytest.MonkeyPatch, service: str, unknown_key: str, wrong_secret: str
 ) -> None:
-    call = signed(monkeypatch, service=service)
-    assert code(call, key=Credentials("AKIAANOTHERANOTHERAN", KEY.secret_key)) == unknown_key
-    assert code(call, key=Credentials(KEY.access_key, Secret("another"))) == wrong_secret
+    call = sign_request(monkeypatch, service=service)
+    assert check_signature(call, key=AwsCredentials("AKIAANOTHERANOTHERAN", KEY.secret_key)) == unknown_key
+    assert check_signature(call, key=AwsCredentials(KEY.access_key, Secret("another"))) == wrong_secret
 
 
-def test_every_world_has_a_key_of_its_own() -> None:
-    first = signature.new_credentials()
-    other = signature.new_credentials()
+def test_generated_credentials_are_unique() -> None:
+    first = signature.generate_credentials()
+    other = signature.generate_credentials()
     assert first.access_key != other.access_key
     assert first.secret_key.reveal() != other.secret_key.reveal()
     assert len(first.secret_key.reveal()) == 40
@@ -130,29 +132,29 @@ def test_every_world_has_a_key_of_its_own() -> None:
         ("kms", "list_keys", "UnrecognizedClientException", "InvalidSignatureException"),
     ],
 )
-def test_boto3_with_another_key_or_secret_is_refused(
-    lab: Lab, service: str, operation: str, unknown_key: str, wrong_secret: str
+def test_wrong_key_or_secret_is_rejected(
+    lab: AwsLab, service: str, operation: str, unknown_key: str, wrong_secret: str
 ) -> None:
     valid = lab.cloud.credentials
     for credentials, expected in (
-        (Credentials("AKIAANOTHERANOTHERAN", valid.secret_key), unknown_key),
-        (Credentials(valid.access_key, Secret("guessed")), wrong_secret),
+        (AwsCredentials("AKIAANOTHERANOTHERAN", valid.secret_key), unknown_key),
+        (AwsCredentials(valid.access_key, Secret("guessed")), wrong_secret),
     ):
-        caller = client(lab.cloud.endpoint, service, credentials=credentials)
-        assert refused(getattr(caller, operation)) == expected
+        caller = make_client(lab.cloud.endpoint, service, credentials=credentials)
+        assert expect_error_code(getattr(caller, operation)) == expected
         caller.close()
     assert len(lab.cloud.log) == 0  # No request got past authentication.
 
 
-def test_a_service_that_the_account_has_not_is_not_passed_on(lab: Lab) -> None:
-    caller = client(lab.cloud.endpoint, "batch", credentials=lab.cloud.credentials)
+def test_unsupported_service_is_not_forwarded(lab: AwsLab) -> None:
+    caller = make_client(lab.cloud.endpoint, "batch", credentials=lab.cloud.credentials)
     with pytest.raises(Exception, match=r"403|OptInRequired"):
         caller.register_job_definition(jobDefinitionName="x", type="container")
     caller.close()
 
 
-def raw(
-    lab: Lab, method: str, path: str, body: bytes = b"", **headers: str
+def send_raw_request(
+    lab: AwsLab, method: str, path: str, body: bytes = b"", **headers: str
 ) -> tuple[int, dict[str, str], bytes]:
     host, _, port = lab.cloud.endpoint.removeprefix("http://").partition(":")
     connection = http.client.HTTPConnection(host, int(port), timeout=20)
@@ -170,32 +172,32 @@ def raw(
 @pytest.mark.parametrize(
     "path", ["/", "/moto-api/data.json", "/moto-api/reset", "/moto-api/", "/latest/meta-data/"]
 )
-def test_a_web_page_of_another_origin_gets_nothing(lab: Lab, method: str, path: str) -> None:
-    status, headers, body = raw(lab, method, path, Origin="http://evil.example")
+def test_cross_origin_request_is_forbidden(lab: AwsLab, method: str, path: str) -> None:
+    status, headers, body = send_raw_request(lab, method, path, Origin="http://evil.example")
     assert status == 403
     assert not [name for name in headers if name.lower().startswith("access-control")]
     assert b"moto" not in body
 
 
 @pytest.mark.parametrize("host", ["rebind.evil.example", "rebind.evil.example:80", "127.0.0.1:1", ""])
-def test_a_name_that_leads_here_is_no_endpoint(lab: Lab, host: str) -> None:
-    assert raw(lab, "POST", "/", b"Action=DescribeVpcs", Host=host)[0] in (400, 403)
+def test_foreign_host_header_is_rejected(lab: AwsLab, host: str) -> None:
+    assert send_raw_request(lab, "POST", "/", b"Action=DescribeVpcs", Host=host)[0] in (400, 403)
 
 
 @pytest.mark.parametrize(
     "path", ["/moto-api/data.json", "/moto-api/reset", "/moto-api/", "/v1/registerjobdefinition"]
 )
-def test_motos_own_pages_are_not_to_be_had_at_all(lab: Lab, path: str) -> None:
-    assert raw(lab, "GET", path)[0] == 403
-    assert raw(lab, "POST", path)[0] == 403
+def test_moto_admin_paths_are_forbidden(lab: AwsLab, path: str) -> None:
+    assert send_raw_request(lab, "GET", path)[0] == 403
+    assert send_raw_request(lab, "POST", path)[0] == 403
 
 
-def test_an_unsigned_request_is_answered_as_aws_answers_it(lab: Lab) -> None:
-    status, _, body = raw(lab, "POST", "/", b"Action=DescribeVpcs&Version=2016-11-15")
+def test_unsigned_request_gets_aws_error_code(lab: AwsLab) -> None:
+    status, _, body = send_raw_request(lab, "POST", "/", b"Action=DescribeVpcs&Version=2016-11-15")
     assert (status, b"MissingAuthenticationToken" in body) == (403, True)
 
 
-def test_a_signature_made_for_another_body_does_not_pass_the_endpoint(lab: Lab, monkeypatch: Any) -> None:
+def test_endpoint_rejects_modified_body(lab: AwsLab, monkeypatch: Any) -> None:
     valid = lab.cloud.credentials
     host = lab.cloud.endpoint.removeprefix("http://")
     request = AWSRequest(
@@ -205,5 +207,5 @@ def test_a_signature_made_for_another_body_does_not_pass_the_endpoint(lab: Lab, 
         request
     )
     headers = {name.replace("-", "_"): value for name, value in request.headers.items()}
-    status, _, body = raw(lab, "POST", "/", b"Action=DeleteVpc&VpcId=vpc-1", **headers)
+    status, _, body = send_raw_request(lab, "POST", "/", b"Action=DeleteVpc&VpcId=vpc-1", **headers)
     assert (status, b"AuthFailure" in body) == (401, True)

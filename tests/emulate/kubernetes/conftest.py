@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from fakes.kubelab import Lab
+from fakes.kubelab import KubeLab
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with Lab(tmp_path_factory.mktemp("lab") / "cluster") as cluster:
+def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeLab]:
+    with KubeLab(tmp_path_factory.mktemp("lab") / "cluster") as cluster:
         cluster.wait_nodes()
         for name in ("n1", "n2", "n3"):
             Path(cluster.folder / name / "var/mnt/data").mkdir(parents=True)

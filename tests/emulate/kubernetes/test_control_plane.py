@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from fakes.kubelab import PATIENT, Lab, wait_for
-from fakes.pki import authority
+from fakes.kubelab import LONG_TIMEOUTS, KubeLab, wait_for
+from fakes.pki import get_shared_ca
 from meshlab.emulate.etcd.client import EtcdClient
-from meshlab.emulate.kubernetes.control_plane import ControlPlane, emulated_managers
-from meshlab.emulate.kubernetes.controllers.managers import Controllers
+from meshlab.emulate.kubernetes.control_plane import ControlPlane, create_emulated_managers
+from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer
-from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair
+from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
@@ -21,26 +21,26 @@ ADDRESS = f"{network(3)}.20.1"
 HOST = loopback(ADDRESS)
 
 
-def pair(user: str) -> Pair:
-    issued = authority().issue(user)
-    return Pair(issued.certificate, issued.key)
+def issue_key_pair(user: str) -> ClientKeyPair:
+    issued = get_shared_ca().issue(user)
+    return ClientKeyPair(issued.certificate, issued.key)
 
 
-def test_control_plane_behind_the_fabric_serves_and_leads(tmp_path: Path) -> None:
-    with Lab(tmp_path / "c", nodes=()) as lab:
+def test_control_plane_serves_and_acquires_leases(tmp_path: Path) -> None:
+    with KubeLab(tmp_path / "c", nodes=()) as lab:
         lab.stop_managers()
         tls = ControlPlaneTls(
-            authority().serving(HOST, ADDRESS),
-            authority().certificate,
-            pair("system:kube-controller-manager"),
-            pair("system:kube-scheduler"),
+            get_shared_ca().issue_serving_tls(HOST, ADDRESS),
+            get_shared_ca().certificate,
+            issue_key_pair("system:kube-controller-manager"),
+            issue_key_pair("system:kube-scheduler"),
         )
 
-        async def start() -> tuple[ControlPlane, Controllers, Fabric]:
+        async def start() -> tuple[ControlPlane, EmulatedManagers, Fabric]:
             fabric = Fabric({"master-1": ADDRESS})
             server = ApiServer(EtcdStorage(EtcdClient(lab.etcd_url)), tls.serving, advertise=ADDRESS)
-            managers = emulated_managers(
-                "master-1", ADDRESS, tls, times=PATIENT.managers, balancer=PATIENT.balancer
+            managers = create_emulated_managers(
+                "master-1", ADDRESS, tls, times=LONG_TIMEOUTS.managers, balancer=LONG_TIMEOUTS.balancer
             )
             plane = ControlPlane("master-1", server, managers, fabric)
             await plane.start()
@@ -49,7 +49,8 @@ def test_control_plane_behind_the_fabric_serves_and_leads(tmp_path: Path) -> Non
         plane, managers, fabric = lab.run(start())
         try:
             wait_for(
-                lambda: managers.managing.leading and managers.scheduling.leading, "both leases to be taken"
+                lambda: managers.manager_elector.leading and managers.scheduler_elector.leading,
+                "both leases to be taken",
             )
             server = f"--server=https://{HOST}:6443"
             leases = json.loads(lab.kubectl(server, "get", "lease", "-n", "kube-system", "-o", "json"))

@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from fakes.pki import authority
+from fakes.pki import get_shared_ca
 from meshlab.emulate.kubernetes.upstream.egress import EgressProxy
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from support.addresses import network
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 MASTER = f"{network(3)}.21.1"
 WORKER = f"{network(3)}.21.2"
 PORT = 10250
 
 
-def story(told: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> None:
+def run_scenario(scenario: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> None:
     """Run a scenario with an echo server on a worker and the proxy on a control-plane node."""
 
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -33,11 +33,11 @@ def story(told: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> N
         fabric = Fabric({"master-1": MASTER, "worker-1": WORKER})
         server = await asyncio.start_server(echo, "127.0.0.1", 0)
         await fabric.expose("worker-1", PORT, server.sockets[0].getsockname())
-        proxy = EgressProxy(authority().serving(), loopback(MASTER))
+        proxy = EgressProxy(get_shared_ca().issue_serving_tls(), loopback(MASTER))
         await proxy.start()
         try:
-            async with asyncio.timeout(PATIENCE_S):
-                await told(fabric, proxy)
+            async with asyncio.timeout(WAIT_TIMEOUT_S):
+                await scenario(fabric, proxy)
         finally:
             await proxy.stop()
             await fabric.close()
@@ -46,40 +46,40 @@ def story(told: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> N
     asyncio.run(run())
 
 
-async def asked(
+async def send_request(
     proxy: EgressProxy, line: str, context: ssl.SSLContext | None = None
 ) -> tuple[bytes, asyncio.StreamReader, asyncio.StreamWriter]:
     """Send a request line and return the response head and the connection."""
     reader, writer = await asyncio.open_connection(
-        "127.0.0.1", proxy.port, ssl=context or authority().client_context()
+        "127.0.0.1", proxy.port, ssl=context or get_shared_ca().client_context()
     )
     try:
-        return await _head(reader, writer, line), reader, writer
+        return await _exchange_heads(reader, writer, line), reader, writer
     except BaseException:
         writer.transport.abort()
         raise
 
 
-async def _head(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, line: str) -> bytes:
+async def _exchange_heads(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, line: str) -> bytes:
     writer.write(f"{line} HTTP/1.1\r\nHost: {line.partition(' ')[2]}\r\n\r\n".encode())
     return await reader.readuntil(b"\r\n\r\n")
 
 
-def test_a_tunnel_to_a_cluster_address_comes_from_the_servers_machine() -> None:
+def test_tunnel_originates_from_api_server_machine() -> None:
     async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
-        head, reader, writer = await asked(proxy, f"CONNECT {WORKER}:{PORT}")
+        head, reader, writer = await send_request(proxy, f"CONNECT {WORKER}:{PORT}")
         assert head.startswith(b"HTTP/1.1 200 ")
         writer.write(b"hello")
         assert await reader.readexactly(5) == b"HELLO"
         assert fabric.traffic()["master-1", "worker-1", PORT].connections == 1
         writer.close()
 
-    story(scenario)
+    run_scenario(scenario)
 
 
-def test_a_machine_that_loses_power_leaves_the_tunnel_silent_and_resets_it_when_it_is_back() -> None:
+def test_power_loss_stalls_tunnel_and_reboot_resets_it() -> None:
     async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
-        _, reader, writer = await asked(proxy, f"CONNECT {WORKER}:{PORT}")
+        _, reader, writer = await send_request(proxy, f"CONNECT {WORKER}:{PORT}")
         writer.write(b"hello")
         assert await reader.readexactly(5) == b"HELLO"
         fabric.power("worker-1", False)
@@ -91,7 +91,7 @@ def test_a_machine_that_loses_power_leaves_the_tunnel_silent_and_resets_it_when_
             await reader.readexactly(5)
         writer.close()
 
-    story(scenario)
+    run_scenario(scenario)
 
 
 @pytest.mark.parametrize(
@@ -105,19 +105,19 @@ def test_a_machine_that_loses_power_leaves_the_tunnel_silent_and_resets_it_when_
 )
 def test_invalid_target_is_rejected_with_reason(line: str, code: int, reason: str) -> None:
     async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
-        head, reader, writer = await asked(proxy, line)
+        head, reader, writer = await send_request(proxy, line)
         assert head.startswith(f"HTTP/1.1 {code} ".encode())
         assert reason in (await reader.read()).decode()
         writer.close()
 
-    story(scenario)
+    run_scenario(scenario)
 
 
-def test_without_a_certificate_of_the_cluster_there_is_no_tunnel() -> None:
+def test_tunnel_requires_client_certificate() -> None:
     async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
-        anonymous_context = ssl.create_default_context(cadata=authority().certificate.decode())
+        anonymous_context = ssl.create_default_context(cadata=get_shared_ca().certificate.decode())
         with pytest.raises((OSError, asyncio.IncompleteReadError)):
-            await asked(proxy, f"CONNECT {WORKER}:{PORT}", anonymous_context)
+            await send_request(proxy, f"CONNECT {WORKER}:{PORT}", anonymous_context)
         assert fabric.traffic() == {}
 
-    story(scenario)
+    run_scenario(scenario)

@@ -14,29 +14,29 @@ from typing import Any
 import pytest
 
 from fakes import manifests
-from fakes.kubelab import PATIENT, QUICK, Lab, ready, wait_for
+from fakes.kubelab import LONG_TIMEOUTS, SHORT_TIMEOUTS, KubeLab, is_ready, wait_for
 from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient, KubeError
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Lab]:
-    with Lab(tmp_path / "c", pace=getattr(request, "param", PATIENT)) as lab:
+def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[KubeLab]:
+    with KubeLab(tmp_path / "c", pace=getattr(request, "param", LONG_TIMEOUTS)) as lab:
         lab.wait_nodes()
         for name in ("n1", "n2", "n3"):
             (lab.folder / name / "var/mnt/data").mkdir(parents=True)
         yield lab
 
 
-def node(lab: Lab, name: str) -> dict[str, Any]:
+def get_node(lab: KubeLab, name: str) -> dict[str, Any]:
     item: dict[str, Any] = lab.get("node", name)
     return item
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cluster", [QUICK], indirect=True, ids=["quick"])
+@pytest.mark.parametrize("cluster", [SHORT_TIMEOUTS], indirect=True, ids=["quick"])
 @pytest.mark.nightly
-def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_terminating(cluster: Lab) -> None:
+def test_lost_node_is_tainted_and_its_pod_stays_terminating(cluster: KubeLab) -> None:
     tolerations = [
         {
             "key": "node.kubernetes.io/unreachable",
@@ -45,26 +45,28 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
             "tolerationSeconds": 1,
         }
     ]
-    items = manifests.vault("vault")
+    items = manifests.make_vault("vault")
     items[-1]["spec"]["template"]["spec"]["tolerations"] = tolerations
     nodes = ("n1", "n2", "n3")
-    manifest_text = manifests.text(manifests.STORAGE_CLASS, *(manifests.volume(n) for n in nodes), *items)
+    manifest_text = manifests.render_list(
+        manifests.STORAGE_CLASS, *(manifests.make_volume(n) for n in nodes), *items
+    )
     cluster.kubectl("apply", "--server-side", "-f", "-", stdin=manifest_text)
     cluster.kubectl("rollout", "status", "statefulset/vault", "-n", "vault", "--timeout=300s")
     pods = {p["spec"]["nodeName"]: p["metadata"]["name"] for p in cluster.get("pods", "-n", "vault")["items"]}
 
     cluster.run(cluster.kubelets["n2"].stop())
-    wait_for(lambda: not ready(node(cluster, "n2")), "the node to become Unknown")
-    condition = next(c for c in node(cluster, "n2")["status"]["conditions"] if c["type"] == "Ready")
+    wait_for(lambda: not is_ready(get_node(cluster, "n2")), "the node to become Unknown")
+    condition = next(c for c in get_node(cluster, "n2")["status"]["conditions"] if c["type"] == "Ready")
     assert (condition["status"], condition["reason"]) == ("Unknown", "NodeStatusUnknown")
     renewed = cluster.get("lease", "n2", "-n", "kube-node-lease")["spec"]["renewTime"]
     waited = datetime.fromisoformat(condition["lastTransitionTime"]) - datetime.fromisoformat(renewed)
-    assert waited.total_seconds() > QUICK.managers.nodes.grace_s - 1, (
+    assert waited.total_seconds() > SHORT_TIMEOUTS.managers.nodes.grace_s - 1, (
         "lastTransitionTime is truncated to whole seconds"
     )
     wait_for(
         lambda: (
-            {t["effect"] for t in node(cluster, "n2")["spec"].get("taints", ())}
+            {t["effect"] for t in get_node(cluster, "n2")["spec"].get("taints", ())}
             == {"NoSchedule", "NoExecute"}
         ),
         "both taints",
@@ -79,9 +81,9 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
     assert get_pod()["metadata"]["uid"] == original_uid, (
         "no second pod may be made while the first may still run"
     )
-    assert not ready(get_pod())
+    assert not is_ready(get_pod())
     others = [p for p in cluster.get("pods", "-n", "vault")["items"] if p["metadata"]["name"] != pods["n2"]]
-    assert all(ready(p) for p in others)
+    assert all(is_ready(p) for p in others)
 
     cluster.kubectl("taint", "node", "n2", "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
     wait_for(
@@ -90,7 +92,7 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
     wait_for(lambda: get_pod()["status"]["phase"] == "Pending", "the new pod to wait for its volume's node")
 
 
-def test_killed_etcd_makes_requests_fail_as_the_real_server_does(cluster: Lab) -> None:
+def test_requests_time_out_while_etcd_is_down(cluster: KubeLab) -> None:
     server = cluster.run(cluster.add_server())
     wait_for(lambda: cluster.try_kubectl("get", "--raw", "/readyz").stdout == "ok", "the server to be ready")
     cluster.kill_etcd()
@@ -117,7 +119,7 @@ def test_killed_etcd_makes_requests_fail_as_the_real_server_does(cluster: Lab) -
     cluster.kubectl("create", "namespace", "late")
 
 
-def test_two_servers_on_one_etcd_agree_and_see_each_others_writes(cluster: Lab) -> None:
+def test_servers_sharing_etcd_are_consistent(cluster: KubeLab) -> None:
     cluster.run(cluster.add_server())
     first, second = cluster.urls()
     cluster.kubectl(f"--server={first}", "create", "configmap", "both", "--from-literal=a=b")
@@ -131,24 +133,26 @@ def test_two_servers_on_one_etcd_agree_and_see_each_others_writes(cluster: Lab) 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cluster", [QUICK], indirect=True, ids=["quick"])
+@pytest.mark.parametrize("cluster", [SHORT_TIMEOUTS], indirect=True, ids=["quick"])
 @pytest.mark.nightly
-def test_second_manager_takes_over_when_the_leader_dies(cluster: Lab) -> None:
+def test_second_manager_takes_over_when_the_leader_dies(cluster: KubeLab) -> None:
     second = cluster.run(cluster.add_manager("m2"))
-    assert not second.managing.leading
+    assert not second.manager_elector.leading
     first = cluster._managers[0]
     cluster.run(first.stop())
-    wait_for(lambda: second.managing.leading and second.scheduling.leading, "the second to lead")
+    wait_for(
+        lambda: second.manager_elector.leading and second.scheduler_elector.leading, "the second to lead"
+    )
     lease = cluster.get("lease", "-n", "kube-system", "kube-controller-manager")["spec"]
     assert (lease["holderIdentity"], lease["leaseTransitions"]) == ("m2", 1)
     cluster.kubectl("create", "deployment", "after", "--image=nginx")
     cluster.kubectl("rollout", "status", "deployment/after", "--timeout=300s")
 
 
-def test_dead_server_is_left_for_the_next_one(cluster: Lab) -> None:
+def test_client_fails_over_to_next_server(cluster: KubeLab) -> None:
     cluster.run(cluster.add_server())
     client = cluster.client("system:kube-scheduler")
-    namespaces = resource_named("namespaces")
+    namespaces = get_resource("namespaces")
 
     async def count_namespaces() -> int:
         try:
@@ -166,7 +170,7 @@ def test_dead_server_is_left_for_the_next_one(cluster: Lab) -> None:
         cluster.run(client.close())
 
 
-def test_a_watch_that_is_ended_just_as_it_gives_a_silent_server_up_ends() -> None:
+def test_watch_cancelled_during_failover_stays_cancelled() -> None:
     """If the cancellation became a timeout error, the informer would retry and its ``stop`` would hang."""
 
     async def scenario() -> None:
@@ -180,9 +184,11 @@ def test_a_watch_that_is_ended_just_as_it_gives_a_silent_server_up_ends() -> Non
                 read_cancelled.set()
                 await may_finish.wait()
 
-        client = KubeClient(["https://one"], ssl.create_default_context(), times=BalancerTimes(silence_s=0.0))
+        client = KubeClient(
+            ["https://one"], ssl.create_default_context(), times=BalancerTimes(idle_timeout_s=0.0)
+        )
         response: Any = SimpleNamespace(content=SimpleNamespace(readline=readline))
-        watch_task = asyncio.create_task(client._line(response, "https://left-already"))
+        watch_task = asyncio.create_task(client._read_watch_line(response, "https://left-already"))
         await read_cancelled.wait()
         watch_task.cancel()
         may_finish.set()

@@ -11,38 +11,38 @@ import pytest
 import urllib3
 
 from fakes import manifests
-from fakes.kubelab import Lab, ready, wait_for
+from fakes.kubelab import KubeLab, is_ready, wait_for
 from meshlab.provision.manifests import vault
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 
-def apply(lab: Lab, *items: dict[str, object], server_side: bool = False) -> str:
+def apply(lab: KubeLab, *items: dict[str, object], server_side: bool = False) -> str:
     options = ["--server-side"] if server_side else []
-    return lab.kubectl("apply", *options, "-f", "-", stdin=manifests.text(*items))
+    return lab.kubectl("apply", *options, "-f", "-", stdin=manifests.render_list(*items))
 
 
-def test_plain_apply_twice_changes_nothing_the_second_time(lab: Lab) -> None:
-    item = manifests.config_map("twice", colour="red")
+def test_client_side_apply_is_idempotent(lab: KubeLab) -> None:
+    item = manifests.make_config_map("twice", colour="red")
     assert apply(lab, item) == "configmap/twice created\n"
     before = lab.get("configmap", "twice")["metadata"]["resourceVersion"]
     assert apply(lab, item) == "configmap/twice unchanged\n"
     assert lab.get("configmap", "twice")["metadata"]["resourceVersion"] == before
 
 
-def test_plain_apply_removes_what_left_the_manifest(lab: Lab) -> None:
-    apply(lab, manifests.config_map("shrinks", a="1", b="2"))
-    apply(lab, manifests.config_map("shrinks", a="1"))
+def test_client_side_apply_removes_dropped_fields(lab: KubeLab) -> None:
+    apply(lab, manifests.make_config_map("shrinks", a="1", b="2"))
+    apply(lab, manifests.make_config_map("shrinks", a="1"))
     assert lab.get("configmap", "shrinks")["data"] == {"a": "1"}
 
 
-def test_unknown_field_is_refused_with_its_path(lab: Lab) -> None:
-    item = {**manifests.config_map("wrong"), "dataa": {}}
+def test_unknown_field_error_includes_path(lab: KubeLab) -> None:
+    item = {**manifests.make_config_map("wrong"), "dataa": {}}
     result = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(item))
     assert result.returncode == 1
     assert 'strict decoding error: unknown field "dataa"' in result.stderr
 
 
-def test_invalid_object_names_every_bad_field(lab: Lab) -> None:
+def test_validation_reports_every_invalid_field(lab: KubeLab) -> None:
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -54,8 +54,8 @@ def test_invalid_object_names_every_bad_field(lab: Lab) -> None:
     assert "* spec.containers[0].image: Required value" in result.stderr
 
 
-def test_server_side_apply_of_a_field_owned_by_another_conflicts_until_forced(lab: Lab) -> None:
-    item = manifests.config_map("owned", colour="red")
+def test_server_side_apply_conflicts_unless_forced(lab: KubeLab) -> None:
+    item = manifests.make_config_map("owned", colour="red")
     apply(lab, item, server_side=True)
     other = json.dumps({**item, "data": {"colour": "blue"}})
     refused = lab.try_kubectl("apply", "--server-side", "--field-manager=other", "-f", "-", stdin=other)
@@ -70,39 +70,41 @@ def test_server_side_apply_of_a_field_owned_by_another_conflicts_until_forced(la
     ]
 
 
-def test_server_side_apply_leaves_fields_of_others_alone(lab: Lab) -> None:
-    apply(lab, manifests.config_map("shared", mine="1"), server_side=True)
+def test_server_side_apply_keeps_other_managers_fields(lab: KubeLab) -> None:
+    apply(lab, manifests.make_config_map("shared", mine="1"), server_side=True)
     lab.kubectl("patch", "configmap", "shared", "-p", '{"data":{"theirs":"2"}}')
-    apply(lab, manifests.config_map("shared"), server_side=True)
+    apply(lab, manifests.make_config_map("shared"), server_side=True)
     assert lab.get("configmap", "shared")["data"] == {"theirs": "2"}
 
 
 @pytest.mark.nightly
 @pytest.mark.long
-def test_vaults_pods_are_as_before_once_their_usual_set_is_applied_again(lab: Lab) -> None:
+def test_reapplying_vault_manifest_reverts_seal_migration(lab: KubeLab) -> None:
     """Seal migration uses the annotation to find the pods that still need a restart."""
-    normal = vault.stateful_set(0, image="hashicorp/vault:2.0.4", openbao=False, storage=1, cores=1, memory=1)
+    normal = vault.build_stateful_set(
+        0, image="hashicorp/vault:2.0.4", openbao=False, storage=1, cores=1, memory=1
+    )
     del normal["metadata"]["namespace"]
     states = []
-    for manifest in (normal, vault.migrating(normal, "awskms"), normal):
+    for manifest in (normal, vault.adapt_for_seal_migration(normal, "awskms"), normal):
         apply(lab, manifest, server_side=True)
-        template = lab.get("statefulset", vault.SET)["spec"]["template"]
-        annotated = vault.MIGRATES in (template["metadata"].get("annotations") or {})
+        template = lab.get("statefulset", vault.STATEFUL_SET)["spec"]["template"]
+        annotated = vault.MIGRATION_ANNOTATION in (template["metadata"].get("annotations") or {})
         states.append(
             (annotated, template["spec"]["containers"][0]["livenessProbe"]["initialDelaySeconds"] > 3600)
         )
     assert states == [(False, False), (True, True), (False, False)]
 
 
-def test_create_with_a_typed_client_arrives_whole(lab: Lab) -> None:
+def test_create_with_protobuf_body(lab: KubeLab) -> None:
     lab.kubectl("create", "configmap", "typed", "--from-literal=a=b")
     lab.kubectl("create", "secret", "generic", "typed", "--from-literal=key=value")
     assert lab.get("configmap", "typed")["data"] == {"a": "b"}
     assert lab.get("secret", "typed")["data"] == {"key": "dmFsdWU="}
 
 
-def test_three_kinds_of_patch(lab: Lab) -> None:
-    apply(lab, manifests.config_map("patched", a="1"))
+def test_merge_json_and_label_patches(lab: KubeLab) -> None:
+    apply(lab, manifests.make_config_map("patched", a="1"))
     lab.kubectl("patch", "configmap", "patched", "--type=merge", "-p", '{"data":{"b":"2"}}')
     lab.kubectl("patch", "configmap", "patched", "--type=json", "-p", '[{"op":"remove","path":"/data/a"}]')
     lab.kubectl("label", "configmap", "patched", "tier=low")
@@ -110,9 +112,9 @@ def test_three_kinds_of_patch(lab: Lab) -> None:
     assert (config_map["data"], config_map["metadata"]["labels"]) == ({"b": "2"}, {"tier": "low"})
 
 
-def test_selectors_names_and_jsonpath(lab: Lab) -> None:
+def test_selectors_names_and_jsonpath(lab: KubeLab) -> None:
     for name, tier in (("sel-a", "low"), ("sel-b", "high")):
-        apply(lab, manifests.config_map(name))
+        apply(lab, manifests.make_config_map(name))
         lab.kubectl("label", "configmap", name, f"tier={tier}", "suite=selectors")
     assert (
         lab.kubectl("get", "cm", "-l", "suite=selectors,tier in (low)", "-o", "name") == "configmap/sel-a\n"
@@ -125,19 +127,19 @@ def test_selectors_names_and_jsonpath(lab: Lab) -> None:
     )
 
 
-def test_long_lists_come_in_pages(lab: Lab) -> None:
-    apply(lab, *(manifests.config_map(f"page-{i}") for i in range(7)))
+def test_list_pagination(lab: KubeLab) -> None:
+    apply(lab, *(manifests.make_config_map(f"page-{i}") for i in range(7)))
     names = lab.kubectl("get", "cm", "--chunk-size=3", "-o", "name").split()
     assert [f"configmap/page-{i}" for i in range(7)] == [n for n in names if "page-" in n]
 
 
-def test_explain_and_api_resources_know_the_kinds(lab: Lab) -> None:
+def test_explain_and_api_resources(lab: KubeLab) -> None:
     assert "FIELD: replicas <integer>" in lab.kubectl("explain", "statefulset.spec.replicas")
     assert "poddisruptionbudgets" in lab.kubectl("api-resources")
 
 
-def test_get_watch_prints_changes_as_they_happen(lab: Lab) -> None:
-    apply(lab, manifests.config_map("watched", a="1"))
+def test_get_watch_streams_changes(lab: KubeLab) -> None:
+    apply(lab, manifests.make_config_map("watched", a="1"))
     argv = lab.argv("get", "cm", "watched", "-w", "-o", 'jsonpath={.data}{"\\n"}')
     process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=lab.environment())
     lines: queue.Queue[str] = queue.Queue()
@@ -146,17 +148,17 @@ def test_get_watch_prints_changes_as_they_happen(lab: Lab) -> None:
     reader = threading.Thread(target=lambda: [lines.put(line) for line in stream], daemon=True)
     reader.start()
     try:
-        assert json.loads(lines.get(timeout=PATIENCE_S)) == {"a": "1"}
+        assert json.loads(lines.get(timeout=WAIT_TIMEOUT_S)) == {"a": "1"}
         lab.kubectl("patch", "cm", "watched", "-p", '{"data":{"b":"2"}}')
-        assert json.loads(lines.get(timeout=PATIENCE_S)) == {"a": "1", "b": "2"}
+        assert json.loads(lines.get(timeout=WAIT_TIMEOUT_S)) == {"a": "1", "b": "2"}
     finally:
         process.kill()
         process.wait()
-        reader.join(PATIENCE_S)
+        reader.join(WAIT_TIMEOUT_S)
         stream.close()
 
 
-def test_host_path_pod_is_refused_outside_kube_system(lab: Lab) -> None:
+def test_host_path_pod_is_refused_outside_kube_system(lab: KubeLab) -> None:
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -173,12 +175,12 @@ def test_host_path_pod_is_refused_outside_kube_system(lab: Lab) -> None:
     assert expected in result.stderr
 
 
-def test_whoami_and_can_i_follow_the_certificate(lab: Lab) -> None:
+def test_whoami_and_can_i_follow_the_certificate(lab: KubeLab) -> None:
     assert "system:masters" in lab.kubectl("auth", "whoami")
     assert lab.kubectl("auth", "can-i", "delete", "nodes") == "yes\n"
 
 
-def test_service_account_token_has_the_rights_that_rbac_gives_it(lab: Lab) -> None:
+def test_service_account_token_is_subject_to_rbac(lab: KubeLab) -> None:
     lab.kubectl("create", "serviceaccount", "reader")
     token = lab.kubectl("create", "token", "reader").strip()
     server = lab.urls()[0]
@@ -202,7 +204,7 @@ def test_service_account_token_has_the_rights_that_rbac_gives_it(lab: Lab) -> No
     assert lab.try_kubectl(*token_flags, "delete", "configmaps", "--all").returncode == 1
 
 
-def test_deployment_rolls_to_a_new_image(lab: Lab) -> None:
+def test_deployment_rolls_to_a_new_image(lab: KubeLab) -> None:
     lab.kubectl("create", "deployment", "web", "--image=nginx:1", "--replicas=2")
     lab.kubectl("rollout", "status", "deployment/web", "--timeout=300s")
     lab.kubectl("set", "image", "deployment/web", "nginx=nginx:2")
@@ -210,7 +212,7 @@ def test_deployment_rolls_to_a_new_image(lab: Lab) -> None:
     lab.kubectl("scale", "deployment/web", "--replicas=1")
 
     def list_ready_images() -> list[str]:
-        pods = [p for p in lab.get("pods", "-l", "app=web")["items"] if ready(p)]
+        pods = [p for p in lab.get("pods", "-l", "app=web")["items"] if is_ready(p)]
         return [p["spec"]["containers"][0]["image"] for p in pods if "deletionTimestamp" not in p["metadata"]]
 
     wait_for(lambda: list_ready_images() == ["nginx:2"], "one pod of the new image")
@@ -218,7 +220,7 @@ def test_deployment_rolls_to_a_new_image(lab: Lab) -> None:
     wait_for(lambda: not lab.get("pods", "-l", "app=web")["items"], "the pods to be collected")
 
 
-def test_a_lease_is_replaced_only_by_who_says_which_version_was_seen(lab: Lab) -> None:
+def test_lease_update_requires_resource_version(lab: KubeLab) -> None:
     path = "/apis/coordination.k8s.io/v1/namespaces/default/leases/mine"
     item = {
         "apiVersion": "coordination.k8s.io/v1",
@@ -236,7 +238,7 @@ def test_a_lease_is_replaced_only_by_who_says_which_version_was_seen(lab: Lab) -
 
 
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")
-def test_without_credentials_nothing_is_said_of_a_servers_health(lab: Lab) -> None:
+def test_health_endpoints_require_authentication(lab: KubeLab) -> None:
     """Talos starts its API servers with ``--anonymous-auth=false``."""
     assert lab.kubectl("get", "--raw", "/readyz") == "ok"
     with urllib3.PoolManager(cert_reqs="CERT_NONE", assert_hostname=False) as anonymous:

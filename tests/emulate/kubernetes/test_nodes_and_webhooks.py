@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from fakes.kubelab import Lab, wait_for
+from fakes.kubelab import KubeLab, wait_for
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.node import kubelet
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 
-PODS, NODES, SECRETS = map(resource_named, ("pods", "nodes", "secrets"))
+PODS, NODES, SECRETS = map(get_resource, ("pods", "nodes", "secrets"))
 
 
-def pod(name: str, node: str, secret: str) -> dict[str, Any]:
+def build_pod(name: str, node: str, secret: str) -> dict[str, Any]:
     spec = {
         "nodeName": node,
         "containers": [{"name": "a", "image": "a"}],
@@ -30,13 +30,13 @@ def pod(name: str, node: str, secret: str) -> dict[str, Any]:
     }
 
 
-def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_path: Path) -> None:
-    with Lab(tmp_path / "c", nodes=()) as lab:
+def test_kubelet_can_access_only_its_pods_objects(tmp_path: Path) -> None:
+    with KubeLab(tmp_path / "c", nodes=()) as lab:
         lab.stop_managers()  # They would delete pods whose node does not exist.
         lab.try_kubectl("create", "serviceaccount", "default")  # The controllers may have created it.
         for node in ("mine", "theirs"):
             lab.kubectl("create", "secret", "generic", f"of-{node}")
-            lab.kubectl("create", "-f", "-", stdin=json.dumps(pod(node, node, f"of-{node}")))
+            lab.kubectl("create", "-f", "-", stdin=json.dumps(build_pod(node, node, f"of-{node}")))
 
         async def collect_status_codes() -> list[int]:
             client = lab.client("system:node:mine", "system:nodes")
@@ -46,7 +46,7 @@ def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_p
                 client.get(SECRETS, "default", "of-theirs"),
                 client.get(PODS, "default", "theirs"),
                 client.list(PODS, "default"),
-                client.create(PODS, pod("another", "mine", "of-theirs")),
+                client.create(PODS, build_pod("another", "mine", "of-theirs")),
                 client.create(NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "theirs"}}),
             ):
                 try:
@@ -60,8 +60,8 @@ def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_p
         assert lab.run(collect_status_codes()) == [200, 403, 403, 403, 403, 403]
 
 
-def test_a_webhook_or_a_flow_schema_is_not_taken(tmp_path: Path) -> None:
-    with Lab(tmp_path / "c", nodes=()) as lab:
+def test_webhooks_and_flow_schemas_are_rejected(tmp_path: Path) -> None:
+    with KubeLab(tmp_path / "c", nodes=()) as lab:
         for group, kind in (
             ("admissionregistration", "ValidatingWebhookConfiguration"),
             ("admissionregistration", "MutatingWebhookConfiguration"),
@@ -74,10 +74,10 @@ def test_a_webhook_or_a_flow_schema_is_not_taken(tmp_path: Path) -> None:
             )
 
 
-def test_a_kubelet_makes_its_node_object_once_and_anew_only_when_it_starts(
+def test_deleted_node_reregisters_only_on_kubelet_restart(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with Lab(tmp_path / "c", nodes=()) as lab, caplog.at_level("DEBUG", kubelet.log.name):
+    with KubeLab(tmp_path / "c", nodes=()) as lab, caplog.at_level("DEBUG", kubelet.log.name):
         first = lab.run(lab.add_kubelet("mine", "a", "10.0.0.1"))
         wait_for(lambda: "Ready" in lab.kubectl("get", "nodes"), "its node")
         lab.kubectl("delete", "node", "mine")

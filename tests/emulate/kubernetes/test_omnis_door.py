@@ -14,64 +14,66 @@ from aiohttp import web
 from fakes.talos_site import shared_bundle
 from meshlab.emulate.kubernetes.control_plane import API_PORT
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.sockets import listening
+from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.emulate.omni import kubernetes_proxy
-from meshlab.emulate.omni.kubernetes_proxy import Behind, KubernetesDoor
+from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend, KubernetesProxy
 from meshlab.live.key_pair import load_pair
 from meshlab.live.talos import pki
 
-HANGS = "10.93.1.11"
-SERVES = "10.93.2.11"
+HANGING_SERVER = "10.93.1.11"
+HEALTHY_SERVER = "10.93.2.11"
 
 
-async def answer_through_omni(masters: Sequence[str]) -> tuple[int, str]:
+async def request_through_omni(servers: Sequence[str]) -> tuple[int, str]:
     async def handle(_: web.BaseRequest) -> web.Response:
         return web.Response(text="served")
 
     bundle = shared_bundle()
-    pair = pki.issue(bundle.kubernetes, usage="server", addresses=(loopback(SERVES),))
+    pair = pki.issue(bundle.kubernetes, usage="server", addresses=(loopback(HEALTHY_SERVER),))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
-    proxy = KubernetesDoor(lambda _: Behind(masters, bundle))
+    proxy = KubernetesProxy(lambda _: KubernetesBackend(servers, bundle))
     server = web.ServerRunner(web.Server(handle))
     async with AsyncExitStack() as stack:
-        stack.enter_context(listening(loopback(HANGS), API_PORT))
+        stack.enter_context(create_listening_socket(loopback(HANGING_SERVER), API_PORT))
         await server.setup()
         stack.push_async_callback(server.cleanup)
-        await web.SockSite(server, listening(loopback(SERVES), API_PORT), ssl_context=context).start()
+        await web.SockSite(
+            server, create_listening_socket(loopback(HEALTHY_SERVER), API_PORT), ssl_context=context
+        ).start()
         await proxy.start("127.0.0.1", 0)
         stack.push_async_callback(proxy.stop)
         session = await stack.enter_async_context(aiohttp.ClientSession())
         response = await session.get(
             f"https://127.0.0.1:{proxy.port}/version",
-            headers={"Authorization": f"Bearer {proxy.token('reference', 'ada', [], 600)}"},
-            ssl=ssl.create_default_context(cadata=proxy.authority),
+            headers={"Authorization": f"Bearer {proxy.issue_token('reference', 'ada', [], 600)}"},
+            ssl=ssl.create_default_context(cadata=proxy.ca_certificate),
         )
         return response.status, await response.text()
 
 
-def test_the_next_api_server_is_asked_where_the_first_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes_proxy, "CONNECT_S", 0.5)
-    assert asyncio.run(answer_through_omni([HANGS, SERVES])) == (200, "served")
+def test_fails_over_when_first_server_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kubernetes_proxy, "CONNECT_TIMEOUT_S", 0.5)
+    assert asyncio.run(request_through_omni([HANGING_SERVER, HEALTHY_SERVER])) == (200, "served")
 
 
-def test_one_that_is_only_late_is_waited_for_where_there_is_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes_proxy, "CONNECT_S", 1e-6)
-    assert asyncio.run(answer_through_omni([SERVES])) == (200, "served")
+def test_waits_for_slow_server_without_alternative(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kubernetes_proxy, "CONNECT_TIMEOUT_S", 1e-6)
+    assert asyncio.run(request_through_omni([HEALTHY_SERVER])) == (200, "served")
 
 
-def test_where_all_hang_it_says_what_omni_says(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes_proxy, "CONNECT_S", 0.05)
-    monkeypatch.setattr(kubernetes_proxy, "HANDSHAKE_S", 0.1)
-    assert asyncio.run(answer_through_omni([HANGS])) == (502, "proxy error")
+def test_returns_502_when_all_servers_hang(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kubernetes_proxy, "CONNECT_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(kubernetes_proxy, "HANDSHAKE_TIMEOUT_S", 0.1)
+    assert asyncio.run(request_through_omni([HANGING_SERVER])) == (502, "proxy error")
 
 
 @pytest.mark.parametrize("handshake_done", [True, False], ids=["open", "during handshake"])
 def test_stopped_proxy_drops_existing_connections(handshake_done: bool) -> None:
     async def request_after_stop() -> bytes:
-        proxy = KubernetesDoor(lambda _: None)
+        proxy = KubernetesProxy(lambda _: None)
         await proxy.start("127.0.0.1", 0)
-        trust = ssl.create_default_context(cadata=proxy.authority)
+        trust = ssl.create_default_context(cadata=proxy.ca_certificate)
         reader, writer = await asyncio.open_connection("127.0.0.1", proxy.port)
         async with aiohttp.ClientSession() as later:  # Ensures that the first connection was accepted.
             assert (await later.get(f"https://127.0.0.1:{proxy.port}/", ssl=trust)).status == 401

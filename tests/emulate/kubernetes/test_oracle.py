@@ -8,20 +8,20 @@ import re
 import pytest
 
 from fakes import manifests
-from fakes.kubelab import Lab
-from meshlab.emulate.kubernetes.upstream.server import available
-from support.api_server_pair import both
-from support.needs import lacking
+from fakes.kubelab import KubeLab
+from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
+from support.api_server_pair import emulated_and_real
+from support.needs import format_skip_reason
 
-__all__ = ["both"]
+__all__ = ["emulated_and_real"]
 
 pytestmark = [
     pytest.mark.vendor,
-    pytest.mark.skipif(available() is None, reason=lacking("kube-apiserver")),
+    pytest.mark.skipif(find_api_server_binary() is None, reason=format_skip_reason("kube-apiserver")),
 ]
 
 
-def settled(text: str) -> str:
+def normalize_output(text: str) -> str:
     """Mask the values that vary between runs."""
     text = re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "TIME", text)
     text = re.sub(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f-]{22}", "UID", text)
@@ -30,7 +30,7 @@ def settled(text: str) -> str:
     return re.sub(r"\b\d+s\b", "AGE", text)
 
 
-VAULT = manifests.text(*manifests.vault("oracle"))
+VAULT = manifests.render_list(*manifests.make_vault("oracle"))
 BAD_POD = {
     "apiVersion": "v1",
     "kind": "Pod",
@@ -53,7 +53,7 @@ POD = {
     "metadata": {"name": "p"},
     "spec": {"containers": [{"name": "a", "image": "b"}]},
 }
-MISMATCH = {
+MISMATCHED_SELECTOR_SET = {
     "apiVersion": "apps/v1",
     "kind": "StatefulSet",
     "metadata": {"name": "s"},
@@ -71,7 +71,7 @@ LEASE = json.dumps(
         "metadata": {"name": "mine", "namespace": "default"},
     }
 )
-STORY = [
+COMMANDS = [
     ("apply -f -", VAULT),
     ("apply -f -", VAULT),
     ("apply --server-side -f -", VAULT),
@@ -85,8 +85,8 @@ STORY = [
     ('patch statefulset vault -n oracle -p {"spec":{"serviceName":"y"}}', ""),
     ("apply -f -", json.dumps(BAD_POD)),
     ("apply -f -", json.dumps(HOST_POD)),
-    ("apply -f -", json.dumps(MISMATCH)),
-    ("apply -f -", json.dumps({**manifests.config_map("c"), "dataa": {}})),
+    ("apply -f -", json.dumps(MISMATCHED_SELECTOR_SET)),
+    ("apply -f -", json.dumps({**manifests.make_config_map("c"), "dataa": {}})),
     ("create deployment d --image=nginx", ""),
     ("get deployment d -o yaml", ""),
     ("set image deployment/d nginx=nginx:2", ""),
@@ -108,10 +108,12 @@ STORY = [
 
 
 @pytest.mark.parametrize(
-    ("command", "stdin"), STORY, ids=[f"{i:02}-{c[:40]}" for i, (c, _) in enumerate(STORY)]
+    ("command", "stdin"), COMMANDS, ids=[f"{i:02}-{c[:40]}" for i, (c, _) in enumerate(COMMANDS)]
 )
-def test_kubectl_prints_the_same_from_both(both: tuple[Lab, Lab], command: str, stdin: str) -> None:
-    emulated, real = (lab.try_kubectl(*command.split(), stdin=stdin) for lab in both)
-    assert settled(emulated.stdout) == settled(real.stdout)
-    assert settled(emulated.stderr) == settled(real.stderr)
+def test_kubectl_output_matches_real_server(
+    emulated_and_real: tuple[KubeLab, KubeLab], command: str, stdin: str
+) -> None:
+    emulated, real = (lab.try_kubectl(*command.split(), stdin=stdin) for lab in emulated_and_real)
+    assert normalize_output(emulated.stdout) == normalize_output(real.stdout)
+    assert normalize_output(emulated.stderr) == normalize_output(real.stderr)
     assert emulated.returncode == real.returncode

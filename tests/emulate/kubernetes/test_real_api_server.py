@@ -13,12 +13,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fakes.talos_site import Cluster, call, cluster, shared_bundle, until
-from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, beside
-from meshlab.emulate.kubernetes.upstream.server import available
+from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until
+from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, find_manager_binaries
+from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
-from meshlab.emulate.pods.pods import Pods
+from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.binaries import find
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos import pki as machine_pki
@@ -26,15 +26,23 @@ from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
 from meshlab.parameters import Parameters
 from support.addresses import network
-from support.clock import PATIENCE_S
-from support.needs import lacking
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import format_skip_reason
 
 pytestmark = [
     pytest.mark.vendor,
-    pytest.mark.skipif(available() is None, reason=lacking("kube-apiserver")),
+    pytest.mark.skipif(find_api_server_binary() is None, reason=format_skip_reason("kube-apiserver")),
 ]
 PROCESS = "kube-apiserver-master-1"
-LEASE = ("get", "lease", "master-1", "-n", "kube-node-lease", "-o", "jsonpath={.spec.renewTime}")
+GET_LEASE_RENEW_TIME = (
+    "get",
+    "lease",
+    "master-1",
+    "-n",
+    "kube-node-lease",
+    "-o",
+    "jsonpath={.spec.renewTime}",
+)
 POD = {
     "apiVersion": "v1",
     "kind": "Pod",
@@ -43,10 +51,12 @@ POD = {
 }
 
 
-class Master:
+class ControlPlaneDriver:
     """One emulated control plane, driven with kubectl."""
 
-    def __init__(self, site: Cluster, machine: Machine, hooks: ClusterHooks, processes: ProcessTable) -> None:
+    def __init__(
+        self, site: TalosTestSite, machine: Machine, hooks: ClusterHooks, processes: ProcessTable
+    ) -> None:
         self.site = site
         self.machine = machine
         self.hooks = hooks
@@ -55,15 +65,23 @@ class Master:
 
     async def kubectl(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         if not self._kubeconfig.exists():
-            self._kubeconfig.write_text(machine_pki.admin_kubeconfig(self.machine).reveal())
+            self._kubeconfig.write_text(machine_pki.build_admin_kubeconfig(self.machine).reveal())
         server = f"https://{loopback(self.machine.hardware.address)}:6443"
         argv = [str(find("kubectl")), f"--kubeconfig={self._kubeconfig}", f"--server={server}", *arguments]
         result: subprocess.CompletedProcess[str] = await call(
-            subprocess.run, argv, input=stdin, capture_output=True, text=True, timeout=PATIENCE_S, check=False
+            subprocess.run,
+            argv,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=WAIT_TIMEOUT_S,
+            check=False,
         )
         return result
 
-    async def until_kubectl(self, *arguments: str, stdin: str = "", deadline_s: float = PATIENCE_S) -> str:
+    async def retry_kubectl(
+        self, *arguments: str, stdin: str = "", deadline_s: float = WAIT_TIMEOUT_S
+    ) -> str:
         """Retry a command until it succeeds and return its output."""
         last_error = ""
         try:
@@ -79,12 +97,12 @@ class Master:
 
 
 @asynccontextmanager
-async def one_master(folder: Path) -> AsyncIterator[Master]:
-    async with cluster(folder, shared_bundle(), 14, network=network(2)) as site:
+async def start_control_plane_node(folder: Path) -> AsyncIterator[ControlPlaneDriver]:
+    async with start_talos_site(folder, shared_bundle(), 14, network=network(2)) as site:
         addresses = {"master-1": site.address(11), "worker-1": site.address(21)}
         fabric = Fabric(addresses)
         processes = ProcessTable(folder / "processes", fabric)
-        pods = Pods(fabric, processes, folder / "pods", addresses)
+        pods = LocalPodRuntime(fabric, processes, folder / "pods", addresses)
         hooks = ClusterHooks(fabric, processes, pods)
         hooks.site = site.site
         site.site.hooks = hooks
@@ -93,7 +111,7 @@ async def one_master(folder: Path) -> AsyncIterator[Master]:
             (machine,) = await site.control_planes(1)
             await until(lambda: (s := machine.services.get("apid")) and s.state == "Running", "apid")
             await call(site.client(11).bootstrap)
-            yield Master(site, machine, hooks, processes)
+            yield ControlPlaneDriver(site, machine, hooks, processes)
         finally:
             for machine in site.site.machines.values():
                 await machine.power_off()
@@ -102,28 +120,28 @@ async def one_master(folder: Path) -> AsyncIterator[Master]:
             await fabric.close()
 
 
-def test_a_masters_control_plane_is_a_real_apiserver_that_serves_logs_and_comes_back(tmp_path: Path) -> None:
+def test_real_api_server_serves_logs_and_restarts(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with one_master(tmp_path) as master:
-            version = json.loads(await master.until_kubectl("version", "-o", "json"))
+        async with start_control_plane_node(tmp_path) as master:
+            version = json.loads(await master.retry_kubectl("version", "-o", "json"))
             server_version = version["serverVersion"]["gitVersion"]
             assert master.hooks.api_server.startswith(f"kube-apiserver {server_version.partition('-')[0]}")
-            await master.until_kubectl("get", "serviceaccount", "default")
-            await master.until_kubectl("apply", "-f", "-", stdin=json.dumps(POD))
-            await master.until_kubectl("wait", "--for=condition=Ready", "pod/seen", "--timeout=300s")
-            logs = await master.until_kubectl("logs", "seen")
+            await master.retry_kubectl("get", "serviceaccount", "default")
+            await master.retry_kubectl("apply", "-f", "-", stdin=json.dumps(POD))
+            await master.retry_kubectl("wait", "--for=condition=Ready", "pod/seen", "--timeout=300s")
+            logs = await master.retry_kubectl("logs", "seen")
             assert logs.endswith("] example/one: emulator placeholder; runs nothing\n")
 
-            renew_time = await master.until_kubectl(*LEASE)
-            async with asyncio.timeout(PATIENCE_S):  # renewed each 10 s
-                while await master.until_kubectl(*LEASE) == renew_time:  # noqa: ASYNC110 - polls kubectl
+            renew_time = await master.retry_kubectl(*GET_LEASE_RENEW_TIME)
+            async with asyncio.timeout(WAIT_TIMEOUT_S):  # renewed each 10 s
+                while await master.retry_kubectl(*GET_LEASE_RENEW_TIME) == renew_time:  # noqa: ASYNC110 - polls kubectl
                     await asyncio.sleep(1.0)
 
             first = master.processes.get(PROCESS)
             assert first is not None
             await master.processes.kill(PROCESS)
             await until(lambda: master.processes.get(PROCESS) is not first, "the process to be started again")
-            assert await master.until_kubectl("get", "pod", "seen", "-o", "name") == "pod/seen\n"
+            assert await master.retry_kubectl("get", "pod", "seen", "-o", "name") == "pod/seen\n"
 
             await master.machine.power_off()
             assert master.processes.running("master-1") == []
@@ -132,19 +150,22 @@ def test_a_masters_control_plane_is_a_real_apiserver_that_serves_logs_and_comes_
     asyncio.run(scenario())
 
 
-@pytest.mark.skipif(not beside(available()), reason=lacking("kube-controller-manager and kube-scheduler"))
-def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_simulator_does(
+@pytest.mark.skipif(
+    not find_manager_binaries(find_api_server_binary()),
+    reason=format_skip_reason("kube-controller-manager and kube-scheduler"),
+)
+def test_real_managers_match_simulated_node_failure_timing(
     tmp_path: Path,
 ) -> None:
     async def scenario() -> None:
-        async with one_master(tmp_path) as master:
+        async with start_control_plane_node(tmp_path) as master:
             worker = await master.site.worker()
-            await master.until_kubectl("create", "deployment", "placed", "--image=example/one")
-            await master.until_kubectl("rollout", "status", "deployment/placed", "--timeout=300s")
+            await master.retry_kubectl("create", "deployment", "placed", "--image=example/one")
+            await master.retry_kubectl("rollout", "status", "deployment/placed", "--timeout=300s")
             assert master.hooks.controller_manager.startswith(f"{MANAGER} v1.")
             for program in (MANAGER, SCHEDULER):
                 holder = "jsonpath={.spec.holderIdentity}"
-                holder_identity = await master.until_kubectl(
+                holder_identity = await master.retry_kubectl(
                     "get", "lease", program, "-n", "kube-system", "-o", holder
                 )
                 assert holder_identity.startswith("master-1_")
@@ -153,20 +174,22 @@ def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_s
                 listening = {entry.laddr.ip for entry in sockets if entry.status == psutil.CONN_LISTEN}
                 assert listening and all(address.startswith("127.") for address in listening), child
             # Each controller has a separate service account.
-            await master.until_kubectl("get", "serviceaccount", "deployment-controller", "-n", "kube-system")
+            await master.retry_kubectl("get", "serviceaccount", "deployment-controller", "-n", "kube-system")
 
             await worker.power_off()
             tainted = (
                 "--for=jsonpath={.spec.taints[?(@.effect=='NoExecute')].key}=node.kubernetes.io/unreachable"
             )
-            await master.until_kubectl("wait", "node/worker-1", tainted, "--timeout=300s")
-            node = json.loads(await master.until_kubectl("get", "node", "worker-1", "-o", "json"))
-            renewed_at = _at(
-                await master.until_kubectl(*(argument.replace("master-1", "worker-1") for argument in LEASE))
+            await master.retry_kubectl("wait", "node/worker-1", tainted, "--timeout=300s")
+            node = json.loads(await master.retry_kubectl("get", "node", "worker-1", "-o", "json"))
+            renewed_at = _parse_timestamp(
+                await master.retry_kubectl(
+                    *(argument.replace("master-1", "worker-1") for argument in GET_LEASE_RENEW_TIME)
+                )
             )
             (ready,) = (entry for entry in node["status"]["conditions"] if entry["type"] == "Ready")
             (taint,) = (entry for entry in node["spec"]["taints"] if entry["effect"] == "NoExecute")
-            unknown_at = _at(ready["lastTransitionTime"])
+            unknown_at = _parse_timestamp(ready["lastTransitionTime"])
 
             parameters = Parameters.defaults()
             grace_s = parameters.value("node.grace")
@@ -177,15 +200,15 @@ def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_s
             assert grace_s - 1 < unknown_at - renewed_at < grace_s + 3 * monitor_period_s
             assert (
                 0
-                <= _at(taint["timeAdded"]) - unknown_at
+                <= _parse_timestamp(taint["timeAdded"]) - unknown_at
                 < 1 / parameters.value("node.eviction-rate") + 2 * monitor_period_s
             )
             tolerations = "jsonpath={.items[0].spec.tolerations[*].tolerationSeconds}"
-            tolerated = (await master.until_kubectl("get", "pods", "-o", tolerations)).split()
+            tolerated = (await master.retry_kubectl("get", "pods", "-o", tolerations)).split()
             assert {float(seconds) for seconds in tolerated} == {parameters.value("node.toleration")}
 
     asyncio.run(scenario())
 
 
-def _at(stamp: str) -> float:
-    return datetime.fromisoformat(stamp).timestamp()
+def _parse_timestamp(timestamp: str) -> float:
+    return datetime.fromisoformat(timestamp).timestamp()

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate.network import fine_timers
-from meshlab.emulate.network.fine_timers import call_at, early_s
-from support.clock import PATIENCE_S
-from support.needs import lacking
+from meshlab.emulate.network.fine_timers import call_at, get_tolerance_s
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import format_skip_reason
 
 
-def test_what_falls_due_first_is_called_first_and_none_early() -> None:
+def test_timers_fire_in_order_and_not_early() -> None:
     async def run() -> list[tuple[float, float]]:
         loop = asyncio.get_running_loop()
         called = []
@@ -29,15 +29,15 @@ def test_what_falls_due_first_is_called_first_and_none_early() -> None:
 
         for after in (0.004, 0.0013, 0.0, 0.0021, 0.0301):
             call_at(loop, start + after, lambda after=after: timer(after))
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
         return called
 
     called = asyncio.run(run())
     assert [after for after, _ in called] == [0.0, 0.0013, 0.0021, 0.004, 0.0301]
-    assert all(elapsed_s >= after - early_s() for after, elapsed_s in called)
+    assert all(elapsed_s >= after - get_tolerance_s() for after, elapsed_s in called)
 
 
-def test_one_that_was_taken_back_is_not_called_and_the_next_one_is() -> None:
+def test_cancelled_timer_does_not_fire() -> None:
     async def run() -> list[str]:
         loop = asyncio.get_running_loop()
         called = []
@@ -45,13 +45,13 @@ def test_one_that_was_taken_back_is_not_called_and_the_next_one_is() -> None:
         first = call_at(loop, loop.time() + 0.002, lambda: called.append("first"))
         call_at(loop, loop.time() + 0.005, done.set)
         first.cancel()
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
         return called
 
     assert asyncio.run(run()) == []
 
 
-def test_one_due_at_the_same_time_can_still_be_taken_back() -> None:
+def test_due_timer_can_still_be_cancelled() -> None:
     async def run() -> list[str]:
         loop = asyncio.get_running_loop()
         called = []
@@ -60,25 +60,25 @@ def test_one_due_at_the_same_time_can_still_be_taken_back() -> None:
         call_at(loop, due, lambda: second.cancel())
         second = call_at(loop, due, lambda: called.append("second"))
         call_at(loop, due, done.set)
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
         return called
 
     assert asyncio.run(run()) == []
 
 
-def test_those_taken_back_long_before_they_fall_due_do_not_pile_up() -> None:
+def test_cancelled_timers_do_not_accumulate() -> None:
     async def run() -> int:
         loop = asyncio.get_running_loop()
         timers = [call_at(loop, loop.time() + 900.0, lambda: None)]
         for _ in range(5_000):
             timers.pop().cancel()
             timers.append(call_at(loop, loop.time() + 900.0, lambda: None))
-        return len(fine_timers._of_loops[loop]._due) if fine_timers._libc() else 0
+        return len(fine_timers._timers_by_loop[loop]._heap) if fine_timers._libc() else 0
 
     assert asyncio.run(run()) < 300
 
 
-def test_a_callback_that_fails_leaves_the_others() -> None:
+def test_failing_callback_does_not_block_others() -> None:
     async def run() -> None:
         loop = asyncio.get_running_loop()
         done = asyncio.Event()
@@ -86,12 +86,12 @@ def test_a_callback_that_fails_leaves_the_others() -> None:
         due = loop.time() + 0.001
         call_at(loop, due, lambda: 1 / 0)
         call_at(loop, due, done.set)
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
 
     asyncio.run(run())
 
 
-def test_timers_are_set_from_within_timers() -> None:
+def test_callback_can_schedule_timers() -> None:
     async def run() -> int:
         loop = asyncio.get_running_loop()
         done = asyncio.Event()
@@ -106,21 +106,22 @@ def test_timers_are_set_from_within_timers() -> None:
                 call_at(loop, loop.time() + 0.0002, reschedule)
 
         reschedule()
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
         return count
 
     assert asyncio.run(run()) == 50
 
 
 @pytest.mark.skipif(
-    not sys.platform.startswith("linux"), reason=lacking("Linux", "descriptors are counted as it shows them")
+    not sys.platform.startswith("linux"),
+    reason=format_skip_reason("Linux", "descriptors are counted as it shows them"),
 )
-def test_a_loop_that_is_gone_leaves_no_descriptor() -> None:
+def test_descriptor_is_closed_with_loop() -> None:
     async def run() -> None:
         loop = asyncio.get_running_loop()
         done = asyncio.Event()
         call_at(loop, loop.time() + 0.001, done.set)
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
 
     def count_timer_descriptors() -> int:
         count = 0
@@ -139,7 +140,7 @@ def test_a_loop_that_is_gone_leaves_no_descriptor() -> None:
     assert count_timer_descriptors() == before
 
 
-def test_without_timerfd_the_loop_serves(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_falls_back_to_asyncio_without_timerfd(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fine_timers, "_libc", lambda: None)
 
     async def run() -> float:
@@ -147,8 +148,8 @@ def test_without_timerfd_the_loop_serves(monkeypatch: pytest.MonkeyPatch) -> Non
         done = asyncio.Event()
         start = loop.time()
         call_at(loop, start + 0.003, done.set)
-        await asyncio.wait_for(done.wait(), PATIENCE_S)
+        await asyncio.wait_for(done.wait(), WAIT_TIMEOUT_S)
         return loop.time() - start
 
-    assert asyncio.run(run()) >= 0.003 - early_s()
-    assert early_s() == fine_timers.COARSE_S
+    assert asyncio.run(run()) >= 0.003 - get_tolerance_s()
+    assert get_tolerance_s() == fine_timers.COARSE_TOLERANCE_S

@@ -14,9 +14,9 @@ from meshlab.emulate import own_loopback
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
-OF_NOBODY = ["192.0.2.11", "192.0.2.12"]  # Reserved for documentation (RFC 5737).
+UNASSIGNED_ADDRESSES = ["192.0.2.11", "192.0.2.12"]  # Reserved for documentation (RFC 5737).
 
 LIKE_MACOS = """
 ip link set lo up && ip address delete 127.0.0.1/8 dev lo && ip address add 127.0.0.1/32 dev lo || exit 99
@@ -25,11 +25,11 @@ exec "$@"
 """A script that leaves only 127.0.0.1 in a network namespace, as on macOS."""
 
 
-def test_every_machine_and_every_pod_of_the_reference_cluster_needs_an_address() -> None:
-    addresses = own_loopback.needed(reference())
+def test_every_machine_and_pod_needs_an_address() -> None:
+    addresses = own_loopback.list_required_addresses(reference())
     assert {"127.20.1.11", "127.40.0.13"} <= set(addresses)
     assert sum(address.startswith("127.244.") for address in addresses) == 6
-    assert own_loopback.missing(["127.0.0.1"]) == []
+    assert own_loopback.find_missing_addresses(["127.0.0.1"]) == []
 
 
 @pytest.mark.parametrize(
@@ -39,17 +39,15 @@ def test_every_machine_and_every_pod_of_the_reference_cluster_needs_an_address()
         ("linux", 'for address in 192.0.2.11 192.0.2.12; do sudo ip address add "$address/32" dev lo; done'),
     ],
 )
-def test_addresses_that_are_not_there_are_named_with_the_command_that_makes_them(
-    system: str, command: str
-) -> None:
+def test_missing_addresses_error_includes_fix(system: str, command: str) -> None:
     with pytest.raises(MeshlabError) as caught:
-        own_loopback.insist(["127.0.0.1", *OF_NOBODY], system)
+        own_loopback.require_addresses(["127.0.0.1", *UNASSIGNED_ADDRESSES], system)
     assert "lacks 2 of the loopback addresses" in str(caught.value)
     assert command in str(caught.value)
     assert caught.value.exit_code == 2
 
 
-def test_up_on_a_machine_with_one_loopback_address_starts_nothing(tmp_path: Path) -> None:
+def test_up_starts_nothing_without_loopback_aliases(tmp_path: Path) -> None:
     if not (shutil.which("unshare") and shutil.which("ip")):
         needs.skip("unshare and ip")
     meshlab = Path(sys.executable).with_name("meshlab")
@@ -59,7 +57,7 @@ def test_up_on_a_machine_with_one_loopback_address_starts_nothing(tmp_path: Path
         capture_output=True,
         text=True,
         check=False,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
     )
     if (
         result.returncode in (1, 99)

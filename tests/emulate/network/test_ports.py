@@ -7,25 +7,28 @@ import subprocess
 import sys
 
 from meshlab.emulate.network.ports import free_port
-from support.addresses import dialled, network
+from support.addresses import network, to_loopback_prefix
 
-TAKE = """
+ALLOCATE_PORTS_SCRIPT = """
 from meshlab.emulate.network.ports import free_port
 print(*[free_port() for _ in range(100)], flush=True)
 input()
 """
 
 
-def test_a_free_port_can_be_listened_on() -> None:
-    host = f"{dialled(network(0))}.3.1"
+def test_free_port_can_be_bound() -> None:
+    host = f"{to_loopback_prefix(network(0))}.3.1"
     with socket.create_server((host, free_port(host))) as server:
         assert server.getsockname()[1] > 0
 
 
-def test_no_two_processes_are_given_the_same_port_even_while_nobody_listens_yet() -> None:
+def test_processes_get_distinct_ports() -> None:
     children = [
         subprocess.Popen(
-            [sys.executable, "-c", TAKE], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            [sys.executable, "-c", ALLOCATE_PORTS_SCRIPT],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
         )
         for _ in range(3)
     ]

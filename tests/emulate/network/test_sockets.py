@@ -10,72 +10,73 @@ import pytest
 
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.network.sockets import Listener
-from meshlab.emulate.network.sockets import dialled as dialled_from
-from meshlab.emulate.talos.api.tls import TlsFront
-from support.addresses import dialled, network
-from support.clock import PATIENCE_S
+from meshlab.emulate.network.sockets import Listener, connect_from
+from meshlab.emulate.talos.api.tls import TlsTerminator
+from support.addresses import network, to_loopback_prefix
+from support.clock import WAIT_TIMEOUT_S
 
 ADDRESS = f"{network(0)}.11.1"
-HOST = f"{dialled(network(0))}.11.1"
-MOMENTS = range(6)
+HOST = f"{to_loopback_prefix(network(0))}.11.1"
+LOOP_ITERATIONS = range(6)
 """Event loop iterations between connecting and stopping. asyncio needs three to register a connection."""
 
 
-def callers(port: int, count: int = 5) -> list[socket.socket]:
+def open_pending_connections(port: int, count: int = 5) -> list[socket.socket]:
     """Open connections that wait in the accept backlog, like those of a reconnecting etcd peer."""
-    return [socket.create_connection((HOST, port), timeout=PATIENCE_S) for _ in range(count)]
+    return [socket.create_connection((HOST, port), timeout=WAIT_TIMEOUT_S) for _ in range(count)]
 
 
-def hung_up(caller: socket.socket) -> bool:
+def is_closed_by_peer(client: socket.socket) -> bool:
     """Return whether the server side of a connection is closed, and close the client side."""
     try:
-        return caller.recv(1) == b""
+        return client.recv(1) == b""
     except ConnectionResetError:
         return True
     except TimeoutError:
         return False
     finally:
-        caller.close()
+        client.close()
 
 
-def ends_them(start: Callable[[int], Awaitable[Callable[[], Awaitable[None]]]], turns: int) -> list[bool]:
+def connect_then_stop(
+    start: Callable[[int], Awaitable[Callable[[], Awaitable[None]]]], iterations: int
+) -> list[bool]:
     """Start a server, connect, and stop it after some loop iterations. Return whether each connection closed."""
 
     async def main() -> list[bool]:
         port = free_port(HOST)
         stop = await start(port)
-        clients = callers(port)
-        for _ in range(turns):
+        clients = open_pending_connections(port)
+        for _ in range(iterations):
             await asyncio.sleep(0)
         await stop()
-        return [hung_up(client) for client in clients]
+        return [is_closed_by_peer(client) for client in clients]
 
     return asyncio.run(main())
 
 
-@pytest.mark.parametrize("iterations", MOMENTS)
-def test_a_closed_fabric_holds_no_connection_that_was_just_accepted(iterations: int) -> None:
+@pytest.mark.parametrize("iterations", LOOP_ITERATIONS)
+def test_fabric_close_drops_pending_connections(iterations: int) -> None:
     async def start(port: int) -> Callable[[], Awaitable[None]]:
         fabric = Fabric({"m": ADDRESS})
         await fabric.expose("m", port, ("127.0.0.1", free_port()))
         return fabric.close
 
-    assert ends_them(start, iterations) == [True] * 5
+    assert connect_then_stop(start, iterations) == [True] * 5
 
 
-@pytest.mark.parametrize("iterations", MOMENTS)
-def test_a_stopped_machine_holds_no_connection_that_was_just_accepted(iterations: int) -> None:
+@pytest.mark.parametrize("iterations", LOOP_ITERATIONS)
+def test_tls_proxy_stop_drops_pending_connections(iterations: int) -> None:
     async def start(port: int) -> Callable[[], Awaitable[None]]:
-        proxy = TlsFront()
+        proxy = TlsTerminator()
         await proxy.start(HOST, port)
         return proxy.stop
 
-    assert ends_them(start, iterations) == [True] * 5
+    assert connect_then_stop(start, iterations) == [True] * 5
 
 
-@pytest.mark.parametrize("iterations", MOMENTS)
-def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(iterations: int) -> None:
+@pytest.mark.parametrize("iterations", LOOP_ITERATIONS)
+def test_cancelled_expose_leaks_no_listener(iterations: int) -> None:
     async def main() -> None:
         fabric = Fabric({"m": ADDRESS})
         port = free_port(HOST)
@@ -86,29 +87,29 @@ def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(iterati
         await asyncio.wait([exposing])
         await fabric.close()
         with pytest.raises(ConnectionRefusedError):
-            socket.create_connection((HOST, port), timeout=PATIENCE_S)
+            socket.create_connection((HOST, port), timeout=WAIT_TIMEOUT_S)
 
     asyncio.run(main())
 
 
-def test_nothing_is_served_by_a_closed_fabric() -> None:
+def test_expose_after_close_opens_no_port() -> None:
     async def main() -> None:
         fabric = Fabric({"m": ADDRESS})
         port = free_port(HOST)
         await fabric.close()
         await fabric.expose("m", port, ("127.0.0.1", free_port()))
         with pytest.raises(ConnectionRefusedError):
-            socket.create_connection((HOST, port), timeout=PATIENCE_S)
+            socket.create_connection((HOST, port), timeout=WAIT_TIMEOUT_S)
 
     asyncio.run(main())
 
 
-def test_a_machine_can_listen_where_the_kernel_let_it_dial_from() -> None:
+def test_server_can_bind_port_of_outgoing_connection() -> None:
     """The Talos API port, 50000, is in Linux's ephemeral range (32768 to 60999)."""
 
     async def main() -> None:
         server = socket.create_server(("127.0.0.1", 0))
-        outgoing = await dialled_from(*server.getsockname(), HOST)
+        outgoing = await connect_from(*server.getsockname(), HOST)
         with server, outgoing:
             listener = Listener(HOST, outgoing.getsockname()[1], lambda accepted, _: asyncio.sleep(0))
             assert (listener.port, outgoing.getpeername()) == (
@@ -120,14 +121,14 @@ def test_a_machine_can_listen_where_the_kernel_let_it_dial_from() -> None:
     asyncio.run(main())
 
 
-def test_a_connection_is_closed_when_its_task_ends() -> None:
+def test_connection_closes_when_handler_returns() -> None:
     async def main() -> None:
         async def serve(accepted: socket.socket, peer: tuple[str, int]) -> None:
             assert peer[0] == "127.0.0.1"
 
         listener = Listener(HOST, 0, serve)
-        (client,) = callers(listener.port, 1)
-        async with asyncio.timeout(PATIENCE_S):
+        (client,) = open_pending_connections(listener.port, 1)
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             with client:
                 client.setblocking(False)
                 assert await asyncio.get_running_loop().sock_recv(client, 1) == b""

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from fakes.omni_site import Joined, in_a_class, joined, patiently
+from fakes.omni_site import OmniSite, start_omni_site, wait_for_cleanup, with_machine_class
 from fakes.talos_site import call, until
-from meshlab.emulate.omni.kinds import KINDS
+from meshlab.emulate.omni.kinds import RESOURCE_TYPES
 from meshlab.live.omni import clusters, labelled, template
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.resources import INSTALL_DISK
@@ -21,22 +21,22 @@ from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.systems.omni import rendering
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
-OMNICTL = needs.vendor("omnictl")
-pytestmark = [pytest.mark.vendor, pytest.mark.skipif(not OMNICTL, reason=needs.lacking("omnictl"))]
+OMNICTL = needs.find_program("omnictl")
+pytestmark = [pytest.mark.vendor, pytest.mark.skipif(not OMNICTL, reason=needs.format_skip_reason("omnictl"))]
 
 
 class Omnictl:
     """Runs omnictl as the emulated Omni's service account."""
 
-    def __init__(self, here: Joined, home: Path) -> None:
+    def __init__(self, env: OmniSite, home: Path) -> None:
         self.home = home
         self.file = home / "cluster.yaml"
-        self.file.write_text(here.template)
-        key = here.account.environment_value().reveal()
+        self.file.write_text(env.template)
+        key = env.account.environment_value().reveal()
         self._environment = {
-            "OMNI_ENDPOINT": here.omni.url,
+            "OMNI_ENDPOINT": env.omni.url,
             "OMNI_SERVICE_ACCOUNT_KEY": key,
             "HOME": str(home),
         }
@@ -46,30 +46,30 @@ class Omnictl:
         process = await asyncio.create_subprocess_exec(
             str(OMNICTL), *arguments, env=self._environment, stdout=asyncio.subprocess.PIPE, stderr=-2
         )
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             output, _ = await process.communicate()
         assert process.returncode == 0, f"omnictl {' '.join(arguments)}: {output.decode()}"
         return output.decode()
 
-    async def template(self, verb: str, *more: str) -> str:
+    async def template(self, verb: str, *extra: str) -> str:
         """Run a ``cluster template`` subcommand on the template file."""
-        return await self.run("cluster", "template", verb, "-f", str(self.file), *more)
+        return await self.run("cluster", "template", verb, "-f", str(self.file), *extra)
 
 
-def test_omnictl_makes_a_cluster_lists_everything_and_gives_it_up(tmp_path: Path) -> None:
+def test_omnictl_creates_inspects_and_deletes_cluster(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with joined(tmp_path, 45) as env:
+        async with start_omni_site(tmp_path, 45) as env:
             omnictl = Omnictl(env, tmp_path)
             await omnictl.template("validate")
             assert "+++ Clusters.omni.sidero.dev(default/reference)" in await omnictl.template("diff")
             await omnictl.template("sync")
-            assert await call(clusters.changes, env.client, env.template) == []
-            assert "Ready (2/2)" in await omnictl.template("status", "--wait", f"{PATIENCE_S:.0f}s")
+            assert await call(clusters.diff_template, env.client, env.template) == []
+            assert "Ready (2/2)" in await omnictl.template("status", "--wait", f"{WAIT_TIMEOUT_S:.0f}s")
             exported = await omnictl.run("cluster", "template", "export", "-c", "reference")
             assert [resource.id for resource in template.read(exported)] == [
                 resource.id for resource in template.read(env.template)
             ]
-            for kind in sorted(set(KINDS) - {INSTALL_DISK.name}):  # which 1.10 does not have
+            for kind in sorted(set(RESOURCE_TYPES) - {INSTALL_DISK.name}):  # which 1.10 does not have
                 await omnictl.run("get", kind.lower())
             assert "initial token" in await omnictl.run("jointoken", "list")
             await omnictl.run("talosconfig", str(tmp_path / "talosconfig"), "-c", "reference")
@@ -87,33 +87,33 @@ def test_omnictl_makes_a_cluster_lists_everything_and_gives_it_up(tmp_path: Path
     asyncio.run(scenario())
 
 
-def test_omnictl_finds_no_difference_to_what_we_made(tmp_path: Path) -> None:
+def test_omnictl_diff_is_empty_after_meshlab_sync(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with joined(tmp_path, 46) as env:
+        async with start_omni_site(tmp_path, 46) as env:
             omnictl = Omnictl(env, tmp_path)
-            changes = await call(clusters.changes, env.client, env.template)
-            await call(clusters.sync, env.client, changes, patiently)
+            changes = await call(clusters.diff_template, env.client, env.template)
+            await call(clusters.sync, env.client, changes, wait_for_cleanup)
             assert await omnictl.template("diff") == ""
 
     asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("by", ["omnictl", "meshlab"])
-def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategies(
-    by: str, tmp_path: Path
-) -> None:
+def test_clients_agree_on_optional_template_features(by: str, tmp_path: Path) -> None:
     cluster = load(data_file("reference.yaml"))
     target = Target.for_loopback(tmp_path)
     options = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
-    customized = in_a_class(cluster).with_component(replace(cluster["omni"], **options))
-    settings = dict(plan_bringup(customized, target, mode="omni", looked=False)["omni/cluster"].settings)
+    customized = with_machine_class(cluster).with_component(replace(cluster["omni"], **options))
+    settings = dict(
+        plan_bringup(customized, target, mode="omni", compare_live=False)["omni/cluster"].settings
+    )
 
     async def scenario() -> None:
-        async with joined(tmp_path, 46) as env:
+        async with start_omni_site(tmp_path, 46) as env:
             machines = {machine.name: machine.hardware.uuid for machine in (env.master, env.worker)}
             settings["nodes"] = {name: settings["nodes"][name] for name in machines}
-            text = rendering.template(settings, machines)
-            extra = rendering.beside(settings, machines)
+            text = rendering.render_template(settings, machines)
+            extra = rendering.build_extra_resources(settings, machines)
             omnictl = Omnictl(env, tmp_path)
             omnictl.file.write_text(text)
             await omnictl.template("validate")
@@ -125,19 +125,19 @@ def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategi
                 await call(
                     clusters.sync,
                     env.client,
-                    await call(clusters.changes, env.client, text, extra),
-                    patiently,
+                    await call(clusters.diff_template, env.client, text, extra),
+                    wait_for_cleanup,
                 )
             await until(lambda: env.worker.ready and env.master.ready, "both run")
             assert await omnictl.template("diff") == ""
-            assert await call(clusters.changes, env.client, text, extra) == []
+            assert await call(clusters.diff_template, env.client, text, extra) == []
 
     asyncio.run(scenario())
 
 
-def test_omnictl_makes_a_service_account_and_ends_it(tmp_path: Path) -> None:
+def test_omnictl_creates_and_destroys_service_account(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with joined(tmp_path, 48) as env:
+        async with start_omni_site(tmp_path, 48) as env:
             omnictl = Omnictl(env, tmp_path)
             output = await omnictl.run("serviceaccount", "create", "ci")
             assert "meshlab" in await omnictl.run("serviceaccount", "list")
@@ -152,15 +152,15 @@ def test_omnictl_makes_a_service_account_and_ends_it(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_omnictl_rotates_an_authority_and_waits_for_the_end(tmp_path: Path) -> None:
+def test_omnictl_rotates_talos_ca(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with joined(tmp_path, 46) as env:
+        async with start_omni_site(tmp_path, 46) as env:
             await env.bring_up()
-            before = env.worker.config.trusted("machine")
+            before = env.worker.config.get_trusted_cas("machine")
             output = await Omnictl(env, tmp_path).run(
                 "cluster", "secret", "rotate", "talos-ca", "--name", "reference"
             )
             assert "rotation for TALOS_CA is completed" in output
-            assert before not in env.worker.config.trusted("machine")
+            assert before not in env.worker.config.get_trusted_cas("machine")
 
     asyncio.run(scenario())

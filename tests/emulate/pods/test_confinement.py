@@ -6,26 +6,26 @@ from typing import Any
 
 import pytest
 
-from meshlab.emulate.pods.confinement import insist_on_a_volume, insist_on_rights, served
+from meshlab.emulate.pods.confinement import check_volume_permissions, list_exposed_ports, require_data_volume
 from meshlab.provision.manifests import chains
 
 DATA = [{"name": "data", "mountPath": "/data"}]
 
 
-def geth(*args: str) -> dict[str, Any]:
+def make_geth_container(*args: str) -> dict[str, Any]:
     return {"image": "ethereum/client-go:v1", "args": list(args), "volumeMounts": DATA}
 
 
 @pytest.mark.parametrize("role", chains.CHAINS)
-def test_our_chain_nodes_keep_their_data_on_their_volume_and_serve_where_they_are_asked(role: str) -> None:
+def test_chain_manifests_use_volume_and_expose_rpc(role: str) -> None:
     chain = chains.CHAINS[role]
     sizes = {"storage": 1, "cores": 1.0, "memory": 1024}
-    manifest = chains.stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
+    manifest = chains.build_stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
     for program, container in zip(
         chain.programs, manifest["spec"]["template"]["spec"]["containers"], strict=True
     ):
-        insist_on_a_volume(container)
-        assert served(container, {"POD_IP": "10.244.0.7"}) == [program.port]
+        require_data_volume(container)
+        assert list_exposed_ports(container, {"POD_IP": "10.244.0.7"}) == [program.port]
 
 
 @pytest.mark.parametrize(
@@ -38,14 +38,14 @@ def test_our_chain_nodes_keep_their_data_on_their_volume_and_serve_where_they_ar
         (["--http", "--http.addr", "0.0.0.0", "--http.port", "9545"], [9545]),
     ],
 )
-def test_a_node_is_reached_only_where_it_was_told_to_listen(args: list[str], ports: list[int]) -> None:
-    assert served(geth(*args), {}) == ports
+def test_exposed_ports_follow_listen_options(args: list[str], ports: list[int]) -> None:
+    assert list_exposed_ports(make_geth_container(*args), {}) == ports
 
 
 @pytest.mark.parametrize("args", [[], ["--datadir", "/database"]])
-def test_data_beside_the_volume_are_refused(args: list[str]) -> None:
+def test_data_directory_outside_volume_is_rejected(args: list[str]) -> None:
     with pytest.raises(ValueError, match="--datadir of geth is not on a volume"):
-        insist_on_a_volume(geth(*args))
+        require_data_volume(make_geth_container(*args))
 
 
 @pytest.mark.parametrize(
@@ -56,13 +56,12 @@ def test_data_beside_the_volume_are_refused(args: list[str]) -> None:
         ({"hostPath": {"path": "/var/mnt/data"}}, False),
     ],
 )
-def test_a_user_gets_at_what_is_roots_only_by_the_pods_group(
-    volume: dict[str, Any], fs_group_applies: bool
-) -> None:
+def test_non_root_volume_access_needs_fs_group(volume: dict[str, Any], fs_group_applies: bool) -> None:
     def is_denied(**context: int) -> bool:
         try:
-            insist_on_rights(
-                {"spec": {"securityContext": context, "volumes": [{"name": "data"} | volume]}}, geth()
+            check_volume_permissions(
+                {"spec": {"securityContext": context, "volumes": [{"name": "data"} | volume]}},
+                make_geth_container(),
             )
         except ValueError as error:
             return "permission denied" in str(error)
@@ -72,6 +71,6 @@ def test_a_user_gets_at_what_is_roots_only_by_the_pods_group(
     assert is_denied(runAsUser=100, fsGroup=1000) is not fs_group_applies
 
 
-def test_not_as_root_needs_a_user() -> None:
+def test_run_as_non_root_requires_user() -> None:
     with pytest.raises(ValueError, match="image will run as root"):
-        insist_on_rights({"spec": {"securityContext": {"runAsNonRoot": True}}}, geth())
+        check_volume_permissions({"spec": {"securityContext": {"runAsNonRoot": True}}}, make_geth_container())

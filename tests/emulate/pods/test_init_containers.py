@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.emulate.pods.commands import prepare
+from meshlab.emulate.pods.commands import run_init_container
 
 
-def told(tmp_path: Path, script: str) -> str:
+def run_script(tmp_path: Path, script: str) -> str:
     """Run a script in an init container with two volumes, and return its log."""
     for name in ("from", "to"):
         (tmp_path / name).mkdir(exist_ok=True)
@@ -18,24 +18,24 @@ def told(tmp_path: Path, script: str) -> str:
     log = tmp_path / "log"
     log.write_text("")
     folders = {name: tmp_path / name for name in ("from", "to")}
-    prepare(container, folders, {"HOSTNAME": "vault-0"}, str.upper, log)
+    run_init_container(container, folders, {"HOSTNAME": "vault-0"}, str.upper, log)
     return log.read_text()
 
 
-def test_a_file_is_copied_with_the_names_of_pods_as_addresses(tmp_path: Path) -> None:
+def test_copy_rewrites_file_contents(tmp_path: Path) -> None:
     (tmp_path / "from").mkdir()
     (tmp_path / "from" / "vault-0.json").write_text("peers")
-    assert told(tmp_path, "cp /from/$HOSTNAME.json /to/peers.json || true") == ""
+    assert run_script(tmp_path, "cp /from/$HOSTNAME.json /to/peers.json || true") == ""
     assert (tmp_path / "to" / "peers.json").read_text() == "PEERS"
 
 
-def test_a_file_that_is_missing_ends_the_pod_only_where_the_script_does_not_bear_it(tmp_path: Path) -> None:
-    assert "No such file" in told(tmp_path, "cp /from/none /to/none || true")
+def test_missing_file_fails_unless_error_is_ignored(tmp_path: Path) -> None:
+    assert "No such file" in run_script(tmp_path, "cp /from/none /to/none || true")
     with pytest.raises(ValueError, match="init container told exited with status 1"):
-        told(tmp_path, "cp /from/none /to/none")
+        run_script(tmp_path, "cp /from/none /to/none")
 
 
-def test_nothing_outside_of_the_volumes_is_read_or_written(tmp_path: Path) -> None:
+def test_paths_outside_volumes_are_inaccessible(tmp_path: Path) -> None:
     (tmp_path / "from").mkdir()
     (tmp_path / "secret").write_text("secret")
     (tmp_path / "from" / "link").symlink_to(tmp_path / "secret")
@@ -44,6 +44,6 @@ def test_nothing_outside_of_the_volumes_is_read_or_written(tmp_path: Path) -> No
         "cp /from/../secret /to/x || true",
         "cp /etc/passwd /to/x || true",
     ):
-        assert "No such file" in told(tmp_path, script)
-    assert "not support the command rm -rf /to" in told(tmp_path, "rm -rf /to")
+        assert "No such file" in run_script(tmp_path, script)
+    assert "not support the command rm -rf /to" in run_script(tmp_path, "rm -rf /to")
     assert list((tmp_path / "to").iterdir()) == []

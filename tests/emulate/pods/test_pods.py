@@ -16,33 +16,33 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.containers import Backoff
 from meshlab.emulate.pods.pod_spec import (
-    Kind,
+    ContainerKind,
     PodAddresses,
-    environment,
-    kind_of,
-    local_path,
-    local_paths,
-    mounts,
+    build_environment,
+    classify_image,
+    resolve_host_path,
+    resolve_mounts,
+    rewrite_mount_paths,
 )
-from meshlab.emulate.pods.pods import Pods
-from meshlab.emulate.pods.probes import Timing, Verdict, http_status
-from meshlab.emulate.processes.output import Output, Wish
-from meshlab.emulate.processes.processes import Child, ProcessTable, leftovers
+from meshlab.emulate.pods.pods import LocalPodRuntime
+from meshlab.emulate.pods.probes import ProbeTiming, ProbeTracker, fetch_http_status
+from meshlab.emulate.processes.output import ContainerLog, ContainerLogOptions
+from meshlab.emulate.processes.processes import ChildProcess, ProcessTable, find_orphans
 from meshlab.provision.manifests import chains
 from support.addresses import network
-from support.clock import PATIENCE_S, HandClock
+from support.clock import WAIT_TIMEOUT_S, ManualClock
 
 MACHINES = {f"worker-{i}": f"{network(0)}.60.{i}" for i in (1, 2)}
 NETWORK = f"{network(0)}.64.0/19"
 
 
-class World:
+class PodHarness:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.clock = HandClock()
+        self.clock = ManualClock()
         self.fabric = Fabric(MACHINES)
         self.processes = ProcessTable(directory / "state", self.fabric)
-        self.pods = Pods(
+        self.pods = LocalPodRuntime(
             self.fabric,
             self.processes,
             directory / "state",
@@ -53,37 +53,39 @@ class World:
             sleep=self.clock.wait,
         )
 
-    async def until(self, condition: Callable[[], bool], deadline_s: float = PATIENCE_S) -> None:
+    async def until(self, condition: Callable[[], bool], deadline_s: float = WAIT_TIMEOUT_S) -> None:
         async with asyncio.timeout(deadline_s):
             while not condition():  # noqa: ASYNC110 (polls other processes)
                 await asyncio.sleep(0.02)
 
-    async def logs(self, key: str, container: str | None = None, **how: Any) -> bytes:
-        return b"".join([chunk async for chunk in self.pods.logs(key, container, Wish(**how))])
+    async def logs(self, key: str, container: str | None = None, **options: Any) -> bytes:
+        return b"".join(
+            [chunk async for chunk in self.pods.logs(key, container, ContainerLogOptions(**options))]
+        )
 
-    async def until_it_says(self, key: str, words: bytes) -> None:
-        async with asyncio.timeout(PATIENCE_S):
-            while words not in await self.logs(key):  # noqa: ASYNC110 (another process writes it)
+    async def wait_for_log(self, key: str, text: bytes) -> None:
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
+            while text not in await self.logs(key):  # noqa: ASYNC110 (another process writes it)
                 await asyncio.sleep(0.05)
 
 
-def run(directory: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
+def run_scenario(directory: Path, scenario: Callable[[PodHarness], Awaitable[None]]) -> None:
     async def main() -> None:
-        harness = World(directory)
+        harness = PodHarness(directory)
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(WAIT_TIMEOUT_S):
                 await scenario(harness)
         finally:
             await harness.pods.close(grace_s=0)
             await harness.processes.close(grace_s=0)
             await harness.fabric.close()
-        assert leftovers(directory / "state") == []
+        assert find_orphans(directory / "state") == []
         assert not (directory / "state" / "pods").exists()
 
     asyncio.run(main())
 
 
-def chain_pod(name: str, image: str, **container: Any) -> dict[str, Any]:
+def make_chain_pod(name: str, image: str, **container: Any) -> dict[str, Any]:
     spec = {
         "name": "node",
         "image": image,
@@ -107,19 +109,19 @@ AGAVE = {
 SOLANA_READY = AGAVE | {"readinessProbe": {"httpGet": {"path": "/health", "port": 8899}, "periodSeconds": 1}}
 
 
-def test_an_image_that_is_published_no_more_is_not_pulled(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        pod = chain_pod("solana-0", "anzaxyz/agave:v4.2.2", **AGAVE)
-        await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, {})
-        await it.until(lambda: "ErrImagePull" in it.pods.state("chains/solana-0").message)
-        assert not it.processes.running()
+def test_discontinued_image_fails_to_pull(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        pod = make_chain_pod("solana-0", "anzaxyz/agave:v4.2.2", **AGAVE)
+        await harness.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, {})
+        await harness.until(lambda: "ErrImagePull" in harness.pods.state("chains/solana-0").message)
+        assert not harness.processes.running()
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 @pytest.mark.parametrize("as_planned", [True, False], ids=["as planned", "default profile"])
-def test_agave_starts_only_where_seccomp_allows_io_uring(tmp_path: Path, as_planned: bool) -> None:
-    planned = chains.stateful_set(
+def test_agave_needs_seccomp_to_allow_io_uring(tmp_path: Path, as_planned: bool) -> None:
+    planned = chains.build_stateful_set(
         "solana", name="solana", machine="worker-1", image="agave:v4.2.2", storage=1, cores=1, memory=64
     )
     pod = {
@@ -129,32 +131,35 @@ def test_agave_starts_only_where_seccomp_allows_io_uring(tmp_path: Path, as_plan
     if not as_planned:
         pod["spec"]["containers"][0].pop("securityContext", None)
 
-    async def scenario(it: World) -> None:
+    async def scenario(harness: PodHarness) -> None:
         key = "chains/solana-0"
-        await it.pods.start(
+        await harness.pods.start(
             "worker-1", pod, {"data": tmp_path / "disk"}, {"identity": {"identity.json": b"[]"}}
         )
-        await it.until(lambda: bool(it.pods.state(key).restarts or it.processes.running()))
-        assert bool(it.processes.running()) is as_planned
+        await harness.until(lambda: bool(harness.pods.state(key).restarts or harness.processes.running()))
+        assert bool(harness.processes.running()) is as_planned
         if not as_planned:
-            await it.until_it_says(key, b"io_uring_supported()")
+            await harness.wait_for_log(key, b"io_uring_supported()")
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_chain_pod_runs_a_node_on_its_volume_and_is_reached_at_its_address(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
+def test_chain_pod_uses_volume_and_serves_at_its_address(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
         disk = tmp_path / "disk"
         before = time.time()
-        await it.pods.start(
-            "worker-1", chain_pod("solana-0", "anzaxyz/agave:v3.0.0", **SOLANA_READY), {"ledger": disk}, {}
+        await harness.pods.start(
+            "worker-1",
+            make_chain_pod("solana-0", "anzaxyz/agave:v3.0.0", **SOLANA_READY),
+            {"ledger": disk},
+            {},
         )
-        await it.until(lambda: it.pods.state("chains/solana-0").ready)
-        state = it.pods.state("chains/solana-0")
+        await harness.until(lambda: harness.pods.state("chains/solana-0").ready)
+        state = harness.pods.state("chains/solana-0")
         assert (state.phase, state.restarts, state.message) == ("Running", 0, "")
         assert state.started_at is not None
         assert before <= state.started_at <= time.time()
-        address = it.pods.address("chains/solana-0")
+        address = harness.pods.address("chains/solana-0")
         reader, writer = await asyncio.open_connection(
             loopback(address), 8899, local_addr=(loopback(MACHINES["worker-2"]), 0)
         )
@@ -162,41 +167,43 @@ def test_a_chain_pod_runs_a_node_on_its_volume_and_is_reached_at_its_address(tmp
         assert (await reader.read()).startswith(b"HTTP/1.1 200")
         writer.close()
         await writer.wait_closed()
-        await it.pods.stop("worker-1", "chains/solana-0", 10)
+        await harness.pods.stop("worker-1", "chains/solana-0", 10)
         assert json.loads((disk / "solana" / "head.json").read_text())["clean"]
         with pytest.raises(KeyError):
-            it.pods.state("chains/solana-0")
+            harness.pods.state("chains/solana-0")
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection(loopback(address), 8899)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_node_that_dies_is_started_again_at_once_and_then_with_growing_waits(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        await it.pods.start("worker-1", chain_pod("tron-0", "tronprotocol/java-tron:x"), {}, {})
+def test_crashed_container_restarts_with_backoff(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        await harness.pods.start("worker-1", make_chain_pod("tron-0", "tronprotocol/java-tron:x"), {}, {})
         key = "chains/tron-0"
         process = "pod-chains-tron-0-node"
-        await it.until_it_says(key, b"healthy")
-        await it.processes.kill(process)
-        await it.until(lambda: it.pods.state(key).restarts == 1 and it.pods.state(key).ready)
-        assert it.pods.state(key).containers["node"].ended_before == -9 and await it.logs(key, previous=True)
-        await it.processes.kill(process)
-        await it.until(lambda: "CrashLoopBackOff" in it.pods.state(key).message)
-        assert not it.pods.state(key).ready
-        assert it.pods.state(key).phase == "Running"  # as the kubelet reports it
-        it.clock.sleep(0.99)
+        await harness.wait_for_log(key, b"healthy")
+        await harness.processes.kill(process)
+        await harness.until(lambda: harness.pods.state(key).restarts == 1 and harness.pods.state(key).ready)
+        assert harness.pods.state(key).containers["node"].previous_exit_code == -9 and await harness.logs(
+            key, previous=True
+        )
+        await harness.processes.kill(process)
+        await harness.until(lambda: "CrashLoopBackOff" in harness.pods.state(key).message)
+        assert not harness.pods.state(key).ready
+        assert harness.pods.state(key).phase == "Running"  # as the kubelet reports it
+        harness.clock.sleep(0.99)
         await asyncio.sleep(0.05)
-        assert "back-off 1s" in it.pods.state(key).message
-        it.clock.sleep(0.01)
-        await it.until(lambda: it.pods.state(key).restarts == 2 and it.pods.state(key).ready)
-        await it.processes.kill(process)
-        await it.until(lambda: "back-off 2s" in it.pods.state(key).message)
+        assert "back-off 1s" in harness.pods.state(key).message
+        harness.clock.sleep(0.01)
+        await harness.until(lambda: harness.pods.state(key).restarts == 2 and harness.pods.state(key).ready)
+        await harness.processes.kill(process)
+        await harness.until(lambda: "back-off 2s" in harness.pods.state(key).message)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_readiness_follows_the_probe_and_liveness_ends_the_container(tmp_path: Path) -> None:
+def test_probes_control_readiness_and_restarts(tmp_path: Path) -> None:
     probes = {
         "readinessProbe": {"httpGet": {"path": "/wallet/getnowblock", "port": "rpc"}, "periodSeconds": 1},
         "livenessProbe": {
@@ -209,94 +216,98 @@ def test_readiness_follows_the_probe_and_liveness_ends_the_container(tmp_path: P
         "ports": [{"name": "rpc", "containerPort": 8090}],
     }
 
-    async def scenario(it: World) -> None:
+    async def scenario(harness: PodHarness) -> None:
         key = "chains/tron-0"
         process = "pod-chains-tron-0-node"
 
         def advance_and_get_state() -> Any:
             """Skip any restart back-off, because the liveness probe may kill a container that is still starting."""
-            it.clock.sleep(60.0)
-            return it.pods.state(key)
+            harness.clock.sleep(60.0)
+            return harness.pods.state(key)
 
-        await it.pods.start("worker-1", chain_pod("tron-0", "tronprotocol/java-tron:x", **probes), {}, {})
-        await it.until(lambda: it.pods.state(key).phase == "Running")
-        await it.until(lambda: advance_and_get_state().ready)
-        restarts = it.pods.state(key).restarts
-        internal_port = next(iter(it.pods._pods[key].containers[0]._ports.values()))
-        assert (
-            await http_status(internal_port, "/wallet/getnowblock", https=False, timeout_s=PATIENCE_S) == 200
+        await harness.pods.start(
+            "worker-1", make_chain_pod("tron-0", "tronprotocol/java-tron:x", **probes), {}, {}
         )
-        await it.processes.pause(process)
-        await it.until(lambda: it.pods.state(key).ready is False)
-        await it.processes.resume(process)
-        await it.until(lambda: it.pods.state(key).ready)
-        assert it.pods.state(key).restarts == restarts  # a paused process still accepts connections
-        it.pods._pods[key].containers[0]._ports[8090] = 1  # nothing listens there
-        await it.until(lambda: advance_and_get_state().restarts > restarts)
+        await harness.until(lambda: harness.pods.state(key).phase == "Running")
+        await harness.until(lambda: advance_and_get_state().ready)
+        restarts = harness.pods.state(key).restarts
+        internal_port = next(iter(harness.pods._pods[key].containers[0]._ports.values()))
+        assert (
+            await fetch_http_status(
+                internal_port, "/wallet/getnowblock", https=False, timeout_s=WAIT_TIMEOUT_S
+            )
+            == 200
+        )
+        await harness.processes.pause(process)
+        await harness.until(lambda: harness.pods.state(key).ready is False)
+        await harness.processes.resume(process)
+        await harness.until(lambda: harness.pods.state(key).ready)
+        assert harness.pods.state(key).restarts == restarts  # a paused process still accepts connections
+        harness.pods._pods[key].containers[0]._ports[8090] = 1  # nothing listens there
+        await harness.until(lambda: advance_and_get_state().restarts > restarts)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_container_is_not_ready_before_its_probe_passed_nor_when_it_is_started_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def scenario(it: World) -> None:
+def test_container_is_unready_after_each_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(harness: PodHarness) -> None:
         key = "chains/solana-0"
         process = "pod-chains-solana-0-node"
         ready_at_start: list[bool] = []
-        wait = Child.wait
+        wait = ChildProcess.wait
 
-        async def record_readiness(child: Child) -> int:
+        async def record_readiness(child: ChildProcess) -> int:
             task = asyncio.current_task()
             if task is not None and task.get_name() == f"{process} restarts":
-                ready_at_start.append(it.pods.state(key).ready)
+                ready_at_start.append(harness.pods.state(key).ready)
             return await wait(child)
 
-        monkeypatch.setattr(Child, "wait", record_readiness)
-        await it.pods.start("worker-1", chain_pod("solana-0", "agave", **SOLANA_READY), {}, {})
-        await it.until(lambda: it.pods.state(key).ready)
+        monkeypatch.setattr(ChildProcess, "wait", record_readiness)
+        await harness.pods.start("worker-1", make_chain_pod("solana-0", "agave", **SOLANA_READY), {}, {})
+        await harness.until(lambda: harness.pods.state(key).ready)
         assert not any(ready_at_start) and ready_at_start
-        await it.processes.kill(process)
+        await harness.processes.kill(process)
         before = len(ready_at_start)
-        await it.until(lambda: it.pods.state(key).restarts == 1 and len(ready_at_start) > before)
-        await it.until(lambda: it.pods.state(key).ready)
+        await harness.until(lambda: harness.pods.state(key).restarts == 1 and len(ready_at_start) > before)
+        await harness.until(lambda: harness.pods.state(key).ready)
         assert not any(ready_at_start)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_command_that_the_real_program_refuses_ends_at_once_again_and_again(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
+def test_invalid_arguments_cause_crash_loop(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
         key = "chains/solana-0"
         bare = AGAVE | {"args": ["--entrypoint=entrypoint.example:8001", "--no-xdp"]}
-        await it.pods.start("worker-1", chain_pod("solana-0", "agave", **bare), {}, {})
-        await it.until(lambda: "CrashLoopBackOff" in it.pods.state(key).message)
-        assert not it.pods.state(key).containers["node"].started
-        assert b"error: The --identity argument is required" in await it.logs(key)
+        await harness.pods.start("worker-1", make_chain_pod("solana-0", "agave", **bare), {}, {})
+        await harness.until(lambda: "CrashLoopBackOff" in harness.pods.state(key).message)
+        assert not harness.pods.state(key).containers["node"].started
+        assert b"error: The --identity argument is required" in await harness.logs(key)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_program_that_the_image_has_not_is_named_as_the_container_runtime_does(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        pod = chain_pod("tron-0", "tronprotocol/java-tron:x", command=["java-tron", "-d", "/data"])
-        await it.pods.start("worker-1", pod, {}, {})
-        await it.until(lambda: "RunContainerError" in it.pods.state("chains/tron-0").message)
+def test_missing_program_reports_runtime_error(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        pod = make_chain_pod("tron-0", "tronprotocol/java-tron:x", command=["java-tron", "-d", "/data"])
+        await harness.pods.start("worker-1", pod, {}, {})
+        await harness.until(lambda: "RunContainerError" in harness.pods.state("chains/tron-0").message)
         assert (
-            'exec: "java-tron": executable file not found in $PATH' in it.pods.state("chains/tron-0").message
+            'exec: "java-tron": executable file not found in $PATH'
+            in harness.pods.state("chains/tron-0").message
         )
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def ethereum_pod(name: str, *, consensus: bool) -> dict[str, Any]:
+def make_ethereum_pod(name: str, *, consensus: bool) -> dict[str, Any]:
     """Return a geth pod with a head-age readiness probe and an optional consensus client."""
     head_age_check = (
         """geth attach --exec 'Date.now() / 1000 - eth.getBlock("latest").timestamp < 60' | grep -qx true"""
     )
     probe = {"exec": {"command": ["sh", "-c", head_age_check]}, "periodSeconds": 1, "timeoutSeconds": 60}
     args = ["--authrpc.jwtsecret", "/jwt/jwt.hex", "--datadir=/ledger", "--http", "--http.addr=0.0.0.0"]
-    pod = chain_pod(name, "ethereum/client-go:v1", args=args, readinessProbe=probe)
+    pod = make_chain_pod(name, "ethereum/client-go:v1", args=args, readinessProbe=probe)
     (geth,) = pod["spec"]["containers"]
     geth["volumeMounts"].append({"name": "jwt", "mountPath": "/jwt"})
     pod["spec"]["volumes"].append({"name": "jwt"})
@@ -312,184 +323,192 @@ def ethereum_pod(name: str, *, consensus: bool) -> dict[str, Any]:
     return pod
 
 
-def test_geth_follows_its_chain_only_with_a_consensus_client_beside_it(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
+def test_geth_needs_consensus_client_to_sync(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
         secret = {"jwt": {"jwt.hex": b"ab" * 32}}
-        await it.pods.start("worker-1", ethereum_pod("alone-0", consensus=False), {}, secret)
-        await it.pods.start("worker-2", ethereum_pod("led-0", consensus=True), {}, secret)
-        await it.until(lambda: it.pods.state("chains/led-0").ready)
-        assert not it.pods.state("chains/alone-0").ready
-        await it.until_it_says("chains/alone-0", b"no consensus client, no new head")
+        await harness.pods.start("worker-1", make_ethereum_pod("alone-0", consensus=False), {}, secret)
+        await harness.pods.start("worker-2", make_ethereum_pod("led-0", consensus=True), {}, secret)
+        await harness.until(lambda: harness.pods.state("chains/led-0").ready)
+        assert not harness.pods.state("chains/alone-0").ready
+        await harness.wait_for_log("chains/alone-0", b"no consensus client, no new head")
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_container_has_started_once_its_startup_probe_passed(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
+def test_container_is_started_after_startup_probe(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
         key = "chains/tron-0"
         http_get = {"path": "/wallet/getnowblock", "port": 1}
         probe = {"httpGet": http_get, "periodSeconds": 1, "failureThreshold": 9999}
-        pod = chain_pod("tron-0", "tronprotocol/java-tron:x", startupProbe=probe)
-        await it.pods.start("worker-1", pod, {}, {})
-        await it.until(lambda: "probe failed" in it.pods.state(key).message)
-        assert not it.pods.state(key).ready
+        pod = make_chain_pod("tron-0", "tronprotocol/java-tron:x", startupProbe=probe)
+        await harness.pods.start("worker-1", pod, {}, {})
+        await harness.until(lambda: "probe failed" in harness.pods.state(key).message)
+        assert not harness.pods.state(key).ready
         http_get["port"] = 8090
-        await it.until(lambda: it.pods.state(key).containers["node"].started and it.pods.state(key).ready)
+        await harness.until(
+            lambda: harness.pods.state(key).containers["node"].started and harness.pods.state(key).ready
+        )
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_placeholder_simply_runs(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
+def test_placeholder_is_ready_immediately(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
         pod = {
             "metadata": {"name": "web"},
             "spec": {"containers": [{"name": "web", "image": "nginx:1"}], "hostNetwork": True},
         }
-        await it.pods.start("worker-2", pod, {}, {})
-        state = it.pods.state("default/web")
+        await harness.pods.start("worker-2", pod, {}, {})
+        state = harness.pods.state("default/web")
         assert (state.phase, state.ready) == ("Running", True)
-        assert it.pods.address("default/web") == MACHINES["worker-2"]
-        assert b"nginx:1" in await it.logs("default/web")
+        assert harness.pods.address("default/web") == MACHINES["worker-2"]
+        assert b"nginx:1" in await harness.logs("default/web")
         with pytest.raises(RuntimeError, match="already runs on worker-2"):
-            await it.pods.start("worker-1", pod, {}, {})
+            await harness.pods.start("worker-1", pod, {}, {})
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_a_log_is_of_one_run_from_a_moment_on_and_has_stamps(tmp_path: Path) -> None:
+def test_logs_support_previous_since_and_timestamps(tmp_path: Path) -> None:
     log = tmp_path / "node.log"
-    output = Output(log)
+    output = ContainerLog(log)
 
     def append_log(text: str, at: float) -> None:
         with log.open("a") as file:
             file.write(text)
         os.utime(log, (at, at))
-        output.look()
+        output.poll()
 
     append_log("first\n", 60.0)
     with pytest.raises(LookupError, match="previous terminated container"):
-        output.read(Wish(previous=True))
-    output.run_again()
+        output.read(ContainerLogOptions(previous=True))
+    output.mark_restart()
     append_log("second\nthi", 120.0)
     append_log("rd\nhalf a li", 180.5)
-    assert output.read(Wish())[0] == b"second\nthird\n"
-    assert output.read(Wish(previous=True))[0] == b"first\n"
-    late = Wish.of({"timestamps": "true", "sinceTime": "1970-01-01T00:02:01Z"})
+    assert output.read(ContainerLogOptions())[0] == b"second\nthird\n"
+    assert output.read(ContainerLogOptions(previous=True))[0] == b"first\n"
+    late = ContainerLogOptions.from_query({"timestamps": "true", "sinceTime": "1970-01-01T00:02:01Z"})
     assert output.read(late)[0] == b"1970-01-01T00:03:00.500000000Z third\n"
 
 
-def test_logs_can_be_cut_to_their_last_lines_and_followed_to_the_end(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
+def test_logs_support_tail_and_follow(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
         key = "chains/tron-0"
-        await it.pods.start("worker-1", chain_pod("tron-0", "tron"), {}, {})
+        await harness.pods.start("worker-1", make_chain_pod("tron-0", "tron"), {}, {})
         followed = bytearray()
 
         async def follow() -> None:
-            async for chunk in it.pods.logs(key, None, Wish(follow=True)):
+            async for chunk in harness.pods.logs(key, None, ContainerLogOptions(follow=True)):
                 followed.extend(chunk)
 
         following = asyncio.create_task(follow())
-        await it.until(lambda: it.pods.state(key).ready)
-        await it.until_it_says(key, b"healthy")
-        everything = await it.logs(key)
-        assert await it.logs(key, tail=1) == everything.splitlines(keepends=True)[-1]
-        assert await it.logs(key, tail=0) == b""
+        await harness.until(lambda: harness.pods.state(key).ready)
+        await harness.wait_for_log(key, b"healthy")
+        everything = await harness.logs(key)
+        assert await harness.logs(key, tail=1) == everything.splitlines(keepends=True)[-1]
+        assert await harness.logs(key, tail=0) == b""
         with pytest.raises(KeyError, match="no container 'x'; it has: node"):
-            await it.logs(key, container="x")
-        await it.until(lambda: followed.startswith(everything))
-        await it.pods.stop("worker-1", key, 10)
+            await harness.logs(key, container="x")
+        await harness.until(lambda: followed.startswith(everything))
+        await harness.pods.stop("worker-1", key, 10)
         await following
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_what_a_pod_lacks_is_said_in_its_state(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        no_config = chain_pod("vault-0", "hashicorp/vault:2.0")
-        await it.pods.start("worker-1", no_config, {}, {})
-        await it.until(lambda: "mounts no HCL file" in it.pods.state("chains/vault-0").message)
-        assert it.pods.state("chains/vault-0").phase == "Pending"
+def test_missing_config_is_reported_in_pod_state(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        no_config = make_chain_pod("vault-0", "hashicorp/vault:2.0")
+        await harness.pods.start("worker-1", no_config, {}, {})
+        await harness.until(lambda: "mounts no HCL file" in harness.pods.state("chains/vault-0").message)
+        assert harness.pods.state("chains/vault-0").phase == "Pending"
         secret = {"name": "JWT", "valueFrom": {"secretKeyRef": {"name": "jwt", "key": "jwt.hex"}}}
-        await it.pods.start("worker-1", chain_pod("geth-0", "geth", env=[secret]), {}, {})
-        assert "variable JWT" in it.pods.state("chains/geth-0").message
+        await harness.pods.start("worker-1", make_chain_pod("geth-0", "geth", env=[secret]), {}, {})
+        assert "variable JWT" in harness.pods.state("chains/geth-0").message
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_mounted_secrets_are_readable_by_their_owner_only_and_gone_with_the_pod(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        pod = chain_pod("tron-0", "tron")
+def test_secrets_are_private_and_removed_with_pod(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        pod = make_chain_pod("tron-0", "tron")
         pod["spec"]["volumes"].append({"name": "jwt"})
-        await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, {"jwt": {"jwt.hex": b"secret"}})
-        await it.until((tmp_path / "disk" / "tron" / "head.json").exists)
+        await harness.pods.start(
+            "worker-1", pod, {"ledger": tmp_path / "disk"}, {"jwt": {"jwt.hex": b"secret"}}
+        )
+        await harness.until((tmp_path / "disk" / "tron" / "head.json").exists)
         (written,) = (tmp_path / "state").rglob("jwt.hex")
         assert written.read_bytes() == b"secret"
         assert written.stat().st_mode & 0o077 == 0
-        await it.pods.stop("worker-1", "chains/tron-0", 10)
+        await harness.pods.stop("worker-1", "chains/tron-0", 10)
         assert not written.exists()
         assert (tmp_path / "disk").exists()
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
-def test_pods_of_a_machine_without_power_are_gone_at_once(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        await it.pods.start("worker-1", chain_pod("tron-0", "tron"), {"ledger": tmp_path / "disk"}, {})
-        await it.pods.start("worker-2", chain_pod("solana-0", "agave", **AGAVE), {}, {})
-        await it.until((tmp_path / "disk" / "tron" / "head.json").exists)
-        await it.until(
-            lambda: it.pods.state("chains/tron-0").ready and it.pods.state("chains/solana-0").ready
+def test_power_loss_kills_pods(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        await harness.pods.start(
+            "worker-1", make_chain_pod("tron-0", "tron"), {"ledger": tmp_path / "disk"}, {}
         )
-        it.fabric.power("worker-1", False)
-        await it.pods.lose_power("worker-1")
-        assert it.pods.running() == ["chains/solana-0"]
-        assert it.processes.running("worker-1") == []
+        await harness.pods.start("worker-2", make_chain_pod("solana-0", "agave", **AGAVE), {}, {})
+        await harness.until((tmp_path / "disk" / "tron" / "head.json").exists)
+        await harness.until(
+            lambda: harness.pods.state("chains/tron-0").ready and harness.pods.state("chains/solana-0").ready
+        )
+        harness.fabric.power("worker-1", False)
+        await harness.pods.lose_power("worker-1")
+        assert harness.pods.running() == ["chains/solana-0"]
+        assert harness.processes.running("worker-1") == []
         assert json.loads((tmp_path / "disk" / "tron" / "head.json").read_text())["clean"] is False
-        await it.pods.start("worker-2", chain_pod("tron-0", "tron"), {"ledger": tmp_path / "disk"}, {})
-        await it.until(lambda: it.pods.state("chains/tron-0").ready)
+        await harness.pods.start(
+            "worker-2", make_chain_pod("tron-0", "tron"), {"ledger": tmp_path / "disk"}, {}
+        )
+        await harness.until(lambda: harness.pods.state("chains/tron-0").ready)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
     ("image", "kind"),
     [
-        ("openbao/openbao:2.7.2", Kind.VAULT),
-        ("hashicorp/vault:2.0.4", Kind.VAULT),
-        ("hashicorp/vault-k8s:1.7", Kind.PLACEHOLDER),
-        ("anzaxyz/agave:v3.0.0", Kind.SOLANA),
-        ("ethereum/client-go:v1.17.0", Kind.ETHEREUM),
-        ("sigp/lighthouse@sha256:0", Kind.BEACON),
-        ("registry.local:5000/tronprotocol/java-tron:GreatVoyage-v4.8.1", Kind.TRON),
-        ("nginx", Kind.PLACEHOLDER),
+        ("openbao/openbao:2.7.2", ContainerKind.VAULT),
+        ("hashicorp/vault:2.0.4", ContainerKind.VAULT),
+        ("hashicorp/vault-k8s:1.7", ContainerKind.PLACEHOLDER),
+        ("anzaxyz/agave:v3.0.0", ContainerKind.SOLANA),
+        ("ethereum/client-go:v1.17.0", ContainerKind.ETHEREUM),
+        ("sigp/lighthouse@sha256:0", ContainerKind.BEACON),
+        ("registry.local:5000/tronprotocol/java-tron:GreatVoyage-v4.8.1", ContainerKind.TRON),
+        ("nginx", ContainerKind.PLACEHOLDER),
     ],
 )
-def test_an_image_is_known_by_the_last_part_of_its_name(image: str, kind: Kind) -> None:
-    assert kind_of(image) is kind
+def test_image_is_classified_by_base_name(image: str, kind: ContainerKind) -> None:
+    assert classify_image(image) is kind
 
 
-def test_a_pod_name_has_one_address_whatever_the_order() -> None:
+def test_pod_address_is_independent_of_order() -> None:
     names = [f"vault/vault-{i}" for i in range(3)]
     forward = PodAddresses()
     backward = PodAddresses()
-    first = [forward.of(name) for name in names]
-    assert [backward.of(name) for name in reversed(names)] == first[::-1]
+    first = [forward.get_address(name) for name in names]
+    assert [backward.get_address(name) for name in reversed(names)] == first[::-1]
     assert len(set(first)) == 3
     assert all(address.startswith("10.244.") for address in first)
 
 
-def test_addresses_of_a_full_small_network_do_not_collide() -> None:
+def test_addresses_do_not_collide_in_full_network() -> None:
     addresses = PodAddresses("10.244.7.0/29")
-    assigned = [addresses.of(f"a/{i}") for i in range(7)]
+    assigned = [addresses.get_address(f"a/{i}") for i in range(7)]
     assert len(set(assigned)) == 7
     assert "10.244.7.0" not in assigned
 
 
-def hostile(
+def make_untrusted_pod(
     container: str, volume: str, files: dict[str, bytes]
 ) -> tuple[dict[str, Any], dict[str, dict[str, bytes]]]:
     """Return a chain pod and its ConfigMap files, with arbitrary container, volume and file names."""
-    pod = chain_pod("geth-0", "geth")
+    pod = make_chain_pod("geth-0", "geth")
     pod["spec"]["containers"][0]["name"] = container
     pod["spec"]["volumes"].append({"name": volume, "configMap": {"name": "evil"}})
     pod["spec"]["containers"][0]["env"] = [
@@ -503,58 +522,58 @@ def hostile(
     ("container", "module"),
     [("volumes", "meshlab"), ("v", "meshlab"), ("c", "sitecustomize"), ("node", "argparse")],
 )
-def test_a_pod_cannot_bring_code_that_its_process_runs(tmp_path: Path, container: str, module: str) -> None:
+def test_pod_cannot_inject_python_code(tmp_path: Path, container: str, module: str) -> None:
     """A ConfigMap volume named after a Python package must not be importable, whatever the container's name."""
     marker = tmp_path / "ran"
     code = f"open({str(marker)!r}, 'w').write('x')\n".encode()
 
-    async def scenario(it: World) -> None:
-        pod, config = hostile(container, module, {"__init__.py": code, f"{module}.py": code})
-        await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
-        await it.until(lambda: it.pods.state("chains/geth-0").phase == "Running")
-        log = it.pods._pods["chains/geth-0"].containers[0].log
-        await it.until(lambda: b"listens on" in log.read_bytes(), 30)  # all imports are done by now
+    async def scenario(harness: PodHarness) -> None:
+        pod, config = make_untrusted_pod(container, module, {"__init__.py": code, f"{module}.py": code})
+        await harness.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
+        await harness.until(lambda: harness.pods.state("chains/geth-0").phase == "Running")
+        log = harness.pods._pods["chains/geth-0"].containers[0].log
+        await harness.until(lambda: b"listens on" in log.read_bytes(), 30)  # all imports are done by now
         assert not marker.exists()
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
     "file", ["../../../escaped", "/tmp/meshlab-escaped", "a/../../../escaped", "..", "a/../.."]
 )
-def test_a_file_of_a_configmap_stays_in_its_volume(tmp_path: Path, file: str) -> None:
-    async def scenario(it: World) -> None:
-        pod, config = hostile("node", "files", {file: b"x"})
-        await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
-        state = it.pods.state("chains/geth-0")
+def test_configmap_file_cannot_escape_volume(tmp_path: Path, file: str) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        pod, config = make_untrusted_pod("node", "files", {file: b"x"})
+        await harness.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
+        state = harness.pods.state("chains/geth-0")
         assert (state.phase, "must stay inside" in state.message) == ("Pending", True)
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
     assert not list(tmp_path.rglob("*escaped*")) and not Path("/tmp/meshlab-escaped").exists()
 
 
-def test_a_file_in_a_folder_of_its_volume_is_written_there(tmp_path: Path) -> None:
-    async def scenario(it: World) -> None:
-        pod, config = hostile("node", "files", {"deep/er/x": b"content"})
-        await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
+def test_nested_configmap_file_is_written(tmp_path: Path) -> None:
+    async def scenario(harness: PodHarness) -> None:
+        pod, config = make_untrusted_pod("node", "files", {"deep/er/x": b"content"})
+        await harness.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
         [written] = (tmp_path / "state" / "pods").rglob("x")
         assert (written.read_bytes(), written.parent.name) == (b"content", "er")
 
-    run(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 @pytest.mark.parametrize("inside", ["..", "../x", "/etc", "a/../../b"])
-def test_a_sub_path_stays_in_its_volume(inside: str) -> None:
+def test_sub_path_cannot_escape_volume(inside: str) -> None:
     container = {"volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": inside}]}
     with pytest.raises(ValueError, match="must stay inside"):
-        mounts(container, {"v": Path("/h/v")}, {})
+        resolve_mounts(container, {"v": Path("/h/v")}, {})
 
 
-def test_a_path_with_dots_is_in_no_volume() -> None:
-    assert local_path("/v/../../etc/x.hcl", [("/v", Path("/h/v"))]) is None
+def test_parent_reference_resolves_to_no_volume() -> None:
+    assert resolve_host_path("/v/../../etc/x.hcl", [("/v", Path("/h/v"))]) is None
 
 
-def test_variables_refer_to_fields_and_to_those_before_them() -> None:
+def test_environment_expands_fields_and_earlier_variables() -> None:
     pod = {"metadata": {"name": "vault-1", "namespace": "vault"}, "spec": {"nodeName": "master-2"}}
     container = {
         "name": "vault",
@@ -568,7 +587,7 @@ def test_variables_refer_to_fields_and_to_those_before_them() -> None:
             {"name": "NONE", "valueFrom": {"secretKeyRef": {"name": "t", "key": "k", "optional": True}}},
         ],
     }
-    variables = environment(
+    variables = build_environment(
         pod, container, address="10.244.1.5", host_address="10.20.2.11", config={"s": {"k": b"t"}}
     )
     assert variables == {
@@ -582,7 +601,7 @@ def test_variables_refer_to_fields_and_to_those_before_them() -> None:
     }
 
 
-def test_paths_of_mounted_volumes_become_paths_of_this_machine() -> None:
+def test_mount_paths_map_to_host_paths() -> None:
     container = {
         "volumeMounts": [
             {"name": "tls", "mountPath": "/vault/tls"},
@@ -591,21 +610,23 @@ def test_paths_of_mounted_volumes_become_paths_of_this_machine() -> None:
             {"name": "absent", "mountPath": "/x"},
         ]
     }
-    mounted = mounts(container, {"tls": Path("/h/tls"), "root": Path("/h/root"), "conf": Path("/h/conf")}, {})
+    mounted = resolve_mounts(
+        container, {"tls": Path("/h/tls"), "root": Path("/h/root"), "conf": Path("/h/conf")}, {}
+    )
     text = 'a = "/vault/tls/ca.crt" b = "/vault/data" c = "/vaulted" d = "/opt/vault/x" e = "/x/y"'
-    assert local_paths(text, mounted) == (
+    assert rewrite_mount_paths(text, mounted) == (
         'a = "/h/tls/ca.crt" b = "/h/root/data" c = "/vaulted" d = "/opt/vault/x" e = "/x/y"'
     )
-    assert local_path("/etc/a.hcl", mounted) == Path("/h/conf/a.hcl")
-    assert local_path("/vault/tls/deep/x", mounted) == Path("/h/tls/deep/x")
-    assert local_path("/elsewhere", mounted) is None
+    assert resolve_host_path("/etc/a.hcl", mounted) == Path("/h/conf/a.hcl")
+    assert resolve_host_path("/vault/tls/deep/x", mounted) == Path("/h/tls/deep/x")
+    assert resolve_host_path("/elsewhere", mounted) is None
 
 
-def test_a_probe_decides_after_its_threshold_of_answers_in_a_row() -> None:
-    tracker = Verdict(Timing(failures=3, successes=1))
+def test_probe_state_changes_at_threshold() -> None:
+    tracker = ProbeTracker(ProbeTiming(failures=3, successes=1))
     results = [True, False, False, True, False, False, False, True]
     states = []
     for succeeded in results:
-        tracker.take(succeeded)
+        tracker.record(succeeded)
         states.append(tracker.passing)
     assert states == [True, True, True, True, True, True, False, True]

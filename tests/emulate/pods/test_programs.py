@@ -10,65 +10,71 @@ from typing import Any
 
 import pytest
 
-from meshlab.emulate.pods.programs import NoSuchProgram, check, image_of, insist, refusal
-from meshlab.emulate.pods.questions import ask
+from meshlab.emulate.pods.programs import (
+    NoSuchProgram,
+    check_arguments,
+    check_command,
+    find_image,
+    require_program,
+)
+from meshlab.emulate.pods.questions import run_exec_probe
 from meshlab.model.spec import reference
-from meshlab.provision.manifests.chains import CHAINS, stateful_set
+from meshlab.provision.manifests.chains import CHAINS, build_stateful_set
 
 IMAGES = {workload.role: workload.image for workload in reference().workloads}
 
 
-def containers(role: str) -> list[dict[str, Any]]:
-    manifest = stateful_set(
+def build_containers(role: str) -> list[dict[str, Any]]:
+    manifest = build_stateful_set(
         role, name=role, machine="worker-1", image=IMAGES[role], storage=1, cores=4, memory=8192
     )
     return list(manifest["spec"]["template"]["spec"]["containers"])
 
 
-class Node:
+class FakeChainNode:
     """Serves each chain's RPC for the time of the latest block."""
 
     def __init__(self, age_s: float) -> None:
-        self.moment = time.time() - age_s
-        self.asked: list[int] = []
+        self.block_time = time.time() - age_s
+        self.requested_ports: list[int] = []
 
     async def __call__(self, port: int, method: str, path: str, body: str) -> tuple[int, str]:
-        self.asked.append(port)
+        self.requested_ports.append(port)
         if path == "/wallet/getnowblock":
-            return 200, json.dumps({"block_header": {"raw_data": {"timestamp": self.moment * 1000}}})
+            return 200, json.dumps({"block_header": {"raw_data": {"timestamp": self.block_time * 1000}}})
         if "getAccountInfo" in body:
-            clock = {"data": {"parsed": {"info": {"unixTimestamp": int(self.moment)}}}}
+            clock = {"data": {"parsed": {"info": {"unixTimestamp": int(self.block_time)}}}}
             return 200, json.dumps({"result": {"value": clock}})
-        return 200, json.dumps({"result": {"timestamp": hex(int(self.moment))}})
+        return 200, json.dumps({"result": {"timestamp": hex(int(self.block_time))}})
 
 
-def asked(command: Sequence[str], node: Node, image: str) -> str:
-    return asyncio.run(ask(command, node, image_of(image), {"POD_IP": "10.40.0.11"}))
+def probe_node(command: Sequence[str], node: FakeChainNode, image: str) -> str:
+    return asyncio.run(run_exec_probe(command, node, find_image(image), {"POD_IP": "10.40.0.11"}))
 
 
 @pytest.mark.parametrize("role", sorted(CHAINS))
-def test_every_command_of_our_manifests_is_one_that_its_program_takes(role: str) -> None:
-    for container in containers(role):
-        image = image_of(container["image"])
+def test_manifest_commands_are_valid(role: str) -> None:
+    for container in build_containers(role):
+        image = find_image(container["image"])
         assert image is not None
-        assert refusal(container) is None
+        assert check_command(container) is None
         if "lifecycle" in container:
-            insist(image, container["lifecycle"]["preStop"]["exec"]["command"][0])
+            require_program(image, container["lifecycle"]["preStop"]["exec"]["command"][0])
 
 
 @pytest.mark.parametrize("role", sorted(CHAINS))
-def test_a_node_is_ready_by_the_age_of_its_head_whatever_it_says_of_itself(role: str) -> None:
-    container = containers(role)[0]
+def test_readiness_depends_on_head_age(role: str) -> None:
+    container = build_containers(role)[0]
     command = container["readinessProbe"]["exec"]["command"]
-    node = Node(age_s=20)
-    assert asked(command, node, container["image"]) == ""
-    assert node.asked == [CHAINS[role].port]
-    assert asked(command, Node(age_s=600), container["image"]) != ""
+    node = FakeChainNode(age_s=20)
+    assert probe_node(command, node, container["image"]) == ""
+    assert node.requested_ports == [CHAINS[role].port]
+    assert probe_node(command, FakeChainNode(age_s=600), container["image"]) != ""
 
 
 @pytest.mark.parametrize("role", sorted(CHAINS))
-def test_nothing_ends_a_node_for_being_behind(role: str) -> None:
-    for container in containers(role):
+def test_probes_do_not_kill_lagging_node(role: str) -> None:
+    for container in build_containers(role):
         assert "livenessProbe" not in container
         startup = container["startupProbe"]
         assert startup["periodSeconds"] * startup["failureThreshold"] >= 86400
@@ -91,23 +97,23 @@ def test_nothing_ends_a_node_for_being_behind(role: str) -> None:
         ("FullNode", ["--datadir=/data"], 1, "Unknown option: --datadir"),
     ],
 )
-def test_a_command_line_is_refused_as_the_program_would(
+def test_invalid_arguments_produce_real_usage_error(
     program: str, words: list[str], status: int, message: str
 ) -> None:
-    failure = check(program, words)
+    failure = check_arguments(program, words)
     assert failure is not None
     assert (failure.status, message in failure.text) == (status, True), failure.text
 
 
-def test_a_program_that_is_not_in_the_image_cannot_be_started() -> None:
+def test_missing_program_cannot_start() -> None:
     with pytest.raises(NoSuchProgram, match='exec: "java-tron": executable file not found'):
-        refusal({"image": "tronprotocol/java-tron:x", "command": ["java-tron", "-d", "/data"]})
+        check_command({"image": "tronprotocol/java-tron:x", "command": ["java-tron", "-d", "/data"]})
     with pytest.raises(NoSuchProgram, match="no command specified"):
-        refusal({"image": "agave:v4"})
+        check_command({"image": "agave:v4"})
 
 
-def test_an_image_that_nobody_listed_is_not_judged() -> None:
-    assert refusal({"image": "hyperledger/besu:25.11", "args": ["--anything"]}) is None
+def test_unlisted_image_is_not_checked() -> None:
+    assert check_command({"image": "hyperledger/besu:25.11", "args": ["--anything"]}) is None
 
 
 @pytest.mark.parametrize(
@@ -120,7 +126,5 @@ def test_an_image_that_nobody_listed_is_not_judged() -> None:
         (["python3", "-c", "pass"], "besu", "not support python3"),
     ],
 )
-def test_a_probe_whose_command_could_not_run_fails_with_the_reason(
-    command: list[str], image: str, message: str
-) -> None:
-    assert message in asked(command, Node(0), image)
+def test_unsupported_probe_fails_with_reason(command: list[str], image: str, message: str) -> None:
+    assert message in probe_node(command, FakeChainNode(0), image)

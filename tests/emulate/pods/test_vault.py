@@ -15,17 +15,17 @@ from typing import Any
 import hvac
 import pytest
 
-from fakes.certificates import Authority
+from fakes.certificates import FileCA
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods import vault_limits
-from meshlab.emulate.pods.pods import Pods
-from meshlab.emulate.pods.vault import Listening, expand, local_config
-from meshlab.emulate.processes.processes import ProcessTable, leftovers
-from meshlab.provision.manifests.vault import configuration, recovery, stateful_set
+from meshlab.emulate.pods.pods import LocalPodRuntime
+from meshlab.emulate.pods.vault import PortMapping, build_local_config, expand
+from meshlab.emulate.processes.processes import ProcessTable, find_orphans
+from meshlab.provision.manifests.vault import build_recovery_config, build_stateful_set, render_server_config
 from support.addresses import network
-from support.clock import PATIENCE_S
-from support.vault_servers import IMAGES, SERVERS, program
+from support.clock import WAIT_TIMEOUT_S
+from support.vault_servers import IMAGES, SERVERS, require_server_binary
 
 CONFIG = """
 ui = false
@@ -59,7 +59,7 @@ service_registration "kubernetes" {}
 """.replace('8200", leader_ca', '8200"\n leader_ca').replace('ca.crt" }', 'ca.crt"\n }')
 
 
-def carried(text: str, **changes: Any) -> Any:
+def rewrite_config(text: str, **changes: Any) -> Any:
     ports = itertools.count(30001)
     arguments: dict[str, Any] = {
         "pod_name": "vault-0",
@@ -68,56 +68,56 @@ def carried(text: str, **changes: Any) -> Any:
         "address_of": lambda key: f"10.244.9.{int(key[-1])}" if key.startswith("vault/") else "10.244.8.8",
         "hidden_port": lambda: next(ports),
     } | changes
-    return local_config(text, **arguments)
+    return build_local_config(text, **arguments)
 
 
-def test_listeners_move_to_hidden_ports_and_nothing_else_of_them_changes() -> None:
-    config = carried(CONFIG)
-    assert config.ports == [Listening(8200, 30001), Listening(8201, 30002)]
+def test_listeners_move_to_internal_ports() -> None:
+    config = rewrite_config(CONFIG)
+    assert config.ports == [PortMapping(8200, 30001), PortMapping(8201, 30002)]
     assert '  address = "127.0.0.1:30001"      # all { interfaces\n' in config.text
     assert '  cluster_address = "127.0.0.1:30002"\n' in config.text
     assert "unauthenticated_metrics_access = true" in config.text
 
 
-def test_a_listener_without_addresses_gets_the_usual_ports() -> None:
-    config = carried('listener "tcp" { tls_disable = true }')
-    assert config.ports == [Listening(8200, 30001), Listening(8201, 30002)]
+def test_listener_without_address_uses_default_ports() -> None:
+    config = rewrite_config('listener "tcp" { tls_disable = true }')
+    assert config.ports == [PortMapping(8200, 30001), PortMapping(8201, 30002)]
     assert "tls_disable = true" in config.text
 
 
-def test_pod_names_become_the_addresses_they_are_served_at() -> None:
-    text = carried(CONFIG).text
+def test_pod_names_become_loopback_addresses() -> None:
+    text = rewrite_config(CONFIG).text
     assert 'api_addr = "https://127.244.9.0:8200"' in text
     assert 'cluster_addr = "https://127.244.9.0:8201"' in text
     assert 'leader_api_addr = "https://127.244.9.1:8200"' in text
     assert 'node_id = "vault-0"' in text
 
 
-def test_tls_still_checks_the_name_that_was_configured() -> None:
-    text = carried(CONFIG).text
+def test_tls_verifies_configured_name() -> None:
+    text = rewrite_config(CONFIG).text
     assert text.count('leader_tls_servername = "vault-0.vault-internal"') == 1
     assert text.count('leader_tls_servername = "vault-1.vault-internal.vault.svc.cluster.local"') == 1
     assert text.count("leader_tls_servername") == 3
 
 
-def test_kubernetes_registration_is_left_out() -> None:
-    assert "service_registration" not in carried(CONFIG).text
+def test_kubernetes_registration_is_removed() -> None:
+    assert "service_registration" not in rewrite_config(CONFIG).text
 
 
-def test_the_helm_charts_bare_words_are_put_in() -> None:
+def test_helm_placeholders_are_expanded() -> None:
     assert (
         expand('api_addr = "https://POD_IP:8200"', {"POD_IP": "10.244.1.5"})
         == 'api_addr = "https://10.244.1.5:8200"'
     )
     assert (
         'api_addr = "https://127.244.1.5:8200"'
-        in carried('api_addr = "https://POD_IP:8200"\nlistener "tcp" {}').text
+        in rewrite_config('api_addr = "https://POD_IP:8200"\nlistener "tcp" {}').text
     )
 
 
-def test_nothing_is_said_for_a_pod_about_locking_memory() -> None:
+def test_disable_mlock_is_not_added() -> None:
     """HashiCorp Vault 1.20+ requires this setting with Raft storage, and the emulator must not hide its absence."""
-    assert "disable_mlock" not in carried('listener "tcp" {}').text
+    assert "disable_mlock" not in rewrite_config('listener "tcp" {}').text
 
 
 @pytest.mark.parametrize(
@@ -128,21 +128,23 @@ def test_nothing_is_said_for_a_pod_about_locking_memory() -> None:
         ('ui = true\nlistener "tcp" {\n address = "x}"', "line 2 .* never closed"),
     ],
 )
-def test_a_configuration_that_cannot_be_carried_over_says_why(text: str, message: str) -> None:
+def test_unsupported_config_raises_clear_error(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
-        carried(text)
+        rewrite_config(text)
 
 
-def limited(text: str) -> None:
-    vault_limits.insist(text, [Path("/volumes/data"), Path("/volumes/tls")])
+def check_limits(text: str) -> None:
+    vault_limits.validate_config(text, [Path("/volumes/data"), Path("/volumes/tls")])
 
 
-def test_what_bring_up_and_the_helm_chart_write_is_taken() -> None:
-    text = configuration(3, seal="awskms", openbao=True, region="us-east-1", key="k").replace(
+def test_bringup_and_helm_configs_are_allowed() -> None:
+    text = render_server_config(3, seal="awskms", openbao=True, region="us-east-1", key="k").replace(
         "/vault/", "/volumes/"
     )
-    limited(text.replace('service_registration "kubernetes" {}', ""))
-    limited('ui = true\nlistener "tcp" {\n tls_disable = 1\n telemetry {\n  disable_hostname = true\n }\n}\n')
+    check_limits(text.replace('service_registration "kubernetes" {}', ""))
+    check_limits(
+        'ui = true\nlistener "tcp" {\n tls_disable = 1\n telemetry {\n  disable_hostname = true\n }\n}\n'
+    )
 
 
 @pytest.mark.parametrize(
@@ -171,12 +173,12 @@ def test_what_bring_up_and_the_helm_chart_write_is_taken() -> None:
         ('listener "tcp" {', "unexpected end"),
     ],
 )
-def test_a_pod_cannot_make_vault_load_or_write_what_is_not_its_own(text: str, message: str) -> None:
+def test_unsafe_settings_are_rejected(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
-        limited(text)
+        check_limits(text)
 
 
-def test_a_pod_cannot_choose_libraries_or_commands_by_variables() -> None:
+def test_unsafe_variables_are_filtered() -> None:
     environment = {
         "VAULT_ADDR": "a",
         "HOSTNAME": "h",
@@ -184,7 +186,7 @@ def test_a_pod_cannot_choose_libraries_or_commands_by_variables() -> None:
         "AWS_CONFIG_FILE": "x",
         "GODEBUG": "x",
     }
-    assert vault_limits.variables(environment | {"VAULT_PLUGIN_TMPDIR": "x", "PATH": "x"}) == {
+    assert vault_limits.filter_environment(environment | {"VAULT_PLUGIN_TMPDIR": "x", "PATH": "x"}) == {
         "VAULT_ADDR": "a",
         "HOSTNAME": "h",
     }
@@ -193,7 +195,7 @@ def test_a_pod_cannot_choose_libraries_or_commands_by_variables() -> None:
 MACHINES = {f"master-{i}": f"{network(0)}.50.{i}" for i in range(3)}
 
 
-def vault_pod(i: int, image: str) -> dict[str, Any]:
+def make_vault_pod(i: int, image: str) -> dict[str, Any]:
     probe = {"httpGet": {"path": "/v1/sys/health?standbyok=true", "port": "https", "scheme": "HTTPS"}}
     return {
         "metadata": {"name": f"vault-{i}", "namespace": "vault"},
@@ -218,16 +220,16 @@ def vault_pod(i: int, image: str) -> dict[str, Any]:
     }
 
 
-class Vault:
+class VaultPodCluster:
     """Three Vault pods on three machines. Call the blocking clients in threads: the event loop carries the traffic."""
 
     def __init__(self, directory: Path, config: str, image: str) -> None:
         self.directory = directory
         self.image = image
-        ca = Authority(directory)
+        ca = FileCA(directory)
         self.fabric = Fabric(MACHINES)
         self.processes = ProcessTable(directory / "state", self.fabric)
-        self.pods = Pods(
+        self.pods = LocalPodRuntime(
             self.fabric, self.processes, directory / "state", MACHINES, network=f"{network(0)}.128.0/17"
         )
         hosts = [loopback(self.pods.address(f"vault/vault-{i}")) for i in range(3)]
@@ -246,20 +248,20 @@ class Vault:
     async def start(self, i: int) -> None:
         disk = self.directory / f"disk-{i}"
         disk.mkdir(exist_ok=True)
-        await self.pods.start(f"master-{i}", vault_pod(i, self.image), {"data": disk}, self.files)
+        await self.pods.start(f"master-{i}", make_vault_pod(i, self.image), {"data": disk}, self.files)
 
-    async def settled(self, ask: Callable[[], Any]) -> Any:
+    async def wait_for(self, query: Callable[[], Any]) -> Any:
         """Poll a blocking call until it returns a truthy value, ignoring errors."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             while True:
                 with contextlib.suppress(Exception):  # a starting server raises many kinds of errors
-                    if result := await asyncio.to_thread(ask):
+                    if result := await asyncio.to_thread(query):
                         return result
                 await asyncio.sleep(0.05)
 
     async def initialise(self) -> None:
         first = self.clients[0]
-        await self.settled(lambda: first.sys.read_init_status())
+        await self.wait_for(lambda: first.sys.read_init_status())
         reply = await asyncio.to_thread(first.sys.initialize, secret_shares=1, secret_threshold=1)
         self.keys = reply["keys"]
         for client in self.clients:
@@ -269,11 +271,11 @@ class Vault:
         self.clients[i].sys.submit_unseal_key(self.keys[0])
         return not self.clients[i].sys.read_seal_status()["sealed"]
 
-    def voters(self, i: int) -> dict[str, bool]:
+    def list_voters(self, i: int) -> dict[str, bool]:
         servers = self.clients[i].sys.read_raft_config()["data"]["config"]["servers"]
         return {server["node_id"]: server["voter"] for server in servers}
 
-    def active(self, among: tuple[int, ...] = (0, 1, 2)) -> str | None:
+    def find_active(self, among: tuple[int, ...] = (0, 1, 2)) -> str | None:
         """Return the pod whose health endpoint returns 200."""
         for i in among:
             try:
@@ -290,69 +292,71 @@ class Vault:
         await self.pods.close(grace_s=0)
         await self.processes.close(grace_s=0)
         await self.fabric.close()
-        assert leftovers(self.directory / "state") == []
+        assert find_orphans(self.directory / "state") == []
         self.clients.clear()
         gc.collect()
 
 
-async def recovered_from(it: Vault, survivor: str) -> None:
+async def assert_single_node_recovery(cluster: VaultPodCluster, survivor: str) -> None:
     """Lose two servers, then recover the survivor as the only voter with bring-up's init container."""
     for lost in (1, 2):
-        await it.pods.lose_power(f"master-{lost}")
-    await it.pods.stop("master-0", f"vault/{survivor}")
-    template = stateful_set(3, image=it.image, openbao=True, storage=1, cores=1, memory=1)["spec"]["template"]
+        await cluster.pods.lose_power(f"master-{lost}")
+    await cluster.pods.stop("master-0", f"vault/{survivor}")
+    template = build_stateful_set(3, image=cluster.image, openbao=True, storage=1, cores=1, memory=1)["spec"][
+        "template"
+    ]
     (init_container,) = template["spec"]["initContainers"]
-    pod = vault_pod(0, it.image)
+    pod = make_vault_pod(0, cluster.image)
     data = {"name": "data", "mountPath": "/vault/data"}
     mounted = [data, {"name": "recovery", "mountPath": "/vault/recovery"}]
     pod["spec"]["initContainers"] = [init_container | {"env": [], "volumeMounts": mounted}]
     pod["spec"]["volumes"].append({"name": "recovery"})
-    files = {name: text.encode() for name, text in recovery([survivor])["data"].items()}
-    await it.pods.start("master-0", pod, {"data": it.directory / "disk-0"}, it.files | {"recovery": files})
-    await it.settled(lambda: it.unseal(0))
-    assert await it.settled(lambda: it.active((0,))) == survivor
-    assert await it.settled(lambda: it.voters(0) == {survivor: True})
+    files = {name: text.encode() for name, text in build_recovery_config([survivor])["data"].items()}
+    await cluster.pods.start(
+        "master-0", pod, {"data": cluster.directory / "disk-0"}, cluster.files | {"recovery": files}
+    )
+    await cluster.wait_for(lambda: cluster.unseal(0))
+    assert await cluster.wait_for(lambda: cluster.find_active((0,))) == survivor
+    assert await cluster.wait_for(lambda: cluster.list_voters(0) == {survivor: True})
 
 
 # urllib3 leaves a socket that was reset in its TLS handshake to the garbage collector
 @pytest.mark.long
 @pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")
 @pytest.mark.parametrize("server", SERVERS)
-def test_three_pods_form_a_cluster_and_survive_the_loss_of_the_active_one(
-    tmp_path: Path, server: str
-) -> None:
+def test_cluster_survives_loss_of_active_pod(tmp_path: Path, server: str) -> None:
     """Servers become voters after 10 s of stabilization. Failover takes 5-20 s with performance multiplier 5.
 
     This test uses multiplier 1, which shortens elections to 1-2 s but does not affect stabilization.
     """
 
-    program(server)
+    require_server_binary(server)
 
     async def scenario() -> None:
         fast = CONFIG.replace('path = "/vault/data"', 'path = "/vault/data"\n  performance_multiplier = 1')
-        cluster = Vault(tmp_path, fast, IMAGES[server])
+        cluster = VaultPodCluster(tmp_path, fast, IMAGES[server])
         try:
             await asyncio.gather(*(cluster.start(i) for i in range(3)))
             await cluster.initialise()
             for i in range(3):
-                await cluster.settled(lambda i=i: cluster.unseal(i))
+                await cluster.wait_for(lambda i=i: cluster.unseal(i))
             all_voters = {f"vault-{i}": True for i in range(3)}
-            await cluster.settled(lambda: cluster.voters(0) == all_voters)
+            await cluster.wait_for(lambda: cluster.list_voters(0) == all_voters)
             raft = {(f.source, f.target) for f in cluster.fabric.flows() if f.port == 8201}
             assert {("master-0", "master-1"), ("master-0", "master-2")} <= raft
-            await cluster.settled(lambda: cluster.pods.state("vault/vault-2").ready)
+            await cluster.wait_for(lambda: cluster.pods.state("vault/vault-2").ready)
             path = "/v1/sys/storage/raft/autopilot/state"
-            await cluster.settled(
+            await cluster.wait_for(
                 lambda: cluster.clients[0].adapter.get(path)["data"]["failure_tolerance"] == 1
             )
 
-            active = await cluster.settled(cluster.active)
+            active = await cluster.wait_for(cluster.find_active)
             index = int(active[-1])
             others = tuple(i for i in range(3) if i != index)
             cluster.fabric.power(f"master-{index}", False)
             await cluster.pods.lose_power(f"master-{index}")
             assert cluster.pods.running(f"master-{index}") == []
-            successor = await cluster.settled(lambda: cluster.active(others))
+            successor = await cluster.wait_for(lambda: cluster.find_active(others))
             assert successor in {f"vault-{i}" for i in others}
             await asyncio.to_thread(
                 cluster.clients[int(successor[-1])].sys.enable_secrets_engine, "kv", path="after"
@@ -360,9 +364,9 @@ def test_three_pods_form_a_cluster_and_survive_the_loss_of_the_active_one(
 
             cluster.fabric.power(f"master-{index}", True)
             await cluster.start(index)
-            await cluster.settled(lambda: cluster.unseal(index))
-            await cluster.settled(lambda: cluster.voters(index) == all_voters)
-            await recovered_from(cluster, "vault-0")
+            await cluster.wait_for(lambda: cluster.unseal(index))
+            await cluster.wait_for(lambda: cluster.list_voters(index) == all_voters)
+            await assert_single_node_recovery(cluster, "vault-0")
         finally:
             await cluster.close()
 
@@ -372,17 +376,15 @@ def test_three_pods_form_a_cluster_and_survive_the_loss_of_the_active_one(
 @pytest.mark.nightly
 @pytest.mark.long
 @pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")  # as above
-def test_openbao_in_place_of_hashicorps_image_takes_an_audit_device_as_that_does(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_openbao_fallback_allows_api_audit_devices(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MESHLAB_VAULT", str(tmp_path / "none"))
 
     async def scenario() -> None:
-        cluster = Vault(tmp_path, CONFIG, IMAGES["vault"])
+        cluster = VaultPodCluster(tmp_path, CONFIG, IMAGES["vault"])
         try:
             await cluster.start(0)
             await cluster.initialise()
-            await cluster.settled(lambda: cluster.unseal(0) and cluster.active((0,)))
+            await cluster.wait_for(lambda: cluster.unseal(0) and cluster.find_active((0,)))
             system = cluster.clients[0].sys
             await asyncio.to_thread(system.enable_audit_device, "file", options={"file_path": "stdout"})
             assert list((await asyncio.to_thread(system.list_enabled_audit_devices))["data"]) == ["file/"]
@@ -393,24 +395,22 @@ def test_openbao_in_place_of_hashicorps_image_takes_an_audit_device_as_that_does
 
 
 @pytest.mark.parametrize("server", SERVERS)
-def test_what_bring_up_writes_for_a_server_is_a_configuration_that_it_knows_all_of(
-    tmp_path: Path, server: str
-) -> None:
-    written = configuration(3, seal="shamir", openbao=server == "bao", multiplier=1)
-    text = carried(written).text.replace("/vault/", f"{tmp_path}/")
+def test_server_parses_bringup_config(tmp_path: Path, server: str) -> None:
+    written = render_server_config(3, seal="shamir", openbao=server == "bao", multiplier=1)
+    text = rewrite_config(written).text.replace("/vault/", f"{tmp_path}/")
     (tmp_path / "data").mkdir()
-    tls = Authority(tmp_path / "data").issue("vault", ["127.0.0.1"])
+    tls = FileCA(tmp_path / "data").issue("vault", ["127.0.0.1"])
     (tmp_path / "tls").mkdir()
     for source, name in ((tls.ca, "ca.crt"), (tls.cert, "tls.crt"), (tls.key, "tls.key")):
         (tmp_path / "tls" / name).write_bytes(source.read_bytes())
     (tmp_path / "vault.hcl").write_text(text)
     argv = [
-        str(program(server)),
+        str(require_server_binary(server)),
         "operator",
         "diagnose",
         f"-config={tmp_path / 'vault.hcl'}",
         "-skip=listener",
     ]
-    result = subprocess.run(argv, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    result = subprocess.run(argv, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False)
     output = re.sub(r"\x1b\[\d+m", "", result.stdout)
     assert "[ success ] Parse Configuration" in output, output

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from fakes.talos_site import Cluster, call, cluster, following, shared_bundle, until
+from fakes.talos_site import TalosTestSite, call, read_next, shared_bundle, start_talos_site, until
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.api.calls import MachineCalls
-from meshlab.emulate.talos.api.errors import Fault
-from meshlab.emulate.talos.api.tls import Caller
+from meshlab.emulate.talos.api.errors import TalosRpcError
+from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.emulate.talos.etcd import EtcdService
 from meshlab.emulate.talos.machine import Machine
 from meshlab.live import yaml_text
@@ -24,7 +24,7 @@ from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.resources import ACTIVE_CONFIG, MACHINE_CONFIG, PERSISTENT_CONFIG
 from meshlab.live.talos.settings import UserVolume
 from meshlab.live.talos.talosconfig import Talosconfig
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 pb: Any = machine_pb2
 EPHEMERAL_CAP = {
@@ -35,16 +35,16 @@ EPHEMERAL_CAP = {
 }
 
 
-async def worker(site: Cluster, **settings: Any) -> Machine:
+async def start_worker(site: TalosTestSite, **settings: Any) -> Machine:
     """Start a worker and the control-plane node that signs its certificate."""
     await site.control_planes(1)
     return await site.worker(**settings)
 
 
-def test_the_configuration_is_a_resource_and_in_no_file(tmp_path: Path) -> None:
+def test_config_is_readable_as_resource_but_not_as_file(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 61) as site:
-            await worker(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 61) as site:
+            await start_worker(site)
             client = site.client(21)
             with pytest.raises(TalosError, match="no such file or directory") as caught:
                 await call(client.read, "/system/state/config.yaml")
@@ -60,10 +60,10 @@ def test_the_configuration_is_a_resource_and_in_no_file(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_what_the_next_boot_begins_with_is_known_staged_and_after_a_boot(tmp_path: Path) -> None:
+def test_staged_config_is_readable_before_and_after_reboot(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 62) as site:
-            machine = await worker(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 62) as site:
+            machine = await start_worker(site)
             client = site.client(21)
             staged = site.config("worker-1", "worker", labels={"a": "b"})
             await call(client.apply_configuration, staged, mode="staged")
@@ -79,10 +79,10 @@ def test_what_the_next_boot_begins_with_is_known_staged_and_after_a_boot(tmp_pat
     asyncio.run(scenario())
 
 
-def test_a_member_list_is_anybodys_unless_it_is_asked_for_locally(tmp_path: Path) -> None:
+def test_member_list_is_remote_unless_query_local(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 63) as site:
-            first, second = await site.two_clusters()
+        async with start_talos_site(tmp_path, shared_bundle(), 63) as site:
+            first, second = await site.bootstrap_split_brain()
             client = site.client(11)
             local_members = await call(client.etcd_member_list, query_local=True)
             remote_members = await call(client.etcd_member_list)
@@ -92,9 +92,7 @@ def test_a_member_list_is_anybodys_unless_it_is_asked_for_locally(tmp_path: Path
     asyncio.run(scenario())
 
 
-def test_whoever_answers_for_all_of_etcd_is_no_learner(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_member_list_is_not_served_by_learner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A learner rejects MemberList, so the etcd client must fall back to a voting member."""
 
     async def skip_promotion(etcd: EtcdService, member_id: int) -> None:
@@ -103,7 +101,7 @@ def test_whoever_answers_for_all_of_etcd_is_no_learner(
     monkeypatch.setattr(EtcdService, "_promote", skip_promotion)
 
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 73) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 73) as site:
             first, second = await site.control_planes(2)
             await until(lambda: all(m.services.get("etcd") for m in (first, second)), "etcd prepares")
             await until(lambda: first.services.get("apid").state == "Running", "apid")
@@ -116,14 +114,14 @@ def test_whoever_answers_for_all_of_etcd_is_no_learner(
     asyncio.run(scenario())
 
 
-def test_without_configuration_talos_1_12_says_its_version_as_a_resource_only(tmp_path: Path) -> None:
+def test_talos_1_12_maintenance_api_is_restricted(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 64) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 64) as site:
             older = site.machine("older", 21, talos="v1.12.11")
             newer = site.machine("newer", 22)
             for machine in (older, newer):
                 await machine.power_on()
-                await machine.wait_for("maintenance", PATIENCE_S)
+                await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             assert await call(site.insecure(21).talos_version) == "v1.12.11"
             assert await call(site.insecure(22).talos_version) == "v1.13.9"
             assert (await call(site.insecure(22).version)).version.tag == "v1.13.9"
@@ -146,12 +144,12 @@ def test_without_configuration_talos_1_12_says_its_version_as_a_resource_only(tm
     asyncio.run(scenario())
 
 
-def test_without_configuration_a_machine_takes_no_notice_of_whom_a_call_names(tmp_path: Path) -> None:
+def test_maintenance_mode_ignores_node_routing(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 65) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 65) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
-            await machine.wait_for("maintenance", PATIENCE_S)
+            await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             # talosctl sends an empty node name here.
             client = TalosClient(site.address(21), None, node="10.9.9.9", dial=loopback)
             with contextlib.closing(client):
@@ -160,16 +158,16 @@ def test_without_configuration_a_machine_takes_no_notice_of_whom_a_call_names(tm
     asyncio.run(scenario())
 
 
-def test_a_configuration_on_trial_ends_with_its_time_or_with_the_boot(tmp_path: Path) -> None:
+def test_try_mode_expires_on_timeout_or_reboot(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 71) as site:
-            machine = await worker(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 71) as site:
+            machine = await start_worker(site)
             trial_config = site.config("worker-1", "worker", labels={"tried": "yes"}).reveal()
 
             async def apply_in_try_mode(seconds: float) -> None:
                 request = pb.ApplyConfigurationRequest(data=trial_config.encode(), mode="TRY")
                 request.try_mode_timeout.FromMilliseconds(round(1000 * seconds))
-                await MachineCalls(machine).ApplyConfiguration(request, Caller(frozenset({"os:admin"})))
+                await MachineCalls(machine).ApplyConfiguration(request, TalosCaller(frozenset({"os:admin"})))
                 assert machine.config is not None and machine.config.at("machine.nodeLabels")
 
             await apply_in_try_mode(0.05)
@@ -186,15 +184,15 @@ def test_a_configuration_on_trial_ends_with_its_time_or_with_the_boot(tmp_path: 
 
 
 @pytest.mark.parametrize("method", ["shutdown", "reset"])
-def test_who_waits_for_a_shutdown_or_a_reset_is_told(tmp_path: Path, method: str) -> None:
+def test_shutdown_and_reset_emit_stop_event(tmp_path: Path, method: str) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 66) as site:
-            machine = await worker(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 66) as site:
+            machine = await start_worker(site)
             client = site.client(21)
-            events = client.events(tail=0, timeout_s=PATIENCE_S)
-            await following(events)
+            events = client.events(tail=0, timeout_s=WAIT_TIMEOUT_S)
+            await read_next(events)
             actor = await call(getattr(client, method))
-            while (event := await following(events)).kind != "TaskEvent":
+            while (event := await read_next(events)).kind != "TaskEvent":
                 pass
             assert (event.payload.task, event.actor_id) == ("stopAllServices", actor)
             await until(lambda: machine.stage == "off" or machine.boots == 2, "it is gone, or boots anew")
@@ -202,10 +200,10 @@ def test_who_waits_for_a_shutdown_or_a_reset_is_told(tmp_path: Path, method: str
     asyncio.run(scenario())
 
 
-def test_of_talos_own_services_only_the_kubelet_is_restarted(tmp_path: Path) -> None:
+def test_only_kubelet_can_be_restarted(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 67) as site:
-            node = (await worker(site)).hardware.address
+        async with start_talos_site(tmp_path, shared_bundle(), 67) as site:
+            node = (await start_worker(site)).hardware.address
 
             async def restart(service: str) -> Any:
                 request = pb.ServiceRestartRequest(id=service)
@@ -218,13 +216,13 @@ def test_of_talos_own_services_only_the_kubelet_is_restarted(tmp_path: Path) -> 
     asyncio.run(scenario())
 
 
-def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None:
+def test_machine_lists_volumes_files_and_processes(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 68) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 68) as site:
             volume = UserVolume("chain", disk_match="system_disk", min_size="10GB", max_size="10GB")
-            machine = await worker(site, user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
+            machine = await start_worker(site, user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
             calls = MachineCalls(machine)
-            reader = Caller(frozenset({"os:reader"}))
+            reader = TalosCaller(frozenset({"os:reader"}))
 
             async def list_files(root: str) -> list[str]:
                 return [file.relative_name async for file in calls.List(pb.ListRequest(root=root), reader)]
@@ -232,7 +230,7 @@ def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None
             (machine.disk.user_volume("chain") / "ledger").touch()
             assert await list_files("/var/mnt/chain") == [".", "ledger"]
             assert "mnt" in await list_files("/var") and {"etc", "proc", "var"} < set(await list_files("/"))
-            with pytest.raises(Fault, match="no such file"):
+            with pytest.raises(TalosRpcError, match="no such file"):
                 await list_files("/system/state")
             [mounts] = (await calls.Mounts(None, reader)).messages
             sizes = {mount.mounted_on: mount.size for mount in mounts.stats}
@@ -245,10 +243,10 @@ def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None
     asyncio.run(scenario())
 
 
-def test_a_rollback_boots_what_was_there_before_the_upgrade(tmp_path: Path) -> None:
+def test_rollback_boots_previous_version(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 69) as site:
-            machine = await worker(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 69) as site:
+            machine = await start_worker(site)
             node = machine.hardware.address
             client = site.client(21)
 
@@ -267,12 +265,12 @@ def test_a_rollback_boots_what_was_there_before_the_upgrade(tmp_path: Path) -> N
     asyncio.run(scenario())
 
 
-def test_a_machine_that_was_just_configured_has_its_new_name_and_volumes(tmp_path: Path) -> None:
+def test_first_config_publishes_hostname_and_volumes(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 70) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 70) as site:
             machine = site.machine("master-1", 11, installed=True, platform="aws")
             await machine.power_on()
-            await machine.wait_for("maintenance", PATIENCE_S)
+            await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             volume = UserVolume("vault", disk_match="system_disk", min_size="10GB", max_size="10GB")
             config = site.config("master-1", user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
             await call(site.insecure(11).apply_configuration, config)
@@ -286,8 +284,8 @@ def test_a_machine_that_was_just_configured_has_its_new_name_and_volumes(tmp_pat
     asyncio.run(scenario())
 
 
-def test_yaml_of_a_configuration_gives_back_every_byte() -> None:
-    from meshlab.emulate.cosi.yaml import literal
+def test_literal_block_round_trips() -> None:
+    from meshlab.emulate.cosi.yaml import render_literal_block
 
     for text in ("a: 1\n", "a: 1", "# x\n\na:\n  b: |\n    c\n---\nd: 2\n\n\n", "  a: 1\n"):
-        assert yaml_text.load(literal(text)) == text
+        assert yaml_text.load(render_literal_block(text)) == text

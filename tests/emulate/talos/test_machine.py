@@ -9,16 +9,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from fakes.talos_site import call, cluster, following, shared_bundle, until
-from meshlab.emulate.faults.processes import end_api_server
-from meshlab.emulate.talos.node_facts import folder_of
+from fakes.talos_site import call, read_next, shared_bundle, start_talos_site, until
+from meshlab.emulate.faults.processes import stop_api_server
+from meshlab.emulate.talos.node_facts import to_host_path
 from meshlab.live.secret import Secret
 from meshlab.live.talos.errors import TalosError
-from meshlab.live.talos.patch import patched
+from meshlab.live.talos.patch import apply_patches
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
-from support.addresses import dialled, network
-from support.clock import PATIENCE_S
+from support.addresses import network, to_loopback_prefix
+from support.clock import WAIT_TIMEOUT_S
 
 
 @pytest.fixture(scope="module")
@@ -26,21 +26,19 @@ def bundle() -> SecretsBundle:
     return shared_bundle()
 
 
-def test_bare_metal_goes_from_maintenance_over_install_to_a_worker(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_bare_metal_installs_from_maintenance_mode(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 1) as site:
+        async with start_talos_site(tmp_path, bundle, 1) as site:
             await site.control_planes(1)
             worker = site.machine("worker-1", 21)
             await worker.power_on()
-            await worker.wait_for("maintenance", PATIENCE_S)
+            await worker.wait_for("maintenance", WAIT_TIMEOUT_S)
             insecure = site.insecure(21)
             assert (await call(insecure.version)).version.tag == "v1.13.9"
             assert (await call(insecure.disks))[1].device_name == "/dev/nvme0n1"
             first_boot = worker.boot_id
             await call(insecure.apply_configuration, site.config("worker-1", "worker"))
-            await worker.wait_for("running", PATIENCE_S)
+            await worker.wait_for("running", WAIT_TIMEOUT_S)
             assert worker.boot_id != first_boot and worker.boots == 2 and worker.disk.installed
             services = await call(site.client(21).service_list)
             assert services["kubelet"].state == "Running" and "etcd" not in services
@@ -48,12 +46,12 @@ def test_bare_metal_goes_from_maintenance_over_install_to_a_worker(
     asyncio.run(scenario())
 
 
-def test_maintenance_refuses_what_needs_rights(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_maintenance_mode_rejects_privileged_calls(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 2) as site:
+        async with start_talos_site(tmp_path, bundle, 2) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
-            await machine.wait_for("maintenance", PATIENCE_S)
+            await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             insecure = site.insecure(21)
             for method in (insecure.bootstrap, insecure.reset, insecure.kubeconfig):
                 with pytest.raises(TalosError) as caught:
@@ -67,11 +65,9 @@ def test_maintenance_refuses_what_needs_rights(tmp_path: Path, bundle: SecretsBu
     asyncio.run(scenario())
 
 
-def test_a_configured_machine_refuses_callers_without_its_authoritys_certificate(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_configured_machine_enforces_mtls_and_roles(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 3) as site:
+        async with start_talos_site(tmp_path, bundle, 3) as site:
             (machine,) = await site.control_planes(1)
             await until(
                 lambda: machine.services.get("apid") and machine.services.get("apid").state == "Running",
@@ -93,9 +89,9 @@ def test_a_configured_machine_refuses_callers_without_its_authoritys_certificate
     asyncio.run(scenario())
 
 
-def test_a_master_whose_api_server_was_killed_is_not_ready(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_control_plane_is_unready_without_api_server(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 4) as site:
+        async with start_talos_site(tmp_path, bundle, 4) as site:
             (control_plane,) = await site.control_planes(1)
             client = site.client(11)
             await until(lambda: (s := control_plane.services.get("apid")) and s.state == "Running", "apid")
@@ -105,7 +101,7 @@ def test_a_master_whose_api_server_was_killed_is_not_ready(tmp_path: Path, bundl
                 lambda: ("start control plane", "master-1") in site.hooks.calls and control_plane.ready,
                 "it is ready",
             )
-            await end_api_server(SimpleNamespace(hooks=site.hooks), control_plane)
+            await stop_api_server(SimpleNamespace(hooks=site.hooks), control_plane)
             status = (await call(client.get, "MachineStatuses", "machine")).data["status"]
             (unmet,) = status["unmetConditions"]
             assert unmet["name"] == "staticPods" and not control_plane.ready
@@ -116,9 +112,9 @@ def test_a_master_whose_api_server_was_killed_is_not_ready(tmp_path: Path, bundl
     asyncio.run(scenario())
 
 
-def test_bootstrap_is_too_early_then_done_then_refused(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_bootstrap_works_once_and_only_on_control_plane(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 4) as site:
+        async with start_talos_site(tmp_path, bundle, 4) as site:
             (control_plane,) = await site.control_planes(1)
             await site.worker()
             with pytest.raises(TalosError) as on_worker:
@@ -131,7 +127,7 @@ def test_bootstrap_is_too_early_then_done_then_refused(tmp_path: Path, bundle: S
                 await call(client.etcd_member_list)
             assert no_etcd.value.code == "UNAVAILABLE"
             await call(client.bootstrap)
-            await control_plane.wait_for("running", PATIENCE_S)
+            await control_plane.wait_for("running", WAIT_TIMEOUT_S)
             with pytest.raises(TalosError) as again:
                 await call(client.bootstrap)
             assert again.value.code == "ALREADY_EXISTS"
@@ -146,25 +142,23 @@ def test_bootstrap_is_too_early_then_done_then_refused(tmp_path: Path, bundle: S
 
 
 @pytest.mark.long
-def test_other_control_planes_join_as_learners_and_are_promoted(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_control_planes_join_as_learners_and_are_promoted(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 5) as site:
+        async with start_talos_site(tmp_path, bundle, 5) as site:
             machines = await site.control_planes(3)
             await until(lambda: all(m.services.get("etcd") for m in machines), "etcd prepares everywhere")
             client = site.client(11)
             await until(lambda: machines[0].services.get("apid").state == "Running", "apid")
             await call(client.bootstrap)
             for machine in machines:
-                await machine.wait_for("running", PATIENCE_S)
+                await machine.wait_for("running", WAIT_TIMEOUT_S)
             members = await call(client.etcd_member_list)
             assert sorted(m.hostname for m in members) == ["master-1", "master-2", "master-3"]
             assert not any(member.is_learner for member in members)
             assert sorted(m.peer_urls[0] for m in members) == [
                 f"https://{network(1)}.5.{n}:2380" for n in (11, 12, 13)
             ]
-            lines = await call(lambda: list(client.health_check(wait_s=int(PATIENCE_S))))
+            lines = await call(lambda: list(client.health_check(wait_s=int(WAIT_TIMEOUT_S))))
             assert lines[-1] == "waiting for all nodes to finish boot sequence: OK"
             replies = await call(client.fan_out, "EtcdStatus", [site.address(12), site.address(13)])
             leaders = {reply.member_status.leader for reply in replies.values()}
@@ -180,33 +174,33 @@ def test_other_control_planes_join_as_learners_and_are_promoted(
             assert isinstance(unreachable, TalosError) and unreachable.code == "UNAVAILABLE"
             assert replies[site.address(11)].version.tag == "v1.13.9"
             await machines[2].power_on()
-            await machines[2].wait_for("running", PATIENCE_S)
+            await machines[2].wait_for("running", WAIT_TIMEOUT_S)
 
             before = {m.hostname: m.id for m in await call(client.etcd_member_list)}
             await call(site.client(12).reset, wipe=["STATE", "EPHEMERAL"])
             await until(lambda: machines[1].boots == 2, "master-2 boots again")
-            await machines[1].wait_for("running", PATIENCE_S)
+            await machines[1].wait_for("running", WAIT_TIMEOUT_S)
             after = {m.hostname: m.id for m in await call(client.etcd_member_list)}
             assert after["master-1"] == before["master-1"] and after["master-2"] != before["master-2"]
 
     asyncio.run(scenario())
 
 
-def test_a_reboot_changes_the_boot_id_and_tells_its_actor(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_reboot_changes_boot_id_and_reports_actor(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 6) as site:
+        async with start_talos_site(tmp_path, bundle, 6) as site:
             await site.control_planes(1)
             worker = await site.worker()
             client = site.client(21)
             before = await call(client.boot_id)
-            events = client.events(tail=0, timeout_s=PATIENCE_S)
-            hello = await following(events)
+            events = client.events(tail=0, timeout_s=WAIT_TIMEOUT_S)
+            hello = await read_next(events)
             assert hello.kind == "hello"
             actor = await call(client.reboot)
             seen = []
             with pytest.raises(TalosError):  # the stream is cut when the machine goes down
                 while True:
-                    seen.append(await following(events))
+                    seen.append(await read_next(events))
             sequences = [event for event in seen if event.kind == "SequenceEvent"]
             assert [event.actor_id for event in sequences] == [actor, actor]
             await until(lambda: worker.boots == 2 and worker.stage == "running", "it is back")
@@ -215,9 +209,9 @@ def test_a_reboot_changes_the_boot_id_and_tells_its_actor(tmp_path: Path, bundle
     asyncio.run(scenario())
 
 
-def test_configuration_changes_are_applied_staged_or_refused(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_config_changes_are_applied_staged_or_rejected(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 7) as site:
+        async with start_talos_site(tmp_path, bundle, 7) as site:
             await site.control_planes(1)
             worker = await site.worker()
             client = site.client(21)
@@ -226,7 +220,9 @@ def test_configuration_changes_are_applied_staged_or_refused(tmp_path: Path, bun
             assert "without a reboot" in plan.mode_details and worker.config.at("machine.nodeLabels") is None
             await call(client.apply_configuration, labels)
             assert worker.config.at("machine.nodeLabels") == {"a": "b"} and worker.boots == 1
-            proxied = Secret(patched(labels.reveal(), ["machine: {env: {http_proxy: x}}"]), name="changed")
+            proxied = Secret(
+                apply_patches(labels.reveal(), ["machine: {env: {http_proxy: x}}"]), name="changed"
+            )
             with pytest.raises(TalosError) as caught:
                 await call(client.apply_configuration, proxied, mode="no-reboot")
             assert caught.value.code == "INVALID_ARGUMENT" and "machine.env" in caught.value.message
@@ -242,13 +238,11 @@ def test_configuration_changes_are_applied_staged_or_refused(tmp_path: Path, bun
     asyncio.run(scenario())
 
 
-def test_a_machine_without_power_is_an_error_within_the_deadline(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_unresponsive_machine_fails_within_deadline(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 8) as site:
+        async with start_talos_site(tmp_path, bundle, 8) as site:
             # This socket accepts connections but never responds.
-            with socket.create_server((f"{dialled(network(1))}.8.99", 50000)):
+            with socket.create_server((f"{to_loopback_prefix(network(1))}.8.99", 50000)):
                 client = site.client(99, timeout_s=0.5)
                 with pytest.raises(TalosError) as caught:
                     await call(client.version)
@@ -259,9 +253,9 @@ def test_a_machine_without_power_is_an_error_within_the_deadline(
     asyncio.run(scenario())
 
 
-def test_an_upgrade_boots_the_new_version(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_upgrade_boots_new_version(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 9) as site:
+        async with start_talos_site(tmp_path, bundle, 9) as site:
             await site.control_planes(1)
             worker = await site.worker()
             client = site.client(21)
@@ -274,11 +268,9 @@ def test_an_upgrade_boots_the_new_version(tmp_path: Path, bundle: SecretsBundle)
     asyncio.run(scenario())
 
 
-def test_a_change_that_is_not_the_meshs_leaves_the_tunnels_alone(
-    tmp_path: Path, bundle: SecretsBundle
-) -> None:
+def test_only_mesh_changes_restart_mesh(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 10) as site:
+        async with start_talos_site(tmp_path, bundle, 10) as site:
             await site.control_planes(1)
             worker = await site.worker()
             mesh = worker.mesh
@@ -296,27 +288,25 @@ def test_a_change_that_is_not_the_meshs_leaves_the_tunnels_alone(
 
 
 @pytest.mark.parametrize("path", ["/var/mnt/x/../../../etc", "/var/../..", "/../x", "../x"])
-def test_a_path_of_a_machine_does_not_leave_its_disk(
-    tmp_path: Path, bundle: SecretsBundle, path: str
-) -> None:
+def test_machine_path_cannot_escape_disk(tmp_path: Path, bundle: SecretsBundle, path: str) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 12) as site:
+        async with start_talos_site(tmp_path, bundle, 12) as site:
             machine = site.machine("worker-1", 21)
             with pytest.raises(ValueError, match="must not contain"):
-                folder_of(machine, path)
-            assert folder_of(machine, "/var/mnt/x/y") == machine.directory / "u-x" / "y"
+                to_host_path(machine, path)
+            assert to_host_path(machine, "/var/mnt/x/y") == machine.directory / "u-x" / "y"
 
     asyncio.run(scenario())
 
 
-def test_an_address_that_is_taken_is_said(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_address_in_use_is_reported(tmp_path: Path, bundle: SecretsBundle) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, bundle, 11) as site:
-            with socket.create_server((f"{dialled(network(1))}.11.21", 50000)):
+        async with start_talos_site(tmp_path, bundle, 11) as site:
+            with socket.create_server((f"{to_loopback_prefix(network(1))}.11.21", 50000)):
                 machine = site.machine("worker-1", 21)
                 await machine.power_on()
                 await until(lambda: "50000" in machine.problem, "the address to be found taken")
-                await machine.wait_for("off", PATIENCE_S)
+                await machine.wait_for("off", WAIT_TIMEOUT_S)
                 assert not machine.powered
 
     asyncio.run(scenario())

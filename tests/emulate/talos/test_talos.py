@@ -7,33 +7,33 @@ from pathlib import Path
 
 import pytest
 
-from fakes.storm import Storm
-from fakes.talos_site import Cluster, call, cluster, shared_bundle, until
-from meshlab.emulate.network.api_faults import Trouble
+from fakes.storm import ScriptedFaultInjector
+from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until
+from meshlab.emulate.network.api_faults import ApiFault
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.live.talos.errors import TalosError
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 
-async def one_control_plane(site: Cluster) -> None:
+async def bootstrap_control_plane(site: TalosTestSite) -> None:
     (control_plane,) = await site.control_planes(1)
     await until(
         lambda: control_plane.etcd and (s := control_plane.services.get("apid")) and s.state == "Running",
         "apid",
     )
     await call(site.client(11).bootstrap)
-    await control_plane.wait_for("running", PATIENCE_S)
+    await control_plane.wait_for("running", WAIT_TIMEOUT_S)
 
 
-def test_a_machine_answers_through_the_fabric_and_is_silent_without_power(tmp_path: Path) -> None:
+def test_api_times_out_through_fabric_without_power(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 51) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 51) as site:
             fabric = Fabric({"worker-1": site.address(21)})
             site.site.exposure = fabric
             try:
                 worker = site.machine("worker-1", 21)
                 await worker.power_on()
-                await worker.wait_for("maintenance", PATIENCE_S)
+                await worker.wait_for("maintenance", WAIT_TIMEOUT_S)
                 insecure = site.insecure(21)
                 assert (await call(insecure.version)).version.tag == "v1.13.9"
                 fabric.power("worker-1", False)
@@ -43,7 +43,7 @@ def test_a_machine_answers_through_the_fabric_and_is_silent_without_power(tmp_pa
                 await worker.power_off()
                 fabric.power("worker-1", True)
                 await worker.power_on()
-                await worker.wait_for("maintenance", PATIENCE_S)
+                await worker.wait_for("maintenance", WAIT_TIMEOUT_S)
                 # The same client reconnects.
                 assert (await call(insecure.version)).version.tag == "v1.13.9"
             finally:
@@ -52,10 +52,10 @@ def test_a_machine_answers_through_the_fabric_and_is_silent_without_power(tmp_pa
     asyncio.run(scenario())
 
 
-def test_a_control_plane_forwards_and_a_worker_does_not(tmp_path: Path) -> None:
+def test_only_control_planes_forward_calls(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 52) as site:
-            await one_control_plane(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 52) as site:
+            await bootstrap_control_plane(site)
             await site.worker()
             proxied = site.client(11, node=site.address(21))
             assert await call(proxied.hostname) == "worker-1"
@@ -70,15 +70,15 @@ def test_a_control_plane_forwards_and_a_worker_does_not(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_bad_weather_keeps_a_refusal_from_the_caller_too(tmp_path: Path) -> None:
+def test_injected_fault_masks_error_response(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 56) as site:
-            site.site.weather = storm = Storm()
+        async with start_talos_site(tmp_path, shared_bundle(), 56) as site:
+            site.site.api_faults = storm = ScriptedFaultInjector()
             machine = site.machine("worker-1", 21)
             await machine.power_on()
-            await machine.wait_for("maintenance", PATIENCE_S)
+            await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             client = site.insecure(21)
-            for fault, code in ((Trouble.DONE_AND_FAILED, "UNAVAILABLE"), (None, "INVALID_ARGUMENT")):
+            for fault, code in ((ApiFault.DONE_AND_FAILED, "UNAVAILABLE"), (None, "INVALID_ARGUMENT")):
                 storm.trouble = fault
                 with pytest.raises(TalosError) as caught:
                     await call(client.apply_configuration, "machine: {}")
@@ -87,10 +87,10 @@ def test_bad_weather_keeps_a_refusal_from_the_caller_too(tmp_path: Path) -> None
     asyncio.run(scenario())
 
 
-def test_resources_that_are_not_there_or_not_allowed_have_talos_codes(tmp_path: Path) -> None:
+def test_resource_errors_use_talos_status_codes(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 53) as site:
-            await one_control_plane(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 53) as site:
+            await bootstrap_control_plane(site)
             client = site.client(11)
             for arguments, code in (
                 (("Members", "nobody"), "NOT_FOUND"),
@@ -104,13 +104,13 @@ def test_resources_that_are_not_there_or_not_allowed_have_talos_codes(tmp_path: 
     asyncio.run(scenario())
 
 
-def test_a_kubeconfig_is_an_admins_for_the_endpoint(tmp_path: Path) -> None:
+def test_kubeconfig_grants_admin_at_cluster_endpoint(tmp_path: Path) -> None:
     async def scenario() -> None:
         from meshlab.live import yaml_text
         from meshlab.live.talos import pki
 
-        async with cluster(tmp_path, shared_bundle(), 54) as site:
-            await one_control_plane(site)
+        async with start_talos_site(tmp_path, shared_bundle(), 54) as site:
+            await bootstrap_control_plane(site)
             secret = await call(site.client(11).kubeconfig)
             assert "PRIVATE KEY" not in repr(secret)
             config = yaml_text.load(secret.reveal())

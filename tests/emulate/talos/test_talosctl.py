@@ -16,31 +16,31 @@ from zipfile import ZipFile
 import pytest
 
 from fakes.talos_site import (
-    OF_EVERY_MINOR,
-    QUICK,
-    Cluster,
-    cluster,
-    minor_of_talosctl,
+    COMMON_KUBERNETES_VERSION,
+    FAST_TIMINGS,
+    TalosTestSite,
+    require_talosctl_minor,
     shared_bundle,
+    start_talos_site,
     until,
     with_kubernetes,
 )
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.machine import Machine
 from meshlab.live.talos.talosconfig import Talosconfig
-from support.clock import PATIENCE_S
-from support.needs import lacking, vendor
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import find_program, format_skip_reason
 
-TALOSCTL = vendor("talosctl")
-pytestmark = [pytest.mark.vendor, pytest.mark.skipif(TALOSCTL is None, reason=lacking("talosctl"))]
+TALOSCTL = find_program("talosctl")
+pytestmark = [pytest.mark.vendor, pytest.mark.skipif(TALOSCTL is None, reason=format_skip_reason("talosctl"))]
 
-SLOW = replace(QUICK, boot_s=6.0, shutdown_s=3.0)
+SLOW_TIMINGS = replace(FAST_TIMINGS, boot_s=6.0, shutdown_s=3.0)
 """talosctl polls about once a second and would miss shorter stages."""
 MASTER = 11
 WORKER = 21
 FRESH = 22
 
-OF_A_MASTER = (
+CONTROL_PLANE_COMMANDS = (
     ("version", r"Tag: +{minor}\.\d+[\s\S]+NODE: +{node}\s+Tag: +{minor}\.9[\s\S]+RBAC"),
     ("services", r"{node} +etcd +Running +OK[\s\S]+{node} +trustd +Running +OK"),
     ("service etcd", r"STATE +Running\nHEALTH +OK\nEVENTS +\[Running\]"),
@@ -64,7 +64,7 @@ OF_A_MASTER = (
         r"kube-proxy to report ready: OK[\s\S]+coredns to report ready: OK",
     ),
 )
-OF_A_WORKER = (
+WORKER_COMMANDS = (
     ("service kubelet restart", r'Service "kubelet" restarted'),
     ("get hostname", r"worker-1"),
     ("get machinestatus", r"running +true"),
@@ -99,18 +99,18 @@ OF_A_WORKER = (
     ("rollback", r"^$"),
 )
 """Pairs of command and output pattern. `{node}` is the machine's address, `{minor}` its Talos release (v1.13)."""
-UPGRADED = {(1, 12): "post check passed", (1, 13): r"node drained[\s\S]+uncordoned"}
+UPGRADE_OUTPUT = {(1, 12): "post check passed", (1, 13): r"node drained[\s\S]+uncordoned"}
 """Since 1.13 talosctl drains the node itself."""
 
 
 class Talosctl:
     """Runs talosctl with an admin talosconfig for the test cluster."""
 
-    def __init__(self, site: Cluster, home: Path) -> None:
+    def __init__(self, site: TalosTestSite, home: Path) -> None:
         self._site = site
         self._home = home
         self.minor = site.settings.talos_version.rpartition(".")[0]
-        self._upgraded = UPGRADED[minor_of_talosctl()]
+        self._upgraded = UPGRADE_OUTPUT[require_talosctl_minor()]
         config = Talosconfig.issue(shared_bundle(), "test", endpoints=[loopback(site.address(MASTER))])
         (home / "talosconfig").write_text(config.to_yaml().reveal())
 
@@ -134,7 +134,7 @@ class Talosctl:
             stderr=asyncio.subprocess.STDOUT,
         )
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(WAIT_TIMEOUT_S):
                 output, _ = await process.communicate()
         finally:
             if process.returncode is None:
@@ -147,10 +147,12 @@ class Talosctl:
 
 
 @contextlib.asynccontextmanager
-async def small(folder: Path, subnet: int) -> AsyncIterator[tuple[Cluster, Machine, Talosctl]]:
+async def bootstrapped_cluster(
+    folder: Path, subnet: int
+) -> AsyncIterator[tuple[TalosTestSite, Machine, Talosctl]]:
     """Yield a one-node cluster bootstrapped by talosctl, with an API endpoint that talosctl can reach directly."""
-    talos = "v{}.{}.9".format(*minor_of_talosctl())
-    async with cluster(folder, shared_bundle(), subnet, SLOW) as site:
+    talos = "v{}.{}.9".format(*require_talosctl_minor())
+    async with start_talos_site(folder, shared_bundle(), subnet, SLOW_TIMINGS) as site:
         hosts = {"master-1": MASTER, "worker-1": WORKER, "fresh": FRESH}
         async with with_kubernetes(site, {name: site.address(host) for name, host in hosts.items()}):
             endpoint = loopback(site.address(MASTER))
@@ -159,7 +161,7 @@ async def small(folder: Path, subnet: int) -> AsyncIterator[tuple[Cluster, Machi
                 endpoint=f"https://{endpoint}:6443",
                 api_cert_sans=(endpoint,),
                 talos_version=talos,
-                kubernetes_version=OF_EVERY_MINOR,
+                kubernetes_version=COMMON_KUBERNETES_VERSION,
             )
             (control_plane,) = await site.control_planes(1)
             await until(
@@ -170,18 +172,18 @@ async def small(folder: Path, subnet: int) -> AsyncIterator[tuple[Cluster, Machi
             )
             talosctl = Talosctl(site, folder)
             await talosctl(MASTER, "bootstrap")
-            await control_plane.wait_for("running", PATIENCE_S)
+            await control_plane.wait_for("running", WAIT_TIMEOUT_S)
             yield site, control_plane, talosctl
 
 
-def test_talosctl_founds_a_cluster_reads_it_and_takes_a_worker_through_its_life(tmp_path: Path) -> None:
+def test_talosctl_inspects_cluster_and_manages_worker(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with small(tmp_path, 55) as (site, _, talosctl):
+        async with bootstrapped_cluster(tmp_path, 55) as (site, _, talosctl):
             worker = await site.worker()
-            for command, expected in OF_A_MASTER:
+            for command, expected in CONTROL_PLANE_COMMANDS:
                 await talosctl(MASTER, command, expected)
             (tmp_path / "worker.yaml").write_text(site.config("worker-1", "worker").reveal())
-            for command, expected in OF_A_WORKER:
+            for command, expected in WORKER_COMMANDS:
                 await talosctl(WORKER, command, expected)
             await until(
                 lambda: worker.talos_version == f"{talosctl.minor}.9" and worker.stage == "running",
@@ -197,16 +199,16 @@ def test_talosctl_founds_a_cluster_reads_it_and_takes_a_worker_through_its_life(
     asyncio.run(scenario())
 
 
-def test_talosctl_configures_a_fresh_machine_and_wipes_it(tmp_path: Path) -> None:
+def test_talosctl_configures_and_resets_machine(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with small(tmp_path, 57) as (site, _, talosctl):
+        async with bootstrapped_cluster(tmp_path, 57) as (site, _, talosctl):
             fresh = site.machine("fresh", FRESH)
             await fresh.power_on()
-            await fresh.wait_for("maintenance", PATIENCE_S)
+            await fresh.wait_for("maintenance", WAIT_TIMEOUT_S)
             await talosctl(FRESH, "get disks --insecure", "nvme0n1", alone=True)
             (tmp_path / "fresh.yaml").write_text(site.config("fresh", "worker").reveal())
             await talosctl(FRESH, "apply-config --insecure --file fresh.yaml", alone=True)
-            await fresh.wait_for("running", PATIENCE_S)
+            await fresh.wait_for("running", WAIT_TIMEOUT_S)
             wipe = "--system-labels-to-wipe STATE --system-labels-to-wipe EPHEMERAL"
             await talosctl(FRESH, f"reset {wipe} --reboot --timeout 120s", "post check passed", alone=True)
             await until(lambda: fresh.stage == "maintenance" and fresh.config is None, "it is wiped")
@@ -214,9 +216,9 @@ def test_talosctl_configures_a_fresh_machine_and_wipes_it(tmp_path: Path) -> Non
     asyncio.run(scenario())
 
 
-def test_talosctl_founds_etcd_anew_from_its_own_snapshot(tmp_path: Path) -> None:
+def test_talosctl_recovers_etcd_from_snapshot(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with small(tmp_path, 58) as (_, control_plane, talosctl):
+        async with bootstrapped_cluster(tmp_path, 58) as (_, control_plane, talosctl):
             assert control_plane.etcd is not None
             await control_plane.etcd.client().put(b"/kept", b"yes")
             await talosctl(MASTER, "etcd snapshot db.snapshot", "snapshot info")
@@ -226,7 +228,7 @@ def test_talosctl_founds_etcd_anew_from_its_own_snapshot(tmp_path: Path) -> None
                 lambda: (s := control_plane.services.get("etcd")) and s.state == "Preparing", "etcd waits"
             )
             await talosctl(MASTER, "bootstrap --recover-from=db.snapshot", "recovering from snapshot")
-            await control_plane.wait_for("running", PATIENCE_S)
+            await control_plane.wait_for("running", WAIT_TIMEOUT_S)
             restored = await control_plane.etcd.client().range(b"/kept")
             assert [item.value for item in restored.kvs] == [b"yes"]
 

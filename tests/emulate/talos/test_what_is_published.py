@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from fakes.talos_site import call, cluster, shared_bundle, until
-from meshlab.emulate.image_catalog import WORD, discontinued, missing
-from meshlab.emulate.omni.offered import offered
+from fakes.talos_site import call, shared_bundle, start_talos_site, until
+from meshlab.emulate.image_catalog import PUBLISHED_ENV_VAR, find_pull_error, is_discontinued
+from meshlab.emulate.omni.offered import iter_supported_versions
 from meshlab.live.secret import Secret
-from meshlab.live.talos.patch import patched
+from meshlab.live.talos.patch import apply_patches
 
 MIRRORED = "registry.example.net/installer:v1.13.9"
 
@@ -28,21 +28,23 @@ MIRRORED = "registry.example.net/installer:v1.13.9"
         (MIRRORED, False),
     ],
 )
-def test_only_what_is_known_to_be_published_can_be_pulled(image: str, published: bool) -> None:
-    assert bool(missing(image)) is not published
+def test_only_published_images_can_be_pulled(image: str, published: bool) -> None:
+    assert bool(find_pull_error(image)) is not published
 
 
-def test_a_persons_word_publishes_an_image_and_omni_then_offers_its_release(
+def test_environment_override_publishes_image(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    assert "1.13.14" not in dict(offered())
-    monkeypatch.setenv(WORD, f"{MIRRORED} ghcr.io/siderolabs/installer:v1.13.14")
-    assert not missing(MIRRORED)
-    assert "1.36.3" in dict(offered())["1.13.14"] and "1.13.13" not in dict(offered())
+    assert "1.13.14" not in dict(iter_supported_versions())
+    monkeypatch.setenv(PUBLISHED_ENV_VAR, f"{MIRRORED} ghcr.io/siderolabs/installer:v1.13.14")
+    assert not find_pull_error(MIRRORED)
+    assert "1.36.3" in dict(iter_supported_versions())["1.13.14"] and "1.13.13" not in dict(
+        iter_supported_versions()
+    )
 
 
-def test_an_image_that_its_vendor_has_given_up_is_known() -> None:
-    assert discontinued("anzaxyz/agave:v4.2.2") and not discontinued("anzaxyz/agave:v3.1.4")
+def test_discontinued_image_is_recognized() -> None:
+    assert is_discontinued("anzaxyz/agave:v4.2.2") and not is_discontinued("anzaxyz/agave:v3.1.4")
 
 
 @pytest.mark.parametrize(
@@ -52,15 +54,13 @@ def test_an_image_that_its_vendor_has_given_up_is_known() -> None:
         ("machine: {kubelet: {image: 'ghcr.io/siderolabs/kubelet:v1.36.15'}}", "v1.36.15", "booting"),
     ],
 )
-def test_a_machine_does_not_get_past_an_image_that_is_not_there(
-    tmp_path: Path, patch: str, reference: str, stage: str
-) -> None:
+def test_missing_image_blocks_boot(tmp_path: Path, patch: str, reference: str, stage: str) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 141) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 141) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
             await until(lambda: machine.stage == "maintenance", "it waits")
-            text = patched(site.config("worker-1", "worker").reveal(), [patch])
+            text = apply_patches(site.config("worker-1", "worker").reveal(), [patch])
             await call(site.insecure(21).apply_configuration, Secret(text, name="changed"))
             await until(
                 lambda: any(f"{reference}: not found" in line for line in machine.kernel.lines), "it says so"
@@ -70,19 +70,19 @@ def test_a_machine_does_not_get_past_an_image_that_is_not_there(
     asyncio.run(scenario())
 
 
-def test_a_worker_without_discovery_finds_no_control_plane_by_a_name(tmp_path: Path) -> None:
+def test_dns_endpoint_needs_discovery(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 141) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 141) as site:
             (master,) = await site.control_planes(1)
             worker = await site.worker()
-            assert site.site.known_to(worker) == [master]
+            assert site.site.list_known_control_planes(worker) == [master]
             dns_endpoint = "cluster: {controlPlane: {endpoint: 'https://api.example.internal:6443'}}"
-            worker.configure(patched(site.config("worker-1", "worker").reveal(), [dns_endpoint]))
-            await until(lambda: site.site.finds_api(worker), "discovery tells it")
+            worker.configure(apply_patches(site.config("worker-1", "worker").reveal(), [dns_endpoint]))
+            await until(lambda: site.site.knows_api_server(worker), "discovery tells it")
             site.site.discovery.stop()
             await worker.power_off()
             await worker.power_on()
             await until(lambda: worker.boots == 2 and worker.services.get("kubelet"), "it boots")
-            assert not site.site.finds_api(worker)
+            assert not site.site.knows_api_server(worker)
 
     asyncio.run(scenario())

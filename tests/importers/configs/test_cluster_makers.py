@@ -12,16 +12,16 @@ from meshlab.model import InputError
 from support.cluster_templates import CLUSTER, TOPF
 
 
-def imported(folder: Path, files: dict[str, str]) -> Imported:
+def import_files(folder: Path, files: dict[str, str]) -> Imported:
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
     return import_design(folder / next(iter(files)))
 
 
-def test_the_cluster_api_tells_how_many_machines_there_are_of_what_and_where(tmp_path: Path) -> None:
+def test_cluster_api_counts_types_and_zones(tmp_path: Path) -> None:
     values = "export NAME=fjord\nexport MASTERS=3\n"
-    result = imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": values})
+    result = import_files(tmp_path, {"capi.yaml": CLUSTER, "capi.env": values})
     cluster = result.topology
     assert (cluster.name, cluster.networks.pods, cluster.versions.kubernetes) == (
         "fjord",
@@ -36,13 +36,13 @@ def test_the_cluster_api_tells_how_many_machines_there_are_of_what_and_where(tmp
     assert any("WORKERS" in line and "capi.env" in line for line in cluster.left_out)
 
 
-def test_a_provider_that_is_another_cloud_is_no_region_of_aws(tmp_path: Path) -> None:
+def test_hcloud_provider_maps_to_hetzner_site(tmp_path: Path) -> None:
     text = CLUSTER.replace("AWS", "HCloud").replace("region: eu-north-1, ", "")
-    [site] = imported(tmp_path, {"capi.yaml": text}).topology.sites
+    [site] = import_files(tmp_path, {"capi.yaml": text}).topology.sites
     assert (site.place, site.provider) == ("cloud", "hetzner")
 
 
-def test_topf_puts_patches_over_all_then_a_role_then_a_node_and_fills_in_fields(tmp_path: Path) -> None:
+def test_topf_patch_order_and_templates(tmp_path: Path) -> None:
     patches = {
         "all/01.yaml.tpl": 'cluster: {network: {podSubnets: ["{{ .Data.pods }}"]}}\n',
         "all/02.yaml": "machine: {sysctls: {vm.swappiness: 10}}\n",
@@ -53,7 +53,7 @@ def test_topf_puts_patches_over_all_then_a_role_then_a_node_and_fills_in_fields(
             "  allowSchedulingOnControlPlanes: true\n"
         ),
     }
-    cluster = imported(tmp_path, {"topf.yaml": TOPF, **patches}).topology
+    cluster = import_files(tmp_path, {"topf.yaml": TOPF, **patches}).topology
     assert (cluster.name, cluster.networks.pods, cluster.settings.allow_scheduling) == (
         "reef",
         "10.70.0.0/16",
@@ -68,26 +68,26 @@ def test_topf_puts_patches_over_all_then_a_role_then_a_node_and_fills_in_fields(
 
 
 @pytest.mark.parametrize("node", ["host: kelp, role: elsewhere", "host: ../elsewhere, role: worker"])
-def test_a_node_of_topf_names_no_folder_beyond_its_patches(node: str, tmp_path: Path) -> None:
+def test_topf_prevents_path_traversal(node: str, tmp_path: Path) -> None:
     text = TOPF[: TOPF.index("  - ")] + f"  - {{{node}, ip: 10.7.0.12}}\n"
     patches = {"elsewhere/01.yaml": "machine: {sysctls: {vm.swappiness: 20}}\n", "node/kelp/02.yaml": ""}
-    assert imported(tmp_path, {"topf.yaml": text, **patches}).topology.machines[0].sysctls == ()
+    assert import_files(tmp_path, {"topf.yaml": text, **patches}).topology.machines[0].sysctls == ()
 
 
-def test_variables_that_hold_each_other_many_times_are_beyond_the_limit(tmp_path: Path) -> None:
+def test_variable_expansion_is_limited(tmp_path: Path) -> None:
     lines = "".join(f"A{i}={f'${{A{i - 1}}}' * 100}\n" for i in range(1, 6))
     with pytest.raises(InputError, match="variable substitution"):
-        imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": f"A0=1234567890\n{lines}NAME=${{A5}}\n"})
+        import_files(tmp_path, {"capi.yaml": CLUSTER, "capi.env": f"A0=1234567890\n{lines}NAME=${{A5}}\n"})
 
 
-def test_the_platform_of_an_installer_tells_a_cloud_from_a_rack_with_the_same_labels(tmp_path: Path) -> None:
+def test_installer_platform_determines_site_type(tmp_path: Path) -> None:
     text = """machine:
   type: worker
   install: {{image: "factory.talos.dev/{0}-installer/0123abcd:v1.12.4"}}
   nodeLabels: {{topology.kubernetes.io/region: eu-west-1}}
 """
     places = [
-        imported(tmp_path, {f"{p}.yaml": text.format(p)}).topology.sites[0].place
+        import_files(tmp_path, {f"{p}.yaml": text.format(p)}).topology.sites[0].place
         for p in ("metal", "aws", "hcloud")
     ]
     assert places == ["datacentre", "aws-region", "cloud"]

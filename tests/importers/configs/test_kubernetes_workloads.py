@@ -179,7 +179,7 @@ def test_a_budget_over_two_workloads_counts_the_pods_of_both(load: Load) -> None
         item("PodDisruptionBudget", "x", selector=WEB, minAvailable=3),
     )
 
-    assert [entry.disruption_budget.allowed(2) for entry in result.applications] == [1, 1]
+    assert [entry.disruption_budget.count_allowed_evictions(2) for entry in result.applications] == [1, 1]
 
 
 @pytest.mark.parametrize(
@@ -231,9 +231,7 @@ def test_cloudnative_pg_has_instances_and_two_volumes(load: Load) -> None:
         ("hashicorp/vault", ["server"], "vault"),
     ],
 )
-def test_only_servers_get_a_profile_and_no_size_is_invented(
-    load: Load, image: str, args: list[str], role: str
-) -> None:
+def test_only_server_images_get_a_profile(load: Load, image: str, args: list[str], role: str) -> None:
     pods = (pod(name, "a", containers=[container(image=image, args=args)]) for name in "12")
     (result,) = load(*pods).all_workloads
 
@@ -246,7 +244,7 @@ def test_only_servers_get_a_profile_and_no_size_is_invented(
     )
 
 
-def test_a_variable_is_unknown_and_an_invalid_quantity_is_an_error(load: Load) -> None:
+def test_variables_are_gaps_and_bad_quantities_raise(load: Load) -> None:
     assert gaps(load(controller(replicas="${N}", containers=[container("${RAM}")]))["web"]) >= {
         "replicas",
         "memory",
@@ -320,7 +318,7 @@ def test_a_described_node_has_its_size_taints_and_pods(load: Load) -> None:
     assert (result["db"].machines, result["db"].cores, result["db"].memory) == (("d",), 0.5, 2 * GIB)
 
 
-def test_a_described_pod_takes_its_effective_requests_from_its_described_node(load: Load) -> None:
+def test_described_pod_uses_requests_from_its_node(load: Load) -> None:
     (db,) = load(
         "Name: db-0\nNamespace: shop\nNode: a/\nControlled By: StatefulSet/db\nNode-Selectors: disk=ssd\n"
         "Containers:\n  db:\n    Image: db:1\n    Requests:\n      memory: 1Gi\n",

@@ -4,23 +4,25 @@ from __future__ import annotations
 
 import pytest
 
-from fakes.amber import NEW_FORM, OLD_FORM
+from fakes.amber import MULTI_DOCUMENT_CONFIG, SINGLE_DOCUMENT_CONFIG
 from meshlab.importers.configs.talos_config import TalosConfig
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import InputError
 from meshlab.model import components as c
 
 
-def read(text: str) -> Stated:
+def read(text: str) -> PartialSpec:
     assert TalosConfig().recognises("x.yaml", text)
     return TalosConfig().read(text, "x.yaml", {})
 
 
-@pytest.mark.parametrize("text", [OLD_FORM, NEW_FORM], ids=["up to 1.13", "from 1.14 on"])
-def test_both_forms_give_the_machine_its_address_and_what_the_cluster_shares(text: str) -> None:
+@pytest.mark.parametrize(
+    "text", [SINGLE_DOCUMENT_CONFIG, MULTI_DOCUMENT_CONFIG], ids=["up to 1.13", "from 1.14 on"]
+)
+def test_both_config_forms_import_alike(text: str) -> None:
     spec = read(text)
 
-    machine, balancer, overlay = (spec.one(kind) for kind in (c.Machine, c.LoadBalancer, c.Overlay))
+    machine, balancer, overlay = (spec.find_first(kind) for kind in (c.Machine, c.LoadBalancer, c.Overlay))
     assert machine and balancer and overlay
     assert (machine.name, machine.said) == (
         "amber-1",
@@ -44,23 +46,27 @@ def test_both_forms_give_the_machine_its_address_and_what_the_cluster_shares(tex
 
 
 def test_versions_and_cni_come_from_images_and_manifests() -> None:
-    assert read(OLD_FORM).versions == {"talos": "v1.12.4", "kubernetes": "v1.35.4", "cni": "cilium"}
+    assert read(SINGLE_DOCUMENT_CONFIG).versions == {
+        "talos": "v1.12.4",
+        "kubernetes": "v1.35.4",
+        "cni": "cilium",
+    }
 
 
-def test_what_a_spec_cannot_say_is_listed_with_its_line() -> None:
-    assert read(OLD_FORM).left_out == ("x.yaml:20: machine.time.bootTimeout",)
-    assert read(NEW_FORM).left_out == ("x.yaml:33: WatchdogTimerConfig",)
+def test_unsupported_keys_are_listed_with_line() -> None:
+    assert read(SINGLE_DOCUMENT_CONFIG).left_out == ("x.yaml:20: machine.time.bootTimeout",)
+    assert read(MULTI_DOCUMENT_CONFIG).left_out == ("x.yaml:33: WatchdogTimerConfig",)
 
 
-def test_disks_without_a_size_are_doubts() -> None:
-    old = read(OLD_FORM).one(c.Machine)
-    new = read(NEW_FORM).one(c.Machine)
+def test_disks_without_size_get_gaps() -> None:
+    old = read(SINGLE_DOCUMENT_CONFIG).find_first(c.Machine)
+    new = read(MULTI_DOCUMENT_CONFIG).find_first(c.Machine)
 
     assert old and old.doubts == ("disks: x.yaml:19 installs Talos on /dev/nvme0n1 but gives no size",)
     assert new and new.doubts == ("disks: x.yaml:31 requests 2TiB to 4TiB of disk space for chain",)
 
 
-def test_kubespan_is_off_where_a_whole_configuration_does_not_turn_it_on() -> None:
+def test_complete_config_disables_kubespan_by_default() -> None:
     text = "version: v1alpha1\nmachine: {type: worker}\n"
 
     assert read(text).absent == {c.Overlay, c.Discovery}
@@ -73,8 +79,8 @@ def test_a_patch_for_all_machines_gives_no_machine() -> None:
     assert [(part.kind, part.said) for part in spec.parts] == [(c.Overlay, {"mtu": 1300})]
 
 
-def test_a_file_without_a_hostname_says_that_the_name_is_made_up() -> None:
-    machine = read("version: v1alpha1\nmachine: {type: worker}\n").one(c.Machine)
+def test_missing_hostname_generates_name_and_gap() -> None:
+    machine = read("version: v1alpha1\nmachine: {type: worker}\n").find_first(c.Machine)
 
     assert machine
     assert (machine.name, machine.named) == ("worker-1", False)
@@ -93,7 +99,7 @@ machine: {{type: worker, network: {{hostname: w}}}}
 ---
 {rule}, ingress: [{{subnet: 10.0.0.0/8}}]}}
 """
-    firewall = read(text).one(c.Firewall)
+    firewall = read(text).find_first(c.Firewall)
 
     assert firewall
     assert firewall.said == {
@@ -102,31 +108,31 @@ machine: {{type: worker, network: {{hostname: w}}}}
     }
 
 
-def test_times_of_etcd_and_settings_of_the_kernel_are_taken_from_either_form() -> None:
+def test_etcd_settings_and_sysctls_are_imported() -> None:
     spec = read(
         "cluster:\n  etcd:\n"
         "    extraArgs: {heartbeat-interval: 200, election-timeout: '2000', quota-backend-bytes: 4294967296}\n"
         "machine:\n  type: controlplane\n  sysctls: {vm.max_map_count: 1000000}\n"
         "---\n{apiVersion: v1alpha1, kind: SysctlConfig, params: {net.core.rmem_max: '7'}}\n"
     )
-    etcd = spec.one(c.RaftGroup)
-    machine = spec.one(c.Machine)
+    etcd = spec.find_first(c.RaftGroup)
+    machine = spec.find_first(c.Machine)
 
     assert etcd and machine
     assert etcd.said == {"heartbeat": 0.2, "election": 2.0, "quota": 2.0**32}
     assert machine.said["sysctls"] == ("net.core.rmem_max=7", "vm.max_map_count=1000000")
 
 
-def test_a_worker_holds_no_virtual_address() -> None:
+def test_vip_on_worker_is_a_gap() -> None:
     interfaces = "{interfaces: [{interface: eth0, addresses: [10.9.0.7/24], vip: {ip: 10.9.0.5}}]}"
     spec = read(f"version: v1alpha1\nmachine:\n  type: worker\n  network: {interfaces}\n")
-    machine = spec.one(c.Machine)
+    machine = spec.find_first(c.Machine)
 
-    assert machine and spec.one(c.LoadBalancer) is None
+    assert machine and spec.find_first(c.LoadBalancer) is None
     assert any(gap.startswith("vip: x.yaml:4 ") for gap in machine.doubts)
 
 
-def test_what_talosctl_prints_of_running_machines_is_read() -> None:
+def test_talosctl_output_is_imported() -> None:
     def format_resource(name: str, spec: str) -> str:
         return f"node: {name}\nmetadata:\n    type: MachineConfigs.config.talos.dev\n    id: v1alpha1\nspec: {spec}\n"
 
@@ -136,21 +142,21 @@ def test_what_talosctl_prints_of_running_machines_is_read() -> None:
         format_resource("b", "{version: v1alpha1, machine: {type: controlplane, network: {hostname: b}}}")
     )
 
-    assert [machine.name for machine in spec.of(c.Machine)] == ["a-1", "a-2"]
-    assert [machine.get("role") for machine in old.of(c.Machine)] == ["control-plane"]
+    assert [machine.name for machine in spec.find_all(c.Machine)] == ["a-1", "a-2"]
+    assert [machine.get("role") for machine in old.find_all(c.Machine)] == ["control-plane"]
 
 
-def test_an_encrypted_file_is_called_so_and_single_encrypted_values_are_open() -> None:
+def test_sops_encryption_is_reported() -> None:
     secret = "ENC[AES256_GCM,data:aa,iv:bb,tag:cc,type:str]"
     with pytest.raises(InputError, match="SOPS"):
         read(f"version: {secret}\nmachine:\n  type: {secret}\nsops: {{mac: x}}\n")
 
     spec = read(f"machine:\n  type: worker\n  network:\n    hostname: {secret}\nsops: {{mac: x}}\n")
-    assert [machine.name for machine in spec.of(c.Machine)] == ["worker-1"]
+    assert [machine.name for machine in spec.find_all(c.Machine)] == ["worker-1"]
     assert "x.yaml:4: machine.network.hostname is encrypted" in spec.left_out
 
 
-def test_what_a_patch_deletes_is_not_taken_as_said() -> None:
+def test_delete_patches_remove_settings() -> None:
     spec = read(
         "machine: {type: controlplane}\n"
         "---\n{apiVersion: v1alpha1, kind: KubeNodeConfig, labels: {a: b}, taints: {x: NoSchedule}}\n"
@@ -163,11 +169,11 @@ def test_what_a_patch_deletes_is_not_taken_as_said() -> None:
 
     assert spec.versions["cni"] == "none"
     assert spec.settings["allow_scheduling"] is True
-    assert spec.one(c.LoadBalancer) is None
+    assert spec.find_first(c.LoadBalancer) is None
     assert spec.left_out == ()
 
 
-def test_a_patch_of_ranges_says_nothing_of_the_cni() -> None:
+def test_cidr_patch_leaves_cni_unspecified() -> None:
     spec = read("apiVersion: v1alpha1\nkind: KubeNetworkConfig\npodSubnets: [10.90.0.0/16]\n")
 
     assert "cni" not in spec.versions

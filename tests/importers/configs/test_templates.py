@@ -9,23 +9,23 @@ import pytest
 from fakes.amber import TALCONFIG, TEMPLATE
 from meshlab.importers.configs.omni_template import OmniTemplate
 from meshlab.importers.configs.talconfig import Talconfig
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import InputError
 from meshlab.model import components as c
 
 
-def omni(text: str, folder: Path = Path()) -> Stated:
+def omni(text: str, folder: Path = Path()) -> PartialSpec:
     assert OmniTemplate().recognises("t.yaml", text)
     return OmniTemplate().read(text, str(folder / "t.yaml"), {})
 
 
-def talhelper(folder: Path, text: str = TALCONFIG) -> Stated:
+def talhelper(folder: Path, text: str = TALCONFIG) -> PartialSpec:
     assert Talconfig().recognises("talconfig.yaml", text)
     return Talconfig().read(text, str(folder / "talconfig.yaml"), {})
 
 
-def test_omni_knows_machines_by_uuid_or_by_their_number() -> None:
-    machines = omni(TEMPLATE).of(c.Machine)
+def test_omni_machines_by_uuid_or_count() -> None:
+    machines = omni(TEMPLATE).find_all(c.Machine)
 
     assert [(m.name, m.get("role"), m.named) for m in machines] == [
         ("control-plane-1", "control-plane", False),
@@ -40,8 +40,8 @@ def test_omni_knows_machines_by_uuid_or_by_their_number() -> None:
     )
 
 
-def test_a_machine_class_is_a_group_of_so_many_machines() -> None:
-    group = omni(TEMPLATE).one(c.MachineGroup)
+def test_machine_class_becomes_group() -> None:
+    group = omni(TEMPLATE).find_first(c.MachineGroup)
 
     assert group
     assert (group.name, group.get("technology"), group.get("machines")) == (
@@ -51,20 +51,20 @@ def test_a_machine_class_is_a_group_of_so_many_machines() -> None:
     )
 
 
-def test_versions_features_and_patches_of_a_template_are_taken_and_the_rest_is_listed() -> None:
+def test_omni_versions_features_and_patches() -> None:
     spec = omni(TEMPLATE)
 
-    overlay = spec.one(c.Overlay)
-    manager = spec.one(c.Orchestrator)
+    overlay = spec.find_first(c.Overlay)
+    manager = spec.find_first(c.Orchestrator)
     assert overlay and manager
     assert spec.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2"}
     assert overlay.said == {"mtu": 1380, "endpoint_filters": ("0.0.0.0/0", "!10.0.0.0/8")}
     assert manager.said == {"disk_encryption": True}
     assert spec.left_out == ("t.yaml:7: Cluster.features.enableWorkloadProxy",)
-    assert spec.of(c.Machine)[-1].get("sysctls") == ("vm.max_map_count=1000000",)
+    assert spec.find_all(c.Machine)[-1].get("sysctls") == ("vm.max_map_count=1000000",)
 
 
-def test_a_machines_own_patch_stands_over_that_of_the_cluster(tmp_path: Path) -> None:
+def test_machine_patch_overrides_cluster_patch(tmp_path: Path) -> None:
     (tmp_path / "all.yaml").write_text("machine: {network: {hostname: same}}\n")
     text = """kind: Cluster
 name: small
@@ -74,18 +74,18 @@ patches: [{file: all.yaml}]
 ---
 {kind: Machine, name: b, patches: [{name: own, inline: {machine: {network: {hostname: other}}}}]}
 """
-    assert [m.name for m in omni(text, tmp_path).of(c.Machine)] == ["same", "other"]
+    assert [m.name for m in omni(text, tmp_path).find_all(c.Machine)] == ["same", "other"]
 
 
-def test_a_patch_that_is_not_there_leaves_open_what_it_may_say() -> None:
+def test_missing_patch_leaves_kubespan_unspecified() -> None:
     text = "kind: Cluster\nname: x\npatches: [{file: gone.yaml}]\n---\n{kind: ControlPlane, machines: [a]}\n"
     spec = omni(text)
 
     assert spec.left_out == ("t.yaml:3: the patch gone.yaml, which cannot be read",)
     assert not spec.absent
     assert omni(text.replace("patches: [{file: gone.yaml}]\n", "")).absent == {c.Overlay, c.Discovery}
-    assert omni(text.replace("gone.yaml", "kubespan.yaml")).one(c.Overlay)
-    assert not omni(text.replace("gone.yaml", "no-kubespan.yaml")).one(c.Overlay)
+    assert omni(text.replace("gone.yaml", "kubespan.yaml")).find_first(c.Overlay)
+    assert not omni(text.replace("gone.yaml", "no-kubespan.yaml")).find_first(c.Overlay)
 
 
 def test_a_template_without_machines_is_refused() -> None:
@@ -101,7 +101,7 @@ def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> Non
     spec = talhelper(tmp_path)
 
     labels = (("topology.kubernetes.io/region", "hall"),)
-    assert {m.name: m.said for m in spec.of(c.Machine)} == {
+    assert {m.name: m.said for m in spec.find_all(c.Machine)} == {
         "hall-1": {"labels": labels, "role": "worker", "address": "10.50.0.11", "site": "hall"},
         "hall-2": {
             "role": "worker",
@@ -113,11 +113,11 @@ def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> Non
     }
     assert spec.versions == {"talos": "v1.13.2", "kubernetes": "v1.36.1", "cni": "none"}
     assert spec.settings == {"allow_scheduling": True}
-    assert spec.one(c.Overlay)
+    assert spec.find_first(c.Overlay)
     assert spec.left_out == ("talconfig.yaml:31: worker.schematic",)
 
 
-def test_a_value_that_another_tool_fills_in_is_open(tmp_path: Path) -> None:
+def test_unresolved_variable_is_skipped(tmp_path: Path) -> None:
     spec = talhelper(tmp_path)
 
     assert "talos" not in spec.versions
@@ -125,14 +125,14 @@ def test_a_value_that_another_tool_fills_in_is_open(tmp_path: Path) -> None:
 
 
 def test_the_group_of_a_node_gives_it_a_firewall(tmp_path: Path) -> None:
-    firewall = talhelper(tmp_path).one(c.Firewall)
+    firewall = talhelper(tmp_path).find_first(c.Firewall)
 
     assert firewall
     assert firewall.get("machines") == ("hall-1", "hall-2")
     assert firewall.get("rules") == (c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "kubespan"),)
 
 
-def test_patches_where_older_talhelper_had_them_are_read(tmp_path: Path) -> None:
+def test_legacy_talhelper_patch_keys(tmp_path: Path) -> None:
     text = """clusterName: old
 nodes:
   - hostname: a
@@ -147,13 +147,11 @@ controlPlane:
     spec = Talconfig().read(text, str(file), {})
 
     assert spec.settings == {"allow_scheduling": True}
-    assert [part.said for part in spec.of(c.Overlay)] == [{"mtu": 1300}]
+    assert [part.said for part in spec.find_all(c.Overlay)] == [{"mtu": 1300}]
     assert spec.left_out == ()
 
 
-def test_a_template_of_very_many_nodes_meets_the_limit_of_time(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_import_respects_time_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MESHLAB_LIMITS", "time=0.000001s")  # a tiny limit avoids the need for a large file
     with pytest.raises(InputError, match="takes longer than"):
         talhelper(tmp_path, "clusterName: reef\nnodes:\n  - hostname: coral\n    ipAddress: 10.7.0.11\n")

@@ -5,21 +5,21 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from fakes.amber import CANARY, resource, shown, state
+from fakes.amber import CANARY, make_resource, make_terraform_resources, render_terraform_state
 from meshlab.importers.configs.terraform import Terraform
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as c
 
 
-def read(text: str) -> Stated:
+def read(text: str) -> PartialSpec:
     assert Terraform().recognises("tf.json", text)
     return Terraform().read(text, "tf.json", {})
 
 
 def test_instances_are_machines_in_their_zones() -> None:
-    spec = read(shown(state()))
+    spec = read(render_terraform_state(make_terraform_resources()))
 
-    first = spec.of(c.Machine)[0]
+    first = spec.find_all(c.Machine)[0]
     assert (first.name, first.ids["instance"]) == ("master-1", "i-0")
     assert first.said == {
         "role": "control-plane",
@@ -30,21 +30,21 @@ def test_instances_are_machines_in_their_zones() -> None:
         "disks": (c.Disk("xvda", 100 * 2.0**30, "gp3", system=True, iops=3000),),
         "public_address": True,
     }
-    site = spec.one(c.Site)
+    site = spec.find_first(c.Site)
     assert site and site.get("network") == "10.30.0.0/16"
-    assert [zone.get("subnet") for zone in spec.of(c.Zone)] == [
+    assert [zone.get("subnet") for zone in spec.find_all(c.Zone)] == [
         "10.30.1.0/24",
         "10.30.2.0/24",
         "10.30.3.0/24",
     ]
 
 
-def test_what_lets_connections_in_is_taken_with_its_machines() -> None:
-    spec = read(shown(state()))
+def test_load_balancer_and_security_group() -> None:
+    spec = read(render_terraform_state(make_terraform_resources()))
     masters = ("master-1", "master-2", "master-3")
 
-    balancer = spec.one(c.LoadBalancer)
-    firewall = spec.one(c.Firewall)
+    balancer = spec.find_first(c.LoadBalancer)
+    firewall = spec.find_first(c.Firewall)
     assert balancer and firewall
     assert balancer.said == {
         "technology": "aws-nlb",
@@ -61,16 +61,16 @@ def test_what_lets_connections_in_is_taken_with_its_machines() -> None:
     }
 
 
-def test_what_is_beside_the_cluster_is_listed() -> None:
-    assert read(shown(state())).left_out == (
+def test_non_cluster_resources_are_listed() -> None:
+    assert read(render_terraform_state(make_terraform_resources())).left_out == (
         "tf.json: aws_instance.bastion: the name suggests it is not a cluster node",
         "tf.json: 1 of aws_db_instance",
     )
 
 
-def test_a_state_file_says_what_the_shown_state_says() -> None:
+def test_state_file_matches_show_output() -> None:
     by_address: dict[str, dict[str, Any]] = {}
-    for entry in state():
+    for entry in make_terraform_resources():
         base = {"mode": "managed", "type": entry["type"], "name": entry["name"], "instances": []}
         instance = {"attributes": entry["values"], "sensitive_attributes": []}
         if entry["address"].endswith("]"):
@@ -79,17 +79,17 @@ def test_a_state_file_says_what_the_shown_state_says() -> None:
     text = json.dumps({"version": 4, "terraform_version": "1.13.0", "resources": list(by_address.values())})
 
     spec = read(text)
-    expected = read(shown(state()))
+    expected = read(render_terraform_state(make_terraform_resources()))
     assert sorted(spec.parts, key=str) == sorted(expected.parts, key=str)
 
 
-def test_a_plan_ties_resources_by_its_configuration() -> None:
+def test_plan_resolves_configuration_references() -> None:
     """A plan has no ids, so `subnet_id` is resolved by reference and index."""
     nets = [{"cidr_block": f"10.0.{i}.0/24", "availability_zone": f"us-east-1{'ab'[i]}"} for i in (0, 1)]
     planned = [
-        *(resource("aws_subnet", "net", net, i) for i, net in enumerate(nets)),
-        *(resource("aws_instance", "worker", {"instance_type": "c6i.large"}, i) for i in (0, 1)),
-        resource("aws_autoscaling_group", "more", {"name": "pool", "desired_capacity": 2}),
+        *(make_resource("aws_subnet", "net", net, i) for i, net in enumerate(nets)),
+        *(make_resource("aws_instance", "worker", {"instance_type": "c6i.large"}, i) for i in (0, 1)),
+        make_resource("aws_autoscaling_group", "more", {"name": "pool", "desired_capacity": 2}),
     ]
     refers = {"subnet_id": {"references": ["aws_subnet.net", "count.index"]}}
     spread = {"vpc_zone_identifier": {"references": ["aws_subnet.net"]}}
@@ -106,22 +106,22 @@ def test_a_plan_ties_resources_by_its_configuration() -> None:
     )
     spec = read(text)
 
-    assert [(m.name, m.get("role"), m.get("zone"), m.named) for m in spec.of(c.Machine)] == [
+    assert [(m.name, m.get("role"), m.get("zone"), m.named) for m in spec.find_all(c.Machine)] == [
         ("worker-0", "worker", "us-east-1a", True),
         ("worker-1", "worker", "us-east-1b", True),
         ("pool-1", None, "us-east-1a", False),
         ("pool-2", None, "us-east-1b", False),
     ]
-    group = spec.one(c.MachineGroup)
+    group = spec.find_first(c.MachineGroup)
     assert group and group.get("technology") == "autoscaling-group"
 
 
-def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
+def test_reference_through_local_is_reported() -> None:
     """A plan omits the value of `local.groups`. An attribute known to be empty needs no note."""
     planned = [
-        resource("aws_security_group", "nodes", {"name": "nodes"}),
-        *(resource("aws_instance", "worker", {}, i) for i in (0, 1)),
-        resource("aws_instance", "master", {"vpc_security_group_ids": []}),
+        make_resource("aws_security_group", "nodes", {"name": "nodes"}),
+        *(make_resource("aws_instance", "worker", {}, i) for i in (0, 1)),
+        make_resource("aws_instance", "master", {"vpc_security_group_ids": []}),
     ]
     refers = {"vpc_security_group_ids": {"references": ["local.groups"]}}
     configuration = [
@@ -136,14 +136,16 @@ def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
     assert "aws_instance.worker: vpc_security_group_ids is local.groups," in note
 
 
-def test_what_a_module_gets_from_another_ties_resources_too() -> None:
+def test_references_resolve_across_modules() -> None:
     """`subnet_id = var.subnet`, which the root module fills with an output of the module that has the network."""
-    net = resource("aws_subnet", "net", {"cidr_block": "10.0.7.0/24", "availability_zone": "eu-north-1c"})
+    net = make_resource(
+        "aws_subnet", "net", {"cidr_block": "10.0.7.0/24", "availability_zone": "eu-north-1c"}
+    )
     modules = [
         {"resources": [net | {"address": "module.vpc.aws_subnet.net"}]},
         {
             "resources": [
-                resource("aws_instance", "worker", {}) | {"address": "module.pool.aws_instance.worker"}
+                make_resource("aws_instance", "worker", {}) | {"address": "module.pool.aws_instance.worker"}
             ]
         },
     ]
@@ -169,19 +171,19 @@ def test_what_a_module_gets_from_another_ties_resources_too() -> None:
             "configuration": {"root_module": {"module_calls": calls}},
         }
     )
-    machine = read(text).one(c.Machine)
+    machine = read(text).find_first(c.Machine)
     assert machine and machine.get("zone") == "eu-north-1c"
 
 
-def test_modules_that_are_counted_take_the_subnet_of_their_own_index() -> None:
+def test_counted_modules_use_module_index() -> None:
     """Each module's instance has index 0, as in terraform-aws-modules/ec2-instance."""
     resources = [
-        resource("aws_subnet", "net", {"availability_zone": f"eu-north-1{letter}"})
+        make_resource("aws_subnet", "net", {"availability_zone": f"eu-north-1{letter}"})
         | {"address": f"aws_subnet.net[{i}]"}
         for i, letter in enumerate("abc")
     ]
     resources += [
-        resource("aws_instance", "this", {}) | {"address": f"module.master[{i}].aws_instance.this[0]"}
+        make_resource("aws_instance", "this", {}) | {"address": f"module.master[{i}].aws_instance.this[0]"}
         for i in range(3)
     ]
     inner = {"address": "aws_instance.this", "expressions": {"subnet_id": {"references": ["var.subnet"]}}}
@@ -194,16 +196,18 @@ def test_modules_that_are_counted_take_the_subnet_of_their_own_index() -> None:
         "planned_values": {"root_module": {"resources": resources}},
         "configuration": {"root_module": {"module_calls": {"master": call}}},
     }
-    zones = [machine.get("zone") for machine in read(json.dumps(plan)).of(c.Machine)]
+    zones = [machine.get("zone") for machine in read(json.dumps(plan)).find_all(c.Machine)]
     assert zones == ["eu-north-1a", "eu-north-1b", "eu-north-1c"]
 
 
-def test_a_group_that_wants_processors_is_not_taken_for_as_many_machines() -> None:
+def test_vcpu_capacity_is_not_an_instance_count() -> None:
     """`desired_capacity_type` sets the unit of `desired_capacity`: units, vcpu or memory-mib."""
     override = {"override": [{"instance_type": "c7g.large"}, {"instance_type": "m7g.large"}]}
     policy = [{"launch_template": [override]}]
     attributes = {"desired_capacity": 64, "desired_capacity_type": "vcpu", "mixed_instances_policy": policy}
-    [machine] = read(shown([resource("aws_autoscaling_group", "pool", attributes)])).of(c.Machine)
+    [machine] = read(
+        render_terraform_state([make_resource("aws_autoscaling_group", "pool", attributes)])
+    ).find_all(c.Machine)
     assert machine.get("instance_type") == "c7g.large"
     assert any("64 vcpu" in gap for gap in machine.doubts)
     assert any("m7g.large" in gap for gap in machine.doubts)
@@ -211,20 +215,24 @@ def test_a_group_that_wants_processors_is_not_taken_for_as_many_machines() -> No
 
 def test_volumes_and_elastic_addresses_belong_to_their_instance() -> None:
     spec = read(
-        shown(
+        render_terraform_state(
             [
-                resource("aws_instance", "node", {"id": "i-1", "availability_zone": "us-east-1a"}),
-                resource("aws_ebs_volume", "data", {"id": "vol-1", "size": 500, "type": "io2", "iops": 9000}),
-                resource(
+                make_resource("aws_instance", "node", {"id": "i-1", "availability_zone": "us-east-1a"}),
+                make_resource(
+                    "aws_ebs_volume", "data", {"id": "vol-1", "size": 500, "type": "io2", "iops": 9000}
+                ),
+                make_resource(
                     "aws_volume_attachment",
                     "data",
                     {"volume_id": "vol-1", "instance_id": "i-1", "device_name": "/dev/sdf"},
                 ),
-                resource("aws_eip", "node", {"id": "eip-1", "instance": "i-1", "public_ip": "198.51.100.7"}),
+                make_resource(
+                    "aws_eip", "node", {"id": "eip-1", "instance": "i-1", "public_ip": "198.51.100.7"}
+                ),
             ]
         )
     )
-    machine = spec.one(c.Machine)
+    machine = spec.find_first(c.Machine)
 
     assert machine
     assert machine.get("disks") == (c.Disk("sdf", 500 * 2.0**30, "io2", iops=9000),)
@@ -232,9 +240,9 @@ def test_volumes_and_elastic_addresses_belong_to_their_instance() -> None:
 
 
 def test_a_value_marked_sensitive_is_not_read() -> None:
-    named = resource(
+    named = make_resource(
         "aws_instance", "node", {"id": "i-1", "private_ip": CANARY, "instance_type": "m6i.large"}
     )
 
-    machine = read(shown([named])).one(c.Machine)
+    machine = read(render_terraform_state([named])).find_first(c.Machine)
     assert machine and "address" not in machine.said

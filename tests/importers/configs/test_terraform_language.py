@@ -12,9 +12,9 @@ import pytest
 
 from meshlab.importers.configs.hcl.functions import _FUNCTIONS
 from meshlab.importers.configs.hcl.syntax import parse
-from meshlab.importers.configs.hcl.values import OPERATORS, Fails, unknown, within
+from meshlab.importers.configs.hcl.values import OPERATORS, ErrorValue, first_unknown, walk_values
 from meshlab.importers.configs.terraform_source import TerraformSource
-from support.needs import lacking, vendor
+from support.needs import find_program, format_skip_reason
 from support.opentofu import Tofu, needs_tofu
 
 FAILS = "fails"
@@ -26,7 +26,7 @@ ROWS = [
 ]
 
 
-def _plain(value: str) -> str:
+def _normalize_json(value: str) -> str:
     """Return canonical JSON with all numbers as floats."""
     return (
         value
@@ -39,14 +39,14 @@ def _float(digits: str) -> float:
     return float(digits) + 0.0  # normalizes -0
 
 
-def ours(written: str) -> str:
-    value = parse(f"x = {written}", "main.tf").attributes["x"].value({})
-    if isinstance(value, Fails):
+def evaluate_with_meshlab(expression: str) -> str:
+    value = parse(f"x = {expression}", "main.tf").attributes["x"].value({})
+    if isinstance(value, ErrorValue):
         return FAILS
-    return NOT_KNOWN if unknown(within(value)) else _plain(json.dumps(value))
+    return NOT_KNOWN if first_unknown(walk_values(value)) else _normalize_json(json.dumps(value))
 
 
-def theirs(folder: Path, expressions: Sequence[str]) -> list[str]:
+def evaluate_with_tofu(folder: Path, expressions: Sequence[str]) -> list[str]:
     tofu = Tofu(folder)
     each = ",\n".join(f'try(jsonencode({expression}\n), "{FAILS}")' for expression in expressions)
     (folder / "main.tf").write_text(f'output "all" {{\n value = [\n{each}]\n}}\n')
@@ -54,19 +54,22 @@ def theirs(folder: Path, expressions: Sequence[str]) -> list[str]:
     return list(json.loads(tofu("output", "-json", "all")))
 
 
-def test_an_expression_comes_to_what_opentofu_said_of_it() -> None:
+def test_expressions_match_recorded_results() -> None:
     wrong = {
         expression: (actual, value)
         for expression, required, value in ROWS
-        if (actual := ours(expression)) != _plain(value) and (required or actual != NOT_KNOWN)
+        if (actual := evaluate_with_meshlab(expression)) != _normalize_json(value)
+        and (required or actual != NOT_KNOWN)
     }
     assert len(ROWS) > 90 and not wrong
 
 
 @pytest.mark.vendor
 @needs_tofu
-def test_opentofu_says_what_the_table_has(tmp_path: Path) -> None:
-    assert theirs(tmp_path, [expression for expression, _, _ in ROWS]) == [value for _, _, value in ROWS]
+def test_recorded_results_match_opentofu(tmp_path: Path) -> None:
+    assert evaluate_with_tofu(tmp_path, [expression for expression, _, _ in ROWS]) == [
+        value for _, _, value in ROWS
+    ]
 
 
 _NUMBERS = ("0", "1", "2", "3", "8", "10", "-1", "-7", "0.5", "2.5", "0.1", '"2"')
@@ -87,55 +90,56 @@ _TEXTS = (
 _SIGNS = [sign for level in OPERATORS for sign in level]
 
 
-def drawn(draw: random.Random, kind: str, depth: int) -> str:
+def generate_expression(rng: random.Random, kind: str, depth: int) -> str:
     """Return a random expression, usually of the type given by a signature letter."""
 
     def inner(kind: str = "*") -> str:
-        return drawn(draw, kind, depth - 1)
+        return generate_expression(rng, kind, depth - 1)
 
-    if kind == "*" or draw.random() < 0.08:
-        kind = draw.choice("ttnnbLLCM0")
-    if depth > 0 and draw.random() < 0.6:
-        name = draw.choice(sorted(set(_FUNCTIONS) - {"nonsensitive"}))
+    if kind == "*" or rng.random() < 0.08:
+        kind = rng.choice("ttnnbLLCM0")
+    if depth > 0 and rng.random() < 0.6:
+        name = rng.choice(sorted(set(_FUNCTIONS) - {"nonsensitive"}))
         signature = _FUNCTIONS[name][0]
-        signature += signature[-1] * draw.choice((0, 0, 1, 1, 2))
+        signature += signature[-1] * rng.choice((0, 0, 1, 1, 2))
         forms = (
             *[lambda: f"{name}({', '.join(map(inner, signature))})"] * 10,
-            lambda: f"({inner(side := draw.choice('nnb*'))} {draw.choice(_SIGNS)} {inner(side)})",
-            lambda: f"({inner('b')} {draw.choice(('&&', '||'))} !{inner('b')})",
+            lambda: f"({inner(side := rng.choice('nnb*'))} {rng.choice(_SIGNS)} {inner(side)})",
+            lambda: f"({inner('b')} {rng.choice(('&&', '||'))} !{inner('b')})",
             lambda: f"({inner('b')} ? {inner(kind)} : {inner(kind)})",
             lambda: f"try({inner(kind)}, {inner(kind)})",
             lambda: f"can({inner()})",
             lambda: f'"a${{{inner("t")}}}"',
-            lambda: f"({inner('L')}){draw.choice(('[0]', '[1]', '[*]', '.a'))}",
-            lambda: f"[{inner('M')}, {inner('M')}]{draw.choice(('[*].a', '.*.a[0]'))}",
+            lambda: f"({inner('L')}){rng.choice(('[0]', '[1]', '[*]', '.a'))}",
+            lambda: f"[{inner('M')}, {inner('M')}]{rng.choice(('[*].a', '.*.a[0]'))}",
             lambda: f"({inner('M')}).a",
-            lambda: f"[for k, v in {inner(draw.choice('LCM'))} : [k, v] if v != {inner('t')}]",
-            lambda: f"{{for k, v in {inner(draw.choice('LCM'))} : v => k{draw.choice(('', '...'))}}}",
+            lambda: f"[for k, v in {inner(rng.choice('LCM'))} : [k, v] if v != {inner('t')}]",
+            lambda: f"{{for k, v in {inner(rng.choice('LCM'))} : v => k{rng.choice(('', '...'))}}}",
         )
-        return draw.choice(forms)()
-    element_kind = draw.choice("ttn*" if depth > -1 else "tn")
-    size = draw.randrange(4)
+        return rng.choice(forms)()
+    element_kind = rng.choice("ttn*" if depth > -1 else "tn")
+    size = rng.randrange(4)
     if kind in "LC":
-        wrapper = "toset" if kind == "C" and draw.random() < 0.4 else ""
+        wrapper = "toset" if kind == "C" and rng.random() < 0.4 else ""
         elements = ", ".join(inner(element_kind) for _ in range(size))
         return f"{wrapper}([{elements}])"
     if kind == "M":
-        return f"{{{', '.join(f'{key} = {inner(element_kind)}' for key in draw.sample('ab1', size))}}}"
+        return f"{{{', '.join(f'{key} = {inner(element_kind)}' for key in rng.sample('ab1', size))}}}"
     plain = {"t": _TEXTS, "b": ("true", "false"), "0": ("null",)}.get(kind, _NUMBERS)
-    return f"({draw.choice(plain)})"
+    return f"({rng.choice(plain)})"
 
 
 @pytest.mark.vendor
 @needs_tofu
-def test_no_drawn_expression_comes_to_another_value_than_opentofus(tmp_path: Path) -> None:
+def test_random_expressions_match_opentofu(tmp_path: Path) -> None:
     rng = random.Random(0)
     expressions = sorted(
-        {drawn(rng, "*", rng.choice((1, 1, 2, 3))) for _ in range(12_000)}, key=lambda e: (len(e), e)
+        {generate_expression(rng, "*", rng.choice((1, 1, 2, 3))) for _ in range(12_000)},
+        key=lambda e: (len(e), e),
     )
     actual = [
-        (expression, ours(expression), _plain(value))
-        for expression, value in zip(expressions, theirs(tmp_path, expressions), strict=True)
+        (expression, evaluate_with_meshlab(expression), _normalize_json(value))
+        for expression, value in zip(expressions, evaluate_with_tofu(tmp_path, expressions), strict=True)
     ]
     assert not [row for row in actual if row[2] != FAILS and row[1] not in (NOT_KNOWN, row[2])]
     values = [meshlab_value for _, meshlab_value, tofu_value in actual if tofu_value != FAILS]
@@ -145,7 +149,7 @@ def test_no_drawn_expression_comes_to_another_value_than_opentofus(tmp_path: Pat
     assert sum(meshlab_value not in (FAILS, NOT_KNOWN) for meshlab_value in errors) < 0.01 * len(errors)
 
 
-def _made(name: str, repeated: str, value: str) -> str:
+def _format_resource(name: str, repeated: str, value: str) -> str:
     return f'resource "terraform_data" "{name}" {{\n{repeated}\ninput = {value}\n}}\n'
 
 
@@ -170,15 +174,17 @@ module "none" {
   count  = 0
 }
 """
-    + _made("zone", "for_each = var.zones", "[each.key, index(tolist(var.zones), each.value)]")
-    + _made("pool", "for_each = var.pools", "each.value")
-    + _made("counted", 'count = "2"', "[count.index, keys(terraform_data.pool), length(module.part)]")
-    + _made("off", "lifecycle { enabled = var.size > 5 }", "1")
-    + _made("said", "", '[module.part[*].said, try(module.none[0].said, "none")]')
-    + _made("overridden", "count = 1", '"first"'),
+    + _format_resource("zone", "for_each = var.zones", "[each.key, index(tolist(var.zones), each.value)]")
+    + _format_resource("pool", "for_each = var.pools", "each.value")
+    + _format_resource(
+        "counted", 'count = "2"', "[count.index, keys(terraform_data.pool), length(module.part)]"
+    )
+    + _format_resource("off", "lifecycle { enabled = var.size > 5 }", "1")
+    + _format_resource("said", "", '[module.part[*].said, try(module.none[0].said, "none")]')
+    + _format_resource("overridden", "count = 1", '"first"'),
     "a_override.tf": 'resource "terraform_data" "overridden" { input = "second" }',
-    "other.tf": _made("other", "", '"Terraform"'),
-    "other.tofu": _made("other", "", '"OpenTofu"'),
+    "other.tf": _format_resource("other", "", '"Terraform"'),
+    "other.tofu": _format_resource("other", "", '"OpenTofu"'),
     "terraform.tfvars": 'zones = ["c", "a", "c"]\nsize = 3',
     "z.auto.tfvars.json": '{"size": 2}',
     "part/main.tf": """
@@ -190,7 +196,7 @@ variable "sure" {
 output "said" { value = [var.plain == null, var.sure] }
 """,
 }
-MADE = {
+EXPECTED_INPUTS = {
     'zone["a"]': ["a", 0],
     'zone["c"]': ["c", 1],
     'pool["a"]': {"count": 1, "type": "x", "disk": {"size": 8}},
@@ -211,25 +217,27 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_configuration_makes_what_opentofu_made_of_it(folder: Path) -> None:
-    resources = TerraformSource().worked_out(folder).found
-    assert {resource.address.partition(".")[2]: resource.values["input"] for resource in resources} == MADE
+def test_configuration_matches_expected_inputs(folder: Path) -> None:
+    resources = TerraformSource().evaluate(folder).resources
+    assert {
+        resource.address.partition(".")[2]: resource.values["input"] for resource in resources
+    } == EXPECTED_INPUTS
 
 
 @pytest.mark.vendor
-@pytest.mark.skipif(vendor("tofu") is None, reason=lacking("OpenTofu"))
-def test_opentofu_makes_that_of_the_configuration(folder: Path) -> None:
+@pytest.mark.skipif(find_program("tofu") is None, reason=format_skip_reason("OpenTofu"))
+def test_expected_inputs_match_opentofu(folder: Path) -> None:
     """Terraform knows neither ``.tofu`` nor `enabled`."""
     tofu = Tofu(folder)
     tofu("get")
     tofu("plan", "-out=planned")
-    resources = tofu.shown("planned")["planned_values"]["root_module"]["resources"]
+    resources = tofu.show_json("planned")["planned_values"]["root_module"]["resources"]
     assert {
         resource["address"].partition(".")[2]: resource["values"]["input"] for resource in resources
-    } == MADE
+    } == EXPECTED_INPUTS
 
 
-def test_dynamic_blocks_go_by_their_iterator_and_unknown_ones_are_missed(tmp_path: Path) -> None:
+def test_dynamic_blocks_with_iterator_and_unknowns(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text("""
 resource "aws_instance" "a" {
   dynamic "ebs_block_device" {
@@ -242,6 +250,9 @@ resource "aws_instance" "a" {
     content {}
   }
 }""")
-    evaluation = TerraformSource().worked_out(tmp_path)
-    assert evaluation.found[0].values["ebs_block_device"] == [{"device_name": "sdb"}, {"device_name": "sdc"}]
+    evaluation = TerraformSource().evaluate(tmp_path)
+    assert evaluation.resources[0].values["ebs_block_device"] == [
+        {"device_name": "sdb"},
+        {"device_name": "sdc"},
+    ]
     assert list(evaluation.missing["var.root"]) == ["root_block_device of aws_instance.a"]

@@ -54,7 +54,7 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_folder_is_worked_out_with_its_modules_and_values(folder: Path) -> None:
+def test_folder_with_modules_and_variables(folder: Path) -> None:
     (folder / "large.tfvars").write_text('workers = 2\ntype = "c7g.xlarge"\n')
 
     cluster = import_design(folder, folder / "large.tfvars").topology
@@ -69,7 +69,7 @@ def test_a_folder_is_worked_out_with_its_modules_and_values(folder: Path) -> Non
     assert not cluster.left_out
 
 
-def test_what_no_file_tells_is_marked_and_not_guessed(folder: Path) -> None:
+def test_unresolved_values_become_gaps(folder: Path) -> None:
     cluster = import_design(folder / "main.tf").topology
 
     [worker] = [machine for machine in cluster.machines if machine.role == "worker"]
@@ -78,10 +78,10 @@ def test_what_no_file_tells_is_marked_and_not_guessed(folder: Path) -> None:
     assert [entry for entry in cluster.left_out if "var.type cannot be resolved" in entry]
 
 
-def test_an_instance_without_a_region_is_on_aws_and_nowhere_else(tmp_path: Path) -> None:
+def test_instance_without_region_stays_in_aws(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text('resource "aws_instance" "master" { instance_type = "m7i.large" }')
 
-    [site] = import_design(tmp_path).topology.of(c.Site)
+    [site] = import_design(tmp_path).topology.get_components(c.Site)
     assert (site.place, site.provider, site.region) == ("cloud", "aws", "")
 
 
@@ -95,7 +95,7 @@ def test_an_instance_without_a_region_is_on_aws_and_nowhere_else(tmp_path: Path)
         (f"x = a{'[*]' * 5000}", "main.tf:1: expressions are nested too deeply"),
     ],
 )
-def test_a_file_that_says_nothing_gets_a_word(tmp_path: Path, text: str, said: str) -> None:
+def test_unusable_configuration_is_reported(tmp_path: Path, text: str, said: str) -> None:
     (tmp_path / "main.tf").write_text(text)
     if said:
         with pytest.raises(InputError, match=said):
@@ -105,7 +105,7 @@ def test_a_file_that_says_nothing_gets_a_word(tmp_path: Path, text: str, said: s
         assert any("circular" in gap for gap in machine.gaps)
 
 
-def test_machines_of_other_providers_are_where_these_are(tmp_path: Path) -> None:
+def test_non_aws_providers_get_their_own_sites(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text("""
 resource "hcloud_server" "master" {
   for_each    = { a = "nbg1", b = "fsn1" }
@@ -132,7 +132,7 @@ resource "proxmox_virtual_environment_vm" "worker" {
     assert (worker.cores, worker.memory, worker.address) == (8, 16 * 2.0**30, "10.9.0.5")
 
 
-def test_lists_that_double_end_where_nobody_can_use_them(tmp_path: Path) -> None:
+def test_exponential_list_growth_is_bounded(tmp_path: Path) -> None:
     doubled = "".join(f"  a{i} = [local.a{i - 1}, local.a{i - 1}]\n" for i in range(1, 40))
     machine = 'resource "aws_instance" "worker" { vpc_security_group_ids = local.a39 }'
     (tmp_path / "main.tf").write_text(f'locals {{\n  a0 = ["x"]\n{doubled}}}\n{machine}')
@@ -140,7 +140,7 @@ def test_lists_that_double_end_where_nobody_can_use_them(tmp_path: Path) -> None
     assert [machine.name for machine in import_design(tmp_path).topology.machines] == ["worker"]
 
 
-def test_zones_that_only_aws_knows_are_still_several(tmp_path: Path) -> None:
+def test_looked_up_zones_stay_distinct(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text("""
 data "aws_availability_zones" "all" {}
 resource "aws_instance" "master" {
@@ -154,7 +154,7 @@ resource "aws_instance" "master" {
 
 
 @pytest.mark.parametrize("count", ['"many"', "[3]", "1.5", "try(var.n, 3)", "length(aws_subnet.some)"])
-def test_a_count_that_cannot_be_told_is_said_to_be_assumed(tmp_path: Path, count: str) -> None:
+def test_unresolved_count_gets_gap(tmp_path: Path, count: str) -> None:
     (tmp_path / "main.tf").write_text(f"""
 variable "n" {{}}
 resource "aws_subnet" "some" {{ count = var.n }}
@@ -164,7 +164,7 @@ resource "aws_instance" "master" {{ count = {count} }}""")
     assert any("count depends on" in gap for gap in machine.gaps)
 
 
-def test_a_file_in_json_beside_the_others_is_said_not_to_be_read(tmp_path: Path) -> None:
+def test_adjacent_tf_json_is_reported_as_skipped(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text('resource "aws_instance" "master" {}')
     (tmp_path / "more.tf.json").write_text("{}")
 
@@ -173,7 +173,7 @@ def test_a_file_in_json_beside_the_others_is_said_not_to_be_read(tmp_path: Path)
     )
 
 
-def test_a_classic_balancer_has_the_instances_that_are_attached_to_it(tmp_path: Path) -> None:
+def test_classic_load_balancer_attachments(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text("""
 resource "aws_instance" "a" {}
 resource "aws_elb" "api" {
@@ -188,5 +188,5 @@ resource "aws_elb_attachment" "a" {
 }""")
     cluster = import_design(tmp_path).topology
 
-    assert [entry.targets for entry in cluster.of(c.LoadBalancer)] == [("a",)]
+    assert [entry.targets for entry in cluster.get_components(c.LoadBalancer)] == [("a",)]
     assert cluster.machine("a").role == "control-plane"

@@ -15,7 +15,7 @@ from meshlab.model.components import Application, LoadBalancer, MachineGroup
 from meshlab.model.spec import parse
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.draft import CannotPlan
-from support.imported_diagrams import gaps_of, imported, roles
+from support.imported_diagrams import find_gap_fields, get_roles, import_diagram
 
 
 @pytest.mark.parametrize(
@@ -35,13 +35,13 @@ from support.imported_diagrams import gaps_of, imported, roles
         ("a[DNS server 2]", {}),
     ],
 )
-def test_a_machine_is_called_as_it_is_drawn(box: str, names: dict[str, str], tmp_path: Path) -> None:
-    result = imported(tmp_path, "master-9 --> worker-9", box)
-    assert roles(result.topology) == {"master-9": "control-plane", "worker-9": "worker", **names}
+def test_machine_names_come_from_labels(box: str, names: dict[str, str], tmp_path: Path) -> None:
+    result = import_diagram(tmp_path, "master-9 --> worker-9", box)
+    assert get_roles(result.topology) == {"master-9": "control-plane", "worker-9": "worker", **names}
 
 
-def test_what_is_no_machine_is_left_out_with_its_line_and_the_rest_is_taken(tmp_path: Path) -> None:
-    result = imported(
+def test_non_machines_are_skipped_with_line(tmp_path: Path) -> None:
+    result = import_diagram(
         tmp_path,
         "people([Operators]) --> lb[HAProxy 10.5.0.2:6443] --> master-1 & master-2",
         "master-1 --> tape[(Tape library)]",
@@ -49,7 +49,7 @@ def test_what_is_no_machine_is_left_out_with_its_line_and_the_rest_is_taken(tmp_
         "  cart --> till",
         "end",
     )
-    (balancer,) = result.topology.of(LoadBalancer)
+    (balancer,) = result.topology.get_components(LoadBalancer)
     assert (balancer.technology, balancer.address, balancer.targets) == (
         "haproxy",
         "10.5.0.2",
@@ -63,8 +63,8 @@ def test_what_is_no_machine_is_left_out_with_its_line_and_the_rest_is_taken(tmp_
     assert [question.id for question in result.questions] == ["tape"]
 
 
-def test_a_box_beside_one_that_is_taken_is_not_lost(tmp_path: Path) -> None:
-    result = imported(
+def test_skipped_sibling_is_reported(tmp_path: Path) -> None:
+    result = import_diagram(
         tmp_path,
         "subgraph outside[Outside]",
         "oven[Oven]",
@@ -72,24 +72,24 @@ def test_a_box_beside_one_that_is_taken_is_not_lost(tmp_path: Path) -> None:
         "end",
         "lb --> master-1",
     )
-    assert [balancer.targets for balancer in result.topology.of(LoadBalancer)] == [("master-1",)]
+    assert [balancer.targets for balancer in result.topology.get_components(LoadBalancer)] == [("master-1",)]
     assert any("Oven" in line for line in result.topology.left_out), result.topology.left_out
 
 
-def test_an_arrow_between_very_many_machines_is_cut_with_a_word(tmp_path: Path) -> None:
-    result = imported(tmp_path, "a[cp 1-3] --> b[worker-1..200]")
+def test_large_edge_expansion_is_truncated(tmp_path: Path) -> None:
+    result = import_diagram(tmp_path, "a[cp 1-3] --> b[worker-1..200]")
     assert len(result.topology.drawn) == 400
     assert any("600 pairs; only the first 400" in line for line in result.topology.left_out)
 
 
-def test_a_user_says_what_a_box_is(tmp_path: Path) -> None:
+def test_user_overrides_box_kind(tmp_path: Path) -> None:
     lines = "master-1 --> tape[(Tape library)]"
-    assert roles(imported(tmp_path, lines, tape="worker").topology)["tape"] == "worker"
-    assert imported(tmp_path, lines, tape="nothing").questions == ()
+    assert get_roles(import_diagram(tmp_path, lines, tape="worker").topology)["tape"] == "worker"
+    assert import_diagram(tmp_path, lines, tape="nothing").questions == ()
 
 
-def test_a_frame_that_is_named_like_a_machine_is_one_and_what_is_in_it_runs_there(tmp_path: Path) -> None:
-    result = imported(
+def test_machine_frame_hosts_its_contents(tmp_path: Path) -> None:
+    result = import_diagram(
         tmp_path,
         "subgraph hall[Data centre Oslo]",
         " subgraph m[master-1]",
@@ -106,12 +106,12 @@ def test_a_frame_that_is_named_like_a_machine_is_one_and_what_is_in_it_runs_ther
     cluster = result.topology
     assert {m.name: m.site for m in cluster.machines} == {"master-1": "oslo", "worker-1": "oslo"}
     assert {w.role: w.machines for w in cluster.workloads} == {"vault": ("master-1",), "tron": ("worker-1",)}
-    assert [(a.name, a.machines) for a in cluster.of(Application)] == [("gitea", ("worker-1",))]
+    assert [(a.name, a.machines) for a in cluster.get_components(Application)] == [("gitea", ("worker-1",))]
     assert [(e.source, e.target) for e in cluster.drawn] == [("master-1", "worker-1")]
 
 
 def test_a_frame_around_everything_hides_no_site(tmp_path: Path) -> None:
-    result = imported(
+    result = import_diagram(
         tmp_path,
         "subgraph all[Kubernetes cluster]",
         ' subgraph a["Control plane, AWS eu-north-1"]',
@@ -126,18 +126,18 @@ def test_a_frame_around_everything_hides_no_site(tmp_path: Path) -> None:
         ("eu-north-1", "aws-region"),
         ("dc-1", "datacentre"),
     ]
-    assert {g.name for g in result.topology.of(MachineGroup)} == {"control-plane", "workers"}
+    assert {g.name for g in result.topology.get_components(MachineGroup)} == {"control-plane", "workers"}
 
 
-def test_another_cloud_is_another_place(tmp_path: Path) -> None:
-    result = imported(tmp_path, "subgraph x[Hetzner Cloud, fsn1]", "master-1", "end")
+def test_non_aws_cloud_becomes_site(tmp_path: Path) -> None:
+    result = import_diagram(tmp_path, "subgraph x[Hetzner Cloud, fsn1]", "master-1", "end")
     (site,) = result.topology.sites
     assert (site.name, site.place, site.provider, site.region) == ("hetzner-fsn1", "cloud", "Hetzner", "fsn1")
     assert result.topology.machine("master-1").instance_type == ""
 
 
-def test_what_labels_state_is_taken_and_no_gap_denies_it(tmp_path: Path) -> None:
-    result = imported(
+def test_label_fields_are_imported_without_gaps(tmp_path: Path) -> None:
+    result = import_diagram(
         tmp_path,
         'subgraph aws["AWS eu-west-1 10.71.0.0/16"]',
         'master-1["master-1<br/>m7i.xlarge<br/>10.71.3.20<br/>eu-west-1b"]',
@@ -153,19 +153,19 @@ def test_what_labels_state_is_taken_and_no_gap_denies_it(tmp_path: Path) -> None
     assert (master.cores, master.memory) == (4, 16 * 2**30)  # derived from the instance type
     assert (worker.address, worker.cores, worker.memory) == ("192.168.9.30", 48, 512 * 2**30)
     assert [disk.size for disk in worker.disks] == [7.68e12, 7.68e12]
-    assert not gaps_of(result, "worker-1") & {"address", "cores", "memory", "disks"}
-    assert not gaps_of(result, "master-1") & {"address", "instance-type", "zone"}
+    assert not find_gap_fields(result, "worker-1") & {"address", "cores", "memory", "disks"}
+    assert not find_gap_fields(result, "master-1") & {"address", "instance-type", "zone"}
     link = result.topology.link_between("eu-west-1", "dc-1")
     assert link is not None
     assert (link.latency.quantile(0.5), link.bandwidth) == (pytest.approx(0.006), 200e6)
 
 
-def test_what_the_words_state_of_the_cluster_is_taken(tmp_path: Path) -> None:
+def test_cluster_settings_come_from_prose(tmp_path: Path) -> None:
     words = (
         "Everything is in eu-west-1c. We run Talos v1.12.4 and Kubernetes v1.35.1. Calico replaces Flannel. "
         "KubeSpan is switched off. Vault is unsealed by AWS KMS. Pods get 10.99.0.0/16."
     )
-    result = imported(tmp_path, "subgraph a[AWS eu-west-1]", "master-1 & master-2", "end", words=words)
+    result = import_diagram(tmp_path, "subgraph a[AWS eu-west-1]", "master-1 & master-2", "end", words=words)
     cluster = result.topology
     assert {machine.zone for machine in cluster.machines} == {"eu-west-1c"}
     assert (cluster.versions.talos, cluster.versions.kubernetes) == ("v1.12.4", "v1.35.1")
@@ -175,7 +175,7 @@ def test_what_the_words_state_of_the_cluster_is_taken(tmp_path: Path) -> None:
 
 
 def test_a_version_without_a_patch_release_is_a_gap(tmp_path: Path) -> None:
-    result = imported(tmp_path, "master-1 --> worker-1", words="We run Talos 1.11 here.")
+    result = import_diagram(tmp_path, "master-1 --> worker-1", words="We run Talos 1.11 here.")
     assert result.topology.versions.talos == "v1.11.0"
     (gap,) = [gap for gap in result.gaps if gap.field == "talos"]
     assert "1.11 without a patch" in gap.text
@@ -186,11 +186,11 @@ def test_all_drawings_of_a_document_make_one_design(tmp_path: Path) -> None:
     blocks = ("dev --> git", "master-1 --> worker-1", "worker-1 --> worker-2")
     file.write_text("".join(f"```mermaid\nflowchart LR\n{block}\n```\n\n" for block in blocks))
     result = import_design(file)
-    assert list(roles(result.topology)) == ["master-1", "worker-1", "worker-2"]
+    assert list(get_roles(result.topology)) == ["master-1", "worker-1", "worker-2"]
     assert result.topology.left_out == ("design.md:2: the diagram contains no machines",)
 
 
-def test_what_two_documents_say_of_a_machine_is_put_together(tmp_path: Path) -> None:
+def test_machine_is_merged_across_documents(tmp_path: Path) -> None:
     (tmp_path / "a.mmd").write_text('flowchart LR\nmaster-1["master-1 10.1.1.20"]\n')
     (tmp_path / "b.mmd").write_text('flowchart LR\nx["master-1 10.1.1.21, 8 cores"]\n')
     result = import_design(tmp_path / "a.mmd", tmp_path / "b.mmd")
@@ -200,27 +200,27 @@ def test_what_two_documents_say_of_a_machine_is_put_together(tmp_path: Path) -> 
     assert gap.text == "a.mmd:2 has 10.1.1.20, b.mmd:2 has 10.1.1.21; using the first"
 
 
-def test_a_document_without_a_machine_says_so(tmp_path: Path) -> None:
+def test_document_without_machines_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(InputError, match="no machines found"):
-        imported(tmp_path, "browser --> server[Web server]")
+        import_diagram(tmp_path, "browser --> server[Web server]")
 
 
-def test_the_command_takes_what_a_box_is_and_asks_for_the_rest(tmp_path: Path) -> None:
+def test_cli_prompts_for_unclassified_boxes(tmp_path: Path) -> None:
     file = tmp_path / "design.mmd"
     file.write_text("flowchart LR\nmaster-1 --> oven[Oven]\nmaster-1 --> tape[Tape]\n")
     command = ["import", str(file), "--as", "oven=nothing", "--interactive"]
     answer = CliRunner().invoke(app, command, input="worker\n")
     assert answer.exit_code == 0, answer.output
     assert "line 3: what is 'Tape'?" in answer.output
-    assert set(roles(parse(answer.stdout[answer.stdout.index("meshlab: v1") :]))) >= {"master-1", "tape"}
+    assert set(get_roles(parse(answer.stdout[answer.stdout.index("meshlab: v1") :]))) >= {"master-1", "tape"}
 
     refused = CliRunner().invoke(app, ["import", str(file), "--as", "oven=cake"])
     assert refused.exit_code != 0
 
 
-def test_what_is_assumed_of_a_place_keeps_off_what_is_assumed_of_the_pods(tmp_path: Path) -> None:
+def test_assumed_site_cidr_avoids_pod_cidr(tmp_path: Path) -> None:
     """The first two pod CIDR candidates are in use, and the third contains a machine's address."""
-    result = imported(
+    result = import_diagram(
         tmp_path,
         'subgraph a["Datacentre north 172.24.0.0/16"]',
         "master-1[master-1 172.24.0.5]",
@@ -233,12 +233,12 @@ def test_what_is_assumed_of_a_place_keeps_off_what_is_assumed_of_the_pods(tmp_pa
     cluster = result.topology
     assert cluster.networks.pods == "10.128.0.0/14"
     assert {site.name: site.network for site in cluster.sites} == {"north": "172.24.0.0/16", "south": ""}
-    assert "network" in gaps_of(result, "south")
+    assert "network" in find_gap_fields(result, "south")
 
 
-def test_kubespan_is_assumed_only_where_machines_are_in_several_places(tmp_path: Path) -> None:
-    single_site = imported(tmp_path, "subgraph a[Data centre Oslo]", " master-1 --> worker-1", "end")
-    two_sites = imported(
+def test_kubespan_is_assumed_only_for_multiple_sites(tmp_path: Path) -> None:
+    single_site = import_diagram(tmp_path, "subgraph a[Data centre Oslo]", " master-1 --> worker-1", "end")
+    two_sites = import_diagram(
         tmp_path,
         "subgraph a[Data centre Oslo]",
         " master-1",
@@ -248,18 +248,18 @@ def test_kubespan_is_assumed_only_where_machines_are_in_several_places(tmp_path:
         "end",
     )
     assert single_site.topology.overlay is None
-    assert "overlay" in gaps_of(single_site, "kubernetes-api")
+    assert "overlay" in find_gap_fields(single_site, "kubernetes-api")
     assert two_sites.topology.overlay is not None
-    assert "overlay" in gaps_of(two_sites, "kubespan")
+    assert "overlay" in find_gap_fields(two_sites, "kubespan")
 
 
-def test_nobody_looks_for_machines_at_addresses_that_were_made_up(tmp_path: Path) -> None:
+def test_plan_rejects_assumed_addresses(tmp_path: Path) -> None:
     """An assumed address may belong to an unrelated machine, which a plan would reconfigure."""
     rack = Target("rack", tmp_path)
-    result = imported(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1").topology
+    result = import_diagram(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1").topology
     with pytest.raises(CannotPlan, match="the addresses of worker-1 were assumed"):
-        plan_bringup(result, rack, "direct", looked=False)
-    addressed = imported(
+        plan_bringup(result, rack, "direct", compare_live=False)
+    addressed = import_diagram(
         tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1[worker-1<br/>10.9.0.2]"
     ).topology
-    assert plan_bringup(addressed, rack, "direct", looked=False).steps
+    assert plan_bringup(addressed, rack, "direct", compare_live=False).steps

@@ -17,7 +17,7 @@ worded: -- --> -- --- <-- --> -- --o == ==> == === <== ==> -. .-> -. .- <-. .-> 
 PLAIN = ("etcd", "4 ms", "Vault HA", "É 1", "a, b: c!", "x → y", "two\n  lines", " apart ")
 
 
-def drawing(random: Random) -> str:
+def generate_flowchart(random: Random) -> str:
     """Return a random flowchart. Mermaid rejects a few because adjacent tokens run together."""
     lines = [f"{random.choice(('flowchart', 'graph'))} {random.choice(('TB', 'LR', 'TD', 'BT', 'RL'))}"]
     depth = 0
@@ -31,17 +31,19 @@ def drawing(random: Random) -> str:
                 lines.append(f"{pad}end")
                 depth -= 1
             case 3:
-                lines.append(pad + _aside(random))
+                lines.append(pad + _non_node_statement(random))
             case _:
                 lines.append(pad + _chain(random, number) + random.choice(("", ";", "  ")))
     return "\n".join([*lines, *["end"] * depth, ""])
 
 
 def _title(random: Random, number: int) -> str:
-    return f"s{number}" + random.choice((f"[{_quoted(random)}]", " [Site one]", "[x]", "", " two words", " "))
+    return f"s{number}" + random.choice(
+        (f"[{_quoted_label(random)}]", " [Site one]", "[x]", "", " two words", " ")
+    )
 
 
-def _aside(random: Random) -> str:
+def _non_node_statement(random: Random) -> str:
     """Return a comment, direction, class, style or click statement. Styling an unknown id creates a node."""
     name = random.choice(IDS)
     asides = ("%% a --> z", "direction LR", "classDef big fill:#f9f,color:red;", f"class {name} big")
@@ -50,7 +52,7 @@ def _aside(random: Random) -> str:
     )
 
 
-def _quoted(random: Random) -> str:
+def _quoted_label(random: Random) -> str:
     words = " ".join(random.choice(WORDS) for _ in range(random.randint(1, 3)))
     more = random.choice(
         ("", " (x)", " [y]", " | z", "<br/>10.0.0.1", " --> b", "\n  below", " <b>big</b>", "\\nnext")
@@ -60,8 +62,8 @@ def _quoted(random: Random) -> str:
 
 def _node(random: Random, name: str) -> str:
     opening, closing = random.choice(SHAPES).split("-")
-    shape = opening + random.choice((random.choice(PLAIN), _quoted(random))) + closing
-    attributes = random.choice(("@{ shape: rect }", f"@{{ shape: circle, label: {_quoted(random)} }}"))
+    shape = opening + random.choice((random.choice(PLAIN), _quoted_label(random))) + closing
+    attributes = random.choice(("@{ shape: rect }", f"@{{ shape: circle, label: {_quoted_label(random)} }}"))
     return name + random.choice(("", "", "", shape, shape, shape + ":::big", ":::big", attributes))
 
 
@@ -73,7 +75,7 @@ def _arrow(random: Random, name: str) -> str:
     line = random.choice(LINES)
     at = 2 * random.randrange(len(WORDED) // 2)
     opening, closing = WORDED[at : at + 2]
-    words = random.choice(("etcd", "4 ms", "read/write (x)", _quoted(random)))
+    words = random.choice(("etcd", "4 ms", "read/write (x)", _quoted_label(random)))
     forms = (f" {line} ", f" {line} ", f"\n{line}\n", f" {line}|{words.split(' (')[0]}| ", f" {name}{line} ")
     return random.choice((*forms, f" {opening} {words} {closing} ", f" {opening}{words}{closing} "))
 

@@ -15,26 +15,26 @@ from random import Random
 from typing import Any
 
 import pytest
-from drawings import drawing
+from drawings import generate_flowchart
 
-from meshlab.importers.markdown import diagrams
+from meshlab.importers.markdown import extract_diagrams
 from meshlab.importers.mermaid import read
 from support import needs
 
 DATA = Path(__file__).parents[2] / "data" / "mermaid"
-KEPT = DATA / "answers.json"
-ASK = Path(__file__).with_name("ask.mjs")
-DRAWN_AT_RANDOM = 250
+RECORDED_RESULTS = DATA / "answers.json"
+MERMAID_SCRIPT = Path(__file__).with_name("ask.mjs")
+RANDOM_DIAGRAM_COUNT = 250
 
 
 def constructs() -> dict[str, str]:
     """The drawings of constructs.md by their headings."""
-    document = diagrams((DATA / "constructs.md").read_text(encoding="utf-8"))
-    headings = [line.removeprefix("## ") for line in document.words.split("\n") if line.startswith("## ")]
+    document = extract_diagrams((DATA / "constructs.md").read_text(encoding="utf-8"))
+    headings = [line.removeprefix("## ") for line in document.prose.split("\n") if line.startswith("## ")]
     return dict(zip(headings, (diagram.text for diagram in document.diagrams), strict=True))
 
 
-def parts(text: str) -> dict[str, list[list[Any]]]:
+def parse_to_lists(text: str) -> dict[str, list[list[Any]]]:
     """Return the nodes, subgraphs and edges in the format of the Mermaid script."""
     chart = read(text)
     assert chart.unread == ()
@@ -45,14 +45,14 @@ def parts(text: str) -> dict[str, list[list[Any]]]:
     }
 
 
-def ask_mermaid(texts: list[str]) -> dict[str, Any]:
+def run_mermaid(texts: list[str]) -> dict[str, Any]:
     """Return Mermaid's version and its result for each text."""
     folder = os.environ.get("MESHLAB_MERMAID")
     node = shutil.which("node")
     if not folder or not node:
         needs.skip("mermaid")
     process = subprocess.run(
-        [node, ASK, folder], input=json.dumps(texts), capture_output=True, text=True, check=True
+        [node, MERMAID_SCRIPT, folder], input=json.dumps(texts), capture_output=True, text=True, check=True
     )
     output = json.loads(process.stdout)
     for answer in output["answers"]:
@@ -60,32 +60,32 @@ def ask_mermaid(texts: list[str]) -> dict[str, Any]:
     return output
 
 
-def kept(version: str, answers: dict[str, Any]) -> str:
+def format_recording(version: str, answers: dict[str, Any]) -> str:
     """Return the results as JSON, one construct per line."""
     lines = (f"{json.dumps(n)}: {json.dumps(a, ensure_ascii=False)}" for n, a in answers.items())
     return f'{{"mermaid": "{version}", "answers": {{\n' + ",\n".join(lines) + "\n}}\n"
 
 
 @pytest.mark.parametrize("name", constructs())
-def test_each_construct_is_read_as_mermaid_read_it(name: str) -> None:
-    answers = json.loads(KEPT.read_text(encoding="utf-8"))["answers"]
+def test_construct_matches_recorded_result(name: str) -> None:
+    answers = json.loads(RECORDED_RESULTS.read_text(encoding="utf-8"))["answers"]
 
-    assert parts(constructs()[name]) == answers[name]
+    assert parse_to_lists(constructs()[name]) == answers[name]
 
 
-def test_mermaid_itself_reads_the_same_in_every_construct_and_in_drawings_made_at_random() -> None:
+def test_parser_matches_installed_mermaid() -> None:
     named = constructs()
-    at_random = [drawing(Random(seed)) for seed in range(DRAWN_AT_RANDOM)]
+    at_random = [generate_flowchart(Random(seed)) for seed in range(RANDOM_DIAGRAM_COUNT)]
 
-    output = ask_mermaid([*named.values(), *at_random])
+    output = run_mermaid([*named.values(), *at_random])
 
     answers = dict(zip(named, output["answers"], strict=False))
     if os.environ.get("MESHLAB_REWRITE"):
-        KEPT.write_text(kept(output["version"], answers), encoding="utf-8")
-    assert answers == {name: parts(text) for name, text in named.items()}
+        RECORDED_RESULTS.write_text(format_recording(output["version"], answers), encoding="utf-8")
+    assert answers == {name: parse_to_lists(text) for name, text in named.items()}
     compared = [
         (t, a) for t, a in zip(at_random, output["answers"][len(named) :], strict=True) if "refused" not in a
     ]
-    assert len(compared) > 0.8 * DRAWN_AT_RANDOM
+    assert len(compared) > 0.8 * RANDOM_DIAGRAM_COUNT
     for text, answer in compared:
-        assert parts(text) == answer, text
+        assert parse_to_lists(text) == answer, text

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.importers.markdown import diagrams
+from meshlab.importers.markdown import extract_diagrams
 
 DRAWN = "flowchart TD\n  a --> b\n"
 
@@ -23,8 +23,8 @@ DRAWN = "flowchart TD\n  a --> b\n"
         ("a\r\n\r\n```mermaid\r\nflowchart TD\r\n  a --> b\r\n```\r\n", 4),
     ],
 )
-def test_a_fence_is_found_as_commonmark_has_it(document: str, line: int) -> None:
-    [result] = diagrams(document, "design.md").diagrams
+def test_commonmark_fences_are_found(document: str, line: int) -> None:
+    [result] = extract_diagrams(document, "design.md").diagrams
 
     assert (result.text, result.line, result.kind) == (DRAWN, line, "flowchart")
 
@@ -40,14 +40,14 @@ def test_a_fence_is_found_as_commonmark_has_it(document: str, line: int) -> None
         "graph theory is what this is about, not mermaid\n",
     ],
 )
-def test_what_is_no_mermaid_fence_stays_among_the_words(document: str) -> None:
-    result = diagrams(document, "design.md")
+def test_other_content_stays_in_prose(document: str) -> None:
+    result = extract_diagrams(document, "design.md")
 
     assert result.diagrams == ()
-    assert result.words == document
+    assert result.prose == document
 
 
-def test_every_diagram_has_its_kind_and_the_words_keep_their_lines() -> None:
+def test_diagram_types_and_line_numbers() -> None:
     document = """First
 ```mermaid
 %% who
@@ -65,14 +65,14 @@ C4Context
 ```
 last"""
 
-    result = diagrams(document, "design.md")
+    result = extract_diagrams(document, "design.md")
 
     assert [(d.kind, d.line) for d in result.diagrams] == [
         ("sequenceDiagram", 3),
         ("architecture-beta", 8),
         ("C4Context", 11),
     ]
-    assert [(n, line) for n, line in enumerate(result.words.split("\n"), 1) if line] == [
+    assert [(n, line) for n, line in enumerate(result.prose.split("\n"), 1) if line] == [
         (1, "First"),
         (6, "between"),
         (16, "last"),
@@ -89,8 +89,8 @@ last"""
         ("Not a diagram, but named like one", "design.mmd", ""),
     ],
 )
-def test_a_file_that_is_a_diagram_is_one(text: str, file: str, kind: str) -> None:
-    result = diagrams(text, file)
+def test_standalone_diagram_file(text: str, file: str, kind: str) -> None:
+    result = extract_diagrams(text, file)
 
     assert [(d.text, d.line, d.kind) for d in result.diagrams] == [(text, 1, kind)]
-    assert result.words == ""
+    assert result.prose == ""

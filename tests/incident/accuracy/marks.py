@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Any
 
-from meshlab.incident.cases import NOTHING, Truth, entries_of, holds
+from meshlab.incident.cases import NO_FAULT, KnownCause, list_ranking_entries, matches_known_causes
 from meshlab.model import State, Timeline, Topology
 
 
 @dataclass(frozen=True)
-class Mark:
+class DiagnosisScore:
     """The score of one diagnosis.
 
     Attributes
@@ -43,45 +43,54 @@ class Mark:
     edges: tuple[bool, ...] = ()
 
 
-def mark(
-    name: str, truths: Sequence[Truth], told: Mapping[str, Any], seen: Timeline, topology: Topology, of: int
-) -> Mark:
+def score_ranking(
+    name: str,
+    truths: Sequence[KnownCause],
+    ranking: Mapping[str, Any],
+    timeline: Timeline,
+    topology: Topology,
+    candidate_count: int,
+) -> DiagnosisScore:
     """Score a ranking. A true cause with an empty kind is outside the catalogue."""
-    entries = entries_of(told)
-    rank = next((n for n, entry in enumerate(entries, 1) if holds(entry, truths, topology)), None)
+    entries = list_ranking_entries(ranking)
+    rank = next(
+        (n for n, entry in enumerate(entries, 1) if matches_known_causes(entry, truths, topology)), None
+    )
     first = entries[0]
     kinds = [truth.kind for truth in truths]
-    if kinds == [NOTHING]:
+    if kinds == [NO_FAULT]:
         category = "quiet"
     elif kinds == [""]:
         category = "other"
     else:
         category = "two" if len(kinds) > 1 else "one"
-    return Mark(
+    return DiagnosisScore(
         name,
         category,
         rank,
-        holds({**first, "alike": ()}, truths, topology),
+        matches_known_causes({**first, "alike": ()}, truths, topology),
         first["probability"],
         first["name"],
         1 + len(first.get("alike", ())),
-        of,
-        set(truths) == _the_silent_are_lost(seen, topology),
-        tuple(_edges(first, truths, topology)) if category == "two" else (),
+        candidate_count,
+        set(truths) == _predict_baseline(timeline, topology),
+        tuple(_check_edges(first, truths, topology)) if category == "two" else (),
     )
 
 
-def _the_silent_are_lost(seen: Timeline, topology: Topology) -> set[Truth]:
+def _predict_baseline(timeline: Timeline, topology: Topology) -> set[KnownCause]:
     """Predict that machines unreachable for over five seconds are lost, and that nothing else failed."""
     unreachable = (
         m.name
         for m in topology.machines
-        if any(i.state is State.UNREACHABLE and i.length > 5 for i in seen.of(m.name))
+        if any(i.state is State.UNREACHABLE and i.length > 5 for i in timeline.get_intervals(m.name))
     )
-    return {Truth("machine-lost", (name,)) for name in unreachable} or {Truth(NOTHING)}
+    return {KnownCause("machine-lost", (name,)) for name in unreachable} or {KnownCause(NO_FAULT)}
 
 
-def _edges(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> Iterator[bool]:
+def _check_edges(
+    entry: Mapping[str, Any], truths: Sequence[KnownCause], topology: Topology
+) -> Iterator[bool]:
     """Yield whether each edge's fault kind hit a host of its component. The two faults are independent."""
     masters = {item.name for item in topology.control_plane}
     hosts = {item.name: {item.name, *item.machines} for item in topology.workloads}
@@ -97,68 +106,81 @@ def _edges(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology
         yield bool(affected & hosts.get(name, {name})) or (name == "mesh" and bool(affected))
 
 
-def share(marks: Sequence[Mark], places: int) -> float:
-    return sum(score.rank is not None and score.rank <= places for score in marks) / max(1, len(marks))
+def compute_top_k_accuracy(scores: Sequence[DiagnosisScore], top_k: int) -> float:
+    return sum(score.rank is not None and score.rank <= top_k for score in scores) / max(1, len(scores))
 
 
-def reliability(marks: Sequence[Mark]) -> list[tuple[float, float, int]]:
+def compute_reliability_bins(scores: Sequence[DiagnosisScore]) -> list[tuple[float, float, int]]:
     """Return the mean probability, accuracy and count for each nonempty probability bin."""
     bins = (
-        [score for score in marks if min(9, int(10 * score.probability)) == number] for number in range(10)
+        [score for score in scores if min(9, int(10 * score.probability)) == number] for number in range(10)
     )
     return [
-        (sum(score.probability for score in subset) / len(subset), share(subset, 1), len(subset))
+        (
+            sum(score.probability for score in subset) / len(subset),
+            compute_top_k_accuracy(subset, 1),
+            len(subset),
+        )
         for subset in bins
         if subset
     ]
 
 
-def calibration_error(marks: Sequence[Mark]) -> float:
+def compute_calibration_error(scores: Sequence[DiagnosisScore]) -> float:
     """Return the expected calibration error (ECE) over ten bins."""
     return sum(
-        abs(probability - accuracy) * count for probability, accuracy, count in reliability(marks)
-    ) / max(1, len(marks))
+        abs(probability - accuracy) * count
+        for probability, accuracy, count in compute_reliability_bins(scores)
+    ) / max(1, len(scores))
 
 
-def by_chance(marks: Sequence[Mark], draws: int = 200) -> tuple[float, float]:
+def simulate_calibrated_ece(scores: Sequence[DiagnosisScore], draws: int = 200) -> tuple[float, float]:
     """Return the median and 95th percentile ECE of a perfectly calibrated sample of this size."""
     rng = Random(0)
     errors = sorted(
-        calibration_error(
-            [replace(score, rank=1 if rng.random() < score.probability else None) for score in marks]
+        compute_calibration_error(
+            [replace(score, rank=1 if rng.random() < score.probability else None) for score in scores]
         )
         for _ in range(draws)
     )
     return errors[draws // 2], errors[draws * 95 // 100]
 
 
-def table(marks: Sequence[Mark]) -> str:
+def format_accuracy_table(scores: Sequence[DiagnosisScore]) -> str:
     """Format the results as Markdown for the docs, followed by the missed incidents."""
     lines = [
         "| incidents | n | first | by its own name | first three | baseline | chance |",
         "|---" * 7 + "|",
     ]
     for category in ("one", "two", "other", "quiet", "all"):
-        if subset := [score for score in marks if category in (score.category, "all")]:
+        if subset := [score for score in scores if category in (score.category, "all")]:
             chance = sum(
                 score.equivalent_count / score.candidate_count ** (2 if score.category == "two" else 1)
                 for score in subset
             ) / len(subset)
             named = sum(score.by_name for score in subset) / len(subset)
             baseline = sum(score.baseline for score in subset) / len(subset)
-            shares = (share(subset, 1), named, share(subset, 3), baseline, chance)
+            shares = (
+                compute_top_k_accuracy(subset, 1),
+                named,
+                compute_top_k_accuracy(subset, 3),
+                baseline,
+                chance,
+            )
             cells = " | ".join(f"{100 * fraction:.1f} %" for fraction in shares)
             lines.append(f"| {category} | {len(subset)} | {cells} |")
-    edges = [edge for score in marks for edge in score.edges]
-    lines += [f"true edges: {sum(edges)} of {len(edges)}; ECE {calibration_error(marks):.3f}"]
-    lines += ["a calibrated ranking would have {:.3f}, and up to {:.3f}".format(*by_chance(marks))]
+    edges = [edge for score in scores for edge in score.edges]
+    lines += [f"true edges: {sum(edges)} of {len(edges)}; ECE {compute_calibration_error(scores):.3f}"]
+    lines += [
+        "a calibrated ranking would have {:.3f}, and up to {:.3f}".format(*simulate_calibrated_ece(scores))
+    ]
     lines += [
         f"| {probability:.0%} | {accuracy:.0%} | {count} |"
-        for probability, accuracy, count in reliability(marks)
+        for probability, accuracy, count in compute_reliability_bins(scores)
     ]
     lines += [
         f"{score.name}: place {score.rank}; {score.first} ({score.probability:.2f})"
-        for score in marks
+        for score in scores
         if score.rank != 1
     ]
     return "\n".join(lines)

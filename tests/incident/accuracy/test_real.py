@@ -14,28 +14,28 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from marks import Mark, mark, share, table
+from marks import DiagnosisScore, compute_top_k_accuracy, format_accuracy_table, score_ranking
 
-from meshlab.incident.advise.watched import document
-from meshlab.incident.cases import NOTHING, cases_in, noted
-from meshlab.incident.pipeline import of_watch
+from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.cases import NO_FAULT, find_cases, load_case
+from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.rank.joined import explained
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
-from support.needs import lacking
+from support.needs import format_skip_reason
 
 KLOG = re.compile(r"(?m)(?<=^[IWE])\d{4} \d\d:\d\d:\d\d")
-UNSEEN = {NOTHING, "webhook", "overload"}
+KINDS_WITHOUT_SYMPTOMS = {NO_FAULT, "webhook", "overload"}
 REAL = os.environ.get("MESHLAB_REAL")
 
 
-def skew(logs: Path, dice: Random, most_s: float) -> None:
+def skew_random_clock(logs: Path, rng: Random, max_skew_s: float) -> None:
     """With probability 1/3, shift one control-plane node's timestamps and its reported time."""
     tables = sorted(logs.glob("clocks/talos-master-*.txt"))
-    if not tables or dice.random() > 1 / 3:
+    if not tables or rng.random() > 1 / 3:
         return
-    clock = dice.choice(tables)
-    offset = timedelta(seconds=dice.choice((-1, 1)) * 2.0 * (most_s / 2.0) ** dice.random())
+    clock = rng.choice(tables)
+    offset = timedelta(seconds=rng.choice((-1, 1)) * 2.0 * (max_skew_s / 2.0) ** rng.random())
     name = clock.stem.removeprefix("talos-")
     pattern = re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d")
 
@@ -57,25 +57,29 @@ def skew(logs: Path, dice: Random, most_s: float) -> None:
         file.write_text(KLOG.sub(shift_klog_timestamp, pattern.sub(shift_iso_timestamp, file.read_text())))
 
 
-def judged(case: Path, folder: Path) -> Mark:
+def score_case(case: Path, folder: Path) -> DiagnosisScore:
     shutil.copytree(case / "logs", folder / "logs")
     shutil.copy(case / "samples.jsonl", folder)
-    truths = noted(case)[0]
+    truths = load_case(case)[0]
     kinds = {entry.kind for entry in truths}
     if kinds.isdisjoint(("clock-skew", "clock-step")):
         # Without other symptoms, 30 s of skew would itself be diagnosed as the fault.
-        skew(folder / "logs", Random(case.name), 25.0 if kinds <= UNSEEN else 5000.0)
-    incident = of_watch(folder, load(case / "topology.yaml"))
+        skew_random_clock(
+            folder / "logs", Random(case.name), 25.0 if kinds <= KINDS_WITHOUT_SYMPTOMS else 5000.0
+        )
+    incident = analyse_recording(folder, load(case / "topology.yaml"))
     explanation = explained(incident, parameters=Parameters.embedded())
-    ranking = document(explanation, incident.timeline, incident.topology)
+    ranking = serialize_explanation(explanation, incident.timeline, incident.topology)
     shutil.rmtree(folder)
-    return mark(case.name, truths, ranking, incident.timeline, incident.topology, explanation.candidates)
+    return score_ranking(
+        case.name, truths, ranking, incident.timeline, incident.topology, explanation.candidates
+    )
 
 
 @pytest.mark.long
 @pytest.mark.timeout(7200)
-@pytest.mark.skipif(not REAL, reason=lacking("real incidents"))
-def test_real_faults_come_first(tmp_path: Path) -> None:
-    scores = [judged(case, tmp_path / case.name) for case in cases_in([Path(str(REAL))])]
-    print(table(scores))
-    assert share(scores, 1) >= 0.85
+@pytest.mark.skipif(not REAL, reason=format_skip_reason("real incidents"))
+def test_real_faults_rank_first(tmp_path: Path) -> None:
+    scores = [score_case(case, tmp_path / case.name) for case in find_cases([Path(str(REAL))])]
+    print(format_accuracy_table(scores))
+    assert compute_top_k_accuracy(scores, 1) >= 0.85

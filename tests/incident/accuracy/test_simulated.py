@@ -12,11 +12,11 @@ from itertools import combinations, islice
 from random import Random
 
 import pytest
-from marks import Mark, mark, share, table
-from staged import incident_of
+from marks import DiagnosisScore, compute_top_k_accuracy, format_accuracy_table, score_ranking
+from staged import simulate_recording
 
-from meshlab.incident.advise.watched import document
-from meshlab.incident.cases import NOTHING, Truth
+from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.cases import NO_FAULT, KnownCause
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.hypotheses import Memory
@@ -29,10 +29,10 @@ from meshlab.planning.explore.dimensions import DIMENSIONS
 
 INCIDENTS = int(os.environ.get("MESHLAB_INCIDENTS", "15"))
 SEED = int(os.environ.get("MESHLAB_SEED", "0"))
-WITH_THE_SAME_LEADERS = 100
+INCIDENTS_PER_LEADER_SEED = 100
 
 
-def designs() -> dict[str, Topology]:
+def build_topologies() -> dict[str, Topology]:
     text = dump(reference())
     for old, new in (
         ("master-", "cp"),
@@ -44,13 +44,13 @@ def designs() -> dict[str, Topology]:
     return {
         "reference": reference(),
         "five masters": DIMENSIONS["masters"].change(reference(), "5"),
-        "three sites": three_sites(reference()),
+        "three sites": add_third_site(reference()),
         "other names": parse(text),
         "Vault on workers": DIMENSIONS["vault"].change(reference(), "workers"),
     }
 
 
-def three_sites(cluster: Topology) -> Topology:
+def add_third_site(cluster: Topology) -> Topology:
     """Move the last worker to a second data center."""
     racks = replace(cluster["dc-1"], name="dc-2")
     link = cluster.link_between("us-east-1", "dc-1")
@@ -63,57 +63,64 @@ def three_sites(cluster: Topology) -> Topology:
     return cluster
 
 
-def drawn(cluster: Topology, dice: Random) -> Iterator[Sequence[Candidate]]:
+def draw_faults(cluster: Topology, rng: Random) -> Iterator[Sequence[Candidate]]:
     """Yield fault sets weighted by failure rate: 10 % empty, 75 % single, 10 % double and 5 % triple.
 
     Rankings never list three simultaneous faults, so the correct diagnosis for those is "unknown".
     """
     possible = [candidate for candidate in candidates(cluster) if candidate.fault]
     while True:
-        (fault_count,) = dice.choices((0, 1, 2, 3), (0.1, 0.75, 0.1, 0.05))
+        (fault_count,) = rng.choices((0, 1, 2, 3), (0.1, 0.75, 0.1, 0.05))
         while True:
-            faults = dice.choices(possible, [candidate.rate for candidate in possible], k=fault_count)
+            faults = rng.choices(possible, [candidate.rate for candidate in possible], k=fault_count)
             affected = [machines_of(candidate.fault, cluster) for candidate in faults]
             if fault_count < 2 or (all(affected) and not any(a & b for a, b in combinations(affected, 2))):
                 break
         yield faults
 
 
-def shows(seen: Timeline) -> bool:
+def has_symptoms(timeline: Timeline) -> bool:
     return any(
-        interval.state is not State.UP and interval.length > 3.0 for interval in with_parts(seen).intervals
+        interval.state is not State.UP and interval.length > 3.0
+        for interval in with_parts(timeline).intervals
     )
 
 
-def incidents(cluster: Topology, dice: Random) -> Iterator[tuple[Sequence[Candidate], Timeline]]:
+def generate_incidents(cluster: Topology, rng: Random) -> Iterator[tuple[Sequence[Candidate], Timeline]]:
     """Yield incidents in which each fault causes symptoms on its own. Others cannot be diagnosed."""
-    for number, faults in enumerate(drawn(cluster, dice)):
-        seed = 1000 * SEED + number // WITH_THE_SAME_LEADERS, number
-        if all(shows(incident_of(cluster, candidate, seed, missed=0.0)) for candidate in faults):
-            yield faults, incident_of(cluster, faults, seed)
+    for number, faults in enumerate(draw_faults(cluster, rng)):
+        seed = 1000 * SEED + number // INCIDENTS_PER_LEADER_SEED, number
+        if all(
+            has_symptoms(simulate_recording(cluster, candidate, seed, missed=0.0)) for candidate in faults
+        ):
+            yield faults, simulate_recording(cluster, faults, seed)
 
 
-def marks_of(name: str, cluster: Topology, wanted: int) -> Iterator[Mark]:
+def score_topology(name: str, cluster: Topology, count: int) -> Iterator[DiagnosisScore]:
     memory: Memory = {}
     candidate_count = len(candidates(cluster))
-    for number, (faults, timeline) in enumerate(islice(incidents(cluster, Random(f"{name} {SEED}")), wanted)):
-        truths = [Truth(word_of(candidate, cluster), candidate.components) for candidate in faults]
-        truths = truths if len(faults) < 3 else [Truth("")]
-        ranking = document(explain(cluster, timeline, memory=memory), timeline, cluster)
+    for number, (faults, timeline) in enumerate(
+        islice(generate_incidents(cluster, Random(f"{name} {SEED}")), count)
+    ):
+        truths = [KnownCause(word_of(candidate, cluster), candidate.components) for candidate in faults]
+        truths = truths if len(faults) < 3 else [KnownCause("")]
+        ranking = serialize_explanation(explain(cluster, timeline, memory=memory), timeline, cluster)
         label = f"{name} {number}: {' and '.join(candidate.name for candidate in faults)}"
-        yield mark(label, truths or [Truth(NOTHING)], ranking, timeline, cluster, candidate_count)
+        yield score_ranking(
+            label, truths or [KnownCause(NO_FAULT)], ranking, timeline, cluster, candidate_count
+        )
 
 
 @pytest.mark.long
 @pytest.mark.timeout(120 + 20 * INCIDENTS)
 @pytest.mark.nightly
-def test_most_hidden_faults_come_first_on_any_design() -> None:
+def test_most_simulated_faults_rank_first() -> None:
     """The seeds are fixed. At a 10 % error rate, 15 incidents would fail for one seed in 80."""
-    topologies = designs()
+    topologies = build_topologies()
     scores = [
         score
         for name, cluster in topologies.items()
-        for score in marks_of(name, cluster, INCIDENTS // len(topologies))
+        for score in score_topology(name, cluster, INCIDENTS // len(topologies))
     ]
-    print(table(scores))
-    assert share(scores, 1) > 0.7
+    print(format_accuracy_table(scores))
+    assert compute_top_k_accuracy(scores, 1) > 0.7

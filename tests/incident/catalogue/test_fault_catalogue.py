@@ -7,12 +7,12 @@ import shlex
 from collections import defaultdict
 
 import pytest
-from found_in import evidence
+from found_in import build_evidence
 
-from meshlab.incident.advise.actions import advice
+from meshlab.incident.advise.actions import build_advice
 from meshlab.incident.catalogue.schema import RuleReader, fault_from_dict, fault_to_dict
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, GROUPS
-from meshlab.incident.detect.interface import UNNAMED, Finding
+from meshlab.incident.detect.interface import UNNAMED_MACHINE, IncidentFinding
 from meshlab.incident.parse.kinds import KINDS
 from meshlab.model.spec import data_file
 
@@ -32,14 +32,14 @@ def test_every_fault_with_signatures_has_a_counterexample() -> None:
     ] == []
 
 
-def test_examples_are_classified_as_stated_by_the_whole_catalogue() -> None:
+def test_examples_are_classified_correctly() -> None:
     examples = [
         (matcher, text, text in matcher.signature.matches)
         for matcher in BUILT_IN.matchers
         for text in (*matcher.signature.matches, *matcher.signature.ignores)
     ]
     texts = sorted({text for _, text, _ in examples})
-    parsed = evidence({f"{number}.log": f"{text}\n" for number, text in enumerate(texts)})
+    parsed = build_evidence({f"{number}.log": f"{text}\n" for number, text in enumerate(texts)})
     matched = defaultdict(list)
     for match in parsed.matched:
         matched[texts[int(match.row.source.removesuffix(".log"))]].append(match.matcher)
@@ -55,11 +55,13 @@ def test_examples_are_classified_as_stated_by_the_whole_catalogue() -> None:
 def test_every_fault_has_commands_that_can_be_pasted(value: str | None) -> None:
     details = dict.fromkeys(("node", "address", "pod", "namespace", "host", "port"), value) if value else {}
     for fault in FAULTS.values():
-        finding = Finding(fault.kind, UNNAMED, "", fault=fault.id, details=details, corroborated=True)
-        commands = advice(finding)["commands"]
+        finding = IncidentFinding(
+            fault.kind, UNNAMED_MACHINE, "", fault=fault.id, details=details, corroborated=True
+        )
+        commands = build_advice(finding)["commands"]
         assert commands, fault.id
         for command in commands:
-            assert not re.search(rf"[{{}};$]|{UNNAMED}|\s[A-Z]{{3,}}(\s|$)", command), command
+            assert not re.search(rf"[{{}};$]|{UNNAMED_MACHINE}|\s[A-Z]{{3,}}(\s|$)", command), command
             if value != "node-1":
                 assert {value, "reset", "restart"}.isdisjoint(shlex.split(command)), command
 
@@ -74,6 +76,6 @@ def test_steps_that_erase_data_are_marked_destructive() -> None:
     ] == []
 
 
-def test_a_stored_definition_keeps_everything_but_the_signatures() -> None:
+def test_fault_definition_round_trips() -> None:
     for fault in FAULTS.values():
         assert fault_to_dict(fault_from_dict(fault_to_dict(fault))) == fault_to_dict(fault)

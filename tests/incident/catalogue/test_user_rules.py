@@ -7,59 +7,57 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.advise.actions import advice, check_command
+from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.catalogue.table import load_catalogue
-from meshlab.incident.pipeline import Gathered, gather, read_incident
+from meshlab.incident.pipeline import PipelineResult, analyse_files, read_incident
 from meshlab.model import InputError
 
 PAGE = (Path(__file__).parents[3] / "docs" / "faults.md").read_text(encoding="utf-8")
-DOCUMENTED = PAGE.partition("```yaml\n")[2].partition("```")[0]
+DOCUMENTED_RULE = PAGE.partition("```yaml\n")[2].partition("```")[0]
 RULE = "mine:\n  title: mine\n  signatures:\n    - error: boom\n      matches: [boom]\n"
 EXHAUSTED = "2026-05-02T03:04:05Z failed to acquire connection: pool orders exhausted\n"
 
 
-def rules(folder: Path, text: str) -> Path:
+def write_rules(folder: Path, text: str) -> Path:
     (folder / "rules").mkdir()
     (folder / "rules" / "mine.yaml").write_text(text, encoding="utf-8")
     return folder / "rules"
 
 
-def triage(folder: Path, rule: str, log: str, name: str = "payments.log") -> Gathered:
+def triage(folder: Path, rule: str, log: str, name: str = "payments.log") -> PipelineResult:
     (folder / name).write_text(log, encoding="utf-8")
-    return gather([folder / name], folder / "incident", rules=rules(folder, rule))
+    return analyse_files([folder / name], folder / "incident", rules=write_rules(folder, rule))
 
 
-def test_the_documented_rule_ranks_first_and_its_incident_opens_without_it(tmp_path: Path) -> None:
+def test_documented_rule_ranks_first_and_is_stored(tmp_path: Path) -> None:
     assert (
-        triage(tmp_path, DOCUMENTED, EXHAUSTED).to_dict()["ranking"]["causes"][0]["kind"]
+        triage(tmp_path, DOCUMENTED_RULE, EXHAUSTED).to_dict()["ranking"]["causes"][0]["kind"]
         == "db-pool-exhausted"
     )
     shutil.rmtree(tmp_path / "rules")
     (finding,) = read_incident(tmp_path / "incident").findings
-    assert advice(finding)["do"] == "raise the pool size"
-    assert check_command(finding) == "kubectl get pods -A -l pool=orders"
+    assert build_advice(finding)["do"] == "raise the pool size"
+    assert build_check_command(finding) == "kubectl get pods -A -l pool=orders"
 
 
-def test_a_captured_shell_expression_selects_the_fallback_command(tmp_path: Path) -> None:
-    (finding,) = triage(tmp_path, DOCUMENTED, EXHAUSTED.replace("orders", "$(id)")).findings
-    assert check_command(finding) == "kubectl get pods -A"
+def test_unsafe_capture_selects_fallback_command(tmp_path: Path) -> None:
+    (finding,) = triage(tmp_path, DOCUMENTED_RULE, EXHAUSTED.replace("orders", "$(id)")).findings
+    assert build_check_command(finding) == "kubectl get pods -A"
 
 
 def test_a_recovery_line_closes_the_finding(tmp_path: Path) -> None:
     (finding,) = triage(
-        tmp_path, DOCUMENTED, EXHAUSTED + "2026-05-02T03:05:05Z pool orders recovered\n"
+        tmp_path, DOCUMENTED_RULE, EXHAUSTED + "2026-05-02T03:05:05Z pool orders recovered\n"
     ).findings
     assert finding.recovery == "payments.log:2"
 
 
 def test_a_rule_ignores_other_programs(tmp_path: Path) -> None:
-    assert not triage(tmp_path, DOCUMENTED, EXHAUSTED, "kubelet.log").findings
+    assert not triage(tmp_path, DOCUMENTED_RULE, EXHAUSTED, "kubelet.log").findings
 
 
 @pytest.mark.parametrize(("role", "kinds"), [("symptom", ["mine"]), ("harmless", [])])
-def test_a_user_rule_takes_a_line_from_the_built_in_rules(
-    tmp_path: Path, role: str, kinds: list[str]
-) -> None:
+def test_user_rule_overrides_built_in_rules(tmp_path: Path, role: str, kinds: list[str]) -> None:
     findings = triage(tmp_path, f"{RULE}  role: {role}\n", "error: boom: too many open files\n").findings
     assert [finding.kind for finding in findings] == kinds
 
@@ -99,7 +97,7 @@ def test_a_bad_rule_is_reported_by_file_and_line(
     tmp_path: Path, old: str, new: str, line: int, named: str
 ) -> None:
     with pytest.raises(InputError) as raised:
-        load_catalogue(rules(tmp_path, RULE.replace(old, new)))
+        load_catalogue(write_rules(tmp_path, RULE.replace(old, new)))
     (problem,) = raised.value.problems
     assert (Path(problem.file).name, problem.line) == ("mine.yaml", line)
     assert named in problem.message + problem.hint

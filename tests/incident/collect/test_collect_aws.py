@@ -8,10 +8,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from fakes.awslab import Lab, lab, make_lab
-from meshlab.incident.collect.collection import Outcome, collect
-from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.store.events import rows
+from fakes.awslab import AwsLab, lab, make_lab
+from meshlab.incident.collect.collection import FetchOutcome, collect
+from meshlab.incident.collect.collectors.interface import LiveSources
+from meshlab.incident.store.events import iter_evidence_rows
 from meshlab.incident.store.ingest import ingest
 from meshlab.live.aws import keys, trail
 from meshlab.live.aws.session import AwsSession
@@ -20,34 +20,34 @@ from meshlab.model import Topology
 __all__ = ["lab", "make_lab"]
 
 
-def test_who_ended_a_machine_is_known_from_what_aws_remembers(
-    lab: Lab, cluster: Topology, tmp_path: Path
-) -> None:
+def test_cloudtrail_shows_who_terminated_an_instance(lab: AwsLab, cluster: Topology, tmp_path: Path) -> None:
     started_at = time.time() - 1
     tags = [{"Key": "meshlab:cluster", "Value": cluster.name}, {"Key": "Name", "Value": "master-1"}]
     tag_specs = [{"ResourceType": "instance", "Tags": tags}]
-    instance = lab.launch(lab.net(), TagSpecifications=tag_specs)
-    lab.end(instance)
+    instance = lab.launch(lab.create_network(), TagSpecifications=tag_specs)
+    lab.terminate(instance)
     session = AwsSession("us-east-1", endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)
-    collection = collect(Sources(cluster, started_at, aws=lambda: session), tmp_path / "bundle")
+    collection = collect(LiveSources(cluster, started_at, aws=lambda: session), tmp_path / "bundle")
     session.close()
     outcomes = {result.file: result.outcome for result in collection.results}
     assert outcomes == {
-        "aws/cloudtrail.json": Outcome.GOT,
-        "aws/scaling-activities.json": Outcome.EMPTY,
-        "aws/instances.json": Outcome.GOT,
-        "aws/instance-status.json": Outcome.GOT,
+        "aws/cloudtrail.json": FetchOutcome.GOT,
+        "aws/scaling-activities.json": FetchOutcome.EMPTY,
+        "aws/instances.json": FetchOutcome.GOT,
+        "aws/instance-status.json": FetchOutcome.GOT,
         f"aws/console-{instance}.json": outcomes[f"aws/console-{instance}.json"],
     }
     ingested = ingest([tmp_path / "bundle"], tmp_path / "incident", topology=cluster)
     assert not any(tally.not_understood for tally in ingested.tallies.values())
-    terminations = [row for row in rows(tmp_path / "incident") if "TerminateInstances" in row.text]
+    terminations = [
+        row for row in iter_evidence_rows(tmp_path / "incident") if "TerminateInstances" in row.text
+    ]
     assert [(row.component, row.actor, row.keys["actor"]) for row in terminations] == [
         ("master-1", "cloudtrail", "meshlab")
     ]
 
 
-def test_of_what_groups_of_instances_did_no_page_too_many_is_asked_for() -> None:
+def test_scaling_activities_stop_paging_at_start_time() -> None:
     now = datetime(2026, 11, 28, 3, tzinfo=UTC)
     fetched: list[int] = []
 
@@ -71,7 +71,7 @@ def test_of_what_groups_of_instances_did_no_page_too_many_is_asked_for() -> None
     assert fetched == [1, 2, 3]
 
 
-def test_iam_and_route53_events_are_collected_from_us_east_1_exactly_once(lab: Lab) -> None:
+def test_global_service_events_are_collected_once(lab: AwsLab) -> None:
     window = datetime.now(UTC) - timedelta(hours=1), datetime.now(UTC) + timedelta(hours=1)
     virginia, frankfurt = (
         AwsSession(region, endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)

@@ -10,33 +10,30 @@ from pathlib import Path
 
 import pytest
 
-from fakes.talos_site import cluster as machines
-from fakes.talos_site import shared_bundle
+from fakes.talos_site import shared_bundle, start_talos_site
 from meshlab.emulate.network.addresses import loopback
 from meshlab.incident.collect.collection import collect
-from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.collect.files.places import about
-from meshlab.incident.pipeline import gather
+from meshlab.incident.collect.collectors.interface import LiveSources
+from meshlab.incident.collect.files.places import infer_origin
+from meshlab.incident.pipeline import analyse_files
 from meshlab.incident.store.ingest import ingest
 from meshlab.live.talos.client import TalosClient
 from meshlab.model import Topology
 from support.addresses import network
-from support.bootstrapped_machines import MASTERS, founded, led
-from support.clock import PATIENCE_S
+from support.bootstrapped_machines import MASTERS, bootstrap_cluster, wait_for_leader
+from support.clock import WAIT_TIMEOUT_S
 
 
 @pytest.mark.long
-def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_to_the_last_line(
-    tmp_path: Path, cluster: Topology
-) -> None:
+def test_collected_logs_show_election_after_leader_loss(tmp_path: Path, cluster: Topology) -> None:
     async def run_scenario() -> None:
         started_at = time.time()
-        async with machines(tmp_path / "site", shared_bundle(), 21, network=network(2)) as site:
-            await founded(site)
-            old, old_term, ids = await led(site, set(MASTERS))
+        async with start_talos_site(tmp_path / "site", shared_bundle(), 21, network=network(2)) as site:
+            await bootstrap_cluster(site)
+            old, old_term, ids = await wait_for_leader(site, set(MASTERS))
             await site.site.machines[old].power_off()
             survivors = set(MASTERS) - {old}
-            new, term, _ = await led(site, survivors, after=old_term)
+            new, term, _ = await wait_for_leader(site, survivors, after=old_term)
             topology = cluster.without("dc-1")
             for name in MASTERS:
                 address = site.site.machines[name].hardware.address
@@ -47,14 +44,14 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
                 return TalosClient(address, site.talosconfig, timeout_s=60.0, dial=loopback)
 
             folder = tmp_path / "logs"
-            sources = Sources(
+            sources = LiveSources(
                 topology, quiet=frozenset({old}), talos=talos, etcd=(lambda: shared_bundle().etcd, loopback)
             )
             collection = await asyncio.to_thread(collect, sources, folder)
         assert collection.missing == (f"all of {old}: the machine is unresponsive",)
         files = {path.relative_to(folder).as_posix() for path in collection.files}
         for name in survivors:
-            assert {about(file)[0]["machine"] for file in files if name in file} == {name}
+            assert {infer_origin(file)[0]["machine"] for file in files if name in file} == {name}
             assert files >= {
                 f"etcd-{name}.log",
                 f"machined-{name}.json",
@@ -71,7 +68,7 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
         assert ingested.tallies.keys() == files
         assert {name: tally.listed for name, tally in ingested.tallies.items() if tally.not_understood} == {}
 
-        rows = gather([folder], tmp_path / "read", given=ids).incident.rows
+        rows = analyse_files([folder], tmp_path / "read", given=ids).incident.rows
         (election,) = [row for row in rows if row.kind == "election" and row.keys["term"] == term]
         assert election.component == new
         assert election.text == f"{new} became leader at term {term}"
@@ -98,13 +95,13 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
     asyncio.run(run_scenario())
 
 
-def test_the_stage_of_a_machine_in_maintenance_mode_is_collected(tmp_path: Path, cluster: Topology) -> None:
+def test_maintenance_stage_is_collected(tmp_path: Path, cluster: Topology) -> None:
     async def run_scenario() -> None:
-        async with machines(tmp_path / "site", shared_bundle(), 22, network=network(2)) as site:
+        async with start_talos_site(tmp_path / "site", shared_bundle(), 22, network=network(2)) as site:
             machine = site.machine("master-1", 11)
             await machine.power_on()
-            await machine.wait_for("maintenance", PATIENCE_S)
-            sources = Sources(
+            await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
+            sources = LiveSources(
                 cluster.without("dc-1"),
                 quiet=frozenset(MASTERS[1:]),
                 talos=lambda _: site.client(11),

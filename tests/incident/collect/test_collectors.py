@@ -15,10 +15,10 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from meshlab.incident.collect.collection import Collected, Outcome, collect
+from meshlab.incident.collect.collection import CollectedEvidence, FetchOutcome, collect
 from meshlab.incident.collect.collectors import machines
-from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.collect.observe.api_client import Reply
+from meshlab.incident.collect.collectors.interface import LiveSources
+from meshlab.incident.collect.observe.api_client import ApiProbeResponse
 from meshlab.incident.store.ingest import ingest
 from meshlab.live._generated import machine_pb2
 from meshlab.live.omni.client import OmniError
@@ -28,49 +28,49 @@ from meshlab.live.talos.resources import Resource
 from meshlab.live.vault import VaultError
 from meshlab.model import Topology
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import Kind
-from support.clock import HandClock
+from meshlab.provision.state.records import RecordKind
+from support.clock import ManualClock
 
 NOW = 1_797_731_000.0
 Answer = Callable[[dict[str, str]], object]
 
 
-class Door:
+class FakeApiProbeClient:
     """A client that maps each path to a fixed response or to a function of the query."""
 
     def __init__(self, answers: Mapping[str, Answer | object]) -> None:
         self._answers = answers
-        self.asked: list[tuple[str, dict[str, str]]] = []
+        self.requests: list[tuple[str, dict[str, str]]] = []
 
     def ask(
-        self, method: str, path: str, body: object = None, *, headers: Any = (), patience_s: float = 0.0
-    ) -> Reply:
+        self, method: str, path: str, body: object = None, *, headers: Any = (), timeout_s: float = 0.0
+    ) -> ApiProbeResponse:
         assert method == "GET" and body is None  # collection must be read-only
         return self.read(path, headers=dict(headers))
 
-    def read(self, path: str, endpoint: str = "", headers: Any = ()) -> Reply:
+    def read(self, path: str, endpoint: str = "", headers: Any = ()) -> ApiProbeResponse:
         parts = urlsplit(path)
         query = {name: values[0] for name, values in parse_qs(parts.query).items()}
-        self.asked.append((parts.path, {**query, **dict(headers)}))
+        self.requests.append((parts.path, {**query, **dict(headers)}))
         result = self._answers.get(parts.path)
         payload = result(query) if callable(result) else result
         if payload is None:
             payload = {"kind": "Status", "apiVersion": "v1", "message": "not found", "code": 404}
-            return Reply("master-1", 404, json.dumps(payload).encode())
-        return Reply("master-1", 200, payload if isinstance(payload, bytes) else json.dumps(payload).encode())
+            return ApiProbeResponse("master-1", 404, json.dumps(payload).encode())
+        return ApiProbeResponse(
+            "master-1", 200, payload if isinstance(payload, bytes) else json.dumps(payload).encode()
+        )
 
 
-def outcomes(collected: Collected) -> dict[str, Outcome]:
+def get_outcomes(collected: CollectedEvidence) -> dict[str, FetchOutcome]:
     return {entry.file or entry.what: entry.outcome for entry in collected.results}
 
 
-def lines(file: Path) -> list[dict[str, Any]]:
+def read_json_lines(file: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in file.read_text().splitlines()]
 
 
-def test_lists_are_followed_to_their_last_page_and_each_object_has_its_kind(
-    cluster: Topology, tmp_path: Path
-) -> None:
+def test_lists_are_paginated_and_items_get_their_kind(cluster: Topology, tmp_path: Path) -> None:
     def events(query: dict[str, str]) -> object:
         page = int(query.get("continue", "0"))
         return {
@@ -80,15 +80,13 @@ def test_lists_are_followed_to_their_last_page_and_each_object_has_its_kind(
             "items": [{"metadata": {"name": f"event-{page}"}}],
         }
 
-    collect(Sources(cluster, door=lambda: Door({"/api/v1/events": events})), tmp_path)
-    result = lines(tmp_path / "kubernetes-events.json")
+    collect(LiveSources(cluster, door=lambda: FakeApiProbeClient({"/api/v1/events": events})), tmp_path)
+    result = read_json_lines(tmp_path / "kubernetes-events.json")
     assert [entry["metadata"]["name"] for entry in result] == ["event-0", "event-1", "event-2"]
     assert {(entry["kind"], entry["apiVersion"]) for entry in result} == {("Event", "v1")}
 
 
-def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
-    cluster: Topology, tmp_path: Path
-) -> None:
+def test_pod_logs_fall_back_to_kubernetes_api(cluster: Topology, tmp_path: Path) -> None:
     """The previous log is fetched only for a container that has terminated before."""
 
     def fail_to_connect(machine: str) -> Any:
@@ -97,7 +95,7 @@ def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
     terminated = {"name": "vault", "lastState": {"terminated": {"exitCode": 137}}}
     pod = {"metadata": {"name": "vault-0"}, "status": {"containerStatuses": [terminated, {"name": "agent"}]}}
     ready = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-    api_client = Door(
+    api_client = FakeApiProbeClient(
         {
             "/api/v1/nodes/master-1": ready,
             "/api/v1/namespaces/kube-system/pods": {"items": []},
@@ -110,7 +108,7 @@ def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
             ),
         }
     )
-    result = collect(Sources(cluster, NOW, talos=fail_to_connect, door=lambda: api_client), tmp_path)
+    result = collect(LiveSources(cluster, NOW, talos=fail_to_connect, door=lambda: api_client), tmp_path)
     logs = {file.relative_to(tmp_path).as_posix(): file.read_text() for file in tmp_path.rglob("*.log")}
     folder = "master-1/namespaces/vault/v1/pod/vault-0"
     since = datetime.fromtimestamp(NOW, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -119,13 +117,15 @@ def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
         f"{folder}/vault/previous.log": "vault before\n",
         f"{folder}/agent/current.log": f"agent {since}\n",
     }
-    assert outcomes(result)["all of master-1"] is Outcome.SILENT
-    assert outcomes(result)["all of pods on master-2"] is Outcome.SILENT  # its kubelet is also unreachable
+    assert get_outcomes(result)["all of master-1"] is FetchOutcome.SILENT
+    assert (
+        get_outcomes(result)["all of pods on master-2"] is FetchOutcome.SILENT
+    )  # its kubelet is also unreachable
 
 
-def test_vault_is_asked_more_with_a_token_which_no_proxy_sees(cluster: Topology, tmp_path: Path) -> None:
+def test_vault_token_bypasses_api_proxy(cluster: Topology, tmp_path: Path) -> None:
     proxy = "/api/v1/namespaces/vault/pods/https:vault-0:8200/proxy/v1/sys"
-    api_client = Door(
+    api_client = FakeApiProbeClient(
         {f"{proxy}/health": {"initialized": True, "sealed": True, "standby": True, "version": "2.7.2"}}
     )
     node = {
@@ -140,35 +140,38 @@ def test_vault_is_asked_more_with_a_token_which_no_proxy_sees(cluster: Topology,
             raise VaultError("sealed" if pod == "vault-0" else "unreachable", "no", pod)
         return {"nodes": [node]}
 
-    result = outcomes(collect(Sources(cluster, door=lambda: api_client, vault=lambda: as_root), tmp_path))
-    assert lines(tmp_path / "health/vault-0.txt")[0]["sealed"] is True
-    assert (result["raft/vault-0.txt"], result["raft/vault-1.txt"]) == (Outcome.REFUSED, Outcome.SILENT)
-    assert not any("X-Vault-Token" in (headers or ()) for _, headers in api_client.asked)
+    result = get_outcomes(
+        collect(LiveSources(cluster, door=lambda: api_client, vault=lambda: as_root), tmp_path)
+    )
+    assert read_json_lines(tmp_path / "health/vault-0.txt")[0]["sealed"] is True
+    assert (result["raft/vault-0.txt"], result["raft/vault-1.txt"]) == (
+        FetchOutcome.REFUSED,
+        FetchOutcome.SILENT,
+    )
+    assert not any("X-Vault-Token" in (headers or ()) for _, headers in api_client.requests)
 
     ingested = ingest([tmp_path], tmp_path.parent / "incident")
     assert not any(
         ingested.tallies[name].not_understood for name in ("health/vault-0.txt", "members/vault-0.txt")
     )
 
-    without_token = collect(Sources(cluster, door=lambda: api_client), tmp_path.parent / "open")
+    without_token = collect(LiveSources(cluster, door=lambda: api_client), tmp_path.parent / "open")
     assert {entry.file for entry in without_token.results if entry.holder == "vault-0"} == {
         "health/vault-0.txt",
         "seal/vault-0.txt",
     }
 
 
-def test_a_machine_without_a_digit_in_its_name_has_files_by_its_address(
-    cluster: Topology, tmp_path: Path
-) -> None:
+def test_machine_name_without_digit_uses_address_folder(cluster: Topology, tmp_path: Path) -> None:
     machine = replace(cluster.machine("worker-1"), name="db")
     client = SimpleNamespace(
         patient=lambda _: client, close=lambda: None, log_names=lambda: [], read_dmesg=lambda: [b"booted\n"]
     )
-    collect(Sources(Topology("one", [machine]), talos=lambda name: client), tmp_path)
+    collect(LiveSources(Topology("one", [machine]), talos=lambda name: client), tmp_path)
     assert (tmp_path / machine.address / "dmesg.log").read_text() == "booted\n"
 
 
-def test_a_machine_that_misses_the_first_question_is_asked_again(cluster: Topology, tmp_path: Path) -> None:
+def test_log_listing_is_retried(cluster: Topology, tmp_path: Path) -> None:
     failures = [TalosError("UNAVAILABLE", "no answer", "worker-1")]
 
     def log_names() -> list[str]:
@@ -179,14 +182,14 @@ def test_a_machine_that_misses_the_first_question_is_asked_again(cluster: Topolo
     client = SimpleNamespace(
         patient=lambda _: client, close=lambda: None, log_names=log_names, read_dmesg=lambda: [b"booted\n"]
     )
-    collect(Sources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path)
+    collect(LiveSources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path)
     assert (tmp_path / "worker-1" / "dmesg.log").read_text() == "booted\n"
 
 
 @pytest.mark.parametrize(
     ("message", "outcome"), [('log "etcd" was not registered', "empty"), ("input/output error", "refused")]
 )
-def test_an_unregistered_log_is_empty_but_other_unknown_errors_are_reported(
+def test_only_unregistered_log_error_counts_as_empty(
     cluster: Topology, tmp_path: Path, message: str, outcome: str
 ) -> None:
     def read_log(name: str) -> Iterator[bytes]:
@@ -196,16 +199,16 @@ def test_an_unregistered_log_is_empty_but_other_unknown_errors_are_reported(
         patient=lambda _: client, close=lambda: None, log_names=lambda: ["etcd"], read_log=read_log
     )
     result = collect(
-        Sources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path
+        LiveSources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path
     )
     assert [entry.outcome for entry in result.results if entry.file == "etcd-worker-1.log"] == [outcome]
 
 
-def test_events_are_listened_to_for_longer_where_they_come_late(
+def test_slow_event_stream_is_read_for_longer(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first attempt times out while events still arrive, so its result is incomplete."""
-    clock = HandClock()
+    clock = ManualClock()
     monkeypatch.setattr(machines, "monotonic", clock.now)
     event = MachineEvent("d5b0", "", "RestartEvent", machine_pb2.RestartEvent(cmd=1))
 
@@ -218,11 +221,11 @@ def test_events_are_listened_to_for_longer_where_they_come_late(
     client = SimpleNamespace(
         patient=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
     )
-    collect(Sources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client), tmp_path)
-    assert len(lines(tmp_path / "machined-master-1.json")) == 3
+    collect(LiveSources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client), tmp_path)
+    assert len(read_json_lines(tmp_path / "machined-master-1.json")) == 3
 
 
-def test_events_that_came_before_the_stream_broke_are_kept(cluster: Topology, tmp_path: Path) -> None:
+def test_events_before_stream_failure_are_kept(cluster: Topology, tmp_path: Path) -> None:
     def events(*, tail: int, timeout_s: float) -> Iterator[MachineEvent]:
         yield MachineEvent("d5b0", "", "RestartEvent", machine_pb2.RestartEvent(cmd=1))
         raise TalosError("UNAVAILABLE", "reset", "master-1")
@@ -230,27 +233,27 @@ def test_events_that_came_before_the_stream_broke_are_kept(cluster: Topology, tm
     client = SimpleNamespace(
         patient=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
     )
-    sources = Sources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client)
-    result = outcomes(collect(sources, tmp_path))
-    assert result["machined-master-1.json"] is Outcome.CUT_SHORT
-    assert len(lines(tmp_path / "machined-master-1.json")) == 1
+    sources = LiveSources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client)
+    result = get_outcomes(collect(sources, tmp_path))
+    assert result["machined-master-1.json"] is FetchOutcome.CUT_SHORT
+    assert len(read_json_lines(tmp_path / "machined-master-1.json")) == 1
 
 
-class Omni:
+class FakeOmniEvidenceClient:
     """An Omni client that denies access to the audit log."""
 
-    def __enter__(self) -> Omni:
+    def __enter__(self) -> FakeOmniEvidenceClient:
         return self
 
     def __exit__(self, *_: object) -> None: ...
 
     def machines(self) -> list[Resource]:
-        return [self.of("MachineStatuses.omni.sidero.dev")]
+        return [self.make_resource("MachineStatuses.omni.sidero.dev")]
 
     def resources(self, kind: Any) -> list[Resource]:
-        return [self.of(kind.name)]
+        return [self.make_resource(kind.name)]
 
-    def of(self, kind: str) -> Resource:
+    def make_resource(self, kind: str) -> Resource:
         labels = {"omni.sidero.dev/cluster": "hybrid"}
         created = datetime(2026, 11, 28, 3, tzinfo=UTC)
         return Resource(
@@ -276,9 +279,9 @@ class Omni:
         yield json.dumps({**payload, "talos-time": "2026-11-28T03:00:01Z"}).encode() + b"\n"
 
 
-def test_omni_gives_the_logs_of_machines_that_are_silent_now(cluster: Topology, tmp_path: Path) -> None:
-    result = collect(Sources(cluster, NOW, omni=Omni), tmp_path)  # type: ignore[arg-type]
-    assert outcomes(result)["omni/audit-log.json"] is Outcome.REFUSED
+def test_omni_provides_machine_logs_and_resources(cluster: Topology, tmp_path: Path) -> None:
+    result = collect(LiveSources(cluster, NOW, omni=FakeOmniEvidenceClient), tmp_path)  # type: ignore[arg-type]
+    assert get_outcomes(result)["omni/audit-log.json"] is FetchOutcome.REFUSED
     ingested = ingest([tmp_path], tmp_path.parent / "incident")
     assert set(ingested.tallies) == {
         "omni/machine-logs/m-1.log",
@@ -289,7 +292,7 @@ def test_omni_gives_the_logs_of_machines_that_are_silent_now(cluster: Topology, 
     assert not any(tally.not_understood for tally in ingested.tallies.values())
 
 
-def test_prometheus_is_asked_for_series_over_the_time_and_each_has_its_name(
+def test_prometheus_range_queries_are_named(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ranges: dict[str, tuple[float, float, float]] = {}
@@ -309,46 +312,46 @@ def test_prometheus_is_asked_for_series_over_the_time_and_each_has_its_name(
         ).encode()
 
     monkeypatch.setattr("meshlab.prometheus.client.direct_get", answer)
-    sources = Sources(cluster, NOW - 86_400, NOW, prometheus="http://prometheus:9090")
-    result = outcomes(collect(sources, tmp_path))
-    assert result["prometheus/etcd_server_has_leader.json"] is Outcome.GOT
-    assert result["prometheus/up.json"] is Outcome.REFUSED
-    assert result["prometheus/node_vmstat_oom_kill.json"] is Outcome.EMPTY
+    sources = LiveSources(cluster, NOW - 86_400, NOW, prometheus="http://prometheus:9090")
+    result = get_outcomes(collect(sources, tmp_path))
+    assert result["prometheus/etcd_server_has_leader.json"] is FetchOutcome.GOT
+    assert result["prometheus/up.json"] is FetchOutcome.REFUSED
+    assert result["prometheus/node_vmstat_oom_kill.json"] is FetchOutcome.EMPTY
     assert ranges["up"] == pytest.approx((NOW - 86_400, NOW, 43.2), abs=0.001)
     disk = next(query for query in ranges if "wal_fsync" in query)
     assert '"__name__", "etcd_disk_wal_fsync_duration_seconds:p99"' in disk
 
 
-def test_files_that_a_person_has_beside_are_unpacked_and_masked(cluster: Topology, tmp_path: Path) -> None:
+def test_local_files_are_decompressed_and_masked(cluster: Topology, tmp_path: Path) -> None:
     flow = b"2 123456789012 eni-0a1 10.20.1.11 10.40.0.11 2380 5 6 9 540 1797731000 1797731060 REJECT OK\n"
     (tmp_path / "flow.log.gz").write_bytes(gzip.compress(flow))
     (tmp_path / "audit.log").write_bytes(b'{"password": "correct-horse"}\n')
     (tmp_path / "shot.png").write_bytes(b"\x89PNG\r\n\x1a\n" + bytes(99))
     paths = tuple(tmp_path / name for name in ("flow.log.gz", "audit.log", "shot.png", "gone.log"))
-    result = collect(Sources(cluster, given=paths), tmp_path / "bundle")
+    result = collect(LiveSources(cluster, given=paths), tmp_path / "bundle")
     assert (tmp_path / "bundle/given/flow.log").read_bytes() == flow
     assert (tmp_path / "bundle/given/audit.log").read_bytes() == b'{"password": "xxxxxxxxxxxxx"}\n'
-    reasons = {entry.file: entry.why for entry in result.results if entry.outcome is Outcome.REFUSED}
+    reasons = {entry.file: entry.why for entry in result.results if entry.outcome is FetchOutcome.REFUSED}
     assert "is an image" in reasons["given/shot.png"] and "No such file" in reasons["given/gone.log"]
 
 
-def test_of_our_journal_only_what_was_done_since_is_kept(cluster: Topology, tmp_path: Path) -> None:
+def test_journal_is_filtered_by_start_time(cluster: Topology, tmp_path: Path) -> None:
     clock = iter([NOW - 10, NOW + 10])
     path = tmp_path / "journal.sqlite"
     with Journal(path, clock=lambda: next(clock, time.time())) as journal:
-        journal.add("run-1", "aws/vpc", Kind.INTENT)
-        journal.add("run-1", "aws/gateway", Kind.INTENT)
-    collect(Sources(cluster, NOW, journal=path), tmp_path / "bundle")
-    assert [entry["step"] for entry in lines(tmp_path / "bundle/journal.json")] == ["aws/gateway"]
+        journal.add("run-1", "aws/vpc", RecordKind.INTENT)
+        journal.add("run-1", "aws/gateway", RecordKind.INTENT)
+    collect(LiveSources(cluster, NOW, journal=path), tmp_path / "bundle")
+    assert [entry["step"] for entry in read_json_lines(tmp_path / "bundle/journal.json")] == ["aws/gateway"]
 
 
-def test_machines_that_do_not_answer_are_told_and_stop_nothing(cluster: Topology, tmp_path: Path) -> None:
+def test_unresponsive_machines_are_reported(cluster: Topology, tmp_path: Path) -> None:
     def time_out(machine: str) -> Any:
         raise TalosError("DEADLINE_EXCEEDED", "no answer", machine, "LogsContainers", silent=True)
 
     with Journal(tmp_path / "journal.sqlite") as journal:
-        journal.add("run-1", "reboot", Kind.INTENT)
-    sources = Sources(
+        journal.add("run-1", "reboot", RecordKind.INTENT)
+    sources = LiveSources(
         cluster, talos=time_out, quiet=frozenset({"worker-3"}), journal=tmp_path / "journal.sqlite"
     )
     result = collect(sources, tmp_path / "bundle")

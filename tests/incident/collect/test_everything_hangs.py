@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import kubeconfig
+from fakes.fake_world import make_kubeconfig
 from fakes.talos_site import shared_bundle
-from meshlab.live.aws.credentials import Credentials
+from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
@@ -24,16 +24,16 @@ from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import DialRule, Target
 from meshlab.model import Topology
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
-from support.addresses import dialled, network
-from support.clock import PATIENCE_S
+from support.addresses import network, to_loopback_prefix
+from support.clock import WAIT_TIMEOUT_S
 
-PLACE = f"{dialled(network(9))}.7.0"
+LOOPBACK_SUBNET = f"{to_loopback_prefix(network(9))}.7.0"
 
 
 @pytest.fixture
-def hung(cluster: Topology, tmp_path: Path) -> Iterator[Target]:
+def hung_target(cluster: Topology, tmp_path: Path) -> Iterator[Target]:
     """A target whose sockets listen but are never read."""
     with ExitStack() as cleanup:
 
@@ -43,24 +43,24 @@ def hung(cluster: Topology, tmp_path: Path) -> Iterator[Target]:
 
         for number in range(1, 60):
             for port in (50000, 6443, 2379):
-                listen(PLACE.removesuffix("0") + str(number), port)
+                listen(LOOPBACK_SUBNET.removesuffix("0") + str(number), port)
         url = f"http://127.0.0.1:{listen('127.0.0.1', 0)}"
         networks = {machine.address.rpartition(".")[0] for machine in cluster.machines}
-        rules = tuple(DialRule(f"{prefix}.0/24", f"{PLACE}/24") for prefix in sorted(networks))
+        rules = tuple(DialRule(f"{prefix}.0/24", f"{LOOPBACK_SUBNET}/24") for prefix in sorted(networks))
         target = Target.for_loopback(tmp_path, dial_rules=rules, aws_endpoint=url, omni_endpoint=url)
         (tmp_path / KEY_FILE).write_text(ServiceAccount.generate("meshlab").environment_value().reveal())
-        Credentials("AKIANOBODYNOBODYNOBO", Secret("none", name="AWS secret key")).save(tmp_path)
-        secret_store = Strongbox.of(Workspace.of(target, cluster.name))
+        AwsCredentials("AKIANOBODYNOBODYNOBO", Secret("none", name="AWS secret key")).save(tmp_path)
+        secret_store = SecretStore.for_workspace(Workspace.ensure(target, cluster.name))
         secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
         secret_store.put(TALOSCONFIG, Talosconfig.issue(shared_bundle(), cluster.name).to_yaml())
-        secret_store.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
+        secret_store.put(KUBECONFIG, make_kubeconfig(pki.create_ca("ecdsa")))
         target.save(tmp_path / "target.json")
         yield target
 
 
 @pytest.mark.long
-def test_a_collection_from_a_cluster_that_hangs_ends_and_its_process_too(
-    hung: Target, cluster: Topology, tmp_path: Path
+def test_collect_command_exits_when_cluster_hangs(
+    hung_target: Target, cluster: Topology, tmp_path: Path
 ) -> None:
     """Abandoned threads must not keep the process alive."""
     command = [sys.executable, "-m", "meshlab", "incident", "collect", cluster.origin]
@@ -70,11 +70,11 @@ def test_a_collection_from_a_cluster_that_hangs_ends_and_its_process_too(
         "--target",
         str(tmp_path / "target.json"),
         "--prometheus",
-        hung.aws_endpoint,
+        hung_target.aws_endpoint,
     ]
     env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "NO_PROXY": "127.0.0.1"}
     process = subprocess.run(
-        [*command, *options], capture_output=True, text=True, timeout=PATIENCE_S, env=env, check=False
+        [*command, *options], capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, env=env, check=False
     )
     assert process.returncode == 3, process.stderr
     assert "nothing could be collected" in process.stderr

@@ -15,15 +15,15 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate.network.ports import free_port
-from meshlab.incident.collect.collection import Collected, Outcome, collect
+from meshlab.incident.collect.collection import CollectedEvidence, FetchOutcome, collect
 from meshlab.incident.collect.collectors import prometheus
-from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.pipeline import gather
+from meshlab.incident.collect.collectors.interface import LiveSources
+from meshlab.incident.pipeline import analyse_files
 from meshlab.model import Topology
 from meshlab.prometheus.client import Prometheus
 from meshlab.prometheus.transport import PrometheusError
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.experiment import Setting
+from meshlab.validation.experiment import Experiment
 from support import needs
 from support.clock import until
 
@@ -32,7 +32,9 @@ PAUSE_S = 15.0
 
 
 @contextmanager
-def reading(program: str, targets: dict[str, tuple[str, int]], folder: Path) -> Iterator[tuple[str, int]]:
+def run_prometheus(
+    program: str, targets: dict[str, tuple[str, int]], folder: Path
+) -> Iterator[tuple[str, int]]:
     """Yield the URL and PID of a Prometheus that scrapes the named targets every second."""
     static = [
         {"targets": [f"{endpoint[0]}:{endpoint[1]}"], "labels": {"instance": name}}
@@ -51,77 +53,79 @@ def reading(program: str, targets: dict[str, tuple[str, int]], folder: Path) -> 
             process.kill()
 
 
-def holds(url: str, query: str) -> bool:
+def has_series(url: str, query: str) -> bool:
     try:
         return bool(Prometheus(url).query_range(query, time.time(), time.time(), 1.0).series)
     except PrometheusError:
         return False
 
 
-async def collected_after_a_kill(program: str, cluster: Topology, folder: Path) -> tuple[str, Collected]:
+async def collect_after_kill(program: str, cluster: Topology, folder: Path) -> tuple[str, CollectedEvidence]:
     """Kill an etcd follower and return its machine name and the collected evidence."""
     masters = cluster.control_plane
-    group = EtcdProcesses(Setting(), folder)
+    group = EtcdProcesses(Experiment(), folder)
     since = time.time()
     try:
         await group.start()
         targets = {f"{master.address}:2381": group.client_address(i) for i, master in enumerate(masters)}
-        with reading(program, targets, folder) as (url, _):
+        with run_prometheus(program, targets, folder) as (url, _):
             all_scraped = "count(min_over_time(up[4s]) and up offset 4s == 1) == 3"
-            await asyncio.to_thread(until, lambda: holds(url, all_scraped), "all three", pause_s=0.2)
-            follower = ((await group.settled())[0] + 1) % len(masters)
+            await asyncio.to_thread(until, lambda: has_series(url, all_scraped), "all three", pause_s=0.2)
+            follower = ((await group.wait_until_settled())[0] + 1) % len(masters)
             await group.kill(follower)
             peer_lost = (
                 "count(etcd_network_disconnected_peers_total offset 3s) >= 2 and on() up offset 3s == 0"
             )
-            await asyncio.to_thread(until, lambda: holds(url, peer_lost), "the others", pause_s=0.2)
-            sources = Sources(cluster, since, time.time(), prometheus=url)
+            await asyncio.to_thread(until, lambda: has_series(url, peer_lost), "the others", pause_s=0.2)
+            sources = LiveSources(cluster, since, time.time(), prometheus=url)
             return masters[follower].name, await asyncio.to_thread(collect, sources, folder / "bundle")
     finally:
         await group.close()
 
 
-def test_a_real_prometheus_takes_every_query_and_its_answers_name_the_member_that_was_killed(
+def test_real_prometheus_identifies_killed_member(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program = needs.vendor("prometheus") or needs.skip("Prometheus")
-    monkeypatch.setattr(prometheus, "FINEST_S", 1.0)
-    killed, collected = asyncio.run(collected_after_a_kill(program, cluster, tmp_path))
+    program = needs.find_program("prometheus") or needs.skip("Prometheus")
+    monkeypatch.setattr(prometheus, "MIN_STEP_S", 1.0)
+    killed, collected = asyncio.run(collect_after_kill(program, cluster, tmp_path))
     assert len(collected.results) == len(prometheus.QUERIES)
-    assert {entry.outcome for entry in collected.results} == {Outcome.GOT, Outcome.EMPTY}
-    analysis = gather([collected.folder], tmp_path / "incident", topology=cluster)
+    assert {entry.outcome for entry in collected.results} == {FetchOutcome.GOT, FetchOutcome.EMPTY}
+    analysis = analyse_files([collected.folder], tmp_path / "incident", topology=cluster)
     assert [(entry.kind, entry.component) for entry in analysis.findings] == [("peer-lost", killed)]
 
 
-async def collected_after_a_pause(program: str, cluster: Topology, folder: Path) -> Collected:
+async def collect_after_pause(program: str, cluster: Topology, folder: Path) -> CollectedEvidence:
     """Pause Prometheus for `PAUSE_S` while etcd stays healthy, then collect evidence."""
-    group = EtcdProcesses(Setting(), folder)
+    group = EtcdProcesses(Experiment(), folder)
     since = time.time()
     try:
         await group.start()
         targets = {
             f"{entry.address}:2381": group.client_address(i) for i, entry in enumerate(cluster.control_plane)
         }
-        with reading(program, targets, folder) as (url, pid):
+        with run_prometheus(program, targets, folder) as (url, pid):
             all_scraped = "count(up == 1 and up offset 4s == 1) == 3"
-            await asyncio.to_thread(until, lambda: holds(url, all_scraped), "all three", pause_s=0.2)
+            await asyncio.to_thread(until, lambda: has_series(url, all_scraped), "all three", pause_s=0.2)
             os.kill(pid, signal.SIGSTOP)
             await asyncio.sleep(PAUSE_S)  # the fault itself
             os.kill(pid, signal.SIGCONT)
-            await asyncio.to_thread(until, lambda: holds(url, all_scraped), "all three again", pause_s=0.2)
-            sources = Sources(cluster, since, time.time(), prometheus=url)
+            await asyncio.to_thread(
+                until, lambda: has_series(url, all_scraped), "all three again", pause_s=0.2
+            )
+            sources = LiveSources(cluster, since, time.time(), prometheus=url)
             return await asyncio.to_thread(collect, sources, folder / "bundle")
     finally:
         await group.close()
 
 
-def test_a_real_prometheus_that_stood_still_leaves_a_gap_and_no_outage(
+def test_paused_prometheus_is_a_gap_not_an_outage(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program = needs.vendor("prometheus") or needs.skip("Prometheus")
-    monkeypatch.setattr(prometheus, "FINEST_S", 1.0)
-    collected = asyncio.run(collected_after_a_pause(program, cluster, tmp_path))
-    analysis = gather([collected.folder], tmp_path / "incident", topology=cluster)
+    program = needs.find_program("prometheus") or needs.skip("Prometheus")
+    monkeypatch.setattr(prometheus, "MIN_STEP_S", 1.0)
+    collected = asyncio.run(collect_after_pause(program, cluster, tmp_path))
+    analysis = analyse_files([collected.folder], tmp_path / "incident", topology=cluster)
     assert [(entry.kind, entry.component, entry.state) for entry in analysis.findings] == [
         ("observation-gap", "etcd", None)
     ]

@@ -4,41 +4,43 @@ from __future__ import annotations
 
 import json
 
-from found_in import found, mentions
+from found_in import mentions, run_detectors
 
 from meshlab.incident.detect import changes
 
 
-def trail(event: str, second: int = 5, **asked: str) -> str:
+def make_cloudtrail_line(event: str, second: int = 5, **parameters: str) -> str:
     record = {
         "eventTime": f"2026-05-02T03:00:{second:02}Z",
         "eventSource": "ec2.amazonaws.com",
         "eventName": event,
     }
-    return json.dumps({**record, "userIdentity": {"userName": "ada"}, "requestParameters": asked}) + "\n"
+    return json.dumps({**record, "userIdentity": {"userName": "ada"}, "requestParameters": parameters}) + "\n"
 
 
-def told(files: dict[str, str]) -> list[str]:
-    findings = found(changes.lane, files)
+def list_changes(files: dict[str, str]) -> list[str]:
+    findings = run_detectors(changes.detect_changes, files)
     assert {(finding.kind, finding.component, finding.state) for finding in findings} <= {
         ("change", "changes", None)
     }
     return [finding.text for finding in findings]
 
 
-def test_a_change_is_told_once_with_how_often_it_was() -> None:
-    log = "".join(trail("AuthorizeSecurityGroupIngress", second, groupId="sg-7") for second in (5, 6, 7))
-    assert told({"trail.jsonl": log + trail("DescribeInstances")}) == [
+def test_repeated_change_is_listed_once_with_count() -> None:
+    log = "".join(
+        make_cloudtrail_line("AuthorizeSecurityGroupIngress", second, groupId="sg-7") for second in (5, 6, 7)
+    )
+    assert list_changes({"trail.jsonl": log + make_cloudtrail_line("DescribeInstances")}) == [
         "ada: AuthorizeSecurityGroupIngress sg-7 (3 times)"
     ]
 
 
-def test_who_only_looks_changes_nothing() -> None:
+def test_read_only_commands_are_ignored() -> None:
     typed = "$ kubectl get pods\n$ kubectl delete pod vault-0\n"
-    assert told({"paste.txt": typed}) == ["somebody typed: kubectl delete pod vault-0"]
+    assert list_changes({"paste.txt": typed}) == ["somebody typed: kubectl delete pod vault-0"]
 
 
-def test_members_and_instances_stand_beside_what_was_typed() -> None:
+def test_member_and_instance_changes_are_listed() -> None:
     removed = {"level": "info", "ts": "2026-05-02T03:00:05Z", "msg": "removed member"}
     log = json.dumps({**removed, "removed-remote-peer-id": "2bf21d07e5a84c22"})
     event = {
@@ -49,13 +51,13 @@ def test_members_and_instances_stand_beside_what_was_typed() -> None:
     terminated = json.dumps(
         {**event, "detail": {"instance-id": "i-0123456789abcdef0", "state": "terminated"}}
     )
-    instance, member = told({"etcd.log": log, "events.jsonl": terminated})
+    instance, member = list_changes({"etcd.log": log, "events.jsonl": terminated})
     assert mentions(instance, "i-0123456789abcdef0", "terminated") and mentions(
         member, "2bf21d07e5a84c22", "removed"
     )
 
 
-def polled(hour: int, version: str) -> str:
+def make_node_info(hour: int, version: str) -> str:
     status = {
         "block": "Num:7,ID:00ab",
         "solidityBlock": "Num:6,ID:00ab",
@@ -68,9 +70,11 @@ def polled(hour: int, version: str) -> str:
     )
 
 
-def test_a_program_that_says_another_version_was_upgraded_in_between() -> None:
-    log = polled(1, "4.7.1") + polled(2, "4.7.1") + polled(5, "4.8.0")
-    (upgrade,) = found(changes.lane, {"polls.jsonl": log})
+def test_version_change_is_an_upgrade() -> None:
+    log = make_node_info(1, "4.7.1") + make_node_info(2, "4.7.1") + make_node_info(5, "4.8.0")
+    (upgrade,) = run_detectors(changes.detect_changes, {"polls.jsonl": log})
     assert mentions(upgrade, "tron", "4.7.1", "4.8.0")
     assert upgrade.start[1] - upgrade.start[0] > 3 * 3600
-    assert not told({"polls.jsonl": log + polled(6, "4.7.1")}), "two nodes, and none was upgraded"
+    assert not list_changes({"polls.jsonl": log + make_node_info(6, "4.7.1")}), (
+        "two nodes, and none was upgraded"
+    )

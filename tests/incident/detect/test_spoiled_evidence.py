@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
-from found_in import found
+from found_in import run_detectors
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.detect.table import RULES
+from meshlab.incident.detect.table import DETECTORS
 
 LINES = (
     "2026-05-02T03:00:00+00:00 node-7 kernel: [9000.000000] Out of memory: Killed process 7 (geth) total-vm:9kB",
@@ -46,7 +46,7 @@ LINES = (
         max_size=12,
     )
 )
-def test_no_evidence_is_too_spoiled_for_the_rules(lines: list[tuple[str, int, str]]) -> None:
+def test_corrupted_lines_do_not_raise(lines: list[tuple[str, int, str]]) -> None:
     files = {"paste.txt": "\n".join(line[:at] + junk + line[at + len(junk) :] for line, at, junk in lines)}
     if files["paste.txt"].strip():
-        found(RULES, files)
+        run_detectors(DETECTORS, files)

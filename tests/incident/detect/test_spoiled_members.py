@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from found_in import found
+from found_in import run_detectors
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.detect.table import RULES
+from meshlab.incident.detect.table import DETECTORS
 
 ID = "5be1f0c2a7d94c31"
 ETCD = {"level": "warn", "ts": "2026-05-02T03:04:05Z", "local-member-id": ID}
@@ -62,7 +62,7 @@ JUNK = st.sampled_from((None, True, 7, -1.5, "", "x", [], [None], {}, {"": [1]},
 
 
 @st.composite
-def spoiled(draw: st.DrawFn) -> dict[str, Any]:
+def corrupted_records(draw: st.DrawFn) -> dict[str, Any]:
     """Draw a record with up to two values replaced by junk."""
     item = dict(draw(st.sampled_from(ITEMS)))
     for key in draw(st.lists(st.sampled_from(sorted(item)), max_size=2)):
@@ -71,6 +71,6 @@ def spoiled(draw: st.DrawFn) -> dict[str, Any]:
 
 
 @settings(max_examples=40, deadline=None)
-@given(st.lists(spoiled(), min_size=1, max_size=12))
-def test_no_member_is_too_spoiled_for_the_rules(items: list[dict[str, Any]]) -> None:
-    found(RULES, {"etcd-master-1.log": "".join(json.dumps(item) + "\n" for item in items)})
+@given(st.lists(corrupted_records(), min_size=1, max_size=12))
+def test_wrong_field_types_do_not_raise(items: list[dict[str, Any]]) -> None:
+    run_detectors(DETECTORS, {"etcd-master-1.log": "".join(json.dumps(item) + "\n" for item in items)})

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshlab.incident.parse.multiline.descriptions import begin_description
-from meshlab.incident.parse.multiline.interface import Record
+from meshlab.incident.parse.multiline.interface import BlockRecord
 
 NODE = """Name:               node-a
 Roles:              <none>
@@ -21,20 +21,20 @@ Events:
   Normal  NodeReady  9s    kubelet   It is  ready"""
 
 
-def records(text: str) -> list[Record]:
+def split_description(text: str) -> list[BlockRecord]:
     first, *rest = text.split("\n")
     block = begin_description(first)
     assert block is not None
-    accepted = [line for line in rest if block.take(line)]
-    block_records = list(block.records())
+    accepted = [line for line in rest if block.try_append(line)]
+    block_records = list(block.iter_records())
     assert all(
         0 <= record.first < record.first + record.lines <= len(accepted) + 1 for record in block_records
     )
     return block_records
 
 
-def test_a_description_is_split_into_its_object_and_its_events():
-    description, _, event = records(NODE)
+def test_description_splits_into_object_and_events():
+    description, _, event = split_description(NODE)
     assert description.item == {"description": NODE.partition("\nEvents:")[0]}
     assert (event.first, event.cells) == (
         10,
@@ -55,5 +55,5 @@ def test_a_description_is_split_into_its_object_and_its_events():
         st.text(" aA:\t-", max_size=20) | st.sampled_from(["Events:", "  ----  ----", "  a:  b"]), max_size=12
     )
 )
-def test_no_description_is_too_spoiled_to_be_read(lines):
-    records("\n".join(["Name:  a", *lines]))
+def test_malformed_description_does_not_raise(lines):
+    split_description("\n".join(["Name:  a", *lines]))

@@ -13,27 +13,33 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fakes.spoiled_lines import misfitting, spoiled
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
 from meshlab.incident.parse import parallel
 from meshlab.incident.parse import records as records_module
-from meshlab.incident.parse.blocks import Lines
+from meshlab.incident.parse.blocks import LineBlock
 from meshlab.incident.parse.parsers import containers, etcd, vault
-from meshlab.incident.parse.parsers.classifier import Words
-from meshlab.incident.parse.parsers.containers import Containers
-from meshlab.incident.parse.parsers.etcd import Etcd
-from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, LogRecord, Reader
-from meshlab.incident.parse.parsers.kubernetes import Kubernetes, messages
-from meshlab.incident.parse.parsers.shapes import NUMBERS_THAT_TELL, Shapes, alike
+from meshlab.incident.parse.parsers.classifier import MessageClassifier
+from meshlab.incident.parse.parsers.containers import ContainerParser
+from meshlab.incident.parse.parsers.etcd import EtcdParser
+from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, LogRecord, Reader
+from meshlab.incident.parse.parsers.kubernetes import KubernetesParser, messages
+from meshlab.incident.parse.parsers.shapes import SIGNIFICANT_DIGIT_TOKENS, ShapeCache, mask_variable_parts
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.parsers.talos import Talos
-from meshlab.incident.parse.parsers.vault import Vault
-from meshlab.incident.parse.records import Pieces
-from meshlab.incident.parse.timestamps import Stamp
-from meshlab.incident.store.events import events, rows
+from meshlab.incident.parse.parsers.talos import TalosParser
+from meshlab.incident.parse.parsers.vault import VaultParser
+from meshlab.incident.parse.records import FileParser
+from meshlab.incident.parse.timestamps import ParsedTimestamp
+from meshlab.incident.store.events import iter_events, iter_evidence_rows
 from meshlab.incident.store.ingest import ingest
 from meshlab.incident.store.search import search
-from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, Entry, table
-from meshlab.incident.store.templates import templates
+from meshlab.incident.store.store import (
+    ENTRIES_FILE,
+    RESOLUTIONS_FILE,
+    EntryResolution,
+    StoredEntry,
+    read_columns,
+)
+from meshlab.incident.store.templates import build_templates
 
 ETCD = (
     '{"level":"info","ts":"2026-07-01T08:00:00.120045Z","caller":"mvcc/hash.go:151","msg":"storing new hash","hash":7}',
@@ -61,29 +67,37 @@ RUNTIME = (
     '{"level":"info","msg":"StopPodSandbox for 4be1a09c77d2","time":"2026-07-01T08:00:12.300000001+02:00"}',
 )
 LINES = (
-    [(Etcd(), line) for line in ETCD]
-    + [(Kubernetes(), line) for line in KLOG]
-    + [(Vault(), line) for line in VAULT]
-    + [(Talos(), line) for line in TALOS]
-    + [(Containers(), line) for line in RUNTIME]
+    [(EtcdParser(), line) for line in ETCD]
+    + [(KubernetesParser(), line) for line in KLOG]
+    + [(VaultParser(), line) for line in VAULT]
+    + [(TalosParser(), line) for line in TALOS]
+    + [(ContainerParser(), line) for line in RUNTIME]
 )
 
 
-def glanced(reader: Reader, first: str, line: str = "") -> LogRecord | None:
+def parse_fast(reader: Reader, first: str, line: str = "") -> LogRecord | None:
     """Return the fast-path record of `line`, after the cache has seen `first`."""
-    matches = Shapes([reader.glance]).glance(Lines(f"{first}\n{line or first}".encode(), 1, 0, False))
+    matches = ShapeCache([reader.detect_shape]).match_block(
+        LineBlock(f"{first}\n{line or first}".encode(), 1, 0, False)
+    )
     if matches.codes[-1] < 0:
         return None
     shape = matches.shapes[matches.codes[-1]]
     seconds = matches.seconds.item(-1)
-    duration_s = matches.took.item(-1)
-    stamp = Stamp(seconds, shape.resolution, shape.lacks)
+    duration_s = matches.durations_s.item(-1)
+    stamp = ParsedTimestamp(seconds, shape.resolution, shape.lacks)
     return LogRecord(
-        "", stamp, shape.level, shape.program, matches.names[matches.about[-1]], shape.kind, took=duration_s
+        "",
+        stamp,
+        shape.level,
+        shape.program,
+        matches.names[matches.subject_codes[-1]],
+        shape.kind,
+        took=duration_s,
     )
 
 
-def read(reader: Reader, text: str) -> LogRecord | None:
+def parse_fully(reader: Reader, text: str) -> LogRecord | None:
     if text[:1] != "{":
         return reader.line(text)
     try:
@@ -92,112 +106,113 @@ def read(reader: Reader, text: str) -> LogRecord | None:
         return None
 
 
-def agree(glance: LogRecord, read: LogRecord | None) -> None:
-    assert read is not None
-    assert glance == read._replace(text="", fields=NOTHING)
-    assert read.text
-    assert NAMES.isdisjoint(read.fields)
+def assert_records_agree(fast_record: LogRecord, full_record: LogRecord | None) -> None:
+    assert full_record is not None
+    assert fast_record == full_record._replace(text="", fields=NO_FIELDS)
+    assert full_record.text
+    assert IDENTITY_FIELDS.isdisjoint(full_record.fields)
 
 
 @pytest.mark.parametrize(
     ("reader", "line"), LINES, ids=[f"{parser.name}-{index}" for index, (parser, _) in enumerate(LINES)]
 )
-def test_a_glance_at_a_common_line_is_enough(reader: Reader, line: str) -> None:
-    fast_record = glanced(reader, line)
+def test_routine_lines_take_fast_path(reader: Reader, line: str) -> None:
+    fast_record = parse_fast(reader, line)
     assert fast_record is not None
-    agree(fast_record, read(reader, line))
+    assert_records_agree(fast_record, parse_fully(reader, line))
 
 
 @pytest.mark.parametrize(
     ("reader", "line"),
     [
-        (Etcd(), ETCD[0].replace('"hash"', '"local-member-id"')),
-        (Etcd(), ETCD[0].replace("storing new hash", "lost TCP streaming connection with remote peer")),
-        (Kubernetes(), KLOG[0].replace("volume=", "node=")),
-        (Vault(), VAULT[0].replace("lease_id=", "error=")),
+        (EtcdParser(), ETCD[0].replace('"hash"', '"local-member-id"')),
+        (EtcdParser(), ETCD[0].replace("storing new hash", "lost TCP streaming connection with remote peer")),
+        (KubernetesParser(), KLOG[0].replace("volume=", "node=")),
+        (VaultParser(), VAULT[0].replace("lease_id=", "error=")),
     ],
 )
-def test_a_line_that_names_somebody_or_tells_of_an_error_is_read(reader: Reader, line: str) -> None:
-    assert reader.glance(line) is None
+def test_identity_and_error_lines_need_full_parse(reader: Reader, line: str) -> None:
+    assert reader.detect_shape(line) is None
 
 
 @settings(max_examples=300)
 @given(
-    st.sampled_from((Etcd(), Kubernetes(), Vault(), Talos(), Containers())),
-    spoiled([line for _, line in LINES]),
+    st.sampled_from((EtcdParser(), KubernetesParser(), VaultParser(), TalosParser(), ContainerParser())),
+    corrupted_lines([line for _, line in LINES]),
 )
-def test_a_glance_never_contradicts_reading(reader: Reader, line: str) -> None:
+def test_fast_path_agrees_on_corrupted_lines(reader: Reader, line: str) -> None:
     line = line.replace("\n", " ")  # keep it a single line
-    if fast_record := glanced(reader, line):
-        agree(fast_record, read(reader, line))
+    if fast_record := parse_fast(reader, line):
+        assert_records_agree(fast_record, parse_fully(reader, line))
 
 
-@given(misfitting([orjson.loads(line) for line in ETCD]))
-def test_a_glance_at_an_odd_object_never_contradicts_reading(item: dict[str, object]) -> None:
+@given(mistyped_objects([orjson.loads(line) for line in ETCD]))
+def test_fast_path_agrees_on_malformed_objects(item: dict[str, object]) -> None:
     line = orjson.dumps(item).decode()
-    if fast_record := glanced(Etcd(), line):
-        agree(fast_record, read(Etcd(), line))
+    if fast_record := parse_fast(EtcdParser(), line):
+        assert_records_agree(fast_record, parse_fully(EtcdParser(), line))
 
 
-NUMBERS = (
+LINES_WITH_NUMBERS = (
     *LINES,
-    (Etcd(), ETCD[0].replace('"hash":7', '"hash":71,"size":-20.5,"name":"0071"')),
-    (Kubernetes(), KLOG[2].replace("compacted", "x509: certificate signed by unknown authority")),
-    (Kubernetes(), KLOG[2].replace("error: compacted", "read udp 10.9.0.4:41->10.9.0.9:53: i/o timeout")),
-    (Kubernetes(), KLOG[0].replace("reconciler.go", "cronjob_controllerv2.go")),
+    (EtcdParser(), ETCD[0].replace('"hash":7', '"hash":71,"size":-20.5,"name":"0071"')),
+    (KubernetesParser(), KLOG[2].replace("compacted", "x509: certificate signed by unknown authority")),
+    (
+        KubernetesParser(),
+        KLOG[2].replace("error: compacted", "read udp 10.9.0.4:41->10.9.0.9:53: i/o timeout"),
+    ),
+    (KubernetesParser(), KLOG[0].replace("reconciler.go", "cronjob_controllerv2.go")),
 )
 
 
 @settings(max_examples=300)
-@given(st.sampled_from(NUMBERS), st.data())
-def test_lines_of_one_shape_are_understood_by_the_first(
-    case: tuple[Reader, str], data: st.DataObject
-) -> None:
+@given(st.sampled_from(LINES_WITH_NUMBERS), st.data())
+def test_shape_applies_to_lines_with_other_digits(case: tuple[Reader, str], data: st.DataObject) -> None:
     reader, first = case
     other = re.sub(r"\d", lambda _: data.draw(st.sampled_from("0123456789")), first)
-    if fast_record := glanced(reader, first, other):
-        agree(fast_record, read(reader, other))
+    if fast_record := parse_fast(reader, first, other):
+        assert_records_agree(fast_record, parse_fully(reader, other))
 
 
-def test_only_numbers_that_are_known_to_tell_are_looked_for_by_readers() -> None:
+def test_patterns_use_only_protected_digits() -> None:
     tables = [value for module in (etcd, vault, containers, messages) for value in vars(module).values()]
-    patterns = [pattern for value in tables if isinstance(value, Words) for pattern, _, _ in value.rows]
+    patterns = [
+        pattern for value in tables if isinstance(value, MessageClassifier) for pattern, _, _ in value.rows
+    ]
     assert len(patterns) > 100
     for pattern in (*patterns, *map(re.escape, messages.PROGRAMS)):
-        for word in NUMBERS_THAT_TELL:
+        for word in SIGNIFICANT_DIGIT_TOKENS:
             pattern = pattern.replace(word.decode(), "").replace(re.escape(word.decode()), "")
         pattern = re.sub(r":53\): .*", "", pattern)  # the DNS port token, split by a closing parenthesis
         assert not re.search(r"\d", re.sub(r"\\.|\{[\d,]+\}|0-9", "", pattern)), pattern
 
 
-def test_of_programs_that_take_turns_in_one_file_a_glance_is_enough() -> None:
+def test_interleaved_programs_take_fast_path() -> None:
     lines = [line for group in zip(ETCD, KLOG, VAULT, strict=False) for line in group] * 3
-    records = list(Pieces(READERS).read(io.BytesIO("\n".join(lines).encode())))
+    records = list(FileParser(READERS).read(io.BytesIO("\n".join(lines).encode())))
     assert [located.line for located in records] == list(range(1, len(lines) + 1))
     assert [located.reader for located in records] == ["etcd", "kubernetes", "vault"] * 6
-    assert all(located.glanced for located in records[1:])
+    assert all(located.deferred_parser for located in records[1:])
     for located, line in zip(records, lines, strict=True):
-        assert located.words() == read(
+        assert located.parse_fully() == parse_fully(
             next(parser for parser in READERS if parser.name == located.reader), line
         )
 
 
-def test_no_word_of_a_line_is_lost(tmp_path: Path) -> None:
+def test_deferred_text_and_fields_are_restored(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log"
     log.write_text("\n".join(KLOG) + "\n  its second line\n")
     ingest([log], tmp_path / "incident", year=2026)
-    texts = [event["text"] for event in events(tmp_path / "incident")]
-    expected = [record.text for line in KLOG if (record := Kubernetes().line(line))]
+    texts = [event["text"] for event in iter_events(tmp_path / "incident")]
+    expected = [record.text for line in KLOG if (record := KubernetesParser().line(line))]
     assert texts[:2] == expected[:2]
     assert texts[2] == f"{expected[2]}\n  its second line"
-    (first,) = rows(tmp_path / "incident")
+    (first,) = iter_evidence_rows(tmp_path / "incident")
     assert first.kind == "crash"
     assert first.keys["pod"] == "shop/cart-0"
 
 
-def test_lines_in_columns_and_read_by_other_processes_are_kept_as_they_are_one_by_one(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_columnar_parallel_and_serial_stores_match(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Timestamps jump, run backwards and cross minutes. Some lines need a full parse."""
     rng = random.Random(1)
     now = 36_000.0
@@ -213,32 +228,34 @@ def test_lines_in_columns_and_read_by_other_processes_are_kept_as_they_are_one_b
 
     def ingest_and_load(name: str) -> object:
         tallies = ingest(logs, tmp_path / name, year=2026).tallies
-        files = ((FILE, Entry), (CONCLUDED, Concluded))
+        files = ((ENTRIES_FILE, StoredEntry), (RESOLUTIONS_FILE, EntryResolution))
         assert not list((tmp_path / name).glob(".read-*"))
-        return tallies, [table(tmp_path / name / file, kind._fields).to_pylist() for file, kind in files]
+        return tallies, [
+            read_columns(tmp_path / name / file, kind._fields).to_pylist() for file, kind in files
+        ]
 
     in_columns = ingest_and_load("columns")
-    monkeypatch.setattr(parallel, "WORTH", 0)
-    monkeypatch.setattr(parallel, "cores", lambda: 2)
+    monkeypatch.setattr(parallel, "MIN_PARALLEL_BYTES", 0)
+    monkeypatch.setattr(parallel, "count_cores", lambda: 2)
     with monkeypatch.context() as patch:
-        patch.delattr(Pieces, "runs")
+        patch.delattr(FileParser, "read_runs")
         assert ingest_and_load("beside") == in_columns
     monkeypatch.setattr("sys.executable", shutil.which("false"))
     assert ingest_and_load("without helpers") == in_columns
-    monkeypatch.setattr(records_module, "MANY", len(lines))
+    monkeypatch.setattr(records_module, "MIN_COLUMNAR_LINES", len(lines))
     assert ingest_and_load("singly") == in_columns
 
 
 def test_only_whole_hexadecimal_words_share_a_shape() -> None:
-    assert alike(b"4be1a09c id=web-0123456789a") == alike(b"ffe0001d id=web-abcdef01234")
-    assert alike(b"n=12345678") != alike(b"n=1234567a")
-    assert alike(b"12345678failed") != alike(b"12345678bailed")
-    assert alike(b"added") != alike(b"faded")
+    assert mask_variable_parts(b"4be1a09c id=web-0123456789a") == mask_variable_parts(
+        b"ffe0001d id=web-abcdef01234"
+    )
+    assert mask_variable_parts(b"n=12345678") != mask_variable_parts(b"n=1234567a")
+    assert mask_variable_parts(b"12345678failed") != mask_variable_parts(b"12345678bailed")
+    assert mask_variable_parts(b"added") != mask_variable_parts(b"faded")
 
 
-def test_container_logs_give_the_same_results_with_and_without_shapes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_container_logs_match_without_fast_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The program logs local time, so its zone and year must come from the runtime's timestamps."""
     rng = random.Random(2)
     lines = []
@@ -256,10 +273,16 @@ def test_container_logs_give_the_same_results_with_and_without_shapes(
     def collect_results(folder: Path) -> tuple[object, ...]:
         ingested = ingest([log], folder)
         matches = [item.searchable for item in search(folder, [re.compile(b"Endpoint")], ())]
-        groups = [(item.text, item.lines.tolist()) for item in templates(folder)]
-        return ingested.tallies, ingested.clocks, list(rows(folder, of_note=False)), matches, groups
+        groups = [(item.text, item.lines.tolist()) for item in build_templates(folder)]
+        return (
+            ingested.tallies,
+            ingested.clocks,
+            list(iter_evidence_rows(folder, classified_only=False)),
+            matches,
+            groups,
+        )
 
     shaped = collect_results(tmp_path / "shaped")
-    assert table(tmp_path / "shaped" / FILE, ["reader"])["reader"].to_pylist().count("") < 60
-    monkeypatch.setattr(Shapes, "LONGEST", 0)
+    assert read_columns(tmp_path / "shaped" / ENTRIES_FILE, ["reader"])["reader"].to_pylist().count("") < 60
+    monkeypatch.setattr(ShapeCache, "MAX_LINE_BYTES", 0)
     assert collect_results(tmp_path / "parsed") == shaped

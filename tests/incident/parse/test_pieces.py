@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.parsers.etcd import Etcd
-from meshlab.incident.parse.parsers.interface import Family, LogRecord
-from meshlab.incident.parse.records import LineCounts, Piece, Pieces
-from support.clock import PATIENCE_S
+from meshlab.incident.parse.parsers.etcd import EtcdParser
+from meshlab.incident.parse.parsers.interface import LogParser, LogRecord
+from meshlab.incident.parse.records import FileParser, LineCounts, LocatedRecord
+from support.clock import WAIT_TIMEOUT_S
 
 JSON_LINE = json.dumps(
     {"level": "warn", "ts": "2026-03-04T10:26:22.6Z", "msg": "slow fdatasync", "took": "19.5s"}
@@ -21,7 +21,7 @@ JSON_LINE = json.dumps(
 TEXT_LINE = "2026-02-11 10:33:15.822471 I | raft: 3b9c6f21d07e5a84 became leader at term 42"
 
 
-class Wrapper(Family):
+class FragmentParser(LogParser):
     """Parses ``name|text``, or ``name>text`` for a fragment that continues on a later line."""
 
     name = "wrapper"
@@ -35,14 +35,14 @@ class Wrapper(Family):
         return LogRecord(rest, None, "", "wrapper", name, inner=rest, cut=sign == ">")
 
 
-def read(text: str | bytes) -> tuple[list[Piece], LineCounts]:
+def read(text: str | bytes) -> tuple[list[LocatedRecord], LineCounts]:
     data = text.encode() if isinstance(text, str) else text
-    parser = Pieces([Etcd(), Wrapper()])
+    parser = FileParser([EtcdParser(), FragmentParser()])
     records = list(parser.read(io.BytesIO(data)))
-    return records, parser.tally
+    return records, parser.counts
 
 
-def test_a_row_points_at_its_own_bytes():
+def test_record_points_at_its_bytes():
     data = f"nothing known\n\n{TEXT_LINE}\n{JSON_LINE}\n".encode()
     records, counts = read(data)
     assert [data[located.offset : located.offset + located.length].decode() for located in records] == [
@@ -54,50 +54,52 @@ def test_a_row_points_at_its_own_bytes():
     assert counts.listed == [(1, "nothing known")]
 
 
-def test_what_says_how_long_it_took_began_so_long_before():
+def test_duration_is_extracted():
     (located,), _ = read(JSON_LINE)
-    assert (located.said.kind, located.said.took) == ("slow-disk", 19.5)
+    assert (located.record.kind, located.record.took) == ("slow-disk", 19.5)
 
 
-def test_of_a_line_that_is_too_long_the_beginning_is_read_where_it_stands(monkeypatch):
-    monkeypatch.setattr("meshlab.incident.parse.blocks.LONGEST_LINE", 200)
-    monkeypatch.setattr("meshlab.incident.parse.blocks._CHUNK", 100)
+def test_overlong_line_keeps_later_offsets(monkeypatch):
+    monkeypatch.setattr("meshlab.incident.parse.blocks.MAX_LINE_BYTES", 200)
+    monkeypatch.setattr("meshlab.incident.parse.blocks._CHUNK_BYTES", 100)
     records, counts = read(f"{TEXT_LINE}{' and so on' * 90}\n{TEXT_LINE}\n")
     assert [(located.line, located.offset) for located in records] == [(1, 0), (2, len(TEXT_LINE) + 901)]
     assert (counts.lines, counts.cut) == (2, 1)
 
 
 @pytest.mark.parametrize("template", ["\ufeff{}", "{}\r", "\x1b[33m{}\x1b[0m", "{}   ", "```\n{}\n```"])
-def test_what_editors_and_terminals_add_does_no_harm(template):
+def test_editor_and_terminal_artifacts_are_ignored(template):
     records, counts = read(template.replace("{}", TEXT_LINE))
-    assert [located.said.kind for located in records] == ["election"]
+    assert [located.record.kind for located in records] == ["election"]
     assert counts.not_understood == 0
 
 
-def test_a_line_that_was_cut_says_what_is_whole():
+def test_truncated_json_keeps_complete_pairs():
     records, _ = read(JSON_LINE[:-8])
-    assert [(located.said.kind, located.said.text) for located in records] == [
+    assert [(located.record.kind, located.record.text) for located in records] == [
         ("slow-disk", "slow fdatasync")
     ]
 
 
-@pytest.mark.timeout(PATIENCE_S)
-def test_a_long_line_that_was_cut_takes_no_longer_than_others():
+@pytest.mark.timeout(WAIT_TIMEOUT_S)
+def test_long_truncated_json_parses_quickly():
     """Treating each escaped quote as the start of a string would take a minute for 60 kB."""
     records, _ = read(JSON_LINE[:-1] + ', "within": "' + '\\":' * 100_000)
-    assert [located.said.kind for located in records] == ["slow-disk"]
+    assert [located.record.kind for located in records] == ["slow-disk"]
 
 
-def test_an_object_with_half_a_surrogate_says_the_rest():
+def test_lone_surrogate_keeps_other_fields():
     records, _ = read(JSON_LINE.replace("{", '{"name": "\\ud800", ', 1))
-    assert [located.said.kind for located in records] == ["slow-disk"]
+    assert [located.record.kind for located in records] == ["slow-disk"]
 
 
-def test_a_line_that_its_wrapper_cut_is_put_together_between_those_of_others():
+def test_interleaved_fragments_are_rejoined():
     half = len(JSON_LINE) // 2
     text = f"a>{JSON_LINE[:20]}\nb|{TEXT_LINE}\na>{JSON_LINE[20:half]}\na|{JSON_LINE[half:]}\nb>{TEXT_LINE}"
     records, counts = read(text)
-    assert [(located.said.kind, located.outer[0].of, located.line, located.lines) for located in records] == [
+    assert [
+        (located.record.kind, located.wrappers[0].of, located.line, located.lines) for located in records
+    ] == [
         ("election", "b", 2, 1),
         ("slow-disk", "a", 1, 4),
         ("election", "b", 5, 1),
@@ -105,10 +107,10 @@ def test_a_line_that_its_wrapper_cut_is_put_together_between_those_of_others():
     assert counts.rows == counts.lines == 5
 
 
-def test_lines_that_go_on_within_their_wrapper_are_one_record():
+def test_wrapped_continuations_form_one_record():
     text = f"a|{TEXT_LINE}:\na|  | no space\na|\n  left\nb|  not of it\na|unheard of\na|\tat all"
     records, counts = read(text)
-    assert [(located.said.text.split("\n"), located.lines) for located in records] == [
+    assert [(located.record.text.split("\n"), located.lines) for located in records] == [
         (["raft: 3b9c6f21d07e5a84 became leader at term 42:", "  | no space", "  left"], 4),
         (["  not of it"], 1),
         (["unheard of", "\tat all"], 2),
@@ -116,28 +118,28 @@ def test_lines_that_go_on_within_their_wrapper_are_one_record():
     assert (counts.rows, counts.blank) == (6, 1)
 
 
-def test_what_follows_a_line_that_nobody_knows_belongs_to_that_line():
+def test_unparsed_line_ends_previous_record():
     records, counts = read(f"{TEXT_LINE}\nunknown\n  of the unknown")
     assert ([located.lines for located in records], counts.not_understood) == ([1], 2)
 
 
 @pytest.mark.parametrize("quoted", [f"> {TEXT_LINE}", f"`{TEXT_LINE}`", f"- `{TEXT_LINE}`", f"* {TEXT_LINE}"])
-def test_a_line_that_somebody_quotes_is_read_as_it_stood(quoted):
+def test_markdown_quoting_is_removed(quoted):
     (located,), counts = read(f"we saw this:\n{quoted}\n")
-    assert (located.said.program, located.line, counts.not_understood) == ("etcd", 2, 1)
+    assert (located.record.program, located.line, counts.not_understood) == ("etcd", 2, 1)
 
 
-def test_a_text_that_is_indented_as_a_whole_is_read_as_if_it_were_not():
+def test_uniform_indentation_is_removed():
     records, counts = read(f"    {TEXT_LINE}\n    {TEXT_LINE}\n{TEXT_LINE}\n")
     assert ([located.line for located in records], counts.not_understood) == ([1, 2, 3], 0)
 
 
-def test_a_quoted_text_that_a_terminal_broke_is_put_together():
+def test_wrapped_quoted_string_is_rejoined():
     (located,), counts = read(f'{TEXT_LINE}: "a broken\nword"\n')
     assert (located.lines, counts.not_understood) == (2, 0)
 
 
-def test_an_error_that_stands_alone_is_read_and_prose_is_not():
+def test_bare_errors_are_parsed_but_prose_is_not():
     errors = [
         "Error: dial tcp 192.0.2.1:9: connect: connection refused",
         "ERROR oven: cold",
@@ -145,24 +147,27 @@ def test_an_error_that_stands_alone_is_read_and_prose_is_not():
     ]
     prose = ["Errors are seen", "error handling is bad", "We had an Error: none"]
     records, counts = read("\n".join(line for pair in zip(errors, prose, strict=True) for line in pair))
-    assert [located.said.text for located in records] == errors
-    assert [located.said.kind for located in records] == ["refused", "", "crash"]
+    assert [located.record.text for located in records] == errors
+    assert [located.record.kind for located in records] == ["refused", "", "crash"]
     assert counts.not_understood == 3
 
 
-def test_nothing_goes_on_over_a_document():
+def test_document_ends_previous_record():
     records, _ = read('a|unheard of\n{\n"x": 1\n}\na|\tat all')
-    assert [(located.said.text, located.lines) for located in records] == [("unheard of", 1), ("\tat all", 1)]
+    assert [(located.record.text, located.lines) for located in records] == [
+        ("unheard of", 1),
+        ("\tat all", 1),
+    ]
 
 
-def test_what_go_prints_when_it_panics_is_one_record():
+def test_go_panic_is_one_record():
     stack = "panic: no\n\ngoroutine 1 [running]:\nexample.org/a/b.(*T).do(0x1, 0x2)\n\t/a/b.go:7 +0x1\ncreated by a.b"
     records, counts = read(f"{TEXT_LINE}\n{stack}")
     assert [(located.line, located.lines) for located in records] == [(1, 7)]
     assert counts.not_understood == 0
 
 
-def test_the_objects_of_a_document_are_known_by_their_own_lines():
+def test_list_items_have_individual_positions():
     members = [{"level": "info", "ts": "2026-03-04T10:26:22Z", "msg": f"ünit {n}"} for n in range(3)]
     text = json.dumps({"items": members}, indent=2, ensure_ascii=False)
     for data in (text.encode(), json.dumps({"items": members}, ensure_ascii=False).encode()):
@@ -174,7 +179,7 @@ def test_the_objects_of_a_document_are_known_by_their_own_lines():
     assert [located.line for located in read(text)[0]] == [3, 8, 13]
 
 
-def test_a_cell_that_goes_on_in_the_next_row_is_one():
+def test_wrapped_table_cell_is_rejoined():
     box = (
         "+----------+------------------+-----------+--------------+\n"
         "| ENDPOINT |        ID        | RAFT TERM |    ERRORS    |\n"
@@ -184,7 +189,7 @@ def test_a_cell_that_goes_on_in_the_next_row_is_one():
         "+----------+------------------+-----------+--------------+\n"
     )
     (located,), counts = read(box)
-    assert (located.said.kind, located.said.fields["member"], located.line, located.lines) == (
+    assert (located.record.kind, located.record.fields["member"], located.line, located.lines) == (
         "nospace",
         "d4a7710e9b35f26c",
         4,
@@ -193,7 +198,7 @@ def test_a_cell_that_goes_on_in_the_next_row_is_one():
     assert counts.not_understood == 0
 
 
-class Count(Family):
+class CountParser(LogParser):
     """Parses a multi-line record that consists of ``count``, numbers and ``end``."""
 
     name = "count"
@@ -206,15 +211,15 @@ class Count(Family):
         )
 
 
-def test_lines_that_only_the_reader_knows_to_belong_to_one_above_are_read_with_it():
+def test_parser_defined_continuations_are_joined():
     data = "count\n1\n\n2\nend\nsomething else\n"
-    parser = Pieces([Count()])
+    parser = FileParser([CountParser()])
     (located,) = parser.read(io.BytesIO(data.encode()))
-    assert (located.said.text, located.said.fields["lines"], located.lines) == ("end", 3, 5)
-    assert parser.tally.listed == [(6, "something else")]
+    assert (located.record.text, located.record.fields["lines"], located.lines) == ("end", 3, 5)
+    assert parser.counts.listed == [(6, "something else")]
 
 
-class Parcel(Family):
+class PrefixParser(LogParser):
     """Unwraps lines whose prefix also matches the continuation pattern of `CountParser`."""
 
     name = "parcel"
@@ -223,23 +228,26 @@ class Parcel(Family):
         return LogRecord(text, inner=text[3:]) if text[:3] == "1: " else None
 
 
-def test_lines_with_a_wrapper_of_their_own_do_not_belong_to_one_above():
-    parser = Pieces([Count(), Parcel()])
+def test_wrapper_prefix_is_not_a_continuation():
+    parser = FileParser([CountParser(), PrefixParser()])
     records = list(parser.read(io.BytesIO(b"1: count\n1: count\n")))
-    assert [(located.said.text, len(located.outer)) for located in records] == [("count", 1), ("count", 1)]
+    assert [(located.record.text, len(located.wrappers)) for located in records] == [
+        ("count", 1),
+        ("count", 1),
+    ]
 
 
-def test_the_end_of_a_long_record_is_read_too():
+def test_tail_of_long_record_is_kept():
     data = "count\n" + "1234567\n" * 50_000 + "end\n"
-    (located,) = Pieces([Count()]).read(io.BytesIO(data.encode()))
-    assert (located.said.text, located.lines) == ("end", 50_002)
-    assert located.said.fields["lines"] < 2_000
+    (located,) = FileParser([CountParser()]).read(io.BytesIO(data.encode()))
+    assert (located.record.text, located.lines) == ("end", 50_002)
+    assert located.record.fields["lines"] < 2_000
 
 
 @given(
     st.binary(max_size=300), st.sampled_from([b"", b"{", b"[", b"NODE  ID\n", b"metadata:\n", b"+--+--+\n"])
 )
-def test_whatever_bytes_come_every_line_is_accounted_for(data, begin):
+def test_every_line_of_arbitrary_bytes_is_counted(data, begin):
     data = begin + data + b"\n" + JSON_LINE.encode()
     _, counts = read(data)
     assert counts.lines == counts.rows + counts.blank + counts.not_understood == data.count(b"\n") + 1

@@ -8,10 +8,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.blocks import Lines
-from meshlab.incident.parse.parsers.containers import Containers
-from meshlab.incident.parse.parsers.shapes import Shapes
-from meshlab.incident.parse.timestamps import dateless, full, in_year, span, time_of_day, yearless
+from meshlab.incident.parse.blocks import LineBlock
+from meshlab.incident.parse.parsers.containers import ContainerParser
+from meshlab.incident.parse.parsers.shapes import ShapeCache
+from meshlab.incident.parse.timestamps import (
+    make_dateless_timestamp,
+    make_yearless_timestamp,
+    move_to_year,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_time_of_day,
+)
 
 
 @pytest.mark.parametrize(
@@ -25,8 +32,8 @@ from meshlab.incident.parse.timestamps import dateless, full, in_year, span, tim
         ("2016-12-31T23:59:60Z", "2017-01-01T00:00:00", 1.0, ""),
     ],
 )
-def test_a_full_stamp_says_all_but_perhaps_its_zone(text, iso, resolution, lacks):
-    stamp = full(text)
+def test_iso_timestamp_formats(text, iso, resolution, lacks):
+    stamp = parse_iso_timestamp(text)
     assert stamp is not None
     assert stamp.seconds == pytest.approx(datetime.fromisoformat(iso + "+00:00").timestamp(), abs=1e-6)
     assert (stamp.resolution, stamp.lacks) == (pytest.approx(resolution), lacks)
@@ -35,33 +42,37 @@ def test_a_full_stamp_says_all_but_perhaps_its_zone(text, iso, resolution, lacks
 @pytest.mark.parametrize(
     "text", ["2026-02-30T10:00:00Z", "2026-02-03T24:00:00Z", "10:00:00", "", "2026-13-01 10:00:00"]
 )
-def test_what_is_no_time_is_none(text):
-    assert full(text) is None
+def test_invalid_timestamp_returns_none(text):
+    assert parse_iso_timestamp(text) is None
 
 
 @given(st.datetimes(datetime(1971, 1, 1), datetime(2200, 1, 1)), st.integers(0, 9))
-def test_timestamps_converted_in_columns_equal_parsed_ones(moment, places):
+def test_columnar_conversion_matches_parser(moment, places):
     text = moment.strftime("%Y-%m-%dT%H:%M:%S")
     text += (f".{moment.microsecond:06d}000"[: places + 1] if places else "") + "Z"
     line = f"time={text} level=info msg=ready".encode()
-    matches = Shapes([Containers().glance]).glance(Lines(line, 1, 0, False))
-    assert (matches.seconds[0], matches.shapes[0].resolution, matches.shapes[0].lacks) == full(text)
+    matches = ShapeCache([ContainerParser().detect_shape]).match_block(LineBlock(line, 1, 0, False))
+    assert (matches.seconds[0], matches.shapes[0].resolution, matches.shapes[0].lacks) == parse_iso_timestamp(
+        text
+    )
 
 
-def test_a_stamp_without_a_year_is_put_into_one():
-    stamp = yearless("Feb", "29", time_of_day("12", "00", "00"))
+def test_yearless_leap_day_moves_to_year():
+    stamp = make_yearless_timestamp("Feb", "29", parse_time_of_day("12", "00", "00"))
     assert stamp is not None
     assert stamp.lacks == "year"
     assert (
-        datetime.fromtimestamp(in_year(stamp.seconds, 2028), UTC).isoformat() == "2028-02-29T12:00:00+00:00"
+        datetime.fromtimestamp(move_to_year(stamp.seconds, 2028), UTC).isoformat()
+        == "2028-02-29T12:00:00+00:00"
     )
     assert (
-        datetime.fromtimestamp(in_year(stamp.seconds, 2027), UTC).isoformat() == "2027-03-01T12:00:00+00:00"
+        datetime.fromtimestamp(move_to_year(stamp.seconds, 2027), UTC).isoformat()
+        == "2027-03-01T12:00:00+00:00"
     )
 
 
 def test_a_time_of_day_has_no_date():
-    stamp = dateless(time_of_day("13", "07", "41", "330"), "330")
+    stamp = make_dateless_timestamp(parse_time_of_day("13", "07", "41", "330"), "330")
     assert stamp is not None
     assert (stamp.seconds % 86400, stamp.lacks, stamp.resolution) == (pytest.approx(47261.33), "date", 1e-3)
 
@@ -76,10 +87,10 @@ def test_a_time_of_day_has_no_date():
         ("1mo1w", 3196800),
     ],
 )
-def test_lengths_of_time_are_read_as_go_writes_them(text, seconds):
-    assert span(text) == pytest.approx(seconds)
+def test_go_duration_formats(text, seconds):
+    assert parse_log_duration(text) == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize("text", ["", "soon", "5", "5s and more"])
-def test_what_is_no_length_of_time_is_none(text):
-    assert span(text) is None
+def test_invalid_duration_returns_none(text):
+    assert parse_log_duration(text) is None

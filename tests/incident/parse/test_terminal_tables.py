@@ -4,27 +4,27 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.incident.parse.multiline.tables import begin_box, begin_narrow
+from meshlab.incident.parse.multiline.tables import begin_box_table, begin_compact_table
 
 TITLE = "----------------\n|  ListThings  |\n+------+-------+\n"
 
 
-def cells(text: str) -> list[dict[str, str] | None]:
+def parse_rows(text: str) -> list[dict[str, str] | None]:
     first, *rest = text.splitlines()
-    block = begin_box(first) or begin_narrow(first)
+    block = begin_box_table(first) or begin_compact_table(first)
     assert block is not None
-    assert all(block.take(line) for line in rest)
-    return [record.cells for record in block.records() if record.cells]
+    assert all(block.try_append(line) for line in rest)
+    return [record.cells for record in block.iter_records() if record.cells]
 
 
-def test_a_heading_that_was_cut_off_takes_no_row():
-    block = begin_narrow("Device r/s")
-    assert block is not None and not block.take("nvme0n1 12.00 3.00 0.00")
+def test_truncated_header_accepts_no_rows():
+    block = begin_compact_table("Device r/s")
+    assert block is not None and not block.try_append("nvme0n1 12.00 3.00 0.00")
 
 
-def test_the_last_cell_of_a_narrow_table_may_have_blanks():
+def test_last_compact_cell_may_contain_spaces():
     text = "Filesystem Size Used Avail Use% Mounted on\n/dev/sda 9G 8G 1G 89% /var lib\n"
-    (row,) = cells(text)
+    (row,) = parse_rows(text)
     assert row == {
         "filesystem": "/dev/sda",
         "size": "9G",
@@ -35,22 +35,22 @@ def test_the_last_cell_of_a_narrow_table_may_have_blanks():
     }
 
 
-def test_a_narrow_table_ends_where_its_numbers_do():
-    block = begin_narrow("Filesystem Size Used Avail Use% Mounted on")
+def test_compact_table_ends_at_non_numeric_row():
+    block = begin_compact_table("Filesystem Size Used Avail Use% Mounted on")
     assert block is not None
-    assert not block.take("six words that are no row")
+    assert not block.try_append("six words that are no row")
 
 
 @pytest.mark.parametrize(
     ("heads", "names"), [("|  Id  |  Name |\n+------+-------+\n", ["id", "name"]), ("", ["0", "1"])]
 )
-def test_a_box_with_a_title_may_have_no_headings(heads, names):
-    assert cells(f"{TITLE}{heads}|  i-1 |  m1   |\n+------+-------+\n") == [
+def test_titled_box_may_lack_headings(heads, names):
+    assert parse_rows(f"{TITLE}{heads}|  i-1 |  m1   |\n+------+-------+\n") == [
         dict(zip(names, ["i-1", "m1"], strict=True))
     ]
 
 
-def test_a_line_of_dashes_alone_is_no_table():
-    block = begin_box("-" * 20)
+def test_separator_line_is_not_a_table():
+    block = begin_box_table("-" * 20)
     assert block is not None
-    assert list(block.records()) == []
+    assert list(block.iter_records()) == []

@@ -10,10 +10,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshlab.incident.parse.kinds import KINDS
-from meshlab.incident.parse.parsers.classifier import Words, level_of, plain_texts
+from meshlab.incident.parse.parsers.classifier import (
+    MessageClassifier,
+    find_required_literals,
+    normalize_level,
+)
 from meshlab.model.spec.bundled import data_file
 
-TABLE = Words(
+TABLE = MessageClassifier(
     (
         (r"^Lease (?P<name>\S+) lost", "lease-lost", "warning"),
         (r"(?P<member>[0-9a-f]+) lost leader", "leader-lost", ""),
@@ -34,8 +38,8 @@ TABLE = Words(
         ("nothing of note", "", {}),
     ],
 )
-def test_the_first_pattern_that_is_found_counts(message, kind, fields):
-    meaning = TABLE.of(message)
+def test_first_matching_pattern_wins(message, kind, fields):
+    meaning = TABLE.classify(message)
     assert (meaning.kind, meaning.fields) == (kind, fields)
 
 
@@ -48,21 +52,25 @@ PATTERNS = [
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
-def test_a_patterns_plain_text_stands_in_all_that_it_matches(pattern):
+def test_required_literal_occurs_in_every_match(pattern):
     @given(st.from_regex(re.compile(pattern, re.A), fullmatch=True))
     def check(text: str) -> None:
-        assert any(literal in text for literal in plain_texts(pattern))
+        assert any(literal in text for literal in find_required_literals(pattern))
 
-    assert all(plain_texts(pattern))
+    assert all(find_required_literals(pattern))
     check()
 
 
-def test_bundled_tables_compile_and_name_known_kinds_and_levels():
+def test_bundled_tables_are_valid():
     fragments = data_file("messages/fragments.yaml")
     files = set(fragments.parent.iterdir()) - {fragments}
-    tables = [Words(f"{file.stem}.{name}") for file in files for name in yaml.safe_load(file.read_text())]
+    tables = [
+        MessageClassifier(f"{file.stem}.{name}")
+        for file in files
+        for name in yaml.safe_load(file.read_text())
+    ]
     assert len(tables) > 20
     for pattern, kind, level in (row for table in tables for row in table.rows):
         assert not re.search(pattern, "")
         assert not kind or kind in KINDS
-        assert not level or level_of(level, "unknown") == level
+        assert not level or normalize_level(level, "unknown") == level

@@ -6,12 +6,12 @@ import math
 from itertools import cycle, pairwise
 
 import pytest
-from staged import incident_of
+from staged import simulate_recording
 
-from fakes.watching import SILENT, asked, master_1_dies, member, written
+from fakes.watching import TIMED_OUT, make_etcd_response, merge_samples, record_leader_failure, sample_probe
 from meshlab.incident.advise import condition
-from meshlab.incident.collect.observe.margin import margins
-from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.replay import replay
@@ -26,26 +26,26 @@ from meshlab.views import tables
 
 
 @pytest.fixture(scope="module")
-def memory():
+def simulation_cache():
     return {}
 
 
 @pytest.fixture(scope="module")
-def night(cluster):
-    return observed(master_1_dies(at=20.0, end=60.0), cluster)
+def recording(cluster):
+    return samples_to_timeline(record_leader_failure(at=20.0, end=60.0), cluster)
 
 
 @pytest.fixture(scope="module")
-def explanation(cluster, night):
-    return explain(cluster, night, parameters=Parameters.embedded())
+def explanation(cluster, recording):
+    return explain(cluster, recording, parameters=Parameters.embedded())
 
 
-def by_name(cluster, *names):
+def get_candidates(cluster, *names):
     candidate_by_name = {candidate.name: candidate for candidate in candidates(cluster)}
     return [candidate_by_name[name] for name in names]
 
 
-def test_the_reference_cluster_has_well_over_ten_candidates_with_sources(cluster):
+def test_candidates_are_unique_and_have_sources(cluster):
     all_candidates = candidates(cluster)
     assert len(all_candidates) > 30
     assert len({candidate.name for candidate in all_candidates}) == len(all_candidates)
@@ -56,7 +56,7 @@ def test_the_reference_cluster_has_well_over_ten_candidates_with_sources(cluster
     assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # invisible to probes
 
 
-def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):
+def test_lost_machine_and_failure_time_are_identified(explanation):
     best = explanation.best
     assert best.name == "master-1 lost"
     assert best.components == ("master-1",)
@@ -65,12 +65,12 @@ def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):
     assert math.isinf(best.fault.lasts)
 
 
-def test_the_zone_of_one_machine_cannot_be_told_from_the_machine_and_this_is_said(explanation):
+def test_single_machine_zone_is_indistinguishable(explanation):
     assert "us-east-1a lost" in explanation.cannot_tell
     assert explanation.best.name in explanation.cannot_tell
 
 
-def test_a_restart_that_would_be_over_is_told_from_a_loss(explanation):
+def test_restart_is_distinguished_from_loss(explanation):
     assert "master-1 restarted" not in explanation.cannot_tell
     restarted = next(
         candidate
@@ -80,7 +80,7 @@ def test_a_restart_that_would_be_over_is_told_from_a_loss(explanation):
     assert any("master-1 unreachable" in text for text in restarted.why.misses)
 
 
-def test_the_reasons_name_what_was_seen(explanation):
+def test_reasons_list_observed_symptoms(explanation):
     reasons = explanation.best.why
     assert any(text.startswith("master-1 unreachable") for text in reasons.explains)
     assert any(text.startswith("vault no-leader") for text in reasons.explains)
@@ -102,12 +102,12 @@ def test_probabilities_add_up_to_one(explanation):
 
 
 @pytest.mark.long
-def test_the_same_seed_gives_the_same_explanation(cluster, night, explanation):
-    repeated = explain(cluster, night, parameters=Parameters.embedded())
+def test_same_seed_gives_same_explanation(cluster, recording, explanation):
+    repeated = explain(cluster, recording, parameters=Parameters.embedded())
     assert repeated.to_dict() | {"seconds": 0} == explanation.to_dict() | {"seconds": 0}
 
 
-def test_a_quiet_watch_needs_no_cause(cluster):
+def test_healthy_recording_has_no_cause(cluster):
     quiet = Timeline(
         "observed", 60.0, (Interval("etcd", State.UP, 0, 60.0), Interval("master-1", State.UP, 0, 60.0))
     )
@@ -125,23 +125,23 @@ def test_a_quiet_watch_needs_no_cause(cluster):
         ("solana's process crashed", ("data disk of worker-1 lost",)),
     ],
 )
-def test_simulated_incidents_are_traced_to_their_cause(cluster, memory, truth, also):
-    (cause,) = by_name(cluster, truth)
-    timeline = incident_of(cluster, cause, seed=3)
-    best = explain(cluster, timeline, memory=memory).best
+def test_simulated_incidents_are_traced_to_their_cause(cluster, simulation_cache, truth, also):
+    (cause,) = get_candidates(cluster, truth)
+    timeline = simulate_recording(cluster, cause, seed=3)
+    best = explain(cluster, timeline, memory=simulation_cache).best
     assert {truth, *also} & {best.name, *best.alike}
 
 
-def test_unanswered_questions_alone_are_no_fault(cluster):
+def test_random_probe_loss_is_not_a_fault(cluster):
     """Three healthy recordings in which 1 % of the probes time out."""
     for seed in range(100, 103):
-        result = explain(cluster, incident_of(cluster, [], seed))
+        result = explain(cluster, simulate_recording(cluster, [], seed))
         assert result.known and result.best.fault is None
 
 
-def test_two_questions_missed_in_a_row_are_a_fault_only_to_an_observer_that_misses_no_others(cluster):
-    def make_intervals(name, *silences):
-        times = [0.0, *(time for span in silences for time in span), 90.0]
+def test_two_lost_probes_count_only_without_other_loss(cluster):
+    def make_intervals(name, *outages):
+        times = [0.0, *(time for span in outages for time in span), 90.0]
         states = cycle((State.UP, State.UNREACHABLE))
         return [Interval(name, next(states), start, end) for start, end in pairwise(times)]
 
@@ -152,60 +152,78 @@ def test_two_questions_missed_in_a_row_are_a_fault_only_to_an_observer_that_miss
         assert (timeline.state_at("master-1", 42.0) is State.UNREACHABLE) is is_retained
 
 
-def test_a_service_that_ends_everywhere_is_not_taken_for_some_of_its_members(cluster, memory):
-    (cause,) = by_name(cluster, "etcd exited on all its machines")
-    assert explain(cluster, incident_of(cluster, cause, seed=3), memory=memory).best.name == cause.name
+def test_service_exit_on_all_machines_is_one_cause(cluster, simulation_cache):
+    (cause,) = get_candidates(cluster, "etcd exited on all its machines")
+    assert (
+        explain(cluster, simulate_recording(cluster, cause, seed=3), memory=simulation_cache).best.name
+        == cause.name
+    )
 
 
-def test_a_voter_that_never_runs_is_seen_in_the_list_and_takes_the_margin(cluster, memory):
-    (cause,) = by_name(cluster, "etcd has a voter that never started")
-    timeline = incident_of(cluster, cause, seed=3, missed=0.0)
-    result = explain(cluster, timeline, memory=memory)
+def test_unstarted_voter_is_detected_and_reduces_margin(cluster, simulation_cache):
+    (cause,) = get_candidates(cluster, "etcd has a voter that never started")
+    timeline = simulate_recording(cluster, cause, seed=3, missed=0.0)
+    result = explain(cluster, timeline, memory=simulation_cache)
     assert result.known and result.best.name == cause.name
-    assert {margin.spare for margin in margins(cluster, timeline) if margin.group == "etcd"} == {0, 1}
+    assert {
+        margin.spare for margin in compute_quorum_margins(cluster, timeline) if margin.group == "etcd"
+    } == {0, 1}
 
 
-def test_a_voter_that_never_runs_is_still_away_when_the_leader_who_listed_it_is_gone(cluster):
+def test_unstarted_voter_counts_after_leader_is_lost(cluster):
     def make_responder(name):
-        outcome, status, took = member(name, "id-master-1", 2, 1)
+        outcome, status, took = make_etcd_response(name, "id-master-1", 2, 1)
         listing = outcome, status | {"voters": [*(f"id-{voter}" for voter in voters), "id-nobody"]}, took
-        return lambda time: SILENT if name == "master-1" and time > 10.0 else listing
+        return lambda time: TIMED_OUT if name == "master-1" and time > 10.0 else listing
 
     voters = cluster.raft_group("etcd").voters
-    timeline = observed(
-        written(*(asked("etcd", voter, 30.0, make_responder(voter)) for voter in voters), end=30.0), cluster
+    timeline = samples_to_timeline(
+        merge_samples(
+            *(sample_probe("etcd", voter, 30.0, make_responder(voter)) for voter in voters), end=30.0
+        ),
+        cluster,
     )
-    spare = {margin.spare: margin.seconds for margin in margins(cluster, timeline) if margin.group == "etcd"}
+    spare = {
+        margin.spare: margin.seconds
+        for margin in compute_quorum_margins(cluster, timeline)
+        if margin.group == "etcd"
+    }
     assert spare.get(-1, 0.0) > 15.0
 
 
-def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):
-    (cause,) = by_name(cluster, "etcd has a voter that never started")
-    timeline = incident_of(cluster, cause, seed=3, missed=0.0, horizon=30.0)
-    (part,), (etcd, vault) = condition.advised(condition.watched(timeline, cluster), cluster)
+def test_unstarted_voter_prohibits_restarts(cluster):
+    (cause,) = get_candidates(cluster, "etcd has a voter that never started")
+    timeline = simulate_recording(cluster, cause, seed=3, missed=0.0, horizon=30.0)
+    (part,), (etcd, vault) = condition.advise_on_condition(
+        condition.infer_condition_from_recording(timeline, cluster), cluster
+    )
     assert part["do"].startswith("remove members")
     assert (etcd.now.margin, etcd.actions, vault.now.margin) == (0, (), 1)
     assert etcd.prohibitions
 
 
-def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of_them(cluster, memory):
-    three = by_name(cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 down")
-    result = explain(cluster, incident_of(cluster, three, seed=3), memory=memory)
+def test_three_faults_are_unknown_with_two_matched(cluster, simulation_cache):
+    three = get_candidates(
+        cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 down"
+    )
+    result = explain(cluster, simulate_recording(cluster, three, seed=3), memory=simulation_cache)
     assert not result.known
     assert len({cause.name for cause in result.best.parts} & {cause.name for cause in three}) == 2
 
 
-def test_what_was_thrown_away_is_named_with_the_reason(explanation):
+def test_discarded_candidates_have_reasons(explanation):
     reasons = dict(explanation.discarded)
     assert "tron" in reasons["tron's network halts"]
     assert reasons["discovery down"] == "it would not affect any probed component"
     assert "worker-2" in reasons["worker-2 lost"]
 
 
-def test_a_replay_holds_what_was_seen_against_what_would_be_seen(cluster):
+def test_replay_compares_from_observer_viewpoint(cluster):
     """The chain nodes keep serving their clients, but cannot be probed through the cluster."""
-    (partition,) = by_name(cluster, "us-east-1 and dc-1 partitioned")
-    timeline = watched(cluster, dict.fromkeys(("solana", "tron", "ethereum"), State.UNREACHABLE), 30.0, 180.0)
+    (partition,) = get_candidates(cluster, "us-east-1 and dc-1 partitioned")
+    timeline = make_timeline(
+        cluster, dict.fromkeys(("solana", "tron", "ethereum"), State.UNREACHABLE), 30.0, 180.0
+    )
     solana = next(
         outage
         for outage in replay(cluster, timeline, partition, at=30.0, replicates=5).outages
@@ -214,24 +232,24 @@ def test_a_replay_holds_what_was_seen_against_what_would_be_seen(cluster):
     assert (solana.predicted.high, solana.observed, solana.inside) == (0.0, 150.0, True)
 
 
-def test_a_replay_starts_with_the_leaders_that_were_seen_and_judges_each_service(cluster, night, explanation):
-    replayed = replay(cluster, night, explanation.best, replicates=60, parameters=Parameters.embedded())
+def test_replay_uses_observed_leaders(cluster, recording, explanation):
+    replayed = replay(cluster, recording, explanation.best, replicates=60, parameters=Parameters.embedded())
     assert replayed.scenario.initial == {"etcd": "master-1", "vault": "master-1"}
-    assert replayed.scenario.horizon == night.horizon
+    assert replayed.scenario.horizon == recording.horizon
     table = {outage.service: outage for outage in replayed.outages}
     assert table["etcd"].inside and table["solana"].inside
     assert table["mesh"].observed is None and table["mesh"].inside is None
     assert replayed.predicted.state_at("master-1", 40.0) is State.DOWN
 
 
-def watched(cluster, away, since, until):
+def make_timeline(cluster, outages, since, until):
     """Return a 3-minute timeline that is healthy except for `outages` from `since` to `until`."""
     names = [*cluster.service_names, *(machine.name for machine in cluster.machines)]
     intervals = []
     for name in names:
-        if name in away:
-            intervals += [Interval(name, State.UP, 0.0, since), Interval(name, away[name], since, until)]
-        start = until if name in away else 0.0
+        if name in outages:
+            intervals += [Interval(name, State.UP, 0.0, since), Interval(name, outages[name], since, until)]
+        start = until if name in outages else 0.0
         intervals += [Interval(name, State.UP, start, 180.0)] if start < 180.0 else []
     return Timeline("observed", 180.0, tuple(intervals))
 
@@ -247,7 +265,7 @@ def watched(cluster, away, since, until):
 )
 def test_unexplained_outage_is_an_unknown_cause(cluster, outages):
     """No candidate explains a lasting service outage while every machine responds."""
-    result = explain(cluster, watched(cluster, outages, 30.0, 150.0))
+    result = explain(cluster, make_timeline(cluster, outages, 30.0, 150.0))
     assert not result.known
     assert sum(cause.probability for cause in result.causes if cause.fault is None) < 0.01
     assert result.none_of_these + sum(cause.probability for cause in result.causes) == pytest.approx(1.0)
@@ -258,6 +276,6 @@ def test_unexplained_outage_is_an_unknown_cause(cluster, outages):
 
 
 @pytest.mark.long
-def test_a_second_of_silence_is_no_unknown_fault(cluster):
-    result = explain(cluster, watched(cluster, {"kubernetes-api": State.DOWN}, 30.0, 31.0))
+def test_one_second_outage_is_not_an_unknown_cause(cluster):
+    result = explain(cluster, make_timeline(cluster, {"kubernetes-api": State.DOWN}, 30.0, 31.0))
     assert result.best.fault is None and result.known

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from staged import incident_of
+from staged import simulate_recording
 
-from meshlab.incident.advise.watched import document
+from meshlab.incident.advise.watched import serialize_explanation
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, explain
 from meshlab.incident.rank.simulation.reasons import Reasons
@@ -18,33 +18,33 @@ from meshlab.simulate import Fault, Scenario
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 
 HOUR_S = 3600.0
-SILENT = State.UNREACHABLE
+UNREACHABLE = State.UNREACHABLE
 
 
 @pytest.fixture(scope="module")
-def memory():
+def simulation_cache():
     return {}
 
 
-def seen(cluster, horizon, *away):
+def make_timeline(cluster, horizon, *outages):
     """Return a timeline that is healthy except for outages given as (component, state, start, end)."""
     names = [*cluster.service_names, *(machine.name for machine in cluster.machines)]
     intervals = []
     for name in names:
         now = 0.0
-        for _, state, start, end in (outage for outage in away if outage[0] == name):
+        for _, state, start, end in (outage for outage in outages if outage[0] == name):
             intervals += [Interval(name, State.UP, now, start), Interval(name, state, start, end)]
             now = end
         intervals += [Interval(name, State.UP, now, horizon)] if now < horizon else []
     return Timeline("observed", horizon, tuple(intervals))
 
 
-def named(cluster, *names):
+def get_candidates(cluster, *names):
     by_name = {candidate.name: candidate for candidate in candidates(cluster)}
     return [by_name[name] for name in names]
 
 
-def failures(cluster):
+def list_failure_candidates(cluster):
     """Return the candidates in which a whole machine, zone, site, process or provider fails."""
     return [
         candidate for candidate in candidates(cluster) if candidate.fault and candidate.fault.kind == "fail"
@@ -52,16 +52,16 @@ def failures(cluster):
 
 
 @pytest.mark.parametrize("lasted", [31.0, HOUR_S])
-def test_an_outage_of_more_than_half_a_minute_is_never_nothing(cluster, memory, lasted):
+def test_outage_over_30_s_is_never_dismissed(cluster, simulation_cache, lasted):
     """Use the weakest evidence of an outage: one component is down, with no visible consequences.
 
     The only candidates have no visible effect, so they are equivalent to "nothing failed".
     """
-    invisible = named(cluster, "slow path us-east-1 to dc-1", "discovery down")
+    invisible = get_candidates(cluster, "slow path us-east-1 to dc-1", "discovery down")
     for name in ("master-1", "worker-1", *cluster.service_names):
-        state = SILENT if name in ("master-1", "worker-1") else State.DOWN
-        timeline = seen(cluster, lasted + 60, (name, state, 30.0, 30.0 + lasted))
-        result = explain(cluster, timeline, among=invisible, memory=memory)
+        state = UNREACHABLE if name in ("master-1", "worker-1") else State.DOWN
+        timeline = make_timeline(cluster, lasted + 60, (name, state, 30.0, 30.0 + lasted))
+        result = explain(cluster, timeline, among=invisible, memory=simulation_cache)
         no_fault_probability = sum(cause.probability for cause in result.causes if cause.fault is None)
         assert no_fault_probability < max(
             result.none_of_these, result.best.probability if result.best.fault else 0
@@ -71,24 +71,27 @@ def test_an_outage_of_more_than_half_a_minute_is_never_nothing(cluster, memory, 
 @pytest.mark.parametrize(
     ("lasted", "answers", "doubted"), [(60.0, (), True), (60.0, ("worker-3",), False), (4.0, (), False)]
 )
-def test_where_no_machine_answers_the_observers_own_way_is_doubted_first(
-    cluster, memory, lasted, answers, doubted
-):
+def test_blackout_suggests_observer_connection(cluster, simulation_cache, lasted, answers, doubted):
     outages = [
-        (machine.name, SILENT, 10.0, 10.0 + lasted)
+        (machine.name, UNREACHABLE, 10.0, 10.0 + lasted)
         for machine in cluster.machines
         if machine.name not in answers
     ]
     result = explain(
-        cluster, seen(cluster, 70.0, *outages), among=named(cluster, "us-east-1 lost"), memory=memory
+        cluster,
+        make_timeline(cluster, 70.0, *outages),
+        among=get_candidates(cluster, "us-east-1 lost"),
+        memory=simulation_cache,
     )
     assert result.to_dict()["all_silent"] is doubted
     assert answer_line(result).startswith(ALL_SILENT) is doubted
 
 
-def test_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
-    outages = [(name, SILENT, 30.0, 35.0) for name in ("master-1", "master-2", "worker-1")]
-    result = explain(cluster, seen(cluster, 70.0, *outages, ("kubernetes-api", State.DOWN, 30.0, 36.0)))
+def test_brief_simultaneous_timeouts_are_ignored(cluster):
+    outages = [(name, UNREACHABLE, 30.0, 35.0) for name in ("master-1", "master-2", "worker-1")]
+    result = explain(
+        cluster, make_timeline(cluster, 70.0, *outages, ("kubernetes-api", State.DOWN, 30.0, 36.0))
+    )
     assert result.known and result.best.fault is None
 
 
@@ -96,42 +99,42 @@ def test_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
     ("lasted", "api", "doubted"),
     [(15.0, State.DEGRADED, True), (15.0, State.DOWN, False), (31.0, State.DEGRADED, False)],
 )
-def test_masters_that_take_writes_live_though_they_are_silent_for_a_while(
-    cluster, memory, lasted, api, doubted
-):
-    outages = [(machine.name, SILENT, 20.0, 20.0 + lasted) for machine in cluster.machines]
-    timeline = seen(cluster, 70.0, *outages, ("kubernetes-api", api, 19.0, 21.0 + lasted))
-    result = explain(cluster, timeline, among=named(cluster, "us-east-1 lost"), memory=memory)
+def test_short_blackout_is_ignored_if_writes_succeed(cluster, simulation_cache, lasted, api, doubted):
+    outages = [(machine.name, UNREACHABLE, 20.0, 20.0 + lasted) for machine in cluster.machines]
+    timeline = make_timeline(cluster, 70.0, *outages, ("kubernetes-api", api, 19.0, 21.0 + lasted))
+    result = explain(
+        cluster, timeline, among=get_candidates(cluster, "us-east-1 lost"), memory=simulation_cache
+    )
     assert (result.known and result.best.fault is None) is doubted
     assert any(note.startswith("ignored") for note in result.notes) is doubted
 
 
-def within(watch, horizon):
+def prepend_healthy_period(timeline, horizon):
     """Move an incident to the end of a longer recording that loses one probe per minute."""
-    before = horizon - watch.horizon
-    shifted = watch.shifted(before)
-    quiet = [Interval(name, State.UP, 0.0, before) for name in watch.components if name != "master-3"]
+    before = horizon - timeline.horizon
+    shifted = timeline.shifted(before)
+    quiet = [Interval(name, State.UP, 0.0, before) for name in timeline.components if name != "master-3"]
     missed = [60.0 * n for n in range(1, int(before / 60))]
-    quiet += [Interval("master-3", SILENT, at, at + 0.5) for at in missed]
+    quiet += [Interval("master-3", UNREACHABLE, at, at + 0.5) for at in missed]
     quiet += [
         Interval("master-3", State.UP, start, end)
         for start, end in zip([0.0, *(at + 0.5 for at in missed)], [*missed, before], strict=True)
     ]
     events = (
         Event(0.0, event.component, event.text, event.kind)
-        for event in watch.events
+        for event in timeline.events
         if event.kind == "leader"
     )
     return replace(shifted, intervals=(*shifted.intervals, *quiet), events=tuple(events))
 
 
 @pytest.mark.long
-def test_how_long_was_watched_does_not_change_the_answer(cluster, memory):
-    (truth,) = named(cluster, "master-2 lost")
-    timeline = incident_of(cluster, truth, seed=4, horizon=75.0)
-    short = explain(cluster, timeline, memory=memory).best
+def test_recording_length_does_not_change_result(cluster, simulation_cache):
+    (truth,) = get_candidates(cluster, "master-2 lost")
+    timeline = simulate_recording(cluster, truth, seed=4, horizon=75.0)
+    short = explain(cluster, timeline, memory=simulation_cache).best
     for horizon in (2 * HOUR_S, 24 * HOUR_S):
-        long = explain(cluster, within(timeline, horizon), memory=memory).best
+        long = explain(cluster, prepend_healthy_period(timeline, horizon), memory=simulation_cache).best
         assert (long.name, long.alike) == (short.name, short.alike)
         assert long.probability == pytest.approx(short.probability, abs=0.02)
         assert long.fault.at - (horizon - 75.0) == pytest.approx(short.fault.at, abs=0.6)
@@ -140,7 +143,7 @@ def test_how_long_was_watched_does_not_change_the_answer(cluster, memory):
 @pytest.mark.parametrize(
     ("two", "site", "followed"),
     [
-        (("worker-1", "worker-2"), "dc-1", {"solana": SILENT, "ethereum": SILENT}),
+        (("worker-1", "worker-2"), "dc-1", {"solana": UNREACHABLE, "ethereum": UNREACHABLE}),
         (
             ("master-2", "master-3"),
             "us-east-1",
@@ -148,22 +151,27 @@ def test_how_long_was_watched_does_not_change_the_answer(cluster, memory):
         ),
     ],
 )
-def test_a_site_of_which_one_machine_answers_is_not_lost(cluster, memory, two, site, followed):
-    outages = {**dict.fromkeys(two, SILENT), **followed}
-    timeline = seen(cluster, 120.0, *((name, state, 30.0, 120.0) for name, state in outages.items()))
-    result = explain(cluster, timeline, among=failures(cluster), memory=memory)
+def test_site_with_a_responding_machine_is_not_lost(cluster, simulation_cache, two, site, followed):
+    outages = {**dict.fromkeys(two, UNREACHABLE), **followed}
+    timeline = make_timeline(cluster, 120.0, *((name, state, 30.0, 120.0) for name, state in outages.items()))
+    result = explain(cluster, timeline, among=list_failure_candidates(cluster), memory=simulation_cache)
     assert f"{site} lost" not in (result.best.name, *result.best.alike)
     assert {*result.best.components} == {*two}
     assert result.known
 
 
-def test_two_faults_at_once_are_one_cause_with_two_parts(cluster, memory):
-    pair = named(cluster, "master-2 lost", "omni down")
-    result = explain(cluster, incident_of(cluster, pair, seed=3), among=failures(cluster), memory=memory)
+def test_simultaneous_faults_form_a_compound_cause(cluster, simulation_cache):
+    pair = get_candidates(cluster, "master-2 lost", "omni down")
+    result = explain(
+        cluster,
+        simulate_recording(cluster, pair, seed=3),
+        among=list_failure_candidates(cluster),
+        memory=simulation_cache,
+    )
     assert result.best.name == "master-2 lost and omni down"
     assert [part.name for part in result.best.parts] == ["master-2 lost", "omni down"]
     assert [fault.targets for fault in result.best.scenario.faults] == [("master-2",), ("omni",)]
-    first = document(result, incident_of(cluster, pair, seed=3), cluster)["causes"][0]
+    first = serialize_explanation(result, simulate_recording(cluster, pair, seed=3), cluster)["causes"][0]
     assert first["kinds"] == ["machine-lost", "provider-away"]
     assert first["components"] == ["master-2", "omni"]
     assert [part["caused_by"] for part in first["chain"][:2]] == [None, None]
@@ -171,13 +179,13 @@ def test_two_faults_at_once_are_one_cause_with_two_parts(cluster, memory):
     assert (caused_by["etcd"], caused_by["management"]) == ("machine-lost", "provider-away")
 
 
-def two_masters_lost(cluster):
+def make_two_node_outage(cluster):
     """Return a loss of two control-plane nodes, where the survivor shows more symptoms than the second one."""
-    timeline = seen(
+    timeline = make_timeline(
         cluster,
         48.0,
-        ("master-1", SILENT, 7.0, 48.0),
-        ("master-3", SILENT, 13.0, 48.0),
+        ("master-1", UNREACHABLE, 7.0, 48.0),
+        ("master-3", UNREACHABLE, 13.0, 48.0),
         ("master-2", State.DEGRADED, 24.0, 48.0),
         ("etcd", State.DEGRADED, 8.0, 13.0),
         ("etcd", State.NO_QUORUM, 13.0, 48.0),
@@ -195,35 +203,38 @@ def two_masters_lost(cluster):
     return replace(timeline, intervals=probed, parts=tuple(parts))
 
 
-def test_two_lost_masters_are_not_blamed_on_the_one_that_is_left(cluster, memory):
-    among = named(
+def test_two_lost_nodes_are_not_blamed_on_survivor(cluster, simulation_cache):
+    among = get_candidates(
         cluster, "master-1 lost", "master-3 lost", "master-2 disconnected", "etcd on master-2 exited"
     )
-    result = explain(cluster, two_masters_lost(cluster), among=among, memory=memory)
+    result = explain(cluster, make_two_node_outage(cluster), among=among, memory=simulation_cache)
     assert result.known and result.best.name == "master-1 lost and master-3 lost"
 
 
-def test_a_silent_machine_is_not_explained_by_what_would_only_have_left_it_unready(cluster, memory):
-    among = named(cluster, "master-1 lost", "master-2 disconnected", "etcd on master-2 exited")
-    assert explain(cluster, two_masters_lost(cluster), among=among, memory=memory).none_of_these > 0.9
+def test_unreadiness_does_not_explain_unreachable_machine(cluster, simulation_cache):
+    among = get_candidates(cluster, "master-1 lost", "master-2 disconnected", "etcd on master-2 exited")
+    assert (
+        explain(cluster, make_two_node_outage(cluster), among=among, memory=simulation_cache).none_of_these
+        > 0.9
+    )
 
 
-def test_pods_of_two_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
-    pods = (Interval(name, SILENT, 30.0, 34.0) for name in ("vault on master-2", "ethereum"))
-    result = explain(cluster, replace(seen(cluster, 70.0), parts=tuple(pods)))
+def test_brief_simultaneous_pod_timeouts_are_ignored(cluster):
+    pods = (Interval(name, UNREACHABLE, 30.0, 34.0) for name in ("vault on master-2", "ethereum"))
+    result = explain(cluster, replace(make_timeline(cluster, 70.0), parts=tuple(pods)))
     assert result.known and result.best.fault is None
 
 
 @pytest.mark.long
-def test_the_second_of_two_faults_came_when_its_own_trouble_began(cluster, memory):
+def test_second_fault_is_dated_by_its_own_symptoms(cluster, simulation_cache):
     """Fitted in isolation, it would be placed at the onset of the first fault."""
-    pair = named(cluster, "us-east-1a lost", "master-3 restarted")
-    among = [*pair, *named(cluster, "master-1 lost", "master-3 lost", "etcd on master-3 exited")]
-    result = explain(cluster, incident_of(cluster, pair, seed=9), among=among, memory=memory)
+    pair = get_candidates(cluster, "us-east-1a lost", "master-3 restarted")
+    among = [*pair, *get_candidates(cluster, "master-1 lost", "master-3 lost", "etcd on master-3 exited")]
+    result = explain(cluster, simulate_recording(cluster, pair, seed=9), among=among, memory=simulation_cache)
     assert "us-east-1a lost and master-3 restarted" in (result.best.name, *result.best.alike)
 
 
-def test_a_second_fault_on_the_same_machine_follows_from_the_first(cluster):
+def test_second_fault_on_same_machine_is_a_consequence(cluster):
     single_causes = []
     for fault in (Fault.lose_disk("worker-1", 20.0), Fault.fail("worker-1", 30.0)):
         scenario = Scenario("found", 90.0, (fault,))
@@ -234,23 +245,28 @@ def test_a_second_fault_on_the_same_machine_follows_from_the_first(cluster):
     both = Scenario("found", 90.0, tuple(part.fault for part in single_causes))
     cause = replace(single_causes[0], scenario=both, parts=tuple(single_causes))
     result = Explanation((cause,), (), 20.0, 2, 0, 0.0)
-    (entry,) = document(result, seen(cluster, 90.0), cluster)["causes"]
+    (entry,) = serialize_explanation(result, make_timeline(cluster, 90.0), cluster)["causes"]
     assert [(part["kind"], part["caused_by"]) for part in entry["chain"]] == [
         ("disk-lost", None),
         ("machine-lost", "disk-lost"),
     ]
 
 
-def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
+def test_new_boot_id_rules_out_hang(cluster, simulation_cache):
     """An outage of 40 s is short for a reboot, but the boot id is decisive."""
-    among = named(cluster, "master-2 hangs", "master-2 restarted", "master-2 disconnected")
-    timeline = seen(cluster, 200.0, ("master-2", SILENT, 30.0, 70.0)).only(["master-1", "master-2"])
+    among = get_candidates(cluster, "master-2 hangs", "master-2 restarted", "master-2 disconnected")
+    timeline = make_timeline(cluster, 200.0, ("master-2", UNREACHABLE, 30.0, 70.0)).only(
+        ["master-1", "master-2"]
+    )
     for boot_state, name in ((State.UP, "master-2 hangs"), (State.BOOTING, "master-2 restarted")):
         boots = (
             Interval("boot of master-2", State.UP, 0.0, 30.0),
             Interval("boot of master-2", boot_state, 70.0, 200.0),
         )
-        assert explain(cluster, replace(timeline, parts=boots), among=among, memory=memory).best.name == name
+        assert (
+            explain(cluster, replace(timeline, parts=boots), among=among, memory=simulation_cache).best.name
+            == name
+        )
 
 
 @pytest.mark.parametrize(
@@ -267,20 +283,22 @@ def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
         ),
     ],
 )
-def test_which_disks_are_listed_and_where_large_questions_are_lost_decides(cluster, memory, truth, rival):
-    among = named(cluster, truth, rival)
-    result = explain(cluster, incident_of(cluster, among[0], seed=1), among=among, memory=memory)
+def test_disk_and_mtu_probes_separate_similar_causes(cluster, simulation_cache, truth, rival):
+    among = get_candidates(cluster, truth, rival)
+    result = explain(
+        cluster, simulate_recording(cluster, among[0], seed=1), among=among, memory=simulation_cache
+    )
     assert (result.known, result.best.name, result.best.alike) == (True, truth, ())
 
 
-def test_a_watch_of_nothing_is_refused(cluster):
-    for empty in (Timeline("observed", 60.0), seen(cluster, 0.0)):
+def test_empty_recording_is_rejected(cluster):
+    for empty in (Timeline("observed", 60.0), make_timeline(cluster, 0.0)):
         with pytest.raises(InputError, match="is empty"):
             explain(cluster, empty)
 
 
-def test_a_watch_of_another_cluster_is_refused_and_says_what_is_foreign(cluster):
-    timeline = seen(cluster, 60.0, ("master-1", SILENT, 30.0, 60.0))
+def test_recording_of_another_cluster_is_rejected(cluster):
+    timeline = make_timeline(cluster, 60.0, ("master-1", UNREACHABLE, 30.0, 60.0))
     renamed = tuple(
         replace(interval, component=interval.component.replace("master-", "cp-"))
         for interval in timeline.intervals

@@ -10,42 +10,54 @@ from typing import Any
 
 import pytest
 
-from fakes.watching import BEGINS_S, IDS, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
-from meshlab.incident.advise.condition import advised, watched
-from meshlab.incident.advise.watched import document
-from meshlab.incident.cases import entries_of
+from fakes.watching import (
+    FAULT_START_S,
+    IDS,
+    MACHINES,
+    MASTERS,
+    REFUSED,
+    TIMED_OUT,
+    ResponseOverrides,
+    record_with_overrides,
+    write_recording,
+)
+from meshlab.incident.advise.condition import advise_on_condition, infer_condition_from_recording
+from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.cases import list_ranking_entries
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.collect.observe.margin import margins
-from meshlab.incident.collect.observe.observed import observed
-from meshlab.incident.pipeline import gather, of_watch, read_incident
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.collect.observe.observed import samples_to_timeline
+from meshlab.incident.pipeline import analyse_files, analyse_recording, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.rank.joined import _each_once, explained
-from meshlab.incident.record import Incident, from_samples
+from meshlab.incident.record import Incident, build_incident_from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.quotes import CHANGED, quoted
-from meshlab.incident.store.events import events
+from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError, Topology
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 
 EPOCH = 1_790_000_000.0
 INSTANCE = "i-0123456789abcdef0"
-LOST: Changes = {(probe, "master-2"): SILENT for probe in ("machine", "etcd", "vault", "mesh")}
-REMOVED: Changes = {
-    ("etcd", "master-3"): REFUSES,
-    ("etcd", "master-2"): lambda time: REFUSES if time > 50 else {},
+MACHINE_LOST: ResponseOverrides = {
+    (probe, "master-2"): TIMED_OUT for probe in ("machine", "etcd", "vault", "mesh")
+}
+MEMBERS_REMOVED: ResponseOverrides = {
+    ("etcd", "master-3"): REFUSED,
+    ("etcd", "master-2"): lambda time: REFUSED if time > 50 else {},
     ("etcd", "master-1"): lambda time: {"voters": [IDS[name] for name in MASTERS[: 2 if time < 50 else 1]]},
 }
 
 
-def stamp(time: float) -> str:
+def format_timestamp(time: float) -> str:
     return datetime.fromtimestamp(EPOCH + time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def ended_by_its_group(time: float, address: str = "10.20.2.11") -> dict[str, str]:
+def make_asg_termination(time: float, address: str = "10.20.2.11") -> dict[str, str]:
     call = {
-        "eventTime": stamp(time),
+        "eventTime": format_timestamp(time),
         "eventSource": "ec2.amazonaws.com",
         "eventName": "TerminateInstances",
         "userIdentity": {"invokedBy": "autoscaling.amazonaws.com"},
@@ -55,8 +67,8 @@ def ended_by_its_group(time: float, address: str = "10.20.2.11") -> dict[str, st
     return {"cloudtrail.jsonl": json.dumps(call) + "\n", "instances.txt": table}
 
 
-def ranked(incident: Incident) -> dict[str, Any]:
-    ranking = document(explained(incident), incident.timeline, incident.topology)
+def rank_causes(incident: Incident) -> dict[str, Any]:
+    ranking = serialize_explanation(explained(incident), incident.timeline, incident.topology)
     probabilities = (
         *(cause["probability"] for cause in ranking["causes"]),
         ranking["none_of_these"],
@@ -66,38 +78,44 @@ def ranked(incident: Incident) -> dict[str, Any]:
     return ranking
 
 
-def test_a_sample_is_a_record_like_any_line(tmp_path: Path, cluster: Topology) -> None:
-    samples = situation(LOST)
-    incident = of_watch(kept(samples, tmp_path), cluster)
-    sample_events = [entry for entry in events(tmp_path) if entry["file"] == "samples.jsonl"]
+def test_samples_are_stored_as_events(tmp_path: Path, cluster: Topology) -> None:
+    samples = record_with_overrides(MACHINE_LOST)
+    incident = analyse_recording(write_recording(samples, tmp_path), cluster)
+    sample_events = [entry for entry in iter_events(tmp_path) if entry["file"] == "samples.jsonl"]
     assert len(sample_events) == len(samples.items) + 2
     assert [
         entry["component"] for entry in sample_events if entry["kind"] and "silent" in entry["text"]
     ] == 4 * ["master-2"]
-    assert incident.watched is not None
+    assert incident.recorded_timeline is not None
     states = [
         [(entry.component, entry.state) for entry in timeline.intervals]
-        for timeline in (incident.watched, observed(samples, cluster))
+        for timeline in (incident.recorded_timeline, samples_to_timeline(samples, cluster))
     ]
     assert states[0] == states[1]
 
 
-def test_starts_ends_events_and_series_say_how_well_they_are_known_and_by_what(cluster: Topology) -> None:
-    timeline = observed(situation({("vault", "master-2"): lambda time: {"sealed": time < 40}}), cluster)
-    _, sealed, _ = timeline.of("vault")
+def test_timeline_entries_have_bounds_and_evidence(cluster: Topology) -> None:
+    timeline = samples_to_timeline(
+        record_with_overrides({("vault", "master-2"): lambda time: {"sealed": time < 40}}), cluster
+    )
+    _, sealed, _ = timeline.get_intervals("vault")
     (event,) = [entry for entry in timeline.events if entry.kind == "seal"]
-    for (earliest, latest), true in ((sealed.began, BEGINS_S), (sealed.ended, 40.0), (event.span, BEGINS_S)):
+    for (earliest, latest), true in (
+        (sealed.start_bounds, FAULT_START_S),
+        (sealed.end_bounds, 40.0),
+        (event.span, FAULT_START_S),
+    ):
         assert earliest <= true <= latest <= earliest + 0.6
     assert all(len(entry.evidence) == len(entry.values) and all(entry.evidence) for entry in timeline.series)
     assert type(timeline).from_dict(timeline.to_dict()) == timeline
 
 
-def test_a_line_says_why_a_machine_was_lost_also_where_it_is_laid_in_later(
-    tmp_path: Path, cluster: Topology
-) -> None:
-    folder = kept(situation(LOST), tmp_path)
-    assert ranked(of_watch(folder, cluster, notes="paged"))["causes"][0]["kind"] == "machine-lost"
-    for name, text in (ended_by_its_group(BEGINS_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
+def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology) -> None:
+    folder = write_recording(record_with_overrides(MACHINE_LOST), tmp_path)
+    assert (
+        rank_causes(analyse_recording(folder, cluster, notes="paged"))["causes"][0]["kind"] == "machine-lost"
+    )
+    for name, text in (make_asg_termination(FAULT_START_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
         (folder / "logs" / name).write_text(text)
 
     result = post_mortem(folder, replicates=20)
@@ -116,18 +134,22 @@ def test_a_line_says_why_a_machine_was_lost_also_where_it_is_laid_in_later(
     assert "(sources/logs/cloudtrail.jsonl" in markdown(result.report, at=folder)
 
 
-@pytest.mark.parametrize("lines", [ended_by_its_group(-3000.0), ended_by_its_group(BEGINS_S, "10.20.3.11")])
-def test_a_line_of_another_time_or_machine_is_no_reason(
+@pytest.mark.parametrize(
+    "lines", [make_asg_termination(-3000.0), make_asg_termination(FAULT_START_S, "10.20.3.11")]
+)
+def test_log_of_other_time_or_machine_is_not_the_reason(
     tmp_path: Path, cluster: Topology, lines: dict[str, str]
 ) -> None:
-    first = ranked(of_watch(kept(situation(LOST), tmp_path, lines), cluster))["causes"][0]
+    first = rank_causes(
+        analyse_recording(write_recording(record_with_overrides(MACHINE_LOST), tmp_path, lines), cluster)
+    )["causes"][0]
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
 
 
 @pytest.mark.parametrize(
     ("pod", "kinds"), [("ethereum-0", ["no-place", "process-lost"]), ("tron-0", ["process-lost"])]
 )
-def test_what_is_said_of_a_pod_stands_behind_the_loss_of_its_workload(
+def test_pod_event_explains_loss_of_its_workload(
     tmp_path: Path, cluster: Topology, pod: str, kinds: list[str]
 ) -> None:
     event = {
@@ -137,131 +159,155 @@ def test_what_is_said_of_a_pod_stands_behind_the_loss_of_its_workload(
         "involvedObject": {"kind": "Pod", "name": pod},
         "reason": "FailedScheduling",
         "message": "0/6 nodes are available: 1 node(s) were unschedulable",
-        "lastTimestamp": stamp(BEGINS_S + 1),
+        "lastTimestamp": format_timestamp(FAULT_START_S + 1),
     }
-    lost = situation({("chain", "ethereum"): REFUSES})
-    ranking = ranked(of_watch(kept(lost, tmp_path, {"events.json": json.dumps(event) + "\n"}), cluster))
+    lost = record_with_overrides({("chain", "ethereum"): REFUSED})
+    ranking = rank_causes(
+        analyse_recording(write_recording(lost, tmp_path, {"events.json": json.dumps(event) + "\n"}), cluster)
+    )
     assert ranking["causes"][0]["kinds"] == kinds
 
 
-def test_an_empty_disk_stands_behind_the_restart_of_its_machine(tmp_path: Path, cluster: Topology) -> None:
+def test_wiped_disk_explains_restart(tmp_path: Path, cluster: Topology) -> None:
     old = IDS["master-2"]
     urls = ["https://10.20.2.11:2380"]
-    recovered_at = BEGINS_S + 40
+    recovered_at = FAULT_START_S + 40
     lines = (
-        (BEGINS_S, "peer became inactive", {"peer-id": old}),
+        (FAULT_START_S, "peer became inactive", {"peer-id": old}),
         (recovered_at, "removed member", {"removed-remote-peer-id": old, "removed-remote-peer-urls": urls}),
         (recovered_at, "added member", {"added-peer-id": "554918031e067ecc", "added-peer-peer-urls": urls}),
     )
     log = "".join(
-        json.dumps({"level": "info", "ts": stamp(time), "msg": text, **fields}) + "\n"
+        json.dumps({"level": "info", "ts": format_timestamp(time), "msg": text, **fields}) + "\n"
         for time, text, fields in lines
     )
     after_reboot = {"machine": {"boot_id": "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"}, "vault": {"sealed": True}}
-    changes: Changes = {
-        key: lambda time, then=after_reboot.get(key[0], {}): SILENT if time < recovered_at else then
-        for key in LOST
+    changes: ResponseOverrides = {
+        key: lambda time, then=after_reboot.get(key[0], {}): TIMED_OUT if time < recovered_at else then
+        for key in MACHINE_LOST
     }
-    ranking = ranked(of_watch(kept(situation(changes), tmp_path, {"etcd-master-1.log": log}), cluster))
+    ranking = rank_causes(
+        analyse_recording(
+            write_recording(record_with_overrides(changes), tmp_path, {"etcd-master-1.log": log}), cluster
+        )
+    )
     assert ranking["causes"][0]["kinds"] == ["diskless", "machine-restarted"]
 
 
-def test_what_omni_kept_of_a_lost_machine_by_its_uuid_says_why(tmp_path: Path, cluster: Topology) -> None:
+def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> None:
     """A lost machine cannot serve its log, but Omni stores its last lines under its UUID."""
     uuid = "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"
-    folder = kept(situation(LOST), tmp_path)
+    folder = write_recording(record_with_overrides(MACHINE_LOST), tmp_path)
     panic = {"clock": 9, "facility": "kern", "priority": "emerg", "seq": 9, "talos-level": "error"}
-    panic |= {"msg": "Kernel panic - not syncing: Fatal exception", "talos-time": stamp(BEGINS_S)}
-    metadata = {"type": "MachineStatuses.omni.sidero.dev", "id": uuid, "updated": stamp(0.0)}
+    panic |= {
+        "msg": "Kernel panic - not syncing: Fatal exception",
+        "talos-time": format_timestamp(FAULT_START_S),
+    }
+    metadata = {"type": "MachineStatuses.omni.sidero.dev", "id": uuid, "updated": format_timestamp(0.0)}
     status = {"metadata": metadata | {"labels": {"omni.sidero.dev/hostname": "master-2"}}, "spec": {}}
     (folder / "logs/omni/machine-logs").mkdir(parents=True)
     for name, record in ((f"machine-logs/{uuid}.log", panic), ("machines.json", status)):
         (folder / "logs/omni" / name).write_text(json.dumps(record) + "\n")
-    first = ranked(of_watch(folder, cluster))["causes"][0]
+    first = rank_causes(analyse_recording(folder, cluster))["causes"][0]
     assert (first["kinds"], first["components"]) == (["kernel-failed", "machine-lost"], ["master-2"])
 
 
-def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology) -> None:
-    api_down = situation({("kubernetes-api", "kubernetes-api"): REFUSES})
-    error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {stamp(BEGINS_S)}"
+def test_log_identifies_fault_that_is_not_simulated(tmp_path: Path, cluster: Topology) -> None:
+    api_down = record_with_overrides({("kubernetes-api", "kubernetes-api"): REFUSED})
+    error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {format_timestamp(FAULT_START_S)}"
     records = (
-        {"level": "warn", "ts": stamp(time), "msg": "rejected connection", "error": error.format(stamp(time))}
-        for time in (BEGINS_S + 1, 50.0, 88.0)
+        {
+            "level": "warn",
+            "ts": format_timestamp(time),
+            "msg": "rejected connection",
+            "error": error.format(format_timestamp(time)),
+        }
+        for time in (FAULT_START_S + 1, 50.0, 88.0)
     )
     logs = {"etcd-master-1.log": "".join(json.dumps(entry) + "\n" for entry in records)}
-    assert ranked(from_samples(api_down, cluster, "night"))["none_of_these"] > 0.5
+    assert rank_causes(build_incident_from_samples(api_down, cluster, "night"))["none_of_these"] > 0.5
 
-    ranking = ranked(of_watch(kept(api_down, tmp_path, logs), cluster))
+    ranking = rank_causes(analyse_recording(write_recording(api_down, tmp_path, logs), cluster))
 
     assert ranking["causes"][0]["kind"] == "certificate" and ranking["advice"]
     assert 0.02 < ranking["none_of_these"] < ranking["causes"][0]["probability"]
 
 
 @pytest.mark.parametrize(("time", "first"), [(40.0, "audit-blocked"), (-600.0, "nothing")])
-def test_a_line_names_what_no_watch_sees_unless_it_is_of_another_time(
+def test_invisible_fault_counts_only_during_recording(
     tmp_path: Path, cluster: Topology, time: float, first: str
 ) -> None:
-    log = f"{stamp(time)[:-1]}.000Z [ERROR] core: failed to audit request: path=kv/data/app\n"
-    ranking = ranked(of_watch(kept(situation({}), tmp_path, {"vault-master-1.log": log}), cluster))
-    assert entries_of(ranking)[0]["kind"] == first
+    log = f"{format_timestamp(time)[:-1]}.000Z [ERROR] core: failed to audit request: path=kv/data/app\n"
+    ranking = rank_causes(
+        analyse_recording(
+            write_recording(record_with_overrides({}), tmp_path, {"vault-master-1.log": log}), cluster
+        )
+    )
+    assert list_ranking_entries(ranking)[0]["kind"] == first
 
 
-def test_a_watch_is_read_with_other_files_into_one_incident(tmp_path: Path, cluster: Topology) -> None:
-    recording = kept(situation(LOST), tmp_path / "watch")
+def test_recording_merges_with_other_files(tmp_path: Path, cluster: Topology) -> None:
+    recording = write_recording(record_with_overrides(MACHINE_LOST), tmp_path / "watch")
     logs = tmp_path / "saved"
-    of_watch(recording, cluster, about={"profile": "live"})
+    analyse_recording(recording, cluster, about={"profile": "live"})
     logs.mkdir()
-    for name, text in ended_by_its_group(BEGINS_S - 5).items():
+    for name, text in make_asg_termination(FAULT_START_S - 5).items():
         (logs / name).write_text(text)
 
-    gather([recording, logs], tmp_path / "both")
+    analyse_files([recording, logs], tmp_path / "both")
 
-    assert ranked(read_incident(tmp_path / "both"))["causes"][0]["kind"] == "terminated-by-asg"
-    without_spec = gather([recording / "samples.jsonl"], tmp_path / "alone").incident
-    assert without_spec.watched is None and "--spec" in without_spec.not_collected[0]
+    assert rank_causes(read_incident(tmp_path / "both"))["causes"][0]["kind"] == "terminated-by-asg"
+    without_spec = analyse_files([recording / "samples.jsonl"], tmp_path / "alone").incident
+    assert without_spec.recorded_timeline is None and "--spec" in without_spec.not_collected[0]
 
 
-def test_a_copy_that_was_changed_is_quoted_no_more(tmp_path: Path, cluster: Topology) -> None:
-    of_watch(kept(situation({}), tmp_path, ended_by_its_group(5.0)), cluster)
+def test_modified_source_is_not_quoted(tmp_path: Path, cluster: Topology) -> None:
+    analyse_recording(
+        write_recording(record_with_overrides({}), tmp_path, make_asg_termination(5.0)), cluster
+    )
     copy = tmp_path / "sources/logs/cloudtrail.jsonl"
     location = "logs/cloudtrail.jsonl:1"
     assert "autoscaling" in quoted(tmp_path, tmp_path / "sources", [location])[location]
     copy.write_text(copy.read_text().replace("autoscaling", "somebody-ok"))
     assert quoted(tmp_path, tmp_path / "sources", [location]) == {location: CHANGED}
     with pytest.raises(InputError, match="was changed since it was read"):
-        next(events(tmp_path))
+        next(iter_events(tmp_path))
 
 
-def peers_of(name: str, down: str) -> dict[str, Any]:
+def make_peer_states(name: str, down: str) -> dict[str, Any]:
     return {"peers": {other: "down" if other == down else "up" for other in MACHINES if other != name}}
 
 
-NO_TUNNEL = {("mesh", a): peers_of(a, b) for a, b in (("master-1", "worker-2"), ("worker-2", "master-1"))}
-WITHOUT_THE_THIRD = {"voters": [IDS["master-1"], IDS["master-2"]], "learners": []}
-LEARNS = {
+NO_TUNNEL = {
+    ("mesh", a): make_peer_states(a, b) for a, b in (("master-1", "worker-2"), ("worker-2", "master-1"))
+}
+TWO_VOTERS = {"voters": [IDS["master-1"], IDS["master-2"]], "learners": []}
+STUCK_LEARNER = {
     ("etcd", "master-2"): {"learner": True},
     ("etcd", "master-1"): {"voters": [IDS["master-1"], IDS["master-3"]], "learners": [IDS["master-2"]]},
 }
-STANDS = {("chain", "tron"): lambda time: {"healthy": False, "syncing": True, "lag": time / 3}}
+STALLED_CHAIN = {("chain", "tron"): lambda time: {"healthy": False, "syncing": True, "lag": time / 3}}
 
 
 @pytest.mark.parametrize(
     ("changes", "kind", "components"),
     [
-        (LEARNS, "learner-stuck", ["master-2"]),
+        (STUCK_LEARNER, "learner-stuck", ["master-2"]),
         (
-            {("etcd", "master-3"): REFUSES, ("etcd", "master-1"): WITHOUT_THE_THIRD},
+            {("etcd", "master-3"): REFUSED, ("etcd", "master-1"): TWO_VOTERS},
             "removed-alive",
             ["master-3"],
         ),
-        (STANDS, "chain-stands", ["tron"]),
+        (STALLED_CHAIN, "chain-stands", ["tron"]),
         (NO_TUNNEL, "mesh-pair-down", ["master-1", "worker-2"]),
     ],
 )
-def test_what_an_answer_says_by_itself_comes_first(
-    cluster: Topology, changes: Changes, kind: str, components: list[str]
+def test_fault_shown_by_probe_response_ranks_first(
+    cluster: Topology, changes: ResponseOverrides, kind: str, components: list[str]
 ) -> None:
-    first = ranked(from_samples(situation(changes), cluster, "night"))["causes"][0]
+    first = rank_causes(build_incident_from_samples(record_with_overrides(changes), cluster, "night"))[
+        "causes"
+    ][0]
     assert (first["kind"], first["components"], first["alike"]) == (kind, components, [])
     assert first["for"][0]["file"] == "samples.jsonl"
 
@@ -270,24 +316,26 @@ def test_what_an_answer_says_by_itself_comes_first(
     ("changes", "group"),
     [
         ({("etcd", "master-2"): {"learner": True}}, "etcd"),
-        ({("etcd", "master-2"): REFUSES}, "etcd"),
-        (REMOVED, "etcd"),
+        ({("etcd", "master-2"): REFUSED}, "etcd"),
+        (MEMBERS_REMOVED, "etcd"),
         ({("vault", "master-2"): {"sealed": True}}, "vault"),
     ],
 )
-def test_the_margin_counts_voters_by_what_members_say(
-    cluster: Topology, changes: Changes, group: str
-) -> None:
+def test_margin_uses_reported_membership(cluster: Topology, changes: ResponseOverrides, group: str) -> None:
     exhausted = [
-        margin for margin in margins(cluster, observed(situation(changes), cluster)) if margin.spare < 1
+        margin
+        for margin in compute_quorum_margins(
+            cluster, samples_to_timeline(record_with_overrides(changes), cluster)
+        )
+        if margin.spare < 1
     ]
     assert [(margin.group, margin.spare, round(margin.seconds)) for margin in exhausted] == [(group, 0, 70)]
 
 
-def test_a_second_lost_member_does_not_hide_behind_the_first(cluster: Topology) -> None:
-    timeline = observed(situation(REMOVED), cluster)
-    assert ["master-2" in entry.cause for entry in timeline.of("etcd")[1:]] == [False, True]
-    _, (etcd, _) = advised(watched(timeline, cluster), cluster)
+def test_second_lost_member_starts_new_interval(cluster: Topology) -> None:
+    timeline = samples_to_timeline(record_with_overrides(MEMBERS_REMOVED), cluster)
+    assert ["master-2" in entry.cause for entry in timeline.get_intervals("etcd")[1:]] == [False, True]
+    _, (etcd, _) = advise_on_condition(infer_condition_from_recording(timeline, cluster), cluster)
     assert etcd.now.serving and not etcd.actions
 
 
@@ -296,43 +344,48 @@ def test_undated_panic_precedes_following_lines(
     cluster: Topology, tmp_path: Path, then_s: float, in_recording: bool
 ) -> None:
     def make_election_line(time: float, term: int) -> str:
-        return json.dumps({"level": "info", "ts": stamp(time), "msg": f"ab became leader at term {term}"})
+        return json.dumps(
+            {"level": "info", "ts": format_timestamp(time), "msg": f"ab became leader at term {term}"}
+        )
 
     panic = (
         "panic: tocommit(90) is out of range [lastIndex(7)]. Was the raft log corrupted, truncated, or lost?"
     )
     log = "\n".join((make_election_line(-900.0, 1), panic, make_election_line(then_s, 2), ""))
-    ranking = ranked(of_watch(kept(situation({}), tmp_path, {"etcd-master-3.log": log}), cluster))
+    ranking = rank_causes(
+        analyse_recording(
+            write_recording(record_with_overrides({}), tmp_path, {"etcd-master-3.log": log}), cluster
+        )
+    )
     assert any(cause["kind"] == "lost-log" for cause in ranking["causes"]) is in_recording
 
 
-def test_a_member_that_tells_of_its_refused_certificate_did_not_merely_end(
-    cluster: Topology, tmp_path: Path
-) -> None:
+def test_rejected_certificate_outranks_plain_exit(cluster: Topology, tmp_path: Path) -> None:
     record = {
         "level": "warn",
         "msg": "prober detected unhealthy status",
         "error": "remote error: tls: bad certificate",
     }
     log = "".join(
-        json.dumps({"ts": stamp(BEGINS_S + offset_s), **record}) + "\n" for offset_s in range(2, 30, 3)
+        json.dumps({"ts": format_timestamp(FAULT_START_S + offset_s), **record}) + "\n"
+        for offset_s in range(2, 30, 3)
     )
-    samples = situation({("etcd", "master-3"): REFUSES})
-    first = ranked(of_watch(kept(samples, tmp_path, {"etcd-master-3.log": log}), cluster))["causes"][0]
+    samples = record_with_overrides({("etcd", "master-3"): REFUSED})
+    first = rank_causes(
+        analyse_recording(write_recording(samples, tmp_path, {"etcd-master-3.log": log}), cluster)
+    )["causes"][0]
     assert (first["kind"], first["components"]) == ("certificate-shown", ["master-3"])
 
 
 @pytest.mark.parametrize(("silent_s", "lost"), [(2.9, False), (10.0, True)])
-def test_who_missed_only_the_last_questions_is_asked_again_and_not_replaced(
-    cluster: Topology, silent_s: float, lost: bool
-) -> None:
-    since = situation({}).horizon - silent_s
+def test_brief_timeouts_at_end_advise_probing_again(cluster: Topology, silent_s: float, lost: bool) -> None:
+    since = record_with_overrides({}).horizon - silent_s
     late = {
-        (probe, name): lambda time: SILENT if time > since else {}
-        for probe, _ in LOST
+        (probe, name): lambda time: TIMED_OUT if time > since else {}
+        for probe, _ in MACHINE_LOST
         for name in MASTERS[:2]
     }
-    incident = from_samples(situation(late), cluster, "night")
+    incident = build_incident_from_samples(record_with_overrides(late), cluster, "night")
     texts = [
         action.text for action in actions(incident, explained(incident), ()) if action.kind in ("now", "wake")
     ]
@@ -340,11 +393,14 @@ def test_who_missed_only_the_last_questions_is_asked_again_and_not_replaced(
     assert (texts == ["probe master-1, master-2 again before restarting or draining any node"]) is not lost
 
 
-def test_a_fault_that_is_named_and_stands_behind_a_simulated_one_is_one_entry(
-    cluster: Topology, tmp_path: Path
-) -> None:
+def test_logged_and_simulated_cause_are_merged(cluster: Topology, tmp_path: Path) -> None:
     explanation = explained(
-        of_watch(kept(situation(LOST), tmp_path, ended_by_its_group(BEGINS_S - 40)), cluster)
+        analyse_recording(
+            write_recording(
+                record_with_overrides(MACHINE_LOST), tmp_path, make_asg_termination(FAULT_START_S - 40)
+            ),
+            cluster,
+        )
     )
     lost = replace(explanation.best, probability=0.25)
     reason = explanation.best.behind

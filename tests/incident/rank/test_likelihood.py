@@ -15,20 +15,22 @@ from meshlab.model import Interval, State
 
 UP = State.UP
 DOWN = State.DOWN
-SILENT = State.UNREACHABLE
+UNREACHABLE = State.UNREACHABLE
 
 
-def lane(*changes: tuple[State, float, float], sort: str = "management") -> Points:
+def make_points(*changes: tuple[State, float, float], sort: str = "management") -> Points:
     periods = [Stretch("it", state, sign(sort, state), start, end) for state, start, end in changes]
     return points_of([(periods, sort)], np.arange(0.0, periods[-1].end, 3.0).tolist(), lambda _: 1e-5)
 
 
-def away_with(points: Points, share: np.ndarray) -> float:
-    return float(log_likelihoods(points, np.stack([1 - share, share], axis=-1)[None]).sum())
+def compute_log_likelihood(points: Points, down_probability: np.ndarray) -> float:
+    return float(
+        log_likelihoods(points, np.stack([1 - down_probability, down_probability], axis=-1)[None]).sum()
+    )
 
 
 @pytest.mark.parametrize("quiet", [False, True])
-def test_all_that_a_lane_can_show_adds_up_to_one(quiet: bool) -> None:
+def test_probabilities_of_all_sequences_sum_to_one(quiet: bool) -> None:
     rng = np.random.default_rng(1)
     count = 6
     probabilities = rng.dirichlet(np.ones(3), size=(4, count))
@@ -47,21 +49,24 @@ def test_all_that_a_lane_can_show_adds_up_to_one(quiet: bool) -> None:
     ) == pytest.approx(np.ones((4, 1)))
 
 
-def test_who_foretells_an_outage_beats_who_lets_anything_happen() -> None:
-    points = lane((UP, 0, 20), (DOWN, 20, 60))
+def test_precise_prediction_beats_uninformative_one() -> None:
+    points = make_points((UP, 0, 20), (DOWN, 20, 60))
     predicted = np.where(points.time > 20, 0.99, 0.01)
-    assert away_with(points, predicted) > away_with(points, np.full(len(points.time), 0.5)) + 3
-
-
-def test_an_hour_that_is_not_explained_weighs_more_than_a_minute() -> None:
-    minute, hour = (lane((UP, 0, 20), (DOWN, 20, 20 + duration_s)) for duration_s in (60, 3600))
     assert (
-        away_with(hour, np.full(len(hour.time), 1e-3))
-        < away_with(minute, np.full(len(minute.time), 1e-3)) - 2
+        compute_log_likelihood(points, predicted)
+        > compute_log_likelihood(points, np.full(len(points.time), 0.5)) + 3
     )
 
 
-def test_a_moment_of_silence_is_nothing_and_a_moment_of_refusal_is_an_answer() -> None:
+def test_longer_unexplained_outage_is_less_likely() -> None:
+    minute, hour = (make_points((UP, 0, 20), (DOWN, 20, 20 + duration_s)) for duration_s in (60, 3600))
+    assert (
+        compute_log_likelihood(hour, np.full(len(hour.time), 1e-3))
+        < compute_log_likelihood(minute, np.full(len(minute.time), 1e-3)) - 2
+    )
+
+
+def test_brief_timeout_is_dropped_but_refusal_counts() -> None:
     def get_filtered_states(*changes: tuple[State, float, float]) -> list[State]:
         return [
             period.state
@@ -70,11 +75,11 @@ def test_a_moment_of_silence_is_nothing_and_a_moment_of_refusal_is_an_answer() -
             )
         ]
 
-    assert get_filtered_states((UP, 0, 20), (SILENT, 20, 22), (UP, 22, 60)) == [UP]
+    assert get_filtered_states((UP, 0, 20), (UNREACHABLE, 20, 22), (UP, 22, 60)) == [UP]
     assert get_filtered_states((UP, 0, 20), (DOWN, 20, 21), (UP, 21, 60)) == [UP, DOWN, UP]
 
 
-def test_the_fitted_model_takes_nothing_for_impossible() -> None:
+def test_fitted_model_has_no_zero_probabilities() -> None:
     for sort, signs in SIGNS.items():
         probabilities = fitted().confusion(sort)[: len(signs), : len(signs)]
         assert probabilities.min() > 0 and probabilities.sum(axis=1) == pytest.approx(1.0)

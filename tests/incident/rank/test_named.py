@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from found_in import evidence
+from found_in import build_evidence
 
-from meshlab.emulate.faults.said import sayings
+from meshlab.emulate.faults.said import list_injectable_logs
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.table import findings
+from meshlab.incident.detect.table import detect_findings
 from meshlab.incident.rank.ranking import rank
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.watched import word_of
@@ -17,20 +17,28 @@ from meshlab.live import yaml_text
 from meshlab.model import Topology
 
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
-BY_ANSWERS = {"talos-away"}
+FROM_PROBES = {"talos-away"}
 """Diagnosed from probe responses, and tested in tests/incident/collect/observe."""
-BY_STATE = {"replicas-unavailable"}
+FROM_CAPTURE = {"replicas-unavailable"}
 """Diagnosed from the state at capture; see tests/incident/test_state_at_capture.py."""
 
 
-def test_every_fault_is_a_candidate_or_has_lines_that_name_it(cluster: Topology) -> None:
+def test_every_fault_is_detectable(cluster: Topology) -> None:
     """The logs that the emulator injects are tested in tests/emulate/faults."""
     simulated = {word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
     without_signature = {name for name, fault in FAULTS.items() if not fault.signatures}
-    assert without_signature - simulated - BY_ANSWERS - BY_STATE - sayings().keys() - EXAMPLES.keys() == set()
+    assert (
+        without_signature
+        - simulated
+        - FROM_PROBES
+        - FROM_CAPTURE
+        - list_injectable_logs().keys()
+        - EXAMPLES.keys()
+        == set()
+    )
 
 
 @pytest.mark.parametrize("fault_id", EXAMPLES)
 def test_example_logs_rank_their_fault(fault_id: str) -> None:
-    parsed = evidence(EXAMPLES[fault_id])
-    assert FAULTS[fault_id] in [cause.fault for cause in rank(findings(parsed), parsed).causes]
+    parsed = build_evidence(EXAMPLES[fault_id])
+    assert FAULTS[fault_id] in [cause.fault for cause in rank(detect_findings(parsed), parsed).causes]

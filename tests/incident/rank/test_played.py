@@ -12,8 +12,8 @@ from meshlab.simulate import Scenario, parse_scenario, simulate
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 
-def scenario(played: tuple[str, ...], cluster: Topology) -> Scenario:
-    faults = ", ".join(f"{{at: 1m, {fault}}}" for fault in played)
+def build_scenario(steps: tuple[str, ...], cluster: Topology) -> Scenario:
+    faults = ", ".join(f"{{at: 1m, {fault}}}" for fault in steps)
     return parse_scenario(f"horizon: 20m\nfaults: [{faults}]\n", cluster)
 
 
@@ -22,14 +22,14 @@ SIMULATED = {fault_id: fault.scenario for fault_id, fault in FAULTS.items() if f
 
 @pytest.mark.parametrize("steps", sorted(set(SIMULATED.values())), ids=lambda steps: steps[0])
 def test_each_scenario_affects_a_component(steps: tuple[str, ...], cluster: Topology) -> None:
-    (timeline,) = simulate(cluster, scenario(steps, cluster), replicates=1, seed=0).timelines
+    (timeline,) = simulate(cluster, build_scenario(steps, cluster), replicates=1, seed=0).timelines
     assert {interval.state for interval in timeline.intervals} > {State.UP}
 
 
-def test_every_kind_of_a_scenario_has_a_word_and_every_word_that_a_watch_names_is_played(
+def test_fault_ids_and_scenario_kinds_correspond(
     cluster: Topology,
 ) -> None:
-    faults = {fault_id: scenario(steps, cluster).faults for fault_id, steps in SIMULATED.items()}
+    faults = {fault_id: build_scenario(steps, cluster).faults for fault_id, steps in SIMULATED.items()}
     assert {fault.kind for group in faults.values() for fault in group} == KINDS.keys()
     assert {
         word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault

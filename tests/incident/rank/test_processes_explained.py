@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from staged import incident_of
+from staged import simulate_recording
 
-from fakes.watching import UP, asked, master_1_dies, member, written
-from meshlab.incident.advise.actions import advice_for
-from meshlab.incident.advise.watched import document
+from fakes.watching import UP, make_etcd_response, merge_samples, record_leader_failure, sample_probe
+from meshlab.incident.advise.actions import build_fault_advice
+from meshlab.incident.advise.watched import serialize_explanation
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.model import Interval, State
@@ -22,16 +22,16 @@ pytestmark = pytest.mark.usefixtures("shared_simulations")
 
 
 @pytest.fixture(scope="module")
-def memory():
+def simulation_cache():
     return {}
 
 
-def of_masters(cluster):
+def list_control_plane_candidates(cluster):
     masters = {machine.name for machine in cluster.control_plane}
     return [candidate for candidate in candidates(cluster) if masters.issuperset(candidate.components)]
 
 
-def test_every_candidate_is_a_scenario_of_its_own(cluster):
+def test_every_candidate_is_a_valid_scenario(cluster):
     for candidate in candidates(cluster):
         if candidate.fault:
             check_scenario(Scenario(candidate.name, 60.0, (candidate.fault,)), cluster)
@@ -49,51 +49,56 @@ def test_every_candidate_is_a_scenario_of_its_own(cluster):
         ("kubelet on master-2 down", 6, "kubelet-away"),
     ],
 )
-def test_what_ended_on_a_machine_that_lives_is_named_in_the_words_of_the_vocabulary(
-    cluster, memory, truth, seed, kind
-):
-    among = of_masters(cluster)
+def test_process_fault_maps_to_catalogue_id(cluster, simulation_cache, truth, seed, kind):
+    among = list_control_plane_candidates(cluster)
     (cause,) = (candidate for candidate in among if candidate.name == truth)
-    timeline = incident_of(cluster, cause, seed)
-    explanation = explain(cluster, timeline, among=among, memory=memory)
+    timeline = simulate_recording(cluster, cause, seed)
+    explanation = explain(cluster, timeline, among=among, memory=simulation_cache)
     assert explanation.best.name == truth
-    ranking = document(explanation, timeline, cluster)
+    ranking = serialize_explanation(explanation, timeline, cluster)
     assert ranking["causes"][0]["kind"] == kind
-    assert ranking["advice"] == [advice_for(FAULTS[kind], cause.components[0], cluster)]
+    assert ranking["advice"] == [build_fault_advice(FAULTS[kind], cause.components[0], cluster)]
 
 
-def test_a_pod_that_was_sealed_before_the_watch_began_hides_no_later_fault(cluster, memory):
-    (cause,) = (candidate for candidate in of_masters(cluster) if candidate.name == "master-2 lost")
-    timeline = incident_of(cluster, cause, 4)
+def test_initially_sealed_pod_does_not_hide_later_fault(cluster, simulation_cache):
+    (cause,) = (
+        candidate for candidate in list_control_plane_candidates(cluster) if candidate.name == "master-2 lost"
+    )
+    timeline = simulate_recording(cluster, cause, 4)
     others = (interval for interval in timeline.parts if interval.component != "vault on master-3")
     sealed = replace(
         timeline, parts=(*others, Interval("vault on master-3", State.SEALED, 0.0, timeline.horizon))
     )
-    explanation = explain(cluster, sealed, among=of_masters(cluster), memory=memory)
+    explanation = explain(
+        cluster, sealed, among=list_control_plane_candidates(cluster), memory=simulation_cache
+    )
     assert "master-2 lost" in [candidate.name for candidate in explanation.best.parts or (explanation.best,)]
 
 
-def watch_of_etcd(cluster, still_from, writes_until=40.0):
+def record_etcd(cluster, stalled_from, writes_until=40.0):
     """Return etcd's intervals if the Raft index of master-3 stops at `stalled_from`, and all at `writes_until`."""
 
     def make_responder(name):
-        return lambda t: member(
-            name, "id-master-1", 2, int(10 * min(t, writes_until, still_from if name == "master-3" else t))
+        return lambda t: make_etcd_response(
+            name, "id-master-1", 2, int(10 * min(t, writes_until, stalled_from if name == "master-3" else t))
         )
 
     names = ("master-1", "master-2", "master-3")
-    runs = [asked("etcd", name, 40.0, make_responder(name)) for name in names]
-    runs += [asked("machine", name, 40.0, lambda _: UP) for name in names]
-    return observed(written(*runs, end=40.0), cluster).of("etcd")
+    runs = [sample_probe("etcd", name, 40.0, make_responder(name)) for name in names]
+    runs += [sample_probe("machine", name, 40.0, lambda _: UP) for name in names]
+    return samples_to_timeline(merge_samples(*runs, end=40.0), cluster).get_intervals("etcd")
 
 
-def test_a_member_whose_log_stands_still_while_the_others_grow_is_noticed_after_three_seconds(cluster):
-    up, stalled = watch_of_etcd(cluster, still_from=20.0)
+def test_stalled_raft_index_is_detected_after_3_s(cluster):
+    up, stalled = record_etcd(cluster, stalled_from=20.0)
     assert (up.state, stalled.state) == (State.UP, State.DEGRADED)
     assert 22.5 < stalled.start < 24.5
     assert "master-3" in stalled.cause
 
 
-def test_while_nothing_is_written_nobody_stands_still(cluster):
-    assert [i.state for i in watch_of_etcd(cluster, still_from=20.0, writes_until=20.0)] == [State.UP]
-    assert all("stands still" not in i.cause for i in observed(master_1_dies(), cluster).of("etcd"))
+def test_idle_cluster_has_no_stalled_member(cluster):
+    assert [i.state for i in record_etcd(cluster, stalled_from=20.0, writes_until=20.0)] == [State.UP]
+    assert all(
+        "stands still" not in i.cause
+        for i in samples_to_timeline(record_leader_failure(), cluster).get_intervals("etcd")
+    )

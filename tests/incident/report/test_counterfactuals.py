@@ -11,13 +11,13 @@ from meshlab.reporting.blocks import Statement
 from meshlab.simulate import Fault, Scenario
 
 
-def caused(*faults, watched=120.0):
+def make_scenario(*faults, horizon_s=120.0):
     """Return a scenario like those that `explain` produces."""
-    return Scenario("found", watched, faults, {"etcd": "master-1", "vault": "master-3"})
+    return Scenario("found", horizon_s, faults, {"etcd": "master-1", "vault": "master-3"})
 
 
-def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):
-    cause = caused(Fault.fail("master-1", 20.0), Fault.fail("master-2", 30.0))
+def test_five_control_plane_nodes_survive_two_failures(cluster):
+    cause = make_scenario(Fault.fail("master-1", 20.0), Fault.fail("master-2", 30.0))
     results = {(result.change, result.service): result for result in evaluate(cluster, cause, replicates=5)}
     etcd = results["five control-plane nodes", "etcd"]
     assert etcd.was == pytest.approx(90.0, abs=3.0)
@@ -26,8 +26,8 @@ def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):
     assert low <= mid <= high and mid > 80.0
 
 
-def test_a_second_node_saves_the_chain_and_five_masters_do_not(cluster):
-    results = evaluate(cluster, caused(Fault.fail("worker-1", 20.0)), replicates=5)
+def test_only_second_chain_node_helps_after_worker_loss(cluster):
+    results = evaluate(cluster, make_scenario(Fault.fail("worker-1", 20.0)), replicates=5)
     assert {(result.change, result.service) for result in results} == {("two nodes of each chain", "solana")}
 
 
@@ -36,23 +36,23 @@ def test_added_machines_do_not_bridge_a_partition(cluster):
         candidate for candidate in candidates(cluster) if candidate.name == "worker-1 disconnected"
     )
     assert "five control-plane nodes" not in {
-        result.change for result in evaluate(cluster, caused(isolated.fault), replicates=3)
+        result.change for result in evaluate(cluster, make_scenario(isolated.fault), replicates=3)
     }
 
 
-def saved(found, change, service):
-    (result,) = (result for result in found if change in result.change and result.service == service)
+def get_saved_downtime_s(results, change, service):
+    (result,) = (result for result in results if change in result.change and result.service == service)
     return result.saved[1]
 
 
-def test_masters_in_three_zones_would_have_outlived_the_loss_of_their_one(cluster):
+def test_three_zones_survive_zone_loss(cluster):
     single_zone = DIMENSIONS["zones"].change(cluster, "1")
-    cause = caused(Fault.fail(single_zone.control_plane[0].zone, 20.0))
-    assert saved(evaluate(single_zone, cause, replicates=5), "three zones", "etcd") > 90.0
+    cause = make_scenario(Fault.fail(single_zone.control_plane[0].zone, 20.0))
+    assert get_saved_downtime_s(evaluate(single_zone, cause, replicates=5), "three zones", "etcd") > 90.0
 
 
-def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum(cluster):
-    cause = caused(Fault.restart("master-2", 20.0), Fault.restart("master-3", 25.0))
+def test_sequential_restarts_preserve_quorum(cluster):
+    cause = make_scenario(Fault.restart("master-2", 20.0), Fault.restart("master-3", 25.0))
     (etcd,) = (
         result
         for result in evaluate(cluster, cause, replicates=5)
@@ -62,18 +62,18 @@ def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum
     assert etcd.was > 10.0 and etcd.would == 0.0
 
 
-def test_an_alarm_saves_the_time_until_people_came_and_one_before_the_quota_saves_all(cluster):
-    cause = caused(Fault.fill("etcd", 60.0, lasts=3000.0), watched=3600.0)
+def test_earlier_alerts_reduce_downtime(cluster):
+    cause = make_scenario(Fault.fill("etcd", 60.0, lasts=3000.0), horizon_s=3600.0)
     results = evaluate(cluster, cause, replicates=3, responded=60.0 + 2400.0)
-    assert saved(results, "5 min instead of 40 min", "etcd") == pytest.approx(2100.0)
-    assert saved(results, "80 %", "etcd") == pytest.approx(3000.0)
+    assert get_saved_downtime_s(results, "5 min instead of 40 min", "etcd") == pytest.approx(2100.0)
+    assert get_saved_downtime_s(results, "80 %", "etcd") == pytest.approx(3000.0)
     assert not any(
         "5 min" in result.change for result in evaluate(cluster, cause, replicates=3, responded=3100.0)
     )
 
 
-def test_nothing_is_changed_by_another_design_where_nothing_failed(cluster):
+def test_no_faults_yield_no_counterfactuals(cluster):
     assert candidates(cluster)[0] is NOTHING
-    assert evaluate(cluster, caused()) == ()
+    assert evaluate(cluster, make_scenario()) == ()
     (block,) = section(()).blocks
     assert isinstance(block, Statement)

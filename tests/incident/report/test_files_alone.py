@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.cases import Truth, keep
+from meshlab.incident.cases import KnownCause, save_case
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.capture import Capture
-from meshlab.incident.detect.interface import Finding
-from meshlab.incident.pipeline import Gathered, gather
+from meshlab.incident.detect.interface import IncidentFinding
+from meshlab.incident.pipeline import PipelineResult, analyse_files
 from meshlab.incident.rank.scenario import NotPlayedError, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
@@ -25,137 +25,161 @@ from meshlab.incident.report.from_logs.page import log_report
 from meshlab.incident.report.from_logs.simulated import simulated
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.reporting.blocks import Statement
 from meshlab.simulate import load_scenario
 
-Read = Callable[..., Gathered]
+LogAnalyser = Callable[..., PipelineResult]
 
 
-def etcd(time: str, msg: str, **more: str) -> str:
-    return json.dumps({"level": "warn", "ts": f"2026-05-02T{time}.000Z", "msg": msg, **more}) + "\n"
+def make_etcd_line(time: str, msg: str, **fields: str) -> str:
+    return json.dumps({"level": "warn", "ts": f"2026-05-02T{time}.000Z", "msg": msg, **fields}) + "\n"
 
 
-def alarm(time: str, what: str = "raised") -> str:
-    return etcd(time, f"alarm {what}", alarm="NOSPACE")
+def make_alarm_line(time: str, action: str = "raised") -> str:
+    return make_etcd_line(time, f"alarm {action}", alarm="NOSPACE")
 
 
-FULL = alarm("03:00:00") + alarm("03:20:00", "disarmed")
+NOSPACE_LOG = make_alarm_line("03:00:00") + make_alarm_line("03:20:00", "disarmed")
 
 
 @pytest.fixture
-def read(tmp_path: Path) -> Read:
-    def analyse(log: str, topology: Topology | None = None) -> Gathered:
+def analyse_log(tmp_path: Path) -> LogAnalyser:
+    def analyse(log: str, topology: Topology | None = None) -> PipelineResult:
         (tmp_path / "etcd-master-1.log").write_text(log, encoding="utf-8")
-        return gather([tmp_path / "etcd-master-1.log"], tmp_path / "night", topology=topology)
+        return analyse_files([tmp_path / "etcd-master-1.log"], tmp_path / "night", topology=topology)
 
     return analyse
 
 
-def made(*findings: Finding, rows: tuple[Row, ...] = (), topology: Topology | None = None) -> Incident:
+def make_incident(
+    *findings: IncidentFinding, rows: tuple[EvidenceRow, ...] = (), topology: Topology | None = None
+) -> Incident:
     """Return a one-hour incident with a spec and these findings."""
     hour = Timeline("observed", 3600.0, epoch=0.0)
     about = {"asked": {"designed": True}}
     return Incident("night", topology or reference(), hour, rows, about=about, findings=findings)
 
 
-def fact(kind: str, of: str, start: float, end: float | None, state: State | None = State.DOWN) -> Finding:
+def make_finding(
+    kind: str, component: str, start: float, end: float | None, state: State | None = State.DOWN
+) -> IncidentFinding:
     """Return a finding whose start and end are known to within 1 s."""
     until = None if end is None else (end - 1, end + 1)
-    return Finding(kind, of, f"{kind} of {of}", (start - 1, start + 1), until, state, ("a.log:1",))
+    return IncidentFinding(
+        kind, component, f"{kind} of {component}", (start - 1, start + 1), until, state, ("a.log:1",)
+    )
 
 
-def hit(incident: Incident) -> dict[str, Impact]:
+def get_impacts(incident: Incident) -> dict[str, Impact]:
     return {impact.service: impact for impact in impacts(incident)}
 
 
-def measured(impact: Impact) -> tuple[int | None, bool]:
+def get_downtime(impact: Impact) -> tuple[int | None, bool]:
     """Return the downtime in whole seconds, and whether its end is missing."""
     assert impact.spells
     return impact.least and round(impact.least), impact.goes_on
 
 
-def said(read: Gathered) -> dict[str, tuple[str, ...]]:
-    blocks = (block for section in log_report(read.incident, read.known).sections for block in section.blocks)
+def get_statements(result: PipelineResult) -> dict[str, tuple[str, ...]]:
+    blocks = (
+        block for section in log_report(result.incident, result.summary).sections for block in section.blocks
+    )
     return {block.text: block.evidence for block in blocks if isinstance(block, Statement)}
 
 
-def test_a_full_etcd_is_proven_from_alarm_to_disarming_and_silence_proves_nothing(
-    read: Read, cluster
-) -> None:
-    by_service = hit(read(FULL, cluster).incident)
-    assert measured(by_service["etcd"]) == (1200, False) and "46 %" in by_service["etcd"].share
+def test_nospace_downtime_runs_from_alarm_to_disarm(analyse_log: LogAnalyser, cluster) -> None:
+    by_service = get_impacts(analyse_log(NOSPACE_LOG, cluster).incident)
+    assert get_downtime(by_service["etcd"]) == (1200, False) and "46 %" in by_service["etcd"].share
     assert all(period.writes for period in by_service["etcd"].spells)
     assert by_service["etcd"].proof == ("etcd-master-1.log:1", "etcd-master-1.log:2")
     assert (
-        measured(by_service["kubernetes-api"]) == (1200, False)
+        get_downtime(by_service["kubernetes-api"]) == (1200, False)
         and by_service["kubernetes-api"].through == "etcd"
     )
     assert by_service["vault"] == Impact("vault") and by_service["vault"].to_dict()["away"] is None
 
 
-def test_the_time_between_two_alarms_is_no_outage(read: Read) -> None:
+def test_time_between_alarms_is_not_downtime(analyse_log: LogAnalyser) -> None:
     log = (
-        alarm("03:00:00") + alarm("03:01:00", "disarmed") + alarm("04:00:00") + alarm("04:01:00", "disarmed")
+        make_alarm_line("03:00:00")
+        + make_alarm_line("03:01:00", "disarmed")
+        + make_alarm_line("04:00:00")
+        + make_alarm_line("04:01:00", "disarmed")
     )
-    assert 60.0 <= hit(read(log).incident)["etcd"].least <= 120.0
+    assert 60.0 <= get_impacts(analyse_log(log).incident)["etcd"].least <= 120.0
 
 
-def test_what_has_no_end_is_proven_until_its_last_line_and_not_until_the_files_end(read: Read) -> None:
-    log = alarm("03:00:00") + alarm("03:05:00") + etcd("09:00:00", "something else")
-    assert measured(hit(read(log).incident)["etcd"]) == (300, True)
+def test_open_outage_counts_until_its_last_line(analyse_log: LogAnalyser) -> None:
+    log = (
+        make_alarm_line("03:00:00")
+        + make_alarm_line("03:05:00")
+        + make_etcd_line("09:00:00", "something else")
+    )
+    assert get_downtime(get_impacts(analyse_log(log).incident)["etcd"]) == (300, True)
 
 
-def test_two_lines_of_one_moment_give_no_length(read: Read) -> None:
-    log = alarm("03:00:00") + alarm("03:00:00").replace(".000Z", ".004Z")
-    assert measured(hit(read(log).incident)["etcd"]) == (None, True)
+def test_simultaneous_lines_give_no_duration(analyse_log: LogAnalyser) -> None:
+    log = make_alarm_line("03:00:00") + make_alarm_line("03:00:00").replace(".000Z", ".004Z")
+    assert get_downtime(get_impacts(analyse_log(log).incident)["etcd"]) == (None, True)
 
 
-def test_outages_at_one_time_count_once_and_what_clocks_leave_open_not_at_all() -> None:
+def test_downtime_excludes_overlap_and_uncertainty() -> None:
     spans = ((100, 200), (110, 190), (500, 510))
     assert (
-        hit(made(*(fact("election", "vault", *span, State.NO_LEADER) for span in spans)))["vault"].least
+        get_impacts(
+            make_incident(*(make_finding("election", "vault", *span, State.NO_LEADER) for span in spans))
+        )["vault"].least
         == 106
     )
-    brief = hit(made(fact("election", "vault", 100, 101, State.NO_LEADER)))["vault"]
-    assert measured(brief) == (None, False)
+    brief = get_impacts(make_incident(make_finding("election", "vault", 100, 101, State.NO_LEADER)))["vault"]
+    assert get_downtime(brief) == (None, False)
 
 
 def test_a_lower_bound_is_not_rounded_up() -> None:
-    tron = hit(made(fact("bad-block", "tron", 0, 39_230)))["tron"]
+    tron = get_impacts(make_incident(make_finding("bad-block", "tron", 0, 39_230)))["tron"]
     assert tron.text.endswith(" 10.8 h") and tron.share.endswith(" 1,500 %")
 
 
-def test_one_master_that_is_off_proves_no_outage_and_two_do_while_both_are() -> None:
-    first = fact("instance", "master-1", 100, 400)
-    second = fact("instance", "master-2", 300, None)
-    assert not hit(made(first))["etcd"].spells
-    assert hit(made(first, second))["etcd"].least == 98
-    assert not hit(made(first, fact("instance", "master-2", 500, None)))["etcd"].spells
+def test_etcd_is_down_only_while_two_voters_are() -> None:
+    first = make_finding("instance", "master-1", 100, 400)
+    second = make_finding("instance", "master-2", 300, None)
+    assert not get_impacts(make_incident(first))["etcd"].spells
+    assert get_impacts(make_incident(first, second))["etcd"].least == 98
+    assert not get_impacts(make_incident(first, make_finding("instance", "master-2", 500, None)))[
+        "etcd"
+    ].spells
 
 
-def test_one_sealed_server_and_one_node_of_two_are_not_their_service(cluster) -> None:
-    sealed = [fact("sealed", name, 100, None, State.SEALED) for name in ("master-1", "master-2")]
-    assert not hit(made(sealed[0]))["vault"].spells and hit(made(*sealed))["vault"].goes_on
+def test_single_replica_failure_is_not_an_outage(cluster) -> None:
+    sealed = [make_finding("sealed", name, 100, None, State.SEALED) for name in ("master-1", "master-2")]
+    assert (
+        not get_impacts(make_incident(sealed[0]))["vault"].spells
+        and get_impacts(make_incident(*sealed))["vault"].goes_on
+    )
     two = cluster.with_component(replace(cluster["tron"], replicas=2, machines=("worker-2", "worker-3")))
-    assert not hit(made(fact("bad-block", "tron", 0, 99), topology=two))["tron"].spells
+    assert not get_impacts(make_incident(make_finding("bad-block", "tron", 0, 99), topology=two))[
+        "tron"
+    ].spells
 
 
-def test_a_scenario_has_the_part_and_the_length_of_its_fact() -> None:
-    slow = fact("slow-disk", "master-3", 100, 145)
-    (fault,) = staged(made(slow), slow).scenario.faults
+def test_scenario_uses_finding_target_and_duration() -> None:
+    slow = make_finding("slow-disk", "master-3", 100, 145)
+    (fault,) = staged(make_incident(slow), slow).scenario.faults
     assert (fault.kind, fault.targets, fault.lasts) == ("stall-disk", ("master-3",), 45.0)
 
 
-def test_the_program_that_ends_is_the_one_that_lines_name_and_not_that_of_the_example() -> None:
-    killed = fact("oom-kill", "master-3", 100, 100)
-    line = Row(99, 101, "", "master-3", "oom-kill", "", "a.log", 1, keys={"process": "kube-apiserver"})
-    (fault,) = staged(made(killed, rows=(line,)), killed).scenario.faults
+def test_scenario_kills_the_logged_program() -> None:
+    killed = make_finding("oom-kill", "master-3", 100, 100)
+    line = EvidenceRow(
+        99, 101, "", "master-3", "oom-kill", "", "a.log", 1, keys={"process": "kube-apiserver"}
+    )
+    (fault,) = staged(make_incident(killed, rows=(line,)), killed).scenario.faults
     assert (fault.targets, fault.machine) == (("kubernetes-api",), "master-3")
     with pytest.raises(NotPlayedError, match="modelled"):
-        staged(made(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed)
+        staged(make_incident(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed)
 
 
 @pytest.mark.parametrize(
@@ -164,14 +188,14 @@ def test_the_program_that_ends_is_the_one_that_lines_name_and_not_that_of_the_ex
 def test_a_missing_cni_plugin_is_simulated_for_a_node_or_for_pods(
     component: str, expected: tuple[str, str]
 ) -> None:
-    missing = fact("network-plugin", component, 100, None)
-    (fault,) = staged(made(missing), missing).scenario.faults
+    missing = make_finding("network-plugin", component, 100, None)
+    (fault,) = staged(make_incident(missing), missing).scenario.faults
     assert (fault.kind, fault.machine) == expected
 
 
-def test_the_simulation_starts_with_the_leader_before_the_fault_or_assumes_the_worst() -> None:
-    slow = fact("slow-disk", "master-3", 100, 145)
-    incident = made(slow)
+def test_initial_leader_is_logged_or_worst_case() -> None:
+    slow = make_finding("slow-disk", "master-3", 100, 145)
+    incident = make_incident(slow)
     leaders = [[0, "etcd", "master-1"], [50, "etcd", "master-2"], [105, "etcd", "master-1"]]
     simulation = staged(replace(incident, about={**incident.about, "leaders": leaders}), slow)
     assert (simulation.scenario.initial, simulation.logged) == (
@@ -180,11 +204,11 @@ def test_the_simulation_starts_with_the_leader_before_the_fault_or_assumes_the_w
     )
 
 
-def test_a_stalled_leader_has_a_counterfactual_that_is_not_an_action(read: Read, cluster: Topology) -> None:
-    log = etcd("02:00:00", "starting member", **{"local-member-id": "1ad0c5b7a2d4c311"})
-    log += etcd("02:00:05", "1ad0c5b7a2d4c311 became leader at term 2")
-    result = read(log + etcd("03:00:40", "slow fdatasync", took="40s"), cluster)
-    simulation = simulated(result.incident, result.known)
+def test_leader_placement_is_not_proposed_as_action(analyse_log: LogAnalyser, cluster: Topology) -> None:
+    log = make_etcd_line("02:00:00", "starting member", **{"local-member-id": "1ad0c5b7a2d4c311"})
+    log += make_etcd_line("02:00:05", "1ad0c5b7a2d4c311 became leader at term 2")
+    result = analyse_log(log + make_etcd_line("03:00:40", "slow fdatasync", took="40s"), cluster)
+    simulation = simulated(result.incident, result.summary)
     assert simulation.to_dict()["leaders_assumed"] == ["vault"]
     (luck,) = (
         counterfactual
@@ -194,10 +218,10 @@ def test_a_stalled_leader_has_a_counterfactual_that_is_not_an_action(read: Read,
     assert luck.was > luck.would == 0 and luck.change not in worthwhile(simulation.tried)
 
 
-def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> None:
-    termination = fact("terminated-by-person", "master-1", 100, 160, None)
-    outage = fact("instance", "master-1", 160, 460)
-    simulation = staged(made(termination, outage), termination)
+def test_simulated_outage_starts_at_power_off() -> None:
+    termination = make_finding("terminated-by-person", "master-1", 100, 160, None)
+    outage = make_finding("instance", "master-1", 160, 460)
+    simulation = staged(make_incident(termination, outage), termination)
     assert (simulation.zero + simulation.scenario.faults[0].at, simulation.scenario.faults[0].lasts) == (
         160,
         300,
@@ -207,27 +231,27 @@ def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> 
 @pytest.mark.parametrize(
     ("finding", "reason"),
     [
-        (fact("rule-of-a-user", "master-1", 100, 200), "has no scenario"),
-        (fact("misjoined", "master-1", 100, 200), "has no scenario"),
-        (fact("slow-disk", "cp-9", 100, 200), "--map cp-9="),
-        (fact("slow-disk", "master-1", 100, 100), "same time"),
-        (fact("slow-disk", "master-1", 3598, None), "2 s after"),
-        (fact("slow-path", "us-east-1--dc-1", 100, 200), "latency"),
-        (fact("peer-lost", "worker-1", 100, 200), "etcd does not run on worker-1"),
-        (Finding("nospace", "etcd", "full"), "start time"),
+        (make_finding("rule-of-a-user", "master-1", 100, 200), "has no scenario"),
+        (make_finding("misjoined", "master-1", 100, 200), "has no scenario"),
+        (make_finding("slow-disk", "cp-9", 100, 200), "--map cp-9="),
+        (make_finding("slow-disk", "master-1", 100, 100), "same time"),
+        (make_finding("slow-disk", "master-1", 3598, None), "2 s after"),
+        (make_finding("slow-path", "us-east-1--dc-1", 100, 200), "latency"),
+        (make_finding("peer-lost", "worker-1", 100, 200), "etcd does not run on worker-1"),
+        (IncidentFinding("nospace", "etcd", "full"), "start time"),
     ],
 )
-def test_insufficient_evidence_is_not_simulated(finding: Finding, reason: str) -> None:
+def test_insufficient_evidence_is_not_simulated(finding: IncidentFinding, reason: str) -> None:
     with pytest.raises(NotPlayedError, match=reason):
-        staged(made(finding), finding)
+        staged(make_incident(finding), finding)
 
 
 @pytest.mark.parametrize("component", ["master-3", "tron", "etcd", "master-3--worker-2", "nobody"])
-def test_every_fault_is_played_or_refused_and_never_on_a_machine_of_the_example(component: str) -> None:
+def test_scenarios_never_keep_example_targets(component: str) -> None:
     for fault_id in FAULTS:
-        finding = fact(fault_id, component, 100, 200)
+        finding = make_finding(fault_id, component, 100, 200)
         try:
-            faults = staged(made(finding), finding).scenario.faults
+            faults = staged(make_incident(finding), finding).scenario.faults
         except NotPlayedError:
             continue
         targets = {
@@ -236,17 +260,15 @@ def test_every_fault_is_played_or_refused_and_never_on_a_machine_of_the_example(
         assert targets.isdisjoint({"master-1", "master-2", "worker-1"}), fault_id
 
 
-def test_without_a_design_nothing_is_simulated_and_the_page_says_how_to_give_one(read: Read) -> None:
-    statements = said(read(FULL))
+def test_report_without_spec_suggests_spec_flag(analyse_log: LogAnalyser) -> None:
+    statements = get_statements(analyse_log(NOSPACE_LOG))
     assert any("--spec SPEC" in text for text in statements)
     assert not {REPLAY, OTHERWISE} & {line for lines in statements.values() for line in lines}
     assert not any("tron" in text for text in statements)
 
 
-def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_simulation(
-    read, cluster
-) -> None:
-    result = read(FULL, cluster)
+def test_report_with_spec_includes_simulations(analyse_log, cluster) -> None:
+    result = analyse_log(NOSPACE_LOG, cluster)
     page = log_report(result.incident, result.known)
     blocks_by_title = {section.title: section.blocks for section in page.sections}
     assert blocks_by_title["Impact"][2].rows[0] == (
@@ -264,8 +286,8 @@ def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_s
     assert set(page.places()) <= page.quotes.keys()
 
 
-def test_an_action_names_the_change_of_the_spec_and_what_it_saves() -> None:
-    killed = fact("oom-kill", "tron", 100, 700)
+def test_action_names_spec_change_and_saving() -> None:
+    killed = make_finding("oom-kill", "tron", 100, 700)
     ranking = {"causes": [{"findings": [0], "probability": 0.9}]}
     summary = {
         "ranking": ranking,
@@ -275,20 +297,20 @@ def test_an_action_names_the_change_of_the_spec_and_what_it_saves() -> None:
         "background": [],
     }
     summary["capture"] = Capture().to_dict()
-    (action,) = shorter(simulated(made(killed), summary))[1].blocks[0].rows
+    (action,) = shorter(simulated(make_incident(killed), summary))[1].blocks[0].rows
     assert "'replicas: 2'" in action[1] and re.search(r"saves .* \(.* to .*\) of tron", action[2])
 
 
-def test_how_it_went_cites_what_lines_tell_and_says_what_they_do_not(read: Read) -> None:
-    statements = said(read(FULL))
+def test_sequence_cites_only_logged_steps(analyse_log: LogAnalyser) -> None:
+    statements = get_statements(analyse_log(NOSPACE_LOG))
     steps = {text.partition(":")[0]: (text, lines) for text, lines in statements.items()}
     assert "03:20:00" in steps["Recovery"][0] and steps["Recovery"][1] == ("etcd-master-1.log:2",)
     assert steps["Most likely trigger"][1] and not steps["Detection"][1]
 
 
-def test_files_are_kept_as_a_scenario_where_a_design_was_given(read: Read, cluster, tmp_path: Path) -> None:
-    read(FULL)
-    assert keep(tmp_path / "night", [Truth("nospace")])[1] is None
-    read(FULL, cluster)
-    (fault,) = load_scenario(keep(tmp_path / "night", [Truth("nospace")])[1], cluster).faults
+def test_case_has_scenario_only_with_spec(analyse_log: LogAnalyser, cluster, tmp_path: Path) -> None:
+    analyse_log(NOSPACE_LOG)
+    assert save_case(tmp_path / "night", [KnownCause("nospace")])[1] is None
+    analyse_log(NOSPACE_LOG, cluster)
+    (fault,) = load_scenario(save_case(tmp_path / "night", [KnownCause("nospace")])[1], cluster).faults
     assert (fault.kind, fault.targets, fault.lasts) == ("fill", ("etcd",), 1200.0)

@@ -9,39 +9,43 @@ from pathlib import Path
 
 import pytest
 
-from fakes.saved_night import FILES, saved
-from meshlab.incident.pipeline import gather, gathered_in
+from fakes.saved_night import FILES, write_evidence
+from meshlab.incident.pipeline import analyse_files, load_summary
 from meshlab.incident.record import Incident
 from meshlab.incident.report.from_logs.page import LogReport, log_report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MOST_LINES, lines
 from meshlab.incident.report.markdown import markdown
-from meshlab.views.log_viewer.closer import closer, script
-from meshlab.views.plots.lanes import lanes_drawn
+from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
+from meshlab.views.plots.lanes import render_swimlanes
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("night")
-    gather([saved(directory / "saved")], directory / "incident")
+    analyse_files([write_evidence(directory / "saved")], directory / "incident")
     return directory / "incident"
 
 
 @pytest.fixture(scope="module")
-def facts(folder: Path) -> LogReport:
-    summary = gathered_in(folder)
+def report(folder: Path) -> LogReport:
+    summary = load_summary(folder)
     assert summary is not None
     return log_report(Incident.load(folder), summary)
 
 
 @pytest.fixture(scope="module")
-def page(facts: LogReport, folder: Path) -> str:
-    return html(facts, {"lanes": lanes_drawn(facts.lanes), "lines": closer(lines(folder))}, script())
+def page(report: LogReport, folder: Path) -> str:
+    return html(
+        report,
+        {"lanes": render_swimlanes(report.lanes), "lines": render_log_viewer(lines(folder))},
+        load_viewer_script(),
+    )
 
 
-def test_the_report_names_no_person_and_the_line_that_it_cites_does(tmp_path: Path) -> None:
+def test_user_names_appear_only_in_quotes(tmp_path: Path) -> None:
     event = {"kind": "Event", "apiVersion": "audit.k8s.io/v1", "stage": "ResponseComplete", "verb": "delete"}
     event |= {"auditID": "a1", "stageTimestamp": "2026-05-02T03:00:00.000000Z"}
     deleters = {"worker-1": "ada@example.org", "worker-2": "system:kube-controller-manager"}
@@ -50,76 +54,74 @@ def test_the_report_names_no_person_and_the_line_that_it_cites_does(tmp_path: Pa
         for node, user in deleters.items()
     )
     (tmp_path / "audit.log").write_text("".join(f"{json.dumps(entry)}\n" for entry in entries))
-    result = gather([tmp_path / "audit.log"], tmp_path / "incident")
-    page = log_report(result.incident, result.known)
+    result = analyse_files([tmp_path / "audit.log"], tmp_path / "incident")
+    page = log_report(result.incident, result.summary)
     assert "worker-1 was deleted by account 1" in str(page.sections)
     assert "worker-2 was deleted by system:kube-controller-manager" in str(page.sections)
     assert "ada@" not in str(page.sections) and "ada@" in str(page.quotes)
 
 
-def test_a_fact_stands_beside_the_line_that_proves_it(page: str) -> None:
+def test_finding_is_shown_with_its_log_line(page: str) -> None:
     slow = next(part for part in page.split("<article")[1:] if "the disk of cp-2 is slow" in part)
     assert "10:00:02 · 2.1 s · cp-2" in slow
     assert "&#34;msg&#34;:&#34;slow fdatasync&#34;" in slow.partition("</article>")[0]
 
 
-def test_every_mark_and_every_link_leads_somewhere_in_the_page(page: str) -> None:
+def test_all_links_resolve_within_page(page: str) -> None:
     ids = set(re.findall(r'id="([^"]+)"', page))
     links = re.findall(r'href="([^"]+)"', page)
     assert {"#f1", "#f2", "#f3"} <= set(links)
     assert [link for link in links if link[:1] != "#" or link[1:] not in ids] == []
 
 
-def test_of_a_machine_that_no_line_tells_of_nothing_is_drawn(facts: LogReport, page: str) -> None:
-    (empty_lane,) = [lane for lane in facts.lanes if lane.name == "cp-1"]
+def test_machine_without_logs_has_empty_lane(report: LogReport, page: str) -> None:
+    (empty_lane,) = [lane for lane in report.lanes if lane.name == "cp-1"]
     assert (empty_lane.heard, empty_lane.marks) == (None, ())
     lane = page.partition(">cp-1</text>")[2].partition('class="edge"')[0]
     assert 'class="none"' in lane
-    assert any("cp-1" in getattr(block, "text", "") for block in facts.sections[-1].blocks)
+    assert any("cp-1" in getattr(block, "text", "") for block in report.sections[-1].blocks)
 
 
-def test_what_people_did_has_a_lane_and_what_only_looked_a_table(page: str) -> None:
+def test_changes_are_separate_from_read_only_commands(page: str) -> None:
     section = page.partition("Changes and commands</h2>")[2].partition("</section>")[0]
     changes, read_only = section.split("<table>")
     assert "kubectl delete pod etcd-cp-1" in changes
     assert "kubectl get pods" in read_only
 
 
-def test_a_line_that_nobody_understood_is_shown_as_text(page: str) -> None:
+def test_unparsed_line_is_escaped(page: str) -> None:
     assert "riddle.txt: 1 line" in page
     assert "who wrote &lt;script&gt;" in page and "wrote <script" not in page
 
 
-def test_links_of_the_markdown_lead_from_where_it_stands_to_the_copies(
-    facts: LogReport, folder: Path, tmp_path: Path
-) -> None:
+def test_markdown_links_are_relative_to_report(report: LogReport, folder: Path, tmp_path: Path) -> None:
     for directory in (tmp_path, folder, folder.parent):
-        links = re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", markdown(facts, at=directory))
+        links = re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", markdown(report, at=directory))
         assert {(directory / link).resolve().name for link in links} == set(FILES)
         assert all((directory / link).is_file() for link in links)
 
 
-def test_a_record_of_several_lines_is_quoted_whole(tmp_path: Path) -> None:
+def test_multiline_record_is_quoted_in_full(tmp_path: Path) -> None:
     (tmp_path / "pods.json").write_text(
         '{"kind": "Event", "apiVersion": "v1",\n "reason": "Killing", "type": "Normal",\n'
         ' "metadata": {"name": "a.1"}, "involvedObject": {"kind": "Pod", "name": "vault-0"},\n'
         ' "lastTimestamp": "2026-05-01T10:00:00Z", "message": "Stopping container vault"}\n'
     )
-    gather([tmp_path / "pods.json"], tmp_path / "incident")
-    summary = gathered_in(tmp_path / "incident")
+    analyse_files([tmp_path / "pods.json"], tmp_path / "incident")
+    summary = load_summary(tmp_path / "incident")
     assert summary is not None
     quotes = log_report(Incident.load(tmp_path / "incident"), summary).quotes
     assert "Stopping container vault" in quotes["pods.json:1"]
 
 
-def test_of_many_lines_those_that_matter_are_in_the_page_and_all_are_counted(tmp_path: Path) -> None:
+def test_large_log_is_sampled_and_keeps_errors(tmp_path: Path) -> None:
     log_lines = [
         f"2026-05-01T10:{n // 60 % 60:02}:{n % 60:02}.{n // 3600}Z [INFO]  core: line {n}"
         for n in range(9000)
     ]
     log_lines[5000] = log_lines[5000].replace("[INFO]  core: line", "[ERROR] core: wrong")
     (tmp_path / "vault-0.log").write_text("\n".join(sorted(log_lines)))
-    gather([tmp_path / "vault-0.log"], tmp_path / "incident")
+    analyse_files([tmp_path / "vault-0.log"], tmp_path / "incident")
     embedded = lines(tmp_path / "incident")
     assert embedded["total"] == sum(embedded["grains"]["count"]) == len(log_lines)
     assert len(embedded["lines"]) == MOST_LINES
@@ -130,9 +132,7 @@ def test_of_many_lines_those_that_matter_are_in_the_page_and_all_are_counted(tmp
 
 
 @pytest.mark.browser
-def test_the_page_fits_a_phone_a_mark_shows_its_fact_and_keys_show_the_lines_of_a_moment(
-    page: str, tmp_path: Path
-) -> None:
+def test_page_is_usable_on_phone_and_by_keyboard(page: str, tmp_path: Path) -> None:
     sync_api = needs.package("playwright.sync_api", "playwright")
     executable = next(
         filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None
@@ -145,7 +145,7 @@ def test_the_page_fits_a_phone_a_mark_shows_its_fact_and_keys_show_the_lines_of_
             executable_path=executable, args=["--no-sandbox", "--disable-gpu"]
         )
         tab = chromium.new_page(viewport={"width": 390, "height": 844}, color_scheme="dark")
-        tab.set_default_timeout(1000 * PATIENCE_S)
+        tab.set_default_timeout(1000 * WAIT_TIMEOUT_S)
         problems: list[str] = []
         tab.on("console", lambda message: problems.append(message.text))
         tab.goto((tmp_path / "night.html").as_uri())

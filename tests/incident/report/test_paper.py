@@ -11,23 +11,23 @@ from typing import Any
 import matplotlib
 import pytest
 
-from fakes.saved_night import saved
-from fakes.watching import raw_folder
-from meshlab.incident.pipeline import gather, gathered_in, of_watch
+from fakes.saved_night import write_evidence
+from fakes.watching import write_leader_failure
+from meshlab.incident.pipeline import analyse_files, analyse_recording, load_summary
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
 from meshlab.views.plots.log_report import render_log_report
 from meshlab.views.plots.report_figures import write_report
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 matplotlib.use("Agg")
 pytestmark = [pytest.mark.browser, pytest.mark.long, pytest.mark.usefixtures("shared_simulations")]
 
-WIDTHS = {"A4": 687, "Letter": 710}
+PAPER_WIDTHS_PX = {"A4": 687, "Letter": 710}
 """Pixels between the margins."""
-BROKEN_WORDS = """() => [...document.querySelectorAll(':is(td, th):not(.long)')].flatMap(cell =>
+FIND_SPLIT_WORDS_JS = """() => [...document.querySelectorAll(':is(td, th):not(.long)')].flatMap(cell =>
   [...cell.childNodes].filter(node => node.nodeType === Node.TEXT_NODE).flatMap(node =>
     [...node.data.matchAll(/\\w+/g)].filter(word => {
       const range = new Range();
@@ -59,11 +59,11 @@ def report(
 ) -> Path:
     directory = tmp_path_factory.mktemp("paper")
     if request.param == "watched":
-        incident = of_watch(raw_folder(directory), cluster, "night")
+        incident = analyse_recording(write_leader_failure(directory), cluster, "night")
         result = post_mortem(incident, parameters=Parameters.embedded(), replicates=20)
         return write_report(result.report, tmp_path_factory.mktemp("out")).html
-    gather([saved(directory / "saved")], directory / "incident")
-    summary = gathered_in(directory / "incident")
+    analyse_files([write_evidence(directory / "saved")], directory / "incident")
+    summary = load_summary(directory / "incident")
     assert summary is not None
     (directory / "report.html").write_text(
         render_log_report(directory / "incident", summary, directory)[0], encoding="utf-8"
@@ -72,31 +72,31 @@ def report(
 
 
 @pytest.fixture
-def shown(browser: Any, report: Path) -> Iterator[Any]:
+def report_page(browser: Any, report: Path) -> Iterator[Any]:
     page = browser.new_page(viewport={"width": 1280, "height": 800})
-    page.set_default_timeout(1000 * PATIENCE_S)
+    page.set_default_timeout(1000 * WAIT_TIMEOUT_S)
     page.goto(report.as_uri())
     yield page
     page.close()
 
 
-def test_what_it_cost_and_what_to_do_are_both_on_the_first_screen(shown: Any) -> None:
+def test_impact_and_actions_are_above_the_fold(report_page: Any) -> None:
     for pattern in (re.compile("error budget"), re.compile("bring back or|I/O load|unseal")):
-        box = shown.locator(".first :is(li, tr)", has_text=pattern).first.bounding_box()
+        box = report_page.locator(".first :is(li, tr)", has_text=pattern).first.bounding_box()
         assert box["y"] + box["height"] <= 800
 
 
-@pytest.mark.parametrize("paper", WIDTHS)
-def test_on_paper_nothing_is_cut_off_folded_away_or_to_be_clicked(shown: Any, paper: str) -> None:
-    collapsed = shown.locator("details table").first
+@pytest.mark.parametrize("paper", PAPER_WIDTHS_PX)
+def test_print_layout_is_complete_and_static(report_page: Any, paper: str) -> None:
+    collapsed = report_page.locator("details table").first
     assert not collapsed.is_visible()
-    shown.emulate_media(media="print")
-    shown.set_viewport_size({"width": WIDTHS[paper], "height": 1000})
+    report_page.emulate_media(media="print")
+    report_page.set_viewport_size({"width": PAPER_WIDTHS_PX[paper], "height": 1000})
     assert collapsed.evaluate("table => table.checkVisibility()")
-    assert shown.evaluate("document.documentElement.scrollWidth") <= WIDTHS[paper]
-    assert shown.evaluate(BROKEN_WORDS) == []
-    assert not re.search(r"Drag over|^show$", shown.locator("main").inner_text(), re.M)
+    assert report_page.evaluate("document.documentElement.scrollWidth") <= PAPER_WIDTHS_PX[paper]
+    assert report_page.evaluate(FIND_SPLIT_WORDS_JS) == []
+    assert not re.search(r"Drag over|^show$", report_page.locator("main").inner_text(), re.M)
     # A printed link is useful only if its text matches the heading of its target.
-    cited, printed = (set(shown.locator(selector).all_inner_texts()) for selector in (".ev a", "dt"))
+    cited, printed = (set(report_page.locator(selector).all_inner_texts()) for selector in (".ev a", "dt"))
     assert cited and cited <= printed
-    assert 2 <= len(re.findall(rb"/Type /Page\b", shown.pdf(format=paper))) <= 14
+    assert 2 <= len(re.findall(rb"/Type /Page\b", report_page.pdf(format=paper))) <= 14

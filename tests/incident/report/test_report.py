@@ -10,15 +10,21 @@ from html.parser import HTMLParser
 import matplotlib
 import pytest
 
-from fakes.watching import Answer, asked, master_1_dies, raw_folder, written
+from fakes.watching import (
+    ProbeResponse,
+    merge_samples,
+    record_leader_failure,
+    sample_probe,
+    write_leader_failure,
+)
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.collect.observe.margin import margins
-from meshlab.incident.pipeline import of_watch
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.rank.watched import kind_of
-from meshlab.incident.record import from_samples
+from meshlab.incident.record import build_incident_from_samples
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import actions
 from meshlab.incident.report.blocks import REPLAY, Page
@@ -27,7 +33,7 @@ from meshlab.incident.report.formatting import blur, outage_lines, percent, thro
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.sections import _at_the_end
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.reporting.blocks import Section, Statement, Table
@@ -36,30 +42,32 @@ from meshlab.views.plots.report_figures import write_report
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 
 matplotlib.use("Agg")
-HOSTILE = 'night <script>alert("x")</script> | *bold* [link](http://evil)'
+HOSTILE_NAME = 'night <script>alert("x")</script> | *bold* [link](http://evil)'
 
 
 @pytest.fixture(scope="module")
-def judged(tmp_path_factory, cluster):
-    folder = raw_folder(tmp_path_factory.mktemp("incident"))
+def analysis(tmp_path_factory, cluster):
+    folder = write_leader_failure(tmp_path_factory.mktemp("incident"))
     incident = replace(
-        of_watch(folder, cluster, HOSTILE), notes="<b>paged</b>", not_collected=("dmesg of master-1: silent",)
+        analyse_recording(folder, cluster, HOSTILE_NAME),
+        notes="<b>paged</b>",
+        not_collected=("dmesg of master-1: silent",),
     )
     return post_mortem(incident, parameters=Parameters.embedded(), replicates=60)
 
 
 @pytest.fixture(scope="module")
-def files(judged, tmp_path_factory):
-    return write_report(judged.report, tmp_path_factory.mktemp("out"))
+def files(analysis, tmp_path_factory):
+    return write_report(analysis.report, tmp_path_factory.mktemp("out"))
 
 
-class Parsed(HTMLParser):
+class PageInventory(HTMLParser):
     """Collects the tags, ``src`` values, ids, links and alt texts of a page."""
 
     def __init__(self) -> None:
         super().__init__()
         self.tags: list[str] = []
-        self.asked: list[str] = []
+        self.sources: list[str] = []
         self.ids: set[str] = set()
         self.links: list[str] = []
         self.alts: list[str] = []
@@ -68,7 +76,7 @@ class Parsed(HTMLParser):
         self.tags.append(tag)
         for name, value in attrs:
             if name == "src":
-                self.asked.append(value)
+                self.sources.append(value)
             elif name == "href":
                 self.links.append(value)
             elif name == "id":
@@ -79,20 +87,20 @@ class Parsed(HTMLParser):
 
 @pytest.fixture(scope="module")
 def page(files):
-    inventory = Parsed()
+    inventory = PageInventory()
     inventory.feed(files.html.read_text())
     return inventory
 
 
-def test_the_report_has_the_sections_that_readers_ask_for(judged):
-    assert [section.anchor for section in judged.report.sections] == [
+def test_report_has_expected_sections(analysis):
+    assert [section.anchor for section in analysis.report.sections] == [
         *("summary", "actions", "sequence", "impact", "states", "timeline", "causes", "ruled-out"),
         *("automation", "margin", "follow-up", "counterfactuals", "before", "events", "explorer", "limits"),
     ]
 
 
-def test_the_course_names_trigger_and_recovery_with_their_lines(judged):
-    (sequence,) = [section for section in judged.report.sections if section.anchor == "sequence"]
+def test_sequence_cites_trigger_and_recovery(analysis):
+    (sequence,) = [section for section in analysis.report.sections if section.anchor == "sequence"]
     steps = {block.text.partition(":")[0]: block for block in sequence.blocks}
     assert (
         "master-1 lost" in steps["Trigger"].text and "master-1 (unreachable)" in steps["What went badly"].text
@@ -101,20 +109,20 @@ def test_the_course_names_trigger_and_recovery_with_their_lines(judged):
     assert all(block.evidence for label, block in steps.items() if label != "Response")
 
 
-def test_the_page_asks_for_nothing_outside_itself(page):
+def test_page_is_self_contained(page):
     assert page.asked and all(source.startswith("data:image/png;base64,") for source in page.asked)
     assert all(link.startswith("#") for link in page.links)
     assert page.tags.count("script") == 2 and "link" not in page.tags  # the log data and its viewer
 
 
-def test_every_link_to_evidence_leads_to_the_line_itself(page, judged):
+def test_evidence_links_resolve(page, analysis):
     assert {link[1:] for link in page.links} <= page.ids
     cited = [link for link in page.links if link.startswith("#e-")]
     assert len(cited) > 10
-    assert any('"outcome":"silent"' in text for text in judged.report.quotes.values())
+    assert any('"outcome":"silent"' in text for text in analysis.report.quotes.values())
 
 
-def test_what_people_typed_is_shown_and_not_obeyed(files):
+def test_user_input_is_escaped(files):
     html = files.html.read_text()
     markdown = files.markdown.read_text()
     assert html.count("<script>") == 1 and "script-src 'sha256-" in html and "&lt;script&gt;" in html
@@ -122,7 +130,7 @@ def test_what_people_typed_is_shown_and_not_obeyed(files):
     assert "<script>" not in markdown and "](http://evil)" not in markdown.replace("\\]", "x")
 
 
-def test_a_hostile_place_of_evidence_is_text_in_markdown_too():
+def test_citations_are_escaped_in_markdown():
     """A raw line break in a file name would allow script injection into the rendered Markdown."""
     locations = (
         "x\n\n<script>alert(1)</script>\n:1",
@@ -142,20 +150,20 @@ def test_a_hostile_place_of_evidence_is_text_in_markdown_too():
     assert "\x1b" not in text and not re.search(r"^\s*<", text, re.M)
 
 
-def test_links_of_the_markdown_lead_from_where_it_stands_to_the_evidence(files):
+def test_markdown_links_are_relative_to_report(files):
     links = set(re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", files.markdown.read_text()))
     assert links and all((files.markdown.parent / link).is_file() for link in links)
 
 
-def test_the_title_says_what_happened_and_the_first_sections_what_to_do(judged):
-    assert judged.report.title == "Post-mortem of hybrid: master-1 lost"
-    now = judged.report.sections[1].blocks[0]
+def test_report_leads_with_cause_and_actions(analysis):
+    assert analysis.report.title == "Post-mortem of hybrid: master-1 lost"
+    now = analysis.report.sections[1].blocks[0]
     assert ("now", "bring back or replace master-1") in [row[:2] for row in now.rows]
 
 
-def test_log_lines_that_say_the_same_are_one_row_with_first_and_last_line():
-    def make_row(number: int, second: float, text: str) -> Row:
-        return Row(second, second, "m", "m", "warning", text, "logs/etcd-m.log", number)
+def test_similar_log_lines_are_collapsed():
+    def make_row(number: int, second: float, text: str) -> EvidenceRow:
+        return EvidenceRow(second, second, "m", "m", "warning", text, "logs/etcd-m.log", number)
 
     slow = [make_row(n, n * 0.5, f"apply request took too long, took {n}.557451881s") for n in range(1, 41)]
     other = make_row(41, 5.0, "became leader")
@@ -169,52 +177,56 @@ def test_log_lines_that_say_the_same_are_one_row_with_first_and_last_line():
     assert collapsed[0].evidence == ("logs/etcd-m.log:1", "logs/etcd-m.log:40")
 
 
-def test_changes_of_state_and_log_lines_are_apart(judged):
-    by_id = {section.anchor: section for section in judged.report.sections}
+def test_state_changes_are_separate_from_log_lines(analysis):
+    by_id = {section.anchor: section for section in analysis.report.sections}
     states = by_id["timeline"].blocks[0]
     logs = by_id["events"]
     assert not any("became leader" in row[4] for row in states.rows)
     assert logs.folded and "became leader at term 3" in logs.blocks[0].rows[0][4]
 
 
-def test_what_our_runs_did_before_the_watch_is_no_part_of_the_incident(judged):
-    start = judged.incident.timeline.epoch
+def test_steps_before_recording_are_excluded(analysis):
+    start = analysis.incident.timeline.epoch
 
-    def make_step(second: float, text: str) -> Row:
-        return Row(
+    def make_step(second: float, text: str) -> EvidenceRow:
+        return EvidenceRow(
             start + second, start + second, "observer", "provision", "step", text, "logs/journal.json", 1
         )
 
     incident = replace(
-        judged.incident, rows=(make_step(-300.0, "step aws/vpc done"), make_step(12.0, "step talos/x done"))
+        analysis.incident, rows=(make_step(-300.0, "step aws/vpc done"), make_step(12.0, "step talos/x done"))
     )
     section_text = " ".join(block.text for block in sections.automation(incident).blocks)
     assert "talos/x" in section_text and "aws/vpc" not in section_text
 
 
-def test_an_instant_is_not_known_to_microseconds():
+def test_time_uncertainty_is_rounded():
     assert blur(3.5e-05) == "±1 ms"
     assert blur(0.24567) == "±250 ms"
 
 
-def test_a_share_of_the_ranking_is_never_said_to_be_all_of_it(files):
+def test_probability_is_never_shown_as_100_percent(files):
     assert percent(1.0) == percent(0.9951) == "more than 99 %"
     assert "100" not in percent(0.996)
     assert re.search(r"master-1 lost \(\d\d %\)", files.markdown.read_text().split("## Impact")[0])
 
 
 @pytest.mark.long
-def test_the_first_sign_is_one_that_the_cause_explains(cluster):
+def test_first_symptom_is_explained_by_cause(cluster):
     """An unrelated slow write 18 s before the failure must not be reported as its first symptom."""
 
-    def respond_to_write(t: float) -> Answer:
+    def respond_to_write(t: float) -> ProbeResponse:
         return ("answered", {"endpoint": "master-2"}, 0.7 if 2 <= t < 2.6 else 0.02)
 
-    recording = master_1_dies(at=20.0, end=40.0)
+    recording = record_leader_failure(at=20.0, end=40.0)
     others = [sample for sample in recording.items if sample.probe != "kubernetes-api"]
-    samples = written(others, asked("kubernetes-api", "kubernetes-api", 40.0, respond_to_write), end=40.0)
+    samples = merge_samples(
+        others, sample_probe("kubernetes-api", "kubernetes-api", 40.0, respond_to_write), end=40.0
+    )
     result = post_mortem(
-        from_samples(samples, cluster, "night"), parameters=Parameters.embedded(), replicates=40
+        build_incident_from_samples(samples, cluster, "night"),
+        parameters=Parameters.embedded(),
+        replicates=40,
     )
     assert result.explanation.best.name == "master-1 lost"
     assert result.explanation.first_deviation is not None
@@ -225,18 +237,18 @@ def test_the_first_sign_is_one_that_the_cause_explains(cluster):
     assert "kubernetes-api" in cited[result.explanation.unexplained[0].evidence]
 
 
-def test_pictures_have_words_for_those_who_cannot_see_them(page):
+def test_images_have_alt_text(page):
     assert len(page.alts) == 2 and all(len(alt) > 60 for alt in page.alts)
 
 
-def test_predicted_and_observed_stand_side_by_side_with_their_spread(files):
+def test_predicted_and_observed_downtime_show_ranges(files):
     text = files.markdown.read_text()
     row = next(line for line in text.splitlines() if line.startswith("| vault | ") and " to " in line)
     interval = r"[\d.]+ m?s to [\d.]+ s"
     assert re.search(rf"\| {interval} \| [\d.]+ s \| [\d.]+ s \({interval}\) \| (yes|no) \|", row), row
 
 
-def test_markdown_tables_have_as_many_cells_in_each_row_as_headings(files):
+def test_markdown_rows_match_header_width(files):
     lines = files.markdown.read_text().splitlines()
     for n, line in enumerate(lines):
         if re.fullmatch(r"\|( --- \|)+", line):
@@ -247,34 +259,34 @@ def test_markdown_tables_have_as_many_cells_in_each_row_as_headings(files):
                 k += 1
 
 
-def test_the_cause_is_named_with_what_cannot_be_told_from_it(judged, files):
+def test_indistinguishable_causes_are_listed(analysis, files):
     text = files.markdown.read_text()
-    assert judged.explanation.best.name == "master-1 lost"
-    candidate_count = judged.explanation.candidates - 1
+    assert analysis.explanation.best.name == "master-1 lost"
+    candidate_count = analysis.explanation.candidates - 1
     assert re.search(rf"\b{candidate_count}\b.*master-1 lost.*us-east-1a lost", text)
 
 
-def test_what_could_not_be_collected_is_said(files):
+def test_uncollected_evidence_is_listed(files):
     assert "Not collected: dmesg of master-1: silent" in files.markdown.read_text()
 
 
-def test_what_would_have_been_is_simulated(judged):
+def test_counterfactuals_are_included(analysis):
     (other,) = (
         counterfactual
-        for counterfactual in judged.report.tried
+        for counterfactual in analysis.report.tried
         if counterfactual.chance and counterfactual.service == "etcd"
     )
     assert other.was > other.would == 0
-    assert "master-1" in other.change and other.change in markdown(judged.report)
+    assert "master-1" in other.change and other.change in markdown(analysis.report)
 
 
-def test_the_margin_counts_the_time_one_failure_from_losing_the_quorum(cluster):
+def test_margin_measures_time_at_each_tolerance(cluster):
     end = 100.0
 
-    def make_intervals(name: str, *away: tuple[float, float]) -> list[Interval]:
+    def make_intervals(name: str, *outages: tuple[float, float]) -> list[Interval]:
         intervals = []
         at = 0.0
-        for start, stop in away:
+        for start, stop in outages:
             intervals += [Interval(name, State.UP, at, start), Interval(name, State.UNREACHABLE, start, stop)]
             at = stop
         return [*intervals, Interval(name, State.UP, at, end)]
@@ -288,33 +300,35 @@ def test_the_margin_counts_the_time_one_failure_from_losing_the_quorum(cluster):
             *make_intervals("master-3"),
         ),
     )
-    spare = {margin.spare: margin for margin in margins(cluster, timeline) if margin.group == "etcd"}
+    spare = {
+        margin.spare: margin for margin in compute_quorum_margins(cluster, timeline) if margin.group == "etcd"
+    }
     assert spare[1].seconds == pytest.approx(70.0)
     assert spare[0].seconds == pytest.approx(25.0)
     assert spare[-1].stretches == ((30, 35),)
 
 
-def test_files_are_written_beside_each_other(files):
+def test_output_files_share_a_folder(files):
     assert files.timeline.read_bytes().startswith(b"\x89PNG")
     assert "(timeline.png)" in files.markdown.read_text()
     assert (files.html.stat().st_size) < 2_000_000
 
 
-def test_the_explanation_stays_with_the_incident(judged):
-    assert (judged.incident.folder / "explanation.json").is_file()
+def test_explanation_is_saved_in_incident_folder(analysis):
+    assert (analysis.incident.folder / "explanation.json").is_file()
 
 
 @pytest.mark.long
-def test_an_incident_of_the_embedded_cluster_is_judged_by_its_own_parameters(judged, tmp_path):
+def test_emulated_incident_uses_emulator_parameters(analysis, tmp_path):
     folder = tmp_path / "kept"
-    replace(judged.incident, about={"profile": "embedded"}, folder=None).save(folder)
+    replace(analysis.incident, about={"profile": "embedded"}, folder=None).save(folder)
     reloaded = post_mortem(folder, replicates=60)
-    assert reloaded.replay.outages == judged.replay.outages
+    assert reloaded.replay.outages == analysis.replay.outages
     assert reloaded.to_dict()["causes"][0]["name"] == "master-1 lost"
 
 
-def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
-    document = judged.to_dict()
+def test_json_causes_use_catalogue_ids(analysis):
+    document = analysis.to_dict()
     first = document["causes"][0]
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-1"])
     assert first["chain"][0]["caused_by"] is None and len(first["chain"]) > 2
@@ -328,13 +342,13 @@ def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
     assert document["advice"][0]["never"] == FAULTS["machine-lost"].advice.never != ""
 
 
-def test_every_candidate_has_its_row_in_the_vocabulary(cluster):
+def test_every_candidate_is_in_catalogue(cluster):
     kinds = {kind_of(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
     assert kinds <= FAULTS.keys() and len(kinds) == 26
 
 
-def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
-    no_downtime = Estimate.of([0.0, 0.0], method="by hand")
+def test_unobserved_service_is_not_called_available():
+    no_downtime = Estimate.from_samples([0.0, 0.0], method="by hand")
     outages = [
         Outage(name, no_downtime, 0.0, 0.0, 0.0, unseen, True)
         for name, unseen in (("vault", 40.2), ("tron", 0.5))
@@ -344,48 +358,50 @@ def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
     assert "40 s" in unobserved.text
 
 
-def test_a_line_cites_the_simulation_where_it_compares_whatever_its_service_is_called():
-    outages = [Outage("expected", Estimate.of([9.0, 9.0], method="by hand"), 9.0, 9.0, 0.0, 0.0, True)]
+def test_comparison_flag_is_independent_of_service_name():
+    outages = [
+        Outage("expected", Estimate.from_samples([9.0, 9.0], method="by hand"), 9.0, 9.0, 0.0, 0.0, True)
+    ]
     assert [outage_lines(outages, foreseen=predicted)[0].compared for predicted in (True, False)] == [
         True,
         False,
     ]
 
 
-def test_the_summary_has_the_error_budget_and_says_whether_it_is_over(judged):
-    texts = [block.text for block in judged.report.sections[0].blocks]
+def test_summary_shows_error_budget_and_status(analysis):
+    texts = [block.text for block in analysis.report.sections[0].blocks]
     assert any(
         text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in texts
     )
     assert any(text.startswith("Ongoing") and "master-1 unreachable" in text for text in texts)
 
 
-def test_the_chain_goes_from_the_cause_to_what_came_of_it(judged):
-    (chain,) = [block for block in judged.report.sections[2].blocks if block.text.startswith("Chain")]
+def test_causal_chain_starts_at_cause(analysis):
+    (chain,) = [block for block in analysis.report.sections[2].blocks if block.text.startswith("Chain")]
     assert chain.text.startswith("Chain: master-1 lost → ") and "vault" in chain.text
 
 
-def test_numbers_and_proposals_cite_a_line_or_a_simulation_that_is_described(judged, files):
-    blocks = [block for section in judged.report.sections for block in section.blocks]
+def test_every_table_cites_evidence_or_simulation(analysis, files):
+    blocks = [block for section in analysis.report.sections for block in section.blocks]
     for table in (block for block in blocks if isinstance(block, Table) and block.rows):
         assert table.source or (table.evidence and all(table.evidence)), table.caption
-    assert set(judged.report.places()) <= judged.report.quotes.keys()
-    assert "60 replicates, seed 0" in judged.report.quotes[REPLAY]
+    assert set(analysis.report.places()) <= analysis.report.quotes.keys()
+    assert "60 replicates, seed 0" in analysis.report.quotes[REPLAY]
     assert f"](#{REPLAY})" in files.markdown.read_text() and f"### {REPLAY}" in files.markdown.read_text()
 
 
-def test_a_change_is_proposed_by_its_place_in_the_spec_where_it_saves_more_than_by_chance(judged):
+def test_only_significant_savings_are_proposed(analysis):
     counterfactuals = (
         Counterfactual(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
         Counterfactual(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
-    proposed = actions(judged.incident, judged.explanation, (), counterfactuals)
+    proposed = actions(analysis.incident, analysis.explanation, (), counterfactuals)
     (proposal,) = [action for action in proposed if action.why.startswith("in this incident")]
     assert "role: control-plane" in proposal.text and "saves 58 s (50 s to 59 s) of etcd" in proposal.why
     assert IN_THE_SPEC.keys() == dict(CHANGES).keys()
 
 
-def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluster):
+def test_pod_path_failure_requires_responsive_machine(cluster):
     unreachable = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
     timeline = Timeline("observed", 9.0, (*unreachable, Interval("worker-1", State.UP, 0.0, 9.0)))
     assert through_the_cluster(timeline, cluster) == ["solana"]
@@ -395,7 +411,7 @@ def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluste
     ("part", "state", "over"),
     [("large packets to worker-1", State.DOWN, False), ("boot of worker-1", State.BOOTING, True)],
 )
-def test_it_is_not_over_while_a_single_part_is_not_well(part: str, state: State, over: bool) -> None:
+def test_unhealthy_subcomponent_keeps_incident_ongoing(part: str, state: State, over: bool) -> None:
     healthy = (Interval("worker-1", State.UP, 0.0, 60.0),)
     timeline = Timeline("observed", 60.0, healthy, parts=(Interval(part, state, 20.0, 60.0),))
     assert _at_the_end(timeline).text.startswith("Resolved") is over

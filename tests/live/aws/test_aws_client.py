@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from fakes.awslab import Lab, lab, make_lab
+from fakes.awslab import AwsLab, lab, make_lab
 from meshlab.emulate.aws.settings import AwsTimings
 from meshlab.live.aws import compute, keys, network, sweep
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.aws.objects import GroupRule, Instance
-from meshlab.live.aws.session import AwsSession, Exchange, NotLoopback
+from meshlab.live.aws.session import AwsCallRecord, AwsSession, NotLoopback
 from meshlab.live.secret import Secret
-from support.clock import HandClock
+from support.clock import ManualClock
 
 __all__ = ["lab", "make_lab"]
 
@@ -36,14 +36,14 @@ CONTROL_PLANE_RULES = (
 def wait_for_state(aws: AwsSession, instance_id: str, state: str) -> Instance:
     deadline = time.monotonic() + 120
     while True:
-        instance = compute.instance(aws, instance_id)
+        instance = compute.get_instance(aws, instance_id)
         if instance.state == state:
             return instance
         assert time.monotonic() < deadline, f"{instance_id} is still {instance.state}, not {state}"
         time.sleep(0.02)
 
 
-def session(lab: Lab, **options: Any) -> AwsSession:
+def session(lab: AwsLab, **options: Any) -> AwsSession:
     return AwsSession(
         "us-east-1",
         endpoint_url=lab.cloud.endpoint,
@@ -52,26 +52,26 @@ def session(lab: Lab, **options: Any) -> AwsSession:
     )
 
 
-def kind_of(call: Callable[..., Any], *arguments: Any, **options: Any) -> ErrorKind:
+def catch_error_kind(call: Callable[..., Any], *arguments: Any, **options: Any) -> ErrorKind:
     with pytest.raises(AwsError) as caught:
         call(*arguments, **options)
     return caught.value.kind
 
 
-def prepared(aws: AwsSession) -> tuple[network.Vpc, network.Subnet, str]:
+def create_network(aws: AwsSession) -> tuple[network.Vpc, network.Subnet, str]:
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     subnet = network.create_subnet(aws, vpc.id, "us-east-1a", "10.20.1.0/24", TAGS)
     return vpc, subnet, network.create_security_group(aws, vpc.id, "cp", "control plane", TAGS)
 
 
 @pytest.mark.long
-def test_the_whole_bring_up_and_its_destroy_leave_nothing(make_lab: Callable[..., Lab]) -> None:
+def test_create_and_destroy_leave_no_resources(make_lab: Callable[..., AwsLab]) -> None:
     lab = make_lab(AwsTimings(0.1, 0.1, 0.1, 0.1, (0.0, 0.15), 0.2, 0.0))
     aws = session(lab)
-    image = compute.talos_image(aws, "v1.13.9")
+    image = compute.find_talos_image(aws, "v1.13.9")
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     network.enable_vpc_dns(aws, vpc.id)
-    zones = [zone.name for zone in network.zones(aws)][:3]
+    zones = [zone.name for zone in network.list_zones(aws)][:3]
     subnets = [network.create_subnet(aws, vpc.id, z, f"10.20.{i}.0/24", TAGS) for i, z in enumerate(zones, 1)]
     for subnet in subnets:
         network.set_public_addresses(aws, subnet.id, True)
@@ -83,7 +83,7 @@ def test_the_whole_bring_up_and_its_destroy_leave_nothing(make_lab: Callable[...
     group = network.create_security_group(aws, vpc.id, "cp", "control plane", TAGS)
     rules = CONTROL_PLANE_RULES
     for rule in rules:
-        network.authorize(aws, group, rule)
+        network.authorize_ingress(aws, group, rule)
     key = keys.create_key(aws, "Vault unseal", TAGS)
     keys.create_alias(aws, "alias/ref", key.id)
     keys.create_role(aws, "ref-cp", TAGS)
@@ -109,14 +109,14 @@ def test_the_whole_bring_up_and_its_destroy_leave_nothing(make_lab: Callable[...
     }
     assert [r.peers for r in seen.ingress if r.first_port == 6443] == [("self",)]
     assert ("0.0.0.0/0", gateway.id) in sweep.read(aws, "route-table", table.id).routes
-    everything = sweep.leftovers(aws, ("meshlab/cluster", "ref"), vpcs=[vpc.id], roles=["ref-cp"])
+    everything = sweep.find_leftovers(aws, ("meshlab/cluster", "ref"), vpcs=[vpc.id], roles=["ref-cp"])
     assert (len(everything.resources), len(everything.interfaces), everything.roles) == (18, 3, ("ref-cp",))
 
     for instance in launched:
-        assert kind_of(compute.terminate, aws, instance.id) is ErrorKind.PROTECTED
+        assert catch_error_kind(compute.terminate, aws, instance.id) is ErrorKind.PROTECTED
         compute.set_termination_protection(aws, instance.id, False)
         compute.terminate(aws, instance.id)
-    assert kind_of(network.delete_security_group, aws, group) is ErrorKind.DEPENDENCY
+    assert catch_error_kind(network.delete_security_group, aws, group) is ErrorKind.DEPENDENCY
     for instance in launched:
         wait_for_state(aws, instance.id, "terminated")
     compute.delete_launch_template(aws, template.id)
@@ -129,135 +129,136 @@ def test_the_whole_bring_up_and_its_destroy_leave_nothing(make_lab: Callable[...
     for subnet in subnets:
         network.delete_subnet(aws, subnet.id)
     network.delete_vpc(aws, vpc.id)
-    keys.take_role_from_profile(aws, "ref-cp", "ref-cp")
+    keys.remove_role_from_profile(aws, "ref-cp", "ref-cp")
     keys.delete_instance_profile(aws, "ref-cp")
     keys.delete_role(aws, "ref-cp")
     keys.delete_alias(aws, "alias/ref")
     keys.schedule_key_deletion(aws, key.id, days=7, approved_key=key.id)
-    left = sweep.leftovers(aws, ("meshlab/cluster", "ref"), vpcs=[vpc.id], roles=["ref-cp"])
+    left = sweep.find_leftovers(aws, ("meshlab/cluster", "ref"), vpcs=[vpc.id], roles=["ref-cp"])
     assert not left, left
     assert left.pending_keys == (key.arn,)
     assert lab.cloud.instances.hook_errors == []
 
 
-def test_a_lost_reply_of_a_create_without_token_is_not_repeated_but_found(lab: Lab) -> None:
+def test_lost_reply_without_token_is_not_retried(lab: AwsLab) -> None:
     aws = session(lab)
     lab.cloud.faults.lose_reply("CreateVpc")
-    assert kind_of(network.create_vpc, aws, "10.20.0.0/16", TAGS) is ErrorKind.UNKNOWN_OUTCOME
-    assert len(lab.cloud.log.committed("CreateVpc")) == 1
+    assert catch_error_kind(network.create_vpc, aws, "10.20.0.0/16", TAGS) is ErrorKind.UNKNOWN_OUTCOME
+    assert len(lab.cloud.log.find_committed("CreateVpc")) == 1
     assert [vpc.cidr for vpc in sweep.find_by_tag(aws, "vpc", TAGS)] == ["10.20.0.0/16"]
 
 
-def test_an_error_after_the_commit_is_an_unknown_outcome(lab: Lab) -> None:
+def test_an_error_after_the_commit_is_an_unknown_outcome(lab: AwsLab) -> None:
     aws = session(lab)
     lab.cloud.faults.error_after_commit("CreateInternetGateway")
-    assert kind_of(network.create_internet_gateway, aws, TAGS) is ErrorKind.UNKNOWN_OUTCOME
+    assert catch_error_kind(network.create_internet_gateway, aws, TAGS) is ErrorKind.UNKNOWN_OUTCOME
     assert len(sweep.find_by_tag(aws, "internet-gateway", TAGS)) == 1
 
 
-def test_a_lost_reply_under_a_token_is_repeated_and_makes_one(lab: Lab) -> None:
+def test_retry_with_token_creates_one_resource(lab: AwsLab) -> None:
     aws = session(lab)
-    vpc, subnet, group = prepared(aws)
+    vpc, subnet, group = create_network(aws)
     lab.cloud.faults.lose_reply("CreateRouteTable")
     network.create_route_table(aws, vpc.id, TAGS, token="table")
     lab.cloud.faults.lose_reply("RunInstances")
-    spec = compute.LaunchSpec(compute.talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
+    spec = compute.LaunchSpec(compute.find_talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
     launch = {"spec": spec, "subnet": subnet.id, "private_ip": "10.20.1.11", "tags": TAGS}
     launched = compute.run_instance(aws, token="cp-1", **launch)
     by_token = lab.ec2.describe_instances(Filters=[{"Name": "client-token", "Values": ["cp-1"]}])
     assert by_token["Reservations"][0]["Instances"][0]["InstanceId"] == launched.id
-    assert [len(lab.cloud.log.committed(o)) for o in ("CreateRouteTable", "RunInstances")] == [1, 1]
-    assert kind_of(compute.run_instance, aws, token="cp-1", **{**launch, "private_ip": "10.20.1.12"}) is (
-        ErrorKind.TOKEN_SPENT
-    )
+    assert [len(lab.cloud.log.find_committed(o)) for o in ("CreateRouteTable", "RunInstances")] == [1, 1]
+    assert catch_error_kind(
+        compute.run_instance, aws, token="cp-1", **{**launch, "private_ip": "10.20.1.12"}
+    ) is (ErrorKind.TOKEN_SPENT)
 
 
-def test_a_create_without_the_token_it_could_take_is_refused_by_us(lab: Lab) -> None:
+def test_missing_client_token_is_rejected(lab: AwsLab) -> None:
     with pytest.raises(ValueError, match="requires ClientToken"):
         session(lab).call("ec2", "create_route_table", VpcId="vpc-00000000000000000")
     assert len(lab.cloud.log) == 0
 
 
-def test_throttling_is_waited_out_and_at_last_told(lab: Lab) -> None:
-    clock = HandClock()
+def test_throttling_is_retried_until_timeout(lab: AwsLab) -> None:
+    clock = ManualClock()
     aws = session(lab, patience_s=3.0, clock=clock.now, sleep=clock.sleep)
     lab.cloud.faults.throttle("CreateVpc", 3)
     assert network.create_vpc(aws, "10.20.0.0/16", TAGS).id
     lab.cloud.faults.throttle("CreateVpc", 1000)
     began = clock.now()
-    assert kind_of(network.create_vpc, aws, "10.21.0.0/16", TAGS) is ErrorKind.THROTTLED
+    assert catch_error_kind(network.create_vpc, aws, "10.21.0.0/16", TAGS) is ErrorKind.THROTTLED
     assert 0 < clock.now() - began <= 3.0
 
 
-def test_read_lag_is_waited_out_for_what_was_just_made_only(make_lab: Callable[..., Lab]) -> None:
-    clock = HandClock()
+def test_not_found_is_retried_only_for_new_resources(make_lab: Callable[..., AwsLab]) -> None:
+    clock = ManualClock()
     lab = make_lab(AwsTimings(0, 0, 0, 0, (0.5, 0.5), 0, 0), clock=clock)
     clock_options: Any = {"clock": clock.now, "sleep": clock.sleep}
     aws = session(lab, **clock_options)
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     assert network.create_subnet(aws, vpc.id, "us-east-1a", "10.20.1.0/24", TAGS).vpc == vpc.id
-    assert kind_of(network.delete_vpc, aws, "vpc-00000000000000000") is ErrorKind.NOT_FOUND
-    assert len(lab.cloud.log.of("DeleteVpc")) == 1, "what never was is not waited for"
+    assert catch_error_kind(network.delete_vpc, aws, "vpc-00000000000000000") is ErrorKind.NOT_FOUND
+    assert len(lab.cloud.log.find("DeleteVpc")) == 1, "what never was is not waited for"
     fresh = network.create_vpc(aws, "10.30.0.0/16", TAGS)
     other_session = session(lab, **clock_options)
-    assert kind_of(network.delete_vpc, other_session, fresh.id) is ErrorKind.NOT_FOUND
+    assert catch_error_kind(network.delete_vpc, other_session, fresh.id) is ErrorKind.NOT_FOUND
     other_session.expect(fresh.id)
     network.delete_vpc(other_session, fresh.id)
 
 
-def test_just_after_the_clocks_zero_nothing_counts_as_just_made(lab: Lab) -> None:
+def test_unknown_resource_is_not_new_after_boot(lab: AwsLab) -> None:
     """Just after boot, the monotonic clock is smaller than the consistency window."""
-    aws = session(lab, clock=HandClock(1.0).now)
-    assert kind_of(network.delete_vpc, aws, "vpc-00000000000000000") is ErrorKind.NOT_FOUND
+    aws = session(lab, clock=ManualClock(1.0).now)
+    assert catch_error_kind(network.delete_vpc, aws, "vpc-00000000000000000") is ErrorKind.NOT_FOUND
 
 
-def test_a_lag_that_lasts_is_called_lagging(make_lab: Callable[..., Lab]) -> None:
-    clock = HandClock()
+def test_persistent_lag_raises_lagging(make_lab: Callable[..., AwsLab]) -> None:
+    clock = ManualClock()
     lab = make_lab(AwsTimings(0, 0, 0, 0, (60, 60), 0, 0), clock=clock)
     aws = session(lab, settle_s=30.0, clock=clock.now, sleep=clock.sleep)
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
-    assert kind_of(network.delete_vpc, aws, vpc.id) is ErrorKind.LAGGING
+    assert catch_error_kind(network.delete_vpc, aws, vpc.id) is ErrorKind.LAGGING
 
 
-def test_natural_keys_are_told_as_exists(lab: Lab) -> None:
+def test_duplicate_natural_key_raises_exists(lab: AwsLab) -> None:
     aws = session(lab)
-    vpc, _, group = prepared(aws)
+    vpc, _, group = create_network(aws)
     rule = network.GroupRule("udp", 51820, 51820, ("0.0.0.0/0",), "KubeSpan")
-    network.authorize(aws, group, rule)
-    assert kind_of(network.authorize, aws, group, rule) is ErrorKind.EXISTS
-    assert kind_of(network.create_security_group, aws, vpc.id, "cp", "d", TAGS) is ErrorKind.EXISTS
-    assert kind_of(network.create_subnet, aws, vpc.id, "us-east-1b", "10.20.1.0/24", TAGS) is ErrorKind.EXISTS
+    network.authorize_ingress(aws, group, rule)
+    assert catch_error_kind(network.authorize_ingress, aws, group, rule) is ErrorKind.EXISTS
+    assert catch_error_kind(network.create_security_group, aws, vpc.id, "cp", "d", TAGS) is ErrorKind.EXISTS
+    assert (
+        catch_error_kind(network.create_subnet, aws, vpc.id, "us-east-1b", "10.20.1.0/24", TAGS)
+        is ErrorKind.EXISTS
+    )
     keys.create_role(aws, "ref-cp", TAGS)
-    assert kind_of(keys.create_role, aws, "ref-cp", TAGS) is ErrorKind.EXISTS
+    assert catch_error_kind(keys.create_role, aws, "ref-cp", TAGS) is ErrorKind.EXISTS
 
 
-def test_permission_is_asked_without_doing(lab: Lab) -> None:
+def test_permission_check_changes_nothing(lab: AwsLab) -> None:
     aws = session(lab)
     assert aws.allowed("ec2", "create_vpc", CidrBlock="10.20.0.0/16")
     lab.cloud.faults.deny("CreateVpc")
     assert not aws.allowed("ec2", "create_vpc", CidrBlock="10.20.0.0/16")
-    assert lab.cloud.log.committed("CreateVpc") == []
+    assert lab.cloud.log.find_committed("CreateVpc") == []
 
 
 def test_terminating_instance_reports_the_reason(
-    make_lab: Callable[..., Lab],
+    make_lab: Callable[..., AwsLab],
 ) -> None:
     lab = make_lab(AwsTimings(600, 0, 0, 600, (0, 0), 0, 0))
-    net = lab.net()
+    net = lab.create_network()
     instance = lab.launch(net)
     lab.ec2.terminate_instances(InstanceIds=[instance])
-    described = compute.instance(session(lab), instance)
+    described = compute.get_instance(session(lab), instance)
     assert described.state == "shutting-down"
     assert "UserInitiatedShutdown" in described.state_reason
-    assert len(lab.cloud.log.of("DescribeInstances")) == 1
+    assert len(lab.cloud.log.find("DescribeInstances")) == 1
 
 
-def test_what_does_not_run_on_demand_has_a_quota_of_its_own(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_spot_instances_do_not_count_towards_quota(lab: AwsLab, monkeypatch: pytest.MonkeyPatch) -> None:
     """moto omits `InstanceLifecycle`, which AWS sets on instances that are not On-Demand."""
     aws = session(lab)
-    net = lab.net()
+    net = lab.create_network()
     lab.launch(net)
     spot = lab.launch(net, PrivateIpAddress="10.20.1.12")
     original_rows = aws.rows
@@ -274,20 +275,22 @@ def test_what_does_not_run_on_demand_has_a_quota_of_its_own(
         return results
 
     monkeypatch.setattr(aws, "rows", rows)
-    assert compute.vcpus_in_use(aws, but=("meshlab/cluster", "ref")) == 2.0
+    assert compute.count_vcpus_in_use(aws, exclude_tag=("meshlab/cluster", "ref")) == 2.0
 
 
-def test_health_shows_an_impaired_machine(lab: Lab) -> None:
+def test_health_shows_an_impaired_machine(lab: AwsLab) -> None:
     aws = session(lab)
-    instance = lab.launch(lab.net())
+    instance = lab.launch(lab.create_network())
     wait_for_state(aws, instance, "running")
     lab.cloud.impair(instance)
-    assert [(h.id, h.instance) for h in compute.health(aws, [instance])] == [(instance, "impaired")]
+    assert [(h.id, h.instance) for h in compute.get_instance_health(aws, [instance])] == [
+        (instance, "impaired")
+    ]
 
 
-def test_addresses_are_kept_apart_from_machines(lab: Lab) -> None:
+def test_elastic_ip_lifecycle(lab: AwsLab) -> None:
     aws = session(lab)
-    net = lab.net()
+    net = lab.create_network()
     gateway = network.create_internet_gateway(aws, TAGS)
     network.attach_internet_gateway(aws, gateway.id, net.vpc)
     instance = lab.launch(net)
@@ -295,16 +298,16 @@ def test_addresses_are_kept_apart_from_machines(lab: Lab) -> None:
     address = network.allocate_address(aws, TAGS)
     association = network.associate_address(aws, address.id, instance)
     assert network.associate_address(aws, address.id, instance) == association
-    assert kind_of(network.release_address, aws, address.id) is ErrorKind.EXISTS
+    assert catch_error_kind(network.release_address, aws, address.id) is ErrorKind.EXISTS
     network.disassociate_address(aws, association)
     network.release_address(aws, address.id)
     assert sweep.find_by_tag(aws, "elastic-ip", TAGS) == []
 
 
-def test_user_data_is_a_secret_and_never_in_an_error(lab: Lab) -> None:
+def test_user_data_is_a_secret_and_never_in_an_error(lab: AwsLab) -> None:
     aws = session(lab)
-    _, subnet, group = prepared(aws)
-    spec = compute.LaunchSpec(compute.talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
+    _, subnet, group = create_network(aws)
+    spec = compute.LaunchSpec(compute.find_talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
     secret = Secret(b"canary-5f1", name="machine config")
     launch = {
         "spec": spec,
@@ -314,7 +317,7 @@ def test_user_data_is_a_secret_and_never_in_an_error(lab: Lab) -> None:
         "user_data": secret,
     }
     launched = compute.run_instance(aws, token="cp-1", **launch)
-    assert compute.user_data(aws, launched.id).reveal() == b"canary-5f1"
+    assert compute.get_user_data(aws, launched.id).reveal() == b"canary-5f1"
     with pytest.raises(AwsError) as caught:
         template = {"LaunchTemplateName": "t", "LaunchTemplateData": {"UserData": {"canary-5f1": 1}}}
         aws.call("ec2", "create_launch_template", ClientToken="x", **template)
@@ -323,8 +326,8 @@ def test_user_data_is_a_secret_and_never_in_an_error(lab: Lab) -> None:
         compute.run_instance(aws, token="cp-2", **{**launch, "user_data": b"x" * 16385})
 
 
-def test_the_embedded_cloud_never_sees_real_credentials_or_proxies(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+def test_emulator_session_ignores_environment(
+    lab: AwsLab, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "credentials").write_text("[default]\naws_access_key_id=REALFILE\naws_secret_access_key=s\n")
     for name, value in {
@@ -347,23 +350,23 @@ def test_the_embedded_cloud_never_sees_real_credentials_or_proxies(
 @pytest.mark.parametrize(
     "url", ["http://10.20.1.11:5000", "https://ec2.us-east-1.amazonaws.com", "http://example.org"]
 )
-def test_an_endpoint_off_this_machine_is_refused(url: str) -> None:
+def test_remote_endpoint_is_rejected(url: str) -> None:
     with pytest.raises(NotLoopback, match="not local"):
         AwsSession("us-east-1", endpoint_url=url)
 
 
-def test_nobody_at_the_endpoint_is_unreachable_not_unknown() -> None:
+def test_refused_connection_is_unreachable() -> None:
     aws = AwsSession("us-east-1", endpoint_url="http://127.0.0.1:1")
-    assert kind_of(network.create_vpc, aws, "10.20.0.0/16", TAGS) is ErrorKind.UNREACHABLE
+    assert catch_error_kind(network.create_vpc, aws, "10.20.0.0/16", TAGS) is ErrorKind.UNREACHABLE
 
 
-def test_the_journal_hears_every_call_with_its_request_id(lab: Lab) -> None:
-    calls: list[Exchange] = []
+def test_on_call_receives_request_ids(lab: AwsLab) -> None:
+    calls: list[AwsCallRecord] = []
     aws = session(lab, on_call=calls.append)
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     network.create_route_table(aws, vpc.id, TAGS, token="table")
     lab.cloud.faults.deny("DeleteVpc")
-    assert kind_of(network.delete_vpc, aws, "vpc-0123456789abcdef0") is ErrorKind.DENIED
+    assert catch_error_kind(network.delete_vpc, aws, "vpc-0123456789abcdef0") is ErrorKind.DENIED
     summary = [(e.operation, e.token, e.code) for e in calls]
     assert summary == [
         ("ec2.create_vpc", None, "ok"),
@@ -373,18 +376,18 @@ def test_the_journal_hears_every_call_with_its_request_id(lab: Lab) -> None:
     assert [e.request_id for e in calls] == [entry.request_id for entry in lab.cloud.log]
 
 
-def test_the_talos_image_is_found_by_its_exact_name_or_not_at_all(lab: Lab) -> None:
+def test_talos_image_requires_exact_version(lab: AwsLab) -> None:
     aws = session(lab)
-    assert compute.talos_image(aws, "v1.13.9", "arm64").architecture == "arm64"
-    assert kind_of(compute.talos_image, aws, "v1.13.99") is ErrorKind.NOT_FOUND
+    assert compute.find_talos_image(aws, "v1.13.9", "arm64").architecture == "arm64"
+    assert catch_error_kind(compute.find_talos_image, aws, "v1.13.99") is ErrorKind.NOT_FOUND
 
 
-def test_a_key_goes_only_when_that_key_was_approved(lab: Lab) -> None:
+def test_key_deletion_requires_approval(lab: AwsLab) -> None:
     aws = session(lab)
     key = keys.create_key(aws, "Vault unseal", TAGS)
     with pytest.raises(ValueError, match="not approved"):
         keys.schedule_key_deletion(aws, key.id, days=7, approved_key="another")
-    assert [k.state for k in keys.keys_tagged(aws, TAGS)] == ["Enabled"]
+    assert [k.state for k in keys.find_keys_by_tags(aws, TAGS)] == ["Enabled"]
 
 
 @pytest.mark.parametrize(
@@ -407,7 +410,7 @@ def test_a_key_goes_only_when_that_key_was_approved(lab: Lab) -> None:
         ("IdempotentInstanceTerminated", "", 400, ErrorKind.TOKEN_SPENT),
     ],
 )
-def test_error_codes_are_sorted_by_reaction(code: str, message: str, status: int, kind: ErrorKind) -> None:
+def test_error_classification(code: str, message: str, status: int, kind: ErrorKind) -> None:
     assert classify(code, message, status) is kind
 
 

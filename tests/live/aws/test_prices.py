@@ -65,7 +65,7 @@ def session() -> Iterator[AwsSession]:
     server.server_close()
 
 
-def test_todays_prices_replace_those_of_the_table(session: AwsSession) -> None:
+def test_live_prices_override_table(session: AwsSession) -> None:
     prices = live_prices(session, "us-east-1", ["m6i.xlarge"])
     assert prices["m6i.xlarge"].mid == 0.2
     assert prices["gp3"].mid == 0.085
@@ -75,20 +75,18 @@ def test_todays_prices_replace_those_of_the_table(session: AwsSession) -> None:
     assert "AWS Pricing API" in instances.source
 
 
-def test_a_type_without_a_price_is_an_error_and_not_a_zero(session: AwsSession) -> None:
+def test_missing_price_raises(session: AwsSession) -> None:
     with pytest.raises(LiveError, match=r"no price for instanceType m99\.mega"):
         live_prices(session, "us-east-1", ["m99.mega"])
 
 
-def test_each_kind_of_volume_is_asked_for_by_itself(session: AwsSession) -> None:
+def test_volume_types_are_priced_separately(session: AwsSession) -> None:
     prices = live_prices(session, "us-east-1", [], ["io2", "gp3"])
     assert {kind: row.mid for kind, row in prices.items()} == {"gp3": 0.085, "io2": 0.13}
     assert all("AWS Pricing API, us-east-1" in row.source for row in prices.values())
 
 
-def test_a_bound_session_supplies_prices_below_the_users_own(
-    session: AwsSession, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_user_prices_override_live_prices(session: AwsSession, monkeypatch: pytest.MonkeyPatch) -> None:
     user_session = boto3.Session("key", "secret", region_name="eu-west-1")
     monkeypatch.setattr(
         user_session, "client", partial(user_session.client, endpoint_url=session.endpoint_url)

@@ -9,10 +9,10 @@ import pytest
 
 from meshlab.live.omni import resources as types
 from meshlab.live.omni import template
-from meshlab.live.omni.authors import authors
+from meshlab.live.omni.authors import read_authors
 from meshlab.live.omni.client import OmniError
 from meshlab.live.omni.signature import InvalidSignature, OmniKeyError, ServiceAccount, verify
-from meshlab.live.talos.patch import patched
+from meshlab.live.talos.patch import apply_patches
 
 METHOD = "/cosi.resource.State/Get"
 NOW = 1_800_000_000.0
@@ -28,7 +28,7 @@ def test_a_signed_call_is_verified(account: ServiceAccount) -> None:
     assert verify(METHOD, metadata, {account.identity: account.public_key}, now=NOW + 299) == account.identity
 
 
-def test_a_key_survives_the_environment(account: ServiceAccount) -> None:
+def test_key_round_trips_through_environment(account: ServiceAccount) -> None:
     again = ServiceAccount.from_environment_value(account.environment_value())
     assert again == account and "PRIVATE" not in repr(again)
     with pytest.raises(OmniKeyError):
@@ -39,7 +39,7 @@ CHANGES = ["another method", "too old", "a changed header", "another key", "a ch
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_what_was_not_signed_so_is_refused(account: ServiceAccount, change: str) -> None:
+def test_invalid_signature_is_rejected(account: ServiceAccount, change: str) -> None:
     keys = {account.identity: account.public_key}
     signed = account.sign(METHOD, [("cluster", "reference")], now=NOW)
     metadata = [("cluster", "reference"), *signed]
@@ -75,7 +75,7 @@ machines: [u4]
 """
 
 
-class Remembering:
+class FakeAuditLogClient:
     """A fake Omni client that serves only the audit log."""
 
     def __init__(self, *lines: str, refuses: str = "") -> None:
@@ -88,27 +88,27 @@ class Remembering:
         yield from (line.encode() for line in self.lines)
 
 
-def test_the_last_who_changed_something_is_known_where_the_log_may_be_read() -> None:
+def test_last_author_is_read_from_audit_log() -> None:
     event = (
         '{"event_type":"%s","resource_type":"ConfigPatches.omni.sidero.dev","resource_id":"a","event_ts":%d,'
         '"event_data":{"session":{%s}}}'
     )
-    client = Remembering(
+    client = FakeAuditLogClient(
         event % ("create", 1_800_000_000_000, '"email":"ann@example.com"'),
         event % ("update", 1_800_000_060_000, '"email":"bob@example.com"'),
         event % ("talos_access", 1_800_000_090_000, '"email":"eve@example.com"'),
         event.replace('"a"', '"b"') % ("destroy", 1_800_000_090_000, '"user_agent":"Omni-Internal-Agent"'),
     )
-    descriptions = {id: str(author) for (_, id), author in authors(client).items()}  # type: ignore[arg-type]
+    descriptions = {id: str(author) for (_, id), author in read_authors(client).items()}  # type: ignore[arg-type]
     assert descriptions == {
         "a": "bob@example.com changed it at 2027-01-15 08:01 UTC",
         "b": "Omni itself changed it at 2027-01-15 08:01 UTC",
     }
-    assert authors(Remembering(refuses="PERMISSION_DENIED")) == {}  # type: ignore[arg-type]
-    assert authors(Remembering(refuses="UNAVAILABLE")) == {}  # type: ignore[arg-type]
+    assert read_authors(FakeAuditLogClient(refuses="PERMISSION_DENIED")) == {}  # type: ignore[arg-type]
+    assert read_authors(FakeAuditLogClient(refuses="UNAVAILABLE")) == {}  # type: ignore[arg-type]
 
 
-def test_a_template_becomes_resources_with_omnis_ids() -> None:
+def test_template_resources_use_omni_ids() -> None:
     wanted = template.read(GOOD)
     ids = [(item.kind.plural, item.id) for item in wanted]
     assert ids[:2] == [("Clusters", "c"), ("MachineSets", "c-control-planes")]
@@ -117,7 +117,7 @@ def test_a_template_becomes_resources_with_omnis_ids() -> None:
     assert types.LABEL_CONTROL_PLANE in wanted[2].labels
 
 
-def test_every_fault_of_a_template_is_named() -> None:
+def test_all_template_errors_are_reported() -> None:
     broken = (
         GOOD.replace("name: c\n", "name: c!\nkubernets: {}\n").replace("[u4]", "[u1]")
         + "---\nkind: ControlPlane\n"
@@ -140,7 +140,7 @@ def test_patches_merge_maps_append_lists_and_replace_subnets() -> None:
     document = "apiVersion: v1alpha1\nkind: KubeSpanConfig\nenabled: true\n"
     from meshlab.live import yaml_text
 
-    main, mesh = yaml_text.load_all(patched(base, [patch, document]))
+    main, mesh = yaml_text.load_all(apply_patches(base, [patch, document]))
     assert main["machine"]["certSANs"] == ["a", "b"]
     assert main["cluster"]["network"]["podSubnets"] == ["10.1.0.0/16"]
     assert mesh["kind"] == "KubeSpanConfig"

@@ -20,20 +20,20 @@ from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient, OmniError
-from meshlab.live.omni.door import through_omni
+from meshlab.live.omni.door import connect_through_omni
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.systems.omni.rendering import template
+from meshlab.provision.systems.omni.rendering import render_template
 from support import needs
 from support.clock import until
 
 ENDPOINT = os.environ.get("MESHLAB_OMNI", "")
 MACHINES = [uuid for uuid in os.environ.get("MESHLAB_OMNI_MACHINES", "").split(",") if uuid]
-MACHINES_TAKE_S = 1800.0
-pytestmark = pytest.mark.skipif(not ENDPOINT, reason=needs.lacking("a real Omni"))
+MACHINE_TIMEOUT_S = 1800.0
+pytestmark = pytest.mark.skipif(not ENDPOINT, reason=needs.format_skip_reason("a real Omni"))
 
 EMPTY = """
 kind: Cluster
@@ -54,8 +54,8 @@ class Account:
     """A service account on the real Omni, and a unique cluster name."""
 
     def __init__(self) -> None:
-        self.who = ServiceAccount.from_environment_value(os.environ["OMNI_SERVICE_ACCOUNT_KEY"])
-        self.client = OmniClient(ENDPOINT, self.who)
+        self.service_account = ServiceAccount.from_environment_value(os.environ["OMNI_SERVICE_ACCOUNT_KEY"])
+        self.client = OmniClient(ENDPOINT, self.service_account)
         self.cluster = f"meshlab-{uuid4().hex[:8]}"
 
     def versions(self) -> tuple[str, str]:
@@ -74,41 +74,43 @@ class Account:
         return f"v{talos}", f"v{kubernetes}"
 
 
-def patiently(still: Callable[[], list[str]]) -> None:
-    until(lambda: not still(), "Omni to clean up", MACHINES_TAKE_S, pause_s=1.0)
+def wait_for_teardown(list_remaining: Callable[[], list[str]]) -> None:
+    until(lambda: not list_remaining(), "Omni to clean up", MACHINE_TIMEOUT_S, pause_s=1.0)
 
 
 @pytest.fixture
 def account() -> Iterator[Account]:
     omni = Account()
     yield omni
-    if clusters.of_cluster(omni.client, omni.cluster):
-        clusters.delete(omni.client, omni.cluster, patiently)
+    if clusters.list_cluster_resources(omni.client, omni.cluster):
+        clusters.delete(omni.client, omni.cluster, wait_for_teardown)
     omni.client.close()
 
 
-def test_a_cluster_without_machines_is_made_compared_and_given_up(account: Account) -> None:
+def test_empty_cluster_lifecycle(account: Account) -> None:
     client = account.client
     talos, kubernetes = account.versions()
     text = EMPTY.format(name=account.cluster, talos=talos, kubernetes=kubernetes)
-    clusters.sync(client, clusters.changes(client, text), patiently)
-    assert clusters.changes(client, text) == []
+    clusters.sync(client, clusters.diff_template(client, text), wait_for_teardown)
+    assert clusters.diff_template(client, text) == []
     with pytest.raises(OmniError) as refused:
-        clusters.sync(client, clusters.changes(client, text.replace(kubernetes, "v1.20.0")), patiently)
+        clusters.sync(
+            client, clusters.diff_template(client, text.replace(kubernetes, "v1.20.0")), wait_for_teardown
+        )
     assert refused.value.code == "INVALID_ARGUMENT"
     talosconfig = Talosconfig.from_yaml(client.talosconfig(account.cluster))
     assert (
         talosconfig.through_omni
         and talosconfig.cluster == account.cluster
-        and talosconfig.identity == account.who.identity
+        and talosconfig.identity == account.service_account.identity
     )
     kubeconfig = client.kubeconfig(account.cluster, "meshlab", ["system:masters"], timedelta(days=1))
-    assert Kubeconfig.read(kubeconfig).token_ends is not None
-    clusters.delete(client, account.cluster, patiently)
-    assert clusters.of_cluster(client, account.cluster) == []
+    assert Kubeconfig.read(kubeconfig).token_expires_at is not None
+    clusters.delete(client, account.cluster, wait_for_teardown)
+    assert clusters.list_cluster_resources(client, account.cluster) == []
 
 
-def test_a_join_token_is_made_written_out_and_revoked(account: Account) -> None:
+def test_join_token_lifecycle(account: Account) -> None:
     client = account.client
     token = client.create_join_token(account.cluster, timedelta(hours=1))
     try:
@@ -120,13 +122,15 @@ def test_a_join_token_is_made_written_out_and_revoked(account: Account) -> None:
     assert all(item.revoked for item in tokens)
 
 
-@pytest.mark.skipif(not MACHINES, reason=needs.lacking("a real Omni", "and machines that it may wipe"))
-def test_the_template_of_a_plan_makes_a_cluster_of_machines(account: Account, tmp_path: Path) -> None:
+@pytest.mark.skipif(
+    not MACHINES, reason=needs.format_skip_reason("a real Omni", "and machines that it may wipe")
+)
+def test_plan_template_creates_ready_cluster(account: Account, tmp_path: Path) -> None:
     client = account.client
     talos, kubernetes = account.versions()
     topology = reference()
     topology = replace(topology, versions=replace(topology.versions, talos=talos, kubernetes=kubernetes))
-    plan = plan_bringup(topology, Target.for_loopback(tmp_path), mode="omni", looked=False)
+    plan = plan_bringup(topology, Target.for_loopback(tmp_path), mode="omni", compare_live=False)
     settings = dict(next(step for step in plan if step.id == "omni/cluster").settings)
     machines = dict(zip(["master-1", "master-2", "master-3", "worker-1"], MACHINES, strict=True))
     disk = client.get(types.MACHINE_STATUS, machines["worker-1"]).spec.hardware.blockdevices[0].linux_name
@@ -134,15 +138,19 @@ def test_the_template_of_a_plan_makes_a_cluster_of_machines(account: Account, tm
     nodes["worker-1"] = nodes["worker-1"] | {"install_disk": disk}
     settings |= {"cluster": settings["cluster"] | {"name": account.cluster}, "nodes": nodes}
 
-    clusters.sync(client, clusters.changes(client, template(settings, machines)), patiently)
+    clusters.sync(
+        client, clusters.diff_template(client, render_template(settings, machines)), wait_for_teardown
+    )
 
     def running() -> bool:
         status = client.find(types.CLUSTER_STATUS, account.cluster)
         return status is not None and status.spec.ready and status.spec.machines.healthy == len(machines)
 
-    until(running, "a cluster that Omni calls ready", MACHINES_TAKE_S, pause_s=1.0)
+    until(running, "a cluster that Omni calls ready", MACHINE_TIMEOUT_S, pause_s=1.0)
     for name, uuid in machines.items():
-        with through_omni(ENDPOINT, account.who, account.cluster, uuid, timeout_s=30.0) as machine:
+        with connect_through_omni(
+            ENDPOINT, account.service_account, account.cluster, uuid, timeout_s=30.0
+        ) as machine:
             assert machine.hostname() == name and machine.talos_version() == talos
             if name.startswith("master"):
                 assert len(machine.etcd_member_list()) == 3

@@ -30,26 +30,28 @@ from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Patience, Target
 from meshlab.model import Topology
 from meshlab.model.spec import load
-from meshlab.provision.bringup import destroy, drift, plan_bringup
+from meshlab.provision.bringup import destroy, detect_drift, plan_bringup
 from meshlab.provision.maintenance import retire
-from meshlab.provision.maintenance.running import running
+from meshlab.provision.maintenance.running import read_running_versions
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.run.attach import Attached, start_or_attach
-from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.run.attach import RunHandle, start_or_attach
+from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from support import needs
 
 ENDPOINT = os.environ.get("MESHLAB_OMNI", "")
 MACHINES = [uuid for uuid in os.environ.get("MESHLAB_OMNI_MACHINES", "").split(",") if uuid]
 POWER_OFF = shlex.split(os.environ.get("MESHLAB_OMNI_POWER_OFF", ""))
 pytestmark = [
-    pytest.mark.skipif(not ENDPOINT, reason=needs.lacking("a real Omni")),
-    pytest.mark.skipif(not MACHINES, reason=needs.lacking("a real Omni", "and machines that it may wipe")),
+    pytest.mark.skipif(not ENDPOINT, reason=needs.format_skip_reason("a real Omni")),
+    pytest.mark.skipif(
+        not MACHINES, reason=needs.format_skip_reason("a real Omni", "and machines that it may wipe")
+    ),
 ]
 
 NOT_SIMULATED = ("talos/mesh", "talos/etcd-voters", "talos/etcd-without-master-3", "verify/claims")
@@ -72,7 +74,7 @@ MACHINE = (
 )
 
 
-def numbers(version: str) -> list[int]:
+def parse_version(version: str) -> list[int]:
     return [int(part) for part in version.split(".")]
 
 
@@ -84,14 +86,14 @@ class Site:
     client: OmniClient
     target: Target
     name: str
-    uses: dict[str, str]
+    machine_ids: dict[str, str]
     talos: tuple[str, str]
     kubernetes: tuple[str, str]
 
     def spec(self, *, talos: int = 0, kubernetes: int = 0) -> Topology:
         """Build the spec with the older (0) or newer (1) versions. Addresses are reread because they can change."""
         machines = []
-        for name, id in self.uses.items():
+        for name, id in self.machine_ids.items():
             status = self.client.get(types.MACHINE_STATUS, id).spec
             role = "control-plane" if name.startswith("master") else "worker"
             address = status.network.addresses[0].partition("/")[0]
@@ -104,7 +106,7 @@ class Site:
         )
         return load(path)
 
-    def run(self, plan: Plan, topology: Topology, *, override: bool = False) -> Attached:
+    def run(self, plan: Plan, topology: Topology, *, override: bool = False) -> RunHandle:
         """Run a plan without the steps that talemu cannot complete.
 
         Wiping a control-plane node needs `override`, because the guard cannot confirm that talemu's etcd is healthy.
@@ -119,9 +121,9 @@ class Site:
                 reads = tuple(item for item in step.reads if item not in before)
                 steps.append(replace(step, needs=needs, reads=reads))
         plan = replace(plan, steps=tuple(steps))
-        with Journal(Workspace.of(self.target, plan.cluster).journal) as journal:
-            approval = approve(plan, phrase(plan), journal)
-            override_phrase = phrase(plan, "override")
+        with Journal(Workspace.ensure(self.target, plan.cluster).journal) as journal:
+            approval = approve(plan, format_approval_phrase(plan), journal)
+            override_phrase = format_approval_phrase(plan, "override")
             override_approval = (
                 approve(plan, override_phrase, journal, purpose="override") if override else None
             )
@@ -131,8 +133,8 @@ class Site:
 
     def versions(self, topology: Topology) -> tuple[set[str], set[str]]:
         """Return the running Talos and Kubernetes versions."""
-        with opened(self.target, self.name) as context:
-            report = running(context, topology)
+        with open_context(self.target, self.name) as context:
+            report = read_running_versions(context, topology)
         return set(report.talos.values()), set(report.kubernetes.values())
 
 
@@ -149,8 +151,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             for item in client.resources(types.TALOS_VERSION)
             if not item.spec.deprecated and "-" not in item.id
         }
-        talos = sorted(offered, key=numbers)[-2:]
-        both = sorted(offered[talos[0]] & offered[talos[1]], key=numbers)
+        talos = sorted(offered, key=parse_version)[-2:]
+        both = sorted(offered[talos[0]] & offered[talos[1]], key=parse_version)
         uses = dict(zip(["master-1", "master-2", "master-3", "worker-1"], MACHINES, strict=True))
         name = f"meshlab-{uuid4().hex[:8]}"
         omni_site = Site(folder, client, target, name, uses, (talos[0], talos[1]), (both[-2], both[-1]))
@@ -160,45 +162,45 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             omni_site.run(destroy(topology, target, fresh=True), topology, override=True)
 
 
-def test_a_cluster_comes_up_by_the_plan_and_differs_in_nothing_that_omni_has(site: Site) -> None:
+def test_bringup_leaves_no_drift(site: Site) -> None:
     site.run(plan_bringup(site.spec(), site.target), site.spec())
     topology = site.spec()
-    report = drift(topology, site.target)
+    report = detect_drift(topology, site.target)
     assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unseen
     site.target.save(site.folder / "target.json")
     result = CliRunner().invoke(
         app, ["status", topology.origin, "--target", str(site.folder / "target.json"), "--json"]
     )
     machines = json.loads(result.output)["machines"]
-    assert {name: item["talos"] for name, item in machines.items()} == dict.fromkeys(site.uses, "up")
+    assert {name: item["talos"] for name, item in machines.items()} == dict.fromkeys(site.machine_ids, "up")
 
 
-def test_omni_upgrades_talos_machine_after_machine_where_no_pod_has_to_move(site: Site) -> None:
+def test_talos_upgrade(site: Site) -> None:
     newer = site.spec(talos=1)
     run = site.run(plan_upgrade(newer, site.target, "talos"), newer)
-    assert run.results()["omni/talos-upgraded"]["machines"] == len(site.uses)
+    assert run.results()["omni/talos-upgraded"]["machines"] == len(site.machine_ids)
     assert site.versions(newer) == ({f"v{site.talos[1]}"}, {f"v{site.kubernetes[0]}"})
     assert plan_upgrade(newer, site.target, "talos").empty
 
 
-def test_omni_upgrades_every_program_of_kubernetes(site: Site) -> None:
+def test_kubernetes_upgrade(site: Site) -> None:
     newer = site.spec(talos=1, kubernetes=1)
     site.run(plan_upgrade(newer, site.target, "kubernetes"), newer)
     assert site.versions(newer) == ({f"v{site.talos[1]}"}, {f"v{site.kubernetes[1]}"})
 
 
-def test_a_worker_leaves_and_its_machine_takes_the_place_of_a_master(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_retired_worker_replaces_control_plane_node(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     topology = site.spec(talos=1, kubernetes=1)
     site.run(retire.plan_retirement(topology, site.target, ["worker-1"]), topology)
-    free = site.uses.pop("worker-1")
+    free = site.machine_ids.pop("worker-1")
     assert site.client.get(types.MACHINE_STATUS, free).spec.cluster == ""
 
     # talemu reports only the names of etcd members, so supply their addresses.
-    monkeypatch.setattr(retire, "_members", lambda now: [m.address for m in now.topology.control_plane])
+    monkeypatch.setattr(
+        retire, "_require_etcd_members", lambda now: [m.address for m in now.topology.control_plane]
+    )
     topology = site.spec(talos=1, kubernetes=1)
-    removed = site.uses["master-3"]
+    removed = site.machine_ids["master-3"]
     if POWER_OFF:
         subprocess.run([*POWER_OFF, removed], check=True)
     lost = ["master-3"] if POWER_OFF else []
@@ -206,16 +208,16 @@ def test_a_worker_leaves_and_its_machine_takes_the_place_of_a_master(
     site.run(plan, topology, override=not lost)
     assert site.client.find(types.CLUSTER_MACHINE_STATUS, removed) is None
 
-    site.uses["master-3"] = free
+    site.machine_ids["master-3"] = free
     site.run(plan_bringup(site.spec(talos=1, kubernetes=1), site.target), site.spec(talos=1, kubernetes=1))
-    report = drift(site.spec(talos=1, kubernetes=1), site.target)
+    report = detect_drift(site.spec(talos=1, kubernetes=1), site.target)
     assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unseen
 
 
-def test_a_destroy_leaves_its_machines_free_and_nothing_else(site: Site) -> None:
+def test_destroy_releases_all_machines(site: Site) -> None:
     topology = site.spec(talos=1, kubernetes=1)
     site.run(destroy(topology, site.target), topology, override=True)
-    assert clusters.of_cluster(site.client, site.name) == []
-    machines = [site.client.get(types.MACHINE_STATUS, id).spec for id in site.uses.values()]
-    assert [item.cluster for item in machines] == [""] * len(site.uses)
+    assert clusters.list_cluster_resources(site.client, site.name) == []
+    machines = [site.client.get(types.MACHINE_STATUS, id).spec for id in site.machine_ids.values()]
+    assert [item.cluster for item in machines] == [""] * len(site.machine_ids)
     assert destroy(topology, site.target).empty

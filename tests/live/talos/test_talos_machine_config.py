@@ -14,7 +14,7 @@ from meshlab.live import yaml_text
 from meshlab.live.talos import pki
 from meshlab.live.talos.config_schema.minors import UnknownTalos
 from meshlab.live.talos.config_schema.validation import ConfigError, validate
-from meshlab.live.talos.machine_config import machine_config
+from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError
 from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings, NodeSettings, UserVolume
 from meshlab.live.talos.talosconfig import Talosconfig, TalosconfigError
@@ -29,7 +29,7 @@ def bundle() -> SecretsBundle:
     return SecretsBundle.generate()
 
 
-def test_authorities_have_the_key_kinds_and_names_of_talosctl(bundle: SecretsBundle) -> None:
+def test_cas_match_talosctl(bundle: SecretsBundle) -> None:
     kinds = {
         "etcd": (bundle.etcd, ec.EllipticCurvePrivateKey, "BEGIN EC PRIVATE KEY", "O=etcd"),
         "kubernetes": (bundle.kubernetes, ec.EllipticCurvePrivateKey, "BEGIN EC PRIVATE KEY", "O=kubernetes"),
@@ -67,7 +67,7 @@ def test_tokens_and_ids_have_the_forms_of_talosctl(bundle: SecretsBundle) -> Non
     assert len(base64.b64decode(bundle.cluster_secret.reveal(), validate=True)) == 32
 
 
-def test_a_bundle_survives_writing_and_reading(bundle: SecretsBundle) -> None:
+def test_bundle_round_trips(bundle: SecretsBundle) -> None:
     assert SecretsBundle.from_yaml(bundle.to_yaml()) == bundle
 
 
@@ -100,14 +100,14 @@ def test_the_admin_certificate_is_client_only_with_its_role(bundle: SecretsBundl
     assert Talosconfig.from_yaml(admin.to_yaml()) == admin
 
 
-def test_an_unknown_context_names_those_there_are(bundle: SecretsBundle) -> None:
+def test_unknown_context_lists_available_ones(bundle: SecretsBundle) -> None:
     text = Talosconfig.issue(bundle, "reference").to_yaml()
     with pytest.raises(TalosconfigError, match=r"no context 'prod'; available: \['reference'\]"):
         Talosconfig.from_yaml(text, "prod")
 
 
-def test_a_worker_gets_no_ca_key_and_nothing_of_etcd(bundle: SecretsBundle) -> None:
-    text = machine_config(bundle, CLUSTER, WORKER).reveal()
+def test_worker_config_omits_ca_keys_and_etcd(bundle: SecretsBundle) -> None:
+    text = generate_machine_config(bundle, CLUSTER, WORKER).reveal()
     main = yaml_text.load_all(text)[0]
     assert set(main["machine"]["ca"]) == {"crt"} and set(main["cluster"]["ca"]) == {"crt"}
     assert not {"etcd", "aggregatorCA", "serviceAccount", "secretboxEncryptionSecret", "apiServer"} & set(
@@ -117,7 +117,7 @@ def test_a_worker_gets_no_ca_key_and_nothing_of_etcd(bundle: SecretsBundle) -> N
 
 
 def test_a_control_plane_configuration_fits_ec2_user_data(bundle: SecretsBundle) -> None:
-    assert len(machine_config(bundle, CLUSTER, CONTROL_PLANE).reveal()) < 16 * 1024
+    assert len(generate_machine_config(bundle, CLUSTER, CONTROL_PLANE).reveal()) < 16 * 1024
 
 
 def test_settings_arrive_in_the_right_documents(bundle: SecretsBundle) -> None:
@@ -128,7 +128,7 @@ def test_settings_arrive_in_the_right_documents(bundle: SecretsBundle) -> None:
         extra_announced_endpoints=("192.0.2.7:51820",),
     )
     cluster = dataclasses.replace(CLUSTER, kubespan=KubeSpanSettings(mtu=1380))
-    documents = yaml_text.load_all(machine_config(bundle, cluster, node).reveal())
+    documents = yaml_text.load_all(generate_machine_config(bundle, cluster, node).reveal())
     by_kind = {document.get("kind", "v1alpha1"): document for document in documents}
     assert by_kind["HostnameConfig"]["hostname"] == "worker-1"
     assert by_kind["KubeSpanConfig"] == {
@@ -142,18 +142,18 @@ def test_settings_arrive_in_the_right_documents(bundle: SecretsBundle) -> None:
     assert by_kind["v1alpha1"]["machine"]["nodeLabels"] == {"topology.kubernetes.io/zone": "dc-1"}
 
 
-def test_talos_1_12_has_the_mesh_in_its_network_settings_and_refuses_the_later_document(
+def test_talos_1_12_uses_inline_kubespan_settings(
     bundle: SecretsBundle,
 ) -> None:
     older = dataclasses.replace(
         CLUSTER, talos_version="v1.12.11", kubernetes_version="v1.35.4", kubespan=KubeSpanSettings(mtu=1380)
     )
-    text = machine_config(bundle, older, WORKER).reveal()
+    text = generate_machine_config(bundle, older, WORKER).reveal()
     documents = yaml_text.load_all(text)
     assert documents[0]["machine"]["network"] == {"kubespan": {"enabled": True, "mtu": 1380}}
     assert [document["kind"] for document in documents[1:]] == ["HostnameConfig"]
     assert validate(text).kubespan == {"enabled": True, "mtu": 1380}, "1.13 still takes it"
-    newer = machine_config(bundle, CLUSTER, WORKER)
+    newer = generate_machine_config(bundle, CLUSTER, WORKER)
     with pytest.raises(ConfigError, match="'KubeSpanConfig' 'v1alpha1': not registered"):
         validate(newer, version="v1.12.11")
     with pytest.raises(
@@ -163,11 +163,9 @@ def test_talos_1_12_has_the_mesh_in_its_network_settings_and_refuses_the_later_d
 
 
 @pytest.mark.parametrize(("version", "why"), [("v1.14.0", "Image Factory"), ("v1.11.6", "1.12 and 1.13")])
-def test_a_talos_whose_configuration_nobody_here_writes_is_refused(
-    bundle: SecretsBundle, version: str, why: str
-) -> None:
+def test_unsupported_talos_version_is_rejected(bundle: SecretsBundle, version: str, why: str) -> None:
     with pytest.raises(UnknownTalos, match=why):
-        machine_config(bundle, dataclasses.replace(CLUSTER, talos_version=version), WORKER)
+        generate_machine_config(bundle, dataclasses.replace(CLUSTER, talos_version=version), WORKER)
 
 
 BROKEN = [
@@ -188,17 +186,17 @@ BROKEN = [
 
 
 @pytest.mark.parametrize(("what", "change", "message"), BROKEN, ids=[case[0] for case in BROKEN])
-def test_what_talos_refuses_is_refused(
+def test_invalid_machine_settings_are_rejected(
     bundle: SecretsBundle, what: str, change: dict[str, object], message: str
 ) -> None:
-    documents = yaml_text.load_all(machine_config(bundle, CLUSTER, WORKER).reveal())
+    documents = yaml_text.load_all(generate_machine_config(bundle, CLUSTER, WORKER).reveal())
     documents[0]["machine"].update(change)
     with pytest.raises(ConfigError, match=message):
         validate(yaml_text.dump_all(documents))
 
 
 def test_a_worker_with_a_ca_key_is_refused(bundle: SecretsBundle) -> None:
-    documents = yaml_text.load_all(machine_config(bundle, CLUSTER, CONTROL_PLANE).reveal())
+    documents = yaml_text.load_all(generate_machine_config(bundle, CLUSTER, CONTROL_PLANE).reveal())
     documents[0]["machine"]["type"] = "worker"
     with pytest.raises(ConfigError) as caught:
         validate(yaml_text.dump_all(documents))
@@ -206,8 +204,8 @@ def test_a_worker_with_a_ca_key_is_refused(bundle: SecretsBundle) -> None:
     assert "cluster.etcd: must not be on a worker" in caught.value.problems
 
 
-def test_unknown_documents_and_doubles_are_refused(bundle: SecretsBundle) -> None:
-    documents = yaml_text.load_all(machine_config(bundle, CLUSTER, WORKER).reveal())
+def test_unknown_and_duplicate_documents_fail(bundle: SecretsBundle) -> None:
+    documents = yaml_text.load_all(generate_machine_config(bundle, CLUSTER, WORKER).reveal())
     documents.append({"apiVersion": "v1alpha1", "kind": "KubespanEndpointsConfig"})
     documents.append(documents[1])
     with pytest.raises(ConfigError) as caught:
@@ -217,21 +215,21 @@ def test_unknown_documents_and_doubles_are_refused(bundle: SecretsBundle) -> Non
     )
 
 
-def test_a_mesh_without_discovery_and_a_small_mtu_are_refused(bundle: SecretsBundle) -> None:
+def test_kubespan_requires_discovery_and_minimum_mtu(bundle: SecretsBundle) -> None:
     cluster = dataclasses.replace(CLUSTER, discovery=False, kubespan=KubeSpanSettings(mtu=1200))
     with pytest.raises(ConfigError) as caught:
-        machine_config(bundle, cluster, WORKER)
+        generate_machine_config(bundle, cluster, WORKER)
     assert "KubeSpanConfig: needs cluster.discovery.enabled" in caught.value.problems
     assert "KubeSpanConfig.mtu: 1200 is below 1280" in caught.value.problems
 
 
-def test_text_that_is_no_yaml_is_refused_without_being_shown() -> None:
+def test_invalid_yaml_is_not_quoted() -> None:
     with pytest.raises(ConfigError) as caught:
         validate("token: [swordfish")
     assert "swordfish" not in str(caught.value)
 
 
 def test_a_cloud_image_needs_no_install_disk(bundle: SecretsBundle) -> None:
-    documents = yaml_text.load_all(machine_config(bundle, CLUSTER, WORKER).reveal())
+    documents = yaml_text.load_all(generate_machine_config(bundle, CLUSTER, WORKER).reveal())
     documents[0]["machine"]["install"] = {}
     assert validate(yaml_text.dump_all(documents), mode="cloud").role == "worker"

@@ -36,7 +36,7 @@ def test_an_unset_mode_means_reboot() -> None:
     assert machine_pb2.ApplyConfigurationRequest().mode == machine_pb2.ApplyConfigurationRequest.REBOOT
 
 
-def test_services_have_the_paths_of_the_real_ones() -> None:
+def test_service_paths_match_upstream() -> None:
     from meshlab.live import rpc
     from meshlab.live._generated import cosi_resource_pb2, machine_pb2, omni_management_pb2, siderolink_pb2
 
@@ -44,7 +44,7 @@ def test_services_have_the_paths_of_the_real_ones() -> None:
         path
         for module in (cosi_resource_pb2, machine_pb2, omni_management_pb2, siderolink_pb2)
         for service in module.DESCRIPTOR.services_by_name.values()
-        for _, path, _, _ in rpc.methods(service)
+        for _, path, _, _ in rpc.iter_methods(service)
     }
     assert {
         "/machine.MachineService/Bootstrap",

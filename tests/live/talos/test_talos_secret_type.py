@@ -17,7 +17,7 @@ from meshlab.live.secret import MASK, Secret, SecretLeak
 VALUE = "hvs.very-secret-value"
 
 
-def test_every_way_of_writing_a_secret_shows_the_mask() -> None:
+def test_string_formatting_is_masked() -> None:
     secret = Secret(VALUE, name="root token")
     shown = [
         repr(secret),
@@ -29,7 +29,7 @@ def test_every_way_of_writing_a_secret_shows_the_mask() -> None:
     assert all(VALUE not in text and MASK in text for text in shown)
 
 
-def test_a_dataclass_and_a_container_do_not_show_it() -> None:
+def test_container_repr_is_masked() -> None:
     @dataclasses.dataclass
     class Login:
         user: str
@@ -43,20 +43,20 @@ def test_a_dataclass_and_a_container_do_not_show_it() -> None:
     )
 
 
-def test_a_pickle_does_not_carry_it() -> None:
+def test_pickle_omits_value() -> None:
     data = pickle.dumps({"token": Secret(VALUE, name="root token")})
     assert VALUE.encode() not in data
     assert pickle.loads(data)["token"].reveal() == MASK
 
 
-def test_json_refuses_it_and_writes_the_mask_when_asked() -> None:
+def test_json_raises_or_masks() -> None:
     with pytest.raises(TypeError) as caught:
         json.dumps({"token": Secret(VALUE)})
     assert VALUE not in str(caught.value)
     assert json.loads(json.dumps({"token": Secret(VALUE)}, default=Secret.mask)) == {"token": MASK}
 
 
-def test_a_traceback_with_locals_does_not_show_it() -> None:
+def test_traceback_locals_are_masked() -> None:
     secret = Secret(VALUE)
     try:
         raise ValueError(f"login failed with {secret}")
@@ -65,7 +65,7 @@ def test_a_traceback_with_locals_does_not_show_it() -> None:
     assert VALUE not in text
 
 
-def test_a_log_line_does_not_show_it() -> None:
+def test_logging_is_masked() -> None:
     stream = io.StringIO()
     handler = logging.StreamHandler(stream)
     logger = logging.getLogger("secret-test")
@@ -77,7 +77,7 @@ def test_a_log_line_does_not_show_it() -> None:
     assert VALUE not in stream.getvalue() and MASK in stream.getvalue()
 
 
-def test_it_cannot_be_joined_or_iterated_by_accident() -> None:
+def test_concatenation_iteration_and_hash_raise() -> None:
     with pytest.raises(SecretLeak):
         Secret(VALUE) + "x"
     with pytest.raises(SecretLeak):
@@ -86,7 +86,7 @@ def test_it_cannot_be_joined_or_iterated_by_accident() -> None:
         hash(Secret(VALUE))
 
 
-def test_reveal_gives_the_value_and_copies_keep_it() -> None:
+def test_copies_preserve_value() -> None:
     assert copy.deepcopy(Secret(VALUE)).reveal() == VALUE
     assert Secret(VALUE) == Secret(VALUE.encode())
     assert Secret(Secret(VALUE, name="x")).name == "x"

@@ -14,82 +14,85 @@ from typing import Any
 
 import pytest
 
-from fakes.oci_registry import auth_file
-from fakes.talos_site import OF_EVERY_MINOR, minor_of_talosctl, shared_bundle
+from fakes.oci_registry import write_auth_file
+from fakes.talos_site import COMMON_KUBERNETES_VERSION, require_talosctl_minor, shared_bundle
 from meshlab.live import yaml_text
 from meshlab.live.talos.config_schema.minors import MINORS
-from meshlab.live.talos.config_schema.selector import problem
+from meshlab.live.talos.config_schema.selector import check_selector
 from meshlab.live.talos.config_schema.validation import ConfigError, validate
-from meshlab.live.talos.machine_config import documents
-from meshlab.live.talos.patch import merged
+from meshlab.live.talos.machine_config import build_documents
+from meshlab.live.talos.patch import merge_values
 from meshlab.live.talos.settings import TALOS_VERSION, ClusterSettings, NodeSettings
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.components import ControlPlane
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.systems.talos.configuration import wanted_config
-from support.clock import PATIENCE_S
-from support.needs import required, skip
+from meshlab.provision.systems.talos.configuration import render_desired_config
+from support.clock import WAIT_TIMEOUT_S
+from support.needs import require_program, skip
 
 VERDICTS = yaml_text.load((Path(__file__).parents[2] / "data/talos-verdicts.yaml").read_text())
 REFUSED = {kind: [case for case in cases if not case["taken"]] for kind, cases in VERDICTS.items()}
 """The validator may be stricter than Talos, so it need not accept every case that Talos does."""
-SOUND = [
+VALID_CASES = [
     case for case in VERDICTS["configurations"] if case["what"] == "plain" or case["what"].endswith(" ok")
 ]
 """Cases that must pass: the unmodified configs and a valid counterpart of each kind of error."""
 
 
-def without_nothing(value: Any) -> Any:
+def drop_null_keys(value: Any) -> Any:
     """Recursively remove the keys that a case sets to None."""
     if not isinstance(value, dict):
         return value
-    return {key: without_nothing(child) for key, child in value.items() if child is not None}
+    return {key: drop_null_keys(child) for key, child in value.items() if child is not None}
 
 
-def configuration(case: dict[str, Any], talos: str = TALOS_VERSION) -> str:
+def build_config(case: dict[str, Any], talos: str = TALOS_VERSION) -> str:
     """Generate a machine config with the case's modification."""
     node = NodeSettings(case["role"], hostname="m", install_disk="/dev/sda")
-    main, *others = documents(
+    main, *others = build_documents(
         shared_bundle(),
         ClusterSettings(
-            "ref", "https://10.20.1.11:6443", talos_version=talos, kubernetes_version=OF_EVERY_MINOR
+            "ref",
+            "https://10.20.1.11:6443",
+            talos_version=talos,
+            kubernetes_version=COMMON_KUBERNETES_VERSION,
         ),
         node,
     )
     if "document" in case:
         others.append({"apiVersion": "v1alpha1", **case["document"]})
-    return yaml_text.dump_all([without_nothing(merged(main, case.get("change", {}))), *others])
+    return yaml_text.dump_all([drop_null_keys(merge_values(main, case.get("change", {}))), *others])
 
 
-def called(case: dict[str, Any]) -> str:
+def format_case_id(case: dict[str, Any]) -> str:
     return f"{case['what']}, {case['role']}"
 
 
-@pytest.mark.parametrize("case", REFUSED["configurations"], ids=called)
-def test_what_talos_refuses_is_refused_here(case: dict[str, Any]) -> None:
+@pytest.mark.parametrize("case", REFUSED["configurations"], ids=format_case_id)
+def test_rejects_configs_that_talos_rejects(case: dict[str, Any]) -> None:
     with pytest.raises(ConfigError):
-        validate(configuration(case))
+        validate(build_config(case))
 
 
-@pytest.mark.parametrize("case", REFUSED["1.12"], ids=called)
-def test_what_only_talos_1_12_refuses_is_refused_for_it(case: dict[str, Any]) -> None:
+@pytest.mark.parametrize("case", REFUSED["1.12"], ids=format_case_id)
+def test_rejects_configs_that_talos_1_12_rejects(case: dict[str, Any]) -> None:
     with pytest.raises(ConfigError, match=r"Talos 1\.12|needs cluster\.discovery"):
-        validate(configuration(case, "v1.12.6"), version="v1.12.6")
+        validate(build_config(case, "v1.12.6"), version="v1.12.6")
 
 
-@pytest.mark.parametrize("case", SOUND, ids=called)
-def test_the_same_configuration_without_the_fault_is_taken(case: dict[str, Any]) -> None:
-    validate(configuration(case))
+@pytest.mark.parametrize("case", VALID_CASES, ids=format_case_id)
+def test_accepts_valid_configs(case: dict[str, Any]) -> None:
+    validate(build_config(case))
 
 
 @pytest.mark.parametrize("case", REFUSED["selectors"], ids=lambda case: case["match"] or "nothing")
-def test_a_selector_that_talos_refuses_is_refused_here(case: dict[str, Any]) -> None:
-    assert problem(case["match"])
+def test_rejects_selectors_that_talos_rejects(case: dict[str, Any]) -> None:
+    assert check_selector(case["match"])
 
 
-def test_what_people_write_is_taken() -> None:
+def test_accepts_common_selectors() -> None:
     """These selectors come from the Talos documentation and from meshlab's defaults."""
     for match in (
         'disk.transport == "nvme" && !system_disk',
@@ -97,24 +100,28 @@ def test_what_people_write_is_taken() -> None:
         'glob("/dev/nvme*", disk.dev_path)',
         '"/dev/disk/by-id/x" in disk.symlinks',
     ):
-        assert problem(match) == ""
+        assert check_selector(match) == ""
 
 
 def talosctl(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [required("talosctl"), *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False
+        [require_program("talosctl"), *arguments],
+        capture_output=True,
+        text=True,
+        timeout=WAIT_TIMEOUT_S,
+        check=False,
     )
 
 
 @pytest.mark.vendor
-def test_the_verdicts_that_we_keep_are_those_of_talosctl(tmp_path: Path) -> None:
-    required("talosctl")
-    minor = "{}.{}".format(*minor_of_talosctl())
-    cases = {called(case): case for case in (*VERDICTS["configurations"], *VERDICTS.get(minor, ()))}
+def test_recorded_verdicts_match_talosctl(tmp_path: Path) -> None:
+    require_program("talosctl")
+    minor = "{}.{}".format(*require_talosctl_minor())
+    cases = {format_case_id(case): case for case in (*VERDICTS["configurations"], *VERDICTS.get(minor, ()))}
     mismatches = []
     file = tmp_path / "config.yaml"
     for name, case in cases.items():
-        file.write_text(configuration(case, f"v{minor}.9"))
+        file.write_text(build_config(case, f"v{minor}.9"))
         result = talosctl("validate", "--config", str(file), "--mode", "metal")
         if (result.returncode == 0) != case["taken"]:
             mismatches.append(f"{name}: {result.stdout}{result.stderr}")
@@ -145,28 +152,30 @@ def with_every_setting(cluster: Topology) -> Topology:
     )
 
 
-def sent(cluster: Topology, talos: str, folder: Path) -> Iterator[tuple[str, str]]:
+def iter_planned_configs(cluster: Topology, talos: str, folder: Path) -> Iterator[tuple[str, str]]:
     """Yield the step ID and config for each machine in the bring-up plan."""
-    cluster = replace(cluster, versions=replace(cluster.versions, talos=talos, kubernetes=OF_EVERY_MINOR))
-    target = Target("here", folder, registry_auth_file=auth_file(folder, "registry.example:5000", "a: b"))
+    cluster = replace(
+        cluster, versions=replace(cluster.versions, talos=talos, kubernetes=COMMON_KUBERNETES_VERSION)
+    )
+    target = Target(
+        "here", folder, registry_auth_file=write_auth_file(folder, "registry.example:5000", "a: b")
+    )
     context: Any = SimpleNamespace(target=target, connections=SimpleNamespace(talos_secrets=shared_bundle()))
-    for step in plan_bringup(cluster, target, mode="direct", looked=False).steps:
+    for step in plan_bringup(cluster, target, mode="direct", compare_live=False).steps:
         if {"cluster", "node"} <= step.settings.keys():
-            yield step.id, wanted_config(context, step.settings).reveal()
+            yield step.id, render_desired_config(context, step.settings).reveal()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("number", MINORS, ids=lambda number: ".".join(map(str, number)))
 @pytest.mark.parametrize("plain", [True, False], ids=["reference", "every setting"])
-def test_talosctl_has_no_word_against_what_bring_up_sends(
-    tmp_path: Path, number: tuple[int, int], plain: bool
-) -> None:
-    required("talosctl")
-    installed = minor_of_talosctl()
+def test_talosctl_accepts_generated_configs(tmp_path: Path, number: tuple[int, int], plain: bool) -> None:
+    require_program("talosctl")
+    installed = require_talosctl_minor()
     if installed < number:
         skip("talosctl", "this one knows no Talos after v{}.{}.x".format(*installed))
     cluster = reference() if plain else with_every_setting(reference())
-    configurations = dict(sent(cluster, f"v{number[0]}.{number[1]}.9", tmp_path))
+    configurations = dict(iter_planned_configs(cluster, f"v{number[0]}.{number[1]}.9", tmp_path))
     assert len(configurations) == 6
     for name, text in configurations.items():
         file = tmp_path / "config.yaml"

@@ -23,28 +23,28 @@ import pytest
 from meshlab.live.key_pair import load_pair
 from meshlab.live.listener import abort
 from meshlab.live.talos import pki, tls_tunnel
-from meshlab.live.talos.fingerprint import fingerprint, on_console
+from meshlab.live.talos.fingerprint import fingerprint, parse_console_fingerprint
 from meshlab.live.talos.tls_tunnel import TlsTunnel, tls_context
-from support.clock import PATIENCE_S, until
-from support.needs import lacking
+from support.clock import WAIT_TIMEOUT_S, until
+from support.needs import format_skip_reason
 
 T = TypeVar("T")
-MOMENTS = range(6)
+LOOP_ITERATIONS = range(6)
 """Event loop iterations between connecting and closing. asyncio needs three to register a connection."""
 
 
-def tunnel(port: int = 1) -> TlsTunnel:
+def create_tunnel(port: int = 1) -> TlsTunnel:
     return TlsTunnel("127.0.0.1", port, tls_context(None), None)
 
 
-def caller(of: TlsTunnel) -> socket.socket:
+def connect_client(proxy: TlsTunnel) -> socket.socket:
     client = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     client.settimeout(20.0)
-    client.connect(of.target.removeprefix("unix:"))
+    client.connect(proxy.target.removeprefix("unix:"))
     return client
 
 
-def own_tls() -> tuple[ssl.SSLContext, str]:
+def create_server_context() -> tuple[ssl.SSLContext, str]:
     """Return a maintenance-mode server context and its certificate fingerprint."""
     pair = pki.self_signed("maintenance-service.talos.dev", addresses=["127.0.0.1"])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -53,133 +53,133 @@ def own_tls() -> tuple[ssl.SSLContext, str]:
     return context, fingerprint(ssl.PEM_cert_to_DER_cert(pair.certificate))
 
 
-async def called_and_closed(of: TlsTunnel, turns: int) -> socket.socket:
+async def connect_then_close(proxy: TlsTunnel, turns: int) -> socket.socket:
     """Connect a client and close the tunnel `turns` iterations later. Runs in the tunnel's loop."""
-    client = caller(of)
+    client = connect_client(proxy)
     for _ in range(turns):
         await asyncio.sleep(0)
-    of.close()
+    proxy.close()
     for _ in range(20):  # let the scheduled close run
         await asyncio.sleep(0)
     return client
 
 
-def hung_up(made: socket.socket) -> bool:
+def is_closed_by_peer(client: socket.socket) -> bool:
     """Return whether the peer has closed or reset the connection."""
-    with made:
+    with client:
         try:
-            return made.recv(1) == b""
+            return client.recv(1) == b""
         except ConnectionResetError:
             return True
 
 
-def in_the_loop(work: Coroutine[Any, Any, T]) -> T:
-    return asyncio.run_coroutine_threadsafe(work, tls_tunnel._Loop.get()).result(PATIENCE_S)
+def run_in_tunnel_loop(work: Coroutine[Any, Any, T]) -> T:
+    return asyncio.run_coroutine_threadsafe(work, tls_tunnel._SharedLoop.get()).result(WAIT_TIMEOUT_S)
 
 
-def caught_up() -> None:
+def flush_tunnel_loop() -> None:
     """Wait until the loop has run all callbacks scheduled so far."""
     done = threading.Event()
-    tls_tunnel._Loop.get().call_soon_threadsafe(done.set)
-    assert done.wait(PATIENCE_S)
+    tls_tunnel._SharedLoop.get().call_soon_threadsafe(done.set)
+    assert done.wait(WAIT_TIMEOUT_S)
 
 
-@pytest.mark.parametrize("turns", MOMENTS)
-def test_a_closed_tunnel_leaves_no_socket_to_the_garbage_collector(turns: int) -> None:
+@pytest.mark.parametrize("turns", LOOP_ITERATIONS)
+def test_close_leaks_no_sockets(turns: int) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        proxy = tunnel(listener.getsockname()[1])
-        client = in_the_loop(called_and_closed(proxy, turns))
+        proxy = create_tunnel(listener.getsockname()[1])
+        client = run_in_tunnel_loop(connect_then_close(proxy, turns))
         with warnings.catch_warnings(record=True) as left:
             warnings.simplefilter("always")
             gc.collect()
         assert [str(warning.message) for warning in left if "unclosed" in str(warning.message)] == []
-        assert hung_up(client), "the other end is held open"
+        assert is_closed_by_peer(client), "the other end is held open"
 
 
-def test_a_caller_of_a_machine_that_is_not_there_is_hung_up_on_with_the_reason() -> None:
-    proxy = tunnel()
-    with caller(proxy) as client:
+def test_connect_failure_is_reported() -> None:
+    proxy = create_tunnel()
+    with connect_client(proxy) as client:
         assert client.recv(1) == b""
     assert proxy.problem.startswith("cannot connect to 127.0.0.1:1: ")
     proxy.close()
 
 
-def test_a_machine_is_silent_until_it_answers_and_not_until_it_is_dialled_again() -> None:
+def test_timeout_state_persists_during_reconnect() -> None:
     """gRPC reconnects automatically, which must not make a timeout look like a refusal."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         proxy = TlsTunnel(
             "127.0.0.1", listener.getsockname()[1], tls_context(None), None, connect_timeout_s=0.2
         )
-        with caller(proxy), listener.accept()[0]:
+        with connect_client(proxy), listener.accept()[0]:
             until(lambda: proxy.silent, "the end of its patience")
-        with caller(proxy), listener.accept()[0]:
+        with connect_client(proxy), listener.accept()[0]:
             assert proxy.silent and "no answer" in proxy.problem
         proxy.close()
 
 
-def test_a_dropped_tunnel_ends_its_connections_and_takes_new_ones() -> None:
+def test_tunnel_accepts_connections_after_drop() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        proxy = tunnel(listener.getsockname()[1])
-        first = caller(proxy)
+        proxy = create_tunnel(listener.getsockname()[1])
+        first = connect_client(proxy)
         accepted, _ = listener.accept()  # its TLS hello is never answered
-        proxy.drop_if_silent(time.monotonic())
+        proxy.drop_if_stalled(time.monotonic())
         with first, accepted:
             assert first.recv(1) == b""
         assert proxy.silent
-        second = caller(proxy)
+        second = connect_client(proxy)
         again, _ = listener.accept()
         proxy.close()
         with second, again:
             assert second.recv(1) == b""
 
 
-def test_a_machine_that_was_heard_meanwhile_keeps_its_connection() -> None:
+def test_active_connection_is_not_dropped() -> None:
     """One slow response must not abort the other calls and force new handshakes."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        proxy = tunnel(listener.getsockname()[1])
+        proxy = create_tunnel(listener.getsockname()[1])
         with (
-            caller(proxy) as client,
-            own_tls()[0].wrap_socket(listener.accept()[0], server_side=True) as machine,
+            connect_client(proxy) as client,
+            create_server_context()[0].wrap_socket(listener.accept()[0], server_side=True) as machine,
         ):
             for word in (b"first", b"second", b"third"):
                 sent_at = time.monotonic()
                 machine.sendall(word)
                 assert client.recv(100) == word
-                proxy.drop_if_silent(sent_at)
-                caught_up()
+                proxy.drop_if_stalled(sent_at)
+                flush_tunnel_loop()
                 assert not proxy.silent
-            proxy.drop_if_silent(time.monotonic() + 1.0)
+            proxy.drop_if_stalled(time.monotonic() + 1.0)
             assert client.recv(1) == b"" and proxy.silent
         proxy.close()
 
 
-def test_what_listens_needs_no_turn_of_the_loop_to_be_dialled() -> None:
+def test_socket_is_connectable_while_loop_is_busy() -> None:
     """gRPC may connect immediately, so the kernel must queue the connection."""
     clients: list[socket.socket] = []
 
     async def busy() -> None:
-        proxy = tunnel()  # runs in the loop's thread, so waiting for the loop would deadlock
-        clients.append(caller(proxy))
+        proxy = create_tunnel()  # runs in the loop's thread, so waiting for the loop would deadlock
+        clients.append(connect_client(proxy))
         proxy.close()
 
-    in_the_loop(busy())
-    assert hung_up(clients[0])
+    run_in_tunnel_loop(busy())
+    assert is_closed_by_peer(clients[0])
 
 
-def test_no_proof_is_asked_of_a_machine_in_maintenance_mode() -> None:
+def test_maintenance_mode_skips_verification() -> None:
     assert tls_context(None).verify_mode is ssl.CERT_NONE
 
 
 @pytest.fixture
-def stranger(tmp_path: Path) -> Iterator[tuple[int, str, list[bytes]]]:
+def untrusted_server(tmp_path: Path) -> Iterator[tuple[int, str, list[bytes]]]:
     """The port, fingerprint and received data of a server with a self-signed certificate."""
-    context, server_fingerprint = own_tls()
+    context, server_fingerprint = create_server_context()
     received: list[bytes] = []
 
-    def listen(door: socket.socket) -> None:
+    def listen(listener: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while True:
-                caller, _ = door.accept()
+                caller, _ = listener.accept()
                 data = b""
                 with (
                     contextlib.suppress(OSError),
@@ -193,14 +193,14 @@ def stranger(tmp_path: Path) -> Iterator[tuple[int, str, list[bytes]]]:
         thread.start()
         yield listener.getsockname()[1], server_fingerprint, received
         listener.shutdown(socket.SHUT_RDWR)
-        thread.join(PATIENCE_S)
+        thread.join(WAIT_TIMEOUT_S)
 
 
-def test_who_shows_another_certificate_is_told_nothing(stranger: tuple[int, str, list[bytes]]) -> None:
-    port, server_fingerprint, received = stranger
+def test_fingerprint_mismatch_sends_no_data(untrusted_server: tuple[int, str, list[bytes]]) -> None:
+    port, server_fingerprint, received = untrusted_server
     for pinned, expected in (("A" * 43 + "=", b""), (server_fingerprint, b"every key")):
         proxy = TlsTunnel("127.0.0.1", port, tls_context(None), None, fingerprint=pinned)
-        with caller(proxy) as client:
+        with connect_client(proxy) as client:
             with contextlib.suppress(OSError):  # on a mismatch, the tunnel may already have closed
                 client.sendall(b"every key")
             until(lambda n=expected: received and received[-1] == n, "he was told what he may know")  # type: ignore[misc]
@@ -209,20 +209,22 @@ def test_who_shows_another_certificate_is_told_nothing(stranger: tuple[int, str,
         proxy.close()
 
 
-def test_the_last_fingerprint_on_the_console_counts() -> None:
+def test_last_console_fingerprint_is_used() -> None:
     log_line = "[    9.86] [talos] server certificate issued {}\n".format
     fields = '{{"component": "controller-runtime", "fingerprint": "{}"}}'.format
     first = "B" * 43 + "="
     second = "C" * 43 + "="
-    assert on_console("[    4.60] [talos] this machine is reachable at:\n") == ""
+    assert parse_console_fingerprint("[    4.60] [talos] this machine is reachable at:\n") == ""
     assert (
-        on_console(log_line(fields(first)) + "[   12.01] Linux version 6.12\n" + log_line(fields(second)))
+        parse_console_fingerprint(
+            log_line(fields(first)) + "[   12.01] Linux version 6.12\n" + log_line(fields(second))
+        )
         == second
     )
 
 
-@pytest.mark.skipif(shutil.which("openssl") is None, reason=lacking("openssl"))
-def test_a_fingerprint_is_what_openssl_makes_of_the_certificate(tmp_path: Path) -> None:
+@pytest.mark.skipif(shutil.which("openssl") is None, reason=format_skip_reason("openssl"))
+def test_fingerprint_matches_openssl(tmp_path: Path) -> None:
     certificate = pki.self_signed("machine").certificate
     public = subprocess.run(
         ["openssl", "x509", "-pubkey", "-noout"], input=certificate.encode(), capture_output=True, check=True
@@ -234,7 +236,7 @@ def test_a_fingerprint_is_what_openssl_makes_of_the_certificate(tmp_path: Path) 
     assert fingerprint(ssl.PEM_cert_to_DER_cert(certificate)) == base64.b64encode(digest.stdout).decode()
 
 
-def test_a_connection_of_tls_that_was_closed_twice_can_be_aborted() -> None:
+def test_abort_after_double_close() -> None:
     """aiohttp closes twice as it shuts down; Python 3.11.2 then raises AttributeError in `abort`."""
 
     async def close_twice_and_abort() -> None:

@@ -11,20 +11,20 @@ import pytest
 from meshlab.emulate.network.ports import free_port
 from meshlab.live.secret import Secret
 from meshlab.live.vault import InitKeys, VaultClient, VaultError
-from meshlab.live.vault.client import data_of
-from support.vault_servers import SERVERS, VaultSite, until, vault_site
+from meshlab.live.vault.client import unwrap_data
+from support.vault_servers import SERVERS, VaultSite, start_vault_site, until
 
 
 @pytest.fixture(scope="module", params=SERVERS)
 def servers(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VaultSite]:
-    with vault_site(tmp_path_factory.mktemp("vault"), request.param) as site:
+    with start_vault_site(tmp_path_factory.mktemp("vault"), request.param) as site:
         yield site
 
 
 @pytest.fixture(scope="module")
 def keys(servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> InitKeys:
     reply_file = tmp_path_factory.mktemp("kept") / "reply"
-    init_keys = servers.found(lambda reply: reply_file.write_bytes(reply.reveal()) and None)
+    init_keys = servers.initialize(lambda reply: reply_file.write_bytes(reply.reveal()) and None)
     # The stored raw response must be enough to recover the keys.
     assert InitKeys.parse(Secret(reply_file.read_bytes())).root_token == init_keys.root_token
     return init_keys
@@ -39,19 +39,19 @@ def test_three_servers_become_three_voters(servers: VaultSite, keys: InitKeys) -
     assert autopilot.failure_tolerance == 1 and autopilot.healthy
 
 
-def test_one_is_active_and_two_stand_by(servers: VaultSite, keys: InitKeys) -> None:
+def test_one_active_and_two_standbys(servers: VaultSite, keys: InitKeys) -> None:
     codes = sorted(servers.client(n).health().code for n in range(3))
     assert codes == [200, 429, 429]
 
 
-def test_a_second_init_is_refused_and_keeps_nothing(servers: VaultSite, keys: InitKeys) -> None:
+def test_second_init_fails_and_stores_nothing(servers: VaultSite, keys: InitKeys) -> None:
     stored: list[object] = []
     with servers.client(0) as client, pytest.raises(VaultError, match="already initialized"):
         client.initialize(stored.append)
     assert stored == []
 
 
-def test_what_bring_up_configures_is_there_afterwards(servers: VaultSite, keys: InitKeys) -> None:
+def test_configuration_persists(servers: VaultSite, keys: InitKeys) -> None:
     with servers.client(0, keys.root_token) as client:
         client.write_policy("chains", 'path "kv/data/chains/*" { capabilities = ["read"] }')
         client.enable_engine("kv", "kv", version="2")
@@ -69,13 +69,13 @@ def test_what_bring_up_configures_is_there_afterwards(servers: VaultSite, keys: 
         assert again.value.kind == "invalid"
 
 
-def test_an_answer_that_lists_nothing_is_not_taken_for_a_list_of_its_envelope() -> None:
+def test_empty_data_is_not_replaced_by_envelope() -> None:
     """Otherwise envelope keys such as `lease_id` would be listed as audit devices."""
-    assert data_of({"request_id": "1", "lease_id": "", "data": {}, "auth": None}) == {}
-    assert data_of({"type": "shamir"}) == {"type": "shamir"}
+    assert unwrap_data({"request_id": "1", "lease_id": "", "data": {}, "auth": None}) == {}
+    assert unwrap_data({"type": "shamir"}) == {"type": "shamir"}
 
 
-def test_another_token_is_denied_and_not_shown(servers: VaultSite, keys: InitKeys) -> None:
+def test_invalid_token_is_denied_and_not_quoted(servers: VaultSite, keys: InitKeys) -> None:
     with servers.client(0, Secret("s.canary")) as client, pytest.raises(VaultError) as denied:
         client.policies()
     assert denied.value.kind == "denied"
@@ -84,7 +84,7 @@ def test_another_token_is_denied_and_not_shown(servers: VaultSite, keys: InitKey
     )
 
 
-def test_nobody_listening_is_unreachable_and_nothing_was_done(servers: VaultSite) -> None:
+def test_refused_connection_is_unreachable(servers: VaultSite) -> None:
     port = free_port()
     with VaultClient(f"http://127.0.0.1:{port}", name="vault-9", timeout_s=1.0) as client:
         with pytest.raises(VaultError) as silent:
@@ -92,13 +92,13 @@ def test_nobody_listening_is_unreachable_and_nothing_was_done(servers: VaultSite
         assert silent.value.kind == "unreachable"
 
 
-def test_an_authority_that_is_not_ours_is_refused(servers: VaultSite, keys: InitKeys) -> None:
+def test_untrusted_ca_is_rejected(servers: VaultSite, keys: InitKeys) -> None:
     url = f"https://127.0.0.1:{servers.ports[0]}"
     with VaultClient(url, tls=ssl.create_default_context()) as client, pytest.raises(VaultError, match="TLS"):
         client.health()
 
 
-def test_when_the_active_one_is_killed_another_takes_over(servers: VaultSite, keys: InitKeys) -> None:
+def test_standby_takes_over_from_killed_leader(servers: VaultSite, keys: InitKeys) -> None:
     """This test must run last, because it kills a shared server."""
     leading: list[int] = []
     until(lambda: bool(leading.extend(n for n in range(3) if servers.client(n).health().active) or leading))

@@ -27,7 +27,7 @@ workloads:
 """
 
 
-def cluster(*workloads: str) -> Topology:
+def make_cluster(*workloads: str) -> Topology:
     return parse(SPEC + "".join(f"  - {{name: {text}}}\n" for text in workloads))
 
 
@@ -35,7 +35,7 @@ def edit(topology: Topology, name: str, **changes: object) -> Topology:
     return topology.with_component(replace(topology[name], **changes))
 
 
-def loss(topology: Topology, name: str) -> Loss:
+def find_loss(topology: Topology, name: str) -> Loss:
     return next(row for row in n_plus_one(topology) if row.name == name)
 
 
@@ -58,7 +58,7 @@ def loss(topology: Topology, name: str) -> Loss:
     ],
 )
 def test_each_constraint_limits_the_replicas(fields: str, running: int, cause: str) -> None:
-    placement = place(cluster(f"web, replicas: 450, {fields}"))
+    placement = place(make_cluster(f"web, replicas: 450, {fields}"))
     (pending,) = placement.pending
     assert (placement.running("web"), pending.pods) == (running, 450 - running)
     assert cause in dict(pending.causes)
@@ -69,15 +69,15 @@ def test_each_constraint_limits_the_replicas(fields: str, running: int, cause: s
     [("db", True), ("db=x", True), ("*", True), ("db=y", False), ("db:NoExecute", False)],
 )
 def test_a_daemonset_runs_on_every_node_that_it_tolerates(toleration: str, allowed: bool) -> None:
-    topology = cluster(f"agent, controller: daemonset, tolerations: ['{toleration}']")
+    topology = make_cluster(f"agent, controller: daemonset, tolerations: ['{toleration}']")
     topology = edit(edit(topology, "a1", taints=("db=x:NoSchedule",)), "a2", unschedulable=True)
     assert set(place(topology).nodes["agent"]) == {"b1", "c1", "a2"} | ({"a1"} if allowed else set())
     assert place(topology).after_loss(["b1"]).pending == ()
 
 
 @pytest.mark.parametrize(("namespace", "running"), [("default", 2), ("other", 4)])
-def test_anti_affinity_of_a_running_pod_repels_pods_of_its_namespace(namespace: str, running: int) -> None:
-    topology = cluster(
+def test_anti_affinity_is_symmetric_within_namespace(namespace: str, running: int) -> None:
+    topology = make_cluster(
         "db, machines: [a1], anti-affinity: [{topology: zone, selector: app=web}]",
         f"web, replicas: 4, cores: 4, namespace: {namespace}",
     )
@@ -85,12 +85,14 @@ def test_anti_affinity_of_a_running_pod_repels_pods_of_its_namespace(namespace: 
 
 
 def test_a_pod_waits_for_the_pod_that_it_has_affinity_to() -> None:
-    nodes = place(cluster("web, memory: 8GiB, affinity: [{topology: node, selector: app=db}]", "db")).nodes
+    nodes = place(
+        make_cluster("web, memory: 8GiB, affinity: [{topology: node, selector: app=db}]", "db")
+    ).nodes
     assert nodes["web"] == nodes["db"] != ("",)
 
 
 def test_a_cluster_can_survive_a_node_but_not_its_host() -> None:
-    topology = cluster("web, replicas: 12, memory: 4GiB")
+    topology = make_cluster("web, replicas: 12, memory: 4GiB")
     table = n_plus_one(topology)
     assert {row.name: row.pending[0].pods for row in table if not row.survives} == {"pve": 4, "a": 4}
     assert (survives(topology), survives(topology, ["node"])) == (False, True)
@@ -114,8 +116,8 @@ def test_a_cluster_can_survive_a_node_but_not_its_host() -> None:
     ],
 )
 def test_where_a_lost_pod_can_move(fields: str, lost: str, target: str, cause: str) -> None:
-    topology = cluster(f"db, machines: [a1], {fields}", "web, needs: [db]")
-    row = loss(topology, lost)
+    topology = make_cluster(f"db, machines: [a1], {fields}", "web, needs: [db]")
+    row = find_loss(topology, lost)
     assert place(topology).after_loss(row.machines).nodes["db"] == (target,)
     assert [pods.causes[0][0] for pods in row.pinned] == ([cause] if cause else [])
     assert row.unavailable == (("db", "web") if cause else ())
@@ -123,23 +125,25 @@ def test_where_a_lost_pod_can_move(fields: str, lost: str, target: str, cause: s
 
 @pytest.mark.parametrize(("honor", "expected"), [("false", False), ("true", True)])
 def test_a_lost_zone_still_counts_for_topology_spread(honor: str, expected: bool) -> None:
-    row = loss(cluster(f"web, replicas: 3, spread: [{{topology: zone, honor-taints: {honor}}}]"), "b")
+    row = find_loss(
+        make_cluster(f"web, replicas: 3, spread: [{{topology: zone, honor-taints: {honor}}}]"), "b"
+    )
     assert (row.survives, row.has_capacity) == (expected, True)
 
 
 @pytest.mark.parametrize(("preempts", "pending"), [("true", ("batch", 2)), ("false", ("api", 1))])
 def test_preemption_evicts_no_more_pods_than_necessary(preempts: str, pending: tuple[str, int]) -> None:
-    topology = cluster(
+    topology = make_cluster(
         f"api, machines: [b1], cores: 2, priority: 10, preempts: {preempts}",
         "batch, machines: [a1, a2, c1], replicas: 12, cores: 1",
     )
-    assert [(pods.workload, pods.pods) for pods in loss(topology, "b1").pending] == [pending]
+    assert [(pods.workload, pods.pods) for pods in find_loss(topology, "b1").pending] == [pending]
 
 
 @pytest.mark.parametrize("change", [{"memory": 0.0}, {"gaps": ("memory: assumed",)}])
-def test_the_verdict_is_unknown_only_if_it_needs_an_unknown_size(change: dict) -> None:
+def test_unknown_size_matters_only_when_needed(change: dict) -> None:
     def verdict(fields: str) -> bool | None:
-        return survives(edit(cluster(f"web, memory: 16GiB, {fields}"), "c1", **change), ["node"])
+        return survives(edit(make_cluster(f"web, memory: 16GiB, {fields}"), "c1", **change), ["node"])
 
     assert [verdict(text) for text in ("replicas: 2", "replicas: 3", "replicas: 4, cores: 4")] == [
         True,
@@ -150,24 +154,26 @@ def test_the_verdict_is_unknown_only_if_it_needs_an_unknown_size(change: dict) -
 
 @pytest.mark.parametrize(("name", "gap"), [("web", "replicas"), ("lab", "workloads"), ("b1", "host")])
 def test_an_incomplete_import_makes_the_verdict_unknown(name: str, gap: str) -> None:
-    assert survives(cluster("web")) is True
-    assert survives(edit(cluster("web"), name, gaps=(gap,))) is None
+    assert survives(make_cluster("web")) is True
+    assert survives(edit(make_cluster("web"), name, gaps=(gap,))) is None
 
 
 def test_a_new_local_volume_avoids_a_disk_that_is_too_small() -> None:
-    topology = edit(cluster("db, storage: 1TB"), "b1", disks=(Disk("sda", 1e11),))
+    topology = edit(make_cluster("db, storage: 1TB"), "b1", disks=(Disk("sda", 1e11),))
     assert place(topology).nodes["db"] == ("c1",)
 
 
 def test_a_lost_dependency_is_not_a_capacity_shortfall() -> None:
-    topology = cluster("db, machines: [a1], storage: 1GB", "web, replicas: 4, host-ports: [80], needs: [db]")
-    row = loss(topology, "a1")
+    topology = make_cluster(
+        "db, machines: [a1], storage: 1GB", "web, replicas: 4, host-ports: [80], needs: [db]"
+    )
+    row = find_loss(topology, "a1")
     assert (row.below_minimum, row.unavailable, row.has_capacity) == (("db",), ("db", "web"), True)
 
 
 @pytest.mark.parametrize("fields", ["extended-resources: {example.com/fpga: 1}", "node-selector: fpga"])
-def test_run_time_devices_are_unknown_on_machines_imported_without_their_nodes(fields: str) -> None:
-    topology = cluster(f"web, {fields}")
+def test_devices_are_unknown_without_node_objects(fields: str) -> None:
+    topology = make_cluster(f"web, {fields}")
     assert survives(topology) is False
     for name in ("b1", "c1"):
         topology = edit(topology, name, gaps=("fails",), reserved_cores=None)
@@ -175,24 +181,26 @@ def test_run_time_devices_are_unknown_on_machines_imported_without_their_nodes(f
 
 
 def test_a_blanket_toleration_makes_the_verdict_unknown() -> None:
-    row = loss(cluster("web, machines: [a1], tolerations: ['*:NoSchedule']"), "a1")
+    row = find_loss(make_cluster("web, machines: [a1], tolerations: ['*:NoSchedule']"), "a1")
     assert (row.survives, row.has_capacity) == (None, True)
 
 
 def test_nothing_survives_without_etcd_quorum() -> None:
-    topology = cluster("web").with_component(RaftGroup(name="etcd", engine="etcd", voters=("a1", "a2", "b1")))
+    topology = make_cluster("web").with_component(
+        RaftGroup(name="etcd", engine="etcd", voters=("a1", "a2", "b1"))
+    )
     assert [row.name for row in n_plus_one(topology) if not row.survives] == ["pve", "a"]
     assert survives(topology, capacity_only=True)
 
 
 def test_pods_that_outgrow_their_machine_are_rescheduled() -> None:
-    topology = cluster("web, machines: [a1], replicas: 2, cores: 2")
+    topology = make_cluster("web, machines: [a1], replicas: 2, cores: 2")
     assert place(topology, 2).overcommitted == (("a1", "cores"),)
     assert place(topology, 2, reschedule=True).nodes["web"] == ("a1", "b1")
 
 
 def test_removing_a_machine_keeps_its_pods() -> None:
-    topology = cluster("web, machines: [a1, b1], replicas: 2, cores: 3", "solo, machines: [a2]").without(
+    topology = make_cluster("web, machines: [a1, b1], replicas: 2, cores: 3", "solo, machines: [a2]").without(
         "pve"
     )
     assert place(topology).nodes["web"] == ("b1", "c1")
@@ -200,8 +208,8 @@ def test_removing_a_machine_keeps_its_pods() -> None:
 
 
 def test_workloads_without_a_profile_are_not_provisioned() -> None:
-    topology = cluster("web")
-    assert topology.workloads == topology.of(Workload) == ()
+    topology = make_cluster("web")
+    assert topology.workloads == topology.get_components(Workload) == ()
     assert topology.applications == (topology.workload("web"),)
 
 
@@ -219,7 +227,7 @@ def test_init_containers_run_beside_earlier_sidecars() -> None:
 
 @pytest.mark.parametrize("compact", [False, True])
 def test_constraints_survive_a_round_trip(compact: bool) -> None:
-    topology = cluster(
+    topology = make_cluster(
         "web, replicas: 3, tolerations: ['*', 'a=b:NoExecute'], node-selector: '!spot, disk in (a, b)', "
         "spread: [zone, {topology: node, max-skew: 2}], host-ports: [53/udp, 80], eviction-delay: 0s, "
         "disruption-budget: {max-unavailable: 0}, extra-volumes: [{name: wal, size: 1GiB, type: zonal}]"
@@ -255,7 +263,7 @@ def test_constraints_survive_a_round_trip(compact: bool) -> None:
 )
 def test_an_invalid_constraint_is_reported_once_with_its_line(fields: str, named: str) -> None:
     with pytest.raises(InputError) as caught:
-        cluster(f"web, {fields}")
+        make_cluster(f"web, {fields}")
     assert [problem.line for problem in caught.value.problems] == [12]
     assert named in str(caught.value)
 
@@ -265,4 +273,4 @@ def test_an_invalid_constraint_is_reported_once_with_its_line(fields: str, named
 )
 def test_invalid_arguments_are_refused(arguments: dict) -> None:
     with pytest.raises(MeshlabError):
-        n_plus_one(cluster("web"), **arguments)
+        n_plus_one(make_cluster("web"), **arguments)

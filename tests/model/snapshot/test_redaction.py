@@ -33,7 +33,7 @@ SECRET = "hunter"
     ],
     ids=json.dumps,
 )
-def test_a_credential_is_masked_in_the_template_and_in_the_last_applied_copy(container):
+def test_template_and_last_applied_credentials_are_masked(container):
     metadata = {"annotations": {"kubectl.kubernetes.io/last-applied-configuration": json.dumps(container)}}
     data = {"metadata": metadata, "spec": {"template": {"spec": {"initContainers": [container]}}}}
     assert SECRET not in json.dumps(kubernetes_record("Deployment", data, "test").data)

@@ -12,19 +12,21 @@ from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot
 from meshlab.model.snapshot.files.talos import resource_record
 
 
-def resource(kind, identity, spec):
+def dump_resource(kind, identity, spec):
     return yaml.safe_dump({"metadata": {"type": kind, "id": identity}, "spec": spec})
 
 
-def talos(kind, identity, spec, folder="10.0.0.1"):
+def make_talos_file(kind, identity, spec, folder="10.0.0.1"):
     return {
-        f"{folder}/resources/{kind.lower()}.talos.dev.yaml": resource(f"{kind}.talos.dev", identity, spec)
+        f"{folder}/resources/{kind.lower()}.talos.dev.yaml": dump_resource(
+            f"{kind}.talos.dev", identity, spec
+        )
     }
 
 
-def omni(kind, identity, spec):
+def make_omni_file(kind, identity, spec):
     kind += ".omni.sidero.dev"
-    return {f"omni/resources/{kind}-{identity}.yaml": resource(kind, identity, spec)}
+    return {f"omni/resources/{kind}-{identity}.yaml": dump_resource(kind, identity, spec)}
 
 
 FILES = {
@@ -34,15 +36,15 @@ FILES = {
     "10.0.0.1/service-logs/etcd.state": "ID       etcd\nSTATE    Running\nHEALTH   Fail\n",
     "10.0.0.2/controller-runtime.log": "started\n",
     "10.0.0.2/service-logs/controller-runtime.log": "started\n",
-    **talos("Nodenames.kubernetes", "nodename", {"nodename": "cp-1"}),
-    **talos("Members.cluster", "cp-2", {"addresses": ["10.0.0.2"]}),
-    **talos("Infos.cluster", "current", {"clusterName": "lab"}),
-    **talos("MachineTypes.config", "machine-type", "controlplane"),
-    **talos("MachineStatuses.runtime", "machine", {"stage": "running", "status": {"ready": True}}),
-    **talos("Services.v1alpha1", "apid", {"running": True, "healthy": True}),
-    **talos("EtcdMembers.etcd", "local", {"memberID": "0a1b"}),
-    **talos("KubeSpanPeerStatuses.kubespan", "key", {"label": "cp-2", "state": "down"}),
-    **talos("KubeSpanIdentities.kubespan", "local", {"privateKey": "hunter2"}),
+    **make_talos_file("Nodenames.kubernetes", "nodename", {"nodename": "cp-1"}),
+    **make_talos_file("Members.cluster", "cp-2", {"addresses": ["10.0.0.2"]}),
+    **make_talos_file("Infos.cluster", "current", {"clusterName": "lab"}),
+    **make_talos_file("MachineTypes.config", "machine-type", "controlplane"),
+    **make_talos_file("MachineStatuses.runtime", "machine", {"stage": "running", "status": {"ready": True}}),
+    **make_talos_file("Services.v1alpha1", "apid", {"running": True, "healthy": True}),
+    **make_talos_file("EtcdMembers.etcd", "local", {"memberID": "0a1b"}),
+    **make_talos_file("KubeSpanPeerStatuses.kubespan", "key", {"label": "cp-2", "state": "down"}),
+    **make_talos_file("KubeSpanIdentities.kubespan", "local", {"privateKey": "hunter2"}),
 }
 STATES = {
     ("Node", "", "cp-1"): "unknown",
@@ -79,7 +81,7 @@ def test_talos_bundle(tmp_path, archive):
         "control-plane",
         "10.0.0.1",
     )
-    assert snapshot.of("EtcdMember")[0].status["id"] == "a1b"
+    assert snapshot.get_records("EtcdMember")[0].status["id"] == "a1b"
     assert {(read.kind, read.scope) for read in snapshot.reads if read.complete} == {
         ("Node", ""),
         ("Pod", "kube-system"),
@@ -104,12 +106,12 @@ def test_damaged_resource_is_a_failed_read(tmp_path):
     assert states(snapshot)["TalosMachine", "", "cp-1"] == "unknown"
 
 
-def test_omni_bundle_does_not_trust_the_stage_of_a_disconnected_machine(tmp_path):
+def test_disconnected_omni_machine_has_unknown_stage(tmp_path):
     files = {"uuid-a/summary": "Client:\n"}
     for name, connected in (("a", True), ("b", False)):
-        files |= omni("MachineStatuses", f"uuid-{name}", {"connected": connected, "cluster": "lab"})
-        files |= omni("ClusterMachineStatuses", f"uuid-{name}", {"ready": True, "stage": 4})
-        files |= omni("ClusterMachineIdentities", f"uuid-{name}", {"nodename": name})
+        files |= make_omni_file("MachineStatuses", f"uuid-{name}", {"connected": connected, "cluster": "lab"})
+        files |= make_omni_file("ClusterMachineStatuses", f"uuid-{name}", {"ready": True, "stage": 4})
+        files |= make_omni_file("ClusterMachineIdentities", f"uuid-{name}", {"nodename": name})
     snapshot = read_snapshot(write_bundle(tmp_path / "support", files, "zip"))
     assert snapshot.covers("OmniMachine")
     assert states(snapshot) == {
@@ -121,7 +123,7 @@ def test_omni_bundle_does_not_trust_the_stage_of_a_disconnected_machine(tmp_path
 
 
 def test_bundles_of_different_clusters_are_not_merged(tmp_path):
-    other = write_bundle(tmp_path / "b", talos("Infos.cluster", "current", {"clusterName": "prod"}))
+    other = write_bundle(tmp_path / "b", make_talos_file("Infos.cluster", "current", {"clusterName": "prod"}))
     with pytest.raises(InputError, match="lab, prod"):
         read_snapshot(write_bundle(tmp_path / "a", FILES), other)
 

@@ -7,7 +7,12 @@ import pytest
 import yaml
 
 from meshlab.model.errors import InputError
-from meshlab.model.snapshot.files import infer_coverage, is_snapshot_source, read_snapshot, snapshot_of
+from meshlab.model.snapshot.files import (
+    infer_coverage,
+    is_snapshot_source,
+    read_snapshot,
+    snapshot_from_exports,
+)
 from meshlab.model.snapshot.files.inference import ASSUMED_ALL
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export, parse_objects
 
@@ -16,21 +21,23 @@ BUILT_IN = ["default", "kube-node-lease", "kube-public", "kube-system"]
 LOG = b'==== START logs for container a of pod a/b ====\n{"kind": \xff\n==== END logs for container a of pod a/b ====\n'
 
 
-def live(kind, name, namespace=None, **fields):
+def make_live_object(kind, name, namespace=None, **fields):
     metadata = {"name": name, "namespace": namespace, "uid": name}
     return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields}
 
 
 def pod(namespace, node="n1"):
     spec = {"nodeName": node, "containers": [{"name": "app"}]}
-    return live("Pod", "web", namespace, spec=spec, status={"phase": "Running", "conditions": READY})
+    return make_live_object(
+        "Pod", "web", namespace, spec=spec, status={"phase": "Running", "conditions": READY}
+    )
 
 
-NODE = live("Node", "n1", status={"conditions": READY, "nodeInfo": {}})
+NODE = make_live_object("Node", "n1", status={"conditions": READY, "nodeInfo": {}})
 OBJECTS = [NODE, pod("kube-system"), pod("shop")]
 
 
-def listed(*items, kind="List", **metadata):
+def dump_list(*items, kind="List", **metadata):
     return (
         json.dumps({"apiVersion": "v1", "kind": kind, "metadata": metadata, "items": items}, indent=4) + "\n"
     )
@@ -42,7 +49,7 @@ def as_yaml(text):
 
 def parse(*texts):
     assert all(has_objects(text) for text in texts)
-    return snapshot_of(parse_export(text, f"file-{number}") for number, text in enumerate(texts))
+    return snapshot_from_exports(parse_export(text, f"file-{number}") for number, text in enumerate(texts))
 
 
 def outcomes(snapshot, kind="Pod"):
@@ -55,16 +62,16 @@ def without_kinds():
 
 
 FORMS = {
-    "json": listed(*OBJECTS),
-    "yaml": as_yaml(listed(*OBJECTS)),
+    "json": dump_list(*OBJECTS),
+    "yaml": as_yaml(dump_list(*OBJECTS)),
     "array": json.dumps(OBJECTS),
     "json lines": "\n".join(map(json.dumps, OBJECTS)),
     "documents": yaml.safe_dump_all(OBJECTS),
     "json without kinds": without_kinds(),
     "yaml without kinds": as_yaml(without_kinds()),
-    "concatenated": as_yaml(listed(NODE)) + as_yaml(listed(*OBJECTS[1:])),
-    "mixed": listed(NODE) + as_yaml(listed(*OBJECTS[1:])),
-    "windows": "\ufeff" + listed(*OBJECTS).replace("\n", "\r\n"),
+    "concatenated": as_yaml(dump_list(NODE)) + as_yaml(dump_list(*OBJECTS[1:])),
+    "mixed": dump_list(NODE) + as_yaml(dump_list(*OBJECTS[1:])),
+    "windows": "\ufeff" + dump_list(*OBJECTS).replace("\n", "\r\n"),
 }
 
 
@@ -89,12 +96,12 @@ def test_credentials_never_reach_a_record():
     secret = {"anything": "hunter2"}
     status = {"conditions": READY, "history": [secret], "sync": {"status": "Synced", "comparedTo": secret}}
     snapshot = parse(
-        listed(
-            live("Secret", "a", data=secret),
-            live("ConfigMap", "a", data=secret),
-            live("HelmRelease", "a", spec={"values": secret}, status=status),
-            live("Service", "a", spec=secret, apiVersion="serving.knative.dev/v1"),
-            live("Pod", "a", spec={"containers": [{"env": [{"name": "A", "value": "hunter2"}]}]}),
+        dump_list(
+            make_live_object("Secret", "a", data=secret),
+            make_live_object("ConfigMap", "a", data=secret),
+            make_live_object("HelmRelease", "a", spec={"values": secret}, status=status),
+            make_live_object("Service", "a", spec=secret, apiVersion="serving.knative.dev/v1"),
+            make_live_object("Pod", "a", spec={"containers": [{"env": [{"name": "A", "value": "hunter2"}]}]}),
         )
     )
     assert [record.kind for record in snapshot] == ["HelmRelease", "Service.serving.knative.dev", "Pod"]
@@ -104,41 +111,41 @@ def test_credentials_never_reach_a_record():
 
 @pytest.mark.parametrize("namespaces", [["kube-system"], ["kube-system", "default"], ["shop", "blog"]])
 def test_partial_export_covers_only_its_namespaces(namespaces):
-    assert outcomes(parse(listed(*map(pod, namespaces)))) == dict.fromkeys(namespaces, "read")
+    assert outcomes(parse(dump_list(*map(pod, namespaces)))) == dict.fromkeys(namespaces, "read")
 
 
 def test_lists_of_single_namespaces_do_not_add_up_to_the_cluster():
-    assert not parse(listed(pod("kube-system")) + listed(pod("shop"))).covers("Pod")
+    assert not parse(dump_list(pod("kube-system")) + dump_list(pod("shop"))).covers("Pod")
 
 
 @pytest.mark.parametrize("others", [[], ["shop"]])
 def test_namespace_objects_show_whether_anything_is_left(others):
-    namespaces = listed(*(live("Namespace", name) for name in BUILT_IN + others))
-    assert parse(listed(pod("kube-system"), pod("default")), namespaces).covers("Pod") == (not others)
+    namespaces = dump_list(*(make_live_object("Namespace", name) for name in BUILT_IN + others))
+    assert parse(dump_list(pod("kube-system"), pod("default")), namespaces).covers("Pod") == (not others)
 
 
 def test_other_objects_disprove_completeness():
-    deployment = live("Deployment", "blog", "blog", status={"readyReplicas": 1})
-    assert outcomes(parse(listed(*OBJECTS, deployment))) == {"kube-system": "read", "shop": "read"}
-    assert not parse(listed(NODE, pod("shop", node="n2"))).covers("Node")
+    deployment = make_live_object("Deployment", "blog", "blog", status={"readyReplicas": 1})
+    assert outcomes(parse(dump_list(*OBJECTS, deployment))) == {"kube-system": "read", "shop": "read"}
+    assert not parse(dump_list(NODE, pod("shop", node="n2"))).covers("Node")
 
 
 FORBIDDEN = (
     'Error from server (Forbidden): pods is forbidden: User "a" cannot list resource "pods" in API group ""'
 )
 CASES = {
-    "empty typed list": (listed(kind="PodList"), {"": "read"}),
-    "self link": (listed(kind="PodList", selfLink="/api/v1/namespaces/a/pods"), {"a": "read"}),
-    "empty list": (listed(), {"": "absent"}),
+    "empty typed list": (dump_list(kind="PodList"), {"": "read"}),
+    "self link": (dump_list(kind="PodList", selfLink="/api/v1/namespaces/a/pods"), {"a": "read"}),
+    "empty list": (dump_list(), {"": "absent"}),
     "single object": (json.dumps(pod("shop")), {"": "absent"}),
-    "manifests": (listed({"kind": "Pod", "metadata": {"name": "a", "namespace": "a"}}), {"": "absent"}),
-    "forbidden": (f"{listed(NODE)}{FORBIDDEN} at the cluster scope", {"": "denied"}),
+    "manifests": (dump_list({"kind": "Pod", "metadata": {"name": "a", "namespace": "a"}}), {"": "absent"}),
+    "forbidden": (f"{dump_list(NODE)}{FORBIDDEN} at the cluster scope", {"": "denied"}),
     "forbidden namespace": (f'{FORBIDDEN} in the namespace "shop"', {"shop": "denied"}),
     "unreachable": ("$ kubectl get pods -A\nUnable to connect to the server: EOF", {"": "failed"}),
-    "page": (listed(*OBJECTS, **{"continue": "token"}), {"": "failed"}),
+    "page": (dump_list(*OBJECTS, **{"continue": "token"}), {"": "failed"}),
     "truncated json": (FORMS["json"][:-80], {"": "failed"}),
     "truncated yaml": (FORMS["yaml"].partition("kind: List")[0], {"": "failed"}),
-    "stated scope": ("$ kubectl get pods -A -o json\n" + listed(pod("kube-system")), {"": "read"}),
+    "stated scope": ("$ kubectl get pods -A -o json\n" + dump_list(pod("kube-system")), {"": "read"}),
     "selector": ("$ kubectl get pods -A -l a=b -o json\n" + FORMS["json"], {"": "absent"}),
 }
 
@@ -156,12 +163,12 @@ def test_coverage_of_records_parsed_elsewhere():
 
 
 def dump_files(namespaces):
-    files = {"nodes.json": listed(NODE, kind="NodeList").encode()}
+    files = {"nodes.json": dump_list(NODE, kind="NodeList").encode()}
     for namespace in namespaces:
         pods = [] if namespace in ("kube-public", "kube-node-lease") else [pod(namespace)]
-        files[f"{namespace}/events.json"] = listed(kind="EventList").encode()
-        files[f"{namespace}/daemonsets.json"] = listed(kind="DaemonSetList").encode()
-        files[f"{namespace}/pods.json"] = listed(*pods, kind="PodList").encode()
+        files[f"{namespace}/events.json"] = dump_list(kind="EventList").encode()
+        files[f"{namespace}/daemonsets.json"] = dump_list(kind="DaemonSetList").encode()
+        files[f"{namespace}/pods.json"] = dump_list(*pods, kind="PodList").encode()
         files[f"{namespace}/web/logs.txt"] = LOG
     return files
 

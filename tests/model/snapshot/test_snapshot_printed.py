@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from meshlab.model.snapshot.files import read_snapshot, snapshot_of
+from meshlab.model.snapshot.files import read_snapshot, snapshot_from_exports
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
 
 NODES = "NAME  STATUS  ROLES  AGE  VERSION\n"
@@ -62,7 +62,7 @@ shop        3m          Warning   BackOff     Pod/web   Back-off  restarting
 
 def parse(*texts):
     assert all(has_objects(text) for text in texts)
-    return snapshot_of(parse_export(text, f"file-{number}") for number, text in enumerate(texts))
+    return snapshot_from_exports(parse_export(text, f"file-{number}") for number, text in enumerate(texts))
 
 
 @pytest.mark.parametrize(

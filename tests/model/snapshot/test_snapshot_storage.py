@@ -21,7 +21,7 @@ def saved(tmp_path):
     return save_snapshot(read_snapshot(FORMAT_1), tmp_path / "lab.zip")
 
 
-def edited(tmp_path, member, old, new):
+def make_edited_archive(tmp_path, member, old, new):
     folder = shutil.copytree(FORMAT_1, tmp_path / "edited")
     (folder / member).write_text((folder / member).read_text().replace(old, new))
     return shutil.make_archive(str(folder), "zip", folder)
@@ -73,7 +73,7 @@ def test_other_files_are_never_overwritten(saved, tmp_path):
 
 
 def test_newer_format_is_neither_read_nor_overwritten(tmp_path):
-    path = edited(tmp_path, MANIFEST, "snapshot-1", "snapshot-2")
+    path = make_edited_archive(tmp_path, MANIFEST, "snapshot-1", "snapshot-2")
     with pytest.raises(NewerFormat):
         read_snapshot(path)
     with pytest.raises(NewerFormat):
@@ -92,7 +92,7 @@ def test_newer_format_is_neither_read_nor_overwritten(tmp_path):
 )
 def test_damage_is_located(tmp_path, member, old, new, line):
     with pytest.raises(InputError, match=r"edited\.zip") as error:
-        read_snapshot(edited(tmp_path, member, old, new))
+        read_snapshot(make_edited_archive(tmp_path, member, old, new))
     assert error.value.problems[0].line == line
 
 
@@ -108,7 +108,7 @@ def test_json_limits_apply_to_each_record_and_the_total_is_bounded(tmp_path, mon
     pods = [Record("Pod", {"metadata": {"name": f"web-{number}"}}, "Kubernetes") for number in range(600)]
     path = save_snapshot(Snapshot(pods), tmp_path / "large.zip")
     monkeypatch.setenv("MESHLAB_LIMITS", "size=10kB,values=1000")
-    assert len(read_snapshot(path).of("Pod")) == 600
+    assert len(read_snapshot(path).get_records("Pod")) == 600
     monkeypatch.setenv("MESHLAB_LIMITS", "size=2kB")
     with pytest.raises(InputError, match="--limits"):
         read_snapshot(path)

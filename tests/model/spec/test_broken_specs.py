@@ -17,7 +17,7 @@ BROKEN = sorted((Path(__file__).parents[2] / "data" / "broken").glob("*.yaml"))
 
 
 @pytest.mark.parametrize("file", BROKEN, ids=lambda file: file.stem)
-def test_a_broken_spec_gives_all_its_problems_with_their_lines(file: Path) -> None:
+def test_broken_spec_reports_all_problems(file: Path) -> None:
     expected = file.with_suffix(".problems")
 
     with pytest.raises(InputError) as caught:

@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
 from meshlab.model import InputError, Topology
-from meshlab.model.parsing import parse_yaml, plain
+from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import data_file, dump, load, parse, reference
-from meshlab.model.spec.lines import lines
+from meshlab.model.spec.lines import iter_block_lines
 from meshlab.model.spec.schema import json_schema
 from support import needs
 
@@ -26,30 +26,30 @@ PROJECT = Path(__file__).parents[3]
 REFERENCE = data_file("reference.yaml").read_text(encoding="utf-8")
 
 
-def same(a: Topology, b: Topology) -> bool:
+def equal_except_origin(a: Topology, b: Topology) -> bool:
     return replace(a, origin="") == replace(b, origin="")
 
 
-def test_what_is_dumped_loads_to_the_same_topology() -> None:
+def test_reference_round_trips() -> None:
     cluster = reference()
 
     reloaded = parse(dump(cluster))
 
     assert reloaded.components == cluster.components
-    assert same(reloaded, cluster)
+    assert equal_except_origin(reloaded, cluster)
 
 
-def test_dumping_twice_gives_the_same_text() -> None:
+def test_dump_is_stable() -> None:
     assert dump(parse(dump(reference()))) == dump(reference())
 
 
-def test_a_topology_with_parts_taken_away_still_round_trips() -> None:
+def test_round_trip_after_removing_components() -> None:
     cluster = reference().without("worker-3", "tron")
 
-    assert same(parse(dump(cluster)), cluster)
+    assert equal_except_origin(parse(dump(cluster)), cluster)
 
 
-OTHERS = """
+OPTIONAL_SECTIONS = """
 control-plane: {allow-scheduling: true, cert-sans: [k8s.example], advertised-subnets: [10.20.0.0/16]}
 applications:
   - {name: gitea, machines: [worker-3], image: gitea/gitea:1.24, cores: 2, memory: 4GiB, storage: 50GB}
@@ -59,7 +59,7 @@ left-out: ["design.md:5: 'nas' (Backup NAS): it is not known what it is"]
 """
 
 
-def test_what_other_clusters_have_is_sayable_and_round_trips() -> None:
+def test_optional_settings_round_trip() -> None:
     text = REFERENCE.replace("  mtu: 1420\n", "  mtu: 1420\n  endpoint-filters: [0.0.0.0/0, '!10.0.0.0/8']\n")
     text = text.replace("place: datacentre", "place: cloud\n    provider: Hetzner\n    region: fsn1")
     text = text.replace("address: 10.40.0.12", "address: 10.40.0.12\n    other-addresses: [192.168.7.12]")
@@ -68,7 +68,7 @@ def test_what_other_clusters_have_is_sayable_and_round_trips() -> None:
     text = text.replace("seal: shamir", "seal: shamir, audit-devices: [file], grace-period: 30s")
     text = text.replace("engine: hashicorp", "engine: hashicorp, dead-server-after: 24h")
     text = text.replace("nat: true", "nat: true\n    sysctls: [vm.max_map_count=1000000]", 1)
-    cluster = parse(text + OTHERS)
+    cluster = parse(text + OPTIONAL_SECTIONS)
 
     assert cluster.settings.allow_scheduling and cluster.left_out
     assert [e for _, e, k in cluster.graph.out_edges("api", keys=True) if k == "leads-to"] == [
@@ -76,7 +76,7 @@ def test_what_other_clusters_have_is_sayable_and_round_trips() -> None:
         "master-2",
         "master-3",
     ]
-    assert same(parse(dump(cluster)), cluster)
+    assert equal_except_origin(parse(dump(cluster)), cluster)
     assert "gitea" not in cluster.without("worker-3")
     assert cluster.networks.time_servers and cluster.machine("worker-1").sysctls and cluster.versions.etcd
     assert cluster.raft_group("vault").dead_server_after == 86400
@@ -84,13 +84,13 @@ def test_what_other_clusters_have_is_sayable_and_round_trips() -> None:
     assert [link.name for link in cluster.links if link.routed] == ["us-east-1--dc-1"]
 
 
-def test_an_endpoint_filter_is_a_network() -> None:
+def test_endpoint_filter_must_be_cidr() -> None:
     text = REFERENCE.replace("  mtu: 1420\n", "  mtu: 1420\n  endpoint-filters: ['!here']\n")
     with pytest.raises(InputError, match="'!here' is not a valid CIDR"):
         parse(text)
 
 
-def test_the_published_schema_is_the_one_of_the_code() -> None:
+def test_published_schema_is_up_to_date() -> None:
     published = json.loads((PROJECT / "docs" / "spec.schema.json").read_text(encoding="utf-8"))
 
     assert published == json_schema(), "run `python -m meshlab.model.spec.schema > docs/spec.schema.json`"
@@ -99,10 +99,10 @@ def test_the_published_schema_is_the_one_of_the_code() -> None:
 def schema_errors(text: str) -> list[str]:
     jsonschema = needs.package("jsonschema", "jsonschema")
     validator = jsonschema.Draft202012Validator(json_schema())
-    return [error.message for error in validator.iter_errors(plain(parse_yaml(text, "x")))]
+    return [error.message for error in validator.iter_errors(strip_positions(parse_yaml(text, "x")))]
 
 
-def test_the_reference_spec_validates_against_the_published_schema() -> None:
+def test_reference_matches_schema() -> None:
     assert schema_errors(REFERENCE) == []
 
 
@@ -110,7 +110,7 @@ def test_the_reference_spec_validates_against_the_published_schema() -> None:
     ("right", "wrong"),
     [("engine: etcd", "engine: consul"), ("  port", "  prot"), ("role: worker", "rule: worker")],
 )
-def test_the_published_schema_refuses_what_the_loader_refuses(right: str, wrong: str) -> None:
+def test_schema_and_loader_reject_same_errors(right: str, wrong: str) -> None:
     text = REFERENCE.replace("  mtu: 1420\n", "  mtu: 1420\n  port: 51820\n").replace(right, wrong)
 
     assert schema_errors(text)
@@ -118,14 +118,14 @@ def test_the_published_schema_refuses_what_the_loader_refuses(right: str, wrong:
         parse(text)
 
 
-def test_a_missing_file_names_the_one_that_was_meant(tmp_path: Path) -> None:
+def test_missing_file_suggests_similar_name(tmp_path: Path) -> None:
     (tmp_path / "cluster.yaml").write_text(REFERENCE, encoding="utf-8")
 
     with pytest.raises(InputError, match=r"did you mean .*cluster\.yaml"):
         load(tmp_path / "clustre.yaml")
 
 
-def test_a_binary_file_is_refused_in_words(tmp_path: Path) -> None:
+def test_binary_file_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes(b"\xff\xd8\xff\xe0")
 
     with pytest.raises(InputError, match=r"x\.yaml:1: not UTF-8 text: invalid byte 0xff"):
@@ -140,7 +140,7 @@ JUNK = st.one_of(
 
 @settings(max_examples=20, deadline=None)
 @given(st.integers(0, len(LINES) - 1), st.sampled_from(["", "- ", "  ", "x: y", "name: 5", "*a", "}", ": :"]))
-def test_no_changed_line_gives_a_traceback(line: int, text: str) -> None:
+def test_mutated_lines_raise_only_input_error(line: int, text: str) -> None:
     changed = [*LINES[:line], text, *LINES[line + 1 :]]
     try:
         parse("\n".join(changed))
@@ -149,17 +149,17 @@ def test_no_changed_line_gives_a_traceback(line: int, text: str) -> None:
 
 
 @cache
-def _reference() -> Any:
-    return plain(parse_yaml(REFERENCE, "x"))
+def _load_reference_data() -> Any:
+    return strip_positions(parse_yaml(REFERENCE, "x"))
 
 
 @settings(max_examples=30, deadline=None)
 @given(st.data())
-def test_no_changed_value_gives_a_traceback(data: st.DataObject) -> None:
-    from meshlab.model.spec.repair import Repair
-    from meshlab.model.spec.source_map import Places
+def test_schema_recovery_handles_mutated_values(data: st.DataObject) -> None:
+    from meshlab.model.spec.repair import SchemaRecovery
+    from meshlab.model.spec.source_map import YamlSourceMap
 
-    root: Any = deepcopy(_reference())
+    root: Any = deepcopy(_load_reference_data())
     for _ in range(data.draw(st.integers(1, 4))):
         node = root
         while True:
@@ -173,27 +173,27 @@ def test_no_changed_value_gives_a_traceback(data: st.DataObject) -> None:
                 break
             node = child
 
-    repaired = Repair(root, Places("x", {}))
+    repaired = SchemaRecovery(root, YamlSourceMap("x", {}))
 
     assert repaired.spec is not None or repaired.problems
 
 
-SIGNS = st.sampled_from([*" :#-'\"\\\n.e1_x[&~\x85\ud7ff\ufeff", "0", "no", "null", "2026-01-02", "inf"])
-TEXTS = st.lists(SIGNS, max_size=5).map("".join) | st.text(max_size=5)
+SPECIAL_TOKENS = st.sampled_from(
+    [*" :#-'\"\\\n.e1_x[&~\x85\ud7ff\ufeff", "0", "no", "null", "2026-01-02", "inf"]
+)
+TEXTS = st.lists(SPECIAL_TOKENS, max_size=5).map("".join) | st.text(max_size=5)
 
 
 @example(":...", 0.0)
 @example("and so on...", 0.0)
 @given(TEXTS, st.floats(allow_nan=False) | st.integers() | st.booleans())
-def test_every_text_and_number_is_written_so_that_both_versions_of_yaml_read_it_back(
-    text: str, number: float
-) -> None:
+def test_scalars_round_trip_in_yaml_1_1_and_1_2(text: str, number: float) -> None:
     data = {"parts": [{"name": text, "size": number, "gaps": [f"size: {text}", text]}], "none": []}
-    written = "\n".join(lines(data, {"parts": text}))
+    written = "\n".join(iter_block_lines(data, {"parts": text}))
     assert yaml.safe_load(written) == YAML(typ="safe", pure=True).load(written) == data
 
 
-def test_arrows_go_with_a_group_whose_machines_are_all_gone() -> None:
+def test_removing_group_members_removes_its_edges() -> None:
     cluster = reference()
     assert any("workers" in (edge.source, edge.target) for edge in cluster.drawn)
     remaining = cluster.without("worker-1", "worker-2", "worker-3")

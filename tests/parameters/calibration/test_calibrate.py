@@ -14,9 +14,9 @@ from meshlab import cli
 from meshlab.model import Distribution, InputError, Interval, State, Timeline
 from meshlab.model.spec import data_file, dump, load, parse, reference
 from meshlab.parameters import Parameters
-from meshlab.parameters.calibration.calibrate import calibrate, calibrated
+from meshlab.parameters.calibration.calibrate import apply_calibration, calibrate
 from meshlab.parameters.calibration.histogram import Histogram
-from meshlab.parameters.calibration.histories import History
+from meshlab.parameters.calibration.histories import RecordedTimeline
 from meshlab.parameters.calibration.outcome import Calibration
 from meshlab.parameters.measured import with_file
 from meshlab.simulate import Fault, Scenario, simulate
@@ -25,11 +25,11 @@ EPOCH = 1_760_000_000.0
 SPEC = str(data_file("reference.yaml"))
 
 
-def watched(machine: str = "master-1", took: float = 45.0) -> Timeline:
+def make_reboot_timeline(machine: str = "master-1", boot_s: float = 45.0) -> Timeline:
     intervals = (
         Interval(machine, State.UP, 0.0, 100.0),
-        Interval(machine, State.BOOTING, 100.0, 100.0 + took, "rebooted"),
-        Interval(machine, State.UP, 100.0 + took, 300.0, "back"),
+        Interval(machine, State.BOOTING, 100.0, 100.0 + boot_s, "rebooted"),
+        Interval(machine, State.UP, 100.0 + boot_s, 300.0, "back"),
         Interval("vault", State.UP, 0.0, 100.0),
         Interval("vault", State.NO_LEADER, 100.0, 111.0, "the active pod is gone"),
         Interval("vault", State.UP, 111.0, 300.0, "another is active"),
@@ -37,10 +37,10 @@ def watched(machine: str = "master-1", took: float = 45.0) -> Timeline:
     return Timeline("executed", 300.0, intervals, epoch=EPOCH)
 
 
-def fsync_scrape(machine_median: float = 0.002) -> str:
+def make_fsync_scrape(machine_median: float = 0.002) -> str:
     rng = np.random.default_rng(4)
     values = np.asarray(Distribution.lognormal(machine_median, 0.5).sample(rng, 3000))
-    histogram = Histogram.of(values, tuple(0.001 * 2**k for k in range(14)))
+    histogram = Histogram.from_values(values, tuple(0.001 * 2**k for k in range(14)))
     rows, cumulative = [f"# scraped at: {EPOCH}"], 0
     for upper, count in zip((*histogram.edges[1:-1], "+Inf"), histogram.counts, strict=True):
         cumulative += count
@@ -48,23 +48,21 @@ def fsync_scrape(machine_median: float = 0.002) -> str:
     return "\n".join([*rows, f"etcd_disk_wal_fsync_duration_seconds_sum {histogram.total}"]) + "\n"
 
 
-def run(*arguments: str) -> None:
+def run_cli(*arguments: str) -> None:
     cli.app(list(arguments), standalone_mode=False)
 
 
-def evidence(folder: Path) -> Path:
+def write_evidence(folder: Path) -> Path:
     folder.mkdir()
-    (folder / "run.json").write_text(watched().to_json(), encoding="utf-8")
-    (folder / "master-2.prom").write_text(fsync_scrape(), encoding="utf-8")
+    (folder / "run.json").write_text(make_reboot_timeline().to_json(), encoding="utf-8")
+    (folder / "master-2.prom").write_text(make_fsync_scrape(), encoding="utf-8")
     return folder
 
 
-def test_the_command_writes_a_spec_and_parameters_that_say_where_each_number_came_from(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    evidence_dir = evidence(tmp_path / "measured")
+def test_command_writes_values_with_sources(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    evidence_dir = write_evidence(tmp_path / "measured")
     out = tmp_path / "out.yaml"
-    run("calibrate", SPEC, "--from", str(evidence_dir), "-o", str(out), "--json")
+    run_cli("calibrate", SPEC, "--from", str(evidence_dir), "-o", str(out), "--json")
     document = json.loads(capsys.readouterr().out)
     assert document["read"] == [str(evidence_dir)]
     fits = {fit["name"]: fit for fit in document["fits"]}
@@ -92,9 +90,9 @@ def test_the_command_writes_a_spec_and_parameters_that_say_where_each_number_cam
     assert "run.json" in table["raft.vault.leaderless"].source
 
 
-def test_a_calibrated_spec_gives_the_same_results_when_loaded_again(tmp_path: Path) -> None:
-    calibration = calibrate(reference(), histories=[History(watched(), "run.json")])
-    spec = parse(dump(calibrated(reference(), calibration)))
+def test_reloaded_spec_simulates_identically(tmp_path: Path) -> None:
+    calibration = calibrate(reference(), histories=[RecordedTimeline(make_reboot_timeline(), "run.json")])
+    spec = parse(dump(apply_calibration(reference(), calibration)))
     reloaded = parse(dump(spec))
     assert dump(spec) == dump(reloaded) and spec == reloaded
     path = tmp_path / "c.json"
@@ -109,13 +107,13 @@ def test_a_calibrated_spec_gives_the_same_results_when_loaded_again(tmp_path: Pa
     assert first.timelines != before.timelines
 
 
-def test_a_calibration_survives_its_file_bit_for_bit() -> None:
-    calibration = calibrate(reference(), histories=[History(watched(), "run.json")])
+def test_calibration_round_trips_exactly() -> None:
+    calibration = calibrate(reference(), histories=[RecordedTimeline(make_reboot_timeline(), "run.json")])
     reloaded = Calibration.parse(calibration.to_json())
     assert reloaded.to_json() == calibration.to_json() and reloaded.rows() == calibration.rows()
 
 
-def test_the_spec_carries_failure_rates_and_repairs_with_their_source() -> None:
+def test_spec_records_reliability_with_source() -> None:
     year = 31_557_600.0
     intervals = (
         Interval("us-east-1--dc-1", State.UP, 0.0, 1e6),
@@ -123,8 +121,8 @@ def test_the_spec_carries_failure_rates_and_repairs_with_their_source() -> None:
         Interval("us-east-1--dc-1", State.UP, 1e6 + 600.0, year, "healed"),
     )
     timeline = Timeline("observed", year, intervals, epoch=EPOCH)
-    calibration = calibrate(reference(), histories=[History(timeline, "year.json")])
-    link = parse(dump(calibrated(reference(), calibration)))["us-east-1--dc-1"]
+    calibration = calibrate(reference(), histories=[RecordedTimeline(timeline, "year.json")])
+    link = parse(dump(apply_calibration(reference(), calibration)))["us-east-1--dc-1"]
     original = reference()["us-east-1--dc-1"]
     assert link.reliability is not None and original.reliability is not None
     assert link.reliability.rate != original.reliability.rate
@@ -132,30 +130,30 @@ def test_the_spec_carries_failure_rates_and_repairs_with_their_source() -> None:
     assert "year.json" in link.source and "year.json" in link.reliability.repair.source
 
 
-def test_a_scrape_of_nobody_knows_whom_and_nothing_at_all_are_refused(tmp_path: Path) -> None:
+def test_unattributed_or_missing_input_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "metrics.prom"
-    path.write_text(fsync_scrape(), encoding="utf-8")
+    path.write_text(make_fsync_scrape(), encoding="utf-8")
     with pytest.raises(InputError, match=r"which machine.*--from master-1="):
-        run("calibrate", SPEC, "--from", str(path))
-    run("calibrate", SPEC, "--from", f"master-3={path}", "-o", str(tmp_path / "c.json"))
+        run_cli("calibrate", SPEC, "--from", str(path))
+    run_cli("calibrate", SPEC, "--from", f"master-3={path}", "-o", str(tmp_path / "c.json"))
     assert "machine.master-3.fsync" in Calibration.parse((tmp_path / "c.json").read_text())
     with pytest.raises(InputError, match="no measurements"):
-        run("calibrate", SPEC)
+        run_cli("calibrate", SPEC)
     with pytest.raises(InputError, match="no such file"):
-        run("calibrate", SPEC, "--from", str(tmp_path / "none"))
+        run_cli("calibrate", SPEC, "--from", str(tmp_path / "none"))
     with pytest.raises(InputError, match=r"\.json or \.yaml"):
-        run("calibrate", SPEC, "--from", str(path), "-o", "x.csv")
+        run_cli("calibrate", SPEC, "--from", str(path), "-o", "x.csv")
     (tmp_path / "empty").mkdir()
     with pytest.raises(InputError, match="empty: no measurements"):
-        run("calibrate", SPEC, "--from", str(tmp_path / "empty"))
+        run_cli("calibrate", SPEC, "--from", str(tmp_path / "empty"))
 
 
-def test_a_runs_journal_gives_its_steps_durations_and_leaves_out_what_was_tried_twice(tmp_path: Path) -> None:
-    from meshlab.commands.validation.evidence import gather
+def test_journal_durations_exclude_retried_steps(tmp_path: Path) -> None:
+    from meshlab.commands.validation.evidence import load_measurements
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.plan.step import Effect, Step
     from meshlab.provision.state.journal import Journal
-    from meshlab.provision.state.records import Kind
+    from meshlab.provision.state.records import RecordKind
     from meshlab.provision.state.workspace import Workspace
 
     def step(name: str, *effects: Effect) -> Step:
@@ -175,18 +173,18 @@ def test_a_runs_journal_gives_its_steps_durations_and_leaves_out_what_was_tried_
     plan.save(folder.plan)
     now = [EPOCH]
     with Journal(workspace.journal, clock=lambda: now[0]) as journal:
-        journal.seize(lambda stands_until: 0.0)
+        journal.acquire_lease(lambda stands_until: 0.0)
         for name, kind, time in (
-            ("talos/one", Kind.INTENT, 0.0),
-            ("talos/one", Kind.RESULT, 62.0),
-            ("talos/two", Kind.INTENT, 70.0),
-            ("talos/two", Kind.FAILED, 80.0),
-            ("talos/two", Kind.INTENT, 90.0),
-            ("talos/two", Kind.RESULT, 99.0),
+            ("talos/one", RecordKind.INTENT, 0.0),
+            ("talos/one", RecordKind.RESULT, 62.0),
+            ("talos/two", RecordKind.INTENT, 70.0),
+            ("talos/two", RecordKind.FAILED, 80.0),
+            ("talos/two", RecordKind.INTENT, 90.0),
+            ("talos/two", RecordKind.RESULT, 99.0),
         ):
             now[0] = EPOCH + time
             journal.add(plan.run, name, kind)
-    inputs = gather([str(folder.path)], reference())
+    inputs = load_measurements([str(folder.path)], reference())
     assert [(s.kind, s.end - s.start, s.line) for s in inputs.steps] == [("talos.reboot", 62.0, 2)]
     fitted = calibrate(reference(), histories=inputs.histories, steps=inputs.steps)
     assert fitted["step.talos.reboot"].replaced is not None
@@ -195,13 +193,15 @@ def test_a_runs_journal_gives_its_steps_durations_and_leaves_out_what_was_tried_
     assert 62.0 < boot.value.a < 90.0 and boot.evidence[0].file.endswith("journal.sqlite")
 
 
-def test_a_file_that_is_no_calibration_is_refused(tmp_path: Path) -> None:
+def test_invalid_calibration_file_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "x.json"
     for text, message in (("{", "x.json:1: not JSON"), ("{}", "`format` must be 'meshlab-calibration-1'")):
         path.write_text(text, encoding="utf-8")
         with pytest.raises(InputError, match=message):
             with_file(Parameters.defaults(), path)
-    calibration = calibrate(reference(), histories=[History(watched(), "run.json")]).to_dict()
+    calibration = calibrate(
+        reference(), histories=[RecordedTimeline(make_reboot_timeline(), "run.json")]
+    ).to_dict()
     path.write_text(json.dumps(calibration | {"fits": [{}]}), encoding="utf-8")
     with pytest.raises(InputError, match="is damaged"):
         with_file(Parameters.defaults(), path)
@@ -226,7 +226,7 @@ def test_importing_the_command_loads_no_heavy_package() -> None:
     assert done.stdout.strip() == "[]"
 
 
-def test_what_the_simulator_was_given_comes_back_from_its_own_histories() -> None:
+def test_calibration_recovers_simulated_boot_time() -> None:
     """Simulate 40 s boots where the spec has 90 s, then fit the resulting timelines."""
     table = Parameters.defaults().with_value(
         "machine.master-1.boot", Distribution.lognormal(40.0, 0.2), "[E] test"
@@ -234,7 +234,7 @@ def test_what_the_simulator_was_given_comes_back_from_its_own_histories() -> Non
     scenario = Scenario("reboot", 900.0, (Fault.restart("master-1", at=60.0),))
     timelines = simulate(reference(), scenario, replicates=25, parameters=table, seed=5).timelines
     histories = [
-        History(replace(t, origin="executed", epoch=EPOCH + 1e4 * i), f"{i}.json")
+        RecordedTimeline(replace(t, origin="executed", epoch=EPOCH + 1e4 * i), f"{i}.json")
         for i, t in enumerate(timelines)
     ]
     boot = calibrate(reference(), histories=histories)["machine.master-1.boot"]
@@ -243,54 +243,54 @@ def test_what_the_simulator_was_given_comes_back_from_its_own_histories() -> Non
     assert boot.value.b == pytest.approx(0.2, rel=0.6)
 
 
-def test_an_incidents_folder_is_evidence(tmp_path: Path) -> None:
-    from meshlab.commands.validation.evidence import gather
+def test_incident_folder_is_accepted_as_evidence(tmp_path: Path) -> None:
+    from meshlab.commands.validation.evidence import load_measurements
 
     folder = tmp_path / "night"
     folder.mkdir()
     about = {"about": {"target": "embedded", "profile": "embedded"}}
     (folder / "incident.json").write_text(json.dumps(about), encoding="utf-8")
-    (folder / "timeline.json").write_text(replace(watched(), origin="observed").to_json(), encoding="utf-8")
+    (folder / "timeline.json").write_text(
+        replace(make_reboot_timeline(), origin="observed").to_json(), encoding="utf-8"
+    )
     (folder / "rows.json").write_text("[]", encoding="utf-8")  # Other incident files are ignored.
-    inputs = gather([str(folder)], reference())
+    inputs = load_measurements([str(folder)], reference())
     assert inputs.embedded == [str(folder)] and not inputs.live
     (history,) = inputs.histories
     assert history.file == str(folder / "timeline.json") and history.date == "2025-10-09"
 
 
-def test_two_scrapes_of_one_machine_are_taken_for_before_and_after(tmp_path: Path) -> None:
-    from meshlab.commands.validation.evidence import gather
+def test_two_scrapes_of_a_machine_are_subtracted(tmp_path: Path) -> None:
+    from meshlab.commands.validation.evidence import load_measurements
 
     early = tmp_path / "master-1.prom"
     late = tmp_path / "master-1-later.prom"
     early.write_text("# scraped at: 1000\nprocess_start_time_seconds 500\nx_total 5\n", encoding="utf-8")
     late.write_text("# scraped at: 1060\nprocess_start_time_seconds 500\nx_total 9\n", encoding="utf-8")
-    (difference,) = gather([str(early), str(late)], reference()).scrapes
+    (difference,) = load_measurements([str(early), str(late)], reference()).scrapes
     assert (
         difference.machine == "master-1"
         and difference.exposure == 60.0
-        and difference.value("x_total") == 4.0
+        and difference.get_value("x_total") == 4.0
     )
     with pytest.raises(InputError, match=r"master-1.prom: .*taken 60 s before .*master-1-later.prom"):
-        gather([str(late), str(early)], reference())
+        load_measurements([str(late), str(early)], reference())
 
 
-def test_evidence_of_an_embedded_cluster_has_its_own_prior_and_does_not_mix_with_a_real_ones(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_emulated_and_live_evidence_stay_separate(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     folders = []
     for name, epoch in (("embedded", EPOCH), ("live", EPOCH + 1e5)):
         folder = tmp_path / name
         folder.mkdir()
         (folder / "incident.json").write_text(json.dumps({"about": {"profile": name}}), encoding="utf-8")
-        timeline = replace(watched(took=1.0), origin="executed", epoch=epoch)
+        timeline = replace(make_reboot_timeline(boot_s=1.0), origin="executed", epoch=epoch)
         (folder / "timeline.json").write_text(timeline.to_json(), encoding="utf-8")
         folders.append(str(folder))
-    run("calibrate", SPEC, "--from", folders[0], "--json")
+    run_cli("calibrate", SPEC, "--from", folders[0], "--json")
     output = capsys.readouterr()
     document = json.loads(output.out)
     boot = next(fit for fit in document["fits"] if fit["name"] == "machine.master-1.boot")
     assert boot["replaced"]["value"] == "triangular 0.5 1.5 4.0" and document["measured_on"] == "embedded"
     assert "emulated cluster" in output.err
     with pytest.raises(InputError, match=r"embedded: .*emulated cluster .*live .*real"):
-        run("calibrate", SPEC, "--from", folders[0], "--from", folders[1])
+        run_cli("calibrate", SPEC, "--from", folders[0], "--from", folders[1])

@@ -18,17 +18,17 @@ from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
 from meshlab.model.spec import reference
 from meshlab.parameters import Parameters
-from meshlab.parameters.calibration.etcd import WAL_FSYNC, learn_etcd
-from meshlab.parameters.calibration.outcome import Fit
+from meshlab.parameters.calibration.etcd import WAL_FSYNC, fit_etcd_metrics
+from meshlab.parameters.calibration.outcome import ParameterFit
 from meshlab.parameters.calibration.scrape import Scrape, parse_scrape
 from support import needs
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 ADDRESS = "127.155.0.1"
 
 
-def ask(url: str, body: bytes | None = None) -> str:
-    with urllib.request.urlopen(urllib.request.Request(url, body), timeout=PATIENCE_S) as response:
+def request(url: str, body: bytes | None = None) -> str:
+    with urllib.request.urlopen(urllib.request.Request(url, body), timeout=WAIT_TIMEOUT_S) as response:
         return str(response.read().decode())
 
 
@@ -45,10 +45,10 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log)
     try:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + WAIT_TIMEOUT_S
         while True:
             try:
-                if "true" in ask(f"{client}/health"):
+                if "true" in request(f"{client}/health"):
                     break
             except (urllib.error.URLError, OSError):
                 assert time.monotonic() < deadline, (folder / "log").read_text()
@@ -60,30 +60,30 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 def scrape(url: str, name: str) -> Scrape:
-    return parse_scrape(ask(f"{url}/metrics"), name, time.time(), "master-1")
+    return parse_scrape(request(f"{url}/metrics"), name, time.time(), "master-1")
 
 
 def put(url: str, number: int) -> float:
     """Write one key and return the latency in seconds."""
     key, value = (base64.b64encode(text).decode() for text in (b"k%d" % number, b"v" * 200))
     start = time.perf_counter()
-    ask(f"{url}/v3/kv/put", json.dumps({"key": key, "value": value}).encode())
+    request(f"{url}/v3/kv/put", json.dumps({"key": key, "value": value}).encode())
     return time.perf_counter() - start
 
 
-def test_a_real_etcds_fsync_fits_its_counts_its_sum_and_what_a_client_waits(etcd: str) -> None:
+def test_fsync_fit_matches_counts_and_client_latency(etcd: str) -> None:
     """Each sequential write waits for one fsync, so client latency bounds fsync latency."""
     before = scrape(etcd, "master-1.prom")
     latencies = [put(etcd, number) for number in range(400)]
-    difference = scrape(etcd, "master-1-later.prom").minus(before)
-    (histogram,) = difference.histograms(WAL_FSYNC).values()
+    difference = scrape(etcd, "master-1-later.prom").subtract(before)
+    (histogram,) = difference.extract_histograms(WAL_FSYNC).values()
     assert histogram.count >= 300  # One per write, unless etcd batched them.
     if sum(1 for count in histogram.counts if count) < 2:
         needs.skip("a disk that takes time", "every fsync falls into etcd's first bucket")
     cluster = reference()
-    fits = {f.name: f for f in learn_etcd([difference], cluster, Parameters.for_topology(cluster))}
+    fits = {f.name: f for f in fit_etcd_metrics([difference], cluster, Parameters.for_topology(cluster))}
     fit = fits["machine.master-1.fsync"]
-    assert isinstance(fit, Fit) and fit.goodness is not None
+    assert isinstance(fit, ParameterFit) and fit.goodness is not None
     assert fit.count == histogram.count and fit.evidence[0].line > 0
     assert fit.interval.low < fit.value.quantile(0.5) < fit.interval.high
     tolerance = max(0.15, fit.goodness.distance + 0.01)  # A busy disk mixes several distributions.

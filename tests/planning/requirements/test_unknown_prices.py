@@ -13,125 +13,129 @@ from meshlab.cli import app
 from meshlab.live.target import Target
 from meshlab.model import Site, Topology
 from meshlab.model.spec import dump, reference
-from meshlab.planning.cost import CostItem, borrowed, monthly_cost
+from meshlab.planning.cost import CostItem, describe_price_fallbacks, monthly_cost
 from meshlab.planning.explore import Limits, explore
-from meshlab.planning.explore.words import not_priced, row
-from meshlab.planning.whatif import Change, Quick
+from meshlab.planning.explore.words import format_design_row, format_price_notes
+from meshlab.planning.whatif import Change, WhatIfEvaluator
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.preview import summary
-from meshlab.provision.run.brief import brief
-from meshlab.views.whatif_tables import words
+from meshlab.provision.plan.preview import summarize_plan
+from meshlab.provision.run.brief import format_approval_summary
+from meshlab.views.whatif_tables import summarize_answer
 
 MISSING = "EC2 m7a.xlarge"
 MONTH = 31_557_600.0 / 12
 
 
-def names(missing: tuple[str, ...]) -> list[str]:
+def get_item_names(missing: tuple[str, ...]) -> list[str]:
     return [text.partition(":")[0] for text in missing]
 
 
-def priced(cluster: Topology) -> Topology:
+def with_omni_price(cluster: Topology) -> Topology:
     """Add a price for Omni, which has no bundled one."""
-    return cluster.with_component(replace(cluster.of(type(cluster["omni"]))[0], monthly_cost=250.0))  # type: ignore[call-arg]
+    return cluster.with_component(
+        replace(cluster.get_components(type(cluster["omni"]))[0], monthly_cost=250.0)
+    )  # type: ignore[call-arg]
 
 
-def masters(**said: str) -> Topology:
-    cluster = priced(reference())
+def with_control_plane_fields(**fields: str) -> Topology:
+    cluster = with_omni_price(reference())
     for machine in cluster.control_plane:
-        cluster = cluster.with_component(replace(machine, **said))
+        cluster = cluster.with_component(replace(machine, **fields))
     return cluster
 
 
 @pytest.fixture(scope="module")
-def odd() -> Topology:
-    return masters(instance_type="m7a.xlarge")
+def unpriced_cluster() -> Topology:
+    return with_control_plane_fields(instance_type="m7a.xlarge")
 
 
-def item(bill: tuple[CostItem, ...], name: str) -> CostItem:
+def find_item(bill: tuple[CostItem, ...], name: str) -> CostItem:
     [match] = [line for line in bill if line.item == name]
     return match
 
 
-def test_an_instance_without_a_price_makes_the_total_a_least_one(odd: Topology) -> None:
-    *items, total = monthly_cost(odd, samples=500)
-    assert item(tuple(items), "EC2 m7a.xlarge").to_dict()["monthly"] is None
-    assert names(total.missing) == [MISSING]
-    assert monthly_cost(priced(reference()), samples=500)[-1].missing == ()
+def test_unpriced_instance_makes_total_lower_bound(unpriced_cluster: Topology) -> None:
+    *items, total = monthly_cost(unpriced_cluster, samples=500)
+    assert find_item(tuple(items), "EC2 m7a.xlarge").to_dict()["monthly"] is None
+    assert get_item_names(total.missing) == [MISSING]
+    assert monthly_cost(with_omni_price(reference()), samples=500)[-1].missing == ()
 
 
-def test_cost_says_at_least_and_names_what_has_no_price(odd: Topology, tmp_path: Path) -> None:
+def test_cost_command_names_unpriced_items(unpriced_cluster: Topology, tmp_path: Path) -> None:
     spec = tmp_path / "odd.yaml"
-    spec.write_text(dump(odd), encoding="utf-8")
+    spec.write_text(dump(unpriced_cluster), encoding="utf-8")
     output = CliRunner().invoke(app, ["cost", str(spec), "--samples", "200"]).stdout
     assert "at least" in output and output.count("m7a.xlarge") == 2
     data = json.loads(CliRunner().invoke(app, ["cost", str(spec), "--samples", "200", "--json"]).stdout)
-    assert data["total_is_at_least"] is True and names(data["not_in_it"]) == [MISSING]
+    assert data["total_is_at_least"] is True and get_item_names(data["not_in_it"]) == [MISSING]
 
 
-def test_more_of_what_has_no_price_is_no_design_to_recommend(odd: Topology) -> None:
-    result = explore(odd, ["masters=3,5"], asked=Limits(budget=5_000), samples=200, worlds=200)
+def test_design_adding_unpriced_items_is_rejected(unpriced_cluster: Topology) -> None:
+    result = explore(unpriced_cluster, ["masters=3,5"], asked=Limits(budget=5_000), samples=200, worlds=200)
     [larger] = [candidate for candidate in result.designs if candidate.design.name == "masters=5"]
     assert larger.rejected is not None and larger.rejected.constraint == "price"
     assert larger.rejected.value - larger.rejected.limit == 2 and MISSING in larger.rejected.reason
-    assert row(result.today, result)[-2].startswith("at least ")
-    assert any(MISSING in text for text in not_priced(result))
+    assert format_design_row(result.today, result)[-2].startswith("at least ")
+    assert any(MISSING in text for text in format_price_notes(result))
 
 
-def test_the_panel_says_what_is_not_in_its_price(odd: Topology) -> None:
-    text = words(Quick(odd, worlds=200, few=100)(Change(), 24 * MONTH))
+def test_panel_names_unpriced_items(unpriced_cluster: Topology) -> None:
+    text = summarize_answer(
+        WhatIfEvaluator(unpriced_cluster, samples=200, comparison_samples=100)(Change(), 24 * MONTH)
+    )
     assert "cost: at least" in text and MISSING in text
 
 
-def test_a_plan_for_approval_never_offers_an_unknown_price_as_nothing(odd: Topology, tmp_path: Path) -> None:
+def test_provisioning_plan_flags_unknown_price(unpriced_cluster: Topology, tmp_path: Path) -> None:
     """Only three 100 GiB volumes, three addresses and a KMS key have prices: 24.00 + 10.95 + 1 USD."""
-    plan = plan_bringup(odd, Target("here", tmp_path), looked=False)
+    plan = plan_bringup(unpriced_cluster, Target("here", tmp_path), compare_live=False)
     assert plan.unpriced == ("m7a.xlarge: add its price to data/prices.csv",)
-    output = brief(plan)
+    output = format_approval_summary(plan)
     assert "at least +35.95 USD" in output and "price unknown: m7a.xlarge" in output
-    assert "+0.00" not in output + summary(plan)
+    assert "+0.00" not in output + summarize_plan(plan)
 
 
-def test_another_region_has_its_own_prices_where_the_table_has_them() -> None:
+def test_regional_price_is_used_when_listed() -> None:
     """m6i.xlarge in Ireland: 0.214 USD an hour, 0.192 in Virginia."""
     cluster = reference()
     irish = cluster.with_component(replace(cluster["us-east-1"], region="eu-west-1"))  # type: ignore[call-arg]
-    assert item(monthly_cost(irish, samples=200), "EC2 m6i.xlarge").monthly.mid == pytest.approx(
+    assert find_item(monthly_cost(irish, samples=200), "EC2 m6i.xlarge").monthly.mid == pytest.approx(
         3 * 0.214 * 730.5
     )
-    assert borrowed(irish) == ()
+    assert describe_price_fallbacks(irish) == ()
 
 
-def test_a_region_that_the_table_lacks_is_priced_as_another_and_that_is_said() -> None:
+def test_unlisted_region_falls_back_with_note() -> None:
     cluster = reference()
     mumbai = cluster.with_component(replace(cluster["us-east-1"], region="ap-south-1"))  # type: ignore[call-arg]
     note = "no ap-south-1 prices for gp3, m6i.xlarge; using us-east-1 list prices"
-    assert borrowed(mumbai) == (note,)
-    assert note in not_priced(explore(mumbai, ["masters=3,5"], samples=200, worlds=200))
+    assert describe_price_fallbacks(mumbai) == (note,)
+    assert note in format_price_notes(explore(mumbai, ["masters=3,5"], samples=200, worlds=200))
 
 
-def test_another_cloud_has_no_prices_of_aws() -> None:
-    cluster = priced(reference())
+def test_other_cloud_does_not_use_aws_prices() -> None:
+    cluster = with_omni_price(reference())
     site = Site(name="us-east-1", place="cloud", provider="Hetzner", region="nbg1", network="10.20.0.0/16")
     moved = cluster.with_component(site)
     for machine in moved.control_plane:
         moved = moved.with_component(replace(machine, instance_type="cpx41"))
     bill = monthly_cost(moved, samples=200)
-    assert names(bill[-1].missing) == ["Hetzner cpx41", "Hetzner, volumes, addresses and traffic"]
+    assert get_item_names(bill[-1].missing) == ["Hetzner cpx41", "Hetzner, volumes, addresses and traffic"]
     assert not [line for line in bill if line.item.startswith(("EC2", "EBS"))]
-    [note] = borrowed(moved)
+    [note] = describe_price_fallbacks(moved)
     assert "Hetzner" in note and "no prices or failure rates" in note
 
 
-def test_a_server_larger_than_those_of_the_table_has_no_price() -> None:
+def test_oversized_server_is_unpriced() -> None:
     cluster = reference()
     large = cluster.with_component(replace(cluster.machine("worker-1"), cores=64))
-    assert item(monthly_cost(large, samples=200), "servers of 64 cores").missing
+    assert find_item(monthly_cost(large, samples=200), "servers of 64 cores").missing
 
 
-def test_iops_beyond_what_gp3_comes_with_are_paid_for() -> None:
+def test_extra_gp3_performance_is_billed() -> None:
     cluster = reference()
     machine = cluster.machine("master-1")
     disks = (replace(machine.disks[0], iops=6_000, throughput=225 * 2.0**20),)
     bill = monthly_cost(cluster.with_component(replace(machine, disks=disks)), samples=200)
-    assert item(bill, "EBS gp3, more IOPS").monthly.mid == pytest.approx(3_000 * 0.005)
-    assert item(bill, "EBS gp3, more throughput").monthly.mid == pytest.approx(100 * 0.04)
+    assert find_item(bill, "EBS gp3, more IOPS").monthly.mid == pytest.approx(3_000 * 0.005)
+    assert find_item(bill, "EBS gp3, more throughput").monthly.mid == pytest.approx(100 * 0.04)

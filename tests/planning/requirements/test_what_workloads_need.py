@@ -10,125 +10,128 @@ import pytest
 from meshlab.model import Disk, Topology, Workload
 from meshlab.model.components import Application
 from meshlab.model.spec import reference
-from meshlab.planning.capacity import Fit, fits, forecast, nodes, room
+from meshlab.planning.capacity import Fit, fits, forecast, list_workload_sizes, summarise_capacity
 
 DAY = date(2026, 12, 1)
 GIB = 2.0**30
 SYSTEM_MEMORY = (384 + 100 + 50) * 2.0**20  # systemReserved, eviction threshold, flannel
 
 
-def of(cluster: Topology, machine: str, resource: str) -> Fit:
+def find_fit(cluster: Topology, machine: str, resource: str) -> Fit:
     [result] = [f for f in fits(cluster, DAY) if (f.machine, f.resource) == (machine, resource)]
     return result
 
 
-def with_chain(name: str, machine: str, **asks: float) -> Topology:
+def with_chain(name: str, machine: str, **overrides: float) -> Topology:
     """Return the reference cluster with a chain on `machine`. Requests default to zero."""
     cluster = reference()
-    requests = {"cores": 0.0, "memory": 0.0, **asks}
+    requests = {"cores": 0.0, "memory": 0.0, **overrides}
     return cluster.with_component(replace(cluster.workload(name), machines=(machine,), **requests))
 
 
-def test_solana_does_not_fit_a_machine_of_64_gib_however_little_it_asks_for() -> None:
+def test_minimum_applies_despite_small_request() -> None:
     """Agave requires 256 GB and 12 cores for a validator."""
     small = with_chain("solana", "worker-3", memory=48 * GIB, cores=4)
-    memory = of(small, "worker-3", "memory")
+    memory = find_fit(small, "worker-3", "memory")
     assert not memory.fits
     assert memory.used > 238 * GIB
 
 
-def test_solana_in_48_gib_does_not_fit_where_the_machine_is_large_enough() -> None:
-    fit = of(with_chain("solana", "worker-1", memory=48 * GIB, cores=16), "worker-1", "memory")
+def test_request_below_minimum_does_not_fit() -> None:
+    fit = find_fit(with_chain("solana", "worker-1", memory=48 * GIB, cores=16), "worker-1", "memory")
     assert not fit.fits and all(part in fit.reason for part in ("solana", "48 GiB", "238.4 GiB"))
     assert fit.used < fit.available
 
 
-def test_an_rpc_node_needs_twice_the_memory_of_a_validator() -> None:
+def test_rpc_node_needs_twice_validator_memory() -> None:
     cluster = reference()
     rpc = cluster.with_component(replace(cluster.workload("solana"), mode="rpc", memory=0.0))
-    assert of(cluster, "worker-1", "memory").fits
-    assert of(rpc, "worker-1", "memory").used == pytest.approx(512e9 + SYSTEM_MEMORY)
+    assert find_fit(cluster, "worker-1", "memory").fits
+    assert find_fit(rpc, "worker-1", "memory").used == pytest.approx(512e9 + SYSTEM_MEMORY)
 
 
-def test_without_wishes_the_rows_are_there_all_the_same() -> None:
+def test_minimums_apply_without_requests() -> None:
     """Minimums: Geth 8 GiB, consensus client 5 GiB, Tron 16 GB; 4 and 8 cores (eth-docker, EIP-7870, TRON)."""
     cluster = with_chain("ethereum", "worker-3")
     cluster = cluster.with_component(replace(cluster.workload("tron"), cores=0.0, memory=0.0))
     small = cluster.with_component(replace(cluster.machine("worker-3"), cores=4, memory=16 * GIB))
-    cores = of(small, "worker-3", "cores")
+    cores = find_fit(small, "worker-3", "cores")
     assert (cores.fits, cores.used, cores.available) == (False, 12.15, 4)
     assert "ethereum, tron" in cores.reason
-    assert of(small, "worker-3", "memory").used == pytest.approx(13 * GIB + 16e9 + SYSTEM_MEMORY)
+    assert find_fit(small, "worker-3", "memory").used == pytest.approx(13 * GIB + 16e9 + SYSTEM_MEMORY)
     rows = {
         result.resource for result in forecast(small, samples=100, day=DAY) if result.subject == "worker-3"
     }
     assert {"cores", "memory", "disk space"} <= rows
 
 
-def test_masters_below_talos_minimum_do_not_fit() -> None:
+def test_node_below_talos_minimum_does_not_fit() -> None:
     cluster = reference().without("vault-server")
     small = cluster.with_component(replace(cluster.machine("master-2"), memory=1 * GIB))
-    memory = of(small, "master-2", "memory")
+    memory = find_fit(small, "master-2", "memory")
     assert (memory.fits, memory.used, memory.available) == (False, 2 * GIB, GIB)
     assert "2 GiB" in memory.reason
-    assert of(small, "master-1", "memory").fits
+    assert find_fit(small, "master-1", "memory").fits
 
 
 def test_a_disk_too_small_for_talos_does_not_fit() -> None:
     cluster = reference()
     disks = (Disk("sda", 8 * GIB, "ssd", True), Disk("nvme0n1", 7.68e12))
     small = cluster.with_component(replace(cluster.machine("worker-3"), disks=disks))
-    storage = of(small, "worker-3", "storage")
+    storage = find_fit(small, "worker-3", "storage")
     assert not storage.fits and all(part in storage.reason for part in ("10 GiB", "sda", "8 GiB"))
 
 
-def on_volume(**does: float) -> Topology:
+def with_gp3_volume(**performance: float) -> Topology:
     """Return a cluster with Ethereum on a single gp3 volume of the given performance."""
     cluster = with_chain("ethereum", "worker-2")
-    disks = (Disk("xvda", 4e12, "gp3", True, **does),)  # type: ignore[arg-type]
+    disks = (Disk("xvda", 4e12, "gp3", True, **performance),)  # type: ignore[arg-type]
     return cluster.with_component(replace(cluster.machine("worker-2"), disks=disks))
 
 
-def test_a_chain_does_not_fit_a_volume_as_gp3_comes() -> None:
+def test_chain_exceeds_baseline_gp3_iops() -> None:
     """gp3: 3,000 IOPS; Nethermind's documentation asks for 10,000."""
-    iops = of(on_volume(), "worker-2", "IOPS of xvda")
+    iops = find_fit(with_gp3_volume(), "worker-2", "IOPS of xvda")
     assert (iops.fits, iops.used, iops.available) == (False, 10_000, 3_000) and "ethereum" in iops.reason
-    assert of(on_volume(iops=12_000), "worker-2", "IOPS of xvda").fits
+    assert find_fit(with_gp3_volume(iops=12_000), "worker-2", "IOPS of xvda").fits
 
 
-def test_etcd_and_vault_share_what_a_volume_does() -> None:
-    fit = of(reference(), "master-1", "IOPS of xvda")
+def test_etcd_and_vault_share_volume_iops() -> None:
+    fit = find_fit(reference(), "master-1", "IOPS of xvda")
     assert fit.fits and fit.available == 3_000
     assert all(part in fit.advice for part in ("3,500 IOPS", "xvda", "etcd and vault-server", "3,000"))
 
 
-def test_the_iops_of_io2_are_what_is_bought_and_unknown_where_that_is_not_said() -> None:
+def test_io2_iops_are_unknown_unless_specified() -> None:
     cluster = reference()
     disks = (replace(cluster.machine("master-1").disks[0], medium="io2"),)
     unspecified = cluster.with_component(replace(cluster.machine("master-1"), disks=disks))
-    assert of(unspecified, "master-1", "IOPS of xvda").unknown == "IOPS of xvda; set `iops` in the spec"
-    summary = room(fits(unspecified, DAY), ())
+    assert find_fit(unspecified, "master-1", "IOPS of xvda").unknown == "IOPS of xvda; set `iops` in the spec"
+    summary = summarise_capacity(fits(unspecified, DAY), ())
     assert not summary.short and "unknown" in summary.verdict
 
 
-def test_everything_fits_is_said_only_where_everything_was_held_against_something() -> None:
+def test_everything_fits_requires_complete_inputs() -> None:
     cluster = reference().with_component(replace(reference()["us-east-1--dc-1"], bandwidth=10e9))
-    assert room(fits(cluster, DAY), forecast(cluster, samples=100, day=DAY)).verdict == "everything fits"
+    assert (
+        summarise_capacity(fits(cluster, DAY), forecast(cluster, samples=100, day=DAY)).verdict
+        == "everything fits"
+    )
     grafana = Application(name="grafana", machines=("worker-2",))
-    summary = room(fits(cluster.with_component(grafana), DAY), ())
+    summary = summarise_capacity(fits(cluster.with_component(grafana), DAY), ())
     assert not summary.short and "unknown" in summary.verdict
     assert summary.unknown == (
         "worker-2: cores used by grafana; set `cores` in the spec",
         "worker-2: memory used by grafana; set `memory` in the spec",
     )
     unsized = cluster.with_component(replace(cluster.machine("worker-2"), memory=0.0, network_rate=0.0))
-    assert room(fits(unsized, DAY), ()).unknown == (
+    assert summarise_capacity(fits(unsized, DAY), ()).unknown == (
         "worker-2: memory size; set `memory` in the spec",
         "worker-2: network speed; set `network-rate` in the spec",
     )
 
 
-def test_a_quota_of_etcd_that_is_stated_is_the_limit() -> None:
+def test_configured_etcd_quota_is_the_limit() -> None:
     cluster = reference()
     raised = cluster.with_component(replace(cluster.raft_group("etcd"), quota=8 * GIB))
     quotas = [
@@ -140,18 +143,20 @@ def test_a_quota_of_etcd_that_is_stated_is_the_limit() -> None:
     assert quotas == [2 * GIB, 8 * GIB]
 
 
-def test_each_workload_says_what_it_runs_and_where_its_needs_are_read() -> None:
-    sizes = {node.workload: node for node in nodes(reference(), DAY)}
+def test_workloads_report_clients_and_sources() -> None:
+    sizes = {node.workload: node for node in list_workload_sizes(reference(), DAY)}
     assert sizes["ethereum"].runs == "geth 1.17.0, full (assumed) + any consensus client"
     assert sizes["solana"].runs == "agave 4.2.2, validator (assumed)"
     assert any(text.endswith("2026-04") for text in sizes["ethereum"].sources)
     assert sizes["tron"].storage.least == pytest.approx(2.3e12 + 760 * 1.79e9)
 
 
-def test_needs_grow_with_the_day_that_is_asked_about() -> None:
+def test_storage_grows_with_reference_date() -> None:
     later = date(2028, 12, 1)
     cluster = reference()
-    now, then = ({n.workload: n.storage.least for n in nodes(cluster, day)} for day in (DAY, later))
+    now, then = (
+        {n.workload: n.storage.least for n in list_workload_sizes(cluster, day)} for day in (DAY, later)
+    )
     assert then["tron"] - now["tron"] == pytest.approx(731 * 1.79e9)
     days = [
         next(
@@ -164,23 +169,25 @@ def test_needs_grow_with_the_day_that_is_asked_about() -> None:
     assert days[0] - days[1] == pytest.approx(731, rel=0.1)
 
 
-def test_whoever_shares_a_disk_that_is_too_small_is_named() -> None:
+def test_disk_shortfall_names_all_users() -> None:
     cluster = with_chain("ethereum", "worker-3")
     disks = (Disk("sda", 480e9, "ssd", True), Disk("nvme0n1", 2e12))
     small = cluster.with_component(replace(cluster.machine("worker-3"), disks=disks))
-    assert of(small, "worker-3", "storage").reason.startswith("ethereum, tron need ")
+    assert find_fit(small, "worker-3", "storage").reason.startswith("ethereum, tron need ")
 
 
-def test_a_mode_that_no_table_has_a_size_of_is_not_known() -> None:
+def test_unlisted_mode_has_unknown_size() -> None:
     cluster = reference()
     archive = cluster.with_component(replace(cluster.workload("tron"), mode="archive"))
-    assert all(part in of(archive, "worker-3", "storage").unknown for part in ("tron", "growth"))
+    assert all(part in find_fit(archive, "worker-3", "storage").unknown for part in ("tron", "growth"))
 
 
-def test_a_lite_node_of_tron_is_small() -> None:
+def test_tron_lite_node_uses_smaller_size() -> None:
     cluster = reference()
     lite: Workload = replace(cluster.workload("tron"), mode="lite")
-    [node] = [n for n in nodes(cluster.with_component(lite), date(2026, 8, 8)) if n.workload == "tron"]
+    [node] = [
+        n for n in list_workload_sizes(cluster.with_component(lite), date(2026, 8, 8)) if n.workload == "tron"
+    ]
     assert node.storage.least == pytest.approx(80e9)
 
 
@@ -188,13 +195,13 @@ def test_a_lite_node_of_tron_is_small() -> None:
     ("mode", "needed", "fit", "unknown"),
     [("validator", 2e9, False, False), ("rpc", 1e9, True, False), ("", 2e9, True, True)],
 )
-def test_the_reference_uplink_is_too_slow_for_a_staked_validator(
+def test_reference_uplink_is_too_slow_for_validator(
     mode: str, needed: float, fit: bool, unknown: bool
 ) -> None:
     cluster = reference().with_component(replace(reference().workload("solana"), mode=mode))
-    uplink = of(cluster, "dc-1", "uplink")
+    uplink = find_fit(cluster, "dc-1", "uplink")
     assert (uplink.used, uplink.available, uplink.fits, bool(uplink.unknown)) == (needed, 1e9, fit, unknown)
-    storage = of(cluster, "worker-1", "storage")
+    storage = find_fit(cluster, "worker-1", "storage")
     assert storage.used == 2.5e12 and "2 TiB" in storage.advice
 
 
@@ -219,8 +226,8 @@ def test_every_pod_is_charged_where_it_uses_resources(fields: dict, short: list)
     assert [(fit.machine, fit.resource) for fit in fits(cluster, DAY) if not fit.fits] == short
 
 
-def test_a_control_plane_node_of_the_minimum_size_runs_coredns() -> None:
+def test_minimum_control_plane_node_fits_coredns() -> None:
     cluster = reference().without("vault-server")
     cluster = cluster.with_component(replace(cluster.machine("master-1"), cores=2, memory=2 * GIB))
     cluster = cluster.with_component(Application(name="dns", machines=("master-1",), cores=0.1, memory=70e6))
-    assert of(cluster, "master-1", "cores").fits and of(cluster, "master-1", "memory").fits
+    assert find_fit(cluster, "master-1", "cores").fits and find_fit(cluster, "master-1", "memory").fits

@@ -16,22 +16,29 @@ import pyarrow as pa
 from support import needs
 
 
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+def encode_varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + encode_varint(number >> 7)
 
 
-def field(number, data):
-    return bytes([number << 3 | 2]) + varint(len(data)) + data
+def encode_field(number, data):
+    return bytes([number << 3 | 2]) + encode_varint(len(data)) + data
 
 
 def remote_write(url, series, times):
     """Send a WriteRequest of the Prometheus remote-write protocol 1.0."""
     body = b""
     for labels, values in series:
-        parts = [field(1, field(1, k.encode()) + field(2, v.encode())) for k, v in sorted(labels.items())]
+        parts = [
+            encode_field(1, encode_field(1, k.encode()) + encode_field(2, v.encode()))
+            for k, v in sorted(labels.items())
+        ]
         for time, value in zip(times, values, strict=True):
-            parts.append(field(2, b"\x09" + struct.pack("<d", value) + b"\x10" + varint(round(time * 1000))))
-        body += field(1, b"".join(parts))
+            parts.append(
+                encode_field(
+                    2, b"\x09" + struct.pack("<d", value) + b"\x10" + encode_varint(round(time * 1000))
+                )
+            )
+        body += encode_field(1, b"".join(parts))
     headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
     urlopen(
         Request(f"{url}/api/v1/write", pa.compress(body, "snappy", asbytes=True), headers), timeout=120
@@ -41,7 +48,7 @@ def remote_write(url, series, times):
 @contextmanager
 def real_prometheus(tmp_path, host="127.0.0.1"):
     """Run a Prometheus that accepts remote writes, and yield its URL."""
-    program = needs.vendor("prometheus") or needs.skip("Prometheus")
+    program = needs.find_program("prometheus") or needs.skip("Prometheus")
     (tmp_path / "prometheus.yml").write_text("scrape_configs: []\n")
     with socket.create_server((host, 0)) as probe:
         address = f"{host}:{probe.getsockname()[1]}"
@@ -64,7 +71,7 @@ def real_prometheus(tmp_path, host="127.0.0.1"):
 
 
 @contextmanager
-def scripted(respond):
+def scripted_server(respond):
     """Yield a URL and the requests to it. `respond` maps a request to a status and a JSON document or bytes."""
     requests = []
 
@@ -87,14 +94,14 @@ def scripted(respond):
             server.shutdown()
 
 
-def matrix(series, times, **more):
+def make_range_result(series, times, **extra_fields):
     """Return a range result with the given (labels, values) pairs."""
     result = [
         {"metric": labels, "values": list(zip(times, map(str, values), strict=True))}
         for labels, values in series
     ]
-    return {"status": "success", "data": {"resultType": "matrix", "result": result}, **more}
+    return {"status": "success", "data": {"resultType": "matrix", "result": result}, **extra_fields}
 
 
-def labelled(series, factor=1.0, **labels):
+def with_labels(series, factor=1.0, **labels):
     return [(original | labels, values * factor) for original, values in series]

@@ -14,7 +14,7 @@ import numpy as np
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from prometheus_servers import real_prometheus, remote_write
-from shop_cluster import TIMES, exported
+from shop_cluster import TIMES, make_exporter_series
 from shop_snapshot import service, snapshot
 
 from meshlab.api.live.usage import read_usage, save_usage
@@ -41,7 +41,7 @@ def start_control_plane(folder, stack):
         json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules})
     )
     api_server = [
-        needs.vendor("kube-apiserver"),
+        needs.find_program("kube-apiserver"),
         "--etcd-servers=http://127.0.0.1:2379",
         f"--advertise-address={POD_ADDRESS}",
         "--cert-dir=.",
@@ -55,7 +55,7 @@ def start_control_plane(folder, stack):
         "--audit-log-path=audit.log",
     ]
     log = stack.enter_context((folder / "control-plane.log").open("w"))
-    for command in ([binaries.etcd().path], api_server):
+    for command in ([binaries.select_etcd().path], api_server):
         stack.callback(subprocess.Popen(command, cwd=folder, stderr=log).kill)
     until((folder / "apiserver.key").exists, "the serving certificate")
 
@@ -111,7 +111,7 @@ def main(folder):
         start_control_plane(folder, stack)
         url = stack.enter_context(real_prometheus(folder, POD_ADDRESS))
         days = np.arange(-14 * 96, 1) / 96
-        remote_write(url, exported(days), TIMES[-1] + days * 86_400)
+        remote_write(url, make_exporter_series(days), TIMES[-1] + days * 86_400)
         admin = connect(folder, "admin")
         reader = connect(folder, "reader")
         until(lambda: responds(admin, "/readyz"), "the API server", pause_s=0.2)

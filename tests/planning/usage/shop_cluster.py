@@ -38,7 +38,7 @@ def shop(**sections: Any) -> meshlab.Cluster:
     return meshlab.load(spec | sections)
 
 
-def capacity(cluster: meshlab.Cluster | None = None, **options: Any) -> Any:
+def analyse_capacity(cluster: meshlab.Cluster | None = None, **options: Any) -> Any:
     return (cluster or shop()).capacity(on=DAY, samples=200, **options)
 
 
@@ -46,11 +46,11 @@ def days_left(result: Any) -> dict[tuple[str, str], float]:
     return result.to_frame()["runs_out_p50_days"].to_dict()
 
 
-def frame(columns: dict[str, Any]) -> pd.DataFrame:
+def make_frame(columns: dict[str, Any]) -> pd.DataFrame:
     return pd.DataFrame(columns, index=pd.to_datetime(TIMES, unit="s"))
 
 
-def exported(days: Any = DAYS) -> list[tuple[dict[str, str], Any]]:
+def make_exporter_series(days: Any = DAYS) -> list[tuple[dict[str, str], Any]]:
     """Labels and values as kubelet, cAdvisor, node_exporter and etcd export them; see `EXPECTED_DAYS`."""
     claim = {"namespace": "default", "persistentvolumeclaim": "data-db-0"}
     node = {"instance": "10.0.0.21:9100", "pod": "node-exporter-x7k2p"}

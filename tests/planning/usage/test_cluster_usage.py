@@ -10,8 +10,8 @@ from pathlib import Path
 
 import kubernetes
 import pytest
-from prometheus_servers import matrix, scripted
-from shop_cluster import EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, shop
+from prometheus_servers import make_range_result, scripted_server
+from shop_cluster import EXPECTED_DAYS, GIB, TIMES, analyse_capacity, days_left, make_exporter_series, shop
 from shop_snapshot import service, snapshot
 
 from meshlab.api.live.usage import read_usage, save_usage
@@ -28,7 +28,7 @@ PROMETHEUS = service("prometheus-k8s", 9090)
 @contextmanager
 def api_server(respond):
     with (
-        scripted(respond) as (url, requests),
+        scripted_server(respond) as (url, requests),
         kubernetes.client.ApiClient(kubernetes.client.Configuration(host=url)) as client,
     ):
         yield BoundKubernetesApi(client, Timeouts()), requests
@@ -37,8 +37,10 @@ def api_server(respond):
 def volume_history(request, nodes=({"node": "wk-1"},)):
     [query] = request.form["query"]
     if query.startswith("count"):
-        return 200, matrix([(labels, [1]) for labels in nodes], TIMES[-1:])
-    return 200, matrix([pair for pair in exported()[:2] if pair[0]["__name__"] in query], TIMES)
+        return 200, make_range_result([(labels, [1]) for labels in nodes], TIMES[-1:])
+    return 200, make_range_result(
+        [pair for pair in make_exporter_series()[:2] if pair[0]["__name__"] in query], TIMES
+    )
 
 
 def sources(usage):
@@ -49,13 +51,13 @@ def sources(usage):
 def test_one_sample_is_current_use_without_growth(saved, tmp_path):
     usage = read_usage(snapshot(), None)
     cluster = shop().with_inputs(usage=save_usage(usage, tmp_path) if saved else usage)
-    result = capacity(cluster)
+    result = analyse_capacity(cluster)
     table = result.usage()
     assert table["peak"]["wk-2"].to_dict() == pytest.approx({"cores": 1.5, "memory": 5 * GIB})
     assert table["peak"]["web"].to_dict() == pytest.approx({"cores": 0.2, "memory": GIB})
     assert set(table["pattern"]) == {"current"}
     assert table["growth_per_day"].isna().all()
-    assert days_left(result) == days_left(capacity())
+    assert days_left(result) == days_left(analyse_capacity())
     assert result.headroom.date is None
     totals = {
         measurement.resource: measurement.trend.level
@@ -72,7 +74,7 @@ def test_denied_sources_become_notes(tmp_path):
     denied = Snapshot([], [Coverage(kind, Outcome.DENIED, detail=f"{kind}-denied") for kind in kinds])
     with api_server(volume_history) as (api, requests):
         usage = read_usage(denied, api)
-    notes = " ".join(capacity(usage=usage).notes)
+    notes = " ".join(analyse_capacity(usage=usage).notes)
     assert all(f"{kind}-denied" in notes for kind in kinds)
     assert not requests
     assert save_usage(usage, tmp_path) is None
@@ -147,7 +149,7 @@ def test_a_failed_query_keeps_the_other_results():
         return (422, {"error": "too many samples"}) if too_large else volume_history(request)
 
     with api_server(respond) as (api, _):
-        result = capacity(usage=read_usage(snapshot(), api, "monitoring/custom:web/prefix"))
+        result = analyse_capacity(usage=read_usage(snapshot(), api, "monitoring/custom:web/prefix"))
     assert days_left(result)["db", "volume data-db-0"] == pytest.approx(100, rel=0.01)
     assert result.usage()["pattern"]["web", "cores"] == "current"
     assert any("too many samples" in note for note in result.notes)
@@ -169,16 +171,16 @@ def test_a_hanging_server_does_not_block_the_read():
     assert sources(usage) == {"metrics API"}
 
 
-def test_false_sends_no_request():
+def test_disabled_prometheus_sends_no_request():
     with api_server(volume_history) as (api, requests):
         assert sources(read_usage(snapshot(PROMETHEUS), api, False)) == {"metrics API"}
     assert not requests
 
 
 @pytest.mark.long
-def test_history_through_the_service_proxy_of_a_real_api_server(tmp_path):
-    needs.required("kube-apiserver")
-    if not needs.vendor("prometheus"):
+def test_history_through_real_service_proxy(tmp_path):
+    needs.require_program("kube-apiserver")
+    if not needs.find_program("prometheus"):
         needs.skip("Prometheus")
     if not (shutil.which("unshare") and shutil.which("ip")):
         needs.skip("unshare and ip")
@@ -188,10 +190,10 @@ def test_history_through_the_service_proxy_of_a_real_api_server(tmp_path):
     python = ["env", "no_proxy=*", f"PYTHONPATH={Path(needs.__file__).parents[1]}", sys.executable]
     subprocess.run(["unshare", "-rnpf", "--kill-child", *python, script, tmp_path], check=True, timeout=600)
 
-    denied = capacity(usage=tmp_path / "denied" / "usage.json")
+    denied = analyse_capacity(usage=tmp_path / "denied" / "usage.json")
     assert set(denied.usage()["pattern"]) == {"current"}
     assert any("--resource-name=prometheus-server:80" in note for note in denied.notes)
-    days = days_left(capacity(usage=tmp_path / "allowed" / "usage.json"))
+    days = days_left(analyse_capacity(usage=tmp_path / "allowed" / "usage.json"))
     assert {key: days[key] for key in EXPECTED_DAYS} == pytest.approx(EXPECTED_DAYS, rel=0.02)
     events = map(json.loads, (tmp_path / "audit.log").read_text().splitlines())
     assert {(event["verb"], event["objectRef"]["subresource"]) for event in events} == {("get", "proxy")}

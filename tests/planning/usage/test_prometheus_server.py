@@ -5,15 +5,24 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from prometheus_servers import labelled, matrix, real_prometheus, remote_write, scripted
-from shop_cluster import DAY, EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, shop
+from prometheus_servers import make_range_result, real_prometheus, remote_write, scripted_server, with_labels
+from shop_cluster import (
+    DAY,
+    EXPECTED_DAYS,
+    GIB,
+    TIMES,
+    analyse_capacity,
+    days_left,
+    make_exporter_series,
+    shop,
+)
 from shop_snapshot import snapshot
 from typer.testing import CliRunner
 
 from meshlab.api.live.usage import read_usage
 from meshlab.cli import app
-from meshlab.incident.collect.collection import Outcome, collect
-from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.collection import FetchOutcome, collect
+from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.model.errors import InputError, LiveError
 from meshlab.prometheus.client import TOKEN_VARIABLE, Prometheus
 from meshlab.prometheus.transport import PrometheusError
@@ -22,13 +31,13 @@ DAYS = np.arange(-14 * 96, 1) / 96
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory):
+def shared_server_url(tmp_path_factory):
     """A Prometheus with two HA replicas of the cluster `prod`, and `test` with the same pods on another node."""
-    series = labelled(exported(DAYS), cluster="prod", prometheus_replica="a")
-    series += labelled(exported(DAYS), cluster="prod", prometheus_replica="b")
+    series = with_labels(make_exporter_series(DAYS), cluster="prod", prometheus_replica="a")
+    series += with_labels(make_exporter_series(DAYS), cluster="prod", prometheus_replica="b")
     series = [({"instance": "10.0.0.21:10250"} | labels, values) for labels, values in series]
-    other = [pair for pair in exported(DAYS) if not pair[0]["__name__"].startswith("etcd")]
-    series += labelled(other, 3.0, cluster="test", instance="10.9.0.1:9100")
+    other = [pair for pair in make_exporter_series(DAYS) if not pair[0]["__name__"].startswith("etcd")]
+    series += with_labels(other, 3.0, cluster="test", instance="10.9.0.1:9100")
     with real_prometheus(tmp_path_factory.mktemp("prometheus")) as url:
         remote_write(url, series, TIMES[-1] + DAYS * 86_400)
         yield url
@@ -43,34 +52,34 @@ def check_forecast(result):
     assert result.headroom.days == pytest.approx(150, abs=3)
 
 
-def collected(server, folder):
-    return collect(Sources(shop(), TIMES[-1] - 3_600, TIMES[-1], prometheus=server), folder)
+def collect_last_hour(server, folder):
+    return collect(LiveSources(shop(), TIMES[-1] - 3_600, TIMES[-1], prometheus=server), folder)
 
 
 @pytest.mark.long
-def test_usage_is_read_from_a_real_prometheus(shared):
-    check_forecast(capacity(prometheus=Prometheus(shared, selector={"cluster": "prod"})))
+def test_usage_is_read_from_a_real_prometheus(shared_server_url):
+    check_forecast(analyse_capacity(prometheus=Prometheus(shared_server_url, selector={"cluster": "prod"})))
 
 
 @pytest.mark.long
-def test_a_shared_server_needs_a_selector(shared):
+def test_a_shared_server_needs_a_selector(shared_server_url):
     with pytest.raises(InputError, match=r'label cluster .* "prod", "test"'):
-        capacity(prometheus=shared)
+        analyse_capacity(prometheus=shared_server_url)
     with pytest.raises(InputError, match='cluster="typo"'):
-        capacity(prometheus=Prometheus(shared, selector="cluster=typo"))
+        analyse_capacity(prometheus=Prometheus(shared_server_url, selector="cluster=typo"))
 
 
 @pytest.mark.long
-def test_a_snapshot_selects_the_cluster_that_has_its_nodes(shared):
-    check_forecast(capacity(usage=read_usage(snapshot(), None, shared)))
+def test_a_snapshot_selects_the_cluster_that_has_its_nodes(shared_server_url):
+    check_forecast(analyse_capacity(usage=read_usage(snapshot(), None, shared_server_url)))
 
 
 @pytest.mark.long
-def test_incident_collection_takes_only_one_cluster(shared, tmp_path):
-    refused = collected(shared, tmp_path / "all")
+def test_incident_collection_takes_only_one_cluster(shared_server_url, tmp_path):
+    refused = collect_last_hour(shared_server_url, tmp_path / "all")
     assert not refused.files
     assert '"prod", "test"' in refused.missing[0]
-    selected = collected(Prometheus(shared, selector="cluster=test"), tmp_path / "test")
+    selected = collect_last_hour(Prometheus(shared_server_url, selector="cluster=test"), tmp_path / "test")
     series = [entry for file in selected.files for entry in json.loads(file.read_text())["data"]["result"]]
     assert {entry["metric"]["cluster"] for entry in series} == {"test"}
     assert not selected.missing
@@ -78,25 +87,25 @@ def test_incident_collection_takes_only_one_cluster(shared, tmp_path):
 
 @pytest.mark.long
 def test_a_cluster_label_of_any_name_is_found_on_a_server(tmp_path):
-    volume = exported(DAYS)[:2]
+    volume = make_exporter_series(DAYS)[:2]
     with real_prometheus(tmp_path) as url:
         remote_write(
-            url, labelled(volume, fleet="a") + labelled(volume, 3, fleet="b"), TIMES[-1] + DAYS * 86_400
+            url, with_labels(volume, fleet="a") + with_labels(volume, 3, fleet="b"), TIMES[-1] + DAYS * 86_400
         )
         with pytest.raises(InputError, match="label fleet"):
-            capacity(prometheus=url)
+            analyse_capacity(prometheus=url)
 
 
 def partial_response(request):
     wanted = "etcd_mvcc_db" in request.form["query"][0]
     series = [({"__name__": "etcd_mvcc_db_total_size_in_bytes"}, [1e9])] if wanted else []
-    return 200, matrix(series, TIMES[-1:], warnings=["store-7 is down"])
+    return 200, make_range_result(series, TIMES[-1:], warnings=["store-7 is down"])
 
 
 @pytest.mark.parametrize("job", ["capacity", "incident"])
-def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monkeypatch):
+def test_options_are_sent_and_warnings_shown(job, tmp_path, monkeypatch):
     monkeypatch.setenv(TOKEN_VARIABLE, "hunter2")
-    with scripted(partial_response) as (base, requests):
+    with scripted_server(partial_response) as (base, requests):
         url = f"{base}/prefix/graph?dedup=false&g0.expr=up&step=1"
         if job == "capacity":
             arguments = [
@@ -117,10 +126,10 @@ def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monke
             ]
             output = CliRunner().invoke(app, arguments).output
         else:
-            result = collected(
+            result = collect_last_hour(
                 Prometheus(url, selector="cluster=prod", headers={"X-Scope-OrgID": "ops"}), tmp_path
             )
-            assert [entry.outcome for entry in result.results if entry.size] == [Outcome.CUT_SHORT]
+            assert [entry.outcome for entry in result.results if entry.size] == [FetchOutcome.CUT_SHORT]
             output = str(result.missing)
     assert "store-7" in output
     for request in requests:
@@ -134,16 +143,16 @@ def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monke
         )
 
 
-def test_a_query_over_a_time_goes_out_as_prometheus_wants_it():
-    with scripted(partial_response) as (url, requests):
+def test_range_query_parameters_are_formatted():
+    with scripted_server(partial_response) as (url, requests):
         Prometheus(f"{url}/api/v1/query_range?query=old&step=1").query_range("up", 100.0, 160.5, 15.0)
     assert requests[0].form == {"query": ["up"], "start": ["100.000"], "end": ["160.500"], "step": ["15"]}
 
 
 @pytest.mark.parametrize("status", [0, 400])
-def test_a_refusal_differs_from_no_response(status):
+def test_error_response_differs_from_no_response(status):
     with (
-        scripted(lambda _: (status, {"error": "parse error"})) as (url, _),
+        scripted_server(lambda _: (status, {"error": "parse error"})) as (url, _),
         pytest.raises(PrometheusError) as error,
     ):
         Prometheus(url).query_range("up{", 0, 1, 1)
@@ -156,10 +165,10 @@ def test_credentials_are_sent_once_and_never_shown(status):
     def echo(request):
         return status, f"{request.headers['Authorization']} {request.form['authKey']}".encode()
 
-    with scripted(echo) as (url, requests):
+    with scripted_server(echo) as (url, requests):
         client = Prometheus(url.replace("//", "//me:hunter2@") + "?authKey=hunter3")
         with pytest.raises(LiveError) as error:
-            capacity(prometheus=client)
+            analyse_capacity(prometheus=client)
     assert [request.headers["Authorization"] for request in requests] == ["Basic bWU6aHVudGVyMg=="]
     assert not any(secret in f"{error.value} {client!r}" for secret in ("hunter", "bWU6"))
 
@@ -177,7 +186,7 @@ def test_credentials_are_sent_once_and_never_shown(status):
         {"selector": 'cluster=~"("'},
     ],
 )
-def test_invalid_arguments_are_refused_without_quoting_credentials(arguments):
+def test_invalid_arguments_do_not_leak_credentials(arguments):
     with pytest.raises(InputError) as error:
         Prometheus(**arguments)
     assert "hunter2" not in str(error.value)
@@ -186,6 +195,6 @@ def test_invalid_arguments_are_refused_without_quoting_credentials(arguments):
 @pytest.mark.parametrize("kind", [str, Path])
 def test_url_given_as_usage_file_is_not_shown(kind):
     with pytest.raises(InputError) as error:
-        capacity(usage=kind("https://me:hunter2@prometheus.invalid"))
+        analyse_capacity(usage=kind("https://me:hunter2@prometheus.invalid"))
     assert error.value.problems[0].file == "usage"
     assert "hunter2" not in str(error.value)

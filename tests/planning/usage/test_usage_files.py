@@ -3,11 +3,21 @@
 import json
 
 import pytest
-from prometheus_servers import labelled, matrix
-from shop_cluster import DAYS, EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, frame, shop
+from prometheus_servers import make_range_result, with_labels
+from shop_cluster import (
+    DAYS,
+    EXPECTED_DAYS,
+    GIB,
+    TIMES,
+    analyse_capacity,
+    days_left,
+    make_exporter_series,
+    make_frame,
+    shop,
+)
 
 import meshlab
-from meshlab.incident.pipeline import gather
+from meshlab.incident.pipeline import analyse_files
 from meshlab.model import InputError
 from meshlab.planning.inputs import with_inputs
 
@@ -15,17 +25,17 @@ SUFFIX = "-data-as-joinbyfield-2026-03-31 09_00_00.csv"
 CPU = "Busy System,Busy User,Busy Iowait,Busy IRQs,Busy Other,Idle"
 
 
-def saved(path, series, times=TIMES, **more):
-    path.write_text(json.dumps(matrix(series, times, **more)))
+def save_series(path, series, times=TIMES, **extra_fields):
+    path.write_text(json.dumps(make_range_result(series, times, **extra_fields)))
     return path
 
 
 def check_dates(cluster):
-    days = days_left(capacity(cluster))
+    days = days_left(analyse_capacity(cluster))
     assert {key: days[key] for key in EXPECTED_DAYS} == pytest.approx(EXPECTED_DAYS, rel=0.01)
 
 
-def peaks(cluster):
+def get_peaks(cluster):
     return {
         (entry.subject, entry.part or entry.resource): entry.peak for entry in cluster.inputs.measurements
     }
@@ -35,8 +45,10 @@ def peaks(cluster):
     ("label", "value"), [("cluster", "db"), ("k8s_cluster", "a"), ("fleet", "a"), ("cluster", "")]
 )
 def test_clusters_in_one_file_are_never_merged(tmp_path, label, value):
-    series = labelled(exported(), **{label: value}) + labelled(exported(), 3, **{label: "test"})
-    file = saved(tmp_path / "all.json", series)
+    series = with_labels(make_exporter_series(), **{label: value}) + with_labels(
+        make_exporter_series(), 3, **{label: "test"}
+    )
+    file = save_series(tmp_path / "all.json", series)
     with pytest.raises(InputError, match=f'label {label} .* "{value}", "test"'):
         with_inputs(shop(), usage=file)
     with pytest.raises(InputError, match='"test"'):
@@ -45,33 +57,43 @@ def test_clusters_in_one_file_are_never_merged(tmp_path, label, value):
 
 
 def test_clusters_in_separate_tables_are_never_merged():
-    tables = [frame({"Cluster ID": number, "db disk (GB)": 100 * number}) for number in (1, 2)]
+    tables = [make_frame({"Cluster ID": number, "db disk (GB)": 100 * number}) for number in (1, 2)]
     with pytest.raises(InputError, match="cluster_id="):
         with_inputs(shop(), usage=tables)
-    assert peaks(with_inputs(shop(), usage=tables, selector="cluster_id=1")) == {("db", "data"): 100e9}
+    assert get_peaks(with_inputs(shop(), usage=tables, selector="cluster_id=1")) == {("db", "data"): 100e9}
 
 
-def test_contradicting_files_without_a_cluster_label_are_refused(tmp_path):
-    prod = saved(tmp_path / "prod.json", exported())
-    check_dates(with_inputs(shop(), usage=[prod, saved(tmp_path / "again.json", exported())]))
+def test_conflicting_unlabelled_files_are_rejected(tmp_path):
+    prod = save_series(tmp_path / "prod.json", make_exporter_series())
+    check_dates(
+        with_inputs(shop(), usage=[prod, save_series(tmp_path / "again.json", make_exporter_series())])
+    )
     with pytest.raises(InputError, match="data-db-0"):
-        with_inputs(shop(), usage=[prod, saved(tmp_path / "test.json", labelled(exported(), 3))])
+        with_inputs(
+            shop(), usage=[prod, save_series(tmp_path / "test.json", with_labels(make_exporter_series(), 3))]
+        )
 
 
 def test_ha_replicas_and_storage_backends_are_one_cluster(tmp_path):
     series = [
-        entry for name in "ab" for entry in labelled(exported(), cluster="prod", prometheus_replica=name)
+        entry
+        for name in "ab"
+        for entry in with_labels(make_exporter_series(), cluster="prod", prometheus_replica=name)
     ]
     series.append(({"__name__": "apiserver_storage_size_bytes", "cluster": "etcd-0"}, 1e9 + DAYS))
-    cluster = with_inputs(shop(), usage=saved(tmp_path / "ha.json", series, warnings=["store-7 is down"]))
+    cluster = with_inputs(
+        shop(), usage=save_series(tmp_path / "ha.json", series, warnings=["store-7 is down"])
+    )
     check_dates(cluster)
-    assert peaks(cluster)["wk-1", "cores"] == pytest.approx(0.7)
+    assert get_peaks(cluster)["wk-1", "cores"] == pytest.approx(0.7)
     assert "store-7" in cluster.inputs.notes[0]
 
 
 def test_a_cluster_label_that_was_added_later_is_one_cluster(tmp_path):
-    before = saved(tmp_path / "before.json", exported(DAYS[:101]), TIMES[:101])
-    after = saved(tmp_path / "after.json", labelled(exported(DAYS[100:]), cluster="prod"), TIMES[100:])
+    before = save_series(tmp_path / "before.json", make_exporter_series(DAYS[:101]), TIMES[:101])
+    after = save_series(
+        tmp_path / "after.json", with_labels(make_exporter_series(DAYS[100:]), cluster="prod"), TIMES[100:]
+    )
     check_dates(with_inputs(shop(), usage=[before, after]))
 
 
@@ -83,8 +105,8 @@ def test_an_incident_does_not_use_metrics_of_several_clusters(tmp_path, other):
         (metric | {"instance": "10.0.0.12:2381", "cluster": other}, [1, 0, 0, 0]),
         ({"__name__": "vault_core_unsealed", "cluster": "vault-cluster-1f"}, [1, 1, 1, 1]),
     ]
-    result = gather(
-        [saved(tmp_path / "etcd.json", series, TIMES[:4])], tmp_path / "incident", topology=shop()
+    result = analyse_files(
+        [save_series(tmp_path / "etcd.json", series, TIMES[:4])], tmp_path / "incident", topology=shop()
     )
     assert bool(result.findings) == (other == "prod")
     assert any('"prod", "test"' in note for note in result.incident.not_collected) == (other == "test")
@@ -100,14 +122,14 @@ def test_provisioned_pods_and_claims_match_their_workload(tmp_path):
         (volume | {"persistentvolumeclaim": "data-vault-0"}, [2e8]),
         (volume | {"persistentvolumeclaim": "audit-vault-0"}, [3e8]),
     ]
-    cluster = with_inputs(meshlab.reference(), usage=saved(tmp_path / "u.json", series, TIMES[-1:]))
+    cluster = with_inputs(meshlab.reference(), usage=save_series(tmp_path / "u.json", series, TIMES[-1:]))
     expected = {"memory": 1e8, "data": 2e8, "audit": 3e8}
-    assert peaks(cluster) == {("vault-server", part): value for part, value in expected.items()} | {
+    assert get_peaks(cluster) == {("vault-server", part): value for part, value in expected.items()} | {
         ("solana", "memory"): 4e8
     }
 
 
-def export(path, header, row):
+def write_export(path, header, row):
     path.parent.mkdir(exist_ok=True)
     path.write_text(f"Time,{header}\n1774915200000,{row}\n1774915230000,{row}\n")
     return path
@@ -144,8 +166,8 @@ def export(path, header, row):
     ],
 )
 def test_node_dashboard_panels(tmp_path, prefix, panel, header, row, part, expected):
-    cluster = with_inputs(shop(), usage=export(tmp_path / f"{prefix}{panel}{SUFFIX}", header, row))
-    assert peaks(cluster) == pytest.approx({("wk-1", part): expected})
+    cluster = with_inputs(shop(), usage=write_export(tmp_path / f"{prefix}{panel}{SUFFIX}", header, row))
+    assert get_peaks(cluster) == pytest.approx({("wk-1", part): expected})
     assert not cluster.inputs.notes
 
 
@@ -160,12 +182,12 @@ def test_node_dashboard_panels(tmp_path, prefix, panel, header, row, part, expec
 )
 def test_an_incomplete_export_is_refused(tmp_path, name, header, row, hint):
     with pytest.raises(InputError, match=hint):
-        with_inputs(shop(), usage=export(tmp_path / f"{name}{SUFFIX}", header, row))
+        with_inputs(shop(), usage=write_export(tmp_path / f"{name}{SUFFIX}", header, row))
 
 
 @pytest.mark.parametrize("unit", ["(Mi B)", "[M i B]", "Mi B", "(in Mi B)", "(mebibytes)", "(Mi Bytes)"])
 def test_spellings_of_a_size_unit(unit):
-    assert peaks(with_inputs(shop(), usage=frame({f"db disk {unit}": 204_800}))) == {
+    assert get_peaks(with_inputs(shop(), usage=make_frame({f"db disk {unit}": 204_800}))) == {
         ("db", "data"): 200 * GIB
     }
 
@@ -173,4 +195,4 @@ def test_spellings_of_a_size_unit(unit):
 @pytest.mark.parametrize("unit", ["(1000 B)", "(KiB/s)", "(1K-blocks)", "(pages)"])
 def test_other_units_are_not_read_as_bytes(unit):
     with pytest.raises(InputError, match="cannot be measured"):
-        with_inputs(shop(), usage=frame({f"db disk {unit}": 204_800}))
+        with_inputs(shop(), usage=make_frame({f"db disk {unit}": 204_800}))

@@ -4,7 +4,18 @@ import json
 
 import numpy as np
 import pytest
-from shop_cluster import DAY, DAYS, EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, frame, shop
+from shop_cluster import (
+    DAY,
+    DAYS,
+    EXPECTED_DAYS,
+    GIB,
+    TIMES,
+    analyse_capacity,
+    days_left,
+    make_exporter_series,
+    make_frame,
+    shop,
+)
 from typer.testing import CliRunner
 
 from meshlab.cli import app
@@ -43,8 +54,10 @@ def test_growth_resumes_when_pruning_stops():
     assert fit_trend(MONTH * 86_400, values).slope == pytest.approx(10, rel=0.01)
 
 
-def test_the_command_reads_range_results_and_uses_the_measured_limits(tmp_path):
-    result = [{"metric": m, "values": list(zip(TIMES, map(str, v), strict=True))} for m, v in exported()]
+def test_command_uses_measured_usage_and_limits(tmp_path):
+    result = [
+        {"metric": m, "values": list(zip(TIMES, map(str, v), strict=True))} for m, v in make_exporter_series()
+    ]
     (tmp_path / "a.json").write_text(json.dumps({"status": "success", "data": {"result": result[::2]}}))
     (tmp_path / "b.json").write_text(json.dumps(result[1::2]))
     arguments = ["capacity", shop().save(tmp_path / "shop.yaml"), "--usage", *sorted(tmp_path.glob("*.json"))]
@@ -75,14 +88,14 @@ def test_the_command_reads_range_results_and_uses_the_measured_limits(tmp_path):
 def test_table_layouts_give_the_same_date(tmp_path, header, row):
     rows = [row.format(day=day, gb=238 + 2 * day, percent=(238 + 2 * day) / 4) for day in range(31, 10, -1)]
     (tmp_path / "export.csv").write_text("\n".join([header, *rows]))
-    output = days_left(capacity(usage=tmp_path / "export.csv"))
+    output = days_left(analyse_capacity(usage=tmp_path / "export.csv"))
     assert [days for (name, _), days in output.items() if name == "db"] == [pytest.approx(50, abs=0.1)]
 
 
 def test_bad_samples_are_reported_by_line(tmp_path):
     (tmp_path / "u.csv").write_text("time,db disk (GB)\n2026-03-01,1\n2026-03-02,full\n2026-03-03,-4\n")
     with pytest.raises(InputError) as error:
-        capacity(usage=tmp_path / "u.csv")
+        analyse_capacity(usage=tmp_path / "u.csv")
     assert [problem.line for problem in error.value.problems] == [3, 4]
 
 
@@ -98,38 +111,40 @@ def test_bad_samples_are_reported_by_line(tmp_path):
     ],
 )
 def test_an_unclear_series_is_named_and_not_used(name):
-    result = capacity(usage=frame({"db disk (GB)": 300 + DAYS, name: 50 + DAYS}))
+    result = analyse_capacity(usage=make_frame({"db disk (GB)": 300 + DAYS, name: 50 + DAYS}))
     assert list(result.usage().index) == [("db", "volume")]
     assert any(name in note for note in result.notes)
 
 
 def test_a_short_history_is_not_extrapolated():
-    result = capacity(usage=frame({"etcd (GB)": 2 + 0.01 * DAYS}).tail(48))
+    result = analyse_capacity(usage=make_frame({"etcd (GB)": 2 + 0.01 * DAYS}).tail(48))
     assert result.usage()["pattern"].tolist() == ["too-short"]
     assert not days_left(result)
     assert any("93%" in note for note in result.notes)
 
 
-def test_an_edit_keeps_measurements_and_replaces_the_measured_limit():
-    cluster = shop().with_inputs(usage=frame({"db disk (GB)": 300 + 2 * DAYS, "db disk capacity (GB)": 380}))
-    assert days_left(capacity(cluster))["db", "volume"] == pytest.approx(40, abs=0.1)
-    assert days_left(capacity(cluster.update("db", storage="1TB")))["db", "volume"] == pytest.approx(
+def test_resize_keeps_measurements_but_replaces_limit():
+    cluster = shop().with_inputs(
+        usage=make_frame({"db disk (GB)": 300 + 2 * DAYS, "db disk capacity (GB)": 380})
+    )
+    assert days_left(analyse_capacity(cluster))["db", "volume"] == pytest.approx(40, abs=0.1)
+    assert days_left(analyse_capacity(cluster.update("db", storage="1TB")))["db", "volume"] == pytest.approx(
         350, abs=0.1
     )
-    assert capacity(cluster.remove("db")).usage().empty
+    assert analyse_capacity(cluster.remove("db")).usage().empty
 
 
-def test_a_shared_file_system_is_not_charged_to_each_of_its_volumes():
+def test_shared_file_system_is_not_counted_per_volume():
     cluster = shop().update("db", volume="local", storage="10GB", replicas=2, machines=["wk-1"])
-    result = capacity(
-        cluster, usage=frame({"pvc": "data-db-0", "used (GB)": 300 + DAYS, "capacity (GB)": 500})
+    result = analyse_capacity(
+        cluster, usage=make_frame({"pvc": "data-db-0", "used (GB)": 300 + DAYS, "capacity (GB)": 500})
     )
     assert result.fits is not False
     assert days_left(result)["db", "volume data-db-0"] == pytest.approx(200, abs=0.1)
 
 
 def test_the_plot_shows_history_interval_and_limit():
-    [axes] = capacity(usage=frame({"db disk (GB)": 301 + 2 * DAYS})).plot().axes
+    [axes] = analyse_capacity(usage=make_frame({"db disk (GB)": 301 + 2 * DAYS})).plot().axes
     history, forecast, limit = (line.get_ydata() for line in axes.lines)
     assert (history[-1], forecast[0], limit[0]) == pytest.approx(np.array([301e9, 301e9, 400e9]) / GIB)
     assert len(axes.collections) == 1 and "2026-05-19" in axes.get_title("left")

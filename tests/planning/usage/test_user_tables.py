@@ -2,13 +2,13 @@
 
 import pandas as pd
 import pytest
-from shop_cluster import GIB, capacity, days_left, shop
+from shop_cluster import GIB, analyse_capacity, days_left, shop
 
 import meshlab
 from meshlab.model import InputError
 from meshlab.model.parsing import cells
 from meshlab.parameters import Parameters
-from meshlab.parameters.calibration.calibrate import calibrate, calibrated
+from meshlab.parameters.calibration.calibrate import apply_calibration, calibrate
 from meshlab.parameters.calibration.scrape import Scrape
 from meshlab.parameters.measured import with_file
 
@@ -34,10 +34,10 @@ def machines(**fields):
     ],
     ids=["bom", "utf-16", "european", "typed", "cr"],
 )
-def test_a_table_beside_the_spec_is_read_in_any_usual_form(tmp_path, data):
+def test_adjacent_table_is_read_in_common_formats(tmp_path, data):
     (tmp_path / "growth.csv").write_bytes(data)
     cluster = meshlab.load(shop().save(tmp_path / "shop.yaml"))
-    assert days_left(capacity(cluster))["db", "volume"] == pytest.approx(50)
+    assert days_left(analyse_capacity(cluster))["db", "volume"] == pytest.approx(50)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_a_bad_row_is_reported_by_line(tmp_path, row):
 
 def test_an_ambiguous_number_is_refused():
     with pytest.raises(ValueError, match="ambiguous"):
-        cells.number("1.234", decimal="")
+        cells.parse_number_cell("1.234", decimal="")
 
 
 def test_unused_rows_are_reported_by_line(tmp_path):
@@ -71,45 +71,55 @@ def test_unused_rows_are_reported_by_line(tmp_path):
     spec = shop().save(tmp_path / "shop.yaml")
     spec.write_text(spec.read_text() + "growth: g.csv\nprices:\n  - {item: wk-7, price: 1 USD/h}\n")
     cluster = meshlab.load(spec)
-    notes = (*capacity(cluster).notes, *cluster.cost(samples=100).notes)
+    notes = (*analyse_capacity(cluster).notes, *cluster.cost(samples=100).notes)
     places = [note.split(": ")[0] for note in notes if note.startswith(str(tmp_path))]
     assert places == [f"{tmp_path / 'g.csv'}:4", f"{spec}:{len(spec.read_text().splitlines())}"]
 
 
 def test_a_row_replaces_the_bundled_parts_of_its_workload():
     rows = [{"workload": "solana", "quantity": "size", "value": "1 TB"}]
-    assert capacity(meshlab.reference(), growth=rows).to_frame()["used"]["worker-1", "disk space"] == 1e12
+    assert (
+        analyse_capacity(meshlab.reference(), growth=rows).to_frame()["used"]["worker-1", "disk space"]
+        == 1e12
+    )
 
 
 def test_requirements_apply_to_applications():
-    assert capacity(requirements=[{"workload": "web", "quantity": "memory", "minimum": "20Gi"}]).fits is False
+    assert (
+        analyse_capacity(requirements=[{"workload": "web", "quantity": "memory", "minimum": "20Gi"}]).fits
+        is False
+    )
 
 
-def test_an_application_does_not_inherit_bundled_rows_by_its_name():
+def test_application_name_does_not_match_bundled_rows():
     cluster = shop(applications=[{"name": "tron", "memory": "1GiB", "storage": "1GB"}])
-    assert list(days_left(capacity(cluster))) == [("etcd", "database quota")]
+    assert list(days_left(analyse_capacity(cluster))) == [("etcd", "database quota")]
 
 
 def test_a_memory_forecast_counts_every_pod():
     plain = meshlab.reference()
     pods = {"name": "indexer", "machines": ["worker-2"], "replicas": 2, "memory": "4GiB"}
     busy = meshlab.load(plain.to_dict() | {"applications": [pods]})
-    before, after = (capacity(cluster).to_frame()["used"]["worker-2", "memory"] for cluster in (plain, busy))
+    before, after = (
+        analyse_capacity(cluster).to_frame()["used"]["worker-2", "memory"] for cluster in (plain, busy)
+    )
     assert after - before == 8 * GIB
 
 
-def test_an_audit_log_fills_the_raft_volume_only_without_its_own():
+def test_audit_log_without_volume_fills_raft_volume():
     dedicated = meshlab.reference()
     shared = dedicated.update("vault-server", audit_storage=0)
-    long, short = (days_left(capacity(cluster))["vault-server", "volume"] for cluster in (dedicated, shared))
+    long, short = (
+        days_left(analyse_capacity(cluster))["vault-server", "volume"] for cluster in (dedicated, shared)
+    )
     assert long > 50 * short
 
 
-def test_a_calibrated_spec_starts_from_the_largest_etcd_database():
+def test_calibration_uses_largest_etcd_database():
     metric = ("etcd_mvcc_db_total_size_in_bytes", frozenset())
     scrapes = [Scrape("metrics", 0, {metric: n * 1e9}, {}, f"cp-{n}") for n in (1, 2)]
-    cluster = calibrated(shop(), calibrate(shop(), scrapes=scrapes))
-    assert capacity(cluster).to_frame()["used"]["etcd", "database quota"] == 2e9
+    cluster = apply_calibration(shop(), calibrate(shop(), scrapes=scrapes))
+    assert analyse_capacity(cluster).to_frame()["used"]["etcd", "database quota"] == 2e9
 
 
 @pytest.mark.parametrize("price", ["12 USD/month", "$144 per year", "0.0164271 usd/hour", "€10/mo"])
@@ -124,13 +134,13 @@ def test_a_price_that_cannot_be_converted_is_refused(price):
         bill(shop(), prices=[{"item": "wk-1", "price": price}])
 
 
-def test_small_machines_and_network_volumes_are_listed_without_a_price():
+def test_small_machines_and_volumes_are_unpriced():
     items = shop().cost(samples=100).to_frame()
     assert items["usd_per_month"].isna().all()
     assert sorted(items["quantity"]) == [6, 400e9 / GIB]
 
 
-def test_a_host_is_paid_for_once_and_a_machine_by_its_own_price():
+def test_host_and_machine_prices_are_counted_once():
     assert bill(shop(machines=machines(host="pve"), hosts=[{"name": "pve", "monthly-cost": 90}])).sum() == 90
     rented = shop(machines=machines(monthly_cost=12))
     assert bill(rented).sum() == 72

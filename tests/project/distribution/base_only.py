@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Any
 
 
-def installed_with(extras: set[str]) -> set[str]:
+def resolve_distributions(extras: set[str]) -> set[str]:
     """Return meshlab and its transitive dependencies with these extras, from installed metadata."""
     from packaging.requirements import Requirement
 
@@ -33,22 +33,24 @@ def installed_with(extras: set[str]) -> set[str]:
             requirements = [Requirement(entry) for entry in metadata.requires(name) or []]
         except metadata.PackageNotFoundError:
             continue
-        distributions.add(_normal(name))
+        distributions.add(_normalize_name(name))
         for requirement in requirements:
             if requirement.marker is None or requirement.marker.evaluate({"extra": extra}):
-                dependencies = {(_normal(requirement.name), entry) for entry in ("", *requirement.extras)}
+                dependencies = {
+                    (_normalize_name(requirement.name), entry) for entry in ("", *requirement.extras)
+                }
                 pending += dependencies - seen
                 seen |= dependencies
     return distributions
 
 
-def hidden_modules() -> set[str]:
+def find_non_base_modules() -> set[str]:
     """Return the installed modules that are not base dependencies."""
-    base = installed_with(set())
+    base = resolve_distributions(set())
     return {
         module
         for module, providers in metadata.packages_distributions().items()
-        if not base & {_normal(provider) for provider in providers}
+        if not base & {_normalize_name(provider) for provider in providers}
     }
 
 
@@ -86,11 +88,11 @@ def run(arguments: list[str]) -> tuple[int, str, str]:
     return int(code or 0), out.getvalue(), err.getvalue()
 
 
-def _normal(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
 if __name__ == "__main__":
     commands = json.load(sys.stdin)
-    hide(hidden_modules())
+    hide(find_non_base_modules())
     print(json.dumps([run(command) for command in commands]))

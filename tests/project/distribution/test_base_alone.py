@@ -14,16 +14,16 @@ from pathlib import Path
 import pytest
 import typer
 
-from fakes.watching import raw_folder
+from fakes.watching import write_leader_failure
 from meshlab import cli
-from meshlab.model.extras import MissingExtra, install_command, missing, require
+from meshlab.model.extras import MissingExtra, install_command, require_modules, to_missing_extra_error
 
 pytestmark = pytest.mark.long
 
 
 ROOT = Path(__file__).parents[3]
 SPEC = "data/reference.yaml"
-ANSWERED = {
+BASE_COMMANDS = {
     "advise": [SPEC],
     "availability": [SPEC],
     "calibrate": [SPEC, "--from", "INCIDENT"],
@@ -46,7 +46,7 @@ ANSWERED = {
     "triage": [SPEC],
 }
 """Commands that need no extra, with their arguments."""
-TAKING = {
+COMMANDS_BY_EXTRA = {
     "live": {
         "plan": [SPEC, "--target", "live"],
         "apply": [SPEC, "--target", "live"],
@@ -103,9 +103,9 @@ TAKING = {
         "emulate kubeconfig": [],
     },
     "lab": {"lab": []},
-    "dask": {"simulate": [*ANSWERED["simulate"], "--scheduler", "tcp://127.0.0.1:1"]},
+    "dask": {"simulate": [*BASE_COMMANDS["simulate"], "--scheduler", "tcp://127.0.0.1:1"]},
 }
-WITHOUT_A_RUN = {
+WORKSPACE_COMMANDS = {
     "hold": [SPEC],
     "pause": [SPEC],
     "credentials": [SPEC],
@@ -116,7 +116,7 @@ WITHOUT_A_RUN = {
 """Commands that check the workspace before importing any extra."""
 
 
-def every_command() -> set[str]:
+def list_commands() -> set[str]:
     """Return all command names, with subcommands prefixed by their group."""
     names = set()
     for name, command in typer.main.get_command(cli.app).commands.items():
@@ -128,23 +128,23 @@ def every_command() -> set[str]:
 @pytest.fixture(scope="module")
 def incident(tmp_path_factory: pytest.TempPathFactory) -> Path:
     from meshlab import reference
-    from meshlab.incident.pipeline import of_watch
+    from meshlab.incident.pipeline import analyse_recording
 
-    folder = raw_folder(tmp_path_factory.mktemp("incident"))
-    of_watch(folder, reference(), "night")
+    folder = write_leader_failure(tmp_path_factory.mktemp("incident"))
+    analyse_recording(folder, reference(), "night")
     return folder
 
 
 @pytest.fixture(scope="module")
-def alone(
-    unpacked: Path, incident: Path, tmp_path_factory: pytest.TempPathFactory
+def command_results(
+    unpacked_wheel: Path, incident: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> dict[tuple[str, str], tuple[int, str, str]]:
     """Each command's exit code, stdout and stderr when run from the wheel without extras."""
     folder = tmp_path_factory.mktemp("alone")
     (folder / "notebooks").mkdir()
     for name in ("data", "tests"):
         (folder / name).symlink_to(ROOT / name)
-    kinds = {"base": ANSWERED, **TAKING, "workspace": WITHOUT_A_RUN}
+    kinds = {"base": BASE_COMMANDS, **COMMANDS_BY_EXTRA, "workspace": WORKSPACE_COMMANDS}
     invocations = {
         (kind, name): words for kind, commands in kinds.items() for name, words in commands.items()
     }
@@ -156,7 +156,7 @@ def alone(
         [sys.executable, str(Path(__file__).with_name("base_only.py"))],
         input=json.dumps(lines),
         cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(unpacked), "MESHLAB_STATE": str(folder / "state")},
+        env={**os.environ, "PYTHONPATH": str(unpacked_wheel), "MESHLAB_STATE": str(folder / "state")},
         capture_output=True,
         text=True,
         check=False,
@@ -165,71 +165,75 @@ def alone(
     return dict(zip(invocations, map(tuple, json.loads(result.stdout)), strict=True))
 
 
-def test_the_wheel_has_all_data_and_notebooks(unpacked: Path) -> None:
+def test_wheel_contains_data_and_notebooks(unpacked_wheel: Path) -> None:
     files = [*(ROOT / "data").rglob("*.*"), *(ROOT / "notebooks").glob("[0-9]*.ipynb")]
-    assert [file for file in files if not (unpacked / "meshlab" / file.relative_to(ROOT)).exists()] == []
+    assert [
+        file for file in files if not (unpacked_wheel / "meshlab" / file.relative_to(ROOT)).exists()
+    ] == []
 
 
-def test_each_command_is_in_one_of_the_tables() -> None:
-    tables = [set(ANSWERED), *map(set, TAKING.values()), set(WITHOUT_A_RUN)]
-    assert set().union(*tables) == every_command()
+def test_every_command_is_covered() -> None:
+    tables = [set(BASE_COMMANDS), *map(set, COMMANDS_BY_EXTRA.values()), set(WORKSPACE_COMMANDS)]
+    assert set().union(*tables) == list_commands()
 
 
-@pytest.mark.parametrize("name", sorted(ANSWERED))
-def test_the_base_answers(name: str, alone: dict[tuple[str, str], tuple[int, str, str]]) -> None:
-    code, out, err = alone["base", name]
+@pytest.mark.parametrize("name", sorted(BASE_COMMANDS))
+def test_base_command_succeeds(
+    name: str, command_results: dict[tuple[str, str], tuple[int, str, str]]
+) -> None:
+    code, out, err = command_results["base", name]
     assert code == 0, err
     assert out or err
 
 
 @pytest.mark.parametrize(
-    ("extra", "name"), [(extra, name) for extra, commands in TAKING.items() for name in commands]
+    ("extra", "name"), [(extra, name) for extra, commands in COMMANDS_BY_EXTRA.items() for name in commands]
 )
-def test_what_takes_an_extra_says_which(
-    extra: str, name: str, alone: dict[tuple[str, str], tuple[int, str, str]]
+def test_command_names_missing_extra(
+    extra: str, name: str, command_results: dict[tuple[str, str], tuple[int, str, str]]
 ) -> None:
-    code, _, err = alone[extra, name]
+    code, _, err = command_results[extra, name]
     assert code == 2, err
     assert f"is not installed; it is part of meshlab[{extra}]." in err
     assert err.splitlines()[-1].startswith("  pip install ")
     assert "Traceback" not in err
 
 
-def test_what_looks_at_the_workspace_first_ends_without_a_traceback(
-    alone: dict[tuple[str, str], tuple[int, str, str]],
+def test_workspace_commands_fail_cleanly(
+    command_results: dict[tuple[str, str], tuple[int, str, str]],
 ) -> None:
-    for name in WITHOUT_A_RUN:
-        code, _, err = alone["workspace", name]
+    for name in WORKSPACE_COMMANDS:
+        code, _, err = command_results["workspace", name]
         assert code == 2, err
         assert "Traceback" not in err
 
 
-def test_a_module_that_no_extra_brings_is_an_error_of_its_own() -> None:
+def test_unknown_module_error_is_reraised() -> None:
     error = ModuleNotFoundError("No module named 'nowhere'", name="nowhere.inside")
     with pytest.raises(ModuleNotFoundError) as raised:
-        missing(error)
+        to_missing_extra_error(error)
     assert raised.value is error
 
 
-def test_what_is_installed_is_not_complained_of() -> None:
-    require("numpy", "typer")
+def test_require_accepts_installed_modules() -> None:
+    require_modules("numpy", "typer")
 
 
 @pytest.mark.parametrize(
     ("package", "extra"), [("live", "live"), ("emulate", "emulate"), ("provision", "live"), ("views", "live")]
 )
-def test_the_room_that_asks_decides_between_two_extras(package: str, extra: str) -> None:
+def test_importing_package_selects_extra(package: str, extra: str) -> None:
     code = compile("import hvac", f"{package}.py", "exec")
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sys.modules, "hvac", None)
         with pytest.raises(ModuleNotFoundError) as raised:
             exec(code, {"__name__": f"meshlab.{package}.something"})
-    error = missing(raised.value)
+    error = to_missing_extra_error(raised.value)
     assert isinstance(error, MissingExtra)
     assert str(error).endswith(install_command(extra))
 
 
-def test_every_package_that_is_imported_is_asked_for() -> None:
+def test_imported_packages_are_declared() -> None:
     """A transitive dependency can disappear with any upgrade."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     lists = [project["dependencies"], *project["optional-dependencies"].values()]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from meshlab.model.extras import install_command
-from meshlab.views.terminal import told
+from meshlab.views.terminal import format_for_terminal
 
 GIT = {"vcs_info": {"vcs": "git", "commit_id": "abc123"}}
 PACKAGES = ["jupyterlab>=4.3"]
@@ -47,4 +47,4 @@ def test_the_command_follows_the_origin(
 
 def test_a_narrow_terminal_keeps_the_command_on_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "20")
-    assert "\n" not in told(f"  {install_command('lab')}")
+    assert "\n" not in format_for_terminal(f"  {install_command('lab')}")

@@ -32,18 +32,18 @@ EXTRAS = {
     "compare": ["compare"],
     "installer": [],
 }
-BUILT = {"compare": {"astutils", "ply"}}
+SOURCE_PACKAGES = {"compare": {"astutils", "ply"}}
 """The only packages that may be built from source. They have no wheels."""
 
 
-def asked(name: str) -> list[Requirement]:
+def list_requirements(name: str) -> list[Requirement]:
     """Return the requirements that a lock file must satisfy."""
     base = PROJECT["dependencies"] if name in ("dev", "run") else []
     extras = [entry for extra in EXTRAS[name] for entry in PROJECT["optional-dependencies"][extra]]
     return [Requirement(entry) for entry in (*base, *extras) if not entry.startswith("meshlab[")]
 
 
-def versions(name: str) -> dict[str, set[str]]:
+def parse_versions(name: str) -> dict[str, set[str]]:
     """The versions of each package in a lock file."""
     pinned: dict[str, set[str]] = {}
     for package, version in re.findall(r"(?m)^([\w.-]+)==(\S+)", LOCKS[name]):
@@ -51,26 +51,26 @@ def versions(name: str) -> dict[str, set[str]]:
     return pinned
 
 
-def test_each_set_of_extras_has_its_file() -> None:
+def test_every_extra_has_lock_file() -> None:
     assert set(LOCKS) == set(EXTRAS)
     assert {extra for extras in EXTRAS.values() for extra in extras} == set(PROJECT["optional-dependencies"])
 
 
 @pytest.mark.parametrize("name", sorted(EXTRAS))
-def test_what_is_asked_for_is_locked_within_its_range(name: str) -> None:
-    locked = versions(name)
-    for requirement in asked(name):
+def test_locked_versions_satisfy_requirements(name: str) -> None:
+    locked = parse_versions(name)
+    for requirement in list_requirements(name):
         pinned = locked.get(canonicalize_name(requirement.name), set())
         assert pinned, f"{requirement} is not in locks/{name}.txt: make lock"
         assert all(requirement.specifier.contains(version) for version in pinned), (requirement, pinned)
 
 
 @pytest.mark.parametrize("name", sorted(EXTRAS))
-def test_a_file_demands_hashes_and_wheels_and_names_no_index(name: str) -> None:
+def test_lock_requires_hashed_wheels_without_index(name: str) -> None:
     lines = LOCKS[name].splitlines()
     assert {"--require-hashes", "--only-binary :all:"} <= set(lines)
     exceptions = {line.removeprefix("--no-binary ") for line in lines if line.startswith("--no-binary ")}
-    assert exceptions == BUILT.get(name, set())
+    assert exceptions == SOURCE_PACKAGES.get(name, set())
     assert "://" not in LOCKS[name]
     packages = re.split(r"(?m)^(?=[a-zA-Z])", LOCKS[name])[1:]
     assert packages
@@ -79,17 +79,17 @@ def test_a_file_demands_hashes_and_wheels_and_names_no_index(name: str) -> None:
 
 def test_no_two_files_lock_different_versions() -> None:
     for name in ("run", "compare"):
-        for package, pinned in versions(name).items():
-            assert pinned == versions("dev").get(package, pinned), package
-    assert set(versions("run")) <= set(versions("dev"))
+        for package, pinned in parse_versions(name).items():
+            assert pinned == parse_versions("dev").get(package, pinned), package
+    assert set(parse_versions("run")) <= set(parse_versions("dev"))
 
 
-def test_what_builds_meshlab_is_locked_too() -> None:
+def test_build_dependencies_are_locked() -> None:
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
     for requirement in map(Requirement, build):
-        [version] = versions("dev")[canonicalize_name(requirement.name)]
+        [version] = parse_versions("dev")[canonicalize_name(requirement.name)]
         assert requirement.specifier.contains(version)
-    assert "editables" in versions("dev")
+    assert "editables" in parse_versions("dev")
 
 
 # The remaining tests run the Makefile on a sample project with two generated wheels.
@@ -113,7 +113,7 @@ def build_editable(wheel_directory, config_settings=None, metadata_directory=Non
 """
 
 
-def small_wheel(folder: Path, name: str, code: str) -> str:
+def write_wheel(folder: Path, name: str, code: str) -> str:
     """Write a single-module wheel and return its SHA-256."""
     dist_info = f"{name}-1.dist-info"
     files = {
@@ -125,17 +125,19 @@ def small_wheel(folder: Path, name: str, code: str) -> str:
     with zipfile.ZipFile(path, "w") as wheel:
         for member, text in files.items():
             wheel.writestr(member, text)
-        rows = [f"{member},{_record(text)},{len(text.encode())}" for member, text in files.items()]
+        rows = [
+            f"{member},{_format_record_hash(text)},{len(text.encode())}" for member, text in files.items()
+        ]
         wheel.writestr(f"{dist_info}/RECORD", "\n".join([*rows, f"{dist_info}/RECORD,,", ""]))
     return hashlib.sha256(path.read_bytes()).hexdigest()
 
 
-def _record(text: str) -> str:
+def _format_record_hash(text: str) -> str:
     digest = hashlib.sha256(text.encode()).digest()
     return "sha256=" + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
 
 
-class Small:
+class SampleProject:
     """A minimal project that uses meshlab's Makefile."""
 
     def __init__(self, folder: Path) -> None:
@@ -143,8 +145,8 @@ class Small:
         self.wheels = folder / "wheels"
         self.wheels.mkdir()
         self.hashes = {
-            "backend": small_wheel(self.wheels, "backend", BACKEND),
-            "counter": small_wheel(self.wheels, "counter", "answer = 42\n"),
+            "backend": write_wheel(self.wheels, "backend", BACKEND),
+            "counter": write_wheel(self.wheels, "counter", "answer = 42\n"),
         }
         shutil.copy(ROOT / "Makefile", folder / "Makefile")
         (folder / "pyproject.toml").write_text(
@@ -176,7 +178,7 @@ class Small:
             check=False,
         )
 
-    def has(self, module: str) -> bool:
+    def has_module(self, module: str) -> bool:
         python = self.folder / ".venv/bin/python"
         code = f"import importlib.util as u, sys; sys.exit(u.find_spec({module!r}) is None)"
         return subprocess.run([python, "-c", code], cwd=self.folder.parent, check=False).returncode == 0
@@ -187,7 +189,7 @@ class Small:
 
 
 @pytest.fixture(scope="module")
-def empty(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def empty_venv(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A template virtual environment that contains only pip."""
     folder = tmp_path_factory.mktemp("empty") / ".venv"
     subprocess.run([sys.executable, "-m", "venv", str(folder)], check=True)
@@ -195,55 +197,55 @@ def empty(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def small(tmp_path: Path, empty: Path) -> Small:
+def project(tmp_path: Path, empty_venv: Path) -> SampleProject:
     if shutil.which("make") is None:
         needs.skip("make")
     folder = tmp_path / "small"
     folder.mkdir()
-    shutil.copytree(empty, folder / ".venv", symlinks=True)
-    return Small(folder)
+    shutil.copytree(empty_venv, folder / ".venv", symlinks=True)
+    return SampleProject(folder)
 
 
-def test_what_is_as_locked_is_installed(small: Small) -> None:
-    result = small.install()
+def test_locked_packages_are_installed(project: SampleProject) -> None:
+    result = project.install()
     assert result.returncode == 0, result.stdout + result.stderr
-    assert small.ready
-    assert small.has("backend")
-    assert small.has("counter")
+    assert project.ready
+    assert project.has_module("backend")
+    assert project.has_module("counter")
 
 
-def test_one_altered_hash_stops_the_install(small: Small) -> None:
-    wrong = ("0" if small.hashes["backend"][0] != "0" else "1") + small.hashes["backend"][1:]
-    small.lock("dev", "backend", backend=wrong)
-    result = small.install()
+def test_one_altered_hash_stops_the_install(project: SampleProject) -> None:
+    wrong = ("0" if project.hashes["backend"][0] != "0" else "1") + project.hashes["backend"][1:]
+    project.lock("dev", "backend", backend=wrong)
+    result = project.install()
     assert result.returncode != 0
     assert "DO NOT MATCH THE HASHES" in result.stderr
-    assert not small.ready
-    assert not small.has("backend")
+    assert not project.ready
+    assert not project.has_module("backend")
 
 
-def test_an_altered_hash_of_what_may_be_missing_stops_it_too(small: Small) -> None:
-    small.lock("counting", "counter", counter="0" * 64)
-    result = small.install()
+def test_altered_optional_hash_stops_install(project: SampleProject) -> None:
+    project.lock("counting", "counter", counter="0" * 64)
+    result = project.install()
     assert result.returncode != 0
     assert "DO NOT MATCH THE HASHES" in result.stderr
-    assert not small.ready
-    assert not small.has("counter")
+    assert not project.ready
+    assert not project.has_module("counter")
 
 
-def test_what_may_be_missing_may_be_missing(small: Small) -> None:
-    (small.wheels / "counter-1-py3-none-any.whl").unlink()
-    result = small.install()
+def test_optional_package_may_be_missing(project: SampleProject) -> None:
+    (project.wheels / "counter-1-py3-none-any.whl").unlink()
+    result = project.install()
     assert result.returncode == 0, result.stderr
     assert "no model counter for this machine" in result.stdout
-    assert small.ready
+    assert project.ready
 
 
-def test_a_package_without_a_hash_is_refused(small: Small) -> None:
-    small.lock("dev")
-    with (small.folder / "locks/dev.txt").open("a") as lock:
+def test_a_package_without_a_hash_is_refused(project: SampleProject) -> None:
+    project.lock("dev")
+    with (project.folder / "locks/dev.txt").open("a") as lock:
         lock.write("backend==1\n")
-    result = small.install()
+    result = project.install()
     assert result.returncode != 0
     assert "hash" in result.stderr.lower()
-    assert not small.has("backend")
+    assert not project.has_module("backend")

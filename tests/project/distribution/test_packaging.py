@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[3]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 
 
-def test_environment_yml_installs_what_is_locked() -> None:
+def test_environment_yml_uses_lock_file() -> None:
     from ruamel.yaml import YAML
 
     environment = YAML(typ="safe").load((ROOT / "environment.yml").read_text())
@@ -25,7 +25,7 @@ def test_environment_yml_installs_what_is_locked() -> None:
     assert f"python{PYPROJECT['project']['requires-python']},<3.15" in environment["dependencies"]
 
 
-def test_every_data_file_and_every_file_that_is_no_code_has_an_origin() -> None:
+def test_data_files_have_documented_source() -> None:
     page = (ROOT / "data/README.md").read_text()
     patterns = [
         name for row in re.findall(r"(?m)^\| (`[^|]*) \|", page) for name in re.findall(r"`([^`]*)`", row)
@@ -39,7 +39,7 @@ def test_every_data_file_and_every_file_that_is_no_code_has_an_origin() -> None:
                 )
 
 
-def test_what_the_documents_have_people_write_in_the_checkout_is_not_for_git() -> None:
+def test_documented_output_files_are_gitignored() -> None:
     """Kubeconfigs contain admin credentials and incidents contain logs, so neither may be committed."""
     pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     outputs = {
@@ -69,7 +69,7 @@ def test_what_the_documents_have_people_write_in_the_checkout_is_not_for_git() -
     assert set(written) <= {line.removesuffix("/x") for line in result.stdout.split()}
 
 
-def test_our_child_processes_run_nothing_of_the_folder_they_start_in() -> None:
+def test_child_processes_use_safe_path() -> None:
     """Without ``-P``, ``python -m`` imports from the working directory, which may be untrusted."""
     sources = {path: path.read_text() for path in (ROOT / "src").rglob("*.py")}
     starts = [
@@ -81,7 +81,7 @@ def test_our_child_processes_run_nothing_of_the_folder_they_start_in() -> None:
     assert [name for name, words in starts if '"-P",' not in words] == []
 
 
-def test_every_top_level_command_of_the_makefile_exists() -> None:
+def test_main_make_targets_exist() -> None:
     text = (ROOT / "Makefile").read_text()
     assert {"demo", "test", "lab", "bench", "lint"} <= set(re.findall(r"^(\w+):", text, re.M))
 
@@ -89,12 +89,12 @@ def test_every_top_level_command_of_the_makefile_exists() -> None:
 @pytest.mark.parametrize(
     "module", ["numba", "grpc", "boto3", "kubernetes", "pandas", "matplotlib", "scipy", "aiohttp"]
 )
-def test_importing_meshlab_does_not_load(module: str) -> None:
+def test_import_does_not_load_heavy_module(module: str) -> None:
     code = f"import meshlab, sys; sys.exit({module!r} in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
-def test_the_layers_hold() -> None:
+def test_import_contracts_pass() -> None:
     result = subprocess.run(
         [Path(sys.executable).parent / "lint-imports", "--no-cache"],
         cwd=ROOT,

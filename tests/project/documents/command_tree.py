@@ -11,29 +11,29 @@ import typer
 from meshlab.cli import app
 
 Command = Any
-EVERYWHERE = {"--help", "--json"}
+GLOBAL_OPTIONS = {"--help", "--json"}
 """Options that the documents explain once for all commands."""
 
 
 @cache
-def program() -> Command:
+def get_root_command() -> Command:
     return typer.main.get_command(app)
 
 
-def commands() -> dict[str, Command]:
+def list_commands() -> dict[str, Command]:
     """Return the visible commands by full name, such as `emulate up`."""
-    return dict(_below(program(), ()))
+    return dict(_walk_commands(get_root_command(), ()))
 
 
-def _below(group: Command, words: tuple[str, ...]) -> Iterator[tuple[str, Command]]:
+def _walk_commands(group: Command, words: tuple[str, ...]) -> Iterator[tuple[str, Command]]:
     for name, command in group.commands.items():
         if hasattr(command, "commands"):
-            yield from _below(command, (*words, name))
+            yield from _walk_commands(command, (*words, name))
         elif not command.hidden:
             yield " ".join((*words, name)), command
 
 
-def options(command: Command) -> dict[str, Any]:
+def get_option_defaults(command: Command) -> dict[str, Any]:
     """Map every short and long flag of a command to its default."""
     return {
         name: option.default
@@ -45,7 +45,7 @@ def options(command: Command) -> dict[str, Any]:
 
 def parse(words: Sequence[str]) -> str:
     """Parse the arguments after `meshlab` and return the command's name. Raise Typer's usage error if invalid."""
-    command = program()
+    command = get_root_command()
     context = command.make_context("meshlab", list(words))
     path = []
     while hasattr(command, "commands"):

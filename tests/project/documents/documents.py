@@ -15,7 +15,7 @@ REDIRECTS = (">", "<")
 
 
 @dataclass(frozen=True)
-class Block:
+class CodeBlock:
     """One fenced block of a document."""
 
     document: str
@@ -29,27 +29,27 @@ class Block:
 
 
 @dataclass(frozen=True)
-class Said:
+class ShellCommand:
     """A simple command's words and its redirection target, if any."""
 
     words: tuple[str, ...]
     output: str = ""
 
 
-def blocks(language: str = "") -> list[Block]:
+def find_blocks(language: str = "") -> list[CodeBlock]:
     """Return the fenced blocks of all documents, optionally filtered by language."""
-    all_blocks = [block for document in DOCUMENTS for block in _blocks(document)]
+    all_blocks = [block for document in DOCUMENTS for block in _parse_blocks(document)]
     return [block for block in all_blocks if block.language == language] if language else all_blocks
 
 
-def _blocks(document: Path) -> Iterator[Block]:
+def _parse_blocks(document: Path) -> Iterator[CodeBlock]:
     text = document.read_text()
     for match in re.finditer(r"^```(\w*)\n(.*?)^```$", text, re.M | re.S):
         line = text[: match.start()].count("\n") + 2
-        yield Block(document.relative_to(ROOT).as_posix(), line, match[1], match[2])
+        yield CodeBlock(document.relative_to(ROOT).as_posix(), line, match[1], match[2])
 
 
-def inline() -> Iterator[tuple[str, str]]:
+def iter_inline_code() -> Iterator[tuple[str, str]]:
     """Yield the document name and text of each inline code span."""
     for document in DOCUMENTS:
         prose = re.sub(r"^```.*?^```$", "", document.read_text(), flags=re.M | re.S)
@@ -57,7 +57,7 @@ def inline() -> Iterator[tuple[str, str]]:
             yield document.relative_to(ROOT).as_posix(), " ".join(code.split())
 
 
-def commands(text: str) -> list[Said]:
+def split_commands(text: str) -> list[ShellCommand]:
     """Split shell text into simple commands, including those in `$(...)`."""
     parsed = []
     for line in text.replace("\\\n", " ").splitlines():
@@ -68,7 +68,7 @@ def commands(text: str) -> list[Said]:
         for token in [*lexer, ";"]:
             if token in OPERATORS:
                 if words:
-                    parsed.append(Said(tuple(words), output))
+                    parsed.append(ShellCommand(tuple(words), output))
                 words = []
                 output = ""
             elif words and words[-1] in REDIRECTS:

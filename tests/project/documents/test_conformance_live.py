@@ -12,7 +12,7 @@ TALOS_CLIENT = (ROOT / "src/meshlab/live/talos/client.py").read_text()
 
 
 @pytest.mark.parametrize("page", ["conformance-live.md", "threat-model.md", "accuracy.md"])
-def test_each_test_that_is_named_exists(page: str) -> None:
+def test_cited_tests_exist(page: str) -> None:
     files = (ROOT / "tests").rglob("test_*.py")
     defined = {name for file in files for name in re.findall(r"def (test_\w+)", file.read_text())}
     cited = set(re.findall(r"`(test_\w+)`", (ROOT / "docs" / page).read_text()))

@@ -14,18 +14,17 @@ from pathlib import Path
 from unittest.mock import create_autospec
 
 import pytest
-from command_tree import commands as known_commands
-from command_tree import options, parse, program
-from documents import DOCUMENTS, ROOT, Block, Said, blocks, commands, inline
+from command_tree import get_option_defaults, get_root_command, list_commands, parse
+from documents import DOCUMENTS, ROOT, CodeBlock, ShellCommand, find_blocks, iter_inline_code, split_commands
 
 from fakes import amber, saved_night
 from meshlab import Cluster, cli, load
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.api.provisioning.runs import Run
 from meshlab.cli import GROUPS
-from meshlab.commands.incidents.group import USUAL
+from meshlab.commands.incidents.group import DEFAULT_COMMAND
 from meshlab.live.target import Patience, Target
-from support.e2e_cluster import moved_reference
+from support.e2e_cluster import load_isolated_reference
 
 # Kernels compile on first use, which can take minutes on a busy machine.
 pytestmark = pytest.mark.timeout(900)
@@ -69,7 +68,7 @@ OTHER_PROGRAMS = {
     "kill": "needs the supervisor of an embedded cluster; tests/emulate",
     "tail": "needs the supervisor of an embedded cluster",
 }
-ALWAYS_SMALL = {
+FAST_ARGUMENTS = {
     "simulate": ("--replicates", "2"),
     "latency": ("--samples", "100"),
     "capacity": ("--samples", "100"),
@@ -78,34 +77,36 @@ ALWAYS_SMALL = {
     "report": ("--samples", "100"),
     "site": ("--samples", "100"),
 }
-SMALL_WHERE_GIVEN = {"--half-width": "50%", "--samples": "1000"}
-EVERYTHING_VARIED = ("--vary", "masters=3")
+FAST_OPTION_VALUES = {"--half-width": "50%", "--samples": "1000"}
+SMALL_SEARCH = ("--vary", "masters=3")
 """Replaces the default search over all design options."""
 
 
-def small(words: Sequence[str]) -> list[str]:
+def add_fast_options(words: Sequence[str]) -> list[str]:
     """Append options that make a command finish in seconds."""
     command, *rest = words
-    overrides = list(ALWAYS_SMALL.get(command, ()))
-    for option, value in SMALL_WHERE_GIVEN.items():
+    overrides = list(FAST_ARGUMENTS.get(command, ()))
+    for option, value in FAST_OPTION_VALUES.items():
         if option in rest and option not in overrides:
             overrides += [option, value]
     if command == "explore" and "--vary" not in rest:
-        overrides += EVERYTHING_VARIED
+        overrides += SMALL_SEARCH
     return [command, *rest, *overrides]
 
 
-def only_parsed(words: Sequence[str]) -> set[str]:
+def find_parse_only_words(words: Sequence[str]) -> set[str]:
     """Return the entries of `ONLY_PARSED` that apply to a command."""
     return {word for word in words if word in ONLY_PARSED and (word == words[0] or word.startswith("--"))}
 
 
-def to_run(block: Block) -> list[Said]:
+def select_runnable(block: CodeBlock) -> list[ShellCommand]:
     """Return a block's runnable commands. Python commands run only if nothing before them was skipped."""
     run = []
     skipped_any = False
-    for shell_command in commands(block.text):
-        is_runnable = shell_command.words[0] == "meshlab" and not only_parsed(shell_command.words[1:])
+    for shell_command in split_commands(block.text):
+        is_runnable = shell_command.words[0] == "meshlab" and not find_parse_only_words(
+            shell_command.words[1:]
+        )
         python = shell_command.words[0] == "python" and shell_command.words[1:3] != ("-m", "venv")
         if is_runnable or shell_command.words[0] == "cd" or (python and not skipped_any):
             run.append(shell_command)
@@ -114,13 +115,13 @@ def to_run(block: Block) -> list[Said]:
     return run
 
 
-SHELL = blocks("sh")
-RUNNABLE = [block for block in SHELL if to_run(block)]
+SHELL = find_blocks("sh")
+RUNNABLE = [block for block in SHELL if select_runnable(block)]
 
 
-def the_block(language: str, words: str) -> Block:
+def find_block(language: str, words: str) -> CodeBlock:
     """Return the only block in `language` that contains `words`."""
-    [block] = [block for block in blocks(language) if words in block.text]
+    [block] = [block for block in find_blocks(language) if words in block.text]
     return block
 
 
@@ -131,13 +132,13 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "cluster.yaml")
     shutil.copy(ROOT / "tests" / "commands" / "own-design.yaml", tmp_path / "cheaper.yaml")
     shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
-    (tmp_path / "pair.yaml").write_text(the_block("yaml", "two-things-at-once").text)
+    (tmp_path / "pair.yaml").write_text(find_block("yaml", "two-things-at-once").text)
     (tmp_path / "talconfig.yaml").write_text(TALCONFIG)
     (tmp_path / "tree.xml").write_text(TREE)
     (tmp_path / "cluster-template.yaml").write_text(amber.TEMPLATE)
-    (tmp_path / "tfplan.json").write_text(amber.shown(amber.state()))
-    (tmp_path / "cluster.json").write_text(amber.running())
-    saved_night.saved(tmp_path / "saved")
+    (tmp_path / "tfplan.json").write_text(amber.render_terraform_state(amber.make_terraform_resources()))
+    (tmp_path / "cluster.json").write_text(amber.render_cluster_objects())
+    saved_night.write_evidence(tmp_path / "saved")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
     return tmp_path
@@ -161,53 +162,53 @@ TREE = """<opsa-mef>
 
 
 @pytest.fixture
-def run(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> Callable[[Said], str]:
+def run(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> Callable[[ShellCommand], str]:
     """A function that runs a command and returns its stdout. meshlab runs in-process."""
 
-    def run_command(said: Said) -> str:
-        program, *rest = said.words
+    def run_command(shell_command: ShellCommand) -> str:
+        program, *rest = shell_command.words
         if program == "cd":
             os.chdir(*rest)
             return ""
         if program == "python":
             return subprocess.run([sys.executable, *rest], check=True, capture_output=True, text=True).stdout
-        monkeypatch.setattr(sys, "argv", ["meshlab", *small(rest)])
+        monkeypatch.setattr(sys, "argv", ["meshlab", *add_fast_options(rest)])
         capfd.readouterr()
         with pytest.raises(SystemExit) as exit_info:
             cli.main()
         out, err = capfd.readouterr()
         # The reference design has a deliberate error, so `review` exits with 1.
         allowed_codes = (0, 1) if rest[:1] == ["review"] else (0,)
-        assert exit_info.value.code in allowed_codes, f"{' '.join(said.words)}\n{err[-2000:]}"
-        if said.output:
-            Path(said.output).write_text(out)
+        assert exit_info.value.code in allowed_codes, f"{' '.join(shell_command.words)}\n{err[-2000:]}"
+        if shell_command.output:
+            Path(shell_command.output).write_text(out)
         return out
 
     return run_command
 
 
-def test_every_block_says_its_language() -> None:
-    assert [block.name for block in blocks() if block.language not in LANGUAGES] == []
+def test_blocks_declare_language() -> None:
+    assert [block.name for block in find_blocks() if block.language not in LANGUAGES] == []
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
-def test_no_command_stands_outside_of_a_block(document: Path) -> None:
+def test_commands_are_fenced(document: Path) -> None:
     prose = re.sub(r"^```.*?^```$", "", document.read_text(), flags=re.M | re.S)
     assert re.findall(r"^    (?:meshlab|make|python|pip|from|import) .*", prose, re.M) == []
 
 
 @pytest.mark.parametrize("block", SHELL, ids=lambda block: block.name)
-def test_every_command_is_one_that_exists(block: Block) -> None:
+def test_shell_commands_exist(block: CodeBlock) -> None:
     subprocess.run(["bash", "-n"], input=block.text, check=True, text=True, capture_output=True)
-    for shell_command in commands(block.text):
-        exists(shell_command.words)
+    for shell_command in split_commands(block.text):
+        assert_command_exists(shell_command.words)
 
 
-def exists(words: Sequence[str]) -> None:
+def assert_command_exists(words: Sequence[str]) -> None:
     """Check that a command's program and target exist, and that meshlab arguments parse."""
     name, *rest = words
     if name == "meshlab":
-        assert parse(rest) in known_commands(), "use the current name, not a hidden alias"
+        assert parse(rest) in list_commands(), "use the current name, not a hidden alias"
     elif name == "make":
         assert re.search(rf"^{rest[0]}:", (ROOT / "Makefile").read_text(), re.M), f"no target {rest[0]}"
     elif name == "pip":
@@ -222,59 +223,65 @@ def exists(words: Sequence[str]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", RUNNABLE, ids=lambda block: block.name)
-def test_every_command_runs(block: Block, folder: Path, run: Callable[[Said], str]) -> None:
-    for shell_command in to_run(block):
+def test_every_command_runs(block: CodeBlock, folder: Path, run: Callable[[ShellCommand], str]) -> None:
+    for shell_command in select_runnable(block):
         run(shell_command)
 
 
-def examples(name: str) -> list[tuple[str, ...]]:
-    return [tuple(e.split()) for e in re.findall(r"Example: `(meshlab [^`]+)`", known_commands()[name].help)]
+def find_help_examples(name: str) -> list[tuple[str, ...]]:
+    return [tuple(e.split()) for e in re.findall(r"Example: `(meshlab [^`]+)`", list_commands()[name].help)]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", [name for name in known_commands() if not only_parsed(name.split())])
-def test_every_example_of_a_help_runs(name: str, folder: Path, run: Callable[[Said], str]) -> None:
-    for words in examples(name):
-        run(Said(words))
+@pytest.mark.parametrize(
+    "name", [name for name in list_commands() if not find_parse_only_words(name.split())]
+)
+def test_help_examples_run(name: str, folder: Path, run: Callable[[ShellCommand], str]) -> None:
+    for words in find_help_examples(name):
+        run(ShellCommand(words))
 
 
-def test_what_is_only_parsed_is_shown_somewhere() -> None:
-    shown = [shell_command.words for block in SHELL for shell_command in commands(block.text)]
-    help_examples = [words for name in known_commands() for words in examples(name)]
-    assert set().union(*(only_parsed(words[1:]) for words in [*shown, *help_examples])) == set(ONLY_PARSED)
+def test_exemptions_are_all_used() -> None:
+    shown = [shell_command.words for block in SHELL for shell_command in split_commands(block.text)]
+    help_examples = [words for name in list_commands() for words in find_help_examples(name)]
+    assert set().union(*(find_parse_only_words(words[1:]) for words in [*shown, *help_examples])) == set(
+        ONLY_PARSED
+    )
     assert {words[0] for words in shown} >= set(OTHER_PROGRAMS)
 
 
-def test_what_is_said_to_be_tested_elsewhere_is_there() -> None:
+def test_exemptions_cite_existing_tests() -> None:
     named = re.findall(r"tests/[\w/.]+", " ".join((*ONLY_PARSED.values(), *OTHER_PROGRAMS.values())))
     assert [path for path in named if not (ROOT / path).exists()] == []
 
 
-def test_every_command_within_a_sentence_exists() -> None:
-    known = known_commands()
-    global_options = set(options(program())) | {"--help", "-h", "--json"}
+def test_inline_commands_exist() -> None:
+    known = list_commands()
+    global_options = set(get_option_defaults(get_root_command())) | {"--help", "-h", "--json"}
     invalid = []
-    for document, code in inline():
+    for document, code in iter_inline_code():
         words = code.split()
         if words[0] != "meshlab" or len(words) < 2 or not re.match(r"[a-z]", words[1]):
             continue
-        name = next((n for n in (" ".join(words[1:3]), words[1], f"{words[1]} {USUAL}") if n in known), "")
+        name = next(
+            (n for n in (" ".join(words[1:3]), words[1], f"{words[1]} {DEFAULT_COMMAND}") if n in known), ""
+        )
         group = len(words) == 2 and any(words[1] in groups for groups in GROUPS.values())
         flags = {word for word in words[2:] if re.match(r"--?[a-z]", word)}
-        if not group and (not name or flags - set(options(known[name])) - global_options):
+        if not group and (not name or flags - set(get_option_defaults(known[name])) - global_options):
             invalid.append(f"{document}: {code}")
     assert invalid == []
 
 
-def test_every_script_and_target_within_a_sentence_exists() -> None:
-    mentioned = [code.split() for _, code in inline() if re.match(r"(python|make) [a-z]", code)]
+def test_inline_scripts_and_targets_exist() -> None:
+    mentioned = [code.split() for _, code in iter_inline_code() if re.match(r"(python|make) [a-z]", code)]
     assert mentioned
     for words in mentioned:
-        exists(words)
+        assert_command_exists(words)
 
 
-@pytest.mark.parametrize("block", blocks("python"), ids=lambda block: block.name)
-def test_every_snippet_runs(block: Block, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("block", find_blocks("python"), ids=lambda block: block.name)
+def test_every_snippet_runs(block: CodeBlock, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Plans are offline here and only the signatures of a run are checked; the next test uses the emulator."""
     run = create_autospec(Run, instance=True)
     run.resume.return_value = run
@@ -287,9 +294,9 @@ def test_every_snippet_runs(block: Block, folder: Path, monkeypatch: pytest.Monk
 @pytest.mark.nightly
 @pytest.mark.embedded
 def test_the_bring_up_snippet_runs_on_the_emulator(folder: Path) -> None:
-    shutil.copy(moved_reference(folder).origin, "cluster.yaml")
+    shutil.copy(load_isolated_reference(folder).origin, "cluster.yaml")
     try:
-        exec(the_block("python", ".emulate()").text, {"__name__": "snippet"})
+        exec(find_block("python", ".emulate()").text, {"__name__": "snippet"})
     finally:
         load("cluster.yaml").stop_emulator()
 
@@ -307,17 +314,17 @@ def test_every_page_named_in_the_source_exists() -> None:
     assert [(file, page) for file, page in sorted(named) if not (ROOT / page).exists()] == []
 
 
-def test_the_example_target_file_loads_and_shows_the_defaults(tmp_path: Path) -> None:
-    block = the_block("json", '"patience"')
+def test_example_target_file_shows_defaults(tmp_path: Path) -> None:
+    block = find_block("json", '"patience"')
     file = tmp_path / "prod.json"
     file.write_text(block.text)
     target = Target.load(file)
     assert target.real
     assert json.loads(block.text)["patience"] == asdict(Patience())
-    assert target.patience == Patience() == Target.load(_without_patience(file)).patience
+    assert target.patience == Patience() == Target.load(_remove_patience(file)).patience
 
 
-def _without_patience(file: Path) -> Path:
+def _remove_patience(file: Path) -> Path:
     data = json.loads(file.read_text())
     del data["patience"]
     file.write_text(json.dumps(data))

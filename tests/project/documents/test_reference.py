@@ -7,16 +7,18 @@ import runpy
 from typing import Any
 
 import pytest
-from command_tree import EVERYWHERE, commands, options, parse, program
-from documents import ROOT, inline
+from command_tree import GLOBAL_OPTIONS, get_option_defaults, get_root_command, list_commands, parse
+from documents import ROOT, iter_inline_code
 
 import meshlab
 from meshlab.model.spec.schema import json_schema
 from meshlab.simulate.scenario.kinds.table import KINDS
 
-COMMANDS = commands()
-GROUPS = {name: command for name, command in program().commands.items() if hasattr(command, "commands")}
-HEADINGS = {"meshlab": program()} | {
+COMMANDS = list_commands()
+GROUPS = {
+    name: command for name, command in get_root_command().commands.items() if hasattr(command, "commands")
+}
+HEADINGS = {"meshlab": get_root_command()} | {
     f"meshlab {name}": command for name, command in (COMMANDS | GROUPS).items()
 }
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
@@ -29,7 +31,7 @@ def pages() -> dict[str, str]:
     return {page.stem: expand(page.read_text()) for page in (ROOT / "docs" / "reference").glob("*.md")}
 
 
-def tables(page: str, level: str) -> dict[str, list[list[str]]]:
+def parse_tables(page: str, level: str) -> dict[str, list[list[str]]]:
     """Return the cells of the table rows under each heading of one level."""
     _, *parts = re.split(rf"(?m)^{level} (.+)$", page)
     return {
@@ -38,33 +40,35 @@ def tables(page: str, level: str) -> dict[str, list[list[str]]]:
     }
 
 
-def visible_options(command: Any) -> set[str]:
-    return set(options(command)) - {
+def get_visible_options(command: Any) -> set[str]:
+    return set(get_option_defaults(command)) - {
         flag for parameter in command.params if parameter.hidden for flag in parameter.opts
     }
 
 
 def test_the_reference_has_every_command_and_no_other(pages: dict[str, str]) -> None:
-    assert set(tables(pages["cli"], "###")) == set(HEADINGS)
+    assert set(parse_tables(pages["cli"], "###")) == set(HEADINGS)
 
 
 @pytest.mark.parametrize("name", HEADINGS)
 def test_the_reference_has_arguments_options_and_defaults(name: str, pages: dict[str, str]) -> None:
     command = HEADINGS[name]
-    rows = tables(pages["cli"], "###")[name]
+    rows = parse_tables(pages["cli"], "###")[name]
     listed = {flag: row[1] for row in rows for flag in OPTION.findall(row[0])}
-    assert set(listed) == visible_options(command) - EVERYWHERE
+    assert set(listed) == get_visible_options(command) - GLOBAL_OPTIONS
     for flag, cell in listed.items():
-        if default := options(command)[flag]:
+        if default := get_option_defaults(command)[flag]:
             assert cell == f"`{default}`"
     arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
     assert len([row for row in rows if not row[0].startswith("`-")]) == len(arguments)
 
 
-def test_every_option_in_a_sentence_exists_under_that_name() -> None:
-    known = EVERYWHERE.union(OTHER_PROGRAMS_OPTIONS, *map(visible_options, HEADINGS.values()))
+def test_inline_options_exist() -> None:
+    known = GLOBAL_OPTIONS.union(OTHER_PROGRAMS_OPTIONS, *map(get_visible_options, HEADINGS.values()))
     snippets = [
-        (page, code) for page, code in inline() if code[0] == "-" or code.split()[0] in program().commands
+        (page, code)
+        for page, code in iter_inline_code()
+        if code[0] == "-" or code.split()[0] in get_root_command().commands
     ]
     assert len(snippets) > 50
     assert [(page, code) for page, code in snippets if set(OPTION.findall(code)) - known] == []
@@ -72,7 +76,7 @@ def test_every_option_in_a_sentence_exists_under_that_name() -> None:
 
 def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
     schema = json_schema()
-    sections = tables(pages["spec"], "##")
+    sections = parse_tables(pages["spec"], "##")
     assert [row[0] for rows in sections.values() for row in rows if not (row[1] and row[3])] == []
     keys = {heading: {row[0].strip("`") for row in rows} for heading, rows in sections.items()}
     listed = [*keys.values(), *(section_keys | keys["Common keys"] for section_keys in keys.values())]
@@ -81,18 +85,18 @@ def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
         assert set(part["properties"]) in listed, part["title"]
 
 
-def test_the_reference_has_every_export_and_the_result_classes(pages: dict[str, str]) -> None:
+def test_reference_lists_exports_and_results(pages: dict[str, str]) -> None:
     listed = set(re.findall(r"(?m)^::: [\w.]+\.(\w+)$", pages["python"]))
     assert listed >= {*meshlab.__all__, "Simulation", "ClusterPlan", "Run", "Status"} - {"__version__"}
 
 
 def test_the_reference_has_every_fault_kind(pages: dict[str, str]) -> None:
-    rows = tables(pages["scenario"], "##")["Fault kinds"]
+    rows = parse_tables(pages["scenario"], "##")["Fault kinds"]
     assert {row[0].strip("`").partition(":")[0] for row in rows} == set(KINDS)
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_the_help_of_a_command_has_an_example_that_the_program_understands(name: str) -> None:
+def test_command_help_has_valid_example(name: str) -> None:
     examples = re.findall(
         r"`meshlab ([^`]+)`", COMMANDS[name].help.partition("Example: ")[2].split("\n\n")[0]
     )

@@ -6,14 +6,14 @@ import json
 from collections.abc import Sequence
 
 import pytest
-from documents import ROOT, blocks, commands
+from documents import ROOT, find_blocks, split_commands
 
 from meshlab import cli
 
 SEARCHES = [
     command.words[1:]
-    for block in blocks("sh")
-    for command in commands(block.text)
+    for block in find_blocks("sh")
+    for command in split_commands(block.text)
     if "--vary" in command.words
 ]
 
@@ -27,12 +27,12 @@ def as_explore(words: Sequence[str]) -> list[str]:
     return ["explore", *rest]
 
 
-def test_both_commands_are_shown_with_a_search() -> None:
+def test_explore_and_report_have_search_examples() -> None:
     assert {words[0] for words in SEARCHES} == {"explore", "report"}
 
 
 @pytest.mark.parametrize("words", SEARCHES, ids=lambda words: words[0])
-def test_a_search_that_is_shown_recommends_what_the_text_says(
+def test_search_recommends_documented_design(
     words: Sequence[str], monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("sys.argv", ["meshlab", *as_explore(words), "--json"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from documents import ROOT, blocks
+from documents import ROOT, find_blocks
 
 from meshlab import load_scenario, reference, review
 from meshlab.availability import availability
@@ -13,13 +13,13 @@ from meshlab.simulate import simulate
 TEXT = (ROOT / "docs" / "tutorial.md").read_text()
 
 
-def test_what_is_down_after_a_lost_master() -> None:
+def test_downtime_after_control_plane_node_loss() -> None:
     cluster = reference()
     scenario = load_scenario(ROOT / "data" / "scenarios" / "lose-master.yaml", cluster)
     services = simulate(cluster, scenario, replicates=100, seed=0).services
     documented = re.findall(
         r"^([a-z-]+) +([\d.]+) +([\d.]+) +([\d.]+) +([\d.]+) +([\d.]+)$",
-        next(block.text for block in blocks("text") if "availability" in block.text),
+        next(block.text for block in find_blocks("text") if "availability" in block.text),
         re.M,
     )
     down = {name: outage for name, outage in services.items() if outage.mean}
@@ -38,14 +38,14 @@ def test_what_is_down_after_a_lost_master() -> None:
     assert len(services) - len(down) == 5
 
 
-def test_how_many_findings_the_review_has() -> None:
+def test_review_finding_count() -> None:
     assert "18 findings; the most severe is an Auto Scaling group" in TEXT
     findings = review(reference())
     assert len(findings) == 18
     assert "Auto Scaling group" in findings[0].message
 
 
-def test_how_long_services_are_down_in_a_year() -> None:
+def test_annual_downtime() -> None:
     assert "6.6 minutes for etcd" in TEXT
     assert "about two hours for each chain" in TEXT
     results = availability(reference())

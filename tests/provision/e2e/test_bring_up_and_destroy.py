@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import pytest
 
 from meshlab.emulate import lifecycle
-from meshlab.emulate.control import Control
+from meshlab.emulate.control import SupervisorClient
 from meshlab.live import yaml_text
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.kubernetes_streams import run as run_in
@@ -27,54 +27,54 @@ from meshlab.live.talos import pki
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
 from meshlab.live.vault import VaultError
-from meshlab.live.vault.archive import examined
+from meshlab.live.vault.archive import verify_snapshot
 from meshlab.model import LiveError, State, Topology
 from meshlab.model.spec import load
-from meshlab.provision.bringup import Difference, destroy, drift, plan_bringup
+from meshlab.provision.bringup import DriftEntry, destroy, detect_drift, plan_bringup
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.recovery.etcd import plan_recovery
-from meshlab.provision.maintenance.rotation.authority import Of, plan_rotation
+from meshlab.provision.maintenance.rotation.authority import CaComponent, plan_rotation
 from meshlab.provision.maintenance.upgrade import Software, plan_upgrade
-from meshlab.provision.manifests.vault import accounts
+from meshlab.provision.manifests.vault import build_rbac
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.run.attach import Attached, start_or_attach
-from meshlab.provision.state.approval import phrase
+from meshlab.provision.run.attach import RunHandle, start_or_attach
+from meshlab.provision.state.approval import format_approval_phrase
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.chains.anew import begun_anew
-from meshlab.provision.systems.interface import Subject
+from meshlab.provision.systems.chains.anew import describe_resyncs
+from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.vault.claims import vault_sign_in
-from meshlab.provision.systems.vault.keys import INIT_REPLY, good
-from support.clock import PATIENCE_S, until
-from support.e2e_cluster import kill_runner_at, moved_reference, start
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.vault.claims import check_kubernetes_login
+from meshlab.provision.systems.vault.keys import INIT_REPLY, get_current_keys
+from support.clock import WAIT_TIMEOUT_S, until
+from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
 
 T = TypeVar("T")
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 
 @pytest.fixture(scope="module")
-def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
+def topology(tmp_path_factory: pytest.TempPathFactory) -> Topology:
     """The reference cluster on the previous Talos patch release, so that there is an image to upgrade to."""
-    path = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
+    path = Path(load_isolated_reference(tmp_path_factory.mktemp("spec")).origin)
     path.write_text(path.read_text().replace("v1.13.9", "v1.13.8"))
     return load(path)
 
 
 @pytest.fixture(scope="module")
-def embedded(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
+def embedded(topology: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     state = tmp_path_factory.mktemp("embedded") / "state"
     # No VPN and random API faults: the control plane is reachable only at its public addresses.
-    yield lifecycle.up(Path(moved.origin), state=state, reach="public", weather=11)
+    yield lifecycle.up(Path(topology.origin), state=state, reach="public", weather=11)
     lifecycle.down(state)
 
 
-def lose_the_keys(embedded: Target, cluster: str) -> None:
+def initialise_and_discard_keys(embedded: Target, cluster: str) -> None:
     """Initialise Vault as if a killed runner's request had arrived and the response with the keys was lost."""
-    with opened(embedded, cluster) as context, context.connections.vault("vault-0") as client:
+    with open_context(embedded, cluster) as context, context.connections.vault("vault-0") as client:
 
         def try_initialise() -> bool:
             with suppress(VaultError):  # API faults affect these calls too
@@ -87,71 +87,71 @@ def lose_the_keys(embedded: Target, cluster: str) -> None:
         assert INIT_REPLY not in context.strongbox
 
 
-def test_the_reference_cluster_comes_up_although_its_runner_is_killed_three_times(
-    moved: Topology,
+def test_bring_up_survives_three_runner_kills(
+    topology: Topology,
     embedded: Target,
     fake_runner: tuple[str, str],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    plan = plan_bringup(moved, embedded)
-    kill_runner_at(start(plan, moved, embedded), "aws/master-2")
-    assert plan_bringup(moved, embedded).hash == plan.hash
-    kill_runner_at(start_or_attach(plan, moved, embedded), "talos/bootstrap")
+    plan = plan_bringup(topology, embedded)
+    kill_runner_at(start(plan, topology, embedded), "aws/master-2")
+    assert plan_bringup(topology, embedded).hash == plan.hash
+    kill_runner_at(start_or_attach(plan, topology, embedded), "talos/bootstrap")
     # The runner kills itself between intent and request. An external kill could arrive after the response.
     monkeypatch.setenv("MESHLAB_TEST_KILL", "after-intent:vault/init")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    start_or_attach(plan, moved, embedded, runner=fake_runner).wait()
+    start_or_attach(plan, topology, embedded, runner=fake_runner).wait()
     assert (tmp_path / "killed").exists()
-    lose_the_keys(embedded, moved.name)
-    run = start_or_attach(plan, moved, embedded)
+    initialise_and_discard_keys(embedded, topology.name)
+    run = start_or_attach(plan, topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
     checks = run.results()["verify/claims"]["claims"]
     assert isinstance(checks, list) and len(checks) >= 20
     assert all(check["holds"] for check in checks)
 
 
-def test_the_plan_after_apply_is_empty_and_nothing_has_drifted(moved: Topology, embedded: Target) -> None:
+def test_plan_is_empty_and_no_drift_after_apply(topology: Topology, embedded: Target) -> None:
     # API faults can make a probe fail or wait, but must never make it report a change.
     plans = []
-    until(lambda: plans.append(plan_bringup(moved, embedded)) or plans[-1].empty, "an empty plan")
+    until(lambda: plans.append(plan_bringup(topology, embedded)) or plans[-1].empty, "an empty plan")
     changes = {
         (step.id, plan.actions[step.id], plan.reasons.get(step.id)) for plan in plans for step in plan.changes
     }
     assert [item for item in changes if item[1] not in (Action.WAIT, Action.UNREACHABLE)] == []
-    until(lambda: not drift(moved, embedded), "no drift")
+    until(lambda: not detect_drift(topology, embedded), "no drift")
 
 
-def test_no_secret_is_in_any_file_but_the_strongbox(moved: Topology, embedded: Target) -> None:
-    with opened(embedded, moved.name) as context:
-        vault_keys = good(context.strongbox)
+def test_no_plaintext_secrets_on_disk(topology: Topology, embedded: Target) -> None:
+    with open_context(embedded, topology.name) as context:
+        vault_keys = get_current_keys(context.strongbox)
         canaries = [key.reveal_bytes() for key in vault_keys.unseal_keys] + [
             vault_keys.root_token.reveal_bytes()
         ]
         assert INIT_REPLY in context.strongbox
-    for path in embedded.cluster_directory(moved.name).rglob("*"):
+    for path in embedded.cluster_directory(topology.name).rglob("*"):
         if path.is_file():
             content = path.read_bytes()
             assert not any(canary in content for canary in canaries), path
             assert b"PRIVATE KEY" not in content, path
 
 
-def test_each_vault_pod_has_an_audit_log_and_a_snapshot_on_volumes_of_their_own(embedded: Target) -> None:
+def test_vault_audit_logs_and_snapshots_have_volumes(embedded: Target) -> None:
     machines = embedded.directory / "machines"
     saved = sorted(machines.rglob("u-vault-snapshots/vault-*.snap"))
     assert len({file.parent for file in saved}) == 3
-    assert all(examined([file.read_bytes()]).index > 0 for file in saved)
+    assert all(verify_snapshot([file.read_bytes()]).index > 0 for file in saved)
     logs = [file.read_text() for file in machines.rglob("u-vault-audit/audit.log")]
     assert any('"auth/keeper/login"' in log for log in logs)
 
 
-def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
-    moved: Topology, embedded: Target, monkeypatch: pytest.MonkeyPatch
+def test_token_is_not_sent_to_unverified_pod(
+    topology: Topology, embedded: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An impostor, even the API server, has no certificate from Vault's CA."""
-    other = pki.new_authority("ecdsa", organization="vault").certificate
-    with opened(embedded, moved.name) as context:
-        token = good(context.strongbox).root_token
+    other = pki.create_ca("ecdsa", organization="vault").certificate
+    with open_context(embedded, topology.name) as context:
+        token = get_current_keys(context.strongbox).root_token
         original_get = context.strongbox.get
         monkeypatch.setattr(
             context.strongbox,
@@ -171,45 +171,50 @@ def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
         until(is_refused, "a pod that is not trusted")
 
 
-def test_a_vault_pod_tells_its_status_and_signs_nobody_in_without_its_right_to_review_tokens(
-    moved: Topology, embedded: Target
-) -> None:
-    subject = Subject([], {"vault": ["vault-0", "vault-1", "vault-2"], "chains": ["some"]})
-    (review_binding,) = (item for item in accounts() if item["kind"] == "ClusterRoleBinding")
-    with opened(embedded, moved.name) as context:
+def test_vault_login_requires_token_review_permission(topology: Topology, embedded: Target) -> None:
+    subject = VerificationSubject([], {"vault": ["vault-0", "vault-1", "vault-2"], "chains": ["some"]})
+    (review_binding,) = (item for item in build_rbac() if item["kind"] == "ClusterRoleBinding")
+    with open_context(embedded, topology.name) as context:
         api = context.connections.kubernetes
-        assert b"Sealed  " in insist(lambda: run_in(api, "vault", "vault-0", "vault", ["bao", "status"]))
+        assert b"Sealed  " in retry_call(lambda: run_in(api, "vault", "vault-0", "vault", ["bao", "status"]))
 
         def try_login() -> str:
             try:
-                return next(vault_sign_in(context, subject)).measured
+                return next(check_kubernetes_login(context, subject)).measured
             except (StepFailed, LiveError) as error:
                 return str(error)
 
-        insist(lambda: api.remove(review_binding))
+        retry_call(lambda: api.remove(review_binding))
         until(lambda: "permission denied" in try_login(), "a sign-in that is refused")
-        insist(lambda: api.apply(review_binding))
+        retry_call(lambda: api.apply(review_binding))
         until(lambda: try_login() == "policies: chains, default", "a sign-in")
 
 
-def meshlab(target: Target, *words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "meshlab.cli", *words, "--target", str(target.directory / "target.json")]
-    return subprocess.run(command, capture_output=True, text=True, timeout=4 * PATIENCE_S, check=False)
+def run_cli(target: Target, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [
+        sys.executable,
+        "-m",
+        "meshlab.cli",
+        *arguments,
+        "--target",
+        str(target.directory / "target.json"),
+    ]
+    return subprocess.run(command, capture_output=True, text=True, timeout=4 * WAIT_TIMEOUT_S, check=False)
 
 
-def test_status_tells_how_far_each_chain_node_is(moved: Topology, embedded: Target) -> None:
+def test_status_reports_chain_lag(topology: Topology, embedded: Target) -> None:
     expected = {"solana-0", "ethereum-0", "tron-0"}
     chains: dict[str, Any] = {}
 
     def all_report_lag() -> bool:
         chains.clear()
-        chains.update(json.loads(meshlab(embedded, "status", moved.origin, "--json").stdout)["chains"])
+        chains.update(json.loads(run_cli(embedded, "status", topology.origin, "--json").stdout)["chains"])
         return {name for name, node in chains.items() if node["behind_s"] is not None} == expected
 
     until(all_report_lag, "every chain node's word: in bad weather one may not be heard")
 
 
-def insist(call: Callable[[], T]) -> T:
+def retry_call(call: Callable[[], T]) -> T:
     """Repeat a call until no injected fault interrupts it."""
     results: list[T] = []
 
@@ -222,72 +227,68 @@ def insist(call: Callable[[], T]) -> T:
     return results[0]
 
 
-def test_talos_calls_the_cluster_healthy_but_not_with_a_cordoned_node(
-    moved: Topology, embedded: Target
-) -> None:
+def test_talos_health_check_detects_cordoned_node(topology: Topology, embedded: Target) -> None:
     with (
-        opened(embedded, moved.name) as context,
-        context.connections.talos(moved.control_plane[0].address) as client,
+        open_context(embedded, topology.name) as context,
+        context.connections.talos(topology.control_plane[0].address) as client,
     ):
-        lines = list(client.health_check(wait_s=int(PATIENCE_S)))
+        lines = list(client.health_check(wait_s=int(WAIT_TIMEOUT_S)))
         assert lines[-1] == "waiting for all k8s nodes to report schedulable: OK"
-        insist(lambda: context.connections.kubernetes.cordon("worker-1"))
-        checks = client.health_check(wait_s=int(PATIENCE_S))
+        retry_call(lambda: context.connections.kubernetes.cordon("worker-1"))
+        checks = client.health_check(wait_s=int(WAIT_TIMEOUT_S))
         assert any(line.endswith("some nodes are not schedulable: [worker-1]") for line in checks)
-        insist(lambda: context.connections.kubernetes.cordon("worker-1", on=False))
+        retry_call(lambda: context.connections.kubernetes.cordon("worker-1", on=False))
 
 
-def test_a_changed_machine_configuration_is_a_drift(moved: Topology, embedded: Target) -> None:
-    address = moved.machine("worker-2").address
-    with opened(embedded, moved.name) as context, context.connections.talos(address) as client:
-        before = insist(client.machine_configuration).reveal()
+def test_machine_config_change_is_drift(topology: Topology, embedded: Target) -> None:
+    address = topology.machine("worker-2").address
+    with open_context(embedded, topology.name) as context, context.connections.talos(address) as client:
+        before = retry_call(client.machine_configuration).reveal()
         documents = yaml_text.load_all(before)
         documents[0]["machine"]["sysctls"] = {"vm.swappiness": "1"}
         changed = yaml_text.dump_all(documents)
-        insist(lambda: client.apply_configuration(changed))
-        deadline = time.monotonic() + PATIENCE_S
-        configs: list[Difference] = []
+        retry_call(lambda: client.apply_configuration(changed))
+        deadline = time.monotonic() + WAIT_TIMEOUT_S
+        configs: list[DriftEntry] = []
         # A machine can be briefly unreachable while it applies a config.
         while not configs and time.monotonic() < deadline:
-            report = drift(moved, embedded)
+            report = detect_drift(topology, embedded)
             configs = [
                 diff
                 for diff in report.differences
                 if diff.step.startswith("talos/") and diff.step.endswith("-config")
             ]
-        insist(lambda: client.apply_configuration(before))
+        retry_call(lambda: client.apply_configuration(before))
     assert len(configs) == 1, report
     (difference,) = configs
     assert difference.step == "talos/worker-2-config"
     assert "machine.sysctls is set, but is not in the plan" in difference.text
 
 
-def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
-    moved: Topology, embedded: Target
-) -> None:
-    control = Control.of(embedded.directory)
-    spec = moved.origin
+def test_down_node_is_unseen_and_blocks_peer_reboot(topology: Topology, embedded: Target) -> None:
+    control = SupervisorClient.load(embedded.directory)
+    spec = topology.origin
     reboot = ("--reboot", "master-2")
     control.call("/fault", {"fault": "fail", "component": "master-1"})
 
-    process = meshlab(embedded, "drift", spec, "--json")
+    process = run_cli(embedded, "drift", spec, "--json")
     report = json.loads(process.stdout)
-    address = moved.machine("master-1").address
+    address = topology.machine("master-1").address
     # Vault's peers soon report the missing voter. That is an observation, so it counts as drift.
     assert {row["step"] for row in report["drift"]} <= {"vault/voters"}, process.stdout
     assert process.returncode == (1 if report["drift"] else 3), process.stdout
     config = next(row for row in report["unseen"] if row["step"] == "talos/master-1-config")
     assert config["reason"].endswith(f"(no response from {address})")
 
-    plan = plan_reboot(moved, embedded, ["master-2"])
-    refused = meshlab(embedded, "apply", spec, *reboot, "--approve", phrase(plan))
+    plan = plan_reboot(topology, embedded, ["master-2"])
+    refused = run_cli(embedded, "apply", spec, *reboot, "--approve", format_approval_phrase(plan))
     assert refused.returncode == 2
     assert "master-2 down while master-1 is already down" in " ".join(refused.stderr.split())
     assert f"override {plan.short}" in refused.stderr
     control.call("/fault", {"fault": "heal", "component": "master-1"})
 
 
-def planned_upgrade(newer: Topology, embedded: Target, software: Software) -> Plan:
+def plan_upgrade_with_retries(newer: Topology, embedded: Target, software: Software) -> Plan:
     plans: list[Plan] = []
 
     def try_plan() -> bool:
@@ -299,103 +300,101 @@ def planned_upgrade(newer: Topology, embedded: Target, software: Software) -> Pl
     return plans[0]
 
 
-def test_talos_is_upgraded_machine_after_machine_although_the_runner_is_killed(
-    moved: Topology, embedded: Target
-) -> None:
+def test_talos_upgrade_survives_runner_kill(topology: Topology, embedded: Target) -> None:
     # The previous test left a Vault pod sealed. API faults can hide a machine and make the guard refuse, so retry.
-    runs: list[Attached] = []
+    runs: list[RunHandle] = []
 
     def try_start() -> bool:
         with suppress(Refused):
-            runs.append(start(plan_bringup(moved, embedded), moved, embedded))
+            runs.append(start(plan_bringup(topology, embedded), topology, embedded))
         return bool(runs)
 
     until(try_start, "a plan that the guard lets pass")
     assert runs[0].wait() is Outcome.DONE, runs[0].text
-    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9"))
-    plan = planned_upgrade(newer, embedded, "talos")
+    newer = replace(topology, versions=replace(topology.versions, talos="v1.13.9"))
+    plan = plan_upgrade_with_retries(newer, embedded, "talos")
     second = [step.id for step in plan if step.operation == "talos.upgrade"][1]
     kill_runner_at(start(plan, newer, embedded), second)
     assert plan_upgrade(newer, embedded, "talos").hash == plan.hash
     run = start_or_attach(plan, newer, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    states = [interval.state for interval in run.timeline().of("master-2")]
+    states = [interval.state for interval in run.timeline().get_intervals("master-2")]
     assert State.BOOTING in states and states[-1] is State.UP
     assert run.results()["vault/voters-after-master-2"]["voters"]
-    assert planned_upgrade(newer, embedded, "talos").empty
+    assert plan_upgrade_with_retries(newer, embedded, "talos").empty
 
 
-def test_kubernetes_is_upgraded_program_after_program(moved: Topology, embedded: Target) -> None:
-    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9", kubernetes="v1.36.4"))
-    run = start(planned_upgrade(newer, embedded, "kubernetes"), newer, embedded)
+def test_kubernetes_upgrade(topology: Topology, embedded: Target) -> None:
+    newer = replace(topology, versions=replace(topology.versions, talos="v1.13.9", kubernetes="v1.36.4"))
+    run = start(plan_upgrade_with_retries(newer, embedded, "kubernetes"), newer, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    assert planned_upgrade(newer, embedded, "kubernetes").empty
+    assert plan_upgrade_with_retries(newer, embedded, "kubernetes").empty
 
 
 @pytest.mark.parametrize("component", ["talos", "kubernetes"])
-def test_an_authority_is_followed_by_another_although_the_runner_is_killed(
-    moved: Topology, embedded: Target, component: Of
+def test_ca_rotation_survives_runner_kill(
+    topology: Topology, embedded: Target, component: CaComponent
 ) -> None:
     plans: list[Plan] = []
 
     def try_plan() -> bool:
         with suppress(CannotPlan):  # API faults can hide a machine
-            plans.append(plan_rotation(moved, embedded, component))
+            plans.append(plan_rotation(topology, embedded, component))
         return bool(plans)
 
     until(try_plan, "a plan of the rotation")
-    kill_runner_at(start(plans[0], moved, embedded), f"talos/{component}-issuing-master-2")
-    assert plan_rotation(moved, embedded, component).hash == plans[0].hash
-    run = start_or_attach(plans[0], moved, embedded)
+    kill_runner_at(start(plans[0], topology, embedded), f"talos/{component}-issuing-master-2")
+    assert plan_rotation(topology, embedded, component).hash == plans[0].hash
+    run = start_or_attach(plans[0], topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
 
-def as_it_runs(moved: Topology, embedded: Target) -> Topology:
+def with_running_versions(topology: Topology, embedded: Target) -> Topology:
     """Return the spec with the versions that the earlier tests upgraded to."""
-    with opened(embedded, moved.name) as context:
-        node = insist(lambda: context.connections.kubernetes.get("v1", "Node", "master-1"))["status"][
+    with open_context(embedded, topology.name) as context:
+        node = retry_call(lambda: context.connections.kubernetes.get("v1", "Node", "master-1"))["status"][
             "nodeInfo"
         ]
     talos = node["osImage"].removeprefix("Talos (").removesuffix(")")
-    return replace(moved, versions=replace(moved.versions, talos=talos, kubernetes=node["kubeletVersion"]))
+    return replace(
+        topology, versions=replace(topology.versions, talos=talos, kubernetes=node["kubeletVersion"])
+    )
 
 
-def test_a_worker_that_is_another_machine_now_brings_its_chain_node_back(
-    moved: Topology, embedded: Target
-) -> None:
+def test_replaced_worker_restores_its_chain_node(topology: Topology, embedded: Target) -> None:
     plans: list[Plan] = []
-    moved = as_it_runs(moved, embedded)
+    topology = with_running_versions(topology, embedded)
 
     def try_reset() -> bool:
         with (
             suppress(TalosError),  # an API fault, or the machine was already reset
-            opened(embedded, moved.name) as context,
-            context.connections.talos(moved.machine("worker-3").address) as client,
+            open_context(embedded, topology.name) as context,
+            context.connections.talos(topology.machine("worker-3").address) as client,
         ):
             client.reset(graceful=False, reboot=True)
-        plans.append(plan_bringup(moved, embedded))
+        plans.append(plan_bringup(topology, embedded))
         return plans[-1].actions["talos/worker-3-config"] is Action.CREATE
 
     until(try_reset, "a machine at its place that has nothing")
-    (notice,) = begun_anew(plans[-1], moved)
+    (notice,) = describe_resyncs(plans[-1], topology)
     assert notice.startswith("tron keeps its data only if its old disk is now in worker-3")
-    run = start(plans[-1], moved, embedded)
+    run = start(plans[-1], topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
 
-def test_etcd_is_founded_anew_from_the_last_master_that_is_left(moved: Topology, embedded: Target) -> None:
-    control = Control.of(embedded.directory)
+def test_etcd_recovery_from_last_survivor(topology: Topology, embedded: Target) -> None:
+    control = SupervisorClient.load(embedded.directory)
     for name in ("master-2", "master-3"):
         control.call("/fault", {"fault": "fail", "component": name})
     plans: list[Plan] = []
 
     def try_plan() -> bool:
         with suppress(CannotPlan):  # etcd takes a moment to see that it has no quorum
-            plans.append(plan_recovery(moved, embedded, ["master-2", "master-3"]))
+            plans.append(plan_recovery(topology, embedded, ["master-2", "master-3"]))
         return bool(plans)
 
     until(try_plan, "a plan of the recovery")
-    run = start(plans[0], moved, embedded)
+    run = start(plans[0], topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
     def has_vault_namespace() -> bool:
@@ -403,11 +402,11 @@ def test_etcd_is_founded_anew_from_the_last_master_that_is_left(moved: Topology,
             return context.connections.kubernetes.find("v1", "Namespace", "vault") is not None
         return False
 
-    with opened(embedded, moved.name) as context:
+    with open_context(embedded, topology.name) as context:
         until(has_vault_namespace, "what etcd held before")
 
 
-def test_destroy_leaves_nothing(moved: Topology, embedded: Target) -> None:
-    run = start(destroy(moved, embedded), moved, embedded)
+def test_destroy_leaves_nothing(topology: Topology, embedded: Target) -> None:
+    run = start(destroy(topology, embedded), topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
     assert run.results()["verify/nothing-left"]["holds"] is True

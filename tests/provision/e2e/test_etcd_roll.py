@@ -28,8 +28,8 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.processes import binaries
-from meshlab.incident.collect.collectors.etcd import etcd
-from meshlab.incident.collect.systems import reached
+from meshlab.incident.collect.collectors.etcd import find_etcd_sources
+from meshlab.incident.collect.systems import open_live_sources
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -40,26 +40,26 @@ from meshlab.parameters.calibration.scrape import Scrape, parse_scrape
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.state.connections import KUBECONFIG
-from meshlab.provision.state.records import Kind, Outcome
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.session import opened
+from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.session import open_context
 from meshlab.simulate import parse_scenario, simulate
 from support.clock import until
-from support.e2e_cluster import moved_reference, start
-from support.needs import lacking
+from support.e2e_cluster import load_isolated_reference, start
+from support.needs import format_skip_reason
 
 PROGRAMS = [Path(entry) for entry in os.environ.get("MESHLAB_ETCDS", "").split(os.pathsep) if entry]
 pytestmark = [
     pytest.mark.embedded,
     pytest.mark.long,
     pytest.mark.vendor,
-    pytest.mark.skipif(len(PROGRAMS) < 2, reason=lacking("etcd in several versions")),
+    pytest.mark.skipif(len(PROGRAMS) < 2, reason=format_skip_reason("etcd in several versions")),
 ]
 PAUSE_S = 0.05
 WRITERS = 4
 """Per API server. Together they start a write every 20 ms, even while some are blocked."""
-HAND_OVERS = 40
-FAR = "20ms"
+TRANSFER_COUNT = 40
+FAR_LATENCY = "20ms"
 """One-way latency as between nearby regions, at which a leadership transfer takes much longer than a probe."""
 LAST_PATCH = 9
 SNAPSHOT_COUNT = 10_000
@@ -68,33 +68,35 @@ SNAPSHOT_COUNT = 10_000
 Span = tuple[float, float]
 
 
-def written(api: KubernetesApi) -> bool:
+def write_object(api: KubernetesApi) -> bool:
     """Create an object, which is one etcd write with no preceding read."""
     metadata = {"name": f"probe-{uuid4().hex}", "namespace": "default"}
     return bool(api.replace({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
 
 
 @contextmanager
-def asked(context: Context, masters: Sequence[str], *, ready: bool = True) -> Iterator[dict[str, list[Span]]]:
+def generate_load(
+    context: OperationContext, addresses: Sequence[str], *, ready: bool = True
+) -> Iterator[dict[str, list[Span]]]:
     """Keep calling every API server. Yield the start and end times of the successful readiness checks and writes."""
     times: dict[str, list[Span]] = {"ready": [], "written": []}
     stop = threading.Event()
     routes = context.connections.reach
     rng = Random(0)
 
-    def repeat(ask: Callable[[], bool], when: list[Span], pause_s: float) -> None:
+    def repeat(request: Callable[[], bool], spans: list[Span], pause_s: float) -> None:
         while not stop.wait(rng.uniform(0.5, 1.5) * pause_s):
             begin = time.time()
             with suppress(KubernetesError):
-                if ask():
-                    when.append((begin, time.time()))
+                if request():
+                    spans.append((begin, time.time()))
 
     with ExitStack() as stack:
-        for url in routes.api_servers(masters):
-            kubeconfig = context.strongbox.need(KUBECONFIG)
+        for url in routes.api_servers(addresses):
+            kubeconfig = context.strongbox.require(KUBECONFIG)
             limits = Timeouts(connect_s=1.0, answer_s=1.0)
             api = stack.enter_context(connect(kubeconfig, dial=routes.dial, timeouts=limits, endpoints=[url]))
-            clients = [(partial(written, api), times["written"], WRITERS * PAUSE_S)] * WRITERS
+            clients = [(partial(write_object, api), times["written"], WRITERS * PAUSE_S)] * WRITERS
             for arguments in clients + [(api.ready, times["ready"], PAUSE_S)] * ready:
                 thread = threading.Thread(target=repeat, args=arguments)
                 thread.start()
@@ -103,25 +105,25 @@ def asked(context: Context, masters: Sequence[str], *, ready: bool = True) -> It
         yield times
 
 
-def lived_in(context: Context, master: str) -> None:
+def force_raft_snapshot(context: OperationContext, address: str) -> None:
     """Write until every member has taken a Raft snapshot with its current version.
 
     etcd 3.7.1 panics if its log has entries from 3.5 after the last snapshot.
     """
     api = context.connections.kubernetes
-    client = context.connections.talos(master)
+    client = context.connections.talos(address)
     with client as talos, ThreadPoolExecutor(16) as pool:
         target_index = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
         while talos.etcd_status().raft_applied_index <= target_index:
-            list(pool.map(written, [api] * 200))
+            list(pool.map(write_object, [api] * 200))
 
 
-def longest(answers: Sequence[Span]) -> float:
+def find_longest_gap_s(spans: Sequence[Span]) -> float:
     """Return the longest time between two responses."""
-    return max(after - before for before, after in pairwise(sorted(end for _, end in answers)))
+    return max(after - before for before, after in pairwise(sorted(end for _, end in spans)))
 
 
-def outages(target: Target, since: float, writes: Sequence[Span]) -> dict[str, list[float]]:
+def measure_outages(target: Target, since: float, writes: Sequence[Span]) -> dict[str, list[float]]:
     """Return the duration in seconds of each leadership transfer in the members' logs.
 
     For etcd it ends at the election. For the API it ends with the first successful write that started after the
@@ -146,42 +148,48 @@ def outages(target: Target, since: float, writes: Sequence[Span]) -> dict[str, l
     }
 
 
-def handed_over(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
+def measure_transfers_under_load(
+    context: OperationContext, addresses: Sequence[str], target: Target
+) -> dict[str, list[float]]:
     """Transfer etcd leadership repeatedly, and return the outages."""
     since = time.time()
     transfers = 0
-    with asked(context, masters, ready=False) as times:
-        for address in cycle(masters):
+    with generate_load(context, addresses, ready=False) as times:
+        for address in cycle(addresses):
             until(lambda n=len(times["written"]): len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
-            if transfers == HAND_OVERS:
+            if transfers == TRANSFER_COUNT:
                 break
             with context.connections.talos(address) as client:
                 transfers += bool(client.etcd_forfeit_leadership())
-    return outages(target, since, times["written"])
+    return measure_outages(target, since, times["written"])
 
 
-def handed_over_at_rest(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
+def measure_idle_transfers(
+    context: OperationContext, addresses: Sequence[str], target: Target
+) -> dict[str, list[float]]:
     """Return the outages with no background load, as in the simulator, and one write after each transfer."""
     since = time.time()
     writes = []
     api = context.connections.kubernetes
-    for address in cycle(masters):
-        if len(writes) == HAND_OVERS:
+    for address in cycle(addresses):
+        if len(writes) == TRANSFER_COUNT:
             break
         with context.connections.talos(address) as client:
             if client.etcd_forfeit_leadership():
                 begin = time.time()
-                until(partial(written, api), "a write")
+                until(partial(write_object, api), "a write")
                 writes.append((begin, time.time()))
                 until(lambda: time.time() > writes[-1][1] + PAUSE_S * 4, "all members to have it")
-    return outages(target, since, writes)
+    return measure_outages(target, since, writes)
 
 
-def scraped(spec: Topology, target: Target) -> list[Scrape]:
+def scrape_metrics(spec: Topology, target: Target) -> list[Scrape]:
     """Return each member's metrics, using the incident collector."""
-    with reached(spec, target, 0.0) as sources:
+    with open_live_sources(spec, target, 0.0) as sources:
         texts = [
-            b"".join(artifact.fetch()).decode() for source in etcd(sources) for artifact in source.pieces()
+            b"".join(artifact.fetch()).decode()
+            for source in find_etcd_sources(sources)
+            for artifact in source.list_artifacts()
         ]
     return [
         parse_scrape(text, machine.name, time.time(), machine.name)
@@ -189,7 +197,7 @@ def scraped(spec: Topology, target: Target) -> list[Scrape]:
     ]
 
 
-def predicted(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float]]:
+def predict_outages(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float]]:
     """Simulate the outages, with link latencies from the spec and disk latencies from etcd's metrics."""
     calibration = calibrate(spec, scrapes=scrapes)
     disks = [row for row in calibration.rows() if row.name.startswith("machine.")]
@@ -206,30 +214,28 @@ def predicted(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float
         "API": [
             interval.end - interval.start
             for run in runs
-            for interval in run.of("kubernetes-api")
+            for interval in run.get_intervals("kubernetes-api")
             if not interval.state.serving
         ],
     }
 
 
-def in_ms(times: Sequence[float]) -> str:
+def format_quartiles_ms(times: Sequence[float]) -> str:
     return "{1:.1f} ms ({0:.1f} to {2:.1f})".format(*(1000 * value for value in quantiles(times, n=4)))
 
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("apart", ["zones", "far"])
-def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, apart: str
-) -> None:
+def test_etcd_minor_upgrades_under_load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, apart: str) -> None:
     # A machine starts the newest etcd on PATH, so one binary is added before each upgrade.
     folders = [tmp_path / f"etcd-{number}" for number in range(len(PROGRAMS))]
     monkeypatch.setenv("PATH", os.pathsep.join([*map(str, folders), os.defpath]))
     talos = [f"v1.13.{patch}" for patch in range(LAST_PATCH + 1 - len(PROGRAMS), LAST_PATCH + 1)]
-    path = Path(moved_reference(tmp_path).origin)
+    path = Path(load_isolated_reference(tmp_path).origin)
     path.write_text(path.read_text().replace(f"v1.13.{LAST_PATCH}", talos[0]))
     if apart == "far":
         path.write_text(
-            re.sub(r"median: 0\.\d+ms, sigma: 0.35", f"median: {FAR}, sigma: 0.05", path.read_text())
+            re.sub(r"median: 0\.\d+ms, sigma: 0.35", f"median: {FAR_LATENCY}, sigma: 0.05", path.read_text())
         )
     spec = load(path)
     addresses = [machine.address for machine in spec.control_plane]
@@ -245,42 +251,44 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
         assert run.wait() is Outcome.DONE, run.text
         for number in range(1, len(PROGRAMS)):
             if number > 1:
-                with opened(target, spec.name) as context:
-                    lived_in(context, addresses[0])
+                with open_context(target, spec.name) as context:
+                    force_raft_snapshot(context, addresses[0])
             install_binary(number)
             version = ".".join(map(str, binaries.version(folders[number] / "etcd")))
             spec = replace(spec, versions=replace(spec.versions, talos=talos[number]))
             plan = plan_upgrade(spec, target, "talos")
-            with opened(target, spec.name) as context:
+            with open_context(target, spec.name) as context:
                 since = time.time()
-                with asked(context, addresses) as times:
+                with generate_load(context, addresses) as times:
                     run = start(plan, spec, target)
                     assert run.wait() is Outcome.DONE, run.text
                 for address in addresses:
                     with context.connections.talos(address) as client:
                         assert client.etcd_status().protocol_version == version
             transfers = {
-                row.step for row in run.records() if "/forfeit-" in row.step and row.kind is Kind.RESULT
+                row.step for row in run.records() if "/forfeit-" in row.step and row.kind is RecordKind.RESULT
             }
             assert len(transfers) == 1, "only who leads hands anything over, and goes last"
-            longest_gaps = {name: round(longest(spans), 3) for name, spans in times.items()}
+            longest_gaps = {name: round(find_longest_gap_s(spans), 3) for name, spans in times.items()}
             transfer_outages = {
                 name: [round(value, 4) for value in durations]
-                for name, durations in outages(target, since, times["written"]).items()
+                for name, durations in measure_outages(target, since, times["written"]).items()
             }
             print(
                 f"to etcd {version}: longest seconds without {longest_gaps}; of the hand-over {transfer_outages}"
             )
-        before = scraped(spec, target)
-        with opened(target, spec.name) as context:
-            under_load = handed_over(context, addresses, target)
-            at_rest = handed_over_at_rest(context, addresses, target)
-        deltas = [after.minus(then) for then, after in zip(before, scraped(spec, target), strict=True)]
-        assert len(under_load["etcd"]) >= HAND_OVERS
-        for name, prediction in predicted(spec, deltas).items():
+        before = scrape_metrics(spec, target)
+        with open_context(target, spec.name) as context:
+            under_load = measure_transfers_under_load(context, addresses, target)
+            at_rest = measure_idle_transfers(context, addresses, target)
+        deltas = [
+            after.subtract(then) for then, after in zip(before, scrape_metrics(spec, target), strict=True)
+        ]
+        assert len(under_load["etcd"]) >= TRANSFER_COUNT
+        for name, prediction in predict_outages(spec, deltas).items():
             print(
-                f"a hand-over, {name}: seen {in_ms(under_load[name])}, at rest {in_ms(at_rest[name])},"
-                f" predicted {in_ms(prediction)}; median and quartiles"
+                f"a hand-over, {name}: seen {format_quartiles_ms(under_load[name])}, at rest {format_quartiles_ms(at_rest[name])},"
+                f" predicted {format_quartiles_ms(prediction)}; median and quartiles"
             )
     finally:
         lifecycle.down(tmp_path / "state")

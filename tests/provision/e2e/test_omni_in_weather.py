@@ -7,22 +7,22 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate import lifecycle
-from meshlab.emulate.control import Control
+from meshlab.emulate.control import SupervisorClient
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.records import Outcome
 from support.clock import until
-from support.e2e_cluster import moved_reference, start
+from support.e2e_cluster import load_isolated_reference, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 
-def test_a_cluster_comes_up_through_omni_in_bad_weather_once_its_zones_have_machines(tmp_path: Path) -> None:
-    topology = moved_reference(tmp_path)
+def test_bring_up_survives_api_faults_and_no_capacity(tmp_path: Path) -> None:
+    topology = load_isolated_reference(tmp_path)
     state = tmp_path / "state"
     target = lifecycle.up(Path(topology.origin), state=state, mode="omni", weather=5)
     try:
-        control = Control.of(target.directory)
+        control = SupervisorClient.load(target.directory)
         control.call("/fault", {"fault": "no-capacity", "component": "us-east-1b"})
         plan = plan_bringup(topology, target)
         run = start(plan, topology, target)

@@ -11,34 +11,34 @@ from meshlab.emulate import lifecycle
 from meshlab.live.target import DialRule, ReachRule
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.session import opened
-from support.addresses import dialled, network
-from support.e2e_cluster import moved_reference, start
-from support.ssh_host import ssh_host
+from meshlab.provision.systems.session import open_context
+from support.addresses import network, to_loopback_prefix
+from support.e2e_cluster import load_isolated_reference, start
+from support.ssh_host import start_ssh_host
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
-NOWHERE = "127.253"
+UNUSED_PREFIX = "127.253"
 
 
-def test_a_cluster_comes_up_and_goes_through_an_ssh_host(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    topology = moved_reference(tmp_path)
+def test_bring_up_and_destroy_through_jump_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    topology = load_isolated_reference(tmp_path)
     state = tmp_path / "state"
     cloud = f"{network(6)}.0.0/16"
     embedded = lifecycle.up(Path(topology.origin), state=state)
     try:
-        with ssh_host(tmp_path, monkeypatch, knows=(NOWHERE, dialled(network(6)))) as host:
+        with start_ssh_host(
+            tmp_path, monkeypatch, prefix_map=(UNUSED_PREFIX, to_loopback_prefix(network(6)))
+        ) as host:
             cut_off = replace(
-                embedded, dial_rules=(DialRule(cloud, f"{NOWHERE}.0.0/16"), *embedded.dial_rules)
+                embedded, dial_rules=(DialRule(cloud, f"{UNUSED_PREFIX}.0.0/16"), *embedded.dial_rules)
             )
             via_jump_host = replace(cut_off, reach=(ReachRule(cloud, "jump", host),))
 
             run = start(plan_bringup(topology, via_jump_host), topology, via_jump_host)
 
             assert run.wait() is Outcome.DONE, run.text
-            with opened(cut_off, topology.name) as context:
-                assert context.connections.machines_down(topology) == [
+            with open_context(cut_off, topology.name) as context:
+                assert context.connections.find_unreachable_machines(topology) == [
                     machine.name for machine in topology.control_plane
                 ]
             destroy_run = start(destroy(topology, via_jump_host), topology, via_jump_host)

@@ -17,87 +17,87 @@ import pytest
 
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
-from meshlab.emulate.control import Control
-from meshlab.incident.advise.watched import document
+from meshlab.emulate.control import SupervisorClient
+from meshlab.incident.advise.watched import serialize_explanation
 from meshlab.incident.collect.observe.connections import connect as watching
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.watch import watch
 from meshlab.live.kubernetes import connect
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.reach import management_call
+from meshlab.live.omni.reach import create_omni_probe
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology
 from meshlab.model.components import MachineGroup
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
-from meshlab.provision.bringup import destroy, drift, plan_bringup
+from meshlab.provision.bringup import destroy, detect_drift, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.connections import JOIN_TOKEN, TALOS_SECRETS
-from meshlab.provision.state.records import Kind, Outcome
-from meshlab.provision.systems.aws.instances import living
-from meshlab.provision.systems.omni.calls import is_at
+from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.systems.aws.instances import find_live_instances
+from meshlab.provision.systems.omni.calls import has_address
 from meshlab.provision.systems.omni.joining import _token_name
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.vault.operations import health
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.vault.operations import fetch_health
 from support import needs
 from support.clock import until
-from support.e2e_cluster import kill_runner_at, moved_reference, start
+from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
 from support.vault_servers import IMAGES
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long]
-AWAY_S = 6.0
+OMNI_OUTAGE_S = 6.0
 
 
 @pytest.fixture(scope="module")
-def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
+def topology(tmp_path_factory: pytest.TempPathFactory) -> Topology:
     """The reference cluster, with two workers listed by name and the third selected by a machine class."""
     machine_class = MachineGroup(name="archive", technology="machine-class", machines=("worker-3",))
-    spec = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
-    if needs.vendor("vault"):
+    spec = Path(load_isolated_reference(tmp_path_factory.mktemp("spec")).origin)
+    if needs.find_program("vault"):
         spec.write_text(spec.read_text().replace(IMAGES["bao"], IMAGES["vault"]))
     return load(spec).with_component(machine_class)
 
 
 @pytest.fixture(scope="module")
-def managed(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
+def omni_target(topology: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     """An emulated cluster whose on-premises machines boot from Omni media. Uses vendor binaries if installed."""
     state = tmp_path_factory.mktemp("managed") / "state"
     with needs.on_path(*needs.IN_CI):
-        target = lifecycle.up(Path(moved.origin), state=state, mode="omni")
+        target = lifecycle.up(Path(topology.origin), state=state, mode="omni")
     # Three real API servers take minutes to start while other tests run.
     yield replace(target, patience=replace(target.patience, machine_running=900.0, kubernetes_api=900.0))
     lifecycle.down(state)
 
 
-def test_the_cluster_comes_up_although_runner_and_omni_go_away_in_the_middle(
-    moved: Topology, managed: Target
-) -> None:
-    plan = plan_bringup(moved, managed)
+def test_bring_up_survives_runner_kills_and_omni_outage(topology: Topology, omni_target: Target) -> None:
+    plan = plan_bringup(topology, omni_target)
     assert plan.mode == "omni" and not any(step.system == "strongbox" for step in plan)
-    assert urlsplit(managed.omni_endpoint).port < 32_768, "the kernel may give it away while Omni is gone"
-    kill_runner_at(start(plan, moved, managed), "omni/join-token")
-    assert plan_bringup(moved, managed).hash == plan.hash
-    kill_runner_at(start_or_attach(plan, moved, managed), "omni/cluster")
-    run = start_or_attach(plan, moved, managed)
-    control = Control.of(managed.directory)
+    assert urlsplit(omni_target.omni_endpoint).port < 32_768, "the kernel may give it away while Omni is gone"
+    kill_runner_at(start(plan, topology, omni_target), "omni/join-token")
+    assert plan_bringup(topology, omni_target).hash == plan.hash
+    kill_runner_at(start_or_attach(plan, topology, omni_target), "omni/cluster")
+    run = start_or_attach(plan, topology, omni_target)
+    control = SupervisorClient.load(omni_target.directory)
     for progress in run.follow():
-        if (progress.step, progress.kind) == ("omni/cluster", Kind.RESULT):
+        if (progress.step, progress.kind) == ("omni/cluster", RecordKind.RESULT):
             control.call("/fault", {"fault": "fail", "component": "omni"})
-            threading.Timer(AWAY_S, control.call, ("/fault", {"fault": "heal", "component": "omni"})).start()
+            threading.Timer(
+                OMNI_OUTAGE_S, control.call, ("/fault", {"fault": "heal", "component": "omni"})
+            ).start()
     assert run.wait() is Outcome.DONE, run.text
     checks = run.results()["verify/claims"]["claims"]
     assert isinstance(checks, list) and len(checks) >= 20
     assert all(check["holds"] for check in checks)
 
 
-def test_it_runs_on_the_real_control_plane_and_vault(moved: Topology, managed: Target) -> None:
+def test_vendor_binaries_are_running(topology: Topology, omni_target: Target) -> None:
     programs = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "vault")
-    paths = [Path(needs.required(name)).resolve() for name in programs]
-    status = lifecycle.status(managed.directory)
+    paths = [Path(needs.require_program(name)).resolve() for name in programs]
+    status = lifecycle.status(omni_target.directory)
     assert set(programs) <= {text.split()[0] for text in status["components"].values()}
     running = set()
     for process in status["processes"]:
@@ -106,30 +106,28 @@ def test_it_runs_on_the_real_control_plane_and_vault(moved: Topology, managed: T
     assert running >= set(paths)
 
 
-def test_the_join_token_is_worth_nothing_and_no_key_of_the_cluster_is_ours(
-    moved: Topology, managed: Target
-) -> None:
-    with opened(managed, moved.name) as context:
-        token = context.strongbox.need(JOIN_TOKEN).reveal_text()
+def test_join_token_is_revoked_and_no_ca_key_is_stored(topology: Topology, omni_target: Target) -> None:
+    with open_context(omni_target, topology.name) as context:
+        token = context.strongbox.require(JOIN_TOKEN).reveal_text()
         assert TALOS_SECRETS not in context.strongbox
-        name = _token_name(moved.name, context.ownership.owner_id())
+        name = _token_name(topology.name, context.ownership.owner_id())
         with context.connections.omni() as omni:
             created = [item for item in omni.resources(types.JOIN_TOKEN) if item.spec.name == name]
     assert token in [item.id for item in created]
     assert all(item.spec.revoked for item in created), "also the one whose runner was killed"
-    for path in managed.cluster_directory(moved.name).rglob("*"):
+    for path in omni_target.cluster_directory(topology.name).rglob("*"):
         if path.is_file():
             assert token.encode() not in path.read_bytes(), path
 
 
-def test_the_cluster_is_watched_and_used_through_omni(
-    moved: Topology, managed: Target, tmp_path: Path
+def test_monitoring_and_kubeconfig_work_through_omni(
+    topology: Topology, omni_target: Target, tmp_path: Path
 ) -> None:
     with (
-        opened(managed, moved.name) as context,
-        watching(moved, managed, context.strongbox, omni=management_call(managed)) as monitor,
+        open_context(omni_target, topology.name) as context,
+        watching(topology, omni_target, context.strongbox, omni=create_omni_probe(omni_target)) as monitor,
     ):
-        results = {(probe.kind, probe.component): probe.ask() for probe in monitor.probes()}
+        results = {(probe.kind, probe.component): probe.ask() for probe in monitor.build_probes()}
     assert len(results) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (
         "machines, mesh, etcd, API and Nodes, Vault, chains, Omni, disks, large packets"
     )
@@ -138,16 +136,16 @@ def test_the_cluster_is_watched_and_used_through_omni(
         True,
     )
     assert results["kubernetes-api", "kubernetes-api"] == {"endpoint": "omni"}
-    credentials(Path(moved.origin), str(managed.directory / "target.json"), tmp_path)
+    credentials(Path(topology.origin), str(omni_target.directory / "target.json"), tmp_path)
     with connect(Secret((tmp_path / "kubeconfig").read_text(), name="kubeconfig")) as api:
         assert len(api.list("v1", "Node")) == 6
 
 
 @pytest.mark.nightly
-def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
-    moved: Topology, managed: Target, tmp_path: Path
+def test_broken_omni_link_is_not_diagnosed_as_node_loss(
+    topology: Topology, omni_target: Target, tmp_path: Path
 ) -> None:
-    control = Control.of(managed.directory)
+    control = SupervisorClient.load(omni_target.directory)
     injected = []
 
     def inject_once(seconds: float, *_: object) -> None:
@@ -155,11 +153,18 @@ def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
             injected.append(control.call("/fault", {"fault": "unlink", "component": "worker-1"}))
 
     try:
-        incident = watch(moved, managed, tmp_path, seconds=60.0, interval_s=1.0, progress=inject_once)
+        incident = watch(topology, omni_target, tmp_path, seconds=60.0, interval_s=1.0, progress=inject_once)
     finally:
         control.call("/fault", {"fault": "heal"})
-    until(lambda: plan_bringup(moved, managed).empty, "Omni to reach the machine again", 120.0, pause_s=1.0)
-    diagnosis = document(explained(incident, parameters=Parameters.embedded()), incident.timeline, moved)
+    until(
+        lambda: plan_bringup(topology, omni_target).empty,
+        "Omni to reach the machine again",
+        120.0,
+        pause_s=1.0,
+    )
+    diagnosis = serialize_explanation(
+        explained(incident, parameters=Parameters.embedded()), incident.timeline, topology
+    )
     assert (diagnosis["causes"][0]["kind"], diagnosis["causes"][0]["components"]) == (
         "omni-link",
         ["worker-1"],
@@ -167,87 +172,89 @@ def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
 
 
 @pytest.mark.nightly
-def test_what_somebody_changes_in_omni_is_a_drift(moved: Topology, managed: Target) -> None:
-    assert plan_bringup(moved, managed).empty
-    with opened(managed, moved.name) as context, context.connections.omni() as omni:
+def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> None:
+    assert plan_bringup(topology, omni_target).empty
+    with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
         patch = next(item for item in omni.resources(types.CONFIG_PATCH) if "zone: dc-1" in item.spec.data)
         before = patch.spec.data
         patch.spec.data = before.replace("zone: dc-1", "zone: dc-2")
         omni.update(patch, patch.spec)
-        report = drift(moved, managed)
+        report = detect_drift(topology, omni_target)
         (difference,) = [item for item in report.differences if item.step == "omni/cluster"]
         assert difference.text.startswith(f"ConfigPatches {patch.id} ") and ": meshlab@" in difference.text
         assert "changed it at 20" in difference.text
-        edits = plan_bringup(moved, managed).edits["omni/cluster"]
-        assert [(edit.there, edit.wanted) for edit in edits] == [("dc-2", "dc-1")]
+        edits = plan_bringup(topology, omni_target).edits["omni/cluster"]
+        assert [(edit.current, edit.desired) for edit in edits] == [("dc-2", "dc-1")]
         current = omni.get(types.CONFIG_PATCH, patch.id)
         current.spec.data = before
         omni.update(current, current.spec)
 
 
 @pytest.mark.nightly
-def test_a_master_whose_instance_is_gone_is_replaced(moved: Topology, managed: Target) -> None:
-    address = moved.machine("master-3").address
-    with opened(managed, moved.name) as context:
+def test_terminated_control_plane_instance_is_replaced(topology: Topology, omni_target: Target) -> None:
+    address = topology.machine("master-3").address
+    with open_context(omni_target, topology.name) as context:
         aws = context.connections.aws.client("ec2")
-        instance_ids = [living(context)[address]]
+        instance_ids = [find_live_instances(context)[address]]
         aws.modify_instance_attribute(InstanceId=instance_ids[0], DisableApiTermination={"Value": False})
         aws.terminate_instances(InstanceIds=instance_ids)
         aws.get_waiter("instance_terminated").wait(InstanceIds=instance_ids, WaiterConfig={"Delay": 1})
-    plan = plan_bringup(moved, managed)
+    plan = plan_bringup(topology, omni_target)
     created = [step for step in plan if plan.actions[step.id] is Action.CREATE]
     assert "aws/master-3" in [step.id for step in created], "a new instance"
     assert not any(step.irreversible for step in created), "nothing is founded again"
-    run = start(plan, moved, managed)
+    run = start(plan, topology, omni_target)
     assert run.wait() is Outcome.DONE, run.text
-    with opened(managed, moved.name) as context, context.connections.omni() as omni:
-        current = [item for item in omni.machines() if is_at(item, address)]
+    with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
+        current = [item for item in omni.machines() if has_address(item, address)]
         assert [item.spec.connected for item in current] == [True], "the one that is gone is forgotten"
         tokens = [
             item.spec
             for item in omni.resources(types.JOIN_TOKEN)
-            if item.spec.name.startswith(_token_name(moved.name, ""))
+            if item.spec.name.startswith(_token_name(topology.name, ""))
         ]
     assert tokens and all(item.revoked for item in tokens)
 
 
 @pytest.mark.nightly
-def test_a_master_is_rebooted_through_omni(moved: Topology, managed: Target) -> None:
-    plan = plan_reboot(moved, managed, ["master-2"])
+def test_control_plane_reboot(topology: Topology, omni_target: Target) -> None:
+    plan = plan_reboot(topology, omni_target, ["master-2"])
     assert plan.mode == "omni"
-    run = start(plan, moved, managed)
-    log = managed.directory / "supervisor.log"
+    run = start(plan, topology, omni_target)
+    log = omni_target.directory / "supervisor.log"
     assert run.wait() is Outcome.DONE, f"{run.text}\n{log.read_text()[-5_000:]}"
-    assert State.BOOTING in [interval.state for interval in run.timeline().of("master-2")]
+    assert State.BOOTING in [interval.state for interval in run.timeline().get_intervals("master-2")]
 
 
-def sealed_at_once(target: Target, cluster: str, over: threading.Event, most: list[int]) -> None:
+def record_sealed_counts(
+    target: Target, cluster: str, stop: threading.Event, sealed_counts: list[int]
+) -> None:
     """Record the number of sealed Vault pods at each poll. Unreachable pods are not counted."""
-    with opened(target, cluster) as context:
-        while not over.wait(0.2):
+    with open_context(target, cluster) as context:
+        while not stop.wait(0.2):
             sealed = 0
             for pod in ("vault-0", "vault-1", "vault-2"):
                 with suppress(LiveError):
-                    sealed += health(context, pod).sealed
-            most.append(sealed)
+                    sealed += fetch_health(context, pod).sealed
+            sealed_counts.append(sealed)
 
 
 @pytest.mark.nightly
-def test_omni_upgrades_talos_and_never_finds_a_second_vault_pod_sealed(
-    moved: Topology, managed: Target
-) -> None:
+def test_talos_upgrade_seals_one_vault_pod_at_a_time(topology: Topology, omni_target: Target) -> None:
     """Vault's disruption budget blocks the next drain, even while the runner is dead."""
-    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.10"))
-    plan = plan_upgrade(newer, managed, "talos")
+    newer = replace(topology, versions=replace(topology.versions, talos="v1.13.10"))
+    plan = plan_upgrade(newer, omni_target, "talos")
     assert plan.mode == "omni"
     stop = threading.Event()
     sealed_counts = [0]
-    watch = threading.Thread(target=sealed_at_once, args=(managed, moved.name, stop, sealed_counts))
+    watch = threading.Thread(
+        target=record_sealed_counts, args=(omni_target, topology.name, stop, sealed_counts)
+    )
     watch.start()
     try:
-        kill_runner_at(start(plan, newer, managed), "vault/kept-unsealed")
-        assert plan_upgrade(newer, managed, "talos").hash == plan.hash
-        run = start_or_attach(plan, newer, managed)
+        kill_runner_at(start(plan, newer, omni_target), "vault/kept-unsealed")
+        assert plan_upgrade(newer, omni_target, "talos").hash == plan.hash
+        run = start_or_attach(plan, newer, omni_target)
         assert run.wait() is Outcome.DONE, run.text
     finally:
         stop.set()
@@ -257,25 +264,29 @@ def test_omni_upgrades_talos_and_never_finds_a_second_vault_pod_sealed(
     timeline = run.timeline()
     downtime = run.results()["omni/talos-upgraded"]["away"]
     assert isinstance(downtime, dict)
-    assert all(State.BOOTING in [interval.state for interval in timeline.of(name)] for name in downtime)
-    assert plan_upgrade(newer, managed, "talos").empty
+    assert all(
+        State.BOOTING in [interval.state for interval in timeline.get_intervals(name)] for name in downtime
+    )
+    assert plan_upgrade(newer, omni_target, "talos").empty
 
 
 @pytest.mark.nightly
-def test_omni_upgrades_kubernetes_program_after_program(moved: Topology, managed: Target) -> None:
-    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.10", kubernetes="v1.36.4"))
-    run = start(plan_upgrade(newer, managed, "kubernetes"), newer, managed)
+def test_kubernetes_upgrade(topology: Topology, omni_target: Target) -> None:
+    newer = replace(topology, versions=replace(topology.versions, talos="v1.13.10", kubernetes="v1.36.4"))
+    run = start(plan_upgrade(newer, omni_target, "kubernetes"), newer, omni_target)
     assert run.wait() is Outcome.DONE, run.text
-    assert plan_upgrade(newer, managed, "kubernetes").empty
+    assert plan_upgrade(newer, omni_target, "kubernetes").empty
 
 
-def test_destroy_gives_the_cluster_up_and_leaves_nothing(moved: Topology, managed: Target) -> None:
-    plan = destroy(moved, managed)
+def test_destroy_leaves_nothing(topology: Topology, omni_target: Target) -> None:
+    plan = destroy(topology, omni_target)
     assert plan.mode == "omni"
-    run = start(plan, moved, managed)
+    run = start(plan, topology, omni_target)
     assert run.wait() is Outcome.DONE, run.text
     assert run.results()["verify/nothing-left"]["holds"] is True
-    with opened(managed, moved.name) as context, context.connections.omni() as omni:
+    with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
         assert omni.resources(types.CLUSTER) == []
         remaining = {machine.spec.network.hostname for machine in omni.machines()}
-        assert len(remaining) == len(moved.workers), "racked machines stay joined, free for another cluster"
+        assert len(remaining) == len(topology.workers), (
+            "racked machines stay joined, free for another cluster"
+        )

@@ -6,95 +6,87 @@ from itertools import combinations
 
 import pytest
 
-from fakes.fake_world import World, step
+from fakes.fake_world import FakeCloud, make_step
 from meshlab.model import State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.plan.step import Effect
-from support.provision.guard_plans import five_masters, maintenance, reboot
+from support.provision.guard_plans import make_maintenance_plan, make_reboot_step, with_five_voters
 
 
-def test_taking_master_2_down_while_master_1_is_down_is_refused_with_the_reason(
-    world: World, cluster: Topology
-) -> None:
+def test_second_voter_outage_is_refused_with_reason(world: FakeCloud, cluster: Topology) -> None:
     guard = Guard(cluster, lambda: ["master-1"])
-    refusal = guard.judge(reboot(world.path, "master-2"))
+    refusal = guard.check_step(make_reboot_step(world.path, "master-2"))
     assert refusal is not None
     assert "master-2 down while master-1 is already down" in refusal.reason
     assert "no quorum" in refusal.reason
 
 
-def test_one_master_of_three_may_be_rebooted_because_nothing_gentler_exists(
-    world: World, cluster: Topology
-) -> None:
-    assert Guard(cluster).judge(reboot(world.path, "master-2")) is None
+def test_one_of_three_voters_may_reboot(world: FakeCloud, cluster: Topology) -> None:
+    assert Guard(cluster).check_step(make_reboot_step(world.path, "master-2")) is None
 
 
-def test_a_zone_that_is_down_counts_as_its_machines(world: World, cluster: Topology) -> None:
-    assert Guard(cluster, lambda: ["us-east-1a"]).judge(reboot(world.path, "master-2"))
+def test_zone_outage_counts_as_machine_outage(world: FakeCloud, cluster: Topology) -> None:
+    assert Guard(cluster, lambda: ["us-east-1a"]).check_step(make_reboot_step(world.path, "master-2"))
 
 
-def test_two_of_five_at_once_are_refused_because_one_after_the_other_is_gentler(
-    world: World, cluster: Topology
-) -> None:
-    guard = Guard(five_masters(cluster))
-    refusal = guard.judge(reboot(world.path, "master-1", "master-2"))
+def test_two_of_five_voters_at_once_are_refused(world: FakeCloud, cluster: Topology) -> None:
+    guard = Guard(with_five_voters(cluster))
+    refusal = guard.check_step(make_reboot_step(world.path, "master-1", "master-2"))
     assert refusal and "one at a time" in refusal.reason
-    assert guard.judge(reboot(world.path, "master-1")) is None
+    assert guard.check_step(make_reboot_step(world.path, "master-1")) is None
 
 
-def test_steps_that_may_run_side_by_side_are_judged_together(world: World, cluster: Topology) -> None:
-    first = reboot(world.path, "master-1")
-    second = reboot(world.path, "master-2")
-    assert len(Guard(cluster).refusals(maintenance(first, second))) == 2
-    after = reboot(world.path, "master-2", needs=(first.id,))
-    assert Guard(cluster).refusals(maintenance(first, after)) == ()
+def test_concurrent_steps_are_evaluated_together(world: FakeCloud, cluster: Topology) -> None:
+    first = make_reboot_step(world.path, "master-1")
+    second = make_reboot_step(world.path, "master-2")
+    assert len(Guard(cluster).refusals(make_maintenance_plan(first, second))) == 2
+    after = make_reboot_step(world.path, "master-2", needs=(first.id,))
+    assert Guard(cluster).refusals(make_maintenance_plan(first, after)) == ()
 
 
-def test_a_machine_taken_away_for_good_counts_for_every_later_step(world: World, cluster: Topology) -> None:
-    removal = step(world.path, "remove master-1", "named", effects=(Effect("master-1", after=State.DOWN),))
-    later = reboot(world.path, "master-2", needs=(removal.id,))
-    refusals = Guard(cluster).refusals(maintenance(removal, later))
+def test_removed_machine_stays_down_for_later_steps(world: FakeCloud, cluster: Topology) -> None:
+    removal = make_step(
+        world.path, "remove master-1", "named", effects=(Effect("master-1", after=State.DOWN),)
+    )
+    later = make_reboot_step(world.path, "master-2", needs=(removal.id,))
+    refusals = Guard(cluster).refusals(make_maintenance_plan(removal, later))
     assert [refusal.step for refusal in refusals] == [later.id]
 
 
-def test_a_worker_is_no_voter(world: World, cluster: Topology) -> None:
-    assert Guard(cluster, lambda: ["master-1"]).judge(reboot(world.path, "worker-2")) is None
+def test_worker_reboot_is_allowed(world: FakeCloud, cluster: Topology) -> None:
+    assert Guard(cluster, lambda: ["master-1"]).check_step(make_reboot_step(world.path, "worker-2")) is None
 
 
-def test_the_refusal_says_what_to_type(world: World, cluster: Topology) -> None:
-    plan = maintenance(reboot(world.path, "master-1", "master-2"))
+def test_refusal_includes_override_phrase(world: FakeCloud, cluster: Topology) -> None:
+    plan = make_maintenance_plan(make_reboot_step(world.path, "master-1", "master-2"))
     with pytest.raises(Refused, match=f"override {plan.short}"):
-        Guard(cluster).insist(plan)
+        Guard(cluster).require_safe(plan)
 
 
-def test_the_guard_agrees_with_the_simulator_on_every_set_of_machines(
-    world: World, cluster: Topology
-) -> None:
+def test_guard_agrees_with_simulator(world: FakeCloud, cluster: Topology) -> None:
     """Compare the guard's voter count with the simulator's steady state."""
-    from meshlab.simulate import standing
+    from meshlab.simulate import compute_steady_state
 
     masters = [machine.name for machine in cluster.control_plane]
     for size in range(1, 4):
         for taken in combinations(masters, size):
-            lost = standing(cluster, set(taken))["etcd"] is State.NO_QUORUM
-            assert bool(Guard(cluster).judge(reboot(world.path, *taken))) == lost, taken
+            lost = compute_steady_state(cluster, set(taken))["etcd"] is State.NO_QUORUM
+            assert bool(Guard(cluster).check_step(make_reboot_step(world.path, *taken))) == lost, taken
 
 
 @pytest.mark.parametrize(("needs", "ruling"), [(("back",), "safe"), ((), "refused")])
-def test_a_master_that_a_step_brings_back_counts_only_for_those_that_wait_for_it(
-    world: World, cluster: Topology, needs: tuple[str, ...], ruling: str
+def test_restored_voter_counts_only_for_dependent_steps(
+    world: FakeCloud, cluster: Topology, needs: tuple[str, ...], ruling: str
 ) -> None:
-    back = step(world.path, "back", "named", effects=(Effect("master-1", after=State.UP),))
-    plan = maintenance(back, reboot(world.path, "master-2", needs=needs))
+    back = make_step(world.path, "back", "named", effects=(Effect("master-1", after=State.UP),))
+    plan = make_maintenance_plan(back, make_reboot_step(world.path, "master-2", needs=needs))
     assert Guard(cluster, lambda: ["master-1"]).verdicts(plan)[1].ruling == ruling
 
 
-def test_only_a_group_that_is_founded_and_not_given_up_refuses_a_step(
-    world: World, cluster: Topology
-) -> None:
+def test_new_and_teardown_groups_are_not_guarded(world: FakeCloud, cluster: Topology) -> None:
     guard = Guard(cluster, lambda: ["master-1"])
-    candidate = reboot(world.path, "master-2")
-    refusal = guard.judge(candidate, exist={"vault"})
+    candidate = make_reboot_step(world.path, "master-2")
+    refusal = guard.check_step(candidate, bootstrapped={"vault"})
     assert refusal is not None and refusal.group == "vault"
-    assert guard.judge(candidate, exist={"vault"}, declared={"vault"}) is None
+    assert guard.check_step(candidate, bootstrapped={"vault"}, teardown={"vault"}) is None

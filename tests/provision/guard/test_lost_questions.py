@@ -12,8 +12,8 @@ import pytest
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Topology
-from meshlab.provision.guard.membership import Members
-from meshlab.provision.guard.observed import Observed
+from meshlab.provision.guard.membership import RaftMembers
+from meshlab.provision.guard.observed import MembershipObserver
 from meshlab.provision.state.connections import Connections
 
 
@@ -26,7 +26,7 @@ from meshlab.provision.state.connections import Connections
         ("DEADLINE_EXCEEDED", 2, True),
     ],
 )
-def test_a_machine_is_down_after_five_failures_or_two_waits(
+def test_machine_is_down_after_five_errors_or_two_timeouts(
     cluster: Topology, code: str, lost: int, down: bool
 ) -> None:
     failures = iter(range(lost))
@@ -38,10 +38,10 @@ def test_a_machine_is_down_after_five_failures_or_two_waits(
         yield SimpleNamespace(version=str)
 
     connections: Any = SimpleNamespace(talos=talos)
-    assert Connections.machines_down(connections, cluster) == down * ["master-1"]
+    assert Connections.find_unreachable_machines(connections, cluster) == down * ["master-1"]
 
 
-def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: Topology) -> None:
+def test_sealed_pod_is_found_after_failed_pod_list(cluster: Topology) -> None:
     failures = iter(range(2))
 
     def list_pods(*_: object) -> list[dict[str, Any]]:
@@ -61,7 +61,7 @@ def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: T
     )
     connections.target = SimpleNamespace(clients=None)
     (group,) = [candidate for candidate in cluster.raft_groups if candidate.name == "vault"]
-    assert Observed(cluster, connections).members(group).idle == {"master-2"}
+    assert MembershipObserver(cluster, connections).members(group).idle == {"master-2"}
 
 
 @pytest.mark.parametrize(
@@ -73,9 +73,7 @@ def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: T
         (["master-1", "master-2"], [], True, 1),
     ],
 )
-def test_pods_are_listed_only_if_etcd_has_quorum_or_the_api_is_ready(
-    cluster, monkeypatch, down, idle, ready, lists
-):
+def test_pod_list_needs_etcd_quorum_or_ready_api(cluster, monkeypatch, down, idle, ready, lists):
     calls = []
     connections = SimpleNamespace(
         machines_down=lambda _: down,
@@ -83,8 +81,10 @@ def test_pods_are_listed_only_if_etcd_has_quorum_or_the_api_is_ready(
         target=SimpleNamespace(clients=None),
         strongbox=(),
     )
-    observed = Observed(cluster, connections)
-    monkeypatch.setattr(observed, "_etcd", lambda group: Members(frozenset(group.voters), frozenset(idle)))
+    observed = MembershipObserver(cluster, connections)
+    monkeypatch.setattr(
+        observed, "_read_etcd_members", lambda group: RaftMembers(frozenset(group.voters), frozenset(idle))
+    )
     groups = {group.name: group for group in cluster.raft_groups}
     observed.down()
     observed.members(groups["etcd"])

@@ -8,31 +8,29 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from fakes.fake_world import World
-from meshlab.availability.exact.evaluate import probabilities
-from meshlab.availability.exact.exact import service_diagrams
-from meshlab.availability.exact.structure import raft_group
+from fakes.fake_world import FakeCloud
+from meshlab.availability.exact.evaluate import evaluate_probabilities
+from meshlab.availability.exact.exact import compile_service
+from meshlab.availability.exact.structure import raft_group_formula
 from meshlab.model import Distribution, Reliability, Topology
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.guard.risk import lost_within
-from support.provision.guard_plans import five_masters, maintenance, reboot
+from meshlab.provision.guard.risk import compute_quorum_loss_probability
+from support.provision.guard_plans import make_maintenance_plan, make_reboot_step, with_five_voters
 
 HOUR = 3600.0
 
 
 @pytest.mark.parametrize(("masters", "taken"), [(3, 0), (3, 1), (5, 1), (5, 2)])
-def test_the_chance_is_that_of_the_exact_availability_model(
-    cluster: Topology, masters: int, taken: int
-) -> None:
+def test_risk_matches_exact_availability_model(cluster: Topology, masters: int, taken: int) -> None:
     """Evaluate the structure function with perfect links and software, and without repairs."""
-    cluster = five_masters(cluster) if masters == 5 else cluster
+    cluster = with_five_voters(cluster) if masters == 5 else cluster
     group = next(g for g in cluster.raft_groups if g.engine == "etcd")
     voters = sorted(group.voters)[taken:]
     duration_s = 40 * 24 * HOUR
 
-    risk = lost_within(cluster, frozenset(voters), group.quorum, duration_s)
+    risk = compute_quorum_loss_probability(cluster, frozenset(voters), group.quorum, duration_s)
 
-    compiled = service_diagrams(raft_group(cluster, group))
+    compiled = compile_service(raft_group_formula(cluster, group))
     unavailable = set(group.voters) - set(voters)
     fallible = (
         {m.name for m in cluster.machines} | {z.name for z in cluster.zones} | {s.name for s in cluster.sites}
@@ -43,14 +41,14 @@ def test_the_chance_is_that_of_the_exact_availability_model(
         failing = reliability.rate if name in fallible and reliability else 0.0
         return 1.0 if name in unavailable else -math.expm1(-failing * duration_s)
 
-    exact = probabilities(
+    exact = evaluate_probabilities(
         compiled, np.array([[compute_failure_probability(name)] for name in compiled.events])
     )[0]
     assert risk == pytest.approx(float(exact), rel=1e-9)
     assert 1e-4 < risk < 0.5
 
 
-def test_the_chance_is_what_sampling_finds(cluster: Topology) -> None:
+def test_risk_matches_monte_carlo(cluster: Topology) -> None:
     """Sample the failures of two remaining voters over 30 days, 200,000 times."""
     seconds = 30 * 24 * HOUR
     left = ("master-1", "master-3")
@@ -68,12 +66,14 @@ def test_the_chance_is_what_sampling_finds(cluster: Topology) -> None:
     )
     sampled = float(np.mean(works < 2))
     error = 4 * math.sqrt(sampled / 200_000)
-    assert lost_within(cluster, frozenset(left), 2, seconds) == pytest.approx(sampled, abs=error)
+    assert compute_quorum_loss_probability(cluster, frozenset(left), 2, seconds) == pytest.approx(
+        sampled, abs=error
+    )
 
 
-def test_a_verdict_has_the_margins_before_and_meanwhile_and_the_risk(world: World, cluster: Topology) -> None:
-    step = replace(reboot(world.path, "master-2"), duration=Distribution.constant(90.0))
-    (verdict,) = Guard(cluster).verdicts(maintenance(step))
+def test_verdict_reports_margins_and_risk(world: FakeCloud, cluster: Topology) -> None:
+    step = replace(make_reboot_step(world.path, "master-2"), duration=Distribution.constant(90.0))
+    (verdict,) = Guard(cluster).verdicts(make_maintenance_plan(step))
     assert verdict.ruling == "safe"
     assert [(m.group, m.before, m.meanwhile) for m in verdict.margins] == [("etcd", 1, 0), ("vault", 1, 0)]
     assert all(1e-7 < m.risk < 1e-5 for m in verdict.margins)

@@ -9,36 +9,36 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshlab.commands.bringup.asked import Asked
+from meshlab.commands.bringup.asked import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.recovery import etcd as recover
-from meshlab.provision.maintenance.recovery.etcd import Master, plan_recovery
-from meshlab.provision.maintenance.snapshots import plan_save
+from meshlab.provision.maintenance.recovery.etcd import EtcdNodeState, plan_recovery
+from meshlab.provision.maintenance.snapshots import plan_snapshot
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.state.approval import phrase
-from meshlab.provision.systems.session import opened
+from meshlab.provision.state.approval import format_approval_phrase
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import calls
-from meshlab.provision.systems.talos.maintenance.recovering import copies
+from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store
 
 
 @pytest.fixture
-def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
+def set_states(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
     """A function that sets each node's etcd state: "silent", "empty", "serves", or an applied index."""
 
     def stub_states(*states: int | str) -> None:
         nodes = [
-            Master(
+            EtcdNodeState(
                 machine,
-                answers=state != "silent",
-                holds=state not in ("silent", "empty"),
-                applied=state if isinstance(state, int) else 0,
-                serves=state == "serves",
+                reachable=state != "silent",
+                has_data=state not in ("silent", "empty"),
+                applied_index=state if isinstance(state, int) else 0,
+                has_quorum=state == "serves",
             )
             for machine, state in zip(cluster.control_plane, states, strict=True)
         ]
-        monkeypatch.setattr(recover, "_asked", lambda *_: nodes)
+        monkeypatch.setattr(recover, "_query_nodes", lambda *_: nodes)
 
     return stub_states
 
@@ -59,23 +59,21 @@ def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
         (("silent", "silent", "silent"), ["master-1", "master-2", "master-3"], "no control-plane node"),
     ],
 )
-def test_where_there_is_another_way_it_is_named(
+def test_refusal_names_the_alternative(
     states: tuple[int | str, ...],
     lost: list[str],
     message: str,
-    say: object,
+    set_states: object,
     cluster: Topology,
     target: Target,
 ) -> None:
-    say(*states)  # type: ignore[operator]
+    set_states(*states)  # type: ignore[operator]
     with pytest.raises(CannotPlan, match=message):
         plan_recovery(cluster, target, lost)
 
 
-def test_the_newest_copy_is_saved_before_anything_is_emptied(
-    say: object, cluster: Topology, target: Target
-) -> None:
-    say("empty", 391, "silent")  # type: ignore[operator]
+def test_newest_data_is_saved_before_any_wipe(set_states: object, cluster: Topology, target: Target) -> None:
+    set_states("empty", 391, "silent")  # type: ignore[operator]
     plan = plan_recovery(cluster, target, ["master-3"])
     addresses = {machine.name: machine.address for machine in cluster.machines}
     assert plan["etcd/save"].settings == {"address": addresses["master-2"]}
@@ -85,15 +83,15 @@ def test_the_newest_copy_is_saved_before_anything_is_emptied(
     )
     rulings = {verdict.step: verdict.ruling for verdict in Guard(cluster).verdicts(plan)}
     assert rulings["etcd/empty-master-1"] == "declared"
-    assert phrase(plan) == f"recover {plan.short}"
+    assert format_approval_phrase(plan) == f"recover {plan.short}"
     command = "meshlab apply a.yaml --recover etcd --lost master-3"
-    assert Asked.of(plan, cluster).command("a.yaml") == command
+    assert PlanRequest.from_plan(plan, cluster).format_command("a.yaml") == command
 
 
-def test_a_file_that_is_no_snapshot_is_refused_before_anything_else(
-    say: object, cluster: Topology, target: Target, tmp_path: Path
+def test_invalid_snapshot_or_lost_node_is_rejected(
+    set_states: object, cluster: Topology, target: Target, tmp_path: Path
 ) -> None:
-    say("empty", "empty", "empty")  # type: ignore[operator]
+    set_states("empty", "empty", "empty")  # type: ignore[operator]
     for name in ("notes.txt", "missing.db"):
         (tmp_path / "notes.txt").write_text("no etcd")
         with pytest.raises(InputError, match=r"not an etcd snapshot|no saved snapshot"):
@@ -102,34 +100,37 @@ def test_a_file_that_is_no_snapshot_is_refused_before_anything_else(
         plan_recovery(cluster, target, ["worker-1"])
 
 
-def test_a_copy_that_was_saved_is_named_as_the_saving_said(
-    say: object, cluster: Topology, target: Target
-) -> None:
-    say("empty", "empty", "empty")  # type: ignore[operator]
+def test_saved_snapshot_is_selected_by_name(set_states: object, cluster: Topology, target: Target) -> None:
+    set_states("empty", "empty", "empty")  # type: ignore[operator]
     database = bytes(16) + bytes.fromhex("edda0ced") + bytes(4076)  # one page with bbolt's magic number
-    with opened(target, cluster.name) as context:
-        copies(context).keep("etcd-20261220T151216Z", [database, hashlib.sha256(database).digest()])
+    with open_context(target, cluster.name) as context:
+        open_snapshot_store(context).save(
+            "etcd-20261220T151216Z", [database, hashlib.sha256(database).digest()]
+        )
 
     plan = plan_recovery(cluster, target, snapshot=Path("etcd-20261220T151216Z"))
 
     settings = plan["etcd/recover"].settings
     assert (settings["copy"], settings["kind"]) == ("etcd-20261220T151216Z", "snapshot")
     command = "meshlab apply a.yaml --recover etcd --snapshot etcd-20261220T151216Z"
-    assert Asked.of(plan, cluster).command("a.yaml") == command
+    assert PlanRequest.from_plan(plan, cluster).format_command("a.yaml") == command
     with pytest.raises(InputError, match="file named etcd-2020") as refused:
         plan_recovery(cluster, target, snapshot=Path("etcd-2020"))
     assert "snapshots: etcd-20261220T151216Z" in str(refused.value)
 
 
-def test_what_etcd_holds_is_saved_from_a_master_that_has_a_quorum(
+def test_snapshot_is_taken_from_member_with_quorum(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     second = cluster.control_plane[1].address
     member = SimpleNamespace(hostname="", is_learner=False, peer_urls=[f"https://{second}:2380"])
-    monkeypatch.setattr(calls, "etcd_members", lambda _, address: [member] if address == second else [])
-    plan = plan_save(cluster, target, "etcd")
+    monkeypatch.setattr(calls, "list_etcd_members", lambda _, address: [member] if address == second else [])
+    plan = plan_snapshot(cluster, target, "etcd")
     assert [step.settings for step in plan] == [{"address": second}]
-    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --snapshot etcd"
-    monkeypatch.setattr(calls, "etcd_members", lambda *_: [])
+    assert (
+        PlanRequest.from_plan(plan, cluster).format_command("a.yaml")
+        == "meshlab apply a.yaml --snapshot etcd"
+    )
+    monkeypatch.setattr(calls, "list_etcd_members", lambda *_: [])
     with pytest.raises(CannotPlan, match="--recover etcd"):
-        plan_save(replace(cluster, name="other"), target, "etcd")
+        plan_snapshot(replace(cluster, name="other"), target, "etcd")

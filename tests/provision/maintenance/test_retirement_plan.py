@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.commands.bringup.asked import Asked
+from meshlab.commands.bringup.asked import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.guard.guard import Guard
@@ -18,7 +18,7 @@ from meshlab.provision.state.connections import Connections
 
 
 @pytest.fixture
-def grown(cluster: Topology) -> Topology:
+def larger_cluster(cluster: Topology) -> Topology:
     """The reference cluster with an extra control-plane node and worker that host no workload."""
     control_plane_node = cluster.machine("master-1")
     worker = cluster.machine("worker-1")
@@ -27,23 +27,25 @@ def grown(cluster: Topology) -> Topology:
 
 
 @pytest.fixture
-def down(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+def set_unreachable(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
     """A function that marks machines as unreachable. All control-plane nodes are etcd members."""
     monkeypatch.setattr(
-        retire, "_members", lambda observed: [machine.address for machine in observed.topology.control_plane]
+        retire,
+        "_require_etcd_members",
+        lambda observed: [machine.address for machine in observed.topology.control_plane],
     )
 
-    def stub_unreachable(*silent: str) -> None:
-        monkeypatch.setattr(Connections, "machines_down", lambda *_: silent)
+    def stub_unreachable(*unreachable: str) -> None:
+        monkeypatch.setattr(Connections, "find_unreachable_machines", lambda *_: unreachable)
 
     stub_unreachable()
     return stub_unreachable
 
 
-def test_a_master_is_emptied_before_it_is_forgotten_and_its_instance_goes_last(
-    grown: Topology, target: Target, down: Callable[..., None]
+def test_control_plane_retirement_step_order(
+    larger_cluster: Topology, target: Target, set_unreachable: Callable[..., None]
 ) -> None:
-    plan = plan_retirement(grown, target, ["master-4"])
+    plan = plan_retirement(larger_cluster, target, ["master-4"])
     assert [step.id for step in plan] == [
         "aws/endpoint-without-master-4",
         "kubernetes/drain-master-4",
@@ -56,17 +58,21 @@ def test_a_master_is_emptied_before_it_is_forgotten_and_its_instance_goes_last(
         "remove/aws/address-master-4",
     ]
     assert (
-        grown.machine("master-4").address not in plan["talos/etcd-without-master-4"].settings["control_plane"]
+        larger_cluster.machine("master-4").address
+        not in plan["talos/etcd-without-master-4"].settings["control_plane"]
     )
-    assert Guard(grown).refusals(plan) == ()
-    assert Asked.of(plan, grown).command("a.yaml") == "meshlab apply a.yaml --retire master-4"
+    assert Guard(larger_cluster).refusals(plan) == ()
+    assert (
+        PlanRequest.from_plan(plan, larger_cluster).format_command("a.yaml")
+        == "meshlab apply a.yaml --retire master-4"
+    )
 
 
-def test_omni_takes_a_machine_out_and_wipes_it_and_forgets_it_once_its_instance_is_gone(
-    grown: Topology, target: Target, down: Callable[..., None]
+def test_omni_retirement_step_order(
+    larger_cluster: Topology, target: Target, set_unreachable: Callable[..., None]
 ) -> None:
     through_omni = replace(target, mode="omni")
-    plan = plan_retirement(grown, through_omni, ["master-4"])
+    plan = plan_retirement(larger_cluster, through_omni, ["master-4"])
     assert [step.id for step in plan] == [
         "kubernetes/drain-master-4",
         "omni/member-master-4",
@@ -76,22 +82,28 @@ def test_omni_takes_a_machine_out_and_wipes_it_and_forgets_it_once_its_instance_
         "remove/aws/address-master-4",
         "omni/forgotten-master-4",
     ]
-    assert Guard(grown).refusals(plan) == ()
-    down("worker-4")
-    lost = plan_retirement(grown, through_omni, ["worker-4"], ["worker-4"])
+    assert Guard(larger_cluster).refusals(plan) == ()
+    set_unreachable("worker-4")
+    lost = plan_retirement(larger_cluster, through_omni, ["worker-4"], ["worker-4"])
     assert [step.id for step in lost] == ["omni/member-worker-4", "kubernetes/node-worker-4"]
-    assert Asked.of(lost, grown).command("a.yaml") == "meshlab apply a.yaml --retire worker-4 --lost worker-4"
+    assert (
+        PlanRequest.from_plan(lost, larger_cluster).format_command("a.yaml")
+        == "meshlab apply a.yaml --retire worker-4 --lost worker-4"
+    )
 
 
-def test_who_is_gone_for_good_is_only_forgotten(
-    grown: Topology, target: Target, down: Callable[..., None]
+def test_lost_machine_is_neither_drained_nor_wiped(
+    larger_cluster: Topology, target: Target, set_unreachable: Callable[..., None]
 ) -> None:
-    down("master-4", "worker-4")
+    set_unreachable("master-4", "worker-4")
     with pytest.raises(CannotPlan, match=r"worker-4 is unreachable.* --lost worker-4"):
-        plan_retirement(grown, target, ["worker-4"])
-    plan = plan_retirement(grown, target, ["worker-4"], ["worker-4"])
+        plan_retirement(larger_cluster, target, ["worker-4"])
+    plan = plan_retirement(larger_cluster, target, ["worker-4"], ["worker-4"])
     assert [step.id for step in plan] == ["kubernetes/node-worker-4"]
-    assert Asked.of(plan, grown).command("a.yaml") == "meshlab apply a.yaml --retire worker-4 --lost worker-4"
+    assert (
+        PlanRequest.from_plan(plan, larger_cluster).format_command("a.yaml")
+        == "meshlab apply a.yaml --retire worker-4 --lost worker-4"
+    )
 
 
 @pytest.mark.parametrize(
@@ -103,21 +115,23 @@ def test_who_is_gone_for_good_is_only_forgotten(
         (["worker-4"], ["worker-4"], "remove --lost worker-4"),
     ],
 )
-def test_who_may_not_leave_is_told_why(
+def test_ineligible_machine_is_refused(
     machines: list[str],
     lost: list[str],
     message: str,
-    grown: Topology,
+    larger_cluster: Topology,
     target: Target,
-    down: Callable[..., None],
+    set_unreachable: Callable[..., None],
 ) -> None:
-    extended = grown.with_component(replace(grown.machine("master-4"), name="master-5", address="10.20.1.13"))
+    extended = larger_cluster.with_component(
+        replace(larger_cluster.machine("master-4"), name="master-5", address="10.20.1.13")
+    )
     with pytest.raises(CannotPlan, match=message):
         plan_retirement(extended, target, machines, lost)
 
 
-def test_only_a_machine_that_leaves_is_lost(
-    grown: Topology, target: Target, down: Callable[..., None]
+def test_lost_requires_retire(
+    larger_cluster: Topology, target: Target, set_unreachable: Callable[..., None]
 ) -> None:
     with pytest.raises(InputError, match="worker-1 is not being retired"):
-        plan_retirement(grown, target, ["worker-4"], ["worker-1"])
+        plan_retirement(larger_cluster, target, ["worker-4"], ["worker-1"])

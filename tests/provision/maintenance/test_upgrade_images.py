@@ -15,13 +15,13 @@ from meshlab.live.talos.extensions import EMPTY_SCHEMATIC, OFFICIAL_AMI
 from meshlab.live.talos.secrets_bundle import SecretsBundle, UnsupportedConfiguration
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.maintenance import upgrade
-from meshlab.provision.maintenance.running import Running
+from meshlab.provision.maintenance.running import RunningVersions
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.request import Asked
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.systems.talos.images import INSTALLER
+from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH
 from meshlab.provision.systems.talos.installer import STOCK_INSTALLER
-from meshlab.provision.systems.talos.rebooting import installs_beside
+from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 
 SCHEMATIC = "a1" * 32
 MIRRORED = f"mirror:5000/metal-installer-secureboot/{SCHEMATIC}"
@@ -48,8 +48,8 @@ def plan_with(cluster, target, monkeypatch):
         )
         client = SimpleNamespace(list=extensions, machine_configuration=lambda: config)
         names = [machine.name for machine in cluster.machines]
-        versions = Running(dict.fromkeys(names, "v1.13.8"), dict.fromkeys(names, "v1.36.3"))
-        monkeypatch.setattr(upgrade, "running", lambda *_: versions)
+        versions = RunningVersions(dict.fromkeys(names, "v1.13.8"), dict.fromkeys(names, "v1.36.3"))
+        monkeypatch.setattr(upgrade, "read_running_versions", lambda *_: versions)
         monkeypatch.setattr(Connections, "talos", lambda *_, **__: nullcontext(client))
         return upgrade.plan_upgrade(cluster, replace(target, mode=mode), "talos", installer_images=images)
 
@@ -87,7 +87,7 @@ def test_an_upgrade_that_could_drop_extensions_is_refused(plan_with, statuses, c
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
 @pytest.mark.parametrize("code", ["UNAVAILABLE", "PERMISSION_DENIED", "NOT_FOUND"])
-def test_unreadable_extensions_are_not_taken_for_none(plan_with, mode, code):
+def test_unreadable_extensions_stop_the_upgrade(plan_with, mode, code):
     with pytest.raises(MeshlabError, match="system extensions"):
         plan_with(TalosError(code, "failed", "worker-1"), mode=mode)
 
@@ -113,7 +113,7 @@ def test_an_explicit_image_is_never_ignored(plan_with):
     with pytest.raises(CannotPlan, match="--installer-image"):
         plan_with({}, STOCK_INSTALLER, MIRRORED, mode="omni")
     with pytest.raises(InputError, match="--upgrade talos"):
-        Asked(upgrade="kubernetes", installer_image=(MIRRORED,))
+        PlanRequest(upgrade="kubernetes", installer_image=(MIRRORED,))
 
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
@@ -129,11 +129,11 @@ def test_an_explicit_image_is_never_ignored(plan_with):
 def test_a_version_that_apply_cannot_manage_is_refused(cluster, target, mode, software, field, version):
     desired = replace(cluster, versions=replace(cluster.versions, **{field: version}))
     with pytest.raises(CannotPlan, match=version):
-        upgrade.plan_upgrade(desired, replace(target, mode=mode), software, looked=False)
+        upgrade.plan_upgrade(desired, replace(target, mode=mode), software, compare_live=False)
 
 
 def test_the_lifecycle_service_exists_from_talos_1_13():
-    assert [minor for minor in range(10, 15) if installs_beside(f"v1.{minor}.0")] == [13, 14]
+    assert [minor for minor in range(10, 15) if supports_staged_upgrade(f"v1.{minor}.0")] == [13, 14]
 
 
 def test_keys_in_talos_1_14_documents_are_reported_as_unsupported():
@@ -162,13 +162,13 @@ def test_only_the_text_of_the_image_changes(scalar, newline):
         HANDWRITTEN.replace("SCALAR", scalar.format(image)).replace("\n", newline)
         for image in ("a/b:v1", "a/b:v22")
     )
-    assert with_scalar(Secret(old), INSTALLER, "a/b:v22").reveal() == new
+    assert with_scalar(Secret(old), INSTALLER_IMAGE_PATH, "a/b:v22").reveal() == new
 
 
 @pytest.mark.parametrize("scalar", ["&i canary\n        other: *i", "[canary]", '"canary', '"\\x41canary"'])
-def test_an_image_that_cannot_be_edited_alone_is_refused_without_quoting_it(scalar):
+def test_uneditable_image_is_refused_without_leaking(scalar):
     with pytest.raises(CannotEdit) as refused:
-        with_scalar(Secret(HANDWRITTEN.replace("SCALAR", scalar)), INSTALLER, "a/b:v2")
+        with_scalar(Secret(HANDWRITTEN.replace("SCALAR", scalar)), INSTALLER_IMAGE_PATH, "a/b:v2")
     assert "canary" not in str(refused.value)
 
 

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.commands.bringup.asked import Asked
+from meshlab.commands.bringup.asked import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
-from meshlab.provision.observed_state import Situation
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.draft import CannotPlan
 
 
-def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
-    monkeypatch.setattr(Situation, "vault", lambda _, pods: dict(zip(pods, states, strict=True)))
+def stub_pod_states(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
+    monkeypatch.setattr(
+        ObservedState, "read_vault_statuses", lambda _, pods: dict(zip(pods, states, strict=True))
+    )
 
 
 @pytest.mark.parametrize(
@@ -25,22 +27,25 @@ def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
         (("empty", "empty", "empty"), "no pod has Vault data"),
     ],
 )
-def test_where_there_is_another_way_it_is_named(
+def test_refusal_names_the_alternative(
     states: tuple[str, ...], message: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    say(monkeypatch, *states)
+    stub_pod_states(monkeypatch, *states)
     with pytest.raises(CannotPlan, match=message):
         plan_vault_recovery(cluster, target)
 
 
-def test_the_word_about_the_group_is_taken_back_before_the_others_join(
+def test_peers_configmap_is_deleted_before_others_join(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    say(monkeypatch, "empty", "has data", "empty")
+    stub_pod_states(monkeypatch, "empty", "has data", "empty")
     plan = plan_vault_recovery(cluster, target)
     manifest = plan["kubernetes/vault-peers"].settings["manifest"]
     assert list(manifest["data"]) == ["vault-1.json"]
     assert plan["kubernetes/vault-peers-gone"].intent == "remove"
     for other in ("vault-0", "vault-2"):
         assert {"vault/leads", "kubernetes/vault-peers-gone"} <= plan.ancestors(f"vault/unseal-{other}")
-    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --recover vault"
+    assert (
+        PlanRequest.from_plan(plan, cluster).format_command("a.yaml")
+        == "meshlab apply a.yaml --recover vault"
+    )

@@ -10,58 +10,59 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import World, operation, plan_of, step
+from fakes.fake_world import FakeCloud, make_plan, make_step, register_operation
 from fakes.talos_site import shared_bundle
 from meshlab.commands.bringup import shown
 from meshlab.live import yaml_text
 from meshlab.live.secret import MASK, Secret
-from meshlab.live.talos.machine_config import machine_config
+from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.secrets_bundle import SecretsBundle, encode
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import compare
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.plan.preview import diff, preview, rows
-from meshlab.provision.systems.context import Context
+from meshlab.provision.plan.preview import build_step_rows, format_diff, preview
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.objects import differences
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.kubernetes.objects import diff_manifest
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, Probe, Result
-from meshlab.provision.systems.talos.config_drift import config_drift
-from meshlab.views.panels.components.step_preview import Consequences, preview_html
-from support.message_values import values
-from support.provision.operation_context import context
+from meshlab.provision.systems.talos.config_drift import diff_machine_config
+from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
+from support.message_values import extract_values
+from support.provision.operation_context import make_context
 
 CANARY = "canary-41c6-must-never-be-seen"
 
 
-@operation("fake.changed")
-class Changed(Operation):
+@register_operation("fake.changed")
+class DriftedOperation(Operation):
     """An existing resource that differs in one public and one secret field."""
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         hidden = Secret(CANARY, name="a password")
-        edits = Edit("size", 2, 3), Edit("login", hidden, {"user": "ann", "password": hidden})
+        edits = FieldDiff("size", 2, 3), FieldDiff("login", hidden, {"user": "ann", "password": hidden})
         return Found({}, edits)
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         return {}
 
 
 @pytest.fixture
-def plan(world: World, target: Target) -> Plan:
+def plan(world: FakeCloud, target: Target) -> Plan:
     return compare(
-        plan_of(step(world.path, "disk", "changed"), step(world.path, "vpc", "named")), context(target)
+        make_plan(make_step(world.path, "disk", "changed"), make_step(world.path, "vpc", "named")),
+        make_context(target),
     )
 
 
-def test_only_what_changes_a_thing_that_is_there_has_a_diff(plan: Plan) -> None:
+def test_only_changed_resources_have_diffs(plan: Plan) -> None:
     assert plan.actions == {"disk": Action.CHANGE, "vpc": Action.CREATE}
-    assert diff(plan, plan["vpc"]) == []
-    assert diff(plan, plan["disk"]) == [
+    assert format_diff(plan, plan["vpc"]) == []
+    assert format_diff(plan, plan["disk"]) == [
         "--- disk (current)",
         "+++ disk (planned)",
         "- size: 2",
@@ -71,12 +72,12 @@ def test_only_what_changes_a_thing_that_is_there_has_a_diff(plan: Plan) -> None:
     ]
 
 
-def test_every_view_of_a_plan_has_the_diff_and_none_its_secrets(plan: Plan, cluster: Topology) -> None:
+def test_every_view_shows_diff_without_secrets(plan: Plan, cluster: Topology) -> None:
     views = {
-        "terminal": "\n".join(shown.diffs(plan, rows(plan), every=False)),
-        "JSON": json.dumps([plan.to_dict(), rows(plan)]),
+        "terminal": "\n".join(shown.format_diffs(plan, build_step_rows(plan), show_all=False)),
+        "JSON": json.dumps([plan.to_dict(), build_step_rows(plan)]),
         "text": preview(plan, "disk"),
-        "panel": preview_html(plan, plan["disk"], Consequences(plan, cluster), cluster),
+        "panel": render_step_preview(plan, plan["disk"], StepImpacts(plan, cluster), cluster),
         "repr": repr(plan),
         "pickle": repr(pickle.dumps(plan)),
     }
@@ -85,24 +86,24 @@ def test_every_view_of_a_plan_has_the_diff_and_none_its_secrets(plan: Plan, clus
     assert Plan.from_dict(json.loads(json.dumps(plan.to_dict()))) == plan
 
 
-def test_a_long_diff_is_cut_and_says_so(plan: Plan) -> None:
-    long = replace(plan, edits={"disk": tuple(Edit(f"place {n}", 1, 2) for n in range(20))})
-    cut = shown.diffs(long, rows(long), every=False)
-    assert (len(cut), values(cut[-1])) == (13, ["30"]) and "--all" in cut[-1]
-    assert len(shown.diffs(long, rows(long), every=True)) == 42
+def test_long_diff_is_truncated_with_notice(plan: Plan) -> None:
+    long = replace(plan, edits={"disk": tuple(FieldDiff(f"place {n}", 1, 2) for n in range(20))})
+    cut = shown.format_diffs(long, build_step_rows(long), show_all=False)
+    assert (len(cut), extract_values(cut[-1])) == (13, ["30"]) and "--all" in cut[-1]
+    assert len(shown.format_diffs(long, build_step_rows(long), show_all=True)) == 42
 
 
-def lines(edits: Any) -> list[str]:
+def format_lines(edits: Any) -> list[str]:
     return [line for edit in edits for line in edit.lines()]
 
 
-def test_a_kubernetes_object_shows_what_its_manifest_changes() -> None:
+def test_kubernetes_diff_lists_changed_fields() -> None:
     desired = {
         "kind": "StatefulSet",
         "spec": {"replicas": 3, "image": "agave:2", "args": ["--full"], "paused": True},
     }
     current = {"spec": {"replicas": 2, "image": "agave:1", "args": [f"--password={CANARY}"]}}
-    assert lines(differences(desired, current)) == [
+    assert format_lines(diff_manifest(desired, current)) == [
         "- spec.replicas: 2",
         "+ spec.replicas: 3",
         "- spec.image: agave:1",
@@ -113,34 +114,41 @@ def test_a_kubernetes_object_shows_what_its_manifest_changes() -> None:
     ]
 
 
-def test_of_a_text_only_the_lines_that_come_are_shown() -> None:
+def test_text_diff_masks_removed_lines() -> None:
     """A manually added line may contain a token."""
     desired = {"kind": "ConfigMap", "data": {"vault.hcl": "ui = false\nlog = 1\n"}}
     current = {"data": {"vault.hcl": f"ui = false\ntoken = {CANARY}\n"}}
-    assert lines(differences(desired, current)) == [f"- data.vault.hcl: {MASK}", "+ data.vault.hcl: log = 1"]
+    assert format_lines(diff_manifest(desired, current)) == [
+        f"- data.vault.hcl: {MASK}",
+        "+ data.vault.hcl: log = 1",
+    ]
 
 
-def test_nothing_of_a_kubernetes_secret_is_shown() -> None:
+def test_kubernetes_secret_values_are_masked() -> None:
     desired = {"kind": "Secret", "data": {"tls.key": f"{CANARY}1", "new": f"{CANARY}2"}}
-    edits = list(differences(desired, {"data": {"tls.key": f"{CANARY}3"}}))
-    assert lines(edits) == [f"- data.tls.key: {MASK}", f"+ data.tls.key: {MASK}", f"+ data.new: {MASK}"]
+    edits = list(diff_manifest(desired, {"data": {"tls.key": f"{CANARY}3"}}))
+    assert format_lines(edits) == [
+        f"- data.tls.key: {MASK}",
+        f"+ data.tls.key: {MASK}",
+        f"+ data.new: {MASK}",
+    ]
     assert CANARY not in repr([(edit, str(edit), edit.to_dict()) for edit in edits])
 
 
-def secrets_of(bundle: SecretsBundle) -> set[str]:
+def collect_secrets(bundle: SecretsBundle) -> set[str]:
     """Return every secret of a bundle, both raw and encoded as in a machine configuration."""
     entries = [getattr(bundle, field.name) for field in fields(bundle) if field.name != "beside"]
-    entries += [entry.authority for entry in bundle.beside.values()]
+    entries += [entry.authority for entry in bundle.secondary_cas.values()]
     keys = [
         entry if isinstance(entry, Secret) else entry.key for entry in entries if not isinstance(entry, str)
     ]
     return {text for secret in keys for text in (secret.reveal_text(), encode(secret))}
 
 
-def test_no_secret_of_a_machine_configuration_is_shown_whatever_the_machine_has_instead() -> None:
+def test_machine_config_diff_never_reveals_secrets() -> None:
     def config(bundle: SecretsBundle, name: str) -> Secret[str]:
         settings = ClusterSettings("ref", "https://10.20.1.11:6443")
-        return machine_config(
+        return generate_machine_config(
             bundle, settings, NodeSettings("controlplane", hostname=name, install_disk="/dev/sda")
         )
 
@@ -155,22 +163,30 @@ def test_no_secret_of_a_machine_configuration_is_shown_whatever_the_machine_has_
         Secret(yaml_text.dump_all([*documents, {"kind": "Other", "password": CANARY}])),
     ]
     for live in live_configs:
-        for edits in (config_drift(desired, live), config_drift(live, live), config_drift(desired, desired)):
+        for edits in (
+            diff_machine_config(desired, live),
+            diff_machine_config(live, live),
+            diff_machine_config(desired, desired),
+        ):
             output = "\n".join(
                 [
-                    *lines(edits),
+                    *format_lines(edits),
                     *map(str, edits),
                     *map(repr, edits),
                     json.dumps([edit.to_dict() for edit in edits]),
                 ]
             )
             assert [
-                secret for secret in (CANARY, *secrets_of(ours), *secrets_of(theirs)) if secret in output
+                secret
+                for secret in (CANARY, *collect_secrets(ours), *collect_secrets(theirs))
+                if secret in output
             ] == []
-    assert "+ HostnameConfig:hostname: master-1" in lines(config_drift(desired, live_configs[0]))
+    assert "+ HostnameConfig:hostname: master-1" in format_lines(
+        diff_machine_config(desired, live_configs[0])
+    )
 
 
-def test_vaults_autopilot_is_changed_and_not_made(cluster: Topology, target: Target) -> None:
-    autopilot: Any = operation_for(plan_bringup(cluster, target, looked=False)["vault/autopilot"])
+def test_vault_autopilot_drift_has_diff(cluster: Topology, target: Target) -> None:
+    autopilot: Any = create_operation(plan_bringup(cluster, target, compare_live=False)["vault/autopilot"])
     client = SimpleNamespace(read=lambda path: {"min_quorum": 0, "cleanup_dead_servers": False})
-    assert lines(autopilot.differences(client, None)) == ["- min_quorum: 0", "+ min_quorum: 3"]
+    assert format_lines(autopilot.differences(client, None)) == ["- min_quorum: 0", "+ min_quorum: 3"]

@@ -12,9 +12,9 @@ from meshlab.model.spec import dump
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.draft import Mode
 from meshlab.provision.state.lease import Lease
-from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
-from support.provision.started_runs import begin
+from support.provision.started_runs import record_run_start
 
 BILLED = {"aws.instance", "aws.address", "aws.disk-key", "aws.seal-key", "aws.endpoint"}
 INSPECTION = {"direct": "talos/{}-waits", "omni": "omni/{}-inspected"}
@@ -27,7 +27,7 @@ def test_every_billed_step_waits_for_every_inspection(
 ) -> None:
     vault = next(workload for workload in cluster.workloads if workload.role == "vault")
     cluster = cluster.with_component(replace(vault, seal=seal, image="openbao/openbao:2.6.1"))
-    plan = plan_bringup(cluster, target, mode, looked=False)
+    plan = plan_bringup(cluster, target, mode, compare_live=False)
     inspections = {INSPECTION[mode].format(m.name) for m in cluster.machines if not m.instance_type}
     billed = [step for step in plan if step.operation in BILLED or step.cost.monthly or step.cost.missing]
     assert len(inspections) >= 3 and len(billed) >= 7
@@ -39,33 +39,29 @@ def test_every_billed_step_waits_for_every_inspection(
         assert inspections <= plan.ancestors("omni/cluster")
 
 
-def test_only_new_machines_hold_back_the_replacement_of_an_instance(
-    mode: Mode, cluster: Topology, target: Target
-) -> None:
-    first = begin(plan_bringup(cluster, target, mode, looked=False), target)
-    with Lease(Workspace.of(target, cluster.name)) as journal:
+def test_only_new_machines_delay_instance_replacement(mode: Mode, cluster: Topology, target: Target) -> None:
+    first = record_run_start(plan_bringup(cluster, target, mode, compare_live=False), target)
+    with Lease(Workspace.ensure(target, cluster.name)) as journal:
         for step in first:
             if step.system in ("talos", "omni") and "worker-3" not in step.id:
-                journal.add(first.run, step.id, Kind.ADOPTED, "")
-    later = plan_bringup(cluster, target, mode, looked=False, fresh=True)
+                journal.add(first.run, step.id, RecordKind.ADOPTED, "")
+    later = plan_bringup(cluster, target, mode, compare_live=False, fresh=True)
     assert [need for need in later["aws/master-1"].needs if "worker" in need] == [
         INSPECTION[mode].format("worker-3")
     ]
-    assert plan_bringup(cluster, target, mode, looked=False).run == first.run != later.run
+    assert plan_bringup(cluster, target, mode, compare_live=False).run == first.run != later.run
 
 
-def test_a_run_of_an_earlier_release_resumes_unless_it_failed_or_the_request_changed(
-    mode: Mode, cluster: Topology, target: Target
-) -> None:
-    new = plan_bringup(cluster, target, mode, looked=False)
-    workspace = Workspace.of(target, cluster.name)
-    old = begin(replace(new, steps=new.steps[:-1]), target)
+def test_legacy_run_resumes_unless_failed_or_changed(mode: Mode, cluster: Topology, target: Target) -> None:
+    new = plan_bringup(cluster, target, mode, compare_live=False)
+    workspace = Workspace.ensure(target, cluster.name)
+    old = record_run_start(replace(new, steps=new.steps[:-1]), target)
     workspace.run(old.run).topology.write_text(dump(cluster))
     target.save(workspace.run(old.run).target)
-    assert plan_bringup(cluster, target, looked=False).run == old.run
-    assert plan_bringup(cluster, target, looked=False, revoke_root=True).run != old.run
+    assert plan_bringup(cluster, target, compare_live=False).run == old.run
+    assert plan_bringup(cluster, target, compare_live=False, revoke_root=True).run != old.run
     edited = cluster.with_component(replace(cluster["worker-1"], address="10.40.0.99"))
-    assert plan_bringup(edited, target, looked=False).run != old.run
+    assert plan_bringup(edited, target, compare_live=False).run != old.run
     with Lease(workspace) as journal:
         journal.set_outcome(old.run, Outcome.FAILED)
-    assert plan_bringup(cluster, target, looked=False).run == new.run
+    assert plan_bringup(cluster, target, compare_live=False).run == new.run

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import plan_of, step
+from fakes.fake_world import make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
@@ -18,7 +18,7 @@ from meshlab.provision.plan.phases import phases
 
 @pytest.mark.parametrize("mode", ["omni", "direct"])
 def test_a_bring_up_passes_through_each_phase_once(mode: Mode, tmp_path: Path) -> None:
-    plan = plan_bringup(reference(), Target.for_loopback(tmp_path), mode, looked=False)
+    plan = plan_bringup(reference(), Target.for_loopback(tmp_path), mode, compare_live=False)
 
     phase_by_step = phases(plan, reference())
 
@@ -35,12 +35,12 @@ def test_a_bring_up_passes_through_each_phase_once(mode: Mode, tmp_path: Path) -
     ]
 
 
-def test_maintenance_is_grouped_by_the_longest_matching_machine_name(tmp_path: Path) -> None:
+def test_maintenance_phase_uses_longest_machine_name(tmp_path: Path) -> None:
     cluster = reference()
     cluster = cluster.with_component(
         replace(cluster.machine("worker-1"), name="big-worker-1", address="10.40.0.99")
     )
     ids = ("talos/reboot-worker-1", "talos/reboot-big-worker-1", "vault/voters")
-    plan = plan_of(*(step(tmp_path, name, "named") for name in ids), purpose="maintenance")
+    plan = make_plan(*(make_step(tmp_path, name, "named") for name in ids), purpose="maintenance")
 
     assert list(phases(plan, cluster).values()) == ["Machine worker-1", "Machine big-worker-1", "Vault"]

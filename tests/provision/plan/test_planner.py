@@ -12,19 +12,17 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
-from meshlab.provision.observed_state import Situation, of_each
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Cost
-from meshlab.provision.planner import planned
+from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.outcome import StepFailed
-from support.provision.started_runs import begin
+from support.provision.started_runs import record_run_start
 
 
-def test_an_open_run_is_given_to_who_asks_for_the_same_and_to_nobody_else(
-    cluster: Topology, target: Target
-) -> None:
-    open_run = begin(plan_reboot(cluster, target, ["worker-1"]), target).run
+def test_open_run_is_reused_only_for_same_request(cluster: Topology, target: Target) -> None:
+    open_run = record_run_start(plan_reboot(cluster, target, ["worker-1"]), target).run
     assert plan_reboot(cluster, target, ["worker-1"]).run == open_run
     assert plan_reboot(cluster, target, ["worker-1"], fresh=True).run != open_run
     assert plan_reboot(cluster, target, ["worker-2"]).run != open_run
@@ -42,36 +40,38 @@ def test_an_open_run_is_given_to_who_asks_for_the_same_and_to_nobody_else(
         ({"irreversible": True}, False),
     ],
 )
-def test_an_open_run_is_matched_by_its_work_and_not_its_wording(
+def test_open_run_is_matched_by_work_not_wording(
     cluster: Topology, target: Target, change: dict[str, Any], resumed: bool
 ) -> None:
     plan = plan_reboot(cluster, target, ["worker-1"])
     steps = tuple(replace(step, **change) if step.operation == "talos.reboot" else step for step in plan)
-    old = begin(replace(plan, name="an older name", steps=steps), target)
+    old = record_run_start(replace(plan, name="an older name", steps=steps), target)
     assert (plan_reboot(cluster, target, ["worker-1"]).run == old.run) is resumed
 
 
-def test_an_open_run_that_also_starts_vault_anew_is_not_taken_for_its_recovery(
+def test_vault_restart_is_not_mistaken_for_recovery(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def add_steps(draft: Draft, _: Situation) -> None:
+    def add_steps(draft: PlanBuilder, _: ObservedState) -> None:
         draft.add(
             "vault/restart",
             "vault.restart",
             "Start anew",
             "Why.",
-            Takes(1.0, 0.5, 0.2),
+            StepDuration(1.0, 0.5, 0.2),
             settings={"pods": []},
         )
 
-    begin(planned(cluster, target, "A new certificate authority", add_steps), target)
+    record_run_start(build_plan(cluster, target, "A new certificate authority", add_steps), target)
     monkeypatch.setattr(
-        Situation, "vault", lambda _, pods: dict.fromkeys(pods, "empty") | {pods[0]: "has data"}
+        ObservedState,
+        "read_vault_statuses",
+        lambda _, pods: dict.fromkeys(pods, "empty") | {pods[0]: "has data"},
     )
     assert plan_vault_recovery(cluster, target).purpose == "recovery"
 
 
-def test_one_lost_question_is_no_silence() -> None:
+def test_single_lost_request_is_retried() -> None:
     attempts = Counter[str]()
 
     def request(name: str) -> str:
@@ -80,12 +80,12 @@ def test_one_lost_question_is_no_silence() -> None:
             raise StepFailed("no answer", "retry", silent=True)
         return name
 
-    assert of_each(request, ["well", "busy", "dead"]) == ["well", "busy", None]
+    assert query_each(request, ["well", "busy", "dead"]) == ["well", "busy", None]
 
 
-def test_who_refuses_our_credentials_is_not_called_silent() -> None:
+def test_rejected_credentials_are_not_an_outage() -> None:
     def request(_: str) -> str:
         raise StepFailed("the certificate has expired", "stop")
 
     with pytest.raises(StepFailed, match="has expired"):
-        of_each(request, ["master-1"])
+        query_each(request, ["master-1"])

@@ -10,16 +10,16 @@ from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.model import Disk
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.doctor.checklist import _spec_checks
-from meshlab.provision.export.files import exported
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.systems.session import opened
-from meshlab.provision.unapplied import unapplied_settings
+from meshlab.provision.doctor.checklist import _check_spec
+from meshlab.provision.export.files import export_files
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.unapplied import describe_unapplied_settings
 
 
-def statuses(topology, target):
-    with opened(target, topology.name) as context:
-        return {check.id: check.status for check in _spec_checks(context, Draft(topology, target))}
+def run_spec_checks(topology, target):
+    with open_context(target, topology.name) as context:
+        return {check.id: check.status for check in _check_spec(context, PlanBuilder(topology, target))}
 
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
@@ -32,18 +32,18 @@ def statuses(topology, target):
         ("master-1", {"disks": (Disk("xvda", 100.0, "gp3", system=True),)}),
     ],
 )
-def test_a_volume_without_a_usable_size_is_neither_planned_nor_exported(cluster, target, mode, name, change):
+def test_unusable_size_blocks_plan_and_export(cluster, target, mode, name, change):
     topology = cluster.with_component(replace(cluster[name], **change))
     with pytest.raises(CannotPlan, match=name):
-        plan_bringup(topology, target, mode, looked=False)
+        plan_bringup(topology, target, mode, compare_live=False)
     with pytest.raises(CannotPlan, match=name):
-        exported(topology, target, mode)
-    assert len(destroy(topology, target, mode, looked=False))
+        export_files(topology, target, mode)
+    assert len(destroy(topology, target, mode, compare_live=False))
 
 
 def test_doctor_fails_a_volume_without_a_size(cluster, target):
     topology = cluster.with_component(replace(cluster["vault-server"], storage=0.0))
-    assert statuses(topology, target)["volume.size/master-1"] == "fail"
+    assert run_spec_checks(topology, target)["volume.size/master-1"] == "fail"
 
 
 @pytest.mark.parametrize(
@@ -55,12 +55,12 @@ def test_doctor_fails_a_volume_without_a_size(cluster, target):
         ("vault-server", {"gaps": ("storage: assumed",)}),
     ],
 )
-def test_an_assumed_size_can_be_rehearsed_but_fails_a_real_preflight(cluster, target, tmp_path, name, change):
+def test_assumed_size_fails_only_real_preflight(cluster, target, tmp_path, name, change):
     topology = cluster.with_component(replace(cluster[name], **change))
     real = Target("real", tmp_path / "real", clients=Clients())
     check = f"volume.assumed/{name}"
-    assert check not in statuses(cluster, real)
-    assert statuses(topology, real)[check] == "fail"
-    assert statuses(topology, target)[check] == "unknown"
-    (notice,) = set(unapplied_settings(topology)) - set(unapplied_settings(cluster))
+    assert check not in run_spec_checks(cluster, real)
+    assert run_spec_checks(topology, real)[check] == "fail"
+    assert run_spec_checks(topology, target)[check] == "unknown"
+    (notice,) = set(describe_unapplied_settings(topology)) - set(describe_unapplied_settings(cluster))
     assert notice.startswith(name)

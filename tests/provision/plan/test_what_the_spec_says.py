@@ -10,7 +10,7 @@ from uuid import uuid4
 import pytest
 
 from fakes.talos_site import shared_bundle
-from meshlab.commands.bringup.shown import passed_over
+from meshlab.commands.bringup.shown import format_approval_notices
 from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.live import yaml_text
 from meshlab.live.talos.config_view import ConfigView
@@ -23,12 +23,12 @@ from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import TALOS_SECRETS
-from meshlab.provision.systems.omni.rendering import template
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.configuration import wanted_config
-from meshlab.provision.unapplied import unapplied_settings
+from meshlab.provision.systems.omni.rendering import render_template
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.configuration import render_desired_config
+from meshlab.provision.unapplied import describe_unapplied_settings
 
-NO_PART_OF_A_PLAN = {
+DESCRIPTIVE_FIELDS = {
     "site": "provider",
     "zone": "site",
     # on-premises hardware is discovered, not provisioned
@@ -50,7 +50,7 @@ NO_PART_OF_A_PLAN = {
 """The fields that only describe a component, by kind. Every other field must affect the plan."""
 
 
-def other(value: Any) -> Any:
+def mutate_value(value: Any) -> Any:
     """Return a different value of the same type, or None for anything but a scalar or a tuple of strings."""
     if isinstance(value, bool):
         return not value
@@ -61,65 +61,70 @@ def other(value: Any) -> Any:
     return (*value, "more=1") if isinstance(value, tuple) and all(isinstance(v, str) for v in value) else None
 
 
-def planned(topology: Topology, target: Target) -> str:
+def serialize_bringup(topology: Topology, target: Target) -> str:
     """Return the bring-up's notices, error or steps as text. Mutated names may be dangling and cause lookup errors."""
-    if notices := list(unapplied_settings(topology)):
+    if notices := list(describe_unapplied_settings(topology)):
         return repr(notices)
     try:
-        steps = plan_bringup(topology, target, mode="direct", looked=False)
+        steps = plan_bringup(topology, target, mode="direct", compare_live=False)
     except (MeshlabError, LookupError, StopIteration, ValueError) as error:
         return repr(error)
     return json.dumps([step.to_dict() for step in steps], default=str)
 
 
-def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str]:
+def find_ignored_fields(component: Any, name: str, before: str, plan: Any) -> set[str]:
     ignored = set()
-    for field in fields(type(one)):
-        if field.name in ("name", "reliability", "gaps", "source", *NO_PART_OF_A_PLAN.get(name, "").split()):
+    for field in fields(type(component)):
+        if field.name in ("name", "reliability", "gaps", "source", *DESCRIPTIVE_FIELDS.get(name, "").split()):
             continue
-        value = other(getattr(one, field.name))
+        value = mutate_value(getattr(component, field.name))
         if field.name == "labels":
             value = (("more", "1"),)
         if field.name == "egress":
             value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
         if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):
             value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
-        if value is None or plan(replace(one, **{field.name: value})) == before:
+        if value is None or plan(replace(component, **{field.name: value})) == before:
             ignored.add(field.name)
     return ignored
 
 
-def test_whatever_a_component_says_changes_its_plan_or_is_refused(cluster: Topology, target: Target) -> None:
-    before = planned(cluster, target)
+def test_every_component_field_affects_plan(cluster: Topology, target: Target) -> None:
+    before = serialize_bringup(cluster, target)
     ignored: dict[str, set[str]] = {}
     for kind, cls in c.KINDS.items():
         for component in cluster.components:
             if type(component) is cls:
-                missed = said_and_not_planned(
-                    component, kind, before, lambda new: planned(cluster.with_component(new), target)
+                missed = find_ignored_fields(
+                    component,
+                    kind,
+                    before,
+                    lambda new: serialize_bringup(cluster.with_component(new), target),
                 )
                 ignored[kind] = ignored.get(kind, missed) & missed
     assert {kind: names for kind, names in ignored.items() if names} == {}
 
 
 @pytest.mark.parametrize("part", ["networks", "settings", "versions"])
-def test_whatever_is_said_of_the_whole_cluster_does_too(cluster: Topology, target: Target, part: str) -> None:
-    missed = said_and_not_planned(
+def test_every_cluster_wide_field_affects_plan(cluster: Topology, target: Target, part: str) -> None:
+    missed = find_ignored_fields(
         getattr(cluster, part),
         part,
-        planned(cluster, target),
-        lambda new: planned(replace(cluster, **{part: new}), target),
+        serialize_bringup(cluster, target),
+        lambda new: serialize_bringup(replace(cluster, **{part: new}), target),
     )
     assert missed == set()
 
 
-def test_applications_and_taints_change_no_step_but_are_named(cluster: Topology, target: Target) -> None:
+def test_applications_and_taints_only_add_notices(cluster: Topology, target: Target) -> None:
     changed = cluster.with_component(c.Application(name="shop", cores=1, machines=("worker-1",), storage=1e9))
     changed = changed.with_component(replace(cluster.machine("worker-2"), taints=("db:NoSchedule",)))
-    before, after = (plan_bringup(topology, target, looked=False) for topology in (cluster, changed))
+    before, after = (plan_bringup(topology, target, compare_live=False) for topology in (cluster, changed))
     assert [step.to_dict() for step in after] == [step.to_dict() for step in before]
     taints, application = (
-        line for line in passed_over(after, changed) if line not in passed_over(before, cluster)
+        line
+        for line in format_approval_notices(after, changed)
+        if line not in format_approval_notices(before, cluster)
     )
     assert "worker-2" in taints and "taints" in taints and "shop" in application
 
@@ -127,11 +132,11 @@ def test_applications_and_taints_change_no_step_but_are_named(cluster: Topology,
 def test_two_vault_pods_on_one_node_are_refused(cluster: Topology, target: Target) -> None:
     pods = replace(cluster.workload("vault-server"), machines=("master-1", "master-1", "master-2"))
     with pytest.raises(CannotPlan, match="own node"):
-        plan_bringup(cluster.with_component(pods), target, looked=False)
+        plan_bringup(cluster.with_component(pods), target, compare_live=False)
 
 
 @pytest.fixture
-def distant(cluster: Topology) -> Topology:
+def wan_cluster(cluster: Topology) -> Topology:
     """A cluster with Raft timeouts tuned for high latency."""
     etcd, vault = (next(g for g in cluster.raft_groups if g.engine == e) for e in ("etcd", "hashicorp"))
     etcd = replace(etcd, heartbeat=0.5, election=5.0, quota=8 * 2.0**30)
@@ -151,22 +156,22 @@ ETCD = {
 }
 
 
-def test_masters_are_configured_with_the_raft_times_that_were_simulated(
-    distant: Topology, target: Target
-) -> None:
-    step = plan_bringup(distant, target, mode="direct", looked=False)["talos/master-1-config"]
-    with opened(target, distant.name) as context:
+def test_talos_config_has_spec_raft_timeouts(wan_cluster: Topology, target: Target) -> None:
+    step = plan_bringup(wan_cluster, target, mode="direct", compare_live=False)["talos/master-1-config"]
+    with open_context(target, wan_cluster.name) as context:
         context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
-        config = ConfigView(yaml_text.load_all(wanted_config(context, step.settings).reveal()))
+        config = ConfigView(yaml_text.load_all(render_desired_config(context, step.settings).reveal()))
     etcd = {key: value for key, value in config.at("cluster.etcd").items() if key != "ca"}
     assert (etcd, config.at("machine.time")) == (ETCD, {"servers": ["time.example.net"]})
     assert config.at("cluster.allowSchedulingOnControlPlanes")
     assert "api.example.net" in config.at("cluster.apiServer.certSANs")
 
 
-def test_omni_is_asked_for_the_same_of_the_control_plane_alone(distant: Topology, target: Target) -> None:
-    settings = plan_bringup(distant, target, mode="omni", looked=False)["omni/cluster"].settings
-    documents = yaml_text.load_all(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
+def test_omni_control_plane_patch_has_spec_settings(wan_cluster: Topology, target: Target) -> None:
+    settings = plan_bringup(wan_cluster, target, mode="omni", compare_live=False)["omni/cluster"].settings
+    documents = yaml_text.load_all(
+        render_template(settings, {name: str(uuid4()) for name in settings["nodes"]})
+    )
     patches = {
         document["kind"]: yaml_text.load_all(document["patches"][0]["inline"])
         for document in documents
@@ -182,22 +187,20 @@ def test_omni_is_asked_for_the_same_of_the_control_plane_alone(distant: Topology
     assert next(iter(patches["Cluster"]))["machine"]["time"] == {"servers": ["time.example.net"]}
 
 
-def test_vault_has_the_raft_times_and_the_patience_that_were_simulated(
-    distant: Topology, target: Target
-) -> None:
-    plan = plan_bringup(distant, target, looked=False)
+def test_vault_has_spec_raft_and_autopilot_timeouts(wan_cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(wan_cluster, target, compare_live=False)
     manifest = plan["kubernetes/vault-config"].settings["manifest"]
     assert "performance_multiplier = 8\n" in manifest["data"]["vault.hcl"]
     assert plan["vault/autopilot"].settings["dead_server_after"] == 5400.0
-    odd = replace(next(g for g in distant.raft_groups if g.engine == "hashicorp"), election=1.0)
+    odd = replace(next(g for g in wan_cluster.raft_groups if g.engine == "hashicorp"), election=1.0)
     with pytest.raises(CannotPlan, match="heartbeat 8 s, election 1 s"):
-        plan_bringup(distant.with_component(odd), target, looked=False)
+        plan_bringup(wan_cluster.with_component(odd), target, compare_live=False)
 
 
-def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topology, target: Target) -> None:
+def test_flannel_policies_require_supported_talos(cluster: Topology, target: Target) -> None:
     def plan_with(**more: str) -> Plan:
         versions = replace(cluster.versions, flannel_policies=True, **more)
-        return plan_bringup(replace(cluster, versions=versions), target, looked=False)
+        return plan_bringup(replace(cluster, versions=versions), target, compare_live=False)
 
     assert plan_with()["talos/master-1-config"].settings["cluster"]["flannel_policies"]
     assert "kubernetes/vault-server-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
@@ -207,25 +210,23 @@ def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topol
         plan_with(cni="cilium")
 
 
-def test_no_pod_is_made_before_a_plugin_that_talos_does_not_bring(cluster: Topology, target: Target) -> None:
+def test_workloads_wait_for_external_cni(cluster: Topology, target: Target) -> None:
     cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
-    plan = plan_bringup(cluster, target, looked=False)
+    plan = plan_bringup(cluster, target, compare_live=False)
     stateful_sets = [step.id for step in plan if step.id.endswith("statefulset")]
     assert stateful_sets and all(
         "kubernetes/pod-network" in plan.ancestors(step_id) for step_id in stateful_sets
     )
-    assert any("does not install the CNI" in line for line in passed_over(plan, cluster))
+    assert any("does not install the CNI" in line for line in format_approval_notices(plan, cluster))
 
 
-def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_that_nobody_does(
-    cluster: Topology, target: Target
-) -> None:
-    plan = plan_bringup(cluster, target, looked=False)
+def test_network_policies_depend_on_cni_support(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(cluster, target, compare_live=False)
     assert not [step.id for step in plan if "network-policy" in step.id]
-    assert any("flannel does not enforce" in line for line in passed_over(plan, cluster))
+    assert any("flannel does not enforce" in line for line in format_approval_notices(plan, cluster))
     cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
-    plan = plan_bringup(cluster, target, looked=False)
-    assert not any("NetworkPolic" in line for line in passed_over(plan, cluster))
+    plan = plan_bringup(cluster, target, compare_live=False)
+    assert not any("NetworkPolic" in line for line in format_approval_notices(plan, cluster))
     policies = {
         step.settings["manifest"]["metadata"]["name"]: step for step in plan if "network-policy" in step.id
     }
@@ -261,9 +262,9 @@ def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_th
         ],
     }
     for name, step in policies.items():
-        schema = schemas.kind_schema("networking.k8s.io", "v1", "NetworkPolicy")
+        schema = schemas.find_kind_schema("networking.k8s.io", "v1", "NetworkPolicy")
         assert schema
-        assert schemas.unknown_fields(step.settings["manifest"], schema) == []
+        assert schemas.find_unknown_fields(step.settings["manifest"], schema) == []
         selector = step.settings["manifest"]["spec"]["podSelector"]["matchLabels"]
         [pods] = [s for s in plan if s.id.endswith("-statefulset") and step.id in s.needs]
         assert pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"] == selector, name
@@ -272,7 +273,7 @@ def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_th
 @pytest.mark.parametrize(
     "change", [{"size": 2.0**38}, {"medium": "io2"}, {"iops": 6000}, {"throughput": 500 * 2.0**20}], ids=str
 )
-def test_an_instance_gets_the_disk_whose_price_and_pace_were_reckoned_with(
+def test_disk_settings_reach_instance_and_cost(
     cluster: Topology, target: Target, change: dict[str, Any]
 ) -> None:
     masters = [
@@ -282,31 +283,32 @@ def test_an_instance_gets_the_disk_whose_price_and_pace_were_reckoned_with(
     other = cluster
     for machine in masters:
         other = other.with_component(machine)
-    plan, before = (plan_bringup(topology, target, looked=False) for topology in (other, cluster))
+    plan, before = (plan_bringup(topology, target, compare_live=False) for topology in (other, cluster))
     for step in ("aws/launch-template", "aws/master-2"):
         assert plan[step].settings != before[step].settings
     assert plan["aws/master-2"].cost.monthly > before["aws/master-2"].cost.monthly
 
 
-def test_a_disk_that_no_instance_gets_is_refused_or_said(cluster: Topology, target: Target) -> None:
+def test_unsupported_disk_is_refused_or_reported(cluster: Topology, target: Target) -> None:
     machine = cluster.machine("master-1")
     second = replace(machine, disks=(*machine.disks, c.Disk("xvdb", 2.0**37, "gp3")))
     with pytest.raises(CannotPlan, match="one EBS volume per instance is supported; remove xvdb"):
-        plan_bringup(cluster.with_component(second), target, looked=False)
+        plan_bringup(cluster.with_component(second), target, compare_live=False)
     rack = cluster.with_component(replace(machine, disks=(c.Disk("disk", 2.0**37, "ssd", system=True),)))
-    assert "disk will be a gp3 volume" in passed_over(plan_bringup(rack, target, looked=False), rack)[0]
+    assert (
+        "disk will be a gp3 volume"
+        in format_approval_notices(plan_bringup(rack, target, compare_live=False), rack)[0]
+    )
 
 
-def test_masters_behind_a_nat_or_in_scaling_groups_by_zone_are_refused_and_can_still_be_destroyed(
-    cluster: Topology, target: Target
-) -> None:
+def test_unsupported_aws_layout_can_only_be_destroyed(cluster: Topology, target: Target) -> None:
     hidden = replace(cluster.machine("master-2"), public_address=False, elastic_ip=False)
     group = MachineGroup(name="of-zone-a", technology="autoscaling-group", machines=("master-1",))
     for other, message in ((hidden, "master-2.* no NAT gateway"), (group, "Auto Scaling groups.* of-zone-a")):
         with pytest.raises(CannotPlan, match=message):
-            plan_bringup(cluster.with_component(other), target, looked=False)
-        assert destroy(cluster.with_component(other), target, looked=False).steps
+            plan_bringup(cluster.with_component(other), target, compare_live=False)
+        assert destroy(cluster.with_component(other), target, compare_live=False).steps
     assert (
         "control-plane will be standalone instances"
-        in passed_over(plan_bringup(cluster, target, looked=False), cluster)[-1]
+        in format_approval_notices(plan_bringup(cluster, target, compare_live=False), cluster)[-1]
     )

@@ -12,22 +12,22 @@ from pathlib import Path
 from support import needs
 from support.clock import until
 
-_LAZY = "loop,data=writeback,noauto_da_alloc,commit=3600"
+_MOUNT_OPTIONS = "loop,data=writeback,noauto_da_alloc,commit=3600"
 """Only POSIX guarantees: a rename does not flush data, and there are no periodic commits."""
 
 
-class Disk:
+class LoopDisk:
     """A file system in an image, mounted at `folder`."""
 
-    def __init__(self, within: Path) -> None:
-        self.folder = within / "disk"
-        self._image = within / "disk.img"
+    def __init__(self, parent: Path) -> None:
+        self.folder = parent / "disk"
+        self._image = parent / "disk.img"
 
     def power_on(self) -> None:
         """Remount the image, keeping only the data that was synced."""
         self.unmount()
         mounted = subprocess.run(
-            ["mount", "-o", _LAZY, self._image, self.folder], capture_output=True, check=False
+            ["mount", "-o", _MOUNT_OPTIONS, self._image, self.folder], capture_output=True, check=False
         )
         if mounted.returncode:
             needs.skip("a loop device", mounted.stderr.decode().strip())
@@ -41,16 +41,16 @@ class Disk:
 
 
 @contextmanager
-def forgetful(within: Path) -> Iterator[Disk]:
+def mount_loop_disk(parent: Path) -> Iterator[LoopDisk]:
     """Yield an empty disk, or skip the test if loop devices are unavailable."""
     if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
         needs.skip("a loop device")
-    disk = Disk(within)
+    disk = LoopDisk(parent)
     disk.folder.mkdir()
-    subprocess.run(["mkfs.ext4", "-q", "-F", within / "disk.img", "32M"], capture_output=True, check=True)
+    subprocess.run(["mkfs.ext4", "-q", "-F", parent / "disk.img", "32M"], capture_output=True, check=True)
     try:
         disk.power_on()
         yield disk
     finally:
         disk.unmount()
-        (within / "disk.img").unlink()
+        (parent / "disk.img").unlink()

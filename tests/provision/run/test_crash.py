@@ -13,16 +13,16 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fakes.fake_world import World, plan_of, small_plan, step
+from fakes.fake_world import FakeCloud, make_plan, make_small_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.run import attach
-from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.run.attach import RunHandle, start_or_attach
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from support.clock import until
-from support.provision.crash_points import BOUNDARIES, STEPS, start
+from support.provision.crash_points import BOUNDARIES, STEPS, approve_and_start
 
 
 @pytest.mark.parametrize(
@@ -33,10 +33,10 @@ from support.provision.crash_points import BOUNDARIES, STEPS, start
         for killed in STEPS
     ],
 )
-def test_a_killed_run_goes_on_and_does_everything_exactly_once(
+def test_killed_run_resumes_and_acts_exactly_once(
     boundary: str,
     killed: str,
-    world: World,
+    world: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -45,8 +45,8 @@ def test_a_killed_run_goes_on_and_does_everything_exactly_once(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:{killed}")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = small_plan(world.path)
-    run = start(plan, cluster, target, fake_runner)
+    plan = make_small_plan(world.path)
+    run = approve_and_start(plan, cluster, target, fake_runner)
     run.wait()
     assert (tmp_path / "killed").exists()
     assert run.outcome is Outcome.RUNNING
@@ -54,31 +54,31 @@ def test_a_killed_run_goes_on_and_does_everything_exactly_once(
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.DONE
-    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
     assert set(resumed.results()) == {s.id for s in plan}
 
 
 @pytest.mark.parametrize("polls", range(6))
-def test_a_lease_that_runs_out_between_any_two_looks_is_taken_over(
-    polls: int, world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+def test_lease_expiry_between_polls_triggers_takeover(
+    polls: int, world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = small_plan(world.path)
+    plan = make_small_plan(world.path)
     counter = itertools.count()
     restarts = []
-    Workspace.of(target, plan.cluster)
+    Workspace.ensure(target, plan.cluster)
     monkeypatch.setattr(attach, "POLL_S", 0.0)
-    monkeypatch.setattr(attach, "runner_alive", lambda workspace: next(counter) < polls)
-    monkeypatch.setattr(attach, "runner_hangs", lambda workspace: next(counter) >= polls)
-    monkeypatch.setattr(Attached, "_carry", lambda handle: restarts.append(handle))
-    assert list(Attached(plan, cluster, target).follow()) == []
+    monkeypatch.setattr(attach, "is_runner_alive", lambda workspace: next(counter) < polls)
+    monkeypatch.setattr(attach, "is_runner_hung", lambda workspace: next(counter) >= polls)
+    monkeypatch.setattr(RunHandle, "_ensure_runner", lambda handle: restarts.append(handle))
+    assert list(RunHandle(plan, cluster, target).follow()) == []
     assert len(restarts) == 1
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("boundary", ["before-intent", "after-intent", "inside-effect"])
-def test_a_runner_that_hangs_is_replaced_and_makes_nothing_when_it_goes_on(
+def test_replaced_hung_runner_creates_no_duplicate(
     boundary: str,
-    world: World,
+    world: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -89,8 +89,8 @@ def test_a_runner_that_hangs_is_replaced_and_makes_nothing_when_it_goes_on(
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:vpc")
     monkeypatch.setenv("MESHLAB_TEST_SIGNAL", str(int(signal.SIGSTOP)))
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "stopped"))
-    plan = small_plan(world.path)
-    run = start(plan, cluster, target, fake_runner)
+    plan = make_small_plan(world.path)
+    run = approve_and_start(plan, cluster, target, fake_runner)
     until((tmp_path / "stopped").exists, "the runner to stop")
     hanging = run.runner_pid
     assert hanging
@@ -104,12 +104,12 @@ def test_a_runner_that_hangs_is_replaced_and_makes_nothing_when_it_goes_on(
     finally:
         with suppress(ProcessLookupError):
             os.kill(hanging, signal.SIGKILL)
-    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
     assert run.outcome is Outcome.DONE
 
 
-def test_an_irreversible_step_that_nothing_shows_is_left_to_a_person(
-    world: World,
+def test_unverifiable_irreversible_step_needs_operator(
+    world: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -118,34 +118,34 @@ def test_an_irreversible_step_that_nothing_shows_is_left_to_a_person(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:init")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = plan_of(step(world.path, "init", "blind-once"))
-    start(plan, cluster, target, fake_runner).wait()
+    plan = make_plan(make_step(world.path, "init", "blind-once"))
+    approve_and_start(plan, cluster, target, fake_runner).wait()
 
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.NEEDS_YOU
     assert "outcome is unknown" in resumed.text
-    assert world.created("init") == 1
+    assert world.count_creations("init") == 1
 
 
 @pytest.mark.long
-def test_two_commands_at_once_carry_one_run(
-    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+def test_concurrent_commands_share_one_run(
+    world: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
-    plan = small_plan(world.path)
+    plan = make_small_plan(world.path)
     with ThreadPoolExecutor(6) as pool:
-        runs = [pool.submit(start, plan, cluster, target, fake_runner) for _ in range(6)]
+        runs = [pool.submit(approve_and_start, plan, cluster, target, fake_runner) for _ in range(6)]
         assert {run.result().wait() for run in runs} == {Outcome.DONE}
-    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
 
 
-def test_a_runner_that_comes_too_late_leaves_a_run_that_is_done_as_it_is(
-    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+def test_late_runner_leaves_finished_run_unchanged(
+    world: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
     """A finished run must not return to "running", even briefly."""
-    plan = small_plan(world.path)
-    assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
-    workspace = Workspace.of(target, plan.cluster)
+    plan = make_small_plan(world.path)
+    assert approve_and_start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
+    workspace = Workspace.ensure(target, plan.cluster)
     with Journal(workspace.journal) as journal:
         before = journal.run(plan.run)
 
@@ -156,10 +156,10 @@ def test_a_runner_that_comes_too_late_leaves_a_run_that_is_done_as_it_is(
 
 
 def test_running_the_cell_again_attaches_and_applies_nothing(
-    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    world: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
-    plan = small_plan(world.path)
-    assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
+    plan = make_small_plan(world.path)
+    assert approve_and_start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
     before = world.log()
 
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
@@ -168,8 +168,8 @@ def test_running_the_cell_again_attaches_and_applies_nothing(
     assert world.log() == before
 
 
-def test_a_superseded_run_with_an_unknown_outcome_is_resolved_by_the_next_plan(
-    world: World,
+def test_next_plan_resolves_superseded_intent(
+    world: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -178,9 +178,11 @@ def test_a_superseded_run_with_an_unknown_outcome_is_resolved_by_the_next_plan(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:gateway")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    start(small_plan(world.path), cluster, target, fake_runner).wait()
+    approve_and_start(make_small_plan(world.path), cluster, target, fake_runner).wait()
 
-    other = plan_of(step(world.path, "vpc", "named"), step(world.path, "gateway", "lagging", "vpc"), serial=1)
+    other = make_plan(
+        make_step(world.path, "vpc", "named"), make_step(world.path, "gateway", "lagging", "vpc"), serial=1
+    )
 
-    assert start(other, cluster, target, fake_runner).wait() is Outcome.DONE
-    assert world.created("gateway") == 1
+    assert approve_and_start(other, cluster, target, fake_runner).wait() is Outcome.DONE
+    assert world.count_creations("gateway") == 1

@@ -8,120 +8,118 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import CANARY, World, plan_of, small_plan, step
+from fakes.fake_world import CANARY, FakeCloud, make_plan, make_small_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.compare import compare
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.run.executor import Executor
-from meshlab.provision.run.histories import executed, planned
-from meshlab.provision.state.approval import NotApproved, approve, phrase
+from meshlab.provision.run.histories import build_executed_timeline, build_planned_timeline
+from meshlab.provision.state.approval import NotApproved, approve, format_approval_phrase
 from meshlab.provision.state.lease import Lease
-from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
-from support.clock import PATIENCE_S
-from support.provision.operation_context import context, journal_of
+from support.clock import WAIT_TIMEOUT_S
+from support.provision.operation_context import make_context, open_journal
 
 
-def carry(plan: Plan, target: Target, **more: object) -> Outcome:
-    with Lease(Workspace.of(target, "hybrid")) as journal:
+def execute_plan(plan: Plan, target: Target, **options: object) -> Outcome:
+    with Lease(Workspace.ensure(target, "hybrid")) as journal:
         if journal.run(plan.run) is None:
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-        return Executor(plan, context(target, journal), journal, **more).run()  # type: ignore[arg-type]
+        return Executor(plan, make_context(target, journal), journal, **options).run()  # type: ignore[arg-type]
 
 
-def test_a_dependent_step_starts_only_when_what_it_needs_is_durable(world: World, target: Target) -> None:
-    plan = small_plan(world.path)
-    assert carry(plan, target) is Outcome.DONE
-    with journal_of(target) as journal:
+def test_step_waits_for_durable_dependency_results(world: FakeCloud, target: Target) -> None:
+    plan = make_small_plan(world.path)
+    assert execute_plan(plan, target) is Outcome.DONE
+    with open_journal(target) as journal:
         rows = [(record.step, record.kind) for record in journal.records()]
     for dependent in plan:
         for need in dependent.needs:
-            assert rows.index((need, Kind.RESULT)) < rows.index((dependent.id, Kind.INTENT))
+            assert rows.index((need, RecordKind.RESULT)) < rows.index((dependent.id, RecordKind.INTENT))
 
 
-def test_what_is_there_already_is_adopted(world: World, target: Target) -> None:
+def test_existing_resource_is_adopted(world: FakeCloud, target: Target) -> None:
     world.create("vpc")
-    plan = plan_of(step(world.path, "vpc", "named"))
-    assert carry(plan, target) is Outcome.DONE
-    assert world.created("vpc") == 1
-    with journal_of(target) as journal:
-        assert [record.kind for record in journal.records()] == [Kind.ADOPTED]
+    plan = make_plan(make_step(world.path, "vpc", "named"))
+    assert execute_plan(plan, target) is Outcome.DONE
+    assert world.count_creations("vpc") == 1
+    with open_journal(target) as journal:
+        assert [record.kind for record in journal.records()] == [RecordKind.ADOPTED]
 
 
-def test_a_plan_after_apply_is_empty(world: World, target: Target) -> None:
-    plan = plan_of(step(world.path, "vpc", "named"), step(world.path, "boot", "once", "vpc"))
-    before = compare(plan, context(target), None)
+def test_a_plan_after_apply_is_empty(world: FakeCloud, target: Target) -> None:
+    plan = make_plan(make_step(world.path, "vpc", "named"), make_step(world.path, "boot", "once", "vpc"))
+    before = compare(plan, make_context(target), None)
     assert set(before.actions.values()) == {Action.CREATE}
-    carry(plan, target)
-    with journal_of(target) as journal:
-        assert compare(plan, context(target), journal).empty
+    execute_plan(plan, target)
+    with open_journal(target) as journal:
+        assert compare(plan, make_context(target), journal).empty
 
 
-def test_something_that_is_there_but_was_never_ours_is_planned_as_adoption(
-    world: World, target: Target
-) -> None:
+def test_unrecorded_resource_is_planned_as_adoption(world: FakeCloud, target: Target) -> None:
     world.create("vpc")
-    plan = plan_of(step(world.path, "vpc", "named"))
-    with journal_of(target) as journal:
-        assert compare(plan, context(target), journal).actions == {"vpc": Action.ADOPT}
+    plan = make_plan(make_step(world.path, "vpc", "named"))
+    with open_journal(target) as journal:
+        assert compare(plan, make_context(target), journal).actions == {"vpc": Action.ADOPT}
 
 
-def test_a_throttled_call_is_tried_again_with_the_same_token(world: World, target: Target) -> None:
-    plan = plan_of(step(world.path, "vpc", "flaky"))
-    assert carry(plan, target) is Outcome.DONE
-    with journal_of(target) as journal:
-        intents = [record for record in journal.records() if record.kind is Kind.INTENT]
+def test_throttled_call_is_retried_with_same_token(world: FakeCloud, target: Target) -> None:
+    plan = make_plan(make_step(world.path, "vpc", "flaky"))
+    assert execute_plan(plan, target) is Outcome.DONE
+    with open_journal(target) as journal:
+        intents = [record for record in journal.records() if record.kind is RecordKind.INTENT]
     assert len(intents) == 3
     assert len({record.token for record in intents}) == 1
-    assert world.created("vpc") == 1
+    assert world.count_creations("vpc") == 1
 
 
-def test_an_irreversible_step_that_a_record_says_was_done_is_refused(world: World, target: Target) -> None:
-    first = plan_of(step(world.path, "boot", "once"))
-    carry(first, target)
+def test_completed_irreversible_step_is_not_repeated(world: FakeCloud, target: Target) -> None:
+    first = make_plan(make_step(world.path, "boot", "once"))
+    execute_plan(first, target)
     world.delete("boot")
-    second = plan_of(step(world.path, "boot", "once"), serial=1)
-    assert carry(second, target) is Outcome.NEEDS_YOU
-    with journal_of(target) as journal:
+    second = make_plan(make_step(world.path, "boot", "once"), serial=1)
+    assert execute_plan(second, target) is Outcome.NEEDS_YOU
+    with open_journal(target) as journal:
         text = journal.runs()[-1].text
     assert "cannot be repeated" in text
-    assert world.created("boot") == 1
+    assert world.count_creations("boot") == 1
 
 
-def test_destroy_removes_everything_and_opens_a_new_life(world: World, target: Target) -> None:
-    carry(plan_of(step(world.path, "vpc", "named"), step(world.path, "boot", "once", "vpc")), target)
-    teardown = plan_of(
-        step(world.path, "boot", "once", intent="remove"),
-        step(world.path, "vpc", "named", "boot", intent="remove"),
+def test_destroy_starts_new_generation(world: FakeCloud, target: Target) -> None:
+    execute_plan(
+        make_plan(make_step(world.path, "vpc", "named"), make_step(world.path, "boot", "once", "vpc")), target
+    )
+    teardown = make_plan(
+        make_step(world.path, "boot", "once", intent="remove"),
+        make_step(world.path, "vpc", "named", "boot", intent="remove"),
         purpose="destroy",
         serial=1,
     )
-    assert carry(teardown, target) is Outcome.DONE
+    assert execute_plan(teardown, target) is Outcome.DONE
     assert world.find("vpc") is None and world.find("boot") is None
-    rebuild = plan_of(
-        step(world.path, "vpc", "named"), step(world.path, "boot", "once", "vpc"), life=1, serial=2
+    rebuild = make_plan(
+        make_step(world.path, "vpc", "named"), make_step(world.path, "boot", "once", "vpc"), life=1, serial=2
     )
-    assert carry(rebuild, target) is Outcome.DONE
-    assert world.created("boot") == 2
+    assert execute_plan(rebuild, target) is Outcome.DONE
+    assert world.count_creations("boot") == 2
 
 
-def test_a_claim_that_does_not_hold_fails_the_run_and_is_looked_at_again(
-    world: World, target: Target
-) -> None:
-    plan = plan_of(step(world.path, "verify", "claims", intent="check"))
-    assert carry(plan, target) is Outcome.CHECK_FAILED
+def test_failed_verification_is_rechecked_on_resume(world: FakeCloud, target: Target) -> None:
+    plan = make_plan(make_step(world.path, "verify", "claims", intent="check"))
+    assert execute_plan(plan, target) is Outcome.CHECK_FAILED
     (world.path / "holds").touch()
-    assert carry(plan, target) is Outcome.DONE
+    assert execute_plan(plan, target) is Outcome.DONE
 
 
 def test_no_secret_reaches_plan_journal_log_or_exception(
-    world: World, target: Target, cluster: Topology, fake_runner: tuple[str, str]
+    world: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
 ) -> None:
-    plan = plan_of(step(world.path, "init", "secret"))
-    with journal_of(target) as journal:
-        approval = approve(plan, phrase(plan), journal)
+    plan = make_plan(make_step(world.path, "init", "secret"))
+    with open_journal(target) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal)
     run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
     assert run.wait() is Outcome.FAILED
     assert "unexpected ValueError" in run.text
@@ -134,34 +132,36 @@ def test_no_secret_reaches_plan_journal_log_or_exception(
             assert CANARY.encode() not in path.read_bytes(), path
 
 
-def test_a_held_run_starts_nothing_more_until_it_is_let_go(
-    world: World, target: Target, cluster: Topology, fake_runner: tuple[str, str]
+def test_held_run_waits_until_resumed(
+    world: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
 ) -> None:
-    plan = plan_of(step(world.path, "first", "slow"), step(world.path, "second", "named", "first"))
-    with journal_of(target) as journal:
-        approval = approve(plan, phrase(plan), journal)
+    plan = make_plan(
+        make_step(world.path, "first", "slow"), make_step(world.path, "second", "named", "first")
+    )
+    with open_journal(target) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal)
     run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
-    until(lambda: any(record.kind is Kind.INTENT for record in run.records()))
+    wait_until(lambda: any(record.kind is RecordKind.INTENT for record in run.records()))
     run.hold()
     (world.path / "gate").touch()
-    until(lambda: run.outcome is Outcome.HELD)
-    assert world.created("first") == 1
-    assert world.created("second") == 0
+    wait_until(lambda: run.outcome is Outcome.HELD)
+    assert world.count_creations("first") == 1
+    assert world.count_creations("second") == 0
     run.resume()
     assert run.wait() is Outcome.DONE
-    assert world.created("second") == 1
+    assert world.count_creations("second") == 1
 
 
-def test_an_approval_is_for_one_plan_once_and_not_for_ever(
-    world: World, target: Target, cluster: Topology
+def test_approval_is_plan_bound_single_use_and_expires(
+    world: FakeCloud, target: Target, cluster: Topology
 ) -> None:
-    plan = plan_of(step(world.path, "a", "named"))
-    other = plan_of(step(world.path, "b", "named"))
-    with journal_of(target) as journal:
+    plan = make_plan(make_step(world.path, "a", "named"))
+    other = make_plan(make_step(world.path, "b", "named"))
+    with open_journal(target) as journal:
         with pytest.raises(NotApproved, match=plan.short):
             approve(plan, "yes", journal)
-        approval = approve(plan, phrase(plan), journal)
-        old = approve(plan, phrase(plan), journal, lifetime_s=-1)
+        approval = approve(plan, format_approval_phrase(plan), journal)
+        old = approve(plan, format_approval_phrase(plan), journal, lifetime_s=-1)
         with pytest.raises(NotApproved, match="another plan"):
             start_or_attach(other, cluster, target, approval)
         with pytest.raises(NotApproved, match="expired"):
@@ -172,46 +172,46 @@ def test_an_approval_is_for_one_plan_once_and_not_for_ever(
         start_or_attach(plan, cluster, target)
 
 
-def test_independent_steps_run_side_by_side(world: World, target: Target) -> None:
-    plan = plan_of(*(step(world.path, f"s{n}", "slow") for n in range(3)))
+def test_independent_steps_run_concurrently(world: FakeCloud, target: Target) -> None:
+    plan = make_plan(*(make_step(world.path, f"s{n}", "slow") for n in range(3)))
     opener = threading.Thread(target=_open_when_all_wait, args=(target, world, 3))
     opener.start()
-    assert carry(plan, target, workers=3) is Outcome.DONE
+    assert execute_plan(plan, target, workers=3) is Outcome.DONE
     opener.join()
 
 
-def _open_when_all_wait(target: Target, world: World, count: int) -> None:
+def _open_when_all_wait(target: Target, world: FakeCloud, count: int) -> None:
     def all_wait() -> bool:
-        with journal_of(target) as journal:
-            return sum(record.kind is Kind.INTENT for record in journal.records()) == count
+        with open_journal(target) as journal:
+            return sum(record.kind is RecordKind.INTENT for record in journal.records()) == count
 
-    until(all_wait)
+    wait_until(all_wait)
     (world.path / "gate").touch()
 
 
-def until(holds: object, seconds: float = PATIENCE_S) -> None:
-    assert callable(holds)
-    deadline = time.monotonic() + seconds
-    while not holds():
+def wait_until(condition: object, timeout_s: float = WAIT_TIMEOUT_S) -> None:
+    assert callable(condition)
+    deadline = time.monotonic() + timeout_s
+    while not condition():
         assert time.monotonic() < deadline, "not in time"
         time.sleep(0.02)
 
 
-def test_planned_and_executed_histories_tell_of_the_same_components(
-    world: World, target: Target, cluster: Topology
+def test_planned_and_executed_timelines_share_components(
+    world: FakeCloud, target: Target, cluster: Topology
 ) -> None:
-    plan = small_plan(world.path)
-    carry(plan, target)
-    with journal_of(target) as journal:
-        done = executed(plan, cluster, journal.records())
-    intended = planned(plan, cluster)
+    plan = make_small_plan(world.path)
+    execute_plan(plan, target)
+    with open_journal(target) as journal:
+        done = build_executed_timeline(plan, cluster, journal.records())
+    intended = build_planned_timeline(plan, cluster)
     assert intended.components == done.components == ("us-east-1",)
     assert intended.horizon == 3.0
-    assert done.of("us-east-1")[-1].state.serving
+    assert done.get_intervals("us-east-1")[-1].state.serving
 
 
-def test_a_plan_survives_its_file_and_an_altered_file_is_refused(world: World, tmp_path: Path) -> None:
-    plan = small_plan(world.path)
+def test_plan_file_round_trips_and_detects_edits(world: FakeCloud, tmp_path: Path) -> None:
+    plan = make_small_plan(world.path)
     path = tmp_path / "plan.json"
     plan.save(path)
     assert Plan.load(path) == plan

@@ -9,29 +9,29 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from forgetful import Disk, forgetful
+from forgetful import LoopDisk, mount_loop_disk
 
-from fakes.fake_world import CANARY, World, lose_power, quick_target, small_plan, step
+from fakes.fake_world import CANARY, FakeCloud, lose_power, make_fast_target, make_small_plan, make_step
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.seal import verify
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from support.clock import until
-from support.provision.crash_points import BOUNDARIES, STEPS, start
+from support.provision.crash_points import BOUNDARIES, STEPS, approve_and_start
 
 pytestmark = [pytest.mark.long, pytest.mark.nightly]
 
 
 @pytest.fixture
-def disk(tmp_path: Path) -> Iterator[Disk]:
-    with forgetful(tmp_path) as mounted:
+def disk(tmp_path: Path) -> Iterator[LoopDisk]:
+    with mount_loop_disk(tmp_path) as mounted:
         yield mounted
 
 
-def test_the_disk_forgets_what_was_not_synced(disk: Disk) -> None:
+def test_disk_loses_unsynced_data(disk: LoopDisk) -> None:
     (disk.folder / "written").write_text("a")
     with (disk.folder / "synced").open("w") as file:
         file.write("b")
@@ -46,11 +46,11 @@ def test_the_disk_forgets_what_was_not_synced(disk: Disk) -> None:
 
 @pytest.mark.parametrize("killed", ["keys", *STEPS])
 @pytest.mark.parametrize("boundary", BOUNDARIES)
-def test_after_a_loss_of_power_everything_is_done_exactly_once_and_no_key_is_lost(
+def test_power_loss_repeats_no_step_and_loses_no_key(
     boundary: str,
     killed: str,
-    disk: Disk,
-    world: World,
+    disk: LoopDisk,
+    world: FakeCloud,
     cluster: Topology,
     fake_runner: tuple[str, str],
     tmp_path: Path,
@@ -61,22 +61,22 @@ def test_after_a_loss_of_power_everything_is_done_exactly_once_and_no_key_is_los
     monkeypatch.setenv("MESHLAB_TEST_POWER", str(disk.folder))
     monkeypatch.setenv("MESHLAB_KEYS", str(disk.folder / "home/keys"))
     # Use a real target, which stores its key outside the state directory.
-    target = replace(quick_target(disk.folder / "home/state"), real=True, aws_endpoint="", dial_rules=())
-    first, *rest = small_plan(world.path)
+    target = replace(make_fast_target(disk.folder / "home/state"), real=True, aws_endpoint="", dial_rules=())
+    first, *rest = make_small_plan(world.path)
     plan = replace(
-        small_plan(world.path),
-        steps=(step(world.path, "keys", "kept"), replace(first, needs=("keys",)), *rest),
+        make_small_plan(world.path),
+        steps=(make_step(world.path, "keys", "kept"), replace(first, needs=("keys",)), *rest),
     )
     with suppress(MeshlabError, OSError):  # this process loses the same disk
-        start(plan, cluster, target, fake_runner).wait()
+        approve_and_start(plan, cluster, target, fake_runner).wait()
     until((tmp_path / "killed").exists, "the power to go")
     disk.power_on()
 
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.DONE, resumed.text
-    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
-    workspace = Workspace.of(target, plan.cluster)
-    assert Strongbox.of(workspace).need("kept").reveal_text() == CANARY
+    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
+    workspace = Workspace.ensure(target, plan.cluster)
+    assert SecretStore.for_workspace(workspace).require("kept").reveal_text() == CANARY
     with Journal(workspace.journal) as journal:
-        verify(journal, Strongbox.of(workspace))
+        verify(journal, SecretStore.for_workspace(workspace))

@@ -6,71 +6,73 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from fakes.fake_world import World, plan_of, step
+from fakes.fake_world import FakeCloud, make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.provision.run.resolve import Resolution, resolve
-from meshlab.provision.systems.aws.calls import AwsLook
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.aws.calls import AwsWaitOperation
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
-from support.clock import HandClock
-from support.provision.operation_context import context
+from support.clock import ManualClock
+from support.provision.operation_context import make_context
 
 
 @dataclass
-class SlowLooks:
+class SlowProbe:
     """A probe that takes `duration_s` and reports the state at the time it started."""
 
-    clock: HandClock
+    clock: ManualClock
     visible_at: float
-    takes_s: float
-    begun: list[float] = field(default_factory=list)
+    duration_s: float
+    start_times: list[float] = field(default_factory=list)
 
-    def probe(self, _: Context) -> Probe:
+    def probe(self, _: OperationContext) -> Probe:
         now = self.clock.now()
-        self.begun.append(now)
-        self.clock.sleep(self.takes_s)
+        self.start_times.append(now)
+        self.clock.sleep(self.duration_s)
         return Found({"id": "gateway-0"}) if now >= self.visible_at else Absent("reads lag")
 
 
-def resolved(world: World, target: Target, monkeypatch: pytest.MonkeyPatch, takes_s: float) -> Resolution:
+def resolve_with_slow_probe(
+    world: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
+) -> Resolution:
     """Resolve a creation that becomes visible after 80% of the allowed read lag."""
-    clock = HandClock()
+    clock = ManualClock()
     lag = target.patience.read_lag
-    slow_probe = SlowLooks(clock, visible_at=clock.now() + 0.8 * lag, takes_s=takes_s * lag)
-    operation = operation_for(plan_of(step(world.path, "gateway", "lagging"))["gateway"])
+    slow_probe = SlowProbe(clock, visible_at=clock.now() + 0.8 * lag, duration_s=lag_fraction * lag)
+    operation = create_operation(make_plan(make_step(world.path, "gateway", "lagging"))["gateway"])
     monkeypatch.setattr(operation, "probe", slow_probe.probe)
-    resolution = resolve(operation, context(target), intended_at=0.0, clock=clock.now)
-    assert len(slow_probe.begun) <= 20
+    resolution = resolve(operation, make_context(target), intended_at=0.0, clock=clock.now)
+    assert len(slow_probe.start_times) <= 20
     return resolution
 
 
 @pytest.mark.parametrize("lag_fraction", [0.1, 0.7, 3.0])
-def test_a_look_that_began_before_reads_had_time_does_not_settle_it(
-    world: World, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
+def test_probe_started_within_read_lag_is_not_final(
+    world: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
 ) -> None:
-    assert resolved(world, target, monkeypatch, lag_fraction).verdict == "adopted"
+    assert resolve_with_slow_probe(world, target, monkeypatch, lag_fraction).verdict == "adopted"
 
 
-def test_what_aws_shows_is_final_only_if_looks_that_began_far_enough_apart_all_saw_it(
-    world: World, target: Target
-) -> None:
+def test_aws_failure_must_persist_beyond_read_lag(world: FakeCloud, target: Target) -> None:
     """Two slow, stale responses that show a deleted resource must not fail a destroy's verification."""
-    clock = HandClock()
+    clock = ManualClock()
     lag = target.patience.read_lag
 
-    class SlowAwsCheck(AwsLook):
+    class SlowAwsCheck(AwsWaitOperation):
         name = "aws.look"
         there = True
         takes_s = 0.0
 
-        def look(self, context: Context) -> Probe:
+        def check(self, context: OperationContext) -> Probe:
             clock.sleep(self.takes_s)
-            return self.lasting(context, StepFailed("vpc-1", "needs-you")) if self.there else Found()
+            return (
+                self.fail_if_persistent(context, StepFailed("vpc-1", "needs-you")) if self.there else Found()
+            )
 
-    check = SlowAwsCheck(plan_of(step(world.path, "proof", "lagging"))["proof"], clock.now)
+    check = SlowAwsCheck(make_plan(make_step(world.path, "proof", "lagging"))["proof"], clock.now)
     for check.there, check.takes_s in ((True, 0.5 * lag), (True, 3 * lag), (False, 0.0), (True, 0.5 * lag)):
-        assert check.probe(context(target)) == (Absent("vpc-1") if check.there else Found())
+        assert check.probe(make_context(target)) == (Absent("vpc-1") if check.there else Found())
     clock.sleep(lag)
     with pytest.raises(StepFailed, match="vpc-1"):
-        check.probe(context(target))
+        check.probe(make_context(target))

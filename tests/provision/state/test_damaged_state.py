@@ -13,41 +13,41 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError
 from meshlab.provision.state.journal import Journal, JournalDamaged, JournalError
-from meshlab.provision.state.secret_store import Strongbox, StrongboxError
+from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import Workspace
 
 
 @pytest.mark.parametrize("size_bytes", [0, 10, 20, 36, 40, 63])
-def test_a_strongbox_that_was_cut_off_says_so(size_bytes: int, tmp_path: Path) -> None:
-    store = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
+def test_truncated_secret_store_is_reported(size_bytes: int, tmp_path: Path) -> None:
+    store = SecretStore(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
     store.put("a", Secret(b"x"))
     (tmp_path / "strongbox.bin").write_bytes((tmp_path / "strongbox.bin").read_bytes()[:size_bytes])
-    with pytest.raises(StrongboxError, match=r"truncated|not a secret store|cannot decrypt"):
+    with pytest.raises(SecretStoreError, match=r"truncated|not a secret store|cannot decrypt"):
         store.names()
 
 
-def test_a_strongbox_or_key_that_is_no_file_is_refused_and_not_waited_for(tmp_path: Path) -> None:
+def test_named_pipe_as_store_or_key_does_not_block(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "strongbox.bin", 0o600)
-    with pytest.raises(StrongboxError, match="named pipe"):
-        Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").names()
+    with pytest.raises(SecretStoreError, match="named pipe"):
+        SecretStore(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").names()
     (tmp_path / "strongbox.bin").unlink()
     os.mkfifo(tmp_path / "strongbox.key", 0o600)
-    with pytest.raises(StrongboxError, match="not a regular file"):
-        Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").put("a", Secret(b"x"))
+    with pytest.raises(SecretStoreError, match="not a regular file"):
+        SecretStore(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").put("a", Secret(b"x"))
 
 
 @pytest.mark.parametrize(
     ("name", "value"), [("life", "many"), ("life", "9" * 30), ("lease", "[" * 9_000), ("lease", "{}")]
 )
-def test_a_journal_whose_state_says_nonsense_is_called_damaged(name: str, value: str, tmp_path: Path) -> None:
+def test_invalid_state_value_is_reported_as_damage(name: str, value: str, tmp_path: Path) -> None:
     with Journal(tmp_path / "journal.sqlite") as journal:
         with journal._transaction() as db:
-            journal._write(db, name, value)
+            journal._write_state(db, name, value)
         with pytest.raises(JournalDamaged, match=f"invalid {name}"):
-            journal.life() if name == "life" else journal.lease_until
+            journal.read_generation() if name == "life" else journal.lease_until
 
 
-def test_a_journal_with_an_unknown_outcome_is_called_damaged(tmp_path: Path) -> None:
+def test_unknown_outcome_is_reported_as_damage(tmp_path: Path) -> None:
     path = tmp_path / "journal.sqlite"
     with Journal(path) as journal:
         journal.begin("run", "hash", "bring-up", 1)
@@ -58,19 +58,19 @@ def test_a_journal_with_an_unknown_outcome_is_called_damaged(tmp_path: Path) -> 
         journal.runs()
 
 
-def test_a_journal_that_is_no_file_is_refused(tmp_path: Path) -> None:
+def test_named_pipe_as_journal_is_rejected(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "journal.sqlite")
     with pytest.raises(JournalError, match="not a regular file"):
         Journal(tmp_path / "journal.sqlite")
 
 
-def test_a_state_folder_that_cannot_be_made_is_named(tmp_path: Path) -> None:
+def test_uncreatable_state_directory_is_reported(tmp_path: Path) -> None:
     for directory in (Path("/dev/null/state"), tmp_path / ("x" * 300)):
         with pytest.raises(InputError, match="cannot be made"):
-            Workspace.of(Target.for_loopback(directory), "small")
+            Workspace.ensure(Target.for_loopback(directory), "small")
 
 
-def test_a_journal_that_cannot_be_opened_is_closed(tmp_path):
+def test_failed_open_leaks_no_file_handle(tmp_path):
     path = tmp_path / "journal.sqlite"
     path.write_bytes(b"not a database" * 100)
     with pytest.raises(JournalDamaged) as caught:

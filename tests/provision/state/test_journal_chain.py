@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import World, small_plan
+from fakes.fake_world import FakeCloud, make_small_plan
 from meshlab.commands.bringup.journals import journal as command
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
@@ -17,48 +17,48 @@ from meshlab.model import CheckFailed, Topology
 from meshlab.model.spec import data_file
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state import chain
-from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal, JournalDamaged
 from meshlab.provision.state.lease import Lease
-from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.seal import seal, verify
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 
 SPEC = data_file("reference.yaml")
-TAMPERINGS = 1000
-LASTING = {"records": "seq", "runs": "run", "approvals": "nonce", "chain": "seq", "state": "name"}
+TAMPER_TRIALS = 1000
+PRIMARY_KEYS = {"records": "seq", "runs": "run", "approvals": "nonce", "chain": "seq", "state": "name"}
 
 
 @pytest.fixture
-def written(tmp_path: Path) -> Path:
+def journal_path(tmp_path: Path) -> Path:
     """The journal of two runs."""
     workspace = Workspace(tmp_path)
     with Lease(workspace):
         pass  # makes the generation and fencing token differ, so that swapping them is a change
     with Lease(workspace) as journal:
         for run in ("first", "second"):
-            journal.enter_approval(f"nonce of {run}", "hash", "apply", "ann", 4e9)
+            journal.add_approval(f"nonce of {run}", "hash", "apply", "ann", 4e9)
             journal.begin(run, "hash", "bring-up", 0)
             journal.use_approval(f"nonce of {run}", "hash", "apply", run)
             for step in ("aws/vpc", "talos/bootstrap", "vault/init"):
-                journal.add(run, step, Kind.INTENT)
-                journal.add(run, step, Kind.RESULT, data={"id": step})
+                journal.add(run, step, RecordKind.INTENT)
+                journal.add(run, step, RecordKind.RESULT, data={"id": step})
             journal.set_outcome(run, Outcome.DONE)
-        journal.end_life()
+        journal.end_generation()
         journal.check(journal.head())
     return workspace.journal
 
 
-def tamper(db: sqlite3.Connection, chance: random.Random) -> str:
+def tamper(db: sqlite3.Connection, rng: random.Random) -> str:
     """Randomly edit, remove or swap rows, and return a description of the change."""
-    table = chance.choice(list(LASTING))
-    key = LASTING[table]
+    table = rng.choice(list(PRIMARY_KEYS))
+    key = PRIMARY_KEYS[table]
     where = "WHERE name IN ('life', 'fence')" if table == "state" else ""
     rows = db.execute(f"SELECT {key} FROM {table} {where}").fetchall()
     columns = [row[1] for row in db.execute(f"PRAGMA table_info({table})")]
-    (first,), (other,) = chance.sample(rows, 2)
-    action = chance.choice(["edit", "remove", "swap"])
+    (first,), (other,) = rng.sample(rows, 2)
+    action = rng.choice(["edit", "remove", "swap"])
     if action == "remove":
         db.execute(f"DELETE FROM {table} WHERE {key} = ?", (first,))
     elif action == "swap":
@@ -66,57 +66,60 @@ def tamper(db: sqlite3.Connection, chance: random.Random) -> str:
         for name, row in ((temporary, first), (first, other), (other, temporary)):
             db.execute(f"UPDATE {table} SET {key} = ? WHERE {key} = ?", (name, row))
     else:
-        column = chance.choice([name for name in columns if name != key])
+        column = rng.choice([name for name in columns if name != key])
         # A digit appended to a float can round to the same value.
         db.execute(f"UPDATE {table} SET {column} = '7' || ifnull({column}, 0) WHERE {key} = ?", (first,))
     return f"{action} {table} {first} {other}"
 
 
-def test_a_thousand_tamperings_are_a_thousand_findings(written: Path) -> None:
+def test_all_random_tampering_is_detected(journal_path: Path) -> None:
     rng = random.Random(7)
     missed = []
-    with sqlite3.connect(written) as original:
-        for _ in range(TAMPERINGS):
+    with sqlite3.connect(journal_path) as original:
+        for _ in range(TAMPER_TRIALS):
             with sqlite3.connect(":memory:") as copy:
                 original.backup(copy)
                 action = tamper(copy, rng)
-                if not chain.first_break(copy):
+                if not chain.find_first_break(copy):
                     missed.append(action)
             copy.close()
     original.close()
     assert missed == []
 
 
-def test_the_first_broken_entry_is_named(written: Path) -> None:
-    with sqlite3.connect(written) as db:
+def test_the_first_broken_entry_is_named(journal_path: Path) -> None:
+    with sqlite3.connect(journal_path) as db:
         db.execute("DELETE FROM records WHERE step = 'vault/init'")
         db.execute("UPDATE records SET text = 'never' WHERE seq = 9")
     db.close()
-    with Journal(written) as journal, pytest.raises(JournalDamaged, match=r"entry \d+ \(row 5\) was removed"):
+    with (
+        Journal(journal_path) as journal,
+        pytest.raises(JournalDamaged, match=r"entry \d+ \(row 5\) was removed"),
+    ):
         journal.check()
 
 
-def test_a_journal_that_was_cut_back_with_its_chain_does_not_fit_its_seal(written: Path) -> None:
-    with Journal(written) as journal:
+def test_truncated_chain_does_not_match_seal(journal_path: Path) -> None:
+    with Journal(journal_path) as journal:
         sealed = journal.head()
-    with sqlite3.connect(written) as db:
+    with sqlite3.connect(journal_path) as db:
         last = db.execute("SELECT max(seq) FROM chain").fetchone()[0]
         db.execute("DELETE FROM state WHERE name = 'life'")
         db.execute("DELETE FROM chain WHERE seq = ?", (last,))
         db.execute("UPDATE sqlite_sequence SET seq = ? WHERE name = 'chain'", (last - 1,))
     db.close()
-    with Journal(written) as journal:
+    with Journal(journal_path) as journal:
         journal.check()
         with pytest.raises(JournalDamaged, match="hash saved"):
             journal.check(sealed)
 
 
-def test_a_journal_that_does_not_continue_its_seal_is_not_sealed_anew(written: Path) -> None:
-    store = Strongbox(written.with_name("strongbox.bin"), written.with_name("strongbox.key"))
-    with Journal(written) as journal:
+def test_tampered_journal_cannot_be_resealed(journal_path: Path) -> None:
+    store = SecretStore(journal_path.with_name("strongbox.bin"), journal_path.with_name("strongbox.key"))
+    with Journal(journal_path) as journal:
         seal(journal, store)
         last = int(journal.head().split()[0])
-        connection = sqlite3.connect(written)
+        connection = sqlite3.connect(journal_path)
         with connection as db:  # undo the last change and remove its link
             db.execute("DELETE FROM state WHERE name = 'life'")
             db.execute("DELETE FROM chain WHERE seq = ?", (last,))
@@ -130,12 +133,10 @@ def test_a_journal_that_does_not_continue_its_seal_is_not_sealed_anew(written: P
             verify(journal, store)
 
 
-def test_no_plan_is_begun_on_a_journal_that_was_altered(
-    world: World, cluster: Topology, target: Target
-) -> None:
-    plan = small_plan(world.path)
-    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
-        approval = approve(plan, phrase(plan), journal)
+def test_tampered_journal_blocks_new_runs(world: FakeCloud, cluster: Topology, target: Target) -> None:
+    plan = make_small_plan(world.path)
+    with Journal(Workspace.ensure(target, plan.cluster).journal) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal)
         with sqlite3.connect(journal.path) as db:
             db.execute("UPDATE approvals SET person = 'somebody else'")
         db.close()
@@ -145,17 +146,17 @@ def test_no_plan_is_begun_on_a_journal_that_was_altered(
 
 
 @pytest.mark.parametrize("damage", ["half", "zeros", "row"])
-def test_a_damaged_journal_has_a_way_on(
+def test_damaged_journal_can_be_repaired(
     damage: str, target: Target, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    workspace = Workspace.of(target, "hybrid")
+    workspace = Workspace.ensure(target, "hybrid")
     target.save(workspace.directory / "target.json")
     target_file = str(workspace.directory / "target.json")
-    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store = SecretStore(workspace.secret_store, workspace.secret_store_key)
     store.put("retired/2/talosconfig", Secret("of the third life"))
     with Lease(workspace) as journal:
         for number in range(200):
-            journal.add("run", f"step-{number}", Kind.RESULT, "x" * 200)
+            journal.add("run", f"step-{number}", RecordKind.RESULT, "x" * 200)
         seal(journal, store)
     command("verify", SPEC, target_file, as_json=True)
     assert json.loads(capsys.readouterr().out) == {"rows": 200, "sealed": True}
@@ -177,13 +178,13 @@ def test_a_damaged_journal_has_a_way_on(
     assert Path(report["aside"]).exists()
     with Journal(workspace.journal) as journal:
         journal.check()
-        assert journal.life() == 3, "secrets of the lives before are never overwritten"
+        assert journal.read_generation() == 3, "secrets of the lives before are never overwritten"
     command("verify", SPEC, target_file)
 
 
-def test_a_journal_of_an_older_version_gets_its_chain(written: Path) -> None:
-    with sqlite3.connect(written) as db:
+def test_legacy_journal_gains_hash_chain(journal_path: Path) -> None:
+    with sqlite3.connect(journal_path) as db:
         db.execute("DROP TABLE chain")
     db.close()
-    with Journal(written) as journal:
+    with Journal(journal_path) as journal:
         journal.check()

@@ -11,26 +11,26 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import World, plan_of, step
+from fakes.fake_world import FakeCloud, make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import start_or_attach
-from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 
-WORD = re.compile(rb"[0-9A-Za-z+/=_.-]{22,}")
-BEGUN = rb"-----BEGIN [A-Z0-9 ]+-----"
+TOKEN_PATTERN = re.compile(rb"[0-9A-Za-z+/=_.-]{22,}")
+PEM_HEADER_PATTERN = rb"-----BEGIN [A-Z0-9 ]+-----"
 
 
-def canaries(box: Strongbox) -> set[bytes]:
+def collect_canaries(store: SecretStore) -> set[bytes]:
     """Return every long token and private key line in the store. Certificates are public and are skipped."""
     tokens = set()
-    for name in sorted(set(box.names()) - {"ownership"}):  # resource ids are not secret
-        for token in WORD.findall(box.need(name).reveal_bytes()):
+    for name in sorted(set(store.names()) - {"ownership"}):  # resource ids are not secret
+        for token in TOKEN_PATTERN.findall(store.require(name).reveal_bytes()):
             try:
                 decoded = base64.b64decode(token, validate=True)
             except ValueError:
@@ -38,12 +38,12 @@ def canaries(box: Strongbox) -> set[bytes]:
             if decoded.startswith(b"-----BEGIN CERTIFICATE"):
                 continue
             tokens.add(token[:64])
-            if re.match(BEGUN, decoded):
-                tokens |= set(WORD.findall(re.sub(rb"-----[^-]+-----", b"", decoded)))
+            if re.match(PEM_HEADER_PATTERN, decoded):
+                tokens |= set(TOKEN_PATTERN.findall(re.sub(rb"-----[^-]+-----", b"", decoded)))
     return tokens
 
 
-def everywhere(*folders: Path) -> Iterator[tuple[str, bytes]]:
+def read_possible_leaks(*folders: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the files in `folders`, and the environment and command line of every process."""
     files = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
     files += [
@@ -56,9 +56,9 @@ def everywhere(*folders: Path) -> Iterator[tuple[str, bytes]]:
             continue
 
 
-def secret_plan(world: Path) -> Plan:
-    template = step(world, "secrets", "named")
-    return plan_of(
+def build_secret_plan(world: Path) -> Plan:
+    template = make_step(world, "secrets", "named")
+    return make_plan(
         replace(template, operation="strongbox.talos-secrets"),
         replace(
             template,
@@ -67,45 +67,45 @@ def secret_plan(world: Path) -> Plan:
             needs=("secrets",),
             settings={"endpoints": ["10.0.0.1"]},
         ),
-        step(world, "caller", "caller", "config"),
+        make_step(world, "caller", "caller", "config"),
     )
 
 
 @pytest.fixture
-def temporary() -> Iterator[Path]:
+def short_tmp_path() -> Iterator[Path]:
     """A private temporary directory with a path short enough for a Unix socket."""
     with tempfile.TemporaryDirectory(prefix="m") as path:
         yield Path(path)
 
 
 @pytest.mark.parametrize("boundary", ["after-intent", "inside-effect", "after-effect", "after-result"])
-def test_a_killed_runner_leaves_no_secret_in_clear(
+def test_killed_runner_leaves_no_plaintext_secret(
     boundary: str,
-    world: World,
+    world: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
     tmp_path: Path,
-    temporary: Path,
+    short_tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setenv("TMPDIR", str(temporary))
+    monkeypatch.setenv("TMPDIR", str(short_tmp_path))
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:caller")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = secret_plan(world.path)
-    workspace = Workspace.of(target, plan.cluster)
+    plan = build_secret_plan(world.path)
+    workspace = Workspace.ensure(target, plan.cluster)
     with Journal(workspace.journal) as journal:
-        approval = approve(plan, phrase(plan), journal)
+        approval = approve(plan, format_approval_phrase(plan), journal)
     run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
     run.wait()
     assert (tmp_path / "killed").exists(), run.text
     assert run.outcome is Outcome.RUNNING
 
-    tokens = canaries(Strongbox(workspace.strongbox, workspace.strongbox_key))
+    tokens = collect_canaries(SecretStore(workspace.secret_store, workspace.secret_store_key))
     assert len(tokens) > 20
     leaks = [
         name
-        for name, data in everywhere(tmp_path, temporary, Path("/dev/shm"))
+        for name, data in read_possible_leaks(tmp_path, short_tmp_path, Path("/dev/shm"))
         if any(token in data for token in tokens)
     ]
     assert leaks == []

@@ -19,13 +19,13 @@ import requests
 
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import version
-from meshlab.live.registry import ImageReference, RegistryError, architectures
+from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures
 from meshlab.live.registry_auth import RegistryLogin
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import chains, probe
-from meshlab.provision.systems.chains.following import following
+from meshlab.provision.systems.chains.following import measure_sync_status
 from support import needs, vault_servers
-from support.clock import PATIENCE_S, until
+from support.clock import WAIT_TIMEOUT_S, until
 
 pytestmark = [pytest.mark.vendor, pytest.mark.long]
 HTPASSWD = "puller:$2b$04$/eq6MkxDhKFouCuMeGmhSOOF8AzXI7b/djRYRcC.nQgh6OlPoj8Tq"
@@ -40,14 +40,14 @@ def http() -> Iterator[requests.Session]:
 
 
 @contextmanager
-def server(argv: Sequence[str], log: Path, http: requests.Session, url: str) -> Iterator[None]:
+def run_server(argv: Sequence[str], log: Path, http: requests.Session, url: str) -> Iterator[None]:
     """Run a program until the block ends; enter it once `url` responds with 200."""
     with log.open("w") as output, subprocess.Popen(argv, stdout=output, stderr=output) as process:
 
         def is_serving() -> bool:
             assert process.poll() is None, log.read_text()
             with suppress(requests.ConnectionError):
-                return http.get(url, timeout=PATIENCE_S).status_code == 200
+                return http.get(url, timeout=WAIT_TIMEOUT_S).status_code == 200
             return False
 
         try:
@@ -59,8 +59,8 @@ def server(argv: Sequence[str], log: Path, http: requests.Session, url: str) -> 
 
 @pytest.mark.parametrize("fresh", [False, True], ids=["mainnet genesis", "fresh head"])
 def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fresh: bool) -> None:
-    geth = needs.vendor("geth") or needs.skip("geth")
-    planned = chains.stateful_set(
+    geth = needs.find_program("geth") or needs.skip("geth")
+    planned = chains.build_stateful_set(
         "ethereum", name="e", machine="m", image="geth", storage=1, cores=1, memory=64
     )
     container = planned["spec"]["template"]["spec"]["containers"][0]
@@ -78,7 +78,7 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
             path = f"{Path(geth).parent}{os.pathsep}{os.environ['PATH']}"
             command = localize(container["readinessProbe"]["exec"]["command"])
             done = subprocess.run(
-                command, env={"PATH": path, "HOME": folder}, timeout=PATIENCE_S, check=False
+                command, env={"PATH": path, "HOME": folder}, timeout=WAIT_TIMEOUT_S, check=False
             )
             return done.returncode == 0
 
@@ -94,42 +94,45 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
         ]
         if fresh:
             dumped = subprocess.run([geth, "--dev", "dumpgenesis"], capture_output=True, check=True)
-            genesis = json.loads(dumped.stdout) | {"timestamp": hex(int(time.time() + PATIENCE_S))}
+            genesis = json.loads(dumped.stdout) | {"timestamp": hex(int(time.time() + WAIT_TIMEOUT_S))}
             (root / "genesis.json").write_text(json.dumps(genesis))
             subprocess.run(
                 localize([geth, "--datadir", "/data/geth", "init", "/data/genesis.json"]), check=True
             )
         startup = url + container["startupProbe"]["httpGet"]["path"]
-        with server([geth, *localize(container["args"]), *isolated], root / "log", http, startup):
+        with run_server([geth, *localize(container["args"]), *isolated], root / "log", http, startup):
             until((root / "geth/geth.ipc").exists, "the IPC socket")
             assert is_ready() is fresh
             service = {"Host": "ethereum.chains.svc"}
             proxy: Any = SimpleNamespace(
                 request=lambda *_, body: http.post(url, json=body, headers=service).json()
             )
-            status = following(proxy, {"e-0": "ethereum"}, sleep=lambda _: None)["e-0"]
-            assert status.behind is not None and status.in_step is fresh
+            status = measure_sync_status(proxy, {"e-0": "ethereum"}, sleep=lambda _: None)["e-0"]
+            assert status.lag_s is not None and status.is_synced is fresh
             assert http.post(f"http://127.0.0.1:{engine}", json={}).status_code == 401
             assert "Loaded JWT secret" in (root / "log").read_text()
 
 
 def test_busybox_serves_and_downloads_as_a_probe_pod(http: requests.Session, tmp_path: Path) -> None:
-    busybox = needs.vendor("busybox") or needs.skip("BusyBox")
+    busybox = needs.find_program("busybox") or needs.skip("BusyBox")
     port = free_port()
     serve = [
         word.replace("8080", f"127.0.0.1:{port}")
-        for word in probe.pod("p", [])["spec"]["containers"][0]["command"]
+        for word in probe.build_pod("p", [])["spec"]["containers"][0]["command"]
     ]
-    download = [busybox, *(word.replace("8080", str(port)) for word in probe.download("127.0.0.1"))]
+    download = [
+        busybox,
+        *(word.replace("8080", str(port)) for word in probe.build_download_command("127.0.0.1")),
+    ]
     (tmp_path / "wget").symlink_to(busybox)
     env = {"PATH": str(tmp_path)}
-    with server([busybox, *serve], tmp_path / "log", http, download[-1]):
+    with run_server([busybox, *serve], tmp_path / "log", http, download[-1]):
         assert subprocess.run(download, env=env, check=False).returncode == 0
     assert subprocess.run(download, env=env, check=False).returncode == 1
 
 
 def test_the_client_reads_a_real_registry(http: requests.Session, tmp_path: Path) -> None:
-    program = needs.vendor("docker-registry") or needs.skip("docker-registry")
+    program = needs.find_program("docker-registry") or needs.skip("docker-registry")
     host = f"127.0.0.1:{free_port()}"
     base = f"http://{host}/v2/team/agave"
     oci = "application/vnd.oci.image.{}.v1+json".format
@@ -155,13 +158,13 @@ def test_the_client_reads_a_real_registry(http: requests.Session, tmp_path: Path
     def look_up(version: str, password: str = "test-password") -> object:
         login = RegistryLogin(Secret("puller"), Secret(password)) if password else None
         try:
-            return architectures(
-                ImageReference.parse(f"{host}/team/agave{version}"), login, timeout_s=PATIENCE_S
+            return fetch_architectures(
+                ImageReference.parse(f"{host}/team/agave{version}"), login, timeout_s=WAIT_TIMEOUT_S
             )
         except RegistryError as error:
             return error.kind
 
-    with server(
+    with run_server(
         [program, "serve", str(tmp_path / "config.yml")], tmp_path / "log", http, f"http://{host}/v2/"
     ):
         builds = []
@@ -182,12 +185,12 @@ def test_the_client_reads_a_real_registry(http: requests.Session, tmp_path: Path
 
 
 def test_openbao_2_7_has_no_built_in_kms_seal(tmp_path: Path) -> None:
-    bao = vault_servers.program("bao")
+    bao = vault_servers.require_server_binary("bao")
     if version(bao) < (2, 7):
         needs.skip("OpenBao", "this one is older than 2.7")
     seal = f'region = "r"\nkms_key_id = "k"\naccess_key = "a"\nsecret_key = "s"\nendpoint = "http://127.0.0.1:{free_port()}"'
     (tmp_path / "bao.hcl").write_text(f'storage "inmem" {{}}\nseal "awskms" {{\n{seal}\n}}\n')
     argv = [str(bao), "server", f"-config={tmp_path}/bao.hcl"]
     env = {"AWS_EC2_METADATA_DISABLED": "true", "HOME": str(tmp_path)}
-    done = subprocess.run(argv, env=env, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(argv, env=env, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False)
     assert done.returncode == 1 and "unknown wrapper: awskms" in done.stdout, done.stdout

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from fakes.oci_registry import Registry, auth_file, serving
-from fakes.omni_site import Joined
-from fakes.talos_site import Cluster, call
+from fakes.oci_registry import FakeRegistry, serve_registry, write_auth_file
+from fakes.omni_site import OmniSite
+from fakes.talos_site import TalosTestSite, call
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import resources as types
 from meshlab.live.registry import ImageReference, RegistryError
@@ -21,18 +21,17 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes import images
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, Probe
-from meshlab.provision.systems.vault.seal import seal_checks
+from meshlab.provision.systems.vault.seal import run_seal_checks
 from support import single_control_plane
 from support.clock import until
-from support.provision.omni_classes import asking_for
-from support.provision.omni_classes import told as with_omni
-from support.provision.operation_context import context
+from support.provision.omni_classes import make_omni_cluster_step, run_with_omni
+from support.provision.operation_context import make_context
 
 PASSWORD = "canary: first #1"
 ROTATED = "canary-second"
@@ -40,15 +39,15 @@ DIGEST = "sha256:" + "ab" * 32
 
 
 @pytest.fixture
-def registry() -> Iterator[Registry]:
-    with serving() as running:
+def registry() -> Iterator[FakeRegistry]:
+    with serve_registry() as running:
         yield running
 
 
-def checked(cluster: Topology, target: Target, image: str, role: str = "solana") -> CheckResult:
+def check_image(cluster: Topology, target: Target, image: str, role: str = "solana") -> CheckResult:
     workload = next(candidate for candidate in cluster.workloads if candidate.role == role)
-    draft = Draft(cluster.with_component(replace(workload, image=image)), target)
-    results = images.image_checks(context(target), draft)
+    draft = PlanBuilder(cluster.with_component(replace(workload, image=image)), target)
+    results = images.check_images(make_context(target), draft)
     assert "canary" not in repr(results)
     return next(candidate for candidate in results if candidate.subject == image)
 
@@ -81,21 +80,21 @@ def test_invalid_references_are_refused(image: str) -> None:
     [("amd64", "pass"), ("arm64 amd64", "pass"), ("arm64", "fail"), ("arm64 s390x", "fail")],
 )
 def test_an_image_must_fit_its_node(
-    cluster: Topology, target: Target, registry: Registry, built: str, status: str
+    cluster: Topology, target: Target, registry: FakeRegistry, built: str, status: str
 ) -> None:
-    assert checked(cluster, target, registry.push("team/agave:v4", *built.split())).status == status
+    assert check_image(cluster, target, registry.push("team/agave:v4", *built.split())).status == status
 
 
 def test_architecture_comes_from_the_label_or_instance_type(
-    cluster: Topology, target: Target, registry: Registry
+    cluster: Topology, target: Target, registry: FakeRegistry
 ) -> None:
     arm = cluster.with_component(
         replace(cluster.machine("worker-1"), labels=(("kubernetes.io/arch", "arm64"),))
     )
-    assert checked(arm, target, registry.push("agave:v4", "arm64")).status == "pass"
+    assert check_image(arm, target, registry.push("agave:v4", "arm64")).status == "pass"
     for kind, status in (("m7gd.large", "fail"), ("g5.xlarge", "pass")):
         mixed = cluster.with_component(replace(cluster.machine("master-2"), instance_type=kind))
-        assert checked(mixed, target, registry.push("openbao:2", "amd64"), "vault").status == status
+        assert check_image(mixed, target, registry.push("openbao:2", "amd64"), "vault").status == status
 
 
 @pytest.mark.parametrize(
@@ -110,42 +109,44 @@ def test_architecture_comes_from_the_label_or_instance_type(
     ],
 )
 def test_only_a_definite_response_fails(
-    cluster: Topology, target: Target, registry: Registry, code: int, body: object, status: str
+    cluster: Topology, target: Target, registry: FakeRegistry, code: int, body: object, status: str
 ) -> None:
     registry.responses["/v2/agave/manifests/v4"] = (code, {}, body)
-    result = checked(cluster, target, f"{registry.host}/agave:v4")
+    result = check_image(cluster, target, f"{registry.host}/agave:v4")
     assert result.status == status and result.fix
 
 
-def test_a_redirect_loop_is_unknown(cluster: Topology, target: Target, registry: Registry) -> None:
+def test_a_redirect_loop_is_unknown(cluster: Topology, target: Target, registry: FakeRegistry) -> None:
     registry.responses["/v2/agave/manifests/v4"] = (307, {"Location": "/v2/agave/manifests/v4"}, "")
-    assert checked(cluster, target, f"{registry.host}/agave:v4").status == "unknown"
+    assert check_image(cluster, target, f"{registry.host}/agave:v4").status == "unknown"
 
 
 def test_an_unreachable_registry_is_unknown(cluster: Topology, target: Target) -> None:
-    with serving() as stopped:
+    with serve_registry() as stopped:
         image = stopped.push("agave:v4", "amd64")
-    assert checked(cluster, target, image).status == "unknown"
+    assert check_image(cluster, target, image).status == "unknown"
 
 
 @pytest.mark.parametrize(("password", "status"), [("", "fail"), (ROTATED, "fail"), (PASSWORD, "pass")])
 def test_a_private_image_needs_its_login(
     cluster: Topology, target: Target, tmp_path: Path, password: str, status: str
 ) -> None:
-    with serving(PASSWORD) as private:
-        target = replace(target, registry_auth_file=password and auth_file(tmp_path, private.host, password))
-        assert checked(cluster, target, private.push("agave:v4", "amd64")).status == status
+    with serve_registry(PASSWORD) as private:
+        target = replace(
+            target, registry_auth_file=password and write_auth_file(tmp_path, private.host, password)
+        )
+        assert check_image(cluster, target, private.push("agave:v4", "amd64")).status == status
 
 
 def test_a_redirect_to_blob_storage_carries_no_token(
-    cluster: Topology, target: Target, registry: Registry
+    cluster: Topology, target: Target, registry: FakeRegistry
 ) -> None:
     image = registry.push("agave:v4", "amd64")
     blob = next(path for path in registry.responses if "/blobs/" in path)
-    with serving() as storage:
+    with serve_registry() as storage:
         storage.responses["/blob"] = registry.responses[blob]
         registry.responses[blob] = (307, {"Location": f"http://{storage.host}/blob"}, "")
-        assert checked(cluster, target, image).status == "pass"
+        assert check_image(cluster, target, image).status == "pass"
     assert storage.requests == [("/blob", "")]
 
 
@@ -168,20 +169,25 @@ def test_remote_registries_are_for_real_targets_only(
     looked_up: bool,
 ) -> None:
     queried: list[ImageReference] = []
-    monkeypatch.setattr(images, "architectures", lambda image, *_, **__: queried.append(image) or {"amd64"})
-    monkeypatch.setenv(images.OFFLINE, offline)
+    monkeypatch.setattr(
+        images, "fetch_architectures", lambda image, *_, **__: queried.append(image) or {"amd64"}
+    )
+    monkeypatch.setenv(images.OFFLINE_VARIABLE, offline)
     target = Target("t", tmp_path, real=real, aws_endpoint=aws)
-    results = images.image_checks(context(target), Draft(cluster, target))
+    results = images.check_images(make_context(target), PlanBuilder(cluster, target))
     assert bool(queried) is looked_up
     assert {result.status for result in results} == {"pass" if looked_up else "unknown"}
-    assert checked(cluster, target, "localhost:5000/agave:v4").status == ("unknown" if looked_up else "pass")
+    assert check_image(cluster, target, "localhost:5000/agave:v4").status == (
+        "unknown" if looked_up else "pass"
+    )
 
 
 def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) -> None:
     target = Target("live", tmp_path)
-    required = images.required_images(Draft(cluster, target))
+    required = images.list_required_images(PlanBuilder(cluster, target))
     manifests = [
-        step.settings.get("manifest", {}) for step in plan_bringup(cluster, target, "direct", looked=False)
+        step.settings.get("manifest", {})
+        for step in plan_bringup(cluster, target, "direct", compare_live=False)
     ]
     pods = [item["spec"]["template"]["spec"] for item in manifests if item.get("kind") == "StatefulSet"]
     planned = {item["image"] for pod in pods for item in (*pod["containers"], *pod.get("initContainers", ()))}
@@ -212,14 +218,14 @@ def test_an_unusable_auth_file_is_named_but_not_quoted(tmp_path: Path, text: str
 
 
 def test_the_auth_file_is_relative_to_the_target_and_survives_saving(tmp_path: Path) -> None:
-    path = auth_file(tmp_path, "https://index.docker.io/v1/", PASSWORD)
+    path = write_auth_file(tmp_path, "https://index.docker.io/v1/", PASSWORD)
     (tmp_path / "t.json").write_text(json.dumps({"name": "t", "registry_auth_file": Path(path).name}))
     Target.load(tmp_path / "t.json").save(tmp_path / "saved.json")
     logins = read_logins(Target.load(tmp_path / "saved.json").registry_auth_file)
     assert logins[DOCKER_HUB].password.reveal() == PASSWORD and "canary" not in repr(logins)
 
 
-def passwords(config: ConfigView | None) -> list[str]:
+def get_passwords(config: ConfigView | None) -> list[str]:
     return [document["password"] for document in config.documents_of("RegistryAuthConfig")] if config else []
 
 
@@ -228,42 +234,39 @@ def assert_masked_drift(probe: Probe) -> None:
     assert "canary" not in probe.reason + repr([edit.masked() for edit in probe.differs])
 
 
-def test_logins_reach_a_node_directly_and_rotate_unseen(
-    cluster: Topology, target: Target, tmp_path: Path
-) -> None:
-    target = replace(target, registry_auth_file=auth_file(tmp_path, "r.example", PASSWORD))
-    plan = plan_bringup(cluster, target, looked=False)
+def test_direct_logins_rotate_without_leaking(cluster: Topology, target: Target, tmp_path: Path) -> None:
+    target = replace(target, registry_auth_file=write_auth_file(tmp_path, "r.example", PASSWORD))
+    plan = plan_bringup(cluster, target, compare_live=False)
     assert "canary" not in json.dumps(plan.to_dict())
 
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await single_control_plane.looked(step, context, Found, lambda probe: not probe.differs)
-        assert passwords(site.site.machines["master-2"].config) == [PASSWORD]
-        auth_file(tmp_path, "r.example", ROTATED)
-        assert_masked_drift(await single_control_plane.looked(step, context, Found))
-        await call(operation_for(step).perform, context)
-        assert passwords(site.site.machines["master-2"].config) == [ROTATED]
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await single_control_plane.wait_for_probe(step, context, Found, lambda probe: not probe.differs)
+        assert get_passwords(site.site.machines["master-2"].config) == [PASSWORD]
+        write_auth_file(tmp_path, "r.example", ROTATED)
+        assert_masked_drift(await single_control_plane.wait_for_probe(step, context, Found))
+        await call(create_operation(step).perform, context)
+        assert get_passwords(site.site.machines["master-2"].config) == [ROTATED]
 
-    single_control_plane.told(tmp_path, target, plan["talos/master-2-config"], scenario)
+    single_control_plane.run_on_control_plane(tmp_path, target, plan["talos/master-2-config"], scenario)
 
 
 @pytest.mark.long
-def test_logins_reach_nodes_through_omni_and_leave_with_the_cluster(
-    cluster: Topology, target: Target, tmp_path: Path
-) -> None:
-    target = replace(target, registry_auth_file=auth_file(tmp_path, "r.example", PASSWORD))
-    step = asking_for(cluster, target, "master-1", "worker-1")
+def test_omni_logins_are_applied_and_removed(cluster: Topology, target: Target, tmp_path: Path) -> None:
+    target = replace(target, registry_auth_file=write_auth_file(tmp_path, "r.example", PASSWORD))
+    step = make_omni_cluster_step(cluster, target, "master-1", "worker-1")
 
-    def scenario(here: Joined, context: Context) -> None:
-        operation_for(step).perform(context)
+    def scenario(omni: OmniSite, context: OperationContext) -> None:
+        create_operation(step).perform(context)
         until(
-            lambda: passwords(here.master.config) == passwords(here.worker.config) == [PASSWORD], "the login"
+            lambda: get_passwords(omni.master.config) == get_passwords(omni.worker.config) == [PASSWORD],
+            "the login",
         )
-        auth_file(tmp_path, "r.example", ROTATED)
-        assert_masked_drift(operation_for(step).probe(context))
-        operation_for(replace(step, intent="remove")).undo(context)
-        assert not any("canary" in patch.spec.data for patch in here.client.resources(types.CONFIG_PATCH))
+        write_auth_file(tmp_path, "r.example", ROTATED)
+        assert_masked_drift(create_operation(step).probe(context))
+        create_operation(replace(step, intent="remove")).undo(context)
+        assert not any("canary" in patch.spec.data for patch in omni.client.resources(types.CONFIG_PATCH))
 
-    with_omni(tmp_path, target, scenario)
+    run_with_omni(tmp_path, target, scenario)
 
 
 @pytest.mark.parametrize(
@@ -282,18 +285,20 @@ def test_the_kms_seal_is_refused_for_an_image_without_it(
     cluster: Topology, target: Target, image: str, status: str
 ) -> None:
     sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms", image=image))
-    assert [result.status for result in seal_checks(context(target), Draft(sealed, target))] == [status]
+    assert [
+        result.status for result in run_seal_checks(make_context(target), PlanBuilder(sealed, target))
+    ] == [status]
     if status == "fail":
         with pytest.raises(CannotPlan, match="awskms"):
-            plan_bringup(sealed, target, looked=False)
+            plan_bringup(sealed, target, compare_live=False)
     else:
-        assert plan_bringup(sealed, target, looked=False)["vault/init"].settings["seal"] == "awskms"
+        assert plan_bringup(sealed, target, compare_live=False)["vault/init"].settings["seal"] == "awskms"
 
 
 def test_an_image_without_a_shell_is_refused(cluster: Topology, target: Target) -> None:
     bare = replace(cluster.workload("vault-server"), image="openbao/openbao-distroless:2.7.2")
     with pytest.raises(CannotPlan, match="openbao-distroless"):
-        plan_bringup(cluster.with_component(bare), target, looked=False)
+        plan_bringup(cluster.with_component(bare), target, compare_live=False)
 
 
 @pytest.mark.parametrize(
@@ -307,6 +312,6 @@ def test_files_written_by_docker_login(cluster, target, tmp_path, hosts, status)
     file = tmp_path / "config.json"
     file.write_text(json.dumps({"auths": {host: {"username": "u", "password": host} for host in hosts}}))
     target = replace(target, registry_auth_file=str(file))
-    result = images.image_checks(context(target), Draft(cluster, target))[0]
+    result = images.check_images(make_context(target), PlanBuilder(cluster, target))[0]
     assert (result.id, result.status) == ("image.credentials", status)
     assert [login.password.reveal() for login in read_logins(str(file)).values()] == hosts[:1]

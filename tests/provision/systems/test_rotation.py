@@ -10,26 +10,26 @@ from typing import Any
 
 import pytest
 
-from fakes.talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
+from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until, with_kubernetes
 from meshlab.emulate.network.addresses import loopback
 from meshlab.live.kubernetes import KubernetesError, connect
 from meshlab.live.talos.errors import TalosError
-from meshlab.live.talos.secrets_bundle import turned
+from meshlab.live.talos.secrets_bundle import advance_rotation
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import parse
-from meshlab.provision.maintenance.rotation.authority import Of, plan_rotation
+from meshlab.provision.maintenance.rotation.authority import CaComponent, plan_rotation
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from support import clock
 
 
-def small(site: Cluster) -> Topology:
+def make_small_cluster(site: TalosTestSite) -> Topology:
     return parse(
         f"""
 meshlab: v1
@@ -42,48 +42,46 @@ machines:
     )
 
 
-async def done(steps: Sequence[Step], context: Context) -> None:
+async def perform_steps(steps: Sequence[Step], context: OperationContext) -> None:
     """Perform the steps in order, probing the last one before and after."""
     operation = None
     for step in steps:
-        operation = operation_for(step)
+        operation = create_operation(step)
         if step is steps[-1]:
             assert isinstance(await call(operation.probe, context), Absent)
         await call(operation.perform, context)
     assert operation and isinstance(await call(operation.probe, context), Found)
 
 
-async def planned(site: Cluster, target: Target, of: Of) -> list[Step]:
-    return list(await call(plan_rotation, small(site), target, of))
+async def plan_steps(site: TalosTestSite, target: Target, ca_name: CaComponent) -> list[Step]:
+    return list(await call(plan_rotation, make_small_cluster(site), target, ca_name))
 
 
 @pytest.mark.long
-def test_a_new_authority_of_talos_ends_the_old_credentials_and_nothing_else(
-    tmp_path: Path, target: Target
-) -> None:
+def test_talos_ca_rotation_revokes_old_credentials(tmp_path: Path, target: Target) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 83) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 83) as site:
             (master,) = await site.control_planes(1)
             await until(
                 lambda: (service := master.services.get("apid")) and service.state == "Running", "apid"
             )
-            with opened(target, "small") as context:
+            with open_context(target, "small") as context:
                 keys = {TALOS_SECRETS: shared_bundle().to_yaml(), TALOSCONFIG: site.talosconfig.to_yaml()}
-                context.strongbox.change(keys)
+                context.strongbox.update(keys)
                 with pytest.raises(CannotPlan, match=r"^worker-1: Talos API unreachable"):
-                    await planned(site, target, "talos")
+                    await plan_steps(site, target, "talos")
                 await site.worker()
-                steps = await planned(site, target, "talos")
+                steps = await plan_steps(site, target, "talos")
                 assert [step.id.partition("/talos-")[2] for step in steps] == [
                     *("accepted", "accepted-master-1", "accepted-worker-1"),
                     *("issuing", "issuing-master-1", "issuing-worker-1"),
                     *("alone", "alone-worker-1", "alone-master-1"),
                 ]
-                await done(steps[:5], context)
+                await perform_steps(steps[:5], context)
                 assert await call(site.client(21).talos_version)  # the old credentials still work
-                replanned = await planned(site, target, "talos")  # as after an abandoned run
+                replanned = await plan_steps(site, target, "talos")  # as after an abandoned run
                 assert [step.id for step in replanned] == [step.id for step in steps[3:]]
-                await done(steps[5:], context)
+                await perform_steps(steps[5:], context)
                 for host in (11, 21):
                     with pytest.raises(TalosError) as caught:
                         await call(site.client(host).talos_version)
@@ -94,7 +92,7 @@ def test_a_new_authority_of_talos_ends_the_old_credentials_and_nothing_else(
     asyncio.run(scenario())
 
 
-def nodes(context: Context) -> list[str]:
+def list_nodes(context: OperationContext) -> list[str]:
     """Return the node names; empty while the API is unreachable."""
     try:
         return [node["metadata"]["name"] for node in context.connections.kubernetes.list("v1", "Node")]
@@ -103,11 +101,9 @@ def nodes(context: Context) -> list[str]:
 
 
 @pytest.mark.long
-def test_a_new_authority_of_kubernetes_reaches_every_kubelet_and_api_server(
-    tmp_path: Path, target: Target
-) -> None:
+def test_kubernetes_ca_rotation_reaches_all_nodes(tmp_path: Path, target: Target) -> None:
     async def scenario() -> None:
-        async with cluster(tmp_path, shared_bundle(), 84) as site:
+        async with start_talos_site(tmp_path, shared_bundle(), 84) as site:
             places = {"master-1": site.address(11), "worker-1": site.address(21)}
             async with with_kubernetes(site, places):
                 (master,) = await site.control_planes(1)
@@ -117,28 +113,28 @@ def test_a_new_authority_of_kubernetes_reaches_every_kubelet_and_api_server(
                 await call(site.client(11).bootstrap)
                 await site.worker()
                 old = await call(site.client(11).kubeconfig)
-                with opened(target, "small") as context:
+                with open_context(target, "small") as context:
                     secrets = {
                         TALOS_SECRETS: shared_bundle().to_yaml(),
                         TALOSCONFIG: site.talosconfig.to_yaml(),
                     }
-                    context.strongbox.change({**secrets, KUBECONFIG: old})
-                    await call(clock.until, lambda: len(nodes(context)) == 2, "both nodes")
-                    steps = await planned(site, target, "kubernetes")
-                    await done(steps, context)
-                    assert await call(nodes, context) == ["master-1", "worker-1"]
+                    context.strongbox.update({**secrets, KUBECONFIG: old})
+                    await call(clock.until, lambda: len(list_nodes(context)) == 2, "both nodes")
+                    steps = await plan_steps(site, target, "kubernetes")
+                    await perform_steps(steps, context)
+                    assert await call(list_nodes, context) == ["master-1", "worker-1"]
                     with connect(old, dial=loopback) as api, pytest.raises(KubernetesError):
                         await call(api.list, "v1", "Node")
 
     asyncio.run(scenario())
 
 
-class Pods:
+class FakeRolloutApi:
     """A Kubernetes API that rolls a DaemonSet and a Deployment out as soon as their templates change."""
 
     def __init__(self, ca_certificate: str) -> None:
         self.ca_certificate = ca_certificate
-        self.there = {
+        self.statuses = {
             "DaemonSet": {
                 "kube-proxy": {"desiredNumberScheduled": 3, "updatedNumberScheduled": 3, "numberAvailable": 3}
             },
@@ -156,26 +152,28 @@ class Pods:
                 "spec": {"replicas": 2, "template": {"metadata": self.templates[name]}},
                 "status": {"observedGeneration": 1, **status},
             }
-            for name, status in self.there[kind].items()
+            for name, status in self.statuses[kind].items()
         ]
 
     def merge(self, item: dict[str, Any], change: dict[str, Any]) -> None:
-        assert item["apiVersion"] == "apps/v1" and item["kind"] in self.there
+        assert item["apiVersion"] == "apps/v1" and item["kind"] in self.statuses
         self.templates[item["metadata"]["name"]] = change["spec"]["template"]["metadata"]
 
 
-def test_the_systems_pods_start_anew_once_for_an_authority(target: Target) -> None:
+def test_system_pods_restart_once_per_ca(target: Target) -> None:
     bundle = shared_bundle()
-    operation = operation_for(
+    operation = create_operation(
         Step(id="a", system="kubernetes", title="This", why="", operation="kubernetes.system-pods")
     )
-    api = Pods(bundle.kubernetes.certificate)
-    with opened(target, "small") as context:
+    api = FakeRolloutApi(bundle.kubernetes.certificate)
+    with open_context(target, "small") as context:
         context.strongbox.put(TALOS_SECRETS, bundle.to_yaml())
-        live = context.within(connections=SimpleNamespace(kubernetes=api, talos_secrets=bundle))  # type: ignore[arg-type]
+        live = context.with_changes(connections=SimpleNamespace(kubernetes=api, talos_secrets=bundle))  # type: ignore[arg-type]
         assert operation.probe(live) == Absent("rollout pending: coredns, kube-proxy")
         operation.perform(live)
         assert operation.probe(live) == Found()
-        rotated = turned(turned(bundle, "kubernetes", "accepted"), "kubernetes", "issuing")
+        rotated = advance_rotation(
+            advance_rotation(bundle, "kubernetes", "accepted"), "kubernetes", "issuing"
+        )
         live.connections.talos_secrets = rotated  # type: ignore[misc]
         assert isinstance(operation.probe(live), Absent)

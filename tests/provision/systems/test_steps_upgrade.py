@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from fakes import talos_site
-from fakes.talos_site import Cluster, call, shared_bundle, until
+from fakes.talos_site import TalosTestSite, call, shared_bundle, until
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.config_text import with_entries
 from meshlab.live.talos.extensions import Extensions, read_extensions
@@ -23,126 +23,130 @@ from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG
-from meshlab.provision.state.records import Kind
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.upgrading import proxy_runs
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.upgrading import check_proxy_version
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.configuration import wanted_config
-from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
-from meshlab.provision.systems.talos.rebooting import Reboot
-from support.clock import PATIENCE_S
-from support.message_values import absent, values
-from support.single_control_plane import SUBNET, looked, moved, told
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.configuration import render_desired_config
+from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH, read_config_value, retag_image
+from meshlab.provision.systems.talos.rebooting import RebootMachine
+from support.clock import WAIT_TIMEOUT_S
+from support.message_values import extract_absent_values, extract_values
+from support.single_control_plane import SUBNET, readdress_step, run_on_control_plane, wait_for_probe
 
 
 @pytest.fixture
 def configure(cluster: Topology, target: Target) -> Step:
-    return plan_bringup(cluster, target, looked=False)["talos/master-2-config"]
+    return plan_bringup(cluster, target, compare_live=False)["talos/master-2-config"]
 
 
 @pytest.fixture
 def upgrade(cluster: Topology, target: Target) -> Plan:
-    return plan_upgrade(cluster, target, "talos", looked=False)
+    return plan_upgrade(cluster, target, "talos", compare_live=False)
 
 
-def noted(context: Context, plan: Plan, step: Step) -> Context:
+def with_journaled_progress(context: OperationContext, plan: Plan, step: Step) -> OperationContext:
     """Return a context that writes progress messages to the journal, as a run does."""
     journal = context.journal
     assert journal is not None
     journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-    return context.within(say=lambda text: journal.add(plan.run, step.id, Kind.PROGRESS, text) and None)
+    return context.with_changes(
+        say=lambda text: journal.add(plan.run, step.id, RecordKind.PROGRESS, text) and None
+    )
 
 
-def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
+def test_talos_is_installed_before_reboot(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
         machine = site.site.machines["master-2"]
         install, boot, name = (
-            moved(upgrade[f"talos/{kind}-master-2"], site.address(21))
+            readdress_step(upgrade[f"talos/{kind}-master-2"], site.address(21))
             for kind in ("install", "upgrade", "installer")
         )
-        assert absent(await call(operation_for(install).probe, context)) == ["v1.13.7"]
-        await call(operation_for(install).perform, context)
+        assert extract_absent_values(await call(create_operation(install).probe, context)) == ["v1.13.7"]
+        await call(create_operation(install).perform, context)
         assert machine.talos_version == "v1.13.7" and machine.boots == 1
-        result = await call(operation_for(boot).perform, noted(context, upgrade, boot))
+        result = await call(create_operation(boot).perform, with_journaled_progress(context, upgrade, boot))
         assert result["version"] == machine.talos_version == "v1.13.9" and machine.boots == 2
-        await call(operation_for(name).perform, context)
-        assert (await call(text_at, site.client(21), INSTALLER)).endswith("installer:v1.13.9")
+        await call(create_operation(name).perform, context)
+        assert (await call(read_config_value, site.client(21), INSTALLER_IMAGE_PATH)).endswith(
+            "installer:v1.13.9"
+        )
 
-    told(tmp_path, target, configure, scenario, talos="v1.13.7")
+    run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
-def test_a_machine_keeps_the_extensions_of_its_disk_image(
+def test_upgrade_keeps_image_extensions(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
     extensions = Extensions(("iscsi-tools",), "a1" * 32)
 
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
         machine = site.site.machines["master-2"]
         for kind in ("install", "upgrade"):
-            unchecked = moved(upgrade[f"talos/{kind}-master-2"], site.address(21))
+            unchecked = readdress_step(upgrade[f"talos/{kind}-master-2"], site.address(21))
             with pytest.raises(StepFailed, match="iscsi-tools"):
-                await call(operation_for(unchecked).perform, context)
+                await call(create_operation(unchecked).perform, context)
             assert machine.boots == 1
             image = f"factory.talos.dev/installer/{extensions.schematic}:v1.13.9"
             explicit = replace(unchecked, settings={**unchecked.settings, "image": image})
-            await call(operation_for(explicit).perform, context)
+            await call(create_operation(explicit).perform, context)
         assert machine.talos_version == "v1.13.9"
         assert await call(read_extensions, site.client(21)) == extensions
 
-    told(tmp_path, target, configure, scenario, talos="v1.13.7", extensions=extensions)
+    run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.13.7", extensions=extensions)
 
 
 def test_apply_stages_a_change_that_would_reboot_a_worker(
     tmp_path: Path, target: Target, cluster: Topology
 ) -> None:
-    plan = plan_bringup(cluster, target, looked=False)
+    plan = plan_bringup(cluster, target, compare_live=False)
 
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
-        configure = moved(plan["talos/worker-1-config"], site.address(22))
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
+        configure = readdress_step(plan["talos/worker-1-config"], site.address(22))
         configure.settings["node"]["user_volumes"] = []
         configure.settings["cluster"]["endpoint"] = f"https://{site.address(21)}:6443"
         edited = with_entries(
-            wanted_config(context, configure.settings), "machine", {"env": {"no_proxy": "a"}}
+            render_desired_config(context, configure.settings), "machine", {"env": {"no_proxy": "a"}}
         )
         worker = site.machine("worker-1", 22, user_data=edited, installed=True, platform="aws")
         await worker.power_on()
-        await looked(configure, context, Found, lambda probe: probe.differs)
-        result = await call(operation_for(configure).perform, context)
+        await wait_for_probe(configure, context, Found, lambda probe: probe.differs)
+        result = await call(create_operation(configure).perform, context)
         assert result["staged"] and worker.boots == 1
 
-    told(tmp_path, target, plan["talos/master-2-config"], scenario)
+    run_on_control_plane(tmp_path, target, plan["talos/master-2-config"], scenario)
 
 
-def test_a_talos_that_was_never_published_ends_the_upgrade_before_anything_stops(
+def test_unpublished_version_fails_before_reboot(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
-        install = moved(upgrade["talos/install-master-2"], site.address(21))
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
+        install = readdress_step(upgrade["talos/install-master-2"], site.address(21))
         mistyped = replace(install, settings={**install.settings, "version": "v1.13.99"})
         with pytest.raises(StepFailed, match=r"installer:v1\.13\.99: not found") as failed:
-            await call(operation_for(mistyped).perform, context)
+            await call(create_operation(mistyped).perform, context)
         assert failed.value.reaction == "stop" and site.site.machines["master-2"].boots == 1
 
-    told(tmp_path, target, configure, scenario, talos="v1.13.7")
+    run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
-def test_a_machine_that_is_silent_leaves_every_step_of_an_upgrade_open_in_words(
+def test_probes_report_unreachable_machine(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
         boot = upgrade["talos/upgrade-master-2"]
-        reboot = replace(boot, operation=Reboot.name)
-        context = noted(context, upgrade, boot)
-        context.say(f"{Reboot.NOTE}an earlier one")
+        reboot = replace(boot, operation=RebootMachine.name)
+        context = with_journaled_progress(context, upgrade, boot)
+        context.say(f"{RebootMachine.BOOT_ID_PREFIX}an earlier one")
         for upgrade_step in (
             boot,
             reboot,
@@ -150,45 +154,48 @@ def test_a_machine_that_is_silent_leaves_every_step_of_an_upgrade_open_in_words(
             upgrade["talos/installer-master-2"],
         ):
             with pytest.raises(StepFailed, match="no response from"):
-                await call(operation_for(moved(upgrade_step, site.address(99))).probe, context)
+                await call(create_operation(readdress_step(upgrade_step, site.address(99))).probe, context)
 
-    told(tmp_path, target, configure, scenario, talos="v1.13.7")
+    run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
-def test_a_talos_that_does_not_boot_ends_the_upgrade_until_somebody_asks_again(
+def test_failed_boot_stops_upgrade(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
-        boot = moved(upgrade["talos/upgrade-master-2"], site.address(21))
-        journaled = noted(context, upgrade, boot)  # nothing was installed, so the old version boots
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
+        boot = readdress_step(upgrade["talos/upgrade-master-2"], site.address(21))
+        journaled = with_journaled_progress(
+            context, upgrade, boot
+        )  # nothing was installed, so the old version boots
         with pytest.raises(StepFailed, match=r"v1\.13\.9 failed to boot .* v1\.13\.7") as caught:
-            await call(operation_for(boot).perform, journaled)
+            await call(create_operation(boot).perform, journaled)
         assert caught.value.reaction == "stop"
-        assert absent(await call(operation_for(boot).probe, journaled)) == ["v1.13.7"]
+        assert extract_absent_values(await call(create_operation(boot).probe, journaled)) == ["v1.13.7"]
 
-    told(tmp_path, target, configure, scenario, talos="v1.13.7")
+    run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
-def test_a_talos_of_1_12_installs_another_one_as_it_reboots(
+def test_talos_1_12_installs_during_reboot(
     tmp_path: Path, cluster: Topology, target: Target, upgrade: Plan
 ) -> None:
     from dataclasses import replace
 
     older = replace(cluster, versions=replace(cluster.versions, talos="v1.12.11", kubernetes="v1.35.4"))
-    configure = plan_bringup(older, target, looked=False)["talos/master-2-config"]
+    configure = plan_bringup(older, target, compare_live=False)["talos/master-2-config"]
 
-    async def scenario(site: Cluster, context: Context, step: Step) -> None:
-        await looked(step, context, Found)
+    async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
+        await wait_for_probe(step, context, Found)
         install, boot = (
-            moved(upgrade[f"talos/{kind}-master-2"], site.address(21)) for kind in ("install", "upgrade")
+            readdress_step(upgrade[f"talos/{kind}-master-2"], site.address(21))
+            for kind in ("install", "upgrade")
         )
-        outcome = await call(operation_for(install).probe, context)
+        outcome = await call(create_operation(install).probe, context)
         assert isinstance(outcome, Found) and "during the reboot" in outcome.result["said"]
-        await call(operation_for(boot).perform, noted(context, upgrade, boot))
+        await call(create_operation(boot).perform, with_journaled_progress(context, upgrade, boot))
         assert site.site.machines["master-2"].talos_version == "v1.13.9"
 
-    told(tmp_path, target, configure, scenario, talos="v1.12.11")
+    run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.12.11")
 
 
 @pytest.mark.parametrize(("members", "expected"), [(1, Found), (3, Absent)])
@@ -196,19 +203,19 @@ def test_a_sole_etcd_member_keeps_its_leadership(upgrade: Plan, members: int, ex
     leader = SimpleNamespace(leader=1, member_id=1)
     client = SimpleNamespace(etcd_status=lambda: leader, etcd_member_list=lambda **_: range(members))
     context: Any = SimpleNamespace(connections=SimpleNamespace(talos=lambda *_, **__: nullcontext(client)))
-    assert isinstance(operation_for(upgrade["talos/forfeit-master-2"]).probe(context), expected)
+    assert isinstance(create_operation(upgrade["talos/forfeit-master-2"]).probe(context), expected)
 
 
-def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target: Target) -> None:
+def test_dead_member_is_removed_from_etcd(tmp_path: Path, target: Target) -> None:
     async def scenario() -> None:
-        async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET + 5) as site:
+        async with talos_site.start_talos_site(tmp_path / "site", shared_bundle(), SUBNET + 5) as site:
             masters = await site.control_planes(3)
             await until(
                 lambda: (s := masters[0].services.get("etcd")) and s.state == "Preparing", "etcd waits"
             )
             await call(site.client(11).bootstrap)
             for machine in masters:
-                await machine.wait_for("running", PATIENCE_S)
+                await machine.wait_for("running", WAIT_TIMEOUT_S)
             await masters[2].power_off()
             settings = {"address": site.address(13), "control_plane": [site.address(12), site.address(11)]}
             step = Step(
@@ -220,11 +227,11 @@ def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target
                 settings=settings,
                 intent="remove",
             )
-            with opened(target, "hybrid") as context:
+            with open_context(target, "hybrid") as context:
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
-                assert isinstance(await call(operation_for(step).probe, context), Found)
-                await call(operation_for(step).undo, context)
-                assert await call(operation_for(step).probe, context) == Absent("not an etcd member")
+                assert isinstance(await call(create_operation(step).probe, context), Found)
+                await call(create_operation(step).undo, context)
+                assert await call(create_operation(step).probe, context) == Absent("not an etcd member")
             assert len(await call(site.client(11).etcd_member_list, query_local=True)) == 2
 
     asyncio.run(scenario())
@@ -240,16 +247,16 @@ def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target
         ("own:5000/kubelet@sha256:0f", "own:5000/kubelet:v2"),
     ],
 )
-def test_an_image_keeps_its_registry_and_variant_with_another_version(image: str, wanted: str) -> None:
-    assert retagged(image, "v2") == wanted
+def test_retagging_keeps_registry_and_variant(image: str, wanted: str) -> None:
+    assert retag_image(image, "v2") == wanted
 
 
-class Api:
+class FakeDrainApi:
     """A Kubernetes API with one node. A disruption budget rejects the first eviction of the `protected` pod."""
 
-    def __init__(self, *pods: dict[str, Any], held: str = "") -> None:
+    def __init__(self, *pods: dict[str, Any], protected: str = "") -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in pods}
-        self.held = held
+        self.protected = protected
         self.node: dict[str, Any] = {"spec": {}}
 
     def find(self, *_: str) -> dict[str, Any]:
@@ -263,13 +270,13 @@ class Api:
         return [{"items": list(self.pods.values())}]
 
     def evict(self, namespace: str, pod: str) -> None:
-        if pod == self.held:
-            self.held = ""
+        if pod == self.protected:
+            self.protected = ""
             raise KubernetesError("Cannot evict pod as it would violate the pod's disruption budget.", 429)
         del self.pods[pod]
 
 
-def pod(name: str, **metadata: Any) -> dict[str, Any]:
+def make_pod(name: str, **metadata: Any) -> dict[str, Any]:
     return {
         "metadata": {"name": name, "namespace": "vault", **metadata},
         "spec": {"nodeName": "master-2"},
@@ -277,33 +284,31 @@ def pod(name: str, **metadata: Any) -> dict[str, Any]:
     }
 
 
-def test_pods_leave_within_their_budgets_and_what_belongs_to_the_machine_stays(
-    target: Target, upgrade: Plan
-) -> None:
-    api = Api(
-        pod("vault-1", ownerReferences=[{"kind": "StatefulSet"}]),
-        pod("flannel-x", ownerReferences=[{"kind": "DaemonSet"}]),
-        pod("kube-apiserver-master-2", annotations={"kubernetes.io/config.mirror": "1"}),
-        held="vault-1",
+def test_drain_respects_budgets_and_skips_node_pods(target: Target, upgrade: Plan) -> None:
+    api = FakeDrainApi(
+        make_pod("vault-1", ownerReferences=[{"kind": "StatefulSet"}]),
+        make_pod("flannel-x", ownerReferences=[{"kind": "DaemonSet"}]),
+        make_pod("kube-apiserver-master-2", annotations={"kubernetes.io/config.mirror": "1"}),
+        protected="vault-1",
     )
-    drain = operation_for(upgrade["kubernetes/drain-master-2"])
+    drain = create_operation(upgrade["kubernetes/drain-master-2"])
     messages = list[str]()
-    with opened(target, "hybrid", say=messages.append) as context:
-        live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
+    with open_context(target, "hybrid", say=messages.append) as context:
+        live = context.with_changes(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
         assert drain.probe(live) == Absent("the node is not cordoned")
         drain.perform(live)
         assert drain.probe(live) == Found()
     assert sorted(api.pods) == ["flannel-x", "kube-apiserver-master-2"]
-    assert values(messages[0]) == ["vault-1"] and "PodDisruptionBudget" in messages[0]
+    assert extract_values(messages[0]) == ["vault-1"] and "PodDisruptionBudget" in messages[0]
 
 
-def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgrade: Plan) -> None:
+def test_drain_refuses_unmanaged_pod(target: Target, upgrade: Plan) -> None:
     """`kubectl drain` refuses it too, unless it is forced."""
-    api = Api(pod("debug"), pod("vault-1", ownerReferences=[{"kind": "StatefulSet"}]))
-    with opened(target, "hybrid") as context:
-        live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
+    api = FakeDrainApi(make_pod("debug"), make_pod("vault-1", ownerReferences=[{"kind": "StatefulSet"}]))
+    with open_context(target, "hybrid") as context:
+        live = context.with_changes(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
         with pytest.raises(StepFailed, match="recreate these pods: debug") as caught:
-            operation_for(upgrade["kubernetes/drain-master-2"]).perform(live)
+            create_operation(upgrade["kubernetes/drain-master-2"]).perform(live)
     assert caught.value.reaction == "needs-you"
     assert sorted(api.pods) == ["debug", "vault-1"] and not api.node["spec"]
 
@@ -313,9 +318,7 @@ def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgra
     [(1, 6, 6, False), (2, 5, 6, False), (2, 6, 5, False), (2, 6, 6, True)],
     ids=["stale status", "one pod outdated", "one pod unavailable", "all available"],
 )
-def test_kube_proxy_is_upgraded_when_every_node_serves_with_it(
-    seen: int, updated: int, serving: int, done: bool
-) -> None:
+def test_kube_proxy_upgrade_waits_for_rollout(seen: int, updated: int, serving: int, done: bool) -> None:
     counts = {"desiredNumberScheduled": 6, "updatedNumberScheduled": updated, "numberAvailable": serving}
     daemon_set = {
         "kind": "DaemonSet",
@@ -329,4 +332,4 @@ def test_kube_proxy_is_upgraded_when_every_node_serves_with_it(
         connections=SimpleNamespace(kubernetes=SimpleNamespace(find=lambda *_: daemon_set))
     )
     step: Any = SimpleNamespace(title="Upgrade kube-proxy", settings={"version": "v1.36.4"})
-    assert isinstance(proxy_runs(step, live), Found) is done
+    assert isinstance(check_proxy_version(step, live), Found) is done

@@ -11,117 +11,130 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import plan_of
-from fakes.kubelab import Lab, RealLab
-from fakes.talos_site import Cluster, call
+from fakes.fake_world import make_plan
+from fakes.kubelab import KubeLab, RealKubeLab
+from fakes.talos_site import TalosTestSite, call
 from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER
-from meshlab.emulate.pods.commands import Ran
+from meshlab.emulate.pods.commands import ExecResult
 from meshlab.live import yaml_text
 from meshlab.live.kubernetes import KubernetesApi, connect
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.policies import NAME, RBAC, policies
+from meshlab.provision.export.policies import RBAC_FILE, RBAC_NAME, export_policies
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.step import Step
-from meshlab.provision.run.attach import Attached
-from meshlab.provision.run.attempt import Attempt, ClaimsFailed
-from meshlab.provision.run.drive import Pace, start_if_new
-from meshlab.provision.state.approval import approve, consume, phrase
+from meshlab.provision.run.attach import RunHandle
+from meshlab.provision.run.attempt import StepAttempt, VerificationFailed
+from meshlab.provision.run.drive import PauseOptions, start_if_new
+from meshlab.provision.state.approval import approve, consume, format_approval_phrase
 from meshlab.provision.systems import verify
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Subject
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.kubernetes import claims, probing
 from meshlab.provision.systems.outcome import Found
-from meshlab.provision.systems.talos.claims import machines_ready
+from meshlab.provision.systems.talos.claims import check_machines_ready
 from support import single_control_plane
 from support.clock import until
-from support.needs import on_path, required
-from support.provision.operation_context import context, journal_of
+from support.needs import on_path, require_program
+from support.provision.operation_context import make_context, open_journal
 
 pytestmark = pytest.mark.long
 PODS = {"meshlab-probe-0": ["n1"], "meshlab-probe-1": ["n2"]}
-NOTHING = Subject([], {})
+EMPTY_SUBJECT = VerificationSubject([], {})
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with Lab(tmp_path_factory.mktemp("lab"), nodes=("n1", "n2")) as running:
+def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeLab]:
+    with KubeLab(tmp_path_factory.mktemp("lab"), nodes=("n1", "n2")) as running:
         running.wait_nodes()
         yield running
 
 
 @pytest.fixture
-def api(lab: Lab) -> Iterator[KubernetesApi]:
+def api(lab: KubeLab) -> Iterator[KubernetesApi]:
     with connect(Secret(json.dumps(lab.kubeconfig()))) as connected:
         yield connected
 
 
 @pytest.fixture
 def step(cluster: Topology, tmp_path: Path) -> Step:
-    planned = plan_bringup(cluster, Target("live", tmp_path), looked=False)[verify.STEP]
+    planned = plan_bringup(cluster, Target("live", tmp_path), compare_live=False)[verify.VERIFY_STEP_ID]
     return replace(planned, needs=(), settings={**planned.settings, "probe": PODS})
 
 
-def using(target: Target, api: object) -> Context:
-    return context(target).within(connections=SimpleNamespace(kubernetes=api))
+def make_api_context(target: Target, api: object) -> OperationContext:
+    return make_context(target).with_changes(connections=SimpleNamespace(kubernetes=api))
 
 
-def probed(step: Step, here: Context, *, approved: bool = True) -> dict[str, Any]:
+def run_probe_checks(step: Step, ctx: OperationContext, *, approved: bool = True) -> dict[str, Any]:
     """Run or resume the verification step under the journal, with the probe checks only."""
-    plan = plan_of(step)
-    with journal_of(here.target) as journal, pytest.MonkeyPatch.context() as patch:
+    plan = make_plan(step)
+    with open_journal(ctx.target) as journal, pytest.MonkeyPatch.context() as patch:
         patch.setattr(verify, "SYSTEMS", ())
         if approved:
-            consume(approve(plan, phrase(plan), journal), plan, journal, plan.run)
+            consume(approve(plan, format_approval_phrase(plan), journal), plan, journal, plan.run)
         try:
-            return Attempt(plan.run, step, here.within(journal=journal), journal, lambda *_: None).settle()
-        except ClaimsFailed as failed:
+            return StepAttempt(
+                plan.run, step, ctx.with_changes(journal=journal), journal, lambda *_: None
+            ).execute()
+        except VerificationFailed as failed:
             return failed.result
 
 
-def statuses(result: dict[str, Any]) -> list[str]:
-    by_name = {check["claim"]: check["status"] for check in verify.checks(result)}
-    return [by_name[name] for name in (probing.SCHEDULED, probing.RESOLVES, probing.REACHES)]
+def get_probe_statuses(result: dict[str, Any]) -> list[str]:
+    by_name = {check["claim"]: check["status"] for check in verify.list_checks(result)}
+    return [
+        by_name[name] for name in (probing.SCHEDULING_CHECK, probing.DNS_CHECK, probing.CONNECTIVITY_CHECK)
+    ]
 
 
-def test_only_a_real_plan_has_probe_pods_and_it_announces_them(
-    cluster: Topology, target: Target, tmp_path: Path
-) -> None:
-    real = plan_bringup(cluster, Target("live", tmp_path), looked=False)[verify.STEP]
+def test_only_real_plans_announce_probe_pods(cluster: Topology, target: Target, tmp_path: Path) -> None:
+    real = plan_bringup(cluster, Target("live", tmp_path), compare_live=False)[verify.VERIFY_STEP_ID]
     sites = [{cluster.machine(name).site for name in nodes} for nodes in real.settings["probe"].values()]
     assert sorted(site for pod_sites in sites for site in pod_sites) == sorted(
         {machine.site for machine in cluster.machines}
     )
     assert all(name in real.caution for name in (*real.settings["probe"], probe.IMAGE))
-    emulated = replace(plan_bringup(cluster, target, looked=False)[verify.STEP], needs=())
-    result = probed(emulated, using(target, None))
-    assert result["holds"] and statuses(result) == ["not run"] * 3
-    for text in (result["said"], verify.verdict({verify.STEP: result})):
+    emulated = replace(plan_bringup(cluster, target, compare_live=False)[verify.VERIFY_STEP_ID], needs=())
+    result = run_probe_checks(emulated, make_api_context(target, None))
+    assert result["holds"] and get_probe_statuses(result) == ["not run"] * 3
+    for text in (result["said"], verify.format_verdict({verify.VERIFY_STEP_ID: result})):
         assert "3" in text and "not run" in text
 
 
 def test_an_unapproved_run_makes_no_call(step: Step, target: Target) -> None:
-    assert statuses(probed(step, using(target, None), approved=False)) == ["not run"] * 3
+    assert (
+        get_probe_statuses(run_probe_checks(step, make_api_context(target, None), approved=False))
+        == ["not run"] * 3
+    )
 
 
-def test_the_exported_rights_suffice_and_fewer_mean_not_run(
-    lab: Lab, api: KubernetesApi, step: Step, cluster: Topology, target: Target
+def test_checks_run_only_with_exported_permissions(
+    lab: KubeLab, api: KubernetesApi, step: Step, cluster: Topology, target: Target
 ) -> None:
-    account = lab.kubeconfig(f"system:serviceaccount:kube-system:{NAME}", ())
+    account = lab.kubeconfig(f"system:serviceaccount:kube-system:{RBAC_NAME}", ())
     with connect(Secret(json.dumps(account))) as restricted:
-        ctx = using(target, restricted)
+        ctx = make_api_context(target, restricted)
         assert {
-            check.status for check in (*claims.leases(ctx, NOTHING), *claims.system_pods(ctx, NOTHING))
+            check.status
+            for check in (
+                *claims.check_leader_leases(ctx, EMPTY_SUBJECT),
+                *claims.check_system_pods(ctx, EMPTY_SUBJECT),
+            )
         } == {"not run"}
-        assert statuses(probed(step, ctx)) == ["not run"] * 3
-        for manifest in yaml_text.load_all(policies(plan_of(step), cluster, target.region)[RBAC]):
+        assert get_probe_statuses(run_probe_checks(step, ctx)) == ["not run"] * 3
+        for manifest in yaml_text.load_all(
+            export_policies(make_plan(step), cluster, target.region)[RBAC_FILE]
+        ):
             if manifest["metadata"].get("namespace") in (None, "default", "kube-system"):
                 api.apply(manifest)
-        until(lambda: all(check.holds for check in claims.leases(ctx, NOTHING)), "the leases")
-        assert all(check.ran for check in claims.system_pods(ctx, NOTHING))
-        assert verify.verdict({verify.STEP: probed(step, ctx)}) == "verified"
+        until(
+            lambda: all(check.holds for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)), "the leases"
+        )
+        assert all(check.ran for check in claims.check_system_pods(ctx, EMPTY_SUBJECT))
+        assert verify.format_verdict({verify.VERIFY_STEP_ID: run_probe_checks(step, ctx)}) == "verified"
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 
@@ -133,7 +146,7 @@ def test_the_exported_rights_suffice_and_fewer_mean_not_run(
     ],
 )
 def test_broken_dns_or_network_fails_and_leaves_no_pod(
-    lab: Lab,
+    lab: KubeLab,
     api: KubernetesApi,
     step: Step,
     target: Target,
@@ -141,13 +154,17 @@ def test_broken_dns_or_network_fails_and_leaves_no_pod(
     codes: dict[str, int],
     expected: list[str],
 ) -> None:
-    def run(pod: str, container: str, command: Sequence[str]) -> Ran:
+    def run(pod: str, container: str, command: Sequence[str]) -> ExecResult:
         assert f"//{lab.runtime.address(pod)}:" not in command[-1], "a pod must call the other one"
-        return Ran(max(codes.get(word, 0) for word in command))
+        return ExecResult(max(codes.get(word, 0) for word in command))
 
     monkeypatch.setattr(lab.runtime, "run", run)
-    result = probed(step, using(replace(target, patience=replace(target.patience, retries=1e-9)), api))
-    assert statuses(result) == expected and not verify.verdict({verify.STEP: result})
+    result = run_probe_checks(
+        step, make_api_context(replace(target, patience=replace(target.patience, retries=1e-9)), api)
+    )
+    assert get_probe_statuses(result) == expected and not verify.format_verdict(
+        {verify.VERIFY_STEP_ID: result}
+    )
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 
@@ -155,8 +172,10 @@ def test_an_unschedulable_probe_fails_and_leaves_no_pod(
     api: KubernetesApi, step: Step, target: Target
 ) -> None:
     step = replace(step, settings={**step.settings, "probe": PODS | {"meshlab-probe-1": ["absent"]}})
-    result = probed(step, using(replace(target, patience=replace(target.patience, pods_running=0.2)), api))
-    assert statuses(result) == ["failed", "not run", "not run"] and not result["holds"]
+    result = run_probe_checks(
+        step, make_api_context(replace(target, patience=replace(target.patience, pods_running=0.2)), api)
+    )
+    assert get_probe_statuses(result) == ["failed", "not run", "not run"] and not result["holds"]
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 
@@ -183,22 +202,27 @@ def test_a_resumed_run_removes_the_pods_of_a_crashed_one(
         for name in ("apply", "delete"):
             patch.setattr(api, name, crash_after_limit(getattr(api, name)))
         with pytest.raises(Killed):
-            probed(step, using(target, api))
+            run_probe_checks(step, make_api_context(target, api))
     assert api.list("v1", "Pod", probe.NAMESPACE)
-    assert statuses(probed(step, using(target, api), approved=False)) == ["passed"] * 3
+    assert (
+        get_probe_statuses(run_probe_checks(step, make_api_context(target, api), approved=False))
+        == ["passed"] * 3
+    )
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 
 def test_a_pending_system_pod_fails_the_check(api: KubernetesApi, target: Target) -> None:
     def start(name: str, node: str) -> None:
-        api.apply(probe.pod(name, [node]) | {"metadata": {"name": name, "namespace": "kube-system"}})
+        api.apply(probe.build_pod(name, [node]) | {"metadata": {"name": name, "namespace": "kube-system"}})
 
-    ctx = using(target, api)
-    assert next(claims.system_pods(ctx, NOTHING)).status == "failed", "there is no system pod at all"
+    ctx = make_api_context(target, api)
+    assert next(claims.check_system_pods(ctx, EMPTY_SUBJECT)).status == "failed", (
+        "there is no system pod at all"
+    )
     start("kube-proxy-1", "n1")
-    until(lambda: next(claims.system_pods(ctx, NOTHING)).holds, "the pod")
+    until(lambda: next(claims.check_system_pods(ctx, EMPTY_SUBJECT)).holds, "the pod")
     start("coredns-1", "absent")
-    (check,) = claims.system_pods(ctx, NOTHING)
+    (check,) = claims.check_system_pods(ctx, EMPTY_SUBJECT)
     assert check.status == "failed" and "coredns-1" in check.measured and "kube-proxy-1" not in check.measured
 
 
@@ -211,66 +235,71 @@ def test_a_pending_system_pod_fails_the_check(api: KubernetesApi, target: Target
     ids=["missing", "not renewed"],
 )
 def test_a_lease_without_a_live_holder_fails(target: Target, lease: object) -> None:
-    ctx = using(target, SimpleNamespace(find=lambda *_: lease))
-    assert [check.status for check in claims.leases(ctx, NOTHING)] == ["failed", "failed"]
+    ctx = make_api_context(target, SimpleNamespace(find=lambda *_: lease))
+    assert [check.status for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)] == ["failed", "failed"]
 
 
 def test_a_node_that_talos_calls_unready_fails(cluster: Topology, target: Target, tmp_path: Path) -> None:
-    async def scenario(site: Cluster, here: Context, step: Step) -> None:
-        subject = Subject([{"name": "master-2", "address": step.settings["address"]}], {})
-        await single_control_plane.looked(step, here, Found)
-        (check,) = await call(list, machines_ready(here, subject))
+    async def scenario(site: TalosTestSite, ctx: OperationContext, step: Step) -> None:
+        subject = VerificationSubject([{"name": "master-2", "address": step.settings["address"]}], {})
+        await single_control_plane.wait_for_probe(step, ctx, Found)
+        (check,) = await call(list, check_machines_ready(ctx, subject))
         assert check.status == "failed" and "master-2" in check.measured and "etcd" in check.measured
 
-    single_control_plane.told(
-        tmp_path, target, plan_bringup(cluster, target, looked=False)["talos/master-2-config"], scenario
+    single_control_plane.run_on_control_plane(
+        tmp_path, target, plan_bringup(cluster, target, compare_live=False)["talos/master-2-config"], scenario
     )
 
 
 @pytest.mark.vendor
 def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, tmp_path: Path) -> None:
-    programs = [Path(required(name)).name for name in ("kube-apiserver", MANAGER, SCHEDULER)]
+    programs = [Path(require_program(name)).name for name in ("kube-apiserver", MANAGER, SCHEDULER)]
     with (
         on_path(*programs),
-        RealLab(tmp_path / "lab", nodes=("n1", "n2")) as lab,
+        RealKubeLab(tmp_path / "lab", nodes=("n1", "n2")) as lab,
         connect(Secret(json.dumps(lab.kubeconfig()))) as api,
     ):
         lab.kubectl("label", "namespace", probe.NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
-        ctx = using(target, api)
-        assert next(probing._checks(ctx, PODS)).holds
+        ctx = make_api_context(target, api)
+        assert next(probing._run_checks(ctx, PODS)).holds
         probing.remove_probes(ctx, PODS)
         assert not api.list("v1", "Pod", probe.NAMESPACE)
-        until(lambda: all(check.holds for check in claims.leases(ctx, NOTHING)), "the leases")
+        until(
+            lambda: all(check.holds for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)), "the leases"
+        )
         lab.stop_managers()
-        assert [check.status for check in claims.leases(ctx, NOTHING)] == ["failed", "failed"]
+        assert [check.status for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)] == [
+            "failed",
+            "failed",
+        ]
 
 
 @pytest.mark.parametrize(
     ("specs", "excused"),
     [
-        ([{"policyTypes": ["Ingress"]}], [probing.REACHES]),
-        ([{"policyTypes": ["Egress"]}], [probing.RESOLVES, probing.REACHES]),
+        ([{"policyTypes": ["Ingress"]}], [probing.CONNECTIVITY_CHECK]),
+        ([{"policyTypes": ["Egress"]}], [probing.DNS_CHECK, probing.CONNECTIVITY_CHECK]),
         ([{"policyTypes": ["Egress"]}, {"policyTypes": ["Egress"], "egress": [{}]}], []),
         ([{"policyTypes": ["Egress"], "podSelector": {"matchLabels": {"app": "other"}}}], []),
     ],
 )
-def test_only_a_policy_that_can_block_a_probe_excuses_its_failure(specs, excused) -> None:
+def test_only_blocking_policy_excuses_probe_failure(specs, excused) -> None:
     network_policies = [{"metadata": {"name": f"policy-{n}"}, "spec": spec} for n, spec in enumerate(specs)]
-    checks = (probing.RESOLVES, probing.REACHES)
-    assert [check for check in checks if probing.isolating_policies(network_policies, check)] == excused
+    checks = (probing.DNS_CHECK, probing.CONNECTIVITY_CHECK)
+    assert [check for check in checks if probing.find_isolating_policies(network_policies, check)] == excused
 
 
 @pytest.mark.parametrize("matches", [True, False])
 def test_a_plan_without_changes_is_approved_by_its_own_phrase(
     matches, step, cluster, target, monkeypatch
 ) -> None:
-    plan = plan_of(step)
+    plan = make_plan(step)
     assert not plan.changes
-    monkeypatch.setattr(Attached, "_carry", lambda _: None)
-    offered = phrase(plan) if matches else "apply 00000000"
-    assert start_if_new(Attached(plan, cluster, target), pytest.fail, Pace(), offered=offered)
-    with journal_of(target) as journal:
-        assert bool(journal.approved(plan.run)) == matches
+    monkeypatch.setattr(RunHandle, "_ensure_runner", lambda _: None)
+    offered = format_approval_phrase(plan) if matches else "apply 00000000"
+    assert start_if_new(RunHandle(plan, cluster, target), pytest.fail, PauseOptions(), offered=offered)
+    with open_journal(target) as journal:
+        assert bool(journal.is_approved(plan.run)) == matches
 
 
 def test_a_check_is_retried_after_a_slow_first_pass(target, monkeypatch) -> None:
@@ -278,8 +307,8 @@ def test_a_check_is_retried_after_a_slow_first_pass(target, monkeypatch) -> None
 
     def slow(*_):
         calls.append(target.patience.retries + 1)
-        yield verify.Claim("slow", "", len(calls) > 1)
+        yield verify.VerificationResult("slow", "", len(calls) > 1)
 
     monkeypatch.setattr(verify, "SYSTEMS", [SimpleNamespace(claims=[slow])])
     monkeypatch.setattr(verify, "time", SimpleNamespace(monotonic=lambda: sum(calls)))
-    assert [claim.holds for claim in verify.verify(using(target, None), NOTHING)] == [True]
+    assert [claim.holds for claim in verify.verify(make_api_context(target, None), EMPTY_SUBJECT)] == [True]

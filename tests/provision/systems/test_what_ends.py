@@ -10,19 +10,21 @@ from typing import Any
 import pytest
 
 from fakes.talos_site import shared_bundle
-from meshlab.commands.bringup.status import _how_to_rotate
-from meshlab.commands.bringup.troubles import told
+from meshlab.commands.bringup.status import _format_ca_warnings
+from meshlab.commands.bringup.troubles import format_node_warnings
 from meshlab.live.talos.talosconfig import Talosconfig
-from meshlab.provision.systems.talos.calls import Answer, not_heard
-from meshlab.provision.systems.talos.maintenance.node_health import Troubles
+from meshlab.provision.systems.talos.calls import VersionReply, explain_unreachable
+from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport
 
 
-def said_of(**machines: Troubles) -> list[str]:
-    return list(told(machines, lambda request: request.command("a.yaml")))
+def collect_warnings(**machines: NodeHealthReport) -> list[str]:
+    return list(format_node_warnings(machines, lambda request: request.format_command("a.yaml")))
 
 
-def test_only_a_clock_that_troubles_somebody_is_named_and_one_that_cannot_be_compared() -> None:
-    skewed, unknown = said_of(a=Troubles({}, 0.4), b=Troubles({}, -42.0), c=Troubles({}, None))
+def test_only_large_or_unknown_skew_is_reported() -> None:
+    skewed, unknown = collect_warnings(
+        a=NodeHealthReport({}, 0.4), b=NodeHealthReport({}, -42.0), c=NodeHealthReport({}, None)
+    )
     assert (
         skewed.startswith("the clock of b is 42 s behind its time server")
         and "a.yaml --sync-clocks`" in skewed
@@ -30,17 +32,18 @@ def test_only_a_clock_that_troubles_somebody_is_named_and_one_that_cannot_be_com
     assert "time server is unreachable" in unknown
 
 
-def test_only_a_volume_that_is_nearly_full_is_named() -> None:
-    ephemeral, chains = said_of(
-        a=Troubles({"/var": 0.9}, 0.0), b=Troubles({"/var": 0.5, "/var/mnt/solana": 0.93}, 0.0)
+def test_only_nearly_full_volumes_are_reported() -> None:
+    ephemeral, chains = collect_warnings(
+        a=NodeHealthReport({"/var": 0.9}, 0.0),
+        b=NodeHealthReport({"/var": 0.5, "/var/mnt/solana": 0.93}, 0.0),
     )
     assert "`meshlab apply a.yaml --wipe-ephemeral a` wipes" in ephemeral
     assert chains.startswith("/var/mnt/solana of b is 93% full: the workload")
 
 
-def test_an_authority_is_named_in_its_last_year() -> None:
+def test_expiring_ca_is_reported() -> None:
     expiry_dates = {"talos": "2020-01-01", "kubernetes": "2999-01-01"}
-    (warning,) = _how_to_rotate(expiry_dates, Path("a.yaml"), "embedded")
+    (warning,) = _format_ca_warnings(expiry_dates, Path("a.yaml"), "embedded")
     assert "`meshlab apply a.yaml --rotate-ca talos`" in warning
 
 
@@ -51,5 +54,5 @@ def test_an_authority_is_named_in_its_last_year() -> None:
 def test_rejected_credentials_are_explained(lifetime_s: float, hint: str) -> None:
     config = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(seconds=lifetime_s))
     context: Any = SimpleNamespace(connections=SimpleNamespace(talosconfig=config))
-    refused = Answer(refusal="an alert")
-    assert hint in not_heard(context, "10.0.0.1", refused, refused).reason
+    refused = VersionReply(refusal="an alert")
+    assert hint in explain_unreachable(context, "10.0.0.1", refused, refused).reason

@@ -14,24 +14,24 @@ import numpy as np
 
 MASK = (1 << 64) - 1
 GOLDEN = 0x9E3779B97F4A7C15
-APART = 0xD1B54A32D192ED03
+STREAM_SPACING = 0xD1B54A32D192ED03
 
 
-def mixed(z: int) -> int:
+def mix64(z: int) -> int:
     z = ((z ^ (z >> 30)) * 0xBF58476D1CE4E5B9) & MASK
     z = ((z ^ (z >> 27)) * 0x94D049BB133111EB) & MASK
     return z ^ (z >> 31)
 
 
-class Stream:
+class SplitMixStream:
     """A counter-based stream of random numbers in [0, 1)."""
 
     def __init__(self, key: int, number: int) -> None:
-        self.state = mixed((key + (number + 1) * APART) & MASK)
+        self.state = mix64((key + (number + 1) * STREAM_SPACING) & MASK)
 
     def __call__(self) -> float:
         self.state = (self.state + GOLDEN) & MASK
-        return (mixed(self.state) >> 11) * 2.0**-53
+        return (mix64(self.state) >> 11) * 2.0**-53
 
 
 def quantile(table: np.ndarray, u: float) -> float:
@@ -48,7 +48,7 @@ def quantile(table: np.ndarray, u: float) -> float:
 
 
 @dataclass
-class Message:
+class ReferenceMessage:
     kind: str
     source: int
     to: int
@@ -63,7 +63,7 @@ class Message:
 
 
 @dataclass
-class Progress:
+class ReferenceProgress:
     match: int
     next: int
     replicating: bool
@@ -72,12 +72,12 @@ class Progress:
 
 
 @dataclass
-class Member:
+class ReferenceMember:
     """A member's state. `log` holds the term of each entry, starting at index 1."""
 
     phase: float
-    stream: Stream
-    disk: Stream
+    stream: SplitMixStream
+    disk: SplitMixStream
     timeout: int = 0
     base: int = 0
     role: str = "follower"
@@ -89,29 +89,29 @@ class Member:
     applied: int = 0
     alive: bool = True
     paused: int | None = None
-    life: int = 0
+    incarnation: int = 0
     granted: set[int] = field(default_factory=set)
     refused: set[int] = field(default_factory=set)
     since_check: int = 0
     timer: int | None = None
     next_beat: int | None = None
-    progress: dict[int, Progress] = field(default_factory=dict)
-    outbox: list[Message] = field(default_factory=list)
+    progress: dict[int, ReferenceProgress] = field(default_factory=dict)
+    outbox: list[ReferenceMessage] = field(default_factory=list)
     must_write: bool = False
     behind_write: int = 0
     writing: tuple[int, int | None, tuple[int, ...]] | None = None
     written: tuple[int, int | None, tuple[int, ...]] = (1, None, ())
-    held: bool = False
+    write_deferred: bool = False
 
     @property
-    def acts(self) -> bool:
+    def is_active(self) -> bool:
         return self.alive and self.paused is None
 
     def term_at(self, index: int) -> int:
         return self.log[index - 1] if index > 0 else 1
 
 
-class Twin:
+class ReferenceRaft:
     """One replicate.
 
     `told` is the history as (time, member, term, event kind), and `new` is the first new (leader, term).
@@ -127,11 +127,11 @@ class Twin:
         self.tables = tables
         self.delay_of = delay_of
         self.fsync_of = fsync_of
-        self.links = {(i, j): Stream(key, i * n + j) for i in range(n) for j in range(n)}
-        clocks = [Stream(key, n * n + i) for i in range(n)]
-        disks = [Stream(key, n * n + n + i) for i in range(n)]
-        common = Stream(key, n * n + 2 * n)
-        self.clients = [Stream(key, n * n + 2 * n + 1 + c) for c in range(clients)]
+        self.links = {(i, j): SplitMixStream(key, i * n + j) for i in range(n) for j in range(n)}
+        clocks = [SplitMixStream(key, n * n + i) for i in range(n)]
+        disks = [SplitMixStream(key, n * n + n + i) for i in range(n)]
+        common = SplitMixStream(key, n * n + 2 * n)
+        self.clients = [SplitMixStream(key, n * n + 2 * n + 1 + c) for c in range(clients)]
         self.asked = [0.0] * clients
         self.waiting: list[int | None] = [None] * clients
         self.owner: dict[int, int] = {}
@@ -148,7 +148,7 @@ class Twin:
         first = s.first if s.first >= 0 else int(common() * n)
         for number, (at, *fault) in enumerate(faults):
             self.add(at, number, "fault", *fault)
-        self.members = [Member(clocks[i]() * s.tick, clocks[i], disks[i]) for i in range(n)]
+        self.members = [ReferenceMember(clocks[i]() * s.tick, clocks[i], disks[i]) for i in range(n)]
         for i, member in enumerate(self.members):
             member.vote = member.lead = first
             member.written = (1, first, ())
@@ -157,27 +157,27 @@ class Twin:
             if i == first:
                 member.role = "leader"
                 member.since_check = int(common() * s.ticks)
-                member.progress = {j: Progress(0, 1, True, active=True) for j in range(n)}
+                member.progress = {j: ReferenceProgress(0, 1, True, active=True) for j in range(n)}
                 self.next_beat(i, member.base + 1)
             else:
-                self.watch(i)
+                self.arm_election_timer(i)
         for c, stream in enumerate(self.clients):
             self.asked[c] = stream() * s.tick
             self.add(self.asked[c], 256 + c, "request", c)
 
     # --- clocks and events
 
-    def add(self, time: float, rank: int, *what: object) -> None:
+    def add(self, time: float, rank: int, *event: object) -> None:
         self.added += 1
-        heapq.heappush(self.agenda, (time, rank, self.added, what))
+        heapq.heappush(self.agenda, (time, rank, self.added, event))
 
-    def tick(self, m: Member) -> int:
-        return math.floor((self.now - m.phase) / self.s.tick + 1e-9)
+    def tick(self, member: ReferenceMember) -> int:
+        return math.floor((self.now - member.phase) / self.s.tick + 1e-9)
 
-    def draw_timeout(self, m: Member) -> int:
-        return self.s.ticks + int(m.stream() * self.s.ticks)
+    def draw_timeout(self, member: ReferenceMember) -> int:
+        return self.s.ticks + int(member.stream() * self.s.ticks)
 
-    def watch(self, i: int) -> None:
+    def arm_election_timer(self, i: int) -> None:
         member = self.members[i]
         due = member.base + member.timeout
         if member.timer is None or due < member.timer:
@@ -189,7 +189,7 @@ class Twin:
         member.next_beat = tick
         self.add(member.phase + tick * self.s.tick, 128 + i, "beat", i, tick)
 
-    def run(self) -> Twin:
+    def run(self) -> ReferenceRaft:
         while self.agenda and self.agenda[0][0] < self.s.horizon:
             self.now, _, _, (kind, *rest) = heapq.heappop(self.agenda)
             actor = getattr(self, f"on_{kind}")(*rest)
@@ -199,8 +199,8 @@ class Twin:
                     break
         return self
 
-    def tell(self, i: int, what: str) -> None:
-        self.told.append((self.now, i, self.members[i].term, what))
+    def record(self, i: int, kind: str) -> None:
+        self.told.append((self.now, i, self.members[i].term, kind))
 
     # --- Ready: the order of writes and sends
 
@@ -221,9 +221,9 @@ class Twin:
             member.must_write, member.behind_write = False, len(member.outbox)
             member.writing = (member.term, member.vote, tuple(member.log))
             fsync_s = quantile(self.tables[self.fsync_of[i]], member.disk())
-            self.add(self.now + fsync_s, 192 + i, "written", i, member.life)
+            self.add(self.now + fsync_s, 192 + i, "written", i, member.incarnation)
 
-    def transmit(self, message: Message) -> None:
+    def transmit(self, message: ReferenceMessage) -> None:
         pair = (message.source, message.to)
         if not self.open[pair] or not self.members[message.to].alive:
             return
@@ -237,7 +237,7 @@ class Twin:
         upto = min(member.commit, len(member.written[2]))
         for index in range(member.applied + 1, upto + 1):
             if member.term_at(index) == member.term and member.term_at(index - 1) != member.term:
-                self.tell(i, "committed")
+                self.record(i, "committed")
                 if self.new == (i, member.term):
                     self.serving = self.now - self.s.mark
         for index in range(member.applied + 1, upto + 1):
@@ -250,10 +250,10 @@ class Twin:
 
     def on_written(self, i: int, life: int) -> int | None:
         member = self.members[i]
-        if life != member.life:
+        if life != member.incarnation:
             return None
         if member.paused is not None:
-            member.held = True
+            member.write_deferred = True
             return None
         assert member.writing is not None
         member.written, member.writing = member.writing, None
@@ -261,22 +261,22 @@ class Twin:
 
     # --- faults
 
-    def on_fault(self, what: str, a: int, b: int) -> None:
+    def on_fault(self, kind: str, a: int, b: int) -> None:
         if self.pivot is None:
-            self.pivot = max(self.leader(), 0)
+            self.pivot = max(self.find_leader(), 0)
         i, j = (t if t >= 0 else (self.pivot - 1 - t) % self.n for t in (a, b))
         member = self.members[i]
-        if what in ("cut", "heal"):
-            self.open[i, j] = what == "heal"
-        elif what == "kill" and member.alive:
+        if kind in ("cut", "heal"):
+            self.open[i, j] = kind == "heal"
+        elif kind == "kill" and member.alive:
             if member.role == "leader":
-                self.abandon()
+                self.abandon_requests()
             member.alive = False
             member.role = "follower"
             member.lead = None
             member.paused = None
-            member.held = False
-            member.life += 1
+            member.write_deferred = False
+            member.incarnation += 1
             member.outbox = []
             member.must_write = False
             member.behind_write = 0
@@ -284,42 +284,42 @@ class Twin:
             member.term, member.vote, log = member.written
             member.log = list(log)
             member.commit = min(member.commit, len(log))
-        elif what == "restart" and not member.alive:
+        elif kind == "restart" and not member.alive:
             member.alive, member.base = True, self.tick(member)
             others = [k for k in range(self.n) if k != i and self.members[k].alive]
             if any(self.open[i, k] and self.open[k, i] for k in others):
                 member.base -= self.s.fast_forward
             member.timeout = self.draw_timeout(member)
-            self.watch(i)
-        elif what == "pause" and member.acts:
+            self.arm_election_timer(i)
+        elif kind == "pause" and member.is_active:
             if member.role == "leader":
-                self.abandon()
+                self.abandon_requests()
             member.paused = self.tick(member)
-        elif what == "resume" and member.paused is not None:
+        elif kind == "resume" and member.paused is not None:
             member.base += self.tick(member) - member.paused
             member.paused = None
-            if member.held:
-                member.held = False
-                self.add(self.now, 192 + i, "written", i, member.life)
+            if member.write_deferred:
+                member.write_deferred = False
+                self.add(self.now, 192 + i, "written", i, member.incarnation)
             if member.role != "leader":
-                self.watch(i)
+                self.arm_election_timer(i)
             elif member.next_beat is not None and member.next_beat <= self.tick(member):
                 self.next_beat(i, self.tick(member) + 1)
 
-    def leader(self) -> int:
-        leaders = [i for i, member in enumerate(self.members) if member.role == "leader" and member.acts]
+    def find_leader(self) -> int:
+        leaders = [i for i, member in enumerate(self.members) if member.role == "leader" and member.is_active]
         return max(leaders, key=lambda i: (self.members[i].term, -i), default=-1)
 
     # --- clients
 
-    def abandon(self) -> None:
+    def abandon_requests(self) -> None:
         for c, pending_index in enumerate(self.waiting):
             if pending_index is not None:
                 self.waiting[c] = None
                 self.add(max(self.now, self.asked[c] + self.s.patience), 256 + c, "request", c)
 
     def on_request(self, c: int) -> int | None:
-        i = self.leader()
+        i = self.find_leader()
         if i < 0:
             self.add(self.now + self.s.backoff, 256 + c, "request", c)
             return None
@@ -341,11 +341,11 @@ class Twin:
 
     # --- roles
 
-    def follow(self, i: int, term: int, lead: int | None) -> None:
+    def become_follower(self, i: int, term: int, lead: int | None) -> None:
         member = self.members[i]
         if member.role == "leader":
-            self.tell(i, "stepped down")
-            self.abandon()
+            self.record(i, "stepped down")
+            self.abandon_requests()
         if term != member.term:
             member.term = term
             member.vote = None
@@ -353,31 +353,31 @@ class Twin:
         member.role = "follower"
         member.lead = lead
         member.base, member.timeout = self.tick(member), self.draw_timeout(member)
-        self.watch(i)
+        self.arm_election_timer(i)
 
     def on_timer(self, i: int, tick: int) -> int | None:
         member = self.members[i]
         if tick != member.timer:
             return None
         member.timer = None
-        if not member.acts or member.role == "leader":
+        if not member.is_active or member.role == "leader":
             return None
         if tick < member.base + member.timeout:
-            self.watch(i)
+            self.arm_election_timer(i)
             return None
         if member.role == "candidate":
-            self.split(i)
+            self.record_split_vote(i)
         member.base = tick
         if not self.s.prevote or self.n == 1:
-            self.stand(i)
+            self.become_candidate(i)
             return i
         member.role, member.lead, member.granted, member.refused = "precandidate", None, {i}, set()
-        self.tell(i, "asked")
-        self.ask_all(i, "prevote", member.term + 1)
-        self.watch(i)
+        self.record(i, "asked")
+        self.request_votes(i, "prevote", member.term + 1)
+        self.arm_election_timer(i)
         return i
 
-    def stand(self, i: int) -> None:
+    def become_candidate(self, i: int) -> None:
         member = self.members[i]
         member.role, member.term, member.vote, member.lead, member.must_write = (
             "candidate",
@@ -388,35 +388,37 @@ class Twin:
         )
         member.base, member.timeout = self.tick(member), self.draw_timeout(member)
         member.granted, member.refused = {i}, set()
-        self.tell(i, "stood")
+        self.record(i, "stood")
         self.campaigns += self.now >= self.s.mark
         if self.n == 1:
             self.become_leader(i)
             return
-        self.ask_all(i, "vote", member.term)
-        self.watch(i)
+        self.request_votes(i, "vote", member.term)
+        self.arm_election_timer(i)
 
-    def ask_all(self, i: int, kind: str, term: int) -> None:
+    def request_votes(self, i: int, kind: str, term: int) -> None:
         member = self.members[i]
         for j in range(self.n):
             if j != i:
                 last = member.term_at(len(member.log))
-                member.outbox.append(Message(kind, i, j, term, index=len(member.log), hint_term=last))
+                member.outbox.append(
+                    ReferenceMessage(kind, i, j, term, index=len(member.log), hint_term=last)
+                )
 
-    def split(self, i: int) -> None:
-        self.tell(i, "split")
+    def record_split_vote(self, i: int) -> None:
+        self.record(i, "split")
         self.splits += self.now >= self.s.mark
 
     def become_leader(self, i: int) -> None:
         member = self.members[i]
-        member.progress = {j: Progress(0, len(member.log) + 1, False) for j in range(self.n)}
+        member.progress = {j: ReferenceProgress(0, len(member.log) + 1, False) for j in range(self.n)}
         member.log.append(member.term)
         member.role = "leader"
         member.lead = i
         member.since_check = 0
         member.must_write = True
         member.progress[i].match = len(member.log)
-        self.tell(i, "leader")
+        self.record(i, "leader")
         if self.now >= self.s.mark and self.new is None:
             self.new, self.elected = (i, member.term), self.now - self.s.mark
         self.advance_commit(i)
@@ -425,7 +427,7 @@ class Twin:
 
     def on_beat(self, i: int, tick: int) -> int | None:
         member = self.members[i]
-        if not member.acts or member.role != "leader" or tick != member.next_beat:
+        if not member.is_active or member.role != "leader" or tick != member.next_beat:
             return None
         member.since_check += 1
         if member.since_check >= self.s.ticks:
@@ -435,28 +437,28 @@ class Twin:
                 for progress in member.progress.values():
                     progress.active = False
                 if active <= self.n // 2:
-                    self.follow(i, member.term, None)
+                    self.become_follower(i, member.term, None)
                     return i
         self.next_beat(i, tick + 1)
         for j in range(self.n):
             if j != i:
                 commit = min(member.progress[j].match, member.commit)
-                member.outbox.append(Message("heartbeat", i, j, member.term, commit=commit))
+                member.outbox.append(ReferenceMessage("heartbeat", i, j, member.term, commit=commit))
         return i
 
     # --- messages
 
-    def on_message(self, message: Message) -> int | None:
+    def on_message(self, message: ReferenceMessage) -> int | None:
         i = message.to
-        if not self.members[i].acts:
+        if not self.members[i].is_active:
             return None
         self.step(i, message)
         return i
 
-    def reply(self, to: Message, kind: str, term: int, **more: object) -> None:
-        self.members[to.to].outbox.append(Message(kind, to.to, to.source, term, **more))  # type: ignore[arg-type]
+    def reply(self, to: ReferenceMessage, kind: str, term: int, **fields: object) -> None:
+        self.members[to.to].outbox.append(ReferenceMessage(kind, to.to, to.source, term, **fields))  # type: ignore[arg-type]
 
-    def step(self, i: int, msg: Message) -> None:
+    def step(self, i: int, msg: ReferenceMessage) -> None:
         member = self.members[i]
         if msg.term > member.term:
             in_lease = member.lead is not None and (
@@ -466,7 +468,7 @@ class Twin:
                 return
             keeps_term = msg.kind == "prevote" or (msg.kind == "prevote reply" and not msg.reject)
             if not keeps_term:
-                self.follow(i, msg.term, msg.source if msg.kind in ("append", "heartbeat") else None)
+                self.become_follower(i, msg.term, msg.source if msg.kind in ("append", "heartbeat") else None)
         elif msg.term < member.term:
             if msg.kind in ("append", "heartbeat") and (self.s.check_quorum or self.s.prevote):
                 self.reply(msg, "append reply", member.term)
@@ -474,16 +476,16 @@ class Twin:
                 self.reply(msg, "prevote reply", member.term, reject=True)
             return
         if msg.kind in ("prevote", "vote"):
-            self.answer(i, msg)
+            self.handle_vote_request(i, msg)
         elif msg.kind in ("heartbeat", "append") and member.role != "leader":
             if member.role != "follower":
-                self.follow(i, msg.term, msg.source)
+                self.become_follower(i, msg.term, msg.source)
             member.lead, member.base = msg.source, self.tick(member)
             if msg.kind == "heartbeat":
                 member.commit = max(member.commit, msg.commit)
                 self.reply(msg, "heartbeat reply", member.term)
             else:
-                self.take(i, msg)
+                self.handle_append(i, msg)
         elif msg.kind == "heartbeat reply" and member.role == "leader":
             progress = member.progress[msg.source]
             progress.active = True
@@ -491,11 +493,11 @@ class Twin:
             if progress.match < len(member.log):
                 self.append(i, msg.source, True)
         elif msg.kind == "append reply" and member.role == "leader":
-            self.taken(i, msg)
+            self.handle_append_reply(i, msg)
         elif (msg.kind, member.role) in (("prevote reply", "precandidate"), ("vote reply", "candidate")):
-            self.count(i, msg)
+            self.handle_vote_reply(i, msg)
 
-    def answer(self, i: int, msg: Message) -> None:
+    def handle_vote_request(self, i: int, msg: ReferenceMessage) -> None:
         member = self.members[i]
         pre = msg.kind == "prevote"
         can_vote = (
@@ -506,12 +508,12 @@ class Twin:
         if can_vote and (msg.hint_term, msg.index) >= (member.term_at(len(member.log)), len(member.log)):
             if not pre:
                 member.base, member.vote, member.must_write = self.tick(member), msg.source, True
-                self.watch(i)
+                self.arm_election_timer(i)
             self.reply(msg, f"{msg.kind} reply", msg.term)
         else:
             self.reply(msg, f"{msg.kind} reply", member.term, reject=True)
 
-    def count(self, i: int, msg: Message) -> None:
+    def handle_vote_reply(self, i: int, msg: ReferenceMessage) -> None:
         member = self.members[i]
         if msg.source in member.granted | member.refused:
             return
@@ -519,13 +521,13 @@ class Twin:
         majority = self.n // 2 + 1
         if len(member.granted) >= majority:
             if member.role == "precandidate":
-                self.stand(i)
+                self.become_candidate(i)
             else:
                 self.become_leader(i)
         elif len(member.refused) >= majority:
             if member.role == "candidate":
-                self.split(i)
-            self.follow(i, member.term, None)
+                self.record_split_vote(i)
+            self.become_follower(i, member.term, None)
 
     def append_to_all(self, i: int) -> None:
         for j in range(self.n):
@@ -540,7 +542,7 @@ class Twin:
         if (not progress.replicating and progress.probed) or not (new or even_if_empty):
             return
         member.outbox.append(
-            Message(
+            ReferenceMessage(
                 "append",
                 i,
                 j,
@@ -556,7 +558,7 @@ class Twin:
         elif new:
             progress.probed = True
 
-    def take(self, i: int, msg: Message) -> None:
+    def handle_append(self, i: int, msg: ReferenceMessage) -> None:
         """Handle an append. It carries the whole preceding log, which log matching makes equivalent to its last
         entry.
         """
@@ -574,7 +576,7 @@ class Twin:
             member.commit = max(member.commit, min(msg.commit, last))
             self.reply(msg, "append reply", member.term, index=last)
             return
-        hint = self.not_after(member, min(prev_index, len(member.log)), prev_term)
+        hint = self.find_conflict_by_term(member, min(prev_index, len(member.log)), prev_term)
         self.reply(
             msg,
             "append reply",
@@ -585,18 +587,18 @@ class Twin:
             hint_term=member.term_at(hint),
         )
 
-    def not_after(self, m: Member, index: int, term: int) -> int:
-        while m.term_at(index) > term:
+    def find_conflict_by_term(self, member: ReferenceMember, index: int, term: int) -> int:
+        while member.term_at(index) > term:
             index -= 1
         return index
 
-    def taken(self, i: int, msg: Message) -> None:
+    def handle_append_reply(self, i: int, msg: ReferenceMessage) -> None:
         member = self.members[i]
         j = msg.source
         progress = member.progress[j]
         progress.active = True
         if msg.reject:
-            best = self.not_after(member, min(msg.hint, len(member.log)), msg.hint_term)
+            best = self.find_conflict_by_term(member, min(msg.hint, len(member.log)), msg.hint_term)
             if progress.replicating and msg.index > progress.match:
                 progress.next = progress.match + 1
                 progress.replicating = False

@@ -13,16 +13,16 @@ from hypothesis import strategies as st
 
 from meshlab.simulate.kernels.agenda import (
     FULL,
-    Agenda,
-    agenda,
+    TournamentQueue,
     clear,
-    leave,
+    close_hole,
+    create_queue,
+    peek_key,
+    peek_time,
+    pop,
     push,
-    queue_of_one_server,
-    settle,
-    soonest,
-    soonest_key,
-    timers,
+    run_single_server,
+    run_timers,
 )
 
 PUSH = 0
@@ -30,7 +30,7 @@ POP = 1
 CLEAR = 2
 
 
-def timers_twin(gaps: np.ndarray, until: float) -> tuple[int, float]:
+def run_reference_timers(gaps: np.ndarray, until: float) -> tuple[int, float]:
     heap = [(float(row[0]), timer) for timer, row in enumerate(gaps)]
     heapq.heapify(heap)
     turn = [1 % gaps.shape[1]] * len(gaps)
@@ -52,19 +52,17 @@ def timers_twin(gaps: np.ndarray, until: float) -> tuple[int, float]:
     seed=st.integers(0, 1000),
     ties=st.booleans(),
 )
-def test_timers_end_in_the_order_of_a_plain_heap_to_the_bit(
-    count: int, rounds: int, seed: int, ties: bool
-) -> None:
+def test_timers_match_heapq_exactly(count: int, rounds: int, seed: int, ties: bool) -> None:
     """The floating-point sum of the expiry times depends on their order."""
     rng = np.random.default_rng(seed)
     gaps = (
         rng.integers(1, 4, (count, rounds)).astype(float) if ties else rng.exponential(1.0, (count, rounds))
     )
-    queue = agenda(count + 1)
-    assert timers(queue, gaps, np.zeros(count, np.int64), 40.0) == timers_twin(gaps, 40.0)
+    queue = create_queue(count + 1)
+    assert run_timers(queue, gaps, np.zeros(count, np.int64), 40.0) == run_reference_timers(gaps, 40.0)
 
 
-def test_the_same_timers_end_as_often_in_simpy() -> None:
+def test_timers_match_simpy() -> None:
     gaps = np.random.default_rng(4).exponential(1.0, (30, 64))
     env = simpy.Environment()
     expiries = [0, 0.0]
@@ -79,13 +77,13 @@ def test_the_same_timers_end_as_often_in_simpy() -> None:
     for row in gaps.tolist():
         env.process(timer(row))
     env.run(until=50.0)
-    assert timers(agenda(31), gaps, np.zeros(30, np.int64), 50.0) == (
+    assert run_timers(create_queue(31), gaps, np.zeros(30, np.int64), 50.0) == (
         expiries[0],
         pytest.approx(expiries[1], rel=1e-12),
     )
 
 
-def test_customers_wait_as_lindley_says_and_as_long_as_the_theory_of_m_m_1() -> None:
+def test_waits_match_lindley_and_mm1_theory() -> None:
     """Lindley's recursion is W' = max(0, W + S - T), and the mean wait is rho^2 / (lambda (1 - rho)) = 1.633.
 
     The mean of 400,000 autocorrelated waits has a standard error near 0.03, so a tolerance of 0.15 has a false
@@ -97,7 +95,7 @@ def test_customers_wait_as_lindley_says_and_as_long_as_the_theory_of_m_m_1() -> 
     service = rng.exponential(0.7, customers)
     arrivals = np.empty(customers)
     waits = np.empty(customers)
-    queue_of_one_server(agenda(4), interarrivals, service, arrivals, waits)
+    run_single_server(create_queue(4), interarrivals, service, arrivals, waits)
     assert waits.mean() == pytest.approx(0.49 / 0.3, abs=0.15)
     wait = 0.0
     for k in range(2_000):
@@ -107,7 +105,9 @@ def test_customers_wait_as_lindley_says_and_as_long_as_the_theory_of_m_m_1() -> 
 
 
 @numba.njit(_nrt=False)  # type: ignore[untyped-decorator]
-def played(queue: Agenda, steps: np.ndarray, times: np.ndarray, when: np.ndarray, keys: np.ndarray) -> int:
+def run_operations(
+    queue: TournamentQueue, steps: np.ndarray, times: np.ndarray, when: np.ndarray, keys: np.ndarray
+) -> int:
     """Run the steps, using key k for step k. Store the popped events in order and return their count."""
     popped = 0
     for k in range(steps.shape[0]):
@@ -115,9 +115,9 @@ def played(queue: Agenda, steps: np.ndarray, times: np.ndarray, when: np.ndarray
             push(queue, times[k], k)
         elif steps[k] == CLEAR:
             clear(queue)
-        elif settle(queue) > 0:
-            when[popped], keys[popped] = soonest(queue), soonest_key(queue)
-            leave(queue)
+        elif close_hole(queue) > 0:
+            when[popped], keys[popped] = peek_time(queue), peek_key(queue)
+            pop(queue)
             popped += 1
     return popped
 
@@ -132,7 +132,7 @@ def played(queue: Agenda, steps: np.ndarray, times: np.ndarray, when: np.ndarray
         max_size=120,
     )
 )
-def test_events_leave_as_from_a_plain_heap_whatever_is_pushed_popped_and_cleared(
+def test_random_operations_match_heapq(
     steps: list[tuple[int, float]],
 ) -> None:
     """Cover ties, growth of the tree, and holes that are filled or closed."""
@@ -149,12 +149,12 @@ def test_events_leave_as_from_a_plain_heap_whatever_is_pushed_popped_and_cleared
     keys = np.zeros(len(steps), np.int64)
     operations = np.array([item[0] for item in steps], np.int64)
     times = np.array([item[1] for item in steps])
-    popped = played(agenda(len(steps)), operations, times, when, keys)
+    popped = run_operations(create_queue(len(steps)), operations, times, when, keys)
     assert list(zip(when[:popped], keys[:popped], strict=True)) == expected
 
 
 @pytest.mark.parametrize("events", [8, 9])
-def test_an_event_without_room_is_marked_and_lost(events: int) -> None:
-    queue = agenda(8)
-    timers(queue, np.ones((events, 2)), np.zeros(events, np.int64), 1.0)
+def test_overflow_sets_full_flag(events: int) -> None:
+    queue = create_queue(8)
+    run_timers(queue, np.ones((events, 2)), np.zeros(events, np.int64), 1.0)
     assert bool(queue.size[FULL]) == (events > 8)

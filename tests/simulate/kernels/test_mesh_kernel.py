@@ -17,7 +17,7 @@ with pytest.MonkeyPatch.context() as patch:
     from kernels.mesh import Mesh
 
 
-def graph(mesh: Mesh) -> nx.DiGraph:
+def build_graph(mesh: Mesh) -> nx.DiGraph:
     """Return the graph of sites and machines, with an edge for each access link and site link."""
     digraph: nx.DiGraph = nx.DiGraph()
     sites = [s for s in range(len(mesh.direct)) if mesh.alive[s]]
@@ -40,7 +40,7 @@ def meshes(draw: st.DrawFn) -> Mesh:
     link = st.one_of(st.just(math.inf), st.floats(0.001, 0.2))
     direct = np.array([[draw(link) for _ in range(sites)] for _ in range(sites)])
     np.fill_diagonal(direct, draw(st.floats(0.0, 0.001)))
-    mesh = Mesh.of(
+    mesh = Mesh.from_arrays(
         direct,
         [draw(st.integers(0, sites - 1)) for _ in range(machines)],
         [draw(st.floats(0.0, 0.01)) for _ in range(machines)],
@@ -60,8 +60,8 @@ def meshes(draw: st.DrawFn) -> Mesh:
 
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(meshes())
-def test_delays_and_tunnels_are_those_of_the_graph_with_all_its_edges(mesh: Mesh) -> None:
-    digraph = graph(mesh)
+def test_delays_and_tunnels_match_networkx(mesh: Mesh) -> None:
+    digraph = build_graph(mesh)
     machines = len(mesh.site)
     tunnels = 0
     lengths = dict(nx.all_pairs_dijkstra_path_length(digraph))
@@ -79,7 +79,7 @@ def test_delays_and_tunnels_are_those_of_the_graph_with_all_its_edges(mesh: Mesh
             both_behind_nat = mesh.nat[a] and mesh.nat[b] and not same_site
             both = math.isfinite(forward + local) and math.isfinite(backward + local)
             connected = bool(running and a != b and both and not both_behind_nat)
-            assert mesh.tunnel(a, b) == connected
+            assert mesh.has_tunnel(a, b) == connected
             tunnels += connected and a < b
     assert mesh.tunnels() == tunnels
     assert mesh.histogram(0.01, 50).sum() == 2 * tunnels
@@ -91,14 +91,14 @@ def test_islands_are_the_strongly_connected_sites(mesh: Mesh) -> None:
     digraph = nx.DiGraph()
     digraph.add_nodes_from(s for s in range(len(mesh.direct)) if mesh.alive[s])
     digraph.add_edges_from((a, b) for a in digraph for b in digraph if math.isfinite(mesh.direct[a, b]))
-    islands = mesh.islands()
+    islands = mesh.label_partitions()
     for component in nx.strongly_connected_components(digraph):
         assert {int(islands[s]) for s in component} == {min(component)}
     assert all(islands[s] == -1 for s in range(len(mesh.direct)) if not mesh.alive[s])
 
 
-def test_a_change_leaves_the_mesh_it_came_from_as_it_was() -> None:
-    mesh = Mesh.of(np.array([[0.0, 0.01], [0.01, 0.0]]), [0, 0, 1], [0.0, 0.0, 0.0])
+def test_changes_do_not_mutate_the_mesh() -> None:
+    mesh = Mesh.from_arrays(np.array([[0.0, 0.01], [0.01, 0.0]]), [0, 0, 1], [0.0, 0.0, 0.0])
     assert mesh.cut(0, 1).tunnels() == 1
     assert mesh.without_site(1).tunnels() == 1
     assert mesh.without_machines([0]).tunnels() == 1
@@ -106,7 +106,7 @@ def test_a_change_leaves_the_mesh_it_came_from_as_it_was() -> None:
     assert mesh.tunnels() == 3
 
 
-def test_a_mesh_that_makes_no_sense_is_refused() -> None:
+def test_invalid_mesh_is_rejected() -> None:
     square = np.zeros((2, 2))
     invalid = (
         (np.zeros((2, 3)), [0], [0.0]),
@@ -116,16 +116,18 @@ def test_a_mesh_that_makes_no_sense_is_refused() -> None:
     )
     for direct, site, access in invalid:
         with pytest.raises(ValueError):
-            Mesh.of(direct, site, access)
+            Mesh.from_arrays(direct, site, access)
 
 
-def test_ten_thousand_machines_are_asked_what_if_within_their_memory() -> None:
+def test_ten_thousand_machines_fit_in_memory() -> None:
     """The limit is 1 GiB. benchmarks/mesh.py measures the time."""
     rng = np.random.default_rng(1)
     direct = rng.uniform(0.005, 0.1, (40, 40))
-    Mesh.of(direct[:2, :2], [0, 1], [0.0, 0.0]).tunnels()
+    Mesh.from_arrays(direct[:2, :2], [0, 1], [0.0, 0.0]).tunnels()
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    mesh = Mesh.of(direct, rng.integers(0, 40, 10_000), rng.random(10_000) / 1000, rng.random(10_000) < 0.1)
+    mesh = Mesh.from_arrays(
+        direct, rng.integers(0, 40, 10_000), rng.random(10_000) / 1000, rng.random(10_000) < 0.1
+    )
     total = mesh.tunnels()
     remaining = mesh.without_site(3).tunnels()
     assert 0 < remaining < total < 10_000 * 9_999 // 2

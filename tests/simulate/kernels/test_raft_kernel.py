@@ -6,20 +6,20 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from raft_twin import Twin
+from raft_twin import ReferenceRaft
 
 from meshlab.simulate.kernels import raft
 from meshlab.simulate.kernels import raft_state as x
 
-TOLD = ("leader", "stepped down", "stood", "asked", "split", "committed")
-KINDS = ("kill", "restart", "pause", "resume", "cut", "heal")
+EVENT_NAMES = ("leader", "stepped down", "stood", "asked", "split", "committed")
+FAULT_NAMES = ("kill", "restart", "pause", "resume", "cut", "heal")
 TICK = 0.1
 TICKS = 5
 
 Fault = tuple[float, str, int, int]
 
 
-def table(low: float, middle: float, high: float) -> np.ndarray:
+def make_table(low: float, middle: float, high: float) -> np.ndarray:
     """Return the quantile table of a distribution between `low` and `middle`, with a tail up to `high`."""
     u = np.arange(x.CELLS + 1) / x.CELLS
     body = low + (middle - low) * u + (high - middle) * u**9
@@ -27,58 +27,58 @@ def table(low: float, middle: float, high: float) -> np.ndarray:
     return np.array([body, tail])
 
 
-def tables(spread: float) -> np.ndarray:
+def make_tables(spread: float) -> np.ndarray:
     """Return tables for links, slow links, disks and clients. A `spread` of 0 makes all delays constant."""
     return np.array(
         [
-            table(0.001, 0.001 + 0.004 * spread, 0.001 + 0.03 * spread),
-            table(0.02, 0.02 + 0.04 * spread, 0.02 + 0.1 * spread),
-            table(0.001, 0.001 + 0.002 * spread, 0.001 + 0.02 * spread),
-            table(0.0005, 0.0005, 0.0005),
+            make_table(0.001, 0.001 + 0.004 * spread, 0.001 + 0.03 * spread),
+            make_table(0.02, 0.02 + 0.04 * spread, 0.02 + 0.1 * spread),
+            make_table(0.001, 0.001 + 0.002 * spread, 0.001 + 0.02 * spread),
+            make_table(0.0005, 0.0005, 0.0005),
         ]
     )
 
 
-def settings_of(**changed: object) -> x.Settings:
-    defaults = x.Settings(
-        tick=TICK, ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3, horizon=40.0, mark=2.0, early=False,
-        skip=False, bound=0.12, first=-1, patience=3.0, backoff=0.05, warm=0.0, apply=0.0001,
+def make_settings(**overrides: object) -> x.KernelSettings:
+    defaults = x.KernelSettings(
+        tick=TICK, ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3, horizon=40.0, measure_from=2.0, stop_early=False,
+        skip=False, max_delay=0.12, first=-1, client_timeout=3.0, backoff=0.05, warm_up=0.0, apply=0.0001,
     )  # fmt: skip
-    return defaults._replace(**changed)  # type: ignore[arg-type]
+    return defaults._replace(**overrides)  # type: ignore[arg-type]
 
 
-def kernel(
+def run_kernel(
     key: int,
     members: int,
-    s: x.Settings,
+    config: x.KernelSettings,
     faults: list[Fault],
     slow: list[tuple[int, int]],
     spread: float,
     clients: int,
-) -> tuple[x.Group, np.ndarray, np.ndarray]:
+) -> tuple[x.GroupArrays, np.ndarray, np.ndarray]:
     delay_of = np.zeros((members, members), np.int64)
     for i, j in slow:
         delay_of[i % members, j % members] = 1
-    arrays = x.group(
+    arrays = x.allocate_group(
         delay_of,
         np.full(members, 2),
-        tables(spread),
+        make_tables(spread),
         np.array([f[0] for f in faults]),
-        np.array([(KINDS.index(f[1]), f[2], f[3]) for f in faults], np.int64).reshape(-1, 3),
+        np.array([(FAULT_NAMES.index(f[1]), f[2], f[3]) for f in faults], np.int64).reshape(-1, 3),
         clients=clients,
         samples=100_000,
-        told=5000,
-        room=4,
+        history_rows=5000,
+        capacity_factor=4,
     )
     times = np.zeros((1, 2))
     counts = np.zeros((1, 8), np.int64)
-    assert raft.replicates(arrays, s, np.array([key], np.uint64), times, counts) == 0
+    assert raft.run_replicates(arrays, config, np.array([key], np.uint64), times, counts) == 0
     return arrays, times[0], counts[0]
 
 
 targets = st.integers(-4, 4)
 faults = st.lists(
-    st.tuples(st.floats(0.5, 15.0), st.sampled_from(KINDS), targets, targets).map(
+    st.tuples(st.floats(0.5, 15.0), st.sampled_from(FAULT_NAMES), targets, targets).map(
         lambda f: (f[0], f[1], f[2], f[3] if f[2] != f[3] else f[3] - 1)
     ),
     max_size=8,
@@ -98,24 +98,25 @@ faults = st.lists(
     early=st.booleans(),
     clients=st.sampled_from([0, 0, 1, 4]),
 )
-def test_the_kernel_and_its_twin_tell_the_same_history_to_the_bit(
+def test_kernel_matches_reference(
     key: int, members: int, faults: list[Fault], slow: list[tuple[int, int]], spread: float,
     prevote: bool, check_quorum: bool, skip: bool, early: bool, clients: int,
 ) -> None:  # fmt: skip
     faults = [
         (at, kind, a % members if a >= 0 else a, b % members if b >= 0 else b) for at, kind, a, b in faults
     ]
-    config = settings_of(
+    config = make_settings(
         prevote=prevote, check_quorum=check_quorum, skip=skip and not clients, early=early,
         horizon=6.0 if clients else 40.0,
     )  # fmt: skip
-    arrays, times, counts = kernel(key, members, config, faults, slow, spread, clients)
-    reference = Twin(
+    arrays, times, counts = run_kernel(key, members, config, faults, slow, spread, clients)
+    reference = ReferenceRaft(
         key, members=members, settings=config, tables=arrays.tables, delay_of=arrays.delay_of, fsync_of=arrays.fsync_of,
         faults=faults, clients=clients,
     ).run()  # fmt: skip
     history = [
-        (t, int(i), int(term), TOLD[int(kind)]) for t, i, term, kind in arrays.told[: arrays.tally[x.TOLD]]
+        (t, int(i), int(term), EVENT_NAMES[int(kind)])
+        for t, i, term, kind in arrays.history[: arrays.tally[x.HISTORY_ROWS]]
     ]
     assert history == reference.told
     assert tuple(times) == (reference.elected, reference.serving)
@@ -126,35 +127,37 @@ def test_the_kernel_and_its_twin_tell_the_same_history_to_the_bit(
 
 
 @pytest.mark.parametrize("members", [3, 5])
-def test_a_leap_over_a_quiet_stretch_changes_no_bit_and_no_count(members: int) -> None:
+def test_skipping_idle_periods_changes_nothing(members: int) -> None:
     faults: list[Fault] = [(900.0, "kill", -1, 0), (1400.0, "restart", -1, 0), (2000.0, "pause", -2, 0)]
     for key in range(20):
         results = []
         for skip in (False, True):
-            config = settings_of(horizon=2500.0, mark=900.0, skip=skip, bound=0.06)
-            arrays, times, counts = kernel(key, members, config, faults, [], 1.0, 0)
+            config = make_settings(horizon=2500.0, mark=900.0, skip=skip, bound=0.06)
+            arrays, times, counts = run_kernel(key, members, config, faults, [], 1.0, 0)
             results.append(
-                (arrays.told[: arrays.tally[x.TOLD]].tolist(), times.tolist(), counts[:5].tolist())
+                (arrays.history[: arrays.tally[x.HISTORY_ROWS]].tolist(), times.tolist(), counts[:5].tolist())
             )
         assert counts[6] > 15_000
         assert results[0] == results[1]
 
 
-def test_a_quiet_year_counts_its_messages_without_sending_them() -> None:
-    _, _, counts = kernel(1, 5, settings_of(horizon=31_557_600.0, skip=True, bound=0.06), [], [], 1.0, 0)
+def test_idle_year_counts_skipped_messages() -> None:
+    _, _, counts = run_kernel(
+        1, 5, make_settings(horizon=31_557_600.0, skip=True, bound=0.06), [], [], 1.0, 0
+    )
     assert counts[4] == pytest.approx(8 * 315_576_000, rel=1e-7)
     assert counts[5] < 1000
 
 
-def test_an_array_too_small_is_said_and_not_written_past() -> None:
-    arrays = x.group(
-        np.zeros((3, 3), np.int64), np.full(3, 2), tables(1.0), np.zeros(0), np.zeros((0, 3), np.int64)
+def test_array_overflow_is_reported() -> None:
+    arrays = x.allocate_group(
+        np.zeros((3, 3), np.int64), np.full(3, 2), make_tables(1.0), np.zeros(0), np.zeros((0, 3), np.int64)
     )
     small = arrays._replace(out=np.zeros((3, 2, x.SLOT_COLUMNS), np.int64))
     times = np.zeros((2, 2))
     counts = np.zeros((2, 8), np.int64)
     keys = np.arange(2, dtype=np.uint64)
     kill = small._replace(fault_at=np.array([1.0]), fault=np.array([[x.KILL, -1, 0]]))
-    assert raft.replicates(kill, settings_of(), keys, times, counts) in (0, 1, 2)
+    assert raft.run_replicates(kill, make_settings(), keys, times, counts) in (0, 1, 2)
     tiny = arrays._replace(free=arrays.free[:4], slots=arrays.slots[:4])
-    assert raft.replicates(tiny, settings_of(), keys, times, counts) == 1
+    assert raft.run_replicates(tiny, make_settings(), keys, times, counts) == 1

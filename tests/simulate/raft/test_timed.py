@@ -7,18 +7,20 @@ import math
 import numpy as np
 import pytest
 
-from meshlab.simulate.raft.messages import Entry, Kind, Message
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.messages import MessageType, RaftEntry, RaftMessage
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.timed import TimedGroup
 from meshlab.simulate.tracks import Track
 
-RULES = Settings(election=10, prevote=True, check_quorum=True, max_inflight=512, step_down_on_removal=True)
+RAFT_SETTINGS = RaftSettings(
+    election=10, prevote=True, check_quorum=True, max_inflight=512, step_down_on_removal=True
+)
 
 
-def world_of(members: int = 3, delay: float = 1e-3, fsync: float = 2e-3) -> World:
+def make_environment(members: int = 3, delay: float = 1e-3, fsync: float = 2e-3) -> RaftEnvironment:
     names = tuple(f"m{i}" for i in range(members))
-    return World(
+    return RaftEnvironment(
         members=names,
         running={m: Track(True) for m in names},
         frozen={m: Track(False) for m in names},
@@ -28,8 +30,8 @@ def world_of(members: int = 3, delay: float = 1e-3, fsync: float = 2e-3) -> Worl
     )
 
 
-def group_of(
-    world: World,
+def make_group(
+    environment: RaftEnvironment,
     seed: int = 1,
     *,
     fast_forward: int = 0,
@@ -38,48 +40,57 @@ def group_of(
 ) -> TimedGroup:
     rng = np.random.default_rng(seed)
     return TimedGroup(
-        world, RULES, 0.1, rng, leader="m0", fast_forward=fast_forward, kept=retention_s, transfer=transfer
+        environment,
+        RAFT_SETTINGS,
+        0.1,
+        rng,
+        leader="m0",
+        fast_forward=fast_forward,
+        retention_s=retention_s,
+        transfer=transfer,
     )
 
 
-def down(world: World, member: str, start: float, end: float = math.inf) -> None:
-    world.running[member].set(start, False, "killed")
+def kill(environment: RaftEnvironment, member: str, start: float, end: float = math.inf) -> None:
+    environment.running[member].set(start, False, "killed")
     if end < math.inf:
-        world.running[member].set(end, True, "back")
+        environment.running[member].set(end, True, "back")
 
 
-def propose_at(group: TimedGroup, member: str, time: float, done: list[float]) -> None:
+def propose_at(group: TimedGroup, member: str, time: float, latencies: list[float]) -> None:
     """Propose an entry at `time`, and record how long the leader takes to apply it."""
     host = group.members[member]
 
     def propose(now: float) -> None:
-        group.step(host, Message(Kind.PROP, sender=host.ident, entries=(Entry(0, 0, b"x"),)), now)
+        group.step(
+            host, RaftMessage(MessageType.PROP, sender=host.member_id, entries=(RaftEntry(0, 0, b"x"),)), now
+        )
         index = host.member.log.last_index
 
         def poll(later: float) -> None:
             if host.applied >= index:
-                done.append(later - now)
+                latencies.append(later - now)
             else:
-                group.agenda.add(later + 1e-4, poll)
+                group.queue.add(later + 1e-4, poll)
 
         poll(now)
 
-    group.agenda.add(time, propose)
+    group.queue.add(time, propose)
 
 
-def test_a_commit_takes_a_round_trip_and_one_write_of_leader_and_follower_side_by_side() -> None:
+def test_leader_and_follower_write_in_parallel() -> None:
     """The latency is max(leader's write, round trip + follower's write)."""
     latencies: list[float] = []
-    group = group_of(world_of(delay=1e-3, fsync=2e-3))
+    group = make_group(make_environment(delay=1e-3, fsync=2e-3))
     propose_at(group, "m0", 5.0, latencies)
     group.run(6.0)
     assert latencies == [pytest.approx(0.004, abs=2e-4)]
 
 
-def test_what_comes_while_the_disk_writes_goes_into_one_next_batch() -> None:
+def test_proposals_during_write_are_batched() -> None:
     """Ten entries proposed during one write need two writes, not ten."""
     latencies: list[float] = []
-    group = group_of(world_of(delay=1e-3, fsync=10e-3))
+    group = make_group(make_environment(delay=1e-3, fsync=10e-3))
     for position in range(10):
         propose_at(group, "m0", 5.0 + 1e-3 * position / 2, latencies)
     group.run(6.0)
@@ -87,11 +98,11 @@ def test_what_comes_while_the_disk_writes_goes_into_one_next_batch() -> None:
     assert max(latencies) < 0.035
 
 
-def test_a_member_that_is_promoted_votes_once_the_change_is_committed() -> None:
-    environment = world_of()
+def test_promoted_member_votes_after_commit() -> None:
+    environment = make_environment()
     environment.voting["m2"] = Track(False, "just joined")
     environment.voting["m2"].set(10.0, True, "promoted")
-    environment = World(
+    environment = RaftEnvironment(
         environment.members,
         environment.running,
         environment.frozen,
@@ -100,19 +111,19 @@ def test_a_member_that_is_promoted_votes_once_the_change_is_committed() -> None:
         environment.fsync,
         environment.voting,
     )
-    down(environment, "m1", 12.0)
-    group = group_of(environment)
+    kill(environment, "m1", 12.0)
+    group = make_group(environment)
     assert group.members["m0"].member.configuration.voters.incoming == {1, 2}
     leaderships, _ = group.run(20.0)
     assert [host.member.configuration.voters.incoming for host in group.hosts.values()] == [{1, 2, 3}] * 3
     assert [leadership.leader for leadership in leaderships] == ["m0"] and math.isinf(leaderships[0].end)
 
 
-def test_a_learner_never_stands_however_long_it_hears_nobody() -> None:
-    environment = world_of()
+def test_learner_never_campaigns() -> None:
+    environment = make_environment()
     for member in ("m1", "m2"):
         environment.voting[member] = Track(False, "just joined")
-    environment = World(
+    environment = RaftEnvironment(
         environment.members,
         environment.running,
         environment.frozen,
@@ -121,23 +132,23 @@ def test_a_learner_never_stands_however_long_it_hears_nobody() -> None:
         environment.fsync,
         environment.voting,
     )
-    down(environment, "m0", 5.0)
-    leaderships, log = group_of(environment).run(10_000.0)
+    kill(environment, "m0", 5.0)
+    leaderships, log = make_group(environment).run(10_000.0)
     assert len(leaderships) == 1 and not [e for e in log if e.kind == "candidate"]
 
 
 def run_lagging_follower(retention_s: float) -> tuple[TimedGroup, list[str]]:
     """Keep m2 down for 1000 s while a flapping link makes the log grow. Return the group and the message kinds."""
-    environment = world_of()
-    down(environment, "m2", 100.0, 1100.0)
+    environment = make_environment()
+    kill(environment, "m2", 100.0, 1100.0)
     for start in range(200, 1000, 100):
         environment.flows["m1", "m0"].set(float(start), False, "cut")
         environment.flows["m1", "m0"].set(start + 0.05, True, "healed")
-    group = group_of(environment, retention_s=retention_s, transfer=5.0)
+    group = make_group(environment, retention_s=retention_s, transfer=5.0)
     sent_kinds: list[str] = []
     deliver = group.send
 
-    def send(sender: object, message: Message, now: float) -> None:
+    def send(sender: object, message: RaftMessage, now: float) -> None:
         sent_kinds.append(message.kind.name)
         deliver(sender, message, now)  # type: ignore[arg-type]
 
@@ -155,20 +166,20 @@ def test_outage_past_retention_needs_snapshot(retention_s: float, snapshot: bool
     assert {host.applied for host in group.hosts.values()} == last_indices
 
 
-def test_messages_of_one_direction_keep_their_order() -> None:
+def test_messages_on_a_link_stay_in_order() -> None:
     """As with TCP, variable delays do not reorder messages."""
     rng = np.random.default_rng(3)
-    environment = world_of()
+    environment = make_environment()
     environment.delay = lambda a, b, time: float(rng.exponential(0.02))
-    group = group_of(environment)
+    group = make_group(environment)
     arrived: list[tuple[int, int, float]] = []
     latencies: list[float] = []
     for position in range(50):
         propose_at(group, "m0", 5.0 + 1e-3 * position, latencies)
     step = group.step
 
-    def record_step(host: object, message: Message, now: float) -> None:
-        if message.kind is Kind.APP and message.to == 2 and message.entries:
+    def record_step(host: object, message: RaftMessage, now: float) -> None:
+        if message.kind is MessageType.APP and message.to == 2 and message.entries:
             arrived.append((message.entries[0].index, message.to, now))
         step(host, message, now)  # type: ignore[arg-type]
 
@@ -178,42 +189,42 @@ def test_messages_of_one_direction_keep_their_order() -> None:
     assert [index for index, _, _ in arrived] == sorted(index for index, _, _ in arrived)
 
 
-def test_a_paused_member_finds_what_was_sent_to_it_when_it_goes_on() -> None:
+def test_paused_member_receives_backlog_on_resume() -> None:
     """The kernel buffers messages during SIGSTOP, so a stale leader learns the new term on SIGCONT."""
-    environment = world_of()
+    environment = make_environment()
     environment.frozen["m0"].set(10.0, True, "paused")
     environment.frozen["m0"].set(20.0, False, "resumed")
-    leaderships, _ = group_of(environment).run(30.0)
+    leaderships, _ = make_group(environment).run(30.0)
     assert leaderships[0].leader == "m0" or leaderships[1].leader == "m0"
     assert next(leadership.end for leadership in leaderships if leadership.leader == "m0") == pytest.approx(
         20.0, abs=1e-6
     )
 
 
-def test_a_follower_that_answers_late_still_counts_within_its_window() -> None:
+def test_slow_responses_still_count_for_quorum() -> None:
     """The round trip is longer than a tick but shorter than the election timeout."""
-    environment = world_of(delay=0.2)
+    environment = make_environment(delay=0.2)
     for start in range(10, 50, 10):
         environment.flows["m0", "m1"].set(float(start), False, "cut")
         environment.flows["m0", "m1"].set(start + 0.3, True, "healed")
-    leaderships, _ = group_of(environment).run(60.0)
+    leaderships, _ = make_group(environment).run(60.0)
     assert len(leaderships) == 1
 
 
-def test_a_flapping_link_does_not_end_a_reign_but_a_lasting_cut_of_both_does() -> None:
-    environment = world_of()
+def test_leader_steps_down_without_responses() -> None:
+    environment = make_environment()
     for other in ("m1", "m2"):
         environment.flows[other, "m0"].set(10.0, False, "cut")
-    leaderships, log = group_of(environment).run(20.0)
+    leaderships, log = make_group(environment).run(20.0)
     assert 10.9 < leaderships[0].end < 12.1
     assert any(e.kind == "step-down" and e.member == "m0" for e in log)
 
 
-def test_the_same_seed_gives_the_same_story() -> None:
+def test_same_seed_gives_same_history() -> None:
     def run_once() -> object:
-        environment = world_of(5)
-        down(environment, "m0", 10.0, 40.0)
-        down(environment, "m1", 30.0)
-        return group_of(environment, 7, fast_forward=8).run(60.0)
+        environment = make_environment(5)
+        kill(environment, "m0", 10.0, 40.0)
+        kill(environment, "m1", 30.0)
+        return make_group(environment, 7, fast_forward=8).run(60.0)
 
     assert run_once() == run_once()

@@ -11,20 +11,20 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fakes.timer_group import TimerGroup
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.timed import TimedGroup
 from meshlab.simulate.tracks import Track
 
-TROUBLE = 120.0
+FAULTS_END_S = 120.0
 HORIZON = 400.0
 
 
-def troubled(members: int, seed: int) -> World:
+def make_faulty_environment(members: int, seed: int) -> RaftEnvironment:
     """Return an environment with random crashes, pauses, partitions and demotions that all end."""
     rng = random.Random(seed)
     names = tuple(f"m{i}" for i in range(members))
-    environment = World(
+    environment = RaftEnvironment(
         members=names,
         running={m: Track(True) for m in names},
         frozen={m: Track(False) for m in names},
@@ -39,24 +39,24 @@ def troubled(members: int, seed: int) -> World:
     tracks += [(track, False) for track in environment.flows.values()]
     tracks += [(environment.voting[names[-1]], False)]
     for track, faulty_value in tracks:
-        times = sorted(rng.uniform(1, TROUBLE) for _ in range(2 * rng.randrange(3)))
+        times = sorted(rng.uniform(1, FAULTS_END_S) for _ in range(2 * rng.randrange(3)))
         for position, time in enumerate(times):
             track.set(time, faulty_value if position % 2 == 0 else not faulty_value, "trouble")
-    return World(**{name: getattr(environment, name) for name in World.__dataclass_fields__})
+    return RaftEnvironment(
+        **{name: getattr(environment, name) for name in RaftEnvironment.__dataclass_fields__}
+    )
 
 
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(1, 5), st.integers(0, 2**32), st.booleans())
 @pytest.mark.parametrize("timer_model", ["ticks", "timers"])
-def test_one_leader_a_term_one_log_and_a_leader_once_all_is_well(
-    timer_model: str, members: int, seed: int, prevote: bool
-) -> None:
-    environment = troubled(members, seed)
+def test_group_stays_safe_and_recovers(timer_model: str, members: int, seed: int, prevote: bool) -> None:
+    environment = make_faulty_environment(members, seed)
     rng = np.random.default_rng(seed)
     group: TimedGroup
     if timer_model == "ticks":
-        rules = Settings(prevote=prevote, check_quorum=True, max_inflight=512, step_down_on_removal=True)
-        group = TimedGroup(environment, rules, 0.1, rng, fast_forward=8, kept=30.0, transfer=0.5)
+        rules = RaftSettings(prevote=prevote, check_quorum=True, max_inflight=512, step_down_on_removal=True)
+        group = TimedGroup(environment, rules, 0.1, rng, fast_forward=8, retention_s=30.0, transfer=0.5)
     else:
         group = TimerGroup(environment, heartbeat=5.0, election=5.0, lease=2.5, rng=rng, prevote=prevote)
     leaderships, _ = group.run(HORIZON)
@@ -72,4 +72,4 @@ def test_one_leader_a_term_one_log_and_a_leader_once_all_is_well(
                 assert host.storage.term(index) == other.storage.term(index)
     last = [leadership for leadership in leaderships if math.isinf(leadership.end)]
     assert len(last) == 1 and last[0].serving < HORIZON
-    assert group.agenda._count < 60_000
+    assert group.queue._count < 60_000

@@ -3,41 +3,41 @@
 from __future__ import annotations
 
 from trace_file import Directive
-from trace_stage import changes
+from trace_stage import parse_changes
 
-from meshlab.simulate.raft.membership import Changer, Configuration, MembershipError
-from meshlab.simulate.raft.quorum import INFINITE, Joint
+from meshlab.simulate.raft.membership import ConfigChanger, MembershipError, RaftConfiguration
+from meshlab.simulate.raft.quorum import MAX_INDEX, JointConfig
 
 
-class Arithmetic:
+class QuorumRunner:
     """Runs the ``committed`` and ``vote`` directives of a ``quorum/`` trace."""
 
-    def run(self, given: Directive) -> str:
-        incoming = given.numbers("cfg")
-        outgoing = [] if given.keys.get("cfgj") == ["zero"] else given.numbers("cfgj")
-        joint = Joint(frozenset(incoming), frozenset(outgoing))
-        swapped = Joint(joint.outgoing, joint.incoming)
+    def run(self, directive: Directive) -> str:
+        incoming = directive.get_numbers("cfg")
+        outgoing = [] if directive.keys.get("cfgj") == ["zero"] else directive.get_numbers("cfgj")
+        joint = JointConfig(frozenset(incoming), frozenset(outgoing))
+        swapped = JointConfig(joint.outgoing, joint.incoming)
         order = list(dict.fromkeys(incoming + outgoing))
-        values = given.keys.get("idx" if given.command == "committed" else "votes", [])
+        values = directive.keys.get("idx" if directive.command == "committed" else "votes", [])
         if len(values) != len(order):
             formatted = f"map[{' '.join(f'{voter}:{{}}' for voter in sorted(order))}]"
-            return f"error: mismatched input (explicit or _) for voters {formatted}: [{' '.join(map(_plain, values))}]"
+            return f"error: mismatched input (explicit or _) for voters {formatted}: [{' '.join(map(_encode_value, values))}]"
         known = {voter: value for voter, value in zip(order, values, strict=True) if value != "_"}
-        if given.command == "vote":
+        if directive.command == "vote":
             votes = {voter: value == "y" for voter, value in known.items()}
-            assert joint.verdict(votes) is swapped.verdict(votes)
-            return joint.verdict(votes).value
+            assert joint.tally(votes) is swapped.tally(votes)
+            return joint.tally(votes).value
         acknowledged = {voter: int(value) for voter, value in known.items()}
-        index = joint.committed(acknowledged)
-        assert index == swapped.committed(acknowledged)
-        return f"{_drawn(order, acknowledged)}{'∞' if index == INFINITE else index}"
+        index = joint.find_committed_index(acknowledged)
+        assert index == swapped.find_committed_index(acknowledged)
+        return f"{_render_chart(order, acknowledged)}{'∞' if index == MAX_INDEX else index}"
 
 
-def _plain(value: str) -> str:
+def _encode_value(value: str) -> str:
     return {"_": "0", "n": "1", "y": "2"}.get(value, value)
 
 
-def _drawn(voters: list[int], acknowledged: dict[int, int]) -> str:
+def _render_chart(voters: list[int], acknowledged: dict[int, int]) -> str:
     """Draw a bar for each voter, with one x for every voter that is behind it."""
     if not voters:
         return "<empty majority quorum>"
@@ -52,21 +52,21 @@ def _drawn(voters: list[int], acknowledged: dict[int, int]) -> str:
     return "\n".join(lines) + "\n"
 
 
-class Memberships:
+class ConfChangeRunner:
     """Applies the changes of a ``confchange/`` trace to one configuration."""
 
     def __init__(self) -> None:
-        self.changer = Changer(Configuration(), {}, 0, 10)
+        self.changer = ConfigChanger(RaftConfiguration(), {}, 0, 10)
 
-    def run(self, given: Directive) -> str:
+    def run(self, directive: Directive) -> str:
         before = self.changer
-        requested = changes(given.given)
+        requested = parse_changes(directive.input)
         try:
-            match given.command:
+            match directive.command:
                 case "simple":
-                    result = before.simple(*requested)
+                    result = before.apply_simple(*requested)
                 case "enter-joint":
-                    result = before.enter_joint(given.flag("autoleave"), *requested)
+                    result = before.enter_joint(directive.get_flag("autoleave"), *requested)
                 case "leave-joint" if not requested:
                     result = before.leave_joint()
                 case "leave-joint":
@@ -74,8 +74,8 @@ class Memberships:
                 case _:
                     return "unknown command"
         except MembershipError as error:
-            self.changer = Changer(before.configuration, before.followers, before.last_index + 1, 10)
+            self.changer = ConfigChanger(before.configuration, before.followers, before.last_index + 1, 10)
             return str(error)
-        self.changer = Changer(*result, before.last_index + 1, 10)
+        self.changer = ConfigChanger(*result, before.last_index + 1, 10)
         lines = [f"{member}: {progress}" for member, progress in sorted(result[1].items())]
         return "\n".join([str(result[0]), *lines])

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-_ARGUMENT = re.compile(r"([^\s=]+)(?:=(\([^)]*\)|\S*))?")
+_ARGUMENT_PATTERN = re.compile(r"([^\s=]+)(?:=(\([^)]*\)|\S*))?")
 
 
 @dataclass
@@ -16,35 +16,35 @@ class Directive:
 
     line: int
     command: str
-    plain: list[str]
+    args: list[str]
     keys: dict[str, list[str]] = field(default_factory=dict)
-    given: str = ""
+    input: str = ""
     expected: str = ""
 
-    def number(self, place: int = 0) -> int:
-        return int(self.plain[place])
+    def get_number(self, position: int = 0) -> int:
+        return int(self.args[position])
 
-    def flag(self, key: str) -> bool:
+    def get_flag(self, key: str) -> bool:
         return self.keys.get(key, ["false"])[0] == "true"
 
-    def numbers(self, key: str) -> list[int]:
+    def get_numbers(self, key: str) -> list[int]:
         return [int(value) for value in self.keys.get(key, [])]
 
 
-def parse(line: str, at: int) -> Directive:
+def parse(line: str, line_number: int) -> Directive:
     command, *rest = line.split(maxsplit=1)
-    directive = Directive(at, command, [])
-    for key, value in _ARGUMENT.findall(rest[0]) if rest else ():
+    directive = Directive(line_number, command, [])
+    for key, value in _ARGUMENT_PATTERN.findall(rest[0]) if rest else ():
         if value.startswith("("):
             directive.keys[key] = [part.strip() for part in value[1:-1].split(",") if part.strip()]
         elif value:
             directive.keys[key] = [value]
         else:
-            directive.plain.append(key)
+            directive.args.append(key)
     return directive
 
 
-def directives(file: Path) -> Iterator[Directive]:
+def read_directives(file: Path) -> Iterator[Directive]:
     lines = file.read_text(encoding="utf-8").splitlines()
     line_index = 0
     while line_index < len(lines):
@@ -57,7 +57,7 @@ def directives(file: Path) -> Iterator[Directive]:
         start = line_index
         while lines[line_index] != "----":
             line_index += 1
-        directive.given = "\n".join(lines[start:line_index])
+        directive.input = "\n".join(lines[start:line_index])
         line_index += 1
         start = line_index
         while line_index < len(lines) and lines[line_index]:

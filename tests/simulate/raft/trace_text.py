@@ -9,13 +9,13 @@ from meshlab.simulate.raft.messages import (
     APPEND_THREAD,
     APPLY_THREAD,
     INFINITE_BYTES,
+    MESSAGE_NAMES,
     NOBODY,
-    TEXT,
-    Entry,
     HardState,
     Membership,
-    Message,
-    Snapshot,
+    RaftEntry,
+    RaftMessage,
+    RaftSnapshot,
 )
 from meshlab.simulate.raft.ready import Ready
 
@@ -23,7 +23,7 @@ _NAMES = {NOBODY: "None", APPEND_THREAD: "AppendThread", APPLY_THREAD: "ApplyThr
 assert APPEND_THREAD == INFINITE_BYTES  # both are the maximum uint64
 
 
-def entry_text(entry: Entry) -> str:
+def format_entry(entry: RaftEntry) -> str:
     head = f"{entry.term}/{entry.index} "
     if entry.change is None:
         return f"{head}EntryNormal {json.dumps(entry.data.decode())}"
@@ -32,15 +32,15 @@ def entry_text(entry: Entry) -> str:
     return f"{head}{kind} {changes}".rstrip()
 
 
-def entries_text(entries: Iterable[Entry]) -> str:
-    return "".join(f"{entry_text(entry)}\n" for entry in entries)
+def format_entries(entries: Iterable[RaftEntry]) -> str:
+    return "".join(f"{format_entry(entry)}\n" for entry in entries)
 
 
-def snapshot_text(snapshot: Snapshot) -> str:
-    return f"Index:{snapshot.index} Term:{snapshot.term} ConfState:{membership_text(snapshot.members)}"
+def format_snapshot(snapshot: RaftSnapshot) -> str:
+    return f"Index:{snapshot.index} Term:{snapshot.term} ConfState:{format_membership(snapshot.members)}"
 
 
-def membership_text(members: Membership) -> str:
+def format_membership(members: Membership) -> str:
     voters, outgoing, learners, learners_next = (
         f"[{' '.join(str(member) for member in ids)}]"
         for ids in (members.voters, members.outgoing, members.learners, members.learners_next)
@@ -51,9 +51,9 @@ def membership_text(members: Membership) -> str:
     )
 
 
-def message_text(message: Message, indent: str = "") -> str:
+def format_message(message: RaftMessage, indent: str = "") -> str:
     sender, to = (_NAMES.get(member, f"{member:x}") for member in (message.sender, message.to))
-    text = f"{indent}{sender}->{to} {TEXT[message.kind]} Term:{message.term} Log:{message.log_term}/{message.index}"
+    text = f"{indent}{sender}->{to} {MESSAGE_NAMES[message.kind]} Term:{message.term} Log:{message.log_term}/{message.index}"
     if message.reject:
         text += f" Rejected (Hint: {message.hint})"
     if message.commit:
@@ -61,37 +61,37 @@ def message_text(message: Message, indent: str = "") -> str:
     if message.vote:
         text += f" Vote:{message.vote}"
     if len(message.entries) == 1:
-        text += f" Entries:[{entry_text(message.entries[0])}]"
+        text += f" Entries:[{format_entry(message.entries[0])}]"
     elif message.entries:
-        lines = "".join(f"\n{indent}  {entry_text(entry)}" for entry in message.entries)
+        lines = "".join(f"\n{indent}  {format_entry(entry)}" for entry in message.entries)
         text += f" Entries:[{lines}\n{indent}]"
     if message.snapshot is not None and message.snapshot.index:
-        text += f"\n{indent}  Snapshot: {snapshot_text(message.snapshot)}"
+        text += f"\n{indent}  Snapshot: {format_snapshot(message.snapshot)}"
     if message.responses:
-        lines = "".join(f"\n{message_text(response, indent + '  ')}" for response in message.responses)
+        lines = "".join(f"\n{format_message(response, indent + '  ')}" for response in message.responses)
         text += f" Responses:[{lines}\n{indent}]"
     return text
 
 
-def hard_text(hard: HardState) -> str:
+def format_hard_state(hard: HardState) -> str:
     vote = f" Vote:{hard.vote}" if hard.vote else ""
     return f"Term:{hard.term}{vote} Commit:{hard.commit}"
 
 
-def ready_text(batch: Ready) -> str:
+def format_ready(batch: Ready) -> str:
     text = ""
     if batch.soft is not None:
         text += f"Lead:{batch.soft.lead} State:{batch.soft.role.value}\n"
     if batch.hard is not None:
-        text += f"HardState {hard_text(batch.hard)}\n"
+        text += f"HardState {format_hard_state(batch.hard)}\n"
     if batch.reads:
         text += f"ReadStates {list(batch.reads)}\n"
     if batch.entries:
-        text += "Entries:\n" + entries_text(batch.entries)
+        text += "Entries:\n" + format_entries(batch.entries)
     if batch.snapshot is not None:
-        text += f"Snapshot {snapshot_text(batch.snapshot)}\n"
+        text += f"Snapshot {format_snapshot(batch.snapshot)}\n"
     if batch.committed:
-        text += "CommittedEntries:\n" + entries_text(batch.committed)
+        text += "CommittedEntries:\n" + format_entries(batch.committed)
     if batch.messages:
-        text += "Messages:\n" + "".join(f"{message_text(message)}\n" for message in batch.messages)
+        text += "Messages:\n" + "".join(f"{format_message(message)}\n" for message in batch.messages)
     return f"Ready MustSync={str(batch.must_sync).lower()}:\n{text}" if text else "<empty Ready>"

@@ -11,15 +11,17 @@ import pytest
 from fakes.timer_group import TimerGroup
 from meshlab.model.distribution import Distribution
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
-from support.raft_conditions import calm, kill
+from support.raft_conditions import kill, make_healthy_environment
 
 KILLS = 250
 
 
-def failovers(engine: type[HashicorpGroup] | type[TimerGroup], members: int, prevote: bool) -> np.ndarray:
+def sample_failovers(
+    engine: type[HashicorpGroup] | type[TimerGroup], members: int, prevote: bool
+) -> np.ndarray:
     delays = []
     for seed in range(KILLS):
-        env = calm(members)
+        env = make_healthy_environment(members)
         kill(env, "m0", 100.0)
         group = engine(
             env, heartbeat=5.0, election=5.0, lease=2.5, rng=np.random.default_rng(seed), leader="m0",
@@ -31,17 +33,19 @@ def failovers(engine: type[HashicorpGroup] | type[TimerGroup], members: int, pre
 
 
 @pytest.mark.parametrize(("members", "prevote"), [(3, True), (5, True), (3, False)])
-def test_both_engines_take_equally_long_after_a_kill(members: int, prevote: bool) -> None:
+def test_engines_have_same_failover_distribution(members: int, prevote: bool) -> None:
     """Two-sample Kolmogorov-Smirnov test with 250 samples each. False alarm: 1 in 10^4 per case."""
     from scipy.stats import ks_2samp
 
-    actual, reference = (failovers(engine, members, prevote) for engine in (HashicorpGroup, TimerGroup))
+    actual, reference = (
+        sample_failovers(engine, members, prevote) for engine in (HashicorpGroup, TimerGroup)
+    )
     assert ks_2samp(actual, reference).pvalue > 1e-4
 
 
-def test_a_paused_leader_gives_up_when_it_goes_on() -> None:
+def test_paused_leader_steps_down_on_resume() -> None:
     """Its lease has expired, and the new leader's messages are waiting."""
-    env = calm()
+    env = make_healthy_environment()
     env.frozen["m0"].set(50.0, True, "paused")
     env.frozen["m0"].set(100.0, False, "resumed")
     group = TimerGroup(env, heartbeat=5.0, election=5.0, lease=2.5, rng=np.random.default_rng(1), leader="m0")
@@ -52,13 +56,13 @@ def test_a_paused_leader_gives_up_when_it_goes_on() -> None:
     assert group.members["m0"].lead in ("m1", "m2")
 
 
-def test_a_voter_that_knows_a_leader_refuses_aloud() -> None:
+def test_voter_with_leader_rejects_explicitly() -> None:
     """hashicorp/raft replies "we have a leader" in any term, whereas etcd ignores the request."""
-    from meshlab.simulate.raft.messages import Kind, Message
+    from meshlab.simulate.raft.messages import MessageType, RaftMessage
 
-    env = calm()
+    env = make_healthy_environment()
     group = TimerGroup(env, heartbeat=5.0, election=5.0, lease=2.5, rng=np.random.default_rng(1), leader="m0")
     voter = group.members["m1"].member
-    voter.step(Message(Kind.VOTE, to=2, sender=3, term=7, log_term=1, index=9))
+    voter.step(RaftMessage(MessageType.VOTE, to=2, sender=3, term=7, log_term=1, index=9))
     assert voter.term == 1
-    assert [(m.kind, m.reject) for m in voter.outbox_after_write] == [(Kind.VOTE_RESP, True)]
+    assert [(m.kind, m.reject) for m in voter.outbox_after_write] == [(MessageType.VOTE_RESP, True)]

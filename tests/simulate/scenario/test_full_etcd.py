@@ -7,34 +7,34 @@ import pytest
 from meshlab.model import State
 from meshlab.model.spec import reference
 from meshlab.simulate import Fault, Scenario, simulate
-from meshlab.simulate.layers.clients import client_intervals
+from meshlab.simulate.layers.clients import get_client_intervals
 
 FULL = Fault.fill("etcd", 60.0, 600.0)
 
 
-def histories(*more: Fault):
+def simulate_timelines(*faults: Fault):
     leaders = {"etcd": "master-1", "vault": "master-1"}
-    scenario = Scenario("full", 1200.0, (FULL, *more), leaders)
+    scenario = Scenario("full", 1200.0, (FULL, *faults), leaders)
     return simulate(reference(), scenario, replicates=4, seed=2).timelines
 
 
-def test_writes_are_refused_from_the_alarm_to_its_end_and_reads_are_answered() -> None:
+def test_quota_alarm_blocks_writes_but_not_reads() -> None:
     """The capped applier of etcd 3.6 rejects puts. The emulator's etcd tests confirm this on a real etcd."""
-    for timeline in histories():
+    for timeline in simulate_timelines():
         for service in ("etcd", "kubernetes-api"):
             up, full, recovered = timeline.of(service)
             assert (up.state, full.state, recovered.state) == (State.UP, State.DOWN, State.UP)
             assert (full.start, full.end) == (60.0, 660.0)
-            (write,) = client_intervals(timeline, service, "write")
+            (write,) = get_client_intervals(timeline, service, "write")
             assert write.length == pytest.approx(600.0)
-        assert client_intervals(timeline, "etcd", "linearizable read") == ()
+        assert get_client_intervals(timeline, "etcd", "linearizable read") == ()
         assert [i.state for i in timeline.of("vault")] == [State.UP]
         assert not [event for event in timeline.events if event.kind == "leader"]
 
 
-def test_elections_go_on_and_no_node_is_given_up_meanwhile() -> None:
+def test_elections_continue_but_node_lifecycle_stops() -> None:
     """No controller-manager can acquire its lease, so lost nodes are not tainted."""
-    for timeline in histories(Fault.fail("master-1", 100.0), Fault.fail("worker-1", 100.0)):
+    for timeline in simulate_timelines(Fault.fail("master-1", 100.0), Fault.fail("worker-1", 100.0)):
         assert [i.state for i in timeline.of("etcd")] == [
             State.UP,
             State.DOWN,

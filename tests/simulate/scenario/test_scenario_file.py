@@ -16,7 +16,7 @@ def cluster() -> Topology:
     return reference()
 
 
-def test_every_form_of_the_format_is_read(cluster: Topology) -> None:
+def test_every_fault_syntax_is_parsed(cluster: Topology) -> None:
     text = """
 name: all
 horizon: 2h
@@ -57,112 +57,123 @@ faults:
     )
 
 
-HEAD = "name: x\nhorizon: 30m\nfaults:\n"
-BROKEN = {
-    "unknown key": (HEAD + "  - {at: 5m, fail: master-1, fro: 10m}", 4, "unknown key 'fro'", "'for'"),
+HEADER = "name: x\nhorizon: 30m\nfaults:\n"
+INVALID_SCENARIOS = {
+    "unknown key": (HEADER + "  - {at: 5m, fail: master-1, fro: 10m}", 4, "unknown key 'fro'", "'for'"),
     "unknown top key": ("name: x\nhorizont: 30m", 2, "unknown key 'horizont'", "'horizon'"),
     "unknown component": (
-        HEAD + "  - {at: 5m, fail: mastr-1}",
+        HEADER + "  - {at: 5m, fail: mastr-1}",
         4,
         "unknown component 'mastr-1'",
         "'master-1'",
     ),
     "after the horizon": (
-        HEAD + "  - {at: 40m, fail: master-1}",
+        HEADER + "  - {at: 40m, fail: master-1}",
         4,
         "must start before",
         "increase the horizon",
     ),
-    "negative duration": (HEAD + "  - {at: 5m, fail: master-1, for: -10m}", 4, "for is negative", "10 min"),
+    "negative duration": (HEADER + "  - {at: 5m, fail: master-1, for: -10m}", 4, "for is negative", "10 min"),
     "negative latency": (
-        HEAD + "  - {at: 5m, degrade: [us-east-1, dc-1], latency: -50ms}",
+        HEADER + "  - {at: 5m, degrade: [us-east-1, dc-1], latency: -50ms}",
         4,
         "latency is negative",
         "50 ms",
     ),
     "failed twice at once": (
-        HEAD + "  - {at: 5m, fail: master-1, for: 10m}\n  - {at: 6m, fail: master-1}",
+        HEADER + "  - {at: 5m, fail: master-1, for: 10m}\n  - {at: 6m, fail: master-1}",
         5,
         "conflicting faults",
         "end one fault",
     ),
     "restart of a dead machine": (
-        HEAD + "  - {at: 5m, fail: master-1, for: 10m}\n  - {at: 6m, restart: master-1}",
+        HEADER + "  - {at: 5m, fail: master-1, for: 10m}\n  - {at: 6m, restart: master-1}",
         5,
         "conflicting faults",
         "end one fault",
     ),
-    "no kind": (HEAD + "  - {at: 5m}", 4, "exactly one kind", "one of: fail"),
-    "two kinds": (HEAD + "  - {at: 5m, fail: master-1, restart: master-2}", 4, "fail and restart", "one of"),
-    "disk of a zone": (HEAD + "  - {at: 5m, lose-disk: us-east-1a}", 4, "only to a machine", "per machine"),
-    "wrong unit": (HEAD + "  - {at: 5Gbps, fail: master-1}", 4, "is a rate", ""),
-    "no unit": (HEAD + "  - {at: 5, fail: master-1}", 4, "has no unit", ""),
+    "no kind": (HEADER + "  - {at: 5m}", 4, "exactly one kind", "one of: fail"),
+    "two kinds": (
+        HEADER + "  - {at: 5m, fail: master-1, restart: master-2}",
+        4,
+        "fail and restart",
+        "one of",
+    ),
+    "disk of a zone": (HEADER + "  - {at: 5m, lose-disk: us-east-1a}", 4, "only to a machine", "per machine"),
+    "wrong unit": (HEADER + "  - {at: 5Gbps, fail: master-1}", 4, "is a rate", ""),
+    "no unit": (HEADER + "  - {at: 5, fail: master-1}", 4, "has no unit", ""),
     "both sides": (
-        HEAD + "  - {at: 5m, partition: [[us-east-1], [master-1, dc-1]]}",
+        HEADER + "  - {at: 5m, partition: [[us-east-1], [master-1, dc-1]]}",
         4,
         "both sides of the partition contain master-1",
         "one side",
     ),
     "loss above one": (
-        HEAD + "  - {at: 5m, degrade: [us-east-1, dc-1], loss: 120%}",
+        HEADER + "  - {at: 5m, degrade: [us-east-1, dc-1], loss: 120%}",
         4,
         "between 0 and 1",
         "2%",
     ),
     "cut of a service": (
-        HEAD + "  - {at: 5m, partition: [[etcd], [dc-1]]}",
+        HEADER + "  - {at: 5m, partition: [[etcd], [dc-1]]}",
         4,
         "not a network location",
         "",
     ),
-    "a firewall fails": (HEAD + "  - {at: 5m, fail: control-plane-firewall}", 4, "cannot fail", ""),
+    "a firewall fails": (HEADER + "  - {at: 5m, fail: control-plane-firewall}", 4, "cannot fail", ""),
     "process elsewhere": (
-        HEAD + "  - {at: 5m, fail: etcd, machine: worker-1}",
+        HEADER + "  - {at: 5m, fail: etcd, machine: worker-1}",
         4,
         "etcd does not run on worker-1",
         "master-1, master-2, master-3",
     ),
     "process on no machine": (
-        HEAD + "  - {at: 5m, fail: etcd, machine: us-east-1a}",
+        HEADER + "  - {at: 5m, fail: etcd, machine: us-east-1a}",
         4,
         "is a zone, not a machine",
         "",
     ),
     "process on an unknown machine": (
-        HEAD + "  - {at: 5m, fail: etcd, machine: mastr-1}",
+        HEADER + "  - {at: 5m, fail: etcd, machine: mastr-1}",
         4,
         "unknown component 'mastr-1'",
         "'master-1'",
     ),
     "process on two machines": (
-        HEAD + "  - {at: 5m, fail: etcd, machine: [master-1, master-2]}",
+        HEADER + "  - {at: 5m, fail: etcd, machine: [master-1, master-2]}",
         4,
         "single machine",
         "one fault per machine",
     ),
     "process of a link": (
-        HEAD + "  - {at: 5m, fail: omni, machine: master-1}",
+        HEADER + "  - {at: 5m, fail: omni, machine: master-1}",
         4,
         "no process to target",
         "etcd, the API server",
     ),
     "pause of a whole group": (
-        HEAD + "  - {at: 5m, pause: etcd}",
+        HEADER + "  - {at: 5m, pause: etcd}",
         4,
         "only to a machine",
         "machine: MACHINE",
     ),
-    "stalled disk of etcd": (HEAD + "  - {at: 5m, stall-disk: etcd}", 4, "only to a machine", "per machine"),
+    "stalled disk of etcd": (
+        HEADER + "  - {at: 5m, stall-disk: etcd}",
+        4,
+        "only to a machine",
+        "per machine",
+    ),
     "a kubelet of no machine": (
-        HEAD + "  - {at: 5m, pause: kubelet}",
+        HEADER + "  - {at: 5m, pause: kubelet}",
         4,
         "unknown component",
         "machine: MACHINE",
     ),
-    "quota of Vault": (HEAD + "  - {at: 5m, fill: vault}", 4, "only to etcd", "available: etcd"),
-    "disk of a process": (HEAD + "  - {at: 5m, lose-disk: etcd, machine: master-1}", 4, "'machine'", ""),
+    "quota of Vault": (HEADER + "  - {at: 5m, fill: vault}", 4, "only to etcd", "available: etcd"),
+    "disk of a process": (HEADER + "  - {at: 5m, lose-disk: etcd, machine: master-1}", 4, "'machine'", ""),
     "process ended twice at once": (
-        HEAD + "  - {at: 5m, fail: etcd, machine: master-1}\n  - {at: 6m, restart: etcd, machine: master-1}",
+        HEADER
+        + "  - {at: 5m, fail: etcd, machine: master-1}\n  - {at: 6m, restart: etcd, machine: master-1}",
         5,
         "conflicting faults",
         "end one fault",
@@ -185,9 +196,9 @@ BROKEN = {
 }
 
 
-@pytest.mark.parametrize("name", BROKEN)
-def test_a_broken_scenario_is_told_where_what_and_what_to_do(name: str, cluster: Topology) -> None:
-    text, line, message, hint = BROKEN[name]
+@pytest.mark.parametrize("name", INVALID_SCENARIOS)
+def test_error_has_line_message_and_hint(name: str, cluster: Topology) -> None:
+    text, line, message, hint = INVALID_SCENARIOS[name]
     with pytest.raises(InputError) as error:
         parse_scenario(text, cluster, "night.yaml")
     problem = next(p for p in error.value.problems if message in p.message)
@@ -196,27 +207,29 @@ def test_a_broken_scenario_is_told_where_what_and_what_to_do(name: str, cluster:
     assert hint in problem.hint or hint in problem.message
 
 
-def test_all_problems_are_told_at_once(cluster: Topology) -> None:
-    text = HEAD + "  - {at: 5m, fail: mastr-1}\n  - {at: 50m, fail: master-2}\n  - {fail: master-3, fro: 1m}"
+def test_all_problems_are_reported_together(cluster: Topology) -> None:
+    text = (
+        HEADER + "  - {at: 5m, fail: mastr-1}\n  - {at: 50m, fail: master-2}\n  - {fail: master-3, fro: 1m}"
+    )
     with pytest.raises(InputError) as error:
         parse_scenario(text, cluster)
     assert {p.line for p in error.value.problems} == {4, 5, 6}
 
 
-def test_a_missing_file_names_the_one_that_is_near(cluster: Topology, tmp_path: Path) -> None:
+def test_missing_file_suggests_similar_name(cluster: Topology, tmp_path: Path) -> None:
     (tmp_path / "lose-zone.yaml").write_text("", encoding="utf-8")
     with pytest.raises(InputError, match=r"lose-zone\.yaml"):
         load_scenario(tmp_path / "loose-zone.yaml", cluster)
 
 
-def test_a_scenario_made_in_code_is_checked_before_it_runs(cluster: Topology) -> None:
+def test_simulate_validates_scenario_objects(cluster: Topology) -> None:
     with pytest.raises(InputError, match="did you mean 'master-1'"):
         simulate(cluster, Scenario("x", 60.0, (Fault.fail("mster-1", 5.0),)))
     with pytest.raises(InputError, match="must start before"):
         simulate(cluster, Scenario("x", 60.0, (Fault.fail("master-1", 60.0),)))
 
 
-def test_every_shipped_scenario_is_sound(cluster: Topology) -> None:
+def test_bundled_scenarios_are_valid(cluster: Topology) -> None:
     files = sorted(data_file("scenarios").glob("*.yaml"))
     assert len(files) >= 10
     for file in files:

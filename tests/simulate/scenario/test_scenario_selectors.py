@@ -19,7 +19,7 @@ from meshlab.simulate.scenario.bundled import (
 from meshlab.simulate.scenario.selectors import select
 
 
-def rack(nodes: int) -> Topology:
+def build_rack(nodes: int) -> Topology:
     """A cluster without zones, workers, Vault or Omni."""
     names = [f"n{number}" for number in range(1, nodes + 1)]
     machines = [{"name": name, "role": "control-plane", "site": "rack"} for name in names]
@@ -58,8 +58,8 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
 
 @pytest.mark.parametrize("nodes", [1, 5])
 def test_each_bundled_scenario_applies_or_has_a_reason(nodes: int) -> None:
-    scenarios = bundled_scenarios(rack(nodes))
-    reasons = inapplicable_scenarios(rack(nodes))
+    scenarios = bundled_scenarios(build_rack(nodes))
+    reasons = inapplicable_scenarios(build_rack(nodes))
     assert sorted([*scenarios, *reasons]) == list(bundled_names())
     assert ("lose-two-masters" in scenarios) == (nodes == 5)
     assert "zone" in reasons["lose-zone"] and "worker" in reasons["lose-worker-disk"]
@@ -114,8 +114,8 @@ def test_a_wrong_selector_is_an_error_with_its_line(line: str, hint: str) -> Non
 def test_a_file_takes_precedence_over_a_bundled_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(NotApplicable):
-        load_scenario("lose-zone", rack(1))
+        load_scenario("lose-zone", build_rack(1))
     with pytest.raises(InputError, match="'lose-zone'"):
-        load_scenario("loose-zone", rack(1))
+        load_scenario("loose-zone", build_rack(1))
     Path("lose-zone").write_text("horizon: 7s")
-    assert load_scenario("lose-zone", rack(1)).horizon == 7
+    assert load_scenario("lose-zone", build_rack(1)).horizon == 7

@@ -17,36 +17,36 @@ CHAINS = ("solana", "ethereum", "tron")
 
 
 @cache
-def cluster() -> Topology:
+def load_cluster() -> Topology:
     return reference()
 
 
 @cache
-def predicted(name: str, replicates: int = 40) -> Prediction:
-    scenario = load_scenario(data_file(f"scenarios/{name}.yaml"), cluster())
-    return simulate(cluster(), scenario, replicates=replicates, seed=7)
+def predict(name: str, replicates: int = 40) -> Prediction:
+    scenario = load_scenario(data_file(f"scenarios/{name}.yaml"), load_cluster())
+    return simulate(load_cluster(), scenario, replicates=replicates, seed=7)
 
 
-def states(timeline: Timeline, component: str) -> list[str]:
-    return [str(i.state) for i in timeline.of(component)]
+def list_states(timeline: Timeline, component: str) -> list[str]:
+    return [str(i.state) for i in timeline.get_intervals(component)]
 
 
-def first(timeline: Timeline, component: str, state: State) -> float:
+def measure_first(timeline: Timeline, component: str, state: State) -> float:
     """Return the length in seconds of the first interval in `state`, or 0."""
-    return next((i.length for i in timeline.of(component) if i.state is state), 0.0)
+    return next((i.length for i in timeline.get_intervals(component) if i.state is state), 0.0)
 
 
-ALL = sorted(path.stem for path in data_file("scenarios").glob("*.yaml"))
+SCENARIO_NAMES = sorted(path.stem for path in data_file("scenarios").glob("*.yaml"))
 
 
-@pytest.mark.parametrize("name", ALL)
-def test_every_timeline_tells_of_every_part_without_a_gap_and_with_causes(name: str) -> None:
-    prediction = predicted(name)
+@pytest.mark.parametrize("name", SCENARIO_NAMES)
+def test_timelines_are_complete_and_have_causes(name: str) -> None:
+    prediction = predict(name)
     for timeline in prediction.timelines[:10]:
-        expected = {*SERVICES, "discovery", "omni", *(m.name for m in cluster().machines)}
+        expected = {*SERVICES, "discovery", "omni", *(m.name for m in load_cluster().machines)}
         assert expected <= set(timeline.components)
         for component in timeline.components:
-            intervals = timeline.of(component)
+            intervals = timeline.get_intervals(component)
             assert intervals[0].start == 0.0 and intervals[-1].end == prediction.horizon
             for before, after in itertools.pairwise(intervals):
                 assert before.end == after.start and before.state is not after.state
@@ -55,67 +55,69 @@ def test_every_timeline_tells_of_every_part_without_a_gap_and_with_causes(name: 
         assert all(0 <= e.time < prediction.horizon for e in timeline.events)
 
 
-def test_losing_the_leaders_machine_leaves_etcd_without_a_leader_for_about_a_second() -> None:
+def test_etcd_failover_takes_about_a_second() -> None:
     """The earlier of two timeouts of 10..19 ticks of 100 ms expires, followed by a vote and a commit."""
-    outages = [first(t, "etcd", State.NO_LEADER) for t in predicted("lose-master").timelines]
+    outages = [measure_first(t, "etcd", State.NO_LEADER) for t in predict("lose-master").timelines]
     assert min(outages) > 0.8 and max(outages) < 2.1
     assert 1.05 < np.mean(outages) < 1.35
-    assert states(predicted("lose-master").timelines[0], "etcd") == ["up", "no-leader", "degraded", "up"]
+    assert list_states(predict("lose-master").timelines[0], "etcd") == ["up", "no-leader", "degraded", "up"]
 
 
-def test_losing_a_master_that_leads_nothing_stops_nothing() -> None:
+def test_follower_loss_causes_no_downtime() -> None:
     """Two of three voters keep quorum. The API is degraded for the 15-35 s that KubePrism needs."""
-    for timeline in predicted("lose-zone").timelines:
+    for timeline in predict("lose-zone").timelines:
         assert all(timeline.downtime(service) == 0 for service in SERVICES)
-        assert states(timeline, "etcd") == ["up", "degraded", "up"]
-        assert 15.0 <= first(timeline, "kubernetes-api", State.DEGRADED) <= 35.0
-        assert states(timeline, "us-east-1a") == ["up", "down", "up"]
-        assert states(timeline, "us-east-1") == []
+        assert list_states(timeline, "etcd") == ["up", "degraded", "up"]
+        assert 15.0 <= measure_first(timeline, "kubernetes-api", State.DEGRADED) <= 35.0
+        assert list_states(timeline, "us-east-1a") == ["up", "down", "up"]
+        assert list_states(timeline, "us-east-1") == []
 
 
-def test_vault_is_slower_to_fail_over_than_its_time_outs_say() -> None:
+def test_vault_failover_exceeds_its_timeouts() -> None:
     """It takes 5 s, the rest of both survivors' timers, the mount and the standby refresh."""
-    outages = [first(t, "vault", State.NO_LEADER) for t in predicted("lose-master").timelines]
+    outages = [measure_first(t, "vault", State.NO_LEADER) for t in predict("lose-master").timelines]
     assert min(outages) > 5.0 and max(outages) < 30.0
     assert 10.0 < np.mean(outages) < 14.0
 
 
-def test_a_rebooted_vault_pod_stays_sealed_until_people_come() -> None:
+def test_rebooted_vault_pod_stays_sealed() -> None:
     """With a Shamir seal the pod cannot vote until operators unseal it, so Vault is degraded."""
-    for timeline in predicted("lose-master").timelines:
-        booted = next(i.start for i in timeline.of("master-1") if i.state is State.UP and i.start > 0)
+    for timeline in predict("lose-master").timelines:
+        booted = next(
+            i.start for i in timeline.get_intervals("master-1") if i.state is State.UP and i.start > 0
+        )
         assert timeline.state_at("vault", booted + 60) is State.DEGRADED
 
 
-def test_two_masters_lost_of_three_stop_etcd_vault_and_the_api_but_no_chain() -> None:
-    for timeline in predicted("lose-two-masters").timelines:
+def test_quorum_loss_stops_control_plane_but_not_chains() -> None:
+    for timeline in predict("lose-two-masters").timelines:
         assert timeline.state_at("etcd", 301.0) is State.NO_QUORUM
         assert timeline.state_at("etcd", 2099.0) is State.NO_QUORUM
         assert timeline.state_at("kubernetes-api", 1000.0) is State.DOWN
         assert timeline.state_at("vault", 1000.0) is State.NO_QUORUM
         assert timeline.downtime("etcd") > 1800.0
         assert timeline.downtime("vault") > timeline.downtime("etcd")
-        assert "sealed" in states(timeline, "vault")
-        assert all(states(timeline, chain) == ["up"] for chain in CHAINS)
+        assert "sealed" in list_states(timeline, "vault")
+        assert all(list_states(timeline, chain) == ["up"] for chain in CHAINS)
 
 
-def test_a_cut_off_data_centre_keeps_its_chains_while_it_is_cut_off_and_loses_its_mesh() -> None:
+def test_partitioned_site_keeps_chains_until_reconnected() -> None:
     """Pods keep running on partitioned nodes. Tunnels recover within 5.3 s or one endpoint rotation.
 
     A zone with no healthy node is evicted at the normal rate of one node every 10 s. The kubelets learn of this
     when the partition heals, and then restart their pods.
     """
-    for timeline in predicted("cut-datacentre").timelines:
+    for timeline in predict("cut-datacentre").timelines:
         for service in ("etcd", "vault", "kubernetes-api"):
-            assert states(timeline, service) == ["up"]
+            assert list_states(timeline, service) == ["up"]
         for chain in CHAINS:
-            assert states(timeline, chain)[:3] == ["up", "down", "syncing"]
-            assert 900.0 <= timeline.of(chain)[0].end < 946.0
-            assert "evicted" in timeline.of(chain)[1].cause
+            assert list_states(timeline, chain)[:3] == ["up", "down", "syncing"]
+            assert 900.0 <= timeline.get_intervals(chain)[0].end < 946.0
+            assert "evicted" in timeline.get_intervals(chain)[1].cause
         assert timeline.state_at("mesh", 400.0) is State.DOWN
         assert 600.0 <= timeline.downtime("mesh") < 646.0
-        assert states(timeline, "worker-1") == ["up", "unreachable", "up"]
-        assert states(timeline, "us-east-1--dc-1") == ["up", "down", "up"]
+        assert list_states(timeline, "worker-1") == ["up", "unreachable", "up"]
+        assert list_states(timeline, "us-east-1--dc-1") == ["up", "down", "up"]
         evictions = sorted(e.time - 300.0 for e in timeline.events if "are evicted" in e.text)
         assert len(evictions) == 3 and 340.0 <= evictions[0] <= 355.0 and evictions[1] >= evictions[0] + 10.0
         assert evictions[2] >= evictions[1] + 10.0 and evictions[2] <= 376.0
@@ -125,88 +127,91 @@ def test_a_cut_off_data_centre_keeps_its_chains_while_it_is_cut_off_and_loses_it
         assert len(down) == 9 and all(155.0 <= t <= 305.0 for t in down)
 
 
-def test_a_one_way_cut_looks_like_a_cut_but_the_link_is_only_degraded() -> None:
-    timeline = predicted("cut-datacentre-one-way").timelines[0]
-    assert states(timeline, "us-east-1--dc-1") == ["up", "degraded", "up"]
+def test_one_way_partition_breaks_mesh_and_degrades_link() -> None:
+    timeline = predict("cut-datacentre-one-way").timelines[0]
+    assert list_states(timeline, "us-east-1--dc-1") == ["up", "degraded", "up"]
     assert timeline.state_at("mesh", 700.0) is State.DOWN
-    assert states(timeline, "etcd") == ["up"]
+    assert list_states(timeline, "etcd") == ["up"]
 
 
-def test_omni_down_takes_the_management_and_nothing_else() -> None:
-    for timeline in predicted("omni-down").timelines:
+def test_omni_outage_affects_only_management() -> None:
+    for timeline in predict("omni-down").timelines:
         assert timeline.downtime("management") == 7200.0
         assert all(timeline.downtime(s) == 0 for s in SERVICES if s != "management")
 
 
-def test_a_node_rebooted_while_discovery_is_down_stays_out_of_the_mesh_until_it_is_back() -> None:
+def test_rebooted_node_waits_for_discovery() -> None:
     """A node must fetch its peers' keys after a boot. Its chain also waits, because the kubelet needs the API."""
-    for timeline in predicted("discovery-down-reboot").timelines:
-        booted = next(i.end for i in timeline.of("worker-2") if i.state is State.BOOTING)
+    for timeline in predict("discovery-down-reboot").timelines:
+        booted = next(i.end for i in timeline.get_intervals("worker-2") if i.state is State.BOOTING)
         if booted < 1400.0:
             assert timeline.state_at("mesh", 1450.0) is State.DEGRADED
             assert timeline.state_at("worker-2", 1450.0) is State.UNREACHABLE
             assert timeline.state_at("ethereum", 1450.0) is State.DOWN
-        recovery = timeline.of("mesh")[-1]
+        recovery = timeline.get_intervals("mesh")[-1]
         assert recovery.state is State.UP and 1500.0 < recovery.start < 1700.0
         assert all(timeline.downtime(s) == 0 for s in ("etcd", "vault", "solana", "tron", "mesh"))
 
 
-def test_a_lost_disk_costs_its_replacement_and_a_whole_sync() -> None:
+def test_disk_loss_needs_replacement_and_full_sync() -> None:
     """The pod cannot move. An NVMe swap takes a median of 4 h, and a geth sync takes 4-8 h."""
-    outlook = predicted("lose-worker-disk").services["ethereum"]
+    outlook = predict("lose-worker-disk").services["ethereum"]
     assert 6 * 3600 < outlook.p50 < 14 * 3600
-    for timeline in predicted("lose-worker-disk").timelines:
-        assert states(timeline, "ethereum")[:3] == ["up", "down", "syncing"]
+    for timeline in predict("lose-worker-disk").timelines:
+        assert list_states(timeline, "ethereum")[:3] == ["up", "down", "syncing"]
         assert all(timeline.downtime(s) == 0 for s in SERVICES if s != "ethereum")
 
 
-def test_a_rolling_reboot_seals_vault_until_people_come_but_hardly_touches_etcd() -> None:
+def test_rolling_reboot_seals_vault_but_spares_etcd() -> None:
     """etcd transfers leadership on a graceful stop, which takes tens of milliseconds."""
-    for timeline in predicted("rolling-reboot-masters").timelines:
+    for timeline in predict("rolling-reboot-masters").timelines:
         assert timeline.downtime("etcd") < 5.0
-        assert {"sealed", "no-quorum"} & set(states(timeline, "vault"))
+        assert {"sealed", "no-quorum"} & set(list_states(timeline, "vault"))
         unsealed = [e.time for e in timeline.events if e.kind == "unseal"]
         assert unsealed and timeline.downtime("vault") > 0
-    assert predicted("rolling-reboot-masters").services["etcd"].p50 < 0.1
-    assert predicted("rolling-reboot-masters").services["vault"].p50 > 600
+    assert predict("rolling-reboot-masters").services["etcd"].p50 < 0.1
+    assert predict("rolling-reboot-masters").services["vault"].p50 > 600
 
 
-def test_with_a_kms_the_same_reboots_cost_vault_only_seconds() -> None:
+def test_kms_unseal_shortens_rolling_reboot_outage() -> None:
     from dataclasses import replace
 
-    topology = cluster()
+    topology = load_cluster()
     sealed = replace(topology.workload("vault-server"), seal="awskms")
     scenario = load_scenario(data_file("scenarios/rolling-reboot-masters.yaml"), topology)
     prediction = simulate(topology.with_component(sealed), scenario, replicates=20, seed=7)
     assert prediction.services["vault"].p95 < 60
 
 
-def test_a_slow_link_degrades_itself_only() -> None:
-    for timeline in predicted("slow-link").timelines:
+def test_slow_link_causes_no_downtime() -> None:
+    for timeline in predict("slow-link").timelines:
         assert all(timeline.downtime(service) == 0 for service in SERVICES)
-        assert states(timeline, "us-east-1--dc-1") == ["up", "degraded", "up"]
+        assert list_states(timeline, "us-east-1--dc-1") == ["up", "degraded", "up"]
 
 
-def test_a_leader_named_in_the_scenario_is_the_one_that_is_lost() -> None:
-    cause = predicted("lose-master").timelines[0].of("etcd")[1].cause
+def test_initial_leader_is_respected() -> None:
+    cause = predict("lose-master").timelines[0].get_intervals("etcd")[1].cause
     assert "master-1 failed at 5 min" in cause
 
 
-def test_the_embedded_cluster_is_faster_in_everything_but_elections() -> None:
-    scenario = load_scenario(data_file("scenarios/lose-master.yaml"), cluster())
-    prediction = simulate(cluster(), scenario, replicates=20, seed=7, parameters=Parameters.embedded())
-    booting = first(prediction.timelines[0], "master-1", State.BOOTING)
+def test_emulator_timings_shorten_boots_not_elections() -> None:
+    scenario = load_scenario(data_file("scenarios/lose-master.yaml"), load_cluster())
+    prediction = simulate(load_cluster(), scenario, replicates=20, seed=7, parameters=Parameters.embedded())
+    booting = measure_first(prediction.timelines[0], "master-1", State.BOOTING)
     assert booting < 5 and 0.8 < prediction.services["etcd"].p50 < 2.1
 
 
-def test_a_halt_of_solanas_network_is_no_downtime_of_ours_and_restarts_nothing() -> None:
+def test_solana_halt_degrades_without_restarts() -> None:
     """Real halts have lasted 4-19 h. The pod stays healthy, and a reboot during one leaves no lag."""
-    for timeline in predicted("solana-halt").timelines:
+    for timeline in predict("solana-halt").timelines:
         assert timeline.state_at("solana", 3700.0) is State.DEGRADED
-        assert "the pod is healthy" in next(i for i in timeline.of("solana") if i.start == 3600.0).cause
-        assert states(timeline, "solana")[-2:] == ["degraded", "up"]
-        assert timeline.of("solana")[-1].start == 8 * 3600.0
-        down = [i for i in timeline.of("solana") if not i.state.serving]
+        assert (
+            "the pod is healthy"
+            in next(i for i in timeline.get_intervals("solana") if i.start == 3600.0).cause
+        )
+        assert list_states(timeline, "solana")[-2:] == ["degraded", "up"]
+        assert timeline.get_intervals("solana")[-1].start == 8 * 3600.0
+        down = [i for i in timeline.get_intervals("solana") if not i.state.serving]
         assert down[0].start == 7200.0 and "worker-1 was restarted" in down[0].cause
         assert all(i.cause == down[0].cause or "restarts" in i.cause for i in down)
         syncing = next(i for i in down if i.state is State.SYNCING)

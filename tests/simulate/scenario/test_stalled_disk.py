@@ -9,7 +9,7 @@ import pytest
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference as read_reference
 from meshlab.simulate import Fault, Scenario, simulate
-from meshlab.simulate.layers.clients import client_intervals
+from meshlab.simulate.layers.clients import get_client_intervals
 
 LEADERS = {"etcd": "master-1", "vault": "master-1"}
 
@@ -19,48 +19,51 @@ def reference() -> Topology:
     return read_reference()
 
 
-def histories(machine: str, lasts: float) -> tuple[Timeline, ...]:
+def simulate_timelines(machine: str, lasts: float) -> tuple[Timeline, ...]:
     faults = (Fault.stall_disk(machine, 60.0, lasts),)
     return simulate(reference(), Scenario("stall", 600.0, faults, LEADERS), replicates=5, seed=3).timelines
 
 
-def test_a_stall_shorter_than_the_election_time_out_costs_its_length_and_no_leader() -> None:
+def test_short_stall_causes_no_election() -> None:
     """etcd's followers campaign no earlier than 1 s after the last heartbeat."""
-    for timeline in histories("master-1", 0.5):
+    for timeline in simulate_timelines("master-1", 0.5):
         assert not [e for e in timeline.events if e.kind in ("leader", "controller")]
         assert timeline.downtime("etcd") == pytest.approx(0.5)
-        (write,) = client_intervals(timeline, "etcd", "write")
+        (write,) = get_client_intervals(timeline, "etcd", "write")
         assert write.length == pytest.approx(0.5)
 
 
-def test_a_longer_one_costs_etcd_its_leader_and_vault_every_write_until_it_is_over() -> None:
+def test_long_stall_replaces_etcd_leader_and_blocks_vault() -> None:
     """etcd writes in the loop that sends heartbeats; hashicorp/raft does not (its issue 503)."""
-    for timeline in histories("master-1", 40.0):
-        assert [i.state for i in timeline.of("etcd")] == [
+    for timeline in simulate_timelines("master-1", 40.0):
+        assert [i.state for i in timeline.get_intervals("etcd")] == [
             State.UP,
             State.NO_LEADER,
             State.DEGRADED,
             State.UP,
         ]
         assert timeline.downtime("etcd") < 5.0
-        assert [(i.state, i.length) for i in timeline.of("vault")][1] == (State.DOWN, pytest.approx(40.0))
+        assert [(i.state, i.length) for i in timeline.get_intervals("vault")][1] == (
+            State.DOWN,
+            pytest.approx(40.0),
+        )
         assert not [e for e in timeline.events if e.component == "vault"]
 
 
-def test_machine_and_mesh_live_on() -> None:
-    for timeline in histories("master-1", 40.0):
+def test_machine_and_mesh_stay_up() -> None:
+    for timeline in simulate_timelines("master-1", 40.0):
         for name in ("master-1", "mesh", "solana"):
-            assert [i.state for i in timeline.of(name)] == [State.UP]
+            assert [i.state for i in timeline.get_intervals(name)] == [State.UP]
 
 
-def test_the_disk_of_a_follower_stops_neither_group() -> None:
-    for timeline in histories("master-2", 40.0):
+def test_follower_stall_only_degrades() -> None:
+    for timeline in simulate_timelines("master-2", 40.0):
         for group in ("etcd", "vault"):
-            assert [i.state for i in timeline.of(group)] == [State.UP, State.DEGRADED, State.UP]
+            assert [i.state for i in timeline.get_intervals(group)] == [State.UP, State.DEGRADED, State.UP]
 
 
-def test_a_chain_node_waits_for_its_disk_and_goes_on_without_a_restart() -> None:
-    for timeline in histories("worker-3", 30.0):
-        assert timeline.of("tron")[1].state is State.DOWN
-        assert timeline.of("tron")[1].length == pytest.approx(30.0)
+def test_chain_node_resumes_without_restart() -> None:
+    for timeline in simulate_timelines("worker-3", 30.0):
+        assert timeline.get_intervals("tron")[1].state is State.DOWN
+        assert timeline.get_intervals("tron")[1].length == pytest.approx(30.0)
         assert timeline.state_at("worker-3", 70.0) is State.UP

@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 import pytest
 
-from fakes.awslab import Loop
+from fakes.awslab import BackgroundLoop
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
@@ -20,9 +20,9 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.target import Patience, Target
 from meshlab.model import Topology
-from meshlab.once import Once
+from meshlab.once import SingleFlightCache
 from meshlab.provision.compare import compare
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.executor import Executor
@@ -31,31 +31,39 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.ownership import Ownership
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.aws.calls import TAG
-from meshlab.provision.systems.aws.steps import aws_gone, aws_removal, aws_steps
-from meshlab.provision.systems.context import Context
-from support.clock import PATIENCE_S, until
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG
+from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_aws_steps, add_leftover_check
+from meshlab.provision.systems.context import OperationContext
+from support.clock import WAIT_TIMEOUT_S, until
 
 
 @dataclass
-class Account:
+class EmulatedAccount:
     """An emulated account, and a target that points at it."""
 
     cloud: AwsCloud
     target: Target
 
-    def plan(self, cluster: Topology, purpose: Purpose = "bring-up", only: str = "", **more: Any) -> Plan:
+    def plan(
+        self, cluster: Topology, purpose: Purpose = "bring-up", only: str = "", **plan_fields: Any
+    ) -> Plan:
         """Return a plan of the AWS steps, or of the step `only` and its dependencies."""
         plan = Plan(
-            "test", purpose, "hybrid", "embedded", "direct", steps(cluster, self.target, purpose), **more
+            "test",
+            purpose,
+            "hybrid",
+            "embedded",
+            "direct",
+            build_aws_steps(cluster, self.target, purpose),
+            **plan_fields,
         )
         wanted = {only, *plan.ancestors(only)} if only else {step.id for step in plan}
         return replace(plan, steps=tuple(step for step in plan if step.id in wanted))
 
     @property
-    def said(self) -> str:
+    def last_run_message(self) -> str:
         """The final message of the latest run."""
         with Journal(self.workspace.journal) as journal:
             return journal.runs()[-1].text
@@ -64,34 +72,34 @@ class Account:
         """Make the target outwait the stale reads of injected faults."""
         self.target = replace(self.target, patience=replace(self.target.patience, read_lag=seconds))
 
-    def carry(self, plan: Plan) -> Outcome:
-        with self.at_work() as (journal, context):
+    def execute(self, plan: Plan) -> Outcome:
+        with self.acquire_runner() as (journal, context):
             if journal.run(plan.run) is None:
                 journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
                 self.workspace.run(plan.run).path.mkdir(parents=True, exist_ok=True)
                 plan.save(self.workspace.run(plan.run).plan)
             return Executor(plan, context, journal).run()
 
-    def compared(self, plan: Plan) -> Plan:
-        with self.at_work() as (journal, context):
+    def compare_plan(self, plan: Plan) -> Plan:
+        with self.acquire_runner() as (journal, context):
             return compare(plan, context, journal)
 
     @contextmanager
-    def at_work(self) -> Iterator[tuple[Journal, Context]]:
+    def acquire_runner(self) -> Iterator[tuple[Journal, OperationContext]]:
         """Take the run lease, and yield the journal and an operation context."""
         with (
             Lease(self.workspace) as journal,
             Connections(self.target, "hybrid", self.strongbox) as connections,
         ):
-            yield journal, Context(self.target, "hybrid", self.strongbox, connections, journal)
+            yield journal, OperationContext(self.target, "hybrid", self.strongbox, connections, journal)
 
     @property
     def workspace(self) -> Workspace:
-        return Workspace.of(self.target, "hybrid")
+        return Workspace.ensure(self.target, "hybrid")
 
     @property
-    def strongbox(self) -> Strongbox:
-        return Strongbox(self.workspace.strongbox, self.workspace.strongbox_key)
+    def strongbox(self) -> SecretStore:
+        return SecretStore(self.workspace.secret_store, self.workspace.secret_store_key)
 
     @property
     def owner_id(self) -> str:
@@ -101,38 +109,45 @@ class Account:
         """Connections for a test's own calls, after the read lag unless the test controls the clock."""
         if self.cloud._clock is time.monotonic:
             visibility = self.cloud._visibility
-            until(lambda: not any(map(visibility.hidden, tuple(visibility._from))), "the end of the read lag")
+            until(
+                lambda: not any(map(visibility.is_hidden, tuple(visibility._visible_at))),
+                "the end of the read lag",
+            )
         return Connections(self.target, "hybrid", self.strongbox)
 
-    def ours(self, kind: str) -> list[Any]:
+    def find_resources(self, kind: str) -> list[Any]:
         """Return the cluster's resources of one type, once reads are consistent."""
-        with self.looking() as aws:
-            return find_by_tag(aws, kind, {TAG: "hybrid"})
+        with self.open_session() as aws:
+            return find_by_tag(aws, kind, {CLUSTER_TAG: "hybrid"})
 
     @contextmanager
-    def looking(self) -> Iterator[AwsSession]:
+    def open_session(self) -> Iterator[AwsSession]:
         """Yield an AWS session once all created resources are visible."""
         visibility = self.cloud._visibility
         until(
-            lambda: not any(map(visibility.hidden, tuple(visibility._from))),
+            lambda: not any(map(visibility.is_hidden, tuple(visibility._visible_at))),
             "the cloud to show what was made",
         )
         with self.connections() as connections:
             yield connections.aws
 
 
-def steps(cluster: Topology, target: Target, purpose: Purpose) -> tuple[Step, ...]:
+def build_aws_steps(cluster: Topology, target: Target, purpose: Purpose) -> tuple[Step, ...]:
     """Return the AWS steps of a bring-up, or of a destroy including its check for leftovers."""
-    draft = Draft(cluster, target)
-    for add in (aws_steps,) if purpose == "bring-up" else (aws_removal, aws_gone):
+    draft = PlanBuilder(cluster, target)
+    for add in (add_aws_steps,) if purpose == "bring-up" else (add_aws_removal_steps, add_leftover_check):
         add(draft)
     return tuple(draft.steps)
 
 
 @contextmanager
-def opened_account(
-    folder: Path, loop: Loop, moto: MotoBackend, clock: Callable[[], float] = time.monotonic, **settings: Any
-) -> Iterator[Account]:
+def open_account(
+    folder: Path,
+    loop: BackgroundLoop,
+    moto: MotoBackend,
+    clock: Callable[[], float] = time.monotonic,
+    **settings: Any,
+) -> Iterator[EmulatedAccount]:
     """Start an empty account whose target waits only a little longer than its reads lag."""
     loop.run(moto.reset())
     ids = {"us-east-1a": "use1-az1", "us-east-1b": "use1-az2", "us-east-1c": "use1-az6"}
@@ -142,19 +157,19 @@ def opened_account(
     cloud.credentials.save(folder / "state")
     lag = 0.01 if cloud.settings.timings == INSTANT else 1.0
     # Use a long call timeout, so that replies are lost only when a test injects that.
-    patience = replace(Patience.short(), call=PATIENCE_S, read_lag=lag, poll=0.1)
-    clients = Once()
+    patience = replace(Patience.short(), call=WAIT_TIMEOUT_S, read_lag=lag, poll=0.1)
+    clients = SingleFlightCache()
     create = AwsSession._new_client
 
-    def get_cached_client(session: AwsSession, *which: Any) -> Any:
+    def get_cached_client(session: AwsSession, *client_args: Any) -> Any:
         """Creating boto3 clients for every run would take a quarter of the time."""
         key = session._credentials.access_key if session._credentials else session
-        cache_key = (key, session.region, session.endpoint_url, session._attempts, *which)
-        return clients.asked(cache_key, lambda: create(session, *which))
+        cache_key = (key, session.region, session.endpoint_url, session._attempts, *client_args)
+        return clients.get_or_compute(cache_key, lambda: create(session, *client_args))
 
     try:
         with patch.object(AwsSession, "_new_client", get_cached_client):
-            yield Account(
+            yield EmulatedAccount(
                 cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, patience=patience)
             )
     finally:
@@ -162,13 +177,13 @@ def opened_account(
 
 
 @pytest.fixture
-def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
-    with opened_account(tmp_path, loop, moto) as emulated:
+def account(tmp_path: Path, loop: BackgroundLoop, moto: MotoBackend) -> Iterator[EmulatedAccount]:
+    with open_account(tmp_path, loop, moto) as emulated:
         yield emulated
 
 
 @pytest.fixture
-def instant(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
+def instant(tmp_path: Path, loop: BackgroundLoop, moto: MotoBackend) -> Iterator[EmulatedAccount]:
     """An account without delays, for tests that are not about timing."""
-    with opened_account(tmp_path, loop, moto, timings=INSTANT) as emulated:
+    with open_account(tmp_path, loop, moto, timings=INSTANT) as emulated:
         yield emulated

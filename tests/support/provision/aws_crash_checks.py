@@ -9,11 +9,11 @@ import pytest
 
 from meshlab.live.aws import keys, names, scaling
 from meshlab.live.aws.sweep import find_by_tag
-from meshlab.provision.systems.aws.calls import TAG
-from support.clock import PATIENCE_S
-from support.provision.aws_account import Account
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG
+from support.clock import WAIT_TIMEOUT_S
+from support.provision.aws_account import EmulatedAccount
 
-WHOLE = {
+EXPECTED_RESOURCE_COUNTS = {
     "vpc": 1,
     "subnet": 3,
     "internet-gateway": 1,
@@ -28,24 +28,29 @@ WHOLE = {
 }
 
 
-def counted(account: Account) -> Counter[str]:
+def count_resources(account: EmulatedAccount) -> Counter[str]:
     """Count the cluster's resources by type, ignoring keys that are not enabled."""
-    tags = {TAG: "hybrid"}
-    with account.looking() as aws:
-        enabled_keys = [key for key in keys.keys_tagged(aws, tags) if key.state == "Enabled"]
+    tags = {CLUSTER_TAG: "hybrid"}
+    with account.open_session() as aws:
+        enabled_keys = [key for key in keys.find_keys_by_tags(aws, tags) if key.state == "Enabled"]
         non_ec2 = {
             "key": enabled_keys,
-            "zone": names.private_zones(aws),
-            "group": scaling.groups_tagged(aws, TAG, "hybrid"),
+            "zone": names.list_private_zones(aws),
+            "group": scaling.groups_tagged(aws, CLUSTER_TAG, "hybrid"),
         }
         return Counter(
-            {kind: len(non_ec2[kind] if kind in non_ec2 else find_by_tag(aws, kind, tags)) for kind in WHOLE}
+            {
+                kind: len(non_ec2[kind] if kind in non_ec2 else find_by_tag(aws, kind, tags))
+                for kind in EXPECTED_RESOURCE_COUNTS
+            }
         )
 
 
 @pytest.fixture
-def patient(account: Account) -> Account:
+def retrying_account(account: EmulatedAccount) -> EmulatedAccount:
     """An account with timeouts long enough for stale reads and a busy test machine."""
-    account.target = replace(account.target, patience=replace(account.target.patience, retries=PATIENCE_S))
+    account.target = replace(
+        account.target, patience=replace(account.target.patience, retries=WAIT_TIMEOUT_S)
+    )
     account.allow_stale_reads()
     return account

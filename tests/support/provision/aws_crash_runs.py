@@ -7,16 +7,16 @@ from collections.abc import Callable
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.executor import Executor
 from meshlab.provision.state.records import Outcome
-from support.provision.aws_account import Account
+from support.provision.aws_account import EmulatedAccount
 
 
 class Killed(BaseException):
     """A simulated process kill. It is not an `Exception`, so the runner does not catch it."""
 
 
-def killed_after(chances: int) -> Callable[..., None]:
+def make_crash_hook(call_count: int) -> Callable[..., None]:
     """Return a hook for every request and step boundary. It raises `Killed` on all calls after `call_count`."""
-    remaining = [chances]
+    remaining = [call_count]
 
     def hook(*_: str) -> None:
         remaining[0] -= 1
@@ -26,12 +26,12 @@ def killed_after(chances: int) -> Callable[..., None]:
     return hook
 
 
-def carried(account: Account, plan: Plan, ask: Callable[..., None]) -> Outcome | None:
+def execute_with_hook(account: EmulatedAccount, plan: Plan, hook: Callable[..., None]) -> Outcome | None:
     """Execute a plan as a single runner. Return None if the hook killed it."""
-    with account.at_work() as (journal, context):
+    with account.acquire_runner() as (journal, context):
         if journal.run(plan.run) is None:
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         try:
-            return Executor(plan, context, journal, boundary=ask, permit=ask).run()
+            return Executor(plan, context, journal, boundary=hook, permit=hook).run()
         except Killed:
             return None

@@ -6,31 +6,31 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.model import Topology
-from support.provision.aws_records import kept_in
+from support.provision.aws_records import with_egress_rules
 
 
-def whole(cluster: Topology) -> Topology:
+def with_kms_and_egress(cluster: Topology) -> Topology:
     """Return the cluster with Vault's KMS seal and restricted egress."""
-    return kept_in(
+    return with_egress_rules(
         cluster.with_component(
             replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
         )
     )
 
 
-def grouped(cluster: Topology) -> Topology:
+def with_scaling_groups(cluster: Topology) -> Topology:
     """Return the cluster with its Auto Scaling groups provisioned."""
     return cluster.with_component(replace(cluster["control-plane"], provision=True))
 
 
-def without(document: dict[str, Any], name: str) -> dict[str, Any]:
+def without_statement(document: dict[str, Any], name: str) -> dict[str, Any]:
     return {
         **document,
         "Statement": [statement for statement in document["Statement"] if statement["Sid"] != name],
     }
 
 
-def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
+def build_deny_scp(action: str, **condition: Any) -> list[dict[str, Any]]:
     """Return service control policy statements that allow everything except `action`."""
     return [
         {"Effect": "Allow", "Action": "*", "Resource": "*"},
@@ -38,5 +38,5 @@ def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
     ]
 
 
-def in_region(name: str) -> dict[str, Any]:
+def build_region_condition(name: str) -> dict[str, Any]:
     return {"StringEquals": {"aws:RequestedRegion": name}}

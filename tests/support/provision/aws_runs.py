@@ -6,14 +6,14 @@ import threading
 
 from meshlab.model import Topology
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import _lay_out
-from meshlab.provision.run.runner import carry
+from meshlab.provision.run.attach import _write_run_directory
+from meshlab.provision.run.runner import execute_run
 from meshlab.provision.state.records import Outcome
-from support.provision.aws_account import Account
+from support.provision.aws_account import EmulatedAccount
 
 
-def run(account: Account, plan: Plan, cluster: Topology) -> Outcome:
-    with account.at_work() as (journal, _):
+def execute_with_runner(account: EmulatedAccount, plan: Plan, cluster: Topology) -> Outcome:
+    with account.acquire_runner() as (journal, _):
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-    _lay_out(account.workspace.run(plan.run), plan, cluster, account.target)
-    return carry(account.workspace.run(plan.run), threading.Event())
+    _write_run_directory(account.workspace.run(plan.run), plan, cluster, account.target)
+    return execute_run(account.workspace.run(plan.run), threading.Event())

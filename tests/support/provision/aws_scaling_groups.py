@@ -5,23 +5,26 @@ from __future__ import annotations
 from meshlab.live.aws import scaling
 from meshlab.model import Topology
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.aws.calls import MACHINE, TAG
-from support.provision.aws_account import Account
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG, MACHINE_TAG
+from support.provision.aws_account import EmulatedAccount
 
 
-def members(account: Account) -> dict[str, list[str]]:
-    with account.looking() as aws:
-        groups = scaling.groups_tagged(aws, TAG, "hybrid")
+def get_group_members(account: EmulatedAccount) -> dict[str, list[str]]:
+    with account.open_session() as aws:
+        groups = scaling.groups_tagged(aws, CLUSTER_TAG, "hybrid")
     assert not any(group.active for group in groups)
     return {group.id: list(group.members) for group in groups}
 
 
-def instances(account: Account) -> dict[str, list[str]]:
-    return {f"hybrid/{instance.tags[MACHINE]}": [instance.id] for instance in account.ours("instance")}
+def get_instances_by_group(account: EmulatedAccount) -> dict[str, list[str]]:
+    return {
+        f"hybrid/{instance.tags[MACHINE_TAG]}": [instance.id]
+        for instance in account.find_resources("instance")
+    }
 
 
-def applied(account: Account, cluster: Topology, serial: int) -> set[str]:
+def apply_changes(account: EmulatedAccount, cluster: Topology, serial: int) -> set[str]:
     """Plan and apply a bring-up, and return the ids of the steps that had changes."""
-    plan = account.compared(account.plan(cluster, serial=serial))
-    assert account.carry(plan) is Outcome.DONE, account.said
+    plan = account.compare_plan(account.plan(cluster, serial=serial))
+    assert account.execute(plan) is Outcome.DONE, account.last_run_message
     return {step.id for step in plan.changes}

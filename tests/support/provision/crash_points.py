@@ -5,8 +5,8 @@ from __future__ import annotations
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import Attached, start_or_attach
-from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.run.attach import RunHandle, start_or_attach
+from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.workspace import Workspace
 
@@ -20,9 +20,9 @@ BOUNDARIES = (
 )
 
 
-def start(plan: Plan, cluster: Topology, target: Target, runner: tuple[str, str]) -> Attached:
-    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
-        approval = approve(plan, phrase(plan), journal)
+def approve_and_start(plan: Plan, cluster: Topology, target: Target, runner: tuple[str, str]) -> RunHandle:
+    with Journal(Workspace.ensure(target, plan.cluster).journal) as journal:
+        approval = approve(plan, format_approval_phrase(plan), journal)
     return start_or_attach(plan, cluster, target, approval, runner=runner)
 
 

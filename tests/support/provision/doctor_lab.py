@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 import meshlab
 from fakes import oci_registry, talos_site
-from fakes.awslab import Loop
+from fakes.awslab import BackgroundLoop
 from meshlab.cli import app
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.moto.backend import MotoBackend
@@ -28,11 +28,11 @@ from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Patience, Target
 from meshlab.provision.doctor import machines
-from meshlab.provision.run.attach import open_runs
-from support.clock import PATIENCE_S, until
+from meshlab.provision.run.attach import list_open_runs
+from support.clock import WAIT_TIMEOUT_S, until
 
-SYSTEM = DiskSpec("sda", 480 * 10**9, "sata", "Boot <b>SSD</b>", serial="S4X9")
-DATA = DiskSpec("nvme0n1", 4 * 10**12, serial="N77")
+SYSTEM_DISK = DiskSpec("sda", 480 * 10**9, "sata", "Boot <b>SSD</b>", serial="S4X9")
+DATA_DISK = DiskSpec("nvme0n1", 4 * 10**12, serial="N77")
 SPEC = """
 meshlab: v1
 name: shop
@@ -57,22 +57,24 @@ workloads:
   - {name: geth, role: ethereum, machines: [rack-1], storage: 2TiB, image: "IMAGE"}
 firewalls: [{name: fw, machines: [cp-1], rules: [{protocol: udp, ports: 51820, sources: [0.0.0.0/0]}]}]  # aws
 """
-READS = {"Get", "List", "Watch", "ReadAuditLog"}
+READ_ONLY_CALLS = {"Get", "List", "Watch", "ReadAuditLog"}
 
 
-class Lab:
+class DoctorLab:
     """One bare-metal machine, a registry and optionally AWS and Omni. `calls` lists what Talos and Omni served."""
 
-    def __init__(self, folder: Path, loop: Loop, moto: Callable[[], MotoBackend], stack: ExitStack) -> None:
+    def __init__(
+        self, folder: Path, loop: BackgroundLoop, moto: Callable[[], MotoBackend], stack: ExitStack
+    ) -> None:
         self.folder = folder
         self.loop = loop
         self._moto = moto
         self._stack = stack
         self.calls: list[str] = []
-        self.site = talos_site.Cluster(folder / "site", talos_site.shared_bundle(), 93)
+        self.site = talos_site.TalosTestSite(folder / "site", talos_site.shared_bundle(), 93)
         stack.callback(lambda: loop.run(self.site.close()))
-        self.registry = stack.enter_context(oci_registry.serving())
-        patience = replace(Patience.short(), call=PATIENCE_S)
+        self.registry = stack.enter_context(oci_registry.serve_registry())
+        patience = replace(Patience.short(), call=WAIT_TIMEOUT_S)
         self.target = Target.for_loopback(folder, patience=patience, aws_endpoint="http://127.0.0.1:1")
 
     def start(
@@ -83,7 +85,7 @@ class Lab:
         system: dict[str, Any] | None = None,
         data: dict[str, Any] | None = None,
         edit: tuple[str, str] = ("", ""),
-        then: Callable[[Lab], object] = lambda lab: None,
+        then: Callable[[DoctorLab], object] = lambda lab: None,
         **hardware: Any,
     ) -> Any:
         """Start the emulators, write the spec and the target, and return the bound cluster."""
@@ -91,10 +93,10 @@ class Lab:
             self._start_aws(aws)
         if omni:
             hardware["kernel_arguments"] = self._start_omni()
-        disks = replace(SYSTEM, **system or {}), replace(DATA, **data or {})
+        disks = replace(SYSTEM_DISK, **system or {}), replace(DATA_DISK, **data or {})
         self.rack = self.site.machine("rack-1", 21, **{"disks": disks, **hardware})
         self.loop.run(self.rack.power_on())
-        self.loop.run(self.rack.wait_for("maintenance", PATIENCE_S))
+        self.loop.run(self.rack.wait_for("maintenance", WAIT_TIMEOUT_S))
         if omni:
             statuses = self.omni.store.specs
             until(lambda: any(m.connected for m in statuses(omni_types.MACHINE_STATUS).values()), "the join")
@@ -141,29 +143,29 @@ class Lab:
         return CliRunner().invoke(app, [name, *files, *options])
 
     def assert_untouched(self) -> None:
-        assert set(self.calls) <= READS
-        assert not open_runs(self.target, "shop")
+        assert set(self.calls) <= READ_ONLY_CALLS
+        assert not list_open_runs(self.target, "shop")
         if hasattr(self, "cloud"):
             assert not [entry.operation for entry in self.cloud.log if entry.mutating and not entry.dry_run]
 
 
 @pytest.fixture
 def lab(
-    tmp_path: Path, loop: Loop, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Lab]:
+    tmp_path: Path, loop: BackgroundLoop, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[DoctorLab]:
     with ExitStack() as stack:
-        environment = Lab(tmp_path, loop, lambda: request.getfixturevalue("moto"), stack)
+        environment = DoctorLab(tmp_path, loop, lambda: request.getfixturevalue("moto"), stack)
 
         def record(owner: object, name: str) -> None:
             original = getattr(owner, name)
 
-            def recording(first: Any, call: Any, *more: Any) -> Any:
+            def recording(first: Any, call: Any, *args: Any) -> Any:
                 environment.calls.append(getattr(call, "path", call).rpartition("/")[2])
-                return original(first, call, *more)
+                return original(first, call, *args)
 
             monkeypatch.setattr(owner, name, recording)
 
         record(TalosApi, "_admit")
         record(service, "authorize")
-        monkeypatch.setattr(machines, "WAIT_S", 0.0)
+        monkeypatch.setattr(machines, "CONTACT_TIMEOUT_S", 0.0)
         yield environment

@@ -5,22 +5,22 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fakes.fake_world import plan_of, step
+from fakes.fake_world import make_plan, make_step
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
 
 
-def reboot(world: Path, *machines: str, needs: tuple[str, ...] = (), **more: object) -> Step:
+def make_reboot_step(world: Path, *machines: str, needs: tuple[str, ...] = (), **step_fields: object) -> Step:
     effects = tuple(Effect(machine, during=State.BOOTING) for machine in machines)
-    return step(world, "reboot " + "+".join(machines), "named", *needs, effects=effects, **more)
+    return make_step(world, "reboot " + "+".join(machines), "named", *needs, effects=effects, **step_fields)
 
 
-def maintenance(*steps: Step) -> Plan:
-    return plan_of(*steps, purpose="maintenance")
+def make_maintenance_plan(*steps: Step) -> Plan:
+    return make_plan(*steps, purpose="maintenance")
 
 
-def five_masters(cluster: Topology) -> Topology:
+def with_five_voters(cluster: Topology) -> Topology:
     first = cluster.machine("master-1")
     names = [f"master-{n}" for n in range(1, 6)]
     for name in names[3:]:

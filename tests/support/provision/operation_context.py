@@ -5,16 +5,16 @@ from __future__ import annotations
 from meshlab.live.target import Target
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 
 
-def context(target: Target, journal: Journal | None = None) -> Context:
-    workspace = Workspace.of(target, "hybrid")
-    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
-    return Context(target, "hybrid", store, Connections(target, "hybrid", store), journal)
+def make_context(target: Target, journal: Journal | None = None) -> OperationContext:
+    workspace = Workspace.ensure(target, "hybrid")
+    store = SecretStore(workspace.secret_store, workspace.secret_store_key)
+    return OperationContext(target, "hybrid", store, Connections(target, "hybrid", store), journal)
 
 
-def journal_of(target: Target) -> Journal:
-    return Journal(Workspace.of(target, "hybrid").journal)
+def open_journal(target: Target) -> Journal:
+    return Journal(Workspace.ensure(target, "hybrid").journal)

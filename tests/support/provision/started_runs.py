@@ -8,8 +8,8 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.workspace import Workspace
 
 
-def begin(plan: Plan, target: Target) -> Plan:
-    workspace = Workspace.of(target, plan.cluster)
+def record_run_start(plan: Plan, target: Target) -> Plan:
+    workspace = Workspace.ensure(target, plan.cluster)
     workspace.run(plan.run).path.mkdir(parents=True)
     plan.save(workspace.run(plan.run).plan)
     with Journal(workspace.journal) as journal:

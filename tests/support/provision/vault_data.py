@@ -6,24 +6,24 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import active
+from meshlab.provision.systems.vault.operations import connect_to_active
 from support.vault_servers import VaultSite, until
 
 T = TypeVar("T")
 PODS = ["vault-0", "vault-1", "vault-2"]
 
 
-def patient(act: Callable[[], T]) -> T:
+def retry_on_leader(action: Callable[[], T]) -> T:
     """Retry `action` until it succeeds, to ride out leader changes."""
     results: list[T] = []
 
     def attempt() -> bool:
         try:
-            results.append(act())
+            results.append(action())
         except StepFailed as error:
             # a newly mounted KV v2 engine
             assert error.reaction != "stop" or "Upgrading" in str(error), error
@@ -33,7 +33,7 @@ def patient(act: Callable[[], T]) -> T:
     return results[0]
 
 
-def do(here: Context, operation: str, **settings: Any) -> dict[str, Any]:
+def perform_operation(context: OperationContext, operation: str, **settings: Any) -> dict[str, Any]:
     step = Step(
         id="a",
         system="vault",
@@ -42,29 +42,29 @@ def do(here: Context, operation: str, **settings: Any) -> dict[str, Any]:
         operation=operation,
         settings={"pods": PODS, **settings},
     )
-    return patient(lambda: operation_for(step).perform(here.within(token=operation)))
+    return retry_on_leader(lambda: create_operation(step).perform(context.with_changes(token=operation)))
 
 
-def write(here: Context, value: str) -> None:
+def write_secret(context: OperationContext, value: str) -> None:
     def put() -> None:
-        with active(here, PODS) as client:
+        with connect_to_active(context, PODS) as client:
             if "kv/" not in client.engines():
                 client.enable_engine("kv", "kv", version="2")
             client.write("kv/data/chains/night", {"data": {"value": value}})
 
-    patient(put)
+    retry_on_leader(put)
 
 
-def read(here: Context) -> str:
+def read_secret(context: OperationContext) -> str:
     def get() -> str:
-        with active(here, PODS) as client:
+        with connect_to_active(context, PODS) as client:
             return str(client.read("kv/data/chains/night")["data"]["value"])
 
-    return patient(get)
+    return retry_on_leader(get)
 
 
-def whole(here: Context, site: VaultSite) -> None:
+def unseal_all(context: OperationContext, site: VaultSite) -> None:
     """Unseal every server with the stored keys, and wait until all have caught up."""
     for pod in PODS:
-        do(here, "vault.unseal", pods=[pod])
-    site.whole(keys.good(here.strongbox).root_token)
+        perform_operation(context, "vault.unseal", pods=[pod])
+    site.wait_for_voters(keys.get_current_keys(context.strongbox).root_token)

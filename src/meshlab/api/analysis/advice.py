@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.result import Result, frame_of
-from meshlab.incident.advise.condition import Condition, advised, to_wake
+from meshlab.api.result import Result, build_frame
+from meshlab.incident.advise.condition import ClusterCondition, advise_on_condition, find_responders
 from meshlab.model import Topology
 from meshlab.planning.advise.workloads import advise_workloads
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 def build_condition(
     topology: Topology, down: Sequence[str], stopped: Mapping[str, Sequence[str]]
-) -> Condition:
+) -> ClusterCondition:
     """Combine the failed components with `stopped`: by Raft group, the running machines that have lost their vote."""
     states = []
     for group in topology.raft_groups:
         state = "idle-etcd" if group.engine == "etcd" else "no-vault"
         states += [(machine, state) for machine in stopped.get(group.name, ())]
-    return Condition.of(down, states)
+    return ClusterCondition.from_states(down, states)
 
 
 class RecoveryOptions(Result):
@@ -39,13 +39,13 @@ class RecoveryOptions(Result):
         Who to page or notify.
     """
 
-    def __init__(self, topology: Topology, condition: Condition, caveats: Sequence[str]) -> None:
+    def __init__(self, topology: Topology, condition: ClusterCondition, caveats: Sequence[str]) -> None:
         for name in (*condition.down, *condition.states):
             topology[name]  # raises UnknownComponent
         self._condition = condition
         self._caveats = caveats
-        self.fixes, self.groups = advised(condition, topology)
-        self.contacts = to_wake(condition, topology, self.groups)
+        self.fixes, self.groups = advise_on_condition(condition, topology)
+        self.contacts = find_responders(condition, topology, self.groups)
         self.workloads = advise_workloads(topology, condition.down)
 
     @property
@@ -74,14 +74,14 @@ class RecoveryOptions(Result):
             "duration_p50_s": float,
             "quorum_loss_probability": float,
         }
-        return frame_of(rows, columns)
+        return build_frame(rows, columns)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab advise --json``."""
         return {
             "down": list(self._condition.down),
             "states": dict(self._condition.states),
-            "more_states": [{"name": name, "state": state} for name, state in self._condition.more],
+            "more_states": [{"name": name, "state": state} for name, state in self._condition.extra_states],
             "doubts": list(self._caveats),
             "wake": [asdict(contact) for contact in self.contacts],
             "advice": list(self.fixes),

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
-from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.availability.exact.exact import (
     MINUTES_PER_YEAR,
     availability,
@@ -16,13 +16,13 @@ from meshlab.availability.exact.exact import (
 )
 from meshlab.model import Topology
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.reachability import stranded
+from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.scope import (
     PARTIAL_RESULT,
-    scope_of,
+    compute_scope,
 )
-from meshlab.planning.assumed import assumed
-from meshlab.review.interface import names
+from meshlab.planning.assumed import describe_assumed_fields
+from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_NUMBERS = (
+_NUMERIC_COLUMNS = (
     *("availability", "downtime_min_per_year", "downtime_p05_min_per_year", "downtime_p95_min_per_year"),
     *("nines", "outages_per_year"),
 )
@@ -42,10 +42,10 @@ class Availability(Result):
     def __init__(
         self, topology: Topology, service: str | None, seed: int, *, mission_s: float | None = None
     ) -> None:
-        seed = arguments.integer("seed", seed, 0)
+        seed = arguments.check_integer("seed", seed, 0)
         require_services(topology)
         self._topology = topology
-        self.coverage = scope_of(topology)
+        self.coverage = compute_scope(topology)
         self.services = availability(topology, service, mission_seconds=mission_s, seed=seed)
 
     @property
@@ -77,11 +77,15 @@ class Availability(Result):
     @property
     def warnings(self) -> Sequence[str]:
         """The notes on machines that cannot reach the control plane."""
-        isolated = [machine.name for machine in self._topology.machines if stranded(self._topology, machine)]
+        isolated = [
+            machine.name
+            for machine in self._topology.machines
+            if cannot_join_cluster(self._topology, machine)
+        ]
         if not isolated:
             return ()
         return (
-            f"{names(isolated)} cannot reach the control plane, so no pod runs there: see `meshlab review`",
+            f"{join_names(isolated)} cannot reach the control plane, so no pod runs there: see `meshlab review`",
         )
 
     @property
@@ -89,7 +93,7 @@ class Availability(Result):
         return (
             *self.model_notes,
             *self.warnings,
-            *assumed(self._topology, "Failure rates", "fails"),
+            *describe_assumed_fields(self._topology, "Failure rates", "fails"),
             "Recovery time (elections, reboots, unsealing, resync) is not included; simulate() shows it.",
         )
 
@@ -100,17 +104,19 @@ class Availability(Result):
             minutes = (MINUTES_PER_YEAR * share for share in (result.unavailability, *result.interval))
             values = (1 - result.unavailability, *minutes, result.nines, result.outages_per_year)
             numbers = (math.nan if result.unknown else value for value in values)
-            rows.append((name, *numbers, len(result.unrated), listed(result.single_points_of_failure, 10)))
-        numeric = dict.fromkeys(_NUMBERS, float)
-        return frame_of(
+            rows.append(
+                (name, *numbers, len(result.unrated), format_name_list(result.single_points_of_failure, 10))
+            )
+        numeric = dict.fromkeys(_NUMERIC_COLUMNS, float)
+        return build_frame(
             rows, {"service": str, **numeric, "unrated_components": int, "single_points_of_failure": str}
         )
 
     def _display_frame(self) -> pd.DataFrame:
         columns = ["availability", "downtime_min_per_year", "single_points_of_failure"]
-        return self.to_frame().loc[most_affected(self._topology, self._harm(), None), columns]
+        return self.to_frame().loc[most_affected(self._topology, self._get_unavailabilities(), None), columns]
 
-    def _harm(self) -> dict[str, float]:
+    def _get_unavailabilities(self) -> dict[str, float]:
         return {name: result.unavailability for name, result in self.services.items()}
 
     def cut_sets(self) -> pd.DataFrame:
@@ -120,7 +126,7 @@ class Availability(Result):
             for name, result in self.services.items()
             for cut in result.cut_sets
         )
-        return frame_of(
+        return build_frame(
             rows, {"service": str, "components": str, "size": int, "downtime_min_per_year": float}, 2
         )
 
@@ -128,5 +134,7 @@ class Availability(Result):
         """Draw yearly downtime with its 90 % interval, on `ax` or on a new figure. Shows the 15 worst workloads."""
         from meshlab.views.plots.plan_figures import plot_availability
 
-        shown = {name: self.services[name] for name in most_affected(self._topology, self._harm())}
-        return plotted(plot_availability(shown, ax), ax)
+        shown = {
+            name: self.services[name] for name in most_affected(self._topology, self._get_unavailabilities())
+        }
+        return finish_plot(plot_availability(shown, ax), ax)

@@ -10,25 +10,25 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import Topology
 from meshlab.model.errors import LiveError
 from meshlab.model.scheduling import n_plus_one
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 from meshlab.model.topology import UnknownComponent
-from meshlab.planning.capacity import fits, nodes, recoveries, room
-from meshlab.planning.capacity.forecast import each_prospect
-from meshlab.planning.capacity.projection import Headroom, n_plus_one_date, projected
+from meshlab.planning.capacity import fits, list_workload_sizes, recoveries, summarise_capacity
+from meshlab.planning.capacity.forecast import iter_sampled_forecasts
+from meshlab.planning.capacity.projection import Headroom, n_plus_one_date, project_topology
 from meshlab.planning.cost import monthly_cost
-from meshlab.planning.cost.borrowed import bill_notes
-from meshlab.planning.inputs import input_notes
+from meshlab.planning.cost.borrowed import list_bill_notes
+from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report import formatting
 from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
-from meshlab.planning.usage.limits import ETCD_QUOTA
+from meshlab.planning.usage.limits import ETCD_QUOTA_BYTES
 from meshlab.planning.usage.summary import NEARLY_FULL, usage_notes, usage_rows, usage_warnings
-from meshlab.planning.whatif.growth import grown_from, sooner
-from meshlab.views.bar import Bar
+from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
+from meshlab.views.bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from meshlab.live.aws.session import AwsSession
     from meshlab.model.scheduling.redundancy import Loss
-    from meshlab.planning.tables import Row
+    from meshlab.planning.tables import RangeRow
     from meshlab.views.panels.whatif import WhatIfPanel
 
 
@@ -51,7 +51,7 @@ class Capacity(Result):
         self._topology = topology
         self._horizon = horizon
         self._growth = growth
-        self.coverage = scope_of(topology)
+        self.coverage = compute_scope(topology)
         self._samples = samples
         self._seed = seed
         self._fits = fits(topology, day)
@@ -59,40 +59,40 @@ class Capacity(Result):
         self._usage = usage_rows(topology)
         runouts = [
             Runout(
-                grown_from(prospect, horizon=horizon, growth=growth),
-                *(sooner(days, growth) for days in prospect.quantiles(0.1, 0.5, 0.9)),
+                scale_forecast(prospect, horizon=horizon, growth=growth),
+                *(scale_days_left(days, growth) for days in prospect.quantiles(0.1, 0.5, 0.9)),
             )
-            for prospect in each_prospect(topology, samples, seed, day)
+            for prospect in iter_sampled_forecasts(topology, samples, seed, day)
         ]
         self._resources = [runout.resource for runout in runouts]
         self._runouts = sorted(
             runouts, key=lambda runout: (runout.p50, runout.resource.subject, runout.resource.resource)
         )
-        self._room = room(self._fits, self._resources)
+        self._fit_summary = summarise_capacity(self._fits, self._resources)
 
     @cached_property
     def headroom(self) -> Headroom:
         """The date on which the cluster stops surviving the loss of a node, host or zone."""
-        with Bar("Finding the N+1 date") as bar:
+        with NotebookProgressBar("Finding the N+1 date") as bar:
             return n_plus_one_date(
-                self._topology, horizon=self._horizon, day=self._day, growth=self._growth, progress=bar.at
+                self._topology, horizon=self._horizon, day=self._day, growth=self._growth, progress=bar.update
             )
 
     @cached_property
     def _losses(self) -> tuple[Loss, ...]:
-        return n_plus_one(projected(self._topology, self._day, day=self._day))
+        return n_plus_one(project_topology(self._topology, self._day, day=self._day))
 
     @property
     def fits(self) -> bool | None:
         """Whether everything in the spec fits today; None if that depends on unknown or assumed sizes."""
-        if self._room.short:
+        if self._fit_summary.short:
             return False
-        return None if self._room.unknown else True
+        return None if self._fit_summary.unknown else True
 
     @property
     def title(self) -> str:
-        if self._room.short:
-            return f"Does not fit: {self._room.short[0]}. {self.headroom.summary}"
+        if self._fit_summary.short:
+            return f"Does not fit: {self._fit_summary.short[0]}. {self.headroom.summary}"
         reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
         fit = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
         today = f"{self.headroom.summary}. {fit}"
@@ -113,34 +113,39 @@ class Capacity(Result):
     def notes(self) -> Sequence[str]:
         return (
             *self.coverage.notes,
-            *(f"Does not fit: {text}" for text in self._room.short[1:]),
-            *(f"Unknown: {text}" for text in self._room.unknown),
-            *(f"Warning: {text}" for text in self._warnings()),
-            *self._notes(),
-            *(f"Below the recommendation: {text}" for text in self._room.scarce),
+            *(f"Does not fit: {text}" for text in self._fit_summary.short[1:]),
+            *(f"Unknown: {text}" for text in self._fit_summary.unknown),
+            *(f"Warning: {text}" for text in self._collect_warnings()),
+            *self._collect_notes(),
+            *(f"Below the recommendation: {text}" for text in self._fit_summary.scarce),
             f"Resources that last over {MOST_YEARS:.0f} years are only in .to_frame().",
         )
 
-    def _warnings(self) -> list[str]:
-        full = {g.name: g.database_size / (g.quota or ETCD_QUOTA) for g in self._topology.raft_groups}
+    def _collect_warnings(self) -> list[str]:
+        full = {g.name: g.database_size / (g.quota or ETCD_QUOTA_BYTES) for g in self._topology.raft_groups}
         quotas = [
             f"{name} is at {share:.0%} of its quota" for name, share in full.items() if share > NEARLY_FULL
         ]
         return [*quotas, *usage_warnings(self._usage)]
 
-    def _notes(self) -> list[str]:
+    def _collect_notes(self) -> list[str]:
         notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
-        notes += [*input_notes(self._topology), *usage_notes(self._usage, self._day, self._horizon / 86_400)]
+        notes += [
+            *describe_unused_inputs(self._topology),
+            *usage_notes(self._usage, self._day, self._horizon / 86_400),
+        ]
         if "measured on nodes" in self.headroom.basis:
             notes.append("requests are assumed to grow at the rate measured on the nodes")
         if self.headroom.basis and self.headroom.without_growth:
             notes.append(
-                f"no CPU or memory growth data, held constant: {listed(self.headroom.without_growth)}"
+                f"no CPU or memory growth data, held constant: {format_name_list(self.headroom.without_growth)}"
             )
         if scalable := [w.name for w in self._topology.applications if w.max_replicas > w.replicas]:
-            notes.append(f"autoscaled, and counted at the current number of replicas: {listed(scalable)}")
+            notes.append(
+                f"autoscaled, and counted at the current number of replicas: {format_name_list(scalable)}"
+            )
         if generic := [resource.subject for resource in self._resources if resource.generic]:
-            notes.append(f"the size of {listed(generic)} is a generic estimate")
+            notes.append(f"the size of {format_name_list(generic)} is a generic estimate")
         if not any(row.measurement.trend.fitted for row in self._usage):
             notes.append(
                 "growth comes from tables, not from measurements of this cluster; see the usage and prometheus options"
@@ -157,20 +162,20 @@ class Capacity(Result):
             "worlds": self._samples,
             "seed": self._seed,
             "headroom": self.headroom.to_dict(),
-            "verdict": self._room.verdict,
+            "verdict": self._fit_summary.verdict,
             "does_not_fit": [asdict(fit) for fit in self._fits if not fit.fits],
-            "shortages": list(self._room.short),
-            "not_known": list(self._room.unknown),
+            "shortages": list(self._fit_summary.short),
+            "not_known": list(self._fit_summary.unknown),
             "to_look_at": [
                 *([self.headroom.summary] if at_risk else []),
-                *self._warnings(),
-                *self._room.scarce,
+                *self._collect_warnings(),
+                *self._fit_summary.scarce,
             ],
-            "notes": [*self.coverage.notes, *self._notes()],
+            "notes": [*self.coverage.notes, *self._collect_notes()],
             **self.coverage.json_entry(),
             "n_plus_one": [loss.to_dict() for loss in self._losses],
             "usage": [row.to_dict() for row in self._usage],
-            "needs": [node.to_dict() for node in nodes(self._topology, self._day)],
+            "needs": [node.to_dict() for node in list_workload_sizes(self._topology, self._day)],
             "resources": [resource.to_dict() for resource in self._resources],
             "recoveries": [estimate.to_dict() for estimate in recovery],
         }
@@ -189,14 +194,16 @@ class Capacity(Result):
             for loss in self._losses
         )
         counts = dict.fromkeys(("moved_pods", "pending_pods", "pinned_pods"), int)
-        return frame_of(rows, {"domain": str, "lost": str, "survives": "boolean", **counts, "detail": str}, 2)
+        return build_frame(
+            rows, {"domain": str, "lost": str, "survives": "boolean", **counts, "detail": str}, 2
+        )
 
     def usage(self) -> pd.DataFrame:
         """Return the requests and the last week's measured peak (both per pod for a workload), in ``unit``."""
         numeric = dict.fromkeys(("requested", "peak", "limit", "growth_per_day", "history_days"), float)
         columns = {"component": str, "resource": str, "unit": str, **numeric, "pattern": str}
         rows = (row.to_dict() for row in self._usage)
-        return frame_of(([row[name] for name in columns] for row in rows), columns, 2)
+        return build_frame(([row[name] for name in columns] for row in rows), columns, 2)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per growing resource, soonest first. ``used`` and ``limit`` are in ``unit``."""
@@ -206,7 +213,7 @@ class Capacity(Result):
         )
         numbers = ("used", "limit", "runs_out_p10_days", "runs_out_p50_days", "runs_out_p90_days")
         numeric = dict.fromkeys((*numbers, "probability_within_horizon"), float)
-        return frame_of(
+        return build_frame(
             rows, {"component": str, "resource": str, "unit": str, **numeric, "growth_basis": str}, 2
         )
 
@@ -229,7 +236,7 @@ class Capacity(Result):
             for fit in self._fits
         )
         columns = {"needed": float, "available": float, "fits": "boolean", "detail": str}
-        return frame_of(rows, {"machine": str, "resource": str, **columns}, 2)
+        return build_frame(rows, {"machine": str, "resource": str, **columns}, 2)
 
     def recovery(self) -> pd.DataFrame:
         """Return how many seconds each stateful workload needs to catch up after an outage or a lost disk."""
@@ -238,7 +245,7 @@ class Capacity(Result):
             (estimate.workload, estimate.after, estimate.seconds.mid, estimate.seconds.high, estimate.way)
             for estimate in estimates
         )
-        return frame_of(
+        return build_frame(
             rows, {"workload": str, "after": str, "p50_s": float, "p95_s": float, "method": str}, 2
         )
 
@@ -251,25 +258,25 @@ class Capacity(Result):
         from meshlab.views.plots.usage import plot_usage
 
         if rows := [row for row in self._usage if component in (None, row.measurement.subject)]:
-            return plotted(plot_usage(rows, self._horizon, self._growth, ax), ax)
+            return finish_plot(plot_usage(rows, self._horizon, self._growth, ax), ax)
         if component is not None:
             known = dict.fromkeys(row.measurement.subject for row in self._usage)
             raise UnknownComponent(str(component), known, "measured component")
-        return plotted(plot_runouts(self._runouts, self._horizon, ax), ax)
+        return finish_plot(plot_runouts(self._runouts, self._horizon, ax), ax)
 
     def widget(self, folder: str | Path = ".") -> WhatIfPanel:
         """Return sliders for growth, load, distance and worker count. Its export button writes to `folder`."""
-        from meshlab.views.panels.whatif import MONTH, WhatIfPanel
+        from meshlab.views.panels.whatif import SECONDS_PER_MONTH, WhatIfPanel
 
         arguments.require_widgets()
         panel = WhatIfPanel(self._topology, folder, design=Path(self._topology.origin).name, seed=self._seed)
-        panel.turn(growth=self._growth, months=max(1, round(self._horizon / MONTH)))
+        panel.turn(growth=self._growth, months=max(1, round(self._horizon / SECONDS_PER_MONTH)))
         return panel
 
 
-def _live_prices(
+def _fetch_live_prices(
     topology: Topology, aws: AwsSession, required: bool
-) -> tuple[dict[str, Row], tuple[str, ...]]:
+) -> tuple[dict[str, RangeRow], tuple[str, ...]]:
     from meshlab.live.aws.prices import design_prices
 
     try:
@@ -295,9 +302,9 @@ class Cost(Result):
         required: bool = True,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
-        live, notes = _live_prices(topology, aws, required) if aws else ({}, ())
+        live, notes = _fetch_live_prices(topology, aws, required) if aws else ({}, ())
         *self._items, self._total = monthly_cost(topology, samples=samples, seed=seed, live_prices=live)
-        self._notes = (*notes, *bill_notes(topology, live))
+        self._notes = (*notes, *list_bill_notes(topology, live))
         self._samples = samples
         self._seed = seed
 
@@ -345,7 +352,7 @@ class Cost(Result):
                 )
             )
         numeric = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
-        return frame_of(rows, {"item": str, "quantity": float, "unit": str, **numeric})
+        return build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric})
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()[["quantity", "unit", "usd_per_month"]]
@@ -355,4 +362,4 @@ class Cost(Result):
         """Draw the items, largest first, on `ax` or on a new figure."""
         from meshlab.views.plots.plan_figures import plot_cost
 
-        return plotted(plot_cost(self._items, self._total, ax), ax)
+        return finish_plot(plot_cost(self._items, self._total, ax), ax)

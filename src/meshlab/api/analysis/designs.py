@@ -9,19 +9,19 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
-from meshlab.api.result import Result, Table, frame_of, plotted
+from meshlab.api.result import Result, Table, build_frame, finish_plot
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.scope import (
     PARTIAL_RESULT,
-    scope_of,
+    compute_scope,
 )
-from meshlab.planning.explore import Exploration, explore, limits, words
+from meshlab.planning.explore import Exploration, explore, parse_limits, words
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.sizing import size_workers
 from meshlab.planning.progress import Progress
-from meshlab.planning.sampling import WORLDS
-from meshlab.views.bar import Bar
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.views.bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -41,7 +41,7 @@ def search_designs(
     service: str,
     seed: int,
     samples: int = 4_000,
-    baseline_samples: int = WORLDS,
+    baseline_samples: int = DEFAULT_SAMPLE_COUNT,
     day: date | None = None,
     progress: Progress | None = None,
 ) -> Comparison:
@@ -50,13 +50,13 @@ def search_designs(
     `varied`, `min_availability` and `max_latency` hold ``NAME=VALUE`` strings. Each variant is evaluated with
     `samples` samples, and the current design with `baseline_samples`.
     """
-    load = arguments.number("load", load)
+    load = arguments.check_number("load", load)
     samples, seed = arguments.check_sampling(samples, seed)
     arguments.check_sampling(baseline_samples, seed)
     if budget is not None:
-        budget = arguments.number("budget", budget)
+        budget = arguments.check_number("budget", budget)
     months = horizon_s / 86_400 / DAYS_PER_MONTH
-    constraints = limits(months, budget, min_availability, max_latency, topology.service_names)
+    constraints = parse_limits(months, budget, min_availability, max_latency, topology.service_names)
     exploration = explore(
         topology,
         varied,
@@ -82,20 +82,20 @@ def compare(
     options: Mapping[str, Any],
 ) -> Comparison:
     """Run the search that the arguments of `Cluster.explore` describe."""
-    varied = [f"{k.replace('_', '-')}={','.join(map(str, _values(v)))}" for k, v in dimensions.items()]
+    varied = [f"{k.replace('_', '-')}={','.join(map(str, _as_list(v)))}" for k, v in dimensions.items()]
     try:
-        with Bar("Comparing designs") as bar:
+        with NotebookProgressBar("Comparing designs") as bar:
             return search_designs(
                 topology,
                 varied,
-                horizon_s=arguments.seconds("horizon", horizon),
+                horizon_s=arguments.parse_duration("horizon", horizon),
                 budget=budget,
                 min_availability=[f"{name}={share}" for name, share in min_availability.items()],
                 max_latency=[
-                    f"{name}={arguments.seconds('max_latency', limit)}s"
+                    f"{name}={arguments.parse_duration('max_latency', limit)}s"
                     for name, limit in max_latency.items()
                 ],
-                progress=bar.at,
+                progress=bar.update,
                 **options,
             )
     except InputError as error:
@@ -106,8 +106,8 @@ def compare(
         ) from None
 
 
-def _values(given: Any) -> list[Any]:
-    return list(given) if isinstance(given, Iterable) and not isinstance(given, (str, Mapping)) else [given]
+def _as_list(value: Any) -> list[Any]:
+    return list(value) if isinstance(value, Iterable) and not isinstance(value, (str, Mapping)) else [value]
 
 
 class Comparison(Result):
@@ -127,19 +127,19 @@ class Comparison(Result):
         if self.recommended is None:
             return f"None of {count} designs meets your requirements"
         title = f"Recommended out of {count} designs: {self.recommended}"
-        incomplete = scope_of(self.exploration.today.design.topology).missing
+        incomplete = compute_scope(self.exploration.today.design.topology).missing
         return f"{PARTIAL_RESULT} {title}" if incomplete else title
 
     @property
     def notes(self) -> Sequence[str]:
         exploration = self.exploration
-        advice = words.advice(exploration.recommendation)
+        advice = words.format_recommendation(exploration.recommendation)
         return (
-            *words.n_plus_one(exploration),
+            *words.format_n_plus_one(exploration),
             *advice,
-            *words.said_in_full(exploration),
-            *words.rejections(exploration),
-            *words.not_priced(exploration),
+            *words.format_baseline_notes(exploration),
+            *words.format_rejections(exploration),
+            *words.format_price_notes(exploration),
         )
 
     def to_frame(self) -> pd.DataFrame:
@@ -167,12 +167,12 @@ class Comparison(Result):
             )
         numbers = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
         numbers += [f"{kind.replace('-', '_')}_p99_ms" for kind in requests]
-        return frame_of(rows, {"design": str, "verdict": str, **dict.fromkeys(numbers, float)})
+        return build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numbers, float)})
 
     def _display_frame(self) -> pd.DataFrame:
         return (
             self.to_frame()
-            .loc[[variant.design.name for variant in words.shown(self.exploration)]]
+            .loc[[variant.design.name for variant in words.select_displayed_designs(self.exploration)]]
             .iloc[:, :4]
         )
 
@@ -182,9 +182,9 @@ class Comparison(Result):
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw downtime against cost, on `ax` or on a new figure."""
-        from meshlab.views.plots.front import front_figure
+        from meshlab.views.plots.front import plot_pareto_front
 
-        return plotted(front_figure(self.exploration, ax), ax)
+        return finish_plot(plot_pareto_front(self.exploration, ax), ax)
 
 
 class WorkerSizing(Table):
@@ -201,8 +201,8 @@ class WorkerSizing(Table):
     """
 
     def __init__(self, cluster: Topology, horizon: float, day: date) -> None:
-        with Bar("Sizing the workers") as bar:
-            self._sizing = sizing = size_workers(cluster, horizon=horizon, day=day, progress=bar.at)
+        with NotebookProgressBar("Sizing the workers") as bar:
+            self._sizing = sizing = size_workers(cluster, horizon=horizon, day=day, progress=bar.update)
         self.status = sizing.headroom.status
         self.date = sizing.headroom.date
         self.fixed = sizing.fix.apply(cluster) if sizing.fix else None
@@ -214,7 +214,9 @@ class WorkerSizing(Table):
             "change": str,
             **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
         }
-        super().__init__(sizing.lines[0], frame_of(rows, columns), [f"{line}." for line in sizing.lines[1:]])
+        super().__init__(
+            sizing.lines[0], build_frame(rows, columns), [f"{line}." for line in sizing.lines[1:]]
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return the ``n_plus_one`` object of ``meshlab explore --json``."""
@@ -233,20 +235,20 @@ class Sweep(Table):
     ) -> None:
         import pandas as pd
 
-        values = _values(next(iter(field.values()))) if len(field) == 1 else []
+        values = _as_list(next(iter(field.values()))) if len(field) == 1 else []
         if not values or not callable(measure):
             hint = 'for example sweep(link, lambda c: c.latency(), latency=["5ms", "45ms"])'
             raise InputError.single("sweep", "pass a function and one field with its values", hint)
         [name] = field
         clusters = [change({name: value}) for value in values]
         self.results: list[Result] = []
-        with Bar(f"Sweeping {name}") as bar:
+        with NotebookProgressBar(f"Sweeping {name}") as bar:
             for cluster in clusters:
                 self.results.append(measure(cluster))
                 if not hasattr(self.results[-1], "notes"):
                     hint = "for example lambda c: c.availability()"
                     raise InputError.single("sweep", "measure must return a meshlab result", hint)
-                bar.at(len(self.results), len(clusters))
+                bar.update(len(self.results), len(clusters))
         keys = [value if pd.api.types.is_scalar(value) else str(value) for value in values]
         frame = pd.concat([result.to_frame() for result in self.results], keys=keys, names=[name])
         notes = dict.fromkeys(note for result in self.results for note in result.notes)
@@ -268,4 +270,4 @@ class Sweep(Table):
         axes.set(xlabel=frame.index.names[0], ylabel=column, title=self.title)
         if labels:
             axes.legend(frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
-        return plotted(figure, ax)
+        return finish_plot(figure, ax)

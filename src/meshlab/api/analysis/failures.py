@@ -11,44 +11,48 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
-from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, State, Topology, units
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
 from meshlab.simulate import Fault, Scenario, simulate
-from meshlab.simulate.run.steady_state import standing_with_stopped, unknown_services, workload_states
+from meshlab.simulate.run.steady_state import (
+    compute_state_with_stopped,
+    compute_workload_states,
+    find_unknown_services,
+)
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
-from meshlab.views.bar import Bar
-from meshlab.views.shortlist import most_affected, simulated_harm
+from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.shortlist import get_simulated_impact, most_affected
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.api.live.binding import Observed
+    from meshlab.api.live.binding import InitialClusterState
     from meshlab.views.panels.failures import FailurePanel
     from meshlab.views.panels.scenarios import ScenarioPanel
 
-HOUR = 3600.0
+HOUR_S = 3600.0
 _INCOMPLETE = "unknown, because the import is incomplete"
 
 
-def failable(topology: Topology, *components: Names) -> tuple[str, ...]:
+def resolve_failure_targets(topology: Topology, *components: Names) -> tuple[str, ...]:
     """Return the components' names, refusing those whose failure the model would silently ignore."""
-    names = arguments.names(topology, *components)
+    names = arguments.resolve_names(topology, *components)
     for name in names:
-        if KINDS["fail"].objection(topology[name], topology):
+        if KINDS["fail"].check_target(topology[name], topology):
             message = f"the failure of {name!r} ({topology[name].kind}) is not modelled"
             raise InputError.single("fail", message, "name the machines or links it depends on instead")
     return names
 
 
-def _stopped(topology: Topology, members: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
+def _find_stopped_members(topology: Topology, members: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
     """Return, by service, the running machines that it has lost to a stopped or sealed process."""
     lost: dict[str, list[str]] = {}
     for component, machine in members:
@@ -73,16 +77,18 @@ class SteadyState(Result):
         `states` hold only for the imported part.
     """
 
-    def __init__(self, topology: Topology, down: Sequence[str], observed: Observed | None = None) -> None:
+    def __init__(
+        self, topology: Topology, down: Sequence[str], observed: InitialClusterState | None = None
+    ) -> None:
         self._topology = topology
         self._observed = observed
         self.down = tuple(dict.fromkeys((*down, *topology.not_ready, *(observed.down if observed else ()))))
-        self.stopped = _stopped(topology, observed.members_down if observed else ())
-        states = standing_with_stopped(topology, self.down, self.stopped)
+        self.stopped = _find_stopped_members(topology, observed.members_down if observed else ())
+        states = compute_state_with_stopped(topology, self.down, self.stopped)
         self.states = {name: states[name] for name in topology.service_names}
-        self._workloads = workload_states(topology, self.down, self.stopped)
-        self.coverage = scope_of(topology)
-        self.unknown = unknown_services(topology, self.states, self._workloads)
+        self._workloads = compute_workload_states(topology, self.down, self.stopped)
+        self.coverage = compute_scope(topology)
+        self.unknown = find_unknown_services(topology, self.states, self._workloads)
 
     @property
     def title(self) -> str:
@@ -91,12 +97,12 @@ class SteadyState(Result):
         degraded = [name for name, state in known.items() if state is State.DEGRADED]
         interrupted = [workload.name for workload in self._workloads if workload.interrupted]
         outages = {"unavailable": lost, "down until pods are rescheduled": interrupted}
-        outcome = "; ".join(f"{listed(names)} {label}" for label, names in outages.items() if names)
+        outcome = "; ".join(f"{format_name_list(names)} {label}" for label, names in outages.items() if names)
         if self.coverage.missing:
             outcome = f"{outcome}; otherwise {_INCOMPLETE}" if outcome else _INCOMPLETE
         outcome = outcome or ("no outage" if self.states else "no services")
-        return f"With {listed(self.down) or 'nothing'} down: {outcome}" + (
-            f"; {listed(degraded)} degraded" if degraded else ""
+        return f"With {format_name_list(self.down) or 'nothing'} down: {outcome}" + (
+            f"; {format_name_list(degraded)} degraded" if degraded else ""
         )
 
     @property
@@ -132,7 +138,7 @@ class SteadyState(Result):
             for workload in self._workloads
         )
         counts = dict.fromkeys(("replicas", "ready", "rescheduled"), int)
-        return frame_of(
+        return build_frame(
             rows, {"workload": str, "state": str, **counts, "interrupted": bool, "cause": str, "detail": str}
         )
 
@@ -153,7 +159,7 @@ class SteadyState(Result):
             name: tolerance(self._topology, (*self.down, *more))[name] for name, more in self.stopped.items()
         }
         rows = ((name, str(state), state.serving, spare[name] or 0) for name, state in self.states.items())
-        frame = frame_of(rows, {"service": str, "state": str, "serving": bool, "tolerates": int})
+        frame = build_frame(rows, {"service": str, "state": str, "serving": bool, "tolerates": int})
         if self.unknown:
             frame = frame.astype({"serving": "boolean", "tolerates": "Int64"})
             frame.loc[list(self.unknown), "state"] = "unknown"
@@ -166,7 +172,7 @@ class SteadyState(Result):
 
         machines = [machine.name for name in self.down for machine in self._topology.machines_in(name)]
         states = self.states | dict.fromkeys((*self.down, *machines), State.DOWN)
-        return plotted(plot_topology(self._topology, timeline_state=states, ax=ax), ax, self.title)
+        return finish_plot(plot_topology(self._topology, timeline_state=states, ax=ax), ax, self.title)
 
     def widget(self) -> FailurePanel:
         """Return a panel with a checkbox for each component that can fail. Needs the ``lab`` extra."""
@@ -176,7 +182,7 @@ class SteadyState(Result):
         return FailurePanel(self._topology, self.down, stopped=self.stopped)
 
 
-def scenario_of(
+def build_scenario(
     topology: Topology,
     scenario: Scenario | str | Path | None,
     fail: Names = (),
@@ -186,14 +192,16 @@ def scenario_of(
     leaders: Mapping[str, str] | None = None,
 ) -> Scenario:
     """Build the scenario that the arguments of `Cluster.simulate` describe."""
-    names = failable(topology, () if fail is None else fail)
+    names = resolve_failure_targets(topology, () if fail is None else fail)
     if (scenario is None) == (not names):
         raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
     if scenario is None:
-        start = 60.0 if at is None else arguments.seconds("at", at, allow_zero=True)
-        duration_s = math.inf if duration is None else arguments.seconds("duration", duration)
-        end = start + (HOUR if duration is None else duration_s + max(4 * HOUR, duration_s))
-        title = f"{listed(names)} down" + ("" if duration is None else f" for {units.duration(duration_s)}")
+        start = 60.0 if at is None else arguments.parse_duration("at", at, allow_zero=True)
+        duration_s = math.inf if duration is None else arguments.parse_duration("duration", duration)
+        end = start + (HOUR_S if duration is None else duration_s + max(4 * HOUR_S, duration_s))
+        title = f"{format_name_list(names)} down" + (
+            "" if duration is None else f" for {units.humanize_duration(duration_s)}"
+        )
         scenario = Scenario(title, end, tuple(Fault.fail(name, start, duration_s) for name in names))
     elif duration is not None or at is not None:
         raise InputError.single(
@@ -208,11 +216,11 @@ def scenario_of(
         )
     elif not isinstance(scenario, Scenario):
         scenario = load_scenario(os.path.expanduser(scenario), topology)  # noqa: PTH111 - keeps names as text
-    end = scenario.horizon if horizon is None else arguments.seconds("horizon", horizon)
-    requested_leaders = arguments.mapping("leaders", leaders, "{'etcd': machine}")
+    end = scenario.horizon if horizon is None else arguments.parse_duration("horizon", horizon)
+    requested_leaders = arguments.check_mapping("leaders", leaders, "{'etcd': machine}")
     initial = {
         **scenario.initial,
-        **{group: arguments.name(leader) for group, leader in requested_leaders.items()},
+        **{group: arguments.get_name(leader) for group, leader in requested_leaders.items()},
     }
     return replace(scenario, horizon=end, initial=initial)
 
@@ -232,7 +240,7 @@ class Simulation(Result):
         self,
         topology: Topology,
         scenario: Scenario,
-        observed: Observed | None,
+        observed: InitialClusterState | None,
         replicates: int,
         seed: int,
         parameters: Parameters | str | Path | None,
@@ -250,44 +258,46 @@ class Simulation(Result):
         self._topology = topology
         self._observed = observed
         self._parameters = parameters
-        self.coverage = scope_of(topology)
-        self.scenario = self._from_now(scenario)
-        with Bar("Simulating") as bar:
+        self.coverage = compute_scope(topology)
+        self.scenario = self._apply_observed_state(scenario)
+        with NotebookProgressBar("Simulating") as bar:
             self.prediction = simulate(
                 topology,
                 self.scenario,
-                replicates=arguments.integer("replicates", replicates, 1, 1_000_000),
-                seed=arguments.integer("seed", seed, 0),
+                replicates=arguments.check_integer("replicates", replicates, 1, 1_000_000),
+                seed=arguments.check_integer("seed", seed, 0),
                 parameters=parameters,
-                workers=arguments.integer("workers", workers, 1, 1024),
+                workers=arguments.check_integer("workers", workers, 1, 1024),
                 scheduler=scheduler,
-                progress=progress or bar.at,
+                progress=progress or bar.update,
             )
 
-    def _from_now(self, scenario: Scenario) -> Scenario:
+    def _apply_observed_state(self, scenario: Scenario) -> Scenario:
         return self._observed.apply_to(scenario) if self._observed else scenario
 
     @property
     def title(self) -> str:
         services = self.prediction.services
         down = [
-            f"{name} {'at least ' if outlook.truncated else ''}{units.duration(outlook.p95)}"
+            f"{name} {'at least ' if outlook.truncated else ''}{units.humanize_duration(outlook.p95)}"
             for name, outlook in sorted(services.items(), key=lambda item: -item[1].p95)
             if outlook.p95
         ]
         degraded = [name for name, outlook in services.items() if outlook.degraded_p50]
         if down:
-            outcome = f"p95 downtime {listed(down, 3)}"
+            outcome = f"p95 downtime {format_name_list(down, 3)}"
         else:
             outcome = "no downtime at p95" if services else "no services"
         if self.coverage.missing:
             outcome = f"{outcome}; otherwise {_INCOMPLETE}" if down else _INCOMPLETE
-        return f"{self.scenario.name}: {outcome}" + (f"; degraded: {listed(degraded)}" if degraded else "")
+        return f"{self.scenario.name}: {outcome}" + (
+            f"; degraded: {format_name_list(degraded)}" if degraded else ""
+        )
 
     @property
     def notes(self) -> Sequence[str]:
         prediction = self.prediction
-        method = f"{prediction.replicates} replicates of {units.duration(prediction.horizon)}, seed {prediction.seed}."
+        method = f"{prediction.replicates} replicates of {units.humanize_duration(prediction.horizon)}, seed {prediction.seed}."
         return (*prediction.notes, *(self._observed.notes if self._observed else ()), method)
 
     def to_frame(self) -> pd.DataFrame:
@@ -308,10 +318,10 @@ class Simulation(Result):
             for name, outlook in self.prediction.services.items()
         )
         times = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
-        return frame_of(rows, {"service": str, **times, "degraded_p50_s": float, "recovered": bool})
+        return build_frame(rows, {"service": str, **times, "degraded_p50_s": float, "recovered": bool})
 
     def _display_frame(self) -> pd.DataFrame:
-        names = most_affected(self._topology, simulated_harm(self.prediction), None)
+        names = most_affected(self._topology, get_simulated_impact(self.prediction), None)
         return self.to_frame().loc[names].drop(columns=["downtime_p05_s", "downtime_mean_s"])
 
     def intervals(self) -> pd.DataFrame:
@@ -330,7 +340,7 @@ class Simulation(Result):
 
         title = f"{self.scenario.name}: a typical run"
         typical = self.prediction.typical()
-        return plotted(
+        return finish_plot(
             plot_timeline(typical, topology=self._topology, title=title, zoom=True, ax=ax), ax, self.title
         )
 
@@ -351,5 +361,7 @@ class Simulation(Result):
             replicates=self.prediction.replicates,
             seed=self.prediction.seed,
             parameters=self._parameters,
-            prepare=lambda scenario: scenario if scenario is self.scenario else self._from_now(scenario),
+            prepare=lambda scenario: (
+                scenario if scenario is self.scenario else self._apply_observed_state(scenario)
+            ),
         )

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Names
-from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, UnknownComponent, units
-from meshlab.planning.assumed import assumed
+from meshlab.planning.assumed import describe_assumed_fields
 from meshlab.planning.latency import REQUESTS, request_latencies, round_trip
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_ON_THE_PATH = ("machine", "group", "zone", "site", "link", "orchestrator")
+_REQUEST_PATH_KINDS = ("machine", "group", "zone", "site", "link", "orchestrator")
 
 
 class Latencies(Result):
@@ -27,7 +27,7 @@ class Latencies(Result):
     def __init__(
         self,
         topology: Topology,
-        ends: Sequence[str],
+        endpoints: Sequence[str],
         request: str | None,
         load: float,
         fail: Names,
@@ -36,15 +36,15 @@ class Latencies(Result):
         seed: int,
         relayed: bool = False,
     ) -> None:
-        down = arguments.names(topology, fail)
-        load = arguments.number("load", load)
+        down = arguments.resolve_names(topology, fail)
+        load = arguments.check_number("load", load)
         samples, seed = arguments.check_sampling(samples, seed)
-        if ends and (len(ends) != 2 or request or load):
+        if endpoints and (len(endpoints) != 2 or request or load):
             raise InputError.single("latency", "pass either two machines, or request= and load=")
         if request is not None and str(request) not in REQUESTS:
             raise UnknownComponent(str(request), REQUESTS, "request")
-        if ignored := [name for name in down if topology[name].kind not in _ON_THE_PATH]:
-            message = f"the latency model does not cover the failure of {listed(ignored)}"
+        if ignored := [name for name in down if topology[name].kind not in _REQUEST_PATH_KINDS]:
+            message = f"the latency model does not cover the failure of {format_name_list(ignored)}"
             raise InputError.single(
                 "fail",
                 message,
@@ -52,8 +52,8 @@ class Latencies(Result):
             )
         self._topology = topology
         self.requests = (
-            (round_trip(topology, ends[0], ends[1], without=down, samples=samples, seed=seed),)
-            if ends
+            (round_trip(topology, endpoints[0], endpoints[1], without=down, samples=samples, seed=seed),)
+            if endpoints
             else request_latencies(
                 topology, request, load=load, without=down, relayed=relayed, samples=samples, seed=seed
             )
@@ -62,12 +62,12 @@ class Latencies(Result):
     @property
     def title(self) -> str:
         if failing := [latency.request for latency in self.requests if latency.failing or latency.saturated]:
-            return f"Some or all requests fail: {listed(failing)}"
+            return f"Some or all requests fail: {format_name_list(failing)}"
         if not self.requests:
             return "The spec has no service whose requests are modelled"
         slowest = max(self.requests, key=lambda latency: latency.p99.value)
         lead = "Slowest: " if len(self.requests) > 1 else ""
-        return f"{lead}{slowest.request}, {units.duration(slowest.p99.value)} at p99"
+        return f"{lead}{slowest.request}, {units.humanize_duration(slowest.p99.value)} at p99"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -76,7 +76,7 @@ class Latencies(Result):
             for latency in self.requests
             if latency.saturated
         )
-        return (*saturated, *assumed(self._topology, "Latency", "latency"))
+        return (*saturated, *describe_assumed_fields(self._topology, "Latency", "latency"))
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``p50_ms``, ``p95_ms`` and ``p99_ms`` of the requests that succeed; infinite if none does."""
@@ -93,7 +93,7 @@ class Latencies(Result):
             for latency in self.requests
         )
         numeric = dict.fromkeys(("p50_ms", "p95_ms", "p99_ms", "failed_fraction", "max_per_s"), float)
-        return frame_of(rows, {"request": str, **numeric, "slowest_hop": str})
+        return build_frame(rows, {"request": str, **numeric, "slowest_hop": str})
 
     def hops(self) -> pd.DataFrame:
         """Return the mean time of each hop of each request, in milliseconds."""
@@ -102,10 +102,10 @@ class Latencies(Result):
             for latency in self.requests
             for hop in latency.shares
         )
-        return frame_of(rows, {"request": str, "hop": str, "kind": str, "mean_ms": float}, 2)
+        return build_frame(rows, {"request": str, "hop": str, "kind": str, "mean_ms": float}, 2)
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw where each request spends its time, on `ax` or on a new figure."""
         from meshlab.views.plots.plan_figures import plot_latency
 
-        return plotted(plot_latency(self.requests, ax), ax)
+        return finish_plot(plot_latency(self.requests, ax), ax)

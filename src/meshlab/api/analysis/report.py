@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
-from meshlab.api.result import Result, Table, frame_of
+from meshlab.api.result import Result, Table, build_frame
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
 from meshlab.planning.report import Signed, answers, capacity_plan, document
-from meshlab.views.bar import Bar
+from meshlab.views.bar import NotebookProgressBar
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
 
@@ -59,8 +59,8 @@ class CapacityReport(Result):
                 raise InputError.single(path.parent, f"cannot be created: {error.strerror}") from None
             check_output(path)
         self.pages: tuple[WrittenPlan, ...] = ()
-        with Bar("Computing the capacity plan") as bar:
-            progress = progress or bar.at
+        with NotebookProgressBar("Computing the capacity plan") as bar:
+            progress = progress or bar.update
             results = answers(
                 topology,
                 horizon=horizon,
@@ -99,18 +99,20 @@ class CapacityReport(Result):
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``verdict`` and ``answer`` by question."""
-        return frame_of(self._rows(0), dict.fromkeys(("question", "verdict", "answer"), str))
+        return build_frame(self._extract_rows(0), dict.fromkeys(("question", "verdict", "answer"), str))
 
     def actions(self) -> Table:
         """Return the recommended changes, most urgent first."""
-        frame = frame_of(self._rows(1), {"priority": int, "action": str, "reason": str, "monthly_cost": str})
+        frame = build_frame(
+            self._extract_rows(1), {"priority": int, "action": str, "reason": str, "monthly_cost": str}
+        )
         return Table("Recommended changes" if len(frame) else "No change is recommended", frame)
 
-    def _rows(self, section: int) -> list[list[str]]:
+    def _extract_rows(self, section: int) -> list[list[str]]:
         tables = (
             block for block in self._report.sections[section].blocks if isinstance(block, document.Table)
         )
-        return [[document.plain(cell) for cell in row] for table in tables for row in table.rows]
+        return [[document.to_plain_text(cell) for cell in row] for table in tables for row in table.rows]
 
     def _repr_html_(self) -> str:
         links = Links((path, "the full plan, with methods and sources") for path in self.files)

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.result import Result, frame_of
+from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 from meshlab.review import Finding, review
-from meshlab.review.interface import ORDER
+from meshlab.review.interface import SEVERITY_ORDER
 from meshlab.review.upgrade import rehearse
 
 if TYPE_CHECKING:
@@ -31,14 +31,14 @@ class Review(Result):
         self.findings: tuple[Finding, ...] = (
             self.upgrade_path.findings if self.upgrade_path else review(topology)
         )
-        self.coverage = scope_of(topology)
+        self.coverage = compute_scope(topology)
         self._subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
 
     @property
     def title(self) -> str:
         counts = Counter(finding.severity for finding in self.findings)
         totals = []
-        for severity in ORDER:
+        for severity in SEVERITY_ORDER:
             plural = "s" if counts[severity] != 1 and severity != "info" else ""
             totals.append(f"{counts[severity]} {severity}{plural}")
         return f"{self._subject}: {', '.join(totals)}"
@@ -64,7 +64,7 @@ class Review(Result):
             for finding in self.findings
         )
         text = dict.fromkeys(("rule", "severity", "message", "fix", "why", "evidence", "components"), str)
-        return frame_of(rows, {**text, "component_count": int})
+        return build_frame(rows, {**text, "component_count": int})
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab review --json``."""

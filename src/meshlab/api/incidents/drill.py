@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.api.arguments import Duration, seconds
+from meshlab.api.arguments import Duration, parse_duration
 from meshlab.api.incidents.incident import Incident, load_incident
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.topology import UnknownComponent
-from meshlab.views.bar import Bar
+from meshlab.views.bar import NotebookProgressBar
 from meshlab.views.panels.breaking import BreakPanel
 
 if TYPE_CHECKING:
@@ -28,8 +28,8 @@ class Drill(BreakPanel):
         MeshlabError
             The embedded cluster is not running or not provisioned, or a recording is in progress.
         """
-        with Bar("Recording (seconds)") as bar:
-            folder = self.record(bar.at)
+        with NotebookProgressBar("Recording (seconds)") as bar:
+            folder = self.record(bar.update)
         return load_incident(folder)
 
     def incident(self) -> Incident:
@@ -43,7 +43,7 @@ class Drill(BreakPanel):
         return load_incident(self.result())
 
     def __repr__(self) -> str:
-        return f"Drill on {self.topology.name}: {self.blow.title}; recorded for {self.seconds:g} s by .run()"
+        return f"Drill on {self.topology.name}: {self.fault.title}; recorded for {self.seconds:g} s by .run()"
 
 
 def drill(
@@ -77,12 +77,12 @@ def drill(
     """
     if target is None or target.real:
         raise MeshlabError("a drill runs only on the embedded cluster: use cluster.emulate().drill()")
-    duration_s = seconds("duration", duration)
-    baseline_s = seconds("baseline", baseline)
+    duration_s = parse_duration("duration", duration)
+    baseline_s = parse_duration("baseline", baseline)
     if baseline_s >= duration_s:
         message = f"must be shorter than duration ({duration_s:g} s), got {baseline_s:g} s"
         raise InputError.single("baseline", message)
-    machine_name = _victim(topology, machine or "control-plane")
+    machine_name = _resolve_machine(topology, machine or "control-plane")
     prepared = Drill(
         topology,
         target,
@@ -94,11 +94,11 @@ def drill(
     faults = {str(option.body["fault"]): option for option in reversed(prepared.blows)}
     if fault not in faults:
         raise UnknownComponent(fault, sorted(faults), "fault")
-    prepared.blow = faults[fault]
+    prepared.fault = faults[fault]
     return prepared
 
 
-def _victim(topology: Topology, name_or_role: str) -> str:
+def _resolve_machine(topology: Topology, name_or_role: str) -> str:
     choices: dict[str, str] = {machine.role: machine.name for machine in reversed(topology.machines)}
     choices |= {machine.name: machine.name for machine in topology.machines}
     if name_or_role not in choices:

@@ -12,17 +12,23 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import TYPE_CHECKING, Any, Literal
 
-from meshlab.api.arguments import integer, require_widgets
+from meshlab.api.arguments import check_integer, require_widgets
 from meshlab.api.incidents import frames
-from meshlab.api.incidents.inputs import PathArgument, TimeArgument, source_paths, time_range, timestamp
+from meshlab.api.incidents.inputs import (
+    PathArgument,
+    TimeArgument,
+    parse_time_range,
+    parse_timestamp,
+    resolve_source_paths,
+)
 from meshlab.api.incidents.logs import LogTable
-from meshlab.api.incidents.notes import caveats, coverage
-from meshlab.api.incidents.outputs import output_file, write
-from meshlab.api.result import Result, Table, plotted
+from meshlab.api.incidents.notes import describe_caveats, describe_coverage
+from meshlab.api.incidents.outputs import check_output_file, write
+from meshlab.api.result import Result, Table, finish_plot
 from meshlab.incident import record
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
-from meshlab.incident.pipeline import asked_within
+from meshlab.incident.pipeline import get_requested_period
 from meshlab.incident.rank.scenario import NO_DESIGN, modelled
 from meshlab.incident.report.formatting import percent
 from meshlab.incident.report.from_logs import content
@@ -33,13 +39,13 @@ from meshlab.incident.report.from_logs.summary import (
     period,
     selected,
 )
-from meshlab.incident.store.events import insist_unchanged
+from meshlab.incident.store.events import require_unchanged_sources
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
-from meshlab.views.bar import Bar
+from meshlab.views.bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -116,20 +122,20 @@ def load_incident(
     'cp-1'
     >>> warnings = incident.logs(program="etcd", level="warning")
     """
-    paths = [] if isinstance(source, Snapshot) else source_paths(source)
-    seed = integer("seed", seed, 0)
+    paths = [] if isinstance(source, Snapshot) else resolve_source_paths(source)
+    seed = check_integer("seed", seed, 0)
     if cluster is not None and not isinstance(cluster, Topology):
         cluster = load(Path(cluster).expanduser())
     options: dict[str, Any] = {
         "topology": cluster,
-        "within": None if since is None and until is None else time_range(since, until),
+        "within": None if since is None and until is None else parse_time_range(since, until),
         "zone": timezone,
-        "year": None if year is None else integer("year", year, 1970, 9998),
+        "year": None if year is None else check_integer("year", year, 1970, 9998),
         "given": aliases,
-        "rules": None if rules is None else source_paths(rules, "rules"),
-        "at": None if at is None else timestamp("at", at),
+        "rules": None if rules is None else resolve_source_paths(rules, "rules"),
+        "at": None if at is None else parse_timestamp("at", at),
     }
-    with ExitStack() as cleanup, ExitStack() as inputs, Bar("Reading logs") as bar:
+    with ExitStack() as cleanup, ExitStack() as inputs, NotebookProgressBar("Reading logs") as bar:
         if isinstance(source, Snapshot):
             # Findings cite a file and a line, so the snapshot is stored like any other evidence.
             folder = inputs.enter_context(TemporaryDirectory(prefix="meshlab-"))
@@ -141,7 +147,7 @@ def load_incident(
                 paths,
                 scratch if store is None else Path(store).expanduser().absolute(),
                 reuse=store is None,
-                progress=lambda name: bar.at(0, 0, name),
+                progress=lambda name: bar.update(0, 0, name),
                 **{name: value for name, value in options.items() if value is not None},
             )
         except InputError as error:
@@ -206,7 +212,10 @@ class Incident(Result):
         """The coverage of the evidence, and the limits of the conclusion."""
         recording = self._post_mortem if self.recorded else None
         summary = self._summary
-        return (coverage(summary), *caveats(self._stored, summary, recording, parsed=self._anything_parsed))
+        return (
+            describe_coverage(summary),
+            *describe_caveats(self._stored, summary, recording, parsed=self._anything_parsed),
+        )
 
     def state(self) -> pd.DataFrame:
         """Return the state of each node, service, pod, controller, Raft member and tunnel at capture, failures first.
@@ -214,7 +223,7 @@ class Incident(Result):
         The columns are ``kind``, ``name``, ``node``, ``healthy``, ``status``, ``evidence``, ``since`` and
         ``namespace``.
         """
-        return frames.state(self._summary)
+        return frames.tabulate_state(self._summary)
 
     def episodes(self) -> pd.DataFrame:
         """Return the episodes in time order, numbered from 1.
@@ -222,7 +231,7 @@ class Incident(Result):
         The columns are ``start``, ``end``, ``duration_s``, ``resolved`` (missing if unknown), ``title``,
         ``components`` and ``selected``.
         """
-        return frames.episodes(self._summary)
+        return frames.tabulate_episodes(self._summary)
 
     def select(self, episode: int | None = None, *, at: TimeArgument = None) -> Incident:
         """Return a copy with another episode selected, without parsing the logs again.
@@ -249,8 +258,8 @@ class Incident(Result):
             raise InputError.single(
                 "episode", "cannot be combined with at=" if count else "no episode was found"
             )
-        index = None if episode is None else integer("episode", episode, 1, count) - 1
-        summary = select(self._summary, index=index, at=None if at is None else timestamp("at", at))
+        index = None if episode is None else check_integer("episode", episode, 1, count) - 1
+        summary = select(self._summary, index=index, at=None if at is None else parse_timestamp("at", at))
         other = Incident(self._stored, summary, self._scratch, self._seed)
         other._parent = self  # The temporary folder is deleted with the first incident.
         return other
@@ -261,11 +270,11 @@ class Incident(Result):
         The columns are ``time``, ``reason``, ``count``, ``component``, ``template``, ``text`` (an original line)
         and ``evidence``.
         """
-        return frames.anomalies(self._summary)
+        return frames.tabulate_anomalies(self._summary)
 
     def changes(self) -> pd.DataFrame:
         """Return ``time``, ``description`` and ``evidence`` of each change just before the selected episode."""
-        return frames.changes(self._summary)
+        return frames.tabulate_changes(self._summary)
 
     def logs(
         self,
@@ -316,20 +325,20 @@ class Incident(Result):
         >>> len(elections)
         1
         """
-        with Bar("Reading log records") as bar:
+        with NotebookProgressBar("Reading log records") as bar:
             return self._log_table.select(
                 {"component": component, "program": program, "file": file},
                 level=level,
-                within=time_range(since, until),
+                within=parse_time_range(since, until),
                 parsed=parsed,
                 contains=contains,
-                cited=None if cause is None else self._cited(cause),
-                progress=bar.at,
+                cited=None if cause is None else self._get_citations(cause),
+                progress=bar.update,
             )
 
     def files(self) -> pd.DataFrame:
         """Return ``formats``, ``parsed_lines``, ``unparsed_lines`` and any ``problem`` for each input file."""
-        return frames.files(self._summary)
+        return frames.tabulate_files(self._summary)
 
     def causes(self) -> pd.DataFrame:
         """Return the candidate causes, most likely first; no rows if nothing could be parsed.
@@ -342,7 +351,7 @@ class Incident(Result):
             probabilities to 1. These are relative weights, not measured accuracy. Causes in saved logs also have
             ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the original line) and ``resolved``.
         """
-        causes = frames.causes(self._ranking)
+        causes = frames.tabulate_causes(self._ranking)
         return causes if self._anything_parsed else causes.head(0)
 
     def to_frame(self) -> pd.DataFrame:
@@ -354,7 +363,7 @@ class Incident(Result):
             ``start``, ``end`` (missing if none was seen), ``duration_s``, ``component``, ``kind``, ``state``,
             ``description``, ``evidence`` (``file:line``) and ``episode`` (missing for the background).
         """
-        return frames.findings(self._summary)
+        return frames.tabulate_findings(self._summary)
 
     def outages(self) -> Table:
         """Return the downtime of each service in seconds, observed and predicted for the most likely cause.
@@ -377,12 +386,14 @@ class Incident(Result):
             )
             notes += [f"{outage.service}: {outage.note}" for outage in result.replay.outages if outage.note]
             return Table(
-                "Observed and predicted downtime", frames.recorded_outages(result.replay.outages), notes
+                "Observed and predicted downtime",
+                frames.tabulate_recorded_outages(result.replay.outages),
+                notes,
             )
         logged = impacts(episode_of(self._stored, self._summary))
         resolved = selected(self._summary).get("resolved")
         note = "Logs give a lower bound on downtime. A missing service or value means unknown, not zero."
-        frame = frames.logged_outages(logged, self._simulation.to_dict(), bool(resolved))
+        frame = frames.tabulate_logged_outages(logged, self._simulation.to_dict(), bool(resolved))
         return Table("Downtime shown by the logs", frame, [note, *self._simulation.notes])
 
     def counterfactuals(self) -> Table:
@@ -399,7 +410,9 @@ class Incident(Result):
         )
         notes = () if self.recorded else self._simulation.notes
         return Table(
-            "No counterfactuals" if results is None else title, frames.counterfactuals(results or ()), notes
+            "No counterfactuals" if results is None else title,
+            frames.tabulate_counterfactuals(results or ()),
+            notes,
         )
 
     def actions(self) -> Table:
@@ -415,7 +428,7 @@ class Incident(Result):
         elif (steps := content.steps(self._ranking)) and self._ranking["causes"]:
             best = self._ranking["causes"][0]
             title = f"If this {'recurs' if best.get('resolved') else 'is confirmed'}: {best['name']}"
-        return Table(title if steps else "No action to recommend", frames.actions(steps))
+        return Table(title if steps else "No action to recommend", frames.tabulate_actions(steps))
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the findings and log activity over time; for a recording, predicted and observed states.
@@ -429,14 +442,14 @@ class Incident(Result):
         from meshlab.views.plots.findings import plot_findings
 
         if self.recorded:
-            return plotted(self._replay_panel().lanes(ax), ax)
+            return finish_plot(self._build_replay_panel().lanes(ax), ax)
         findings = numbered(self._summary)
         number = numbers(self._summary)
         best = [number[index] for cause in self._ranking["causes"][:1] for index in cause.get("findings", ())]
-        starts, ends = zip(asked_within(self._stored), period(self._summary, 300.0), strict=True)
+        starts, ends = zip(get_requested_period(self._stored), period(self._summary, 300.0), strict=True)
         within = max(starts), min(ends)
         figure = plot_findings(findings, lines(self._folder), within=within, highlight=best, ax=ax)
-        return plotted(figure, ax, f"Timeline of findings and log activity. {self.title}")
+        return finish_plot(figure, ax, f"Timeline of findings and log activity. {self.title}")
 
     def widget(self, view: Literal["logs", "episodes", "replay"] | None = None) -> Panel:
         """Return an interactive view for a notebook.
@@ -463,8 +476,8 @@ class Incident(Result):
             self._require_logs()
             return EpisodePanel(self._summary, lambda summary: setattr(self, "_summary", summary))
         if view == "replay" or (view is None and self.recorded):
-            return self._replay_panel()
-        insist_unchanged(self._folder)
+            return self._build_replay_panel()
+        require_unchanged_sources(self._folder)
         return LinesPanel(self._folder)
 
     def report(self, path: PathArgument) -> Path:
@@ -480,9 +493,12 @@ class Incident(Result):
         InputError
             The suffix is not supported, or the file cannot be written.
         """
-        file = output_file(path, ".html", ".md")
-        with Bar("Writing the report"):
-            return write(file, self._markdown(file.parent) if file.suffix.lower() == ".md" else self._html())
+        file = check_output_file(path, ".html", ".md")
+        with NotebookProgressBar("Writing the report"):
+            return write(
+                file,
+                self._render_markdown(file.parent) if file.suffix.lower() == ".md" else self._render_html(),
+            )
 
     def export_replay(self, path: PathArgument) -> Path:
         """Write the replay widget as an ``.html`` page that needs no kernel, and return its path.
@@ -492,13 +508,13 @@ class Incident(Result):
         MeshlabError
             The logs have no dated episode or no node list, or the file cannot be written.
         """
-        from meshlab.views.incident_page import incident_page
+        from meshlab.views.incident_page import render_incident_page
 
-        file = output_file(path, ".html")
-        with Bar("Writing the replay"):
-            panel = self._replay_panel()
+        file = check_output_file(path, ".html")
+        with NotebookProgressBar("Writing the replay"):
+            panel = self._build_replay_panel()
             notes = () if self.recorded else self._simulation.notes
-            return write(file, incident_page(panel, "What happened?", " ".join([self.title, *notes])))
+            return write(file, render_incident_page(panel, "What happened?", " ".join([self.title, *notes])))
 
     @cached_property
     def _log_table(self) -> LogTable:
@@ -508,8 +524,8 @@ class Incident(Result):
     def _post_mortem(self) -> PostMortem:
         from meshlab.incident.post_mortem import post_mortem
 
-        with Bar("Simulating candidate faults") as bar:
-            return post_mortem(self._stored, seed=self._seed, progress=bar.at)
+        with NotebookProgressBar("Simulating candidate faults") as bar:
+            return post_mortem(self._stored, seed=self._seed, progress=bar.update)
 
     @property
     def _simulation(self) -> Simulated | NotSimulated:
@@ -517,7 +533,7 @@ class Incident(Result):
 
         summary = self._summary
         if summary["episode"] not in self._simulations:
-            with Bar("Simulating the most likely cause"):
+            with NotebookProgressBar("Simulating the most likely cause"):
                 self._simulations[summary["episode"]] = simulated(self._stored, summary, self._seed)
         return self._simulations[summary["episode"]]
 
@@ -543,13 +559,13 @@ class Incident(Result):
                 "a recording is analysed as a whole; episodes can be selected only in saved logs"
             )
 
-    def _cited(self, rank: int) -> list[Mapping[str, Any]]:
-        causes = frames.ranked(self._ranking)
+    def _get_citations(self, rank: int) -> list[Mapping[str, Any]]:
+        causes = frames.sort_causes(self._ranking)
         if rank not in range(1, len(causes) + 1):
             raise InputError.single("cause", f"expected a rank from 1 to {len(causes)}, got {rank!r}")
         return list(causes[rank - 1]["for"])
 
-    def _replay_panel(self) -> IncidentPanel:
+    def _build_replay_panel(self) -> IncidentPanel:
         from meshlab.incident.report.from_logs.simulated import replay
         from meshlab.views.panels.incident import IncidentPanel
 
@@ -561,15 +577,17 @@ class Incident(Result):
         result = self._post_mortem
         return IncidentPanel(self._stored.topology, result.report.observed, result.replay.predicted)
 
-    def _html(self) -> str:
+    def _render_html(self) -> str:
         from meshlab.views.plots.log_report import render_log_report
-        from meshlab.views.plots.report_figures import report_figures, report_page
+        from meshlab.views.plots.report_figures import render_report_figures, render_report_page
 
         if self.recorded:
-            return report_page(self._post_mortem.report, report_figures(self._post_mortem.report))
+            return render_report_page(
+                self._post_mortem.report, render_report_figures(self._post_mortem.report)
+            )
         return render_log_report(self._folder, self._summary, self._folder, self._simulation)[0]
 
-    def _markdown(self, folder: Path) -> str:
+    def _render_markdown(self, folder: Path) -> str:
         from meshlab.incident.report.from_logs.page import log_report
         from meshlab.incident.report.markdown import markdown
 
@@ -581,12 +599,12 @@ class Incident(Result):
         return markdown(page, at=folder, links=not self._folder.is_relative_to(self._scratch))
 
     def _repr_html_(self) -> str:
-        from meshlab.views.diagnosis import diagnosis_html
+        from meshlab.views.diagnosis import render_diagnosis
         from meshlab.views.tables import Prose
 
         if self.recorded or not self._anything_parsed:
             return super()._repr_html_()
-        return diagnosis_html(self._summary) + Prose(list(self.notes))._repr_html_()
+        return render_diagnosis(self._summary) + Prose(list(self.notes))._repr_html_()
 
     def _display_frame(self) -> pd.DataFrame:
         causes = self.causes()

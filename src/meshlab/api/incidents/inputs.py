@@ -12,16 +12,18 @@ from pathlib import Path
 from typing import cast
 
 from meshlab.model import InputError
-from meshlab.model.parsing import near_file
+from meshlab.model.parsing import suggest_path
 from meshlab.model.spec import data_file
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
 PathArgument = str | os.PathLike[str]
 TimeArgument = str | datetime | None
 _HINT = "pass the path of a file or folder, or a list of them"
 
 
-def source_paths(source: PathArgument | Iterable[PathArgument], argument: str = "source") -> list[Path]:
+def resolve_source_paths(
+    source: PathArgument | Iterable[PathArgument], argument: str = "source"
+) -> list[Path]:
     """Resolve paths, glob patterns and example names. Every one of them must exist."""
     several = isinstance(source, Iterable) and not isinstance(source, str | bytes | io.IOBase)
     items = list(cast("Iterable[object]", source)) if several else [source]
@@ -45,21 +47,21 @@ def _resolve(item: object, argument: str) -> Iterator[Path]:
     elif matches := sorted(glob(text, recursive=True)):  # noqa: PTH207 - patterns may be absolute
         yield from map(Path, matches)
     else:
-        near = near_names(text, examples)
-        hint = f"did you mean the bundled example {near[0]!r}?" if near else near_file(Path(text))
+        near = suggest_names(text, examples)
+        hint = f"did you mean the bundled example {near[0]!r}?" if near else suggest_path(Path(text))
         raise InputError.single(text, "no such file or folder", hint)
 
 
-def time_range(since: TimeArgument, until: TimeArgument) -> tuple[float, float]:
+def parse_time_range(since: TimeArgument, until: TimeArgument) -> tuple[float, float]:
     """Return a range in Unix seconds. A missing end is infinite, and a time without a zone is UTC."""
-    start = -math.inf if since is None else timestamp("since", since)
-    end = math.inf if until is None else timestamp("until", until)
+    start = -math.inf if since is None else parse_timestamp("since", since)
+    end = math.inf if until is None else parse_timestamp("until", until)
     if end < start:
         raise InputError.single("until", f"{until} is earlier than since={since}", "swap them")
     return start, end
 
 
-def timestamp(argument: str, value: str | datetime) -> float:
+def parse_timestamp(argument: str, value: str | datetime) -> float:
     """Return the Unix time of an argument; a time without a zone is UTC."""
     try:
         time = value if isinstance(value, datetime) else datetime.fromisoformat(value)

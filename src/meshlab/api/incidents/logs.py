@@ -12,14 +12,14 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from meshlab.incident.collect.files.places import about
+from meshlab.incident.collect.files.places import infer_origin
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.parse.names import program_of
+from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Pieces
-from meshlab.incident.store.events import LONGEST_RAW, insist_unchanged, said_at
-from meshlab.incident.store.rows import ALWAYS
-from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, table
+from meshlab.incident.parse.records import FileParser
+from meshlab.incident.store.events import MAX_RAW_BYTES, iter_events_at, require_unchanged_sources
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE, EntryResolution, read_columns
 from meshlab.model.topology import UnknownComponent
 
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
@@ -42,15 +42,15 @@ class LogTable:
     """An index of all records. Text is read from the masked copies, for the selected rows only."""
 
     def __init__(self, folder: Path, summary: Mapping[str, Any]) -> None:
-        insist_unchanged(folder)
+        require_unchanged_sources(folder)
         self._folder = folder
-        index = _parsed(folder)
+        index = _read_index(folder)
         # Stores of earlier releases hold only the parsed lines.
-        unstored = list(_unparsed(folder, summary)) if index["parsed"].all() else []
+        unstored = list(_read_unparsed_lines(folder, summary)) if index["parsed"].all() else []
         unparsed = pd.DataFrame(unstored, columns=["file", "line", "text"])
         self._unparsed = dict(enumerate(unparsed.pop("text"), len(index)))
         if len(unparsed):
-            origins = [_origin(file, index) for file in unparsed["file"].unique()]
+            origins = [_infer_origin(file, index) for file in unparsed["file"].unique()]
             unparsed = unparsed.merge(pd.DataFrame(origins), on="file", how="left").assign(parsed=False)
             index = pd.concat([index, unparsed], ignore_index=True)
         for column in ("component", "program", "kind"):
@@ -73,35 +73,35 @@ class LogTable:
         rows = self._index
         for column, selection in patterns.items():
             if selection is not None:
-                rows = rows[rows[column].isin(list(self._matching(column, selection)))]
+                rows = rows[rows[column].isin(list(self._match_names(column, selection)))]
         if level is not None:
             if str(level).lower() not in LEVELS:
                 raise UnknownComponent(str(level), LEVELS, "log level")
             rows = rows[rows["level"].isin(LEVELS[LEVELS.index(level.lower()) :])]
-        if within != ALWAYS:
+        if within != UNBOUNDED_WINDOW:
             rows = rows[rows["seconds"].between(*within)]
         if cited is not None:
             locations = [(line["file"], line["line"]) for line in cited]
             rows = rows[pd.MultiIndex.from_frame(rows[["file", "line"]]).isin(locations)]
         if parsed is not None:
             rows = rows[rows["parsed"] == parsed]
-        rows = self._with_text(rows, contains or "", progress)
+        rows = self._load_text(rows, contains or "", progress)
         microseconds = (rows["seconds"].to_numpy(float) * 1e6).round().astype("datetime64[us]")
         rows = rows.assign(time=pd.to_datetime(microseconds, utc=True))
         return rows[list(DTYPES)].astype(DTYPES).reset_index(drop=True)
 
-    def _matching(self, column: str, wanted: str | Iterable[str]) -> Iterator[str]:
+    def _match_names(self, column: str, selection: str | Iterable[str]) -> Iterator[str]:
         names = sorted(self._index[column].dropna().unique())
-        for pattern in [wanted] if isinstance(wanted, str) else wanted:
+        for pattern in [selection] if isinstance(selection, str) else selection:
             matches = [name for name in names if name == pattern or fnmatchcase(name, pattern)]
             if not matches:
                 raise UnknownComponent(pattern, names, f"logged {column}")
             yield from matches
 
-    def _with_text(
+    def _load_text(
         self, rows: pd.DataFrame, contains: str, progress: Callable[[int, int], None]
     ) -> pd.DataFrame:
-        records = said_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
+        records = iter_events_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
         needle = contains.lower()
         selected = []
         messages = []
@@ -122,14 +122,14 @@ class LogTable:
         return rows.iloc[selected].assign(message=messages, text=texts)
 
 
-def _parsed(folder: Path) -> pd.DataFrame:
+def _read_index(folder: Path) -> pd.DataFrame:
     """Return the stored records, indexed by their position in the store."""
-    rows: pd.DataFrame = table(
-        folder / FILE, ("file", "line", "program", "level", "kind", "form")
+    rows: pd.DataFrame = read_columns(
+        folder / ENTRIES_FILE, ("file", "line", "program", "level", "kind", "form")
     ).to_pandas()
-    resolved = table(folder / CONCLUDED, Concluded._fields).to_pandas()
+    resolved = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields).to_pandas()
     earliest, latest = (resolved[end].where(np.isfinite(resolved[end])) for end in ("earliest", "latest"))
-    by_file = rows["file"].map({name: program_of(name) for name in rows["file"].unique()})
+    by_file = rows["file"].map({name: infer_program(name) for name in rows["file"].unique()})
     return rows.assign(
         component=resolved["component"],
         program=rows["program"].where(rows["program"] != "", by_file),
@@ -139,14 +139,14 @@ def _parsed(folder: Path) -> pd.DataFrame:
     )
 
 
-def _origin(file: str, parsed: pd.DataFrame) -> dict[str, str]:
+def _infer_origin(file: str, parsed: pd.DataFrame) -> dict[str, str]:
     """Attribute a file's unparsed lines to the only component of its other records, or to the machine in its path."""
     components = parsed.loc[parsed["file"] == file, "component"].unique()
-    component = components[0] if len(components) == 1 else about(file)[0].get("machine", "")
-    return {"file": file, "component": component, "program": program_of(file)}
+    component = components[0] if len(components) == 1 else infer_origin(file)[0].get("machine", "")
+    return {"file": file, "component": component, "program": infer_program(file)}
 
 
-def _unparsed(folder: Path, summary: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
+def _read_unparsed_lines(folder: Path, summary: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
     """Yield the file, number and text of every line that no parser recognised."""
     for file in summary["files"]:
         name = file["path"]
@@ -156,10 +156,10 @@ def _unparsed(folder: Path, summary: Mapping[str, Any]) -> Iterator[tuple[str, i
         numbers = set(summary["not_understood"].get(name, ()))
         with (folder / SOURCES / name).open("rb") as stream:
             if len(numbers) < count:  # The store lists only the first few.
-                parser = Pieces(READERS, max_listed=count)
-                deque(parser.runs(stream), maxlen=0)
-                numbers = {number for number, _ in parser.tally.listed}
+                parser = FileParser(READERS, max_listed=count)
+                deque(parser.read_runs(stream), maxlen=0)
+                numbers = {number for number, _ in parser.counts.listed}
                 stream.seek(0)
             for number, line in enumerate(stream, 1):
                 if number in numbers:
-                    yield name, number, line[:LONGEST_RAW].decode("utf-8", "replace").rstrip("\r\n")
+                    yield name, number, line[:MAX_RAW_BYTES].decode("utf-8", "replace").rstrip("\r\n")

@@ -5,32 +5,32 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from meshlab.api.result import listed
-from meshlab.incident.detect.formatting import counted
+from meshlab.api.result import format_name_list
+from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.rank.scenario import designed, modelled
 from meshlab.incident.record import Incident
 from meshlab.incident.report.formatting import ALL_SILENT, unasked_line
 from meshlab.incident.report.from_logs.summary import Summary, clock_lines, covered
-from meshlab.incident.store.topology import assumptions
+from meshlab.incident.store.topology import collect_assumptions
 
 if TYPE_CHECKING:
     from meshlab.incident.post_mortem import PostMortem
 
 
-def coverage(summary: Summary) -> str:
+def describe_coverage(summary: Summary) -> str:
     """Describe how much was parsed, and the period that it covers."""
     files = summary["files"]
     parsed, unparsed = (sum(file[key] for file in files) for key in ("rows", "not_understood"))
-    text = f"Parsed {parsed:,} of {parsed + unparsed:,} lines in {counted(len(files), 'file')}"
+    text = f"Parsed {parsed:,} of {parsed + unparsed:,} lines in {format_count(len(files), 'file')}"
     text += f", {covered(summary)}." if summary["from"] else "; none has a usable timestamp."
     return text + (" .logs(parsed=False) lists the rest." if unparsed else "")
 
 
-def caveats(
+def describe_caveats(
     stored: Incident, summary: Summary, recording: PostMortem | None, *, parsed: bool
 ) -> Iterator[str]:
     """Yield the limits of a diagnosis. `parsed` is whether any line was recognised."""
-    from meshlab.incident.collect.observe.observed import about_the_observer
+    from meshlab.incident.collect.observe.observed import get_overload_notes
 
     machines = {machine.name for machine in stored.topology.machines}
     logged_count = len(machines.intersection(summary["components"]))
@@ -40,27 +40,27 @@ def caveats(
             "Check that it is the right cluster, or map the names with aliases=."
         )
     elif summary["silent"]:
-        yield f"No timestamped log records for {listed(summary['silent'])}."
+        yield f"No timestamped log records for {format_name_list(summary['silent'])}."
     if recording:
         explanation = recording.explanation
         yield from filter(
             None, (ALL_SILENT * explanation.all_silent, unasked_line(explanation), stored.notes)
         )
-        yield from about_the_observer(recording.report.observed)
+        yield from get_overload_notes(recording.report.observed)
     elif not summary["ranking"]["quiet"]:
         yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."
     elif parsed:
         yield "This does not prove that the cluster was healthy: only known fault patterns are detected."
     if modelled(stored) and not designed(stored):
-        count = len(assumptions(stored.topology))
+        count = len(collect_assumptions(stored.topology))
         yield f".topology is derived from the evidence, with {count} assumptions that the report lists."
     if summary["unexplained"]:
         yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
     if summary["unread"]:
         names = dict.fromkeys(file["path"] for file in summary["unread"])
-        yield f"Skipped or incomplete: {listed(names, 3)}. .files() gives the reasons."
+        yield f"Skipped or incomplete: {format_name_list(names, 3)}. .files() gives the reasons."
     reported = {f"{file['path']} {file['why']}" for file in summary["unread"]}
     if missing := [text for text in stored.not_collected if text not in reported]:
-        yield f"Missing evidence: {listed(missing, 2)}."
+        yield f"Missing evidence: {format_name_list(missing, 2)}."
     if clocks := list(clock_lines(summary["clocks"], "timezone= and year=")):
-        yield f"Clocks: {listed(clocks, 3)}."
+        yield f"Clocks: {format_name_list(clocks, 3)}."

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.model import InputError
-from meshlab.views.links import link_html
+from meshlab.views.links import render_link
 
 if TYPE_CHECKING:
     from pathlib import Path as _ConcretePath
@@ -22,10 +22,10 @@ class _LinkedPath(_ConcretePath):
         return repr(Path(self))
 
     def _repr_html_(self) -> str:
-        return link_html(self)
+        return render_link(self)
 
 
-def output_file(path: PathArgument, *suffixes: str) -> Path:
+def check_output_file(path: PathArgument, *suffixes: str) -> Path:
     """Return the path of an output file, which must have one of the suffixes."""
     file = Path(path).expanduser()
     if file.suffix.lower() not in suffixes:

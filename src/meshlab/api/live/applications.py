@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from meshlab.importers.configs.kubernetes.controllers import PodSet, pod_sets
 from meshlab.importers.configs.kubernetes.objects import Index
-from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.model import Topology, Workload
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.health import replica_counts
@@ -18,7 +18,7 @@ _IMPORT_SUFFIX = re.compile(r"-(?:\d+|application)$")
 """The suffix that the importer adds to a duplicate name."""
 
 
-class Applications:
+class ApplicationMatcher:
     """The running pod sets, and which of them each workload of the spec describes."""
 
     def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
@@ -26,7 +26,7 @@ class Applications:
         self.running = [group for group in pod_sets(Index(snapshot)) if not self._is_deleted(group)]
         self._by_name: dict[str, list[PodSet]] = {}
         for group in self.running:
-            for name in {name_of(group.name), name_of(f"{group.namespace}-{group.name}")}:
+            for name in {normalize_name(group.name), normalize_name(f"{group.namespace}-{group.name}")}:
                 self._by_name.setdefault(name, []).append(group)
         self.matches: dict[str, PodSet] = {}
         """By workload name. Pods of one controller with different requests are several workloads."""
@@ -55,19 +55,19 @@ class Applications:
         named = list(candidates)
         same_namespace = [group for group in named if group.namespace == workload.namespace]
         same_type = [group for group in same_namespace if group.controller == workload.controller]
-        if not namespace_scope(workload):
+        if not get_namespace_scope(workload):
             same_type = same_type or same_namespace or (named if len(named) == 1 else [])
         if same_type:
             self.matches[workload.name] = same_type[0]
 
-    def why_unobserved(self, workload: Workload) -> str:
+    def explain_unobserved(self, workload: Workload) -> str:
         """Return why a workload without a pod set may exist nevertheless; empty if it is known to be missing."""
-        scope = namespace_scope(workload)
+        scope = get_namespace_scope(workload)
         if not scope and workload.name in self._by_name:
             return "several namespaces have a workload of this name: set `namespace` in the spec"
         return self._snapshot.why_unread("Pod", scope)
 
-    def why_count_unknown(self, group: PodSet) -> str:
+    def explain_unknown_count(self, group: PodSet) -> str:
         """Return why the desired number of pods of a pod set is unknown; empty if it is known."""
         if group.owner and group.kind in CONTROLLER_KINDS.values():
             return ""
@@ -77,12 +77,12 @@ class Applications:
         return self._snapshot.why_unread("Pod", group.namespace)
 
 
-def namespace_scope(workload: Workload) -> str:
+def get_namespace_scope(workload: Workload) -> str:
     """Return the workload's namespace; empty for one written by hand, which has neither a namespace nor labels."""
     return "" if workload.namespace == "default" and not workload.labels else workload.namespace
 
 
-def desired_pods(group: PodSet) -> int:
+def count_desired_pods(group: PodSet) -> int:
     """Return how many pods the controller wants, or without one how many pods exist."""
     if group.owner is None or group.controller == "job" or group.owner.kind != group.kind:
         return len(group.pods)

@@ -17,30 +17,30 @@ class BindError(MeshlabError, TypeError):
     """An argument of `bind` is missing or has the wrong type."""
 
 
-def wrong_type(argument: str, value: object, expected: str) -> BindError:
+def wrong_type_error(argument: str, value: object, expected: str) -> BindError:
     """Return the error for an argument of the wrong type."""
     kind = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
     return BindError(f"bind({argument}=...) takes {expected}, got {kind}")
 
 
-def _is(value: object, module: str, name: str) -> bool:
+def _is_instance(value: object, module: str, name: str) -> bool:
     """Check a type without importing its package: if there is an instance, it is already imported."""
     return module in sys.modules and isinstance(value, getattr(sys.modules[module], name))
 
 
-def aws_session(value: object) -> Any:
+def check_aws_session(value: object) -> Any:
     """Return the boto3 Session."""
-    if value is None or _is(value, "boto3", "Session"):
+    if value is None or _is_instance(value, "boto3", "Session"):
         return value
-    raise wrong_type("aws", value, "a boto3.Session, such as boto3.Session(profile_name='prod')")
+    raise wrong_type_error("aws", value, "a boto3.Session, such as boto3.Session(profile_name='prod')")
 
 
 def is_kube_context(value: object) -> bool:
     """Return whether a value is the context of a kubeconfig."""
-    return _is(value, "meshlab.live.kube_context", "KubeContext")
+    return _is_instance(value, "meshlab.live.kube_context", "KubeContext")
 
 
-def kubernetes_client(value: object) -> Any:
+def resolve_kubernetes_client(value: object) -> Any:
     """Return the context of a kubeconfig, or the ApiClient, also that of a CoreV1Api or DynamicClient."""
     if value is None or is_kube_context(value):
         return value
@@ -52,20 +52,20 @@ def kubernetes_client(value: object) -> Any:
             raise BindError("pass the path of the kubeconfig, not its content")
         return load_context(file, context)
     for candidate in (value, getattr(value, "api_client", None), getattr(value, "client", None)):
-        if _is(candidate, "kubernetes.client", "ApiClient"):
+        if _is_instance(candidate, "kubernetes.client", "ApiClient"):
             return candidate
     expected = "the path of a kubeconfig, (path, context), or an ApiClient"
-    raise wrong_type("kubernetes", value, expected)
+    raise wrong_type_error("kubernetes", value, expected)
 
 
-def vault_client(value: object) -> Any:
+def check_vault_client(value: object) -> Any:
     """Return the hvac Client."""
-    if value is None or _is(value, "hvac", "Client"):
+    if value is None or _is_instance(value, "hvac", "Client"):
         return value
-    raise wrong_type("vault", value, "an hvac.Client, such as hvac.Client(url=..., token=...)")
+    raise wrong_type_error("vault", value, "an hvac.Client, such as hvac.Client(url=..., token=...)")
 
 
-def talosconfig(value: object) -> Any:
+def load_talosconfig(value: object) -> Any:
     """Return the Talosconfig, read from a path or a (path, context) pair."""
     if value is None:
         return None
@@ -75,7 +75,7 @@ def talosconfig(value: object) -> Any:
         return value
     file, context = value if isinstance(value, tuple) and len(value) == 2 else (value, None)
     if not isinstance(file, (str, os.PathLike)) or not isinstance(context, (str, type(None))):
-        raise wrong_type("talos", value, "the path of a talosconfig, or (path, context)")
+        raise wrong_type_error("talos", value, "the path of a talosconfig, or (path, context)")
     if "\n" in str(file) or len(str(file)) > 1024:
         raise BindError("bind(talos=...) takes the path of a talosconfig, not its content")
     path = Path(file).expanduser()
@@ -87,7 +87,7 @@ def talosconfig(value: object) -> Any:
         raise InputError.single(path, str(error), hint) from None
 
 
-def omni_access(value: object, endpoint: str) -> tuple[Any, str]:
+def resolve_omni_access(value: object, endpoint: str) -> tuple[Any, str]:
     """Return the OmniClient or ServiceAccount, and Omni's URL (default: `endpoint`)."""
     if value is None:
         return None, endpoint
@@ -98,7 +98,7 @@ def omni_access(value: object, endpoint: str) -> tuple[Any, str]:
         return value, value.endpoint
     url, key = value if isinstance(value, tuple) and len(value) == 2 else (endpoint, value)
     if not isinstance(key, (str, ServiceAccount)) or not isinstance(url, str):
-        raise wrong_type("omni", value, "a service account key, (url, key), or an OmniClient")
+        raise wrong_type_error("omni", value, "a service account key, (url, key), or an OmniClient")
     if urlsplit(url).scheme not in ("https", "http", "grpc") or not urlsplit(url).hostname:
         raise BindError("bind(omni=...) needs Omni's URL: pass omni=('https://...', key)")
     try:

@@ -11,11 +11,11 @@ from meshlab.api.live import arguments
 from meshlab.api.live.assessment import STATUS_KINDS, TIMEOUT_S
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
-from meshlab.api.live.drift import DriftReport, drift
+from meshlab.api.live.drift import DriftReport, detect_drift
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
-from meshlab.api.live.observed import Observed, observe
-from meshlab.api.live.status import Status, status
+from meshlab.api.live.observed import InitialClusterState, observe
+from meshlab.api.live.status import Status, build_status
 from meshlab.importers import from_snapshot
 from meshlab.importers.extend import with_workload_gaps
 from meshlab.live.clients import SYSTEMS, Clients
@@ -24,10 +24,10 @@ from meshlab.live.target_lookup import target_for
 from meshlab.model import LiveError, MeshlabError, Topology, extras
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, WORKLOAD_KINDS
-from meshlab.model.suggestions import near_names
-from meshlab.review.interface import stated
+from meshlab.model.suggestions import suggest_names
+from meshlab.review.interface import is_specified
 
-__all__ = ["Binding", "Observed", "bind"]
+__all__ = ["Binding", "InitialClusterState", "bind"]
 
 WORKLOADS_TIMEOUT_S = 60.0
 
@@ -76,22 +76,22 @@ class Binding:
                 progress=progress,
             )
 
-    def state(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Snapshot:
+    def read_state(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Snapshot:
         """Read the part of a snapshot that `status` and `drift` need."""
         return self.snapshot(topology, timeout=timeout, kinds=STATUS_KINDS)
 
     def status(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Status:
         """Read the state of every machine, Raft group, service and workload."""
-        return status(topology, self.state(topology, timeout=timeout))
+        return build_status(topology, self.read_state(topology, timeout=timeout))
 
     def machine(self, topology: Topology, name: str) -> BoundMachine:
         """Return a machine of the topology with a `status` method. Makes no call."""
-        return BoundMachine.of(topology, name, self.snapshot)
+        return BoundMachine.from_topology(topology, name, self.snapshot)
 
     def drift(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> DriftReport:
         """Compare the spec with the live systems."""
-        snapshot = self.state(topology, timeout=timeout)
-        return drift(topology, snapshot, self.target if self.stored_credentials else None, timeout)
+        snapshot = self.read_state(topology, timeout=timeout)
+        return detect_drift(topology, snapshot, self.target if self.stored_credentials else None, timeout)
 
     def workloads(self, topology: Topology, *, timeout: float = WORKLOADS_TIMEOUT_S) -> Topology:
         """Return the topology with the workloads that run in the cluster."""
@@ -100,7 +100,7 @@ class Binding:
             raise LiveError(f"cannot list pods in all namespaces: {reason}")
         return from_snapshot.with_workloads(topology, snapshot)
 
-    def for_analysis(self, topology: Topology) -> Topology:
+    def prepare_for_analysis(self, topology: Topology) -> Topology:
         """Mark the Nodes that are NotReady now. If a Kubernetes client is bound, also add missing applications.
 
         They are added only to a spec that lists none. What cannot be read becomes a gap.
@@ -120,9 +120,9 @@ class Binding:
         failed = {name: state == "down" for name, state in states.items() if state != "unknown"}
         return from_snapshot.with_node_states(topology, failed)
 
-    def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Observed:
+    def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> InitialClusterState:
         """Read the state that a simulation starts from: the current leaders and failed components."""
-        return observe(topology, self.state(topology, timeout=timeout))
+        return observe(topology, self.read_state(topology, timeout=timeout))
 
 
 def _describe_clients(clients: Clients) -> str:
@@ -182,20 +182,20 @@ def bind(
     <Binding to your clients for Vault>
     """
     if state_dir is not None and not isinstance(state_dir, (str, os.PathLike)):
-        raise arguments.wrong_type("state_dir", state_dir, "a path")
+        raise arguments.wrong_type_error("state_dir", state_dir, "a path")
     directory = None if state_dir is None else Path(state_dir).expanduser().absolute()
-    base = _target(topology, target, directory)
+    base = _resolve_target(topology, target, directory)
     try:
-        account, endpoint = arguments.omni_access(omni, base.omni_endpoint)
+        account, endpoint = arguments.resolve_omni_access(omni, base.omni_endpoint)
         clients = Clients(
-            aws=arguments.aws_session(aws),
-            talos=arguments.talosconfig(talos),
-            kubernetes=arguments.kubernetes_client(kubernetes),
-            vault=arguments.vault_client(vault),
+            aws=arguments.check_aws_session(aws),
+            talos=arguments.load_talosconfig(talos),
+            kubernetes=arguments.resolve_kubernetes_client(kubernetes),
+            vault=arguments.check_vault_client(vault),
             omni=account,
         )
     except ModuleNotFoundError as error:
-        raise extras.missing(error) from None
+        raise extras.to_missing_extra_error(error) from None
     if not clients.systems:
         if target is None:
             raise arguments.BindError(
@@ -210,16 +210,16 @@ def bind(
     return Binding(replace(base, clients=clients, real=True, omni_endpoint=endpoint))
 
 
-def _target(topology: Topology, target: object, directory: Path | None) -> Target:
+def _resolve_target(topology: Topology, target: object, directory: Path | None) -> Target:
     if target is None:
         resolved = replace(target_for("live", topology), name="bound", directory=state_root() / "bound")
-        if topology.orchestrator is not None and not stated(topology.orchestrator, "endpoint"):
+        if topology.orchestrator is not None and not is_specified(topology.orchestrator, "endpoint"):
             resolved = replace(resolved, omni_endpoint="")
     elif isinstance(target, Target):
         resolved = target
     elif not isinstance(target, (str, os.PathLike)):
         expected = "'embedded', 'live', a Target or a target file (pass clients by keyword, such as aws=)"
-        raise arguments.wrong_type("target", target, expected)
+        raise arguments.wrong_type_error("target", target, expected)
     elif target == "embedded":
         from meshlab.emulate import running
 
@@ -227,7 +227,7 @@ def _target(topology: Topology, target: object, directory: Path | None) -> Targe
     else:
         name = str(Path(target).expanduser())
         if name != "live" and not Path(name).exists():
-            hint = "".join(f" Did you mean {near!r}?" for near in near_names(name, ("embedded", "live")))
+            hint = "".join(f" Did you mean {near!r}?" for near in suggest_names(name, ("embedded", "live")))
             raise NoTarget(f"unknown target {name!r}: use 'embedded', 'live' or a target file.{hint}")
         resolved = target_for(name, topology)
     return resolved if directory is None else replace(resolved, directory=directory)

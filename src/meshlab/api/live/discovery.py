@@ -10,7 +10,7 @@ from meshlab.api.live import arguments
 from meshlab.api.live.binding import Binding, bind
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
-from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.from_snapshot import topology_of
 from meshlab.live.kube_context import KubeContext
 from meshlab.model import LiveError, Topology
@@ -34,14 +34,14 @@ class DiscoveredCluster:
 
 def bind_running(kubeconfig: object, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
     """Return an empty topology with the cluster's name, and a binding to only the given systems. Makes no call."""
-    client = arguments.kubernetes_client(
+    client = arguments.resolve_kubernetes_client(
         kubeconfig if kubeconfig is not None and context is None else (kubeconfig, context)
     )
     if isinstance(client, KubeContext):
         name = client.cluster_name.rpartition("/")[2]  # EKS names a cluster by its ARN
     else:
         name = urlsplit(client.configuration.host).hostname or ""
-    topology = Topology(name_of(name) or "cluster", ())
+    topology = Topology(normalize_name(name) or "cluster", ())
     return topology, replace(bind(topology, kubernetes=client, **clients), stored_credentials=False)
 
 
@@ -81,7 +81,7 @@ def snapshot_running(
         require_nodes(nodes, binding)
         topology = topology_of(nodes)
     snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)
-    if not snapshot.of("Pod"):
+    if not snapshot.get_records("Pod"):
         require_nodes(snapshot, binding)
     return snapshot
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from meshlab.api.live.addresses import addresses, aws_regions
-from meshlab.api.live.applications import Applications
+from meshlab.api.live.addresses import get_addresses, get_aws_regions
+from meshlab.api.live.applications import ApplicationMatcher
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.software import profile_of
 from meshlab.live.clients import SYSTEMS
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.parsing.coercion import mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 from meshlab.model.snapshot import Outcome, Record, Snapshot
-from meshlab.model.snapshot.kinds import system_of
+from meshlab.model.snapshot.kinds import get_reporting_system
 
 APP_LABEL = "app.kubernetes.io/name"
 VAULT_APPS = ("vault", "openbao")
@@ -24,39 +24,41 @@ class Inventory:
     def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
         self.topology = topology
-        self.regions = aws_regions(topology)
+        self.regions = get_aws_regions(topology)
         self.contacted = {read.system for read in snapshot.reads if read.outcome != Outcome.ABSENT}
         """The systems that were read, or that failed to answer."""
         self.nodes = _match_nodes(topology, snapshot)
         """The Node of each machine that has one."""
         by_node = {node.name: name for name, node in self.nodes.items()}
-        self.extra_nodes = [node for node in snapshot.of("Node") if node.name not in by_node]
-        self._aliases = {a: name for name, node in self.nodes.items() for a in node_addresses(node)}
-        self._aliases |= {a: m.name for m in topology.machines for a in (m.name, *addresses(m))}
+        self.extra_nodes = [node for node in snapshot.get_records("Node") if node.name not in by_node]
+        self._aliases = {a: name for name, node in self.nodes.items() for a in get_node_addresses(node)}
+        self._aliases |= {a: m.name for m in topology.machines for a in (m.name, *get_addresses(m))}
         self._aliases |= by_node
-        self.applications = Applications(topology, snapshot)
+        self.applications = ApplicationMatcher(topology, snapshot)
         self._profile_pods = {workload.name: self._find_pods(workload) for workload in topology.workloads}
         for pods in self._profile_pods.values():
             for pod in pods:
-                for alias in filter(None, (pod.name, text(pod.status.get("podIP")))):
-                    self._aliases.setdefault(alias, self.host_of(pod))
-        self.talos = {self.machine_at(record.name): record for record in snapshot.of("TalosMachine")}
+                for alias in filter(None, (pod.name, as_string(pod.status.get("podIP")))):
+                    self._aliases.setdefault(alias, self.find_pod_host(pod))
+        self.talos = {
+            self.find_machine(record.name): record for record in snapshot.get_records("TalosMachine")
+        }
         """The Talos status of each machine that has one."""
 
-    def why_unread(self, kind: str, scope: str = "") -> str:
+    def explain_unread(self, kind: str, scope: str = "") -> str:
         """Return why a kind was not read, starting with its system; empty if it was."""
         reason = self.snapshot.why_unread(kind, scope)
-        system = SYSTEMS[system_of(kind)]
+        system = SYSTEMS[get_reporting_system(kind)]
         return reason if not reason or reason.startswith(system) else f"{system}: {reason}"
 
-    def first_failure(self, *kinds: str) -> str:
+    def find_first_failure(self, *kinds: str) -> str:
         """Return the reason of the first incomplete read of these kinds; empty if there is none."""
         for kind in kinds:
             if any(read.kind == kind and not read.complete for read in self.snapshot.reads):
-                return self.why_unread(kind)
+                return self.explain_unread(kind)
         return ""
 
-    def machine_at(self, *names: str) -> str:
+    def find_machine(self, *names: str) -> str:
         """Return the machine for the first known machine, Node or pod name, address or URL; else an empty string."""
         for name in names:
             if self._aliases.get(name):
@@ -70,18 +72,18 @@ class Inventory:
                     return self._aliases[alias]
         return ""
 
-    def host_of(self, pod: Record) -> str:
+    def find_pod_host(self, pod: Record) -> str:
         """Return the machine that a pod is scheduled on, or an empty string."""
-        return self.machine_at(pod.node, text(pod.status.get("hostIP")))
+        return self.find_machine(pod.node, as_string(pod.status.get("hostIP")))
 
-    def pods(self, workload: Workload) -> list[Record]:
+    def get_pods(self, workload: Workload) -> list[Record]:
         """Return the unfinished pods of a workload or application."""
         if workload.name in self._profile_pods:
             return self._profile_pods[workload.name]
         group = self.applications.matches.get(workload.name)
         return group.pods if group else []
 
-    def extra_applications(self) -> list[PodSet]:
+    def find_extra_applications(self) -> list[PodSet]:
         """Return the pod sets that no workload of the spec describes, without Jobs."""
         matched = {id(group) for group in self.applications.matches.values()}
         profile_pods = {pod for pods in self._profile_pods.values() for pod in pods}
@@ -103,35 +105,35 @@ class Inventory:
         if namespace := workload.labels and workload.namespace:  # imported, so its namespace is known
             servers = [pod for pod in servers if pod.namespace == namespace]
         if sum(other.role == workload.role for other in self.topology.workloads) > 1:
-            servers = [pod for pod in servers if self.host_of(pod) in workload.machines]
-        names = _app_names(workload)
-        if labelled := [pod for pod in servers if text(pod.labels.get(APP_LABEL)) in names]:
+            servers = [pod for pod in servers if self.find_pod_host(pod) in workload.machines]
+        names = _get_app_names(workload)
+        if labelled := [pod for pod in servers if as_string(pod.labels.get(APP_LABEL)) in names]:
             return labelled
         if group := self.applications.matches.get(workload.name):
             return group.pods
-        return [pod for pod in servers if profile_of(mapping(pod.get("spec")))[0] == workload.role]
+        return [pod for pod in servers if profile_of(as_mapping(pod.get("spec")))[0] == workload.role]
 
-    def instances(self, machine: Machine) -> list[Record] | None:
+    def find_instances(self, machine: Machine) -> list[Record] | None:
         """Return the EC2 instances that could be this machine; None if they could not be looked up.
 
         Private addresses repeat across VPCs, so several candidates are narrowed by provider ID and tags.
         """
         region = self.regions[machine.name]
-        machine_addresses = addresses(machine)
+        machine_addresses = get_addresses(machine)
         if not self.snapshot.covers("EC2Instance", region) or not machine_addresses:
             return None
         cluster = self.topology.name
         candidates = [
             instance
-            for instance in self.snapshot.of("EC2Instance")
+            for instance in self.snapshot.get_records("EC2Instance")
             if instance.status.get("address") in machine_addresses
         ]
         candidates = [instance for instance in candidates if region in ("", instance.status.get("region"))]
-        instance_id = self._node_value(machine, "spec", "providerID").rpartition("/")[2]
+        instance_id = self._get_node_value(machine, "spec", "providerID").rpartition("/")[2]
         candidates = [
             instance
             for instance in candidates
-            if instance.name == instance_id or _tags(instance).get("meshlab:cluster", cluster) == cluster
+            if instance.name == instance_id or _get_tags(instance).get("meshlab:cluster", cluster) == cluster
         ]
         cluster_tags = {"meshlab:cluster", f"kubernetes.io/cluster/{cluster}"}
         candidates = [
@@ -139,22 +141,22 @@ class Inventory:
         ] or candidates[:1]
         candidates = [instance for instance in candidates if instance.name == instance_id] or candidates
         candidates = [
-            instance for instance in candidates if cluster_tags & _tags(instance).keys()
+            instance for instance in candidates if cluster_tags & _get_tags(instance).keys()
         ] or candidates
         return [
-            instance for instance in candidates if _tags(instance).get("Name") == machine.name
+            instance for instance in candidates if _get_tags(instance).get("Name") == machine.name
         ] or candidates
 
-    def in_omni(self, machine: Machine) -> Record | None:
+    def find_omni_machine(self, machine: Machine) -> Record | None:
         """Return Omni's status of a machine, by UUID or address. Addresses in other clusters are ignored."""
-        uuid = self._node_value(machine, "status", "nodeInfo", "systemUUID")
+        uuid = self._get_node_value(machine, "status", "nodeInfo", "systemUUID")
         if by_uuid := self.snapshot.find("OmniMachine", "", uuid):
             return by_uuid
         candidates = [
             record
-            for record in self.snapshot.of("OmniMachine")
+            for record in self.snapshot.get_records("OmniMachine")
             if record.status.get("cluster") in ("", self.topology.name)
-            and addresses(machine).intersection(texts(record.status.get("addresses")))
+            and get_addresses(machine).intersection(as_strings(record.status.get("addresses")))
         ]
         return max(
             candidates,
@@ -162,23 +164,25 @@ class Inventory:
             default=None,
         )
 
-    def _node_value(self, machine: Machine, *keys: str) -> str:
+    def _get_node_value(self, machine: Machine, *keys: str) -> str:
         node = self.nodes.get(machine.name)
-        return text(node.get(*keys)) if node else ""
+        return as_string(node.get(*keys)) if node else ""
 
 
-def node_addresses(node: Record) -> set[str]:
+def get_node_addresses(node: Record) -> set[str]:
     """Return the IP addresses of a Node."""
-    entries = mappings(node.status.get("addresses"))
-    return {text(entry.get("address")) for entry in entries if text(entry.get("type")).endswith("IP")}
+    entries = as_mappings(node.status.get("addresses"))
+    return {
+        as_string(entry.get("address")) for entry in entries if as_string(entry.get("type")).endswith("IP")
+    }
 
 
 def _match_nodes(topology: Topology, snapshot: Snapshot) -> dict[str, Record]:
     """Assign each Node to at most one machine: by address first, and then by name."""
     by_address: dict[str, list[Record]] = {}
     by_name: dict[str, list[Record]] = {}
-    for node in snapshot.of("Node"):
-        for address in node_addresses(node):
+    for node in snapshot.get_records("Node"):
+        for address in get_node_addresses(node):
             by_address.setdefault(address, []).append(node)
         for name in {node.name[:63], node.name.partition(".")[0]}:
             by_name.setdefault(name, []).append(node)
@@ -198,18 +202,18 @@ def _match_nodes(topology: Topology, snapshot: Snapshot) -> dict[str, Record]:
         return node.name != name and node.name in topology
 
     for machine in topology.machines:
-        assign(machine.name, [n for a in sorted(addresses(machine)) for n in by_address.get(a, ())])
+        assign(machine.name, [n for a in sorted(get_addresses(machine)) for n in by_address.get(a, ())])
     for machine in topology.machines:
         assign(machine.name, by_name.get(machine.name, []))
     return matched
 
 
-def _app_names(workload: Workload) -> set[str]:
+def _get_app_names(workload: Workload) -> set[str]:
     """Return the values of `APP_LABEL` that identify the pods of a workload with a profile."""
     if workload.role == "vault":
         return {workload.name, *VAULT_APPS}
     return {workload.name, workload.role, *(f"{workload.name}-{n}" for n in range(len(workload.machines)))}
 
 
-def _tags(instance: Record) -> dict[str, str]:
-    return mapping(instance.status.get("tags"))
+def _get_tags(instance: Record) -> dict[str, str]:
+    return as_mapping(instance.status.get("tags"))

@@ -8,12 +8,12 @@ from functools import partial
 from typing import Any
 
 from meshlab.api.live.assessment import TIMEOUT_S, Assessment
-from meshlab.api.live.readings import machine_readings
+from meshlab.api.live.readings import collect_machine_readings
 from meshlab.api.live.status import Status
 from meshlab.model import Machine, Topology
 from meshlab.model.snapshot import Snapshot
 
-_ROWS = {"aws": "ec2", "kubernetes": "node"}
+_ROW_NAMES = {"aws": "ec2", "kubernetes": "node"}
 
 
 class BoundMachine(Machine):
@@ -27,19 +27,21 @@ class BoundMachine(Machine):
         return Machine(**values)
 
     @classmethod
-    def of(cls, topology: Topology, name: str, read: Callable[..., Snapshot]) -> BoundMachine:
+    def from_topology(cls, topology: Topology, name: str, read: Callable[..., Snapshot]) -> BoundMachine:
         """Return a machine of a topology. `read` is the binding's `snapshot` method."""
         bound = object.__new__(cls)
-        vars(bound).update(_values(Topology.machine(topology, name)), _topology=topology, _read=read)
+        vars(bound).update(
+            _get_field_values(Topology.machine(topology, name)), _topology=topology, _read=read
+        )
         return bound
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Machine) and _values(self) == _values(other)
+        return isinstance(other, Machine) and _get_field_values(self) == _get_field_values(other)
 
     __hash__ = Machine.__hash__
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return partial(Machine, **_values(self)), ()
+        return partial(Machine, **_get_field_values(self)), ()
 
     def status(self, *, timeout: float = TIMEOUT_S) -> Status:
         """Read the machine's EC2 state, Talos stage, Node condition, Omni connection and Raft memberships.
@@ -58,8 +60,8 @@ class BoundMachine(Machine):
         snapshot = self._read(self._topology, timeout=timeout, kinds=("Node", "Pod"))
         assessment = Assessment(self._topology, snapshot)
         rows = {
-            _ROWS.get(system, system): reading
-            for system, reading in machine_readings(assessment.inventory, self).items()
+            _ROW_NAMES.get(system, system): reading
+            for system, reading in collect_machine_readings(assessment.inventory, self).items()
         }
         for name, group in assessment.groups.items():
             if (member := group.members.get(self.name)) is not None:
@@ -67,5 +69,5 @@ class BoundMachine(Machine):
         return Status(f"{self.name}: {assessment.machines[self.name].state}", rows, assessment.notes)
 
 
-def _values(machine: Machine) -> dict[str, Any]:
+def _get_field_values(machine: Machine) -> dict[str, Any]:
     return {field.name: getattr(machine, field.name) for field in fields(Machine)}

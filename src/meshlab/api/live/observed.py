@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.readings import UNKNOWN
-from meshlab.api.result import listed
+from meshlab.api.result import format_name_list
 from meshlab.model import Topology
 from meshlab.model.snapshot import Snapshot
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -15,7 +15,7 @@ from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
 @dataclass(frozen=True)
-class Observed:
+class InitialClusterState:
     """The components that have already failed, and the current Raft leaders.
 
     Attributes
@@ -42,7 +42,7 @@ class Observed:
 
         Examples
         --------
-        >>> scenario = Observed(down=("master-1",)).apply_to(Scenario("idle", 600))
+        >>> scenario = InitialClusterState(down=("master-1",)).apply_to(Scenario("idle", 600))
         >>> [(fault.targets, fault.at) for fault in scenario.faults]
         [(('master-1',), 0.0)]
         """
@@ -59,7 +59,7 @@ class Observed:
         return replace(scenario, faults=(*present, *later), initial={**self.leaders, **scenario.initial})
 
 
-def observe(topology: Topology, snapshot: Snapshot) -> Observed:
+def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
     """Return the observed state. Anything that could not be read is assumed healthy, and named in the notes."""
     assessment = Assessment(topology, snapshot)
     down = [name for name, reading in assessment.machines.items() if reading.failed]
@@ -89,12 +89,14 @@ def observe(topology: Topology, snapshot: Snapshot) -> Observed:
             continue
         hosts = [machine for machine in workload.bound if machine not in down]
         state = assessment.readings[workload.name].state
-        pods = assessment.inventory.pods(workload)
+        pods = assessment.inventory.get_pods(workload)
         if state == "down" and (hosts or not pods):
             down.append(workload.name)
         elif state == "degraded":
             serving = {
-                assessment.inventory.host_of(pod) for pod in pods if assessment.pod_state(pod)[0] != "down"
+                assessment.inventory.find_pod_host(pod)
+                for pod in pods
+                if assessment.assess_pod(pod)[0] != "down"
             }
             members |= {(workload.name, host): "not Ready" for host in hosts if host and host not in serving}
     explained = {*down, *(name for name, _ in members)}
@@ -116,5 +118,5 @@ def observe(topology: Topology, snapshot: Snapshot) -> Observed:
             if reading.state not in ("up", UNKNOWN) and name not in explained
         ],
     }
-    notes = [f"{label}: {listed(names, 12)}." for label, names in lines.items() if names]
-    return Observed(tuple(down), leaders, (*notes, *assessment.notes), tuple(members))
+    notes = [f"{label}: {format_name_list(names, 12)}." for label, names in lines.items() if names]
+    return InitialClusterState(tuple(down), leaders, (*notes, *assessment.notes), tuple(members))

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from meshlab.api.live.assessment import Assessment
-from meshlab.api.live.readings import UNKNOWN, Reading
-from meshlab.api.result import Table, frame_of, plotted, shorten
-from meshlab.model.extras import require
+from meshlab.api.live.readings import UNKNOWN, HealthReading
+from meshlab.api.result import Table, build_frame, finish_plot, shorten
+from meshlab.model.extras import require_modules
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.states import State
 from meshlab.model.topology import Topology, UnknownComponent
@@ -26,14 +26,14 @@ class Status(Table):
     ``status["etcd"].state`` selects one row. A component that could not be read is ``unknown``; `notes` has the reason.
     """
 
-    def __init__(self, title: str, readings: Mapping[str, Reading], notes: Iterable[str]) -> None:
-        columns = dict.fromkeys(("component", *Reading._fields), str)
+    def __init__(self, title: str, readings: Mapping[str, HealthReading], notes: Iterable[str]) -> None:
+        columns = dict.fromkeys(("component", *HealthReading._fields), str)
         super().__init__(
-            title, frame_of(((name, *reading) for name, reading in readings.items()), columns), notes
+            title, build_frame(((name, *reading) for name, reading in readings.items()), columns), notes
         )
         self._readings = dict(readings)
 
-    def __getitem__(self, name: str) -> Reading:
+    def __getitem__(self, name: str) -> HealthReading:
         if name not in self._readings:
             raise UnknownComponent(name, self._readings)
         return self._readings[name]
@@ -48,7 +48,7 @@ class Status(Table):
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw one row per component with its state and detail, on `ax` or on a new figure."""
-        require("matplotlib")
+        require_modules("matplotlib")
         from matplotlib.figure import Figure
 
         from meshlab.views import style
@@ -56,7 +56,7 @@ class Status(Table):
         figure = Figure(figsize=(10.0, 0.6 + 0.3 * len(self._readings)), layout="constrained")
         axes = figure.add_subplot() if ax is None else ax
         for row, reading in enumerate(self._readings.values()):
-            appearance = style.look(None if reading.state == UNKNOWN else State(reading.state))
+            appearance = style.get_state_style(None if reading.state == UNKNOWN else State(reading.state))
             axes.barh(row, 1, color=appearance.colour, edgecolor=style.FAINT)
             axes.text(0.5, row, reading.state, color=appearance.text, ha="center", va="center", size=9)
             detail = shorten(reading.detail, 105)
@@ -67,10 +67,10 @@ class Status(Table):
         axes.set(xlim=(-0.02, 8), ylim=(len(self._readings) - 0.5, -0.5), xticks=[], frame_on=False)
         axes.tick_params(length=0)
         axes.set_title(self.title, loc="left")
-        return plotted(figure, ax, self.title)
+        return finish_plot(figure, ax, self.title)
 
 
-def status(topology: Topology, snapshot: Snapshot) -> Status:
+def build_status(topology: Topology, snapshot: Snapshot) -> Status:
     """Return the state of every machine, Raft group, service, workload and running application."""
     assessment = Assessment(topology, snapshot)
     readings = assessment.all_readings

@@ -10,15 +10,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model.errors import InputError, LiveError, MeshlabError
-from meshlab.model.parsing.coercion import mappings, text
+from meshlab.model.parsing.coercion import as_mappings, as_string
 from meshlab.model.snapshot import Snapshot
-from meshlab.planning.inputs import HISTORY
+from meshlab.planning.inputs import DEFAULT_HISTORY_S
 from meshlab.planning.progress import Progress
 from meshlab.planning.usage.current import current_usage
 from meshlab.planning.usage.prometheus import query_usage
 from meshlab.planning.usage.series import Usage, write_series
 from meshlab.prometheus.client import Prometheus
-from meshlab.prometheus.clusters import BY_CLUSTER, Sampled, mixed_clusters
+from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, mixed_clusters
 from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.services import find_services
 from meshlab.prometheus.transport import PrometheusError, read_body
@@ -26,9 +26,9 @@ from meshlab.prometheus.transport import PrometheusError, read_body
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
-FILE_NAME = "usage.json"
-WITHIN_S = 30.0
-_PROBE_S = 5.0
+USAGE_FILE = "usage.json"
+QUERY_TIMEOUT_S = 30.0
+_PROBE_TIMEOUT_S = 5.0
 _MAX_SERVICES = 5
 _MAX_SAMPLES = 1_000_000
 """Larger clusters get a coarser step, which keeps the saved file within the readers' size limits."""
@@ -44,7 +44,7 @@ def read_usage(
     api: KubernetesApi | None,
     prometheus: str | Prometheus | Literal[False] | None = None,
     *,
-    within_s: float = WITHIN_S,
+    within_s: float = QUERY_TIMEOUT_S,
     progress: Progress | None = None,
 ) -> Usage:
     """Return usage for ``with_inputs(usage=...)``. A denied, absent or slow source becomes a note.
@@ -67,7 +67,7 @@ def read_usage(
     end = snapshot.at or time.time()
     history = Usage()
     if prometheus is not False:
-        history = _history(snapshot, api, Prometheus.of(prometheus or ""), end, deadline, progress)
+        history = _read_history(snapshot, api, Prometheus.coerce(prometheus or ""), end, deadline, progress)
     current = current_usage(snapshot, end)
     notes = [*history.notes, *current.notes]
     if current.series:
@@ -80,7 +80,7 @@ def save_usage(usage: Usage, folder: str | Path) -> Path | None:
     """Write ``usage.json`` for ``--usage`` into a folder and return its path; None if there are no series."""
     if not usage.series:
         return None
-    path = Path(folder).expanduser() / FILE_NAME
+    path = Path(folder).expanduser() / USAGE_FILE
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         write_series(usage, path)
@@ -89,26 +89,28 @@ def save_usage(usage: Usage, folder: str | Path) -> Path | None:
     return path
 
 
-def _history(
+def _read_history(
     snapshot: Snapshot,
     api: KubernetesApi | None,
-    wanted: Prometheus,
+    requested: Prometheus,
     end: float,
     deadline: float,
     progress: Progress | None,
 ) -> Usage:
     """Return the history from the first server that has this cluster's metrics."""
     try:
-        candidates = _candidates(snapshot, api, wanted)
+        candidates = _find_candidate_servers(snapshot, api, requested)
     except LiveError as error:
         return Usage(notes=(f"no usage history: {error}",))
-    step = _step_hours(snapshot)
+    step = _choose_step_hours(snapshot)
     failures: list[str] = []
     denials: list[str] = []
     for candidate in candidates:
         try:
-            client = _for_this_cluster(candidate, snapshot, end, deadline, discovered=not wanted.address)
-            usage = query_usage(client, end, HISTORY, progress, min_step_hours=step, deadline=deadline)
+            client = _scope_to_cluster(candidate, snapshot, end, deadline, discovered=not requested.address)
+            usage = query_usage(
+                client, end, DEFAULT_HISTORY_S, progress, min_step_hours=step, deadline=deadline
+            )
         except MeshlabError as error:
             denied = isinstance(error, PrometheusError) and error.status == 403
             (denials if denied else failures).append(f"no usage history: {error}")
@@ -121,20 +123,22 @@ def _history(
     return Usage(notes=tuple(dict.fromkeys((*denials[:1], *failures))))
 
 
-def _candidates(snapshot: Snapshot, api: KubernetesApi | None, wanted: Prometheus) -> list[Prometheus]:
-    if wanted.url:
-        return [wanted]
+def _find_candidate_servers(
+    snapshot: Snapshot, api: KubernetesApi | None, requested: Prometheus
+) -> list[Prometheus]:
+    if requested.url:
+        return [requested]
     if api is None:
         raise LiveError("without a cluster connection, the prometheus option needs a URL")
     services = (
-        [wanted.service]
-        if wanted.service
-        else find_services(record.data for record in snapshot.of("Service"))
+        [requested.service]
+        if requested.service
+        else find_services(record.data for record in snapshot.get_records("Service"))
     )
     if not services:
         reason = snapshot.why_unread("Service") or "no Prometheus Service was found"
         raise LiveError(f"{reason}; the prometheus option takes a URL or namespace/service:port")
-    return [wanted.with_proxy(service, partial(_proxy_get, api)) for service in services[:_MAX_SERVICES]]
+    return [requested.with_proxy(service, partial(_proxy_get, api)) for service in services[:_MAX_SERVICES]]
 
 
 def _proxy_get(
@@ -155,40 +159,42 @@ def _proxy_get(
         raise OSError("no complete response from the API server's service proxy in time") from None
 
 
-def _for_this_cluster(
+def _scope_to_cluster(
     client: Prometheus, snapshot: Snapshot, at: float, deadline: float, *, discovered: bool
 ) -> Prometheus:
     """Return the client, with a selector if the server is shared and exactly one cluster has our nodes."""
     remaining = deadline - time.monotonic()
     if remaining <= 0:
         raise LiveError("the time limit was reached")
-    timeout_s = min(_PROBE_S, remaining) if discovered else remaining
+    timeout_s = min(_PROBE_TIMEOUT_S, remaining) if discovered else remaining
     result = client.query_range(_NODES_QUERY, at, at, 60, timeout_s=timeout_s)
     targets = [series["metric"] for series in result.series]
-    cluster_nodes = _node_identifiers(snapshot)
-    mixed = mixed_clusters([Sampled(labels.get("__name__", ""), labels, [at]) for labels in targets])
+    cluster_nodes = _collect_node_identifiers(snapshot)
+    mixed = mixed_clusters([SampledSeries(labels.get("__name__", ""), labels, [at]) for labels in targets])
     if mixed is None:
-        if discovered and not any(_node_of(labels) in cluster_nodes for labels in targets):
+        if discovered and not any(_get_series_node(labels) in cluster_nodes for labels in targets):
             raise LiveError(f"{client!r} has no recent metrics of this cluster's nodes")
         return client
     nodes: dict[str, set[str]] = {}
     for labels in targets:
-        nodes.setdefault(labels.get(mixed.label, ""), set()).add(_node_of(labels))
+        nodes.setdefault(labels.get(mixed.label, ""), set()).add(_get_series_node(labels))
     matching = [value for value, names in nodes.items() if names & cluster_nodes]
     if len(matching) != 1 or 2 * len(nodes[matching[0]] & cluster_nodes) <= len(nodes[matching[0]]):
         raise mixed.error(client.address)
     return client.with_selector({mixed.label: matching[0]})
 
 
-def _node_identifiers(snapshot: Snapshot) -> set[str]:
-    nodes = snapshot.of("Node")
+def _collect_node_identifiers(snapshot: Snapshot) -> set[str]:
+    nodes = snapshot.get_records("Node")
     addresses = {
-        text(entry.get("address")) for node in nodes for entry in mappings(node.status.get("addresses"))
+        as_string(entry.get("address"))
+        for node in nodes
+        for entry in as_mappings(node.status.get("addresses"))
     }
     return {node.name for node in nodes} | addresses
 
 
-def _node_of(labels: Mapping[str, str]) -> str:
+def _get_series_node(labels: Mapping[str, str]) -> str:
     """Return the node name of a series, or else the host of its scrape target."""
     return (
         labels.get("node")
@@ -197,8 +203,8 @@ def _node_of(labels: Mapping[str, str]) -> str:
     )
 
 
-def _step_hours(snapshot: Snapshot) -> int:
+def _choose_step_hours(snapshot: Snapshot) -> int:
     series_per_object = {"Pod": 2, "PersistentVolumeClaim": 2, "Node": 8}
-    series = sum(count * len(snapshot.of(kind)) for kind, count in series_per_object.items())
-    needed = series * HISTORY / 3_600 / _MAX_SAMPLES
+    series = sum(count * len(snapshot.get_records(kind)) for kind, count in series_per_object.items())
+    needed = series * DEFAULT_HISTORY_S / 3_600 / _MAX_SAMPLES
     return next((hours for hours in _STEP_HOURS if hours >= needed), _STEP_HOURS[-1])

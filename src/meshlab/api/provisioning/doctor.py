@@ -5,8 +5,8 @@ from __future__ import annotations
 from html import escape
 from typing import TYPE_CHECKING
 
-from meshlab.api.provisioning.options import request_from
-from meshlab.api.result import Result, frame_of
+from meshlab.api.provisioning.options import build_request
+from meshlab.api.result import Result, build_frame
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.doctor import checklist
@@ -29,13 +29,13 @@ class DoctorReport(Result):
     >>> meshlab.reference().emulate().doctor().to_frame().query("status != 'pass'")  # doctest: +SKIP
     """
 
-    def __init__(self, found: checklist.Checklist) -> None:
-        self._checklist = found
+    def __init__(self, results: checklist.Checklist) -> None:
+        self._checklist = results
 
     @property
     def ok(self) -> bool:
         """Whether no check failed. Some results may be unknown."""
-        return not self._checklist.having("fail")
+        return not self._checklist.filter_by_status("fail")
 
     @property
     def wipes(self) -> tuple[str, ...]:
@@ -50,7 +50,7 @@ class DoctorReport(Result):
     def to_frame(self) -> pd.DataFrame:
         """Return one row per check, failures first: status (``pass``, ``fail`` or ``unknown``), detail and fix."""
         rows = ((check.id, check.status, check.detail, check.fix) for check in self._checklist.results)
-        return frame_of(rows, dict.fromkeys(("check", "status", "detail", "fix"), str))
+        return build_frame(rows, dict.fromkeys(("check", "status", "detail", "fix"), str))
 
     def _repr_html_(self) -> str:
         from meshlab.views.tables import Sheet
@@ -67,8 +67,8 @@ class DoctorReport(Result):
         return html
 
 
-def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> DoctorReport:
+def run_doctor(topology: Topology, target: Target, mode: Mode | None = None) -> DoctorReport:
     """Run the checklist; see `Cluster.doctor`."""
-    request_from(topology, {"mode": mode})  # rejects an unknown mode
+    build_request(topology, {"mode": mode})  # rejects an unknown mode
     protect_this_process(Workspace.locate(target, topology.name).journal)
     return DoctorReport(checklist.doctor(topology, target, mode))

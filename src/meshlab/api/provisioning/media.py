@@ -7,11 +7,13 @@ from pathlib import Path
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.media import BootMedia, write_media
-from meshlab.provision.run.drive import drive
+from meshlab.provision.run.drive import run_interactively
 from meshlab.provision.state.approval import NotApproved
 
 
-def media(topology: Topology, target: Target, output: str | Path, approve: str | None) -> BootMedia:
+def write_boot_media(
+    topology: Topology, target: Target, output: str | Path, approve: str | None
+) -> BootMedia:
     """Write the boot settings; see `Cluster.media`."""
 
     def check_approval(phrase: str) -> str:
@@ -23,5 +25,8 @@ def media(topology: Topology, target: Target, output: str | Path, approve: str |
 
     folder = Path(output).expanduser()
     return write_media(
-        topology, target, folder, lambda plan: drive(plan, topology, target, check_approval, lambda _: None)
+        topology,
+        target,
+        folder,
+        lambda plan: run_interactively(plan, topology, target, check_approval, lambda _: None),
     )

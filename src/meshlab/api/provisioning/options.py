@@ -8,12 +8,12 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.api.arguments import names
+from meshlab.api.arguments import resolve_names
 from meshlab.model import InputError, Topology
-from meshlab.model.suggestions import near_names
-from meshlab.provision.request import OPTION_NAMES, Asked
+from meshlab.model.suggestions import suggest_names
+from meshlab.provision.request import OPTION_NAMES, PlanRequest
 
-_DEFAULTS = {field.name: field.default for field in fields(Asked)}
+_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}
 _FIELDS = {option: field for field, option in OPTION_NAMES.items() if option not in _DEFAULTS}
 _CHOICES = {
     "mode": ("omni", "direct"),
@@ -24,44 +24,51 @@ _CHOICES = {
 }
 
 
-def request_from(topology: Topology, options: Mapping[str, Any]) -> Asked:
+def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest:
     """Return the request for these options. Errors name Python arguments, not command-line flags."""
     known = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _DEFAULTS)]
     for name in options:
         if name in _FIELDS and _FIELDS[name] in options:
             raise InputError.single(name, f"cannot be combined with its former name {_FIELDS[name]}")
         if name not in (*known, *_DEFAULTS):
-            near = near_names(name, known)
+            near = suggest_names(name, known)
             hint = f"did you mean {near[0]!r}?" if near else f"the options are {', '.join(known)}"
             raise InputError.single("plan", f"unknown option {name!r}", hint)
-    values = {name: _value(topology, name, value) for name, value in options.items() if value is not None}
+    values = {
+        name: _check_option(topology, name, value) for name, value in options.items() if value is not None
+    }
     values.pop("mode", None)
     try:
-        return Asked(**{_FIELDS.get(name, name): value for name, value in values.items()})
+        return PlanRequest(**{_FIELDS.get(name, name): value for name, value in values.items()})
     except InputError as error:
         raise InputError(
-            replace(p, file=as_keywords(p.file), message=as_keywords(p.message), hint=as_keywords(p.hint))
+            replace(
+                p,
+                file=flags_to_keywords(p.file),
+                message=flags_to_keywords(p.message),
+                hint=flags_to_keywords(p.hint),
+            )
             for p in error.problems
         ) from None
 
 
-def as_keywords(text: str) -> str:
+def flags_to_keywords(text: str) -> str:
     """Spell the command-line flags in a message as keyword arguments.
 
     Examples
     --------
-    >>> as_keywords("add --recover etcd or --leave-out")
+    >>> flags_to_keywords("add --recover etcd or --leave-out")
     "add recover='etcd' or leave_out="
     """
 
-    def keyword(found: re.Match[str]) -> str:
-        return f"{found[1].replace('-', '_')}={repr(found[2]) if found[2] else ''}"
+    def keyword(match: re.Match[str]) -> str:
+        return f"{match[1].replace('-', '_')}={repr(match[2]) if match[2] else ''}"
 
     flags = "|".join(name.replace("_", "-") for name in ("mode", *_DEFAULTS, *_FIELDS))
     return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", keyword, text)
 
 
-def _value(topology: Topology, name: str, value: Any) -> Any:
+def _check_option(topology: Topology, name: str, value: Any) -> Any:
     if name in _CHOICES:
         if value not in _CHOICES[name]:
             hint = "the version is taken from the design: cluster.update('versions', talos=...)"
@@ -84,7 +91,7 @@ def _value(topology: Topology, name: str, value: Any) -> Any:
         if not (isinstance(value, str) and value):
             raise InputError.single(name, f"must be threshold/shares, such as '3/5', got {value!r}")
         return value
-    machines = tuple(topology.machine(machine_name).name for machine_name in names(topology, value))
+    machines = tuple(topology.machine(machine_name).name for machine_name in resolve_names(topology, value))
     # An empty selection must not turn into the default operation, a bring-up.
     if not machines and name not in ("lost", "leave_out"):
         raise InputError.single(name, "no machine was given")

@@ -10,31 +10,31 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.arguments import Names, extras_named
-from meshlab.api.provisioning.options import as_keywords, request_from
+from meshlab.api.arguments import Names, explain_missing_extras
+from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait
-from meshlab.api.result import Result, frame_of, listed, plotted
-from meshlab.live.clients import Clients, not_bound
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
+from meshlab.live.clients import Clients, describe_unbound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
 from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.guard.observed import verdicts
-from meshlab.provision.guard.rule import Verdict
+from meshlab.provision.guard.observed import evaluate_plan
+from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.plan.draft import CannotPlan, Mode
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.plan.preview import money, preview, seconds
-from meshlab.provision.request import Asked
-from meshlab.provision.run.attach import Attached, attach
-from meshlab.provision.run.brief import cautions, counted
-from meshlab.provision.run.drive import Pace, start_if_new
-from meshlab.provision.run.histories import left
-from meshlab.provision.run.stops import check_stop, critical_sequences, find_step, is_irreversible
-from meshlab.provision.state.approval import NotApproved, phrase, split_phrase
-from meshlab.provision.state.bound import missing_clients
+from meshlab.provision.plan.preview import format_monthly_cost, format_seconds, preview
+from meshlab.provision.request import PlanRequest
+from meshlab.provision.run.attach import RunHandle, attach
+from meshlab.provision.run.brief import format_cautions, format_change_count
+from meshlab.provision.run.drive import PauseOptions, start_if_new
+from meshlab.provision.run.histories import estimate_remaining_s
+from meshlab.provision.run.stops import check_stop, find_critical_sequences, find_step, is_irreversible
+from meshlab.provision.state.approval import NotApproved, format_approval_phrase, split_phrase
+from meshlab.provision.state.bound import find_missing_clients
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.stuck import protect_this_process
 from meshlab.provision.state.workspace import Workspace
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from meshlab.views.panels.bringup import BringUpPanel
 
-_BIND_FIRST = "use cluster.bind(...).plan(), or cluster.emulate().plan() to rehearse it"
+_BIND_HINT = "use cluster.bind(...).plan(), or cluster.emulate().plan() to rehearse it"
 
 
 def plan(
@@ -94,26 +94,30 @@ def plan(
     >>> plan(reference(), None, reboot="master-1").to_frame().index[1]
     'talos/reboot-master-1'
     """
-    request = request_from(
+    request = build_request(
         topology, {"mode": mode, "upgrade": upgrade, "reboot": reboot, "destroy": destroy} | other
     )
     if target is None:
-        run_plan = _offline(request, topology, mode)
+        run_plan = _plan_offline(request, topology, mode)
         return ClusterPlan(run_plan, topology, None, Guard(topology).verdicts(run_plan), request.leave_out)
     protect_this_process(Workspace.locate(target, topology.name).journal)
     run_plan = request.plan(topology, target, mode)
     return ClusterPlan(
-        run_plan, topology, target, tuple(verdicts(run_plan, topology, target).values()), request.leave_out
+        run_plan,
+        topology,
+        target,
+        tuple(evaluate_plan(run_plan, topology, target).values()),
+        request.leave_out,
     )
 
 
-def _offline(request: Asked, topology: Topology, mode: Mode | None) -> Plan:
-    if not (request == Asked() or request.destroy or request.upgrade or request.reboot):
-        raise CannotPlan(f"the steps of this operation depend on the live cluster's state: {_BIND_FIRST}")
+def _plan_offline(request: PlanRequest, topology: Topology, mode: Mode | None) -> Plan:
+    if not (request == PlanRequest() or request.destroy or request.upgrade or request.reboot):
+        raise CannotPlan(f"the steps of this operation depend on the live cluster's state: {_BIND_HINT}")
     with TemporaryDirectory(prefix="meshlab-preview-") as folder:
         # A real target gives real durations; with no clients, nothing can be contacted.
         target = Target("offline", Path(folder), mode=mode or "", clients=Clients())
-        return request.plan(topology, target, mode, looked=False)
+        return request.plan(topology, target, mode, compare_live=False)
 
 
 @dataclass(frozen=True, repr=False)
@@ -151,7 +155,7 @@ class ClusterPlan(Result):
         plan: Plan,
         topology: Topology,
         target: Target | None,
-        verdicts: Sequence[Verdict] = (),
+        verdicts: Sequence[GuardVerdict] = (),
         leave_out: Sequence[str] = (),
     ) -> None:
         self.plan = plan
@@ -163,7 +167,7 @@ class ClusterPlan(Result):
     @property
     def approval(self) -> str:
         """The phrase that approves exactly this plan, such as ``"apply c0dc5391"``."""
-        return phrase(self.plan)
+        return format_approval_phrase(self.plan)
 
     @property
     def mode(self) -> str:
@@ -183,7 +187,7 @@ class ClusterPlan(Result):
         """
         if self.target is None:
             return None
-        handle = Attached(self.plan, self.topology, self.target)
+        handle = RunHandle(self.plan, self.topology, self.target)
         if handle.started:
             return Run(handle)
         if self.empty:
@@ -260,7 +264,7 @@ class ClusterPlan(Result):
         >>> plan.apply(approve=plan.approval, step=True, progress=False).state  # doctest: +SKIP
         'paused'
         """
-        handle = Attached(self.plan, self.topology, self._live_target())
+        handle = RunHandle(self.plan, self.topology, self._require_target())
         check_stop(self.plan, until, step)
         needs_phrase = not self.empty and (approve is not None or not handle.started)
         given_phrase, wipes = split_phrase(str(approve))
@@ -273,7 +277,7 @@ class ClusterPlan(Result):
         approve_more_wipes(self.plan, handle.target, str(approve))
 
         def start() -> None:
-            pace = Pace(until, step, bool(pause_before_irreversible))
+            pace = PauseOptions(until, step, bool(pause_before_irreversible))
             overriding = None if override is None else str(override)
             if not start_if_new(
                 handle,
@@ -304,8 +308,8 @@ class ClusterPlan(Result):
         NoTarget
             The plan is an offline preview.
         """
-        target = self._live_target()
-        with extras_named():
+        target = self._require_target()
+        with explain_missing_extras():
             from meshlab.views.panels.bringup import BringUpPanel
 
             return BringUpPanel(self.plan, self.topology, target, skip_checks=skip_checks)
@@ -368,7 +372,7 @@ class ClusterPlan(Result):
             for pod in drain.pods
         )
         text = dict.fromkeys(("machine", "action", "workload", "outcome", "target", "reason"), str)
-        return frame_of(rows, {**text, "interrupted": bool})
+        return build_frame(rows, {**text, "interrupted": bool})
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per step, in plan order, indexed by step id.
@@ -400,7 +404,7 @@ class ClusterPlan(Result):
             )
         text = dict.fromkeys(("step", "phase", "title", "action", "guard"), str)
         numbers = dict.fromkeys(("duration_p50_s", "duration_p95_s", "cost_usd_per_month"), float)
-        return frame_of(rows, {**text, "irreversible": bool, **numbers})
+        return build_frame(rows, {**text, "irreversible": bool, **numbers})
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Plot the steps, their dependencies and the critical path.
@@ -410,10 +414,10 @@ class ClusterPlan(Result):
         ax
             Axes to draw on, which are returned; by default a new figure is.
         """
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.views.plots.steps import plot_steps
 
-            return plotted(plot_steps(self.plan, ax), ax, f"Steps and dependencies: {self.plan.name}")
+            return finish_plot(plot_steps(self.plan, ax), ax, f"Steps and dependencies: {self.plan.name}")
 
     @property
     def title(self) -> str:
@@ -422,7 +426,7 @@ class ClusterPlan(Result):
             return f"{self.plan.name} (offline preview, {self.mode} mode): {len(self.plan)} steps"
         kind = "real infrastructure" if self.target.real else "emulated"
         approval = "" if self.empty else f". Approval phrase: {self.approval}"
-        return f"{self.plan.name} on {self.target.name} ({kind}, {self.mode} mode): {counted(self.plan)}{approval}"
+        return f"{self.plan.name} on {self.target.name} ({kind}, {self.mode} mode): {format_change_count(self.plan)}{approval}"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -430,28 +434,36 @@ class ClusterPlan(Result):
         run_plan = self.plan
         notes = [f"{v.step}: {v.text}" for v in self._verdicts.values() if v.ruling == "refused"]
         if self.target is None:
-            notes.append(f"Not compared with a live cluster. To apply it, {_BIND_FIRST}.")
+            notes.append(f"Not compared with a live cluster. To apply it, {_BIND_HINT}.")
         elif not self.empty and (run := self.run):
             notes.append(f"Already started ({run.state}); see plan.run.")
-        unbound = missing_clients(run_plan, self.target) if self.target else {}
-        notes += [f"{not_bound(system)} (first needed by {ids[0]})." for system, ids in unbound.items()]
+        unbound = find_missing_clients(run_plan, self.target) if self.target else {}
+        notes += [
+            f"{describe_unbound(system)} (first needed by {ids[0]})." for system, ids in unbound.items()
+        ]
         if irreversible := [step.id for step in run_plan.changes if is_irreversible(run_plan, step)]:
-            notes.append(f"Irreversible: {listed(irreversible)}.")
+            notes.append(f"Irreversible: {format_name_list(irreversible)}.")
         if not self.empty:
             cost = (
-                f"; {money(run_plan.monthly_cost, run_plan.unpriced)}"
+                f"; {format_monthly_cost(run_plan.monthly_cost, run_plan.unpriced)}"
                 if run_plan.monthly_cost or run_plan.unpriced
                 else ""
             )
             billed = " on real infrastructure" if cost and self.target and not self.target.real else ""
-            notes.append(f"Takes about {seconds(left(run_plan, ()))}{cost}{billed}.")
+            notes.append(f"Takes about {format_seconds(estimate_remaining_s(run_plan, ()))}{cost}{billed}.")
         notes += [
             f"Cannot pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}."
-            for s in critical_sequences(run_plan)
+            for s in find_critical_sequences(run_plan)
         ]
-        notes += cautions(run_plan)
-        omitted = [*notices.unseen(run_plan), *notices.passed_over(run_plan, self.topology)]
-        return [*notes, *map(as_keywords, [*omitted, *notices.left_out(run_plan, self._leave_out)])]
+        notes += format_cautions(run_plan)
+        omitted = [
+            *notices.describe_unreachable_steps(run_plan),
+            *notices.format_approval_notices(run_plan, self.topology),
+        ]
+        return [
+            *notes,
+            *map(flags_to_keywords, [*omitted, *notices.format_destroy_notices(run_plan, self._leave_out)]),
+        ]
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
@@ -462,7 +474,7 @@ class ClusterPlan(Result):
         totals[cost] = totals[cost].where(groups[cost].count() == totals["steps"])  # unknown is not zero
         return totals
 
-    def _live_target(self) -> Target:
+    def _require_target(self) -> Target:
         if self.target is None:
-            raise NoTarget(f"an offline preview cannot be applied: {_BIND_FIRST}")
+            raise NoTarget(f"an offline preview cannot be applied: {_BIND_HINT}")
         return self.target

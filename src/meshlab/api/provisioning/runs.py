@@ -6,16 +6,16 @@ import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.arguments import Duration, extras_named, seconds
-from meshlab.api.result import Result, Table, frame_of, plotted
+from meshlab.api.arguments import Duration, explain_missing_extras, parse_duration
+from meshlab.api.result import Result, Table, build_frame, finish_plot
 from meshlab.model import LiveError, Timeline
-from meshlab.provision.notices import remaining
+from meshlab.provision.notices import describe_remaining_resources
 from meshlab.provision.plan.phases import phases
-from meshlab.provision.run.attach import Attached
+from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.drive import watch
-from meshlab.provision.run.progress import is_check, status_label
-from meshlab.provision.run.status import SETTLED_WORDS, stands
-from meshlab.provision.state.records import SETTLED, Kind
+from meshlab.provision.run.progress import format_step_status, is_check
+from meshlab.provision.run.status import COMPLETED_STATES, compute_step_states
+from meshlab.provision.state.records import SETTLED, RecordKind
 from meshlab.provision.systems import verify
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 def advance_and_wait(
-    attached: Attached, advance: Callable[[], object], progress: bool, timeout_s: float | None = None
+    handle: RunHandle, advance: Callable[[], object], progress: bool, timeout_s: float | None = None
 ) -> None:
     """Call `advance` and block until the run is paused or done."""
 
@@ -33,7 +33,7 @@ def advance_and_wait(
         if progress:
             print(line, flush=True)
 
-    watch(attached, report, advance, "plan.run.resume() continues", stop_on_hold=True, timeout_s=timeout_s)
+    watch(handle, report, advance, "plan.run.resume() continues", stop_on_hold=True, timeout_s=timeout_s)
 
 
 class Run(Result):
@@ -57,14 +57,14 @@ class Run(Result):
     'done'
     """
 
-    def __init__(self, attached: Attached, progress: bool = True) -> None:
-        self._attached = attached
+    def __init__(self, handle: RunHandle, progress: bool = True) -> None:
+        self._handle = handle
         self.progress = progress
 
     @property
     def id(self) -> str:
         """The run's name in the journal and in ``meshlab status``."""
-        return self._attached.plan.run
+        return self._handle.plan.run
 
     @property
     def state(self) -> str:
@@ -73,12 +73,12 @@ class Run(Result):
         ``running``, ``pausing``, ``paused``, ``interrupted`` (the runner is gone), ``done``, ``failed``,
         ``check-failed``, ``refused`` (by the quorum guard), ``needs-you`` (manual action) or ``superseded``.
         """
-        return self._attached.standing().state
+        return self._handle.read_status().state
 
     @property
     def next_step(self) -> str | None:
         """The id of the first unfinished step; None once the run is done."""
-        step = self._attached.next_step
+        step = self._handle.next_step
         return step.id if step else None
 
     @property
@@ -88,7 +88,7 @@ class Run(Result):
         The keys are ``usd_per_hour``, ``usd_per_month``, ``resources``, ``how_to_stop`` and ``emulated``. Rates are
         list prices for the resources in the journal, without data transfer.
         """
-        billing = self._attached.standing().billing
+        billing = self._handle.read_status().billing
         return billing.to_dict() if billing else None
 
     def step(self, *, wait: bool = True) -> Run:
@@ -99,10 +99,10 @@ class Run(Result):
         wait
             Block until the step has finished. If the run is still on its way to a pause, that is awaited first.
         """
-        status = self._attached.standing()
+        status = self._handle.read_status()
         if wait and (status.state == "pausing" or (status.state == "running" and status.stops.until)):
             self.wait()
-        return self._advance(self._attached.step, wait)
+        return self._advance(self._handle.step, wait)
 
     def run_to(self, step: str, *, wait: bool = True) -> Run:
         """Run the steps up to and including `step`, in plan order, and pause.
@@ -119,7 +119,7 @@ class Run(Result):
         InputError
             The step is unknown or inside a time-critical sequence.
         """
-        return self._advance(lambda: self._attached.run_to(step), wait)
+        return self._advance(lambda: self._handle.run_to(step), wait)
 
     def resume(self, *, wait: bool = False) -> Run:
         """Run the remaining steps in the background, after a pause, a failure or a kernel restart.
@@ -131,7 +131,7 @@ class Run(Result):
         wait
             Block as `wait` does.
         """
-        return self._advance(self._attached.resume, wait)
+        return self._advance(self._handle.resume, wait)
 
     def pause(self, *, wait: bool = True) -> Run:
         """Start no more steps. Steps in progress finish, as does a time-critical sequence.
@@ -141,7 +141,7 @@ class Run(Result):
         wait
             Block until no step is in progress.
         """
-        return self._advance(self._attached.pause, wait and self.state in ("running", "pausing"))
+        return self._advance(self._handle.pause, wait and self.state in ("running", "pausing"))
 
     def wait(self, timeout: Duration | None = None) -> Run:
         """Block until the run is done or paused.
@@ -162,8 +162,8 @@ class Run(Result):
         TimeoutError
             The timeout passed. The run continues.
         """
-        limit = None if timeout is None else seconds("timeout", timeout, allow_zero=True)
-        advance_and_wait(self._attached, lambda: None, self.progress, limit)
+        limit = None if timeout is None else parse_duration("timeout", timeout, allow_zero=True)
+        advance_and_wait(self._handle, lambda: None, self.progress, limit)
         return self
 
     def abort(self) -> Run:
@@ -174,15 +174,15 @@ class Run(Result):
         LiveError
             The runner is still inside an API call after five minutes.
         """
-        if self._attached.standing().open:
-            self._attached.pause()
-            if not self._attached.end():
+        if self._handle.read_status().open:
+            self._handle.pause()
+            if not self._handle.end():
                 raise LiveError("the runner is still inside an API call and will stop when that returns")
         return self
 
     def _advance(self, action: Callable[[], None], wait: bool) -> Run:
         if wait:
-            advance_and_wait(self._attached, action, self.progress)
+            advance_and_wait(self._handle, action, self.progress)
         else:
             action()
         return self
@@ -193,10 +193,10 @@ class Run(Result):
         ``started_s`` counts from the run's first event. The state is ``waiting``, ``working``, ``done``, ``passed``
         (a check), ``adopted`` (already in place), ``failed``, ``refused`` or ``needs-you``.
         """
-        plan = self._attached.plan
-        records = self._attached.records()
-        phase = phases(plan, self._attached.topology)
-        states = stands(plan, records)
+        plan = self._handle.plan
+        records = self._handle.records()
+        phase = phases(plan, self._handle.topology)
+        states = compute_step_states(plan, records)
         rows = []
         for step in plan:
             step_records = [record for record in records if record.step == step.id]
@@ -204,17 +204,17 @@ class Run(Result):
             duration = next(
                 (r.time - step_records[0].time for r in step_records if r.kind in SETTLED), math.nan
             )
-            attempts = sum(record.kind is Kind.INTENT for record in step_records)
+            attempts = sum(record.kind is RecordKind.INTENT for record in step_records)
             detail = (
                 step_records[-1].text
-                if step_records and step_records[-1].kind not in (Kind.INTENT, Kind.ADOPTED)
+                if step_records and step_records[-1].kind not in (RecordKind.INTENT, RecordKind.ADOPTED)
                 else ""
             )
             detail = detail.removeprefix(f"{step.title}: ")
-            state = status_label(step, states[step.id])
+            state = format_step_status(step, states[step.id])
             rows.append((step.id, phase[step.id], step.title, state, attempts, started, duration, detail))
         text = dict.fromkeys(("step", "phase", "title", "state"), str)
-        return frame_of(
+        return build_frame(
             rows, text | {"attempts": int, "started_s": float, "duration_s": float, "detail": str}
         )
 
@@ -224,12 +224,12 @@ class Run(Result):
         A bring-up lists each property of the design that it measured; other plans list their checks and waits.
         A check whose status is ``not run`` has not passed.
         """
-        plan = self._attached.plan
-        latest = (r.data for r in reversed(self._attached.records()) if "claims" in r.data)
+        plan = self._handle.plan
+        latest = (r.data for r in reversed(self._handle.records()) if "claims" in r.data)
         result = dict(next(latest, {}))
         rows = [
             (check["claim"], check["holds"], check["status"], check["measured"])
-            for check in verify.checks(result)
+            for check in verify.list_checks(result)
         ]
         if plan.purpose != "bring-up" and not rows:
             rows = [
@@ -237,16 +237,16 @@ class Run(Result):
                 for step, row in self.to_frame().iterrows()
                 if is_check(plan[str(step)]) and row["state"] not in ("waiting", "working")
             ]
-        frame = frame_of(rows, {"check": str, "passed": bool, "status": str, "measured": str})
+        frame = build_frame(rows, {"check": str, "passed": bool, "status": str, "measured": str})
         if result:
-            return Table(verify.summary(result), frame)
+            return Table(verify.summarize_checks(result), frame)
         return Table(
             f"{frame['passed'].sum()} of {len(frame)} checks passed" if rows else "Not verified yet", frame
         )
 
     def timeline(self) -> Timeline:
         """Return the state of each component over the run so far, in seconds from its first event."""
-        return self._attached.timeline()
+        return self._handle.timeline()
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Plot when each finished step ran, one row per phase.
@@ -256,27 +256,27 @@ class Run(Result):
         ax
             Axes to draw on, which are returned; by default a new figure is.
         """
-        with extras_named():
+        with explain_missing_extras():
             from meshlab.views.plots.run_progress import plot_run
 
-            return plotted(
+            return finish_plot(
                 plot_run(self.to_frame(), self.title, ax), ax, f"Step times by phase. {self.title}"
             )
 
     @property
     def title(self) -> str:
         """The plan, its target, the state and the number of finished steps."""
-        status = self._attached.standing()
-        return f"{status.plan.name} on {status.plan.target}: {status.state}, {status.place} steps finished"
+        status = self._handle.read_status()
+        return f"{status.plan.name} on {status.plan.target}: {status.state}, {status.progress_label} steps finished"
 
     @property
     def notes(self) -> Sequence[str]:
         """The next step and warnings of a paused run, or why it stopped."""
-        status = self._attached.standing()
+        status = self._handle.read_status()
         notes = [
             *([status.text] if status.outcome.final and status.text else []),
-            *status.pause_notes(),
-            *remaining(status.plan),
+            *status.format_pause_notes(),
+            *describe_remaining_resources(status.plan),
         ]
         if status.open and status.in_process:
             notes.append(
@@ -287,5 +287,5 @@ class Run(Result):
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
-        counts = frame.assign(steps=1, finished=frame["state"].isin([*SETTLED_WORDS, "passed"]))
+        counts = frame.assign(steps=1, finished=frame["state"].isin([*COMPLETED_STATES, "passed"]))
         return counts.groupby("phase", sort=False)[["steps", "finished"]].sum()

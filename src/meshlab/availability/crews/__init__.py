@@ -6,8 +6,15 @@ The model is a Markov chain. It is solved exactly if it is small enough, and sam
 
 from __future__ import annotations
 
-from meshlab.availability.crews.proven import solved
-from meshlab.availability.crews.repaired import InMission, Repaired, repaired
-from meshlab.availability.sampling.crews import Crews, Order
+from meshlab.availability.crews.proven import solve_crew_chain
+from meshlab.availability.crews.repaired import CrewAvailability, CrewMission, availability_with_crews
+from meshlab.availability.sampling.crews import Crews, RepairOrder
 
-__all__ = ["Crews", "InMission", "Order", "Repaired", "repaired", "solved"]
+__all__ = [
+    "CrewAvailability",
+    "CrewMission",
+    "Crews",
+    "RepairOrder",
+    "availability_with_crews",
+    "solve_crew_chain",
+]

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.availability.crews.phases import Phases, phases
-from meshlab.availability.sampling.crews import Crews, Order
+from meshlab.availability.crews.phases import PhaseType, fit_phase_type
+from meshlab.availability.sampling.crews import Crews, RepairOrder
 from meshlab.availability.trees.circuit import Circuit
-from meshlab.availability.trees.simplify import simplified, without_unused
+from meshlab.availability.trees.simplify import remove_unused_gates, simplify_circuit
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -20,16 +20,16 @@ if TYPE_CHECKING:
     from meshlab.model import Reliability
 
 
-_BLOCK = 4096  # rows evaluated together; each row stores a value for every gate
+_BLOCK_ROWS = 4096  # rows evaluated together; each row stores a value for every gate
 
 
 @dataclass(frozen=True)
-class Kind:
+class ComponentGroup:
     """Components with the same rates, repair priority, location and position in the circuit."""
 
     members: tuple[str, ...]
-    fails: float
-    repair: Phases
+    failure_rate: float
+    repair: PhaseType
     rank: int
     place: str
 
@@ -39,26 +39,26 @@ class Kind:
 
 
 @dataclass(frozen=True)
-class Counted:
+class LumpedCircuit:
     """A circuit whose top event depends only on the number of failed components in each group."""
 
     circuit: Circuit
-    kinds: tuple[Kind, ...]
+    groups: tuple[ComponentGroup, ...]
 
-    def holds(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
+    def evaluate(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
         """Evaluate the top event for each row of failure counts (one column per group)."""
         if not down.shape[1]:
-            return self._holds(down)
-        _, first, inverse = np.unique(words(down), return_index=True, return_inverse=True)
-        blocks = [first[i : i + _BLOCK] for i in range(0, first.size, _BLOCK)]
-        return np.concatenate([self._holds(down[block]) for block in blocks])[inverse]
+            return self._evaluate_block(down)
+        _, first, inverse = np.unique(pack_rows(down), return_index=True, return_inverse=True)
+        blocks = [first[i : i + _BLOCK_ROWS] for i in range(0, first.size, _BLOCK_ROWS)]
+        return np.concatenate([self._evaluate_block(down[block]) for block in blocks])[inverse]
 
-    def _holds(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
+    def _evaluate_block(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
         circuit = self.circuit
         # Each event takes the failed fraction of its group as its value. All members of a group feed the same
         # gates, so the fractions sum to the failure count.
         value: list[NDArray[np.float64]] = [np.zeros(len(down)), np.ones(len(down))]
-        share = {m: down[:, i] / group.size for i, group in enumerate(self.kinds) for m in group.members}
+        share = {m: down[:, i] / group.size for i, group in enumerate(self.groups) for m in group.members}
         value += [share.get(name, value[0]) for name in circuit.events]
 
         def evaluate_literal(literal: int) -> NDArray[np.float64]:
@@ -76,13 +76,13 @@ class Counted:
         return evaluate_literal(circuit.top) > 0.5
 
 
-def words(rows: NDArray[np.integer[Any]]) -> NDArray[np.bytes_]:
+def pack_rows(rows: NDArray[np.integer[Any]]) -> NDArray[np.bytes_]:
     """Pack each row of counts into a byte string that can be sorted and hashed."""
     contiguous = np.ascontiguousarray(rows, np.uint16)
     return contiguous.view(f"S{contiguous.dtype.itemsize * contiguous.shape[1]}").ravel()
 
 
-def counted(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -> Counted:
+def lump_components(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -> LumpedCircuit:
     """Group the components that have the same rates and feed the same gates.
 
     Gates are symmetric in their arguments. Two events are therefore interchangeable if they appear in the same
@@ -91,8 +91,8 @@ def counted(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) ->
     Components that cannot fail belong to no group. Every component that the circuit references occupies crews,
     even if the top event does not depend on it.
     """
-    simple_circuit = simplified(circuit)
-    repairable = set(without_unused(circuit).used_events())
+    simple_circuit = simplify_circuit(circuit)
+    repairable = set(remove_unused_gates(circuit).used_events())
     gate_uses: dict[int, list[tuple[int, int]]] = defaultdict(list)
     for number, gate in enumerate(simple_circuit.gates):
         for arg in gate.args:
@@ -110,8 +110,8 @@ def counted(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) ->
     for members in members_by_signature.values():
         part = parts[members[0]]
         name = members[0]
-        repair = phases(part.repair)
-        if crews.inspection and crews.order is not Order.SEARCH:
-            repair = repair.after(crews.inspection)
-        groups.append(Kind(tuple(members), part.rate, repair, crews.rank(name), crews.place(name)))
-    return Counted(simple_circuit, tuple(groups))
+        repair = fit_phase_type(part.repair)
+        if crews.inspection and crews.order is not RepairOrder.SEARCH:
+            repair = repair.prepend_stage(crews.inspection)
+        groups.append(ComponentGroup(tuple(members), part.rate, repair, crews.rank(name), crews.place(name)))
+    return LumpedCircuit(simple_circuit, tuple(groups))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.crews.states import Chain
+from meshlab.availability.crews.states import MarkovChain
 from meshlab.model.errors import MeshlabError
 
 if TYPE_CHECKING:
@@ -16,21 +16,21 @@ if TYPE_CHECKING:
     Columns = NDArray[np.float64]
     Solver = Callable[[Columns, float], Columns | None]
 
-_DIRECT = 20_000  # largest chain for which LU factorization is the fallback
-_SWEEPS = 1_000
-_SETTLED = 1e-13  # relative change in the last sweep
-_ROUGH = 1e-6
-_ROUNDING = 2.0**-52
-_JUMPS = 20_000
+_MAX_LU_STATES = 20_000  # largest chain for which LU factorization is the fallback
+_MAX_SWEEPS = 1_000
+_SOLUTION_TOLERANCE = 1e-13  # relative change in the last sweep
+_ERROR_BOUND_TOLERANCE = 1e-6
+_MACHINE_EPSILON = 2.0**-52
+_RANDOM_WALK_STEPS = 20_000
 
 
-class NotSolved(MeshlabError):
+class ConvergenceError(MeshlabError):
     """The chain's equations could not be solved with a verified error bound."""
 
     exit_code = 1
 
 
-def between_visits(chain: Chain, values: Columns) -> tuple[Columns, Columns]:
+def compute_cycle_rewards(chain: MarkovChain, rewards: Columns) -> tuple[Columns, Columns]:
     """Return the expected rewards per regeneration cycle, and a bound on their error.
 
     A cycle runs between two visits to one state. Results are scaled by that state's exit rate, which cancels in
@@ -52,71 +52,73 @@ def between_visits(chain: Chain, values: Columns) -> tuple[Columns, Columns]:
     ----------
     Berman and Plemmons, Nonnegative Matrices in the Mathematical Sciences, 1994, chapter 6.
     """
-    for regeneration_state, solve in _solvers(chain):
-        solution = solve(values, _SETTLED)
+    for regeneration_state, solve in _iter_solvers(chain):
+        solution = solve(rewards, _SOLUTION_TOLERANCE)
         if solution is None:
             continue
-        residual = _missed(chain, values, solution)
-        error = solve(2 * residual, _ROUGH)
-        if error is None or not _covers(chain, regeneration_state, error, residual):
+        residual = _bound_residual(chain, rewards, solution)
+        error = solve(2 * residual, _ERROR_BOUND_TOLERANCE)
+        if error is None or not _is_valid_error_bound(chain, regeneration_state, error, residual):
             continue
         row = chain.rates[[regeneration_state]]
-        total = values[regeneration_state] + (row @ solution)[0]
-        return total, (row @ error)[0] + (row.nnz + 2) * _ROUNDING * total
-    raise NotSolved(
+        total = rewards[regeneration_state] + (row @ solution)[0]
+        return total, (row @ error)[0] + (row.nnz + 2) * _MACHINE_EPSILON * total
+    raise ConvergenceError(
         "cannot compute availability with limited repair crews: "
         f"the Markov chain of {chain.states:,} states did not converge"
     )
 
 
-def _solvers(chain: Chain) -> Iterator[tuple[int, Solver]]:
-    yield 0, _sweeping(chain)
-    if chain.states <= _DIRECT:
-        yield _eliminating(chain)
+def _iter_solvers(chain: MarkovChain) -> Iterator[tuple[int, Solver]]:
+    yield 0, _make_gauss_seidel_solver(chain)
+    if chain.states <= _MAX_LU_STATES:
+        yield _make_lu_solver(chain)
 
 
-def _missed(chain: Chain, values: Columns, found: Columns) -> Columns:
+def _bound_residual(chain: MarkovChain, rewards: Columns, solution: Columns) -> Columns:
     """Return an upper bound on the residual of each state's equation."""
     exits = chain.exits[:, None]
     entries = np.diff(chain.rates.indptr)[:, None]
-    rounding = 2 * (entries + 4) * _ROUNDING * exits * found
-    return np.asarray(np.abs(values + chain.rates @ found - exits * found) + rounding)
+    rounding = 2 * (entries + 4) * _MACHINE_EPSILON * exits * solution
+    return np.asarray(np.abs(rewards + chain.rates @ solution - exits * solution) + rounding)
 
 
-def _covers(chain: Chain, home: int, error: Columns, missed: Columns) -> bool:
+def _is_valid_error_bound(
+    chain: MarkovChain, regeneration_state: int, error: Columns, residual: Columns
+) -> bool:
     exits = chain.exits[:, None]
     entries = np.diff(chain.rates.indptr)[:, None]
-    product = exits * error * (1 - 2 * (entries + 4) * _ROUNDING) - chain.rates @ error
-    product[home] = missed[home]
-    return bool(np.isfinite(error).all() and (product >= missed).all())
+    product = exits * error * (1 - 2 * (entries + 4) * _MACHINE_EPSILON) - chain.rates @ error
+    product[regeneration_state] = residual[regeneration_state]
+    return bool(np.isfinite(error).all() and (product >= residual).all())
 
 
-def _sweeping(chain: Chain) -> Solver:
+def _make_gauss_seidel_solver(chain: MarkovChain) -> Solver:
     """Return an iterative solver, which converges quickly unless the crews are overloaded."""
     from meshlab.availability.crews.kernels.sweeps import sweep
 
     rates = chain.rates
     exits = chain.exits
 
-    def solve(values: Columns, settled: float) -> Columns | None:
-        solution = np.zeros_like(values)
-        for _ in range(_SWEEPS):
-            change = sweep(rates.indptr, rates.indices, rates.data, exits, values, solution)
-            if change <= settled:
+    def solve(rewards: Columns, tolerance: float) -> Columns | None:
+        solution = np.zeros_like(rewards)
+        for _ in range(_MAX_SWEEPS):
+            change = sweep(rates.indptr, rates.indices, rates.data, exits, rewards, solution)
+            if change <= tolerance:
                 return solution
         return None
 
     return solve
 
 
-def _eliminating(chain: Chain) -> tuple[int, Solver]:
+def _make_lu_solver(chain: MarkovChain) -> tuple[int, Solver]:
     """Return a frequently visited regeneration state and a sparse LU solver for its cycles."""
     from scipy.sparse import csc_array, diags_array
     from scipy.sparse.linalg import splu
 
     # The truncation error is bounded by the time to return to the all-up state, so a truncated chain must
     # regenerate there.
-    regeneration_state = 0 if chain.leaving.any() else _frequented(chain)
+    regeneration_state = 0 if chain.truncation_rates.any() else _find_frequent_state(chain)
     other_states = np.delete(np.arange(chain.states), regeneration_state)
     factors = splu(
         csc_array(diags_array(chain.exits) - chain.rates)[other_states][:, other_states],
@@ -125,15 +127,15 @@ def _eliminating(chain: Chain) -> tuple[int, Solver]:
         options={"SymmetricMode": True},
     )
 
-    def solve(values: Columns, settled: float) -> Columns | None:
-        solution = np.zeros_like(values)
-        solution[other_states] = factors.solve(values[other_states])
+    def solve(rewards: Columns, tolerance: float) -> Columns | None:
+        solution = np.zeros_like(rewards)
+        solution[other_states] = factors.solve(rewards[other_states])
         return solution
 
     return regeneration_state, solve
 
 
-def _frequented(chain: Chain) -> int:
+def _find_frequent_state(chain: MarkovChain) -> int:
     """Return the state in which a random walk spends the most time. Any state that is not rare would do."""
     starts = chain.rates.indptr.tolist()
     targets = chain.rates.indices.tolist()
@@ -141,7 +143,7 @@ def _frequented(chain: Chain) -> int:
     exits = chain.exits.tolist()
     time_in_state = np.zeros(chain.states)
     state = 0
-    for draw in np.random.default_rng(0).random(_JUMPS).tolist():
+    for draw in np.random.default_rng(0).random(_RANDOM_WALK_STEPS).tolist():
         time_in_state[state] += 1 / exits[state]
         begin = starts[state]
         end = starts[state + 1]

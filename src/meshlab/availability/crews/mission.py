@@ -11,17 +11,17 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
     from scipy.sparse import csr_array
 
-_FASTER = 1.2
+_UNIFORMISATION_FACTOR = 1.2
 """Uniformisation rate relative to the largest exit rate. A factor above 1 makes the chain aperiodic."""
-_LOOK_EVERY = 16
-_ALIKE = 5e-10
-_LEAST = 1e-290
+_CHECK_INTERVAL_STEPS = 16
+_TAIL_TOLERANCE = 5e-10
+_MIN_PROBABILITY = 1e-290
 
 
-def within(
+def accumulate_rewards(
     rates: csr_array,
     exits: NDArray[np.float64],
-    values: NDArray[np.float64],
+    rewards: NDArray[np.float64],
     seconds: float,
     progress: Callable[[float], None] | None = None,
 ) -> NDArray[np.float64]:
@@ -40,36 +40,38 @@ def within(
     from scipy.sparse import csr_array, diags_array
     from scipy.special import pdtrc
 
-    uniform_rate = _FASTER * float(exits.max())
+    uniform_rate = _UNIFORMISATION_FACTOR * float(exits.max())
     mean_steps = uniform_rate * seconds
     max_steps = int(mean_steps + 12 * np.sqrt(mean_steps) + 40)
     transition_matrix = csr_array((diags_array(1 - exits / uniform_rate) + rates / uniform_rate).T)
     distribution = np.zeros(exits.size)
     distribution[0] = 1.0
-    total = np.zeros(values.shape[1])
+    total = np.zeros(rewards.shape[1])
     for k in range(max_steps):
         next_distribution = transition_matrix @ distribution
-        if k % _LOOK_EVERY == 0:
+        if k % _CHECK_INTERVAL_STEPS == 0:
             if progress:
                 progress(k / max_steps)
             if k < mean_steps - 12 * np.sqrt(mean_steps):
-                reached = next_distribution > _LEAST
+                reached = next_distribution > _MIN_PROBABILITY
                 with np.errstate(divide="ignore"):
                     factors = next_distribution[reached] / distribution[reached]
-                low, high = (_rest(float(f), k, mean_steps) for f in (factors.min(), factors.max()))
-                if high - low <= _ALIKE * low:
-                    return np.asarray((total + (low + high) / 2 * (distribution @ values)) / uniform_rate)
-        total += pdtrc(k, mean_steps) * (distribution @ values)
+                low, high = (
+                    _sum_geometric_tail(float(f), k, mean_steps) for f in (factors.min(), factors.max())
+                )
+                if high - low <= _TAIL_TOLERANCE * low:
+                    return np.asarray((total + (low + high) / 2 * (distribution @ rewards)) / uniform_rate)
+        total += pdtrc(k, mean_steps) * (distribution @ rewards)
         distribution = next_distribution
     return total / uniform_rate
 
 
-def _rest(factor: float, k: int, steps: float) -> float:
+def _sum_geometric_tail(factor: float, k: int, mean_steps: float) -> float:
     """Return the sum over m of factor^m P(N > k + m) for N ~ Poisson(mean_steps). P(N < k) must be negligible."""
     if not np.isfinite(factor):
         return np.inf
     loss = 1 - factor
-    if abs(loss) * steps < 1e-9:
-        return steps - k
+    if abs(loss) * mean_steps < 1e-9:
+        return mean_steps - k
     with np.errstate(over="ignore"):
-        return float(-np.expm1(-k * np.log1p(-loss) - steps * loss) / loss)
+        return float(-np.expm1(-k * np.log1p(-loss) - mean_steps * loss) / loss)

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 from meshlab.model import Distribution
 
-MOST_STAGES = 8
+MAX_STAGES = 8
 """Limit for nearly constant repair times. With eight stages the standard deviation is at least 35 % of the mean."""
 
 
 @dataclass(frozen=True)
-class Phases:
+class PhaseType:
     """A repair time made of exponential stages.
 
     ``start[i]`` is the probability of starting in stage i, and ``rates[i]`` is the rate of that stage.
@@ -21,42 +21,43 @@ class Phases:
 
     start: tuple[float, ...]
     rates: tuple[float, ...]
-    onward: tuple[tuple[tuple[int, float], ...], ...]
+    successors: tuple[tuple[tuple[int, float], ...], ...]
 
     @property
-    def left(self) -> tuple[float, ...]:
+    def mean_remaining_s(self) -> tuple[float, ...]:
         """The mean time from the beginning of each stage to the end of the repair."""
         remaining = [0.0] * len(self.rates)
         for i in reversed(range(len(remaining))):
             remaining[i] = 1 / self.rates[i] + sum(
-                probability * remaining[j] for j, probability in self.onward[i]
+                probability * remaining[j] for j, probability in self.successors[i]
             )
         return tuple(remaining)
 
     @property
     def mean(self) -> float:
         return sum(
-            probability * duration_s for probability, duration_s in zip(self.start, self.left, strict=True)
+            probability * duration_s
+            for probability, duration_s in zip(self.start, self.mean_remaining_s, strict=True)
         )
 
     @property
-    def steps(self) -> tuple[int, ...]:
+    def max_remaining_stages(self) -> tuple[int, ...]:
         """The largest number of stages from each stage, inclusive, to the end of the repair."""
         remaining = [0] * len(self.rates)
         for i in reversed(range(len(remaining))):
-            remaining[i] = 1 + max((remaining[j] for j, _ in self.onward[i]), default=0)
+            remaining[i] = 1 + max((remaining[j] for j, _ in self.successors[i]), default=0)
         return tuple(remaining)
 
-    def after(self, seconds: float) -> Phases:
+    def prepend_stage(self, mean_s: float) -> PhaseType:
         """Return a copy that starts with an additional exponential stage."""
         entry_stages = tuple((i + 1, probability) for i, probability in enumerate(self.start) if probability)
         shifted = tuple(
-            tuple((j + 1, probability) for j, probability in following) for following in self.onward
+            tuple((j + 1, probability) for j, probability in following) for following in self.successors
         )
-        return Phases((1.0, *[0.0] * len(self.start)), (1 / seconds, *self.rates), (entry_stages, *shifted))
+        return PhaseType((1.0, *[0.0] * len(self.start)), (1 / mean_s, *self.rates), (entry_stages, *shifted))
 
 
-def phases(repair: Distribution) -> Phases:
+def fit_phase_type(repair: Distribution) -> PhaseType:
     """Match the first three moments of a repair time, or the first two if three need too many stages.
 
     Notes
@@ -70,10 +71,10 @@ def phases(repair: Distribution) -> Phases:
     Johnson and Taaffe, Matching moments to phase distributions, Stochastic Models 5, 1989. Two moments: Tijms,
     A First Course in Stochastic Models, 2003, appendix B.
     """
-    mean, (second, third) = repair.mean, moments(repair)
+    mean, (second, third) = repair.mean, compute_normalized_moments(repair)
     if repair.kind == "exponential":
-        return Phases((1.0,), (1 / mean,), ((),))
-    for k in range(1, MOST_STAGES // 2 + 1):
+        return PhaseType((1.0,), (1 / mean,), ((),))
+    for k in range(1, MAX_STAGES // 2 + 1):
         m1 = 1 / k
         m2 = second / (k * (k + 1))
         m3 = third / (k * (k + 1) * (k + 2))
@@ -84,25 +85,29 @@ def phases(repair: Distribution) -> Phases:
             fast = (root_sum - root_gap) / 2
             p = (m1 - fast) / root_gap
             rates = (1 / (slow * mean),) * k + (1 / (fast * mean),) * k
-            return Phases(
-                (p, *[0.0] * (k - 1), 1 - p, *[0.0] * (k - 1)), rates, _in_a_row(k) + _in_a_row(k, k)
+            return PhaseType(
+                (p, *[0.0] * (k - 1), 1 - p, *[0.0] * (k - 1)),
+                rates,
+                _link_in_series(k) + _link_in_series(k, k),
             )
-    squared_cv = max(second - 1, 1 / MOST_STAGES)
+    squared_cv = max(second - 1, 1 / MAX_STAGES)
     k = math.ceil(1 / squared_cv - 1e-9)
     p_skip_first = max(
         0.0,
         (k * squared_cv - math.sqrt(max(0.0, k * (1 + squared_cv) - k * k * squared_cv))) / (1 + squared_cv),
     )
-    return Phases(
-        (1 - p_skip_first, p_skip_first, *[0.0] * (k - 2)), ((k - p_skip_first) / mean,) * k, _in_a_row(k)
+    return PhaseType(
+        (1 - p_skip_first, p_skip_first, *[0.0] * (k - 2)),
+        ((k - p_skip_first) / mean,) * k,
+        _link_in_series(k),
     )
 
 
-def _in_a_row(k: int, first: int = 0) -> tuple[tuple[tuple[int, float], ...], ...]:
+def _link_in_series(k: int, first: int = 0) -> tuple[tuple[tuple[int, float], ...], ...]:
     return (*(((first + i, 1.0),) for i in range(1, k)), ())
 
 
-def moments(repair: Distribution) -> tuple[float, float]:
+def compute_normalized_moments(repair: Distribution) -> tuple[float, float]:
     """Return E[X^2] / E[X]^2 and E[X^3] / E[X]^3."""
     a = repair.a
     b = repair.b

@@ -7,9 +7,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
-from meshlab.availability.crews.kinds import counted
-from meshlab.availability.crews.long_run import NotSolved
-from meshlab.availability.crews.proven import MOST_STATES, Proven, Solved, solved, way_back
+from meshlab.availability.crews.kinds import lump_components
+from meshlab.availability.crews.long_run import ConvergenceError
+from meshlab.availability.crews.proven import (
+    MAX_STATES,
+    BoundedValue,
+    ChainSolution,
+    bound_recovery_time,
+    solve_crew_chain,
+)
 from meshlab.availability.crews.states import TooManyStates
 from meshlab.availability.sampling import sample_mission
 from meshlab.availability.sampling.crews import Crews
@@ -17,15 +23,15 @@ from meshlab.availability.trees.circuit import Circuit
 from meshlab.model import Estimate
 
 if TYPE_CHECKING:
-    from meshlab.availability.sampling import MissionSampled
+    from meshlab.availability.sampling import MissionEstimate
     from meshlab.model import Reliability
 
-HISTORIES = 1 << 14
+DEFAULT_HISTORIES = 1 << 14
 """Number of histories to sample if the chain is too large."""
 
 
 @dataclass(frozen=True)
-class InMission:
+class CrewMission:
     """Mean unavailability, expected outages and outage probability of a mission that starts with all components up."""
 
     seconds: float
@@ -45,7 +51,7 @@ class InMission:
 
 
 @dataclass(frozen=True)
-class Repaired:
+class CrewAvailability:
     """The availability of a service with limited repair crews.
 
     Exact results have rigorous bounds. Sampled results have 95 % confidence intervals, and cover either the
@@ -56,7 +62,7 @@ class Repaired:
     method: Literal["exact", "sampled"]
     why: str
     unavailability: Estimate | None
-    mission: InMission | None
+    mission: CrewMission | None
 
     def to_dict(self) -> dict[str, Any]:
         steady = self.unavailability
@@ -71,16 +77,16 @@ class Repaired:
         }
 
 
-def repaired(
+def availability_with_crews(
     circuit: Circuit,
     parts: Mapping[str, Reliability],
     crews: Crews,
     *,
     end: float | None = None,
-    most_states: int = MOST_STATES,
+    most_states: int = MAX_STATES,
     progress: Callable[[str], None] | None = None,
     **sampling: Any,
-) -> Repaired:
+) -> CrewAvailability:
     """Compute steady-state and mission availability when failed components wait for a repair crew.
 
     The crews repair only the components of this circuit.
@@ -95,51 +101,57 @@ def repaired(
         Options for `sample_mission`: `samples`, `half_width`, `seed`, `workers` and `scheduler`.
     """
     try:
-        return _exact(
-            crews, solved(circuit, parts, crews, end=end, most_states=most_states, progress=progress), end
+        return _to_exact_result(
+            crews,
+            solve_crew_chain(circuit, parts, crews, end=end, most_states=most_states, progress=progress),
+            end,
         )
-    except (TooManyStates, NotSolved) as error:
+    except (TooManyStates, ConvergenceError) as error:
         reason = str(error)
     if sampling.get("samples") is None and sampling.get("half_width") is None:
-        sampling["samples"] = HISTORIES
+        sampling["samples"] = DEFAULT_HISTORIES
     if end is not None:
         result = sample_mission(circuit, parts, end=end, crews=crews, **sampling)
-        return Repaired(crews, "sampled", reason, None, _in_mission(result))
-    begin = _settled(circuit, parts, crews)
+        return CrewAvailability(crews, "sampled", reason, None, _to_crew_mission(result))
+    begin = _estimate_warmup_s(circuit, parts, crews)
     result = sample_mission(circuit, parts, begin=begin, end=3 * begin, crews=crews, **sampling)
-    return Repaired(crews, "sampled", reason, _sampled(result.unavailability, result.interval), None)
+    return CrewAvailability(
+        crews, "sampled", reason, _to_sampled_estimate(result.unavailability, result.interval), None
+    )
 
 
-def _settled(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -> float:
+def _estimate_warmup_s(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -> float:
     """Return the time after which the initial all-up state has a negligible effect."""
-    groups = counted(circuit, parts, crews).kinds
-    recovery_s = way_back(groups, crews, sum(group.size for group in groups))
-    return 10 * (recovery_s if math.isfinite(recovery_s) else max(1 / group.fails for group in groups))
+    groups = lump_components(circuit, parts, crews).groups
+    recovery_s = bound_recovery_time(groups, crews, sum(group.size for group in groups))
+    return 10 * (recovery_s if math.isfinite(recovery_s) else max(1 / group.failure_rate for group in groups))
 
 
-def _exact(crews: Crews, found: Solved, end: float | None) -> Repaired:
-    reason = f"{found.states:,} states"
-    if not found.whole:
-        reason += f", up to {found.depth} components down at once"
+def _to_exact_result(crews: Crews, result: ChainSolution, end: float | None) -> CrewAvailability:
+    reason = f"{result.states:,} states"
+    if not result.is_complete:
+        reason += f", up to {result.depth} components down at once"
     mission = None
-    if end is not None and found.mission is not None:
-        down, outages, unreliability = found.mission
-        mission = InMission(end, _proven(down), outages.value, _proven(unreliability))
-    return Repaired(crews, "exact", reason, _proven(found.unavailability), mission)
+    if end is not None and result.mission is not None:
+        down, outages, unreliability = result.mission
+        mission = CrewMission(
+            end, _to_proven_estimate(down), outages.value, _to_proven_estimate(unreliability)
+        )
+    return CrewAvailability(crews, "exact", reason, _to_proven_estimate(result.unavailability), mission)
 
 
-def _proven(one: Proven) -> Estimate:
-    return Estimate(one.low, one.value, one.high, 1.0, "proven")
+def _to_proven_estimate(bounded: BoundedValue) -> Estimate:
+    return Estimate(bounded.low, bounded.value, bounded.high, 1.0, "proven")
 
 
-def _sampled(value: float, interval: tuple[float, float]) -> Estimate:
+def _to_sampled_estimate(value: float, interval: tuple[float, float]) -> Estimate:
     return Estimate(interval[0], value, interval[1], 0.95, "sampled")
 
 
-def _in_mission(found: MissionSampled) -> InMission:
-    return InMission(
-        found.end,
-        _sampled(found.unavailability, found.interval),
-        found.outages,
-        _sampled(found.unreliability, found.unreliability_interval),
+def _to_crew_mission(result: MissionEstimate) -> CrewMission:
+    return CrewMission(
+        result.end,
+        _to_sampled_estimate(result.unavailability, result.interval),
+        result.outages,
+        _to_sampled_estimate(result.unreliability, result.unreliability_interval),
     )

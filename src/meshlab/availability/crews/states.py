@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.availability.crews.kinds import Kind, words
-from meshlab.availability.crews.waiting import Counts, Line, Waiting
-from meshlab.availability.sampling.crews import Crews, Order
+from meshlab.availability.crews.kinds import ComponentGroup, pack_rows
+from meshlab.availability.crews.waiting import FifoRepairQueue, PriorityRepairQueue, RepairQueue
+from meshlab.availability.sampling.crews import Crews, RepairOrder
 from meshlab.model.errors import MeshlabError
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 
-_BLOCK = 1 << 14  # states expanded together
+_BLOCK_STATES = 1 << 14  # states expanded together
 # Limit on states x columns. It lowers the default state limit once a state has over about a hundred columns.
 _MAX_CELLS = 1 << 27
 
@@ -30,7 +30,7 @@ class TooManyStates(MeshlabError):
 
 
 @dataclass(frozen=True, eq=False)
-class Chain:
+class MarkovChain:
     """A continuous-time Markov chain. In state 0 all components are up.
 
     ``rates[s, t]`` is the rate per second from s to t. ``truncation_rates[s]`` is the rate from s into states
@@ -38,21 +38,21 @@ class Chain:
     """
 
     rates: csr_array
-    leaving: NDArray[np.float64]
+    truncation_rates: NDArray[np.float64]
     down: NDArray[np.int64]
 
     @property
     def states(self) -> int:
-        return int(self.leaving.size)
+        return int(self.truncation_rates.size)
 
     @property
     def exits(self) -> NDArray[np.float64]:
         """The total exit rate of each state."""
-        return np.asarray(self.rates.sum(axis=1)).ravel() + self.leaving
+        return np.asarray(self.rates.sum(axis=1)).ravel() + self.truncation_rates
 
 
 @dataclass(frozen=True, eq=False)
-class Moves:
+class TransitionBatch:
     """Transitions as parallel arrays: source row index, rate and target state."""
 
     source: NDArray[np.int64]
@@ -60,125 +60,139 @@ class Moves:
     rows: NDArray[np.uint16]
 
     @classmethod
-    def of(cls, several: list[Moves]) -> Moves:
+    def concatenate(cls, batches: list[TransitionBatch]) -> TransitionBatch:
         return cls(
-            np.concatenate([batch.source for batch in several]),
-            np.concatenate([batch.rate for batch in several]),
-            np.concatenate([batch.rows for batch in several]),
+            np.concatenate([batch.source for batch in batches]),
+            np.concatenate([batch.rate for batch in batches]),
+            np.concatenate([batch.rows for batch in batches]),
         )
 
 
-class Shop:
+class RepairShop:
     """The transition rules. A state is a row: the number of repairs in each stage, followed by the queue."""
 
-    def __init__(self, kinds: tuple[Kind, ...], crews: Crews, depth: int) -> None:
-        self.kinds = kinds
+    def __init__(self, groups: tuple[ComponentGroup, ...], crews: Crews, depth: int) -> None:
+        self.groups = groups
         self.crews = crews
         self.depth = depth
-        self.first = np.concatenate([[0], np.cumsum([len(k.repair.rates) for k in kinds])]).astype(int)
-        self.stages = int(self.first[-1])
-        self.waiting: Waiting
-        if crews.order is Order.FIRST_COME and len(kinds) > 1:
-            self.waiting = Line(len(kinds), depth)
+        self.stage_offsets = np.concatenate([[0], np.cumsum([len(k.repair.rates) for k in groups])]).astype(
+            int
+        )
+        self.stages = int(self.stage_offsets[-1])
+        self.queue: RepairQueue
+        if crews.order is RepairOrder.FIRST_COME and len(groups) > 1:
+            self.queue = FifoRepairQueue(len(groups), depth)
         else:
-            self.waiting = Counts([k.rank for k in kinds])
+            self.queue = PriorityRepairQueue([k.rank for k in groups])
 
     @property
     def columns(self) -> int:
-        return self.stages + self.waiting.columns
+        return self.stages + self.queue.columns
 
-    def down(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
+    def count_failed(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
         """Return the number of failed components in each group."""
-        in_repair = np.add.reduceat(rows[:, : self.stages].astype(np.int64), self.first[:-1], axis=1)
-        return np.asarray(in_repair + self.waiting.counts(rows[:, self.stages :]))
+        in_repair = np.add.reduceat(rows[:, : self.stages].astype(np.int64), self.stage_offsets[:-1], axis=1)
+        return np.asarray(in_repair + self.queue.count_waiting(rows[:, self.stages :]))
 
-    def steps(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
+    def count_steps_to_recovery(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
         """Return the most transitions from each state to the all-up state if nothing else fails."""
-        remaining_stages = [group.repair.steps for group in self.kinds]
-        waiting = self.waiting.counts(rows[:, self.stages :]) @ [
+        remaining_stages = [group.repair.max_remaining_stages for group in self.groups]
+        waiting = self.queue.count_waiting(rows[:, self.stages :]) @ [
             1 + max(stages) for stages in remaining_stages
         ]
         return np.asarray(
             rows[:, : self.stages].astype(np.int64) @ np.concatenate(remaining_stages) + waiting
         )
 
-    def moves(self, rows: NDArray[np.uint16]) -> tuple[Moves, NDArray[np.float64]]:
+    def expand(self, rows: NDArray[np.uint16]) -> tuple[TransitionBatch, NDArray[np.float64]]:
         """Return the transitions out of each state, and its rate into states with more than `depth` failures."""
-        down = self.down(rows)
+        down = self.count_failed(rows)
         at_max_depth = down.sum(axis=1) >= self.depth
         truncation_rates = np.zeros(len(rows))
         batches = []
-        for k, group in enumerate(self.kinds):
-            rate = (group.size - down[:, k]) * group.fails
+        for k, group in enumerate(self.groups):
+            rate = (group.size - down[:, k]) * group.failure_rate
             truncation_rates += np.where(at_max_depth, rate, 0.0)
-            transitions = _some(rows, np.where(at_max_depth, 0.0, rate))
-            self.waiting.join(transitions.rows[:, self.stages :], k)
+            transitions = _select_enabled(rows, np.where(at_max_depth, 0.0, rate))
+            self.queue.enqueue(transitions.rows[:, self.stages :], k)
             batches.append(transitions)
-            batches.extend(self._stages(rows, k))
-        changed = Moves.of(batches)
-        if self.crews.order is Order.SEARCH:
-            return Moves.of([changed, *self._searches(rows)]), truncation_rates
-        return self._begun(changed), truncation_rates
+            batches.extend(self._complete_stages(rows, k))
+        changed = TransitionBatch.concatenate(batches)
+        if self.crews.order is RepairOrder.SEARCH:
+            return TransitionBatch.concatenate([changed, *self._complete_inspections(rows)]), truncation_rates
+        return self._dispatch_crews(changed), truncation_rates
 
-    def _stages(self, rows: NDArray[np.uint16], k: int) -> list[Moves]:
+    def _complete_stages(self, rows: NDArray[np.uint16], k: int) -> list[TransitionBatch]:
         """Return the transitions that complete a repair stage of group `k`."""
         batches = []
-        repair = self.kinds[k].repair
+        repair = self.groups[k].repair
         for i, rate in enumerate(repair.rates):
-            stage = self.first[k] + i
-            for following, probability in repair.onward[i] or ((None, 1.0),):
-                transitions = _some(rows, rows[:, stage].astype(np.float64) * (rate * probability))
+            stage = self.stage_offsets[k] + i
+            for following, probability in repair.successors[i] or ((None, 1.0),):
+                transitions = _select_enabled(rows, rows[:, stage].astype(np.float64) * (rate * probability))
                 transitions.rows[:, stage] -= 1
                 if following is not None:
-                    transitions.rows[:, self.first[k] + following] += 1
+                    transitions.rows[:, self.stage_offsets[k] + following] += 1
                 batches.append(transitions)
         return batches
 
-    def _begun(self, moves: Moves) -> Moves:
+    def _dispatch_crews(self, transitions: TransitionBatch) -> TransitionBatch:
         """Start the next repair in each target state that has a free crew and a waiting component."""
-        free = moves.rows[:, : self.stages].sum(axis=1) < self.crews.count
-        can_dispatch = free & (moves.rows[:, self.stages :] > 0).any(axis=1)
+        free = transitions.rows[:, : self.stages].sum(axis=1) < self.crews.count
+        can_dispatch = free & (transitions.rows[:, self.stages :] > 0).any(axis=1)
         if not can_dispatch.any():
-            return moves
-        dispatched = Moves(moves.source[can_dispatch], moves.rate[can_dispatch], moves.rows[can_dispatch])
-        others = Moves(moves.source[~can_dispatch], moves.rate[~can_dispatch], moves.rows[~can_dispatch])
-        probabilities = self.waiting.next(dispatched.rows[:, self.stages :])
-        return Moves.of([others, *self._starts(dispatched, dispatched.rate[:, None] * probabilities)])
+            return transitions
+        dispatched = TransitionBatch(
+            transitions.source[can_dispatch], transitions.rate[can_dispatch], transitions.rows[can_dispatch]
+        )
+        others = TransitionBatch(
+            transitions.source[~can_dispatch],
+            transitions.rate[~can_dispatch],
+            transitions.rows[~can_dispatch],
+        )
+        probabilities = self.queue.dispatch_probabilities(dispatched.rows[:, self.stages :])
+        return TransitionBatch.concatenate(
+            [others, *self._start_repairs(dispatched, dispatched.rate[:, None] * probabilities)]
+        )
 
-    def _searches(self, rows: NDArray[np.uint16]) -> list[Moves]:
+    def _complete_inspections(self, rows: NDArray[np.uint16]) -> list[TransitionBatch]:
         """Return the transitions that complete an inspection. Every free crew inspects each location with a failure."""
         free = self.crews.count - rows[:, : self.stages].sum(axis=1).astype(int)
-        waiting = self.waiting.counts(rows[:, self.stages :])
-        places = [group.place for group in self.kinds]
+        waiting = self.queue.count_waiting(rows[:, self.stages :])
+        places = [group.place for group in self.groups]
         same_place = np.array([[a == b for b in places] for a in places], int)
         share = waiting / np.maximum(waiting @ same_place, 1)
-        identity = Moves(np.arange(len(rows)), np.ones(len(rows)), rows)
-        return self._starts(identity, share * (free / self.crews.inspection)[:, None])
+        identity = TransitionBatch(np.arange(len(rows)), np.ones(len(rows)), rows)
+        return self._start_repairs(identity, share * (free / self.crews.inspection)[:, None])
 
-    def _starts(self, moves: Moves, rates: NDArray[np.float64]) -> list[Moves]:
+    def _start_repairs(
+        self, transitions: TransitionBatch, rates: NDArray[np.float64]
+    ) -> list[TransitionBatch]:
         """Return the transitions that start a repair at the given rates (one column per group)."""
         batches = []
-        for k, group in enumerate(self.kinds):
+        for k, group in enumerate(self.groups):
             for i, probability in enumerate(group.repair.start):
-                started = _some(moves.rows, rates[:, k] * probability)
-                self.waiting.leave(started.rows[:, self.stages :], k)
-                started.rows[:, self.first[k] + i] += 1
-                batches.append(Moves(moves.source[started.source], started.rate, started.rows))
+                started = _select_enabled(transitions.rows, rates[:, k] * probability)
+                self.queue.dequeue(started.rows[:, self.stages :], k)
+                started.rows[:, self.stage_offsets[k] + i] += 1
+                batches.append(
+                    TransitionBatch(transitions.source[started.source], started.rate, started.rows)
+                )
         return batches
 
 
-def _some(rows: NDArray[np.uint16], rate: NDArray[np.float64]) -> Moves:
+def _select_enabled(rows: NDArray[np.uint16], rate: NDArray[np.float64]) -> TransitionBatch:
     """Return transitions holding a copy of each row whose rate is nonzero."""
     indices = np.flatnonzero(rate)
-    return Moves(indices, rate[indices], rows[indices])
+    return TransitionBatch(indices, rate[indices], rows[indices])
 
 
-def explored(
-    kinds: tuple[Kind, ...],
+def build_chain(
+    groups: tuple[ComponentGroup, ...],
     crews: Crews,
     depth: int,
-    most_states: int,
-) -> Chain:
+    max_states: int,
+) -> MarkovChain:
     """Build the chain of all states with at most `depth` failed components.
 
     Raises
@@ -186,16 +200,16 @@ def explored(
     TooManyStates
         There are more than `max_states` states.
     """
-    shop = Shop(kinds, crews, depth)
-    state_limit = min(most_states, _MAX_CELLS // shop.columns)
+    shop = RepairShop(groups, crews, depth)
+    state_limit = min(max_states, _MAX_CELLS // shop.columns)
     new_states = np.zeros((1, shop.columns), np.uint16)
-    state_index = {words(new_states).item(): 0}
-    explored_blocks: list[_Seen] = []
+    state_index = {pack_rows(new_states).item(): 0}
+    explored_blocks: list[_ExploredBlock] = []
     blocks = deque([new_states])
     while blocks:
         block = blocks.popleft()
-        transitions, truncation_rates = shop.moves(block)
-        keys, first, inverse = np.unique(words(transitions.rows), return_index=True, return_inverse=True)
+        transitions, truncation_rates = shop.expand(block)
+        keys, first, inverse = np.unique(pack_rows(transitions.rows), return_index=True, return_inverse=True)
         known_count = len(state_index)
         indices = np.array([state_index.setdefault(key, len(state_index)) for key in keys.tolist()], np.int64)
         if len(state_index) > state_limit:
@@ -203,21 +217,21 @@ def explored(
                 f"too many failure combinations to solve exactly: the repair model has more than {state_limit:,} states"
             )
         explored_blocks.append(
-            _Seen(
+            _ExploredBlock(
                 transitions.source,
                 indices[inverse],
                 transitions.rate,
                 truncation_rates,
-                shop.down(block),
-                shop.steps(block),
+                shop.count_failed(block),
+                shop.count_steps_to_recovery(block),
             )
         )
         new_states = transitions.rows[first[indices >= known_count]]
-        blocks.extend(new_states[i : i + _BLOCK] for i in range(0, len(new_states), _BLOCK))
-    return _chain(explored_blocks)
+        blocks.extend(new_states[i : i + _BLOCK_STATES] for i in range(0, len(new_states), _BLOCK_STATES))
+    return _assemble_chain(explored_blocks)
 
 
-class _Seen(NamedTuple):
+class _ExploredBlock(NamedTuple):
     """The transitions and properties of consecutively numbered states."""
 
     sources: NDArray[np.int64]
@@ -228,17 +242,17 @@ class _Seen(NamedTuple):
     steps: NDArray[np.int64]
 
 
-def _chain(seen: list[_Seen]) -> Chain:
+def _assemble_chain(blocks: list[_ExploredBlock]) -> MarkovChain:
     """Order states by distance from the all-up state, so that one Gauss-Seidel sweep propagates through them all."""
     from scipy.sparse import coo_array
 
-    offsets = np.cumsum([0, *(block.leaving.size for block in seen)])
-    order = np.argsort(np.concatenate([block.steps for block in seen]), kind="stable")
+    offsets = np.cumsum([0, *(block.leaving.size for block in blocks)])
+    order = np.argsort(np.concatenate([block.steps for block in blocks]), kind="stable")
     new_index = np.empty(order.size, np.int64)
     new_index[order] = np.arange(order.size)
-    sources = np.concatenate([block.sources + offset for block, offset in zip(seen, offsets, strict=False)])
-    targets = np.concatenate([block.targets for block in seen])
-    rates = np.concatenate([block.rates for block in seen])
+    sources = np.concatenate([block.sources + offset for block, offset in zip(blocks, offsets, strict=False)])
+    targets = np.concatenate([block.targets for block in blocks])
+    rates = np.concatenate([block.rates for block in blocks])
     matrix = coo_array((rates, (new_index[sources], new_index[targets])), (order.size, order.size)).tocsr()
-    leaving, down = (np.concatenate([block[i] for block in seen]) for i in (3, 4))
-    return Chain(matrix, leaving[order], down[order])
+    leaving, down = (np.concatenate([block[i] for block in blocks]) for i in (3, 4))
+    return MarkovChain(matrix, leaving[order], down[order])

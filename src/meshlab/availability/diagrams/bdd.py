@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 FALSE_EDGE = 0
 TRUE_EDGE = 1
-MOST_ENTRIES = 1 << 23
-_TABLE_ENTRIES = 4
+MAX_CACHE_ENTRIES = 1 << 23
+_TABLE_SLOTS_PER_NODE = 4
 """Size of the unique table. With two slots, collisions slow the Aralia benchmark tree das9701 by 5 %."""
 
 
@@ -30,7 +30,7 @@ class TooManyNodes(MeshlabError):
         self.gates = gates
 
 
-class Stopped(MeshlabError):
+class SolverStopped(MeshlabError):
     """The solver reached its deadline or was cancelled."""
 
     exit_code = 1
@@ -53,7 +53,7 @@ class Diagram:
         return int(self.levels.size)
 
 
-class Store:
+class BddManager:
     """A set of BDDs that share nodes and a variable order. Edges are plain integers.
 
     Parameters
@@ -66,21 +66,21 @@ class Store:
         Conjunction cache entries per node. A small cache fits in the CPU cache but causes more recomputation.
     """
 
-    def __init__(self, variables: int, most_nodes: int = 50_000_000, entries: float = 2.0) -> None:
+    def __init__(self, variables: int, max_nodes: int = 50_000_000, cache_ratio: float = 2.0) -> None:
         self.variables = variables
-        self._entries = entries
+        self._cache_ratio = cache_ratio
         size = 1 << 12
-        self._make_room(size)
+        self._allocate_nodes(size)
         self._nodes[0, 0] = variables
-        self._table = np.zeros(_TABLE_ENTRIES * size, np.int32)
-        self._cache = _rows(2 * size)
+        self._table = np.zeros(_TABLE_SLOTS_PER_NODE * size, np.int32)
+        self._cache = _allocate_triples(2 * size)
         self._stack = np.zeros((variables + 3, 7), np.int64)
-        self.control = np.array([1, most_nodes, 0, 0], np.int64)
+        self.control = np.array([1, max_nodes, 0, 0], np.int64)
 
     @classmethod
-    def holding(cls, diagram: Diagram, most_nodes: int) -> Store:
+    def from_diagram(cls, diagram: Diagram, max_nodes: int) -> BddManager:
         """Return a manager that contains the diagram's nodes under the same indices."""
-        manager = cls(diagram.variables, most_nodes)
+        manager = cls(diagram.variables, max_nodes)
         while len(manager._nodes) <= diagram.nodes:
             manager._grow()
         for target, source in zip(
@@ -104,28 +104,28 @@ class Store:
         self.control[2] = 1
 
     def variable(self, level: int) -> int:
-        from meshlab.availability.diagrams.bdd_kernels import variable
+        from meshlab.availability.diagrams.bdd_kernels import make_variable
 
-        while (edge := int(variable(level, *self.nodes_arrays, self._table, self.control))) < 0:
-            self.after(edge)
+        while (edge := int(make_variable(level, *self.nodes_arrays, self._table, self.control))) < 0:
+            self.handle_status(edge)
         return edge
 
-    def both(self, f: int, g: int) -> int:
-        from meshlab.availability.diagrams.bdd_kernels import conjunction
+    def apply_and(self, f: int, g: int) -> int:
+        from meshlab.availability.diagrams.bdd_kernels import conjoin
 
-        while (edge := int(conjunction(f, g, *self.nodes_arrays, *self.work_arrays))) < 0:
-            self.after(edge)
+        while (edge := int(conjoin(f, g, *self.nodes_arrays, *self.work_arrays))) < 0:
+            self.handle_status(edge)
         return edge
 
-    def either(self, f: int, g: int) -> int:
-        return self.both(f ^ 1, g ^ 1) ^ 1
+    def apply_or(self, f: int, g: int) -> int:
+        return self.apply_and(f ^ 1, g ^ 1) ^ 1
 
-    def after(self, code: int, first: int = 1) -> None:
+    def handle_status(self, code: int, first: int = 1) -> None:
         """Grow the arrays or raise, according to a kernel's status code. Nodes from `first` on are rehashed."""
         from meshlab.availability.diagrams.bdd_kernels import FULL, GROW, STOPPED
 
         if code == STOPPED:
-            raise Stopped("the exact availability calculation was stopped before it finished")
+            raise SolverStopped("the exact availability calculation was stopped before it finished")
         if code == FULL:
             raise TooManyNodes(
                 "the fault tree is too large to solve exactly: "
@@ -137,15 +137,15 @@ class Store:
     def _grow(self, first: int = 1) -> None:
         size = 2 * len(self._nodes)
         old = self._nodes
-        self._make_room(size)
+        self._allocate_nodes(size)
         self._nodes[: len(old)] = old
-        self._rehash(_TABLE_ENTRIES * size, first)
-        if len(self._cache) < min(int(size * self._entries), MOST_ENTRIES):
-            self._cache = _rows(2 * len(self._cache))
+        self._rehash(_TABLE_SLOTS_PER_NODE * size, first)
+        if len(self._cache) < min(int(size * self._cache_ratio), MAX_CACHE_ENTRIES):
+            self._cache = _allocate_triples(2 * len(self._cache))
 
-    def _make_room(self, size: int) -> None:
-        self._nodes = _rows(size)
-        self.nodes_arrays = _columns(self._nodes)
+    def _allocate_nodes(self, size: int) -> None:
+        self._nodes = _allocate_triples(size)
+        self.nodes_arrays = _split_columns(self._nodes)
 
     def _rehash(self, size: int, first: int = 1) -> None:
         from meshlab.availability.diagrams.bdd_kernels import rehash
@@ -153,14 +153,20 @@ class Store:
         self._table = np.zeros(size, np.int32)
         rehash(self._table, *self.nodes_arrays, first, self.nodes)
 
-    def rounded(self, f: int, most: int, up: bool, monotone: bool, q: NDArray[np.float64]) -> int:
+    def approximate(
+        self, f: int, max_nodes: int, round_up: bool, monotone: bool, q: NDArray[np.float64]
+    ) -> int:
         """Under-approximate `f` with at most about `max_nodes` nodes, or over-approximate it if `round_up` is set.
 
         The nodes that affect the probability most are retained. ``q[i, 0]`` is the probability of variable i.
         Set `monotone` if `f` or its negation is monotone: a dropped node is then replaced by its low branch
         (its high branch when rounding up). Otherwise it is replaced by a constant.
         """
-        from meshlab.availability.diagrams.bdd_kernels import losses, probabilities, rounded
+        from meshlab.availability.diagrams.bdd_kernels import (
+            compute_pruning_losses,
+            prune_nodes,
+            sweep_probabilities,
+        )
 
         if f < 2:
             return f
@@ -168,25 +174,38 @@ class Store:
         levels, lows, highs = (array[: last + 1] for array in self.nodes_arrays)
         p_true = np.empty((last + 1, 1))
         p_false = np.empty((last + 1, 1))
-        probabilities(levels, lows, highs, q, p_true, p_false)
+        sweep_probabilities(levels, lows, highs, q, p_true, p_false)
         loss = np.zeros((last + 1, 2))
-        losses(f, levels, lows, highs, q, p_true, p_false, monotone, up, np.zeros((last + 1, 2)), loss)
+        compute_pruning_losses(
+            f, levels, lows, highs, q, p_true, p_false, monotone, round_up, np.zeros((last + 1, 2)), loss
+        )
         reachable_losses = loss[loss > 0]
-        if reachable_losses.size <= most:
+        if reachable_losses.size <= max_nodes:
             return f
         threshold = float(
-            np.partition(reachable_losses, reachable_losses.size - most)[reachable_losses.size - most]
+            np.partition(reachable_losses, reachable_losses.size - max_nodes)[
+                reachable_losses.size - max_nodes
+            ]
         )
         new_edges = np.zeros(loss.shape, np.int64)
         node = 1
         while node <= last:
-            arrays = (*self.nodes_arrays, loss, threshold, monotone, up, new_edges, self._table, self.control)
-            node = int(rounded(node, last, *arrays))
+            arrays = (
+                *self.nodes_arrays,
+                loss,
+                threshold,
+                monotone,
+                round_up,
+                new_edges,
+                self._table,
+                self.control,
+            )
+            node = int(prune_nodes(node, last, *arrays))
             if node <= last:
-                self.after(int(self.control[3]))
+                self.handle_status(int(self.control[3]))
         return int(new_edges[last, f & 1])
 
-    def collect(self, roots: Iterable[int]) -> list[int]:
+    def collect_garbage(self, roots: Iterable[int]) -> list[int]:
         """Free the nodes that are unreachable from `roots`, and return the roots' new edges in order."""
         from meshlab.availability.diagrams.bdd_kernels import compact
 
@@ -196,21 +215,23 @@ class Store:
         self._cache[:] = 0
         return [int(edge) for edge in edges]
 
-    def diagram(self, root: int) -> Diagram:
+    def extract_diagram(self, root: int) -> Diagram:
         """Copy one function into a standalone diagram."""
         from meshlab.availability.diagrams.bdd_kernels import compact
 
         nodes = self._nodes[: self.nodes].copy()
         edge = np.array([root], np.int64)
-        node_count = int(compact(edge, *_columns(nodes), np.zeros(self.nodes, np.int32)))
-        levels, lows, highs = (column.copy() for column in _columns(nodes[:node_count]))
+        node_count = int(compact(edge, *_split_columns(nodes), np.zeros(self.nodes, np.int32)))
+        levels, lows, highs = (column.copy() for column in _split_columns(nodes[:node_count]))
         return Diagram(levels, lows, highs, int(edge[0]), self.variables)
 
 
-def _rows(count: int) -> NDArray[np.int32]:
+def _allocate_triples(count: int) -> NDArray[np.int32]:
     """Allocate rows for nodes (level, low, high) or cache entries (two operands and their result)."""
     return np.zeros((count, 3), np.int32)
 
 
-def _columns(nodes: NDArray[np.int32]) -> tuple[NDArray[np.int32], NDArray[np.int32], NDArray[np.int32]]:
+def _split_columns(
+    nodes: NDArray[np.int32],
+) -> tuple[NDArray[np.int32], NDArray[np.int32], NDArray[np.int32]]:
     return nodes[:, 0], nodes[:, 1], nodes[:, 2]

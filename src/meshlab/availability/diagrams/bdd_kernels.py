@@ -29,7 +29,7 @@ FULL = -4
 
 
 @inlined
-def _slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
+def _hash_slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
     h = np.uint64(level) * np.uint64(0x9E3779B97F4A7C15)
     h ^= np.uint64(low) * np.uint64(0xC2B2AE3D27D4EB4F)
     h ^= np.uint64(high) * np.uint64(0x165667B19E3779F9)
@@ -40,7 +40,7 @@ def _slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
 
 
 @inlined
-def _node(
+def _find_or_add_node(
     level: Int, low: Int, high: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array
 ) -> Int:
     """Return the edge to the node (level, low, high), or a status code."""
@@ -50,7 +50,7 @@ def _node(
     low ^= complement
     high ^= complement
     mask = table.size - 1
-    slot = _slot(level, low, high, mask)
+    slot = _hash_slot(level, low, high, mask)
     while True:
         node = table[slot]
         if node == 0:
@@ -72,13 +72,13 @@ def _node(
 
 
 @compiled
-def variable(level: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array) -> Int:
+def make_variable(level: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array) -> Int:
     """Return the edge of a single variable, or a status code."""
-    return _node(level, 0, 1, levels, lows, highs, table, control)
+    return _find_or_add_node(level, 0, 1, levels, lows, highs, table, control)
 
 
 @compiled
-def conjunction(
+def conjoin(
     f: Int,
     g: Int,
     levels: Array,
@@ -116,7 +116,7 @@ def conjunction(
                 result = b
                 depth -= 1
                 continue
-            slot = _slot(np.int64(7), a, b, mask)
+            slot = _hash_slot(np.int64(7), a, b, mask)
             if cache[slot, 0] == a and cache[slot, 1] == b:
                 result = np.int64(cache[slot, 2])
                 depth -= 1
@@ -161,12 +161,14 @@ def conjunction(
             stack[depth, 1] = b1
             stack[depth, 2] = 0
         else:
-            result = _node(stack[depth, 5], stack[depth, 6], result, levels, lows, highs, table, control)
+            result = _find_or_add_node(
+                stack[depth, 5], stack[depth, 6], result, levels, lows, highs, table, control
+            )
             if result < 0:
                 return result
             a = stack[depth, 0]
             b = stack[depth, 1]
-            slot = _slot(np.int64(7), a, b, mask)
+            slot = _hash_slot(np.int64(7), a, b, mask)
             cache[slot, 0] = a
             cache[slot, 1] = b
             cache[slot, 2] = result
@@ -179,7 +181,7 @@ def rehash(table: Array, levels: Array, lows: Array, highs: Array, first: Int, c
     """Insert the existing nodes into an empty unique table."""
     mask = table.size - 1
     for node in range(first, count):
-        slot = _slot(np.int64(levels[node]), np.int64(lows[node]), np.int64(highs[node]), mask)
+        slot = _hash_slot(np.int64(levels[node]), np.int64(lows[node]), np.int64(highs[node]), mask)
         while table[slot] != 0:
             slot = (slot + 1) & mask
         table[slot] = node
@@ -214,15 +216,17 @@ def compact(roots: Array, levels: Array, lows: Array, highs: Array, keep: Array)
 
 
 @compiled
-def probabilities(levels: Array, lows: Array, highs: Array, q: Array, held: Array, missed: Array) -> None:
+def sweep_probabilities(
+    levels: Array, lows: Array, highs: Array, q: Array, p_true: Array, p_false: Array
+) -> None:
     """Compute bottom-up the probabilities that each node is true and false, for each column of `q`.
 
     Both are stored because computing the smaller one as 1 - p would lose precision.
     """
     columns = q.shape[1]
     for c in range(columns):
-        held[0, c] = 0.0
-        missed[0, c] = 1.0
+        p_true[0, c] = 0.0
+        p_false[0, c] = 1.0
     for node in range(1, levels.size):
         level = levels[node]
         low = lows[node] >> 1
@@ -230,24 +234,24 @@ def probabilities(levels: Array, lows: Array, highs: Array, q: Array, held: Arra
         if highs[node] & 1:
             for c in range(columns):
                 p = q[level, c]
-                held[node, c] = (1.0 - p) * held[low, c] + p * missed[high, c]
-                missed[node, c] = (1.0 - p) * missed[low, c] + p * held[high, c]
+                p_true[node, c] = (1.0 - p) * p_true[low, c] + p * p_false[high, c]
+                p_false[node, c] = (1.0 - p) * p_false[low, c] + p * p_true[high, c]
         else:
             for c in range(columns):
                 p = q[level, c]
-                held[node, c] = (1.0 - p) * held[low, c] + p * held[high, c]
-                missed[node, c] = (1.0 - p) * missed[low, c] + p * missed[high, c]
+                p_true[node, c] = (1.0 - p) * p_true[low, c] + p * p_true[high, c]
+                p_false[node, c] = (1.0 - p) * p_false[low, c] + p * p_false[high, c]
 
 
 @compiled
-def derivatives(
+def sweep_derivatives(
     levels: Array,
     lows: Array,
     highs: Array,
     root: Int,
     q: Array,
-    held: Array,
-    missed: Array,
+    p_true: Array,
+    p_false: Array,
     reach: Array,
     out: Array,
 ) -> None:
@@ -270,26 +274,26 @@ def derivatives(
                 r = reach[node, c]
                 reach[low, c] += r * (1.0 - q[level, c])
                 reach[high, c] -= r * q[level, c]
-                out[level, c] += r * (missed[high, c] - held[low, c])
+                out[level, c] += r * (p_false[high, c] - p_true[low, c])
         else:
             for c in range(columns):
                 r = reach[node, c]
                 reach[low, c] += r * (1.0 - q[level, c])
                 reach[high, c] += r * q[level, c]
-                out[level, c] += r * (held[high, c] - held[low, c])
+                out[level, c] += r * (p_true[high, c] - p_true[low, c])
 
 
 @compiled
-def losses(
+def compute_pruning_losses(
     root: Int,
     levels: Array,
     lows: Array,
     highs: Array,
     q: Array,
-    held: Array,
-    missed: Array,
+    p_true: Array,
+    p_false: Array,
     monotone: bool,
-    up: bool,
+    round_up: bool,
     reach: Array,
     loss: Array,
 ) -> None:
@@ -303,22 +307,22 @@ def losses(
         p = q[levels[node], 0]
         low = lows[node] >> 1
         high = highs[node] >> 1
-        p_high = missed[high, 0] if highs[node] & 1 else held[high, 0]
+        p_high = p_false[high, 0] if highs[node] & 1 else p_true[high, 0]
         for complement in range(2):
             r = reach[node, complement]
             if r > 0.0:
                 reach[low, complement] += max((1.0 - p) * r, 1e-290)
                 reach[high, (highs[node] & 1) ^ complement] += max(p * r, 1e-290)
                 if monotone:
-                    share = 1.0 - p if up != (complement == 1) else p
-                    difference = share * abs(p_high - held[low, 0])
+                    share = 1.0 - p if round_up != (complement == 1) else p
+                    difference = share * abs(p_high - p_true[low, 0])
                 else:
-                    difference = missed[node, 0] if up != (complement == 1) else held[node, 0]
+                    difference = p_false[node, 0] if round_up != (complement == 1) else p_true[node, 0]
                 loss[node, complement] = max(r * difference, 1e-300)
 
 
 @compiled
-def rounded(
+def prune_nodes(
     start: Int,
     last: Int,
     levels: Array,
@@ -327,8 +331,8 @@ def rounded(
     loss: Array,
     threshold: float,
     monotone: bool,
-    up: bool,
-    new: Array,
+    round_up: bool,
+    new_edges: Array,
     table: Array,
     control: Array,
 ) -> Int:
@@ -345,17 +349,19 @@ def rounded(
             low = np.int64(lows[node]) ^ complement
             high = np.int64(highs[node]) ^ complement
             if low > 1:
-                low = new[low >> 1, low & 1]
+                low = new_edges[low >> 1, low & 1]
             if high > 1:
-                high = new[high >> 1, high & 1]
+                high = new_edges[high >> 1, high & 1]
             if loss[node, complement] >= threshold:
-                edge = _node(np.int64(levels[node]), low, high, levels, lows, highs, table, control)
+                edge = _find_or_add_node(
+                    np.int64(levels[node]), low, high, levels, lows, highs, table, control
+                )
                 if edge < 0:
                     control[3] = edge
                     return node
-                new[node, complement] = edge
+                new_edges[node, complement] = edge
             elif monotone:
-                new[node, complement] = high if up != (complement == 1) else low
+                new_edges[node, complement] = high if round_up != (complement == 1) else low
             else:
-                new[node, complement] = 1 if up else 0
+                new_edges[node, complement] = 1 if round_up else 0
     return last + 1

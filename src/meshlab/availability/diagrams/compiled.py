@@ -8,35 +8,42 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.availability.diagrams.bdd import FALSE_EDGE, TRUE_EDGE, Diagram, Stopped, Store, TooManyNodes
-from meshlab.availability.diagrams.factoring import factored
-from meshlab.availability.diagrams.grouping import grouped
-from meshlab.availability.diagrams.modules import modules
-from meshlab.availability.diagrams.ordering import depth_first, orders
+from meshlab.availability.diagrams.bdd import (
+    FALSE_EDGE,
+    TRUE_EDGE,
+    BddManager,
+    Diagram,
+    SolverStopped,
+    TooManyNodes,
+)
+from meshlab.availability.diagrams.factoring import factor_circuit
+from meshlab.availability.diagrams.grouping import group_private_arguments
+from meshlab.availability.diagrams.modules import find_modules
+from meshlab.availability.diagrams.ordering import order_depth_first, propose_orders
 from meshlab.availability.trees.circuit import TRUE, Circuit
-from meshlab.availability.trees.simplify import simplified
+from meshlab.availability.trees.simplify import simplify_circuit
 
 if TYPE_CHECKING:
     import threading
 
 Progress = Callable[[str, int], None]
-Solver = Callable[[int, Circuit], tuple[tuple[Diagram, ...], tuple[int, ...]]]
+ModuleSolver = Callable[[int, Circuit], tuple[tuple[Diagram, ...], tuple[int, ...]]]
 """Maps a module's root node and circuit to its diagrams and their variable order."""
 _FIRST_BUDGET = 30_000
-_STEP = 8
-_LARGE = _FIRST_BUDGET * _STEP**3
-_FAR_AHEAD = (1.4, 1.2)
+_BUDGET_GROWTH = 8
+_LARGE_BUDGET = _FIRST_BUDGET * _BUDGET_GROWTH**3
+_CLEAR_LEAD_RATIOS = (1.4, 1.2)
 """For each early round, the lead in gates built over the runner-up that earns an order the large budget."""
-_SMALL = 24
-_CACHE_ENTRIES = 1 / 8
+_SMALL_MODULE_EVENTS = 24
+_CACHE_ENTRIES_PER_NODE = 1 / 8
 """Tuned on the Aralia trees. At 2, CPU cache misses slow das9701 by 20 %. At 1/16, recomputation makes edfpa14r
 twelve times slower.
 """
-_COLLECT_FROM = 1_500_000
+_GC_THRESHOLD_NODES = 1_500_000
 
 
 @dataclass(frozen=True)
-class Part:
+class CompiledModule:
     """The BDD of one module. Its variables are events (0 to n - 1) or earlier modules (n + module index).
 
     A module is complemented if necessary, so that it is false when nothing has failed. The circuit's cut sets
@@ -49,11 +56,11 @@ class Part:
 
 
 @dataclass(frozen=True)
-class Compiled:
+class CompiledCircuit:
     """A circuit's compiled modules, innermost first. The top event is the last one, complemented if `negated`."""
 
     events: tuple[str, ...]
-    parts: tuple[Part, ...]
+    parts: tuple[CompiledModule, ...]
     negated: bool
     coherent: bool
 
@@ -63,10 +70,10 @@ class Compiled:
 
 
 @dataclass
-class Limits:
+class SolverLimits:
     """The node limit per BDD manager, and a deadline on the `time.monotonic` clock."""
 
-    most_nodes: int = 40_000_000
+    max_nodes: int = 40_000_000
     deadline: float = float("inf")
     stop: threading.Event | None = None
     progress: Progress | None = None
@@ -74,10 +81,10 @@ class Limits:
     def check(self) -> None:
         """Raise `SolverStopped` if the deadline has passed or a stop was requested."""
         if time.monotonic() > self.deadline or (self.stop is not None and self.stop.is_set()):
-            raise Stopped("timed out solving the fault tree")
+            raise SolverStopped("timed out solving the fault tree")
 
 
-def compiled(circuit: Circuit, limits: Limits | None = None) -> Compiled:
+def compile_circuit(circuit: Circuit, limits: SolverLimits | None = None) -> CompiledCircuit:
     """Compile a circuit to BDDs.
 
     Raises
@@ -87,16 +94,16 @@ def compiled(circuit: Circuit, limits: Limits | None = None) -> Compiled:
     TooManyNodes
         No variable order fits the node limit.
     """
-    limits = limits or Limits()
+    limits = limits or SolverLimits()
 
-    def solve(_: int, core: Circuit) -> tuple[tuple[Diagram, ...], tuple[int, ...]]:
-        diagram, order = module_diagram(core, limits)
+    def solve(_: int, module: Circuit) -> tuple[tuple[Diagram, ...], tuple[int, ...]]:
+        diagram, order = compile_module(module, limits)
         return (diagram,), order
 
-    return assembled(circuit, limits, solve)[0]
+    return compile_modules(circuit, limits, solve)[0]
 
 
-def compiled_in_order(circuit: Circuit, order: Sequence[str], most_nodes: int) -> Compiled:
+def compile_in_order(circuit: Circuit, order: Sequence[str], max_nodes: int) -> CompiledCircuit:
     """Compile a monotone circuit to a single BDD with the given variable order.
 
     Raises
@@ -105,42 +112,49 @@ def compiled_in_order(circuit: Circuit, order: Sequence[str], most_nodes: int) -
         The diagram needs more than `max_nodes` nodes.
     """
     if abs(circuit.top) == TRUE:
-        return compiled(circuit)
+        return compile_circuit(circuit)
     index = {name: i for i, name in enumerate(circuit.events)}
     variables = tuple(index[name] for name in order)
-    diagram = _built(circuit, tuple(i + 2 for i in variables), most_nodes, Limits())
-    return Compiled(circuit.events, (Part(diagram, variables, True),), False, True)
+    diagram = _build_diagram(circuit, tuple(i + 2 for i in variables), max_nodes, SolverLimits())
+    return CompiledCircuit(circuit.events, (CompiledModule(diagram, variables, True),), False, True)
 
 
-def assembled(circuit: Circuit, limits: Limits, solve: Solver) -> list[Compiled]:
+def compile_modules(circuit: Circuit, limits: SolverLimits, solve: ModuleSolver) -> list[CompiledCircuit]:
     """Apply `solve` to every module, and return one compiled circuit for each diagram that it yields per module.
 
     A module's events are named by node number. A node that is not an event of `circuit` is an inner module.
     """
     coherent = is_coherent(circuit)
-    decomposition = Split(circuit)
+    decomposition = ModuleDecomposition(circuit)
     event_count = len(circuit.events)
     if decomposition.constant is not None:
         edge = TRUE_EDGE if decomposition.constant else FALSE_EDGE
-        return [Compiled(circuit.events, (Part(Store(0).diagram(edge), (), True),), False, coherent)] * 2
+        return [
+            CompiledCircuit(
+                circuit.events,
+                (CompiledModule(BddManager(0).extract_diagram(edge), (), True),),
+                False,
+                coherent,
+            )
+        ] * 2
     variable_by_root = {root: event_count + i for i, root in enumerate(decomposition.roots)}
-    parts: list[list[Part]] = []
+    parts: list[list[CompiledModule]] = []
     for i, root in enumerate(decomposition.roots):
-        module = decomposition.core(root)
+        module = decomposition.extract_module(root)
         diagrams, order = solve(root, module)
         leaves = [int(module.events[node - 2]) for node in order]
         variables = tuple(node - 2 if node - 2 < event_count else variable_by_root[node] for node in leaves)
         monotone = is_coherent(module)
-        parts.append([Part(diagram, variables, monotone) for diagram in diagrams])
+        parts.append([CompiledModule(diagram, variables, monotone) for diagram in diagrams])
         if limits.progress:
             limits.progress(f"module {i + 1} of {len(decomposition.roots)}", diagrams[0].nodes)
     return [
-        Compiled(circuit.events, variant, decomposition.negated, coherent)
+        CompiledCircuit(circuit.events, variant, decomposition.negated, coherent)
         for variant in zip(*parts, strict=True)
     ]
 
 
-class Split:
+class ModuleDecomposition:
     """A simplified circuit split into modules, innermost first.
 
     The top event is the last module, complemented if `negated`. If the top event is constant, `constant` holds
@@ -148,26 +162,26 @@ class Split:
     """
 
     def __init__(self, circuit: Circuit) -> None:
-        self._small = grouped(simplified(circuit))
-        top = self._small.top
+        self._circuit = group_private_arguments(simplify_circuit(circuit))
+        top = self._circuit.top
         self.constant = top == TRUE if abs(top) == TRUE else None
         if self.constant is not None:
             self.roots = []
             self.negated = False
             return
-        self._idle = _when_nothing_failed(self._small)
-        self.roots = sorted(modules(self._small) | {abs(top)})
-        self._borders = frozenset(self.roots)
-        self.negated = (top < 0) != self._idle[abs(top)]
+        self._all_up_values = _evaluate_all_up(self._circuit)
+        self.roots = sorted(find_modules(self._circuit) | {abs(top)})
+        self._root_set = frozenset(self.roots)
+        self.negated = (top < 0) != self._all_up_values[abs(top)]
 
-    def core(self, root: int) -> Circuit:
+    def extract_module(self, root: int) -> Circuit:
         """Return a module as a standalone circuit. Its events, which include inner modules, are named by node
         number.
 
         Each module is complemented if necessary, so that it is false when nothing has failed.
         """
-        module = _core(self._small, root, self._borders, self._idle)
-        return Circuit(module.events, module.gates, -module.top) if self._idle[root] else module
+        module = _extract_subcircuit(self._circuit, root, self._root_set, self._all_up_values)
+        return Circuit(module.events, module.gates, -module.top) if self._all_up_values[root] else module
 
 
 def is_coherent(circuit: Circuit) -> bool:
@@ -189,7 +203,7 @@ def is_coherent(circuit: Circuit) -> bool:
     )
 
 
-def _when_nothing_failed(circuit: Circuit) -> list[bool]:
+def _evaluate_all_up(circuit: Circuit) -> list[bool]:
     value = [False, True, *(False for _ in circuit.events)]
     for gate in circuit.gates:
         true_count = sum(value[arg] if arg > 0 else not value[-arg] for arg in gate.args)
@@ -203,7 +217,9 @@ def _when_nothing_failed(circuit: Circuit) -> list[bool]:
     return value
 
 
-def _core(circuit: Circuit, root: int, borders: frozenset[int], idle: list[bool]) -> Circuit:
+def _extract_subcircuit(
+    circuit: Circuit, root: int, module_roots: frozenset[int], all_up_values: list[bool]
+) -> Circuit:
     inside: set[int] = set()
     leaves: dict[int, None] = {}
     stack = [root]
@@ -211,7 +227,7 @@ def _core(circuit: Circuit, root: int, borders: frozenset[int], idle: list[bool]
         node = stack.pop()
         if node in inside or node in leaves:
             continue
-        if circuit.is_gate(node) and (node == root or node not in borders):
+        if circuit.is_gate(node) and (node == root or node not in module_roots):
             inside.add(node)
             stack.extend(abs(arg) for arg in reversed(circuit.gate(node).args))
         else:
@@ -221,7 +237,7 @@ def _core(circuit: Circuit, root: int, borders: frozenset[int], idle: list[bool]
 
     def map_literal(literal: int) -> int:
         node = abs(literal)
-        positive = (literal > 0) != (node in leaves and circuit.is_gate(node) and idle[node])
+        positive = (literal > 0) != (node in leaves and circuit.is_gate(node) and all_up_values[node])
         return number[node] if positive else -number[node]
 
     gates = tuple(
@@ -231,138 +247,142 @@ def _core(circuit: Circuit, root: int, borders: frozenset[int], idle: list[bool]
     return Circuit(tuple(str(node) for node in leaves), gates, number[root])
 
 
-def module_diagram(core: Circuit, limits: Limits) -> tuple[Diagram, tuple[int, ...]]:
+def compile_module(module: Circuit, limits: SolverLimits) -> tuple[Diagram, tuple[int, ...]]:
     """Return a module's BDD and its variable order. Raises the same errors as `compile_circuit`.
 
     Candidate orders compete by successive halving: all get a small node budget, the better half a larger one,
     and so on. They are ranked by the gates built within the budget. Ties go to the later candidate, which did
     as well despite a worse heuristic rank. A clear leader gets a large budget immediately.
     """
-    if len(core.events) <= _SMALL or len(core.gates) == 1:  # any order will do
+    if len(module.events) <= _SMALL_MODULE_EVENTS or len(module.gates) == 1:  # any order will do
         limits.check()
-        dfs_order = depth_first(core)
+        dfs_order = order_depth_first(module)
         try:
-            return _built(core, dfs_order, _FIRST_BUDGET, limits), dfs_order
+            return _build_diagram(module, dfs_order, _FIRST_BUDGET, limits), dfs_order
         except TooManyNodes:
             pass
-    candidates = orders(core)
-    for i, budget in enumerate(_budgets(limits.most_nodes)):
+    candidates = propose_orders(module)
+    for i, budget in enumerate(_iter_budgets(limits.max_nodes)):
         attempts = []
         for order in candidates:
             limits.check()
             try:
-                return _built(core, order, budget, limits), order
+                return _build_diagram(module, order, budget, limits), order
             except TooManyNodes as error:
                 attempts.append((error.gates, order))
         if i == 0:  # factoring only pays off for modules that exceed the first budget
-            core = factored(core)
+            module = factor_circuit(module)
         attempts.reverse()
         attempts.sort(key=lambda attempt: -attempt[0])
-        if i < len(_FAR_AHEAD) and len(attempts) > 1 and attempts[0][0] > _FAR_AHEAD[i] * attempts[1][0]:
+        if (
+            i < len(_CLEAR_LEAD_RATIOS)
+            and len(attempts) > 1
+            and attempts[0][0] > _CLEAR_LEAD_RATIOS[i] * attempts[1][0]
+        ):
             limits.check()
             try:
                 order = attempts[0][1]
-                return _built(core, order, min(_LARGE, limits.most_nodes), limits), order
+                return _build_diagram(module, order, min(_LARGE_BUDGET, limits.max_nodes), limits), order
             except TooManyNodes:
                 pass
         survivor_count = len(attempts) if i == 0 else (len(attempts) + 1) // 2
         candidates = [order for _, order in attempts[:survivor_count]]
     raise TooManyNodes(
-        f"the fault tree is too large to solve exactly: {len(core.events)} failure events "
-        f"need more than {limits.most_nodes:,} solver table entries"
+        f"the fault tree is too large to solve exactly: {len(module.events)} failure events "
+        f"need more than {limits.max_nodes:,} solver table entries"
     )
 
 
-def _budgets(most: int) -> Iterator[int]:
+def _iter_budgets(max_nodes: int) -> Iterator[int]:
     budget = _FIRST_BUDGET
-    while budget < most:
+    while budget < max_nodes:
         yield budget
-        budget *= _STEP
-    yield most
+        budget *= _BUDGET_GROWTH
+    yield max_nodes
 
 
-def _built(core: Circuit, order: tuple[int, ...], budget: int, limits: Limits) -> Diagram:
+def _build_diagram(module: Circuit, order: tuple[int, ...], budget: int, limits: SolverLimits) -> Diagram:
     """Build a BDD gate by gate. On reaching the budget, collect garbage and retry the gate once."""
-    manager = Store(len(order), budget, _CACHE_ENTRIES)
+    manager = BddManager(len(order), budget, _CACHE_ENTRIES_PER_NODE)
     level = {node: i for i, node in enumerate(order)}
     edges = {TRUE: TRUE_EDGE} | {node: manager.variable(i) for node, i in level.items()}
-    uses = Counter(abs(arg) for gate in core.gates for arg in gate.args)
-    uses[abs(core.top)] += 1
-    collect_at = _COLLECT_FROM
+    uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
+    uses[abs(module.top)] += 1
+    collect_at = _GC_THRESHOLD_NODES
 
     def get_edge(literal: int) -> int:
         return edges[literal] if literal > 0 else edges[-literal] ^ 1
 
-    with watched(manager, limits):
-        for i, gate in enumerate(core.gates):
-            node = core.first_gate + i
+    with DeadlineWatchdog(manager, limits):
+        for i, gate in enumerate(module.gates):
+            node = module.first_gate + i
             args = sorted(gate.args, key=lambda arg: -level[abs(arg)])
             level[node] = level[abs(args[-1])]
             try:
-                edges[node] = gate_edge(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
+                edges[node] = apply_gate(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
             except TooManyNodes:
-                edges = dict(zip(edges, manager.collect(edges.values()), strict=True))
+                edges = dict(zip(edges, manager.collect_garbage(edges.values()), strict=True))
                 if 2 * manager.nodes > budget:
                     raise TooManyNodes(
                         f"the fault tree is too large to solve exactly within {budget:,} table entries", i
                     ) from None
                 try:
-                    edges[node] = gate_edge(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
+                    edges[node] = apply_gate(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
                 except TooManyNodes:
                     raise TooManyNodes(
                         f"the fault tree is too large to solve exactly within {budget:,} table entries", i
                     ) from None
             for arg in gate.args:
                 uses[abs(arg)] -= 1
-                if not uses[abs(arg)] and core.is_gate(abs(arg)):
+                if not uses[abs(arg)] and module.is_gate(abs(arg)):
                     edges.pop(abs(arg), None)
             if manager.nodes > collect_at:
-                edges = dict(zip(edges, manager.collect(edges.values()), strict=True))
-                collect_at = max(_COLLECT_FROM, 2 * manager.nodes)
+                edges = dict(zip(edges, manager.collect_garbage(edges.values()), strict=True))
+                collect_at = max(_GC_THRESHOLD_NODES, 2 * manager.nodes)
                 if limits.progress:
-                    limits.progress(f"gate {i + 1} of {len(core.gates)}", manager.nodes)
-        return manager.diagram(get_edge(core.top))
+                    limits.progress(f"gate {i + 1} of {len(module.gates)}", manager.nodes)
+        return manager.extract_diagram(get_edge(module.top))
 
 
-def gate_edge(store: Store, op: str, k: int, args: list[int]) -> int:
+def apply_gate(manager: BddManager, op: str, k: int, args: list[int]) -> int:
     match op:
         case "and":
             result = args[0]
             for arg in args[1:]:
-                result = store.both(result, arg)
+                result = manager.apply_and(result, arg)
             return result
         case "xor":
             a, b = args
-            return store.either(store.both(a, b ^ 1), store.both(a ^ 1, b))
+            return manager.apply_or(manager.apply_and(a, b ^ 1), manager.apply_and(a ^ 1, b))
         case _:
             reached = [TRUE_EDGE] + [FALSE_EDGE] * k
             for arg in args:
                 for j in range(k, 0, -1):
-                    reached[j] = store.either(reached[j], store.both(arg, reached[j - 1]))
+                    reached[j] = manager.apply_or(reached[j], manager.apply_and(arg, reached[j - 1]))
             return reached[k]
 
 
-class watched:
+class DeadlineWatchdog:
     """A context manager whose thread stops the BDD manager at the deadline. The kernels release the GIL.
 
     No thread is started for a BDD with few variables, which would finish first.
     """
 
-    def __init__(self, store: Store, limits: Limits) -> None:
+    def __init__(self, manager: BddManager, limits: SolverLimits) -> None:
         import threading
 
         self._done = threading.Event()
-        self._store = store
+        self._manager = manager
         self._limits = limits
         can_stop = limits.deadline != float("inf") or limits.stop is not None
-        self._needed = can_stop and store.variables > _SMALL
+        self._needed = can_stop and manager.variables > _SMALL_MODULE_EVENTS
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def _watch(self) -> None:
         while not self._done.wait(0.05):
             late = time.monotonic() > self._limits.deadline
             if late or (self._limits.stop is not None and self._limits.stop.is_set()):
-                self._store.stop()
+                self._manager.stop()
                 return
 
     def __enter__(self) -> None:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import Counter
 
 from meshlab.availability.trees.circuit import TRUE, Circuit, CircuitBuilder
-from meshlab.availability.trees.simplify import without_unused
+from meshlab.availability.trees.simplify import remove_unused_gates
 
 Term = list[int]
 """A conjunction of literals."""
-_DEEPEST = 8
+_MAX_DEPTH = 8
 
 
-def factored(circuit: Circuit) -> Circuit:
+def factor_circuit(circuit: Circuit) -> Circuit:
     """Return an equivalent circuit with "(x and a) or (x and b)" rewritten as "x and (a or b)".
 
     Each term would otherwise need a BDD as large as that of x. Only gates are factored out, and only from terms
@@ -38,16 +38,16 @@ def factored(circuit: Circuit) -> Circuit:
                 ]
                 others = [map_literal(arg) for arg in gate.args if not is_alternative(arg)]
                 new_literals[node] = builder.all_of(
-                    [*others, *(-literal for literal in _alternatives(terms, builder))]
+                    [*others, *(-literal for literal in _factor_terms(terms, builder))]
                 )
             case "atleast":
                 new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
                 new_literals[node] = builder.xor(*map(map_literal, gate.args))
-    return without_unused(builder.circuit(map_literal(circuit.top), circuit.name))
+    return remove_unused_gates(builder.build(map_literal(circuit.top), circuit.name))
 
 
-def _alternatives(terms: list[Term], builder: CircuitBuilder, depth: int = _DEEPEST) -> list[int]:
+def _factor_terms(terms: list[Term], builder: CircuitBuilder, depth: int = _MAX_DEPTH) -> list[int]:
     """Return literals whose disjunction equals that of `terms`, grouping terms by their most common gate."""
     first_gate = len(builder.events) + 2
     counts = Counter(literal for term in terms for literal in term if abs(literal) >= first_gate)
@@ -63,6 +63,6 @@ def _alternatives(terms: list[Term], builder: CircuitBuilder, depth: int = _DEEP
         shared = set(group[0]).intersection(*group)
         remainders = [[literal for literal in term if literal not in shared] for term in group]
         disjuncts.append(
-            builder.all_of([*sorted(shared), builder.any_of(_alternatives(remainders, builder, depth - 1))])
+            builder.all_of([*sorted(shared), builder.any_of(_factor_terms(remainders, builder, depth - 1))])
         )
     return disjuncts

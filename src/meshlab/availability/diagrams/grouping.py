@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 
-from meshlab.availability.diagrams.modules import modules
+from meshlab.availability.diagrams.modules import find_modules
 from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 
 
-def grouped(circuit: Circuit) -> Circuit:
+def group_private_arguments(circuit: Circuit) -> Circuit:
     """Return an equivalent circuit in which the private arguments of each AND gate form a module.
 
     An argument is private if it is an event or module with a single parent. Twenty private events take twenty
     BDD levels, but only one as a module.
     """
-    module_roots = modules(circuit)
+    module_roots = find_modules(circuit)
     fanout = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
     fanout[abs(circuit.top)] += 1
     builder = CircuitBuilder(circuit.events)
@@ -43,4 +43,4 @@ def grouped(circuit: Circuit) -> Circuit:
                 new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
                 new_literals[node] = builder.xor(*map(map_literal, gate.args))
-    return builder.circuit(map_literal(circuit.top), circuit.name)
+    return builder.build(map_literal(circuit.top), circuit.name)

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.diagrams.bdd import Diagram, Store
-from meshlab.availability.diagrams.compiled import Compiled, Limits, watched
+from meshlab.availability.diagrams.bdd import BddManager, Diagram
+from meshlab.availability.diagrams.compiled import CompiledCircuit, DeadlineWatchdog, SolverLimits
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-_EXACT_INTEGERS = 9.0e18
-_CACHE_ENTRIES = 1 / 2  # the compiler's 1/8 slows the Aralia tree edfpa14r by a third
+_INT64_SAFE_LIMIT = 9.0e18
+_CACHE_ENTRIES_PER_NODE = 1 / 2  # the compiler's 1/8 slows the Aralia tree edfpa14r by a third
 
 
 @dataclass(frozen=True)
@@ -28,8 +28,8 @@ class SetFamily:
     """
 
     levels: NDArray[np.int32]
-    without: NDArray[np.int32]
-    having: NDArray[np.int32]
+    lows: NDArray[np.int32]
+    highs: NDArray[np.int32]
     root: int
 
 
@@ -45,7 +45,7 @@ class RankedCutSet:
 class CutSets:
     """All minimal cut sets of a compiled circuit, as one ZDD per module. See `minimal_cut_sets`."""
 
-    compiled: Compiled
+    compiled: CompiledCircuit
     families: tuple[SetFamily, ...]
 
     def count(self) -> int:
@@ -53,18 +53,18 @@ class CutSets:
         counts: list[int] = [1] * len(self.compiled.events)
         for part, family in zip(self.compiled.parts, self.families, strict=True):
             weights = [counts[v] for v in part.variables]
-            estimate = _weighed(family, np.array(weights, np.float64))
-            if estimate < _EXACT_INTEGERS:
-                counts.append(int(_weighed(family, np.array(weights, np.int64))))
+            estimate = _compute_weighted_sum(family, np.array(weights, np.float64))
+            if estimate < _INT64_SAFE_LIMIT:
+                counts.append(int(_compute_weighted_sum(family, np.array(weights, np.int64))))
             else:
-                counts.append(_counted(family, weights))
+                counts.append(_count_with_big_integers(family, weights))
         return counts[-1]
 
     def rare_event_sum(self, down: Mapping[str, float]) -> float:
         """Return the sum of the cut set probabilities, an upper bound on the top event of a coherent circuit."""
         values = [down.get(name, 0.0) for name in self.compiled.events]
         for part, family in zip(self.compiled.parts, self.families, strict=True):
-            values.append(float(_weighed(family, np.array([values[v] for v in part.variables]))))
+            values.append(float(_compute_weighted_sum(family, np.array([values[v] for v in part.variables]))))
         return values[-1]
 
     def most_probable_first(self, down: Mapping[str, float]) -> Iterator[RankedCutSet]:
@@ -73,17 +73,17 @@ class CutSets:
         This is a best-first search. One sweep finds the exact best completion of every partial set, so only
         sets that are yielded get expanded. Sets with a component that never fails come last.
         """
-        from meshlab.availability.diagrams.minimal_kernels import likeliest
+        from meshlab.availability.diagrams.minimal_kernels import sweep_max_product
 
         events = self.compiled.events
         probabilities = [down.get(name, 0.0) for name in events]
         best: list[NDArray[np.float64]] = []
         for part, family in zip(self.compiled.parts, self.families, strict=True):
             out = np.empty(max(family.levels.size, 2))
-            likeliest(
+            sweep_max_product(
                 family.levels,
-                family.without,
-                family.having,
+                family.lows,
+                family.highs,
                 np.array([max(probabilities[v], 0.0) for v in part.variables]),
                 out,
             )
@@ -103,14 +103,14 @@ class CutSets:
                 if node == 1:
                     continue
                 family = self.families[i]
-                low = int(family.without[node])
+                low = int(family.lows[node])
                 variable = self.compiled.parts[i].variables[family.levels[node]]
-                best_with = probabilities[variable] * best[i][family.having[node]]
+                best_with = probabilities[variable] * best[i][family.highs[node]]
                 other_factors = probability
                 for j, n in pending:
                     other_factors *= best[j][n]
                 best_without = float(best[i][low])
-                pending_with = (*pending, (i, int(family.having[node])))
+                pending_with = (*pending, (i, int(family.highs[node])))
                 if variable < len(events):
                     included = (probability * probabilities[variable], (*chosen, variable), pending_with)
                 else:
@@ -128,7 +128,7 @@ class CutSets:
             yield RankedCutSet(probability, tuple(sorted(events[v] for v in chosen)))
 
 
-def minimal_cut_sets(compiled: Compiled, limits: Limits | None = None) -> CutSets:
+def minimal_cut_sets(compiled: CompiledCircuit, limits: SolverLimits | None = None) -> CutSets:
     """Compute all minimal cut sets of a compiled circuit as ZDDs.
 
     Notes
@@ -148,7 +148,7 @@ def minimal_cut_sets(compiled: Compiled, limits: Limits | None = None) -> CutSet
     SolverStopped, TooManyNodes
         As in `compile_circuit`.
     """
-    limits = limits or Limits()
+    limits = limits or SolverLimits()
     families = []
     for i, part in enumerate(compiled.parts):
         limits.check()
@@ -160,45 +160,47 @@ def minimal_cut_sets(compiled: Compiled, limits: Limits | None = None) -> CutSet
             )
         if not part.monotone or (top and compiled.negated):
             diagram = coherent_hull(diagram, limits)
-        families.append(_family(diagram, limits))
+        families.append(_build_cut_set_family(diagram, limits))
     return CutSets(compiled, tuple(families))
 
 
-def coherent_hull(diagram: Diagram, limits: Limits) -> Diagram:
+def coherent_hull(diagram: Diagram, limits: SolverLimits) -> Diagram:
     """Return the smallest monotone function that the diagram implies."""
-    from meshlab.availability.diagrams.minimal_kernels import hull, needed
+    from meshlab.availability.diagrams.minimal_kernels import build_hull, mark_reachable
 
     if diagram.root < 2:
         return diagram
     n = diagram.nodes
-    manager = Store.holding(diagram, limits.most_nodes)
+    manager = BddManager.from_diagram(diagram, limits.max_nodes)
     reachable = np.zeros((n, 2), np.bool_)
     reachable[diagram.root >> 1, diagram.root & 1] = True
-    needed(diagram.lows, diagram.highs, reachable)
+    mark_reachable(diagram.lows, diagram.highs, reachable)
     hull_edges = np.zeros((n, 2), np.int64)
     node = 1
-    with watched(manager, limits):
+    with DeadlineWatchdog(manager, limits):
         while node < n:
-            node = int(hull(node, n, *manager.nodes_arrays, reachable, hull_edges, *manager.work_arrays))
+            node = int(
+                build_hull(node, n, *manager.nodes_arrays, reachable, hull_edges, *manager.work_arrays)
+            )
             if node < n:
-                manager.after(int(manager.control[3]))
-    return manager.diagram(int(hull_edges[diagram.root >> 1, diagram.root & 1]))
+                manager.handle_status(int(manager.control[3]))
+    return manager.extract_diagram(int(hull_edges[diagram.root >> 1, diagram.root & 1]))
 
 
-def _family(diagram: Diagram, limits: Limits) -> SetFamily:
-    from meshlab.availability.diagrams.minimal_kernels import minimal
+def _build_cut_set_family(diagram: Diagram, limits: SolverLimits) -> SetFamily:
+    from meshlab.availability.diagrams.minimal_kernels import build_minimal_solutions
 
     if diagram.root < 2:
         empty = np.zeros(2, np.int32)
         return SetFamily(empty, empty, empty, diagram.root)
-    manager = Store(diagram.variables, limits.most_nodes, _CACHE_ENTRIES)
+    manager = BddManager(diagram.variables, limits.max_nodes, _CACHE_ENTRIES_PER_NODE)
     manager.control[0] = 2
     sets = np.zeros(diagram.nodes, np.int32)
     node = 1
-    with watched(manager, limits):
+    with DeadlineWatchdog(manager, limits):
         while node < diagram.nodes:
             node = int(
-                minimal(
+                build_minimal_solutions(
                     node,
                     diagram.levels,
                     diagram.lows,
@@ -209,23 +211,23 @@ def _family(diagram: Diagram, limits: Limits) -> SetFamily:
                 )
             )
             if node < diagram.nodes:
-                manager.after(int(manager.control[3]), first=2)
+                manager.handle_status(int(manager.control[3]), first=2)
     levels, lows, highs = (a[: manager.nodes].copy() for a in manager.nodes_arrays)
     return SetFamily(levels, lows, highs, int(sets[diagram.root >> 1]))
 
 
-def _weighed(family: SetFamily, weights: NDArray[np.float64] | NDArray[np.int64]) -> float | int:
-    from meshlab.availability.diagrams.minimal_kernels import weighed
+def _compute_weighted_sum(family: SetFamily, weights: NDArray[np.float64] | NDArray[np.int64]) -> float | int:
+    from meshlab.availability.diagrams.minimal_kernels import sweep_sum_product
 
     out = np.zeros(max(family.levels.size, 2), weights.dtype)
-    weighed(family.levels, family.without, family.having, weights, out)
+    sweep_sum_product(family.levels, family.lows, family.highs, weights, out)
     return out[family.root].item()  # type: ignore[no-any-return]
 
 
-def _counted(family: SetFamily, weights: list[int]) -> int:
+def _count_with_big_integers(family: SetFamily, weights: list[int]) -> int:
     counts = [0, 1]
     for level, low, high in zip(
-        family.levels[2:].tolist(), family.without[2:].tolist(), family.having[2:].tolist(), strict=True
+        family.levels[2:].tolist(), family.lows[2:].tolist(), family.highs[2:].tolist(), strict=True
     ):
         counts.append(counts[low] + weights[level] * counts[high])
     return counts[family.root]

@@ -17,34 +17,34 @@ from meshlab.availability.diagrams.bdd_kernels import (
     STOPPED,
     Array,
     Int,
-    _node,
-    _slot,
-    conjunction,
+    _find_or_add_node,
+    _hash_slot,
+    conjoin,
 )
 from meshlab.simulate.kernels.compiling import compiled, inlined
 
 
 @compiled
-def needed(lows: Array, highs: Array, wanted: Array) -> None:
+def mark_reachable(lows: Array, highs: Array, reachable: Array) -> None:
     """Mark every (node, polarity) that is reachable from one already marked."""
     for node in range(lows.size - 1, 0, -1):
         for complement in range(2):
-            if wanted[node, complement]:
+            if reachable[node, complement]:
                 low = lows[node] ^ complement
                 high = highs[node] ^ complement
-                wanted[low >> 1, low & 1] = True
-                wanted[high >> 1, high & 1] = True
+                reachable[low >> 1, low & 1] = True
+                reachable[high >> 1, high & 1] = True
 
 
 @compiled
-def hull(
+def build_hull(
     start: Int,
-    done: Int,
+    node_count: Int,
     levels: Array,
     lows: Array,
     highs: Array,
-    wanted: Array,
-    closed: Array,
+    reachable: Array,
+    hull_edges: Array,
     table: Array,
     control: Array,
     cache: Array,
@@ -55,44 +55,46 @@ def hull(
     The first `node_count` nodes are the input BDD, and new nodes are appended. Return `node_count` when
     finished. Otherwise store a status code in ``control[3]`` and return the node to resume from.
     """
-    for node in range(start, done):
+    for node in range(start, node_count):
         for complement in range(2):
-            if not wanted[node, complement]:
+            if not reachable[node, complement]:
                 continue
             low = np.int64(lows[node]) ^ complement
             high = np.int64(highs[node]) ^ complement
-            low_hull = low if low < 2 else closed[low >> 1, low & 1]
-            high_hull = high if high < 2 else closed[high >> 1, high & 1]
-            edge = conjunction(low_hull ^ 1, high_hull ^ 1, levels, lows, highs, table, control, cache, stack)
+            low_hull = low if low < 2 else hull_edges[low >> 1, low & 1]
+            high_hull = high if high < 2 else hull_edges[high >> 1, high & 1]
+            edge = conjoin(low_hull ^ 1, high_hull ^ 1, levels, lows, highs, table, control, cache, stack)
             if edge >= 0:
-                edge = _node(np.int64(levels[node]), low_hull, edge ^ 1, levels, lows, highs, table, control)
+                edge = _find_or_add_node(
+                    np.int64(levels[node]), low_hull, edge ^ 1, levels, lows, highs, table, control
+                )
             if edge < 0:
                 control[3] = edge
                 return node
-            closed[node, complement] = edge
-    return done
+            hull_edges[node, complement] = edge
+    return node_count
 
 
 @inlined
-def _set_node(
+def _find_or_add_zdd_node(
     level: Int,
-    without: Int,
-    having: Int,
+    low: Int,
+    high: Int,
     levels: Array,
     lows: Array,
     highs: Array,
     table: Array,
     control: Array,
 ) -> Int:
-    if having == 0:
-        return without
+    if high == 0:
+        return low
     mask = table.size - 1
-    slot = _slot(level, without, having, mask)
+    slot = _hash_slot(level, low, high, mask)
     while True:
         node = table[slot]
         if node == 0:
             break
-        if levels[node] == level and lows[node] == without and highs[node] == having:
+        if levels[node] == level and lows[node] == low and highs[node] == high:
             return np.int64(node)
         slot = (slot + 1) & mask
     node = control[COUNT]
@@ -101,25 +103,25 @@ def _set_node(
     if node >= levels.size or 2 * node >= table.size:
         return np.int64(GROW)
     levels[node] = level
-    lows[node] = without
-    highs[node] = having
+    lows[node] = low
+    highs[node] = high
     table[slot] = node
     control[COUNT] = node + 1
     return node
 
 
 @inlined
-def _unsubsumed(
+def _remove_subsumed(
     z: Int,
     f: Int,
-    zl: Array,
-    z0: Array,
-    z1: Array,
+    zdd_levels: Array,
+    zdd_lows: Array,
+    zdd_highs: Array,
     table: Array,
     control: Array,
-    fl: Array,
-    f0: Array,
-    f1: Array,
+    bdd_levels: Array,
+    bdd_lows: Array,
+    bdd_highs: Array,
     cache: Array,
     stack: Array,
 ) -> Int:
@@ -136,8 +138,8 @@ def _unsubsumed(
         if stage == 0:
             a = stack[depth, 0]
             b = stack[depth, 1]
-            while b > 1 and a > 1 and zl[a] > fl[b >> 1]:
-                b = np.int64(f0[b >> 1])
+            while b > 1 and a > 1 and zdd_levels[a] > bdd_levels[b >> 1]:
+                b = np.int64(bdd_lows[b >> 1])
             if a == 0 or b == 1:
                 result = np.int64(0)
                 depth -= 1
@@ -146,7 +148,7 @@ def _unsubsumed(
                 result = a
                 depth -= 1
                 continue
-            slot = _slot(np.int64(3), a, b, mask)
+            slot = _hash_slot(np.int64(3), a, b, mask)
             if cache[slot, 0] == a and cache[slot, 1] == b:
                 result = np.int64(cache[slot, 2])
                 depth -= 1
@@ -154,9 +156,9 @@ def _unsubsumed(
             ticks += 1
             if ticks & 0xFFFF == 0 and control[STOP] != 0:
                 return np.int64(STOPPED)
-            if zl[a] == fl[b >> 1]:
-                low_cofactor = np.int64(f0[b >> 1])
-                high_cofactor = np.int64(f1[b >> 1])
+            if zdd_levels[a] == bdd_levels[b >> 1]:
+                low_cofactor = np.int64(bdd_lows[b >> 1])
+                high_cofactor = np.int64(bdd_highs[b >> 1])
             else:
                 low_cofactor = b
                 high_cofactor = b
@@ -165,7 +167,7 @@ def _unsubsumed(
             stack[depth, 2] = 1
             stack[depth, 3] = high_cofactor
             depth += 1
-            stack[depth, 0] = z0[a]
+            stack[depth, 0] = zdd_lows[a]
             stack[depth, 1] = low_cofactor
             stack[depth, 2] = 0
         elif stage == 1:
@@ -174,16 +176,25 @@ def _unsubsumed(
             a = stack[depth, 0]
             high_cofactor = stack[depth, 3]
             depth += 1
-            stack[depth, 0] = z1[a]
+            stack[depth, 0] = zdd_highs[a]
             stack[depth, 1] = high_cofactor
             stack[depth, 2] = 0
         else:
             a = stack[depth, 0]
             b = stack[depth, 1]
-            result = _set_node(np.int64(zl[a]), stack[depth, 4], result, zl, z0, z1, table, control)
+            result = _find_or_add_zdd_node(
+                np.int64(zdd_levels[a]),
+                stack[depth, 4],
+                result,
+                zdd_levels,
+                zdd_lows,
+                zdd_highs,
+                table,
+                control,
+            )
             if result < 0:
                 return result
-            slot = _slot(np.int64(3), a, b, mask)
+            slot = _hash_slot(np.int64(3), a, b, mask)
             cache[slot, 0] = a
             cache[slot, 1] = b
             cache[slot, 2] = result
@@ -192,49 +203,68 @@ def _unsubsumed(
 
 
 @compiled
-def minimal(
+def build_minimal_solutions(
     start: Int,
-    fl: Array,
-    f0: Array,
-    f1: Array,
+    bdd_levels: Array,
+    bdd_lows: Array,
+    bdd_highs: Array,
     sets: Array,
-    zl: Array,
-    z0: Array,
-    z1: Array,
+    zdd_levels: Array,
+    zdd_lows: Array,
+    zdd_highs: Array,
     table: Array,
     control: Array,
     cache: Array,
     stack: Array,
 ) -> Int:
     """Store each BDD node's minimal solutions in `sets`. Return the node count, or the node to resume from."""
-    for node in range(start, fl.size):
-        low = np.int64(f0[node])
-        high = np.int64(f1[node])
+    for node in range(start, bdd_levels.size):
+        low = np.int64(bdd_lows[node])
+        high = np.int64(bdd_highs[node])
         low_sets = low if low < 2 else np.int64(sets[low >> 1])
         high_sets = high if high < 2 else np.int64(sets[high >> 1])
-        result = _unsubsumed(high_sets, low, zl, z0, z1, table, control, fl, f0, f1, cache, stack)
+        result = _remove_subsumed(
+            high_sets,
+            low,
+            zdd_levels,
+            zdd_lows,
+            zdd_highs,
+            table,
+            control,
+            bdd_levels,
+            bdd_lows,
+            bdd_highs,
+            cache,
+            stack,
+        )
         if result >= 0:
-            result = _set_node(np.int64(fl[node]), low_sets, result, zl, z0, z1, table, control)
+            result = _find_or_add_zdd_node(
+                np.int64(bdd_levels[node]), low_sets, result, zdd_levels, zdd_lows, zdd_highs, table, control
+            )
         if result < 0:
             control[3] = result
             return node
         sets[node] = result
-    return fl.size
+    return bdd_levels.size
 
 
 @compiled
-def weighed(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
+def sweep_sum_product(
+    zdd_levels: Array, zdd_lows: Array, zdd_highs: Array, weight: Array, out: Array
+) -> None:
     """For each node, sum the product of member weights over its sets. Unit weights count the sets."""
     out[0] = 0
     out[1] = 1
-    for node in range(2, zl.size):
-        out[node] = out[z0[node]] + weight[zl[node]] * out[z1[node]]
+    for node in range(2, zdd_levels.size):
+        out[node] = out[zdd_lows[node]] + weight[zdd_levels[node]] * out[zdd_highs[node]]
 
 
 @compiled
-def likeliest(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
+def sweep_max_product(
+    zdd_levels: Array, zdd_lows: Array, zdd_highs: Array, weight: Array, out: Array
+) -> None:
     """For each node, find the largest product of member weights among its sets."""
     out[0] = -1.0
     out[1] = 1.0
-    for node in range(2, zl.size):
-        out[node] = max(out[z0[node]], weight[zl[node]] * out[z1[node]])
+    for node in range(2, zdd_levels.size):
+        out[node] = max(out[zdd_lows[node]], weight[zdd_levels[node]] * out[zdd_highs[node]])

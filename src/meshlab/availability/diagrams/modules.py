@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.availability.trees.circuit import Circuit
 
 
-def modules(circuit: Circuit) -> frozenset[int]:
+def find_modules(circuit: Circuit) -> frozenset[int]:
     """Return the gates whose events appear nowhere else, including the top gate.
 
     Notes

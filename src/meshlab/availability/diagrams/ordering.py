@@ -13,11 +13,11 @@ from meshlab.availability.trees.circuit import Circuit
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_ROUNDS = 60
-_KEPT = 3
+_MAX_FORCE_ROUNDS = 60
+_ORDERS_PER_HEURISTIC = 3
 
 
-def orders(circuit: Circuit) -> list[tuple[int, ...]]:
+def propose_orders(circuit: Circuit) -> list[tuple[int, ...]]:
     """Return candidate orders of the circuit's events (node numbers), most promising first.
 
     Notes
@@ -31,7 +31,7 @@ def orders(circuit: Circuit) -> list[tuple[int, ...]]:
     ----------
     Aloul, Markov and Sakallah, FORCE: a fast and easy-to-implement variable-ordering heuristic, GLSVLSI 2003.
     """
-    size = _sizes(circuit)
+    size = _count_leaves(circuit)
     fanout = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
     sort_keys: list[Callable[[int], float | tuple[float, float]] | None] = [
         None,
@@ -40,17 +40,19 @@ def orders(circuit: Circuit) -> list[tuple[int, ...]]:
         lambda node: (-fanout[node], size[node]),
         lambda node: (fanout[node], size[node]),
     ]
-    dfs_orders = [depth_first(circuit, key) for key in sort_keys]
-    dfs_orders.insert(1, depth_first(circuit, None, backwards=True))
-    force_orders = [forced(circuit, dfs_order) for dfs_order in dfs_orders]
+    dfs_orders = [order_depth_first(circuit, key) for key in sort_keys]
+    dfs_orders.insert(1, order_depth_first(circuit, None, backwards=True))
+    force_orders = [refine_with_force(circuit, dfs_order) for dfs_order in dfs_orders]
     ranked = [
-        sorted(dict.fromkeys(candidates), key=lambda order: _open_gates(circuit, order))[:_KEPT]
+        sorted(dict.fromkeys(candidates), key=lambda order: _sum_squared_cut_widths(circuit, order))[
+            :_ORDERS_PER_HEURISTIC
+        ]
         for candidates in (force_orders, dfs_orders)
     ]
     return list(dict.fromkeys(order for pair in zip_longest(*ranked) for order in pair if order))
 
 
-def depth_first(
+def order_depth_first(
     circuit: Circuit,
     key: Callable[[int], float | tuple[float, float]] | None = None,
     backwards: bool = False,
@@ -71,7 +73,7 @@ def depth_first(
     return tuple(node for node in seen if not circuit.is_gate(node))
 
 
-def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
+def refine_with_force(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
     """Run FORCE from `start` and return the order with the smallest total span."""
     count = circuit.first_gate + len(circuit.gates)
     initial_position = [0.0] * count
@@ -98,7 +100,7 @@ def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
     node_degrees = degree[nodes]
     ranks = np.arange(len(nodes))
     previous_order = b""
-    for _ in range(_ROUNDS):
+    for _ in range(_MAX_FORCE_ROUNDS):
         centre = np.add.reduceat(pin_positions, starts) / lengths
         target_position = np.bincount(pins, weights=centre[edge_of], minlength=count)[nodes] / node_degrees
         order = nodes[target_position.argsort(kind="stable")]
@@ -117,14 +119,14 @@ def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
     return tuple(node for node in best.tolist() if node < circuit.first_gate)
 
 
-def _sizes(circuit: Circuit) -> list[float]:
+def _count_leaves(circuit: Circuit) -> list[float]:
     size = [1.0] * circuit.first_gate
     for gate in circuit.gates:
         size.append(sum(size[abs(arg)] for arg in gate.args))
     return size
 
 
-def _open_gates(circuit: Circuit, order: tuple[int, ...]) -> float:
+def _sum_squared_cut_widths(circuit: Circuit, order: tuple[int, ...]) -> float:
     lows = [0] * circuit.first_gate
     for i, node in enumerate(order):
         lows[node] = i

@@ -10,25 +10,31 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.diagrams.bdd import Diagram, Stopped, Store, TooManyNodes
-from meshlab.availability.diagrams.compiled import Limits, assembled, gate_edge, is_coherent, watched
-from meshlab.availability.diagrams.ordering import depth_first, orders
-from meshlab.availability.exact.evaluate import probabilities, probability
+from meshlab.availability.diagrams.bdd import BddManager, Diagram, SolverStopped, TooManyNodes
+from meshlab.availability.diagrams.compiled import (
+    DeadlineWatchdog,
+    SolverLimits,
+    apply_gate,
+    compile_modules,
+    is_coherent,
+)
+from meshlab.availability.diagrams.ordering import order_depth_first, propose_orders
+from meshlab.availability.exact.evaluate import evaluate_diagram, evaluate_probabilities
 from meshlab.availability.trees.circuit import Circuit
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 _FIRST_SIZE = 60
-_STEP = 2
-_ORDERS = 6
-_ROOM = 8_000
+_SIZE_GROWTH = 2
+_MAX_ORDERS = 6
+_BUDGET_PER_RETAINED_NODE = 8_000
 """An order that needs more working nodes than this is abandoned, because trying the next is much faster."""
-_CLOSE = 1e-9
+_TARGET_WIDTH = 1e-9
 
 
 @dataclass(frozen=True)
-class Bounds:
+class ProbabilityBounds:
     """Bounds that are rigorous up to floating-point rounding. `size` is the number of nodes retained per gate."""
 
     low: float
@@ -36,7 +42,7 @@ class Bounds:
     size: int
 
 
-def bounds(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> Bounds:
+def compute_bounds(circuit: Circuit, down: Mapping[str, float], limits: SolverLimits) -> ProbabilityBounds:
     """Return the tightest bounds found before the deadline, at worst 0 and 1.
 
     Notes
@@ -49,17 +55,17 @@ def bounds(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> Bound
     is not known in advance. Bounds on an inner module carry over only in a coherent tree. In other trees only
     the top module may be approximated.
     """
-    best = Bounds(0.0, 1.0, 0)
+    best = ProbabilityBounds(0.0, 1.0, 0)
     q = np.array([[down.get(name, 0.0)] for name in circuit.events])
-    bounder = _Modules(q[:, 0], limits)
-    for size, order_index in _tries(limits.most_nodes):
-        if order_index >= bounder.ways:
+    bounder = _ModuleBounder(q[:, 0], limits)
+    for size, order_index in _iter_attempts(limits.max_nodes):
+        if order_index >= bounder.order_count:
             continue
         bounder.size = size
-        bounder.turn = order_index
+        bounder.order_index = order_index
         try:
-            lower, upper = assembled(circuit, limits, bounder.pair)
-        except Stopped:
+            lower, upper = compile_modules(circuit, limits, bounder.bound_module)
+        except SolverStopped:
             break
         except TooManyNodes:
             continue
@@ -68,106 +74,115 @@ def bounds(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> Bound
         )
         if inner_approximated and not lower.coherent:
             continue
-        low, high = sorted(float(probabilities(approximation, q)[0]) for approximation in (lower, upper))
+        low, high = sorted(
+            float(evaluate_probabilities(approximation, q)[0]) for approximation in (lower, upper)
+        )
         if low > best.low or high < best.high:
-            best = Bounds(max(best.low, low), min(best.high, high), size)
-        if best.high - best.low <= _CLOSE * best.high:
+            best = ProbabilityBounds(max(best.low, low), min(best.high, high), size)
+        if best.high - best.low <= _TARGET_WIDTH * best.high:
             break
     return best
 
 
-def _tries(most_nodes: int) -> Iterator[tuple[int, int]]:
+def _iter_attempts(max_nodes: int) -> Iterator[tuple[int, int]]:
     for k in count():
-        size = _FIRST_SIZE * _STEP**k
-        if 20 * size >= most_nodes:
+        size = _FIRST_SIZE * _SIZE_GROWTH**k
+        if 20 * size >= max_nodes:
             return
-        for order_index in range(_ORDERS):
+        for order_index in range(_MAX_ORDERS):
             yield size, order_index
 
 
 @dataclass
-class _Modules:
+class _ModuleBounder:
     """Bounds modules from the inside out. Each module's estimated probability guides the pruning of its parent."""
 
     down: NDArray[np.float64]
-    limits: Limits
+    limits: SolverLimits
     size: int = _FIRST_SIZE
-    turn: int = 0
-    _likely: dict[int, float] = field(default_factory=dict)
+    order_index: int = 0
+    _probabilities: dict[int, float] = field(default_factory=dict)
     _orders: dict[int, list[tuple[int, ...]]] = field(default_factory=dict)
 
     @property
-    def ways(self) -> int:
+    def order_count(self) -> int:
         """The number of variable orders to try, or 1 before any module has been visited."""
         return max(map(len, self._orders.values()), default=1)
 
-    def pair(self, root: int, core: Circuit) -> tuple[tuple[Diagram, ...], tuple[int, ...]]:
+    def bound_module(self, root: int, module: Circuit) -> tuple[tuple[Diagram, ...], tuple[int, ...]]:
         """Return the module's lower and upper BDD (the same object if they are equal) and the variable order."""
         self.limits.check()
         if root not in self._orders:
-            self._orders[root] = orders(core) if len(core.gates) > 1 else [depth_first(core)]
-        order = self._orders[root][self.turn % len(self._orders[root])]
-        leaves = (int(core.events[node - 2]) for node in order)
-        q = np.array([[self._likely[n] if n in self._likely else self.down[n - 2]] for n in leaves])
-        diagrams = _pair(core, order, q, self.size, self.limits)
-        self._likely[root] = sum(probability(diagram, q) for diagram in diagrams) / len(diagrams)
+            self._orders[root] = (
+                propose_orders(module) if len(module.gates) > 1 else [order_depth_first(module)]
+            )
+        order = self._orders[root][self.order_index % len(self._orders[root])]
+        leaves = (int(module.events[node - 2]) for node in order)
+        q = np.array(
+            [[self._probabilities[n] if n in self._probabilities else self.down[n - 2]] for n in leaves]
+        )
+        diagrams = _build_bounding_diagrams(module, order, q, self.size, self.limits)
+        self._probabilities[root] = sum(evaluate_diagram(diagram, q) for diagram in diagrams) / len(diagrams)
         return diagrams, order
 
 
-def _pair(
-    core: Circuit, order: tuple[int, ...], q: NDArray[np.float64], size: int, limits: Limits
+def _build_bounding_diagrams(
+    module: Circuit, order: tuple[int, ...], q: NDArray[np.float64], size: int, limits: SolverLimits
 ) -> tuple[Diagram, Diagram]:
-    manager = Store(len(order), min(limits.most_nodes, _ROOM * size))
+    manager = BddManager(len(order), min(limits.max_nodes, _BUDGET_PER_RETAINED_NODE * size))
     level = {node: i for i, node in enumerate(order)}
     lower_edges = {node: manager.variable(i) for node, i in level.items()}
     upper_edges = dict(lower_edges)
-    monotone = is_coherent(core)
-    uses = Counter(abs(arg) for gate in core.gates for arg in gate.args)
-    uses[abs(core.top)] += 1
+    monotone = is_coherent(module)
+    uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
+    uses[abs(module.top)] += 1
     collect_at = 40 * size
 
     def get_edge(literal: int, side: dict[int, int], other: dict[int, int]) -> int:
         return side[literal] if literal > 0 else other[-literal] ^ 1
 
-    with watched(manager, limits):
-        for i, gate in enumerate(core.gates):
-            node = core.first_gate + i
+    with DeadlineWatchdog(manager, limits):
+        for i, gate in enumerate(module.gates):
+            node = module.first_gate + i
             args = sorted(gate.args, key=lambda arg: -level[abs(arg)])
             level[node] = level[abs(args[-1])]
-            low = gate_edge(
+            low = apply_gate(
                 manager, gate.op, gate.k, [get_edge(arg, lower_edges, upper_edges) for arg in args]
             )
-            high = gate_edge(
+            high = apply_gate(
                 manager, gate.op, gate.k, [get_edge(arg, upper_edges, lower_edges) for arg in args]
             )
             if gate.op == "xor" and low != high:
-                low, high = _xor_ends(
+                low, high = _bound_xor(
                     manager,
                     [
                         (get_edge(a, lower_edges, upper_edges), get_edge(a, upper_edges, lower_edges))
                         for a in args
                     ],
                 )
-            lower_edges[node] = manager.rounded(low, size, False, monotone, q)
-            upper_edges[node] = manager.rounded(high, size, True, monotone, q)
+            lower_edges[node] = manager.approximate(low, size, False, monotone, q)
+            upper_edges[node] = manager.approximate(high, size, True, monotone, q)
             for arg in gate.args:
                 uses[abs(arg)] -= 1
-                if not uses[abs(arg)] and core.is_gate(abs(arg)):
+                if not uses[abs(arg)] and module.is_gate(abs(arg)):
                     lower_edges.pop(abs(arg), None)
                     upper_edges.pop(abs(arg), None)
             if manager.nodes > collect_at:
-                new_edges = manager.collect([*lower_edges.values(), *upper_edges.values()])
+                new_edges = manager.collect_garbage([*lower_edges.values(), *upper_edges.values()])
                 lower_edges = dict(zip(lower_edges, new_edges[: len(lower_edges)], strict=True))
                 upper_edges = dict(zip(upper_edges, new_edges[len(lower_edges) :], strict=True))
                 collect_at = max(40 * size, 2 * manager.nodes)
-        roots = (get_edge(core.top, lower_edges, upper_edges), get_edge(core.top, upper_edges, lower_edges))
-        lower = manager.diagram(roots[0])
-        return lower, lower if roots[0] == roots[1] else manager.diagram(roots[1])
+        roots = (
+            get_edge(module.top, lower_edges, upper_edges),
+            get_edge(module.top, upper_edges, lower_edges),
+        )
+        lower = manager.extract_diagram(roots[0])
+        return lower, lower if roots[0] == roots[1] else manager.extract_diagram(roots[1])
 
 
-def _xor_ends(store: Store, args: list[tuple[int, int]]) -> tuple[int, int]:
+def _bound_xor(manager: BddManager, args: list[tuple[int, int]]) -> tuple[int, int]:
     """Return the lower and upper edge of an XOR gate, given those of its two arguments."""
     (a, a_up), (b, b_up) = args
-    low = store.either(store.both(a, b_up ^ 1), store.both(b, a_up ^ 1))
-    high = store.either(store.both(a_up, b ^ 1), store.both(b_up, a ^ 1))
+    low = manager.apply_or(manager.apply_and(a, b_up ^ 1), manager.apply_and(b, a_up ^ 1))
+    high = manager.apply_or(manager.apply_and(a_up, b ^ 1), manager.apply_and(b_up, a ^ 1))
     return low, high

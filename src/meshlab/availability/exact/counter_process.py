@@ -10,12 +10,12 @@ import json
 import signal
 import sys
 
-_DIE_WITH_PARENT = 1
+_PR_SET_PDEATHSIG = 1
 
 
 def main() -> None:
     if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(_DIE_WITH_PARENT, int(signal.SIGKILL), 0, 0, 0)
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
     from pyganak import WeightedCounter
 
     request = json.load(sys.stdin)

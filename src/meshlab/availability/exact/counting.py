@@ -24,17 +24,17 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from meshlab.availability.diagrams.bdd import TooManyNodes
-from meshlab.availability.diagrams.compiled import Limits, Split, module_diagram
-from meshlab.availability.exact.evaluate import probability
+from meshlab.availability.diagrams.compiled import ModuleDecomposition, SolverLimits, compile_module
+from meshlab.availability.exact.evaluate import evaluate_diagram
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.model.errors import MeshlabError
 
-_EASY_NODES = 500_000
-_LOOK_EVERY_S = 0.1
-_WIDE = 20
+_MAX_BDD_NODES = 500_000
+_POLL_INTERVAL_S = 0.1
+_MAX_CLAUSE_ARGS = 20
 """Wider gates are split. A chain of 500 pairs takes Ganak 16 s with this limit and over a minute without."""
 WORKER = "meshlab.availability.exact.counter_process"
-INSTALL = "install meshlab[counting] for a slower solver that may find the exact probability"
+INSTALL_HINT = "install meshlab[counting] for a slower solver that may find the exact probability"
 
 
 class CounterFailed(MeshlabError):
@@ -43,11 +43,11 @@ class CounterFailed(MeshlabError):
     exit_code = 1
 
 
-def installed() -> bool:
+def is_counter_installed() -> bool:
     return importlib.util.find_spec("pyganak") is not None
 
 
-def counted(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> float:
+def solve_by_counting(circuit: Circuit, down: Mapping[str, float], limits: SolverLimits) -> float:
     """Return the top-event probability, using BDDs for small modules and model counting for the rest.
 
     Raises
@@ -57,26 +57,26 @@ def counted(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> floa
     CounterFailed
         The counter exited without a result, for example because it ran out of memory.
     """
-    decomposition = Split(circuit)
+    decomposition = ModuleDecomposition(circuit)
     if decomposition.constant is not None:
         return float(decomposition.constant)
-    bdd_limits = Limits(min(_EASY_NODES, limits.most_nodes), limits.deadline, limits.stop)
+    bdd_limits = SolverLimits(min(_MAX_BDD_NODES, limits.max_nodes), limits.deadline, limits.stop)
     p_module: dict[int, float] = {}
     for root in decomposition.roots:
-        module = decomposition.core(root)
+        module = decomposition.extract_module(root)
         leaves = [int(name) for name in module.events]
         q = [p_module[n] if n in p_module else down.get(circuit.events[n - 2], 0.0) for n in leaves]
         try:
-            diagram, order = module_diagram(module, bdd_limits)
-            p_module[root] = probability(diagram, np.array([[q[node - 2]] for node in order]))
+            diagram, order = compile_module(module, bdd_limits)
+            p_module[root] = evaluate_diagram(diagram, np.array([[q[node - 2]] for node in order]))
         except TooManyNodes:
-            p_module[root] = _counted(module, q, limits)
+            p_module[root] = _run_counter(module, q, limits)
     top = p_module[decomposition.roots[-1]]
     return 1.0 - top if decomposition.negated else top
 
 
 @dataclass
-class Formula:
+class CnfFormula:
     """The Tseitin encoding of a circuit. Variables 1 to n are events, and the rest are gates.
 
     An assignment of the events extends to exactly one model if the top event occurs, and to none otherwise.
@@ -85,13 +85,13 @@ class Formula:
     variables: int
     clauses: list[list[int]] = field(default_factory=list)
 
-    def both(self, literals: Sequence[int]) -> int:
+    def add_and(self, literals: Sequence[int]) -> int:
         """Return a literal for the conjunction of `literals`.
 
         Wide conjunctions are split, because all variables of a clause share a bag of the tree decomposition.
         """
-        while len(literals) > _WIDE:
-            literals = [self.both(literals[:_WIDE]), *literals[_WIDE:]]
+        while len(literals) > _MAX_CLAUSE_ARGS:
+            literals = [self.add_and(literals[:_MAX_CLAUSE_ARGS]), *literals[_MAX_CLAUSE_ARGS:]]
         if len(literals) == 1:
             return literals[0]
         self.variables += 1
@@ -100,10 +100,10 @@ class Formula:
         self.clauses.append([output, *(-literal for literal in literals)])
         return output
 
-    def either(self, literals: Sequence[int]) -> int:
-        return -self.both([-literal for literal in literals])
+    def add_or(self, literals: Sequence[int]) -> int:
+        return -self.add_and([-literal for literal in literals])
 
-    def at_least(self, k: int, literals: Sequence[int]) -> int:
+    def add_at_least(self, k: int, literals: Sequence[int]) -> int:
         # reached[j] is the literal for "at least j are true so far", or None while that is impossible.
         reached: list[int | None] = [None] * (k + 1)
         for i, literal in enumerate(literals):
@@ -113,10 +113,10 @@ class Formula:
                 if j == 1:
                     step = literal
                 elif one_fewer is not None:
-                    step = self.both([literal, one_fewer])
+                    step = self.add_and([literal, one_fewer])
                 else:
                     continue
-                reached[j] = step if current is None else self.either([current, step])
+                reached[j] = step if current is None else self.add_or([current, step])
         output = reached[k]
         assert output is not None, (
             "in an at-least-k fault tree gate, k must not exceed the number of arguments"
@@ -124,31 +124,31 @@ class Formula:
         return output
 
 
-def formula(core: Circuit) -> Formula:
+def encode_cnf(module: Circuit) -> CnfFormula:
     """Encode a circuit that contains no constants."""
-    cnf = Formula(len(core.events))
-    literal = {node: node - 1 for node in range(2, core.first_gate)}
+    cnf = CnfFormula(len(module.events))
+    literal = {node: node - 1 for node in range(2, module.first_gate)}
 
     def map_literal(arg: int) -> int:
         return literal[arg] if arg > 0 else -literal[-arg]
 
-    for i, gate in enumerate(core.gates):
+    for i, gate in enumerate(module.gates):
         args = [map_literal(arg) for arg in gate.args]
         match gate.op:
             case "and":
-                output = cnf.both(args)
+                output = cnf.add_and(args)
             case "xor":
                 a, b = args
-                output = cnf.either([cnf.both([a, -b]), cnf.both([-a, b])])
+                output = cnf.add_or([cnf.add_and([a, -b]), cnf.add_and([-a, b])])
             case "atleast":
-                output = cnf.at_least(gate.k, args)
-        literal[core.first_gate + i] = output
-    cnf.clauses.append([map_literal(core.top)])
+                output = cnf.add_at_least(gate.k, args)
+        literal[module.first_gate + i] = output
+    cnf.clauses.append([map_literal(module.top)])
     return cnf
 
 
-def _counted(core: Circuit, q: list[float], limits: Limits) -> float:
-    cnf = formula(core)
+def _run_counter(module: Circuit, q: list[float], limits: SolverLimits) -> float:
+    cnf = encode_cnf(module)
     start = time.monotonic()
     command = [sys.executable, "-P", "-m", WORKER]
     # Use a file: input that does not fit into a pipe before `communicate` times out would be lost.
@@ -162,7 +162,7 @@ def _counted(core: Circuit, q: list[float], limits: Limits) -> float:
                 while True:
                     limits.check()
                     try:
-                        stdout, stderr = process.communicate(timeout=_LOOK_EVERY_S)
+                        stdout, stderr = process.communicate(timeout=_POLL_INTERVAL_S)
                         break
                     except subprocess.TimeoutExpired:
                         if limits.progress:

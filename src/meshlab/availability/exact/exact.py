@@ -13,19 +13,30 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.availability.diagrams.bdd import Stopped, TooManyNodes
-from meshlab.availability.diagrams.compiled import Compiled, Limits, compiled, compiled_in_order
+from meshlab.availability.diagrams.bdd import SolverStopped, TooManyNodes
+from meshlab.availability.diagrams.compiled import (
+    CompiledCircuit,
+    SolverLimits,
+    compile_circuit,
+    compile_in_order,
+)
 from meshlab.availability.diagrams.minimal import CutSets, RankedCutSet, minimal_cut_sets
-from meshlab.availability.exact.evaluate import probabilities
-from meshlab.availability.exact.importance import Importance, importances
-from meshlab.availability.exact.mission import Mission, mission, outages_per_second
-from meshlab.availability.exact.shapes import Shapes
-from meshlab.availability.exact.structure import control_plane, structure
+from meshlab.availability.exact.evaluate import evaluate_probabilities
+from meshlab.availability.exact.importance import Importance, compute_importance
+from meshlab.availability.exact.mission import Mission, analyse_mission, outages_per_second
+from meshlab.availability.exact.shapes import ShapeCompiler
+from meshlab.availability.exact.structure import control_plane_formula, structure
 from meshlab.availability.trees.delays import delay_event, replacement_seconds
-from meshlab.availability.trees.formula import Formula, events, failure, single_points
-from meshlab.availability.trees.rates import SAMPLES, SEED, rates, sampled, steady
+from meshlab.availability.trees.formula import Formula, find_single_points, list_events, to_failure_circuit
+from meshlab.availability.trees.rates import (
+    SAMPLES,
+    SEED,
+    collect_rates,
+    sample_unavailabilities,
+    to_unavailabilities,
+)
 from meshlab.model import InputError, Link, Topology, UnknownComponent
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.serving import NO_SERVICES
 
 if TYPE_CHECKING:
@@ -33,7 +44,7 @@ if TYPE_CHECKING:
 
 MINUTES_PER_YEAR = 525_960.0
 _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
-_SEARCHED_UP_TO = 3
+_MAX_HEURISTIC_LOCATIONS = 3
 """With more control-plane locations than this, mesh events are ordered by location instead of heuristically."""
 _MAX_WORKLOAD_NODES = 2_000_000
 _SEARCH_SECONDS = 30.0
@@ -122,7 +133,7 @@ def availability(
     """
     if service is not None and service not in topology.service_names:
         raise UnknownComponent(service, topology.service_names, "service")
-    solver = _Solver(topology, top, mission_seconds, samples, seed)
+    solver = _ServiceSolver(topology, top, mission_seconds, samples, seed)
     formulas = structure(topology, only=[service] if service else topology.service_names)
     return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
 
@@ -163,41 +174,41 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
     if unrated := list(dict.fromkeys(name for result in answers.values() for name in result.unrated)):
         affected = [name for name, result in answers.items() if result.unrated]
         notes.append(
-            f"No failure rate for {listed(unrated)}. Components without a rate are treated as never failing, so "
-            f"the downtime of {listed(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
+            f"No failure rate for {join_truncated(unrated)}. Components without a rate are treated as never failing, so "
+            f"the downtime of {join_truncated(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
             "for example `fails: 0.5/y` and `repair: 30m`."
         )
     if perfect := [
         name for name, result in answers.items() if not result.unavailability and not result.unrated
     ]:
         notes.append(
-            f"No downtime for {listed(perfect)}: the spec sets failure rates or repair times to zero."
+            f"No downtime for {join_truncated(perfect)}: the spec sets failure rates or repair times to zero."
         )
     if always_down := [name for name, result in answers.items() if result.unavailability == 1]:
         notes.append(
-            f"Unavailable even with no failures: {listed(always_down)}. Check the links, NAT and MTU between the "
+            f"Unavailable even with no failures: {join_truncated(always_down)}. Check the links, NAT and MTU between the "
             "machines, and for Pending pods; see `meshlab review`."
         )
     return tuple(notes)
 
 
 @lru_cache(maxsize=256)
-def service_diagrams(formula: Formula) -> Compiled:
+def compile_service(formula: Formula) -> CompiledCircuit:
     """Compile the service's failure condition. Cached, because rates change more often than structures."""
-    return compiled(failure(formula), Limits())
+    return compile_circuit(to_failure_circuit(formula), SolverLimits())
 
 
-class _Solver:
+class _ServiceSolver:
     """Solves the services of one topology. Workloads with the same shape and rates are solved once."""
 
     def __init__(self, topology: Topology, top: int, seconds: float | None, samples: int, seed: int) -> None:
         self._topology = topology
         self._top = top
         self._seconds = seconds
-        self._rates = rates(topology)
-        self._draws = sampled(topology, samples, seed)
-        self._never = np.zeros(samples)
-        self._down = steady(self._rates)
+        self._rates = collect_rates(topology)
+        self._draws = sample_unavailabilities(topology, samples, seed)
+        self._zero_draws = np.zeros(samples)
+        self._down = to_unavailabilities(self._rates)
         self._applications = {workload.name for workload in topology.applications}
         self._unrated = {component.name for component in topology if component.reliability is None}
         classes: dict[object, int] = {}
@@ -214,19 +225,21 @@ class _Solver:
         ] = {}
 
     @cached_property
-    def _shapes(self) -> Shapes:
+    def _shapes(self) -> ShapeCompiler:
         topology = self._topology
-        shared = _by_location(topology, events(control_plane(topology)))
+        shared = _order_by_location(topology, list_events(control_plane_formula(topology)))
         first = [name for kind in ("site", "zone") for name in shared if topology[name].kind == kind]
         last = [name for name in shared if name not in first]
         delays = sorted({replacement_seconds(workload) for workload in topology.applications})
-        return Shapes(first, last, len(topology.components), [delay_event("", d).strip() for d in delays])
+        return ShapeCompiler(
+            first, last, len(topology.components), [delay_event("", d).strip() for d in delays]
+        )
 
     def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
-        shape, names = self._shapes.of(formula) if service in self._applications else (formula, {})
+        shape, names = self._shapes.canonicalize(formula) if service in self._applications else (formula, {})
         key = shape, tuple(map(self._rate_class.get, names.values()))
         if (solved := self._solved.get(key)) is None:
-            solved = self._solved[key] = self._evaluate(service, shape, names), events(shape)
+            solved = self._solved[key] = self._evaluate(service, shape, names), list_events(shape)
         result, used_events = solved
 
         def restore_names(numbered: Iterable[str]) -> list[str]:
@@ -259,46 +272,49 @@ class _Solver:
     def _evaluate(self, service: str, shape: Formula, names: Mapping[str, str]) -> ServiceAvailability:
         if shape not in self._structures:
             cuts = minimal_cut_sets(self._compile(service, shape))
-            self._structures[shape] = cuts, cuts.count(), tuple(single_points(shape))
+            self._structures[shape] = cuts, cuts.count(), tuple(find_single_points(shape))
         cuts, count, fatal = self._structures[shape]
         diagrams = cuts.compiled
         original = {event: names.get(event, event) for event in diagrams.events}
         known = {event: self._rates[name] for event, name in original.items() if name in self._rates}
-        down = steady(known)
-        total, importance = importances(diagrams, down)
-        draws = np.array([self._draws.get(name, self._never) for name in original.values()])
+        down = to_unavailabilities(known)
+        total, importance = compute_importance(diagrams, down)
+        draws = np.array([self._draws.get(name, self._zero_draws) for name in original.values()])
         return ServiceAvailability(
             service=service,
             unavailability=total,
-            interval=_interval(diagrams, draws.reshape(-1, self._never.size), total),
+            interval=_compute_interval(diagrams, draws.reshape(-1, self._zero_draws.size), total),
             cut_set_count=count,
             cut_sets=tuple(islice(cuts.most_probable_first(down), self._top)),
             importance=importance,
             outages_per_year=outages_per_second(diagrams, known) * _SECONDS_PER_YEAR,
-            mission=None if self._seconds is None else mission(diagrams, known, self._seconds),
+            mission=None if self._seconds is None else analyse_mission(diagrams, known, self._seconds),
             single_points_of_failure=fatal,
         )
 
-    def _compile(self, service: str, formula: Formula) -> Compiled:
+    def _compile(self, service: str, formula: Formula) -> CompiledCircuit:
         topology = self._topology
         if service in self._applications:
             with suppress(TooManyNodes):
                 return self._shapes.compile(formula)
             try:
-                return compiled(
-                    failure(formula), Limits(_MAX_WORKLOAD_NODES, time.monotonic() + _SEARCH_SECONDS)
+                return compile_circuit(
+                    to_failure_circuit(formula),
+                    SolverLimits(_MAX_WORKLOAD_NODES, time.monotonic() + _SEARCH_SECONDS),
                 )
-            except (TooManyNodes, Stopped):
+            except (TooManyNodes, SolverStopped):
                 raise TooManyNodes(
                     f"{service} is too large to solve exactly: it depends on too many pods that share nodes. "
                     "Shorten its `needs`, select another service, or use `simulate`"
                 ) from None
-        stretched = len({machine.place for machine in topology.control_plane}) > _SEARCHED_UP_TO
+        stretched = len({machine.place for machine in topology.control_plane}) > _MAX_HEURISTIC_LOCATIONS
         if not stretched or getattr(topology[service], "role", "") != "mesh":
-            return service_diagrams(formula)
+            return compile_service(formula)
         try:
-            return compiled_in_order(
-                failure(formula), _by_location(topology, events(formula)), _MAX_MESH_NODES
+            return compile_in_order(
+                to_failure_circuit(formula),
+                _order_by_location(topology, list_events(formula)),
+                _MAX_MESH_NODES,
             )
         except TooManyNodes:
             raise TooManyNodes(
@@ -307,7 +323,7 @@ class _Solver:
             ) from None
 
 
-def _by_location(topology: Topology, names: Iterable[str]) -> list[str]:
+def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
     """Order components: each control-plane location with its links, then the links of each other location.
 
     The diagram then grows linearly with the number of worker sites. The general heuristics miss this order.
@@ -326,7 +342,11 @@ def _by_location(topology: Topology, names: Iterable[str]) -> list[str]:
     return sorted(names, key=position)
 
 
-def _interval(diagrams: Compiled, draws: NDArray[np.float64], total: float) -> tuple[float, float]:
+def _compute_interval(
+    diagrams: CompiledCircuit, draws: NDArray[np.float64], total: float
+) -> tuple[float, float]:
     certain = (draws == draws[:, :1]).all()
-    low, high = np.quantile(probabilities(diagrams, draws[:, :1] if certain else draws), [0.05, 0.95])
+    low, high = np.quantile(
+        evaluate_probabilities(diagrams, draws[:, :1] if certain else draws), [0.05, 0.95]
+    )
     return min(float(low), total), max(float(high), total)

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.diagrams.compiled import Compiled
-from meshlab.availability.exact.evaluate import gradient, probabilities
+from meshlab.availability.diagrams.compiled import CompiledCircuit
+from meshlab.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-_RULES = (6, 12, 24, 48)
-_AGREE = 1e-9
-_SUSPECT = 1e-7
+_QUADRATURE_POINTS = (6, 12, 24, 48)
+_SHAPLEY_TOLERANCE = 1e-9
+_CANCELLATION_THRESHOLD = 1e-7
 _gauss_legendre = cache(np.polynomial.legendre.leggauss)
 
 
@@ -79,14 +79,16 @@ class Importance:
         }
 
 
-def importances(compiled: Compiled, down: Mapping[str, float]) -> tuple[float, tuple[Importance, ...]]:
+def compute_importance(
+    compiled: CompiledCircuit, down: Mapping[str, float]
+) -> tuple[float, tuple[Importance, ...]]:
     """Return the top-event probability and each event's importance, most critical first."""
     q = np.array([down.get(name, 0.0) for name in compiled.events])
-    tops, slopes = gradient(compiled, q[:, None])
+    tops, slopes = evaluate_gradient(compiled, q[:, None])
     total = float(tops[0])
     birnbaum = slopes[:, 0]
-    u0 = _without(compiled, q, total, birnbaum)
-    shapley_values = shapley(compiled, q)
+    u0 = _compute_u0(compiled, q, total, birnbaum)
+    shapley_values = compute_shapley_values(compiled, q)
     measures = []
     for i, name in enumerate(compiled.events):
         slope = float(birnbaum[i])
@@ -105,20 +107,20 @@ def importances(compiled: Compiled, down: Mapping[str, float]) -> tuple[float, t
     return total, tuple(sorted(measures, key=lambda i: (-i.criticality, i.component)))
 
 
-def _without(
-    compiled: Compiled, q: NDArray[np.float64], total: float, birnbaum: NDArray[np.float64]
+def _compute_u0(
+    compiled: CompiledCircuit, q: NDArray[np.float64], total: float, birnbaum: NDArray[np.float64]
 ) -> NDArray[np.float64]:
     """Return U0 for every event. Re-evaluate the BDD where U - q x birnbaum suffers catastrophic cancellation."""
     u0 = np.clip(total - q * birnbaum, 0.0, 1.0)
-    imprecise = np.nonzero((u0 < _SUSPECT * total) & (q > 0))[0]
+    imprecise = np.nonzero((u0 < _CANCELLATION_THRESHOLD * total) & (q > 0))[0]
     if imprecise.size:
         columns = np.repeat(q[:, None], imprecise.size, axis=1)
         columns[imprecise, np.arange(imprecise.size)] = 0.0
-        u0[imprecise] = probabilities(compiled, columns)
+        u0[imprecise] = evaluate_probabilities(compiled, columns)
     return u0
 
 
-def shapley(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:
+def compute_shapley_values(compiled: CompiledCircuit, q: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return each event's Shapley value. A coalition's payoff is U when only its events can occur.
 
     Notes
@@ -127,13 +129,13 @@ def shapley(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:
     polynomial in t; Gauss-Legendre with n points is exact up to degree 2n - 1. The number of points grows until
     the values sum to U(q) - U(0), as they must, to nine digits.
     """
-    endpoints = probabilities(compiled, np.stack([np.zeros_like(q), q], axis=1))
+    endpoints = evaluate_probabilities(compiled, np.stack([np.zeros_like(q), q], axis=1))
     expected_sum = float(endpoints[1] - endpoints[0])
     values = np.zeros_like(q)
-    for points in _RULES:
+    for points in _QUADRATURE_POINTS:
         abscissas, weight = _gauss_legendre(points)
-        _, slopes = gradient(compiled, q[:, None] * (abscissas + 1) / 2)
+        _, slopes = evaluate_gradient(compiled, q[:, None] * (abscissas + 1) / 2)
         values = q * (slopes @ weight) / 2
-        if abs(values.sum() - expected_sum) <= _AGREE * abs(expected_sum) or 2 * points > len(q):
+        if abs(values.sum() - expected_sum) <= _SHAPLEY_TOLERANCE * abs(expected_sum) or 2 * points > len(q):
             break
     return values

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from meshlab.availability.diagrams.compiled import Compiled
-from meshlab.availability.exact.evaluate import gradient, probabilities
-from meshlab.availability.trees.rates import Rates
+from meshlab.availability.diagrams.compiled import CompiledCircuit
+from meshlab.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
+from meshlab.availability.trees.rates import ComponentRates
 
-_POINTS = 24
+_QUADRATURE_POINTS = 24
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,9 @@ class Mission:
         }
 
 
-def mission(compiled: Compiled, rates: Mapping[str, Rates], seconds: float) -> Mission:
+def analyse_mission(
+    compiled: CompiledCircuit, rates: Mapping[str, ComponentRates], seconds: float
+) -> Mission:
     """Return the unavailability at the end of a mission, and bounds on the probability of an outage during it.
 
     Notes
@@ -46,18 +48,18 @@ def mission(compiled: Compiled, rates: Mapping[str, Rates], seconds: float) -> M
     ----------
     Vesely, A time-dependent methodology for fault tree evaluation, Nuclear Engineering and Design 13, 1970.
     """
-    abscissas, weight = np.polynomial.legendre.leggauss(_POINTS)
+    abscissas, weight = np.polynomial.legendre.leggauss(_QUADRATURE_POINTS)
     times = np.append((abscissas + 1) / 2 * seconds, seconds)
-    never_fails = Rates(0.0, 1.0)
+    never_fails = ComponentRates(0.0, 1.0)
     event_rates = [rates.get(name, never_fails) for name in compiled.events]
-    q = np.array([[rate.at(float(t)) for t in times] for rate in event_rates]).reshape(
+    q = np.array([[rate.unavailability_at(float(t)) for t in times] for rate in event_rates]).reshape(
         len(event_rates), len(times)
     )
-    tops, slopes = gradient(compiled, q)
-    failure_rates = np.array([rate.fails for rate in event_rates])
+    tops, slopes = evaluate_gradient(compiled, q)
+    failure_rates = np.array([rate.failure_rate for rate in event_rates])
     intensity = (slopes * failure_rates[:, None] * (1 - q)).sum(axis=0)
     outages = float((intensity[:-1] * weight).sum() * seconds / 2)
-    initially_down = float(probabilities(compiled, np.zeros((len(event_rates), 1)))[0])
+    initially_down = float(evaluate_probabilities(compiled, np.zeros((len(event_rates), 1)))[0])
     return Mission(
         seconds=seconds,
         unavailability=float(tops[-1]),
@@ -66,10 +68,10 @@ def mission(compiled: Compiled, rates: Mapping[str, Rates], seconds: float) -> M
     )
 
 
-def outages_per_second(compiled: Compiled, rates: Mapping[str, Rates]) -> float:
+def outages_per_second(compiled: CompiledCircuit, rates: Mapping[str, ComponentRates]) -> float:
     """Return the steady-state failure frequency of a coherent structure."""
-    never_fails = Rates(0.0, 1.0)
+    never_fails = ComponentRates(0.0, 1.0)
     event_rates = [rates.get(name, never_fails) for name in compiled.events]
-    q = np.array([rate.steady for rate in event_rates])
-    _, slopes = gradient(compiled, q[:, None])
-    return float((slopes[:, 0] * np.array([rate.fails for rate in event_rates]) * (1 - q)).sum())
+    q = np.array([rate.unavailability for rate in event_rates])
+    _, slopes = evaluate_gradient(compiled, q[:, None])
+    return float((slopes[:, 0] * np.array([rate.failure_rate for rate in event_rates]) * (1 - q)).sum())

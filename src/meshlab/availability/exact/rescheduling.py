@@ -16,19 +16,19 @@ from typing import NamedTuple
 import numpy as np
 
 from meshlab.availability.trees.delays import delay_event, replacement_seconds
-from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least, events, holds
+from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least, holds, list_events
 from meshlab.model import Workload
-from meshlab.model.failover import Failover, obstacle, required_pods
+from meshlab.model.failover import Failover, find_failover_blocker, required_pods
 from meshlab.model.serving import Conditions, control_plane_available, node_ready
 
 _SPARE_NODES = 3
-_MAX_PAIRED = 10
+_MAX_PAIRED_DOMAINS = 10
 
 Failure = tuple[str, ...]
 """Failure domains that are down together."""
 
 
-class _Outcome(NamedTuple):
+class _FailoverOutcome(NamedTuple):
     unavailable: set[str]
     targets: dict[str, list[str]]
 
@@ -36,37 +36,43 @@ class _Outcome(NamedTuple):
 class Rescheduling:
     """Builds the readiness conditions of one topology. `domains` lists each machine's failure domains, itself first."""
 
-    def __init__(self, given: Conditions[Formula], domains: dict[str, tuple[str, ...]]) -> None:
-        self._given = given
-        self._topology = given.topology
+    def __init__(self, conditions: Conditions[Formula], domains: dict[str, tuple[str, ...]]) -> None:
+        self._conditions = conditions
+        self._topology = conditions.topology
         self._domains = domains
-        self._failover = Failover(given.topology)
+        self._failover = Failover(conditions.topology)
         self._state = self._failover.initial.scheduler()
-        self._control_plane = control_plane_available(given)
-        self._critical = set(events(self._control_plane))
+        self._control_plane = control_plane_available(conditions)
+        self._critical = set(list_events(self._control_plane))
         self._competition: dict[Failure, float | None] = {}
         self._members: dict[Failure, frozenset[str]] = {}
-        self._outcomes: dict[frozenset[str], _Outcome] = {}
+        self._outcomes: dict[frozenset[str], _FailoverOutcome] = {}
         self._ready: dict[str, Formula] = {}
         self._elapsed: dict[tuple[str, int], Formula] = {}
         self.nodes = self._failover.initial.nodes
 
     def pods_ready(self, workload: Workload) -> Formula:
         """Return the condition that `min_ready` pods of a workload are ready."""
-        pod_nodes = self._sorted(filter(None, self.nodes[workload.name]))
+        pod_nodes = self._sort_by_domain(filter(None, self.nodes[workload.name]))
         needed = required_pods(workload, len(self.nodes[workload.name]))
-        ready = at_least(needed, map(self._given.running, pod_nodes))
-        if not obstacle(workload) and 0 < needed <= len(pod_nodes):
+        ready = at_least(needed, map(self._conditions.running, pod_nodes))
+        if not find_failover_blocker(workload) and 0 < needed <= len(pod_nodes):
             seconds = replacement_seconds(workload)
-            elapsed = at_least(needed, (self._past_delay(pod_node, seconds) for pod_node in pod_nodes))
-            replaced = all_of([self._control_plane, elapsed, *self._room(workload, pod_nodes, needed)])
+            elapsed = at_least(
+                needed, (self._build_delay_condition(pod_node, seconds) for pod_node in pod_nodes)
+            )
+            replaced = all_of(
+                [self._control_plane, elapsed, *self._build_capacity_conditions(workload, pod_nodes, needed)]
+            )
             ready = any_of([ready, replaced])
-        return all_of([ready, *map(self._avoided, self._preempted.get(workload.name, ()))])
+        return all_of(
+            [ready, *map(self._build_no_failure_condition, self._preempting_failures.get(workload.name, ()))]
+        )
 
-    def _sorted(self, machines: Iterable[str]) -> list[str]:
+    def _sort_by_domain(self, machines: Iterable[str]) -> list[str]:
         return sorted(machines, key=lambda name: self._domains[name][::-1])
 
-    def _past_delay(self, machine: str, seconds: int) -> Formula:
+    def _build_delay_condition(self, machine: str, seconds: int) -> Formula:
         if (machine, seconds) not in self._elapsed:
             rated = (name for name in self._domains[machine] if self._topology[name].reliability)
             self._elapsed[machine, seconds] = all_of(
@@ -74,35 +80,39 @@ class Rescheduling:
             )
         return self._elapsed[machine, seconds]
 
-    def _room(self, workload: Workload, homes: Sequence[str], needed: int) -> list[Formula]:
+    def _build_capacity_conditions(
+        self, workload: Workload, pod_nodes: Sequence[str], needed: int
+    ) -> list[Formula]:
         """Return the conditions under which the replacement pods fit on the surviving nodes."""
-        slots, choices = self._slots(workload, homes, needed)
-        singles = dict.fromkeys((name,) for pod_node in homes for name in self._domains[pod_node])
-        current_nodes = tuple(dict.fromkeys(homes))
+        slots, choices = self._count_slots(workload, pod_nodes, needed)
+        singles = dict.fromkeys((name,) for pod_node in pod_nodes for name in self._domains[pod_node])
+        current_nodes = tuple(dict.fromkeys(pod_nodes))
         blocked: list[Failure] = []
         for failure in (*singles, *self._pairs, *([current_nodes] if len(current_nodes) == 2 else [])):
-            lost = self._machines(failure)
-            survivors = [pod_node for pod_node in homes if pod_node not in lost]
-            if len(survivors) >= needed or any(self._machines(known) <= lost for known in blocked):
+            lost = self._get_affected_machines(failure)
+            survivors = [pod_node for pod_node in pod_nodes if pod_node not in lost]
+            if len(survivors) >= needed or any(
+                self._get_affected_machines(known) <= lost for known in blocked
+            ):
                 continue
             covered = sum(count for name, count in slots.items() if name not in lost) >= needed
-            competing = self._competing(failure)
+            competing = self._count_contended_nodes(failure)
             if competing is None or (covered and choices > competing):
                 continue
-            outcome = self._outcome(lost)
+            outcome = self._simulate_failover(lost)
             if workload.name in outcome.unavailable:
                 blocked.append(failure)
             elif not covered:
                 slots |= Counter([*survivors, *outcome.targets[workload.name]][:needed])
         for name in slots.keys() - self._ready.keys():
-            self._ready[name] = node_ready(self._given, name)
-        spare = at_least(needed, (self._ready[name] for name in self._sorted(slots.elements())))
-        return [spare, *map(self._avoided, blocked)]
+            self._ready[name] = node_ready(self._conditions, name)
+        spare = at_least(needed, (self._ready[name] for name in self._sort_by_domain(slots.elements())))
+        return [spare, *map(self._build_no_failure_condition, blocked)]
 
-    def _competing(self, failure: Failure) -> float | None:
+    def _count_contended_nodes(self, failure: Failure) -> float | None:
         """Return an upper bound on the nodes that a failure removes or fills, or None if it stops the control plane."""
         if failure not in self._competition:
-            lost = self._machines(failure)
+            lost = self._get_affected_machines(failure)
             state = self._state
             nodes = sum(1 + len(state.pods[state.cluster.node_index[name]]) for name in lost)
             works = self._critical.isdisjoint(failure) or holds(
@@ -110,23 +120,25 @@ class Rescheduling:
             )
             if not works:
                 self._competition[failure] = None
-            elif self._failover.suspended(lost):
+            elif self._failover.find_eviction_suspended_nodes(lost):
                 self._competition[failure] = np.inf
             else:
                 self._competition[failure] = nodes
         return self._competition[failure]
 
-    def _avoided(self, failure: Failure) -> Formula:
+    def _build_no_failure_condition(self, failure: Failure) -> Formula:
         """Return the condition that one of these domains works, along with everything that contains it."""
         options = []
         for name in failure:
-            machines = self._machines((name,))
+            machines = self._get_affected_machines((name,))
             domains = self._domains[self._topology.machines_in(name)[0].name]
-            containing = (d for d in domains if d == name or machines <= self._machines((d,)))
+            containing = (d for d in domains if d == name or machines <= self._get_affected_machines((d,)))
             options.append(all_of(map(Works, containing)))
         return any_of(options)
 
-    def _slots(self, workload: Workload, homes: Sequence[str], needed: int) -> tuple[Counter[str], int]:
+    def _count_slots(
+        self, workload: Workload, pod_nodes: Sequence[str], needed: int
+    ) -> tuple[Counter[str], int]:
         """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its
         current nodes.
 
@@ -142,7 +154,9 @@ class Rescheduling:
             state.remove(pod)
         feasible = state.feasible(pods[0])
         feasible[current_nodes] = False
-        spares = self._scattered[feasible[self._scattered]][: _SPARE_NODES + needed - 1].tolist()
+        spares = self._interleaved_nodes[feasible[self._interleaved_nodes]][
+            : _SPARE_NODES + needed - 1
+        ].tolist()
         slots = Counter(cluster.names[node] for node in spares)
         for node in (*current_nodes, *spares) if needed > 1 else ():
             count = 0
@@ -151,7 +165,7 @@ class Rescheduling:
                 count += 1
             for pod in pods[:count]:
                 state.remove(pod)
-            slots[cluster.names[node]] = max(count, homes.count(cluster.names[node]))
+            slots[cluster.names[node]] = max(count, pod_nodes.count(cluster.names[node]))
         for pod, node in bound.items():
             state.bind(pod, node)
         template = cluster.templates[w]
@@ -161,7 +175,7 @@ class Rescheduling:
         return slots, 0 if coupled else int(np.count_nonzero(feasible))
 
     @cached_property
-    def _scattered(self) -> np.typing.NDArray[np.intp]:
+    def _interleaved_nodes(self) -> np.typing.NDArray[np.intp]:
         """Node indices in an order that alternates between hosts, zones and sites, workers first."""
         machines = self._topology.machines
         order = list(range(len(machines)))
@@ -182,48 +196,48 @@ class Rescheduling:
         nodes = topology.machines if topology.settings.allow_scheduling else topology.workers
         for levels in (("name", "host", "place"), ("host", "place"), ("place",)):
             names = dict.fromkeys(filter(None, (getattr(m, level) for level in levels for m in nodes)))
-            if len(names) <= _MAX_PAIRED:
+            if len(names) <= _MAX_PAIRED_DOMAINS:
                 return list(combinations(names, 2))
         return []
 
     @cached_property
-    def _preempted(self) -> dict[str, list[Failure]]:
+    def _preempting_failures(self) -> dict[str, list[Failure]]:
         """The failures that take each workload down because its pods are preempted by rescheduled ones."""
         failures: dict[str, list[Failure]] = {}
         if len(self._state.cluster.priorities) > 1:
             singles = dict.fromkeys((name,) for names in self._domains.values() for name in names)
             for failure in (*singles, *self._pairs):
-                if self._competing(failure) is None:
+                if self._count_contended_nodes(failure) is None:
                     continue
-                lost = self._machines(failure)
-                for name in self._outcome(lost).unavailable:
-                    if self._surviving(name, lost) >= self._topology.workload(name).min_ready:
+                lost = self._get_affected_machines(failure)
+                for name in self._simulate_failover(lost).unavailable:
+                    if self._count_surviving_pods(name, lost) >= self._topology.workload(name).min_ready:
                         failures.setdefault(name, []).append(failure)
         return failures
 
-    def _machines(self, failure: Failure) -> frozenset[str]:
+    def _get_affected_machines(self, failure: Failure) -> frozenset[str]:
         if failure not in self._members:
             self._members[failure] = frozenset(m.name for d in failure for m in self._topology.machines_in(d))
         return self._members[failure]
 
-    def _surviving(self, workload: str, lost: frozenset[str]) -> int:
+    def _count_surviving_pods(self, workload: str, lost: frozenset[str]) -> int:
         return sum(1 for node in self.nodes[workload] if node and node not in lost)
 
-    def _outcome(self, lost: frozenset[str]) -> _Outcome:
+    def _simulate_failover(self, lost: frozenset[str]) -> _FailoverOutcome:
         if lost not in self._outcomes:
-            suspended = self._failover.suspended(lost)
+            suspended = self._failover.find_eviction_suspended_nodes(lost)
             targets: dict[str, list[str]] = {
                 w: [] for m in suspended for w in self._failover.initial.pods_on(m)
             }
             preempted: Counter[str] = Counter()
-            for move in self._failover.after(lost).moves:
+            for move in self._failover.reschedule(lost).moves:
                 targets.setdefault(move.workload, []).extend([move.target] if move.target else [])
                 preempted[move.workload] += move.source not in lost
             unavailable = {
                 name
                 for name, moved in targets.items()
-                if self._surviving(name, lost) - preempted[name] + len(moved)
+                if self._count_surviving_pods(name, lost) - preempted[name] + len(moved)
                 < self._topology.workload(name).min_ready
             }
-            self._outcomes[lost] = _Outcome(unavailable, targets)
+            self._outcomes[lost] = _FailoverOutcome(unavailable, targets)
         return self._outcomes[lost]

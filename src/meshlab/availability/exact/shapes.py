@@ -7,16 +7,16 @@ from dataclasses import replace
 
 import numpy as np
 
-from meshlab.availability.diagrams.bdd import FALSE_EDGE, TRUE_EDGE, Store
-from meshlab.availability.diagrams.compiled import Compiled, Part, gate_edge
-from meshlab.availability.trees.formula import AtLeast, Formula, Works, events, required
+from meshlab.availability.diagrams.bdd import FALSE_EDGE, TRUE_EDGE, BddManager
+from meshlab.availability.diagrams.compiled import CompiledCircuit, CompiledModule, apply_gate
+from meshlab.availability.trees.formula import AtLeast, Formula, Works, get_threshold, list_events
 
-_REUSE_BELOW = 20_000
+_MAX_REUSED_NODES = 20_000
 """Extracting a diagram copies all of the BDD manager's nodes, so a larger manager is replaced."""
 _MAX_NODES = 400_000
 
 
-class Shapes:
+class ShapeCompiler:
     """Numbers the components in formulas in order of appearance, and compiles the result.
 
     The components in `first` and `last` are common to all formulas. They keep their names, and come before and after
@@ -30,10 +30,10 @@ class Shapes:
         self._unchanged: set[Formula] = set()
         self._rank = {name: i for i, name in enumerate((*first, *(f"#{n}" for n in range(count)), *last))}
         self._suffixes = ["", *suffixes]
-        self._store: Store | None = None
+        self._manager: BddManager | None = None
         self._edges: dict[Formula, int] = {}
 
-    def of(self, formula: Formula) -> tuple[Formula, dict[str, str]]:
+    def canonicalize(self, formula: Formula) -> tuple[Formula, dict[str, str]]:
         """Return the formula with numbered events, and the original name of each."""
         numbers: dict[str, int] = {}
         numbered: dict[str, Works] = {}
@@ -62,7 +62,7 @@ class Shapes:
 
         return rename_events(formula), {number.name: name for name, number in numbered.items()}
 
-    def compile(self, shape: Formula) -> Compiled:
+    def compile(self, shape: Formula) -> CompiledCircuit:
         """Return the diagram of "the shape is false", reusing the gates of earlier shapes.
 
         Raises
@@ -70,31 +70,33 @@ class Shapes:
         TooManyNodes
             The order of appearance does not suit this shape.
         """
-        if self._store is None or self._store.nodes > _REUSE_BELOW:
-            self._store = Store(len(self._rank) * len(self._suffixes), _MAX_NODES)
+        if self._manager is None or self._manager.nodes > _MAX_REUSED_NODES:
+            self._manager = BddManager(len(self._rank) * len(self._suffixes), _MAX_NODES)
             self._edges = {}
-        diagram = self._store.diagram(self._edge(self._store, shape) ^ 1)
-        names = tuple(sorted(events(shape), key=self._level))
-        levels = np.searchsorted([*map(self._level, names)], diagram.levels).astype(np.int32)
-        part = Part(replace(diagram, levels=levels, variables=len(names)), tuple(range(len(names))), True)
-        return Compiled(names, (part,), False, True)
+        diagram = self._manager.extract_diagram(self._build_edge(self._manager, shape) ^ 1)
+        names = tuple(sorted(list_events(shape), key=self._get_level))
+        levels = np.searchsorted([*map(self._get_level, names)], diagram.levels).astype(np.int32)
+        part = CompiledModule(
+            replace(diagram, levels=levels, variables=len(names)), tuple(range(len(names))), True
+        )
+        return CompiledCircuit(names, (part,), False, True)
 
-    def _level(self, event: str) -> int:
+    def _get_level(self, event: str) -> int:
         component, _, suffix = event.partition(" ")
         return self._rank[component] * len(self._suffixes) + self._suffixes.index(suffix)
 
-    def _edge(self, store: Store, node: Formula) -> int:
+    def _build_edge(self, manager: BddManager, node: Formula) -> int:
         if (edge := self._edges.get(node)) is None:
             if isinstance(node, Works):
-                edge = store.variable(self._level(node.name)) ^ 1
+                edge = manager.variable(self._get_level(node.name)) ^ 1
             else:
-                k = required(node)
-                parts = [self._edge(store, part) for part in reversed(node.parts)]
+                k = get_threshold(node)
+                parts = [self._build_edge(manager, part) for part in reversed(node.parts)]
                 if not parts:
                     edge = FALSE_EDGE if k else TRUE_EDGE
                 elif k == 1:
-                    edge = gate_edge(store, "and", 0, [part ^ 1 for part in parts]) ^ 1
+                    edge = apply_gate(manager, "and", 0, [part ^ 1 for part in parts]) ^ 1
                 else:
-                    edge = gate_edge(store, "and" if k == len(parts) else "atleast", k, parts)
+                    edge = apply_gate(manager, "and" if k == len(parts) else "atleast", k, parts)
             self._edges[node] = edge
         return edge

@@ -10,27 +10,32 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
-from meshlab.availability.diagrams.bdd import Stopped, TooManyNodes
-from meshlab.availability.diagrams.compiled import Compiled, Limits, Progress, compiled
+from meshlab.availability.diagrams.bdd import SolverStopped, TooManyNodes
+from meshlab.availability.diagrams.compiled import CompiledCircuit, Progress, SolverLimits, compile_circuit
 from meshlab.availability.diagrams.minimal import minimal_cut_sets
-from meshlab.availability.exact.bounds import Bounds, bounds
-from meshlab.availability.exact.counting import INSTALL, CounterFailed, counted, installed
-from meshlab.availability.exact.importance import Importance, importances
+from meshlab.availability.exact.bounds import ProbabilityBounds, compute_bounds
+from meshlab.availability.exact.counting import (
+    INSTALL_HINT,
+    CounterFailed,
+    is_counter_installed,
+    solve_by_counting,
+)
+from meshlab.availability.exact.importance import Importance, compute_importance
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.availability.trees.fault_tree import FaultTree
 from meshlab.model.errors import MeshlabError
 from meshlab.model.extras import install_command
 
-TIMEOUT = 60.0
-_FOR_EXACT = 0.5
-_HULL_NODES = 1_500_000
+DEFAULT_TIMEOUT_S = 60.0
+_BDD_TIME_FRACTION = 0.5
+_MAX_HULL_NODES = 1_500_000
 """Nodes that a coherent hull may add to those of the BDD."""
-_FOR_HULL_S = 1.0
-_ROUNDING = 1e-9
+_MIN_HULL_TIME_S = 1.0
+_ROUNDING_TOLERANCE = 1e-9
 
 
 @dataclass(frozen=True)
-class ModelAnswer:
+class FaultTreeResult:
     """The solution of one fault tree.
 
     `status` states how complete it is; "exact, probability only" comes from the model counter. `note` suggests
@@ -70,10 +75,10 @@ def solve(
     tree: FaultTree,
     file: str | Path = "",
     cut_sets: bool = True,
-    timeout: float = TIMEOUT,
-    most_nodes: int = 40_000_000,
+    timeout: float = DEFAULT_TIMEOUT_S,
+    max_nodes: int = 40_000_000,
     progress: Progress | None = None,
-) -> ModelAnswer:
+) -> FaultTreeResult:
     """Solve one fault tree within `timeout` seconds.
 
     BDD compilation gets half of the time. If it fails, rigorous bounds are computed in parallel with the model
@@ -85,25 +90,25 @@ def solve(
     start = time.monotonic()
     down = tree.events
     circuit = tree.circuit()
-    limits = Limits(most_nodes, start + _FOR_EXACT * timeout, None, progress)
+    limits = SolverLimits(max_nodes, start + _BDD_TIME_FRACTION * timeout, None, progress)
     try:
-        diagrams = compiled(circuit, limits)
-    except (Stopped, TooManyNodes):
-        result = _too_large(circuit, down, Limits(most_nodes, start + timeout, None, progress))
+        diagrams = compile_circuit(circuit, limits)
+    except (SolverStopped, TooManyNodes):
+        result = _solve_large_tree(circuit, down, SolverLimits(max_nodes, start + timeout, None, progress))
         return replace(result, file=str(file), top=tree.top, elapsed_s=time.monotonic() - start)
     if not diagrams.coherent:
         now = time.monotonic()
-        timeout = min(timeout, now - start + max(_FOR_HULL_S, now - start))
+        timeout = min(timeout, now - start + max(_MIN_HULL_TIME_S, now - start))
     cancel = threading.Event()
     with ThreadPoolExecutor(1, "cut sets") as pool:  # both tasks release the GIL
         try:
-            count_limits = Limits(most_nodes, start + timeout, cancel, progress)
-            counting = pool.submit(_count, diagrams, count_limits) if cut_sets else None
-            probability, importance = importances(diagrams, down)
+            count_limits = SolverLimits(max_nodes, start + timeout, cancel, progress)
+            counting = pool.submit(_count_cut_sets, diagrams, count_limits) if cut_sets else None
+            probability, importance = compute_importance(diagrams, down)
             count = counting.result() if counting else None
         finally:
             cancel.set()
-    return ModelAnswer(
+    return FaultTreeResult(
         file=str(file),
         top=tree.top,
         probability=probability,
@@ -116,7 +121,7 @@ def solve(
     )
 
 
-def _too_large(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> ModelAnswer:
+def _solve_large_tree(circuit: Circuit, down: Mapping[str, float], limits: SolverLimits) -> FaultTreeResult:
     """Return the exact probability if the model counter finishes in time, and bounds otherwise."""
     counter_succeeded = threading.Event()
     cancel = threading.Event()
@@ -125,42 +130,44 @@ def _too_large(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> M
         if not future.exception():
             counter_succeeded.set()
 
-    if not installed():
-        return _bounded(bounds(circuit, down, limits), f"{INSTALL}: {install_command('counting')}")
+    if not is_counter_installed():
+        return _to_bounds_result(
+            compute_bounds(circuit, down, limits), f"{INSTALL_HINT}: {install_command('counting')}"
+        )
     with ThreadPoolExecutor(1, "counter") as pool:
-        exact = pool.submit(counted, circuit, down, replace(limits, stop=cancel))
+        exact = pool.submit(solve_by_counting, circuit, down, replace(limits, stop=cancel))
         exact.add_done_callback(on_counter_done)
         try:
-            proven = bounds(circuit, down, replace(limits, progress=None, stop=counter_succeeded))
+            proven = compute_bounds(circuit, down, replace(limits, progress=None, stop=counter_succeeded))
             probability = exact.result()
-        except Stopped:
-            return _bounded(proven, "a longer timeout may give the exact probability")
+        except SolverStopped:
+            return _to_bounds_result(proven, "a longer timeout may give the exact probability")
         except CounterFailed as error:
-            return _bounded(proven, str(error))
+            return _to_bounds_result(proven, str(error))
         finally:
             cancel.set()
-    if not proven.low * (1 - _ROUNDING) <= probability <= proven.high * (1 + _ROUNDING):
+    if not proven.low * (1 - _ROUNDING_TOLERANCE) <= probability <= proven.high * (1 + _ROUNDING_TOLERANCE):
         raise MeshlabError(
             f"internal error: the computed probability {probability!r} is outside the proven bounds {proven.low!r} to "
             f"{proven.high!r}; please report this with the fault tree"
         )
-    return ModelAnswer(
+    return FaultTreeResult(
         "", "", probability, (probability, probability), None, (), 0.0, "exact, probability only"
     )
 
 
-def _bounded(found: Bounds, note: str) -> ModelAnswer:
-    return ModelAnswer("", "", None, (found.low, found.high), None, (), 0.0, "bounds", note=note)
+def _to_bounds_result(interval: ProbabilityBounds, note: str) -> FaultTreeResult:
+    return FaultTreeResult("", "", None, (interval.low, interval.high), None, (), 0.0, "bounds", note=note)
 
 
-def _count(diagrams: Compiled, limits: Limits) -> int | None:
+def _count_cut_sets(diagrams: CompiledCircuit, limits: SolverLimits) -> int | None:
     """Return the number of minimal cut sets, or None if the time or node limit is exceeded.
 
     A coherent hull gets a small node budget: it can be far larger than the BDD, and the count is a secondary result.
     """
     if not diagrams.coherent:
-        limits.most_nodes = min(limits.most_nodes, _HULL_NODES + diagrams.nodes)
+        limits.max_nodes = min(limits.max_nodes, _MAX_HULL_NODES + diagrams.nodes)
     try:
         return minimal_cut_sets(diagrams, limits).count()
-    except (Stopped, TooManyNodes):
+    except (SolverStopped, TooManyNodes):
         return None

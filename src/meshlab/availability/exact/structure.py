@@ -20,11 +20,11 @@ from meshlab.model.serving import (
 _COMMON_CAUSES = (LoadBalancer, MachineGroup, Overlay, RaftGroup, Service, Workload)
 
 
-class _Formulas(Conditions[Formula]):
+class _FormulaBuilder(Conditions[Formula]):
     def __init__(self, topology: Topology, complete: bool = False) -> None:
         self.topology = topology
         self._complete = complete
-        groups = (group for group in topology.of(MachineGroup) if complete or group.reliability)
+        groups = (group for group in topology.get_components(MachineGroup) if complete or group.reliability)
         self._groups = {group.name: frozenset(group.machines) for group in groups}
         self._running: dict[str, Formula] = {}
 
@@ -38,17 +38,19 @@ class _Formulas(Conditions[Formula]):
 
     def running(self, machine: str) -> Formula:
         if machine not in self._running:
-            self._running[machine] = all_of(map(Works, self._domains(machine)))
+            self._running[machine] = all_of(map(Works, self._list_failure_domains(machine)))
         return self._running[machine]
 
-    def _domains(self, machine: str) -> tuple[str, ...]:
+    def _list_failure_domains(self, machine: str) -> tuple[str, ...]:
         m = self.topology.machine(machine)
         groups = (name for name, members in self._groups.items() if machine in members)
         return (*filter(None, (m.name, m.host, m.zone, m.site)), *groups)
 
     @cached_property
     def _rescheduling(self) -> Rescheduling:
-        return Rescheduling(self, {m.name: self._domains(m.name) for m in self.topology.machines})
+        return Rescheduling(
+            self, {m.name: self._list_failure_domains(m.name) for m in self.topology.machines}
+        )
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         if isinstance(component, Workload) and not component.role:
@@ -91,29 +93,29 @@ def structure(
     >>> holds(structure(reference())["mesh"], {"us-east-1--dc-1": False})
     False
     """
-    return services_available(_Formulas(topology, complete), only=only)
+    return services_available(_FormulaBuilder(topology, complete), only=only)
 
 
-def control_plane(topology: Topology) -> Formula:
+def control_plane_formula(topology: Topology) -> Formula:
     """Return the condition that pods can be evicted and scheduled."""
-    return control_plane_available(_Formulas(topology))
+    return control_plane_available(_FormulaBuilder(topology))
 
 
-def machine(topology: Topology, name: str) -> Formula:
+def machine_formula(topology: Topology, name: str) -> Formula:
     """Return the condition that a machine and its host, zone, site and fallible groups all work."""
-    return _Formulas(topology).running(name)
+    return _FormulaBuilder(topology).running(name)
 
 
-def way(topology: Topology, a: str, b: str) -> Formula:
+def path_formula(topology: Topology, a: str, b: str) -> Formula:
     """Return the condition that two machines can reach each other."""
-    return _Formulas(topology).path(a, b)
+    return _FormulaBuilder(topology).path(a, b)
 
 
-def raft_group(topology: Topology, group: RaftGroup) -> Formula:
+def raft_group_formula(topology: Topology, group: RaftGroup) -> Formula:
     """Return the condition that the group's software works and a running voter can reach a quorum."""
-    return raft_available(_Formulas(topology), group)
+    return raft_available(_FormulaBuilder(topology), group)
 
 
-def chain_node(topology: Topology, workload: Workload) -> Formula:
+def chain_node_formula(topology: Topology, workload: Workload) -> Formula:
     """Return the condition that a machine with a replica works. Machines that can never join are excluded."""
-    return workload_available(_Formulas(topology), workload)
+    return workload_available(_FormulaBuilder(topology), workload)

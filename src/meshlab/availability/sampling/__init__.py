@@ -6,23 +6,23 @@ Start at `estimate.sample` for a circuit, `mesh.sample_mesh` for network connect
 
 from __future__ import annotations
 
-from meshlab.availability.sampling.crews import Crews, Order
+from meshlab.availability.sampling.crews import Crews, RepairOrder
 from meshlab.availability.sampling.intervals import HalfWidth
-from meshlab.availability.sampling.mesh import MeshModel, Need, mesh_of, sample_mesh
-from meshlab.availability.sampling.program import Program
-from meshlab.availability.sampling.renewal import MissionSampled, sample_mission
-from meshlab.availability.sampling.sampled import Sampled, sample
+from meshlab.availability.sampling.mesh import MeshModel, QuorumRequirement, build_mesh_model, sample_mesh
+from meshlab.availability.sampling.program import CircuitProgram
+from meshlab.availability.sampling.renewal import MissionEstimate, sample_mission
+from meshlab.availability.sampling.sampled import UnavailabilityEstimate, sample
 
 __all__ = [
+    "CircuitProgram",
     "Crews",
     "HalfWidth",
     "MeshModel",
-    "MissionSampled",
-    "Need",
-    "Order",
-    "Program",
-    "Sampled",
-    "mesh_of",
+    "MissionEstimate",
+    "QuorumRequirement",
+    "RepairOrder",
+    "UnavailabilityEstimate",
+    "build_mesh_model",
     "sample",
     "sample_mesh",
     "sample_mission",

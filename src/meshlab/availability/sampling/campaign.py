@@ -12,18 +12,18 @@ from typing import Protocol, TypeVar
 from meshlab.model.errors import InputError
 
 T = TypeVar("T", covariant=True)
-_LARGEST_BLOCK = 64
+_MAX_BLOCK_CHUNKS = 64
 
 
-class Task(Protocol[T]):
+class SamplingTask(Protocol[T]):
     """A picklable job whose chunks are deterministic, whichever worker runs them."""
 
-    def chunk(self, number: int) -> T:
+    def run_chunk(self, number: int) -> T:
         """Return the totals of one chunk."""
         ...
 
 
-def chunks(task: Task[T], workers: int = 1, scheduler: str = "") -> Generator[T, None, None]:
+def run_chunks(task: SamplingTask[T], workers: int = 1, scheduler: str = "") -> Generator[T, None, None]:
     """Yield chunk results in order until the generator is closed.
 
     Workers run a few chunks ahead. Unconsumed results are discarded, so the worker count does not affect the output.
@@ -43,36 +43,36 @@ def chunks(task: Task[T], workers: int = 1, scheduler: str = "") -> Generator[T,
     if workers < 1:
         raise InputError.single("--workers", f"invalid worker process count {workers}", "use 1 or more")
     if scheduler:
-        from meshlab.simulate.run.cluster import spread
+        from meshlab.simulate.run.cluster import map_on_dask
 
-        for results in spread(partial(_several, task), _blocks(), scheduler):
+        for results in map_on_dask(partial(_run_block, task), _iter_blocks(), scheduler):
             yield from results
     elif workers == 1:
         for number in count():
-            yield task.chunk(number)
+            yield task.run_chunk(number)
     else:
-        yield from _over_threads(task, workers)
+        yield from _run_on_threads(task, workers)
 
 
-def _several(task: Task[T], numbers: range) -> list[T]:
-    return [task.chunk(number) for number in numbers]
+def _run_block(task: SamplingTask[T], numbers: range) -> list[T]:
+    return [task.run_chunk(number) for number in numbers]
 
 
-def _blocks() -> Iterator[range]:
+def _iter_blocks() -> Iterator[range]:
     """Yield chunk numbers in growing blocks, so that discarded work stays a fraction of the total."""
     first = 0
     while True:
-        size = max(1, min(_LARGEST_BLOCK, first // 16))
+        size = max(1, min(_MAX_BLOCK_CHUNKS, first // 16))
         yield range(first, first + size)
         first += size
 
 
-def _over_threads(task: Task[T], workers: int) -> Generator[T, None, None]:
+def _run_on_threads(task: SamplingTask[T], workers: int) -> Generator[T, None, None]:
     pool = ThreadPoolExecutor(workers)
     pending: deque[Future[T]] = deque()
     try:
         for number in count():
-            pending.append(pool.submit(task.chunk, number))
+            pending.append(pool.submit(task.run_chunk, number))
             if len(pending) > 2 * workers:
                 yield pending.popleft().result()
     finally:

@@ -9,7 +9,7 @@ from enum import Enum
 from meshlab.model.errors import InputError
 
 
-class Order(Enum):
+class RepairOrder(Enum):
     """How a free crew selects the next component. Repairs are never preempted."""
 
     FIRST_COME = "first come"
@@ -38,7 +38,7 @@ class Crews:
     """
 
     count: int = 0
-    order: Order = Order.FIRST_COME
+    order: RepairOrder = RepairOrder.FIRST_COME
     inspection: float = 0.0
     ranks: Mapping[str, int] = field(default_factory=dict)
     places: Mapping[str, str] = field(default_factory=dict)
@@ -46,16 +46,16 @@ class Crews:
     def __post_init__(self) -> None:
         if self.count < 0 or self.inspection < 0:
             raise InputError.single("crews", "negative repair crew count or inspection time", "use 0 or more")
-        if self.order is Order.SEARCH and not (self.count and self.inspection):
+        if self.order is RepairOrder.SEARCH and not (self.count and self.inspection):
             raise InputError.single(
                 "crews", "repair order 'search' needs a crew count and an inspection time", "set both above 0"
             )
 
     def rank(self, part: str) -> int:
         """Return the component's rank, which is 0 unless repairs are prioritised."""
-        if self.order is not Order.PRIORITY:
+        if self.order is not RepairOrder.PRIORITY:
             return 0
         return self.ranks.get(part, max(self.ranks.values(), default=0) + 1)
 
     def place(self, part: str) -> str:
-        return self.places.get(part, part) if self.order is Order.SEARCH else ""
+        return self.places.get(part, part) if self.order is RepairOrder.SEARCH else ""

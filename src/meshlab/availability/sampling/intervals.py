@@ -10,30 +10,32 @@ from meshlab.model.errors import InputError
 Z95 = 1.959963984540054
 
 
-def wilson(count: int, worlds: int, z: float = Z95) -> tuple[float, float]:
+def wilson_interval(count: int, samples: int, z: float = Z95) -> tuple[float, float]:
     """Return the Wilson score interval (95 % by default) for `count` failures in `samples` trials.
 
     References
     ----------
     Wilson, Probable inference, JASA 22, 1927.
     """
-    p = count / worlds
-    zz = z * z / worlds
+    p = count / samples
+    zz = z * z / samples
     middle = (p + zz / 2) / (1 + zz)
-    half_width = z / (1 + zz) * math.sqrt(p * (1 - p) / worlds + zz / (4 * worlds))
+    half_width = z / (1 + zz) * math.sqrt(p * (1 - p) / samples + zz / (4 * samples))
     low = max(0.0, middle - half_width)
     high = min(1.0, middle + half_width)
-    return (0.0 if count == 0 else low), (1.0 if count == worlds else high)
+    return (0.0 if count == 0 else low), (1.0 if count == samples else high)
 
 
-def normal(total: float, variance: float, worlds: int, z: float = Z95) -> tuple[float, float]:
+def normal_interval(total: float, variance: float, samples: int, z: float = Z95) -> tuple[float, float]:
     """Return the normal-approximation interval of a mean, from the sample total and the variance of that total."""
-    mean = total / worlds
-    half_width = z * math.sqrt(max(0.0, variance)) / worlds
+    mean = total / samples
+    half_width = z * math.sqrt(max(0.0, variance)) / samples
     return max(0.0, mean - half_width), min(1.0, mean + half_width)
 
 
-def skewed(total: float, squares: float, largest: float, worlds: int, z: float = Z95) -> tuple[float, float]:
+def gamma_interval(
+    total: float, sum_of_squares: float, largest: float, samples: int, z: float = Z95
+) -> tuple[float, float]:
     """Return the 95 % interval for the mean of downtime fractions, most of which may be 0.
 
     Notes
@@ -49,13 +51,13 @@ def skewed(total: float, squares: float, largest: float, worlds: int, z: float =
     Statistics in Medicine 16, 1997. Quantiles: Wilson and Hilferty, The distribution of chi-square, PNAS 17, 1931.
     """
     if total <= 0:
-        return wilson(0, worlds, z)
+        return wilson_interval(0, samples, z)
 
     def quantile(mean: float, variance: float, z: float) -> float:
         spread = math.sqrt(variance) / mean / 3
-        return mean * max(0.0, 1 - spread**2 + z * spread) ** 3 / worlds
+        return mean * max(0.0, 1 - spread**2 + z * spread) ** 3 / samples
 
-    variance = max(0.0, squares - total * total / worlds)
+    variance = max(0.0, sum_of_squares - total * total / samples)
     return quantile(total, variance, -z), min(1.0, quantile(total + largest, variance + largest**2, z))
 
 
@@ -83,6 +85,6 @@ class HalfWidth:
             )
         return cls(value, relative)
 
-    def met(self, estimate: float, interval: tuple[float, float]) -> bool:
+    def is_met(self, estimate: float, interval: tuple[float, float]) -> bool:
         half_width = (interval[1] - interval[0]) / 2
         return half_width <= (self.value * estimate if self.relative else self.value)

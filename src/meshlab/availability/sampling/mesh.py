@@ -11,8 +11,14 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.availability.sampling.intervals import HalfWidth
-from meshlab.availability.sampling.sampled import Campaign, Progress, Sampled, checked, counted
-from meshlab.availability.sampling.streams import scales, streams
+from meshlab.availability.sampling.sampled import (
+    MonteCarloOptions,
+    Progress,
+    UnavailabilityEstimate,
+    run_plain_sampling,
+    validate_stop_rule,
+)
+from meshlab.availability.sampling.streams import compute_skip_scales, seed_streams
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
@@ -20,12 +26,12 @@ if TYPE_CHECKING:
 
     from meshlab.model import Topology
 
-CHUNK = 1 << 20
-TILE = 128  # 64-sample words drawn together
+CHUNK_SAMPLES = 1 << 20
+TILE_WORDS = 128  # 64-sample words drawn together
 
 
 @dataclass(frozen=True)
-class Need:
+class QuorumRequirement:
     """At least `k` of these machines must be in the serving partition."""
 
     k: int
@@ -54,7 +60,7 @@ class MeshModel:
     down: Mapping[str, float]
     machines: Mapping[str, tuple[str, ...]]
     links: Mapping[tuple[str, str], tuple[str, ...]]
-    needs: tuple[Need, ...] = field(default=())
+    needs: tuple[QuorumRequirement, ...] = field(default=())
 
     def __post_init__(self) -> None:
         for cause, p in self.down.items():
@@ -81,7 +87,7 @@ class MeshModel:
         *,
         machine_down: float,
         link_down: float,
-        needs: tuple[Need, ...],
+        needs: tuple[QuorumRequirement, ...],
         across_down: float | None = None,
         site_down: float = 0.0,
     ) -> MeshModel:
@@ -99,10 +105,12 @@ class MeshModel:
     @cached_property
     def arrays(self) -> MeshArrays:
         """The model in the kernel's array layout."""
-        return MeshArrays.of(self)
+        return MeshArrays.from_model(self)
 
 
-def mesh_of(topology: Topology, needs: tuple[Need, ...], *, tunnel_down: float) -> MeshModel:
+def build_mesh_model(
+    topology: Topology, needs: tuple[QuorumRequirement, ...], *, tunnel_down: float
+) -> MeshModel:
     """Model a topology as a full mesh in which each tunnel can also fail independently.
 
     A machine fails with its zone, site and groups. A tunnel fails with its underlying link, with the overlay,
@@ -111,22 +119,22 @@ def mesh_of(topology: Topology, needs: tuple[Need, ...], *, tunnel_down: float) 
     """
     from itertools import combinations
 
-    from meshlab.availability.exact.structure import machine, way
-    from meshlab.availability.trees.formula import AnyOf, events
-    from meshlab.availability.trees.rates import rates, steady
+    from meshlab.availability.exact.structure import machine_formula, path_formula
+    from meshlab.availability.trees.formula import AnyOf, list_events
+    from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 
-    unavailability = steady(rates(topology))
+    unavailability = to_unavailabilities(collect_rates(topology))
     down: dict[str, float] = {}
     machines = {}
     links = {}
     for m in topology.machines:
-        machines[m.name] = events(machine(topology, m.name))
+        machines[m.name] = list_events(machine_formula(topology, m.name))
     for a, b in combinations(machines, 2):
-        path = way(topology, a, b)
+        path = path_formula(topology, a, b)
         if path == AnyOf(()):
             continue
         tunnel = f"{a} - {b}"
-        links[a, b] = (tunnel, *(cause for cause in events(path) if unavailability.get(cause)))
+        links[a, b] = (tunnel, *(cause for cause in list_events(path) if unavailability.get(cause)))
         down[tunnel] = tunnel_down
     for cause in {cause for causes in (*machines.values(), *links.values()) for cause in causes}:
         down.setdefault(cause, unavailability.get(cause, 0.0))
@@ -144,8 +152,8 @@ class MeshArrays:
     causes: tuple[str, ...]
     down: NDArray[np.float64]
     machine_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
-    near: tuple[NDArray[np.int64], NDArray[np.int64]]
-    over: NDArray[np.int64]
+    adjacency: tuple[NDArray[np.int64], NDArray[np.int64]]
+    adjacent_links: NDArray[np.int64]
     link_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
     roots: NDArray[np.int64]
     trees: NDArray[np.int64]
@@ -153,7 +161,7 @@ class MeshArrays:
     members: tuple[NDArray[np.int64], NDArray[np.int64]]
 
     @classmethod
-    def of(cls, mesh: MeshModel) -> MeshArrays:
+    def from_model(cls, mesh: MeshModel) -> MeshArrays:
         """Flatten a mesh, omitting causes with zero probability."""
         used = (*mesh.machines.values(), *mesh.links.values())
         causes = sorted({c for entries in used for c in entries if mesh.down[c] > 0})
@@ -169,7 +177,7 @@ class MeshArrays:
         roots = groups[tightest][: len(groups[tightest]) - thresholds[tightest] + 1]
 
         def flatten_causes(lists: Sequence[Sequence[str]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-            return _joined(
+            return _flatten(
                 [[cause_index[c] for c in dict.fromkeys(entries) if c in cause_index] for entries in lists]
             )
 
@@ -177,24 +185,24 @@ class MeshArrays:
             causes=tuple(causes),
             down=np.array([mesh.down[c] for c in causes], float),
             machine_causes=flatten_causes(list(mesh.machines.values())),
-            near=_joined([[m for m, _ in entries] for entries in neighbours]),
-            over=np.array([link for entries in neighbours for _, link in entries], np.int64),
+            adjacency=_flatten([[m for m, _ in entries] for entries in neighbours]),
+            adjacent_links=np.array([link for entries in neighbours for _, link in entries], np.int64),
             link_causes=flatten_causes(list(mesh.links.values())),
             roots=np.array(roots, np.int64),
-            trees=np.array([_shortest_ways(neighbours, root) for root in roots], np.int64).reshape(
+            trees=np.array([_build_bfs_tree(neighbours, root) for root in roots], np.int64).reshape(
                 len(roots), len(machine_index) - 1, 3
             ),
             needs=np.array(thresholds, np.int64),
-            members=_joined(groups),
+            members=_flatten(groups),
         )
 
 
-def _joined(lists: Sequence[Sequence[int]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+def _flatten(lists: Sequence[Sequence[int]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
     starts = np.concatenate([[0], np.cumsum([len(entries) for entries in lists])]).astype(np.int64)
     return np.array([x for entries in lists for x in entries], np.int64), starts
 
 
-def _shortest_ways(neighbours: list[list[tuple[int, int]]], root: int) -> list[tuple[int, int, int]]:
+def _build_bfs_tree(neighbours: list[list[tuple[int, int]]], root: int) -> list[tuple[int, int, int]]:
     """Return (machine, parent, link) in breadth-first order, without the root. Unreachable machines get -1, -1."""
     parents = {root: (-1, -1)}
     queue = deque([root])
@@ -214,30 +222,34 @@ class MeshTask:
 
     arrays: MeshArrays
     seed: int
-    worlds: int | None = None
+    max_samples: int | None = None
 
-    def chunk(self, number: int) -> tuple[int, int]:
+    def run_chunk(self, number: int) -> tuple[int, int]:
         """Return the chunk's failure count and sample count."""
-        from meshlab.availability.sampling.kernels.mesh import count
+        from meshlab.availability.sampling.kernels.mesh import count_mesh_failures
 
         arrays = self.arrays
-        samples = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
+        samples = (
+            CHUNK_SAMPLES
+            if self.max_samples is None
+            else max(0, min(CHUNK_SAMPLES, self.max_samples - number * CHUNK_SAMPLES))
+        )
         causes = len(arrays.causes)
         machines = arrays.machine_causes[1].size - 1
         digits = int(np.diff(arrays.members[1]).max()).bit_length()
         lost, up, reached, planes, scratch = (
-            np.zeros((rows, TILE), np.uint64) for rows in (causes, machines, machines, digits, 3)
+            np.zeros((rows, TILE_WORDS), np.uint64) for rows in (causes, machines, machines, digits, 3)
         )
-        failed = count(
+        failed = count_mesh_failures(
             (
-                streams(self.seed, "worlds", number, arrays.causes),
-                scales(arrays.down),
+                seed_streams(self.seed, "worlds", number, arrays.causes),
+                compute_skip_scales(arrays.down),
                 lost,
                 np.full(causes, -1),
             ),
             arrays.machine_causes,
-            arrays.near,
-            arrays.over,
+            arrays.adjacency,
+            arrays.adjacent_links,
             arrays.link_causes,
             arrays.roots,
             arrays.trees,
@@ -261,7 +273,7 @@ def sample_mesh(
     workers: int = 1,
     scheduler: str = "",
     progress: Progress | None = None,
-) -> Sampled:
+) -> UnavailabilityEstimate:
     """Estimate the probability that no partition meets the requirements, with a 95 % Wilson interval.
 
     The stopping rule, `workers` and `scheduler` are as for `sample`.
@@ -269,11 +281,11 @@ def sample_mesh(
     Examples
     --------
     >>> three = {"a": "here", "b": "here", "c": "there"}
-    >>> needs = (Need(2, ("a", "b", "c")),)
+    >>> needs = (QuorumRequirement(2, ("a", "b", "c")),)
     >>> mesh = MeshModel.full(three, machine_down=0.1, link_down=0.0, needs=needs)
     >>> sample_mesh(mesh, samples=1_000_000).unavailability  # two or three of three down: 0.028
     0.028044
     """
-    checked(samples, half_width)
-    options = Campaign(seed, workers, scheduler, progress)
-    return counted(MeshTask(mesh.arrays, seed, samples), options, samples, half_width)
+    validate_stop_rule(samples, half_width)
+    options = MonteCarloOptions(seed, workers, scheduler, progress)
+    return run_plain_sampling(MeshTask(mesh.arrays, seed, samples), options, samples, half_width)

@@ -6,34 +6,38 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from meshlab.availability.sampling.program import Program
-from meshlab.availability.sampling.streams import scales, streams
+from meshlab.availability.sampling.program import CircuitProgram
+from meshlab.availability.sampling.streams import compute_skip_scales, seed_streams
 
-CHUNK = 1 << 20
+CHUNK_SAMPLES = 1 << 20
 
 
 @dataclass(frozen=True, eq=False)
-class Plain:
+class PlainSamplingTask:
     """Counts failed samples. The last chunk is shortened so that the total does not exceed `max_samples`."""
 
-    program: Program
+    program: CircuitProgram
     seed: int
-    worlds: int | None = None
+    max_samples: int | None = None
 
-    def chunk(self, number: int) -> tuple[int, int]:
+    def run_chunk(self, number: int) -> tuple[int, int]:
         """Return the chunk's failure count and sample count."""
-        from meshlab.availability.sampling.kernels.worlds import count
+        from meshlab.availability.sampling.kernels.worlds import count_failures
 
         program = self.program
-        samples = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
-        rng_states = streams(self.seed, "worlds", number, program.events)[None, :]
+        samples = (
+            CHUNK_SAMPLES
+            if self.max_samples is None
+            else max(0, min(CHUNK_SAMPLES, self.max_samples - number * CHUNK_SAMPLES))
+        )
+        rng_states = seed_streams(self.seed, "worlds", number, program.events)[None, :]
         next_failure = np.zeros((1, len(program.events)), np.int64)
-        return count(
+        return count_failures(
             *program.gates,
             rng_states,
-            scales(program.q)[None, :],
+            compute_skip_scales(program.q)[None, :],
             next_failure,
-            program.rows(),
-            program.planes(),
+            program.allocate_rows(),
+            program.allocate_planes(),
             samples,
         ), samples

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.availability.trees.circuit import Circuit
-from meshlab.availability.trees.simplify import without_unused
+from meshlab.availability.trees.simplify import remove_unused_gates
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-TILE = 64  # 64-sample words evaluated together
+TILE_WORDS = 64  # 64-sample words evaluated together
 _OPS = {"and": 0, "atleast": 1, "xor": 2}
 
 
 @dataclass(frozen=True, eq=False)
-class Program:
+class CircuitProgram:
     """A circuit's gates as arrays, with the probability of each event that it uses.
 
     The arguments of gate g are ``args[starts[g]:starts[g + 1]]``. They are row numbers, negative if negated.
@@ -35,9 +35,9 @@ class Program:
     top: int
 
     @classmethod
-    def of(cls, circuit: Circuit, down: Mapping[str, float]) -> Program:
+    def from_circuit(cls, circuit: Circuit, down: Mapping[str, float]) -> CircuitProgram:
         """Flatten a circuit. Events missing from `down` have probability 0."""
-        pruned = without_unused(circuit)
+        pruned = remove_unused_gates(circuit)
         used = pruned.used_events()
         row = {1: 1} | {pruned.events.index(name) + 2: i + 2 for i, name in enumerate(used)}
         row |= {pruned.first_gate + g: len(used) + 2 + g for g in range(len(pruned.gates))}
@@ -61,13 +61,13 @@ class Program:
         """The leading arguments of every circuit kernel."""
         return self.ops, self.thresholds, self.starts, self.args, self.top
 
-    def rows(self) -> NDArray[np.uint64]:
+    def allocate_rows(self) -> NDArray[np.uint64]:
         """Allocate one tile, with a row of words per node and the constant-true row filled in."""
-        rows = np.zeros((2 + len(self.events) + self.ops.size, TILE), np.uint64)
+        rows = np.zeros((2 + len(self.events) + self.ops.size, TILE_WORDS), np.uint64)
         rows[1] = ~np.uint64(0)
         return rows
 
-    def planes(self) -> NDArray[np.uint64]:
+    def allocate_planes(self) -> NDArray[np.uint64]:
         """Allocate the bit planes of a counter large enough for the widest gate."""
         widest = int(np.diff(self.starts).max(initial=1))
-        return np.zeros((widest.bit_length() + 1, TILE), np.uint64)
+        return np.zeros((widest.bit_length() + 1, TILE_WORDS), np.uint64)

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.availability.sampling.campaign import chunks
-from meshlab.availability.sampling.crews import Crews, Order
-from meshlab.availability.sampling.intervals import HalfWidth, skewed, wilson
-from meshlab.availability.sampling.program import Program
-from meshlab.availability.sampling.sampled import checked
-from meshlab.availability.sampling.streams import streams
+from meshlab.availability.sampling.campaign import run_chunks
+from meshlab.availability.sampling.crews import Crews, RepairOrder
+from meshlab.availability.sampling.intervals import HalfWidth, gamma_interval, wilson_interval
+from meshlab.availability.sampling.program import CircuitProgram
+from meshlab.availability.sampling.sampled import validate_stop_rule
+from meshlab.availability.sampling.streams import seed_streams
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     from meshlab.availability.trees.circuit import Circuit
     from meshlab.model import Distribution, Reliability
 
-CHUNK = 256
-_MOST = 1 << 24  # stop here even if the interval is still too wide
-_FEWEST = 100  # the interval is unreliable with fewer
-_KINDS = {"constant": 0, "exponential": 1, "lognormal": 2, "uniform": 3}
+CHUNK_HISTORIES = 256
+_MAX_HISTORIES = 1 << 24  # stop here even if the interval is still too wide
+_MIN_OUTAGE_HISTORIES = 100  # the interval is unreliable with fewer
+_DISTRIBUTION_CODES = {"constant": 0, "exponential": 1, "lognormal": 2, "uniform": 3}
 
 
 @dataclass(frozen=True)
-class MissionSampled:
+class MissionEstimate:
     """Sampled results for a time window, with 95 % intervals: gamma for unavailability, Wilson for unreliability."""
 
     begin: float
@@ -58,13 +58,13 @@ class MissionSampled:
 
 
 @dataclass(frozen=True, eq=False)
-class Renewal:
+class RenewalTask:
     """Simulates chunks of failure and repair histories for a circuit's components."""
 
-    program: Program
-    fails: NDArray[np.float64]
-    kinds: NDArray[np.int64]
-    repairs: NDArray[np.float64]
+    program: CircuitProgram
+    failure_rates: NDArray[np.float64]
+    repair_kinds: NDArray[np.int64]
+    repair_parameters: NDArray[np.float64]
     crews: Crews
     begin: float
     end: float
@@ -73,17 +73,17 @@ class Renewal:
     @property
     def places(self) -> NDArray[np.int64]:
         """The location index of each component. Empty unless the order is `RepairOrder.SEARCH`."""
-        if self.crews.order is not Order.SEARCH:
+        if self.crews.order is not RepairOrder.SEARCH:
             return np.zeros(0, np.int64)
         return np.unique([self.crews.place(name) for name in self.program.events], return_inverse=True)[1]
 
-    def chunk(self, number: int) -> tuple[float, ...]:
+    def run_chunk(self, number: int) -> tuple[float, ...]:
         """Simulate one chunk.
 
         Return the sum of downtime fractions, their sum of squares, the outage count, the number of histories
         with an outage, and the largest downtime fraction.
         """
-        from meshlab.availability.sampling.kernels.renewal import play
+        from meshlab.availability.sampling.kernels.renewal import simulate_histories
 
         program = self.program
         count = len(self.program.events)
@@ -91,22 +91,22 @@ class Renewal:
         crews = self.crews
         value = np.zeros(2 + count + program.ops.size, np.uint8)
         value[1] = 1
-        play(
+        simulate_histories(
             *program.gates,
-            _uses(program, value.size),
+            _build_fanout(program, value.size),
             np.zeros(program.ops.size, np.int64),
-            streams(self.seed, "history", number, program.events),
-            self.fails,
-            self.kinds,
-            self.repairs,
+            seed_streams(self.seed, "history", number, program.events),
+            self.failure_rates,
+            self.repair_kinds,
+            self.repair_parameters,
             crews.count,
-            crews.order is Order.FIRST_COME,
+            crews.order is RepairOrder.FIRST_COME,
             np.array([crews.rank(name) for name in program.events], float),
             crews.inspection,
             self.places,
             self.begin,
             self.end,
-            CHUNK,
+            CHUNK_HISTORIES,
             value,
             np.zeros(count, np.int64),
             np.zeros(count),
@@ -116,7 +116,9 @@ class Renewal:
         return tuple(sums.tolist())
 
 
-def _uses(program: Program, nodes: int) -> tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]:
+def _build_fanout(
+    program: CircuitProgram, nodes: int
+) -> tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]:
     """Return the parent gates of all nodes, the sign of each use, and each node's start offset."""
     _, _, starts, args, _ = program.gates
     order = np.argsort(np.abs(args), kind="stable")
@@ -137,7 +139,7 @@ def sample_mission(
     workers: int = 1,
     scheduler: str = "",
     progress: Callable[[int, float, tuple[float, float]], None] | None = None,
-) -> MissionSampled:
+) -> MissionEstimate:
     """Estimate unavailability and outage count over a time window, with all components up at time 0.
 
     Times to failure are exponential. A repair time is drawn from the component's distribution when a crew
@@ -158,35 +160,39 @@ def sample_mission(
     InputError
         The window is empty, or a repair time distribution is unsupported.
     """
-    checked(samples, half_width)
+    validate_stop_rule(samples, half_width)
     if not 0 <= begin < end:
         raise InputError.single(
             "mission", f"invalid time range: {begin:g} s to {end:g} s", "give 0 <= begin < end"
         )
-    task = _task(circuit, parts, crews, begin, end, seed)
-    slowest = max((parts[name].repair.mean for name in compress(task.program.events, task.fails)), default=0)
+    task = _build_task(circuit, parts, crews, begin, end, seed)
+    slowest = max(
+        (parts[name].repair.mean for name in compress(task.program.events, task.failure_rates)), default=0
+    )
     largest = min(1.0, slowest / (end - begin))  # allow for a long outage that has not been sampled yet
     sums = np.zeros(4)
     histories = 0
     unavailability = 0.0
     interval = (0.0, 1.0)
-    with closing(chunks(task, workers, scheduler)) as results:
+    with closing(run_chunks(task, workers, scheduler)) as results:
         for totals in results:
             sums += totals[:4]
             largest = max(largest, totals[4])
-            histories += CHUNK
+            histories += CHUNK_HISTORIES
             unavailability = float(sums[0]) / histories
-            interval = skewed(float(sums[0]), float(sums[1]), largest, histories)
+            interval = gamma_interval(float(sums[0]), float(sums[1]), largest, histories)
             if progress:
                 progress(histories, unavailability, interval)
             converged = (
-                half_width is not None and sums[3] >= _FEWEST and half_width.met(unavailability, interval)
+                half_width is not None
+                and sums[3] >= _MIN_OUTAGE_HISTORIES
+                and half_width.is_met(unavailability, interval)
             )
-            if histories >= (samples or _MOST) or converged:
+            if histories >= (samples or _MAX_HISTORIES) or converged:
                 break
     outages = float(sums[2]) / histories
-    unreliability_interval = wilson(int(sums[3]), histories)
-    return MissionSampled(
+    unreliability_interval = wilson_interval(int(sums[3]), histories)
+    return MissionEstimate(
         begin,
         end,
         crews,
@@ -199,10 +205,10 @@ def sample_mission(
     )
 
 
-def _task(
+def _build_task(
     circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews, begin: float, end: float, seed: int
-) -> Renewal:
-    program = Program.of(circuit, {})
+) -> RenewalTask:
+    program = CircuitProgram.from_circuit(circuit, {})
     reliabilities = [parts.get(name) for name in program.events]
     failure_rates = np.zeros(len(reliabilities))
     kinds = np.zeros(len(reliabilities), np.int64)
@@ -211,13 +217,15 @@ def _task(
         if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:
             continue
         failure_rates[i] = reliability.rate
-        kinds[i], repairs[i] = _repair(name, reliability.repair)
-    return Renewal(program, failure_rates, kinds, repairs, crews, begin, end, seed)
+        kinds[i], repairs[i] = _encode_repair_time(name, reliability.repair)
+    return RenewalTask(program, failure_rates, kinds, repairs, crews, begin, end, seed)
 
 
-def _repair(name: str, repair: Distribution) -> tuple[int, tuple[float, float]]:
-    if repair.kind not in _KINDS:
+def _encode_repair_time(name: str, repair: Distribution) -> tuple[int, tuple[float, float]]:
+    if repair.kind not in _DISTRIBUTION_CODES:
         raise InputError.single(
-            name, f"cannot sample a {repair.kind} repair time distribution", f"use one of {', '.join(_KINDS)}"
+            name,
+            f"cannot sample a {repair.kind} repair time distribution",
+            f"use one of {', '.join(_DISTRIBUTION_CODES)}",
         )
-    return _KINDS[repair.kind], (repair.a, repair.b)
+    return _DISTRIBUTION_CODES[repair.kind], (repair.a, repair.b)

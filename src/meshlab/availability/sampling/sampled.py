@@ -7,26 +7,26 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from meshlab.availability.sampling.campaign import Task, chunks
-from meshlab.availability.sampling.intervals import Z95, HalfWidth, normal, wilson
-from meshlab.availability.sampling.plain import CHUNK, Plain
-from meshlab.availability.sampling.program import Program
-from meshlab.availability.sampling.tilt import suited
-from meshlab.availability.sampling.weights import Weighed
+from meshlab.availability.sampling.campaign import SamplingTask, run_chunks
+from meshlab.availability.sampling.intervals import Z95, HalfWidth, normal_interval, wilson_interval
+from meshlab.availability.sampling.plain import CHUNK_SAMPLES, PlainSamplingTask
+from meshlab.availability.sampling.program import CircuitProgram
+from meshlab.availability.sampling.tilt import fit_mixture
+from meshlab.availability.sampling.weights import WeightTotals
 from meshlab.model.errors import InputError
 
 Method = Literal["auto", "plain", "importance"]
 Progress = Callable[[int, float, tuple[float, float]], None]
-_PILOT = 4  # sampled before choosing a method
-_TOO_MANY = 1 << 32  # switch to importance sampling if more would be needed
-_FEWEST = 4
-_EFFECTIVE = 400.0  # the weighted interval is unreliable with fewer
-_MOST = 1 << 42  # stop here even if the interval is still too wide
-_MOST_WEIGHTED = 1 << 32
+_PILOT_CHUNKS = 4  # sampled before choosing a method
+_PLAIN_SAMPLE_BUDGET = 1 << 32  # switch to importance sampling if more would be needed
+_MIN_WEIGHTED_CHUNKS = 4
+_MIN_EFFECTIVE_SAMPLES = 400.0  # the weighted interval is unreliable with fewer
+_MAX_SAMPLES = 1 << 42  # stop here even if the interval is still too wide
+_MAX_WEIGHTED_SAMPLES = 1 << 32
 
 
 @dataclass(frozen=True)
-class Sampled:
+class UnavailabilityEstimate:
     """A sampled unavailability with its 95 % confidence interval and the method used."""
 
     unavailability: float
@@ -46,7 +46,7 @@ class Sampled:
 
 
 @dataclass(frozen=True)
-class Campaign:
+class MonteCarloOptions:
     """The seed, parallelism and progress callback of a sampling run."""
 
     seed: int = 0
@@ -56,7 +56,7 @@ class Campaign:
 
 
 def sample(
-    program: Program,
+    program: CircuitProgram,
     *,
     samples: int | None = None,
     half_width: HalfWidth | None = None,
@@ -65,7 +65,7 @@ def sample(
     workers: int = 1,
     scheduler: str = "",
     progress: Progress | None = None,
-) -> Sampled:
+) -> UnavailabilityEstimate:
     """Estimate the probability of the circuit's top event.
 
     Parameters
@@ -91,18 +91,20 @@ def sample(
     InputError
         There is not exactly one stopping rule, or the scheduler cannot be used.
     """
-    checked(samples, half_width)
-    options = Campaign(seed, workers, scheduler, progress)
+    validate_stop_rule(samples, half_width)
+    options = MonteCarloOptions(seed, workers, scheduler, progress)
     if method == "importance":
-        return _weighted(program, options, samples, half_width)
+        return _run_importance_sampling(program, options, samples, half_width)
     if method == "auto" and half_width is not None:
-        pilot = counted(Plain(program, seed), options, _PILOT * CHUNK)
-        if not half_width.met(pilot.unavailability, pilot.interval) and _out_of_reach(pilot, half_width):
-            return _weighted(program, options, None, half_width)
-    return counted(Plain(program, seed, samples), options, samples, half_width)
+        pilot = run_plain_sampling(PlainSamplingTask(program, seed), options, _PILOT_CHUNKS * CHUNK_SAMPLES)
+        if not half_width.is_met(pilot.unavailability, pilot.interval) and _exceeds_plain_budget(
+            pilot, half_width
+        ):
+            return _run_importance_sampling(program, options, None, half_width)
+    return run_plain_sampling(PlainSamplingTask(program, seed, samples), options, samples, half_width)
 
 
-def checked(samples: int | None, half_width: HalfWidth | None) -> None:
+def validate_stop_rule(samples: int | None, half_width: HalfWidth | None) -> None:
     """Raise InputError unless there is exactly one valid stopping rule."""
     if (samples is None) == (half_width is None):
         raise InputError.single(
@@ -114,52 +116,67 @@ def checked(samples: int | None, half_width: HalfWidth | None) -> None:
         raise InputError.single("--samples", f"invalid sample count {samples}", "use 1 or more")
 
 
-def _out_of_reach(first: Sampled, wanted: HalfWidth) -> bool:
+def _exceeds_plain_budget(pilot: UnavailabilityEstimate, half_width: HalfWidth) -> bool:
     """Return whether the pilot run predicts that plain sampling needs too many samples."""
-    p = first.unavailability
-    if wanted.relative:
-        return p == 0 or Z95**2 * (1 - p) / (p * wanted.value**2) > _TOO_MANY
-    return Z95**2 * first.interval[1] / wanted.value**2 > _TOO_MANY
+    p = pilot.unavailability
+    if half_width.relative:
+        return p == 0 or Z95**2 * (1 - p) / (p * half_width.value**2) > _PLAIN_SAMPLE_BUDGET
+    return Z95**2 * pilot.interval[1] / half_width.value**2 > _PLAIN_SAMPLE_BUDGET
 
 
-def counted(
-    task: Task[tuple[int, int]], how: Campaign, samples: int | None, wanted: HalfWidth | None = None
-) -> Sampled:
+def run_plain_sampling(
+    task: SamplingTask[tuple[int, int]],
+    options: MonteCarloOptions,
+    samples: int | None,
+    half_width: HalfWidth | None = None,
+) -> UnavailabilityEstimate:
     """Count failed samples until `samples` or `half_width` is reached."""
     failed = sample_count = 0
     interval = (0.0, 1.0)
-    max_samples = samples if samples is not None else _MOST
-    with closing(chunks(task, how.workers, how.scheduler)) as results:
+    max_samples = samples if samples is not None else _MAX_SAMPLES
+    with closing(run_chunks(task, options.workers, options.scheduler)) as results:
         for chunk_failures, chunk_samples in results:
             failed = failed + chunk_failures
             sample_count = sample_count + chunk_samples
-            interval = wilson(failed, sample_count)
-            if how.progress:
-                how.progress(sample_count, failed / sample_count, interval)
-            if sample_count >= max_samples or (wanted and wanted.met(failed / sample_count, interval)):
+            interval = wilson_interval(failed, sample_count)
+            if options.progress:
+                options.progress(sample_count, failed / sample_count, interval)
+            if sample_count >= max_samples or (
+                half_width and half_width.is_met(failed / sample_count, interval)
+            ):
                 break
-    return Sampled(failed / sample_count, interval, sample_count, failed, "Monte Carlo, Wilson interval")
+    return UnavailabilityEstimate(
+        failed / sample_count, interval, sample_count, failed, "Monte Carlo, Wilson interval"
+    )
 
 
-def _weighted(program: Program, how: Campaign, samples: int | None, wanted: HalfWidth | None) -> Sampled:
-    task = suited(program, how.seed)
+def _run_importance_sampling(
+    program: CircuitProgram, options: MonteCarloOptions, samples: int | None, half_width: HalfWidth | None
+) -> UnavailabilityEstimate:
+    task = fit_mixture(program, options.seed)
     if task is None:  # no proposal produced a failure, so the top event is (almost) impossible
-        sample_count = samples or _PILOT * CHUNK
-        return counted(Plain(program, how.seed, sample_count), how, sample_count)
-    totals = Weighed()
+        sample_count = samples or _PILOT_CHUNKS * CHUNK_SAMPLES
+        return run_plain_sampling(
+            PlainSamplingTask(program, options.seed, sample_count), options, sample_count
+        )
+    totals = WeightTotals()
     interval = (0.0, 1.0)
-    max_samples = samples if samples is not None else _MOST_WEIGHTED
-    with closing(chunks(task, how.workers, how.scheduler)) as results:
+    max_samples = samples if samples is not None else _MAX_WEIGHTED_SAMPLES
+    with closing(run_chunks(task, options.workers, options.scheduler)) as results:
         for number, chunk_totals in enumerate(results, start=1):
             totals += chunk_totals
-            estimate = totals.total / totals.worlds
-            interval = normal(totals.total, totals.variance, totals.worlds)
-            if how.progress:
-                how.progress(totals.worlds, estimate, interval)
-            converged = wanted is not None and wanted.met(estimate, interval)
-            if totals.worlds >= max_samples or (
-                converged and number >= _FEWEST and totals.worth >= _EFFECTIVE
+            estimate = totals.total / totals.samples
+            interval = normal_interval(totals.total, totals.variance, totals.samples)
+            if options.progress:
+                options.progress(totals.samples, estimate, interval)
+            converged = half_width is not None and half_width.is_met(estimate, interval)
+            if totals.samples >= max_samples or (
+                converged
+                and number >= _MIN_WEIGHTED_CHUNKS
+                and totals.effective_size >= _MIN_EFFECTIVE_SAMPLES
             ):
                 break
     method = "importance sampling, normal interval"
-    return Sampled(totals.total / totals.worlds, interval, totals.worlds, totals.failed, method)
+    return UnavailabilityEstimate(
+        totals.total / totals.samples, interval, totals.samples, totals.failed, method
+    )

@@ -12,19 +12,19 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 
-def streams(seed: int, label: str, chunk: int, names: Sequence[str]) -> NDArray[np.uint64]:
+def seed_streams(seed: int, label: str, chunk: int, names: Sequence[str]) -> NDArray[np.uint64]:
     """Return the initial stream state of each named component for one chunk.
 
     States are hashes, so a stream depends neither on the other components nor on the worker.
     """
-    return np.array([_key(f"{seed}/{label}/{chunk}/{name}") for name in names], np.uint64)
+    return np.array([_hash_key(f"{seed}/{label}/{chunk}/{name}") for name in names], np.uint64)
 
 
-def _key(text: str) -> int:
+def _hash_key(text: str) -> int:
     return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "little")
 
 
-def scales(probabilities: NDArray[np.float64]) -> NDArray[np.float64]:
+def compute_skip_scales(probabilities: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return -1 / log(1 - p), the scale of the geometric gap between failures. It is 0 for p = 0 and tiny for p = 1."""
     with np.errstate(divide="ignore"):
         result = -1.0 / np.log1p(-probabilities)

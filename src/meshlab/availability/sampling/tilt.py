@@ -6,23 +6,23 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.sampling.program import TILE, Program
-from meshlab.availability.sampling.streams import scales, streams
-from meshlab.availability.sampling.weights import CutSets, Weighted
+from meshlab.availability.sampling.program import TILE_WORDS, CircuitProgram
+from meshlab.availability.sampling.streams import compute_skip_scales, seed_streams
+from meshlab.availability.sampling.weights import ImportanceSamplingTask, SampledCutSets
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-_LEARN = 4
-_ROUNDS = 3
-_BELIEVED = 1000.0  # a round with fewer does not update the tilt
-_MOST = 0.98
-_OFTEN = 0.25  # no stronger uniform tilt is added beyond this
-_SEARCHES = 4  # tiles searched for cut sets per uniform tilt
-_KEPT = 2000
+_CHUNKS_PER_ROUND = 4
+_CROSS_ENTROPY_ROUNDS = 3
+_MIN_EFFECTIVE_SAMPLES = 1000.0  # a round with fewer does not update the tilt
+_MAX_TILT = 0.98
+_TARGET_FAILURE_FRACTION = 0.25  # no stronger uniform tilt is added beyond this
+_SEARCH_TILES = 4  # tiles searched for cut sets per uniform tilt
+_MAX_CUT_SETS = 2000
 
 
-def suited(program: Program, seed: int) -> Weighted | None:
+def fit_mixture(program: CircuitProgram, seed: int) -> ImportanceSamplingTask | None:
     """Return a proposal mixture for a circuit, or None if no failure was observed.
 
     Uniform tilts fail 1, 2, 4, ... components on average, until a quarter of the samples fail. Cut sets are
@@ -42,76 +42,86 @@ def suited(program: Program, seed: int) -> Weighted | None:
     cut_log_probs: dict[bytes, float] = {}
     mean_failures = 1.0
     while event_count:
-        bias = min(mean_failures / event_count, _MOST)
-        uniform_tilts.append(_at_least(q, bias))
-        failure_fraction = _search(program, uniform_tilts[-1], seed, len(uniform_tilts), cut_log_probs)
-        if failure_fraction > _OFTEN or bias >= _MOST:
+        bias = min(mean_failures / event_count, _MAX_TILT)
+        uniform_tilts.append(_apply_bias(q, bias))
+        failure_fraction = _search_cut_sets(
+            program, uniform_tilts[-1], seed, len(uniform_tilts), cut_log_probs
+        )
+        if failure_fraction > _TARGET_FAILURE_FRACTION or bias >= _MAX_TILT:
             break
         mean_failures *= 2
     if not cut_log_probs:
         return None
-    cuts, shares = _kept(cut_log_probs, event_count)
-    fitted_tilt = _at_least(q, np.minimum(shares, _MOST))
-    for n in range(_ROUNDS):
-        totals, shares = Weighted.of(program, cuts, fitted_tilt, uniform_tilts, seed, f"round-{n}").learned(
-            _LEARN
-        )
-        if totals.worth < _BELIEVED:
+    cuts, shares = _select_cut_sets(cut_log_probs, event_count)
+    fitted_tilt = _apply_bias(q, np.minimum(shares, _MAX_TILT))
+    for n in range(_CROSS_ENTROPY_ROUNDS):
+        totals, shares = ImportanceSamplingTask.from_tilts(
+            program, cuts, fitted_tilt, uniform_tilts, seed, f"round-{n}"
+        ).estimate_posteriors(_CHUNKS_PER_ROUND)
+        if totals.effective_size < _MIN_EFFECTIVE_SAMPLES:
             break
-        fitted_tilt = _at_least(q, np.minimum(shares, _MOST))
-    return Weighted.of(program, cuts, fitted_tilt, uniform_tilts, seed)
+        fitted_tilt = _apply_bias(q, np.minimum(shares, _MAX_TILT))
+    return ImportanceSamplingTask.from_tilts(program, cuts, fitted_tilt, uniform_tilts, seed)
 
 
-def _search(
-    program: Program, tilt: NDArray[np.float64], seed: int, which: int, found: dict[bytes, float]
+def _search_cut_sets(
+    program: CircuitProgram,
+    tilt: NDArray[np.float64],
+    seed: int,
+    tilt_number: int,
+    cut_log_probs: dict[bytes, float],
 ) -> float:
     """Add cut sets to `cut_log_probs`, keyed by member bitmask, and return the fraction of samples that failed.
 
     Components are repaired in a random order that tends to put unlikely failures first.
     """
-    from meshlab.availability.sampling.kernels.worlds import reduced
+    from meshlab.availability.sampling.kernels.worlds import reduce_to_cut_sets
 
     event_count = len(program.events)
     failures = 0
-    label = f"search-{which}"
-    rng = np.random.Generator(np.random.Philox(key=streams(seed, label, 0, ["order"])[0]))
+    label = f"search-{tilt_number}"
+    rng = np.random.Generator(np.random.Philox(key=seed_streams(seed, label, 0, ["order"])[0]))
     with np.errstate(divide="ignore"):
         log_q = np.log(program.q)
-    for number in range(_SEARCHES):
-        rng_states = streams(seed, label, number, program.events)[None, :]
-        rows = np.concatenate([program.rows(), np.zeros((1, TILE), np.uint64)])
+    for number in range(_SEARCH_TILES):
+        rng_states = seed_streams(seed, label, number, program.events)[None, :]
+        rows = np.concatenate([program.allocate_rows(), np.zeros((1, TILE_WORDS), np.uint64)])
         order = np.argsort(log_q + rng.gumbel(size=event_count), kind="stable")
-        failed = np.zeros(TILE, np.uint64)
+        failed = np.zeros(TILE_WORDS, np.uint64)
         next_failure = np.zeros((1, event_count), np.int64)
-        scratch = (next_failure, rows, program.planes())
-        failures += reduced(*program.gates, rng_states, scales(tilt)[None, :], *scratch, order, failed)
+        scratch = (next_failure, rows, program.allocate_planes())
+        failures += reduce_to_cut_sets(
+            *program.gates, rng_states, compute_skip_scales(tilt)[None, :], *scratch, order, failed
+        )
         failed_mask = np.unpackbits(failed.view(np.uint8), bitorder="little").astype(bool)
         bits = np.unpackbits(rows[2 : 2 + event_count].view(np.uint8), axis=1, bitorder="little")[
             :, failed_mask
         ]
         for key in sorted({key.tobytes() for key in np.packbits(bits.T, axis=1)}):
-            if key not in found:
-                found[key] = float(log_q[_members(key, event_count)].sum())
-    return failures / (_SEARCHES * TILE * 64)
+            if key not in cut_log_probs:
+                cut_log_probs[key] = float(log_q[_unpack_members(key, event_count)].sum())
+    return failures / (_SEARCH_TILES * TILE_WORDS * 64)
 
 
-def _members(key: bytes, count: int) -> NDArray[np.intp]:
-    return np.flatnonzero(np.unpackbits(np.frombuffer(key, np.uint8), count=count))
+def _unpack_members(key: bytes, event_count: int) -> NDArray[np.intp]:
+    return np.flatnonzero(np.unpackbits(np.frombuffer(key, np.uint8), count=event_count))
 
 
-def _kept(found: dict[bytes, float], count: int) -> tuple[CutSets, NDArray[np.float64]]:
+def _select_cut_sets(
+    cut_log_probs: dict[bytes, float], event_count: int
+) -> tuple[SampledCutSets, NDArray[np.float64]]:
     """Return the most probable cut sets, and each component's probability-weighted frequency in all of them."""
-    keys = sorted(found, key=lambda key: (-found[key], key))
-    log_probs = np.array([found[key] for key in keys])
-    members = [_members(key, count) for key in keys]
+    keys = sorted(cut_log_probs, key=lambda key: (-cut_log_probs[key], key))
+    log_probs = np.array([cut_log_probs[key] for key in keys])
+    members = [_unpack_members(key, event_count) for key in keys]
     weights = np.exp(log_probs - log_probs[0])
-    shares = np.zeros(count)
+    shares = np.zeros(event_count)
     for weight, cut in zip(weights / weights.sum(), members, strict=True):
         shares[cut] += weight
-    members = members[:_KEPT]
+    members = members[:_MAX_CUT_SETS]
     starts = np.concatenate([[0], np.cumsum([cut.size for cut in members])]).astype(np.int64)
-    return CutSets(log_probs[:_KEPT], starts, np.concatenate(members).astype(np.int64)), shares
+    return SampledCutSets(log_probs[:_MAX_CUT_SETS], starts, np.concatenate(members).astype(np.int64)), shares
 
 
-def _at_least(q: NDArray[np.float64], bias: float | NDArray[np.float64]) -> NDArray[np.float64]:
+def _apply_bias(q: NDArray[np.float64], bias: float | NDArray[np.float64]) -> NDArray[np.float64]:
     return np.where(q > 0, np.maximum(q, bias), 0.0)

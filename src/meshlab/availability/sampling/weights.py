@@ -8,35 +8,35 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.sampling.program import TILE, Program
-from meshlab.availability.sampling.streams import scales, streams
+from meshlab.availability.sampling.program import TILE_WORDS, CircuitProgram
+from meshlab.availability.sampling.streams import compute_skip_scales, seed_streams
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-TILES = 16
-CHUNK = TILES * TILE * 64
-_STRUCK = 24  # words per tile in which a known cut set is forced to fail
-_CLOSE = 24  # the uniform tilts share the remaining words
+TILES_PER_CHUNK = 16
+CHUNK_SAMPLES = TILES_PER_CHUNK * TILE_WORDS * 64
+_CUT_SET_WORDS = 24  # words per tile in which a known cut set is forced to fail
+_FITTED_TILT_WORDS = 24  # the uniform tilts share the remaining words
 
 
 @dataclass(frozen=True)
-class Weighed:
+class WeightTotals:
     """Sample and failure counts, with the sum, sum of squares and maximum of the weights.
 
     `variance` is the stratified variance of the sum, since each proposal supplies a fixed number of samples.
     """
 
-    worlds: int = 0
+    samples: int = 0
     failed: int = 0
     total: float = 0.0
     squares: float = 0.0
     variance: float = 0.0
     largest: float = 0.0
 
-    def __add__(self, other: Weighed) -> Weighed:
-        return Weighed(
-            self.worlds + other.worlds,
+    def __add__(self, other: WeightTotals) -> WeightTotals:
+        return WeightTotals(
+            self.samples + other.samples,
             self.failed + other.failed,
             self.total + other.total,
             self.squares + other.squares,
@@ -45,33 +45,33 @@ class Weighed:
         )
 
     @property
-    def worth(self) -> float:
+    def effective_size(self) -> float:
         """Kish's effective sample size."""
         return self.total**2 / self.squares if self.squares else 0.0
 
 
 @dataclass(frozen=True, eq=False)
-class CutSets:
+class SampledCutSets:
     """Minimal cut sets found by sampling. The events of set k are ``events[starts[k]:starts[k + 1]]``."""
 
-    logs: NDArray[np.float64]
+    log_probabilities: NDArray[np.float64]
     starts: NDArray[np.int64]
     events: NDArray[np.int64]
 
     @property
     def total(self) -> float:
         """The sum of the cut set probabilities."""
-        return float(np.exp(self.logs).sum())
+        return float(np.exp(self.log_probabilities).sum())
 
-    def running(self) -> NDArray[np.float64]:
+    def compute_cdf(self) -> NDArray[np.float64]:
         """Return the cumulative distribution for drawing a cut set in proportion to its probability."""
-        weights = np.exp(self.logs - self.logs.max())
+        weights = np.exp(self.log_probabilities - self.log_probabilities.max())
         cdf: NDArray[np.float64] = np.cumsum(weights / weights.sum())
         return cdf
 
 
 @dataclass(frozen=True, eq=False)
-class Weighted:
+class ImportanceSamplingTask:
     """Samples a mixture of three kinds of proposal: forced cut sets, a fitted tilt and uniform tilts.
 
     ``tilts[j]`` holds each component's failure probability under tilt j, with the fitted tilt first. A tilt
@@ -90,72 +90,78 @@ class Weighted:
     problems, FOCS 1983 (forced cut sets).
     """
 
-    program: Program
-    cuts: CutSets
+    program: CircuitProgram
+    cuts: SampledCutSets
     tilts: NDArray[np.float64]
     seed: int
     label: str = "weighted"
 
     @classmethod
-    def of(
+    def from_tilts(
         cls,
-        program: Program,
-        cuts: CutSets,
-        close: NDArray[np.float64],
-        wide: Sequence[NDArray[np.float64]],
+        program: CircuitProgram,
+        cuts: SampledCutSets,
+        fitted_tilt: NDArray[np.float64],
+        uniform_tilts: Sequence[NDArray[np.float64]],
         seed: int,
         label: str = "weighted",
-    ) -> Weighted:
-        return cls(program, cuts, np.stack([close, *wide]), seed, label)
+    ) -> ImportanceSamplingTask:
+        return cls(program, cuts, np.stack([fitted_tilt, *uniform_tilts]), seed, label)
 
-    def chunk(self, number: int) -> Weighed:
-        return self._chunk(number, np.zeros(0))
+    def run_chunk(self, number: int) -> WeightTotals:
+        return self._sample_chunk(number, np.zeros(0))
 
-    def learned(self, chunks: int) -> tuple[Weighed, NDArray[np.float64]]:
+    def estimate_posteriors(self, chunk_count: int) -> tuple[WeightTotals, NDArray[np.float64]]:
         """Return the weight totals, and each component's failure probability given the top event."""
         shares = np.zeros(len(self.program.events))
-        totals = sum((self._chunk(number, shares) for number in range(chunks)), Weighed())
+        totals = sum((self._sample_chunk(number, shares) for number in range(chunk_count)), WeightTotals())
         return totals, shares / totals.total if totals.total else shares
 
-    def _chunk(self, number: int, shares: NDArray[np.float64]) -> Weighed:
-        from meshlab.availability.sampling.kernels.worlds import weighted
+    def _sample_chunk(self, number: int, shares: NDArray[np.float64]) -> WeightTotals:
+        from meshlab.availability.sampling.kernels.worlds import accumulate_weights
 
         program = self.program
         cuts = self.cuts
         proposal_count = len(self.tilts) + 1
         names = [f"{self.label}/{j}" for j in range(proposal_count)]
-        rng_states = np.stack([streams(self.seed, name, number, program.events) for name in names])
+        rng_states = np.stack([seed_streams(self.seed, name, number, program.events) for name in names])
         proposal_q = np.concatenate([self.tilts, program.q[None, :]])
-        uniform_bounds = np.linspace(_STRUCK + _CLOSE, TILE, len(self.tilts)).round().astype(np.int64)
-        bounds = np.concatenate([[_STRUCK], uniform_bounds])
+        uniform_bounds = (
+            np.linspace(_CUT_SET_WORDS + _FITTED_TILT_WORDS, TILE_WORDS, len(self.tilts))
+            .round()
+            .astype(np.int64)
+        )
+        bounds = np.concatenate([[_CUT_SET_WORDS], uniform_bounds])
         sums = np.zeros(4 + len(self.tilts))
         totals = np.zeros(proposal_count)
-        weighted(
+        accumulate_weights(
             *program.gates,
             rng_states,
-            scales(proposal_q),
+            compute_skip_scales(proposal_q),
             np.zeros(rng_states.shape, np.int64),
-            program.rows(),
-            program.planes(),
+            program.allocate_rows(),
+            program.allocate_planes(),
             bounds,
-            *_logarithms(program.q, self.tilts),
-            streams(self.seed, self.label, number, ["which cut set"]),
-            cuts.running(),
+            *_compute_log_ratios(program.q, self.tilts),
+            seed_streams(self.seed, self.label, number, ["which cut set"]),
+            cuts.compute_cdf(),
             cuts.starts,
             cuts.events,
             cuts.total,
-            np.zeros(TILE * 64, np.int64),
-            TILES,
+            np.zeros(TILE_WORDS * 64, np.int64),
+            TILES_PER_CHUNK,
             sums,
             totals,
             shares,
         )
-        stratum_sizes = np.diff(bounds, prepend=0) * 64 * TILES
+        stratum_sizes = np.diff(bounds, prepend=0) * 64 * TILES_PER_CHUNK
         variance = float(sums[2] - (totals**2 / stratum_sizes).sum())
-        return Weighed(CHUNK, int(sums[0]), float(sums[1]), float(sums[2]), variance, float(sums[3]))
+        return WeightTotals(
+            CHUNK_SAMPLES, int(sums[0]), float(sums[1]), float(sums[2]), variance, float(sums[3])
+        )
 
 
-def _logarithms(
+def _compute_log_ratios(
     q: NDArray[np.float64], tilts: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return log(g/p) of the all-up sample per tilt, and the increment for each failure (components x tilts)."""

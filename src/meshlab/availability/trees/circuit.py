@@ -50,7 +50,7 @@ class Circuit:
         seen = {abs(arg) for gate in self.gates for arg in gate.args} | {abs(self.top)}
         return tuple(name for i, name in enumerate(self.events) if i + 2 in seen)
 
-    def holds(self, failed: Iterable[str]) -> bool:
+    def evaluate(self, failed: Iterable[str]) -> bool:
         """Return whether the top event occurs when exactly these events do. This is the reference for the solvers."""
         failed_names = set(failed)
         value = [False, True, *(name in failed_names for name in self.events)]
@@ -77,7 +77,7 @@ class CircuitBuilder:
         self.events = tuple(events)
         self._literal = {name: i + 2 for i, name in enumerate(self.events)}
         self._gates: list[Gate] = []
-        self._known: dict[Gate, int] = {}
+        self._node_by_gate: dict[Gate, int] = {}
 
     def event(self, name: str) -> int:
         return self._literal[name]
@@ -88,7 +88,7 @@ class CircuitBuilder:
             return FALSE
         if not args:
             return TRUE
-        return next(iter(args)) if len(args) == 1 else self._gate("and", 0, args)
+        return next(iter(args)) if len(args) == 1 else self._find_or_add_gate("and", 0, args)
 
     def any_of(self, literals: Iterable[int]) -> int:
         return -self.all_of(-literal for literal in literals)
@@ -104,7 +104,7 @@ class CircuitBuilder:
             return FALSE
         if k == 1:
             return self.any_of(args)
-        return self.all_of(args) if k == len(args) else self._gate("atleast", k, args)
+        return self.all_of(args) if k == len(args) else self._find_or_add_gate("atleast", k, args)
 
     def xor(self, a: int, b: int) -> int:
         sign = 1 if (a > 0) == (b > 0) else -1
@@ -113,15 +113,15 @@ class CircuitBuilder:
             return FALSE * sign
         if low == TRUE:
             return -high * sign
-        return self._gate("xor", 0, [low, high]) * sign
+        return self._find_or_add_gate("xor", 0, [low, high]) * sign
 
-    def _gate(self, op: Op, k: int, args: Iterable[int]) -> int:
+    def _find_or_add_gate(self, op: Op, k: int, args: Iterable[int]) -> int:
         gate = Gate(op, k, tuple(args))
         canonical = gate._replace(args=tuple(sorted(gate.args)))
-        if canonical not in self._known:
+        if canonical not in self._node_by_gate:
             self._gates.append(gate)
-            self._known[canonical] = len(self.events) + 1 + len(self._gates)
-        return self._known[canonical]
+            self._node_by_gate[canonical] = len(self.events) + 1 + len(self._gates)
+        return self._node_by_gate[canonical]
 
-    def circuit(self, top: int, name: str = "top") -> Circuit:
+    def build(self, top: int, name: str = "top") -> Circuit:
         return Circuit(self.events, tuple(self._gates), top, name)

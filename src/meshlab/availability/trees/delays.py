@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING
 
-from meshlab.model.failover import obstacle
+from meshlab.model.failover import find_failover_blocker
 
 if TYPE_CHECKING:
     from meshlab.model import Distribution, Topology, Workload
@@ -18,7 +18,7 @@ _QUANTILES = 200
 
 
 @cache
-def _mean(parameter: str) -> float:
+def _get_default_mean(parameter: str) -> float:
     from meshlab.parameters import Parameters
 
     return Parameters.defaults().distribution(parameter).mean
@@ -26,8 +26,12 @@ def _mean(parameter: str) -> float:
 
 def replacement_seconds(workload: Workload) -> int:
     """Return the mean time from the failure of a node until a replacement pod is ready."""
-    detection = _mean("node.grace") - _mean("node.lease-phase") + _mean("node.monitor")
-    return round(detection + workload.eviction_delay + (workload.startup or _mean("pod.start")))
+    detection = (
+        _get_default_mean("node.grace")
+        - _get_default_mean("node.lease-phase")
+        + _get_default_mean("node.monitor")
+    )
+    return round(detection + workload.eviction_delay + (workload.startup or _get_default_mean("pod.start")))
 
 
 def delay_event(component: str, seconds: int) -> str:
@@ -37,19 +41,22 @@ def delay_event(component: str, seconds: int) -> str:
 
 def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
     """Return each event's probability, and the mean repair time of its component in seconds."""
-    delays = sorted({replacement_seconds(w) for w in topology.applications if not obstacle(w)})
+    delays = sorted({replacement_seconds(w) for w in topology.applications if not find_failover_blocker(w)})
     shares = {}
     for component in topology if delays else ():
         machines = len(topology.machines_in(component.name))
         if machines and component.reliability and (repair := component.reliability.repair).mean > 0:
             zones = len({machine.place for machine in topology.machines_in(component.name)})
-            queued = (machines / zones - 1) / 2 / _mean("node.eviction-rate")
+            queued = (machines / zones - 1) / 2 / _get_default_mean("node.eviction-rate")
             for seconds in delays:
-                shares[delay_event(component.name, seconds)] = _share(repair, seconds + queued), repair.mean
+                shares[delay_event(component.name, seconds)] = (
+                    _compute_delay_share(repair, seconds + queued),
+                    repair.mean,
+                )
     return shares
 
 
 @lru_cache(maxsize=1_000)
-def _share(repair: Distribution, seconds: float) -> float:
+def _compute_delay_share(repair: Distribution, seconds: float) -> float:
     total = sum(min(repair.quantile((i + 0.5) / _QUANTILES), seconds) for i in range(_QUANTILES))
     return min(1.0, total / _QUANTILES / repair.mean)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from meshlab.availability.trees.circuit import FALSE, TRUE, Circuit, CircuitBuilder
-from meshlab.availability.trees.in_order import in_order
+from meshlab.availability.trees.in_order import sort_topologically
 
 Connective = Literal[
     "and", "or", "not", "atleast", "cardinality", "xor", "nand", "nor", "iff", "imply", "constant", "pass"
@@ -14,7 +14,7 @@ Connective = Literal[
 
 
 @dataclass(frozen=True)
-class Formula:
+class GateFormula:
     """A connective over named gates, basic events and house events.
 
     `minimum` and `maximum` are the bounds of "atleast" and "cardinality". For "constant", `minimum` is the value.
@@ -22,8 +22,8 @@ class Formula:
 
     connective: Connective
     parts: tuple[str, ...]
-    least: int = 0
-    most: int = 0
+    minimum: int = 0
+    maximum: int = 0
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class FaultTree:
     """
 
     top: str
-    gates: dict[str, Formula]
+    gates: dict[str, GateFormula]
     events: dict[str, float]
     houses: dict[str, bool] = field(default_factory=dict)
     file: str = ""
@@ -47,19 +47,21 @@ class FaultTree:
 
         House events are folded in.
         """
-        ordered = in_order([self.top], lambda name: self.gates[name].parts if name in self.gates else ())
+        ordered = sort_topologically(
+            [self.top], lambda name: self.gates[name].parts if name in self.gates else ()
+        )
         reachable = set(ordered)
         builder = CircuitBuilder([name for name in self.events if name in reachable])
         literals: dict[str, int] = {name: builder.event(name) for name in builder.events}
         literals |= {name: TRUE if on else FALSE for name, on in self.houses.items()}
         for name in ordered:
             if name not in literals:
-                literals[name] = _literal(self.gates[name], builder, literals)
-        return builder.circuit(literals[self.top], self.top)
+                literals[name] = _build_literal(self.gates[name], builder, literals)
+        return builder.build(literals[self.top], self.top)
 
 
-def _literal(formula: Formula, builder: CircuitBuilder, known: dict[str, int]) -> int:
-    args = [known[part] for part in formula.parts]
+def _build_literal(formula: GateFormula, builder: CircuitBuilder, literals: dict[str, int]) -> int:
+    args = [literals[part] for part in formula.parts]
     match formula.connective:
         case "and":
             return builder.all_of(args)
@@ -78,11 +80,11 @@ def _literal(formula: Formula, builder: CircuitBuilder, known: dict[str, int]) -
         case "imply":
             return builder.any_of([-args[0], args[1]])
         case "atleast":
-            return builder.at_least(formula.least, args)
+            return builder.at_least(formula.minimum, args)
         case "cardinality":
-            enough = builder.at_least(formula.least, args)
-            return builder.all_of([enough, -builder.at_least(formula.most + 1, args)])
+            enough = builder.at_least(formula.minimum, args)
+            return builder.all_of([enough, -builder.at_least(formula.maximum + 1, args)])
         case "constant":
-            return TRUE if formula.least else FALSE
+            return TRUE if formula.minimum else FALSE
         case "pass":
             return args[0]

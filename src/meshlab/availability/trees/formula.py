@@ -90,7 +90,7 @@ def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
             return sum(holds(part, works) for part in parts) >= k
 
 
-def events(formula: Formula) -> tuple[str, ...]:
+def list_events(formula: Formula) -> tuple[str, ...]:
     """Return the formula's components in depth-first order, which is a good BDD variable order."""
     names: dict[str, None] = {}
     visited: set[int] = set()
@@ -105,7 +105,7 @@ def events(formula: Formula) -> tuple[str, ...]:
     return tuple(names)
 
 
-def single_points(formula: Formula) -> set[str]:
+def find_single_points(formula: Formula) -> set[str]:
     """Return the components whose failure alone makes a formula false; none if it is false already."""
 
     @cache
@@ -113,7 +113,7 @@ def single_points(formula: Formula) -> set[str]:
         if isinstance(node, Works):
             return {node.name}
         working = [names for names in map(find_fatal, node.parts) if names is not None]
-        spare = len(working) - required(node)
+        spare = len(working) - get_threshold(node)
         if spare <= 0:
             return None if spare else set().union(*working)
         return {name for name, count in Counter(chain(*working)).items() if count > spare}
@@ -121,7 +121,7 @@ def single_points(formula: Formula) -> set[str]:
     return find_fatal(formula) or set()
 
 
-def required(gate: AllOf | AnyOf | AtLeast) -> int:
+def get_threshold(gate: AllOf | AnyOf | AtLeast) -> int:
     """Return how many of a gate's parts must hold."""
     if isinstance(gate, AtLeast):
         return gate.k
@@ -140,9 +140,9 @@ def at_least(k: int, parts: Iterable[Formula]) -> Formula:
     return all_of(group) if k == len(group) else AtLeast(k, group)
 
 
-def failure(formula: Formula, name: str = "top") -> Circuit:
+def to_failure_circuit(formula: Formula, name: str = "top") -> Circuit:
     """Return the negated formula as a circuit over component failure events."""
-    builder = CircuitBuilder(events(formula))
+    builder = CircuitBuilder(list_events(formula))
     literals: dict[Formula, int] = {}
 
     def negate(part: Formula) -> int:
@@ -158,4 +158,4 @@ def failure(formula: Formula, name: str = "top") -> Circuit:
                     literals[part] = builder.at_least(len(parts) - k + 1, map(negate, parts))
         return literals[part]
 
-    return builder.circuit(negate(formula), name)
+    return builder.build(negate(formula), name)

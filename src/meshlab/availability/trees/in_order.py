@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 
-class Circle(Exception):
+class DependencyCycleError(Exception):
     """A dependency cycle. `names` lists it, starting and finishing with the same name."""
 
     def __init__(self, names: list[str]) -> None:
@@ -13,7 +13,7 @@ class Circle(Exception):
         super().__init__(" → ".join(names))
 
 
-def in_order(first: Iterable[str], below: Callable[[str], Iterable[str]]) -> list[str]:
+def sort_topologically(roots: Iterable[str], get_dependencies: Callable[[str], Iterable[str]]) -> list[str]:
     """Return `roots` and their transitive dependencies, each once and with dependencies first.
 
     Raises
@@ -23,21 +23,21 @@ def in_order(first: Iterable[str], below: Callable[[str], Iterable[str]]) -> lis
     """
     done: dict[str, bool] = {}
     ordered: list[str] = []
-    for start in first:
+    for start in roots:
         if start in done:
             continue
         done[start] = False
-        stack: list[tuple[str, Iterator[str]]] = [(start, iter(below(start)))]
+        stack: list[tuple[str, Iterator[str]]] = [(start, iter(get_dependencies(start)))]
         while stack:
             name, remaining = stack[-1]
             for dependency in remaining:
                 if dependency not in done:
                     done[dependency] = False
-                    stack.append((dependency, iter(below(dependency))))
+                    stack.append((dependency, iter(get_dependencies(dependency))))
                     break
                 if not done[dependency]:
                     names = [name for name, _ in stack]
-                    raise Circle([*names[names.index(dependency) :], dependency])
+                    raise DependencyCycleError([*names[names.index(dependency) :], dependency])
             else:
                 stack.pop()
                 done[name] = True

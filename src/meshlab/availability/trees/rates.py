@@ -23,44 +23,46 @@ _NORMAL_95 = 1.6448536269514722
 
 
 @dataclass(frozen=True)
-class Rates:
+class ComponentRates:
     """One component's failure and repair rate, per second."""
 
-    fails: float
-    repairs: float
+    failure_rate: float
+    repair_rate: float
 
     @property
-    def steady(self) -> float:
+    def unavailability(self) -> float:
         """The steady-state fraction of time that the component is down."""
-        return self.fails / (self.fails + self.repairs) if self.fails else 0.0
+        return self.failure_rate / (self.failure_rate + self.repair_rate) if self.failure_rate else 0.0
 
-    def at(self, seconds: float) -> float:
+    def unavailability_at(self, seconds: float) -> float:
         """Return the probability of being down after `seconds`, starting up and with exponential repair times."""
-        return self.steady * -math.expm1(-(self.fails + self.repairs) * seconds)
+        return self.unavailability * -math.expm1(-(self.failure_rate + self.repair_rate) * seconds)
 
 
-def rates(topology: Topology) -> dict[str, Rates]:
+def collect_rates(topology: Topology) -> dict[str, ComponentRates]:
     """Return the rates of every component that can fail and of every eviction delay.
 
     A component without a repair time is never down. A delay's rates make each failure count as one outage.
     """
     delays = {
-        name: Rates(1 / repair, (1 - share) / share / repair)
+        name: ComponentRates(1 / repair, (1 - share) / share / repair)
         for name, (share, repair) in delay_shares(topology).items()
     }
     return delays | {
-        component.name: _rates(component.reliability)
+        component.name: _to_rates(component.reliability)
         for component in topology
         if component.reliability and component.reliability.rate > 0
     }
 
 
-def _rates(reliability: Reliability) -> Rates:
+def _to_rates(reliability: Reliability) -> ComponentRates:
     mean = reliability.repair.mean
-    return Rates(reliability.rate, 1 / mean) if mean > 0 else Rates(0.0, 1.0)
+    return ComponentRates(reliability.rate, 1 / mean) if mean > 0 else ComponentRates(0.0, 1.0)
 
 
-def sampled(topology: Topology, samples: int = SAMPLES, seed: int = SEED) -> dict[str, NDArray[np.float64]]:
+def sample_unavailabilities(
+    topology: Topology, samples: int = SAMPLES, seed: int = SEED
+) -> dict[str, NDArray[np.float64]]:
     """Sample each component's steady-state unavailability from the uncertainty of its failure rate.
 
     Notes
@@ -80,7 +82,7 @@ def sampled(topology: Topology, samples: int = SAMPLES, seed: int = SEED) -> dic
         if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:
             continue
         load = (
-            _drawn(
+            _draw_failure_rates(
                 (reliability.rate, reliability.low, reliability.high, reliability.source or component.source),
                 samples,
                 seed,
@@ -92,14 +94,16 @@ def sampled(topology: Topology, samples: int = SAMPLES, seed: int = SEED) -> dic
 
 
 @lru_cache(maxsize=1_000)
-def _drawn(known: tuple[float, float, float, str], samples: int, seed: int) -> NDArray[np.float64]:
+def _draw_failure_rates(
+    estimate: tuple[float, float, float, str], samples: int, seed: int
+) -> NDArray[np.float64]:
     """Draw failure rates for an `estimate` of (rate, low, high, source)."""
     from scipy.special import ndtri
 
-    from meshlab.simulate.streams import Streams  # deferred because it imports the simulator
+    from meshlab.simulate.streams import RandomStreams  # deferred because it imports the simulator
 
-    rate, low, high, _ = known
-    stream = Streams(seed, 0).of(repr(known))
+    rate, low, high, _ = estimate
+    stream = RandomStreams(seed, 0).get(repr(estimate))
     z = ndtri((stream.permutation(samples) + stream.random(samples)) / samples)
     sigma_low = math.log(rate / low) / _NORMAL_95 if 0 < low < rate else 0.0
     sigma_high = math.log(high / rate) / _NORMAL_95 if high > rate else 0.0
@@ -108,6 +112,6 @@ def _drawn(known: tuple[float, float, float, str], samples: int, seed: int) -> N
     return draws
 
 
-def steady(found: Mapping[str, Rates]) -> dict[str, float]:
+def to_unavailabilities(component_rates: Mapping[str, ComponentRates]) -> dict[str, float]:
     """Return each component's steady-state unavailability."""
-    return {name: rate.steady for name, rate in found.items()}
+    return {name: rate.unavailability for name, rate in component_rates.items()}

@@ -7,21 +7,21 @@ from collections import Counter
 from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 
 
-def simplified(circuit: Circuit) -> Circuit:
+def simplify_circuit(circuit: Circuit) -> Circuit:
     """Return an equivalent circuit without gate chains, unused gates or duplicate gates.
 
     An AND inside an AND (and so an OR inside an OR) is merged only if it has no other parent, which preserves
     sharing. Passes repeat until nothing changes.
     """
     while True:
-        smaller = _once(circuit)
+        smaller = _simplify_once(circuit)
         if smaller.gates == circuit.gates and smaller.top == circuit.top:
             return smaller
         circuit = smaller
 
 
-def _once(circuit: Circuit) -> Circuit:
-    reachable = _needed(circuit)
+def _simplify_once(circuit: Circuit) -> Circuit:
+    reachable = _list_reachable(circuit)
     fanout = Counter(
         abs(arg) for node in reachable if circuit.is_gate(node) for arg in set(circuit.gate(node).args)
     )
@@ -55,13 +55,13 @@ def _once(circuit: Circuit) -> Circuit:
                 new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
                 new_literals[node] = builder.xor(*map(map_literal, gate.args))
-    built = builder.circuit(map_literal(circuit.top), circuit.name)
-    return without_unused(built)
+    built = builder.build(map_literal(circuit.top), circuit.name)
+    return remove_unused_gates(built)
 
 
-def without_unused(circuit: Circuit) -> Circuit:
+def remove_unused_gates(circuit: Circuit) -> Circuit:
     """Return the circuit without gates that are unreachable from the top. Event numbers do not change."""
-    needed = [node for node in _needed(circuit) if circuit.is_gate(node)]
+    needed = [node for node in _list_reachable(circuit) if circuit.is_gate(node)]
     if len(needed) == len(circuit.gates):
         return circuit
     number = {node: node for node in range(1, circuit.first_gate)}
@@ -77,7 +77,7 @@ def without_unused(circuit: Circuit) -> Circuit:
     return Circuit(circuit.events, tuple(gates), map_literal(circuit.top), circuit.name)
 
 
-def _needed(circuit: Circuit) -> list[int]:
+def _list_reachable(circuit: Circuit) -> list[int]:
     """Return the nodes reachable from the top, children before parents."""
     reachable = {abs(circuit.top)}
     for node in range(circuit.first_gate + len(circuit.gates) - 1, circuit.first_gate - 1, -1):

@@ -1,5 +1,5 @@
 """Re-exports `PlanRequest`, which the `plan`, `apply` and `destroy` commands share with the Python API."""
 
-from meshlab.provision.request import Asked, Recovered
+from meshlab.provision.request import PlanRequest, RecoverySystem
 
-__all__ = ["Asked", "Recovered"]
+__all__ = ["PlanRequest", "RecoverySystem"]

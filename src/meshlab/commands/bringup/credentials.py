@@ -8,13 +8,21 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, TargetName, answer, say, target_of, topology_of
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    load_topology,
+    print_notice,
+    print_result,
+    resolve_target,
+)
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.secret import Secret
-    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.secret_store import SecretStore
 
 Approve = Annotated[
     str | None,
@@ -23,7 +31,7 @@ Approve = Annotated[
 PassphraseFile = Annotated[
     Path | None, typer.Option("--passphrase-file", help="read the passphrase from this file's first line")
 ]
-SHORTEST = 12
+MIN_PASSPHRASE_LENGTH = 12
 """A backup may have to withstand years of offline guessing."""
 
 
@@ -40,19 +48,21 @@ def credentials(
     """Write the admin kubeconfig and talosconfig (mode 0600). Example: `meshlab credentials cluster.yaml`"""
     from meshlab.live import private_file
     from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
-    from meshlab.provision.systems.vault.keys import INIT_REPLY, TO_COME
+    from meshlab.provision.systems.vault.keys import INIT_REPLY, PENDING_KEYS
 
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    store = _box(live_target, topology.name)
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    store = _open_secret_store(live_target, topology.name)
     if live_target.real:
-        _insist(f"credentials {topology.name}", approve, "these files grant admin access to a real cluster")
+        _require_confirmation(
+            f"credentials {topology.name}", approve, "these files grant admin access to a real cluster"
+        )
     texts = {}
     kubeconfig = store.get(KUBECONFIG)
     talosconfig = store.get(TALOSCONFIG)
     init_reply = store.get(INIT_REPLY)
     if kubeconfig is not None:
-        texts["kubeconfig"] = _addressed(
+        texts["kubeconfig"] = _point_kubeconfig_at(
             kubeconfig, live_target, topology.name, topology.control_plane[0].address
         )
     if talosconfig is not None:
@@ -63,7 +73,7 @@ def credentials(
         )
     if shares and init_reply is not None:
         texts["vault-shares.json"] = init_reply.reveal_text()
-        pending_keys = store.get(TO_COME)
+        pending_keys = store.get(PENDING_KEYS)
         if pending_keys is not None:  # a rekey is in progress, so either set of keys may be valid
             texts["vault-shares-to-come.json"] = pending_keys.reveal_text()
     if not texts:
@@ -76,7 +86,7 @@ def credentials(
     for name, text in texts.items():
         private_file.write(output / name, text)
     files = [str(output / name) for name in texts]
-    answer({"files": files}, as_json, f"wrote {', '.join(files)}")
+    print_result({"files": files}, as_json, f"wrote {', '.join(files)}")
 
 
 def backup(
@@ -90,18 +100,18 @@ def backup(
 
     The file is encrypted with a passphrase; keep it off this machine. For etcd or Vault data, use `apply --snapshot`.
     """
-    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.secret_store import SecretStore
 
-    topology = topology_of(spec)
-    store = _box(target_of(target, topology), topology.name)
+    topology = load_topology(spec)
+    store = _open_secret_store(resolve_target(target, topology), topology.name)
     if not store.names():
         raise InputError.single(
             "backup", f"the cluster {topology.name} has no secrets yet", "see `meshlab apply`"
         )
     if output.exists():
         raise InputError.single(output, "file already exists", "name a new file")
-    store.fill(Strongbox(output, passphrase=_passphrase(passphrase_file, again=True)))
-    answer(
+    store.copy_to(SecretStore(output, passphrase=_read_passphrase(passphrase_file, is_new=True)))
+    print_result(
         {"file": str(output)}, as_json, f"wrote {output}; restore it with `meshlab restore {spec} {output}`"
     )
 
@@ -122,25 +132,27 @@ def restore(
     as_json: Json = False,
 ) -> None:
     """Restore a lost secret store from a backup. Example: `meshlab restore cluster.yaml secrets.backup`"""
-    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace
 
     if (file is None) != lost:
         raise InputError.single(
             "restore", "specify either a backup file or --lost", "see `meshlab restore --help`"
         )
-    topology = topology_of(spec)
-    workspace = Workspace.of(target_of(target, topology), topology.name)
-    if workspace.strongbox.exists():
+    topology = load_topology(spec)
+    workspace = Workspace.ensure(resolve_target(target, topology), topology.name)
+    if workspace.secret_store.exists():
         raise InputError.single(
-            workspace.strongbox, "the secret store already exists", "to replace it, move it elsewhere first"
+            workspace.secret_store,
+            "the secret store already exists",
+            "to replace it, move it elsewhere first",
         )
-    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store = SecretStore(workspace.secret_store, workspace.secret_store_key)
     if file is None:
-        _insist(
+        _require_confirmation(
             f"lost {topology.name}", approve, "without the old keys, you cannot manage the running machines"
         )
-        store.empty()
+        store.clear()
         message = (
             "created an empty secret store. Run `meshlab destroy` to delete the cloud resources, with"
             " --leave-out for each bare-metal machine; wipe those manually"
@@ -148,9 +160,9 @@ def restore(
     else:
         if not file.exists():
             raise InputError.single(file, "no such file", "specify a file written by `meshlab backup`")
-        Strongbox(file, passphrase=_passphrase(passphrase_file)).fill(store)
+        SecretStore(file, passphrase=_read_passphrase(passphrase_file)).copy_to(store)
         message = f"restored {len(store.names())} secrets"
-    answer({"strongbox": str(workspace.strongbox), "names": list(store.names())}, as_json, message)
+    print_result({"strongbox": str(workspace.secret_store), "names": list(store.names())}, as_json, message)
 
 
 def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> None:
@@ -169,37 +181,37 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
         raise InputError.single(
             "kubeconfig", "works only on an emulated cluster", "see `meshlab credentials`"
         )
-    kubeconfig = _box(target, cluster).get(KUBECONFIG)
+    kubeconfig = _open_secret_store(target, cluster).get(KUBECONFIG)
     if kubeconfig is None:
         raise InputError.single(
             "kubeconfig", f"cluster {cluster} has no kubeconfig yet", "bring it up: meshlab apply SPEC"
         )
-    private_file.write(path, _addressed(kubeconfig, target, cluster, machine))
+    private_file.write(path, _point_kubeconfig_at(kubeconfig, target, cluster, machine))
 
 
-def _box(target: Target, cluster: str) -> Strongbox:
-    from meshlab.provision.state.secret_store import Strongbox
+def _open_secret_store(target: Target, cluster: str) -> SecretStore:
+    from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace
 
-    return Strongbox.of(Workspace.locate(target, cluster))
+    return SecretStore.for_workspace(Workspace.locate(target, cluster))
 
 
-def _addressed(kubeconfig: Secret[bytes], target: Target, cluster: str, machine: str) -> str:
+def _point_kubeconfig_at(kubeconfig: Secret[bytes], target: Target, cluster: str, machine: str) -> str:
     """Return the kubeconfig with its server set to the address at which this host reaches `machine`.
 
     Behind an SSH bastion, that is the machine's own address: the user has to add `proxy-url` or a tunnel. A
     kubeconfig from Omni is returned unchanged, because it connects through Omni.
     """
     from meshlab.live import yaml_text
-    from meshlab.live.access.ways import Ways
+    from meshlab.live.access.ways import AccessRouter
 
     document = yaml_text.load(kubeconfig.reveal_text())
     if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni issues tokens
         return kubeconfig.reveal_text()
     address = target.dial(machine)
-    public = target.way_to(machine).by == "public"
+    public = target.get_reach_rule(machine).by == "public"
     if public:
-        routes = Ways(target, cluster)
+        routes = AccessRouter(target, cluster)
         try:
             address = routes.dial(machine)
         finally:
@@ -211,16 +223,16 @@ def _addressed(kubeconfig: Secret[bytes], target: Target, cluster: str, machine:
     return yaml_text.dump(document)
 
 
-def _insist(wanted: str, typed: str | None, because: str) -> None:
+def _require_confirmation(phrase: str, typed: str | None, reason: str) -> None:
     """Raise `InputError` unless the user passed `phrase` or types it at the prompt."""
     if typed is None and sys.stdin.isatty():
-        say(f"{because}; to confirm, type: {wanted}")
+        print_notice(f"{reason}; to confirm, type: {phrase}")
         typed = input("> ")
-    if " ".join((typed or "").split()) != wanted:
-        raise InputError.single("--approve", because, f'confirm with --approve "{wanted}"')
+    if " ".join((typed or "").split()) != phrase:
+        raise InputError.single("--approve", reason, f'confirm with --approve "{phrase}"')
 
 
-def _passphrase(file: Path | None, *, again: bool = False) -> Secret[str]:
+def _read_passphrase(file: Path | None, *, is_new: bool = False) -> Secret[str]:
     from getpass import getpass
 
     from meshlab.live.secret import Secret
@@ -230,12 +242,12 @@ def _passphrase(file: Path | None, *, again: bool = False) -> Secret[str]:
         passphrase = read_text(file).partition("\n")[0]
     elif sys.stdin.isatty():
         passphrase = getpass("passphrase: ")
-        if again and getpass("repeat passphrase: ") != passphrase:
+        if is_new and getpass("repeat passphrase: ") != passphrase:
             raise InputError.single("passphrase", "the passphrases do not match", "try again")
     else:
         raise InputError.single("passphrase", "cannot prompt without a terminal", "use --passphrase-file")
-    if again and len(passphrase) < SHORTEST:
+    if is_new and len(passphrase) < MIN_PASSPHRASE_LENGTH:
         raise InputError.single(
-            "passphrase", f"must have at least {SHORTEST} characters", "use several words"
+            "passphrase", f"must have at least {MIN_PASSPHRASE_LENGTH} characters", "use several words"
         )
     return Secret(passphrase, name="passphrase")

@@ -7,15 +7,24 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.bringup import options
-from meshlab.commands.output import Json, Spec, TargetName, answer, table, target_of, topology_of, working
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    load_topology,
+    print_result,
+    resolve_target,
+    show_activity,
+    table,
+)
 from meshlab.model.errors import CheckFailed, LiveError
-from meshlab.model.extras import require
+from meshlab.model.extras import require_modules
 
 
 def doctor(
     spec: Spec,
     target: TargetName = "embedded",
-    mode: options.By = None,
+    mode: options.ProvisioningMode = None,
     strict: Annotated[bool, typer.Option("--strict", help="exit with 3 if any result is unknown")] = False,
     as_json: Json = False,
 ) -> None:
@@ -27,19 +36,19 @@ def doctor(
     """
     from meshlab.provision.doctor import checklist
 
-    require("boto3", "grpc")
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    with working(f"checking {live_target.name}"):
+    require_modules("boto3", "grpc")
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    with show_activity(f"checking {live_target.name}"):
         report = checklist.doctor(topology, live_target, mode)
     # Problems are not table cells, which would break a disk name or a command across lines.
     lines = [report.summary]
-    for result in report.having("fail", "unknown"):
+    for result in report.filter_by_status("fail", "unknown"):
         lines += ["", f"{result.status.upper()} {result.id}", f"  {result.detail}", f"  fix: {result.fix}"]
-    if passed := [[result.id, result.detail] for result in report.having("pass")]:
+    if passed := [[result.id, result.detail] for result in report.filter_by_status("pass")]:
         lines += ["", table("", ["passed", "detail"], passed)]
-    answer(report.to_dict(), as_json, "\n".join(lines))
-    if report.having("fail"):
+    print_result(report.to_dict(), as_json, "\n".join(lines))
+    if report.filter_by_status("fail"):
         raise typer.Exit(CheckFailed.exit_code)
-    if strict and report.having("unknown"):
+    if strict and report.filter_by_status("unknown"):
         raise typer.Exit(LiveError.exit_code)

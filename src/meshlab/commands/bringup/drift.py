@@ -12,12 +12,12 @@ from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
-    answer,
-    say,
+    load_topology,
+    print_notice,
+    print_result,
+    resolve_target,
+    show_activity,
     table,
-    target_of,
-    topology_of,
-    working,
 )
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.model.errors import CheckFailed, LiveError
@@ -25,14 +25,14 @@ from meshlab.model.errors import CheckFailed, LiveError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from meshlab.api.live.drift import Comparison
+    from meshlab.api.live.drift import FieldComparison
     from meshlab.provision.bringup import Drift
 
 
 def drift(
     spec: Spec,
     target: TargetName = "embedded",
-    mode: options.By = None,
+    mode: options.ProvisioningMode = None,
     as_json: Json = False,
     from_cluster: FromCluster = None,
     kubeconfig: Kubeconfig = None,
@@ -47,60 +47,60 @@ def drift(
     from meshlab.api.live.inventory import Inventory
     from meshlab.provision import bringup
 
-    topology = topology_of(spec)
+    topology = load_topology(spec)
     if from_cluster is not None or kubeconfig is not None:
-        report = live.drift(topology, read_state(topology, kubeconfig, from_cluster, target))
+        report = live.detect_drift(topology, read_state(topology, kubeconfig, from_cluster, target))
         compared = (
             comparison
             for comparison in (*report.differences, *report.unchecked)
             if comparison.source == "kubernetes"
         )
-        result = _extended(bringup.Drift((), ()), compared)
-        say("Comparing only Nodes and workloads")
+        result = _add_comparisons(bringup.Drift((), ()), compared)
+        print_notice("Comparing only Nodes and workloads")
     else:
-        live_target = target_of(target, topology)
-        with working(f"comparing {live_target.name} with {spec.name}"):
-            result = bringup.drift(topology, live_target, mode)
+        live_target = resolve_target(target, topology)
+        with show_activity(f"comparing {live_target.name} with {spec.name}"):
+            result = bringup.detect_drift(topology, live_target, mode)
             if topology.applications:
-                snapshot = Binding(live_target).state(topology)
-                result = _extended(result, live.compare_applications(Inventory(topology, snapshot)))
+                snapshot = Binding(live_target).read_state(topology)
+                result = _add_comparisons(result, live.compare_applications(Inventory(topology, snapshot)))
     document = {
         "drift": [{"step": d.step, "title": d.title, "difference": d.text} for d in result.differences],
         "unseen": [{"step": d.step, "title": d.title, "reason": d.text} for d in result.unseen],
         "below": [{"step": d.step, "title": d.title, "reason": d.text} for d in result.below],
     }
-    answer(document, as_json, _describe(result))
+    print_result(document, as_json, _describe(result))
     if result:
         raise typer.Exit(CheckFailed.exit_code if result.differences else LiveError.exit_code)
 
 
-def _extended(found: Drift, comparisons: Iterable[Comparison]) -> Drift:
+def _add_comparisons(result: Drift, comparisons: Iterable[FieldComparison]) -> Drift:
     """Add the comparisons that differ or could not be made."""
-    from meshlab.provision.bringup import Difference
+    from meshlab.provision.bringup import DriftEntry
 
-    differences = list(found.differences)
-    unseen = list(found.unseen)
+    differences = list(result.differences)
+    unseen = list(result.unseen)
     for comparison in comparisons:
         if comparison.actual is None:
-            unseen.append(Difference(comparison.component, comparison.field, "unreachable", "not observed"))
+            unseen.append(DriftEntry(comparison.component, comparison.field, "unreachable", "not observed"))
         elif comparison.actual != comparison.expected:
             text = f"{comparison.actual}; expected {comparison.expected}"
-            differences.append(Difference(comparison.component, comparison.field, "change", text))
-    return replace(found, differences=tuple(differences), unseen=tuple(unseen))
+            differences.append(DriftEntry(comparison.component, comparison.field, "change", text))
+    return replace(result, differences=tuple(differences), unseen=tuple(unseen))
 
 
-def _describe(found: Drift) -> str:
-    if not found:
+def _describe(result: Drift) -> str:
+    if not result:
         return "no drift"
-    rows = [[d.step, d.title, d.text] for d in found.differences]
+    rows = [[d.step, d.title, d.text] for d in result.differences]
     count = len(rows)
     lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
     if rows:
         lines = [table(lines[0], ["step", "description", "difference"], rows)]
-    if found.below:
-        names = ", ".join(d.step for d in found.below[:4]) + (" …" if len(found.below) > 4 else "")
-        lines.append(f"{len(found.below)} dependent steps could not be checked: {names}")
-    if found.unseen:
-        rows = [[d.step, d.title, d.text] for d in found.unseen]
+    if result.below:
+        names = ", ".join(d.step for d in result.below[:4]) + (" …" if len(result.below) > 4 else "")
+        lines.append(f"{len(result.below)} dependent steps could not be checked: {names}")
+    if result.unseen:
+        rows = [[d.step, d.title, d.text] for d in result.unseen]
         lines.append(table("not checked", ["step", "description", "reason"], rows))
     return "\n".join(lines)

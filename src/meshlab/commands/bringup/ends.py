@@ -6,66 +6,66 @@ from datetime import datetime
 
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.secret import Secret
-from meshlab.live.talos.pki import RENEWAL, expiry, renewed_from
+from meshlab.live.talos.pki import RENEWAL_WINDOW, expiry, get_renewal_time
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.state.secret_store import Strongbox, StrongboxError
-from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, pair_of
-from meshlab.provision.systems.session import opened
+from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
+from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, decode_key_pair
+from meshlab.provision.systems.session import open_context
 
 
-def vault_certificate(topology: Topology, where: Target) -> dict[str, str] | None:
+def read_vault_certificate_dates(topology: Topology, target: Target) -> dict[str, str] | None:
     """Return the expiry and renewal dates of Vault's certificate, or None if it is not stored."""
-    with opened(where, topology.name) as context:
+    with open_context(target, topology.name) as context:
         try:
             stored = context.strongbox.get(VAULT_CERTIFICATE)
-        except StrongboxError:
+        except SecretStoreError:
             return None
     if stored is None:
         return None
-    pem = pair_of(stored).certificate
-    return _days(expiry(pem), renewed_from(pem))
+    pem = decode_key_pair(stored).certificate
+    return _format_dates(expiry(pem), get_renewal_time(pem))
 
 
-def authorities(topology: Topology, where: Target) -> dict[str, str]:
+def read_ca_expiry_dates(topology: Topology, target: Target) -> dict[str, str]:
     """Return the expiry dates of the Talos and Kubernetes CAs; empty if they are not stored."""
-    with opened(where, topology.name) as context:
+    with open_context(target, topology.name) as context:
         try:
             if TALOS_SECRETS not in context.strongbox:
                 return {}
             bundle = context.connections.talos_secrets
-        except StrongboxError:
+        except SecretStoreError:
             return {}
     cas = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
     return {system: f"{expiry(ca.certificate):%Y-%m-%d}" for system, ca in cas.items()}
 
 
-def access(topology: Topology, where: Target) -> dict[str, str] | None:
+def read_credential_dates(topology: Topology, target: Target) -> dict[str, str] | None:
     """Return the expiry and renewal dates of the first Talos or Kubernetes credential to expire, if any."""
-    with opened(where, topology.name) as context:
+    with open_context(target, topology.name) as context:
         try:
-            expiries = _ends(context.strongbox)
-        except StrongboxError:
+            expiries = _read_credential_expiries(context.strongbox)
+        except SecretStoreError:
             return None
-    return _days(min(expiries), min(expiries) - RENEWAL) if expiries else None
+    return _format_dates(min(expiries), min(expiries) - RENEWAL_WINDOW) if expiries else None
 
 
-def _ends(strongbox: Strongbox) -> list[datetime]:
+def _read_credential_expiries(store: SecretStore) -> list[datetime]:
     expiries: list[datetime | None] = []
     certificates = []
-    if talos := strongbox.get(TALOSCONFIG):
+    if talos := store.get(TALOSCONFIG):
         certificates.append(
             Talosconfig.from_yaml(Secret(talos.reveal_text(), name="talosconfig")).certificate
         )
-    if kubernetes := strongbox.get(KUBECONFIG):
+    if kubernetes := store.get(KUBECONFIG):
         kubeconfig = Kubeconfig.read(kubernetes)
         certificates.append(kubeconfig.certificate)
-        expiries.append(kubeconfig.token_ends)
+        expiries.append(kubeconfig.token_expires_at)
     expiries += [expiry(pem) for pem in certificates if pem]
     return [expires_at for expires_at in expiries if expires_at]
 
 
-def _days(ends: datetime, renewed_from: datetime) -> dict[str, str]:
-    return {"ends": f"{ends:%Y-%m-%d}", "renewed_from": f"{renewed_from:%Y-%m-%d}"}
+def _format_dates(expires_at: datetime, renewed_from: datetime) -> dict[str, str]:
+    return {"ends": f"{expires_at:%Y-%m-%d}", "renewed_from": f"{renewed_from:%Y-%m-%d}"}

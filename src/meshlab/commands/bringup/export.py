@@ -7,7 +7,15 @@ from typing import Annotated, Literal
 
 import typer
 
-from meshlab.commands.output import Json, Spec, answer, ready, say, topology_of, writing
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    ensure_writable,
+    load_topology,
+    print_notice,
+    print_result,
+    report_write_errors,
+)
 
 
 def export(
@@ -24,15 +32,15 @@ def export(
     Works offline; the files contain no secrets. `meshlab plan` recognises resources that Terraform creates from them.
     """
     from meshlab.live.target import Target
-    from meshlab.provision.export.files import exported
-    from meshlab.provision.systems.talos.sizes import size_notices
+    from meshlab.provision.export.files import export_files
+    from meshlab.provision.systems.talos.sizes import format_size_notices
 
-    ready(output, folder=True)
-    topology = topology_of(spec)
-    files = exported(topology, Target.live(), mode)
-    for notice in size_notices(topology):
-        say(f"warning: {notice}")
-    with writing(output):
+    ensure_writable(output, folder=True)
+    topology = load_topology(spec)
+    files = export_files(topology, Target.live(), mode)
+    for notice in format_size_notices(topology):
+        print_notice(f"warning: {notice}")
+    with report_write_errors(output):
         for name, text in files.items():
             (output / name).parent.mkdir(parents=True, exist_ok=True)
             (output / name).write_text(text, encoding="utf-8")
@@ -40,4 +48,4 @@ def export(
     omissions = (
         "not included: bootstrapping etcd, initialising and unsealing Vault, generating keys and certificates"
     )
-    answer({"files": written}, as_json, f"wrote {', '.join(written)}; {omissions}")
+    print_result({"files": written}, as_json, f"wrote {', '.join(written)}; {omissions}")

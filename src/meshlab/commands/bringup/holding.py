@@ -8,11 +8,19 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, TargetName, answer, target_of, topology_of, working
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    load_topology,
+    print_result,
+    resolve_target,
+    show_activity,
+)
 from meshlab.model.errors import InputError
 
 
-def hold(
+def pause(
     spec: Spec,
     target: TargetName = "embedded",
     release: Annotated[bool, typer.Option("--resume", help="resume the paused run")] = False,
@@ -26,31 +34,31 @@ def hold(
     The pause survives restarts. If the runner process has exited, repeat `meshlab apply` (or `destroy`) to continue.
     A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--stop` interrupts it.
     """
-    from meshlab.provision.run.attach import attach, open_runs
+    from meshlab.provision.run.attach import attach, list_open_runs
     from meshlab.provision.state.journal import Journal
-    from meshlab.provision.state.lease import runner_alive
+    from meshlab.provision.state.lease import is_runner_alive
     from meshlab.provision.state.workspace import Workspace
 
     if release and end:
         raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    runs = open_runs(live_target, topology.name)
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    runs = list_open_runs(live_target, topology.name)
     if not runs:
         raise InputError.single(
             "pause", f"{topology.name} has no unfinished run on {live_target.name}", "see `meshlab apply`"
         )
-    workspace = Workspace.of(live_target, topology.name)
+    workspace = Workspace.ensure(live_target, topology.name)
     with Journal(workspace.journal) as journal:
         journal.hold(not release, by=getpass.getuser())
     if end:
-        with working(f"stopping run {runs[-1]}"):
+        with show_activity(f"stopping run {runs[-1]}"):
             attach(live_target, topology.name, runs[-1]).end()
-    alive = runner_alive(workspace)
+    alive = is_runner_alive(workspace)
     paused = False
     billing = None
     with suppress(InputError):  # pausing must work even if the stored plan is unreadable
-        run_status = attach(live_target, topology.name, runs[-1]).standing()
+        run_status = attach(live_target, topology.name, runs[-1]).read_status()
         paused, billing = run_status.paused, run_status.billing
     message = f"{runs[-1]}: " + (
         "resumed" if release else "paused: active steps finish, and no new steps start"
@@ -65,4 +73,4 @@ def hold(
         "runner_alive": alive,
         "billing": billing.to_dict() if billing else None,
     }
-    answer(document, as_json, "\n".join([message, *(billing.lines() if billing else ())]))
+    print_result(document, as_json, "\n".join([message, *(billing.lines() if billing else ())]))

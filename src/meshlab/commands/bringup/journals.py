@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from meshlab.commands.output import Json, Spec, TargetName, answer, target_of, topology_of
+from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, resolve_target
 from meshlab.model.errors import CheckFailed, InputError
 
 
@@ -22,28 +22,28 @@ def journal(
     intact entries; the next plan reads the remaining state from the live systems.
     """
     from meshlab.provision.state.journal import Journal, JournalDamaged
-    from meshlab.provision.state.mend import mend
-    from meshlab.provision.state.seal import seal_anew, verify
-    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.mend import repair_journal
+    from meshlab.provision.state.seal import reset_seal, verify
+    from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace
 
-    topology = topology_of(spec)
-    workspace = Workspace.locate(target_of(target, topology), topology.name)
+    topology = load_topology(spec)
+    workspace = Workspace.locate(resolve_target(target, topology), topology.name)
     if not workspace.journal.exists():
         raise InputError.single(
             "journal", f"no run of {topology.name} is recorded for this target", "see `meshlab apply`"
         )
-    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store = SecretStore(workspace.secret_store, workspace.secret_store_key)
     if action != "verify":
-        repair = mend(workspace, store.names())
-        if workspace.strongbox.exists():
+        repair = repair_journal(workspace, store.names())
+        if workspace.secret_store.exists():
             with Journal(workspace.journal) as repaired_journal:
-                seal_anew(repaired_journal, store)
+                reset_seal(repaired_journal, store)
         text = (
-            f"kept {repair.rows} intact entries; archived the damaged journal as {repair.aside}; next: `meshlab"
+            f"kept {repair.rows} intact entries; archived the damaged journal as {repair.archive}; next: `meshlab"
             f" plan {spec}`"
         )
-        answer({"rows": repair.rows, "aside": str(repair.aside)}, as_json, text)
+        print_result({"rows": repair.rows, "aside": str(repair.archive)}, as_json, text)
         return
     try:
         with Journal(workspace.journal) as current_journal:
@@ -54,4 +54,4 @@ def journal(
     text = f"journal is intact: {rows} entries" + (
         "" if sealed else "; a full rewrite would go undetected: the secret store has no checkpoint yet"
     )
-    answer({"rows": rows, "sealed": sealed}, as_json, text)
+    print_result({"rows": rows, "sealed": sealed}, as_json, text)

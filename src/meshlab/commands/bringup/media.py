@@ -8,9 +8,9 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.bringup import options
-from meshlab.commands.bringup.plans import _run
-from meshlab.commands.output import Json, Spec, TargetName, answer, target_of, topology_of
-from meshlab.model.extras import require
+from meshlab.commands.bringup.plans import _execute_plan
+from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, resolve_target
+from meshlab.model.extras import require_modules
 
 
 def media(
@@ -30,13 +30,13 @@ def media(
     """
     from meshlab.provision.media import write_media
 
-    require("grpc")
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
+    require_modules("grpc")
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
     boot_media = write_media(
-        topology, live_target, output, lambda plan: _run(plan, topology, live_target, approve, yes)
+        topology, live_target, output, lambda plan: _execute_plan(plan, topology, live_target, approve, yes)
     )
-    answer(
+    print_result(
         {"files": [str(path) for path in boot_media.files], "expires": boot_media.expires.isoformat()},
         as_json,
         str(boot_media),

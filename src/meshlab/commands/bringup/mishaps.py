@@ -15,53 +15,57 @@ from meshlab.live.vault import InitKeys, VaultClient, VaultError
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.manifests import vault
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 
-def seal_vault(state: Path | None = None) -> str:
+def seal_vault(state_dir: Path | None = None) -> str:
     """Seal the active Vault pod and return its name. Standby pods cannot be sealed."""
-    return _by_the_active(lambda client: client.write("sys/seal", {}), state)
+    return _run_on_active_vault(lambda client: client.write("sys/seal", {}), state_dir)
 
 
-def remove_vault_peer(machine: str, state: Path | None = None) -> None:
+def remove_vault_peer(machine: str, state_dir: Path | None = None) -> None:
     """Remove a machine's Vault pod from the Raft cluster, as autopilot does."""
-    running = next((entry["running"] for entry in status(state)["machines"] if entry["name"] == machine), ())
-    pod = next((pod for pod in _pods(state) if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
+    running = next(
+        (entry["running"] for entry in status(state_dir)["machines"] if entry["name"] == machine), ()
+    )
+    pod = next(
+        (pod for pod in _list_vault_pods(state_dir) if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None
+    )
     if pod is None:
         raise InputError.single("emulate remove-peer", f"no Vault pod is running on {machine[:60]}")
-    _by_the_active(lambda client: client.remove_peer(pod), state)
+    _run_on_active_vault(lambda client: client.remove_peer(pod), state_dir)
 
 
-def _pods(state: Path | None) -> list[str]:
-    keys = (key.partition("/") for key in status(state)["pods"])
+def _list_vault_pods(state_dir: Path | None) -> list[str]:
+    keys = (key.partition("/") for key in status(state_dir)["pods"])
     return [name for namespace, _, name in keys if namespace == vault.NAMESPACE]
 
 
-def _by_the_active(do: Callable[[VaultClient], None], state: Path | None) -> str:
+def _run_on_active_vault(action: Callable[[VaultClient], None], state_dir: Path | None) -> str:
     """Call `action` with a root client of the active Vault pod, and return the pod's name."""
-    spec = status(state)["spec"]
-    target = Target.embedded(state or select())
-    store = Strongbox.of(Workspace.locate(target, spec))
-    token = InitKeys.parse(store.need(INIT_REPLY)).root_token
+    spec = status(state_dir)["spec"]
+    target = Target.embedded(state_dir or select())
+    store = SecretStore.for_workspace(Workspace.locate(target, spec))
+    token = InitKeys.parse(store.require(INIT_REPLY)).root_token
     with closing(Connections(target, spec, store)) as connections:
-        for pod in _pods(state):
+        for pod in _list_vault_pods(state_dir):
             with suppress(VaultError), connections.vault(pod, token) as client:
                 if client.health().active:
-                    do(client)
+                    action(client)
                     return pod
     raise MeshlabError("no active Vault pod found")
 
 
-def stop_instance(machine: str, state: Path | None = None) -> str:
+def stop_instance(machine: str, state_dir: Path | None = None) -> str:
     """Stop a machine's EC2 instance and return its id."""
     instances = {
-        entry["name"]: str(entry["instance"]) for entry in status(state)["machines"] if entry["instance"]
+        entry["name"]: str(entry["instance"]) for entry in status(state_dir)["machines"] if entry["instance"]
     }
     if machine not in instances:
         hint = f"EC2 machines: {', '.join(instances) or 'none'}"
         raise InputError.single("emulate stop", f"{machine[:60]} is not an EC2 instance", hint)
-    with closing(AwsSession.to(Target.embedded(state or select()))) as aws:
+    with closing(AwsSession.for_target(Target.embedded(state_dir or select()))) as aws:
         compute.stop(aws, instances[machine])
     return instances[machine]

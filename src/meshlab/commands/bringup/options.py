@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 
-def _operation(flag: str, text: str, metavar: str | None = None) -> Any:
+def _maintenance_option(flag: str, text: str, metavar: str | None = None) -> Any:
     return typer.Option(flag, help=text, metavar=metavar, rich_help_panel="Maintenance (instead of bring-up)")
 
 
@@ -35,17 +35,19 @@ PauseBeforeIrreversible = Annotated[
 Machines = list[str] | None
 Software = Literal["talos", "kubernetes"] | None
 Store = Literal["etcd", "vault"] | None
-Reboot = Annotated[Machines, _operation("--reboot", "reboot machines one at a time (repeatable)", "MACHINE")]
-Upgrade = Annotated[Software, _operation("--upgrade", "rolling upgrade to the version in the spec")]
+Reboot = Annotated[
+    Machines, _maintenance_option("--reboot", "reboot machines one at a time (repeatable)", "MACHINE")
+]
+Upgrade = Annotated[Software, _maintenance_option("--upgrade", "rolling upgrade to the version in the spec")]
 Retire = Annotated[
     Machines,
-    _operation(
+    _maintenance_option(
         "--retire", "remove a machine: terminate it, or wipe its STATE and EPHEMERAL (repeatable)", "MACHINE"
     ),
 ]
 Recover = Annotated[
     Store,
-    _operation(
+    _maintenance_option(
         "--recover",
         "rebuild after permanent quorum loss from surviving data or --snapshot FILE; later writes are lost."
         " For etcd, this wipes EPHEMERAL on the control-plane nodes",
@@ -53,13 +55,13 @@ Recover = Annotated[
 ]
 Lost = Annotated[
     Machines,
-    _operation(
+    _maintenance_option(
         "--lost", "with --retire or --recover etcd: a permanently lost machine (repeatable)", "MACHINE"
     ),
 ]
 Snapshot = Annotated[
     Path | None,
-    _operation(
+    _maintenance_option(
         "--snapshot",
         "take an encrypted snapshot of etcd or vault. With --recover: the snapshot (file or stored name)"
         " that replaces all current data",
@@ -69,32 +71,43 @@ Snapshot = Annotated[
 Save = Annotated[Store, typer.Option("--save", hidden=True)]
 Rekey = Annotated[
     str | None,
-    _operation("--rekey", "replace Vault's unseal keys, invalidating the old; 3/5 means any 3 of 5", "K/N"),
+    _maintenance_option(
+        "--rekey", "replace Vault's unseal keys, invalidating the old; 3/5 means any 3 of 5", "K/N"
+    ),
 ]
-Reseal = Annotated[bool, _operation("--migrate-seal", "migrate Vault to the seal type in the spec")]
+MigrateSeal = Annotated[
+    bool, _maintenance_option("--migrate-seal", "migrate Vault to the seal type in the spec")
+]
 RotateCa = Annotated[
-    Software, _operation("--rotate-ca", "rotate this CA; credentials issued by the old CA stop working")
+    Software,
+    _maintenance_option("--rotate-ca", "rotate this CA; credentials issued by the old CA stop working"),
 ]
 RotateJwt = Annotated[
     bool,
-    _operation("--rotate-jwt", "replace the Engine API JWT secret of the Ethereum clients and restart them"),
+    _maintenance_option(
+        "--rotate-jwt", "replace the Engine API JWT secret of the Ethereum clients and restart them"
+    ),
 ]
-Defragment = Annotated[bool, _operation("--defragment", "defragment etcd and clear its NOSPACE alarm")]
-MendMembers = Annotated[
+Defragment = Annotated[
+    bool, _maintenance_option("--defragment", "defragment etcd and clear its NOSPACE alarm")
+]
+RepairMembers = Annotated[
     bool,
-    _operation(
+    _maintenance_option(
         "--repair-members",
         "remove stale etcd members; rejoin non-voting control-plane nodes, wiping their EPHEMERAL and etcd data",
     ),
 ]
-MendClocks = Annotated[bool, _operation("--sync-clocks", "reboot each machine whose clock is skewed")]
-MakeRoom = Annotated[
+SyncClocks = Annotated[
+    bool, _maintenance_option("--sync-clocks", "reboot each machine whose clock is skewed")
+]
+WipeEphemeral = Annotated[
     str | None,
-    _operation(
+    _maintenance_option(
         "--wipe-ephemeral", "wipe EPHEMERAL (images, logs and the node's etcd data) and reboot", "MACHINE"
     ),
 ]
-By = Annotated[
+ProvisioningMode = Annotated[
     Literal["direct", "omni"] | None,
     typer.Option(
         help="configure machines directly or through Omni (default: as last run, or as in the spec)"
@@ -108,7 +121,7 @@ LeaveOut = Annotated[
 ]
 InstallerImage = Annotated[
     list[str] | None,
-    _operation(
+    _maintenance_option(
         "--installer-image",
         "with --upgrade talos: install this image, even if its extensions differ (repeatable)",
         "[MACHINE=]IMAGE",
@@ -116,7 +129,7 @@ InstallerImage = Annotated[
 ]
 Adopt = Annotated[
     bool,
-    _operation("--adopt", "take ownership of the spec's resources that this state did not create"),
+    _maintenance_option("--adopt", "take ownership of the spec's resources that this state did not create"),
 ]
 AwsOnly = Annotated[
     bool,

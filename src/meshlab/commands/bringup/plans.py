@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.commands.bringup import options, shown
-from meshlab.commands.bringup.asked import Asked
+from meshlab.commands.bringup.asked import PlanRequest
 from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
     Verbose,
-    answer,
-    one_line,
-    ready,
-    say,
-    target_of,
-    topology_of,
-    working,
-    write,
-    writing,
+    ensure_writable,
+    load_topology,
+    print_notice,
+    print_result,
+    report_write_errors,
+    resolve_target,
+    show_activity,
+    update_status_line,
+    write_output,
 )
 from meshlab.model.errors import InputError
 
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.doctor.preflight import Preflight
-    from meshlab.provision.guard.rule import Verdict
+    from meshlab.provision.guard.rule import GuardVerdict
     from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.run.attach import Attached
-    from meshlab.provision.run.drive import Pace
+    from meshlab.provision.run.attach import RunHandle
+    from meshlab.provision.run.drive import PauseOptions
 
 
 def plan(
@@ -48,19 +48,19 @@ def plan(
     lost: options.Lost = None,
     snapshot: options.Snapshot = None,
     rekey: options.Rekey = None,
-    reseal: options.Reseal = False,
+    reseal: options.MigrateSeal = False,
     rotate_ca: options.RotateCa = None,
     rotate_jwt: options.RotateJwt = False,
     save: options.Save = None,
     defragment: options.Defragment = False,
-    mend_members: options.MendMembers = False,
-    mend_clocks: options.MendClocks = False,
-    make_room: options.MakeRoom = None,
+    mend_members: options.RepairMembers = False,
+    mend_clocks: options.SyncClocks = False,
+    make_room: options.WipeEphemeral = None,
     destroy: Annotated[
         bool, typer.Option("--destroy", help="preview `meshlab destroy`: delete the cluster and its data")
     ] = False,
     leave_out: options.LeaveOut = None,
-    mode: options.By = None,
+    mode: options.ProvisioningMode = None,
     every: Annotated[bool, typer.Option("--all", help="show unchanged steps and full diffs")] = False,
     why: Annotated[bool, typer.Option("--why", help="show the reason for each step")] = False,
     output: Annotated[
@@ -82,66 +82,75 @@ def plan(
     Example: `meshlab plan cluster.yaml`, `meshlab plan reference --reboot master-2`
     """
     from meshlab.provision.drain_preview import preview_drains
-    from meshlab.provision.guard.observed import verdicts
-    from meshlab.provision.plan.preview import rows, summary
-    from meshlab.provision.run.brief import cautions
-    from meshlab.provision.run.status import standing
-    from meshlab.provision.systems.operations import operation_for
-    from meshlab.provision.systems.permissions import told
+    from meshlab.provision.guard.observed import evaluate_plan
+    from meshlab.provision.plan.preview import build_step_rows, summarize_plan
+    from meshlab.provision.run.brief import format_cautions
+    from meshlab.provision.run.status import read_run_status
+    from meshlab.provision.systems.operations import create_operation
+    from meshlab.provision.systems.permissions import format_permissions
 
-    request = _request(locals())
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    ready(output, folder=policy)
-    ready(graph)
+    request = _build_request(locals())
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    ensure_writable(output, folder=policy)
+    ensure_writable(graph)
     if graph and policy:
         raise InputError.single("--graph", "cannot be combined with --policy", "use only one of them")
     if policy:
-        _policies(
-            request.plan(topology, live_target, mode, looked=False), topology, live_target, output, as_json
+        _output_policies(
+            request.plan(topology, live_target, mode, compare_live=False),
+            topology,
+            live_target,
+            output,
+            as_json,
         )
         return
-    with working(f"reading the state of {live_target.name}"):
+    with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-        step_verdicts = verdicts(run_plan, topology, live_target)
-    run_status = standing(live_target, topology.name)
+        step_verdicts = evaluate_plan(run_plan, topology, live_target)
+    run_status = read_run_status(live_target, topology.name)
     open_run = (
         run_status
         if run_status is not None and run_status.open and run_status.plan.run == run_plan.run
         else None
     )
     if output:
-        with writing(output):
+        with report_write_errors(output):
             run_plan.save(output)
-        say(f"wrote {output}")
+        print_notice(f"wrote {output}")
     if graph:
         from meshlab.views.plots.steps import plot_steps
 
-        with writing(graph):
+        with report_write_errors(graph):
             plot_steps(run_plan).savefig(graph, dpi=130, format="png")
-        say(f"wrote {graph}")
-    step_rows = rows(
+        print_notice(f"wrote {graph}")
+    step_rows = build_step_rows(
         run_plan,
         {name: verdict.to_dict() for name, verdict in step_verdicts.items()},
         open_run.steps if open_run else None,
     )
-    step_rows = [row | {"rights": told(operation_for(run_plan[row["step"]]).rights())} for row in step_rows]
+    step_rows = [
+        row | {"rights": format_permissions(create_operation(run_plan[row["step"]]).permissions())}
+        for row in step_rows
+    ]
     text = "\n".join(
         [
-            *shown.standing(run_status),
-            summary(run_plan),
-            shown.steps(run_plan, step_rows, every=every, why=why),
-            *shown.diffs(run_plan, step_rows, every=every),
-            *shown.unseen(run_plan),
-            *shown.passed_over(run_plan, topology),
-            *cautions(run_plan),
-            *_refused(run_plan, step_verdicts),
-            *shown.left_out(run_plan, request.leave_out),
-            _how_to_approve(run_plan, request.command(str(spec), target), open_run is not None),
+            *shown.format_run_status(run_status),
+            summarize_plan(run_plan),
+            shown.format_steps(run_plan, step_rows, show_all=every, show_reasons=why),
+            *shown.format_diffs(run_plan, step_rows, show_all=every),
+            *shown.describe_unreachable_steps(run_plan),
+            *shown.format_approval_notices(run_plan, topology),
+            *format_cautions(run_plan),
+            *_format_refusals(run_plan, step_verdicts),
+            *shown.format_destroy_notices(run_plan, request.leave_out),
+            _format_approval_hint(run_plan, request.format_command(str(spec), target), open_run is not None),
         ]
     )
     drains = [drain.to_dict() for drain in preview_drains(run_plan, topology)] if as_json else []
-    answer(_document(run_plan, step_rows) | ({"drains": drains} if drains else {}), as_json, text)
+    print_result(
+        _build_plan_document(run_plan, step_rows) | ({"drains": drains} if drains else {}), as_json, text
+    )
 
 
 def apply(
@@ -154,15 +163,15 @@ def apply(
     lost: options.Lost = None,
     snapshot: options.Snapshot = None,
     rekey: options.Rekey = None,
-    reseal: options.Reseal = False,
+    reseal: options.MigrateSeal = False,
     rotate_ca: options.RotateCa = None,
     rotate_jwt: options.RotateJwt = False,
     save: options.Save = None,
     defragment: options.Defragment = False,
-    mend_members: options.MendMembers = False,
-    mend_clocks: options.MendClocks = False,
-    make_room: options.MakeRoom = None,
-    mode: options.By = None,
+    mend_members: options.RepairMembers = False,
+    mend_clocks: options.SyncClocks = False,
+    make_room: options.WipeEphemeral = None,
+    mode: options.ProvisioningMode = None,
     approve: options.Approve = None,
     override: options.Override = None,
     yes: options.Yes = False,
@@ -186,25 +195,27 @@ def apply(
     phrase, with the name that `doctor` prints; `--yes` never does that.
     """
     from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
-    from meshlab.provision.run.drive import Pace
-    from meshlab.provision.systems.verify import verdict
+    from meshlab.provision.run.drive import PauseOptions
+    from meshlab.provision.systems.verify import format_verdict
 
-    request = _request(locals())
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    with working(f"reading the state of {live_target.name}"):
+    request = _build_request(locals())
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    for line in shown.passed_over(run_plan, topology):
-        say(line)
-    pace = Pace(until, step, pause_before_irreversible)
-    with working("running the preflight checks"):
+    for line in shown.format_approval_notices(run_plan, topology):
+        print_notice(line)
+    pace = PauseOptions(until, step, pause_before_irreversible)
+    with show_activity("running the preflight checks"):
         preflight_result = preflight(run_plan, topology, live_target, skip_check or ())
     for line in preflight_result.warnings:
-        say(line)
+        print_notice(line)
     preflight_result.require(preflight_result.checklist.wipes)  # occupied disks are decided by the approval
     approve_more_wipes(run_plan, live_target, approve or "")
-    run = _run(run_plan, topology, live_target, approve, yes, override, pace, verbose, preflight_result)
-    verification = verdict(run.results())
+    run = _execute_plan(
+        run_plan, topology, live_target, approve, yes, override, pace, verbose, preflight_result
+    )
+    verification = format_verdict(run.results())
     message = f"done: {len(run.plan)} steps"
     if verification:
         message += f", {verification}"
@@ -218,13 +229,13 @@ def apply(
         )
     elif adopt:
         message += "; now run `meshlab plan` to see what the spec would change"
-    _report(run, request.command(str(spec), target), as_json, message)
+    _print_outcome(run, request.format_command(str(spec), target), as_json, message)
 
 
 def destroy(
     spec: Spec,
     target: TargetName = "embedded",
-    mode: options.By = None,
+    mode: options.ProvisioningMode = None,
     approve: options.Approve = None,
     override: options.Override = None,
     leave_out: options.LeaveOut = None,
@@ -241,139 +252,162 @@ def destroy(
     Deletes the cloud instances and their disks, and wipes STATE and EPHEMERAL (config, keys, etcd data) on bare metal.
     In direct mode, bare-metal user volumes are kept. Asks for confirmation first, and verifies the removal.
     """
-    from meshlab.provision.notices import remaining
-    from meshlab.provision.run.drive import Pace
+    from meshlab.provision.notices import describe_remaining_resources
+    from meshlab.provision.run.drive import PauseOptions
 
-    request = Asked(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    with working(f"reading the state of {live_target.name}"):
+    request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    for line in shown.left_out(run_plan, request.leave_out):
-        say(line)
-    pace = Pace(until, step, pause_before_irreversible)
-    run = _run(run_plan, topology, live_target, approve, yes, override, pace, verbose)
-    lines = ["done: AWS resources deleted" if aws_only else "done: cluster destroyed", *remaining(run_plan)]
-    _report(run, request.command(str(spec), target), as_json, "\n".join(lines))
+    for line in shown.format_destroy_notices(run_plan, request.leave_out):
+        print_notice(line)
+    pace = PauseOptions(until, step, pause_before_irreversible)
+    run = _execute_plan(run_plan, topology, live_target, approve, yes, override, pace, verbose)
+    lines = [
+        "done: AWS resources deleted" if aws_only else "done: cluster destroyed",
+        *describe_remaining_resources(run_plan),
+    ]
+    _print_outcome(run, request.format_command(str(spec), target), as_json, "\n".join(lines))
 
 
-def _request(arguments: dict[str, Any]) -> Asked:
+def _build_request(arguments: dict[str, Any]) -> PlanRequest:
     """Build the request from a command's arguments, which are named after its fields."""
-    values = {field.name: arguments[field.name] for field in fields(Asked) if arguments.get(field.name)}
+    values = {field.name: arguments[field.name] for field in fields(PlanRequest) if arguments.get(field.name)}
     values |= {name: tuple(value) for name, value in values.items() if isinstance(value, list)}
-    return Asked(**values)
+    return PlanRequest(**values)
 
 
-def bring_up(spec: Path, target: Target, verbose: bool = False) -> Attached:
+def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:
     """Plan, approve and apply the bring-up of an emulated cluster, for `emulate up --cluster`."""
     from meshlab.provision.bringup import plan_bringup
 
-    topology = topology_of(spec)
-    return _run(plan_bringup(topology, target), topology, target, None, yes=True, verbose=verbose)
+    topology = load_topology(spec)
+    return _execute_plan(plan_bringup(topology, target), topology, target, None, yes=True, verbose=verbose)
 
 
-def _document(made: Plan, rows: list[dict[str, Any]]) -> dict[str, Any]:
-    from meshlab.provision.state.approval import phrase
+def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]]) -> dict[str, Any]:
+    from meshlab.provision.state.approval import format_approval_phrase
 
-    return {**made.to_dict(), "hash": made.hash, "approve": phrase(made), "rows": rows}
+    return {
+        **run_plan.to_dict(),
+        "hash": run_plan.hash,
+        "approve": format_approval_phrase(run_plan),
+        "rows": rows,
+    }
 
 
-def _policies(made: Plan, topology: Topology, where: Target, folder: Path | None, as_json: bool) -> None:
-    from meshlab.provision.export.policies import policies
+def _output_policies(
+    run_plan: Plan, topology: Topology, live_target: Target, folder: Path | None, as_json: bool
+) -> None:
+    from meshlab.provision.export.policies import export_policies
 
-    files = policies(made, topology, where.region)
+    files = export_policies(run_plan, topology, live_target.region)
     if folder is None:
-        answer(files, as_json, "\n".join(f"==> {name} <==\n{text}" for name, text in files.items()).rstrip())
+        print_result(
+            files, as_json, "\n".join(f"==> {name} <==\n{text}" for name, text in files.items()).rstrip()
+        )
         return
     for name, text in files.items():
-        write(folder / name, text)
-    answer(files, as_json, f"wrote {', '.join(str(folder / name) for name in files)}")
+        write_output(folder / name, text)
+    print_result(files, as_json, f"wrote {', '.join(str(folder / name) for name in files)}")
 
 
-def _refused(made: Plan, judged: dict[str, Verdict]) -> list[str]:
-    from meshlab.provision.state.approval import phrase
+def _format_refusals(run_plan: Plan, step_verdicts: dict[str, GuardVerdict]) -> list[str]:
+    from meshlab.provision.state.approval import format_approval_phrase
 
-    refused = [f"{name}: {verdict.text}" for name, verdict in judged.items() if verdict.ruling == "refused"]
+    refused = [
+        f"{name}: {verdict.text}" for name, verdict in step_verdicts.items() if verdict.ruling == "refused"
+    ]
     if not refused:
         return []
-    return [*refused, f'to override the safety check, add: --override "{phrase(made, "override")}"']
+    return [
+        *refused,
+        f'to override the safety check, add: --override "{format_approval_phrase(run_plan, "override")}"',
+    ]
 
 
-def _how_to_approve(made: Plan, command: str, begun: bool) -> str:
-    from meshlab.provision.state.approval import phrase
+def _format_approval_hint(run_plan: Plan, command: str, has_started: bool) -> str:
+    from meshlab.provision.state.approval import format_approval_phrase
 
-    if begun:
+    if has_started:
         return f"to continue: {command}"
-    if not made.changes and any("probe" in step.settings for step in made if step.intent == "check"):
-        return f'nothing to change; to verify with temporary probe pods: {command} --approve "{phrase(made)}"'
-    return f'to run it: {command} --approve "{phrase(made)}"' if made.changes else "nothing to change"
-
-
-def _run(
-    made: Plan,
-    topology: Topology,
-    target: Target,
-    typed: str | None,
-    yes: bool,
-    override: str | None = None,
-    pace: Pace | None = None,
-    verbose: bool = False,
-    checked: Preflight | None = None,
-) -> Attached:
-    """Get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
-    from meshlab.provision.run.brief import brief
-    from meshlab.provision.run.drive import drive
-    from meshlab.provision.state.approval import split_phrase
-
-    def request_approval(wanted: str) -> str:
-        if checked and not yes:
-            for occupied in checked.blocking:
-                say(f"{occupied.subject}: {occupied.detail if typed else occupied}")
-        phrase = _typed(made, target, typed, yes, wanted)
-        if checked:
-            checked.require(split_phrase(phrase)[1])
-        return phrase
-
-    return drive(
-        made,
-        topology,
-        target,
-        request_approval,
-        say,
-        override=override,
-        show=lambda verdicts: say(brief(made, verdicts)),
-        pace=pace,
-        status=None if verbose else one_line,
-        offered=typed,
+    if not run_plan.changes and any("probe" in step.settings for step in run_plan if step.intent == "check"):
+        return f'nothing to change; to verify with temporary probe pods: {command} --approve "{format_approval_phrase(run_plan)}"'
+    return (
+        f'to run it: {command} --approve "{format_approval_phrase(run_plan)}"'
+        if run_plan.changes
+        else "nothing to change"
     )
 
 
-def _typed(made: Plan, target: Target, typed: str | None, yes: bool, wanted: str) -> str:
-    if typed is not None:
-        return typed
+def _execute_plan(
+    run_plan: Plan,
+    topology: Topology,
+    target: Target,
+    given_phrase: str | None,
+    yes: bool,
+    override: str | None = None,
+    pace: PauseOptions | None = None,
+    verbose: bool = False,
+    preflight_result: Preflight | None = None,
+) -> RunHandle:
+    """Get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
+    from meshlab.provision.run.brief import format_approval_summary
+    from meshlab.provision.run.drive import run_interactively
+    from meshlab.provision.state.approval import split_phrase
+
+    def request_approval(required_phrase: str) -> str:
+        if preflight_result and not yes:
+            for occupied in preflight_result.blocking:
+                print_notice(f"{occupied.subject}: {occupied.detail if given_phrase else occupied}")
+        phrase = _get_approval_phrase(run_plan, target, given_phrase, yes, required_phrase)
+        if preflight_result:
+            preflight_result.require(split_phrase(phrase)[1])
+        return phrase
+
+    return run_interactively(
+        run_plan,
+        topology,
+        target,
+        request_approval,
+        print_notice,
+        override=override,
+        show_verdicts=lambda verdicts: print_notice(format_approval_summary(run_plan, verdicts)),
+        pace=pace,
+        status=None if verbose else update_status_line,
+        offered=given_phrase,
+    )
+
+
+def _get_approval_phrase(
+    run_plan: Plan, target: Target, given_phrase: str | None, yes: bool, required_phrase: str
+) -> str:
+    if given_phrase is not None:
+        return given_phrase
     if yes:
         if target.real:
             raise InputError.single(
-                "--yes", "a real cluster requires the confirmation phrase", f'--approve "{wanted}"'
+                "--yes", "a real cluster requires the confirmation phrase", f'--approve "{required_phrase}"'
             )
-        return wanted
-    command = wanted.split()[0]
+        return required_phrase
+    command = required_phrase.split()[0]
     if not sys.stdin.isatty():
         raise InputError.single(
             command,
-            f"a plan with {len(made.changes)} changes needs approval",
-            f'approve with --approve "{wanted}"',
+            f"a plan with {len(run_plan.changes)} changes needs approval",
+            f'approve with --approve "{required_phrase}"',
         )
     options_hint = "--destroy" if command == "destroy" else "with the same options"
-    say(f"for details, run `meshlab plan` {options_hint}; to approve, type: {wanted}")
+    print_notice(f"for details, run `meshlab plan` {options_hint}; to approve, type: {required_phrase}")
     return input("> ")
 
 
-def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
+def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message: str) -> None:
     """Print how the run ended, or where it is paused and how to continue it."""
     from meshlab.provision.systems import verify
 
-    run_status = run.standing()
+    run_status = run.read_status()
     state = run_status.to_dict()
     keys = (
         "run",
@@ -387,9 +421,9 @@ def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
         "remains",
     )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
-    document["checks"] = verify.checks(run.results().get(verify.STEP, {}))
+    document["checks"] = verify.list_checks(run.results().get(verify.VERIFY_STEP_ID, {}))
     paused = [
-        *shown.standing(run_status),
+        *shown.format_run_status(run_status),
         f"to continue: {command} (add --step or --until STEP to pause again)",
     ]
-    answer(document, as_json, "\n".join(paused) if run_status.open else done)
+    print_result(document, as_json, "\n".join(paused) if run_status.open else success_message)

@@ -14,12 +14,12 @@ from meshlab.commands.output import (
     Seed,
     Sources,
     Spec,
-    answer,
     errors_as_options,
-    say,
+    load_topology,
+    print_notice,
+    print_result,
+    show_activity,
     table,
-    topology_of,
-    working,
 )
 from meshlab.model.errors import InputError
 
@@ -42,7 +42,7 @@ def cost(
     from meshlab.planning.inputs import with_inputs
     from meshlab.planning.provenance import describe
 
-    topology = with_inputs(topology_of(spec), prices=prices, growth=growth)
+    topology = with_inputs(load_topology(spec), prices=prices, growth=growth)
     session = None
     if live:
         from meshlab.live.aws.prices import PRICING_REGION
@@ -51,13 +51,13 @@ def cost(
         if not topology.aws_region:
             raise InputError.single("--live-prices", "the spec has no AWS region", "omit this option")
         session = AwsSession(PRICING_REGION, profile=profile or None)
-    with errors_as_options(), working("estimating costs"):
+    with errors_as_options(), show_activity("estimating costs"):
         bill = Cost(topology, samples=samples, seed=seed, aws=session).to_dict()
     rows = [
         [
             item["item"],
             f"{item['count']:.4g} {item['unit']}",
-            "unknown" if item["missing"] else _dollars(item["monthly"]),
+            "unknown" if item["missing"] else _format_dollars(item["monthly"]),
             describe(item["source"], urls=sources) if sources or item["missing"] else "",
         ]
         for item in bill["items"]
@@ -65,19 +65,21 @@ def cost(
     title = "the cost is unknown, because nothing in the spec has a price"
     if not all(item["missing"] for item in bill["items"]):
         prefix = "at least " if bill["total_is_at_least"] else ""
-        rows.append(["total", "", prefix + _dollars(bill["total"]), "sum per sample" if sources else ""])
+        rows.append(
+            ["total", "", prefix + _format_dollars(bill["total"]), "sum per sample" if sources else ""]
+        )
         title = f"{prefix}{bill['total']['mid']:,.0f} USD per month"
-    answer(
+    print_result(
         bill,
         as_json,
         table(f"{topology.name}: {title}", ["item", "quantity", "USD per month (90 %)", "source"], rows),
     )
     for note in bill["notes"]:
-        say(note)
+        print_notice(note)
     if any("your prices" in text for text in bill["not_in_it"]):
-        say("supply prices with --prices FILE, a CSV with the columns item, price and unit")
+        print_notice("supply prices with --prices FILE, a CSV with the columns item, price and unit")
 
 
-def _dollars(monthly: Mapping[str, float]) -> str:
+def _format_dollars(monthly: Mapping[str, float]) -> str:
     low, mid, high = (monthly[key] for key in ("low", "mid", "high"))
     return f"{mid:,.2f}" if high - low < 0.005 else f"{mid:,.2f} ({low:,.2f} to {high:,.2f})"

@@ -6,24 +6,24 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.commands.output import span, table, working
+from meshlab.commands.output import parse_duration_option, show_activity, table
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
-    from meshlab.availability.crews import Crews, Repaired
+    from meshlab.availability.crews import CrewAvailability, Crews
     from meshlab.model import Topology
 
 
 @dataclass(frozen=True)
-class AskedCrews:
+class CrewOptions:
     """The repair crew options from the command line, not yet validated."""
 
     count: int
     order: str
     inspection: str | None
 
-    def of(self, topology: Topology) -> Crews:
+    def resolve(self, topology: Topology) -> Crews:
         """Build the crews, looking up the names and kinds of a priority list in the topology.
 
         Raises
@@ -31,13 +31,17 @@ class AskedCrews:
         InputError
             An order or inspection time is given without crews, or a name is neither a component nor a kind.
         """
-        from meshlab.availability.crews import Crews, Order
+        from meshlab.availability.crews import Crews, RepairOrder
 
         if not self.count and (self.order != "first" or self.inspection):
             raise InputError.single("--crews", "required by --repair-order and --inspection", "add --crews 1")
-        inspection = span("--inspection", self.inspection, "for example 30m") if self.inspection else 0.0
+        inspection = (
+            parse_duration_option("--inspection", self.inspection, "for example 30m")
+            if self.inspection
+            else 0.0
+        )
         if self.order in ("first", "random"):
-            order = Order.FIRST_COME if self.order == "first" else Order.RANDOM
+            order = RepairOrder.FIRST_COME if self.order == "first" else RepairOrder.RANDOM
             return Crews(self.count, order, inspection)
         ranks: dict[str, int] = {}
         for rank, selector in enumerate(self.order.split(",")):
@@ -50,49 +54,49 @@ class AskedCrews:
                 )
             for name in matches:
                 ranks.setdefault(name, rank)
-        return Crews(self.count, Order.PRIORITY, inspection, ranks)
+        return Crews(self.count, RepairOrder.PRIORITY, inspection, ranks)
 
 
-def with_crews(
+def solve_with_crews(
     topology: Topology,
     services: list[str],
     crews: Crews,
-    seconds: float | None,
-    how: dict[str, Any],
+    mission_s: float | None,
+    sampler_options: dict[str, Any],
     progress: Callable[[str], Callable[[str, int], None]],
-) -> dict[str, Repaired]:
+) -> dict[str, CrewAvailability]:
     """Compute each service's availability with limited repair crews, exactly where feasible."""
     from meshlab.availability import structure
-    from meshlab.availability.crews import repaired
-    from meshlab.availability.trees.formula import failure
+    from meshlab.availability.crews import availability_with_crews
+    from meshlab.availability.trees.formula import to_failure_circuit
 
     formulas = structure(topology)
     reliabilities = {c.name: c.reliability for c in topology if c.reliability}
     results = {}
     for name in services:
         report = progress(name)
-        with working(f"{name}: modelling repair crews"):
-            results[name] = repaired(
-                failure(formulas[name]),
+        with show_activity(f"{name}: modelling repair crews"):
+            results[name] = availability_with_crews(
+                to_failure_circuit(formulas[name]),
                 reliabilities,
                 crews,
-                end=seconds,
+                end=mission_s,
                 progress=lambda phase, report=report: report(phase, 0),  # type: ignore[misc]
-                **how,
+                **sampler_options,
             )
     return results
 
 
-def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]) -> str:
+def format_crew_table(exact: dict[str, ServiceAvailability], results: dict[str, CrewAvailability]) -> str:
     """Return a table that compares unavailability with limited and unlimited crews."""
     rows = []
-    for name, result in found.items():
+    for name, result in results.items():
         steady = result.unavailability
         mission = result.mission
         rows.append(
             [
                 name,
-                _between(steady.low, steady.mid, steady.high) if steady else "",
+                _format_estimate(steady.low, steady.mid, steady.high) if steady else "",
                 f"{exact[name].unavailability:.5g}",
                 *(
                     [f"{mission.unavailability.mid:.4g}", f"{mission.unreliability.mid:.4g}"]
@@ -102,7 +106,7 @@ def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]
                 f"{result.method}: {result.why}",
             ]
         )
-    first = next(iter(found.values()))
+    first = next(iter(results.values()))
     crews = first.crews
     mission = first.mission
     title = f"repair crews: {crews.count}, order: {crews.order.value}; each service is modelled separately"
@@ -114,7 +118,7 @@ def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]
     )
 
 
-def _between(low: float, mid: float, high: float) -> str:
+def _format_estimate(low: float, mid: float, high: float) -> str:
     """Format a value, with its interval if the bounds differ within five significant digits."""
     if f"{low:.5g}" == f"{high:.5g}":
         return f"{mid:.5g}"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.output import Json, Seed, Spec, answer, table, topology_of
+from meshlab.commands.output import Json, Seed, Spec, load_topology, print_result, table
 
 if TYPE_CHECKING:
     from meshlab.planning.explore import Exploration
@@ -18,11 +18,11 @@ def explore(
     vary: search.Vary = None,
     horizon: search.Horizon = "24mo",
     budget: search.Budget = None,
-    least: search.Least = None,
-    most: search.Most = None,
+    least: search.MinAvailability = None,
+    most: search.MaxLatency = None,
     load: search.Load = 0,
     service: search.Service = "",
-    on: search.On = "",
+    on: search.ReferenceDate = "",
     samples: Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples per design")] = 4_000,
     seed: Seed = 0,
     as_json: Json = False,
@@ -41,22 +41,22 @@ def explore(
     """
     import time
 
-    topology = search.with_options(
-        topology_of(spec),
+    topology = search.attach_inputs(
+        load_topology(spec),
         on,
         prices=prices,
         growth=growth,
         requirements=requirements,
         usage=usage,
-        prometheus=inputs.server(prometheus, headers),
+        prometheus=inputs.build_prometheus_client(prometheus, headers),
         selector=selector,
     )
     start = time.perf_counter()
-    exploration = search.search(
+    exploration = search.run_search(
         topology,
         vary,
         on,
-        horizon_s=search.ahead(horizon),
+        horizon_s=search.parse_horizon(horizon),
         budget=budget,
         min_availability=least or [],
         max_latency=most or [],
@@ -68,22 +68,42 @@ def explore(
     document = (
         {**exploration.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None
     )
-    answer(document, as_json, "" if as_json else _told(topology.name, exploration))
+    print_result(document, as_json, "" if as_json else _format_exploration(topology.name, exploration))
 
 
-def _told(title: str, found: Exploration) -> str:
+def _format_exploration(title: str, exploration: Exploration) -> str:
     from meshlab.planning.explore import words
 
-    shortlist = words.shown(found)
-    lines = [table(title, words.columns(found), [words.row(variant, found) for variant in shortlist])]
-    if len(shortlist) < len(found.designs):
-        optimal_count = sum(variant.front for variant in found.designs)
+    shortlist = words.select_displayed_designs(exploration)
+    lines = [
+        table(
+            title,
+            words.format_headings(exploration),
+            [words.format_design_row(variant, exploration) for variant in shortlist],
+        )
+    ]
+    if len(shortlist) < len(exploration.designs):
+        optimal_count = sum(variant.front for variant in exploration.designs)
         lines.append(
-            f"{len(found.designs)} designs, {optimal_count} Pareto-optimal. Shown: the current design, single"
+            f"{len(exploration.designs)} designs, {optimal_count} Pareto-optimal. Shown: the current design, single"
             " changes to it, and those near the recommendation; --json lists all"
         )
-    if found.load:
-        lines.append(f"p99 latency at {found.load:g} requests per second, for each request type separately")
-    lines += [*words.said_in_full(found), *words.rejections(found), *words.not_priced(found)]
-    lines.append(f"first to run out in the current design: {found.today.measures.first_exhausted}")
-    return "\n".join([*words.n_plus_one(found), "", *words.advice(found.recommendation), "", *lines])
+    if exploration.load:
+        lines.append(
+            f"p99 latency at {exploration.load:g} requests per second, for each request type separately"
+        )
+    lines += [
+        *words.format_baseline_notes(exploration),
+        *words.format_rejections(exploration),
+        *words.format_price_notes(exploration),
+    ]
+    lines.append(f"first to run out in the current design: {exploration.today.measures.first_exhausted}")
+    return "\n".join(
+        [
+            *words.format_n_plus_one(exploration),
+            "",
+            *words.format_recommendation(exploration.recommendation),
+            "",
+            *lines,
+        ]
+    )

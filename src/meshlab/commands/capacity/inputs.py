@@ -42,7 +42,7 @@ Headers = Annotated[
 ]
 
 
-def server(
+def build_prometheus_client(
     url: str | None, headers: list[str] | None, selector: str = "", *, discover: bool = False
 ) -> client.Prometheus | None:
     """Return the client that the options describe. With `discover`, the URL is optional."""

@@ -12,16 +12,16 @@ from meshlab.commands.output import (
     Samples,
     Seed,
     Spec,
-    answer,
     errors_as_options,
-    say,
-    span,
+    load_topology,
+    parse_duration_option,
+    print_notice,
+    print_result,
+    show_activity,
     table,
-    topology_of,
-    working,
 )
 from meshlab.model.errors import InputError
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.model import Estimate, RaftGroup, Topology
@@ -50,21 +50,21 @@ def latency(
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
     from meshlab.api.analysis.latency import Latencies
-    from meshlab.planning.assumed import assumed
+    from meshlab.planning.assumed import describe_assumed_fields
     from meshlab.planning.latency import choices, stretched, tunnel_cost
 
-    original = topology_of(spec)
-    for note in assumed(original, "the latency", "latency"):
-        say(note)
+    original = load_topology(spec)
+    for note in describe_assumed_fields(original, "the latency", "latency"):
+        print_notice(note)
     round_trips_s = {
-        "masters": _round_trip("--control-plane-rtt", stretch),
-        "workers": _round_trip("--worker-rtt", away),
+        "masters": _parse_round_trip("--control-plane-rtt", stretch),
+        "workers": _parse_round_trip("--worker-rtt", away),
     }
     topology = stretched(original, **round_trips_s)
     down = [name.strip() for name in without.split(",") if name.strip()]
     changed = bool(down) or any(round_trips_s.values())
     start = time.perf_counter()
-    with errors_as_options(fail="--without"), working("estimating latency"):
+    with errors_as_options(fail="--without"), show_activity("estimating latency"):
         latencies = Latencies(
             topology, (), request or None, load, down, samples=samples, seed=seed, relayed=relay
         ).requests
@@ -80,7 +80,7 @@ def latency(
                 timer_choices.append(
                     (group, choices(topology, group, seed=seed) if round_trips_s["masters"] else ())
                 )
-    timer_reports = [_timers_of(topology, group, candidates) for group, candidates in timer_choices]
+    timer_reports = [_evaluate_timers(topology, group, candidates) for group, candidates in timer_choices]
     document = {
         "load_per_s": load,
         "without": down,
@@ -94,20 +94,22 @@ def latency(
         "timers": timer_reports,
         "elapsed_s": time.perf_counter() - start,
     }
-    text = _latency_told(latencies, baseline, tunnels)
+    text = _format_latencies(latencies, baseline, tunnels)
     for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
-        text += "\n" + (_choices_told(group.name, candidates) if candidates else _timers_told(report))
-    answer(document, as_json, text)
+        text += "\n" + (
+            _format_timer_choices(group.name, candidates) if candidates else _format_timers(report)
+        )
+    print_result(document, as_json, text)
 
 
-def _round_trip(option: str, text: str) -> float:
-    seconds = span(option, text, f"for example {option} 90ms") if text else 0.0
+def _parse_round_trip(option: str, text: str) -> float:
+    seconds = parse_duration_option(option, text, f"for example {option} 90ms") if text else 0.0
     if seconds > 2:
         raise InputError.single(option, f"must be at most 2s, got {text}", "for example 90ms")
     return seconds
 
 
-def _timers_of(topology: Topology, group: RaftGroup, tried: tuple[Choice, ...]) -> dict[str, Any]:
+def _evaluate_timers(topology: Topology, group: RaftGroup, candidates: tuple[Choice, ...]) -> dict[str, Any]:
     from meshlab.planning.latency import advised, timers
 
     current = timers(topology, group, group.heartbeat, group.election)
@@ -116,37 +118,37 @@ def _timers_of(topology: Topology, group: RaftGroup, tried: tuple[Choice, ...]) 
         "group": group.name,
         "now": current.to_dict(),
         "advised": recommended.to_dict(),
-        "choices": [choice.to_dict() for choice in tried],
+        "choices": [choice.to_dict() for choice in candidates],
     }
 
 
-def _timers_told(one: dict[str, Any]) -> str:
-    current = one["now"]
-    recommended = one["advised"]
-    pair = f"{_time(current['heartbeat'])} / {_time(current['election'])}"
+def _format_timers(report: dict[str, Any]) -> str:
+    current = report["now"]
+    recommended = report["advised"]
+    pair = f"{_format_time(current['heartbeat'])} / {_format_time(current['election'])}"
     text = (
-        f"{one['group']} heartbeat / election timeout: {pair}; an election starts {_time(current['failover'])}"
+        f"{report['group']} heartbeat / election timeout: {pair}; an election starts {_format_time(current['failover'])}"
         f" after the leader fails (mean), at most {current['false_elections']:.2g} spurious elections per day"
     )
     if (current["heartbeat"], current["election"]) == (recommended["heartbeat"], recommended["election"]):
         return text + "; matches etcd's tuning guide"
     return (
         text
-        + f"; etcd's tuning guide suggests {_time(recommended['heartbeat'])} / {_time(recommended['election'])}"
+        + f"; etcd's tuning guide suggests {_format_time(recommended['heartbeat'])} / {_format_time(recommended['election'])}"
     )
 
 
-def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
+def _format_timer_choices(group: str, candidates: tuple[Choice, ...]) -> str:
     rows = [
         [
-            f"{_time(choice.heartbeat)} / {_time(choice.election)}",
-            _interval(choice.elected),
-            _time(choice.slowest),
+            f"{_format_time(choice.heartbeat)} / {_format_time(choice.election)}",
+            _format_interval(choice.elected),
+            _format_time(choice.slowest),
             f"{choice.split:.1%}",
             f"{choice.false_elections:.2g}",
             "recommended" if choice.chosen else choice.against,
         ]
-        for choice in tried
+        for choice in candidates
     ]
     columns = [
         "heartbeat / election",
@@ -159,10 +161,12 @@ def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
     return table(f"{group} timeouts", columns, rows)
 
 
-def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunnels: list[TunnelCost]) -> str:
+def _format_latencies(
+    latencies: tuple[Latency, ...], baseline: tuple[Latency, ...], tunnels: list[TunnelCost]
+) -> str:
     rows = []
-    baseline_by_request = {estimate.request: estimate for estimate in before}
-    for estimate, tunnel in zip(found, tunnels, strict=True):
+    baseline_by_request = {estimate.request: estimate for estimate in baseline}
+    for estimate, tunnel in zip(latencies, tunnels, strict=True):
         problems = [f"saturated: {estimate.saturated}"] if estimate.saturated else []
         problems += (
             [f"{estimate.failing:.0%} have no route"] if estimate.failing and not estimate.saturated else []
@@ -170,23 +174,23 @@ def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunne
         rows.append(
             [
                 estimate.request,
-                *(_time(quantile.value) for quantile in (estimate.p50, estimate.p95, estimate.p99)),
-                *([_time(baseline_by_request[estimate.request].p99.value)] if before else []),
+                *(_format_time(quantile.value) for quantile in (estimate.p50, estimate.p95, estimate.p99)),
+                *([_format_time(baseline_by_request[estimate.request].p99.value)] if baseline else []),
                 estimate.dominant,
-                f"{_time(tunnel.seconds)} ({tunnel.share:.1%})" if estimate.failing < 1 else "",
+                f"{_format_time(tunnel.seconds)} ({tunnel.share:.1%})" if estimate.failing < 1 else "",
                 f"{estimate.most:,.0f}" if estimate.most < 1e9 else "",
                 "; ".join(problems),
             ]
         )
-    columns = ["request", "p50", "p95", "p99", *(["p99 before"] if before else [])]
-    slowest = max(found, key=lambda estimate: estimate.p99.value, default=None)
-    title = f"highest p99 latency: {_time(slowest.p99.value)} ({slowest.request})" if slowest else ""
+    columns = ["request", "p50", "p95", "p99", *(["p99 before"] if baseline else [])]
+    slowest = max(latencies, key=lambda estimate: estimate.p99.value, default=None)
+    title = f"highest p99 latency: {_format_time(slowest.p99.value)} ({slowest.request})" if slowest else ""
     return table(title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s", "note"], rows)
 
 
-def _interval(seconds: Estimate) -> str:
-    return f"{_time(seconds.mid)} ({_time(seconds.low)} to {_time(seconds.high)})"
+def _format_interval(seconds: Estimate) -> str:
+    return f"{_format_time(seconds.mid)} ({_format_time(seconds.low)} to {_format_time(seconds.high)})"
 
 
-def _time(seconds: float) -> str:
-    return "never" if seconds == float("inf") else duration(seconds)
+def _format_time(seconds: float) -> str:
+    return "never" if seconds == float("inf") else humanize_duration(seconds)

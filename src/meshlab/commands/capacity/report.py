@@ -13,11 +13,11 @@ from meshlab.commands.output import (
     Samples,
     Seed,
     Spec,
-    answer,
+    ensure_writable,
     errors_as_options,
+    load_topology,
+    print_result,
     progress_bar,
-    ready,
-    topology_of,
 )
 
 
@@ -36,10 +36,10 @@ def report(
     ] = None,
     vary: search.Vary = None,
     budget: search.Budget = None,
-    least: search.Least = None,
-    most: search.Most = None,
+    least: search.MinAvailability = None,
+    most: search.MaxLatency = None,
     service: search.Service = "",
-    on: search.On = "",
+    on: search.ReferenceDate = "",
     samples: Samples = 20_000,
     seed: Seed = 0,
     author: Annotated[str, typer.Option("--author", help="author shown in the report's header")] = "",
@@ -63,17 +63,17 @@ def report(
 
     from meshlab.api import arguments
     from meshlab.api.analysis.report import CapacityReport
-    from meshlab.planning.reference_date import day_of
+    from meshlab.planning.reference_date import parse_date_option
     from meshlab.planning.report import Signed
     from meshlab.views.plots.plan_files import check_output
 
     check_output(output)
-    ready(output)
-    topology = topology_of(spec)
-    horizon_s = search.ahead(horizon)
-    growth = arguments.number("--growth", growth)
-    load = arguments.number("--load", load)
-    _need_a_search(
+    ensure_writable(output)
+    topology = load_topology(spec)
+    horizon_s = search.parse_horizon(horizon)
+    growth = arguments.check_number("--growth", growth)
+    load = arguments.check_number("--load", load)
+    _require_vary_for_limits(
         vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
     )
     input_options = {
@@ -81,16 +81,16 @@ def report(
         "growth": growth_table,
         "requirements": requirements,
         "usage": usage,
-        "prometheus": inputs.server(prometheus, headers),
+        "prometheus": inputs.build_prometheus_client(prometheus, headers),
         "selector": selector,
     }
-    topology = search.with_options(topology, on, **input_options)
+    topology = search.attach_inputs(topology, on, **input_options)
     others = {
-        path.stem: search.with_options(topology_of(path), on, **input_options) for path in against or []
+        path.stem: search.attach_inputs(load_topology(path), on, **input_options) for path in against or []
     }
     exploration = None
     if vary:
-        exploration = search.search(
+        exploration = search.run_search(
             topology,
             vary,
             on,
@@ -114,7 +114,7 @@ def report(
             seed=seed,
             growth=growth,
             load=load,
-            day=day_of("--on", on),
+            day=parse_date_option("--on", on),
             spec_name=spec.name,
             signature=Signed(date.today(), author),
             progress=progress,
@@ -129,14 +129,14 @@ def report(
     }
     lines = [*result.sizing.lines, ""] if result.sizing else []
     lines += [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
-    answer(document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written.files)]))
+    print_result(document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written.files)]))
 
 
-def _need_a_search(vary: list[str] | None, given: dict[str, object]) -> None:
+def _require_vary_for_limits(vary: list[str] | None, limits: dict[str, object]) -> None:
     """Reject design limits without ``--vary``, because they would have no effect."""
     from meshlab.model.errors import InputError, Problem
 
-    passed = [option for option, value in given.items() if value not in (None, [], "")]
+    passed = [option for option, value in limits.items() if value not in (None, [], "")]
     if passed and not vary:
         hint = "add --vary all, or --vary masters=3,5"
         raise InputError([Problem(name, 0, 0, "requires --vary", hint) for name in passed])

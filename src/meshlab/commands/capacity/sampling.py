@@ -13,12 +13,12 @@ from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
-    from meshlab.availability.sampling import Crews, MissionSampled, Sampled
+    from meshlab.availability.sampling import Crews, MissionEstimate, UnavailabilityEstimate
     from meshlab.model import Topology
 
 
 @dataclass(frozen=True)
-class Asked:
+class SamplingOptions:
     """The sampling options from the command line. True if sampling was requested."""
 
     samples: int | None
@@ -30,7 +30,7 @@ class Asked:
     def __bool__(self) -> bool:
         return self.samples is not None or self.half_width is not None
 
-    def how(self) -> dict[str, Any]:
+    def to_sampler_arguments(self) -> dict[str, Any]:
         from meshlab.availability.sampling import HalfWidth
 
         width = HalfWidth.parse(self.half_width) if self.half_width is not None else None
@@ -54,50 +54,54 @@ class Asked:
             )
 
 
-def sampled(topology: Topology, services: list[str], asked: Asked) -> dict[str, Sampled]:
+def sample_services(
+    topology: Topology, services: list[str], options: SamplingOptions
+) -> dict[str, UnavailabilityEstimate]:
     """Sample each service's steady-state unavailability, with progress on a terminal."""
     from meshlab.availability import structure
-    from meshlab.availability.sampling import Program, sample
-    from meshlab.availability.trees.formula import failure
-    from meshlab.availability.trees.rates import rates, steady
+    from meshlab.availability.sampling import CircuitProgram, sample
+    from meshlab.availability.trees.formula import to_failure_circuit
+    from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 
     formulas = structure(topology, only=services)
-    unavailabilities = steady(rates(topology))
+    unavailabilities = to_unavailabilities(collect_rates(topology))
     results = {}
     for name in services:
-        with _progress(name, " samples") as update:
+        with _show_progress(name, " samples") as update:
             results[name] = sample(
-                Program.of(failure(formulas[name]), unavailabilities), progress=update, **asked.how()
+                CircuitProgram.from_circuit(to_failure_circuit(formulas[name]), unavailabilities),
+                progress=update,
+                **options.to_sampler_arguments(),
             )
     return results
 
 
-def missions(
-    topology: Topology, services: list[str], asked: Asked, seconds: float, crews: Crews
-) -> dict[str, MissionSampled]:
+def sample_missions(
+    topology: Topology, services: list[str], options: SamplingOptions, mission_s: float, crews: Crews
+) -> dict[str, MissionEstimate]:
     """Sample each service over a mission that starts with all components healthy."""
     from meshlab.availability import structure
     from meshlab.availability.sampling import sample_mission
-    from meshlab.availability.trees.formula import failure
+    from meshlab.availability.trees.formula import to_failure_circuit
 
     formulas = structure(topology, only=services)
     reliabilities = {c.name: c.reliability for c in topology if c.reliability}
     results = {}
     for name in services:
-        with _progress(name, " replicates") as update:
+        with _show_progress(name, " replicates") as update:
             results[name] = sample_mission(
-                failure(formulas[name]),
+                to_failure_circuit(formulas[name]),
                 reliabilities,
-                end=seconds,
+                end=mission_s,
                 crews=crews,
                 progress=update,
-                **asked.how(),
+                **options.to_sampler_arguments(),
             )
     return results
 
 
 @contextmanager
-def _progress(name: str, unit: str) -> Iterator[Callable[[int, float, tuple[float, float]], None]]:
+def _show_progress(name: str, unit: str) -> Iterator[Callable[[int, float, tuple[float, float]], None]]:
     from tqdm import tqdm
 
     quiet = not sys.stderr.isatty()
@@ -110,10 +114,12 @@ def _progress(name: str, unit: str) -> Iterator[Callable[[int, float, tuple[floa
         yield update
 
 
-def beside(exact: dict[str, ServiceAvailability], found: dict[str, Sampled]) -> str:
+def format_comparison(
+    exact: dict[str, ServiceAvailability], results: dict[str, UnavailabilityEstimate]
+) -> str:
     """Return a table that compares exact and sampled unavailability."""
     rows = []
-    for name, result in found.items():
+    for name, result in results.items():
         low, high = result.interval
         inside = low <= exact[name].unavailability <= high
         rows.append(
@@ -132,10 +138,10 @@ def beside(exact: dict[str, ServiceAvailability], found: dict[str, Sampled]) -> 
     return table(title, columns, rows)
 
 
-def in_time(found: dict[str, MissionSampled]) -> str:
+def format_missions(results: dict[str, MissionEstimate]) -> str:
     """Return the table of sampled missions."""
     rows = []
-    for name, result in found.items():
+    for name, result in results.items():
         low, high = result.interval
         outage_low, outage_high = result.unreliability_interval
         rows.append(
@@ -147,7 +153,7 @@ def in_time(found: dict[str, MissionSampled]) -> str:
                 f"{result.samples:,}",
             ]
         )
-    result = next(iter(found.values()))
+    result = next(iter(results.values()))
     crews = f"repair crews: {result.crews.count or 'as many as needed'}"
     title = f"sampled over {result.end / 86400:g} days, starting healthy, {crews} (95 % intervals)"
     columns = ["service", "unavailability", "chance of an outage", "outages", "replicates"]

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.output import errors_as_options, progress_bar, say, span
+from meshlab.commands.output import errors_as_options, parse_duration_option, print_notice, progress_bar
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
     from meshlab.planning.explore import Exploration
 
-ALL = "all"
+ALL_DIMENSIONS = "all"
 """As the only value of ``--vary``, selects the default set of applicable dimensions."""
 
 Vary = Annotated[
@@ -31,15 +31,17 @@ Horizon = Annotated[
     str, typer.Option("--horizon", help="no resource may run out within this period: 24mo, 3y")
 ]
 Budget = Annotated[float | None, typer.Option("--budget", min=0, help="maximum median cost in USD per month")]
-Least = Annotated[
+MinAvailability = Annotated[
     list[str] | None,
     typer.Option("--min-availability", metavar="SERVICE=0.999", help="required availability (repeatable)"),
 ]
-Most = Annotated[
+MaxLatency = Annotated[
     list[str] | None,
     typer.Option("--max-latency", metavar="KIND=50ms", help="maximum p99 latency (repeatable)"),
 ]
-On = Annotated[str, typer.Option("--on", metavar="DAY", help="evaluate as of YYYY-MM-DD (default: today)")]
+ReferenceDate = Annotated[
+    str, typer.Option("--on", metavar="DAY", help="evaluate as of YYYY-MM-DD (default: today)")
+]
 Service = Annotated[str, typer.Option("--service", help="compare designs by this service's downtime alone")]
 Load = Annotated[
     float,
@@ -47,26 +49,26 @@ Load = Annotated[
 ]
 
 
-def ahead(horizon: str) -> float:
+def parse_horizon(horizon: str) -> float:
     """Parse ``--horizon`` to seconds, raising `InputError` unless it is a positive duration."""
-    return span("--horizon", horizon, "for example 24mo, 3y, 90d")
+    return parse_duration_option("--horizon", horizon, "for example 24mo, 3y, 90d")
 
 
-def with_options(topology: Topology, on: str, **given: Any) -> Topology:
+def attach_inputs(topology: Topology, on: str, **inputs: Any) -> Topology:
     """Attach the tables and measurements that the command line names."""
     from meshlab.planning.inputs import with_inputs
-    from meshlab.planning.reference_date import day_of
+    from meshlab.planning.reference_date import parse_date_option
 
     with progress_bar("reading inputs") as progress:
-        return with_inputs(topology, day=day_of("--on", on), progress=progress, **given)
+        return with_inputs(topology, day=parse_date_option("--on", on), progress=progress, **inputs)
 
 
-def search(topology: Topology, vary: Sequence[str] | None, on: str, **options: Any) -> Exploration:
+def run_search(topology: Topology, vary: Sequence[str] | None, on: str, **options: Any) -> Exploration:
     """Call `search_designs` with `options`, reporting progress on stderr at most once per second."""
     import time
 
     from meshlab.api.analysis.designs import search_designs
-    from meshlab.planning.reference_date import day_of
+    from meshlab.planning.reference_date import parse_date_option
 
     last_printed = -1.0
 
@@ -75,10 +77,10 @@ def search(topology: Topology, vary: Sequence[str] | None, on: str, **options: A
         now = time.perf_counter()
         if done < count and (done == 0 or now - last_printed >= 1):
             last_printed = now
-            say(f"design {done + 1} of {count}: {name}")
+            print_notice(f"design {done + 1} of {count}: {name}")
 
-    varied = [] if not vary or list(vary) == [ALL] else vary
+    varied = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
     with errors_as_options():
         return search_designs(
-            topology, varied, day=day_of("--on", on), progress=progress, **options
+            topology, varied, day=parse_date_option("--on", on), progress=progress, **options
         ).exploration

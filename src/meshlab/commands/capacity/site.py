@@ -7,7 +7,17 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Samples, Seed, Spec, answer, progress_bar, ready, topology_of, write
+from meshlab.commands.output import (
+    Json,
+    Samples,
+    Seed,
+    Spec,
+    ensure_writable,
+    load_topology,
+    print_result,
+    progress_bar,
+    write_output,
+)
 
 
 def site(
@@ -20,10 +30,10 @@ def site(
     """Write an offline web page of failures, capacity and cost. Example: `meshlab site cluster.yaml -o demo.html`"""
     from meshlab.views.design_page import site_page
 
-    ready(output)
-    topology = topology_of(spec)
+    ensure_writable(output)
+    topology = load_topology(spec)
     with progress_bar("analysing") as progress:
-        page = site_page(topology, spec.name, seed=seed, worlds=samples, progress=progress)
-    write(output, page)
+        page = site_page(topology, spec.name, seed=seed, samples=samples, progress=progress)
+    write_output(output, page)
     size = len(page.encode())
-    answer({"file": str(output), "bytes": size}, as_json, f"wrote {output} ({size / 1e6:.1f} MB)")
+    print_result({"file": str(output), "bytes": size}, as_json, f"wrote {output} ({size / 1e6:.1f} MB)")

@@ -9,15 +9,23 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, answer, errors_as_options, span, target_of, topology_of
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    errors_as_options,
+    load_topology,
+    parse_duration_option,
+    print_result,
+    resolve_target,
+)
 from meshlab.model import InputError, Topology
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
 if TYPE_CHECKING:
-    from meshlab.incident.advise.condition import Condition
-    from meshlab.planning.advise import Action, Advice, Wake
+    from meshlab.incident.advise.condition import ClusterCondition
+    from meshlab.planning.advise import Advice, Escalation, RecoveryAction
 
-MOST_DEAD = 9
+MAX_DEAD_VOTERS = 9
 
 
 def advise(
@@ -57,83 +65,92 @@ def advise(
     """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
     from meshlab.api import arguments
     from meshlab.api.analysis.advice import RecoveryOptions
-    from meshlab.api.analysis.failures import failable
-    from meshlab.incident.advise.condition import Condition
+    from meshlab.api.analysis.failures import resolve_failure_targets
+    from meshlab.incident.advise.condition import ClusterCondition
 
     if incident and target:
         raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
-    topology = topology_of(spec)
-    condition = Condition.of(filter(None, map(str.strip, down.split(","))), _states(state, topology))
+    topology = load_topology(spec)
+    condition = ClusterCondition.from_states(
+        filter(None, map(str.strip, down.split(","))), _parse_states(state, topology)
+    )
     # Check the names before probing, which takes seconds.
     with errors_as_options(fail="--down"):
-        failable(topology, condition.down)
-    arguments.names(topology, condition.states)
+        resolve_failure_targets(topology, condition.down)
+    arguments.resolve_names(topology, condition.states)
     caveats: tuple[str, ...] = ()
     if not incident and not target:
-        condition = condition.joined(Condition.of(topology.not_ready, {}))
+        condition = condition.merge(ClusterCondition.from_states(topology.not_ready, {}))
     if incident:
-        from meshlab.incident.look import at_the_end
+        from meshlab.incident.look import read_final_state
 
-        observed, caveats = at_the_end(incident, topology)
-        condition = condition.joined(observed)
+        observed, caveats = read_final_state(incident, topology)
+        condition = condition.merge(observed)
     if target:
-        observed, caveats = _look(topology, target, span("--for", seconds, "for example 6s"))
-        condition = condition.joined(observed)
+        observed, caveats = _probe_cluster(
+            topology, target, parse_duration_option("--for", seconds, "for example 6s")
+        )
+        condition = condition.merge(observed)
     result = RecoveryOptions(topology, condition, caveats)
-    sections = ["\n".join([_read(condition), *caveats])] if incident or target else []
-    sections.append(_people(result.contacts))
+    sections = ["\n".join([_format_condition(condition), *caveats])] if incident or target else []
+    sections.append(_format_contacts(result.contacts))
     for fix in result.fixes:
         warning = f"\n  {fix['never']}" if fix["never"] else ""
         sections.append(f"{fix['do']}\n  {fix['why']}{warning}")
-    sections += [*map(_told, result.groups), *map(str, result.workloads)]
-    answer(result.to_dict(), as_json, "\n\n".join(filter(None, sections)))
+    sections += [*map(_format_group_advice, result.groups), *map(str, result.workloads)]
+    print_result(result.to_dict(), as_json, "\n\n".join(filter(None, sections)))
 
 
-def _look(topology: Topology, target: str, seconds: float) -> tuple[Condition, tuple[str, ...]]:
-    from meshlab.incident.look import look
-    from meshlab.live.omni.reach import management_call
+def _probe_cluster(
+    topology: Topology, target: str, seconds: float
+) -> tuple[ClusterCondition, tuple[str, ...]]:
+    from meshlab.incident.look import probe_state
+    from meshlab.live.omni.reach import create_omni_probe
 
-    live_target = target_of(target, topology)
-    return look(topology, live_target, seconds, omni=management_call(live_target))
+    live_target = resolve_target(target, topology)
+    return probe_state(topology, live_target, seconds, omni=create_omni_probe(live_target))
 
 
-def _states(text: str, topology: Topology) -> list[tuple[str, str]]:
+def _parse_states(text: str, topology: Topology) -> list[tuple[str, str]]:
     """Parse the comma-separated NAME=STATE pairs of ``--state``. A sealed group expands to all its voters."""
-    from meshlab.incident.advise.condition import DEAD, STATES
+    from meshlab.incident.advise.condition import DEAD_VOTER, IMPAIRMENTS
 
     groups = {group.name: group.voters for group in topology.raft_groups}
     states = []
     for part in filter(None, map(str.strip, text.split(","))):
         name, _, value = part.partition("=")
-        state, _, count = value.partition(":") if value.startswith(f"{DEAD}:") else (value, "", "1")
-        if state not in STATES:
-            hint = next(iter(near_names(state, STATES)), "|".join(STATES))
+        state, _, count = value.partition(":") if value.startswith(f"{DEAD_VOTER}:") else (value, "", "1")
+        if state not in IMPAIRMENTS:
+            hint = next(iter(suggest_names(state, IMPAIRMENTS)), "|".join(IMPAIRMENTS))
             raise InputError.single("--state", f"unknown or missing state in {part!r}", f"{name}={hint}")
-        if state == DEAD and (name not in groups or count not in map(str, range(1, MOST_DEAD + 1))):
-            problem = f"expected a Raft group and a count from 1 to {MOST_DEAD}, got {part!r}"
-            raise InputError.single("--state", problem, f"{next(iter(groups), 'etcd')}={DEAD}:2")
+        if state == DEAD_VOTER and (
+            name not in groups or count not in map(str, range(1, MAX_DEAD_VOTERS + 1))
+        ):
+            problem = f"expected a Raft group and a count from 1 to {MAX_DEAD_VOTERS}, got {part!r}"
+            raise InputError.single("--state", problem, f"{next(iter(groups), 'etcd')}={DEAD_VOTER}:2")
         names = groups.get(name, (name,)) if state == "sealed" else (name,) * int(count)
         states += [(component, state) for component in names]
     return states
 
 
-def _read(told: Condition) -> str:
+def _format_condition(condition: ClusterCondition) -> str:
     """Format the observed condition as command-line options, so that the user can correct it and rerun."""
     states = (
-        f"{name}={state}" + f":{count}" * (count > 1) for (name, state), count in Counter(told.every).items()
+        f"{name}={state}" + f":{count}" * (count > 1)
+        for (name, state), count in Counter(condition.all_states).items()
     )
-    options = {"--down": ",".join(told.down), "--state": ",".join(states)}
+    options = {"--down": ",".join(condition.down), "--state": ",".join(states)}
     arguments = " ".join(f"{option} {value}" for option, value in options.items() if value)
     return f"based on: {arguments or 'no failed or unhealthy components'}"
 
 
-def _people(people: Sequence[Wake]) -> str:
+def _format_contacts(contacts: Sequence[Escalation]) -> str:
     return "\n".join(
-        f"{'page' if contact.at_once else 'notify'} {contact.who}: {contact.why}" for contact in people
+        f"{'page' if contact.at_once else 'notify'} {contact.who}: {contact.why}" for contact in contacts
     )
 
 
-def _told(advice: Advice) -> str:
+def _format_group_advice(advice: Advice) -> str:
     from meshlab.planning.provenance import describe
 
     lines = [advice.verdict]
@@ -143,29 +160,29 @@ def _told(advice: Advice) -> str:
         )
     lines += [f"  do not {p.what}\n      {p.why}" for p in advice.prohibitions]
     for number, action in enumerate(advice.actions, 1):
-        lines.append(f"  {number}. {action.what}: {action.why}" + _risk(action, advice.now.serving))
+        lines.append(f"  {number}. {action.what}: {action.why}" + _format_risk(action, advice.now.serving))
         lines += [f"      - {step}" for step in action.steps]
         lines.append(f"      source: {describe(action.source)}")
     return "\n".join(lines)
 
 
-def _risk(action: Action, serving: bool) -> str:
-    from meshlab.model.units import duration
+def _format_risk(action: RecoveryAction, serving: bool) -> str:
+    from meshlab.model.units import humanize_duration
 
     if action.exposure is None:
         return "\n      duration unknown" + ("" if action.keeps_data else "; committed data may be lost")
     time = action.exposure.seconds
-    text = f"\n      takes {duration(time.mid)} ({duration(time.low)} to {duration(time.high)})"
+    text = f"\n      takes {humanize_duration(time.mid)} ({humanize_duration(time.low)} to {humanize_duration(time.high)})"
     if serving:
         risk = action.exposure.risk
         low, mid, high = (f"{value:.2g}" for value in (risk.low, risk.mid, risk.high))
         spread = "" if low == high else f" ({low} to {high})"
         text += f"; probability of losing quorum meanwhile: {mid}{spread}"
-    text += f"; then {_margin(action.after)}"
+    text += f"; then {_format_margin(action.after)}"
     return text if action.keeps_data else text + "; committed data may be lost"
 
 
-def _margin(margin: int) -> str:
+def _format_margin(margin: int) -> str:
     if margin < 0:
         return "still no quorum"
     return (

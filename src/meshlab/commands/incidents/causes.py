@@ -7,9 +7,24 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.incidents.evidence import At, Episode, episode_at, selection_time, temporary_folder
-from meshlab.commands.incidents.recording import Counting, found
-from meshlab.commands.output import Json, Seed, answer, ready, say, topology_of, working, write
+from meshlab.commands.incidents.evidence import (
+    At,
+    Episode,
+    parse_selection_time,
+    select_episode,
+    temporary_folder,
+)
+from meshlab.commands.incidents.recording import CandidateProgress, format_diagnosis
+from meshlab.commands.output import (
+    Json,
+    Seed,
+    ensure_writable,
+    load_topology,
+    print_notice,
+    print_result,
+    show_activity,
+    write_output,
+)
 from meshlab.model import InputError
 
 if TYPE_CHECKING:
@@ -43,71 +58,77 @@ def explain(
     """
     from zipfile import is_zipfile
 
-    from meshlab.incident.pipeline import gather, gathered_in, read_incident
+    from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
     from meshlab.incident.post_mortem import post_mortem
-    from meshlab.incident.record import ABOUT, SAMPLES, begin
+    from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, begin_recording
 
-    ready(report)
+    ensure_writable(report)
     if folder.is_file() and (folder.suffix == ".zip" or is_zipfile(folder)):
-        time = selection_time(at, episode)
+        time = parse_selection_time(at, episode)
         with temporary_folder() as store:
-            gathered = gather([folder], store, topology=topology_of(spec) if spec else None, name=folder.name)
-            summary = episode_at(gathered.known, time, episode)
+            gathered = analyse_files(
+                [folder], store, topology=load_topology(spec) if spec else None, name=folder.name
+            )
+            summary = select_episode(gathered.summary, time, episode)
             _explain_logs(gathered.incident, summary, report, seed, as_json, links=False)
         return
-    if spec and not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
-        begin(folder, topology_of(spec), folder.name, {})
+    if spec and not (folder / HEADER_FILE).exists() and (folder / SAMPLES_FILE).exists():
+        begin_recording(folder, load_topology(spec), folder.name, {})
     incident = read_incident(folder)
     if not incident.samples:
         if spec:
-            say("--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC")
-        log_summary = gathered_in(folder)
+            print_notice(
+                "--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC"
+            )
+        log_summary = load_summary(folder)
         assert log_summary is not None
-        summary = episode_at(log_summary, selection_time(at, episode), episode)
+        summary = select_episode(log_summary, parse_selection_time(at, episode), episode)
         _explain_logs(incident, summary, report, seed, as_json)
         return
     if at or episode:
         raise InputError.single(
             "--at, --episode", "a recording is analysed as a whole", "use `meshlab triage FOLDER --at TIME`"
         )
-    with Counting("candidates") as progress:
+    with CandidateProgress("candidates") as progress:
         result = post_mortem(incident, seed=seed, progress=progress)
     if report:
         from meshlab.incident.report.markdown import markdown
-        from meshlab.views.plots.report_figures import report_figures, report_page
+        from meshlab.views.plots.report_figures import render_report_figures, render_report_page
 
-        with working("writing the report"):
-            page = report_page(result.report, report_figures(result.report))
-        _write(report, page, markdown(result.report, at=report.parent))
-    answer(result.to_dict(), as_json, "" if as_json else found(result, every))
+        with show_activity("writing the report"):
+            page = render_report_page(result.report, render_report_figures(result.report))
+        _write_report(report, page, markdown(result.report, at=report.parent))
+    print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every))
 
 
 def _explain_logs(
-    incident: Incident, known: Summary, report: Path | None, seed: int, as_json: bool, *, links: bool = True
+    incident: Incident, summary: Summary, report: Path | None, seed: int, as_json: bool, *, links: bool = True
 ) -> None:
     """Print the diagnosis of imported logs, and write their report. `links` needs evidence that stays on disk."""
-    from meshlab.commands.incidents.screen import show
+    from meshlab.commands.incidents.screen import print_triage
     from meshlab.incident.report.from_logs.impact import impacts
     from meshlab.incident.report.from_logs.simulated import episode_of, simulated
 
     extra_keys = {}
     if report or as_json:
-        with working("simulating the most likely cause"):
-            simulation = simulated(incident, known, seed)
+        with show_activity("simulating the most likely cause"):
+            simulation = simulated(incident, summary, seed)
         extra_keys = {
-            "impact": {impact.service: impact.to_dict() for impact in impacts(episode_of(incident, known))},
+            "impact": {impact.service: impact.to_dict() for impact in impacts(episode_of(incident, summary))},
             "simulation": simulation.to_dict(),
         }
     if report:
         from meshlab.views.plots.log_report import render_log_report
 
         assert incident.folder is not None
-        _write(report, *render_log_report(incident.folder, known, report.parent, simulation, links=links))
-    show(known, as_json, **extra_keys)
+        _write_report(
+            report, *render_log_report(incident.folder, summary, report.parent, simulation, links=links)
+        )
+    print_triage(summary, as_json, **extra_keys)
 
 
-def _write(file: Path, html: str, markdown: str) -> None:
+def _write_report(file: Path, html: str, markdown: str) -> None:
     """Write the HTML report, and a Markdown copy next to it."""
-    write(file, html)
-    write(file.with_suffix(".md"), markdown)
-    say(f"wrote {file} and {file.with_suffix('.md')}")
+    write_output(file, html)
+    write_output(file.with_suffix(".md"), markdown)
+    print_notice(f"wrote {file} and {file.with_suffix('.md')}")

@@ -10,17 +10,26 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.capacity.inputs import Headers, Selector, server
-from meshlab.commands.incidents.times import moment
-from meshlab.commands.output import Json, Spec, TargetName, answer, ready, target_of, topology_of, working
+from meshlab.commands.capacity.inputs import Headers, Selector, build_prometheus_client
+from meshlab.commands.incidents.times import parse_time_option
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    ensure_writable,
+    load_topology,
+    print_result,
+    resolve_target,
+    show_activity,
+)
 from meshlab.model import InputError
 from meshlab.model.errors import LiveError
-from meshlab.model.extras import require
-from meshlab.model.units import size
+from meshlab.model.extras import require_modules
+from meshlab.model.units import humanize_bytes
 from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.collection import Collected
+    from meshlab.incident.collect.collection import CollectedEvidence
 
 
 def collect(
@@ -50,42 +59,48 @@ def collect(
     """
     from meshlab.incident.collect.collection import MANIFEST
     from meshlab.incident.collect.collection import collect as gather
-    from meshlab.incident.collect.systems import reached
+    from meshlab.incident.collect.systems import open_live_sources
 
-    start = moment("--since", since)
-    client = server(prometheus, headers, selector)
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
+    start = parse_time_option("--since", since)
+    client = build_prometheus_client(prometheus, headers, selector)
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
     if output.is_dir() and any(output.iterdir()):
         hint = "choose a new directory"
         raise InputError.single(
             output, "directory is not empty; its files would be mistaken for evidence", hint
         )
-    require("boto3", "grpc")
-    ready(output, folder=True)
+    require_modules("boto3", "grpc")
+    ensure_writable(output, folder=True)
     with (
-        reached(topology, live_target, start, prometheus=client or "", given=tuple(given or ())) as sources,
-        working("collecting"),
+        open_live_sources(
+            topology, live_target, start, prometheus=client or "", given=tuple(given or ())
+        ) as sources,
+        show_activity("collecting"),
     ):
         collected = gather(sources, output)
     if not collected.files:
         raise LiveError(f"nothing could be collected; see {output / MANIFEST} for the reasons")
-    answer(json.loads((output / MANIFEST).read_text()), as_json, "" if as_json else _said(collected, spec))
+    print_result(
+        json.loads((output / MANIFEST).read_text()),
+        as_json,
+        "" if as_json else _summarize_collection(collected, spec),
+    )
 
 
-def _said(collected: Collected, spec: Path) -> str:
+def _summarize_collection(collected: CollectedEvidence, spec: Path) -> str:
     """Summarize the manifest, with one row per source, outcome and reason."""
-    from meshlab.incident.collect.collection import Outcome
+    from meshlab.incident.collect.collection import FetchOutcome
 
     sources = list(dict.fromkeys(result.holder for result in collected.results))
-    outcomes = list(Outcome)
+    outcomes = list(FetchOutcome)
     groups: dict[tuple[str, str, str], list[int]] = defaultdict(list)
     for result in sorted(
         collected.results, key=lambda result: (sources.index(result.holder), outcomes.index(result.outcome))
     ):
         groups[result.holder, result.outcome.value, result.why].append(result.size)
     rows = [
-        [source, outcome, str(len(sizes)), size(sum(sizes)) if any(sizes) else "", reason]
+        [source, outcome, str(len(sizes)), humanize_bytes(sum(sizes)) if any(sizes) else "", reason]
         for (source, outcome, reason), sizes in groups.items()
     ]
     return "\n".join(

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.incidents.times import moment, window
-from meshlab.commands.output import Json, progress_bar, ready, say, topology_of
+from meshlab.commands.incidents.times import parse_time_option, parse_time_window
+from meshlab.commands.output import Json, ensure_writable, load_topology, print_notice, progress_bar
 from meshlab.model import InputError
-from meshlab.model.sanitize import plain
+from meshlab.model.sanitize import sanitize_text
 
 if TYPE_CHECKING:
     from meshlab.incident.report.from_logs.summary import Summary
@@ -25,8 +25,8 @@ Paths = Annotated[
     list[str],
     typer.Argument(metavar="PATH", help="files, folders, .zip and .tar archives; - is standard input"),
 ]
-Design = Annotated[Path | None, typer.Option("--spec", help="the cluster's spec file")]
-Given = Annotated[
+OptionalSpec = Annotated[Path | None, typer.Option("--spec", help="the cluster's spec file")]
+NameMappings = Annotated[
     list[str] | None,
     typer.Option("--map", metavar="NAME=MACHINE", help="map a name in the logs to a machine (repeatable)"),
 ]
@@ -59,8 +59,8 @@ Rules = Annotated[
 
 def triage(
     paths: Paths,
-    spec: Design = None,
-    given: Given = None,
+    spec: OptionalSpec = None,
+    given: NameMappings = None,
     zone: Zone = "",
     year: Year = None,
     since: Since = "",
@@ -75,30 +75,30 @@ def triage(
     Shows the state at capture, then the ongoing or most severe episode. Also reads an incident directory or a
     saved snapshot.
     """
-    from meshlab.commands.incidents.screen import show
+    from meshlab.commands.incidents.screen import print_triage
     from meshlab.incident.loading import open_incident
-    from meshlab.incident.pipeline import gathered_in
+    from meshlab.incident.pipeline import load_summary
 
-    options = _options(spec, given, zone, year, since, until, rules)
-    time = selection_time(at, episode)
+    options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
+    time = parse_selection_time(at, episode)
     first = Path(paths[0])
-    summary = gathered_in(first) if len(paths) == 1 and first.is_dir() and not options else None
+    summary = load_summary(first) if len(paths) == 1 and first.is_dir() and not options else None
     if summary is None:
-        with temporary_folder() as folder, _progress() as progress:
+        with temporary_folder() as folder, _show_file_progress() as progress:
             _, summary = open_incident(
                 list(map(Path, paths)), folder, reuse=False, progress=progress, **options
             )
-    show(episode_at(summary, time, episode), as_json)
+    print_triage(select_episode(summary, time, episode), as_json)
 
 
-def selection_time(at: str, episode: int | None = None) -> float | None:
+def parse_selection_time(at: str, episode: int | None = None) -> float | None:
     """Return the Unix time of ``--at``, if it was given."""
     if at and episode:
         raise InputError.single("--episode", "cannot be combined with --at", "use only one of them")
-    return moment("--at", at, logged=True) if at else None
+    return parse_time_option("--at", at, logged=True) if at else None
 
 
-def episode_at(summary: Summary, time: float | None, number: int | None = None) -> Summary:
+def select_episode(summary: Summary, time: float | None, number: int | None = None) -> Summary:
     """Select an episode by Unix time or by number, with a notice if there is only a nearest one."""
     from meshlab.incident.episodes.selection import select
     from meshlab.incident.report.from_logs.summary import period
@@ -112,16 +112,16 @@ def episode_at(summary: Summary, time: float | None, number: int | None = None) 
     summary = select(summary, at=time)
     start, end = period(summary, 1.0)
     if not start <= time <= end:
-        say("--at: showing a nearby episode, which does not include that time")
+        print_notice("--at: showing a nearby episode, which does not include that time")
     return summary
 
 
 @contextmanager
-def _progress() -> Iterator[Callable[[str], None]]:
+def _show_file_progress() -> Iterator[Callable[[str], None]]:
     """Count the files on one line of the terminal. Archives are streamed, so their total is unknown."""
     files = count(1)
     with progress_bar("reading files") as update:
-        yield lambda name: update(next(files), 0, plain(name[-40:], line=True))
+        yield lambda name: update(next(files), 0, sanitize_text(name[-40:], single_line=True))
 
 
 @contextmanager
@@ -148,8 +148,8 @@ def temporary_folder() -> Iterator[Path]:
 def ingest(
     paths: Paths,
     output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("incident"),
-    spec: Design = None,
-    given: Given = None,
+    spec: OptionalSpec = None,
+    given: NameMappings = None,
     zone: Zone = "",
     year: Year = None,
     since: Since = "",
@@ -159,17 +159,17 @@ def ingest(
     as_json: Json = False,
 ) -> None:
     """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`"""
-    from meshlab.commands.incidents.screen import show
-    from meshlab.incident.pipeline import gather
+    from meshlab.commands.incidents.screen import print_triage
+    from meshlab.incident.pipeline import analyse_files
 
-    options = _options(spec, given, zone, year, since, until, rules)
-    time = selection_time(at)
-    ready(output, folder=True)
-    with _progress() as progress:
-        summary = gather(paths, output, at=time, progress=progress, **options).to_dict()
-    show(episode_at(summary, time), as_json)
+    options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
+    time = parse_selection_time(at)
+    ensure_writable(output, folder=True)
+    with _show_file_progress() as progress:
+        summary = analyse_files(paths, output, at=time, progress=progress, **options).to_dict()
+    print_triage(select_episode(summary, time), as_json)
     if not as_json:
-        print(plain(f"\nthe incident is in {output}: meshlab incident {output}"))
+        print(sanitize_text(f"\nthe incident is in {output}: meshlab incident {output}"))
 
 
 def events(
@@ -183,35 +183,37 @@ def events(
     import json
 
     from meshlab.incident.pipeline import read_incident
-    from meshlab.incident.record import SAMPLES
-    from meshlab.incident.store.events import events as read_events
+    from meshlab.incident.record import SAMPLES_FILE
+    from meshlab.incident.store.events import iter_events
 
-    if (folder / SAMPLES).exists():
+    if (folder / SAMPLES_FILE).exists():
         read_incident(folder)
-    for event in read_events(folder):
+    for event in iter_events(folder):
         if as_json:
             print(json.dumps(event, ensure_ascii=False))
             continue
         when = (event["from"] or "").replace("T", " ").rstrip("Z")[:23]
         print(
-            plain(f"{when:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]")
+            sanitize_text(
+                f"{when:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]"
+            )
         )
 
 
-def _options(
+def _parse_ingest_options(
     spec: Path | None,
-    given: Sequence[str] | None,
+    mappings: Sequence[str] | None,
     zone: str,
     year: int | None,
     since: str,
     until: str,
     rules: Sequence[Path] | None,
 ) -> dict[str, Any]:
-    """Validate the options before anything is written, and return those that were given as arguments of `gather`."""
+    """Validate the options before anything is written, and return those that were given as arguments of `analyse_files`."""
     options = {
-        "given": _named(given or ()),
-        "within": window(since, until) if since or until else None,
-        "topology": topology_of(spec) if spec else None,
+        "given": _parse_name_mappings(mappings or ()),
+        "within": parse_time_window(since, until) if since or until else None,
+        "topology": load_topology(spec) if spec else None,
         "zone": zone,
         "year": year,
         "rules": rules,
@@ -219,9 +221,9 @@ def _options(
     return {name: value for name, value in options.items() if value}
 
 
-def _named(given: Sequence[str]) -> dict[str, str]:
+def _parse_name_mappings(mappings: Sequence[str]) -> dict[str, str]:
     """Parse the NAME=MACHINE values of ``--map``."""
-    pairs = [mapping.partition("=") for mapping in given]
+    pairs = [mapping.partition("=") for mapping in mappings]
     for name, separator, machine in pairs:
         if not (name and separator and machine):
             raise InputError.single(

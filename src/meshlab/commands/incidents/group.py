@@ -9,25 +9,25 @@ import typer
 from meshlab.commands.helptext import Group
 from meshlab.commands.incidents import causes, collecting, evidence, keeping, serving, watching
 
-USUAL = "explain"
+DEFAULT_COMMAND = "explain"
 
 
-class FolderOrCommand(Group):
+class DefaultCommandGroup(Group):
     """A group that runs `DEFAULT_COMMAND` if the first argument is not a command name."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if args and args[0] not in self.commands and args[0] not in ("--help", "-h"):
-            args = [USUAL, *args]
+            args = [DEFAULT_COMMAND, *args]
         return super().parse_args(ctx, args)
 
 
 app = typer.Typer(
-    cls=FolderOrCommand,
+    cls=DefaultCommandGroup,
     no_args_is_help=True,
     help="Collect and analyse incident evidence.\n\n`meshlab incident FOLDER` is short for `incident"
     " explain FOLDER`.",
 )
-app.command(USUAL)(causes.explain)
+app.command(DEFAULT_COMMAND)(causes.explain)
 app.command("watch")(watching.watch)
 app.command("collect")(collecting.collect)
 app.command("ingest")(evidence.ingest)

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from meshlab.commands.output import Json, answer
+from meshlab.commands.output import Json, print_result
 
 
 def inject(
@@ -35,4 +35,4 @@ def inject(
         f"injected {fault} ({fidelity})",
         *(f"  {result.get('text', result['command'])}" for result in results),
     ]
-    answer({"fault": fault, "fidelity": fidelity, "steps": results}, as_json, "\n".join(lines))
+    print_result({"fault": fault, "fidelity": fidelity, "steps": results}, as_json, "\n".join(lines))

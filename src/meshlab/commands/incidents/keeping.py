@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.incidents.evidence import Folder
-from meshlab.commands.output import Json, answer, say, table
+from meshlab.commands.output import Json, print_notice, print_result, table
 from meshlab.model import CheckFailed, InputError
 
 if TYPE_CHECKING:
-    from meshlab.incident.cases import Judged
+    from meshlab.incident.cases import CaseResult
 
 
 def keep(
@@ -30,11 +30,11 @@ def keep(
     """
     from meshlab.incident import cases
 
-    evaluation, scenario = cases.keep(folder, [cases.truth_of(cause) for cause in causes])
+    evaluation, scenario = cases.save_case(folder, [cases.parse_known_cause(cause) for cause in causes])
     scenario_note = f"; simulation scenario: {scenario}" if scenario else "; no scenario was saved"
-    rank = _rank(evaluation)
+    rank = _format_rank(evaluation)
     message = f"saved; rank of the confirmed cause: {rank}; top diagnosis: {evaluation.first}{scenario_note}"
-    answer({**asdict(evaluation), "scenario": str(scenario) if scenario else None}, as_json, message)
+    print_result({**asdict(evaluation), "scenario": str(scenario) if scenario else None}, as_json, message)
 
 
 def recheck(
@@ -47,20 +47,20 @@ def recheck(
     """Diagnose saved cases again and compare the ranks. Example: `meshlab incident recheck incident`"""
     from meshlab.incident import cases
 
-    folders = cases.cases_in(paths)
+    folders = cases.find_cases(paths)
     if not folders:
         raise InputError.single(
             paths[0], "no saved cases found", "save one with: meshlab incident keep FOLDER --cause …"
         )
     results = []
     for number, folder in enumerate(folders, 1):
-        say(f"{number} of {len(folders)}: {folder}")
+        print_notice(f"{number} of {len(folders)}: {folder}")
         results.append((folder, *cases.recheck(folder, accept=accept)))
     rows = [
         [
             str(folder),
             ", ".join(map(str, confirmed)),
-            f"{_rank(old)} → {_rank(new)}",
+            f"{_format_rank(old)} → {_format_rank(new)}",
             "" if new.rank == 1 else new.first,
         ]
         for folder, confirmed, old, new in results
@@ -73,7 +73,7 @@ def recheck(
         {"incident": str(folder), "causes": list(map(str, confirmed)), "old": asdict(old), "new": asdict(new)}
         for folder, confirmed, old, new in results
     ]
-    answer(
+    print_result(
         {"incidents": entries},
         as_json,
         f"{text}\nof {len(results)} confirmed causes: {top_one} ranked first, {top_three} in the top three",
@@ -84,5 +84,5 @@ def recheck(
         )
 
 
-def _rank(judged: Judged) -> str:
-    return "none" if judged.rank is None else str(judged.rank)
+def _format_rank(evaluation: CaseResult) -> str:
+    return "none" if evaluation.rank is None else str(evaluation.rank)

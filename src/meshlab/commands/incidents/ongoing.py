@@ -11,70 +11,81 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.commands.output import table
-from meshlab.model.units import duration
-from meshlab.views.terminal import told
+from meshlab.model.units import humanize_duration
+from meshlab.views.terminal import format_for_terminal
 
 if TYPE_CHECKING:
     from meshlab.incident.live_analysis.analysis import LiveAnalysis
 
-Known = Mapping[str, Any]
+Document = Mapping[str, Any]
 
-OWN_WAY = "the cluster is down or this host's connection is: check from another location before you act"
-HOME = "\x1b[H"
-REST_OF_LINE = "\x1b[K"
-REST = "\x1b[J"
-LEAST_HAPPENED = 4
-MOST_SILENT = 6
-EVERY_S = 1.0
+CONNECTIVITY_WARNING = (
+    "the cluster is down or this host's connection is: check from another location before you act"
+)
+CURSOR_HOME = "\x1b[H"
+ERASE_LINE_END = "\x1b[K"
+ERASE_BELOW = "\x1b[J"
+MIN_HISTORY_LINES = 4
+MAX_UNRESPONSIVE_NAMES = 6
+REFRESH_INTERVAL_S = 1.0
 
 
-class Ongoing:
+class LiveIncidentDisplay:
     """A progress callback for the recorder that displays the latest analysis of the incident."""
 
     def __init__(self, folder: Path, *, as_json: bool) -> None:
         self._folder = folder
         self._as_json = as_json
-        self._opened = ExitStack()
-        self._judge: LiveAnalysis | None = None
-        self._last: Known | None = None
-        self._due = 0.0
+        self._exit_stack = ExitStack()
+        self._analysis: LiveAnalysis | None = None
+        self._last_printed: Document | None = None
+        self._next_refresh_s = 0.0
 
-    def __call__(self, now: float, end: float, silent: str) -> None:
+    def __call__(self, now: float, end: float, unresponsive: str) -> None:
         from meshlab.incident.live_analysis.analysis import LiveAnalysis
 
-        if now < self._due:
+        if now < self._next_refresh_s:
             return
-        self._due = now + EVERY_S
-        if self._judge is None:  # start late: until now, the folder may contain an earlier recording
-            self._judge = self._opened.enter_context(LiveAnalysis(self._folder))
-        latest = self._judge.latest
+        self._next_refresh_s = now + REFRESH_INTERVAL_S
+        if self._analysis is None:  # start late: until now, the folder may contain an earlier recording
+            self._analysis = self._exit_stack.enter_context(LiveAnalysis(self._folder))
+        latest = self._analysis.latest
         if sys.stdout.isatty() and not self._as_json:
-            lines = told(screen(latest, now, silent, self._judge.gone)).split("\n")
-            print(HOME + "".join(f"{line}{REST_OF_LINE}\n" for line in lines) + REST, end="", flush=True)
-        elif latest is not None and latest != self._last:
-            for change in changes(self._last, latest):
-                print(json.dumps(change) if self._as_json else told(line(change)), flush=True)
-            self._last = latest
+            lines = format_for_terminal(
+                render_screen(latest, now, unresponsive, self._analysis.exited_workers)
+            ).split("\n")
+            print(
+                CURSOR_HOME + "".join(f"{line}{ERASE_LINE_END}\n" for line in lines) + ERASE_BELOW,
+                end="",
+                flush=True,
+            )
+        elif latest is not None and latest != self._last_printed:
+            for change in find_changes(self._last_printed, latest):
+                print(
+                    json.dumps(change) if self._as_json else format_for_terminal(format_change(change)),
+                    flush=True,
+                )
+            self._last_printed = latest
 
-    def __enter__(self) -> Ongoing:
+    def __enter__(self) -> LiveIncidentDisplay:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._opened.close()
+        self._exit_stack.close()
 
 
-def changes(before: Known | None, now: Known) -> Iterator[dict[str, Any]]:
+def find_changes(before: Document | None, current: Document) -> Iterator[dict[str, Any]]:
     """Yield one JSON object, with a ``text`` description, for each difference between two analyses."""
     old = before or {"not_well": {}, "silent_since": None, "ranking": None, "do": [], "never": []}
-    if now["silent_since"] != old["silent_since"]:
-        since = now["silent_since"]
-        text = f"no machine answers: {OWN_WAY}" if since else "machines answer again"
-        yield {"at": since or now["at"], "change": "silence", "silent": bool(since), "text": text}
-    for name in sorted({*old["not_well"], *now["not_well"]}):
+    if current["silent_since"] != old["silent_since"]:
+        since = current["silent_since"]
+        text = f"no machine answers: {CONNECTIVITY_WARNING}" if since else "machines answer again"
+        yield {"at": since or current["at"], "change": "silence", "silent": bool(since), "text": text}
+    for name in sorted({*old["not_well"], *current["not_well"]}):
         old_health = old["not_well"].get(name)
-        new_health = now["not_well"].get(name)
+        new_health = current["not_well"].get(name)
         if (old_health and old_health["state"]) != (new_health and new_health["state"]):
-            entry = new_health or {"state": "up", "since": now["at"], "why": ""}
+            entry = new_health or {"state": "up", "since": current["at"], "why": ""}
             text = f"{name} is {entry['state']}" + (f": {entry['why']}" if entry["why"] else "")
             yield {
                 "at": entry["since"],
@@ -83,46 +94,50 @@ def changes(before: Known | None, now: Known) -> Iterator[dict[str, Any]]:
                 "state": entry["state"],
                 "text": text,
             }
-    if now["ranking"] and _order(now["ranking"]) != _order(old["ranking"]):
+    if current["ranking"] and _summarize_ranking(current["ranking"]) != _summarize_ranking(old["ranking"]):
         yield {
-            "at": now["at"],
+            "at": current["at"],
             "change": "causes",
-            **now["ranking"],
-            "text": "; ".join(cause(now["ranking"])),
+            **current["ranking"],
+            "text": "; ".join(describe_cause(current["ranking"])),
         }
     for section in ("do", "never"):
-        if now[section] != old[section]:
-            text = "; ".join(entry[section] for entry in now[section]) or "nothing"
-            yield {"at": now["at"], "change": section, section: now[section], "text": text}
+        if current[section] != old[section]:
+            text = "; ".join(entry[section] for entry in current[section]) or "nothing"
+            yield {"at": current["at"], "change": section, section: current[section], "text": text}
 
 
-def ended(folder: Path) -> dict[str, Any]:
+def build_final_change(folder: Path) -> dict[str, Any]:
     """Return the last JSON object of the stream, which reports where the recording was saved."""
-    return {"change": "over", "incident": str(folder), "text": kept(folder)}
+    return {"change": "over", "incident": str(folder), "text": format_saved_message(folder)}
 
 
-def kept(folder: Path) -> str:
+def format_saved_message(folder: Path) -> str:
     return f"the incident is in {folder}: meshlab incident {folder}"
 
 
-def _order(ranking: Known | None) -> object:
+def _summarize_ranking(ranking: Document | None) -> object:
     """Return the parts of a ranking whose change is reported: its stability, and its top cause."""
     if ranking is None:
         return None
-    return ranking["settled"], [candidate["name"] for candidate in ranking["causes"][:1]], _known(ranking)
+    return (
+        ranking["settled"],
+        [candidate["name"] for candidate in ranking["causes"][:1]],
+        _has_likely_cause(ranking),
+    )
 
 
-def _known(ranking: Known) -> bool:
+def _has_likely_cause(ranking: Document) -> bool:
     first = ranking["causes"][0]["probability"] if ranking["causes"] else 0.0
     return bool(first > max(ranking["none_of_these"], ranking["nothing_failed"]))
 
 
-def line(change: Known) -> str:
+def format_change(change: Document) -> str:
     label = {"causes": "cause: ", "do": "to do: ", "never": "never: "}.get(change["change"], "")
     return f"{change['at'][11:19]}  {label}{change['text']}"
 
 
-def cause(ranking: Known | None) -> Iterator[str]:
+def describe_cause(ranking: Document | None) -> Iterator[str]:
     """Yield the top cause or, while the ranking may still change, the leading candidates."""
     from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent
     from meshlab.incident.report.from_logs.summary import MIN_PROBABILITY
@@ -149,40 +164,46 @@ def cause(ranking: Known | None) -> Iterator[str]:
     )
 
 
-def _silent(told: str) -> str:
+def _format_unresponsive(names: str) -> str:
     """Shorten a comma-separated list to its first names and a count of the rest."""
-    from meshlab.incident.detect.formatting import first
+    from meshlab.incident.detect.formatting import summarize_names
 
-    return first(told.split(", "), MOST_SILENT)
+    return summarize_names(names.split(", "), MAX_UNRESPONSIVE_NAMES)
 
 
-def screen(known: Known | None, now: float, silent: str, gone: Sequence[str] = ()) -> str:
+def render_screen(
+    analysis: Document | None, now: float, unresponsive: str, stopped_analyses: Sequence[str] = ()
+) -> str:
     """Render the unhealthy components, the likely cause, the advice and the recent events."""
-    from meshlab.commands.incidents.screen import MOST, labelled
+    from meshlab.commands.incidents.screen import MAX_ENTRIES_PER_LABEL, render_labelled
 
     height = shutil.get_terminal_size().lines - 1
-    head = [f"{duration(round(now))} watched; Ctrl-C stops and collects logs, a second Ctrl-C skips the logs"]
-    if silent:
-        head += labelled("no response", [_silent(silent)])
-    head += labelled(
-        "warning", (f"analysis of the {subject} stopped; recording continues" for subject in gone)
+    head = [
+        f"{humanize_duration(round(now))} watched; Ctrl-C stops and collects logs, a second Ctrl-C skips the logs"
+    ]
+    if unresponsive:
+        head += render_labelled("no response", [_format_unresponsive(unresponsive)])
+    head += render_labelled(
+        "warning", (f"analysis of the {subject} stopped; recording continues" for subject in stopped_analyses)
     )
-    if known is None:
+    if analysis is None:
         return "\n".join([*head, "no results yet"])
-    lag_s = now - known["watched_s"]
-    lag_note = f", analysed {duration(round(lag_s))} ago" if lag_s >= 1 else ""
-    head.append(f"status at {known['at'][11:19]} UTC{lag_note}:")
-    if known["silent_since"]:
-        head += labelled("unreachable", [f"all machines since {known['silent_since'][11:19]}: {OWN_WAY}"])
-    head += labelled("note", known["notes"])
+    lag_s = now - analysis["watched_s"]
+    lag_note = f", analysed {humanize_duration(round(lag_s))} ago" if lag_s >= 1 else ""
+    head.append(f"status at {analysis['at'][11:19]} UTC{lag_note}:")
+    if analysis["silent_since"]:
+        head += render_labelled(
+            "unreachable", [f"all machines since {analysis['silent_since'][11:19]}: {CONNECTIVITY_WARNING}"]
+        )
+    head += render_labelled("note", analysis["notes"])
     rows = [
         [name, entry["state"], entry["since"][11:19], entry["why"]]
-        for name, entry in known["not_well"].items()
+        for name, entry in analysis["not_well"].items()
     ]
     healthy_text = (
-        f"all {known['parts']} probed components are healthy" if known["parts"] else "no results yet"
+        f"all {analysis['parts']} probed components are healthy" if analysis["parts"] else "no results yet"
     )
-    checks = known["ranking"]["decide_by"] if known["ranking"] else ()
+    checks = analysis["ranking"]["decide_by"] if analysis["ranking"] else ()
     body = [
         "",
         *(
@@ -191,11 +212,13 @@ def screen(known: Known | None, now: float, silent: str, gone: Sequence[str] = (
             else [healthy_text]
         ),
         "",
-        *labelled("cause", cause(known["ranking"])),
-        *labelled("to confirm", (entry["command"] for entry in checks)),
-        *labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in known["do"])),
-        *labelled("never", (entry["never"].removeprefix("do not ") for entry in known["never"])),
+        *render_labelled("cause", describe_cause(analysis["ranking"])),
+        *render_labelled("to confirm", (entry["command"] for entry in checks)),
+        *render_labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in analysis["do"])),
+        *render_labelled("never", (entry["never"].removeprefix("do not ") for entry in analysis["never"])),
     ]
-    history_limit = min(MOST, max(LEAST_HAPPENED, height - len(head) - len(body) - 1))
-    history = [f"{entry['at'][11:19]}  {entry['component']}  {entry['text']}" for entry in known["happened"]]
-    return "\n".join([*head, *body, "", *labelled("happened", history[-history_limit:])])
+    history_limit = min(MAX_ENTRIES_PER_LABEL, max(MIN_HISTORY_LINES, height - len(head) - len(body) - 1))
+    history = [
+        f"{entry['at'][11:19]}  {entry['component']}  {entry['text']}" for entry in analysis["happened"]
+    ]
+    return "\n".join([*head, *body, "", *render_labelled("happened", history[-history_limit:])])

@@ -7,62 +7,62 @@ import time
 from math import isinf
 from typing import TYPE_CHECKING, Self
 
-from meshlab.commands.output import one_line, say, table
+from meshlab.commands.output import print_notice, table, update_status_line
 
 if TYPE_CHECKING:
     from meshlab.incident.post_mortem import PostMortem
 
-SHOWN = 5
-SAY_EVERY_S = 20.0
+MAX_CAUSES_SHOWN = 5
+LOG_INTERVAL_S = 20.0
 
 
-class _Line:
+class _ProgressLine:
     """A line on stderr that is overwritten in place. If stderr is not a terminal, it is logged periodically."""
 
     def __init__(self) -> None:
-        self._said = time.monotonic()
+        self._last_logged = time.monotonic()
 
     def show(self, text: str) -> None:
         if sys.stderr.isatty():
-            one_line(text)
-        elif time.monotonic() - self._said >= SAY_EVERY_S:
-            self._said = time.monotonic()
-            say(text)
+            update_status_line(text)
+        elif time.monotonic() - self._last_logged >= LOG_INTERVAL_S:
+            self._last_logged = time.monotonic()
+            print_notice(text)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        one_line("")
+        update_status_line("")
 
 
-class Watching(_Line):
+class RecordingProgress(_ProgressLine):
     """Displays the time recorded so far and the unresponsive components."""
 
-    def __call__(self, now: float, end: float, silent: str) -> None:
+    def __call__(self, now: float, end: float, unresponsive: str) -> None:
         elapsed = f"{now:.0f} s, until Ctrl-C" if isinf(end) else f"{now:.0f} of {end:.0f} s"
-        self.show(elapsed + (f"  no response: {silent}" if silent else ""))
+        self.show(elapsed + (f"  no response: {unresponsive}" if unresponsive else ""))
 
 
-class Counting(_Line):
+class CandidateProgress(_ProgressLine):
     """Displays the number of candidate causes simulated so far."""
 
-    def __init__(self, what: str) -> None:
+    def __init__(self, label: str) -> None:
         super().__init__()
-        self._what = what
+        self._label = label
 
-    def __call__(self, done: int, of: int, what: str) -> None:
-        self.show(f"{self._what} {done} of {of}: {what}")
+    def __call__(self, done: int, total: int, candidate: str) -> None:
+        self.show(f"{self._label} {done} of {total}: {candidate}")
 
 
-def found(result: PostMortem, every: bool) -> str:
+def format_diagnosis(result: PostMortem, show_all: bool) -> str:
     """Format the top cause, the outages, the urgent actions and the table of likely causes."""
-    from meshlab.incident.collect.observe.observed import about_the_observer
+    from meshlab.incident.collect.observe.observed import get_overload_notes
     from meshlab.incident.report import formatting
 
     causes = result.explanation.causes
-    notable = [cause for cause in causes[:SHOWN] if cause.probability >= formatting.NOTABLE]
-    shown = causes if every else notable or causes[:1]
+    notable = [cause for cause in causes[:MAX_CAUSES_SHOWN] if cause.probability >= formatting.NOTABLE]
+    shown = causes if show_all else notable or causes[:1]
     ranked = [
         (
             cause.probability,
@@ -71,7 +71,7 @@ def found(result: PostMortem, every: bool) -> str:
         for cause in shown
     ]
     unsimulated = [
-        entry for entry in result.explanation.named if every or entry.probability >= formatting.NOTABLE
+        entry for entry in result.explanation.named if show_all or entry.probability >= formatting.NOTABLE
     ]
     ranked += [
         (entry.probability, [entry.name, formatting.percent(entry.probability), "not simulated", ""])
@@ -98,10 +98,10 @@ def found(result: PostMortem, every: bool) -> str:
         ),
     ]
     discarded = result.explanation.discarded
-    if every and discarded:
+    if show_all and discarded:
         lines += ["", table("ruled out", ["candidate", "reason"], [list(entry) for entry in discarded])]
     elif len(shown) < len(causes) or discarded:
         lines.append(
             f"{len(causes) - len(shown)} less likely causes, {len(discarded)} ruled out: --all shows them"
         )
-    return "\n".join([*lines, *about_the_observer(result.report.observed)])
+    return "\n".join([*lines, *get_overload_notes(result.report.observed)])

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 from typing import Any
 
-from meshlab.commands.output import answer
+from meshlab.commands.output import print_result
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.content import Entry, excerpt, limited
 from meshlab.incident.report.from_logs.summary import (
@@ -20,32 +20,36 @@ from meshlab.incident.report.from_logs.summary import (
     numbered,
     read,
 )
-from meshlab.model.sanitize import plain
-from meshlab.views.terminal import told, width
+from meshlab.model.sanitize import sanitize_text
+from meshlab.views.terminal import format_for_terminal, get_terminal_width
 
-MOST = 12
-LABEL = 12
-ELSEWHERE = "causes are ranked by `meshlab incident FOLDER`, which compares the recording with simulations"
+MAX_ENTRIES_PER_LABEL = 12
+LABEL_WIDTH = 12
+RECORDING_HINT = (
+    "causes are ranked by `meshlab incident FOLDER`, which compares the recording with simulations"
+)
 
 
-def show(summary: Summary, as_json: bool, **more: Any) -> None:
+def print_triage(summary: Summary, as_json: bool, **extra_keys: Any) -> None:
     """Print the screen, or the JSON document extended with `extra_keys`."""
     if as_json:
-        answer(document(summary) | more, as_json, "")
+        print_result(build_document(summary) | extra_keys, as_json, "")
     else:
-        print(screen(summary))
+        print(render_screen(summary))
 
 
-def document(summary: Summary) -> dict[str, Any]:
+def build_document(summary: Summary) -> dict[str, Any]:
     """Return the summary with the selected episode's ranking at its top level."""
-    ranking = {"causes": [], "why_no_causes": ELSEWHERE} if summary.get("watched") else summary["ranking"]
+    ranking = (
+        {"causes": [], "why_no_causes": RECORDING_HINT} if summary.get("watched") else summary["ranking"]
+    )
     return {**{name: part for name, part in summary.items() if name != "ranking"}, **ranking}
 
 
-def screen(summary: Summary) -> str:
+def render_screen(summary: Summary) -> str:
     """Return the screen, ready to print: wrapped, and without control characters."""
     recorded = summary.get("watched")
-    causes = [Entry(ELSEWHERE)] if recorded else limited(content.causes(summary), 3)
+    causes = [Entry(RECORDING_HINT)] if recorded else limited(content.causes(summary), 3)
     unusual = limited(content.messages(summary, shown=causes), 4)
     recent = limited(content.recent(summary, [*causes, *unusual]), 3)
     background = content.messages(summary, background=True, shown=[*causes, *recent])
@@ -54,18 +58,18 @@ def screen(summary: Summary) -> str:
         {
             "state": limited(content.state(summary), 3),
             "coverage": limited(content.coverage(summary), 3),
-            "episode": [*content.current_episode(summary), *_episode_count(summary)],
+            "episode": [*content.current_episode(summary), *_describe_other_episodes(summary)],
         },
         {"causes": causes},
         {"unusual": unusual, "changed": limited(content.changes(summary), 2), "recent": recent},
         {"next steps": [] if recorded else content.actions(summary)},
         {"episodes": limited(content.other_episodes(summary), 4)},
         {
-            "findings": limited(list(_findings(summary)), 8),
+            "findings": limited(list(_describe_findings(summary)), 8),
             "background": limited(background, 3 if causes else 6),
         },
         {
-            "members": limited(content.members(summary), MOST),
+            "members": limited(content.members(summary), MAX_ENTRIES_PER_LABEL),
             "read": [Entry(read(summary)), Entry(covered(summary))],
             "clocks": limited([Entry(text) for text in clocks], 4),
             "no logs for": [Entry(", ".join(summary["silent"]))] if summary["silent"] else [],
@@ -76,31 +80,34 @@ def screen(summary: Summary) -> str:
     for paragraph in paragraphs:
         lines = []
         for label, entries in paragraph.items():
-            lines += _rendered(label, entries)
+            lines += _render_entries(label, entries)
         blocks.append("\n".join(lines))
-    return "\n\n".join(filter(None, [told(summary["headline"]), *blocks]))
+    return "\n\n".join(filter(None, [format_for_terminal(summary["headline"]), *blocks]))
 
 
-def labelled(label: str, texts: Iterable[str]) -> list[str]:
+def render_labelled(label: str, texts: Iterable[str]) -> list[str]:
     """Wrap texts into lines, with a label in the left margin."""
-    return _rendered(label, limited([Entry(text) for text in texts], MOST))
+    return _render_entries(label, limited([Entry(text) for text in texts], MAX_ENTRIES_PER_LABEL))
 
 
-def _rendered(label: str, entries: Sequence[Entry]) -> list[str]:
+def _render_entries(label: str, entries: Sequence[Entry]) -> list[str]:
     """Only prose is wrapped, so that quotes can be searched for and commands pasted."""
-    text_width = max(width() - LABEL, LABEL)
+    text_width = max(get_terminal_width() - LABEL_WIDTH, LABEL_WIDTH)
     lines = []
     for entry in entries:
-        text = plain(entry.text + "".join(f" [{location}]" for location in entry.evidence[:1]))
+        text = sanitize_text(entry.text + "".join(f" [{location}]" for location in entry.evidence[:1]))
         lines += wrap(
             text, text_width, subsequent_indent="  ", break_on_hyphens=False, break_long_words=False
         )
         lines += [f"  | {quote.text}  [{quote.place}]" for quote in entry.quotes]
         lines += [f"    {command}" for command in entry.commands]
-    return [f"{'' if number else label:{LABEL}}{plain(line, line=True)}" for number, line in enumerate(lines)]
+    return [
+        f"{'' if number else label:{LABEL_WIDTH}}{sanitize_text(line, single_line=True)}"
+        for number, line in enumerate(lines)
+    ]
 
 
-def _episode_count(summary: Summary) -> Iterator[Entry]:
+def _describe_other_episodes(summary: Summary) -> Iterator[Entry]:
     others = [
         episode["resolved"]
         for index, episode in enumerate(summary["episodes"])
@@ -111,7 +118,7 @@ def _episode_count(summary: Summary) -> Iterator[Entry]:
         yield Entry(f"other episodes: {counts}; select one with --episode N or --at TIME")
 
 
-def _findings(summary: Summary) -> Iterator[Entry]:
+def _describe_findings(summary: Summary) -> Iterator[Entry]:
     """Yield the selected episode's findings that are not already listed as changes."""
     times = Times(summary)
     listed = {change.evidence for change in content.changes(summary)}

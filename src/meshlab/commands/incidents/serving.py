@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands import ctrl_c
-from meshlab.commands.output import ready, say
+from meshlab.commands.output import ensure_writable, print_notice
 from meshlab.model import InputError
-from meshlab.model.extras import require
+from meshlab.model.extras import require_modules
 
 if TYPE_CHECKING:
     from meshlab.emulate.saved_cluster import SavedCluster
@@ -26,33 +26,33 @@ def serve(
 ) -> None:
     """Serve a saved incident to kubectl, k9s and stern, read-only. Example: `meshlab incident serve incident`"""
     from meshlab.incident.pipeline import read_incident
-    from meshlab.incident.store.events import insist_unchanged
+    from meshlab.incident.store.events import require_unchanged_sources
 
     if output.exists() or output.is_symlink():
         raise InputError.single(output, "already exists and would be deleted on exit", "name a new file")
-    ready(output)
+    ensure_writable(output)
     incident = read_incident(folder)
     if (folder / "sources.json").exists():
-        insist_unchanged(folder)
-    require("aiohttp")
+        require_unchanged_sources(folder)
+    require_modules("aiohttp")
     from meshlab.emulate.saved_cluster import SavedCluster
 
-    ctrl_c.run(_until_stopped(SavedCluster(incident), output, port))
+    ctrl_c.run(_serve_until_stopped(SavedCluster(incident), output, port))
 
 
-async def _until_stopped(cluster: SavedCluster, output: Path, port: int) -> None:
+async def _serve_until_stopped(cluster: SavedCluster, output: Path, port: int) -> None:
     import asyncio
 
     from meshlab.live import private_file, yaml_text
 
-    async with cluster.served(port) as address:
+    async with cluster.serve(port) as address:
         private_file.write(output, yaml_text.dump(cluster.kubeconfig(address)))
         try:
             stopped = asyncio.Event()
             for signum in (signal.SIGINT, signal.SIGTERM):
                 asyncio.get_running_loop().add_signal_handler(signum, stopped.set)
-            say(f"serving the incident at {address}; press Ctrl-C to stop")
-            say(f"kubectl --kubeconfig {output} get events -A")
+            print_notice(f"serving the incident at {address}; press Ctrl-C to stop")
+            print_notice(f"kubectl --kubeconfig {output} get events -A")
             await stopped.wait()
         finally:
             output.unlink(missing_ok=True)

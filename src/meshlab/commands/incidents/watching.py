@@ -9,17 +9,27 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.incidents.ongoing import Ongoing, ended, kept
-from meshlab.commands.incidents.recording import Watching
-from meshlab.commands.output import Json, Spec, TargetName, answer, ready, say, span, target_of, topology_of
-from meshlab.model.units import duration
+from meshlab.commands.incidents.ongoing import LiveIncidentDisplay, build_final_change, format_saved_message
+from meshlab.commands.incidents.recording import RecordingProgress
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    ensure_writable,
+    load_topology,
+    parse_duration_option,
+    print_notice,
+    print_result,
+    resolve_target,
+)
+from meshlab.model.units import humanize_duration
 from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.observe.observer import Progress
     from meshlab.model import Timeline
 
-Seconds = Annotated[
+RecordingDuration = Annotated[
     str | None, typer.Option("--for", metavar="DURATION", help="how long to record (default: until Ctrl-C)")
 ]
 Folder = Annotated[Path, typer.Option("--output", "-o", help="output directory")]
@@ -28,7 +38,7 @@ Interval = Annotated[str, typer.Option("--interval", help="time between probes")
 
 def observe(
     spec: Spec,
-    seconds: Seconds = None,
+    seconds: RecordingDuration = None,
     output: Folder = Path("incident"),
     interval: Interval = "500ms",
     target: TargetName = "embedded",
@@ -38,14 +48,14 @@ def observe(
 
     Ctrl-C stops and saves the recording.
     """
-    with Watching() as progress:
-        timeline = _watched(spec, seconds, output, interval, target, progress)
-    answer(timeline.to_dict(), as_json, _seen(timeline, output))
+    with RecordingProgress() as progress:
+        timeline = _record_cluster(spec, seconds, output, interval, target, progress)
+    print_result(timeline.to_dict(), as_json, _summarize_recording(timeline, output))
 
 
 def watch(
     spec: Spec,
-    seconds: Seconds = None,
+    seconds: RecordingDuration = None,
     output: Folder = Path("incident"),
     interval: Interval = "500ms",
     target: TargetName = "embedded",
@@ -55,33 +65,33 @@ def watch(
 
     Works even if the whole cluster is unreachable. Ctrl-C stops and saves the recording.
     """
-    with Ongoing(output, as_json=as_json) as progress:
-        timeline = _watched(spec, seconds, output, interval, target, progress, anyway=True)
+    with LiveIncidentDisplay(output, as_json=as_json) as progress:
+        timeline = _record_cluster(spec, seconds, output, interval, target, progress, allow_unreachable=True)
     if as_json:
-        print(json.dumps(ended(output)))
+        print(json.dumps(build_final_change(output)))
     else:
-        answer(None, False, _seen(timeline, output))
+        print_result(None, False, _summarize_recording(timeline, output))
 
 
-def _watched(
+def _record_cluster(
     spec: Path,
     seconds: str | None,
     output: Path,
     interval: str,
     target: str,
-    shown: Progress,
+    progress: Progress,
     *,
-    anyway: bool = False,
+    allow_unreachable: bool = False,
 ) -> Timeline:
-    from meshlab.incident.record import SAMPLES
+    from meshlab.incident.record import SAMPLES_FILE
     from meshlab.incident.watch import watch as watch_live
-    from meshlab.live.omni.reach import management_call
+    from meshlab.live.omni.reach import create_omni_probe
 
-    duration_s = inf if seconds is None else span("--for", seconds, "for example 90s, 10min")
-    interval_s = span("--interval", interval, "for example 500ms")
-    topology = topology_of(spec)
-    live_target = target_of(target, topology)
-    ready(output, folder=True)
+    duration_s = inf if seconds is None else parse_duration_option("--for", seconds, "for example 90s, 10min")
+    interval_s = parse_duration_option("--interval", interval, "for example 500ms")
+    topology = load_topology(spec)
+    live_target = resolve_target(target, topology)
+    ensure_writable(output, folder=True)
     try:
         return watch_live(
             topology,
@@ -89,23 +99,23 @@ def _watched(
             output,
             seconds=duration_s,
             interval_s=interval_s,
-            omni=management_call(live_target),
-            anyway=anyway,
-            progress=shown,
+            omni=create_omni_probe(live_target),
+            allow_unreachable=allow_unreachable,
+            progress=progress,
         ).timeline.shifted(0.0)
     except KeyboardInterrupt:
         # Either a second Ctrl-C during log collection, or a first one before any sample was taken.
-        if (output / SAMPLES).exists():
-            say(kept(output))
+        if (output / SAMPLES_FILE).exists():
+            print_notice(format_saved_message(output))
         raise
 
 
-def _seen(timeline: Timeline, output: Path) -> str:
+def _summarize_recording(timeline: Timeline, output: Path) -> str:
     """List the unhealthy periods and the location of the recording."""
-    from meshlab.incident.collect.observe.observed import about_the_observer
+    from meshlab.incident.collect.observe.observed import get_overload_notes
 
     rows = [
-        [i.component, i.state.value, f"{i.start:.1f} s", duration(i.length), i.cause]
+        [i.component, i.state.value, f"{i.start:.1f} s", humanize_duration(i.length), i.cause]
         for i in timeline.intervals
         if i.state.value != "up"
     ]
@@ -114,4 +124,4 @@ def _seen(timeline: Timeline, output: Path) -> str:
         if rows
         else "everything was up"
     )
-    return "\n".join([text, *about_the_observer(timeline), kept(output)])
+    return "\n".join([text, *get_overload_notes(timeline), format_saved_message(output)])

@@ -7,12 +7,21 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, answer, ready, say, table, topology_of, write
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    ensure_writable,
+    load_topology,
+    print_notice,
+    print_result,
+    table,
+    write_output,
+)
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameter
-    from meshlab.parameters.calibration.outcome import Evidence
+    from meshlab.parameters.calibration.outcome import FitEvidence
 
 
 def calibrate(
@@ -37,17 +46,17 @@ def calibrate(
     as_json: Json = False,
 ) -> None:
     """Fit model parameters to measurements. Example: `meshlab calibrate cluster.yaml --from incident`"""
-    from meshlab.commands.validation.evidence import gather
+    from meshlab.commands.validation.evidence import load_measurements
     from meshlab.model.spec import dump
     from meshlab.parameters import Parameters
+    from meshlab.parameters.calibration.calibrate import apply_calibration
     from meshlab.parameters.calibration.calibrate import calibrate as fit
-    from meshlab.parameters.calibration.calibrate import calibrated
 
-    topology = topology_of(spec)
+    topology = load_topology(spec)
     if output is not None and output.suffix not in (".json", ".yaml", ".yml"):
         raise InputError.single(output, "the output must be a .json or .yaml file", "name it measured.yaml")
-    ready(output)
-    evidence = gather(sources or (), topology)
+    ensure_writable(output)
+    evidence = load_measurements(sources or (), topology)
     base = Parameters.embedded() if evidence.embedded else Parameters.defaults()
     calibration = fit(
         topology,
@@ -57,16 +66,24 @@ def calibrate(
         parameters=base,
     )
     if evidence.embedded:
-        say(f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones")
+        print_notice(
+            f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones"
+        )
     if output is not None:
         parameters = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
-        write(parameters, calibration.to_json() + "\n")
-        say(f"wrote {parameters}")
+        write_output(parameters, calibration.to_json() + "\n")
+        print_notice(f"wrote {parameters}")
         if output.suffix != ".json":
-            write(output, dump(calibrated(topology, calibration)))
-            say(f"wrote {output}")
+            write_output(output, dump(apply_calibration(topology, calibration)))
+            print_notice(f"wrote {output}")
     rows = [
-        [f.name, f"{f.bounded} {f.interval} {f.unit}", _was(f.replaced), str(f.count), _where(f.evidence)]
+        [
+            f.name,
+            f"{f.bounded} {f.interval} {f.unit}",
+            _format_previous_value(f.replaced),
+            str(f.count),
+            _format_location(f.evidence),
+        ]
         for f in calibration.fits
     ]
     columns = ["parameter", "fitted (90 %)", "previous", "n", "evidence"]
@@ -80,16 +97,16 @@ def calibrate(
         profile = "embedded"
     elif evidence.live:
         profile = "live"
-    answer(calibration.to_dict() | {"read": evidence.files, "measured_on": profile}, as_json, text)
+    print_result(calibration.to_dict() | {"read": evidence.files, "measured_on": profile}, as_json, text)
 
 
-def _was(row: Parameter | None) -> str:
+def _format_previous_value(row: Parameter | None) -> str:
     from meshlab.planning.provenance import describe
 
     return "-" if row is None else f"{row.value.quantile(0.5):.4g} {describe(row.source[:3])}".strip()
 
 
-def _where(evidence: tuple[Evidence, ...]) -> str:
+def _format_location(evidence: tuple[FitEvidence, ...]) -> str:
     first = evidence[0]
     location = f"{first.file}:{first.line}" if first.line else first.file
     return location + (f" +{len(evidence) - 1}" if len(evidence) > 1 else "")

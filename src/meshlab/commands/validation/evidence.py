@@ -12,24 +12,24 @@ from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters.calibration.histories import History
+    from meshlab.parameters.calibration.histories import RecordedTimeline
     from meshlab.parameters.calibration.scrape import Scrape
     from meshlab.parameters.calibration.steps import StepRun
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.state.records import Record
 
-SCRAPES = (".prom", ".metrics", ".txt")
+SCRAPE_SUFFIXES = (".prom", ".metrics", ".txt")
 
 
 @dataclass
-class Evidence:
+class CalibrationInputs:
     """The measurements that were loaded, and the names of their files.
 
     ``embedded`` and ``live`` list the sources known to come from an emulated and from a real cluster. After
     loading, ``scrapes`` has one entry per machine.
     """
 
-    histories: list[History] = field(default_factory=list)
+    histories: list[RecordedTimeline] = field(default_factory=list)
     scrapes: list[Scrape] = field(default_factory=list)
     steps: list[StepRun] = field(default_factory=list)
     files: list[str] = field(default_factory=list)
@@ -37,7 +37,7 @@ class Evidence:
     live: list[str] = field(default_factory=list)
 
 
-def gather(given: Iterable[str], topology: Topology) -> Evidence:
+def load_measurements(sources: Iterable[str], topology: Topology) -> CalibrationInputs:
     """Read the files and directories passed to ``--from``.
 
     A directory is an incident (with ``incident.json``), a run (with ``plan.json``), or a set of timelines
@@ -50,22 +50,22 @@ def gather(given: Iterable[str], topology: Topology) -> Evidence:
     InputError
         A source is unreadable or unrecognised, or emulated and real measurements are mixed.
     """
-    inputs = Evidence()
-    for text in given:
+    inputs = CalibrationInputs()
+    for text in sources:
         machine, _, rest = text.partition("=")
         if rest and machine in topology and not Path(text).exists():
             inputs.files.append(rest)
-            _scrape(Path(rest), topology, inputs, machine)
+            _read_metrics(Path(rest), topology, inputs, machine)
             continue
         path = Path(text)
         inputs.files.append(text)
         if path.is_dir():
-            _folder(path, topology, inputs)
+            _read_folder(path, topology, inputs)
         elif path.exists():
-            _file(path, topology, inputs)
+            _read_file(path, topology, inputs)
         else:
             raise InputError.single(path, "no such file or directory", "check the path after --from")
-    inputs.scrapes = list(_differences(inputs.scrapes))
+    inputs.scrapes = list(_subtract_scrapes(inputs.scrapes))
     if inputs.embedded and inputs.live:
         raise InputError.single(
             inputs.embedded[0],
@@ -75,21 +75,21 @@ def gather(given: Iterable[str], topology: Topology) -> Evidence:
     return inputs
 
 
-def _folder(folder: Path, topology: Topology, found: Evidence) -> None:
+def _read_folder(folder: Path, topology: Topology, inputs: CalibrationInputs) -> None:
     from meshlab.parameters.calibration.timeline_file import read_history
 
     if (folder / "incident.json").exists():
-        metadata = _about(folder / "incident.json")
+        metadata = _read_incident_metadata(folder / "incident.json")
         if metadata.get("gathered"):
             message = "this incident was imported from logs, which cannot show when components were healthy"
             raise InputError.single(folder, message, "use a recording from `meshlab observe`")
-        found.histories.append(read_history(folder / "timeline.json"))
-        _measured_on(str(metadata.get("profile", "")), str(folder), found)
+        inputs.histories.append(read_history(folder / "timeline.json"))
+        _record_profile(str(metadata.get("profile", "")), str(folder), inputs)
         return
     if (folder / "plan.json").exists():
-        _run(folder, topology, found)
+        _read_run(folder, topology, inputs)
         return
-    files = sorted(path for path in folder.iterdir() if path.suffix in (".json", *SCRAPES))
+    files = sorted(path for path in folder.iterdir() if path.suffix in (".json", *SCRAPE_SUFFIXES))
     if not files:
         raise InputError.single(
             folder,
@@ -97,10 +97,10 @@ def _folder(folder: Path, topology: Topology, found: Evidence) -> None:
             "it needs an incident (incident.json), a run (plan.json), timelines (*.json) or scrapes (*.prom)",
         )
     for path in files:
-        _file(path, topology, found)
+        _read_file(path, topology, inputs)
 
 
-def _about(path: Path) -> dict[str, Any]:
+def _read_incident_metadata(path: Path) -> dict[str, Any]:
     """Return the ``about`` section of an incident record. For a recording, it includes the timing profile."""
     from meshlab.model.parsing import read_json
 
@@ -115,23 +115,23 @@ def _about(path: Path) -> dict[str, Any]:
     return metadata
 
 
-def _measured_on(profile: str, name: str, found: Evidence) -> None:
+def _record_profile(profile: str, name: str, inputs: CalibrationInputs) -> None:
     if profile == "embedded":
-        found.embedded.append(name)
+        inputs.embedded.append(name)
     elif profile == "live":
-        found.live.append(name)
+        inputs.live.append(name)
 
 
-def _file(path: Path, topology: Topology, found: Evidence) -> None:
+def _read_file(path: Path, topology: Topology, inputs: CalibrationInputs) -> None:
     from meshlab.parameters.calibration.timeline_file import read_history
 
     if path.suffix == ".json":
-        found.histories.append(read_history(path))
+        inputs.histories.append(read_history(path))
     else:
-        _scrape(path, topology, found, "")
+        _read_metrics(path, topology, inputs, "")
 
 
-def _scrape(path: Path, topology: Topology, found: Evidence, machine: str) -> None:
+def _read_metrics(path: Path, topology: Topology, inputs: CalibrationInputs, machine: str) -> None:
     from meshlab.parameters.calibration.scrape import read_scrape
 
     if not machine:
@@ -143,25 +143,25 @@ def _scrape(path: Path, topology: Topology, found: Evidence, machine: str) -> No
             "cannot tell which machine these metrics are from: the file name does not start with a machine name",
             f"name it, for example --from {topology.machines[0].name}={path}",
         )
-    found.scrapes.append(read_scrape(path, machine))
+    inputs.scrapes.append(read_scrape(path, machine))
 
 
-def _differences(scrapes: Iterable[Scrape]) -> Iterator[Scrape]:
+def _subtract_scrapes(scrapes: Iterable[Scrape]) -> Iterator[Scrape]:
     """Yield each machine's only scrape, or the difference between its last and first scrapes."""
     by_machine: dict[str, list[Scrape]] = {}
     for scrape in scrapes:
         by_machine.setdefault(scrape.machine, []).append(scrape)
     for series in by_machine.values():
         for before, after in pairwise(series):
-            after.minus(before)  # raises if the server restarted between the two
-        yield series[0] if len(series) == 1 else series[-1].minus(series[0])
+            after.subtract(before)  # raises if the server restarted between the two
+        yield series[0] if len(series) == 1 else series[-1].subtract(series[0])
 
 
-def _run(folder: Path, topology: Topology, found: Evidence) -> None:
+def _read_run(folder: Path, topology: Topology, inputs: CalibrationInputs) -> None:
     """Read the executed timeline and the step durations from a run's journal."""
-    from meshlab.parameters.calibration.histories import History
+    from meshlab.parameters.calibration.histories import RecordedTimeline
     from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.run.histories import executed
+    from meshlab.provision.run.histories import build_executed_timeline
     from meshlab.provision.state.journal import Journal
     from meshlab.provision.state.workspace import RunDirectory
 
@@ -174,29 +174,29 @@ def _run(folder: Path, topology: Topology, found: Evidence) -> None:
         )
     with Journal(path, read_only=True) as journal:
         records = journal.records(plan.run)
-    _measured_on("embedded" if plan.target == "embedded" else "live", str(folder), found)
-    found.steps += list(step_runs(plan, records, str(path)))
-    found.histories.append(History(executed(plan, topology, records), str(path)))
+    _record_profile("embedded" if plan.target == "embedded" else "live", str(folder), inputs)
+    inputs.steps += list(extract_step_runs(plan, records, str(path)))
+    inputs.histories.append(RecordedTimeline(build_executed_timeline(plan, topology, records), str(path)))
 
 
-def step_runs(plan: Plan, records: Iterable[Record], file: str) -> Iterator[StepRun]:
+def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Iterator[StepRun]:
     """Yield the steps that succeeded on the first attempt: one intent, then a result from the same runner process.
 
     Other steps would distort the durations. An adopted step was not executed here, and a step that was retried
     or resolved after a crash took longer than usual.
     """
     from meshlab.parameters.calibration.steps import StepRun
-    from meshlab.provision.state.records import Kind
+    from meshlab.provision.state.records import RecordKind
 
     steps = {step.id: step for step in plan}
     records_by_step: dict[str, list[Record]] = {}
     for record in records:
-        if record.step in steps and record.kind not in (Kind.PROGRESS, Kind.RUN):
+        if record.step in steps and record.kind not in (RecordKind.PROGRESS, RecordKind.RUN):
             records_by_step.setdefault(record.step, []).append(record)
     for name, entries in sorted(records_by_step.items()):
-        if [record.kind for record in entries] != [Kind.INTENT, Kind.RESULT] or entries[0].life != entries[
-            1
-        ].life:
+        if [record.kind for record in entries] != [RecordKind.INTENT, RecordKind.RESULT] or entries[
+            0
+        ].life != entries[1].life:
             continue
         step = steps[name]
         start, end = entries

@@ -11,13 +11,22 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.commands import ctrl_c
-from meshlab.commands.output import Json, Seed, answer, ready, say, table, working, write
+from meshlab.commands.output import (
+    Json,
+    Seed,
+    ensure_writable,
+    print_notice,
+    print_result,
+    show_activity,
+    table,
+    write_output,
+)
 
 if TYPE_CHECKING:
-    from meshlab.validation.experiment import Setting
+    from meshlab.validation.experiment import Experiment
 
 
-class System(StrEnum):
+class ValidatedSystem(StrEnum):
     """The systems that can be compared with their models."""
 
     etcd = "etcd"
@@ -28,7 +37,7 @@ class System(StrEnum):
 
 def validate(
     system: Annotated[
-        System, typer.Argument(help="system to compare with its model: etcd, vault, mesh, api")
+        ValidatedSystem, typer.Argument(help="system to compare with its model: etcd, vault, mesh, api")
     ],
     members: Annotated[int | None, typer.Option(help="number of Raft voters (default: 3)")] = None,
     link_delay: Annotated[str, typer.Option(help="one-way delay between members, such as 10ms")] = "0s",
@@ -74,11 +83,11 @@ def validate(
     as_json: Json = False,
 ) -> None:
     """Compare the simulator with real local processes. Example: `meshlab validate etcd --repeats 20`"""
-    from meshlab.validation.cell import real_side, with_simulation
-    from meshlab.validation.requests import setting_of
-    from meshlab.validation.tables import COLUMNS, remarks, rows
+    from meshlab.validation.cell import measure_real_system, with_simulation
+    from meshlab.validation.requests import build_experiment
+    from meshlab.validation.tables import COLUMNS, format_notes, format_rows
 
-    experiment = setting_of(
+    experiment = build_experiment(
         system.value,
         members=members,
         link_delay=link_delay,
@@ -95,20 +104,20 @@ def validate(
         repeats=repeats,
         seed=seed,
     )
-    ready(output, folder=True)
-    say(
+    ensure_writable(output, folder=True)
+    print_notice(
         f"{experiment.slug}: benchmarking this host, then running {experiment.repeats} trials on real processes"
     )
-    document = ctrl_c.run(real_side(experiment, progress=sys.stderr.isatty()))
+    document = ctrl_c.run(measure_real_system(experiment, progress=sys.stderr.isatty()))
     if output is not None:  # save the measurements now, in case the simulation fails
-        _keep(document, experiment, output)
-    with working("simulating the same trials"):
+        _save_results(document, experiment, output)
+    with show_activity("simulating the same trials"):
         document = with_simulation(document, simulations)
     if output is not None:
-        _keep(document, experiment, output)
-    text = "\n".join([table("", COLUMNS, rows(document)), *remarks(document)])
-    answer(document, as_json, text)
+        _save_results(document, experiment, output)
+    text = "\n".join([table("", COLUMNS, format_rows(document)), *format_notes(document)])
+    print_result(document, as_json, text)
 
 
-def _keep(document: dict[str, Any], setting: Setting, folder: Path) -> None:
-    write(folder / f"{setting.slug}.json", json.dumps(document) + "\n")
+def _save_results(document: dict[str, Any], experiment: Experiment, folder: Path) -> None:
+    write_output(folder / f"{experiment.slug}.json", json.dumps(document) + "\n")

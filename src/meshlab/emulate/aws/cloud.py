@@ -15,27 +15,27 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.aws import launch, quotas, scaling, signature, tagging, wire
-from meshlab.emulate.aws.faults import Faults, LostReply
-from meshlab.emulate.aws.iam.caller import Caller
-from meshlab.emulate.aws.iam.needs import to_encrypt
-from meshlab.emulate.aws.iam.roles import Roles
-from meshlab.emulate.aws.instances import Instance, Instances, PowerHooks
+from meshlab.emulate.aws.faults import AwsFaultInjector, LostReply
+from meshlab.emulate.aws.iam.caller import IamUser
+from meshlab.emulate.aws.iam.needs import list_ebs_encryption_permissions
+from meshlab.emulate.aws.iam.roles import InstanceRoles
+from meshlab.emulate.aws.instances import EmulatedInstance, InstanceManager, PowerHooks
 from meshlab.emulate.aws.log import RequestLog
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.paging import PAGED, Pages
+from meshlab.emulate.aws.paging import PAGINATED_SERVICES, Paginator
 from meshlab.emulate.aws.rules import keys
-from meshlab.emulate.aws.rules.balancers import same_load_balancer, same_target_group
-from meshlab.emulate.aws.rules.context import World
-from meshlab.emulate.aws.rules.launch import LAUNCH_RULES, zone_of
-from meshlab.emulate.aws.rules.network import NETWORK_RULES, same_association
+from meshlab.emulate.aws.rules.balancers import find_identical_load_balancer, find_identical_target_group
+from meshlab.emulate.aws.rules.context import RuleContext
+from meshlab.emulate.aws.rules.launch import LAUNCH_RULES, resolve_zone
+from meshlab.emulate.aws.rules.network import NETWORK_RULES, find_identical_association
 from meshlab.emulate.aws.rules.zones import ZONE_RULES
 from meshlab.emulate.aws.settings import AwsSettings
-from meshlab.emulate.aws.tokens import TokenBook, digest
-from meshlab.emulate.aws.visibility import Past, Visibility, ids
-from meshlab.emulate.aws.wire import AwsFault, Call, Reply
-from meshlab.emulate.network.api_faults import Trouble
-from meshlab.emulate.network.sockets import listening
-from meshlab.live.aws.credentials import Credentials
+from meshlab.emulate.aws.tokens import ClientTokenStore, hash_params
+from meshlab.emulate.aws.visibility import StaleReadCache, VisibilityTracker, extract_resource_ids
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest, AwsResponse
+from meshlab.emulate.network.api_faults import ApiFault
+from meshlab.emulate.network.sockets import create_listening_socket
+from meshlab.live.aws.credentials import AwsCredentials
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 _RULES = {"ec2": {**NETWORK_RULES, **LAUNCH_RULES}, "kms": keys.KEY_RULES, "route53": ZONE_RULES}
-_ZONES = "/2013-04-01/"
+_ROUTE53_PATH_PREFIX = "/2013-04-01/"
 """Route 53 encodes the operation in the URL path. All other services use ``/``."""
 
 
@@ -88,64 +88,64 @@ class AwsCloud:
         backend: MotoBackend | None = None,
         processes: ProcessTable | None = None,
         state_dir: Path | None = None,
-        credentials: Credentials | None = None,
+        credentials: AwsCredentials | None = None,
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        self.credentials = credentials or signature.new_credentials()
+        self.credentials = credentials or signature.generate_credentials()
         self.settings = settings or AwsSettings()
         self.hooks = hooks or PowerHooks()
-        self.faults = Faults()
+        self.faults = AwsFaultInjector()
         self.log = RequestLog(state_dir / "aws-requests.jsonl" if state_dir else None)
-        self._given_backend = backend
+        self._external_backend = backend
         self._backend = backend or MotoBackend(
             region=self.settings.region,
             talos_versions=self.settings.talos_versions,
             processes=processes,
             state_dir=state_dir,
         )
-        self._past = Past(clock)
-        self._instances = Instances(
+        self._stale_reads = StaleReadCache(clock)
+        self._instances = InstanceManager(
             self._backend,
             self.settings.timings,
             self.hooks,
             clock,
             sleep,
-            self._past.changed,
-            self._hindrance,
+            self._stale_reads.mark_stale,
+            self._find_launch_error,
         )
-        self.caller = Caller()
-        self.roles = Roles(self._backend, clock)
+        self.caller = IamUser()
+        self.roles = InstanceRoles(self._backend, clock)
         self._clock = clock
-        self._tokens = TokenBook()
-        self._pages = Pages(self.settings.page)
+        self._tokens = ClientTokenStore()
+        self._paginator = Paginator(self.settings.page_size)
         self._runner: web.AppRunner | None = None
-        self._own: dict[tuple[str, str], Callable[[Call], Awaitable[Reply]]] = {
+        self._handlers: dict[tuple[str, str], Callable[[AwsRequest], Awaitable[AwsResponse]]] = {
             ("ec2", "RunInstances"): self._run_instances,
             ("ec2", "DescribeInstances"): self._describe_instances,
             ("ec2", "DescribeAvailabilityZones"): self._describe_zones,
             ("ec2", "DescribeInstanceStatus"): self._describe_instance_status,
-            ("ec2", "GetConsoleOutput"): self._console_output,
-            ("ec2", "StartInstances"): self._power,
-            ("ec2", "StopInstances"): self._power,
-            ("ec2", "TerminateInstances"): self._power,
-            ("ec2", "RebootInstances"): self._power,
+            ("ec2", "GetConsoleOutput"): self._get_console_output,
+            ("ec2", "StartInstances"): self._change_power_state,
+            ("ec2", "StopInstances"): self._change_power_state,
+            ("ec2", "TerminateInstances"): self._change_power_state,
+            ("ec2", "RebootInstances"): self._change_power_state,
             ("cloudtrail", "LookupEvents"): self._lookup_events,
-            ("service-quotas", "GetServiceQuota"): self._quota,
-            ("service-quotas", "ListServiceQuotas"): self._quota,
+            ("service-quotas", "GetServiceQuota"): self._get_quotas,
+            ("service-quotas", "ListServiceQuotas"): self._get_quotas,
             ("resourcegroupstaggingapi", "GetResources"): self._get_resources,
-            ("sts", "GetCallerIdentity"): self._identity,
-            ("iam", "SimulatePrincipalPolicy"): self._simulate,
+            ("sts", "GetCallerIdentity"): self._get_caller_identity,
+            ("iam", "SimulatePrincipalPolicy"): self._simulate_principal_policy,
             ("kms", "ListKeys"): self._list_keys,
-            ("ec2", "AssociateAddress"): self._once,
-            ("elbv2", "CreateLoadBalancer"): self._once,
-            ("elbv2", "CreateTargetGroup"): self._once,
+            ("ec2", "AssociateAddress"): self._create_idempotently,
+            ("elbv2", "CreateLoadBalancer"): self._create_idempotently,
+            ("elbv2", "CreateTargetGroup"): self._create_idempotently,
         }
         self.endpoint = ""
         self._hosts: tuple[str, ...] = ()
 
     @property
-    def instances(self) -> Instances:
+    def instances(self) -> InstanceManager:
         """The instances and their states."""
         return self._instances
 
@@ -153,19 +153,19 @@ class AwsCloud:
         """Start moto if needed, listen on a free port of 127.0.0.1 and set ``endpoint``."""
         from aiohttp import web
 
-        if self._given_backend is None:
+        if self._external_backend is None:
             await self._backend.start()
         timings = self.settings.timings
-        self._world = World(self.settings, self._backend, self._instances, self.faults, self._clock)
-        self._visibility = Visibility(self._clock, timings.read_lag_s, self.settings.seed)
-        self._groups = scaling.ScalingGroups(self._world)
-        self._own |= {("autoscaling", name): self._groups.answer for name in scaling.OPERATIONS}
-        self._turn = asyncio.Lock()
+        self._context = RuleContext(self.settings, self._backend, self._instances, self.faults, self._clock)
+        self._visibility = VisibilityTracker(self._clock, timings.read_lag_s, self.settings.seed)
+        self._groups = scaling.ScalingGroups(self._context)
+        self._handlers |= {("autoscaling", name): self._groups.handle for name in scaling.OPERATIONS}
+        self._write_lock = asyncio.Lock()
         application = web.Application(client_max_size=16 * 2**20)
         application.router.add_route("*", "/{path:.*}", self._serve)
         self._runner = web.AppRunner(application, access_log=None, shutdown_timeout=1.0)
         await self._runner.setup()
-        site = web.SockSite(self._runner, listening("127.0.0.1", 0))
+        site = web.SockSite(self._runner, create_listening_socket("127.0.0.1", 0))
         await site.start()
         port = self._runner.addresses[0][1]
         self._hosts = (f"127.0.0.1:{port}", f"localhost:{port}")
@@ -177,7 +177,7 @@ class AwsCloud:
         if self._runner is not None:
             await self._runner.cleanup()
             self._runner = None
-        if self._given_backend is None:
+        if self._external_backend is None:
             await self._backend.stop()
 
     def fail_zone(self, zone: str) -> list[str]:
@@ -186,7 +186,7 @@ class AwsCloud:
         Return the IDs of the affected instances.
         """
         self._instances.impaired_zones.add(zone)
-        self.faults.insufficient_capacity(zone)
+        self.faults.exhaust_capacity(zone)
         alive = ("pending", "running", "stopping", "stopped")
         return [
             i.id for i in self._instances.all() if i.zone == zone and self._instances.state(i.id) in alive
@@ -195,7 +195,7 @@ class AwsCloud:
     def restore_zone(self, zone: str) -> None:
         """Undo :meth:`fail_zone`."""
         self._instances.impaired_zones.discard(zone)
-        self.faults.enough_capacity(zone)
+        self.faults.restore_capacity(zone)
 
     def impair(self, instance_id: str, impaired: bool = True) -> None:
         """Set whether an instance fails its status checks."""
@@ -204,66 +204,75 @@ class AwsCloud:
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
-        rejection = self._from_a_page(request)
+        rejection = self._find_rejection_reason(request)
         if rejection:
             return web.Response(status=403, text=rejection)
-        call: Call | None = None
+        call: AwsRequest | None = None
         try:
-            call = wire.addressed(request.method, request.raw_path, request.headers, await request.read())
+            call = wire.parse_envelope(
+                request.method, request.raw_path, request.headers, await request.read()
+            )
             query = request.rel_url.raw_query_string
-            signature.check(call, query, self.roles.signer(call) or self.credentials, datetime.now(UTC))
-            wire.read(call, query)
-            await self.roles.insist(call)
-            reply = await self._answer(call)
+            signature.check(
+                call, query, self.roles.find_credentials(call) or self.credentials, datetime.now(UTC)
+            )
+            wire.parse_operation(call, query)
+            await self.roles.authorize(call)
+            reply = await self._handle_call(call)
         except LostReply:
             # Abort the socket so that the client sees a broken connection.
             if request.transport is not None:
                 request.transport.abort()
             return web.Response(status=500)
         except AwsFault as fault:
-            reply = wire.write_error(call, fault)
+            reply = wire.serialize_error(call, fault)
         except Exception:
             _LOG.exception("the AWS emulator failed on %s", call.operation if call else request.path)
-            reply = wire.write_error(
+            reply = wire.serialize_error(
                 call, AwsFault("InternalError", "The emulated cloud failed; see its log", 500)
             )
         return web.Response(status=reply.status, headers=reply.headers, body=reply.body)
 
-    def _from_a_page(self, request: web.Request) -> str:
+    def _find_rejection_reason(self, request: web.Request) -> str:
         """Return why a request is forbidden, or an empty string. This blocks browsers and DNS rebinding."""
         if request.host not in self._hosts:
             return f"the AWS emulator does not serve host {request.host}"
         if "Origin" in request.headers or "Sec-Fetch-Mode" in request.headers:
             return "web pages may not call this endpoint"
-        return "" if request.path == "/" or request.path.startswith(_ZONES) else "unknown path"
+        return "" if request.path == "/" or request.path.startswith(_ROUTE53_PATH_PREFIX) else "unknown path"
 
-    async def _answer(self, call: Call) -> Reply:
+    async def _handle_call(self, call: AwsRequest) -> AwsResponse:
         committed = False
         resources: tuple[str, ...] = ()
         try:
-            self.faults.before(call)
-            keys.keep_out(call)
-            if self.roles.signer(call) is None:
-                await self.caller.insist(call, self._world, self._visibility.hidden)
+            self.faults.inject_before_call(call)
+            keys.deny_managed_key_access(call)
+            if self.roles.find_credentials(call) is None:
+                await self.caller.authorize(call, self._context, self._visibility.is_hidden)
             self._visibility.check(call)
             if call.dry_run and wire.has_dry_run(call.service, call.operation):
                 raise AwsFault(
                     "DryRunOperation", "Request would have succeeded, but DryRun flag is set.", 412
                 )
             if call.mutating:
-                async with self._turn:
-                    reply, committed = await self._change(call)
+                async with self._write_lock:
+                    reply, committed = await self._mutate(call)
             else:
-                reply = self._page(call, await self._look(call))
-            fault = wire.error_of(call, reply)
+                reply = self._paginate(call, await self._read_possibly_stale(call))
+            fault = wire.parse_error(call, reply)
             if fault is not None:
                 raise fault
             if call.mutating:
-                resources = tuple(dict.fromkeys(ids(call.params) + ids(wire.parse_reply(call, reply))))
-            self.faults.after(call)
+                resources = tuple(
+                    dict.fromkeys(
+                        extract_resource_ids(call.params)
+                        + extract_resource_ids(wire.parse_reply(call, reply))
+                    )
+                )
+            self.faults.inject_after_call(call)
         except AwsFault as fault:
             self.log.add(call, fault.code, message=fault.message, committed=committed, resources=resources)
-            self.faults.unheard(call)
+            self.faults.inject_random_response_fault(call)
             raise
         except LostReply:
             self.log.add(call, "lost-reply", committed=committed, resources=resources)
@@ -272,65 +281,65 @@ class AwsCloud:
             self.log.add(call, "InternalError", message=type(error).__name__, committed=committed)
             raise
         self.log.add(call, "ok", committed=committed, resources=resources)
-        return wire.stamp(call, reply)
+        return wire.set_request_id(call, reply)
 
-    def _page(self, call: Call, reply: Reply) -> Reply:
-        if call.service not in PAGED or reply.status >= 300:
+    def _paginate(self, call: AwsRequest, reply: AwsResponse) -> AwsResponse:
+        if call.service not in PAGINATED_SERVICES or reply.status >= 300:
             return reply
-        page = self._pages.cut(call, wire.parse_reply(call, reply))
-        return reply if page is None else wire.write_result(call, page)
+        page = self._paginator.paginate(call, wire.parse_reply(call, reply))
+        return reply if page is None else wire.serialize_result(call, page)
 
-    async def _look(self, call: Call) -> Reply:
+    async def _read_possibly_stale(self, call: AwsRequest) -> AwsResponse:
         """Execute a read. Random fault injection may substitute the result from before the latest change."""
-        api_faults = self.faults.weather
-        key = self._past.key(call)
-        if api_faults.fair or not key:
+        api_faults = self.faults.api_faults
+        key = self._stale_reads.make_key(call)
+        if api_faults.disabled or not key:
             return await self._read(call)
-        stale = self._past.answer(key)
-        changes = self._past.changes
+        stale = self._stale_reads.get_stale(key)
+        changes = self._stale_reads.changes
         reply = await self._read(call)
-        current = None if wire.error_of(call, reply) else wire.parse_reply(call, reply)
-        if stale is not None and stale != current and api_faults.befalls("aws", Trouble.OUTDATED):
-            return wire.write_result(call, stale)
-        if current is not None and self._visibility.settled():
-            self._past.keep(key, current, changes)
+        current = None if wire.parse_error(call, reply) else wire.parse_reply(call, reply)
+        if stale is not None and stale != current and api_faults.should_inject("aws", ApiFault.OUTDATED):
+            return wire.serialize_result(call, stale)
+        if current is not None and self._visibility.is_settled():
+            self._stale_reads.store(key, current, changes)
         return reply
 
-    async def _read(self, call: Call) -> Reply:
-        handler = self._own.get((call.service, call.operation))
+    async def _read(self, call: AwsRequest) -> AwsResponse:
+        handler = self._handlers.get((call.service, call.operation))
         reply = await (handler or self._backend.send)(call)
-        if self._visibility.lists(call.operation) and reply.status < 300:
+        if self._visibility.is_list_operation(call.operation) and reply.status < 300:
             result = wire.parse_reply(call, reply)
-            if self._visibility.leave_out(call.operation, result):
-                return wire.write_result(call, result)
+            if self._visibility.remove_hidden(call.operation, result):
+                return wire.serialize_result(call, result)
         return reply
 
-    async def _change(self, call: Call) -> tuple[Reply, bool]:
+    async def _mutate(self, call: AwsRequest) -> tuple[AwsResponse, bool]:
         """Execute a mutating call once per client token. Return the reply and whether it committed a change."""
-        fingerprint = digest(call)
+        fingerprint = hash_params(call)
         scope = call.region
         if (call.service, call.operation) == ("ec2", "RunInstances"):
-            await launch.merge_template(call, self._world)
-            scope = await zone_of(call, self._world) or call.region
+            await launch.merge_template(call, self._context)
+            scope = await resolve_zone(call, self._context) or call.region
         binding = self._tokens.lookup(call, scope, fingerprint)
         if binding is not None:
-            return wire.write_result(call, self._repeated(call, binding.result)), False
+            return wire.serialize_result(call, self._replay_result(call, binding.result)), False
         for rule in _RULES.get(call.service, {}).get(call.operation, ()):
-            await rule(call, self._world)
-        handler = self._own.get((call.service, call.operation))
+            await rule(call, self._context)
+        handler = self._handlers.get((call.service, call.operation))
         reply = await (handler(call) if handler is not None else self._backend.send(call))
-        if wire.error_of(call, reply) is not None:
+        if wire.parse_error(call, reply) is not None:
             return reply, False
         result = wire.parse_reply(call, reply)
         self._tokens.bind(call, scope, fingerprint, result)
-        self._past.changed()
-        self._note(call, result)
+        self._stale_reads.mark_stale()
+        self._record_side_effects(call, result)
         if call.operation in ("AssociateAddress", "DisassociateAddress"):
-            await self._instances.readdress()
+            await self._instances.refresh_public_ips()
         await self._groups.reconcile()
         return reply, True
 
-    def _repeated(self, call: Call, result: dict[str, Any]) -> dict[str, Any]:
+    def _replay_result(self, call: AwsRequest, result: dict[str, Any]) -> dict[str, Any]:
         """Return the original result of a repeated call, with current instance states for RunInstances."""
         if call.operation != "RunInstances":
             return result
@@ -340,25 +349,28 @@ class AwsCloud:
                     "IdempotentInstanceTerminated",
                     f"The instance {row['InstanceId']} that this client token launched has been terminated.",
                 )
-        return {**result, "Instances": [self._instances.amend(dict(row)) for row in result["Instances"]]}
+        return {
+            **result,
+            "Instances": [self._instances.overlay_state(dict(row)) for row in result["Instances"]],
+        }
 
-    def _note(self, call: Call, result: dict[str, Any]) -> None:
+    def _record_side_effects(self, call: AwsRequest, result: dict[str, Any]) -> None:
         """Record state that later calls depend on, such as new resources and IAM propagation delays."""
-        self._visibility.note(call, result)
+        self._visibility.record_created(call, result)
         if call.service == "ec2" and call.operation == "CreateTags":
             tags = {tag["Key"]: tag["Value"] for tag in call.params.get("Tags", [])}
             for resource in call.params.get("Resources", []):
                 if resource in self._instances:
-                    self._instances.retag(resource, tags)
+                    self._instances.add_tags(resource, tags)
         if call.operation in ("AssociateIamInstanceProfile", "ModifyInstanceMetadataOptions"):
-            self.roles.changed(call.params["InstanceId"], self.settings.timings.role_lag_s)
+            self.roles.start_propagation_delay(call.params["InstanceId"], self.settings.timings.role_lag_s)
         if call.operation == "CreateHostedZone":
-            self._world.references.add(call.params["CallerReference"])
+            self._context.caller_references.add(call.params["CallerReference"])
         if call.service == "iam" and call.operation in ("CreateInstanceProfile", "AddRoleToInstanceProfile"):
-            known_from = self._world.clock() + self.settings.timings.profile_lag_s
-            self._world.profile_known_from[call.params["InstanceProfileName"]] = known_from
+            known_from = self._context.clock() + self.settings.timings.profile_lag_s
+            self._context.profile_visible_at[call.params["InstanceProfileName"]] = known_from
 
-    async def _hindrance(self, instance: Instance) -> str:
+    async def _find_launch_error(self, instance: EmulatedInstance) -> str:
         """Return the error code if the instance's KMS key is unusable or forbidden, else an empty string.
 
         EC2 accepts such a launch and fails it asynchronously.
@@ -368,78 +380,80 @@ class AwsCloud:
         if instance.disk_key is None:
             return ""
         try:
-            key = (await self._backend.ask("kms", "DescribeKey", KeyId=instance.disk_key))["KeyMetadata"]
+            key = (await self._backend.call("kms", "DescribeKey", KeyId=instance.disk_key))["KeyMetadata"]
         except AwsFault:
             return "Client.InvalidKMSKey.InvalidState"
         if key["KeyState"] != "Enabled":
             return "Client.InvalidKMSKey.InvalidState"
         return (
-            "Client.InternalError" if self.caller.lacks(to_encrypt(key["Arn"], self.settings.region)) else ""
+            "Client.InternalError"
+            if self.caller.find_denied(list_ebs_encryption_permissions(key["Arn"], self.settings.region))
+            else ""
         )
 
-    async def _identity(self, call: Call) -> Reply:
-        return wire.write_result(call, self.caller.identity())
+    async def _get_caller_identity(self, call: AwsRequest) -> AwsResponse:
+        return wire.serialize_result(call, self.caller.identity())
 
-    async def _simulate(self, call: Call) -> Reply:
-        return wire.write_result(call, self.caller.simulate(call.params))
+    async def _simulate_principal_policy(self, call: AwsRequest) -> AwsResponse:
+        return wire.serialize_result(call, self.caller.simulate(call.params))
 
-    async def _list_keys(self, call: Call) -> Reply:
+    async def _list_keys(self, call: AwsRequest) -> AwsResponse:
         listed = wire.parse_reply(call, await self._backend.send(call))
-        return wire.write_result(call, keys.listed_with_ours(listed, self.settings.region))
+        return wire.serialize_result(call, keys.append_managed_key(listed, self.settings.region))
 
-    async def _run_instances(self, call: Call) -> Reply:
-        return await launch.launch(call, self._world)
+    async def _run_instances(self, call: AwsRequest) -> AwsResponse:
+        return await launch.launch(call, self._context)
 
-    async def _describe_instances(self, call: Call) -> Reply:
-        return await launch.describe(call, self._world, self._visibility.hidden)
+    async def _describe_instances(self, call: AwsRequest) -> AwsResponse:
+        return await launch.describe(call, self._context, self._visibility.is_hidden)
 
-    async def _describe_zones(self, call: Call) -> Reply:
+    async def _describe_zones(self, call: AwsRequest) -> AwsResponse:
         result = wire.parse_reply(call, await self._backend.send(call))
         for row in result["AvailabilityZones"]:
             row["ZoneId"] = self.settings.zone_ids.get(row["ZoneName"], row["ZoneId"])
-        return wire.write_result(call, result)
+        return wire.serialize_result(call, result)
 
-    async def _describe_instance_status(self, call: Call) -> Reply:
-        return wire.write_result(call, self._instances.statuses(call.params))
+    async def _describe_instance_status(self, call: AwsRequest) -> AwsResponse:
+        return wire.serialize_result(call, self._instances.describe_statuses(call.params))
 
-    async def _console_output(self, call: Call) -> Reply:
-        return wire.write_result(call, self._instances.console(call.params))
+    async def _get_console_output(self, call: AwsRequest) -> AwsResponse:
+        return wire.serialize_result(call, self._instances.get_console_output(call.params))
 
-    async def _power(self, call: Call) -> Reply:
+    async def _change_power_state(self, call: AwsRequest) -> AwsResponse:
         instance_ids = list(call.params.get("InstanceIds", []))
         if call.operation == "RebootInstances":
             await self._instances.reboot(instance_ids)
-            return wire.write_result(call, {})
+            return wire.serialize_result(call, {})
         change, key = {
             "StartInstances": (self._instances.start, "StartingInstances"),
             "StopInstances": (self._instances.stop, "StoppingInstances"),
             "TerminateInstances": (self._instances.terminate, "TerminatingInstances"),
         }[call.operation]
-        return wire.write_result(call, {key: change(instance_ids)})
+        return wire.serialize_result(call, {key: change(instance_ids)})
 
-    async def _lookup_events(self, call: Call) -> Reply:
-        return wire.write_result(
+    async def _lookup_events(self, call: AwsRequest) -> AwsResponse:
+        return wire.serialize_result(
             call,
             self.log.lookup_events(call.params, lag_s=self.settings.timings.trail_lag_s, region=call.region),
         )
 
-    async def _quota(self, call: Call) -> Reply:
+    async def _get_quotas(self, call: AwsRequest) -> AwsResponse:
         handler = (
             quotas.get_service_quota if call.operation == "GetServiceQuota" else quotas.list_service_quotas
         )
         result = handler(call.params, self.settings)
-        return wire.write_result(call, result) if result is not None else await self._backend.send(call)
+        return wire.serialize_result(call, result) if result is not None else await self._backend.send(call)
 
-    async def _get_resources(self, call: Call) -> Reply:
-        result = await tagging.get_resources(call.params, self._world, self._visibility.hidden)
-        return wire.write_result(call, result)
+    async def _get_resources(self, call: AwsRequest) -> AwsResponse:
+        result = await tagging.get_resources(call.params, self._context, self._visibility.is_hidden)
+        return wire.serialize_result(call, result)
 
-    async def _once(self, call: Call) -> Reply:
+    async def _create_idempotently(self, call: AwsRequest) -> AwsResponse:
         """Handle a call that is idempotent without a token, returning the existing resource if it matches."""
         find_existing = {
-            "AssociateAddress": same_association,
-            "CreateLoadBalancer": same_load_balancer,
-            "CreateTargetGroup": same_target_group,
+            "AssociateAddress": find_identical_association,
+            "CreateLoadBalancer": find_identical_load_balancer,
+            "CreateTargetGroup": find_identical_target_group,
         }[call.operation]
-        result = await find_existing(call, self._world)
-        return wire.write_result(call, result) if result is not None else await self._backend.send(call)
+        result = await find_existing(call, self._context)
+        return wire.serialize_result(call, result) if result is not None else await self._backend.send(call)

@@ -5,79 +5,87 @@ from __future__ import annotations
 import fnmatch
 from dataclasses import dataclass, field
 
-from meshlab.emulate.aws.log import ACCOUNT, Entry
-from meshlab.emulate.aws.wire import AwsFault, Call
-from meshlab.emulate.network.api_faults import Trouble, Weather
+from meshlab.emulate.aws.log import ACCOUNT, RequestLogEntry
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
+from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
 
 
 class LostReply(Exception):
     """Raised to drop the connection after a call has been executed."""
 
 
-_IN_POLICIES = {"service-quotas": "servicequotas", "resourcegroupstaggingapi": "tag"}
+_IAM_SERVICE_PREFIXES = {"service-quotas": "servicequotas", "resourcegroupstaggingapi": "tag"}
 """Services whose IAM action prefix differs from their boto3 name."""
 
-_DENIED = {"ec2": "UnauthorizedOperation", "kms": "AccessDeniedException", "ssm": "AccessDeniedException"}
+_ACCESS_DENIED_CODES = {
+    "ec2": "UnauthorizedOperation",
+    "kms": "AccessDeniedException",
+    "ssm": "AccessDeniedException",
+}
 
 
-def action(call: Call | Entry) -> str:
+def get_iam_action(call: AwsRequest | RequestLogEntry) -> str:
     """Return the IAM action of a call, such as ``ec2:RunInstances``."""
-    return f"{_IN_POLICIES.get(call.service, call.service)}:{call.operation}"
+    return f"{_IAM_SERVICE_PREFIXES.get(call.service, call.service)}:{call.operation}"
 
 
-def refusal(call: Call, what: str) -> AwsFault:
-    code = _DENIED.get(call.service, "AccessDenied")
-    return AwsFault(code, f"You are not authorized to perform this operation: {what}.", 403)
+def build_access_denied_error(call: AwsRequest, detail: str) -> AwsFault:
+    code = _ACCESS_DENIED_CODES.get(call.service, "AccessDenied")
+    return AwsFault(code, f"You are not authorized to perform this operation: {detail}.", 403)
 
 
 @dataclass
-class _Planned:
+class _ScheduledFault:
     pattern: str
-    left: int
+    remaining: int
     fault: AwsFault | None
 
-    def takes(self, call: Call) -> bool:
-        if self.left <= 0 or not fnmatch.fnmatchcase(call.operation, self.pattern):
+    def consume_if_matching(self, call: AwsRequest) -> bool:
+        if self.remaining <= 0 or not fnmatch.fnmatchcase(call.operation, self.pattern):
             return False
-        self.left -= 1
+        self.remaining -= 1
         return True
 
 
-def _throttled(call: Call) -> AwsFault:
+def _build_throttling_error(call: AwsRequest) -> AwsFault:
     if call.service == "ec2":
         return AwsFault("RequestLimitExceeded", "Request limit exceeded.", 503)
     return AwsFault("Throttling", "Request limit exceeded.", 400)
 
 
 @dataclass
-class Faults:
+class AwsFaultInjector:
     """The faults that apply to upcoming AWS calls.
 
     Operations are named as in the API; ``*`` and ``?`` are wildcards.
     """
 
-    _before: list[_Planned] = field(default_factory=list)
-    _after: list[_Planned] = field(default_factory=list)
+    _before: list[_ScheduledFault] = field(default_factory=list)
+    _after: list[_ScheduledFault] = field(default_factory=list)
     _denied: set[str] = field(default_factory=set)
-    weather: Weather = field(default_factory=Weather)
-    _struck: dict[str, Trouble] = field(default_factory=dict)
+    api_faults: ApiFaultInjector = field(default_factory=ApiFaultInjector)
+    _response_faults: dict[str, ApiFault] = field(default_factory=dict)
     full_zones: set[str] = field(default_factory=set)
 
     def throttle(self, operation: str = "*", n: int = 1) -> None:
         """Throttle the next ``n`` calls, with RequestLimitExceeded for EC2 and Throttling for other services."""
-        self._before.append(_Planned(operation, n, AwsFault("", "Request limit exceeded.", 503)))
+        self._before.append(_ScheduledFault(operation, n, AwsFault("", "Request limit exceeded.", 503)))
 
     def error_before_commit(self, operation: str, n: int = 1, code: str = "InternalError") -> None:
         """Fail the next ``n`` calls with HTTP 500 without executing them."""
-        self._before.append(_Planned(operation, n, AwsFault(code, "An internal error has occurred", 500)))
+        self._before.append(
+            _ScheduledFault(operation, n, AwsFault(code, "An internal error has occurred", 500))
+        )
 
     def error_after_commit(self, operation: str, n: int = 1, code: str = "InternalError") -> None:
         """Execute the next ``n`` calls, but respond with HTTP 500."""
-        self._after.append(_Planned(operation, n, AwsFault(code, "An internal error has occurred", 500)))
+        self._after.append(
+            _ScheduledFault(operation, n, AwsFault(code, "An internal error has occurred", 500))
+        )
 
     def lose_reply(self, operation: str, n: int = 1) -> None:
         """Execute the next ``n`` calls, but drop the connection before replying."""
-        self._after.append(_Planned(operation, n, None))
+        self._after.append(_ScheduledFault(operation, n, None))
 
     def deny(self, operation: str) -> None:
         """Deny matching operations until :meth:`allow` is called."""
@@ -87,11 +95,11 @@ class Faults:
         """Undo :meth:`deny`."""
         self._denied.discard(operation)
 
-    def insufficient_capacity(self, zone: str) -> None:
+    def exhaust_capacity(self, zone: str) -> None:
         """Fail launches and starts in a zone until :meth:`restore_capacity` is called."""
         self.full_zones.add(zone)
 
-    def enough_capacity(self, zone: str) -> None:
+    def restore_capacity(self, zone: str) -> None:
         """Undo :meth:`exhaust_capacity`."""
         self.full_zones.discard(zone)
 
@@ -102,38 +110,38 @@ class Faults:
         self._denied.clear()
         self.full_zones.clear()
 
-    def before(self, call: Call) -> None:
+    def inject_before_call(self, call: AwsRequest) -> None:
         """Raise any scheduled or random fault that prevents the call from executing."""
-        random_fault = self.weather.strikes("aws")
-        if random_fault is Trouble.THROTTLED:
-            raise _throttled(call)
-        if random_fault is Trouble.FAILED:
+        random_fault = self.api_faults.draw_fault("aws")
+        if random_fault is ApiFault.THROTTLED:
+            raise _build_throttling_error(call)
+        if random_fault is ApiFault.FAILED:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
         if random_fault:
-            self._struck[call.request_id] = random_fault
+            self._response_faults[call.request_id] = random_fault
         for scheduled in self._before:
-            if scheduled.takes(call):
+            if scheduled.consume_if_matching(call):
                 assert scheduled.fault is not None
-                raise scheduled.fault if scheduled.fault.code else _throttled(call)
+                raise scheduled.fault if scheduled.fault.code else _build_throttling_error(call)
         if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
             resource_suffix = f" on resource: arn:aws:ec2:{call.region}:{ACCOUNT}:instance/*"
-            raise refusal(
+            raise build_access_denied_error(
                 call, call.operation + (resource_suffix if call.operation == "RunInstances" else "")
             )
 
-    def after(self, call: Call) -> None:
+    def inject_after_call(self, call: AwsRequest) -> None:
         """Raise any fault that replaces the reply to an executed call."""
-        self.unheard(call)
+        self.inject_random_response_fault(call)
         for scheduled in self._after:
-            if scheduled.takes(call):
+            if scheduled.consume_if_matching(call):
                 if scheduled.fault is None:
                     raise LostReply(call.operation)
                 raise scheduled.fault
 
-    def unheard(self, call: Call) -> None:
+    def inject_random_response_fault(self, call: AwsRequest) -> None:
         """Raise the random fault drawn for this call's response, if any. It also replaces error responses."""
-        random_fault = self._struck.pop(call.request_id, None)
-        if random_fault is Trouble.DONE_AND_FAILED:
+        random_fault = self._response_faults.pop(call.request_id, None)
+        if random_fault is ApiFault.DONE_AND_FAILED:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
-        if random_fault is Trouble.UNANSWERED:
+        if random_fault is ApiFault.UNANSWERED:
             raise LostReply(call.operation)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 TALOS_OWNER = "540036508848"
 """The account under which Sidero Labs publishes Talos images. Source: Talos release ``cloud-images.json``."""
 
-RELEASED = {"v1.12": 11, "v1.13": 9}
+LATEST_PATCHES = {"v1.12": 11, "v1.13": 9}
 """The latest patch with an AMI, per minor release. Source: siderolabs/talos tags, September 2026."""
 ARCHITECTURES = {"amd64": "x86_64", "arm64": "arm64"}
 
@@ -19,7 +19,7 @@ def talos_image_name(version: str, region: str, arch: str) -> str:
     return f"talos-{version}-{region}-{arch}"
 
 
-def talos_of(name: str) -> str:
+def parse_talos_version(name: str) -> str:
     """Return the Talos version in an image name, or an empty string for other images."""
     return name.split("-")[1] if name.startswith("talos-") else ""
 
@@ -29,19 +29,27 @@ def image_id(name: str) -> str:
     return "ami-" + hashlib.sha256(name.encode()).hexdigest()[:17]
 
 
-def catalogue(region: str, versions: Sequence[str]) -> str:
+def build_catalog_json(region: str, versions: Sequence[str]) -> str:
     """Return moto's AMI file, covering all known Talos releases and the additional `versions`."""
-    released = [f"{minor}.{patch}" for minor, last in RELEASED.items() for patch in range(last + 1)]
+    released = [f"{minor}.{patch}" for minor, last in LATEST_PATCHES.items() for patch in range(last + 1)]
     rows = [
-        _row(talos_image_name(version, region, arch), TALOS_OWNER, "/dev/xvda", machine, f"Talos {version}")
+        _build_image_record(
+            talos_image_name(version, region, arch), TALOS_OWNER, "/dev/xvda", machine, f"Talos {version}"
+        )
         for version in dict.fromkeys([*released, *versions])
         for arch, machine in ARCHITECTURES.items()
     ]
-    rows.append(_row("al2023-ami-2023.6-x86_64", "137112412989", "/dev/xvda", "x86_64", "Amazon Linux 2023"))
+    rows.append(
+        _build_image_record(
+            "al2023-ami-2023.6-x86_64", "137112412989", "/dev/xvda", "x86_64", "Amazon Linux 2023"
+        )
+    )
     return json.dumps(rows)
 
 
-def _row(name: str, owner: str, root: str, architecture: str, description: str) -> dict[str, object]:
+def _build_image_record(
+    name: str, owner: str, root: str, architecture: str, description: str
+) -> dict[str, object]:
     return {
         "ami_id": image_id(name),
         "name": name,

@@ -20,11 +20,18 @@ from meshlab.emulate.aws.wire import AwsFault
 
 _LOG = logging.getLogger(__name__)
 
-CODES = {"pending": 0, "running": 16, "shutting-down": 32, "terminated": 48, "stopping": 64, "stopped": 80}
+STATE_CODES = {
+    "pending": 0,
+    "running": 16,
+    "shutting-down": 32,
+    "terminated": 48,
+    "stopping": 64,
+    "stopped": 80,
+}
 
 
 @dataclass(frozen=True)
-class Instance:
+class EmulatedInstance:
     """The instance properties that are passed to power callbacks."""
 
     id: str
@@ -41,9 +48,9 @@ class Instance:
     """The Talos version of the AMI. Empty for other images."""
 
 
-CONSOLE_BYTES = 64 * 1024
+MAX_CONSOLE_BYTES = 64 * 1024
 
-Callback = Callable[[Instance], Awaitable[None]]
+Callback = Callable[[EmulatedInstance], Awaitable[None]]
 
 
 @dataclass
@@ -57,13 +64,13 @@ class PowerHooks:
     on_stopped: Callback | None = None
     on_terminated: Callback | None = None
     on_rebooted: Callback | None = None
-    on_addressed: Callback | None = None
-    console: Callable[[Instance], str] | None = None
+    on_public_ip_changed: Callback | None = None
+    console: Callable[[EmulatedInstance], str] | None = None
 
 
 @dataclass
-class _Life:
-    instance: Instance
+class _InstanceRecord:
+    instance: EmulatedInstance
     state: str
     since: float
     reason_code: str = ""
@@ -74,7 +81,7 @@ class _Life:
     task: asyncio.Task[None] | None = None
 
 
-class Instances:
+class InstanceManager:
     """The instances of one account and their states.
 
     ``on_change`` is called after every state change. ``find_launch_error`` returns the error code that prevents
@@ -88,95 +95,101 @@ class Instances:
         hooks: PowerHooks,
         clock: Callable[[], float],
         sleep: Callable[[float], Awaitable[None]],
-        changed: Callable[[], None],
-        hindrance: Callable[[Instance], Awaitable[str]],
+        on_change: Callable[[], None],
+        find_launch_error: Callable[[EmulatedInstance], Awaitable[str]],
     ) -> None:
-        self._hindrance = hindrance
-        self._changed = changed
+        self._find_launch_error = find_launch_error
+        self._on_change = on_change
         self._backend = backend
         self._timings = timings
         self._hooks = hooks
         self._now = clock
         self._sleep = sleep
-        self._lives: dict[str, _Life] = {}
+        self._records: dict[str, _InstanceRecord] = {}
         self.impaired_zones: set[str] = set()
         self.hook_errors: list[str] = []
 
     def __contains__(self, instance_id: str) -> bool:
-        return instance_id in self._lives
+        return instance_id in self._records
 
     def state(self, instance_id: str) -> str | None:
         """Return the state name, or None for an unknown instance."""
-        record = self._lives.get(instance_id)
+        record = self._records.get(instance_id)
         return record.state if record else None
 
-    def all(self) -> list[Instance]:
+    def all(self) -> list[EmulatedInstance]:
         """Every instance ever launched, in order of launch."""
-        return [record.instance for record in self._lives.values()]
+        return [record.instance for record in self._records.values()]
 
     def vcpus_in_use(self) -> int:
         """vCPUs that count towards the quota: those of pending, running and stopping instances."""
         return sum(
             record.instance.vcpus
-            for record in self._lives.values()
+            for record in self._records.values()
             if record.state in ("pending", "running", "stopping")
         )
 
-    def launched(self, instance: Instance) -> None:
+    def register(self, instance: EmulatedInstance) -> None:
         """Track a newly launched instance, starting in the pending state."""
-        record = _Life(instance, "pending", self._now())
-        self._lives[instance.id] = record
-        self._later(record, self._timings.pending_s, self._become_running)
+        record = _InstanceRecord(instance, "pending", self._now())
+        self._records[instance.id] = record
+        self._schedule_transition(record, self._timings.pending_s, self._become_running)
 
     def start(self, ids: list[str]) -> list[dict[str, Any]]:
         """StartInstances: only a stopped instance can be started. Starting a running one changes nothing."""
-        self._require(ids, ("stopped", "running", "pending"), "started")
+        self._require_state(ids, ("stopped", "running", "pending"), "started")
         changes = [
-            self._change(i, "pending") if self._lives[i].state == "stopped" else self._same(i) for i in ids
+            self._begin_transition(i, "pending")
+            if self._records[i].state == "stopped"
+            else self._describe_unchanged(i)
+            for i in ids
         ]
         for instance_id in ids:
-            record = self._lives[instance_id]
+            record = self._records[instance_id]
             if record.state == "pending" and record.task is None:
-                self._later(record, self._timings.pending_s, self._become_running)
+                self._schedule_transition(record, self._timings.pending_s, self._become_running)
         return changes
 
     def stop(self, ids: list[str]) -> list[dict[str, Any]]:
         """StopInstances: a pending instance cannot be stopped (IncorrectInstanceState)."""
-        self._require(ids, ("running", "stopping", "stopped"), "stopped")
+        self._require_state(ids, ("running", "stopping", "stopped"), "stopped")
         changes = [
-            self._change(i, "stopping") if self._lives[i].state == "running" else self._same(i) for i in ids
+            self._begin_transition(i, "stopping")
+            if self._records[i].state == "running"
+            else self._describe_unchanged(i)
+            for i in ids
         ]
         for instance_id in ids:
-            record = self._lives[instance_id]
+            record = self._records[instance_id]
             if record.state == "stopping" and record.task is None:
-                _by_user(record)
-                self._later(record, self._timings.stopping_s, self._become_stopped)
+                _mark_user_initiated(record)
+                self._schedule_transition(record, self._timings.stopping_s, self._become_stopped)
         return changes
 
     def terminate(self, ids: list[str]) -> list[dict[str, Any]]:
         """TerminateInstances: from any state; repeating it changes nothing."""
-        self._require(ids, tuple(CODES), "terminated")
+        self._require_state(ids, tuple(STATE_CODES), "terminated")
         changes = []
         for instance_id in ids:
-            record = self._lives[instance_id]
+            record = self._records[instance_id]
             if record.state in ("shutting-down", "terminated"):
-                changes.append(self._same(instance_id))
+                changes.append(self._describe_unchanged(instance_id))
                 continue
-            changes.append(self._change(instance_id, "shutting-down"))
-            _by_user(record)
-            self._later(record, self._timings.shutting_down_s, self._become_terminated)
+            changes.append(self._begin_transition(instance_id, "shutting-down"))
+            _mark_user_initiated(record)
+            self._schedule_transition(record, self._timings.shutting_down_s, self._become_terminated)
         return changes
 
     async def reboot(self, ids: list[str]) -> None:
         """RebootInstances: the state stays running."""
-        self._require(ids, ("running",), "rebooted")
+        self._require_state(ids, ("running",), "rebooted")
         for instance_id in ids:
-            await self._call(self._hooks.on_rebooted, self._lives[instance_id].instance)
+            await self._run_callback(self._hooks.on_rebooted, self._records[instance_id].instance)
 
     def impair(self, instance_id: str, impaired: bool = True) -> None:
         """Set whether an instance fails its status checks."""
-        self._require([instance_id], tuple(CODES), "impaired")
-        self._lives[instance_id].impaired = impaired
+        self._require_state([instance_id], tuple(STATE_CODES), "impaired")
+        self._records[instance_id].impaired = impaired
 
     def schedule_event(
         self,
@@ -187,22 +200,22 @@ class Instances:
         text: str = "",
     ) -> None:
         """Add a scheduled event, such as instance-reboot, system-maintenance or instance-retirement."""
-        self._require([instance_id], tuple(CODES), "scheduled")
+        self._require_state([instance_id], tuple(STATE_CODES), "scheduled")
         event: dict[str, Any] = {
-            "InstanceEventId": f"instance-event-{len(self._lives[instance_id].events):017x}",
+            "InstanceEventId": f"instance-event-{len(self._records[instance_id].events):017x}",
             "Code": code,
             "Description": text or f"Scheduled {code}",
             "NotBefore": not_before.astimezone(UTC),
         }
         if not_after is not None:
             event["NotAfter"] = not_after.astimezone(UTC)
-        self._lives[instance_id].events.append(event)
+        self._records[instance_id].events.append(event)
 
-    def amend(self, row: dict[str, Any]) -> dict[str, Any]:
+    def overlay_state(self, row: dict[str, Any]) -> dict[str, Any]:
         """Write the tracked state into an instance of a DescribeInstances or RunInstances result."""
-        record = self._lives.get(row.get("InstanceId", ""))
+        record = self._records.get(row.get("InstanceId", ""))
         if record is not None:
-            row["State"] = {"Code": CODES[record.state], "Name": record.state}
+            row["State"] = {"Code": STATE_CODES[record.state], "Name": record.state}
             row["StateTransitionReason"] = record.reason
             row.pop("StateReason", None)
             if record.reason_code:
@@ -219,35 +232,35 @@ class Instances:
                 row["BlockDeviceMappings"] = []
         return row
 
-    def statuses(self, params: Mapping[str, Any]) -> dict[str, Any]:
+    def describe_statuses(self, params: Mapping[str, Any]) -> dict[str, Any]:
         """Implement DescribeInstanceStatus, which lists only running instances by default."""
-        instance_ids: list[str] = params.get("InstanceIds") or list(self._lives)
-        self._require(instance_ids, tuple(CODES), "described")
-        rows = [self._status(self._lives[i]) for i in instance_ids]
+        instance_ids: list[str] = params.get("InstanceIds") or list(self._records)
+        self._require_state(instance_ids, tuple(STATE_CODES), "described")
+        rows = [self._describe_status(self._records[i]) for i in instance_ids]
         if not params.get("IncludeAllInstances"):
             rows = [row for row in rows if row["InstanceState"]["Name"] == "running"]
         for condition in params.get("Filters") or []:
-            rows = [row for row in rows if _has(row, condition["Name"], condition["Values"])]
+            rows = [row for row in rows if _matches_filter(row, condition["Name"], condition["Values"])]
         return {"InstanceStatuses": rows}
 
-    def console(self, params: Mapping[str, Any]) -> dict[str, Any]:
+    def get_console_output(self, params: Mapping[str, Any]) -> dict[str, Any]:
         """Implement GetConsoleOutput, returning the last 64 KiB if ``Latest`` is set.
 
         Without ``Latest``, AWS publishes the output late. The emulator never does.
         """
         instance_id = str(params["InstanceId"])
-        self._require([instance_id], tuple(CODES), "read")
-        instance = self._lives[instance_id].instance
+        self._require_state([instance_id], tuple(STATE_CODES), "read")
+        instance = self._records[instance_id].instance
         text = self._hooks.console(instance) if self._hooks.console and params.get("Latest") else ""
-        encoded_tail = base64.b64encode(text.encode()[-CONSOLE_BYTES:]).decode()
+        encoded_tail = base64.b64encode(text.encode()[-MAX_CONSOLE_BYTES:]).decode()
         return {"InstanceId": instance_id, "Timestamp": datetime.now(UTC), "Output": encoded_tail}
 
-    def _status(self, life: _Life) -> dict[str, Any]:
-        if life.state != "running":
+    def _describe_status(self, record: _InstanceRecord) -> dict[str, Any]:
+        if record.state != "running":
             status = "not-applicable"
-        elif life.impaired or life.instance.zone in self.impaired_zones:
+        elif record.impaired or record.instance.zone in self.impaired_zones:
             status = "impaired"
-        elif self._now() - life.since < self._timings.status_s:
+        elif self._now() - record.since < self._timings.status_s:
             status = "initializing"
         else:
             status = "ok"
@@ -256,24 +269,24 @@ class Instances:
         if detail:
             summary["Details"] = [{"Name": "reachability", "Status": detail}]
         return {
-            "InstanceId": life.instance.id,
-            "AvailabilityZone": life.instance.zone,
-            "InstanceState": {"Code": CODES[life.state], "Name": life.state},
+            "InstanceId": record.instance.id,
+            "AvailabilityZone": record.instance.zone,
+            "InstanceState": {"Code": STATE_CODES[record.state], "Name": record.state},
             "InstanceStatus": summary,
             "SystemStatus": dict(summary),
-            "Events": list(life.events),
+            "Events": list(record.events),
         }
 
     async def close(self) -> None:
         """Cancel all pending transitions."""
-        tasks = [record.task for record in self._lives.values() if record.task is not None]
+        tasks = [record.task for record in self._records.values() if record.task is not None]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _require(self, ids: list[str], states: tuple[str, ...], what: str) -> None:
+    def _require_state(self, ids: list[str], states: tuple[str, ...], verb: str) -> None:
         for instance_id in ids:
-            record = self._lives.get(instance_id)
+            record = self._records.get(instance_id)
             if record is None:
                 raise AwsFault(
                     "InvalidInstanceID.NotFound", f"The instance ID '{instance_id}' does not exist"
@@ -281,85 +294,87 @@ class Instances:
             if record.state not in states:
                 raise AwsFault(
                     "IncorrectInstanceState",
-                    f"The instance '{instance_id}' is not in a state from which it can be {what}. "
+                    f"The instance '{instance_id}' is not in a state from which it can be {verb}. "
                     f"(current state: {record.state})",
                 )
 
-    def _same(self, instance_id: str) -> dict[str, Any]:
-        state = self._lives[instance_id].state
-        description = {"Code": CODES[state], "Name": state}
+    def _describe_unchanged(self, instance_id: str) -> dict[str, Any]:
+        state = self._records[instance_id].state
+        description = {"Code": STATE_CODES[state], "Name": state}
         return {"InstanceId": instance_id, "PreviousState": description, "CurrentState": dict(description)}
 
-    def _change(self, instance_id: str, state: str) -> dict[str, Any]:
-        record = self._lives[instance_id]
+    def _begin_transition(self, instance_id: str, state: str) -> dict[str, Any]:
+        record = self._records[instance_id]
         before = record.state
         if record.task is not None:
             record.task.cancel()
             record.task = None
         record.reason = ""
         record.reason_code = ""
-        self._turn(record, state)
+        self._set_state(record, state)
         return {
             "InstanceId": instance_id,
-            "PreviousState": {"Code": CODES[before], "Name": before},
-            "CurrentState": {"Code": CODES[state], "Name": state},
+            "PreviousState": {"Code": STATE_CODES[before], "Name": before},
+            "CurrentState": {"Code": STATE_CODES[state], "Name": state},
         }
 
-    def _turn(self, life: _Life, state: str) -> None:
-        life.state, life.since = state, self._now()
-        self._changed()
+    def _set_state(self, record: _InstanceRecord, state: str) -> None:
+        record.state, record.since = state, self._now()
+        self._on_change()
 
-    def _later(self, life: _Life, delay_s: float, change: Callable[[_Life], Awaitable[None]]) -> None:
+    def _schedule_transition(
+        self, record: _InstanceRecord, delay_s: float, change: Callable[[_InstanceRecord], Awaitable[None]]
+    ) -> None:
         async def run() -> None:
             await self._sleep(delay_s)
-            life.task = None  # Other requests can no longer cancel this transition.
+            record.task = None  # Other requests can no longer cancel this transition.
             try:
-                await change(life)
+                await change(record)
             except AwsFault as fault:
-                self.hook_errors.append(f"{life.instance.id}: {fault}")
-                _LOG.error("%s stays %s: %s", life.instance.id, life.state, fault)
+                self.hook_errors.append(f"{record.instance.id}: {fault}")
+                _LOG.error("%s stays %s: %s", record.instance.id, record.state, fault)
 
-        life.task = asyncio.create_task(run(), name=f"{life.instance.id} after {life.state}")
+        record.task = asyncio.create_task(run(), name=f"{record.instance.id} after {record.state}")
 
-    async def _become_running(self, life: _Life) -> None:
-        if code := await self._hindrance(life.instance):
-            await self._fail(life, code)
+    async def _become_running(self, record: _InstanceRecord) -> None:
+        if code := await self._find_launch_error(record.instance):
+            await self._fail(record, code)
             return
-        if life.halted:
-            await self._backend.ask("ec2", "StartInstances", InstanceIds=[life.instance.id])
-            life.halted = False
-        self._turn(life, "running")
-        await self._call(self._hooks.on_running, life.instance)
+        if record.halted:
+            await self._backend.call("ec2", "StartInstances", InstanceIds=[record.instance.id])
+            record.halted = False
+        self._set_state(record, "running")
+        await self._run_callback(self._hooks.on_running, record.instance)
 
-    async def _fail(self, life: _Life, code: str) -> None:
+    async def _fail(self, record: _InstanceRecord, code: str) -> None:
         """Terminate the instance after a failed launch, even if protected. A failed start leaves it stopped."""
-        life.reason_code = code
-        life.reason = f"{code}: Client error on launch"
-        if life.halted:
-            self._turn(life, "stopped")
+        record.reason_code = code
+        record.reason = f"{code}: Client error on launch"
+        if record.halted:
+            self._set_state(record, "stopped")
             return
-        unprotect_params = {"InstanceId": life.instance.id, "DisableApiTermination": {"Value": False}}
-        await self._backend.ask("ec2", "ModifyInstanceAttribute", **unprotect_params)
-        await self._become_terminated(life)
+        unprotect_params = {"InstanceId": record.instance.id, "DisableApiTermination": {"Value": False}}
+        await self._backend.call("ec2", "ModifyInstanceAttribute", **unprotect_params)
+        await self._become_terminated(record)
 
-    async def _become_stopped(self, life: _Life) -> None:
-        await self._backend.ask("ec2", "StopInstances", InstanceIds=[life.instance.id])
-        life.halted = True
-        self._turn(life, "stopped")
-        await self._call(self._hooks.on_stopped, life.instance)
+    async def _become_stopped(self, record: _InstanceRecord) -> None:
+        await self._backend.call("ec2", "StopInstances", InstanceIds=[record.instance.id])
+        record.halted = True
+        self._set_state(record, "stopped")
+        await self._run_callback(self._hooks.on_stopped, record.instance)
 
-    async def _become_terminated(self, life: _Life) -> None:
+    async def _become_terminated(self, record: _InstanceRecord) -> None:
         """Terminate the instance in moto, first disassociating its Elastic IP, which moto would leave attached."""
-        ask = self._backend.ask
+        ask = self._backend.call
         addresses = await ask("ec2", "DescribeAddresses")
         for address in addresses.get("Addresses", []):
-            if address.get("InstanceId") == life.instance.id and address.get("AssociationId"):
+            if address.get("InstanceId") == record.instance.id and address.get("AssociationId"):
                 await ask("ec2", "DisassociateAddress", AssociationId=address["AssociationId"])
-        await ask("ec2", "TerminateInstances", InstanceIds=[life.instance.id])
-        self._turn(life, "terminated")
-        await self._call(self._hooks.on_terminated, life.instance)
+        await ask("ec2", "TerminateInstances", InstanceIds=[record.instance.id])
+        self._set_state(record, "terminated")
+        await self._run_callback(self._hooks.on_terminated, record.instance)
 
-    async def _call(self, callback: Callback | None, instance: Instance) -> None:
+    async def _run_callback(self, callback: Callback | None, instance: EmulatedInstance) -> None:
         if callback is None:
             return
         try:
@@ -368,11 +383,11 @@ class Instances:
             self.hook_errors.append(f"{instance.id}: {type(error).__name__}: {error}")
             _LOG.exception("power callback of %s failed", instance.id)
 
-    async def readdress(self) -> None:
+    async def refresh_public_ips(self) -> None:
         """Read the public addresses from moto and run the callback for each one that changed."""
-        for reservation in (await self._backend.ask("ec2", "DescribeInstances"))["Reservations"]:
+        for reservation in (await self._backend.call("ec2", "DescribeInstances"))["Reservations"]:
             for row in reservation["Instances"]:
-                record = self._lives.get(row["InstanceId"])
+                record = self._records.get(row["InstanceId"])
                 address = row.get("PublicIpAddress")
                 if (
                     record is not None
@@ -380,21 +395,21 @@ class Instances:
                     and record.instance.public_ip != address
                 ):
                     record.instance = replace(record.instance, public_ip=address)
-                    await self._call(self._hooks.on_addressed, record.instance)
+                    await self._run_callback(self._hooks.on_public_ip_changed, record.instance)
 
-    def retag(self, instance_id: str, tags: Mapping[str, str]) -> None:
+    def add_tags(self, instance_id: str, tags: Mapping[str, str]) -> None:
         """Record tags that were added after launch."""
-        record = self._lives[instance_id]
+        record = self._records[instance_id]
         record.instance = replace(record.instance, tags={**record.instance.tags, **tags})
 
 
-def _by_user(life: _Life) -> None:
+def _mark_user_initiated(record: _InstanceRecord) -> None:
     timestamp = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S GMT")
-    life.reason_code = "Client.UserInitiatedShutdown"
-    life.reason = f"User initiated ({timestamp})"
+    record.reason_code = "Client.UserInitiatedShutdown"
+    record.reason = f"User initiated ({timestamp})"
 
 
-def _has(row: Mapping[str, Any], name: str, values: list[str]) -> bool:
+def _matches_filter(row: Mapping[str, Any], name: str, values: list[str]) -> bool:
     getters: dict[str, Callable[[], list[str]]] = {
         "availability-zone": lambda: [row["AvailabilityZone"]],
         "instance-state-name": lambda: [row["InstanceState"]["Name"]],

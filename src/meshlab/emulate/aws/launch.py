@@ -6,20 +6,20 @@ import copy
 from typing import Any
 
 from meshlab.emulate.aws import wire
-from meshlab.emulate.aws.images import talos_of
-from meshlab.emulate.aws.instances import Instance
-from meshlab.emulate.aws.rules.context import World
+from meshlab.emulate.aws.images import parse_talos_version
+from meshlab.emulate.aws.instances import EmulatedInstance
+from meshlab.emulate.aws.rules.context import RuleContext
 from meshlab.emulate.aws.rules.launch import (
-    decoded_user_data,
-    first_interface,
-    groups_of,
-    private_address_of,
-    subnet_of,
+    decode_user_data,
+    get_primary_interface,
+    get_private_address,
+    get_security_group_ids,
+    get_subnet_id,
 )
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 
-async def merge_template(call: Call, world: World) -> None:
+async def merge_template(call: AwsRequest, context: RuleContext) -> None:
     """Fill unset parameters from the launch template. Tags are merged, and the call's tags take precedence.
 
     Source: RunInstances reference: "Any parameters that you specify in RunInstances override the same
@@ -31,7 +31,7 @@ async def merge_template(call: Call, world: World) -> None:
     template_ref = {k: template[k] for k in ("LaunchTemplateId", "LaunchTemplateName") if template.get(k)}
     version = template.get("Version") or "$Default"
     try:
-        response = await world.backend.ask(
+        response = await context.backend.call(
             "ec2", "DescribeLaunchTemplateVersions", Versions=[version], **template_ref
         )
         data = response["LaunchTemplateVersions"][0]["LaunchTemplateData"]
@@ -43,16 +43,16 @@ async def merge_template(call: Call, world: World) -> None:
         ) from None
     merged = copy.deepcopy(data)
     merged.update({k: v for k, v in call.params.items() if k != "TagSpecifications"})
-    tags = _merged_tags(data.get("TagSpecifications") or [], call.params.get("TagSpecifications") or [])
+    tags = _merge_tags(data.get("TagSpecifications") or [], call.params.get("TagSpecifications") or [])
     if tags:
         merged["TagSpecifications"] = tags
     call.params = merged
     call.amended = True
 
 
-def _merged_tags(below: list[dict[str, Any]], above: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def _merge_tags(defaults: list[dict[str, Any]], overrides: list[dict[str, Any]]) -> list[dict[str, Any]]:
     tags: dict[str, dict[str, str]] = {}
-    for specification in below + above:
+    for specification in defaults + overrides:
         resource_tags = tags.setdefault(specification["ResourceType"], {})
         resource_tags.update({tag["Key"]: tag["Value"] for tag in specification.get("Tags", [])})
     return [
@@ -61,7 +61,7 @@ def _merged_tags(below: list[dict[str, Any]], above: list[dict[str, Any]]) -> li
     ]
 
 
-def _root_volume_goes_with_the_instance(call: Call) -> None:
+def _default_volumes_to_delete_on_termination(call: AwsRequest) -> None:
     """Apply EC2's default of deleting the root volume on termination. moto keeps it."""
     for mapping in call.params.get("BlockDeviceMappings") or []:
         if mapping.get("Ebs") is not None and "DeleteOnTermination" not in mapping["Ebs"]:
@@ -69,14 +69,14 @@ def _root_volume_goes_with_the_instance(call: Call) -> None:
             call.amended = True
 
 
-def _interface_goes_with_the_instance(call: Call) -> None:
+def _default_interface_to_delete_on_termination(call: AwsRequest) -> None:
     """Specify the primary interface explicitly, because moto otherwise keeps it after termination."""
-    subnet = subnet_of(call.params)
-    address = private_address_of(call.params)
-    groups = groups_of(call.params)
-    if subnet is None or first_interface(call.params).get("NetworkInterfaceId"):
+    subnet = get_subnet_id(call.params)
+    address = get_private_address(call.params)
+    groups = get_security_group_ids(call.params)
+    if subnet is None or get_primary_interface(call.params).get("NetworkInterfaceId"):
         return
-    primary = {**first_interface(call.params), "DeviceIndex": 0, "SubnetId": subnet}
+    primary = {**get_primary_interface(call.params), "DeviceIndex": 0, "SubnetId": subnet}
     primary.pop("Groups", None)
     primary.setdefault("DeleteOnTermination", True)
     if address:
@@ -90,15 +90,15 @@ def _interface_goes_with_the_instance(call: Call) -> None:
     call.amended = True
 
 
-async def launch(call: Call, world: World) -> wire.Reply:
+async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
     """Launch instances in moto, apply protection flags and interface tags, and start tracking their state."""
-    _root_volume_goes_with_the_instance(call)
-    _interface_goes_with_the_instance(call)
-    reply = await world.backend.send(call)
-    if wire.error_of(call, reply) is not None:
+    _default_volumes_to_delete_on_termination(call)
+    _default_interface_to_delete_on_termination(call)
+    reply = await context.backend.send(call)
+    if wire.parse_error(call, reply) is not None:
         return reply
     result = wire.parse_reply(call, reply)
-    call_moto = world.backend.ask
+    call_moto = context.backend.call
     instance_type = call.params.get("InstanceType", "m1.small")
     described = await call_moto("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
     vcpus = int(described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"])
@@ -118,25 +118,25 @@ async def launch(call: Call, world: World) -> wire.Reply:
             if specification["ResourceType"] == "network-interface" and interfaces:
                 await call_moto("ec2", "CreateTags", Resources=list(interfaces), Tags=specification["Tags"])
         images = (await call_moto("ec2", "DescribeImages", ImageIds=[row["ImageId"]]))["Images"]
-        instance = Instance(
+        instance = EmulatedInstance(
             id=instance_id,
             zone=row["Placement"]["AvailabilityZone"],
-            private_ip=row.get("PrivateIpAddress") or private_address_of(call.params) or "",
+            private_ip=row.get("PrivateIpAddress") or get_private_address(call.params) or "",
             tags={tag["Key"]: tag["Value"] for tag in row.get("Tags", [])},
-            user_data=decoded_user_data(call.params),
+            user_data=decode_user_data(call.params),
             public_ip=row.get("PublicIpAddress"),
             subnet=row.get("SubnetId", ""),
             vcpus=vcpus,
-            talos=talos_of(images[0]["Name"]),
+            talos=parse_talos_version(images[0]["Name"]),
             disk_key=next(filter(None, keys), None),
             profile=profile.get("Name") or str(profile.get("Arn", "")).rpartition("/")[2] or None,
         )
-        world.instances.launched(instance)
-        world.instances.amend(row)
-    return wire.write_result(call, result)
+        context.instances.register(instance)
+        context.instances.overlay_state(row)
+    return wire.serialize_result(call, result)
 
 
-async def describe(call: Call, world: World, hidden: Any) -> wire.Reply:
+async def describe(call: AwsRequest, context: RuleContext, is_hidden: Any) -> wire.AwsResponse:
     """Implement DescribeInstances with tracked states, the client-token filter and read lag."""
     state_fields = {"instance-state-name": "Name", "instance-state-code": "Code"}
     filters = call.params.get("Filters") or []
@@ -144,14 +144,16 @@ async def describe(call: Call, world: World, hidden: Any) -> wire.Reply:
     if local_filters:
         call.params["Filters"] = [f for f in filters if f not in local_filters]
         call.amended = True
-    reply = await world.backend.send(call)
-    if wire.error_of(call, reply) is not None:
+    reply = await context.backend.send(call)
+    if wire.parse_error(call, reply) is not None:
         return reply
     result = wire.parse_reply(call, reply)
     reservations = []
     for reservation in result.get("Reservations", []):
         rows = [
-            world.instances.amend(row) for row in reservation["Instances"] if not hidden(row["InstanceId"])
+            context.instances.overlay_state(row)
+            for row in reservation["Instances"]
+            if not is_hidden(row["InstanceId"])
         ]
         for condition in local_filters:
             if condition["Name"] == "client-token":
@@ -162,4 +164,4 @@ async def describe(call: Call, world: World, hidden: Any) -> wire.Reply:
         if rows:
             reservations.append({**reservation, "Instances": rows})
     result["Reservations"] = reservations
-    return wire.write_result(call, result)
+    return wire.serialize_result(call, result)

@@ -11,21 +11,21 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 ACCOUNT = "123456789012"
-_REMOVED = "<sensitiveDataRemoved>"
-_SENSITIVE = {"UserData", "Plaintext", "SecretString", "Password"}
-_ENDPOINT = {
+_REDACTED = "<sensitiveDataRemoved>"
+_SENSITIVE_PARAMS = {"UserData", "Plaintext", "SecretString", "Password"}
+_ENDPOINT_PREFIXES = {
     "elbv2": "elasticloadbalancing",
     "service-quotas": "servicequotas",
     "resourcegroupstaggingapi": "tagging",
 }
-_PAGE = 50
+_MAX_PAGE_SIZE = 50
 
 
 @dataclass(frozen=True)
-class Entry:
+class RequestLogEntry:
     """One request, without its body.
 
     ``code`` is "ok", the error code, or "lost-reply"; ``params`` hold no secrets.
@@ -49,14 +49,14 @@ class Entry:
     invoked_by: str = ""
 
 
-def without_secrets(value: Any) -> Any:
+def redact_params(value: Any) -> Any:
     """Return parameters as CloudTrail shows them, with secrets and binary values redacted."""
     if isinstance(value, Mapping):
-        return {k: _REMOVED if k in _SENSITIVE else without_secrets(v) for k, v in value.items()}
+        return {k: _REDACTED if k in _SENSITIVE_PARAMS else redact_params(v) for k, v in value.items()}
     if isinstance(value, list):
-        return [without_secrets(item) for item in value]
+        return [redact_params(item) for item in value]
     if isinstance(value, bytes):
-        return _REMOVED
+        return _REDACTED
     if isinstance(value, datetime):
         return value.isoformat()
     return value
@@ -66,14 +66,20 @@ class RequestLog:
     """All requests in order of completion, optionally also appended to a JSON Lines file."""
 
     def __init__(self, path: Path | None = None) -> None:
-        self._entries: list[Entry] = []
+        self._entries: list[RequestLogEntry] = []
         self._path = path
 
     def add(
-        self, call: Call, code: str, *, message: str = "", committed: bool, resources: tuple[str, ...] = ()
+        self,
+        call: AwsRequest,
+        code: str,
+        *,
+        message: str = "",
+        committed: bool,
+        resources: tuple[str, ...] = (),
     ) -> None:
         """Record a completed request."""
-        entry = Entry(
+        entry = RequestLogEntry(
             time.time(),
             call.service,
             call.operation,
@@ -83,23 +89,25 @@ class RequestLog:
             call.dry_run,
             code,
             committed,
-            without_secrets(call.params),
+            redact_params(call.params),
             resources,
             message,
             call.access_key,
             next((v for k, v in call.headers.items() if k.lower() == "user-agent"), ""),
             "us-east-1" if call.service in ("iam", "route53") else call.region,
         )
-        self._keep(entry)
+        self._append(entry)
 
-    def ended_by_group(self, instance_id: str, region: str) -> None:
+    def record_autoscaling_termination(self, instance_id: str, region: str) -> None:
         """Record a TerminateInstances call by Auto Scaling, without terminating the instance."""
         call = ("ec2", "TerminateInstances", str(uuid.uuid4()), None, True, False, "ok", True)
         params = {"InstanceIds": [instance_id]}
         service = "autoscaling.amazonaws.com"
-        self._keep(Entry(time.time(), *call, params, (instance_id,), region=region, invoked_by=service))
+        self._append(
+            RequestLogEntry(time.time(), *call, params, (instance_id,), region=region, invoked_by=service)
+        )
 
-    def _keep(self, entry: Entry) -> None:
+    def _append(self, entry: RequestLogEntry) -> None:
         self._entries.append(entry)
         if self._path is not None:
             with self._path.open("a", encoding="utf-8") as file:
@@ -108,16 +116,16 @@ class RequestLog:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def __iter__(self) -> Iterator[Entry]:
+    def __iter__(self) -> Iterator[RequestLogEntry]:
         return iter(list(self._entries))
 
-    def of(self, operation: str) -> list[Entry]:
+    def find(self, operation: str) -> list[RequestLogEntry]:
         """Return the requests for an operation."""
         return [entry for entry in self._entries if entry.operation == operation]
 
-    def committed(self, operation: str) -> list[Entry]:
+    def find_committed(self, operation: str) -> list[RequestLogEntry]:
         """Return the requests for an operation that committed a change, regardless of the response."""
-        return [entry for entry in self.of(operation) if entry.committed]
+        return [entry for entry in self.find(operation) if entry.committed]
 
     def lookup_events(self, params: Mapping[str, Any], *, lag_s: float, region: str) -> dict[str, Any]:
         """Implement CloudTrail LookupEvents: newest first, at most 50 per page, and at most one lookup attribute.
@@ -127,8 +135,8 @@ class RequestLog:
         attributes = params.get("LookupAttributes") or []
         if len(attributes) > 1:
             raise AwsFault("InvalidLookupAttributesException", "You can specify only one lookup attribute.")
-        start = _seconds(params.get("StartTime"))
-        end = _seconds(params.get("EndTime"))
+        start = _to_unix_seconds(params.get("StartTime"))
+        end = _to_unix_seconds(params.get("EndTime"))
         if start is not None and end is not None and start > end:
             raise AwsFault("InvalidTimeRangeException", "The start time is after the end time.")
         horizon = time.time() - lag_s
@@ -141,13 +149,13 @@ class RequestLog:
                 or (end is not None and event_time > end)
             ):
                 continue
-            row = _event(entry)
+            row = _build_cloudtrail_event(entry)
             if all(
-                _selected(entry, row, attribute["AttributeKey"], attribute["AttributeValue"])
+                _matches_attribute(entry, row, attribute["AttributeKey"], attribute["AttributeValue"])
                 for attribute in attributes
             ):
                 rows.append(row)
-        size = min(int(params.get("MaxResults") or _PAGE), _PAGE)
+        size = min(int(params.get("MaxResults") or _MAX_PAGE_SIZE), _MAX_PAGE_SIZE)
         offset = int(params.get("NextToken") or 0)
         result: dict[str, Any] = {"Events": rows[offset : offset + size]}
         if offset + size < len(rows):
@@ -155,13 +163,13 @@ class RequestLog:
         return result
 
 
-def _seconds(value: datetime | None) -> int | None:
+def _to_unix_seconds(value: datetime | None) -> int | None:
     if value is None:
         return None
     return int((value if value.tzinfo else value.replace(tzinfo=UTC)).timestamp())
 
 
-def _selected(entry: Entry, row: Mapping[str, Any], key: str, value: str) -> bool:
+def _matches_attribute(entry: RequestLogEntry, row: Mapping[str, Any], key: str, value: str) -> bool:
     if key == "ResourceName":
         return value in entry.resources
     if key == "ResourceType":
@@ -179,7 +187,7 @@ def _selected(entry: Entry, row: Mapping[str, Any], key: str, value: str) -> boo
     return bool(row[field_of[key]] == value)
 
 
-_TYPES = {
+_RESOURCE_TYPES = {
     "i": "AWS::EC2::Instance",
     "vpc": "AWS::EC2::VPC",
     "subnet": "AWS::EC2::Subnet",
@@ -194,8 +202,8 @@ _TYPES = {
 }
 
 
-def _event(entry: Entry) -> dict[str, Any]:
-    source = f"{_ENDPOINT.get(entry.service, entry.service)}.amazonaws.com"
+def _build_cloudtrail_event(entry: RequestLogEntry) -> dict[str, Any]:
+    source = f"{_ENDPOINT_PREFIXES.get(entry.service, entry.service)}.amazonaws.com"
     event_time = datetime.fromtimestamp(int(entry.time), UTC)
     failed = entry.code not in ("ok", "lost-reply")
     event_id = str(uuid.uuid5(uuid.NAMESPACE_OID, entry.request_id))
@@ -226,7 +234,7 @@ def _event(entry: Entry) -> dict[str, Any]:
         "eventCategory": "Management",
     }
     resources = [
-        {"ResourceType": _TYPES.get(name.partition("-")[0], "AWS::Other"), "ResourceName": name}
+        {"ResourceType": _RESOURCE_TYPES.get(name.partition("-")[0], "AWS::Other"), "ResourceName": name}
         for name in entry.resources
     ]
     return {

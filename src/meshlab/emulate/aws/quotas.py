@@ -15,7 +15,7 @@ _SERVICES = {
 }
 
 
-def _quotas(service: str, settings: AwsSettings) -> list[dict[str, Any]]:
+def _list_quotas(service: str, settings: AwsSettings) -> list[dict[str, Any]]:
     name = "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances"
     rows = [
         ("ec2", STANDARD_VCPU_QUOTA, name, float(settings.standard_vcpus)),
@@ -50,7 +50,7 @@ def get_service_quota(params: Mapping[str, Any], settings: AwsSettings) -> dict[
     """Implement GetServiceQuota, or return None to defer to moto. Source: Service Quotas API reference."""
     if params.get("ServiceCode") not in _SERVICES:
         return None
-    for row in _quotas(params["ServiceCode"], settings):
+    for row in _list_quotas(params["ServiceCode"], settings):
         if row["QuotaCode"] == params.get("QuotaCode"):
             return {"Quota": row}
     raise AwsFault(
@@ -61,4 +61,4 @@ def get_service_quota(params: Mapping[str, Any], settings: AwsSettings) -> dict[
 def list_service_quotas(params: Mapping[str, Any], settings: AwsSettings) -> dict[str, Any] | None:
     """Implement ListServiceQuotas, or return None to defer to moto."""
     service = params.get("ServiceCode", "")
-    return {"Quotas": _quotas(service, settings)} if service in _SERVICES else None
+    return {"Quotas": _list_quotas(service, settings)} if service in _SERVICES else None

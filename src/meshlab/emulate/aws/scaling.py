@@ -12,8 +12,8 @@ from typing import Any
 
 from meshlab.emulate.aws import launch, wire
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.context import World
-from meshlab.emulate.aws.wire import AwsFault, Call, Reply
+from meshlab.emulate.aws.rules.context import RuleContext
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest, AwsResponse
 from meshlab.live.aws.scaling import GROUP_TAG, SUSPENDED
 
 OPERATIONS = (
@@ -33,11 +33,13 @@ def group_arn(region: str, name: str) -> str:
     return f"arn:aws:autoscaling:{region}:{ACCOUNT}:autoScalingGroup:0:autoScalingGroupName/{name}"
 
 
-def launch_call(settings: dict[str, Any], region: str) -> Call:
+def build_launch_call(settings: dict[str, Any], region: str) -> AwsRequest:
     """Return the RunInstances call of a group with these settings."""
     subnet = settings.get("VPCZoneIdentifier", "").partition(",")[0]
     params = {"MinCount": 1, "MaxCount": 1, "LaunchTemplate": settings["LaunchTemplate"]}
-    return wire.write_call("ec2", "RunInstances", params | ({"SubnetId": subnet} if subnet else {}), region)
+    return wire.build_request(
+        "ec2", "RunInstances", params | ({"SubnetId": subnet} if subnet else {}), region
+    )
 
 
 def _require(condition: object, message: str) -> None:
@@ -46,7 +48,7 @@ def _require(condition: object, message: str) -> None:
 
 
 @dataclass
-class _Group:
+class _ScalingGroup:
     settings: dict[str, Any] = field(default_factory=dict)
     members: list[str] = field(default_factory=list)
     suspended: set[str] = field(default_factory=set)
@@ -60,38 +62,38 @@ class _Group:
         )
         self.settings = new
 
-    def resize(self, by: int) -> None:
-        self.configure({"DesiredCapacity": self.settings["DesiredCapacity"] + by})
+    def resize(self, delta: int) -> None:
+        self.configure({"DesiredCapacity": self.settings["DesiredCapacity"] + delta})
 
 
 class ScalingGroups:
     """The groups of one account."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
-        self._groups: dict[str, _Group] = {}
+    def __init__(self, context: RuleContext) -> None:
+        self._context = context
+        self._groups: dict[str, _ScalingGroup] = {}
 
-    async def answer(self, call: Call) -> Reply:
+    async def handle(self, call: AwsRequest) -> AwsResponse:
         """Carry out one of `OPERATIONS`."""
-        now = self._world.clock()
+        now = self._context.clock()
         self._groups = {
             name: group
             for name, group in self._groups.items()
             if group.deleted_at is None or group.deleted_at > now
         }
         if call.operation == "DescribeAutoScalingGroups":
-            return wire.write_result(call, {"AutoScalingGroups": self._describe(call.params)})
+            return wire.serialize_result(call, {"AutoScalingGroups": self._describe(call.params)})
         name = call.params["AutoScalingGroupName"]
         if call.operation == "CreateAutoScalingGroup":
             self._create(name, call.params)
         else:
             _require(name in self._groups, f"AutoScalingGroup name not found - {name}")
             await self._change(call.operation, name, call.params)
-        return wire.write_result(call, {})
+        return wire.serialize_result(call, {})
 
     async def reconcile(self) -> None:
         """Replace stopped or terminated members and converge on the desired capacity, unless that is suspended."""
-        instances = self._world.instances
+        instances = self._context.instances
         for name, group in self._groups.items():
             desired = group.settings["DesiredCapacity"]
             retained = group.members
@@ -109,27 +111,27 @@ class ScalingGroups:
             retained = retained[:desired] + [
                 instance_id
                 for instance_id in retained[desired:]
-                if self._state(group, instance_id) != "Pending"
+                if self._get_lifecycle_state(group, instance_id) != "Pending"
             ]
             await self._terminate(
                 [instance_id for instance_id in group.members if instance_id not in retained]
             )
             group.members = retained
             for _ in range(0 if "Launch" in group.suspended else desired - len(retained)):
-                call = launch_call(group.settings, self._world.settings.region)
-                await launch.merge_template(call, self._world)
-                result = wire.parse_reply(call, await launch.launch(call, self._world))
+                call = build_launch_call(group.settings, self._context.settings.region)
+                await launch.merge_template(call, self._context)
+                result = wire.parse_reply(call, await launch.launch(call, self._context))
                 await self._add(name, [row["InstanceId"] for row in result["Instances"]])
 
-    def _state(self, group: _Group, member: str) -> str:
-        return "Pending" if self._world.clock() < group.in_service_at[member] else "InService"
+    def _get_lifecycle_state(self, group: _ScalingGroup, member: str) -> str:
+        return "Pending" if self._context.clock() < group.in_service_at[member] else "InService"
 
     def _create(self, name: str, params: dict[str, Any]) -> None:
         if name in self._groups:
             raise AwsFault("AlreadyExists", f"AutoScalingGroup by this name already exists - {name}")
         _require("LaunchTemplate" in params, "The AWS emulator supports only groups with a launch template.")
-        group = _Group()
-        arn = group_arn(self._world.settings.region, name)
+        group = _ScalingGroup()
+        arn = group_arn(self._context.settings.region, name)
         defaults = {"DesiredCapacity": params["MinSize"], "HealthCheckType": "EC2", "DefaultCooldown": 300}
         group.configure(defaults | params | {"AutoScalingGroupARN": arn, "CreatedTime": datetime.now(UTC)})
         self._groups[name] = group
@@ -155,7 +157,7 @@ class ScalingGroups:
                 )
                 for instance_id in ids:
                     _require(
-                        self._world.instances.state(instance_id) == "running",
+                        self._context.instances.state(instance_id) == "running",
                         f"Instance {instance_id} is not running.",
                     )
                     is_attached = any(instance_id in other.members for other in self._groups.values())
@@ -166,25 +168,27 @@ class ScalingGroups:
                 _require(set(ids) <= set(group.members), f"The instance is not part of the group {name}.")
                 for instance_id in ids:
                     _require(
-                        self._state(group, instance_id) == "InService",
+                        self._get_lifecycle_state(group, instance_id) == "InService",
                         f"The instance {instance_id} is not in InService or Standby.",
                     )
                 group.resize(-len(ids) if params["ShouldDecrementDesiredCapacity"] else 0)
                 group.members = [instance_id for instance_id in group.members if instance_id not in ids]
-                await self._world.backend.ask("ec2", "DeleteTags", Resources=ids, Tags=[{"Key": GROUP_TAG}])
+                await self._context.backend.call(
+                    "ec2", "DeleteTags", Resources=ids, Tags=[{"Key": GROUP_TAG}]
+                )
             case "DeleteAutoScalingGroup":
                 if group.members and not params.get("ForceDelete"):
                     raise AwsFault("ResourceInUse", "You cannot delete a group that still has instances.")
                 members, group.members = group.members, []
                 group.configure({"MinSize": 0, "DesiredCapacity": 0, "Status": "Delete in progress"})
-                group.deleted_at = self._world.clock() + self._world.settings.timings.shutting_down_s
+                group.deleted_at = self._context.clock() + self._context.settings.timings.shutting_down_s
                 await self._terminate(members)
 
     async def _add(self, name: str, ids: list[str]) -> None:
         self._groups[name].members += ids
-        ready = self._world.clock() + self._world.settings.timings.pending_s
+        ready = self._context.clock() + self._context.settings.timings.pending_s
         self._groups[name].in_service_at |= dict.fromkeys(ids, ready)
-        await self._world.backend.ask(
+        await self._context.backend.call(
             "ec2", "CreateTags", Resources=ids, Tags=[{"Key": GROUP_TAG, "Value": name}]
         )
 
@@ -192,8 +196,8 @@ class ScalingGroups:
         """Termination protection does not apply to Auto Scaling."""
         for instance_id in ids:
             unprotected = {"InstanceId": instance_id, "DisableApiTermination": {"Value": False}}
-            await self._world.backend.ask("ec2", "ModifyInstanceAttribute", **unprotected)
-        self._world.instances.terminate(ids)
+            await self._context.backend.call("ec2", "ModifyInstanceAttribute", **unprotected)
+        self._context.instances.terminate(ids)
 
     def _describe(self, params: dict[str, Any]) -> list[dict[str, Any]]:
         rows = []
@@ -205,7 +209,10 @@ class ScalingGroups:
             )
             if selected and name in (params.get("AutoScalingGroupNames") or [name]):
                 members = [
-                    {"InstanceId": instance_id, "LifecycleState": self._state(group, instance_id)}
+                    {
+                        "InstanceId": instance_id,
+                        "LifecycleState": self._get_lifecycle_state(group, instance_id),
+                    }
                     for instance_id in group.members
                 ]
                 suspended = [{"ProcessName": process} for process in sorted(group.suspended)]

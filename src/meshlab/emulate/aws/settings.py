@@ -57,7 +57,7 @@ class AwsSettings:
     ----------
     zone_ids
         Zone IDs by zone name, which differ between AWS accounts. Unlisted zones use moto's IDs.
-    page
+    page_size
         The default number of results per page. Real EC2 pages are larger.
     refused_networks
         Networks that a VPC must not overlap, with reasons. AWS enforces the first four.
@@ -70,7 +70,7 @@ class AwsSettings:
     standard_vcpus: int = 64
     addresses: int = 5
     seed: int = 0
-    page: int = 5
+    page_size: int = 5
     zone_ids: Mapping[str, str] = field(default_factory=dict)
     refused_networks: tuple[tuple[IPv4Network, str], ...] = (
         (IPv4Network("0.0.0.0/8"), "this network"),

@@ -16,26 +16,26 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from urllib.parse import parse_qsl, quote
 
-from meshlab.emulate.aws.wire import AwsFault, Call, protocol
-from meshlab.live.aws.credentials import Credentials
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest, protocol
+from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.secret import Secret
 
-_SKEW = timedelta(minutes=15)
-_HEADER = re.compile(
+_MAX_CLOCK_SKEW = timedelta(minutes=15)
+_AUTHORIZATION_PATTERN = re.compile(
     r"AWS4-HMAC-SHA256\s+Credential=(?P<key>[^/,\s]+)/(?P<scope>[^,\s]+),\s*"
     r"SignedHeaders=(?P<headers>[^,\s]+),\s*Signature=(?P<signature>[0-9a-f]{64})\s*"
 )
 
 
-def new_credentials() -> Credentials:
+def generate_credentials() -> AwsCredentials:
     """Generate a random access key in AWS format."""
     letters = string.ascii_uppercase + "234567"
     key = "AKIA" + "".join(secrets.choice(letters) for _ in range(16))
-    return Credentials(key, Secret(secrets.token_urlsafe(30), name="AWS secret key"))
+    return AwsCredentials(key, Secret(secrets.token_urlsafe(30), name="AWS secret key"))
 
 
 @dataclass(frozen=True)
-class Refusal:
+class AuthErrorSpec:
     """An authentication error, with its code and HTTP status for each wire protocol."""
 
     ec2: tuple[str, int]
@@ -43,33 +43,33 @@ class Refusal:
     json: tuple[str, int]
     message: str
 
-    def fault(self, call: Call) -> AwsFault:
+    def to_fault(self, call: AwsRequest) -> AwsFault:
         """Return the error in the form that the called service uses."""
         code, status = {"ec2": self.ec2, "json": self.json}.get(protocol(call.service), self.query)
         message = "AWS was not able to validate the provided access credentials"
         return AwsFault(code, message if code == "AuthFailure" else self.message, status)
 
 
-UNSIGNED = Refusal(
+UNSIGNED = AuthErrorSpec(
     ("MissingAuthenticationToken", 403),
     ("MissingAuthenticationToken", 403),
     ("MissingAuthenticationTokenException", 403),
     "Request is missing Authentication Token",
 )
-UNKNOWN_KEY = Refusal(
+UNKNOWN_KEY = AuthErrorSpec(
     ("AuthFailure", 401),
     ("InvalidClientTokenId", 403),
     ("UnrecognizedClientException", 400),
     "The security token included in the request is invalid.",
 )
-WRONG_SIGNATURE = Refusal(
+WRONG_SIGNATURE = AuthErrorSpec(
     ("AuthFailure", 401),
     ("SignatureDoesNotMatch", 403),
     ("InvalidSignatureException", 400),
     "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key "
     "and signing method. Consult the service documentation for details.",
 )
-EXPIRED = Refusal(
+EXPIRED = AuthErrorSpec(
     ("RequestExpired", 400),
     ("SignatureDoesNotMatch", 403),
     ("InvalidSignatureException", 400),
@@ -77,7 +77,7 @@ EXPIRED = Refusal(
 )
 
 
-def check(call: Call, query: str, credentials: Credentials, now: datetime) -> None:
+def check(call: AwsRequest, query: str, credentials: AwsCredentials, now: datetime) -> None:
     """Verify that a call is unmodified, signed with `credentials`, and dated within 15 minutes of `now`.
 
     Parameters
@@ -91,25 +91,27 @@ def check(call: Call, query: str, credentials: Credentials, now: datetime) -> No
         Verification failed.
     """
     headers = {name.lower(): " ".join(value.split()) for name, value in call.headers.items()}
-    authorization = _HEADER.fullmatch(headers.get("authorization", ""))
+    authorization = _AUTHORIZATION_PATTERN.fullmatch(headers.get("authorization", ""))
     timestamp = headers.get("x-amz-date", "")
     if authorization is None or not timestamp:
-        raise UNSIGNED.fault(call)
+        raise UNSIGNED.to_fault(call)
     if not hmac.compare_digest(authorization["key"].encode(), credentials.access_key.encode()):
-        raise UNKNOWN_KEY.fault(call)
+        raise UNKNOWN_KEY.to_fault(call)
     signed = authorization["headers"].split(";")
     required_headers = {"host", *(name for name in headers if name.startswith("x-amz-"))}
     if not required_headers <= set(signed) or not authorization["scope"].startswith(f"{timestamp[:8]}/"):
-        raise WRONG_SIGNATURE.fault(call)
-    canonical = _canonical(call, query, headers, signed)
-    expected = _signature(credentials.secret_key, timestamp, authorization["scope"], canonical)
+        raise WRONG_SIGNATURE.to_fault(call)
+    canonical = _build_canonical_request(call, query, headers, signed)
+    expected = _compute_signature(credentials.secret_key, timestamp, authorization["scope"], canonical)
     if not hmac.compare_digest(expected, authorization["signature"]):
-        raise WRONG_SIGNATURE.fault(call)
-    if abs(now - _moment(timestamp, call)) > _SKEW:
-        raise EXPIRED.fault(call)
+        raise WRONG_SIGNATURE.to_fault(call)
+    if abs(now - _parse_timestamp(timestamp, call)) > _MAX_CLOCK_SKEW:
+        raise EXPIRED.to_fault(call)
 
 
-def _canonical(call: Call, query: str, headers: Mapping[str, str], signed: list[str]) -> str:
+def _build_canonical_request(
+    call: AwsRequest, query: str, headers: Mapping[str, str], signed: list[str]
+) -> str:
     """Build the canonical request. The body hash is always computed, never taken from a header."""
     pairs = sorted(
         (quote(name, safe="-_.~"), quote(value, safe="-_.~"))
@@ -128,17 +130,17 @@ def _canonical(call: Call, query: str, headers: Mapping[str, str], signed: list[
     )
 
 
-def _signature(secret: Secret[str], stamp: str, scope: str, canonical: str) -> str:
+def _compute_signature(secret: Secret[str], timestamp: str, scope: str, canonical: str) -> str:
     key = f"AWS4{secret.reveal()}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
     digest = hashlib.sha256(canonical.encode()).hexdigest()
-    text = f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{digest}"
+    text = f"AWS4-HMAC-SHA256\n{timestamp}\n{scope}\n{digest}"
     return hmac.digest(key, text.encode(), "sha256").hex()
 
 
-def _moment(stamp: str, call: Call) -> datetime:
+def _parse_timestamp(timestamp: str, call: AwsRequest) -> datetime:
     try:
-        return datetime.strptime(stamp, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+        return datetime.strptime(timestamp, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
-        raise WRONG_SIGNATURE.fault(call) from None
+        raise WRONG_SIGNATURE.to_fault(call) from None

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.context import World
+from meshlab.emulate.aws.rules.context import RuleContext
 
 
 async def get_resources(
-    params: Mapping[str, Any], world: World, hidden: Callable[[str], bool]
+    params: Mapping[str, Any], context: RuleContext, is_hidden: Callable[[str], bool]
 ) -> dict[str, Any]:
     """Return tagged resources, except IAM resources, filtered by tag and type.
 
@@ -18,32 +18,32 @@ async def get_resources(
     deleted resources for a while. The emulator lists them forever: all EC2 resources, and others that were
     listed at least once.
     """
-    tags_by_arn = world.once_tagged
-    rows = (await world.backend.ask("ec2", "DescribeTags")).get("Tags", [])
+    tags_by_arn = context.tags_by_arn
+    rows = (await context.backend.call("ec2", "DescribeTags")).get("Tags", [])
     for tags in (tags for arn, tags in tags_by_arn.items() if arn.startswith("arn:aws:ec2:")):
         tags.clear()
     for row in rows:
-        if not hidden(row["ResourceId"]):
-            arn = f"arn:aws:ec2:{world.settings.region}:{ACCOUNT}:{row['ResourceType']}/{row['ResourceId']}"
+        if not is_hidden(row["ResourceId"]):
+            arn = f"arn:aws:ec2:{context.settings.region}:{ACCOUNT}:{row['ResourceType']}/{row['ResourceId']}"
             tags_by_arn.setdefault(arn, {})[row["Key"]] = row["Value"]
-    async for mapping in _of_other_services(world):
+    async for mapping in _iter_moto_resources(context):
         arn = mapping["ResourceARN"]
         if not arn.startswith("arn:aws:ec2:"):
             tags_by_arn[arn] = {tag["Key"]: tag["Value"] for tag in mapping["Tags"]}
     mappings = [
         {"ResourceARN": arn, "Tags": [{"Key": k, "Value": v} for k, v in sorted(tags.items())]}
         for arn, tags in sorted(tags_by_arn.items())
-        if _chosen(tags, params.get("TagFilters") or [])
-        and _of_type(arn, params.get("ResourceTypeFilters") or [])
+        if _matches_tag_filters(tags, params.get("TagFilters") or [])
+        and _matches_type_filters(arn, params.get("ResourceTypeFilters") or [])
     ]
     return {"ResourceTagMappingList": mappings}
 
 
-async def _of_other_services(world: World) -> AsyncIterator[dict[str, Any]]:
+async def _iter_moto_resources(context: RuleContext) -> AsyncIterator[dict[str, Any]]:
     """Yield the results of moto's GetResources across all pages."""
     params: dict[str, str] = {}
     while True:
-        response = await world.backend.ask("resourcegroupstaggingapi", "GetResources", **params)
+        response = await context.backend.call("resourcegroupstaggingapi", "GetResources", **params)
         for mapping in response.get("ResourceTagMappingList", []):
             yield mapping
         if not response.get("PaginationToken"):
@@ -51,7 +51,7 @@ async def _of_other_services(world: World) -> AsyncIterator[dict[str, Any]]:
         params = {"PaginationToken": response["PaginationToken"]}
 
 
-_LISTINGS = {
+_DESCRIBE_OPERATIONS = {
     "vpc": ("DescribeVpcs", "Vpcs", "VpcId"),
     "subnet": ("DescribeSubnets", "Subnets", "SubnetId"),
     "security-group": ("DescribeSecurityGroups", "SecurityGroups", "GroupId"),
@@ -64,20 +64,20 @@ _LISTINGS = {
 }
 
 
-async def existing(world: World, kinds: set[str]) -> dict[str, set[str]]:
+async def list_existing_ids(context: RuleContext, kinds: set[str]) -> dict[str, set[str]]:
     """Return the IDs of existing resources by type. Tags cannot show this, because moto keeps them after deletion."""
     existing = {}
-    for kind in sorted(kinds & set(_LISTINGS)):
-        operation, key, id_key = _LISTINGS[kind]
-        existing[kind] = {row.get(id_key, "") for row in await world.listed(operation, key)}
+    for kind in sorted(kinds & set(_DESCRIBE_OPERATIONS)):
+        operation, key, id_key = _DESCRIBE_OPERATIONS[kind]
+        existing[kind] = {row.get(id_key, "") for row in await context.describe(operation, key)}
     return existing
 
 
-def _chosen(tags: Mapping[str, str], filters: list[dict[str, Any]]) -> bool:
+def _matches_tag_filters(tags: Mapping[str, str], filters: list[dict[str, Any]]) -> bool:
     return all(f["Key"] in tags and (not f.get("Values") or tags[f["Key"]] in f["Values"]) for f in filters)
 
 
-def _of_type(arn: str, types: list[str]) -> bool:
+def _matches_type_filters(arn: str, types: list[str]) -> bool:
     parts = arn.split(":", 5)
     service = parts[2]
     kind = parts[5].partition("/")[0]

@@ -12,32 +12,32 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
-_LONGEST = 64
+_MAX_TOKEN_LENGTH = 64
 
 
 @dataclass(frozen=True)
-class Bound:
+class TokenBinding:
     """The parameter digest and result of the first call with a token."""
 
     digest: str
     result: dict[str, Any]
 
 
-def digest(call: Call) -> str:
+def hash_params(call: AwsRequest) -> str:
     """Return a one-way hash of the parameters that must be identical in a retry."""
     params = {k: v for k, v in call.params.items() if k not in ("ClientToken", "DryRun")}
     return hashlib.sha256(json.dumps(params, sort_keys=True, default=repr).encode()).hexdigest()
 
 
-class TokenBook:
+class ClientTokenStore:
     """The client tokens of successful calls. Failed calls do not consume their token."""
 
     def __init__(self) -> None:
-        self._bound: dict[tuple[str, str, str, str], Bound] = {}
+        self._bindings: dict[tuple[str, str, str, str], TokenBinding] = {}
 
-    def lookup(self, call: Call, scope: str, fingerprint: str) -> Bound | None:
+    def lookup(self, call: AwsRequest, scope: str, fingerprint: str) -> TokenBinding | None:
         """Return the binding of the call's token, or None if the token is absent or new.
 
         Raises
@@ -48,11 +48,11 @@ class TokenBook:
         token = call.token
         if token is None:
             return None
-        if len(token) > _LONGEST or not token.isascii():
+        if len(token) > _MAX_TOKEN_LENGTH or not token.isascii():
             raise AwsFault(
-                "InvalidParameterValue", f"Client token must be at most {_LONGEST} ASCII characters."
+                "InvalidParameterValue", f"Client token must be at most {_MAX_TOKEN_LENGTH} ASCII characters."
             )
-        binding = self._bound.get((call.service, call.operation, scope, token))
+        binding = self._bindings.get((call.service, call.operation, scope, token))
         if binding is not None and binding.digest != fingerprint:
             raise AwsFault(
                 "IdempotentParameterMismatch",
@@ -61,7 +61,9 @@ class TokenBook:
             )
         return binding
 
-    def bind(self, call: Call, scope: str, fingerprint: str, result: dict[str, Any]) -> None:
+    def bind(self, call: AwsRequest, scope: str, fingerprint: str, result: dict[str, Any]) -> None:
         """Store the result under the call's token, if it has one."""
         if call.token is not None:
-            self._bound[(call.service, call.operation, scope, call.token)] = Bound(fingerprint, result)
+            self._bindings[(call.service, call.operation, scope, call.token)] = TokenBinding(
+                fingerprint, result
+            )

@@ -16,9 +16,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
-_ID = re.compile(r"^([a-z]+(?:-assoc)?)-[0-9a-f]{8,17}$")
+_RESOURCE_ID_PATTERN = re.compile(r"^([a-z]+(?:-assoc)?)-[0-9a-f]{8,17}$")
 
 NOT_FOUND = {
     "vpc": ("InvalidVpcID.NotFound", "The vpc ID '{}' does not exist"),
@@ -38,7 +38,7 @@ NOT_FOUND = {
     "vpce": ("InvalidVpcEndpointId.NotFound", "The Vpc Endpoint Id '{}' does not exist"),
 }
 
-_LISTED = {
+_LIST_RESULT_KEYS = {
     "DescribeVpcs": ("Vpcs", "VpcId"),
     "DescribeSubnets": ("Subnets", "SubnetId"),
     "DescribeSecurityGroups": ("SecurityGroups", "GroupId"),
@@ -58,7 +58,7 @@ _LISTED = {
 
 
 @dataclass(frozen=True)
-class _Kind:
+class _LaggedResourceType:
     """A resource outside EC2: the calls that create it, the fields that name it and the error while it is hidden."""
 
     service: str
@@ -67,7 +67,7 @@ class _Kind:
     code: str
     status: int = 400
 
-    def names(self, value: dict[str, Any]) -> list[str]:
+    def extract_names(self, value: dict[str, Any]) -> list[str]:
         """Return the resources of this kind that a request, a result or a row names, by id or ARN."""
         identifiers = (str(value[field]) for field in self.fields if field in value)
         return [
@@ -76,35 +76,41 @@ class _Kind:
         ]
 
 
-_KINDS = (
-    _Kind("kms", ("CreateKey", "CreateAlias"), ("KeyId", "TargetKeyId", "AliasName"), "NotFoundException"),
-    _Kind("iam", ("CreateRole",), ("RoleName",), "NoSuchEntity", 404),
-    _Kind("iam", ("CreateInstanceProfile",), ("InstanceProfileName",), "NoSuchEntity", 404),
-    _Kind("route53", ("CreateHostedZone",), ("HostedZoneId", "Id"), "NoSuchHostedZone", 404),
-    _Kind("ssm", ("PutParameter",), ("Name",), "ParameterNotFound"),
-    _Kind("autoscaling", ("CreateAutoScalingGroup",), ("AutoScalingGroupName",), "ValidationError"),
+_RESOURCE_TYPES = (
+    _LaggedResourceType(
+        "kms", ("CreateKey", "CreateAlias"), ("KeyId", "TargetKeyId", "AliasName"), "NotFoundException"
+    ),
+    _LaggedResourceType("iam", ("CreateRole",), ("RoleName",), "NoSuchEntity", 404),
+    _LaggedResourceType("iam", ("CreateInstanceProfile",), ("InstanceProfileName",), "NoSuchEntity", 404),
+    _LaggedResourceType("route53", ("CreateHostedZone",), ("HostedZoneId", "Id"), "NoSuchHostedZone", 404),
+    _LaggedResourceType("ssm", ("PutParameter",), ("Name",), "ParameterNotFound"),
+    _LaggedResourceType(
+        "autoscaling", ("CreateAutoScalingGroup",), ("AutoScalingGroupName",), "ValidationError"
+    ),
 )
 
 
-def texts(value: Any) -> Iterator[str]:
+def iter_strings(value: Any) -> Iterator[str]:
     """Every string inside a nested value."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict):
         for inner in value.values():
-            yield from texts(inner)
+            yield from iter_strings(inner)
     elif isinstance(value, list):
         for inner in value:
-            yield from texts(inner)
+            yield from iter_strings(inner)
 
 
-def ids(value: Any) -> list[str]:
+def extract_resource_ids(value: Any) -> list[str]:
     """Every EC2 object id inside a nested value, each once, in order."""
-    resource_ids = (text for text in texts(value) if (m := _ID.match(text)) and m[1] in NOT_FOUND)
+    resource_ids = (
+        text for text in iter_strings(value) if (m := _RESOURCE_ID_PATTERN.match(text)) and m[1] in NOT_FOUND
+    )
     return list(dict.fromkeys(resource_ids))
 
 
-class Visibility:
+class VisibilityTracker:
     """Track when each new resource becomes visible.
 
     Parameters
@@ -119,65 +125,69 @@ class Visibility:
         self._clock = clock
         self._lag_s = lag_s
         self._random = random.Random(seed)
-        self._from: dict[str, float] = {}
+        self._visible_at: dict[str, float] = {}
 
-    def note(self, call: Call, result: dict[str, Any]) -> None:
+    def record_created(self, call: AwsRequest, result: dict[str, Any]) -> None:
         """Start the read lag for the resources that a successful call created."""
         new: list[str] = []
         if call.service == "ec2" and call.operation.startswith(("Create", "RunInstances", "Allocate")):
-            referenced_ids = ids(call.params)
+            referenced_ids = extract_resource_ids(call.params)
             new = [
                 candidate
-                for candidate in ids(result)
-                if candidate not in referenced_ids and candidate not in self._from
+                for candidate in extract_resource_ids(result)
+                if candidate not in referenced_ids and candidate not in self._visible_at
             ]
-        for kind in _KINDS:
+        for kind in _RESOURCE_TYPES:
             if call.operation in kind.creates and not call.params.get("Overwrite"):
-                new = kind.names(result.get("KeyMetadata") or result.get("HostedZone") or call.params)[-1:]
+                new = kind.extract_names(
+                    result.get("KeyMetadata") or result.get("HostedZone") or call.params
+                )[-1:]
         for name in new:
-            self._from[name] = self._clock() + self._random.uniform(*self._lag_s)
+            self._visible_at[name] = self._clock() + self._random.uniform(*self._lag_s)
 
-    def hidden(self, object_id: str) -> bool:
+    def is_hidden(self, object_id: str) -> bool:
         """Return whether a resource is not yet visible."""
-        return self._from.get(object_id, 0.0) > self._clock()
+        return self._visible_at.get(object_id, 0.0) > self._clock()
 
-    def settled(self) -> bool:
+    def is_settled(self) -> bool:
         """Return whether all created resources are visible."""
-        return not any(self.hidden(object_id) for object_id in self._from)
+        return not any(self.is_hidden(object_id) for object_id in self._visible_at)
 
-    def check(self, call: Call) -> None:
+    def check(self, call: AwsRequest) -> None:
         """Raise a NotFound error if the call refers to a hidden resource, except in a filter."""
         params = {key: value for key, value in call.params.items() if key != "Filters"}
-        for object_id in ids(params):
-            if self.hidden(object_id):
+        for object_id in extract_resource_ids(params):
+            if self.is_hidden(object_id):
                 code, message = NOT_FOUND[object_id.partition("-")[0]]
                 code = {"route53": "InvalidVPCId", "autoscaling": "ValidationError"}.get(call.service, code)
                 raise AwsFault(code, message.format(object_id))
-        for kind in (candidate for candidate in _KINDS if candidate.service == call.service):
+        for kind in (candidate for candidate in _RESOURCE_TYPES if candidate.service == call.service):
             # A create is checked against the real state, so its own name (the last) is never "not found".
-            for name in kind.names(params)[: -1 if call.operation in kind.creates else None]:
-                if self.hidden(name):
+            for name in kind.extract_names(params)[: -1 if call.operation in kind.creates else None]:
+                if self.is_hidden(name):
                     raise AwsFault(kind.code, f"{name} not found", kind.status)
 
-    def lists(self, operation: str) -> bool:
+    def is_list_operation(self, operation: str) -> bool:
         """Return whether the operation's results can include hidden resources."""
-        return operation in _LISTED
+        return operation in _LIST_RESULT_KEYS
 
-    def leave_out(self, operation: str, result: dict[str, Any]) -> bool:
+    def remove_hidden(self, operation: str, result: dict[str, Any]) -> bool:
         """Remove hidden resources from a result in place. Return whether any were removed."""
-        key, id_key = _LISTED[operation]
+        key, id_key = _LIST_RESULT_KEYS[operation]
         rows = result.get(key, [])
-        kind = next((candidate for candidate in _KINDS if id_key in candidate.fields), None)
+        kind = next((candidate for candidate in _RESOURCE_TYPES if id_key in candidate.fields), None)
         visible = [
-            row for row in rows if not self.hidden(kind.names(row)[-1] if kind else row.get(id_key, ""))
+            row
+            for row in rows
+            if not self.is_hidden(kind.extract_names(row)[-1] if kind else row.get(id_key, ""))
         ]
         result[key] = visible
         return len(visible) < len(rows)
 
 
-PAST_S = 2.0
+MAX_STALENESS_S = 2.0
 """How long a read can be stale after a change. On AWS this is usually seconds, but can be minutes."""
-_RECALLED = {
+_STALE_OPERATION_PREFIXES = {
     "ec2": ("Describe",),
     "autoscaling": ("DescribeAutoScalingGroups",),
     "iam": ("Get", "List"),
@@ -187,12 +197,12 @@ _RECALLED = {
 
 
 @dataclass
-class _Shown:
-    answer: dict[str, Any]
-    until: float | None = None
+class _CachedRead:
+    result: dict[str, Any]
+    stale_since: float | None = None
 
 
-class Past:
+class StaleReadCache:
     """Earlier read results, which can be replayed as stale responses.
 
     Attributes
@@ -203,38 +213,44 @@ class Past:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._shown: dict[str, _Shown] = {}
+        self._reads: dict[str, _CachedRead] = {}
         self.changes = 0
 
     @staticmethod
-    def key(call: Call) -> str:
+    def make_key(call: AwsRequest) -> str:
         """Return the cache key of a read, or an empty string if it is never stale.
 
         Continuation pages and time-dependent results are never stale.
         """
-        can_be_stale = call.operation.startswith(_RECALLED.get(call.service, ("-",)))
+        can_be_stale = call.operation.startswith(_STALE_OPERATION_PREFIXES.get(call.service, ("-",)))
         if not can_be_stale or "NextToken" in call.params or call.operation == "DescribeInstanceStatus":
             return ""
         return json.dumps([call.service, call.operation, call.params], sort_keys=True, default=repr)
 
-    def changed(self) -> None:
+    def mark_stale(self) -> None:
         """Record a change, which makes all cached results stale."""
         self.changes += 1
         now = self._clock()
-        self._shown = {key: cached for key, cached in self._shown.items() if not self._is_over(cached)}
-        for cached in self._shown.values():
-            cached.until = now if cached.until is None else cached.until
+        self._reads = {key: cached for key, cached in self._reads.items() if not self._is_expired(cached)}
+        for cached in self._reads.values():
+            cached.stale_since = now if cached.stale_since is None else cached.stale_since
 
-    def answer(self, key: str) -> dict[str, Any] | None:
+    def get_stale(self, key: str) -> dict[str, Any] | None:
         """Return a result that became stale within the last `MAX_STALENESS_S`, or None."""
-        cached = self._shown.get(key)
-        return None if cached is None or cached.until is None or self._is_over(cached) else cached.answer
+        cached = self._reads.get(key)
+        return (
+            None
+            if cached is None or cached.stale_since is None or self._is_expired(cached)
+            else cached.result
+        )
 
-    def keep(self, key: str, answer: dict[str, Any], changes: int) -> None:
+    def store(self, key: str, result: dict[str, Any], changes: int) -> None:
         """Cache a result, unless the counter has advanced from `changes`, its value when the read began."""
-        cached = self._shown.get(key)
-        if changes == self.changes and (cached is None or cached.until is None or self._is_over(cached)):
-            self._shown[key] = _Shown(answer)
+        cached = self._reads.get(key)
+        if changes == self.changes and (
+            cached is None or cached.stale_since is None or self._is_expired(cached)
+        ):
+            self._reads[key] = _CachedRead(result)
 
-    def _is_over(self, shown: _Shown) -> bool:
-        return shown.until is not None and self._clock() - shown.until > PAST_S
+    def _is_expired(self, cached: _CachedRead) -> bool:
+        return cached.stale_since is not None and self._clock() - cached.stale_since > MAX_STALENESS_S

@@ -30,9 +30,9 @@ _BY_SIGNING_NAME = {
     "ssm": "ssm",
 }
 _SIGNING_NAME = {service: name for name, service in _BY_SIGNING_NAME.items()}
-_READS = ("Describe", "Get", "List", "Lookup", "Search", "Head", "Simulate")
-_SCOPE = re.compile(r"Credential=([^/,\s]+)/\d+/([^/,\s]+)/([^/,\s]+)/aws4_request")
-_REQUEST_ID = re.compile(rb"<(requestId|RequestId|RequestID)>[^<]*</\1>")
+_READ_ONLY_PREFIXES = ("Describe", "Get", "List", "Lookup", "Search", "Head", "Simulate")
+_CREDENTIAL_SCOPE_PATTERN = re.compile(r"Credential=([^/,\s]+)/\d+/([^/,\s]+)/([^/,\s]+)/aws4_request")
+_REQUEST_ID_PATTERN = re.compile(rb"<(requestId|RequestId|RequestID)>[^<]*</\1>")
 
 
 @dataclass
@@ -48,7 +48,7 @@ class AwsFault(Exception):
 
 
 @dataclass
-class Call:
+class AwsRequest:
     """A call to an AWS operation.
 
     ``params`` uses the same names as boto3. Set ``amended`` after changing them, so that the request is
@@ -70,7 +70,7 @@ class Call:
     @property
     def mutating(self) -> bool:
         """Whether the operation changes state. Derived from its name, like CloudTrail's ``readOnly``."""
-        return not self.operation.startswith(_READS)
+        return not self.operation.startswith(_READ_ONLY_PREFIXES)
 
     @property
     def token(self) -> str | None:
@@ -85,7 +85,7 @@ class Call:
 
 
 @dataclass
-class Reply:
+class AwsResponse:
     """An HTTP response. ``result`` caches the parsed body."""
 
     status: int
@@ -113,7 +113,7 @@ def has_dry_run(service: str, operation: str) -> bool:
     return shape is not None and "DryRun" in shape.members
 
 
-def credential_scope(authorization: str) -> tuple[str, str, str]:
+def parse_credential_scope(authorization: str) -> tuple[str, str, str]:
     """Access key, region and signing name of a version 4 signature.
 
     Raises
@@ -121,13 +121,13 @@ def credential_scope(authorization: str) -> tuple[str, str, str]:
     AwsFault
         The request is not signed.
     """
-    match = _SCOPE.search(authorization)
+    match = _CREDENTIAL_SCOPE_PATTERN.search(authorization)
     if match is None:
         raise AwsFault("MissingAuthenticationToken", "Request is missing Authentication Token", 403)
     return match[1], match[2], match[3]
 
 
-def addressed(method: str, path: str, headers: Mapping[str, str], body: bytes) -> Call:
+def parse_envelope(method: str, path: str, headers: Mapping[str, str], body: bytes) -> AwsRequest:
     """Build a call with its service, region and unverified access key. `parse_operation` fills in the rest.
 
     Raises
@@ -135,17 +135,17 @@ def addressed(method: str, path: str, headers: Mapping[str, str], body: bytes) -
     AwsFault
         The request is unsigned, or the service is not emulated.
     """
-    access_key, region, signing_name = credential_scope(headers.get("Authorization", ""))
+    access_key, region, signing_name = parse_credential_scope(headers.get("Authorization", ""))
     service = _BY_SIGNING_NAME.get(signing_name)
     if service is None:
         known = ", ".join(sorted(_BY_SIGNING_NAME))
         raise AwsFault(
             "OptInRequired", f"You are not subscribed to the service {signing_name}. There are: {known}", 403
         )
-    return Call(service, "", region, access_key, {}, method, path, dict(headers), body)
+    return AwsRequest(service, "", region, access_key, {}, method, path, dict(headers), body)
 
 
-def read(call: Call, query: str) -> None:
+def parse_operation(call: AwsRequest, query: str) -> None:
     """Parse the operation name and parameters into `call`.
 
     Raises
@@ -158,7 +158,7 @@ def read(call: Call, query: str) -> None:
     values = dict(parse_qsl(form or query, keep_blank_values=True))
     target = call.headers.get("X-Amz-Target", "")
     if is_rest:
-        operation, path_params = _routed(call)
+        operation, path_params = _match_route(call)
     else:
         operation = target.rpartition(".")[2] or values.get("Action", "")
         path_params = {}
@@ -173,17 +173,17 @@ def read(call: Call, query: str) -> None:
     call.params = dict(parser.parse(request))
 
 
-def _routed(call: Call) -> tuple[str, dict[str, str]]:
+def _match_route(call: AwsRequest) -> tuple[str, dict[str, str]]:
     """Return the operation and path parameters of a REST request."""
     path = call.path.partition("?")[0].rstrip("/")
-    for name, method, pattern in _routes(call.service):
+    for name, method, pattern in _compile_routes(call.service):
         if method == call.method and (match := pattern.fullmatch(path)):
             return name, {key: unquote(value) for key, value in match.groupdict().items()}
     return f"{call.method} {path}", {}
 
 
 @cache
-def _routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
+def _compile_routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
     model = service_model(service)
     http_bindings = ((name, model.operation_model(name).http) for name in model.operation_names)
     return [
@@ -196,7 +196,7 @@ def _routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
     ]
 
 
-def write_call(service: str, operation: str, params: Mapping[str, Any], region: str) -> Call:
+def build_request(service: str, operation: str, params: Mapping[str, Any], region: str) -> AwsRequest:
     """Serialize a call as boto3 would, with a dummy signature that moto does not check."""
     from urllib.parse import urlencode
 
@@ -217,10 +217,10 @@ def write_call(service: str, operation: str, params: Mapping[str, Any], region: 
     if protocol(service) != "rest-xml":
         headers.setdefault("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
     path = wire["url_path"] + (f"?{urlencode(wire['query_string'])}" if wire["query_string"] else "")
-    return Call(service, operation, region, "meshlab", dict(params), wire["method"], path, headers, raw)
+    return AwsRequest(service, operation, region, "meshlab", dict(params), wire["method"], path, headers, raw)
 
 
-def parse_reply(call: Call, reply: Reply) -> dict[str, Any]:
+def parse_reply(call: AwsRequest, reply: AwsResponse) -> dict[str, Any]:
     """Parse a reply as boto3 would, omitting the response metadata."""
     if reply.result is None:
         from botocore.parsers import create_parser
@@ -233,7 +233,7 @@ def parse_reply(call: Call, reply: Reply) -> dict[str, Any]:
     return reply.result
 
 
-def error_of(call: Call, reply: Reply) -> AwsFault | None:
+def parse_error(call: AwsRequest, reply: AwsResponse) -> AwsFault | None:
     """Return the error in a reply, or None if it succeeded."""
     if reply.status < 300:
         return None
@@ -249,7 +249,7 @@ def error_of(call: Call, reply: Reply) -> AwsFault | None:
     return AwsFault(code, message or "An internal error has occurred", reply.status)
 
 
-def write_result(call: Call, result: Mapping[str, Any]) -> Reply:
+def serialize_result(call: AwsRequest, result: Mapping[str, Any]) -> AwsResponse:
     """Serialize a result that uses boto3's field names."""
     from moto.core.serialize import SerializationContext, get_serializer_class
 
@@ -259,10 +259,10 @@ def write_result(call: Call, result: Mapping[str, Any]) -> Reply:
     body = written["body"]
     raw = body.encode() if isinstance(body, str) else body
     headers = {**{k: str(v) for k, v in written["headers"].items()}, "x-amzn-requestid": call.request_id}
-    return Reply(int(written["status_code"]), headers, raw, dict(result))
+    return AwsResponse(int(written["status_code"]), headers, raw, dict(result))
 
 
-def write_error(call: Call | None, fault: AwsFault) -> Reply:
+def serialize_error(call: AwsRequest | None, fault: AwsFault) -> AwsResponse:
     """Serialize an error in the call's wire protocol."""
     request_id = call.request_id if call else str(uuid.uuid4())
     headers = {"x-amzn-requestid": request_id}
@@ -271,7 +271,7 @@ def write_error(call: Call | None, fault: AwsFault) -> Reply:
         headers["Content-Type"] = "application/x-amz-json-1.1"
         headers["x-amzn-errortype"] = fault.code
         body = json.dumps({"__type": fault.code, "message": fault.message})
-        return Reply(fault.status, headers, body.encode())
+        return AwsResponse(fault.status, headers, body.encode())
     headers["Content-Type"] = "text/xml"
     error = f"<Code>{escape(fault.code)}</Code><Message>{escape(fault.message)}</Message>"
     if kind == "ec2":
@@ -282,10 +282,10 @@ def write_error(call: Call | None, fault: AwsFault) -> Reply:
         side = "Sender" if fault.status < 500 else "Receiver"
         inner = f"<Error><Type>{side}</Type>{error}</Error><RequestId>{request_id}</RequestId>"
         body = f"<ErrorResponse>{inner}</ErrorResponse>"
-    return Reply(fault.status, headers, body.encode())
+    return AwsResponse(fault.status, headers, body.encode())
 
 
-def stamp(call: Call, reply: Reply) -> Reply:
+def set_request_id(call: AwsRequest, reply: AwsResponse) -> AwsResponse:
     """Return the reply with the call's request ID in place of moto's constant one."""
     tagged = rb"<\1>" + call.request_id.encode() + rb"</\1>"
     headers = {
@@ -294,4 +294,4 @@ def stamp(call: Call, reply: Reply) -> Reply:
         if key.lower() in ("content-type", "x-amzn-errortype", "x-amzn-query-error", "location")
     }
     headers["x-amzn-requestid"] = call.request_id
-    return Reply(reply.status, headers, _REQUEST_ID.sub(tagged, reply.body), reply.result)
+    return AwsResponse(reply.status, headers, _REQUEST_ID_PATTERN.sub(tagged, reply.body), reply.result)

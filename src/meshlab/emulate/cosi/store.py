@@ -11,7 +11,7 @@ from typing import Any
 
 from google.protobuf.json_format import MessageToDict
 
-from meshlab.emulate.cosi.yaml import literal, spec_yaml
+from meshlab.emulate.cosi.yaml import render_literal_block, render_spec_yaml
 from meshlab.live import yaml_text
 from meshlab.live._generated import cosi_meta_pb2, cosi_resource_pb2
 from meshlab.live.talos.resources import MACHINE_CONFIG, STATIC_POD_STATUS, ResourceType
@@ -24,10 +24,10 @@ RESOURCE_DEFINITION = ResourceType(
 )
 NAMESPACE = ResourceType("Namespaces.meta.cosi.dev", "meta", "cosi_meta", "NamespaceSpec", aliases=("ns",))
 
-Yaml = Callable[[ResourceType, Any], str]
+YamlRenderer = Callable[[ResourceType, Any], str]
 
 
-class Conflict(Exception):
+class ResourceConflictError(Exception):
     """A write conflicts with the stored state. ``code`` is the name of the gRPC status code."""
 
     def __init__(self, code: str, message: str) -> None:
@@ -36,7 +36,7 @@ class Conflict(Exception):
 
 
 @dataclass(frozen=True)
-class Happening:
+class ResourceEvent:
     """A change to a resource: the event type name, the new resource and its previous version."""
 
     kind: str
@@ -47,14 +47,14 @@ class Happening:
 class ResourceStore:
     """Resources by namespace, type and id. Used from one event loop; every change reaches every watcher in order."""
 
-    def __init__(self, kinds: Mapping[str, ResourceType], *, yaml: Yaml | None = None) -> None:
+    def __init__(self, kinds: Mapping[str, ResourceType], *, yaml: YamlRenderer | None = None) -> None:
         self.kinds = dict(kinds) | {kind.name: kind for kind in (RESOURCE_DEFINITION, NAMESPACE)}
-        self._yaml = yaml or _talos_yaml
+        self._yaml = yaml or _render_talos_yaml
         self._resources: dict[tuple[str, str], dict[str, Any]] = {}
-        self._watchers: dict[int, tuple[str, str, asyncio.Queue[Happening]]] = {}
+        self._watchers: dict[int, tuple[str, str, asyncio.Queue[ResourceEvent]]] = {}
         self._next_watcher = 0
         for kind in list(self.kinds.values()):
-            self.put(RESOURCE_DEFINITION, kind.name.lower(), definition(kind))
+            self.put(RESOURCE_DEFINITION, kind.name.lower(), build_definition(kind))
         for namespace in sorted({kind.namespace for kind in self.kinds.values()}):
             self.put(NAMESPACE, namespace, meta_pb.NamespaceSpec(description=namespace))
 
@@ -121,7 +121,7 @@ class ResourceStore:
         self._store(new, old)
         return new
 
-    def written(self, resource: Any) -> Any:
+    def ensure_yaml(self, resource: Any) -> Any:
         """Return the resource with its YAML spec filled in. The YAML is rendered on first use."""
         if not resource.spec.yaml_spec:
             kind = self.kinds[resource.metadata.type]
@@ -131,13 +131,13 @@ class ResourceStore:
     def _store(self, new: Any, old: Any | None) -> None:
         metadata = new.metadata
         self._resources.setdefault((metadata.namespace, metadata.type), {})[metadata.id] = new
-        self._tell(Happening("CREATED" if old is None else "UPDATED", new, old))
+        self._notify_watchers(ResourceEvent("CREATED" if old is None else "UPDATED", new, old))
 
     def teardown(self, kind: ResourceType, id: str, namespace: str | None = None) -> bool:
         """Move a resource to the ``tearingDown`` phase. Return True if it has no finalizers."""
         old = self.get(kind, id, namespace)
         if old is None:
-            raise Conflict(
+            raise ResourceConflictError(
                 "NOT_FOUND", f"resource {kind.name}({namespace or kind.namespace}/{id}) doesn't exist"
             )
         if old.metadata.phase != "tearingDown":
@@ -149,14 +149,14 @@ class ResourceStore:
             old = new
         return not old.metadata.finalizers
 
-    def hold(self, kind: ResourceType, id: str, by: str) -> None:
+    def add_finalizer(self, kind: ResourceType, id: str, finalizer: str) -> None:
         """Add a finalizer, which blocks destruction. Do nothing if the resource does not exist."""
-        self._finalizers(kind, id, lambda finalizers: {*finalizers, by})
+        self._update_finalizers(kind, id, lambda finalizers: {*finalizers, finalizer})
 
-    def let_go(self, kind: ResourceType, id: str, by: str) -> None:
-        self._finalizers(kind, id, lambda finalizers: finalizers - {by})
+    def remove_finalizer(self, kind: ResourceType, id: str, finalizer: str) -> None:
+        self._update_finalizers(kind, id, lambda finalizers: finalizers - {finalizer})
 
-    def _finalizers(self, kind: ResourceType, id: str, change: Callable[[set[str]], set[str]]) -> None:
+    def _update_finalizers(self, kind: ResourceType, id: str, change: Callable[[set[str]], set[str]]) -> None:
         old = self.get(kind, id)
         if old is None:
             return
@@ -175,7 +175,7 @@ class ResourceStore:
         old = self._resources.get((target_namespace, kind.name), {}).pop(id, None)
         if old is None:
             return False
-        self._tell(Happening("DESTROYED", old))
+        self._notify_watchers(ResourceEvent("DESTROYED", old))
         return True
 
     def replace(self, kind: ResourceType, specs: Mapping[str, Any]) -> None:
@@ -185,18 +185,18 @@ class ResourceStore:
         for id, spec in sorted(specs.items()):
             self.put(kind, id, spec)
 
-    def _tell(self, happening: Happening) -> None:
-        metadata = happening.resource.metadata
+    def _notify_watchers(self, change: ResourceEvent) -> None:
+        metadata = change.resource.metadata
         for namespace, type_name, queue in self._watchers.values():
             if (namespace, type_name) == (metadata.namespace, metadata.type):
-                queue.put_nowait(happening)
+                queue.put_nowait(change)
 
     @contextmanager
-    def watching(self, namespace: str, type_name: str) -> Iterator[asyncio.Queue[Happening]]:
+    def watch(self, namespace: str, type_name: str) -> Iterator[asyncio.Queue[ResourceEvent]]:
         """Yield a queue of future changes to resources of a type."""
         watcher_id = self._next_watcher
         self._next_watcher += 1
-        queue: asyncio.Queue[Happening] = asyncio.Queue()
+        queue: asyncio.Queue[ResourceEvent] = asyncio.Queue()
         self._watchers[watcher_id] = (namespace, type_name, queue)
         try:
             yield queue
@@ -204,18 +204,18 @@ class ResourceStore:
             del self._watchers[watcher_id]
 
 
-def _talos_yaml(kind: ResourceType, spec: Any) -> str:
+def _render_talos_yaml(kind: ResourceType, spec: Any) -> str:
     if kind.name == RESOURCE_DEFINITION.name:
-        return definition_yaml(spec)
+        return render_definition_yaml(spec)
     if kind.name == MACHINE_CONFIG.name:
-        return literal(spec.yaml_marshalled.decode())
+        return render_literal_block(spec.yaml_marshalled.decode())
     if kind.name == STATIC_POD_STATUS.name:
         return yaml_text.dump(MessageToDict(spec.pod_status))
     snake = kind.module == "talos_block" and kind.message in ("DiskSpec", "DiscoveredVolumeSpec")
-    return spec_yaml(spec, keep_names=snake)
+    return render_spec_yaml(spec, keep_names=snake)
 
 
-def definition(kind: ResourceType) -> Any:
+def build_definition(kind: ResourceType) -> Any:
     """Build a type's COSI resource definition, including all of its aliases."""
     plural = kind.plural
     singular = re.sub(r"ies$", "y", plural) if plural.endswith("ies") else plural.removesuffix("s")
@@ -241,7 +241,7 @@ def definition(kind: ResourceType) -> Any:
     )
 
 
-def definition_yaml(spec: Any) -> str:
+def render_definition_yaml(spec: Any) -> str:
     from meshlab.live import yaml_text
 
     return yaml_text.dump(
@@ -266,11 +266,11 @@ def matches(resource: Any, options: Any) -> bool:
         return False
     queries = options.label_query
     return not queries or any(
-        all(_term(resource.metadata.labels, term) for term in query.terms) for query in queries
+        all(_matches_term(resource.metadata.labels, term) for term in query.terms) for query in queries
     )
 
 
-def _term(labels: Mapping[str, str], term: Any) -> bool:
+def _matches_term(labels: Mapping[str, str], term: Any) -> bool:
     operation = pb.LabelTerm.Operation.Name(term.op)
     value = labels.get(term.key) if term.key in labels else None
     operands = list(term.value)
@@ -296,48 +296,48 @@ async def watch_events(store: ResourceStore, request: Any) -> AsyncIterator[Any]
     """Stream a watch: an empty reply, existing resources if requested, then changes until the client disconnects."""
     options = request.options
     watched_id = request.id if request.HasField("id") else None
-    with store.watching(request.namespace, request.type) as queue:
+    with store.watch(request.namespace, request.type) as queue:
         yield pb.WatchResponse()
         existing = store.list(request.namespace, request.type)
         if watched_id is not None:
             watched = next((resource for resource in existing if resource.metadata.id == watched_id), None)
-            destroyed = _reply("DESTROYED", _tombstone(request, watched_id))
-            yield _reply("CREATED", store.written(watched)) if watched is not None else destroyed
+            destroyed = _build_reply("DESTROYED", _build_tombstone(request, watched_id))
+            yield _build_reply("CREATED", store.ensure_yaml(watched)) if watched is not None else destroyed
         elif options.bootstrap_contents:
             for resource in existing:
                 if matches(resource, options):
-                    yield _reply("CREATED", store.written(resource))
+                    yield _build_reply("CREATED", store.ensure_yaml(resource))
             if request.api_version >= 1:
-                yield _reply("BOOTSTRAPPED", _tombstone(request, ""))
+                yield _build_reply("BOOTSTRAPPED", _build_tombstone(request, ""))
         while True:
             change = await queue.get()
             if watched_id not in (None, change.resource.metadata.id):
                 continue
-            store.written(change.resource)
+            store.ensure_yaml(change.resource)
             if change.old is not None:
-                store.written(change.old)
-            reply = _selected(change, options)
+                store.ensure_yaml(change.old)
+            reply = _filter_event(change, options)
             if reply is not None:
                 yield reply
 
 
-def _selected(happening: Happening, options: Any) -> Any | None:
+def _filter_event(change: ResourceEvent, options: Any) -> Any | None:
     """Apply a watch's queries to a change. Entering or leaving the selection appears as CREATED or DESTROYED."""
-    matches_now = matches(happening.resource, options)
-    matched_before = happening.old is not None and matches(happening.old, options)
-    if happening.kind == "UPDATED" and matches_now != matched_before:
-        return _reply("CREATED" if matches_now else "DESTROYED", happening.resource)
-    return _reply(happening.kind, happening.resource, happening.old) if matches_now else None
+    matches_now = matches(change.resource, options)
+    matched_before = change.old is not None and matches(change.old, options)
+    if change.kind == "UPDATED" and matches_now != matched_before:
+        return _build_reply("CREATED" if matches_now else "DESTROYED", change.resource)
+    return _build_reply(change.kind, change.resource, change.old) if matches_now else None
 
 
-def _reply(kind: str, resource: Any, old: Any = None) -> Any:
+def _build_reply(kind: str, resource: Any, old: Any = None) -> Any:
     event = pb.Event(resource=resource, event_type=pb.EventType.Value(kind))
     if old is not None:
         event.old.CopyFrom(old)
     return pb.WatchResponse(event=[event])
 
 
-def _tombstone(request: Any, id: str) -> Any:
+def _build_tombstone(request: Any, id: str) -> Any:
     metadata = {
         "namespace": request.namespace,
         "type": request.type,

@@ -20,27 +20,27 @@ from meshlab.emulate.etcd.wire import (
     Compare,
     DeleteResponse,
     EtcdError,
+    EtcdMemberInfo,
+    EtcdStatusResponse,
     EtcdUnavailable,
     KeyValue,
-    Member,
     Op,
     PutResponse,
     RangeResult,
-    Status,
     TxnResult,
     WatchBatch,
     WatchEvent,
-    member_of,
+    build_error,
+    encode_key_range,
+    encode_put,
+    parse_member,
+    parse_range_result,
+    parse_revision,
+    parse_txn_response,
+    parse_watch_event,
     prefix_end,
-    put_json,
-    range_result,
-    refusal,
-    revision_of,
-    span,
-    txn_response,
-    watch_event,
 )
-from meshlab.emulate.network.sockets import outgoing
+from meshlab.emulate.network.sockets import create_client_socket
 
 if TYPE_CHECKING:
     import aiohttp
@@ -52,20 +52,20 @@ __all__ = [
     "DeleteResponse",
     "EtcdClient",
     "EtcdError",
+    "EtcdMemberInfo",
+    "EtcdStatusResponse",
     "EtcdUnavailable",
     "KeyValue",
-    "Member",
     "Op",
     "PutResponse",
     "RangeResult",
-    "Status",
     "TxnResult",
     "WatchBatch",
     "WatchEvent",
     "prefix_end",
 ]
 
-NEEDS_LEADER = {"Grpc-Metadata-hasleader": "true"}
+REQUIRE_LEADER_HEADERS = {"Grpc-Metadata-hasleader": "true"}
 """Headers that make a member without a leader fail immediately instead of waiting."""
 
 
@@ -98,14 +98,14 @@ class EtcdClient:
         self._timeout_s = timeout_s
         self._session: aiohttp.ClientSession | None = None
 
-    def _http(self) -> aiohttp.ClientSession:
+    def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
 
         if self._session is None or self._session.closed:
             connector = aiohttp.TCPConnector(
                 ssl=self._ssl if self._ssl is not None else True,
                 local_addr=None if self._local_addr is None else (self._local_addr, 0),
-                socket_factory=outgoing,
+                socket_factory=create_client_socket,
                 limit=0,
             )
             self._session = aiohttp.ClientSession(connector=connector, trust_env=False)
@@ -135,7 +135,7 @@ class EtcdClient:
 
         limit = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
         try:
-            async with self._http().post(
+            async with self._get_session().post(
                 self.base_url + path, json=body, timeout=limit, headers=headers
             ) as response:
                 text = await response.text()
@@ -144,9 +144,9 @@ class EtcdClient:
             raise EtcdUnavailable(f"{self.base_url}: no answer to {path} within {limit.total:g} s") from error
         except (aiohttp.ClientError, OSError) as error:
             raise EtcdUnavailable(f"{self.base_url}: {error}") from error
-        return self._answer(status, text, path)
+        return self._parse_response(status, text, path)
 
-    def _answer(self, status: int, text: str, path: str) -> dict[str, Any]:
+    def _parse_response(self, status: int, text: str, path: str) -> dict[str, Any]:
         try:
             data = json.loads(text)
         except ValueError as error:
@@ -154,7 +154,9 @@ class EtcdClient:
                 f"{self.base_url}: {path} answered HTTP {status}: {text[:200]!r}"
             ) from error
         if status != 200 or "code" in data:
-            raise refusal(int(data.get("code", 2)), str(data.get("message", data.get("error", text[:200]))))
+            raise build_error(
+                int(data.get("code", 2)), str(data.get("message", data.get("error", text[:200])))
+            )
         return dict(data)
 
     async def _stream(
@@ -165,17 +167,17 @@ class EtcdClient:
 
         limit = aiohttp.ClientTimeout(total=None, sock_connect=self._timeout_s, sock_read=idle_s)
         try:  # a member that loses its leader ends the stream
-            async with self._http().post(
-                self.base_url + path, json=body, timeout=limit, headers=NEEDS_LEADER
+            async with self._get_session().post(
+                self.base_url + path, json=body, timeout=limit, headers=REQUIRE_LEADER_HEADERS
             ) as response:
                 if response.status != 200:
-                    self._answer(response.status, await response.text(), path)
-                async for line in _lines(response.content):
+                    self._parse_response(response.status, await response.text(), path)
+                async for line in _iter_lines(response.content):
                     message = json.loads(line)
                     if "error" in message:
                         error = message["error"]
                         code = int(error.get("grpc_code", error.get("code", 2)))
-                        raise refusal(code, str(error.get("message", error)))
+                        raise build_error(code, str(error.get("message", error)))
                     yield message["result"]
         except TimeoutError as error:
             raise EtcdUnavailable(f"{self.base_url}: {path} sent no data for {idle_s} s") from error
@@ -209,23 +211,23 @@ class EtcdClient:
         Compacted
             The revision is older than the last compaction.
         """
-        body = span(key, range_end) | {
+        body = encode_key_range(key, range_end) | {
             "limit": str(limit),
             "revision": str(revision),
             "serializable": serializable,
             "keys_only": keys_only,
             "count_only": count_only,
         }
-        return range_result(await self._call("/v3/kv/range", body))
+        return parse_range_result(await self._call("/v3/kv/range", body))
 
     async def put(self, key: bytes, value: bytes, *, lease: int = 0) -> int:
         """Write a key and return the new revision."""
-        return revision_of(await self._call("/v3/kv/put", put_json(key, value, lease)))
+        return parse_revision(await self._call("/v3/kv/put", encode_put(key, value, lease)))
 
     async def delete(self, key: bytes, range_end: bytes | None = None) -> tuple[int, int]:
         """Delete a key, or the keys in [key, range_end). Return (deleted count, revision)."""
-        data = await self._call("/v3/kv/deleterange", span(key, range_end))
-        return int(data.get("deleted", 0)), revision_of(data)
+        data = await self._call("/v3/kv/deleterange", encode_key_range(key, range_end))
+        return int(data.get("deleted", 0)), parse_revision(data)
 
     async def txn(
         self, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op] = ()
@@ -237,8 +239,8 @@ class EtcdClient:
             "failure": [{f"request_{op.kind}": op.request} for op in failure],
         }
         data = await self._call("/v3/kv/txn", body)
-        responses = [txn_response(response) for response in data.get("responses", [])]
-        return TxnResult(bool(data.get("succeeded", False)), revision_of(data), responses)
+        responses = [parse_txn_response(response) for response in data.get("responses", [])]
+        return TxnResult(bool(data.get("succeeded", False)), parse_revision(data), responses)
 
     async def watch(
         self,
@@ -269,7 +271,7 @@ class EtcdClient:
         EtcdUnavailable
             The connection broke or timed out, or the member lost its leader. Resume at the last revision + 1.
         """
-        request = span(key, range_end) | {
+        request = encode_key_range(key, range_end) | {
             "start_revision": str(start_revision),
             "prev_kv": prev_kv,
             "progress_notify": progress,
@@ -283,9 +285,9 @@ class EtcdClient:
                     raise EtcdUnavailable(
                         f"watch cancelled: {result.get('cancel_reason', 'no reason given')}"
                     )
-                events = [watch_event(event) for event in result.get("events", [])]
+                events = [parse_watch_event(event) for event in result.get("events", [])]
                 if events or (progress and not result.get("created", False)):
-                    yield WatchBatch(revision_of(result), events)
+                    yield WatchBatch(parse_revision(result), events)
         raise EtcdUnavailable(f"{self.base_url}: the watch stream ended")
 
     async def compact(self, revision: int) -> None:
@@ -300,30 +302,34 @@ class EtcdClient:
         """Revoke a lease and delete its keys."""
         await self._call("/v3/lease/revoke", {"ID": str(lease)})
 
-    async def member_list(self) -> list[Member]:
+    async def member_list(self) -> list[EtcdMemberInfo]:
         """Return the members sorted by ID. The read is linearizable and fails immediately without a leader."""
-        data = await self._call("/v3/cluster/member/list", {"linearizable": True}, headers=NEEDS_LEADER)
-        return sorted((member_of(member) for member in data.get("members", [])), key=lambda member: member.id)
+        data = await self._call(
+            "/v3/cluster/member/list", {"linearizable": True}, headers=REQUIRE_LEADER_HEADERS
+        )
+        return sorted(
+            (parse_member(member) for member in data.get("members", [])), key=lambda member: member.id
+        )
 
-    async def member_add(self, peer_urls: Sequence[str], *, learner: bool = True) -> Member:
+    async def member_add(self, peer_urls: Sequence[str], *, learner: bool = True) -> EtcdMemberInfo:
         """Add a member, by default as a non-voting learner."""
         body = {"peerURLs": list(peer_urls), "isLearner": learner}
-        return member_of((await self._call("/v3/cluster/member/add", body))["member"])
+        return parse_member((await self._call("/v3/cluster/member/add", body))["member"])
 
-    async def member_promote(self, member_id: int) -> list[Member]:
+    async def member_promote(self, member_id: int) -> list[EtcdMemberInfo]:
         """Promote a learner to a voter. Fails with code 9 while it lags behind the leader."""
         data = await self._call("/v3/cluster/member/promote", {"ID": str(member_id)})
-        return [member_of(member) for member in data.get("members", [])]
+        return [parse_member(member) for member in data.get("members", [])]
 
-    async def member_remove(self, member_id: int) -> list[Member]:
+    async def member_remove(self, member_id: int) -> list[EtcdMemberInfo]:
         """Remove a member and return the remaining ones."""
         data = await self._call("/v3/cluster/member/remove", {"ID": str(member_id)})
-        return [member_of(member) for member in data.get("members", [])]
+        return [parse_member(member) for member in data.get("members", [])]
 
-    async def status(self) -> Status:
+    async def status(self) -> EtcdStatusResponse:
         """Return this member's status."""
         data = await self._call("/v3/maintenance/status", {})
-        return Status(
+        return EtcdStatusResponse(
             str(data.get("version", "")),
             int(data.get("dbSize", 0)),
             int(data.get("dbSizeInUse", 0)),
@@ -368,10 +374,10 @@ class EtcdClient:
                 if blob:
                     yield blob
 
-    async def reads(self, key: bytes) -> bool:
+    async def can_read(self, key: bytes) -> bool:
         """Return whether a quorum read succeeds. Unlike `health`, this passes during a NOSPACE alarm."""
         try:
-            await self._call("/v3/kv/range", span(key, None), headers=NEEDS_LEADER)
+            await self._call("/v3/kv/range", encode_key_range(key, None), headers=REQUIRE_LEADER_HEADERS)
         except (EtcdUnavailable, EtcdError):
             return False
         return True
@@ -382,7 +388,7 @@ class EtcdClient:
 
         limit = aiohttp.ClientTimeout(total=self._timeout_s)
         try:
-            async with self._http().get(self.base_url + "/health", timeout=limit) as response:
+            async with self._get_session().get(self.base_url + "/health", timeout=limit) as response:
                 return bool(json.loads(await response.text()).get("health") == "true")
         except (TimeoutError, aiohttp.ClientError, OSError, ValueError):
             return False
@@ -397,7 +403,7 @@ class EtcdClient:
             await asyncio.sleep(0.05)
 
 
-async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
+async def _iter_lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
     """Yield lines of any length. Snapshot chunks exceed aiohttp's line limit."""
     parts: list[bytes] = []
     async for chunk in content.iter_any():

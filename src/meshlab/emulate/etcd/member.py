@@ -18,7 +18,7 @@ from meshlab.emulate.etcd.client import EtcdClient, EtcdUnavailable
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
-from meshlab.emulate.processes.processes import Child, ProcessTable
+from meshlab.emulate.processes.processes import ChildProcess, ProcessTable
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
@@ -26,7 +26,7 @@ METRICS_PORT = 2381
 """Talos serves this port only if ``listen-metrics-urls`` is set. meshlab itself does not use it."""
 
 
-class Exposure(Protocol):
+class EtcdPortRelay(Protocol):
     """The part of `Fabric` that exposes an internal port at a machine's address."""
 
     async def expose(
@@ -86,7 +86,7 @@ class EtcdMember:
         client_tls: TlsFiles,
         peer_tls: TlsFiles,
         processes: ProcessTable,
-        fabric: Exposure | None = None,
+        fabric: EtcdPortRelay | None = None,
         log: Path | None = None,
         flags: Mapping[str, str] | None = None,
     ) -> None:
@@ -103,8 +103,8 @@ class EtcdMember:
         self._processes = processes
         self._fabric = fabric
         self._flags = dict(flags or {})
-        self.progress = "5s"
-        self._child: Child | None = None
+        self.progress_interval = "5s"
+        self._child: ChildProcess | None = None
 
     @property
     def process_name(self) -> str:
@@ -155,34 +155,34 @@ class EtcdMember:
         """
         if initial_cluster.get(self.name) != self.peer_url:
             raise ValueError(f"initial cluster of etcd {self.name} must include {self.name}={self.peer_url}")
-        client, peer, self._metrics = self._listeners()
+        client, peer, self._metrics = self._allocate_listen_addresses()
         self.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
-        argv = self._argv(initial_cluster, state, token, client, peer)
+        argv = self._build_argv(initial_cluster, state, token, client, peer)
         self._child = await self._processes.spawn(
             self.process_name, argv, env={"GOMAXPROCS": "2"}, log=self.log, machine=self.name
         )
         if self._fabric is not None:
             await self._fabric.expose(self.name, CLIENT_PORT, client)
             await self._fabric.expose(self.name, PEER_PORT, peer)
-        await self.offer_metrics(True)
+        await self.set_metrics_exposed(True)
 
-    async def offer_metrics(self, offered: bool) -> None:
+    async def set_metrics_exposed(self, exposed: bool) -> None:
         """Expose or withdraw the metrics port at the machine's address."""
         if self._fabric is None:
             return
-        if offered and self.running:
+        if exposed and self.running:
             await self._fabric.expose(self.name, METRICS_PORT, self._metrics)
         else:
             await self._fabric.withdraw(self.name, METRICS_PORT)
             self._fabric.hang_up(self.name, METRICS_PORT)  # Prometheus keeps its connection
 
-    def _listeners(self) -> tuple[tuple[str, int], tuple[str, int], tuple[str, int]]:
+    def _allocate_listen_addresses(self) -> tuple[tuple[str, int], tuple[str, int], tuple[str, int]]:
         metrics = ("127.0.0.1", free_port())
         if self._fabric is None:
             return (self.host, CLIENT_PORT), (self.host, PEER_PORT), metrics
         return ("127.0.0.1", free_port()), ("127.0.0.1", free_port()), metrics
 
-    def _argv(
+    def _build_argv(
         self,
         initial_cluster: Mapping[str, str],
         state: str,
@@ -204,7 +204,7 @@ class EtcdMember:
             "initial-cluster-state": state,
             "initial-cluster-token": token,
             "listen-metrics-urls": f"http://{self._metrics[0]}:{self._metrics[1]}",
-            progress if renamed else f"experimental-{progress}": self.progress,
+            progress if renamed else f"experimental-{progress}": self.progress_interval,
             "client-cert-auth": "true",
             "trusted-ca-file": str(self.client_tls.ca),
             "cert-file": str(self.client_tls.cert),
@@ -238,9 +238,11 @@ class EtcdMember:
                 for task in tasks:
                     task.cancel()
                 await asyncio.gather(*tasks, return_exceptions=True)
-        raise EtcdUnavailable(f"etcd {self.name} is not healthy; its log ends with: {self._last_line()}")
+        raise EtcdUnavailable(
+            f"etcd {self.name} is not healthy; its log ends with: {self._read_last_log_line()}"
+        )
 
-    def _last_line(self) -> str:
+    def _read_last_log_line(self) -> str:
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
         return lines[-1] if lines else "(nothing)"
 
@@ -258,7 +260,7 @@ class EtcdMember:
         if self._fabric is not None:
             await self._fabric.withdraw(self.name, CLIENT_PORT)
             await self._fabric.withdraw(self.name, PEER_PORT)
-        await self.offer_metrics(False)
+        await self.set_metrics_exposed(False)
 
     def wipe(self) -> None:
         """Delete the member's data. Raise `RuntimeError` if the process is still running."""

@@ -90,17 +90,17 @@ class Op:
     @staticmethod
     def put(key: bytes, value: bytes, *, lease: int = 0) -> Op:
         """Write a key."""
-        return Op("put", put_json(key, value, lease))
+        return Op("put", encode_put(key, value, lease))
 
     @staticmethod
     def get(key: bytes, range_end: bytes | None = None, *, limit: int = 0, keys_only: bool = False) -> Op:
         """Read a key, or the keys in [key, range_end)."""
-        return Op("range", span(key, range_end) | {"limit": str(limit), "keys_only": keys_only})
+        return Op("range", encode_key_range(key, range_end) | {"limit": str(limit), "keys_only": keys_only})
 
     @staticmethod
     def delete(key: bytes, range_end: bytes | None = None) -> Op:
         """Delete a key, or the keys in [key, range_end)."""
-        return Op("delete_range", span(key, range_end))
+        return Op("delete_range", encode_key_range(key, range_end))
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ class WatchBatch:
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class EtcdMemberInfo:
     """An entry of the member list. The name is empty if the member has never started."""
 
     id: int
@@ -153,7 +153,7 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class EtcdStatusResponse:
     """A member's status. ``leader`` is a member ID, or 0 without a leader. Sizes are in bytes."""
 
     version: str
@@ -188,18 +188,18 @@ def b64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
-def span(key: bytes, range_end: bytes | None) -> dict[str, Any]:
+def encode_key_range(key: bytes, range_end: bytes | None) -> dict[str, Any]:
     span = {"key": b64(key)}
     if range_end is not None:
         span["range_end"] = b64(range_end)
     return span
 
 
-def put_json(key: bytes, value: bytes, lease: int) -> dict[str, Any]:
+def encode_put(key: bytes, value: bytes, lease: int) -> dict[str, Any]:
     return {"key": b64(key), "value": b64(value), "lease": str(lease)}
 
 
-def key_value(data: dict[str, Any]) -> KeyValue:
+def parse_key_value(data: dict[str, Any]) -> KeyValue:
     return KeyValue(
         base64.b64decode(data.get("key", "")),
         base64.b64decode(data.get("value", "")),
@@ -210,30 +210,32 @@ def key_value(data: dict[str, Any]) -> KeyValue:
     )
 
 
-def revision_of(data: dict[str, Any]) -> int:
+def parse_revision(data: dict[str, Any]) -> int:
     return int(data.get("header", {}).get("revision", 0))
 
 
-def range_result(data: dict[str, Any]) -> RangeResult:
-    kvs = [key_value(kv) for kv in data.get("kvs", [])]
-    return RangeResult(kvs, revision_of(data), bool(data.get("more", False)), int(data.get("count", 0)))
+def parse_range_result(data: dict[str, Any]) -> RangeResult:
+    kvs = [parse_key_value(kv) for kv in data.get("kvs", [])]
+    return RangeResult(kvs, parse_revision(data), bool(data.get("more", False)), int(data.get("count", 0)))
 
 
-def txn_response(data: dict[str, Any]) -> RangeResult | PutResponse | DeleteResponse:
+def parse_txn_response(data: dict[str, Any]) -> RangeResult | PutResponse | DeleteResponse:
     if "response_range" in data:
-        return range_result(data["response_range"])
+        return parse_range_result(data["response_range"])
     if "response_delete_range" in data:
         return DeleteResponse(int(data["response_delete_range"].get("deleted", 0)))
     return PutResponse()
 
 
-def watch_event(data: dict[str, Any]) -> WatchEvent:
+def parse_watch_event(data: dict[str, Any]) -> WatchEvent:
     prev = data.get("prev_kv")
-    return WatchEvent(data.get("type", "PUT"), key_value(data["kv"]), key_value(prev) if prev else None)
+    return WatchEvent(
+        data.get("type", "PUT"), parse_key_value(data["kv"]), parse_key_value(prev) if prev else None
+    )
 
 
-def member_of(data: dict[str, Any]) -> Member:
-    return Member(
+def parse_member(data: dict[str, Any]) -> EtcdMemberInfo:
+    return EtcdMemberInfo(
         int(data["ID"]),
         data.get("name", ""),
         list(data.get("peerURLs", [])),
@@ -242,7 +244,7 @@ def member_of(data: dict[str, Any]) -> Member:
     )
 
 
-def refusal(code: int, message: str) -> EtcdUnavailable | EtcdError:
+def build_error(code: int, message: str) -> EtcdUnavailable | EtcdError:
     if code == _OUT_OF_RANGE and "compacted" in message:
         return Compacted(0, message)
     if code in _UNAVAILABLE_CODES:

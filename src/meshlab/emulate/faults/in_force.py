@@ -15,64 +15,70 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any
 
-from meshlab.emulate.cluster import World
+from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.faults import disks, machines, members, objects, processes, told
-from meshlab.emulate.faults.interface import Asked, Strike, Struck, named, powered
+from meshlab.emulate.faults.interface import (
+    FaultHandler,
+    FaultRequest,
+    InjectedFault,
+    require_name,
+    require_powered_machine,
+)
 from meshlab.emulate.network.fabric import OUTSIDE, LinkPolicy
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup
 from meshlab.model.components import Service, Workload
 
-OF_PROCESSES: dict[str, Strike] = {
-    "fail": processes.ends,
-    "restart": processes.ends,
-    "pause": processes.hangs,
-    "throttle": processes.throttled,
+PROCESS_FAULTS: dict[str, FaultHandler] = {
+    "fail": processes.kill_process,
+    "restart": processes.kill_process,
+    "pause": processes.pause_process,
+    "throttle": processes.throttle_process,
 }
 """Handlers for requests that name a `machine` as well as a component."""
-OTHERS: dict[str, Strike] = {
-    "restart": machines.restarts,
-    "lose-disk": machines.loses_disk,
-    "pull-disk": disks.pulled,
-    "skew": machines.skewed,
-    "unlink": machines.loses_omni,
-    "delete-node": machines.loses_node,
-    "no-capacity": machines.no_capacity,
-    "weather": machines.weather,
-    "stall-disk": processes.stalls,
-    "halt": processes.halts,
-    "fill": members.fills,
-    "remove": members.removed,
-    "learner": members.stays_a_learner,
-    "hide-metrics": members.unmeasured,
-    "spoil": members.spoilt,
-    "forget": members.forgets,
-    "expire": members.expires,
-    "early": members.too_early,
-    "misname": members.misnamed,
-    "disown": members.disowned,
-    "misjoin": members.misjoins,
-    "bootstrap": members.founds_another,
-    "wipe": members.comes_back_empty,
-    "ghost": members.gets_a_dead_voter,
-    "fill-disk": processes.has_no_room,
-    "remove-peer": processes.is_no_peer,
-    "cordon": objects.cordoned,
-    "restrict": objects.restricted,
-    "say": told.says,
+COMPONENT_FAULTS: dict[str, FaultHandler] = {
+    "restart": machines.reboot_machine,
+    "lose-disk": machines.wipe_data_disks,
+    "pull-disk": disks.pull_data_disks,
+    "skew": machines.skew_clock,
+    "unlink": machines.cut_siderolink,
+    "delete-node": machines.delete_node,
+    "no-capacity": machines.exhaust_zone_capacity,
+    "weather": machines.set_api_fault_seed,
+    "stall-disk": processes.stall_etcd_disk,
+    "halt": processes.halt_chain,
+    "fill": members.raise_nospace_alarm,
+    "remove": members.remove_member,
+    "learner": members.rejoin_as_stuck_learner,
+    "hide-metrics": members.hide_metrics,
+    "spoil": members.corrupt_wal,
+    "forget": members.lose_acknowledged_writes,
+    "expire": members.use_expired_certificate,
+    "early": members.use_future_certificate,
+    "misname": members.use_wrong_address_certificate,
+    "disown": members.use_untrusted_certificate,
+    "misjoin": members.rejoin_with_wrong_members,
+    "bootstrap": members.bootstrap_separate_cluster,
+    "wipe": members.wipe_ephemeral,
+    "ghost": members.add_dead_voter,
+    "fill-disk": processes.fill_etcd_disk,
+    "remove-peer": processes.record_vault_peer_removal,
+    "cordon": objects.cordon_node,
+    "restrict": objects.restrict_namespace,
+    "say": told.inject_symptom,
 }
-_OF_PROGRAMS = (RaftGroup, Service, Workload)
-OF_WAYS = ("partition", "degrade", "narrow")
-NARROW_BYTES = 1200
+_PROCESS_COMPONENT_TYPES = (RaftGroup, Service, Workload)
+LINK_FAULTS = ("partition", "degrade", "narrow")
+BLACK_HOLE_MAX_BYTES = 1200
 """The largest payload that passes an MTU black hole. TCP sends larger ones at the tunnel's MTU of 1420."""
-AGAIN = ("skew", "say", "fill", "no-capacity")
+REPEATABLE_FAULTS = ("skew", "say", "fill", "no-capacity")
 """Faults that may be injected again while already active."""
-UNDONE_S = 5.0
+UNDO_WAIT_S = 5.0
 """How long healing waits for each undo. A slower one may depend on another, so it continues in the background."""
 
 
 @dataclass(frozen=True)
-class InForce:
+class ActiveFault:
     """An active fault and its parameters. `since` is the Unix time of injection."""
 
     fault: str
@@ -85,16 +91,16 @@ class InForce:
     machine: str = ""
 
 
-class Faults:
+class ClusterFaultInjector:
     """Inject and heal faults in an emulated cluster, recording the ground truth in ``truth.jsonl``."""
 
-    def __init__(self, world: World) -> None:
-        self.world = world
-        self.in_force: list[InForce] = []
-        self._undo: dict[InForce, Callable[[], Awaitable[object]]] = {}
-        self._undoing: dict[tuple[str, tuple[str, ...]], asyncio.Task[Any]] = {}
+    def __init__(self, cluster: EmulatedCluster) -> None:
+        self.cluster = cluster
+        self.active: list[ActiveFault] = []
+        self._undo: dict[ActiveFault, Callable[[], Awaitable[object]]] = {}
+        self._undo_tasks: dict[tuple[str, tuple[str, ...]], asyncio.Task[Any]] = {}
 
-    async def inject(self, body: Asked) -> str:
+    async def inject(self, request: FaultRequest) -> str:
         """Execute a fault or heal request and return a description of the result.
 
         Raises
@@ -102,225 +108,240 @@ class Faults:
         MeshlabError
             The component or fault is unknown, or the fault does not apply to the component.
         """
-        match body.get("fault"):
-            case str(fault) if fault in OF_PROCESSES and body.get("machine") is not None:
-                return await self._strike(OF_PROCESSES[fault], body)
-            case str(fault) if fault in OTHERS:
-                return await self._strike(OTHERS[fault], body)
-            case "fail" if isinstance(self.world.topology[named(body, "component")], _OF_PROGRAMS):
-                return await self._strike(processes.all_end, body)
+        match request.get("fault"):
+            case str(fault) if fault in PROCESS_FAULTS and request.get("machine") is not None:
+                return await self._run_handler(PROCESS_FAULTS[fault], request)
+            case str(fault) if fault in COMPONENT_FAULTS:
+                return await self._run_handler(COMPONENT_FAULTS[fault], request)
+            case "fail" if isinstance(
+                self.cluster.topology[require_name(request, "component")], _PROCESS_COMPONENT_TYPES
+            ):
+                return await self._run_handler(processes.kill_component, request)
             case "fail":
-                return await self._fail(named(body, "component"))
+                return await self._fail(require_name(request, "component"))
             case "pause":
-                description = await self._strike(_hangs, body)
-                self._apply_links(self.in_force)
+                description = await self._run_handler(_pause_machine, request)
+                self._apply_links(self.active)
                 return description
-            case str(fault) if fault in OF_WAYS:
-                return self._link_fault(fault, body)
+            case str(fault) if fault in LINK_FAULTS:
+                return self._inject_link_fault(fault, request)
             case "heal":
-                return await self._heal(body.get("component"))
+                return await self._heal(request.get("component"))
             case other:
-                known = ", ".join(("fail", "pause", "throttle", *OTHERS, *OF_WAYS, "heal"))
+                known = ", ".join(("fail", "pause", "throttle", *COMPONENT_FAULTS, *LINK_FAULTS, "heal"))
                 raise MeshlabError(f"unknown fault {other!r}; available: {known}")
 
-    async def _strike(self, strike: Strike, body: Asked) -> str:
-        fault = body["fault"]
-        targets = tuple(str(body[key]) for key in ("component", "machine") if body.get(key))
-        if fault not in AGAIN:
-            for entry in self.in_force:
+    async def _run_handler(self, handler: FaultHandler, request: FaultRequest) -> str:
+        fault = request["fault"]
+        targets = tuple(str(request[key]) for key in ("component", "machine") if request.get(key))
+        if fault not in REPEATABLE_FAULTS:
+            for entry in self.active:
                 if entry.components == targets and (entry.fault == fault or entry.machine):
                     raise MeshlabError(f"fault already active: {entry.text}; run `meshlab emulate heal`")
-        await end(self._undoing.pop((fault, targets), None))
-        injected = await strike(self.world, body)
-        entry = InForce(
-            fault, injected.components, injected.text, time.time(), machine=body.get("machine") or ""
+        await cancel_and_wait(self._undo_tasks.pop((fault, targets), None))
+        injected = await handler(self.cluster, request)
+        entry = ActiveFault(
+            fault, injected.components, injected.text, time.time(), machine=request.get("machine") or ""
         )
         if injected.undo is not None:
-            self.in_force.append(entry)
+            self.active.append(entry)
             self._undo[entry] = injected.undo
-        self._note(entry)
+        self._log_ground_truth(entry)
         return injected.text
 
     async def _fail(self, name: str) -> str:
-        component = self.world.topology[name]
+        component = self.cluster.topology[name]
         if isinstance(component, Orchestrator):
-            await self.world.omni_down()
-            return self._enter(name, f"{name} is unreachable")
+            await self.cluster.stop_omni()
+            return self._record_outage(name, f"{name} is unreachable")
         if isinstance(component, Discovery):
-            self.world.discovery.stop()
-            return self._enter(name, f"{name} is unreachable")
-        affected = [m.name for m in self.world.topology.machines_in(name)]
+            self.cluster.discovery.stop()
+            return self._record_outage(name, f"{name} is unreachable")
+        affected = [m.name for m in self.cluster.topology.machines_in(name)]
         if not affected:
             raise MeshlabError(
                 f"cannot fail {name}, a {component.kind}; name a machine, zone, site, process, omni or discovery"
             )
-        description = self._enter(
+        description = self._record_outage(
             name, f"{name} lost power" + (f": {', '.join(affected)}" if affected != [name] else "")
         )
         for machine in affected:
-            await machines.power(self.world, machine, on=False)
+            await machines.set_power(self.cluster, machine, on=False)
         return description
 
-    def _link_fault(self, fault: str, body: Asked) -> str:
-        a = named(body, "a")
-        b = named(body, "b")
-        direction = str(body.get("direction", "both"))
+    def _inject_link_fault(self, fault: str, request: FaultRequest) -> str:
+        a = require_name(request, "a")
+        b = require_name(request, "b")
+        direction = str(request.get("direction", "both"))
         if direction not in ("both", "forward"):
             raise MeshlabError(f"direction must be both or forward, got {direction!r}")
-        if not self._pairs(a, b, direction):
+        if not self._list_machine_pairs(a, b, direction):
             raise MeshlabError(f"{a} and {b} must cover at least two different machines")
-        latency = _latency(body.get("latency", 0.0))
-        loss = _probability(body.get("loss", 0.0))
+        latency = _validate_latency(request.get("latency", 0.0))
+        loss = _validate_loss(request.get("loss", 0.0))
         endpoints = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
         slower = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
         effect = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)
-        entry = InForce(
+        entry = ActiveFault(
             fault, (a, b), f"the link {endpoints} is {effect}", time.time(), direction, latency, loss
         )
-        self._apply_links([*self.in_force, entry])
-        self.in_force.append(entry)
-        self._note(entry)
+        self._apply_links([*self.active, entry])
+        self.active.append(entry)
+        self._log_ground_truth(entry)
         return entry.text
 
-    def _pairs(self, a: str, b: str, direction: str) -> set[tuple[str, str]]:
+    def _list_machine_pairs(self, a: str, b: str, direction: str) -> set[tuple[str, str]]:
         forward = {
             (x.name, y.name)
-            for x in self.world.topology.machines_in(a)
-            for y in self.world.topology.machines_in(b)
+            for x in self.cluster.topology.machines_in(a)
+            for y in self.cluster.topology.machines_in(b)
             if x.name != y.name
         }
         return forward | ({(y, x) for x, y in forward} if direction == "both" else set())
 
-    def _apply_links(self, in_force: list[InForce]) -> None:
+    def _apply_links(self, active: list[ActiveFault]) -> None:
         """Recompute every directed link's policy from the spec and the active faults."""
         changes: dict[tuple[str, str], LinkPolicy] = {}
-        for a in self.world.topology.machines:
-            for b in self.world.topology.machines:
+        for a in self.cluster.topology.machines:
+            for b in self.cluster.topology.machines:
                 if a.name != b.name:
-                    changes[a.name, b.name] = self.world.base_policy(a.name, b.name)
-        for entry in in_force:
-            if entry.fault in OF_WAYS:
-                for pair in self._pairs(entry.components[0], entry.components[1], entry.direction):
+                    changes[a.name, b.name] = self.cluster.base_policy(a.name, b.name)
+        for entry in active:
+            if entry.fault in LINK_FAULTS:
+                for pair in self._list_machine_pairs(
+                    entry.components[0], entry.components[1], entry.direction
+                ):
                     policy = changes[pair]
                     changes[pair] = replace(
                         policy,
                         cut=policy.cut or entry.fault == "partition",
-                        largest_bytes=NARROW_BYTES if entry.fault == "narrow" else policy.largest_bytes,
+                        largest_bytes=BLACK_HOLE_MAX_BYTES
+                        if entry.fault == "narrow"
+                        else policy.largest_bytes,
                         delay_s=policy.delay_s + entry.latency,
                         loss=1 - (1 - policy.loss) * (1 - entry.loss),
                     )
-        hanging = {entry.components[0] for entry in in_force if entry.fault == "pause" and not entry.machine}
-        for machine in self.world.topology.machines:
+        hanging = {entry.components[0] for entry in active if entry.fault == "pause" and not entry.machine}
+        for machine in self.cluster.topology.machines:
             changes[OUTSIDE, machine.name] = changes[machine.name, OUTSIDE] = LinkPolicy()
         for (source, target), policy in changes.items():
             policy = replace(policy, cut=True) if hanging & {source, target} else policy
-            if self.world.fabric.link(source, target) != policy:
-                self.world.fabric.set_link(source, target, policy)
+            if self.cluster.fabric.link(source, target) != policy:
+                self.cluster.fabric.set_link(source, target, policy)
 
     async def _heal(self, name: str | None) -> str:
         if name is not None:
-            self.world.topology[name]
+            self.cluster.topology[name]
         healed = [
-            active_fault for active_fault in self.in_force if name is None or name in active_fault.components
+            active_fault for active_fault in self.active if name is None or name in active_fault.components
         ]
-        self.in_force = [active_fault for active_fault in self.in_force if active_fault not in healed]
-        self._apply_links(self.in_force)
+        self.active = [active_fault for active_fault in self.active if active_fault not in healed]
+        self._apply_links(self.active)
         outages = [
             active_fault
-            for active_fault in self.in_force
+            for active_fault in self.active
             if active_fault.fault == "fail" and not active_fault.machine
         ]
-        still_off = {m.name for active_fault in outages for m in self._powered_by(active_fault.components[0])}
+        still_off = {
+            m.name
+            for active_fault in outages
+            for m in self._list_affected_machines(active_fault.components[0])
+        }
         for entry in healed:
             if entry in self._undo:
                 undo_task = asyncio.ensure_future(self._undo.pop(entry)())
-                self._undoing[entry.fault, entry.components] = undo_task
-                finished, _ = await asyncio.wait([undo_task], timeout=UNDONE_S)
+                self._undo_tasks[entry.fault, entry.components] = undo_task
+                finished, _ = await asyncio.wait([undo_task], timeout=UNDO_WAIT_S)
                 if finished:
                     undo_task.result()
             elif entry.fault == "fail":
-                await self._bring_back(entry.components[0], still_off)
-        descriptions = [active_fault.text for active_fault in healed] + await self._switch_on(name, still_off)
+                await self._restore_component(entry.components[0], still_off)
+        descriptions = [
+            active_fault.text for active_fault in healed
+        ] + await self._power_on_shut_down_machines(name, still_off)
         description = "healed: " + ("; ".join(descriptions) or "no active faults")
-        self._note(InForce("heal", (name,) if name else (), description, time.time()))
+        self._log_ground_truth(ActiveFault("heal", (name,) if name else (), description, time.time()))
         return description
 
-    async def _switch_on(self, name: str | None, still_off: set[str]) -> list[str]:
+    async def _power_on_shut_down_machines(self, name: str | None, still_off: set[str]) -> list[str]:
         """Power on machines that shut themselves down, for example after `talosctl shutdown`."""
         descriptions = []
-        affected = self.world.topology.machines if name is None else self._powered_by(name)
+        affected = self.cluster.topology.machines if name is None else self._list_affected_machines(name)
         for machine_spec in affected:
-            machine = self.world.site.machines.get(machine_spec.name)
+            machine = self.cluster.site.machines.get(machine_spec.name)
             if machine is None or machine.powered or machine_spec.name in still_off:
                 continue
             instance = machine.hardware.instance_id
             if not instance:
-                await machines.power(self.world, machine_spec.name, on=True)
-            elif name == machine_spec.name and self.world.cloud.instances.state(instance) == "stopped":
-                self.world.cloud.instances.start([instance])
+                await machines.set_power(self.cluster, machine_spec.name, on=True)
+            elif name == machine_spec.name and self.cluster.cloud.instances.state(instance) == "stopped":
+                self.cluster.cloud.instances.start([instance])
             else:
                 continue  # The instance may have been stopped on purpose.
             descriptions.append(f"{machine_spec.name} was powered off")
         return descriptions
 
-    async def _bring_back(self, name: str, still_off: set[str]) -> None:
-        component = self.world.topology[name]
+    async def _restore_component(self, name: str, still_off: set[str]) -> None:
+        component = self.cluster.topology[name]
         if isinstance(component, Orchestrator):
-            await self.world.omni_up()
+            await self.cluster.start_omni()
         elif isinstance(component, Discovery):
-            self.world.discovery.start()
-        for machine in self._powered_by(name):
+            self.cluster.discovery.start()
+        for machine in self._list_affected_machines(name):
             if machine.name not in still_off:
-                await machines.power(self.world, machine.name, on=True)
+                await machines.set_power(self.cluster, machine.name, on=True)
 
-    def _powered_by(self, name: str) -> tuple[Any, ...]:
-        component = self.world.topology[name]
+    def _list_affected_machines(self, name: str) -> tuple[Any, ...]:
+        component = self.cluster.topology[name]
         return (
-            () if isinstance(component, (Orchestrator, Discovery)) else self.world.topology.machines_in(name)
+            ()
+            if isinstance(component, (Orchestrator, Discovery))
+            else self.cluster.topology.machines_in(name)
         )
 
-    def _enter(self, name: str, text: str) -> str:
-        entry = InForce("fail", (name,), text, time.time())
+    def _record_outage(self, name: str, text: str) -> str:
+        entry = ActiveFault("fail", (name,), text, time.time())
         if not any(
-            (active_fault.fault, active_fault.components) == ("fail", (name,))
-            for active_fault in self.in_force
+            (active_fault.fault, active_fault.components) == ("fail", (name,)) for active_fault in self.active
         ):
-            self.in_force.append(entry)
-        self._note(entry)
+            self.active.append(entry)
+        self._log_ground_truth(entry)
         return text
 
-    def _note(self, entry: InForce) -> None:
-        with (self.world.state / "truth.jsonl").open("a", encoding="utf-8") as file:
+    def _log_ground_truth(self, entry: ActiveFault) -> None:
+        with (self.cluster.state / "truth.jsonl").open("a", encoding="utf-8") as file:
             file.write(json.dumps(asdict(entry)) + "\n")
 
     def status(self) -> list[dict[str, Any]]:
         """Return the active faults as dictionaries."""
-        return [asdict(entry) for entry in self.in_force]
+        return [asdict(entry) for entry in self.active]
 
 
-async def _hangs(world: World, asked: Asked) -> Struck:
+async def _pause_machine(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Suspend a machine's processes. The injector also cuts its links, which silences its in-process services."""
-    name = named(asked, "component")
-    powered(world, name)
-    children = world.processes.running(name)
-    await processes.tell(world, children, signal.SIGSTOP)
-    return Struck((name,), f"{name} hangs", partial(processes.tell, world, children, signal.SIGCONT))
+    name = require_name(request, "component")
+    require_powered_machine(cluster, name)
+    children = cluster.processes.running(name)
+    await processes.send_signal(cluster, children, signal.SIGSTOP)
+    return InjectedFault(
+        (name,), f"{name} hangs", partial(processes.send_signal, cluster, children, signal.SIGCONT)
+    )
 
 
-_LONGEST_S = 3600.0
+_MAX_LATENCY_S = 3600.0
 
 
-def _latency(value: Any) -> float:
+def _validate_latency(value: Any) -> float:
     """Return a latency in seconds. Raise `MeshlabError` unless it is between 0 and one hour."""
-    number = _number(value, "latency")
-    if not 0 <= number <= _LONGEST_S:
+    number = _validate_number(value, "latency")
+    if not 0 <= number <= _MAX_LATENCY_S:
         raise MeshlabError(f"latency must be from 0 to 1 h, got {number * 1000:g} ms")
     return number
 
 
-def _probability(value: Any) -> float:
+def _validate_loss(value: Any) -> float:
     """Return a loss probability. Raise `MeshlabError` unless it is in [0, 1)."""
-    number = _number(value, "loss")
+    number = _validate_number(value, "loss")
     if not 0 <= number < 1:
         raise MeshlabError(
             f"packet loss must be from 0% to below 100%, got {number:.0%}; use partition to drop all packets"
@@ -328,7 +349,7 @@ def _probability(value: Any) -> float:
     return number
 
 
-def _number(value: Any, name: str) -> float:
+def _validate_number(value: Any, name: str) -> float:
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not math.isfinite(value):
         raise MeshlabError(f"the fault's {name} must be a number, got {value!r}")
     return float(value)

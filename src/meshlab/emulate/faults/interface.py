@@ -6,14 +6,14 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.emulate.cluster import World
+from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.model import MeshlabError
 
-Asked = Mapping[str, Any]
+FaultRequest = Mapping[str, Any]
 
 
 @dataclass(frozen=True)
-class Struck:
+class InjectedFault:
     """The targets and description of an injected fault. `undo` is None if it is momentary or irreversible."""
 
     components: tuple[str, ...]
@@ -21,28 +21,28 @@ class Struck:
     undo: Callable[[], Awaitable[object]] | None = None
 
 
-Strike = Callable[[World, Asked], Awaitable[Struck]]
+FaultHandler = Callable[[EmulatedCluster, FaultRequest], Awaitable[InjectedFault]]
 """A function that injects a fault, or raises `MeshlabError` if the component is unknown or unsuitable."""
 
 
-def named(asked: Asked, key: str) -> str:
+def require_name(request: FaultRequest, key: str) -> str:
     """Return a required string field of the request."""
-    name = asked.get(key)
+    name = request.get(key)
     if not isinstance(name, str):
-        raise MeshlabError(f"fault {asked.get('fault')} requires a name in '{key}'")
+        raise MeshlabError(f"fault {request.get('fault')} requires a name in '{key}'")
     return name
 
 
-def powered(world: World, name: str) -> Any:
+def require_powered_machine(cluster: EmulatedCluster, name: str) -> Any:
     """Return a machine, or raise `MeshlabError` if it is powered off."""
-    world.topology.machine(name)
-    machine = world.site.machines.get(name)
+    cluster.topology.machine(name)
+    machine = cluster.site.machines.get(name)
     if machine is None or not machine.powered:
         raise MeshlabError(f"{name} has no power; restore it with `meshlab emulate heal {name}`")
     return machine
 
 
-def refuse(objection: tuple[str, str] | None) -> None:
+def raise_if_invalid(problem: tuple[str, str] | None) -> None:
     """Raise the (message, hint) problem that a simulator fault kind reported for a component, if any."""
-    if objection:
-        raise MeshlabError("; ".join(filter(None, objection)))
+    if problem:
+        raise MeshlabError("; ".join(filter(None, problem)))

@@ -9,200 +9,222 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from meshlab.emulate.cluster import World
+from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.wire import Alarm, EtcdError, EtcdUnavailable
-from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
-from meshlab.emulate.faults.machines import power
-from meshlab.emulate.faults.processes import end_api_server, etcd_of, start_api_server
-from meshlab.emulate.talos.environment import Flaw
+from meshlab.emulate.faults.interface import (
+    FaultRequest,
+    InjectedFault,
+    raise_if_invalid,
+    require_name,
+    require_powered_machine,
+)
+from meshlab.emulate.faults.machines import set_power
+from meshlab.emulate.faults.processes import get_etcd_process, start_api_server, stop_api_server
+from meshlab.emulate.talos.environment import CertificateDefect
 from meshlab.emulate.talos.etcd import EtcdService
 from meshlab.emulate.talos.pki import YEAR
 from meshlab.model import MeshlabError
 from meshlab.simulate.scenario.kinds.table import KINDS
 
-AGAIN_S = 0.5
-NOWHERE = "https://127.255.255.254:2380"
+RETRY_INTERVAL_S = 0.5
+UNREACHABLE_PEER_URL = "https://127.255.255.254:2380"
 
 
-async def fills(world: World, asked: Asked) -> Struck:
+async def raise_nospace_alarm(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Activate the NOSPACE alarm, so that etcd rejects writes as if it had reached its quota."""
-    name = named(asked, "component")
-    refuse(KINDS["fill"].objection(world.topology[name], world.topology))
+    name = require_name(request, "component")
+    raise_if_invalid(KINDS["fill"].check_target(cluster.topology[name], cluster.topology))
     try:
-        client = _member(world)
+        client = _get_any_client(cluster)
         await client.arm(Alarm((await client.status()).member_id, "NOSPACE"))
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not raise the NOSPACE alarm on {name}: {error}") from None
-    return Struck((name,), f"{name} refuses writes: NOSPACE", partial(_disarm, world))
+    return InjectedFault((name,), f"{name} refuses writes: NOSPACE", partial(_disarm, cluster))
 
 
-async def removed(world: World, asked: Asked) -> Struck:
+async def remove_member(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Remove a running member from the cluster, as a controller or operator might by mistake."""
-    machine = await _taken_out(world, asked)
-    return Struck((machine.name,), f"{machine.name} was removed from etcd", partial(_join_anew, machine))
+    machine = await _remove_from_cluster(cluster, request)
+    return InjectedFault(
+        (machine.name,), f"{machine.name} was removed from etcd", partial(_wipe_and_rejoin, machine)
+    )
 
 
-async def stays_a_learner(world: World, asked: Asked) -> Struck:
+async def rejoin_as_stuck_learner(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Rejoin a member as a learner and block its promotion."""
-    machine = await _taken_out(world, asked)
-    await _join_anew(machine)
+    machine = await _remove_from_cluster(cluster, request)
+    await _wipe_and_rejoin(machine)
     service = machine.etcd
-    service.promoted = False
+    service.allow_promotion = False
 
     async def undo() -> None:
-        service.promoted = True
+        service.allow_promotion = True
 
-    return Struck((machine.name,), f"{machine.name} rejoined etcd and is stuck as a learner", undo)
+    return InjectedFault((machine.name,), f"{machine.name} rejoined etcd and is stuck as a learner", undo)
 
 
-async def unmeasured(world: World, asked: Asked) -> Struck:
+async def hide_metrics(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Refuse connections to the metrics port of a healthy member."""
-    machine = _runs(world, asked)
-    set_exposed = partial(world.hooks.offer_etcd_metrics, machine)
+    machine = _require_etcd_machine(cluster, request)
+    set_exposed = partial(cluster.hooks.set_etcd_metrics_enabled, machine)
     await set_exposed(False)
-    return Struck((machine.name,), f"etcd on {machine.name} exposes no metrics", partial(set_exposed, True))
+    return InjectedFault(
+        (machine.name,), f"etcd on {machine.name} exposes no metrics", partial(set_exposed, True)
+    )
 
 
-async def spoilt(world: World, asked: Asked) -> Struck:
+async def corrupt_wal(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Kill a member and overwrite part of its write-ahead log."""
-    machine = _runs(world, asked)
-    await world.processes.kill(f"etcd-{machine.name}")
+    machine = _require_etcd_machine(cluster, request)
+    await cluster.processes.kill(f"etcd-{machine.name}")
     with min(machine.etcd.data_dir.glob("member/wal/*.wal")).open("r+b") as log:
         log.seek(4096)
         log.write(b"\x55" * 64)
-    return Struck((machine.name,), f"the etcd WAL on {machine.name} is corrupt", partial(_join_anew, machine))
+    return InjectedFault(
+        (machine.name,), f"the etcd WAL on {machine.name} is corrupt", partial(_wipe_and_rejoin, machine)
+    )
 
 
-async def forgets(world: World, asked: Asked) -> Struck:
+async def lose_acknowledged_writes(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Kill a member and roll back its data by two seconds, like a disk that ignores fsync."""
-    machine = _runs(world, asked)
+    machine = _require_etcd_machine(cluster, request)
     process = f"etcd-{machine.name}"
     data_dir = machine.etcd.data_dir
     backup_dir = data_dir.with_name("etcd.before")
-    await world.processes.pause(process)
+    await cluster.processes.pause(process)
     await asyncio.to_thread(shutil.copytree, data_dir, backup_dir)
-    await world.processes.resume(process)
+    await cluster.processes.resume(process)
     await asyncio.sleep(2.0)  # Lease renewals produce writes during this time.
-    await world.processes.kill(process)
+    await cluster.processes.kill(process)
     shutil.rmtree(data_dir)
     backup_dir.rename(data_dir)
     text = f"etcd on {machine.name} lost its last acknowledged writes"
-    return Struck((machine.name,), text, partial(_join_anew, machine))
+    return InjectedFault((machine.name,), text, partial(_wipe_and_rejoin, machine))
 
 
-async def expires(world: World, asked: Asked) -> Struck:
+async def use_expired_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with an expired certificate."""
-    return await _certified(world, asked, Flaw(ahead=-YEAR - timedelta(seconds=1)), "has expired")
+    return await _inject_certificate_flaw(
+        cluster, request, CertificateDefect(ahead=-YEAR - timedelta(seconds=1)), "has expired"
+    )
 
 
-async def too_early(world: World, asked: Asked) -> Struck:
+async def use_future_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with a certificate that is not yet valid, as if the issuer's clock were ahead."""
-    return await _certified(world, asked, Flaw(ahead=timedelta(days=1)), "is not valid yet")
+    return await _inject_certificate_flaw(
+        cluster, request, CertificateDefect(ahead=timedelta(days=1)), "is not valid yet"
+    )
 
 
-async def misnamed(world: World, asked: Asked) -> Struck:
+async def use_wrong_address_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with a certificate issued for another address."""
-    return await _certified(world, asked, Flaw(misnamed=True), "was issued for another address")
+    return await _inject_certificate_flaw(
+        cluster, request, CertificateDefect(misnamed=True), "was issued for another address"
+    )
 
 
-async def disowned(world: World, asked: Asked) -> Struck:
+async def use_untrusted_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with a certificate from an unknown CA."""
-    return await _certified(world, asked, Flaw(foreign=True), "is signed by another CA")
+    return await _inject_certificate_flaw(
+        cluster, request, CertificateDefect(foreign=True), "is signed by another CA"
+    )
 
 
-async def _certified(world: World, asked: Asked, flaw: Flaw, how: str) -> Struck:
-    machine = _runs(world, asked)
+async def _inject_certificate_flaw(
+    cluster: EmulatedCluster, request: FaultRequest, flaw: CertificateDefect, description: str
+) -> InjectedFault:
+    machine = _require_etcd_machine(cluster, request)
     service = machine.etcd
 
-    async def restart_with(flaw: Flaw) -> None:
-        service.flaw = flaw
-        await world.processes.kill(f"etcd-{machine.name}")
+    async def restart_with(flaw: CertificateDefect) -> None:
+        service.certificate_defect = flaw
+        await cluster.processes.kill(f"etcd-{machine.name}")
 
     await restart_with(flaw)
-    text = f"the certificate of etcd on {machine.name} {how}"
-    return Struck((machine.name,), text, partial(restart_with, Flaw()))
+    text = f"the certificate of etcd on {machine.name} {description}"
+    return InjectedFault((machine.name,), text, partial(restart_with, CertificateDefect()))
 
 
-async def misjoins(world: World, asked: Asked) -> Struck:
+async def rejoin_with_wrong_members(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member without data and with an extra entry in its initial cluster."""
-    machine = _runs(world, asked)
+    machine = _require_etcd_machine(cluster, request)
     try:
         members = await machine.etcd.client().member_list()
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not list the etcd members: {error}") from None
     peer_urls = {member.name: member.peer_urls[0] for member in members if member.name}
-    machine.etcd.initial_cluster = peer_urls | {"gone": NOWHERE}
-    await world.processes.kill(f"etcd-{machine.name}")
+    machine.etcd.initial_cluster = peer_urls | {"gone": UNREACHABLE_PEER_URL}
+    await cluster.processes.kill(f"etcd-{machine.name}")
     shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
     text = f"etcd on {machine.name} starts with a mismatched member list"
-    return Struck((machine.name,), text, partial(_join_anew, machine))
+    return InjectedFault((machine.name,), text, partial(_wipe_and_rejoin, machine))
 
 
-async def founds_another(world: World, asked: Asked) -> Struck:
+async def bootstrap_separate_cluster(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Wipe a member and bootstrap it while the other members still list it.
 
     Its API server is stopped, because kubelets that query it would treat their pods as deleted. The machine
     that originally bootstrapped the cluster derives the same cluster ID again, so it appears as a member that
     has lost its log.
     """
-    machine = _runs(world, asked)
-    await end_api_server(world, machine)
-    await _join_anew(machine, bootstrap=True)
+    machine = _require_etcd_machine(cluster, request)
+    await stop_api_server(cluster, machine)
+    await _wipe_and_rejoin(machine, bootstrap=True)
 
     async def undo() -> None:
-        await _join_anew(machine)
-        await start_api_server(world, machine)
+        await _wipe_and_rejoin(machine)
+        await start_api_server(cluster, machine)
 
-    return Struck((machine.name,), f"{machine.name} bootstrapped a separate etcd cluster", undo)
+    return InjectedFault((machine.name,), f"{machine.name} bootstrapped a separate etcd cluster", undo)
 
 
-async def comes_back_empty(world: World, asked: Asked) -> Struck:
+async def wipe_ephemeral(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Reboot a control-plane node with EPHEMERAL wiped, without leaving etcd first. It rejoins automatically."""
-    machine = _runs(world, asked)
-    await power(world, machine.name, on=False)
+    machine = _require_etcd_machine(cluster, request)
+    await set_power(cluster, machine.name, on=False)
     machine.disk.wipe(frozenset({"EPHEMERAL"}))
-    await power(world, machine.name, on=True)
-    return Struck((machine.name,), f"{machine.name} reboots with EPHEMERAL wiped")
+    await set_power(cluster, machine.name, on=True)
+    return InjectedFault((machine.name,), f"{machine.name} reboots with EPHEMERAL wiped")
 
 
-async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
+async def add_dead_voter(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Add a voting member that never starts."""
-    machine = _runs(world, asked)
+    machine = _require_etcd_machine(cluster, request)
     try:
-        added = await machine.etcd.client().member_add([NOWHERE], learner=False)
+        added = await machine.etcd.client().member_add([UNREACHABLE_PEER_URL], learner=False)
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not add an etcd voter: {error}") from None
 
     async def undo() -> None:
         while True:
             with suppress(EtcdUnavailable, EtcdError):
-                client = _member(world)
+                client = _get_any_client(cluster)
                 if any(member.id == added.id for member in await client.member_list()):
                     await client.member_remove(added.id)
                 return
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_INTERVAL_S)
 
-    return Struck((machine.name,), f"{machine.name} added an etcd voter that never starts", undo)
-
-
-def _runs(world: World, asked: Asked) -> Any:
-    name = named(asked, "component")
-    etcd_of(world, name)
-    return powered(world, name)
+    return InjectedFault((machine.name,), f"{machine.name} added an etcd voter that never starts", undo)
 
 
-async def _taken_out(world: World, asked: Asked) -> Any:
-    machine = _runs(world, asked)
+def _require_etcd_machine(cluster: EmulatedCluster, request: FaultRequest) -> Any:
+    name = require_name(request, "component")
+    get_etcd_process(cluster, name)
+    return require_powered_machine(cluster, name)
+
+
+async def _remove_from_cluster(cluster: EmulatedCluster, request: FaultRequest) -> Any:
+    machine = _require_etcd_machine(cluster, request)
     try:
         member_id = (await machine.etcd.client().status()).member_id
-        await _member(world, but=machine.name).member_remove(member_id)
+        await _get_any_client(cluster, exclude=machine.name).member_remove(member_id)
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not remove {machine.name} from etcd: {error}") from None
     return machine
 
 
-async def _join_anew(machine: Any, *, bootstrap: bool = False) -> None:
+async def _wipe_and_rejoin(machine: Any, *, bootstrap: bool = False) -> None:
     if machine.etcd is not None:
         await machine.etcd.stop(wipe=True)
         shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
@@ -212,21 +234,21 @@ async def _join_anew(machine: Any, *, bootstrap: bool = False) -> None:
         machine.etcd.start()
 
 
-async def _disarm(world: World) -> None:
+async def _disarm(cluster: EmulatedCluster) -> None:
     """Clear all alarms, retrying until there is a quorum, because machines may still be booting."""
     while True:
         try:
-            client = _member(world)
+            client = _get_any_client(cluster)
             for alarm in await client.alarms():
                 await client.disarm(alarm)
             return
         except (EtcdUnavailable, EtcdError):
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_INTERVAL_S)
 
 
-def _member(world: World, but: str = "") -> EtcdClient:
+def _get_any_client(cluster: EmulatedCluster, exclude: str = "") -> EtcdClient:
     """Return a client for a running member."""
-    for name, machine in sorted(world.site.machines.items()):
-        if name != but and (client := world.hooks.etcd(machine)) is not None:
+    for name, machine in sorted(cluster.site.machines.items()):
+        if name != exclude and (client := cluster.hooks.get_etcd_client(machine)) is not None:
             return client
     raise EtcdUnavailable("no etcd member is running")

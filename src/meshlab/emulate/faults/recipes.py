@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.model import InputError
 from meshlab.model.spec import reference
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
 
 def recipe(fault: str, machine: str | None = None) -> tuple[list[list[str]], str]:
@@ -31,7 +31,9 @@ def recipe(fault: str, machine: str | None = None) -> tuple[list[list[str]], str
     [['inject-log', 'overheating', 'worker-1'], ['kill', 'worker-1']]
     """
     if fault not in FAULTS:
-        hint = next((f"did you mean {name!r}?" for name in near_names(fault, FAULTS)), "see docs/faults.md")
+        hint = next(
+            (f"did you mean {name!r}?" for name in suggest_names(fault, FAULTS)), "see docs/faults.md"
+        )
         raise InputError.single("emulate inject", f"unknown fault {fault[:60]!r}", hint)
     injection = FAULTS[fault].injection
     steps = [command.split() for command in (injection.symptoms, injection.effect) if command]

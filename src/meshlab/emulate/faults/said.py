@@ -13,17 +13,17 @@ from meshlab.incident.catalogue.table import FAULTS
 def render(log: InjectedLog, now: datetime, **names: str) -> list[str]:
     """Return the lines as logged at a UTC time, a millisecond apart so that they do not count as copies."""
     return [
-        Template(line).substitute(_stamps(now + timedelta(milliseconds=number)), **names)
+        Template(line).substitute(_format_timestamps(now + timedelta(milliseconds=number)), **names)
         for number, line in enumerate(log.lines.splitlines() * log.times)
     ]
 
 
-def sayings() -> Mapping[str, InjectedLog]:
+def list_injectable_logs() -> Mapping[str, InjectedLog]:
     """Return the injectable log lines by fault id."""
     return {name: fault.injection.log for name, fault in FAULTS.items() if fault.injection.log}
 
 
-def _stamps(now: datetime) -> dict[str, str]:
+def _format_timestamps(now: datetime) -> dict[str, str]:
     clock = f"{now:%H:%M:%S}.{now.microsecond // 1000:03}"
     return {
         "iso": f"{now:%Y-%m-%d}T{clock}Z",

@@ -13,54 +13,59 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.cluster import World
-from meshlab.emulate.faults.interface import Asked, Struck, named, powered
-from meshlab.emulate.faults.objects import administrator, pods_of_sets
-from meshlab.emulate.faults.said import render, sayings
-from meshlab.emulate.kubernetes.controllers.base import Recorder
-from meshlab.emulate.kubernetes.objects.resources import resource_named
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.cluster import EmulatedCluster
+from meshlab.emulate.faults.interface import (
+    FaultRequest,
+    InjectedFault,
+    require_name,
+    require_powered_machine,
+)
+from meshlab.emulate.faults.objects import list_statefulset_pods, open_admin_client
+from meshlab.emulate.faults.said import list_injectable_logs, render
+from meshlab.emulate.kubernetes.controllers.base import KubeEventRecorder
+from meshlab.emulate.kubernetes.objects.resources import get_resource
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.incident.catalogue.interface import InjectedLog
 from meshlab.model import MeshlabError
 
-IMPAIRED, ENDED = "instance-impaired", "terminated-by-asg"
+INSTANCE_IMPAIRED, TERMINATED_BY_ASG = "instance-impaired", "terminated-by-asg"
 """Symptoms that appear in AWS APIs instead of logs."""
 
 
-def words() -> list[str]:
+def list_symptoms() -> list[str]:
     """Return the IDs of all injectable symptoms."""
-    return sorted((*sayings(), IMPAIRED, ENDED))
+    return sorted((*list_injectable_logs(), INSTANCE_IMPAIRED, TERMINATED_BY_ASG))
 
 
-async def says(world: World, asked: Asked) -> Struck:
+async def inject_symptom(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Make a machine, one of its programs or AWS report a fault."""
-    name = named(asked, "component")
-    symptom = named(asked, "word")
-    if symptom not in words():
-        raise MeshlabError(f"unknown log symptom {symptom!r}; available: {', '.join(words())}")
-    machine = powered(world, name)
+    name = require_name(request, "component")
+    symptom = require_name(request, "word")
+    if symptom not in list_symptoms():
+        raise MeshlabError(f"unknown log symptom {symptom!r}; available: {', '.join(list_symptoms())}")
+    machine = require_powered_machine(cluster, name)
     text = f"{name} reports symptoms of {symptom}"
-    if symptom not in sayings():
-        return _by_the_cloud(world, machine, symptom, text)
-    template = sayings()[symptom]
-    await _say(world, name, template)
+    if symptom not in list_injectable_logs():
+        return _inject_aws_symptom(cluster, machine, symptom, text)
+    template = list_injectable_logs()[symptom]
+    await _emit_log(cluster, name, template)
     if not template.every:
-        return Struck((name,), text)
+        return InjectedFault((name,), text)
 
     async def repeat() -> None:
         while True:
             await asyncio.sleep(template.every)
             with suppress(MeshlabError):  # The machine may be down.
-                await _say(world, name, template)
+                await _emit_log(cluster, name, template)
 
     text += f", every {template.every:g} s"
-    return Struck((name,), text, partial(end, asyncio.create_task(repeat(), name=text)))
+    return InjectedFault((name,), text, partial(cancel_and_wait, asyncio.create_task(repeat(), name=text)))
 
 
-async def _say(world: World, name: str, saying: InjectedLog) -> None:
-    machine = powered(world, name)
-    render_lines = partial(render, saying, datetime.now(UTC), machine=name)
-    match saying.by:
+async def _emit_log(cluster: EmulatedCluster, name: str, template: InjectedLog) -> None:
+    machine = require_powered_machine(cluster, name)
+    render_lines = partial(render, template, datetime.now(UTC), machine=name)
+    match template.by:
         case "kernel":
             for line in render_lines():
                 machine.kernel.put(line, "user" if line.startswith("[talos]") else "kern", "err")
@@ -69,24 +74,24 @@ async def _say(world: World, name: str, saying: InjectedLog) -> None:
                 raise MeshlabError(f"no kubelet runs on {name}: Talos has no configuration yet")
             machine.services.logs["kubelet"].extend(render_lines())
         case "etcd":
-            if machine.etcd is None or not world.hooks.etcd_log(machine).exists():
+            if machine.etcd is None or not cluster.hooks.get_etcd_log_path(machine).exists():
                 raise MeshlabError(f"this log message comes from etcd, which does not run on {name}")
-            _append(world.hooks.etcd_log(machine), render_lines())
+            _append(cluster.hooks.get_etcd_log_path(machine), render_lines())
         case "events":
-            await _record(world, machine, saying)
+            await _record_events(cluster, machine, template)
         case program:
-            others = [spec.name for spec in world.topology.machines if spec.name != name]
-            pod, log = _container(world, program, [name, *others] if saying.anywhere else [name])
+            others = [spec.name for spec in cluster.topology.machines if spec.name != name]
+            pod, log = _find_container_log(cluster, program, [name, *others] if template.anywhere else [name])
             peer = pod
-            if saying.by_peer:
-                peer, log = _container(world, program, others)
+            if template.by_peer:
+                peer, log = _find_container_log(cluster, program, others)
             _append(log, render_lines(pod=pod, peer=peer))
 
 
-def _container(world: World, program: str, machines: list[str]) -> tuple[str, Path]:
+def _find_container_log(cluster: EmulatedCluster, program: str, machines: list[str]) -> tuple[str, Path]:
     """Return the pod name and log path of the first container that runs `program` on the given machines."""
     for machine in machines:
-        for key, container in world.pods.containers(machine):
+        for key, container in cluster.pods.containers(machine):
             if program in (container.name, container.kind.value):
                 return key.partition("/")[2], container.log
     raise MeshlabError(f"this message comes from {program}, which does not run on {' or '.join(machines)}")
@@ -97,31 +102,31 @@ def _append(log: Path, lines: list[str]) -> None:
         file.writelines(f"{line}\n" for line in lines)
 
 
-async def _record(world: World, machine: Any, saying: InjectedLog) -> None:
-    async with administrator(world, machine) as client:
-        if saying.about == "Node":
-            involved_object = await client.get(resource_named("nodes"), "", machine.hostname)
+async def _record_events(cluster: EmulatedCluster, machine: Any, template: InjectedLog) -> None:
+    async with open_admin_client(cluster, machine) as client:
+        if template.about == "Node":
+            involved_object = await client.get(get_resource("nodes"), "", machine.hostname)
         else:
-            involved_object, *_ = await pods_of_sets(client, machine)
-        recorder = Recorder(client, "kubelet", machine.hostname)
+            involved_object, *_ = await list_statefulset_pods(client, machine)
+        recorder = KubeEventRecorder(client, "kubelet", machine.hostname)
         for line in render(
-            saying, datetime.now(UTC), machine=machine.name, pod=involved_object["metadata"]["name"]
+            template, datetime.now(UTC), machine=machine.name, pod=involved_object["metadata"]["name"]
         ):
             reason, _, message = line.partition(": ")
-            await recorder.event(involved_object, "Warning", reason, message)
+            await recorder.record(involved_object, "Warning", reason, message)
 
 
-def _by_the_cloud(world: World, machine: Any, word: str, text: str) -> Struck:
+def _inject_aws_symptom(cluster: EmulatedCluster, machine: Any, symptom: str, text: str) -> InjectedFault:
     instance = machine.hardware.instance_id
     if not instance:
         raise MeshlabError(f"{machine.name} is not an EC2 instance")
-    if word == ENDED:
-        world.cloud.log.ended_by_group(instance, world.cloud.settings.region)
-        return Struck((machine.name,), text)
-    world.cloud.instances.impair(instance)
+    if symptom == TERMINATED_BY_ASG:
+        cluster.cloud.log.record_autoscaling_termination(instance, cluster.cloud.settings.region)
+        return InjectedFault((machine.name,), text)
+    cluster.cloud.instances.impair(instance)
 
     async def undo() -> None:
-        if instance in world.cloud.instances:
-            world.cloud.instances.impair(instance, False)
+        if instance in cluster.cloud.instances:
+            cluster.cloud.instances.impair(instance, False)
 
-    return Struck((machine.name,), text, undo)
+    return InjectedFault((machine.name,), text, undo)

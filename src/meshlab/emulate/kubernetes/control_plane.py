@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from meshlab.emulate.etcd.member import Exposure
+from meshlab.emulate.etcd.member import EtcdPortRelay
 from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient
-from meshlab.emulate.kubernetes.controllers.managers import Controllers, ManagerTimes
-from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair, client_context
+from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers, ManagerTimes
+from meshlab.emulate.kubernetes.server.credentials import (
+    ClientKeyPair,
+    ControlPlaneTls,
+    create_client_context,
+)
 from meshlab.emulate.network.addresses import loopback
 
 API_PORT = 6443
 
 
-class Programs(Protocol):
+class ControlPlaneComponent(Protocol):
     """A real or emulated component. ``stop`` shuts it down gracefully; ``kill`` simulates a power loss."""
 
     async def start(self) -> None: ...
@@ -23,32 +27,32 @@ class Programs(Protocol):
     async def kill(self) -> None: ...
 
 
-class Server(Programs, Protocol):
+class ApiServerComponent(ControlPlaneComponent, Protocol):
     """An API server on an internal port of 127.0.0.1. The port is known after ``start``."""
 
     port: int
 
 
-def emulated_managers(
+def create_emulated_managers(
     name: str,
     address: str,
     tls: ControlPlaneTls,
     *,
     times: ManagerTimes | None = None,
     balancer: BalancerTimes | None = None,
-) -> Controllers:
+) -> EmulatedManagers:
     """Create a controller manager and scheduler that connect to the node's API server from the node's address."""
     host = loopback(address)
 
-    def create_client(pair: Pair, agent: str) -> KubeClient:
-        context = client_context(tls.serving.client_ca, pair)
+    def create_client(pair: ClientKeyPair, agent: str) -> KubeClient:
+        context = create_client_context(tls.serving.client_ca, pair)
         return KubeClient(
             [f"https://{host}:{API_PORT}"], context, local_addr=host, agent=agent, times=balancer
         )
 
     manager = create_client(tls.manager, "kube-controller-manager")
     scheduler = create_client(tls.scheduler, "kube-scheduler")
-    return Controllers(manager, scheduler, name, tls.authority, times)
+    return EmulatedManagers(manager, scheduler, name, tls.ca_pem, times)
 
 
 class ControlPlane:
@@ -66,7 +70,9 @@ class ControlPlane:
         The emulated network, which forwards ports on the machine's address to internal ports.
     """
 
-    def __init__(self, name: str, server: Server, managers: Programs, fabric: Exposure) -> None:
+    def __init__(
+        self, name: str, server: ApiServerComponent, managers: ControlPlaneComponent, fabric: EtcdPortRelay
+    ) -> None:
         self._name = name
         self._server = server
         self._managers = managers

@@ -12,9 +12,9 @@ import asyncio
 from collections.abc import Sequence
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.live.talos.config_schema.minors import POLICIES
+from meshlab.live.talos.config_schema.minors import NETWORK_POLICIES_KEY
 from meshlab.live.talos.config_view import ConfigView
 
 NAMESPACE = "kube-system"
@@ -25,7 +25,7 @@ CONTROL_PLANE_PODS = {
 }
 """The machine config path that sets the image of each static pod."""
 
-_REQUESTS = {
+_RESOURCE_REQUESTS = {
     "kube-apiserver": {"cpu": "200m", "memory": "512Mi"},
     "kube-controller-manager": {"cpu": "50m", "memory": "256Mi"},
     "kube-scheduler": {"cpu": "10m", "memory": "64Mi"},
@@ -33,22 +33,22 @@ _REQUESTS = {
     "kube-network-policies": {"cpu": "100m", "memory": "50Mi"},
     "coredns": {"cpu": "100m", "memory": "70Mi"},
 }
-_FLANNEL = "ghcr.io/siderolabs/flannel:0.28.8"
-_KEEPER = "registry.k8s.io/networking/kube-network-policies:v1.1.0"
-_COREDNS = "registry.k8s.io/coredns/coredns:v1.14.6"
-_ON_EVERY_NODE = {
+_FLANNEL_IMAGE = "ghcr.io/siderolabs/flannel:0.28.8"
+_NETWORK_POLICIES_IMAGE = "registry.k8s.io/networking/kube-network-policies:v1.1.0"
+_COREDNS_IMAGE = "registry.k8s.io/coredns/coredns:v1.14.6"
+_DAEMON_POD_FIELDS = {
     "hostNetwork": True,
     "tolerations": [{"operator": "Exists", "effect": effect} for effect in ("NoSchedule", "NoExecute")],
 }
-_AGAIN_S = 1.0
+_RETRY_INTERVAL_S = 1.0
 
 
-def cni_of(config: ConfigView) -> str:
+def get_cni_name(config: ConfigView) -> str:
     """Return the configured CNI: ``flannel``, ``custom`` or ``none``."""
     return str(config.at("cluster.network.cni.name") or "flannel")
 
 
-def static_pods(config: ConfigView) -> list[Object]:
+def build_static_pods(config: ConfigView) -> list[Object]:
     """Build the control-plane pods that the kubelet runs without an API server."""
     return [
         {
@@ -57,79 +57,85 @@ def static_pods(config: ConfigView) -> list[Object]:
                 "namespace": NAMESPACE,
                 "labels": {"tier": "control-plane", "k8s-app": name, "component": name},
             },
-            "spec": _pod(name, _image(config, config_path, name), hostNetwork=True),
+            "spec": _build_pod_spec(name, _resolve_image(config, config_path, name), hostNetwork=True),
         }
         for name, config_path in CONTROL_PLANE_PODS.items()
     ]
 
 
-def manifests(config: ConfigView) -> list[Object]:
+def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
     """Build the objects that a control-plane node creates at startup if they are missing."""
     objects: list[Object] = []
     if not config.at("cluster.proxy.disabled"):
-        pod = _pod("kube-proxy", _image(config, "cluster.proxy.image", "kube-proxy"), **_ON_EVERY_NODE)
-        objects += _workload("DaemonSet", "kube-proxy", pod)
-    if cni_of(config) == "flannel":
-        pod = _pod("kube-flannel", _FLANNEL, **_ON_EVERY_NODE, priorityClassName="system-node-critical")
-        if config.at(POLICIES):
-            pod["containers"] += _pod("kube-network-policies", _KEEPER)["containers"]
-        objects += _workload("DaemonSet", "flannel", pod)
+        pod = _build_pod_spec(
+            "kube-proxy", _resolve_image(config, "cluster.proxy.image", "kube-proxy"), **_DAEMON_POD_FIELDS
+        )
+        objects += _build_workload("DaemonSet", "kube-proxy", pod)
+    if get_cni_name(config) == "flannel":
+        pod = _build_pod_spec(
+            "kube-flannel", _FLANNEL_IMAGE, **_DAEMON_POD_FIELDS, priorityClassName="system-node-critical"
+        )
+        if config.at(NETWORK_POLICIES_KEY):
+            pod["containers"] += _build_pod_spec("kube-network-policies", _NETWORK_POLICIES_IMAGE)[
+                "containers"
+            ]
+        objects += _build_workload("DaemonSet", "flannel", pod)
     if not config.at("cluster.coreDNS.disabled"):
         control_plane_toleration = {
             "key": "node-role.kubernetes.io/control-plane",
             "operator": "Exists",
             "effect": "NoSchedule",
         }
-        pod = _pod(
+        pod = _build_pod_spec(
             "coredns",
-            str(config.at("cluster.coreDNS.image") or _COREDNS),
+            str(config.at("cluster.coreDNS.image") or _COREDNS_IMAGE),
             tolerations=[control_plane_toleration],
         )
-        objects += _workload("Deployment", "kube-dns", pod, replicas=2)
+        objects += _build_workload("Deployment", "kube-dns", pod, replicas=2)
     return objects
 
 
-def cni_placeholder(cni: str) -> list[Object]:
+def build_cni_placeholder(cni: str) -> list[Object]:
     """Build a DaemonSet that replaces the user's CNI so that nodes become Ready.
 
     For Cilium and Calico it also enables network policy enforcement.
     """
     image = {"cilium": "cilium/cilium", "calico": "calico/node"}.get(cni, "meshlab/cni")
-    pod = _pod("cni-placeholder", f"{image}:placeholder", **_ON_EVERY_NODE)
-    return _workload("DaemonSet", "cni-placeholder", pod)
+    pod = _build_pod_spec("cni-placeholder", f"{image}:placeholder", **_DAEMON_POD_FIELDS)
+    return _build_workload("DaemonSet", "cni-placeholder", pod)
 
 
-async def make_missing(client: KubeClient, objects: Sequence[Object]) -> None:
+async def create_missing_objects(client: KubeClient, objects: Sequence[Object]) -> None:
     """Create the objects, retrying until the API accepts them, then close the client. Skip existing objects."""
     try:
         for manifest in objects:
-            while not await _there(client, manifest):  # noqa: ASYNC110 (polls the API server)
-                await asyncio.sleep(_AGAIN_S)
+            while not await _try_create(client, manifest):  # noqa: ASYNC110 (polls the API server)
+                await asyncio.sleep(_RETRY_INTERVAL_S)
     finally:
         await client.close()
 
 
-async def _there(client: KubeClient, one: Object) -> bool:
+async def _try_create(client: KubeClient, manifest: Object) -> bool:
     """Try to create the object and return whether it now exists."""
     try:
-        await client.create(resource_named(f"{one['kind'].lower()}s"), one, timeout_s=10.0)
+        await client.create(get_resource(f"{manifest['kind'].lower()}s"), manifest, timeout_s=10.0)
     except KubeError as error:
         return error.code == 409
     return True
 
 
-def _image(config: ConfigView, place: str, name: str) -> str:
-    return str(config.at(place) or f"registry.k8s.io/{name}:{config.kubernetes_version}")
+def _resolve_image(config: ConfigView, config_path: str, name: str) -> str:
+    return str(config.at(config_path) or f"registry.k8s.io/{name}:{config.kubernetes_version}")
 
 
-def _pod(name: str, image: str, **more: object) -> Object:
+def _build_pod_spec(name: str, image: str, **spec_fields: object) -> Object:
     container: Object = {"name": name, "image": image}
-    if name in _REQUESTS:
-        container["resources"] = {"requests": _REQUESTS[name]}
-    return {"containers": [container], "priorityClassName": "system-cluster-critical", **more}
+    if name in _RESOURCE_REQUESTS:
+        container["resources"] = {"requests": _RESOURCE_REQUESTS[name]}
+    return {"containers": [container], "priorityClassName": "system-cluster-critical", **spec_fields}
 
 
-def _workload(kind: str, app: str, pod: Object, **more: object) -> list[Object]:
+def _build_workload(kind: str, app: str, pod: Object, **spec_fields: object) -> list[Object]:
     name = pod["containers"][0]["name"]
     labels = {"k8s-app": app}
     account = name.removeprefix("kube-") if app == "flannel" else name
@@ -140,6 +146,6 @@ def _workload(kind: str, app: str, pod: Object, **more: object) -> list[Object]:
             "apiVersion": "apps/v1",
             "kind": kind,
             "metadata": {"name": name, "namespace": NAMESPACE, "labels": labels},
-            "spec": {"selector": {"matchLabels": labels}, "template": template, **more},
+            "spec": {"selector": {"matchLabels": labels}, "template": template, **spec_fields},
         },
     ]

@@ -59,7 +59,7 @@ class DiscoveryService:
         self._clock = clock or time.monotonic
         self._entries: dict[str, dict[str, tuple[Affiliate, float]]] = {}
         self._listeners: dict[int, tuple[str, Callable[[], None]]] = {}
-        self._next = 0
+        self._next_listener_id = 0
         self.up = True
 
     def stop(self) -> None:
@@ -72,7 +72,7 @@ class DiscoveryService:
             self._entries.clear()
         self.up = True
         for cluster_id in {cluster_id for cluster_id, _ in self._listeners.values()}:
-            self._tell(cluster_id)
+            self._notify(cluster_id)
 
     def publish(self, cluster_id: str, affiliate: Affiliate) -> None:
         """Add or renew an entry.
@@ -82,18 +82,18 @@ class DiscoveryService:
         DiscoveryUnavailable
             The service is down.
         """
-        self._must_be_up()
+        self._require_up()
         entries = self._entries.setdefault(cluster_id, {})
         previous = entries.get(affiliate.node_id)
         entries[affiliate.node_id] = (affiliate, self._clock() + self._ttl_s)
         if previous is None or previous[0] != affiliate:
-            self._tell(cluster_id)
+            self._notify(cluster_id)
 
     def withdraw(self, cluster_id: str, node_id: str) -> None:
         """Remove an entry, as a reset does."""
-        self._must_be_up()
+        self._require_up()
         if self._entries.get(cluster_id, {}).pop(node_id, None) is not None:
-            self._tell(cluster_id)
+            self._notify(cluster_id)
 
     def affiliates(self, cluster_id: str) -> dict[str, Affiliate]:
         """Return a cluster's unexpired entries by node ID.
@@ -103,29 +103,29 @@ class DiscoveryService:
         DiscoveryUnavailable
             The service is down.
         """
-        self._must_be_up()
+        self._require_up()
         now = self._clock()
         entries = self._entries.get(cluster_id, {})
         for node_id in [node_id for node_id, (_, expires_at) in entries.items() if expires_at <= now]:
             del entries[node_id]
         return {node_id: affiliate for node_id, (affiliate, _) in sorted(entries.items())}
 
-    def listen(self, cluster_id: str, changed: Callable[[], None]) -> Callable[[], None]:
+    def listen(self, cluster_id: str, on_change: Callable[[], None]) -> Callable[[], None]:
         """Call ``on_change`` whenever a cluster's entries change. Return a function that unsubscribes."""
-        listener_id = self._next
-        self._next += 1
-        self._listeners[listener_id] = (cluster_id, changed)
+        listener_id = self._next_listener_id
+        self._next_listener_id += 1
+        self._listeners[listener_id] = (cluster_id, on_change)
 
         def stop() -> None:
             self._listeners.pop(listener_id, None)
 
         return stop
 
-    def _must_be_up(self) -> None:
+    def _require_up(self) -> None:
         if not self.up:
             raise DiscoveryUnavailable("the discovery service does not answer")
 
-    def _tell(self, cluster_id: str) -> None:
+    def _notify(self, cluster_id: str) -> None:
         for subscribed_id, on_change in list(self._listeners.values()):
             if subscribed_id == cluster_id:
                 on_change()

@@ -48,7 +48,7 @@ class KubeSpanIdentity:
     public_key: str
 
     @classmethod
-    def load_or_make(cls, key_file: Path, cluster_id: str, mac: str) -> KubeSpanIdentity:
+    def load_or_create(cls, key_file: Path, cluster_id: str, mac: str) -> KubeSpanIdentity:
         """Read the key from the STATE partition, or make one and store it there."""
         from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 

@@ -12,7 +12,7 @@ State = Literal["unknown", "up", "down"]
 
 
 @dataclass(frozen=True)
-class Peer:
+class PeerTunnel:
     """The state of a tunnel to a peer. Times are monotonic seconds, or None if the event never happened.
 
     Attributes
@@ -32,7 +32,7 @@ class Peer:
     sent: int = 0
 
 
-def calculated(peer: Peer, now: float, timings: KubeSpanTimings) -> Peer:
+def recalculate_state(peer: PeerTunnel, now: float, timings: KubeSpanTimings) -> PeerTunnel:
     """Return the peer with its state derived from the last handshake and endpoint change."""
     if peer.endpoint_changed_at is None:
         since_change = float("inf")
@@ -51,7 +51,7 @@ def calculated(peer: Peer, now: float, timings: KubeSpanTimings) -> Peer:
     return replace(peer, state=state)
 
 
-def next_endpoint(peer: Peer, endpoints: Sequence[str]) -> str | None:
+def next_endpoint(peer: PeerTunnel, endpoints: Sequence[str]) -> str | None:
     """Return the next endpoint to try, or None to keep the current one."""
     if not endpoints or (peer.state != "down" and peer.last_used_endpoint):
         return None
@@ -62,7 +62,7 @@ def next_endpoint(peer: Peer, endpoints: Sequence[str]) -> str | None:
     return endpoints[(list(endpoints).index(peer.last_used_endpoint) + 1) % len(endpoints)]
 
 
-def with_endpoint(peer: Peer, endpoint: str, now: float) -> Peer:
+def with_endpoint(peer: PeerTunnel, endpoint: str, now: float) -> PeerTunnel:
     """Return the peer after switching to a new endpoint."""
     return replace(
         peer, endpoint=endpoint, last_used_endpoint=endpoint, endpoint_changed_at=now, state="unknown"

@@ -18,8 +18,8 @@ from typing import Any, Protocol
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.kubespan.discovery import Affiliate, DiscoveryService, DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import PORT, KubeSpanIdentity
-from meshlab.emulate.kubespan.peer import Peer, State, calculated, next_endpoint, with_endpoint
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.kubespan.peer import PeerTunnel, State, next_endpoint, recalculate_state, with_endpoint
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.timings import Timings
 from meshlab.live._generated import talos_cluster_pb2, talos_kubespan_pb2
 from meshlab.live.talos import resources as types
@@ -73,7 +73,7 @@ class MeshNode:
         self.name = name
         self.affiliate = affiliate
         self.identity = identity
-        self.peers: dict[str, Peer] = {}
+        self.peers: dict[str, PeerTunnel] = {}
         self.affiliates: dict[str, Affiliate] = {}
         self._cluster_id = cluster_id
         self._store = store
@@ -82,21 +82,21 @@ class MeshNode:
         self._timings = timings
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._attempts: dict[str, float] = {}
-        self._told: dict[str, Affiliate] = {}
+        self._last_attempt_at: dict[str, float] = {}
+        self._stored_affiliates: dict[str, Affiliate] = {}
         """The affiliates last written to the resource store."""
 
     def start(self) -> None:
         """Start the controllers. Discovered state does not survive a reboot."""
-        self._told = {}
+        self._stored_affiliates = {}
         self._task = asyncio.create_task(self._run(), name=f"mesh-{self.name}")
 
     async def stop(self) -> None:
         """Stop the controllers without notifying peers."""
-        await end(self._task)
+        await cancel_and_wait(self._task)
         self._task = None
 
-    def knows(self, public_key: str) -> bool:
+    def has_peer(self, public_key: str) -> bool:
         return public_key in self.peers
 
     async def _run(self) -> None:
@@ -112,9 +112,9 @@ class MeshNode:
                 if self._changed.is_set() or now >= next_tick:
                     self._changed.clear()
                     next_tick = now + kubespan.tick_s
-                    self._learn()
-                    self._look(now)
-                self._shake_hands(now)
+                    self._sync_affiliates()
+                    self._reconcile_peers(now)
+                self._attempt_due_handshakes(now)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(step):
                         await self._changed.wait()
@@ -128,7 +128,7 @@ class MeshNode:
             return False
         return True
 
-    def _learn(self) -> None:
+    def _sync_affiliates(self) -> None:
         """Update resources from the discovery service. During an outage, keep the known affiliates."""
         try:
             self.affiliates = self._discovery.affiliates(self._cluster_id)
@@ -136,22 +136,22 @@ class MeshNode:
             if not self.affiliates:
                 self.affiliates = {self.affiliate.node_id: self.affiliate}
         all_affiliates = self.affiliates | {self.affiliate.node_id: self.affiliate}
-        if all_affiliates == self._told:
+        if all_affiliates == self._stored_affiliates:
             return
-        self._told = all_affiliates
+        self._stored_affiliates = all_affiliates
         self._store.replace(
-            types.AFFILIATE, {node_id: affiliate_spec(a) for node_id, a in all_affiliates.items()}
+            types.AFFILIATE, {node_id: build_affiliate_spec(a) for node_id, a in all_affiliates.items()}
         )
         self._store.replace(
-            types.MEMBER, {a.nodename: member_spec(a) for a in all_affiliates.values() if a.nodename}
+            types.MEMBER, {a.nodename: build_member_spec(a) for a in all_affiliates.values() if a.nodename}
         )
         if self.identity is None:
             return
-        others = self._others()
-        self.peers = {key: self.peers.get(key, Peer()) for key in others}
-        self._store.replace(types.KUBESPAN_PEER_SPEC, {key: peer_spec(a) for key, a in others.items()})
+        others = self._get_remote_affiliates()
+        self.peers = {key: self.peers.get(key, PeerTunnel()) for key in others}
+        self._store.replace(types.KUBESPAN_PEER_SPEC, {key: build_peer_spec(a) for key, a in others.items()})
 
-    def _others(self) -> dict[str, Affiliate]:
+    def _get_remote_affiliates(self) -> dict[str, Affiliate]:
         local_id = self.affiliate.node_id
         return {
             affiliate.kubespan_public_key: affiliate
@@ -159,49 +159,49 @@ class MeshNode:
             if node_id != local_id and affiliate.kubespan_public_key
         }
 
-    def _look(self, now: float) -> None:
+    def _reconcile_peers(self, now: float) -> None:
         """Recalculate peer states, rotate endpoints and publish statuses. Talos does this every 30 s."""
         statuses = {}
-        for key, affiliate in self._others().items():
+        for key, affiliate in self._get_remote_affiliates().items():
             if key not in self.peers:
                 continue
-            peer = calculated(self.peers[key], now, self._timings.kubespan)
+            peer = recalculate_state(self.peers[key], now, self._timings.kubespan)
             chosen = next_endpoint(peer, affiliate.endpoints)
             if chosen is not None:
                 peer = with_endpoint(peer, chosen, now)
-                self._attempts.pop(key, None)
+                self._last_attempt_at.pop(key, None)
             self.peers[key] = peer
-            statuses[key] = peer_status(peer, affiliate.nodename, now)
+            statuses[key] = build_peer_status(peer, affiliate.nodename, now)
         self._store.replace(types.KUBESPAN_PEER_STATUS, statuses)
 
-    def _shake_hands(self, now: float) -> None:
+    def _attempt_due_handshakes(self, now: float) -> None:
         kubespan = self._timings.kubespan
         for key, peer in list(self.peers.items()):
             last_handshake = float("-inf") if peer.handshake_at is None else peer.handshake_at
             due = now - last_handshake >= kubespan.rekey_s or (
                 peer.endpoint_changed_at is not None and last_handshake < peer.endpoint_changed_at
             )
-            last_attempt = self._attempts.get(key, float("-inf"))
+            last_attempt = self._last_attempt_at.get(key, float("-inf"))
             if not peer.endpoint or not due or now - last_attempt < kubespan.handshake_retry_s:
                 continue
-            self._attempts[key] = now
+            self._last_attempt_at[key] = now
             self._handshake(key, peer)
 
-    def _handshake(self, key: str, peer: Peer) -> None:
+    def _handshake(self, key: str, peer: PeerTunnel) -> None:
         target = self._underlay.endpoint_owner(self.name, peer.endpoint)
         if target is None or target.identity is None or self.identity is None:
             return
-        if target.identity.public_key != key or not target.knows(self.identity.public_key):
+        if target.identity.public_key != key or not target.has_peer(self.identity.public_key):
             return
         if not self._underlay.reachable(target.name, self.name):
             return
         # Read the clock again: a handshake counts only if it is strictly later than the endpoint change.
         now = time.monotonic()
-        self._established(key, peer.endpoint, now, HANDSHAKE_BYTES)
+        self._record_handshake(key, peer.endpoint, now, HANDSHAKE_BYTES)
         observed_endpoint = self._underlay.observed_endpoint(self.name, target.name)
-        target._established(self.identity.public_key, observed_endpoint, now, HANDSHAKE_BYTES[::-1])
+        target._record_handshake(self.identity.public_key, observed_endpoint, now, HANDSHAKE_BYTES[::-1])
 
-    def _established(self, key: str, endpoint: str, now: float, traffic: tuple[int, int]) -> None:
+    def _record_handshake(self, key: str, endpoint: str, now: float, traffic: tuple[int, int]) -> None:
         peer = self.peers[key]
         self.peers[key] = replace(
             peer,
@@ -212,7 +212,7 @@ class MeshNode:
         )
 
 
-def affiliate_spec(affiliate: Affiliate) -> Any:
+def build_affiliate_spec(affiliate: Affiliate) -> Any:
     """Build the ``AffiliateSpec`` message."""
     spec = cluster_pb.AffiliateSpec(
         node_id=affiliate.node_id,
@@ -234,7 +234,7 @@ def affiliate_spec(affiliate: Affiliate) -> Any:
     return spec
 
 
-def member_spec(affiliate: Affiliate) -> Any:
+def build_member_spec(affiliate: Affiliate) -> Any:
     """Build the ``MemberSpec`` message."""
     spec = cluster_pb.MemberSpec(
         node_id=affiliate.node_id,
@@ -248,7 +248,7 @@ def member_spec(affiliate: Affiliate) -> Any:
     return spec
 
 
-def peer_spec(affiliate: Affiliate) -> Any:
+def build_peer_spec(affiliate: Affiliate) -> Any:
     """Build the ``PeerSpecSpec`` message, with the peer's allowed IPs and candidate endpoints."""
     excluded = [ipaddress.ip_network(net) for net in affiliate.excluded_networks]
     addresses = [ipaddress.ip_address(address) for address in affiliate.addresses]
@@ -263,7 +263,7 @@ def peer_spec(affiliate: Affiliate) -> Any:
     )
 
 
-def peer_status(peer: Peer, label: str, now: float) -> Any:
+def build_peer_status(peer: PeerTunnel, label: str, now: float) -> Any:
     """Build the ``PeerStatusSpec`` message, converting monotonic times to wall-clock times."""
     status = kubespan_pb.PeerStatusSpec(
         label=label, state=STATES[peer.state], receive_bytes=peer.received, transmit_bytes=peer.sent

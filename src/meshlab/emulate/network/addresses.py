@@ -15,7 +15,7 @@ RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10")
 _NETWORKS = tuple(ipaddress.IPv4Network(cidr) for cidr in RANGES)
 
 
-def range_of(address: str) -> str | None:
+def find_private_range(address: str) -> str | None:
     """Return the entry of `RANGES` that contains an address or CIDR block, or None."""
     try:
         block = ipaddress.IPv4Network(address, strict=False)
@@ -37,7 +37,7 @@ def loopback(address: str) -> str:
     >>> loopback("10.20.1.11"), loopback("192.168.1.10")
     ('127.20.1.11', '127.168.1.10')
     """
-    if range_of(address) is None:
+    if find_private_range(address) is None:
         raise ValueError(f"{address} is not a cluster address ({', '.join(RANGES)})")
     return "127." + address.partition(".")[2]
 

@@ -13,7 +13,7 @@ from enum import Enum
 from random import Random
 
 
-class Trouble(Enum):
+class ApiFault(Enum):
     """A kind of random fault in an API call."""
 
     THROTTLED = "throttled"
@@ -32,55 +32,53 @@ class Trouble(Enum):
     """A watch closes and cannot be resumed, so the client must list again."""
 
 
-SHARES = {
-    Trouble.THROTTLED: 0.03,
-    Trouble.FAILED: 0.015,
-    Trouble.DONE_AND_FAILED: 0.015,
-    Trouble.UNANSWERED: 0.015,
+FAULT_PROBABILITIES = {
+    ApiFault.THROTTLED: 0.03,
+    ApiFault.FAILED: 0.015,
+    ApiFault.DONE_AND_FAILED: 0.015,
+    ApiFault.UNANSWERED: 0.015,
 }
 """Probabilities of the faults that can affect any call."""
-OF_SOME = {Trouble.OUTDATED: 0.5, Trouble.CUT: 0.05, Trouble.FORGOTTEN: 0.05}
+CONDITIONAL_FAULT_PROBABILITIES = {ApiFault.OUTDATED: 0.5, ApiFault.CUT: 0.05, ApiFault.FORGOTTEN: 0.05}
 """Probabilities of conditional faults, per eligible call."""
 
 
 @dataclass
-class Weather:
+class ApiFaultInjector:
     """Decide at random which calls fail. A seed of None disables all faults."""
 
     seed: int | None = None
-    struck: dict[str, int] = field(default_factory=dict)
+    injected_counts: dict[str, int] = field(default_factory=dict)
     """The number of faults injected so far, by system."""
-    _chance: dict[str, Random] = field(default_factory=dict)
+    _rngs: dict[str, Random] = field(default_factory=dict)
 
     @property
-    def fair(self) -> bool:
+    def disabled(self) -> bool:
         return self.seed is None
 
-    def change(self, seed: int | None) -> None:
+    def reseed(self, seed: int | None) -> None:
         """Restart all random streams from a new seed."""
         self.seed = seed
-        self._chance.clear()
+        self._rngs.clear()
 
-    def strikes(self, system: str) -> Trouble | None:
+    def draw_fault(self, system: str) -> ApiFault | None:
         """Return the fault for the next call to a system, or usually None."""
         if self.seed is None:
             return None
-        rng = self._chance.setdefault(system, Random(f"{self.seed}/{system}"))
+        rng = self._rngs.setdefault(system, Random(f"{self.seed}/{system}"))
         sample = rng.random()
-        for fault, probability in SHARES.items():
+        for fault, probability in FAULT_PROBABILITIES.items():
             sample -= probability
             if sample < 0:
-                self.struck[system] = self.struck.get(system, 0) + 1
+                self.injected_counts[system] = self.injected_counts.get(system, 0) + 1
                 return fault
         return None
 
-    def befalls(self, system: str, trouble: Trouble) -> bool:
+    def should_inject(self, system: str, fault: ApiFault) -> bool:
         """Return whether a conditional fault affects this eligible call."""
         if self.seed is None:
             return False
-        rng = self._chance.setdefault(
-            f"{system}/{trouble.value}", Random(f"{self.seed}/{system}/{trouble.value}")
-        )
-        injected = rng.random() < OF_SOME[trouble]
-        self.struck[system] = self.struck.get(system, 0) + injected
+        rng = self._rngs.setdefault(f"{system}/{fault.value}", Random(f"{self.seed}/{system}/{fault.value}"))
+        injected = rng.random() < CONDITIONAL_FAULT_PROBABILITIES[fault]
+        self.injected_counts[system] = self.injected_counts.get(system, 0) + injected
         return injected

@@ -16,13 +16,13 @@ from random import Random
 from typing import Any
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.links import Link, LinkPolicy
+from meshlab.emulate.network.links import DirectedLink, LinkPolicy
 from meshlab.emulate.network.relays import Flow, Relay
 from meshlab.emulate.network.sockets import Listener
-from meshlab.emulate.network.sources import owner_of
+from meshlab.emulate.network.sources import find_client_pid
 from meshlab.model.errors import LiveError
 
-__all__ = ["OUTSIDE", "Fabric", "Flow", "LinkPolicy", "Opening", "PortTaken", "Traffic"]
+__all__ = ["OUTSIDE", "ConnectionAttempt", "Fabric", "Flow", "LinkPolicy", "PortTaken", "Traffic"]
 
 OUTSIDE = "outside"
 """The source name for connections from the user's programs, as opposed to emulated machines."""
@@ -42,7 +42,7 @@ class Traffic:
 
 
 @dataclass(frozen=True)
-class Opening:
+class ConnectionAttempt:
     """A new connection, with its source machine, process ID if known, and destination.
 
     `host` is a loopback address of the machine `target`.
@@ -56,7 +56,7 @@ class Opening:
 
 
 @dataclass
-class _Port:
+class _ExposedPort:
     machine: str
     target: tuple[str, int] | None
     listener: Listener | None
@@ -81,19 +81,19 @@ class Fabric:
     def __init__(self, machines: Mapping[str, str], *, seed: int = 0) -> None:
         self._random = Random(seed)
         self._hosts: dict[str, str] = {}
-        self._places: dict[str, str] = {}
-        self._links: dict[tuple[str, str], Link] = {}
-        self._ports: dict[tuple[str, int], _Port] = {}
-        self._owners: dict[int, str] = {}
-        self._off: set[str] = set()
-        self._hidden: dict[str, str | None] = {}
-        self._nowhere = Link(OUTSIDE, OUTSIDE, self._random)
-        self._nowhere.change(down=True)
+        self._machines_by_host: dict[str, str] = {}
+        self._links: dict[tuple[str, str], DirectedLink] = {}
+        self._ports: dict[tuple[str, int], _ExposedPort] = {}
+        self._machines_by_pid: dict[int, str] = {}
+        self._powered_off: set[str] = set()
+        self._public_addresses: dict[str, str | None] = {}
+        self._black_hole = DirectedLink(OUTSIDE, OUTSIDE, self._random)
+        self._black_hole.change(down=True)
         self._relays: dict[Relay, None] = {}
         self._traffic: dict[tuple[str, str, int], Traffic] = {}
         self._listeners: list[Listener] = []
         self._closed = False
-        self.filters: dict[str, Callable[[Opening], bool]] = {}
+        self.filters: dict[str, Callable[[ConnectionAttempt], bool]] = {}
         for name, address in machines.items():
             self.add_machine(name, address)
 
@@ -106,22 +106,22 @@ class Fabric:
             The name or the address belongs to another machine, or the address is not private.
         """
         host = loopback(address)
-        owner = self._places.get(host, name)
+        owner = self._machines_by_host.get(host, name)
         if name == OUTSIDE or owner != name or self._hosts.get(name, host) != host:
             raise ValueError(f"machine {name} at {address}: the name or address is already in use")
         self._hosts[name] = host
-        self._places[host] = name
+        self._machines_by_host[host] = name
 
-    def own(self, pid: int, machine: str) -> None:
+    def register_process(self, pid: int, machine: str) -> None:
         """Attribute a process's connections to a machine."""
-        self._known(machine)
-        self._owners[pid] = machine
+        self._require_machine(machine)
+        self._machines_by_pid[pid] = machine
 
-    def disown(self, pid: int) -> None:
+    def unregister_process(self, pid: int) -> None:
         """Forget a process that has exited."""
-        self._owners.pop(pid, None)
+        self._machines_by_pid.pop(pid, None)
 
-    def _known(self, name: str) -> str:
+    def _require_machine(self, name: str) -> str:
         if name not in self._hosts and name != OUTSIDE:
             raise ValueError(f"unknown machine {name!r}; available: {', '.join(sorted(self._hosts))}")
         return name
@@ -145,75 +145,77 @@ class Fabric:
         PortTaken
             Another program listens at that address and port.
         """
-        host = self._host(machine, address)
+        host = self._resolve_host(machine, address)
         entry = self._ports.get((host, port))
         if entry is None:
-            entry = self._ports[(host, port)] = _Port(machine, None, None)
+            entry = self._ports[(host, port)] = _ExposedPort(machine, None, None)
         if entry.machine != machine and entry.target is not None:
             raise ValueError(f"{host}:{port} belongs to {entry.machine}, not to {machine}")
         entry.machine, entry.target = machine, target  # a pod's address moves with the pod
         self._listen(host, port, entry)
-        if address is None and machine in self._hidden:
-            self._also(machine, port, target)
+        if address is None and machine in self._public_addresses:
+            self._expose_publicly(machine, port, target)
 
-    def hide(self, machine: str, *, behind: str | None) -> None:
+    def restrict_to_public_address(self, machine: str, *, public_address: str | None) -> None:
         """Drop external connections to a machine's private address, and expose its ports at `public_address`.
 
         This covers current and future ports. With None, the machine is unreachable from outside.
         """
-        self._known(machine)
-        before = self._hidden.get(machine)
-        if before is not None and before != behind:
-            self._give_up(before)
-        self._hidden[machine] = behind
-        if behind is not None:
-            self._places[behind] = machine
+        self._require_machine(machine)
+        before = self._public_addresses.get(machine)
+        if before is not None and before != public_address:
+            self._release_address(before)
+        self._public_addresses[machine] = public_address
+        if public_address is not None:
+            self._machines_by_host[public_address] = machine
         for (host, port), entry in list(self._ports.items()):
             if host == self._hosts[machine] and entry.target is not None:
-                self._also(machine, port, entry.target)
+                self._expose_publicly(machine, port, entry.target)
 
-    def _also(self, machine: str, port: int, target: tuple[str, int]) -> None:
+    def _expose_publicly(self, machine: str, port: int, target: tuple[str, int]) -> None:
         """Also expose a port at the machine's public address, if it has one."""
-        public_address = self._hidden[machine]
+        public_address = self._public_addresses[machine]
         if public_address is None:
             return
-        entry = self._ports.setdefault((public_address, port), _Port(machine, None, None))
+        entry = self._ports.setdefault((public_address, port), _ExposedPort(machine, None, None))
         entry.machine = machine
         entry.target = target
         self._listen(public_address, port, entry)
 
-    def _give_up(self, address: str) -> None:
+    def _release_address(self, address: str) -> None:
         """Close all ports at an address that a machine no longer has."""
-        self._places.pop(address, None)
+        self._machines_by_host.pop(address, None)
         for host, port in [key for key in self._ports if key[0] == address]:
-            self._unlisten(self._ports.pop((host, port)))
+            self._close_listener(self._ports.pop((host, port)))
 
-    def _crossed(self, opening: Opening) -> tuple[Link, Link]:
+    def _route(self, attempt: ConnectionAttempt) -> tuple[DirectedLink, DirectedLink]:
         """Return the forward and reverse links, or black holes if the target is filtered or private."""
-        source = opening.source
-        target = opening.target
-        is_private = source == OUTSIDE and target in self._hidden and opening.host == self._hosts[target]
+        source = attempt.source
+        target = attempt.target
+        is_private = (
+            source == OUTSIDE and target in self._public_addresses and attempt.host == self._hosts[target]
+        )
         if is_private or not all(
-            self.filters[machine](opening) for machine in (source, target) if machine in self.filters
+            self.filters[machine](attempt) for machine in (source, target) if machine in self.filters
         ):
-            return self._nowhere, self._nowhere
-        return self._link(source, target), self._link(target, source)
+            return self._black_hole, self._black_hole
+        return self._get_link(source, target), self._get_link(target, source)
 
-    def _host(self, machine: str, address: str | None) -> str:
-        self._known(machine)
+    def _resolve_host(self, machine: str, address: str | None) -> str:
+        self._require_machine(machine)
         if address is None:
             return self._hosts[machine]
         if not address.startswith("127."):
             raise ValueError(f"{address} is not a loopback address; use loopback({address!r})")
-        self._places[address] = machine
+        self._machines_by_host[address] = machine
         return address
 
-    def _listen(self, host: str, port: int, entry: _Port) -> None:
+    def _listen(self, host: str, port: int, entry: _ExposedPort) -> None:
         if entry.listener is not None or self._closed:
             return
 
         def carry(accepted: socket.socket, peer: tuple[str, int]) -> Coroutine[Any, Any, None]:
-            return self._relay(entry.machine, host, port).carry(accepted, peer)
+            return self._create_relay(entry.machine, host, port).serve(accepted, peer)
 
         try:
             entry.listener = Listener(host, port, carry)
@@ -231,14 +233,14 @@ class Fabric:
 
         A powered-off machine cannot refuse connections, so its ports stay unresponsive until it is powered on.
         """
-        host = self._host(machine, address)
+        host = self._resolve_host(machine, address)
         entry = self._ports.get((host, port))
         if entry is None:
             return
         entry.target = None
-        if machine not in self._off:
-            self._unlisten(entry)
-        if address is None and (public_address := self._hidden.get(machine)) is not None:
+        if machine not in self._powered_off:
+            self._close_listener(entry)
+        if address is None and (public_address := self._public_addresses.get(machine)) is not None:
             await self.withdraw(machine, port, address=public_address)
 
     def hang_up(self, machine: str, port: int) -> None:
@@ -249,12 +251,12 @@ class Fabric:
             relay.reset()
 
     @staticmethod
-    def _unlisten(entry: _Port) -> None:
+    def _close_listener(entry: _ExposedPort) -> None:
         if entry.listener is not None:
             entry.listener.close()
             entry.listener = None
 
-    def _relay(self, machine: str, host: str, port: int) -> Relay:
+    def _create_relay(self, machine: str, host: str, port: int) -> Relay:
         def dial(source: str) -> tuple[tuple[str, int], str | None] | None:
             entry = self._ports.get((host, port))
             if entry is None or entry.target is None:
@@ -265,10 +267,10 @@ class Fabric:
 
         def locate(client: tuple[str, int], server: tuple[str, int]) -> str:
             nonlocal pid
-            if client[0] in self._places:
-                return self._places[client[0]]
-            pid = owner_of(client, server, self._owners)
-            return OUTSIDE if pid is None else self._owners[pid]
+            if client[0] in self._machines_by_host:
+                return self._machines_by_host[client[0]]
+            pid = find_client_pid(client, server, self._machines_by_pid)
+            return OUTSIDE if pid is None else self._machines_by_pid[pid]
 
         def start(relay: Relay) -> None:
             self._relays[relay] = None
@@ -280,35 +282,35 @@ class Fabric:
             host,
             port,
             locate=locate,
-            links=lambda source, target: self._crossed(Opening(source, pid, target, host, port)),
+            links=lambda source, target: self._route(ConnectionAttempt(source, pid, target, host, port)),
             dial=dial,
             on_start=start,
-            on_end=self._ended,
+            on_end=self._on_relay_closed,
         )
 
-    def _ended(self, relay: Relay) -> None:
+    def _on_relay_closed(self, relay: Relay) -> None:
         self._relays.pop(relay, None)
         flow = relay.flow()
         total = self._traffic[(relay.source, relay.target, relay.port)]
         total.sent += flow.sent
         total.received += flow.received
 
-    def _link(self, source: str, target: str) -> Link:
+    def _get_link(self, source: str, target: str) -> DirectedLink:
         link = self._links.get((source, target))
         if link is None:
-            link = self._links[(source, target)] = Link(source, target, self._random)
-            link.change(down=source in self._off or target in self._off)
+            link = self._links[(source, target)] = DirectedLink(source, target, self._random)
+            link.change(down=source in self._powered_off or target in self._powered_off)
         return link
 
     def link(self, source: str, target: str) -> LinkPolicy:
         """The policy of one direction between two machines (or "outside")."""
-        return self._link(self._known(source), self._known(target)).policy
+        return self._get_link(self._require_machine(source), self._require_machine(target)).policy
 
     def set_link(self, source: str, target: str, policy: LinkPolicy) -> None:
         """Set the policy of one direction between two machines (or "outside")."""
         if source == target:
             raise ValueError(f"{source} has no link to itself")
-        self._link(self._known(source), self._known(target)).change(policy)
+        self._get_link(self._require_machine(source), self._require_machine(target)).change(policy)
 
     def power(self, machine: str, on: bool) -> None:
         """Set a machine's power state on the network. The caller is responsible for killing its processes.
@@ -316,38 +318,38 @@ class Fabric:
         While it is off, existing and new connections hang. Powering on resets the old connections. Power off
         *before* killing the processes, or peers will see their sockets close.
         """
-        self._known(machine)
-        if on == (machine not in self._off):
+        self._require_machine(machine)
+        if on == (machine not in self._powered_off):
             return
         if on:
-            self._off.discard(machine)
+            self._powered_off.discard(machine)
         else:
-            self._off.add(machine)
+            self._powered_off.add(machine)
         for (source, target), link in list(self._links.items()):
             if machine in (source, target):
-                link.change(down=bool({source, target} & self._off))
+                link.change(down=bool({source, target} & self._powered_off))
         for relay in list(self._relays):
             if machine in (relay.source, relay.target):
                 if not on:
                     relay.sever(machine)
                 elif relay.severed:
                     relay.reset()
-        self._settle(machine)
+        self._update_withdrawn_ports(machine)
 
-    def _settle(self, machine: str) -> None:
+    def _update_withdrawn_ports(self, machine: str) -> None:
         """Make withdrawn ports hang while the machine is off, and refuse connections while it is on."""
         for (host, port), entry in self._ports.items():
             if entry.machine != machine or entry.target is not None:
                 continue
-            if machine not in self._off:
-                self._unlisten(entry)
+            if machine not in self._powered_off:
+                self._close_listener(entry)
                 continue
             with contextlib.suppress(PortTaken):  # Another program may have taken the port since.
                 self._listen(host, port, entry)
 
     def powered(self, machine: str) -> bool:
         """Whether a machine has power."""
-        return self._known(machine) not in self._off
+        return self._require_machine(machine) not in self._powered_off
 
     def flows(self) -> list[Flow]:
         """The open connections, oldest first."""
@@ -366,6 +368,6 @@ class Fabric:
         """Close all ports and connections, and wait until their sockets are closed."""
         self._closed = True
         for entry in self._ports.values():
-            self._unlisten(entry)
+            self._close_listener(entry)
         self._ports.clear()
         await asyncio.gather(*(listener.end() for listener in self._listeners))

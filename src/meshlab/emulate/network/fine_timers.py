@@ -21,19 +21,19 @@ _CLOCK_MONOTONIC = 1
 _NONBLOCK = 0o4000
 _CLOEXEC = 0o2000000
 _ABSOLUTE = 1
-_SWEEP_FROM = 128
-FINE_S = 2e-5
-COARSE_S = 5e-4
+_MIN_SWEEP_SIZE = 128
+FINE_TOLERANCE_S = 2e-5
+COARSE_TOLERANCE_S = 5e-4
 """How early a deadline may count as reached: half the timer's granularity."""
 
 
-class Handle(Protocol):
+class TimerHandle(Protocol):
     """A cancellable timer."""
 
     def cancel(self) -> None: ...
 
 
-class _Spec(ctypes.Structure):
+class _ITimerSpec(ctypes.Structure):
     _fields_ = (("interval", ctypes.c_long * 2), ("value", ctypes.c_long * 2))
 
 
@@ -57,53 +57,55 @@ class FineTimers:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, libc: ctypes.CDLL) -> None:
         self._loop = weakref.ref(loop)
-        self._set = libc.timerfd_settime
+        self._settime = libc.timerfd_settime
         self._descriptor = libc.timerfd_create(_CLOCK_MONOTONIC, _NONBLOCK | _CLOEXEC)
         if self._descriptor < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
-        self._due: list[tuple[float, int, _Timer]] = []
+        self._heap: list[tuple[float, int, _Timer]] = []
         self._count = 0
-        self._armed = float("inf")
-        self._sweep_at = _SWEEP_FROM
+        self._armed_for = float("inf")
+        self._sweep_at = _MIN_SWEEP_SIZE
         weakref.finalize(loop, os.close, self._descriptor)
         loop.add_reader(self._descriptor, self._run)
 
-    def call_at(self, when: float, callback: Callable[[], None]) -> Handle:
+    def call_at(self, when: float, callback: Callable[[], None]) -> TimerHandle:
         """Schedule a callback at `when` on the loop's clock, which is the system's monotonic clock."""
         timer = _Timer(callback)
         self._count += 1
-        heapq.heappush(self._due, (when, self._count, timer))
-        if len(self._due) > self._sweep_at:  # Purge cancelled timers so that they do not accumulate.
-            self._due = [entry for entry in self._due if entry[2].callback is not None]
-            heapq.heapify(self._due)
-            self._sweep_at = max(_SWEEP_FROM, 2 * len(self._due))
+        heapq.heappush(self._heap, (when, self._count, timer))
+        if len(self._heap) > self._sweep_at:  # Purge cancelled timers so that they do not accumulate.
+            self._heap = [entry for entry in self._heap if entry[2].callback is not None]
+            heapq.heapify(self._heap)
+            self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._heap))
         self._arm()
         return timer
 
     def _arm(self) -> None:
-        while self._due and self._due[0][2].callback is None:
-            heapq.heappop(self._due)
-        if not self._due or self._due[0][0] == self._armed:
+        while self._heap and self._heap[0][2].callback is None:
+            heapq.heappop(self._heap)
+        if not self._heap or self._heap[0][0] == self._armed_for:
             return
-        self._armed = self._due[0][0]
-        seconds, rest = divmod(max(self._armed, 1e-9), 1.0)
-        spec = _Spec((0, 0), (int(seconds), min(max(1, int(rest * 1e9)), 999_999_999)))
-        self._set(self._descriptor, _ABSOLUTE, ctypes.byref(spec), None)
+        self._armed_for = self._heap[0][0]
+        seconds, rest = divmod(max(self._armed_for, 1e-9), 1.0)
+        spec = _ITimerSpec((0, 0), (int(seconds), min(max(1, int(rest * 1e9)), 999_999_999)))
+        self._settime(self._descriptor, _ABSOLUTE, ctypes.byref(spec), None)
 
     def _run(self) -> None:
         with contextlib.suppress(BlockingIOError):
             os.read(self._descriptor, 8)
-        self._armed = float("inf")
+        self._armed_for = float("inf")
         loop = self._loop()
         if loop is None:
             return
-        now = loop.time() + FINE_S
-        while self._due and self._due[0][0] <= now:
-            loop.call_soon(heapq.heappop(self._due)[2].run)
+        now = loop.time() + FINE_TOLERANCE_S
+        while self._heap and self._heap[0][0] <= now:
+            loop.call_soon(heapq.heappop(self._heap)[2].run)
         self._arm()
 
 
-_of_loops: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, FineTimers] = weakref.WeakKeyDictionary()
+_timers_by_loop: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, FineTimers] = (
+    weakref.WeakKeyDictionary()
+)
 
 
 @cache
@@ -115,16 +117,16 @@ def _libc() -> ctypes.CDLL | None:
     return libc if hasattr(libc, "timerfd_create") else None
 
 
-def call_at(loop: asyncio.AbstractEventLoop, when: float, callback: Callable[[], None]) -> Handle:
+def call_at(loop: asyncio.AbstractEventLoop, when: float, callback: Callable[[], None]) -> TimerHandle:
     """Schedule a callback at `when` on the loop's clock, using the most precise timer available."""
     libc = _libc()
     if libc is None:
         return loop.call_at(when, callback)
-    if loop not in _of_loops:
-        _of_loops[loop] = FineTimers(loop, libc)
-    return _of_loops[loop].call_at(when, callback)
+    if loop not in _timers_by_loop:
+        _timers_by_loop[loop] = FineTimers(loop, libc)
+    return _timers_by_loop[loop].call_at(when, callback)
 
 
-def early_s() -> float:
+def get_tolerance_s() -> float:
     """Return how early a deadline may count as reached on this platform."""
-    return COARSE_S if _libc() is None else FINE_S
+    return COARSE_TOLERANCE_S if _libc() is None else FINE_TOLERANCE_S

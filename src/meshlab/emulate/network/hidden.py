@@ -15,9 +15,9 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from meshlab.emulate.network.sockets import Listener
-from meshlab.live.listener import Ends, abort, both_ways, streams
+from meshlab.live.listener import StreamPair, abort, open_streams, relay_streams
 
-_LONGEST = 80
+_MAX_DIRECTORY_LENGTH = 80
 """Leaves space for a file name within macOS's limit of 104 bytes for a Unix socket path."""
 
 Admit = Callable[[asyncio.StreamReader, asyncio.StreamWriter, str], Awaitable[object | None]]
@@ -31,31 +31,31 @@ class SocketFolder:
     is used.
     """
 
-    def __init__(self, within: Path | None = None) -> None:
-        self._made = Path(_made(within))
-        self._number = itertools.count()
+    def __init__(self, parent: Path | None = None) -> None:
+        self._directory = Path(_create_directory(parent))
+        self._counter = itertools.count()
 
     def path(self, name: str) -> Path:
         """Return the path of a named socket."""
-        return self._made / name
+        return self._directory / name
 
-    def unique(self) -> Path:
+    def allocate_path(self) -> Path:
         """Return a socket path that has not been used before."""
-        return self._made / f"c{next(self._number)}"
+        return self._directory / f"c{next(self._counter)}"
 
     def remove(self) -> None:
         """Delete the directory and its contents."""
-        shutil.rmtree(self._made, ignore_errors=True)
+        shutil.rmtree(self._directory, ignore_errors=True)
 
 
-def _made(within: Path | None) -> str:
-    if within is not None and len(str(within.absolute())) < _LONGEST - len("/s12345678"):
-        within.mkdir(parents=True, exist_ok=True, mode=0o700)
-        return tempfile.mkdtemp(prefix="s", dir=within.absolute())
+def _create_directory(parent: Path | None) -> str:
+    if parent is not None and len(str(parent.absolute())) < _MAX_DIRECTORY_LENGTH - len("/s12345678"):
+        parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        return tempfile.mkdtemp(prefix="s", dir=parent.absolute())
     return tempfile.mkdtemp(prefix="meshlab-")
 
 
-class Front:
+class UnixSocketProxy:
     """Forward the current user's TCP connections to a server on a Unix socket.
 
     Parameters
@@ -75,13 +75,13 @@ class Front:
     """
 
     def __init__(
-        self, within: Path | None = None, *, server: Path | None = None, admit: Admit | None = None
+        self, parent: Path | None = None, *, server: Path | None = None, admit: Admit | None = None
     ) -> None:
-        self._folder = SocketFolder(within)
+        self._folder = SocketFolder(parent)
         self.server = server or self._folder.path("server")
         self._admit = admit
         self._listener: Listener | None = None
-        self._admitted: dict[str, object] = {}
+        self._identities: dict[str, object] = {}
 
     def start(self, host: str, port: int) -> int:
         """Start listening and return the port."""
@@ -100,42 +100,42 @@ class Front:
         if self._listener is not None:
             self._listener.drop()
 
-    def behind(self, name: str) -> object | None:
+    def get_identity(self, name: str) -> object | None:
         """Return the caller's identity, given the peer socket name that the server sees."""
-        return self._admitted.get(name)
+        return self._identities.get(name)
 
     async def _serve(self, accepted: socket.socket, peer: tuple[str, int]) -> None:
-        reader, writer = await streams(accepted)
+        reader, writer = await open_streams(accepted)
         try:
             with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
                 identity = await self._admit(reader, writer, peer[0]) if self._admit is not None else True
                 if identity is not None:
-                    await self._hand_over((reader, writer), identity)
+                    await self._forward((reader, writer), identity)
         finally:
             abort(writer.transport)
 
-    async def _hand_over(self, near: Ends, admitted: object) -> None:
-        client_path = self._folder.unique()
-        self._admitted[str(client_path)] = admitted
+    async def _forward(self, downstream: StreamPair, identity: object) -> None:
+        client_path = self._folder.allocate_path()
+        self._identities[str(client_path)] = identity
         try:
-            upstream = await _dialled(client_path, self.server)
+            upstream = await _connect_from_path(client_path, self.server)
             try:
-                await both_ways(near, upstream)
+                await relay_streams(downstream, upstream)
             finally:
                 abort(upstream[1].transport)
         finally:
-            self._admitted.pop(str(client_path), None)
+            self._identities.pop(str(client_path), None)
 
 
-async def _dialled(own: Path, server: Path) -> Ends:
+async def _connect_from_path(client_path: Path, server: Path) -> StreamPair:
     """Connect from a named Unix socket, so that the server can distinguish callers."""
     with contextlib.ExitStack() as cleanup:
         sock = cleanup.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         sock.setblocking(False)
-        sock.bind(str(own))
-        cleanup.callback(own.unlink, missing_ok=True)
+        sock.bind(str(client_path))
+        cleanup.callback(client_path.unlink, missing_ok=True)
         await asyncio.get_running_loop().sock_connect(sock, str(server))
-        own.unlink(missing_ok=True)  # The server still sees the name without the file.
+        client_path.unlink(missing_ok=True)  # The server still sees the name without the file.
         stream_pair = await asyncio.open_unix_connection(sock=sock)
         cleanup.pop_all()
     return stream_pair

@@ -16,16 +16,16 @@ from dataclasses import dataclass
 from random import Random
 from typing import Literal
 
-from meshlab.emulate.network.fine_timers import Handle, call_at, early_s
+from meshlab.emulate.network.fine_timers import TimerHandle, call_at, get_tolerance_s
 
 RTO_MIN_S = 0.2
 """Linux's minimum retransmission timeout, to which the round-trip time is added."""
 RTO_MAX_S = 120.0
-GIVE_UP_S = 924.6
+TCP_TIMEOUT_S = 924.6
 """Linux: a connection whose bytes stay unacknowledged is dropped after 15 retransmissions (tcp_retries2)."""
 SEGMENT_BYTES = 1448
-_HIGH_BYTES = 4 << 20
-_LOW_BYTES = 1 << 20
+_HIGH_WATERMARK_BYTES = 4 << 20
+_LOW_WATERMARK_BYTES = 1 << 20
 """In-flight bytes at which a sender is paused and resumed. These approximate kernel socket buffers."""
 
 
@@ -79,14 +79,14 @@ class LinkPolicy:
 _NEUTRAL = LinkPolicy()
 
 
-class Link:
+class DirectedLink:
     """One direction between two machines, and the pipes that currently use it."""
 
     def __init__(self, source: str, target: str, random: Random) -> None:
         self.source = source
         self.target = target
         self.policy = _NEUTRAL
-        self.clear = True
+        self.unimpaired = True
         self.pipes: set[Pipe] = set()
         self._down = False
         self._cut_at = math.inf
@@ -98,32 +98,32 @@ class Link:
         """Whether data sent now can get through."""
         return not (self.policy.cut or self._down)
 
-    def arrives(self, left: float) -> bool:
+    def can_deliver(self, departed_at: float) -> bool:
         """Return whether data sent at a monotonic time arrives. Data sent before a partition does."""
-        return not self._down and left <= self._cut_at
+        return not self._down and departed_at <= self._cut_at
 
     def change(self, policy: LinkPolicy | None = None, *, down: bool | None = None) -> None:
         """Update the policy or power state, and notify the pipes if deliverability changed."""
         before = self.passable, self.policy.largest_bytes
         self.policy = self.policy if policy is None else policy
         self._down = self._down if down is None else down
-        self.clear = self.policy.neutral and not self._down
+        self.unimpaired = self.policy.neutral and not self._down
         if not self.policy.cut:
             self._cut_at = math.inf
         elif math.isinf(self._cut_at):
             self._cut_at = time.monotonic()
         if (self.passable, self.policy.largest_bytes) != before:
             for pipe in list(self.pipes):
-                pipe.link_changed()
+                pipe.on_link_changed()
 
-    def transit_s(self) -> float:
+    def sample_delay_s(self) -> float:
         """Draw a one-way delay."""
         policy = self.policy
         if not policy.jitter_s:
             return policy.delay_s
         return max(0.0, policy.delay_s + self._random.uniform(-policy.jitter_s, policy.jitter_s))
 
-    def stall_s(self, size: int, round_trip_s: float) -> float:
+    def sample_retransmission_delay_s(self, size: int, round_trip_s: float) -> float:
         """Draw the retransmission delay for ``size`` bytes. It is 0 if no segment is lost."""
         loss = self.policy.loss
         if not loss:
@@ -138,11 +138,11 @@ class Link:
             lost = self._random.random() < loss
         return stall
 
-    def lost(self) -> bool:
+    def sample_loss(self) -> bool:
         """Draw whether a single packet, such as a SYN, is lost."""
         return self.policy.loss > 0 and self._random.random() < self.policy.loss
 
-    def sent_at(self, now: float, size: int) -> float:
+    def reserve_bandwidth(self, now: float, size: int) -> float:
         """Occupy the link for ``size`` bytes and return the time at which transmission finishes."""
         rate = self.policy.rate_bps
         if rate is None:
@@ -150,23 +150,23 @@ class Link:
         self._busy_until = max(now, self._busy_until) + size * 8 / rate
         return self._busy_until
 
-    def piece_bytes(self) -> int:
+    def get_chunk_bytes(self) -> int:
         """Return the chunk size for splitting bursts: 10 ms of bandwidth, so that slow links deliver smoothly."""
         rate = self.policy.rate_bps
         return 1 << 18 if rate is None else int(min(1 << 16, max(SEGMENT_BYTES, rate / 8 * 0.01)))
 
 
-Mark = Literal["eof", "reset"]
+StreamEnd = Literal["eof", "reset"]
 
 
 @dataclass(slots=True)
-class _Item:
+class _Chunk:
     """Data in flight, with the times of its arrival, first transmission and successful transmission."""
 
-    due: float
-    sent: float
-    left: float
-    content: bytes | Mark
+    due_at: float
+    first_sent_at: float
+    departed_at: float
+    content: bytes | StreamEnd
 
 
 class Pipe:
@@ -183,73 +183,77 @@ class Pipe:
     """
 
     def __init__(
-        self, link: Link, back: Link, pause: Callable[[bool], None], give_up: Callable[[], None]
+        self,
+        link: DirectedLink,
+        reverse: DirectedLink,
+        pause: Callable[[bool], None],
+        on_timeout: Callable[[], None],
     ) -> None:
         self.link = link
-        self.carried = 0
-        self._back = back
+        self.delivered_bytes = 0
+        self._reverse = reverse
         self._pause = pause
-        self._give_up = give_up
+        self._on_timeout = on_timeout
         self._loop = asyncio.get_running_loop()
         self._output: asyncio.Transport | None = None
-        self._on_mark: Callable[[Mark], None] | None = None
-        self._items: deque[_Item] = deque()
+        self._on_stream_end: Callable[[StreamEnd], None] | None = None
+        self._chunks: deque[_Chunk] = deque()
         self._buffered = 0
         self._paused = False
         self._blocked = False
         self._closed = False
         self._last_due = 0.0
-        self._timer: Handle | None = None
+        self._timer: TimerHandle | None = None
         link.pipes.add(self)
 
-    def connect(self, output: asyncio.Transport, on_mark: Callable[[Mark], None]) -> None:
+    def connect(self, output: asyncio.Transport, on_stream_end: Callable[[StreamEnd], None]) -> None:
         """Attach the receiver and start transmitting any buffered data."""
         self._output = output
-        self._on_mark = on_mark
+        self._on_stream_end = on_stream_end
         now = self._loop.time()
-        for item in self._items:
-            item.sent = item.left = now
-            item.due = max(now + self.link.transit_s(), self._last_due)
-            self._last_due = item.due
+        for item in self._chunks:
+            item.first_sent_at = item.departed_at = now
+            item.due_at = max(now + self.link.sample_delay_s(), self._last_due)
+            self._last_due = item.due_at
         self._arm()
 
     def feed(self, data: bytes) -> None:
         """Accept bytes from the sender."""
         if self._closed:
             return
-        if self.link.clear and not self._items and self._output is not None:
-            self._put_out(self._output, data)
+        if self.link.unimpaired and not self._chunks and self._output is not None:
+            self._write(self._output, data)
             return
-        chunk_bytes = self.link.piece_bytes()
+        chunk_bytes = self.link.get_chunk_bytes()
         for i in range(0, len(data), chunk_bytes):
             self._enqueue(data[i : i + chunk_bytes])
         self._arm()
         self._throttle()
 
-    def _put_out(self, output: asyncio.Transport, data: bytes) -> None:
+    def _write(self, output: asyncio.Transport, data: bytes) -> None:
         """Write to the receiver, unless it is closing."""
         if not output.is_closing():
             output.write(data)
-            self.carried += len(data)
+            self.delivered_bytes += len(data)
 
-    def feed_mark(self, mark: Mark) -> None:
+    def feed_end(self, mark: StreamEnd) -> None:
         """Queue an EOF or reset behind the pending data."""
         if not self._closed:
             self._enqueue(mark)
             self._arm()
 
-    def _enqueue(self, content: bytes | Mark) -> None:
+    def _enqueue(self, content: bytes | StreamEnd) -> None:
         now = self._loop.time()
         size = len(content) if isinstance(content, bytes) else 0
-        departed_at = self.link.sent_at(now, size)
+        departed_at = self.link.reserve_bandwidth(now, size)
         if size:
-            departed_at += self.link.stall_s(size, self._round_trip_s())
-        self._last_due = max(departed_at + self.link.transit_s(), self._last_due)
-        self._items.append(_Item(self._last_due, now, departed_at, content))
+            departed_at += self.link.sample_retransmission_delay_s(size, self._round_trip_s())
+        self._last_due = max(departed_at + self.link.sample_delay_s(), self._last_due)
+        self._chunks.append(_Chunk(self._last_due, now, departed_at, content))
         self._buffered += size
 
     def _round_trip_s(self) -> float:
-        return self.link.policy.delay_s + self._back.policy.delay_s
+        return self.link.policy.delay_s + self._reverse.policy.delay_s
 
     def block(self, blocked: bool) -> None:
         """Set whether the receiver's write buffer is full."""
@@ -257,19 +261,23 @@ class Pipe:
         self._throttle()
 
     def _throttle(self) -> None:
-        full = self._blocked or self._buffered > (_LOW_BYTES if self._paused else _HIGH_BYTES)
+        full = self._blocked or self._buffered > (
+            _LOW_WATERMARK_BYTES if self._paused else _HIGH_WATERMARK_BYTES
+        )
         if full != self._paused:
             self._paused = full
             self._pause(full)
 
-    def link_changed(self) -> None:
+    def on_link_changed(self) -> None:
         """Reschedule delivery. After a partition heals, held data arrives with the next TCP retransmission."""
         now = self._loop.time()
-        if self.link.passable and self._items and self._items[0].due <= now:
-            retransmit_at = next_retransmission(self._items[0].sent, now, RTO_MIN_S + self._round_trip_s())
-            for item in self._items:
-                item.left = max(item.left, retransmit_at - self.link.policy.delay_s)
-                item.due = max(item.due, retransmit_at)
+        if self.link.passable and self._chunks and self._chunks[0].due_at <= now:
+            retransmit_at = next_retransmission(
+                self._chunks[0].first_sent_at, now, RTO_MIN_S + self._round_trip_s()
+            )
+            for item in self._chunks:
+                item.departed_at = max(item.departed_at, retransmit_at - self.link.policy.delay_s)
+                item.due_at = max(item.due_at, retransmit_at)
             self._last_due = max(self._last_due, retransmit_at)
         self._arm()
 
@@ -278,49 +286,49 @@ class Pipe:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._closed or not self._items or self._output is None:
+        if self._closed or not self._chunks or self._output is None:
             return
-        first = self._items[0]
+        first = self._chunks[0]
         now = self._loop.time()
-        if not self._arrives(first):
-            self._timer = call_at(self._loop, first.sent + GIVE_UP_S, self._expire)
-        elif first.due > now:
-            self._timer = call_at(self._loop, first.due, self._deliver)
+        if not self._can_deliver(first):
+            self._timer = call_at(self._loop, first.first_sent_at + TCP_TIMEOUT_S, self._expire)
+        elif first.due_at > now:
+            self._timer = call_at(self._loop, first.due_at, self._deliver)
         else:
             self._deliver()
 
-    def _arrives(self, item: _Item) -> bool:
-        return self.link.arrives(item.left) and self._fits(item)
+    def _can_deliver(self, item: _Chunk) -> bool:
+        return self.link.can_deliver(item.departed_at) and self._fits_mtu(item)
 
-    def _fits(self, item: _Item) -> bool:
+    def _fits_mtu(self, item: _Chunk) -> bool:
         return not isinstance(item.content, bytes) or len(item.content) <= self.link.policy.largest_bytes
 
     def _deliver(self) -> None:
         self._timer = None
         output = self._output
-        horizon = self._loop.time() + early_s()
-        while self._items and self._items[0].due <= horizon:
-            if output is None or self._closed or not self._arrives(self._items[0]):
+        horizon = self._loop.time() + get_tolerance_s()
+        while self._chunks and self._chunks[0].due_at <= horizon:
+            if output is None or self._closed or not self._can_deliver(self._chunks[0]):
                 break
-            item = self._items.popleft()
+            item = self._chunks.popleft()
             if isinstance(item.content, bytes):
                 self._buffered -= len(item.content)
-                self._put_out(output, item.content)
-            elif self._on_mark is not None:
-                self._on_mark(item.content)
+                self._write(output, item.content)
+            elif self._on_stream_end is not None:
+                self._on_stream_end(item.content)
         self._throttle()
-        if self._items:
+        if self._chunks:
             self._arm()
 
     def _expire(self) -> None:
         self._timer = None
-        if self._items and not (self.link.passable and self._fits(self._items[0])):
-            self._give_up()
+        if self._chunks and not (self.link.passable and self._fits_mtu(self._chunks[0])):
+            self._on_timeout()
 
     def close(self) -> None:
         """Discard all data in flight and detach from the link."""
         self._closed = True
-        self._items.clear()
+        self._chunks.clear()
         self._buffered = 0
         self.link.pipes.discard(self)
         if self._timer is not None:

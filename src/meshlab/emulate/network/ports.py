@@ -15,36 +15,36 @@ RESERVATION_PORT = 19_987
 """The UDP port that an emulator binds on each of its loopback addresses to reserve it."""
 _PORTS = range(20_000, 32_768)
 """Below the ephemeral range, so outgoing connections cannot occupy these ports."""
-_BLOCK = 32
-_left: list[int] = []
+_BLOCK_SIZE = 32
+_available_ports: list[int] = []
 
 
 def free_port(host: str = "127.0.0.1") -> int:
     """Return a free TCP port of ``host`` that was not returned before. Raise `OSError` if none remain."""
     while True:
-        if not _left:
-            _claim()
-        port = _left.pop()
-        bound = _bound(host, port)
+        if not _available_ports:
+            _reserve_block()
+        port = _available_ports.pop()
+        bound = _try_bind(host, port)
         if bound is not None:
             bound.close()
             return port
 
 
-def _claim() -> None:
+def _reserve_block() -> None:
     """Reserve the next free block by binding its first port for the lifetime of this process."""
-    starts = _PORTS[::_BLOCK]
+    starts = _PORTS[::_BLOCK_SIZE]
     offset = os.getpid() % len(starts)
     for first in (*starts[offset:], *starts[:offset]):
-        reservation = _bound("127.0.0.1", first)
+        reservation = _try_bind("127.0.0.1", first)
         if reservation is not None:
             atexit.register(reservation.close)
-            _left.extend(range(first + 1, min(first + _BLOCK, _PORTS.stop)))
+            _available_ports.extend(range(first + 1, min(first + _BLOCK_SIZE, _PORTS.stop)))
             return
     raise OSError(errno.EADDRINUSE, f"no free port from {_PORTS.start} to {_PORTS.stop - 1}")
 
 
-def _bound(host: str, port: int) -> socket.socket | None:
+def _try_bind(host: str, port: int) -> socket.socket | None:
     """Return a bound, non-listening socket, or None if the port is in use."""
     sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:

@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from meshlab.emulate.network.links import Link, Mark, Pipe
-from meshlab.emulate.network.sockets import dialled
-from meshlab.live.listener import opened
+from meshlab.emulate.network.links import DirectedLink, Pipe, StreamEnd
+from meshlab.emulate.network.sockets import connect_from
+from meshlab.live.listener import attach_protocol
 
 SYN_RETRIES_S = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0)
 """Linux's SYN retransmission intervals. The connection attempt times out after the last one."""
@@ -32,7 +32,7 @@ class Flow:
     established: bool
 
 
-class Side(asyncio.Protocol):
+class RelaySocket(asyncio.Protocol):
     """One socket of a relay."""
 
     def __init__(self, relay: Relay) -> None:
@@ -40,7 +40,7 @@ class Side(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
         self.outgoing: Pipe | None = None
         self.incoming: Pipe | None = None
-        self.ended = False
+        self.eof_delivered = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -54,15 +54,15 @@ class Side(asyncio.Protocol):
             self.outgoing.feed(data)
 
     def eof_received(self) -> bool:
-        if self.relay.abandoned(self):
+        if self.relay.is_abandoned(self):
             return False
         if self.outgoing is not None:
-            self.outgoing.feed_mark("eof")
+            self.outgoing.feed_end("eof")
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.transport = None
-        self.relay.lost(self, exc)
+        self.relay.on_connection_lost(self, exc)
 
     def pause_writing(self) -> None:
         if self.incoming is not None:
@@ -72,10 +72,10 @@ class Side(asyncio.Protocol):
         if self.incoming is not None:
             self.incoming.block(False)
 
-    def hold(self, held: bool) -> None:
+    def set_reading_paused(self, paused: bool) -> None:
         if self.transport is None or self.transport.is_closing():
             return
-        if held:
+        if paused:
             self.transport.pause_reading()
         else:
             self.transport.resume_reading()
@@ -113,7 +113,7 @@ class Relay:
         port: int,
         *,
         locate: Callable[[tuple[str, int], tuple[str, int]], str],
-        links: Callable[[str, str], tuple[Link, Link]],
+        links: Callable[[str, str], tuple[DirectedLink, DirectedLink]],
         dial: Callable[[str], tuple[tuple[str, int], str | None] | None],
         on_start: Callable[[Relay], None],
         on_end: Callable[[Relay], None],
@@ -124,53 +124,53 @@ class Relay:
         self.port = port
         self.opened = time.time()
         self.established = False
-        self.client = Side(self)
-        self.server = Side(self)
-        self.there: Pipe | None = None
-        self.back: Pipe | None = None
+        self.client = RelaySocket(self)
+        self.server = RelaySocket(self)
+        self.forward: Pipe | None = None
+        self.reverse: Pipe | None = None
         self._locate = locate
         self._links = links
         self._dial = dial
         self._on_start = on_start
         self._on_end = on_end
-        self._carrying: asyncio.Task[None] | None = None
-        self._ended = asyncio.Event()
-        self._hanging = False
+        self._task: asyncio.Task[None] | None = None
+        self._closed = asyncio.Event()
+        self._awaiting_syn_retry = False
         self._severed = False
 
     def flow(self) -> Flow:
         """Return the connection's current statistics."""
-        sent = self.there.carried if self.there is not None else 0
-        received = self.back.carried if self.back is not None else 0
+        sent = self.forward.delivered_bytes if self.forward is not None else 0
+        received = self.reverse.delivered_bytes if self.reverse is not None else 0
         return Flow(
             self.source, self.target, self.address, self.port, sent, received, self.opened, self.established
         )
 
-    async def carry(self, accepted: socket.socket, peer: tuple[str, int]) -> None:
+    async def serve(self, accepted: socket.socket, peer: tuple[str, int]) -> None:
         """Relay an accepted connection until both sockets are closed."""
-        self._carrying = asyncio.current_task()
+        self._task = asyncio.current_task()
         local_address = accepted.getsockname()
         self.source = self._locate((peer[0], peer[1]), (local_address[0], local_address[1]))
         forward, reverse = self._links(self.source, self.target)
-        self.there = Pipe(forward, reverse, self.client.hold, self.client.reset)
-        self.back = Pipe(reverse, forward, self.server.hold, self.server.reset)
-        self.client.outgoing = self.server.incoming = self.there
-        self.server.outgoing = self.client.incoming = self.back
+        self.forward = Pipe(forward, reverse, self.client.set_reading_paused, self.client.reset)
+        self.reverse = Pipe(reverse, forward, self.server.set_reading_paused, self.server.reset)
+        self.client.outgoing = self.server.incoming = self.forward
+        self.server.outgoing = self.client.incoming = self.reverse
         self._on_start(self)
         try:
-            client = await opened(accepted, self.client)
+            client = await attach_protocol(accepted, self.client)
             await self._open(client, forward, reverse)
-            await self._ended.wait()
+            await self._closed.wait()
         finally:
-            self._ended.set()
-            self.there.close()
-            self.back.close()
+            self._closed.set()
+            self.forward.close()
+            self.reverse.close()
             self.reset()
             self._on_end(self)
 
-    async def _open(self, client: asyncio.Transport, there: Link, back: Link) -> None:
+    async def _open(self, client: asyncio.Transport, forward: DirectedLink, reverse: DirectedLink) -> None:
         """Emulate the TCP handshake, including SYN retries, then connect to the internal server."""
-        if not await self._shake_hands(there, back):
+        if not await self._emulate_handshake(forward, reverse):
             self.client.reset()
             return
         route = self._dial(self.source)
@@ -179,38 +179,45 @@ class Relay:
             return
         (host, port), local = route
         try:
-            server = await opened(await dialled(host, port, local), self.server)
+            server = await attach_protocol(await connect_from(host, port, local), self.server)
         except OSError:
             self.client.reset()
             return
         if self.client.transport is None:
             self.server.reset()
             return
-        assert self.there is not None and self.back is not None
+        assert self.forward is not None and self.reverse is not None
         self.established = True
-        self.back.connect(client, self._mark_for(self.client, self.server))
-        self.there.connect(server, self._mark_for(self.server, self.client))
+        self.reverse.connect(client, self._make_stream_end_handler(self.client, self.server))
+        self.forward.connect(server, self._make_stream_end_handler(self.server, self.client))
 
-    async def _shake_hands(self, there: Link, back: Link) -> bool:
+    async def _emulate_handshake(self, forward: DirectedLink, reverse: DirectedLink) -> bool:
         for gap_s in (*SYN_RETRIES_S, None):
-            if there.passable and back.passable and not there.lost() and not back.lost():
-                round_trip_s = there.transit_s() + back.transit_s()
+            if (
+                forward.passable
+                and reverse.passable
+                and not forward.sample_loss()
+                and not reverse.sample_loss()
+            ):
+                round_trip_s = forward.sample_delay_s() + reverse.sample_delay_s()
                 if round_trip_s:
                     await asyncio.sleep(round_trip_s)
                 return True
             if gap_s is not None:
-                self._hanging = True
+                self._awaiting_syn_retry = True
                 await asyncio.sleep(gap_s)
-                self._hanging = False
+                self._awaiting_syn_retry = False
         return False
 
-    def _mark_for(self, receiver: Side, sender: Side) -> Callable[[Mark], None]:
-        def on_stream_end(mark: Mark) -> None:
+    def _make_stream_end_handler(
+        self, receiver: RelaySocket, sender: RelaySocket
+    ) -> Callable[[StreamEnd], None]:
+        def on_stream_end(mark: StreamEnd) -> None:
             if mark == "reset":
                 receiver.reset()
                 return
-            sender.ended = True
-            if receiver.ended:
+            sender.eof_delivered = True
+            if receiver.eof_delivered:
                 self._close()
             elif receiver.transport is not None and receiver.transport.can_write_eof():
                 try:
@@ -225,22 +232,22 @@ class Relay:
             if side.transport is not None:
                 side.transport.close()
 
-    def abandoned(self, side: Side) -> bool:
+    def is_abandoned(self, side: RelaySocket) -> bool:
         """Return whether the client is closing before the handshake completed, so that none of its data was sent."""
-        return self._hanging and side is self.client
+        return self._awaiting_syn_retry and side is self.client
 
-    def lost(self, side: Side, exc: Exception | None) -> None:
+    def on_connection_lost(self, side: RelaySocket, exc: Exception | None) -> None:
         """Propagate a socket's closure to the other side through the link."""
         if side.incoming is not None:
             side.incoming.close()
-        if self._ended.is_set():
+        if self._closed.is_set():
             return
-        if side is self.client and not self.established and self._carrying is not None:
-            self._carrying.cancel()
+        if side is self.client and not self.established and self._task is not None:
+            self._task.cancel()
         if self.client.transport is None and self.server.transport is None:
-            self._ended.set()
+            self._closed.set()
         elif side.outgoing is not None and not self._severed:
-            side.outgoing.feed_mark("reset" if exc is not None or not side.ended else "eof")
+            side.outgoing.feed_end("reset" if exc is not None or not side.eof_delivered else "eof")
 
     def sever(self, machine: str) -> None:
         """Drop the side on a machine that lost power, without notifying the other side."""

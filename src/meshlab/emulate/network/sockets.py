@@ -28,7 +28,7 @@ Serve = Callable[[socket.socket, Address], Coroutine[Any, Any, None]]
 _LOG = logging.getLogger(__name__)
 
 
-class _OwnDoor(socket.socket):
+class _SameUserSocket(socket.socket):
     """A listening socket that resets connections from other users."""
 
     def accept(self) -> tuple[socket.socket, Any]:
@@ -37,10 +37,10 @@ class _OwnDoor(socket.socket):
             if opened_by_this_user(peer[:2], accepted.getsockname()[:2]):
                 return accepted, peer
             reset(accepted)
-            _say_refused(self.getsockname()[:2])
+            _log_refusal_once(self.getsockname()[:2])
 
 
-def listening(host: str, port: int, *, backlog: int = 256) -> socket.socket:
+def create_listening_socket(host: str, port: int, *, backlog: int = 256) -> socket.socket:
     """Return a listening socket that accepts only the current user's connections.
 
     Raises
@@ -49,7 +49,7 @@ def listening(host: str, port: int, *, backlog: int = 256) -> socket.socket:
         The address is in use or not local.
     """
     with contextlib.ExitStack() as cleanup:
-        sock = cleanup.enter_context(_OwnDoor(socket.AF_INET, socket.SOCK_STREAM))
+        sock = cleanup.enter_context(_SameUserSocket(socket.AF_INET, socket.SOCK_STREAM))
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             sock.bind((host, port))
@@ -69,7 +69,7 @@ def reset(accepted: socket.socket) -> None:
 
 
 @functools.lru_cache(maxsize=256)
-def _say_refused(address: Address) -> None:
+def _log_refusal_once(address: Address) -> None:
     """Log once per address, so that another user cannot fill the disk through the log."""
     _LOG.warning("refused connection at %s:%d: not from a process of this user", *address)
 
@@ -84,12 +84,12 @@ class Listener(SocketListener):
     """
 
     def __init__(self, host: str, port: int, serve: Serve, *, backlog: int = 256) -> None:
-        sock = listening(host, port, backlog=backlog)
+        sock = create_listening_socket(host, port, backlog=backlog)
         self.port = int(sock.getsockname()[1])
         super().__init__(sock, serve, backlog=backlog)
 
 
-def outgoing(info: tuple[Any, ...]) -> socket.socket:
+def create_client_socket(info: tuple[Any, ...]) -> socket.socket:
     """Create a client socket whose ephemeral port cannot block a server on the same address.
 
     The Talos API port, 50000, is in the ephemeral range. If a client gets it, the server can bind only if both
@@ -106,10 +106,12 @@ def outgoing(info: tuple[Any, ...]) -> socket.socket:
     return sock
 
 
-async def dialled(host: str, port: int, local: str | None) -> socket.socket:
+async def connect_from(host: str, port: int, local: str | None) -> socket.socket:
     """Connect from the source address `local`. Raise `OSError` if the connection fails."""
     with contextlib.ExitStack() as cleanup:
-        sock = cleanup.enter_context(outgoing((socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)))
+        sock = cleanup.enter_context(
+            create_client_socket((socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP))
+        )
         if local is not None:
             sock.bind((local, 0))
         await asyncio.get_running_loop().sock_connect(sock, (host, port))

@@ -15,11 +15,11 @@ from typing import NamedTuple
 Address = tuple[str, int]
 
 
-class CannotTell(Exception):
+class OwnerLookupUnavailable(Exception):
     """The operating system does not report who owns a connection."""
 
 
-def user_of(client: Address, server: Address) -> int | None:
+def find_client_uid(client: Address, server: Address) -> int | None:
     """Return the UID that owns the client socket, or None if it has been closed.
 
     Raises
@@ -28,48 +28,48 @@ def user_of(client: Address, server: Address) -> int | None:
         The operating system does not report it.
     """
     if platform.system() != "Linux":
-        raise CannotTell
+        raise OwnerLookupUnavailable
     try:
-        info = _client_end(client, server)
+        info = _find_client_socket(client, server)
     except OSError:
-        raise CannotTell from None
+        raise OwnerLookupUnavailable from None
     # The kernel reports UID 0 for an orphaned socket, which must not be mistaken for root.
     return None if info is None or info.inode == 0 else info.user
 
 
 @functools.cache
-def users_are_told() -> bool:
+def can_identify_users() -> bool:
     """Return whether the operating system reports connection owners, by probing a test connection."""
     try:
         with (
             socket.create_server(("127.0.0.1", 0)) as server,
             socket.create_connection(server.getsockname()) as client,
         ):
-            return user_of(client.getsockname(), server.getsockname()) == os.geteuid()
-    except (CannotTell, OSError):
+            return find_client_uid(client.getsockname(), server.getsockname()) == os.geteuid()
+    except (OwnerLookupUnavailable, OSError):
         return False
 
 
 def opened_by_this_user(client: Address, server: Address) -> bool:
     """Return whether the current user opened a connection. Always True on systems that cannot report this."""
     try:
-        return user_of(client, server) == os.geteuid()
-    except CannotTell:
-        return not users_are_told()
+        return find_client_uid(client, server) == os.geteuid()
+    except OwnerLookupUnavailable:
+        return not can_identify_users()
 
 
-def owner_of(client: Address, server: Address, candidates: Iterable[int]) -> int | None:
+def find_client_pid(client: Address, server: Address, candidates: Iterable[int]) -> int | None:
     """Return the PID among ``candidates`` that owns the client socket, or None."""
     pids = list(candidates)
     if not pids:
         return None
     if platform.system() == "Linux":
-        return _owner_by_inode(client, server, pids)
-    return _owner_by_psutil(client, server, pids)
+        return _find_pid_by_inode(client, server, pids)
+    return _find_pid_by_psutil(client, server, pids)
 
 
-def _owner_by_inode(client: Address, server: Address, pids: list[int]) -> int | None:
-    info = _client_end(client, server)
+def _find_pid_by_inode(client: Address, server: Address, pids: list[int]) -> int | None:
+    info = _find_client_socket(client, server)
     if info is None:
         return None
     expected = f"socket:[{info.inode}]"
@@ -77,33 +77,33 @@ def _owner_by_inode(client: Address, server: Address, pids: list[int]) -> int | 
         try:
             with os.scandir(f"/proc/{pid}/fd") as entries:
                 for entry in entries:
-                    if _target(entry.path) == expected:
+                    if _read_link(entry.path) == expected:
                         return pid
         except OSError:
             continue
     return None
 
 
-def _target(path: str) -> str:
+def _read_link(path: str) -> str:
     try:
         return os.readlink(path)  # noqa: PTH115 (hot path)
     except OSError:
         return ""
 
 
-class _End(NamedTuple):
+class _SocketInfo(NamedTuple):
     """The owner and inode of a socket."""
 
     user: int
     inode: int
 
 
-def _client_end(client: Address, server: Address) -> _End | None:
+def _find_client_socket(client: Address, server: Address) -> _SocketInfo | None:
     """Look up the client socket with sock_diag, falling back to /proc/net/tcp."""
     try:
-        return _asked(client, server)
+        return _query_sock_diag(client, server)
     except (OSError, AttributeError, struct.error):
-        return _listed(client, server)
+        return _scan_proc_net_tcp(client, server)
 
 
 _SOCK_DIAG_BY_FAMILY = 20
@@ -114,7 +114,7 @@ _NO_COOKIE = 0xFFFFFFFF
 _LISTENING = 10
 
 
-def _asked(client: Address, server: Address) -> _End | None:
+def _query_sock_diag(client: Address, server: Address) -> _SocketInfo | None:
     """Look up a socket with sock_diag(7). Scanning /proc/net/tcp takes 10-60 ms with 3,000 sockets.
 
     The request is a netlink header followed by inet_diag_req_v2. The last two fields of the reply,
@@ -135,26 +135,26 @@ def _asked(client: Address, server: Address) -> _End | None:
         raise OSError("sock_diag refused")
     if reply[16 + 1] == _LISTENING:  # The kernel matched a listener at the client's former address.
         return None
-    return _End(*struct.unpack_from("=II", reply, 16 + 64))
+    return _SocketInfo(*struct.unpack_from("=II", reply, 16 + 64))
 
 
-def _listed(client: Address, server: Address) -> _End | None:
+def _scan_proc_net_tcp(client: Address, server: Address) -> _SocketInfo | None:
     """Look up a socket in /proc/net/tcp, which shows addresses as little-endian hex."""
-    expected = f" {_hex(client)} {_hex(server)} "
+    expected = f" {_format_proc_address(client)} {_format_proc_address(server)} "
     with Path("/proc/net/tcp").open(encoding="ascii") as table:
         for line in table:
             if expected in line:
                 columns = line.split()
-                return _End(int(columns[7]), int(columns[9]))
+                return _SocketInfo(int(columns[7]), int(columns[9]))
     return None
 
 
-def _hex(address: Address) -> str:
+def _format_proc_address(address: Address) -> str:
     packed = struct.unpack("=I", socket.inet_aton(address[0]))[0]
     return f"{packed:08X}:{address[1]:04X}"
 
 
-def _owner_by_psutil(client: Address, server: Address, pids: list[int]) -> int | None:
+def _find_pid_by_psutil(client: Address, server: Address, pids: list[int]) -> int | None:
     import psutil
 
     for pid in pids:

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 
-def wanted(request: web.Request) -> bool:
+def is_websocket_request(request: web.Request) -> bool:
     return "websocket" in request.headers.get("Upgrade", "").lower()
 
 
-async def passed_on(
+async def proxy_websocket(
     request: web.Request,
     session: aiohttp.ClientSession,
     url: Any,
@@ -50,8 +50,8 @@ async def passed_on(
         )
         await downstream.prepare(request)
         tasks = {
-            asyncio.create_task(_copied(downstream, upstream)),
-            asyncio.create_task(_copied(upstream, downstream)),
+            asyncio.create_task(_copy_messages(downstream, upstream)),
+            asyncio.create_task(_copy_messages(upstream, downstream)),
         }
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -64,8 +64,8 @@ async def passed_on(
         return downstream
 
 
-async def _copied(source: Any, goal: Any) -> None:
+async def _copy_messages(source: Any, destination: Any) -> None:
     with contextlib.suppress(ConnectionError):
         async for message in source:
             if isinstance(message.data, bytes):
-                await goal.send_bytes(message.data)
+                await destination.send_bytes(message.data)

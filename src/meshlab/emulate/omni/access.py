@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live.omni import resources as types
 
-_MANAGEMENT = {
+_MANAGEMENT_METHOD_ROLES = {
     "ValidateConfig": "None",
     "Talosconfig": "Reader",
     "MachineLogs": "Reader",
@@ -21,7 +21,7 @@ _MANAGEMENT = {
     "Kubeconfig": "Operator",
 }
 """Join tokens, service accounts and the audit log need Admin."""
-_ANY_ROLE = {
+_TYPES_READABLE_BY_ANY_ROLE = {
     kind.name
     for kind in (
         types.SYS_VERSION,
@@ -42,19 +42,23 @@ def authorize(role: str, path: str, request: Any, metadata: Mapping[str, list[st
     """Raise a ``PERMISSION_DENIED`` fault unless the role may make the call."""
     _, service, method = path.split("/")
     if service == "management.ManagementService":
-        needed = role if (method, role) == ("ReadAuditLog", "Auditor") else _MANAGEMENT.get(method, "Admin")
+        needed = (
+            role
+            if (method, role) == ("ReadAuditLog", "Auditor")
+            else _MANAGEMENT_METHOD_ROLES.get(method, "Admin")
+        )
     elif service != "cosi.resource.State" or metadata.get("runtime") == ["Talos"]:
         reads = talos_roles.may_call(path, frozenset({talos_roles.READER})) and method != "BlockDeviceWipe"
         needed = "Reader" if reads and (metadata.get("cluster") or metadata.get("context")) else "Operator"
     elif method in ("Get", "List", "Watch"):
-        needed = "None" if request.type in _ANY_ROLE else "Reader"
+        needed = "None" if request.type in _TYPES_READABLE_BY_ANY_ROLE else "Reader"
     else:
         needed = "Operator"
     if not _includes(role, needed):
-        raise Fault("PERMISSION_DENIED", f'unauthorized: insufficient role: "{role}"')
+        raise TalosRpcError("PERMISSION_DENIED", f'unauthorized: insufficient role: "{role}"')
 
 
-def permissions(role: str) -> Any:
+def build_permissions(role: str) -> Any:
     """Return the ``Permissions`` spec that a caller with this role sees."""
     granted = {name: _includes(role, needed) for needed, names in _PERMISSIONS.items() for name in names}
     return types.PERMISSIONS.spec_class(**granted, can_read_audit_log=role in ("Auditor", "Admin"))

@@ -6,18 +6,18 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live._generated import omni_management_pb2
 from meshlab.live.omni.resources import ROLES
 from meshlab.live.omni.signature import SERVICE_ACCOUNT_DOMAIN, ServiceAccount
 
 management: Any = omni_management_pb2
 ADMIN = "Admin"
-LONGEST = timedelta(days=366)
-PUBLIC = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
+MAX_KEY_LIFETIME = timedelta(days=366)
+PUBLIC_KEY_HEADER = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
-class Accounts:
+class AccountService:
     """The service account methods of ``management.ManagementService`` (v1.10.4 ``grpc/serviceaccount.go``).
 
     Each account has one role and one key, so renewal revokes the old key immediately. The initial accounts have
@@ -33,19 +33,19 @@ class Accounts:
     async def CreateServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
         role = self.roles[identity] if request.use_user_role else request.role
         if role not in ROLES:
-            raise Fault("INVALID_ARGUMENT", f'unknown role to parse: "{role}"')
-        account_id = _identity(request.name)
+            raise TalosRpcError("INVALID_ARGUMENT", f'unknown role to parse: "{role}"')
+        account_id = _to_identity(request.name)
         if account_id in self.keys:
-            raise Fault("ALREADY_EXISTS", f'service account "{account_id}" already exists')
+            raise TalosRpcError("ALREADY_EXISTS", f'service account "{account_id}" already exists')
         self.roles[account_id] = role
         return management.CreateServiceAccountResponse(
-            public_key_id=self._keep(account_id, request.armored_pgp_public_key)
+            public_key_id=self._store_key(account_id, request.armored_pgp_public_key)
         )
 
     async def RenewServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
-        account_id = self._known(request.name)
+        account_id = self._require_account(request.name)
         return management.RenewServiceAccountResponse(
-            public_key_id=self._keep(account_id, request.armored_pgp_public_key)
+            public_key_id=self._store_key(account_id, request.armored_pgp_public_key)
         )
 
     async def ListServiceAccounts(self, request: Any, context: Any, identity: str) -> Any:
@@ -65,34 +65,34 @@ class Accounts:
     async def DestroyServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
         from google.protobuf.empty_pb2 import Empty
 
-        if _identity(request.name) == identity:
-            raise Fault("INVALID_ARGUMENT", "destroying your own service account is not allowed")
-        del self.keys[self._known(request.name)]
+        if _to_identity(request.name) == identity:
+            raise TalosRpcError("INVALID_ARGUMENT", "destroying your own service account is not allowed")
+        del self.keys[self._require_account(request.name)]
         return Empty()
 
-    def _known(self, name: str) -> str:
-        account_id = _identity(name)
+    def _require_account(self, name: str) -> str:
+        account_id = _to_identity(name)
         if account_id not in self.keys:
-            raise Fault("NOT_FOUND", f'service account "{name}" not found')
+            raise TalosRpcError("NOT_FOUND", f'service account "{name}" not found')
         return account_id
 
-    def _keep(self, who: str, armored: str) -> str:
+    def _store_key(self, account_id: str, armored: str) -> str:
         """Store a public key and return its fingerprint. The key must expire within a year."""
         import pysequoia
 
-        if not armored.lstrip().startswith(PUBLIC):
-            raise Fault("INVALID_ARGUMENT", "not an armored PGP public key")
+        if not armored.lstrip().startswith(PUBLIC_KEY_HEADER):
+            raise TalosRpcError("INVALID_ARGUMENT", "not an armored PGP public key")
         try:
             certificate = pysequoia.Cert.from_bytes(armored.encode())
         except Exception:  # any parse error means invalid input
-            raise Fault("INVALID_ARGUMENT", "not a PGP public key") from None
+            raise TalosRpcError("INVALID_ARGUMENT", "not a PGP public key") from None
         if certificate.expiration is None:
-            raise Fault("INVALID_ARGUMENT", "PGP key has no expiration")
-        if certificate.expiration - datetime.now(UTC) > LONGEST:
-            raise Fault("INVALID_ARGUMENT", "PGP key lifetime is too long")
-        self.keys[who] = armored
+            raise TalosRpcError("INVALID_ARGUMENT", "PGP key has no expiration")
+        if certificate.expiration - datetime.now(UTC) > MAX_KEY_LIFETIME:
+            raise TalosRpcError("INVALID_ARGUMENT", "PGP key lifetime is too long")
+        self.keys[account_id] = armored
         return str(certificate.fingerprint)
 
 
-def _identity(name: str) -> str:
+def _to_identity(name: str) -> str:
     return name if "@" in name else f"{name}@{SERVICE_ACCOUNT_DOMAIN}"

@@ -10,22 +10,22 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.omni.machines import HOLDER
+from meshlab.emulate.omni.machines import FINALIZER
 from meshlab.live.omni import resources as types
-from meshlab.review.versions.compatibility import numbers
+from meshlab.review.versions.compatibility import parse_version
 
 UNLIMITED = 1
-_TERM = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")
+_SELECTOR_TERM_PATTERN = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")
 
 
-def understood(selector: str) -> bool:
-    return all(_TERM.fullmatch(term) for term in selector.split(","))
+def is_valid_selector(selector: str) -> bool:
+    return all(_SELECTOR_TERM_PATTERN.fullmatch(term) for term in selector.split(","))
 
 
-def chooses(selector: str, labels: Mapping[str, str]) -> bool:
+def selector_matches(selector: str, labels: Mapping[str, str]) -> bool:
     """Return whether the labels satisfy every term of a selector."""
     for term in selector.split(","):
-        match = _TERM.fullmatch(term)
+        match = _SELECTOR_TERM_PATTERN.fullmatch(term)
         if match is None:
             continue
         not_exists, key, not_equal, value = match.groups()
@@ -36,15 +36,15 @@ def chooses(selector: str, labels: Mapping[str, str]) -> bool:
     return True
 
 
-def version_conflict(store: ResourceStore, uuid: str, cluster: str) -> str:
+def find_version_conflict(store: ResourceStore, uuid: str, cluster: str) -> str:
     """Return why a machine's Talos version keeps it out of a cluster, or an empty string (``version_compat.go``)."""
     machine = store.get(types.MACHINE_STATUS, uuid)
     cluster_spec = store.spec(types.CLUSTER, cluster)
     if machine is None or cluster_spec is None:
         return ""
     labels = machine.metadata.labels
-    machine_version = numbers(labels[f"{types.PREFIX}talos-version"])[:2]
-    cluster_version = numbers(cluster_spec.talos_version)[:2]
+    machine_version = parse_version(labels[f"{types.PREFIX}talos-version"])[:2]
+    cluster_version = parse_version(cluster_spec.talos_version)[:2]
     if machine_version > cluster_version:
         return "the machine has a newer Talos version installed: downgrade is not allowed"
     if (
@@ -71,8 +71,10 @@ def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
         for resource in store.list("default", types.MACHINE_STATUS.name)
         if {f"{types.PREFIX}available", f"{types.PREFIX}connected"} <= set(resource.metadata.labels)
         and store.get(types.MACHINE_SET_NODE, resource.metadata.id) is None
-        and not version_conflict(store, resource.metadata.id, labels.get(types.LABEL_CLUSTER, ""))
-        and any(chooses(selector, resource.metadata.labels) for selector in machine_class.match_labels)
+        and not find_version_conflict(store, resource.metadata.id, labels.get(types.LABEL_CLUSTER, ""))
+        and any(
+            selector_matches(selector, resource.metadata.labels) for selector in machine_class.match_labels
+        )
     ]
     target_count = (
         len(members) + len(free) if allocation.allocation_type == UNLIMITED else allocation.machine_count
@@ -80,7 +82,7 @@ def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
     for uuid in free[: max(0, target_count - len(members))]:
         node_labels = labels | {types.LABEL_MACHINE_SET: id, types.LABEL_BY_CLASS: ""}
         store.put(types.MACHINE_SET_NODE, uuid, types.MACHINE_SET_NODE.spec_class(), labels=node_labels)
-        store.hold(types.MACHINE_SET_NODE, uuid, HOLDER)
+        store.add_finalizer(types.MACHINE_SET_NODE, uuid, FINALIZER)
     return [
         resource
         for index, resource in enumerate(members)

@@ -6,17 +6,17 @@ import secrets
 from typing import Any
 
 from meshlab.emulate.kubespan.identity import PURPOSE_SIDEROLINK, ula_prefix
-from meshlab.emulate.omni.machines import Machines
-from meshlab.emulate.talos.api.errors import Fault
-from meshlab.emulate.talos.environment import Host, Site
+from meshlab.emulate.omni.machines import MachineRegistry
+from meshlab.emulate.talos.api.errors import TalosRpcError
+from meshlab.emulate.talos.environment import MachineProtocol, Site
 from meshlab.live import private_file, rpc
 from meshlab.live._generated import siderolink_pb2
 from meshlab.live.secret import Secret
 
-link: Any = siderolink_pb2
+siderolink_pb: Any = siderolink_pb2
 
 
-async def join(machine: Host, omni_url: str, token: Secret[str]) -> str:
+async def join(machine: MachineProtocol, omni_url: str, token: Secret[str]) -> str:
     """Register a machine with Omni and return its SideroLink address. Raise `TalosRpcError` on rejection."""
     import grpc.aio
 
@@ -27,7 +27,7 @@ async def join(machine: Host, omni_url: str, token: Secret[str]) -> str:
     if machine.disk.installed and not token_path.exists():
         token_path.parent.mkdir(parents=True, exist_ok=True)
         private_file.write(token_path, secrets.token_hex(16))
-    request = link.ProvisionRequest(
+    request = siderolink_pb.ProvisionRequest(
         node_uuid=machine.hardware.uuid,
         node_public_key=secrets.token_hex(16),
         join_token=token.reveal(),
@@ -38,7 +38,7 @@ async def join(machine: Host, omni_url: str, token: Secret[str]) -> str:
         try:
             reply = await rpc.Stub(channel, descriptor).Provision(request, timeout=30.0)
         except grpc.aio.AioRpcError as error:
-            raise Fault(error.code().name, error.details() or "") from None
+            raise TalosRpcError(error.code().name, error.details() or "") from None
     return str(reply.node_address_prefix)
 
 
@@ -47,13 +47,13 @@ class ProvisionService:
 
     signed = False
 
-    def __init__(self, site: Site, machines: Machines) -> None:
+    def __init__(self, site: Site, machines: MachineRegistry) -> None:
         self._site = site
         self._machines = machines
 
     async def Provision(self, request: Any, context: Any, identity: str) -> Any:
         if not self._machines.may_join(request.node_uuid, request.node_unique_token, request.join_token):
-            raise Fault("PERMISSION_DENIED", "unauthorized")
+            raise TalosRpcError("PERMISSION_DENIED", "unauthorized")
         machine = next(
             (
                 candidate
@@ -63,11 +63,11 @@ class ProvisionService:
             None,
         )
         if machine is None:
-            raise Fault("FAILED_PRECONDITION", f"no machine {request.node_uuid} at this site")
+            raise TalosRpcError("FAILED_PRECONDITION", f"no machine {request.node_uuid} at this site")
         prefix = ula_prefix("", PURPOSE_SIDEROLINK)
         node_prefix = f"{prefix.network_address + int.from_bytes(secrets.token_bytes(8), 'big')}/64"
         self._machines.add(machine, request.node_unique_token, node_prefix)
-        return link.ProvisionResponse(
+        return siderolink_pb.ProvisionResponse(
             server_endpoint=["127.0.0.1:50180"],
             server_public_key=secrets.token_hex(16),
             node_address_prefix=node_prefix,

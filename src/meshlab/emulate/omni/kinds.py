@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.live.omni.resources import OMNI_TYPES
 from meshlab.live.talos.resources import ResourceType
 
-_NEVER_ANY = (
+_ALWAYS_EMPTY_TYPES = (
     "ControlPlaneStatuses",
     "KernelArgs",
     "KubernetesHealthChecks",
@@ -14,11 +14,11 @@ _NEVER_ANY = (
 )
 """Types that omnictl queries but the emulator never populates."""
 
-KINDS = {
+RESOURCE_TYPES = {
     **OMNI_TYPES,
     **{
         f"{name}.omni.sidero.dev": ResourceType(f"{name}.omni.sidero.dev", "default", "", "")
-        for name in _NEVER_ANY
+        for name in _ALWAYS_EMPTY_TYPES
     },
     "Notifications.omni.sidero.dev": ResourceType("Notifications.omni.sidero.dev", "ephemeral", "", ""),
 }

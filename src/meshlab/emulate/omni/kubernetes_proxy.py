@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.jwt import Signer
+from meshlab.emulate.jwt import JwtSigner
 from meshlab.emulate.kubernetes.control_plane import API_PORT
-from meshlab.emulate.kubernetes.server.credentials import Pair, client_context
+from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.sockets import listening, outgoing
-from meshlab.emulate.network.upgraded import passed_on, wanted
+from meshlab.emulate.network.sockets import create_client_socket, create_listening_socket
+from meshlab.emulate.network.upgraded import is_websocket_request, proxy_websocket
 from meshlab.live.talos import pki
 
 if TYPE_CHECKING:
@@ -27,56 +27,56 @@ if TYPE_CHECKING:
     from meshlab.live.talos.secrets_bundle import SecretsBundle
 
 HOP_BY_HOP = {"connection", "keep-alive", "transfer-encoding", "content-length", "host", "upgrade"}
-CONNECT_S, ANSWER_S = 3.0, 10.0
+CONNECT_TIMEOUT_S, REQUEST_TIMEOUT_S = 3.0, 10.0
 """Timeouts for connecting to an API server, which may hang, and for Omni's own requests."""
-HANDSHAKE_S = 10.0
+HANDSHAKE_TIMEOUT_S = 10.0
 """The timeout for retrying a slow server after all others failed (Omni's ``TLSHandshakeTimeout``)."""
-OURS = {"authorization", "impersonate-user", "impersonate-group"}
+AUTH_HEADERS = {"authorization", "impersonate-user", "impersonate-group"}
 """Client headers that Omni replaces."""
 
 
 @dataclass(frozen=True)
-class Behind:
+class KubernetesBackend:
     """A cluster's control-plane addresses and the secrets needed to connect to them."""
 
-    masters: Sequence[str]
+    addresses: Sequence[str]
     bundle: SecretsBundle
 
 
-class KubernetesDoor:
+class KubernetesProxy:
     """Serves the Kubernetes API of every cluster on one TLS port.
 
     `get_backend` looks up a cluster by name and returns None if it has no API server.
     """
 
-    def __init__(self, behind: Callable[[str], Behind | None]) -> None:
-        self._behind = behind
-        self._signer: Signer | None = None
-        self._authority = pki.new_authority("ecdsa", common_name="omni")
+    def __init__(self, get_backend: Callable[[str], KubernetesBackend | None]) -> None:
+        self._get_backend = get_backend
+        self._signer: JwtSigner | None = None
+        self._ca = pki.create_ca("ecdsa", common_name="omni")
         self._runner: Any = None
         self._session: aiohttp.ClientSession | None = None
         self._contexts: dict[str, ssl.SSLContext] = {}
-        self._late: set[str] = set()
+        self._slow_addresses: set[str] = set()
         self.port = 0
 
     @property
-    def authority(self) -> str:
+    def ca_certificate(self) -> str:
         """The PEM certificate that clients must trust. Real Omni uses a publicly trusted CA."""
-        return self._authority.certificate
+        return self._ca.certificate
 
-    def token(self, cluster: str, user: str, groups: Sequence[str], seconds: float) -> str:
+    def issue_token(self, cluster: str, user: str, groups: Sequence[str], ttl_s: float) -> str:
         """Issue a bearer token for a user of a cluster."""
         now = int(time.time())
         claims = {
             "iat": now,
-            "exp": now + int(seconds),
+            "exp": now + int(ttl_s),
             "sub": user,
             "groups": list(groups),
             "cluster": cluster,
         }
-        return self._signing().token({"iss": "omni-meshlab-service-account-issuer", **claims})
+        return self._get_signer().sign({"iss": "omni-meshlab-service-account-issuer", **claims})
 
-    def _signing(self) -> Signer:
+    def _get_signer(self) -> JwtSigner:
         """Return the token signer, generating its key on first use."""
         if self._signer is None:
             from cryptography.hazmat.primitives import serialization
@@ -88,7 +88,7 @@ class KubernetesDoor:
                 serialization.PrivateFormat.PKCS8,
                 serialization.NoEncryption(),
             )
-            self._signer = Signer(pem, "omni")
+            self._signer = JwtSigner(pem, "omni")
         return self._signer
 
     async def start(self, host: str, port: int) -> None:
@@ -99,16 +99,16 @@ class KubernetesDoor:
 
         from meshlab.live.key_pair import load_pair
 
-        pair = pki.issue(self._authority, usage="server", addresses=(host,), names=("localhost",))
+        pair = pki.issue(self._ca, usage="server", addresses=(host,), names=("localhost",))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
         application = web.Application(client_max_size=8 * 1024 * 1024)
-        application.router.add_route("*", "/{path:.*}", self._pass_on)
+        application.router.add_route("*", "/{path:.*}", self._handle)
         self._runner = web.AppRunner(
             application, access_log=None, handler_cancellation=True, shutdown_timeout=0.5
         )
         await self._runner.setup()
-        await web.SockSite(self._runner, listening(host, port), ssl_context=context).start()
+        await web.SockSite(self._runner, create_listening_socket(host, port), ssl_context=context).start()
         self.port = self._runner.addresses[0][1]
 
     async def stop(self) -> None:
@@ -123,7 +123,7 @@ class KubernetesDoor:
             await self._session.close()
             self._session = None
 
-    async def _pass_on(self, request: web.Request) -> web.StreamResponse:
+    async def _handle(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         # the handshake was in progress during stop()
@@ -131,46 +131,48 @@ class KubernetesDoor:
             request.transport.abort()
             raise web.HTTPServiceUnavailable
         scheme, _, token = request.headers.get("Authorization", "").partition(" ")
-        claims = self._signing().claims(token) if scheme == "Bearer" else {}
+        claims = self._get_signer().verify(token) if scheme == "Bearer" else {}
         if not claims or claims["exp"] < time.time():
             return web.Response(status=401)
-        backend = self._behind(claims["cluster"])
+        backend = self._get_backend(claims["cluster"])
         if backend is None:
             return web.Response(status=502, text="proxy error")
         headers = [
-            (name, value) for name, value in request.headers.items() if name.lower() not in HOP_BY_HOP | OURS
+            (name, value)
+            for name, value in request.headers.items()
+            if name.lower() not in HOP_BY_HOP | AUTH_HEADERS
         ]
         headers.append(("Impersonate-User", claims["sub"]))
         headers += [("Impersonate-Group", group) for group in claims["groups"]]
-        return await self._answered(request, claims["cluster"], backend, headers)
+        return await self._forward(request, claims["cluster"], backend, headers)
 
-    async def ask(
+    async def request(
         self, cluster: str, method: str, path: str, body: Mapping[str, Any] | None = None
     ) -> tuple[int, dict[str, Any]]:
         """Send Omni's own request to the first responsive API server. Return status and body; 503 if none responds."""
         import aiohttp
 
-        backend = self._behind(cluster)
+        backend = self._get_backend(cluster)
         content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Content-Type": content_type}
-        for address in backend.masters if backend is not None else ():
+        for address in backend.addresses if backend is not None else ():
             assert backend is not None
             try:
-                async with self._http().request(
+                async with self._get_session().request(
                     method,
-                    _as_it_is(f"https://{loopback(address)}:{API_PORT}{path}"),
+                    _to_raw_url(f"https://{loopback(address)}:{API_PORT}{path}"),
                     headers=headers,
                     json=body,
-                    ssl=self._context(cluster, backend),
-                    timeout=aiohttp.ClientTimeout(total=ANSWER_S, sock_connect=CONNECT_S),
+                    ssl=self._get_ssl_context(cluster, backend),
+                    timeout=aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_S, sock_connect=CONNECT_TIMEOUT_S),
                 ) as response:
                     return response.status, await response.json()
             except (aiohttp.ClientError, TimeoutError):
                 continue
         return 503, {"message": f"no API server of {cluster} is reachable"}
 
-    async def _answered(
-        self, request: web.Request, cluster: str, behind: Behind, headers: list[tuple[str, str]]
+    async def _forward(
+        self, request: web.Request, cluster: str, backend: KubernetesBackend, headers: list[tuple[str, str]]
     ) -> web.StreamResponse:
         """Forward a request to the first API server that accepts it, and stream the response back.
 
@@ -180,36 +182,41 @@ class KubernetesDoor:
         from aiohttp import web
 
         body = await request.read()
-        attempts = [(address, CONNECT_S) for address in sorted(behind.masters, key=self._late.__contains__)]
+        attempts = [
+            (address, CONNECT_TIMEOUT_S)
+            for address in sorted(backend.addresses, key=self._slow_addresses.__contains__)
+        ]
         while attempts:
             address, timeout_s = attempts.pop(0)
             url = f"https://{loopback(address)}:{API_PORT}{request.raw_path}"
             try:
-                if wanted(request):
+                if is_websocket_request(request):
                     websocket_headers = {
                         name: value for name, value in headers if not name.lower().startswith("sec-")
                     }
-                    context = self._context(cluster, behind)
-                    return await passed_on(request, self._http(), _as_it_is(url), context, websocket_headers)
-                response = await self._http().request(
+                    context = self._get_ssl_context(cluster, backend)
+                    return await proxy_websocket(
+                        request, self._get_session(), _to_raw_url(url), context, websocket_headers
+                    )
+                response = await self._get_session().request(
                     request.method,
-                    _as_it_is(url),
+                    _to_raw_url(url),
                     headers=headers,
                     data=body,
-                    ssl=self._context(cluster, behind),
+                    ssl=self._get_ssl_context(cluster, backend),
                     allow_redirects=False,
                     timeout=aiohttp.ClientTimeout(total=None, sock_connect=timeout_s),
                 )
             except aiohttp.ConnectionTimeoutError:
-                self._late.add(address)
-                if timeout_s < HANDSHAKE_S:
-                    attempts.append((address, HANDSHAKE_S))
+                self._slow_addresses.add(address)
+                if timeout_s < HANDSHAKE_TIMEOUT_S:
+                    attempts.append((address, HANDSHAKE_TIMEOUT_S))
                 continue
             except (aiohttp.ClientConnectorError, aiohttp.ServerDisconnectedError):
                 continue
             except aiohttp.ClientError:  # the request may have taken effect, so do not retry
                 break
-            self._late.discard(address)
+            self._slow_addresses.discard(address)
             async with response:
                 reply_headers = [(n, v) for n, v in response.headers.items() if n.lower() not in HOP_BY_HOP]
                 reply = web.StreamResponse(status=response.status, headers=dict(reply_headers))
@@ -220,38 +227,38 @@ class KubernetesDoor:
                 return reply
         return web.Response(status=502, text="proxy error")
 
-    def _http(self) -> aiohttp.ClientSession:
+    def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
 
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=0, socket_factory=outgoing),
-                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S),
+                connector=aiohttp.TCPConnector(limit=0, socket_factory=create_client_socket),
+                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,
                 skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
                 trust_env=False,
             )
         return self._session
 
-    def _context(self, cluster: str, behind: Behind) -> ssl.SSLContext:
+    def _get_ssl_context(self, cluster: str, backend: KubernetesBackend) -> ssl.SSLContext:
         """Return a TLS context with Omni's admin client certificate for the cluster."""
-        trusted = behind.bundle.trusted("kubernetes")
+        trusted = backend.bundle.get_trusted_cas("kubernetes")
         cache_key = f"{cluster} {trusted}"
         if cache_key not in self._contexts:
             pair = pki.issue(
-                behind.bundle.kubernetes,
+                backend.bundle.kubernetes,
                 usage="client",
                 common_name="omni",
                 organizations=("system:masters",),
             )
-            self._contexts[cache_key] = client_context(
+            self._contexts[cache_key] = create_client_context(
                 trusted.encode(),
-                Pair(pair.certificate.encode(), pair.key.reveal_bytes()),
+                ClientKeyPair(pair.certificate.encode(), pair.key.reveal_bytes()),
             )
         return self._contexts[cache_key]
 
 
-def _as_it_is(url: str) -> Any:
+def _to_raw_url(url: str) -> Any:
     from yarl import URL
 
     return URL(url, encoded=True)

@@ -10,22 +10,22 @@ from functools import lru_cache
 from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.omni.audit import kernel_line
-from meshlab.emulate.talos.environment import Host
-from meshlab.emulate.talos.request import Request
+from meshlab.emulate.omni.audit import encode_kernel_line
+from meshlab.emulate.talos.environment import MachineProtocol
+from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
 
 specs: Any = omni_specs_pb2
 ROLES = {"controlplane": 1, "worker": 2}
-HOLDER = "MeshlabController"
+FINALIZER = "MeshlabController"
 """The finalizer on resources that need cleanup before they are destroyed."""
 
 
 ACTIVE = 1
 REVOKED = 2
-_OF_MACHINE = (
+_MACHINE_RESOURCE_TYPES = (
     types.MACHINE_STATUS,
     types.MACHINE,
     types.MACHINE_LABELS,
@@ -34,33 +34,33 @@ _OF_MACHINE = (
 )
 
 
-def _valid(token: Any) -> bool:
+def _is_token_valid(token: Any) -> bool:
     expiration = token.expiration_time if token.HasField("expiration_time") else None
     return not token.revoked and (expiration is None or expiration.ToDatetime(tzinfo=UTC) > datetime.now(UTC))
 
 
-def _answers(machine: Host) -> bool:
-    return machine.powered and bool(machine.joined)
+def _is_reachable(machine: MachineProtocol) -> bool:
+    return machine.powered and bool(machine.siderolink_address)
 
 
 @lru_cache(maxsize=256)
-def _hostname(patch: str) -> str:
+def _parse_hostname(patch: str) -> str:
     for document in yaml_text.load_all(patch):
         if isinstance(document, Mapping) and document.get("kind") == "HostnameConfig":
             return str(document.get("hostname", ""))
     return ""
 
 
-class Machines(Mapping[str, Host]):
+class MachineRegistry(Mapping[str, MachineProtocol]):
     """Joined machines by UUID. A machine stays registered until its Link resource is removed."""
 
     def __init__(self, store: ResourceStore) -> None:
         self._store = store
-        self._joined: dict[str, Host] = {}
-        self._proofs: dict[str, str] = {}
+        self._joined: dict[str, MachineProtocol] = {}
+        self._unique_tokens: dict[str, str] = {}
         self._logs: dict[str, list[bytes]] = {}
-        self._read: dict[str, tuple[str, int]] = {}
-        self._heard: dict[str, float] = {}
+        self._log_positions: dict[str, tuple[str, int]] = {}
+        self._last_seen: dict[str, float] = {}
         self.persistent: set[str] = set()
         """Machines that have connected since Talos was installed, so that their unique token is on disk."""
         self.schematics: dict[str, tuple[str, ...]] = {}
@@ -68,7 +68,7 @@ class Machines(Mapping[str, Host]):
         self.leaving: dict[str, str] = {}
         """The former cluster of each machine that is waiting to be reset."""
 
-    def __getitem__(self, uuid: str) -> Host:
+    def __getitem__(self, uuid: str) -> MachineProtocol:
         return self._joined[uuid]
 
     def __iter__(self) -> Any:
@@ -84,7 +84,7 @@ class Machines(Mapping[str, Host]):
         allocated = {node.metadata.id: node.metadata.labels.get(types.LABEL_CLUSTER, "") for node in nodes}
         return allocated | self.leaving
 
-    def connected(self, uuid: str) -> bool:
+    def is_connected(self, uuid: str) -> bool:
         """Return whether Omni reports a machine as connected, which lasts for a while after it was last seen.
 
         The delay is the WireGuard peer timeout that KubeSpan also uses (v1.10.4
@@ -92,29 +92,29 @@ class Machines(Mapping[str, Host]):
         """
         machine = self._joined[uuid]
         now = time.monotonic()
-        if _answers(machine):
-            self._heard[uuid] = now
-        return now - self._heard.get(uuid, float("-inf")) < machine.site.timings.kubespan.peer_down_s
+        if _is_reachable(machine):
+            self._last_seen[uuid] = now
+        return now - self._last_seen.get(uuid, float("-inf")) < machine.site.timings.kubespan.peer_down_s
 
-    def may_join(self, uuid: str, proof: str, token: str) -> bool:
+    def may_join(self, uuid: str, unique_token: str, token: str) -> bool:
         """Return whether a machine authenticates with a valid join token or its unique token."""
-        stored_token = self._proofs.get(uuid)
-        if proof == stored_token or uuid in self.persistent:
-            return proof == stored_token
+        stored_token = self._unique_tokens.get(uuid)
+        if unique_token == stored_token or uuid in self.persistent:
+            return unique_token == stored_token
         token_spec = self._store.spec(types.JOIN_TOKEN, token)
-        return token_spec is not None and _valid(token_spec)
+        return token_spec is not None and _is_token_valid(token_spec)
 
-    def add(self, machine: Host, proof: str, subnet: str) -> None:
+    def add(self, machine: MachineProtocol, unique_token: str, subnet: str) -> None:
         """Register a machine."""
         uuid = machine.hardware.uuid
-        self._proofs[uuid] = proof
+        self._unique_tokens[uuid] = unique_token
         self._joined[uuid] = machine
         if machine.disk.installed:
             self.persistent.add(uuid)
         state = "PERSISTENT" if uuid in self.persistent else "EPHEMERAL"
         self._store.put(types.NODE_TOKEN_STATUS, uuid, specs.NodeUniqueTokenStatusSpec(state=state))
         self._store.put(types.LINK, uuid, specs.SiderolinkSpec(node_subnet=subnet, connected=True))
-        self._store.hold(types.LINK, uuid, HOLDER)
+        self._store.add_finalizer(types.LINK, uuid, FINALIZER)
         # v1.10.4 machine_status.go, reconcilePlatformTagLabels
         if self._store.get(types.MACHINE_LABELS, uuid) is None:
             initial_annotations = {f"{types.PREFIX}platform-tag-labels-initialized": ""}
@@ -126,7 +126,9 @@ class Machines(Mapping[str, Host]):
     def refresh(self) -> None:
         """Publish the status of all machines and join tokens, and remove machines whose Link is being deleted."""
         for token, spec in self._store.specs(types.JOIN_TOKEN).items():
-            status = specs.JoinTokenStatusSpec(state=ACTIVE if _valid(spec) else REVOKED, name=spec.name)
+            status = specs.JoinTokenStatusSpec(
+                state=ACTIVE if _is_token_valid(spec) else REVOKED, name=spec.name
+            )
             self._store.put(types.JOIN_TOKEN_STATUS, token, status)
         for uuid in self:
             link = self._store.get(types.LINK, uuid)
@@ -134,28 +136,28 @@ class Machines(Mapping[str, Host]):
                 self.publish(uuid)
                 continue
             machine = self._joined.pop(uuid)
-            self._proofs.pop(uuid, None)
+            self._unique_tokens.pop(uuid, None)
             self.persistent.discard(uuid)
-            for kind in _OF_MACHINE:
+            for kind in _MACHINE_RESOURCE_TYPES:
                 self._store.remove(kind, uuid)
-            self._store.let_go(types.LINK, uuid, HOLDER)
-            if _answers(machine) and machine.config is not None and machine.busy is None:
-                machine.request(Request("reset", "omni", wipe=frozenset({"STATE", "EPHEMERAL"})))
+            self._store.remove_finalizer(types.LINK, uuid, FINALIZER)
+            if _is_reachable(machine) and machine.config is not None and machine.busy is None:
+                machine.request(LifecycleRequest("reset", "omni", wipe=frozenset({"STATE", "EPHEMERAL"})))
 
-    def log(self, uuid: str) -> list[bytes]:
+    def get_log(self, uuid: str) -> list[bytes]:
         """Return the kernel log received from a machine across all boots, even if it is now unreachable."""
         return list(self._logs.get(uuid, ()))
 
-    def _listen(self, uuid: str, machine: Host) -> None:
+    def _collect_kernel_log(self, uuid: str, machine: MachineProtocol) -> None:
         """Collect the kernel log lines written since the last call."""
-        boot_id, position = self._read.get(uuid, ("", 0))
+        boot_id, position = self._log_positions.get(uuid, ("", 0))
         start = position if boot_id == machine.boot_id else 0
         lines = machine.kernel.lines[start:]
         log = self._logs.setdefault(uuid, [])
-        log += [kernel_line(start + number, line) for number, line in enumerate(lines)]
-        self._read[uuid] = machine.boot_id, start + len(lines)
+        log += [encode_kernel_line(start + number, line) for number, line in enumerate(lines)]
+        self._log_positions[uuid] = machine.boot_id, start + len(lines)
 
-    def _called(self, uuid: str) -> str:
+    def _find_patched_hostname(self, uuid: str) -> str:
         """Return the hostname from a machine's own patches, which apply before it joins a cluster.
 
         Based on v1.10.4 ``maintenance_config_status.go``. Validation rejects other documents that take effect
@@ -164,18 +166,18 @@ class Machines(Mapping[str, Host]):
         name = ""
         for patch in self._store.list("default", types.CONFIG_PATCH.name):
             if patch.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid:
-                name = _hostname(specs.ConfigPatchSpec.FromString(patch.spec.proto_spec).data) or name
+                name = _parse_hostname(specs.ConfigPatchSpec.FromString(patch.spec.proto_spec).data) or name
         return name
 
     def publish(self, uuid: str) -> None:
         """Publish a machine's Machine and MachineStatus resources."""
         machine = self._joined[uuid]
         hardware = machine.hardware
-        connected = self.connected(uuid)
-        if _answers(machine):
-            self._listen(uuid, machine)
-        if _answers(machine) and machine.stage == "maintenance":
-            machine.called = self._called(uuid)
+        connected = self.is_connected(uuid)
+        if _is_reachable(machine):
+            self._collect_kernel_log(uuid, machine)
+        if _is_reachable(machine) and machine.stage == "maintenance":
+            machine.omni_hostname = self._find_patched_hostname(uuid)
         cluster = self.clusters.get(uuid, "")
         role = ROLES.get(machine.config.role, 0) if machine.config is not None else 0
         kernel_arguments = self.schematics.get(uuid, hardware.kernel_arguments)

@@ -11,14 +11,14 @@ from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.image_catalog import EXTENSIONS
-from meshlab.emulate.omni.classes import understood, version_conflict
-from meshlab.emulate.omni.offered import may_follow
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.omni.classes import find_version_conflict, is_valid_selector
+from meshlab.emulate.omni.offered import is_supported_upgrade
+from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
-from meshlab.review.versions.compatibility import numbers
+from meshlab.review.versions.compatibility import parse_version
 
-FORBIDDEN = (
+FORBIDDEN_PATCH_FIELDS = (
     "cluster.clusterName",
     "cluster.id",
     "cluster.controlPlane.endpoint",
@@ -46,22 +46,22 @@ def has_install_disks(store: ResourceStore) -> bool:
     )
 
 
-def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
+def validate_resource(store: ResourceStore, kind: Any, resource: Any) -> None:
     """Raise `TalosRpcError` with all problems if Omni would reject this resource."""
     spec = kind.spec_class.FromString(resource.spec.proto_spec)
     check = _CHECKS.get(kind.name)
     problems = list(check(store, resource.metadata, spec)) if check else []
-    problems += _cluster_lock(store, kind, resource.metadata)
+    problems += _check_cluster_lock(store, kind, resource.metadata)
     if problems:
-        raise Fault("INVALID_ARGUMENT", f"failed to validate: {'; '.join(problems)}")
+        raise TalosRpcError("INVALID_ARGUMENT", f"failed to validate: {'; '.join(problems)}")
 
 
-def _locked(store: ResourceStore, cluster: str) -> bool:
+def _is_locked(store: ResourceStore, cluster: str) -> bool:
     resource = store.get(types.CLUSTER, cluster)
     return resource is not None and types.CLUSTER_LOCKED in resource.metadata.annotations
 
 
-def _cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
+def _check_cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
     """Like Omni (commit b1ea5df2), accept config patches and an update that removes the lock."""
     if kind is types.CLUSTER:
         cluster = metadata.id
@@ -70,7 +70,7 @@ def _cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[st
         new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
         cluster = metadata.labels.get(types.LABEL_CLUSTER, "")
         refused = new_set or kind is types.MACHINE_SET_NODE
-    if refused and _locked(store, cluster):
+    if refused and _is_locked(store, cluster):
         yield f'writing "{metadata.id}" is not allowed: the cluster "{cluster}" is locked'
 
 
@@ -80,33 +80,33 @@ def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
         return
     cluster = metadata.id if kind is types.CLUSTER else metadata.labels.get(types.LABEL_CLUSTER, "")
     refusal = "failed to validate: deletion is not allowed"
-    if _locked(store, cluster):
-        raise Fault("INVALID_ARGUMENT", f'{refusal}: the cluster "{cluster}" is locked')
+    if _is_locked(store, cluster):
+        raise TalosRpcError("INVALID_ARGUMENT", f'{refusal}: the cluster "{cluster}" is locked')
     if types.LOCKED in metadata.annotations:
-        raise Fault("INVALID_ARGUMENT", f"{refusal}: machine set node is locked")
+        raise TalosRpcError("INVALID_ARGUMENT", f"{refusal}: machine set node is locked")
 
 
-def insist_on_unused(store: ResourceStore, kind: Any, id: str) -> None:
+def require_unused(store: ResourceStore, kind: Any, id: str) -> None:
     """Raise `TalosRpcError` if the resource is a machine class that a machine set still uses."""
     sets = store.specs(types.MACHINE_SET) if kind is types.MACHINE_CLASS else {}
     if users := [name for name, spec in sets.items() if spec.machine_allocation.name == id]:
         message = (
             f"can not delete the machine class as it is still in use by machine sets: {', '.join(users)}"
         )
-        raise Fault("INVALID_ARGUMENT", f"failed to validate: {message}")
+        raise TalosRpcError("INVALID_ARGUMENT", f"failed to validate: {message}")
 
 
-def _machine_class(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+def _check_machine_class(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     if not spec.match_labels:
         yield "machine class should either have auto provision or match labels set"
     yield from (
         f"failed to parse matchLabels: {selector}"
         for selector in spec.match_labels
-        if not understood(selector)
+        if not is_valid_selector(selector)
     )
 
 
-def _cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+def _check_cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     talos_release = store.spec(types.TALOS_VERSION, spec.talos_version)
     if talos_release is None:
         yield f'invalid talos version "{spec.talos_version}": resource doesn\'t exist'
@@ -123,32 +123,35 @@ def _cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     current = store.spec(types.CLUSTER, metadata.id)
     if current is None:
         return
-    if numbers(spec.talos_version)[:2] < numbers(current.talos_version)[:2]:
+    if parse_version(spec.talos_version)[:2] < parse_version(current.talos_version)[:2]:
         yield f'downgrading from version "{current.talos_version}" to "{spec.talos_version}" is not supported'
     upgrade = store.spec(types.KUBERNETES_UPGRADE_STATUS, metadata.id)
     is_revert = upgrade is not None and upgrade.last_upgrade_version == spec.kubernetes_version
-    if not is_revert and not may_follow(current.kubernetes_version, spec.kubernetes_version):
+    if not is_revert and not is_supported_upgrade(current.kubernetes_version, spec.kubernetes_version):
         yield (
             f'kubernetes version is not supported for upgrade to "{spec.kubernetes_version}" from'
             f' "{current.kubernetes_version}"'
         )
 
 
-def _of_cluster(store: ResourceStore, metadata: Any) -> Iterator[str]:
+def _check_parent_cluster(store: ResourceStore, metadata: Any) -> Iterator[str]:
     name = metadata.labels.get(types.LABEL_CLUSTER, "")
     cluster = store.get(types.CLUSTER, name)
     if cluster is None:
         yield f'the cluster "{name}" does not exist'
-    elif cluster.metadata.phase != "running" and store.get(_kind(store, metadata), metadata.id) is None:
+    elif (
+        cluster.metadata.phase != "running"
+        and store.get(_get_resource_type(store, metadata), metadata.id) is None
+    ):
         yield f'the cluster "{name}" is tearing down'
 
 
-def _kind(store: ResourceStore, metadata: Any) -> Any:
+def _get_resource_type(store: ResourceStore, metadata: Any) -> Any:
     return store.kinds[metadata.type]
 
 
-def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
-    yield from _of_cluster(store, metadata)
+def _check_machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+    yield from _check_parent_cluster(store, metadata)
     cluster = metadata.labels.get(types.LABEL_CLUSTER, "")
     if not {types.LABEL_CONTROL_PLANE, types.LABEL_WORKER} & set(metadata.labels):
         yield f'machine set must have either "{types.LABEL_CONTROL_PLANE}" or "{types.LABEL_WORKER}" label'
@@ -170,22 +173,22 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
         yield "machine set may not change between manual and machine class based node management"
 
 
-def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
-    yield from _of_cluster(store, metadata)
+def _check_machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+    yield from _check_parent_cluster(store, metadata)
     set_id = metadata.labels.get(types.LABEL_MACHINE_SET, "")
     machine_set = store.spec(types.MACHINE_SET, set_id)
     if machine_set is None:
         yield f'adding machine set node to the machine set "{set_id}" is not allowed: the machine set does not exist'
     elif machine_set.machine_allocation.name and not store.get(types.MACHINE_SET_NODE, metadata.id):
         yield f'the machine set "{set_id}" is using automated machine allocation'
-    conflict = version_conflict(store, metadata.id, metadata.labels.get(types.LABEL_CLUSTER, ""))
+    conflict = find_version_conflict(store, metadata.id, metadata.labels.get(types.LABEL_CLUSTER, ""))
     if conflict and not store.get(types.MACHINE_SET_NODE, metadata.id):
         yield conflict
     if types.LOCKED in metadata.annotations and types.LABEL_CONTROL_PLANE in metadata.labels:
         yield "locking controlplanes is not allowed"
 
 
-def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+def _check_config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     try:
         documents = [item for item in yaml_text.load_all(spec.data) if isinstance(item, Mapping)]
     except ValueError as error:
@@ -193,64 +196,68 @@ def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
         return
     for document in documents:
         if "kind" in document:
-            if types.LABEL_OWN_MACHINE in metadata.labels and not _waits_for_the_cluster(document):
+            if types.LABEL_OWN_MACHINE in metadata.labels and not _is_safe_before_install(document):
                 yield (
                     f"the emulated Omni does not support {document['kind']}, which real Omni applies before "
                     "installation"
                 )
             continue
-        forbidden = (*FORBIDDEN, "machine.install.disk") if has_install_disks(store) else FORBIDDEN
+        forbidden = (
+            (*FORBIDDEN_PATCH_FIELDS, "machine.install.disk")
+            if has_install_disks(store)
+            else FORBIDDEN_PATCH_FIELDS
+        )
         for field in forbidden:
-            if _at(document, field) is not None:
+            if _get_path(document, field) is not None:
                 yield f'overriding "{field}" is not allowed in the config patch'
 
 
-def _waits_for_the_cluster(document: Mapping[str, Any]) -> bool:
+def _is_safe_before_install(document: Mapping[str, Any]) -> bool:
     """Return whether a document has no effect in maintenance mode, other than setting the hostname.
 
     A user volume could claim the install disk, unless its selector refers to the system disk. Talos then waits
     until there is one (v1.13.9 ``controllers/block/internal/volumes/volumes.go``).
     """
     if document["kind"] == "UserVolumeConfig":
-        return "system_disk" in str(_at(document, "provisioning.diskSelector.match"))
+        return "system_disk" in str(_get_path(document, "provisioning.diskSelector.match"))
     if document["kind"] == "VolumeConfig":  # system volumes are created after installation
         return True
     return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig", "RegistryAuthConfig")
 
 
-def _install_disk(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+def _check_install_disk(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     if spec.disk_selector:
         yield "the emulated Omni does not support disk selectors"
     elif not spec.disk:
         yield "either disk or disk selector must be set"
 
 
-def _rotation(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+def _check_rotation(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     """Reject requests during a rotation. Real Omni accepts the first request for one CA while it rotates the other."""
     status = store.spec(types.ROTATION_STATUS, metadata.id)
     if status is not None and status.phase:
         yield f'cannot modify the {metadata.type} "{metadata.id}" while a secret rotation is in progress'
 
 
-def _extensions(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+def _check_extensions(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     for number, name in enumerate(spec.extensions):
         if name.removeprefix("siderolabs/") not in EXTENSIONS:
             yield f'extension "{name}" (entry {number}) is not available'
 
 
-def _at(document: Any, path: str) -> Any:
+def _get_path(document: Any, path: str) -> Any:
     for part in path.split("."):
         document = document.get(part) if isinstance(document, Mapping) else None
     return document
 
 
 _CHECKS = {
-    types.CLUSTER.name: _cluster,
-    types.MACHINE_SET.name: _machine_set,
-    types.MACHINE_SET_NODE.name: _machine_set_node,
-    types.CONFIG_PATCH.name: _config_patch,
-    types.INSTALL_DISK.name: _install_disk,
-    types.EXTENSIONS.name: _extensions,
-    types.MACHINE_CLASS.name: _machine_class,
-    **{kind.name: _rotation for kind in types.ROTATE.values()},
+    types.CLUSTER.name: _check_cluster,
+    types.MACHINE_SET.name: _check_machine_set,
+    types.MACHINE_SET_NODE.name: _check_machine_set_node,
+    types.CONFIG_PATCH.name: _check_config_patch,
+    types.INSTALL_DISK.name: _check_install_disk,
+    types.EXTENSIONS.name: _check_extensions,
+    types.MACHINE_CLASS.name: _check_machine_class,
+    **{kind.name: _check_rotation for kind in types.CA_ROTATION_TYPES.values()},
 }

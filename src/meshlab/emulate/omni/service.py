@@ -13,45 +13,45 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.cosi.store import RESOURCE_DEFINITION, ResourceStore, definition_yaml
-from meshlab.emulate.cosi.yaml import spec_data
+from meshlab.emulate.cosi.store import RESOURCE_DEFINITION, ResourceStore, render_definition_yaml
+from meshlab.emulate.cosi.yaml import spec_to_dict
 from meshlab.emulate.image_catalog import EXTENSIONS
-from meshlab.emulate.network.api_faults import Trouble
-from meshlab.emulate.network.hidden import Front
+from meshlab.emulate.network.api_faults import ApiFault
+from meshlab.emulate.network.hidden import UnixSocketProxy
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.omni.access import authorize
-from meshlab.emulate.omni.accounts import Accounts
+from meshlab.emulate.omni.accounts import AccountService
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.clusters.cluster import OmniCluster
-from meshlab.emulate.omni.clusters.nodes import Nodes
+from meshlab.emulate.omni.clusters.nodes import OmniNodeClient
 from meshlab.emulate.omni.joining import ProvisionService
-from meshlab.emulate.omni.kinds import KINDS
-from meshlab.emulate.omni.kubernetes_proxy import Behind, KubernetesDoor
-from meshlab.emulate.omni.machines import Machines
-from meshlab.emulate.omni.management import ManagementService, new_token
-from meshlab.emulate.omni.offered import offered
-from meshlab.emulate.omni.signed import guarded, metadata_of
+from meshlab.emulate.omni.kinds import RESOURCE_TYPES
+from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend, KubernetesProxy
+from meshlab.emulate.omni.machines import MachineRegistry
+from meshlab.emulate.omni.management import ManagementService, create_join_token
+from meshlab.emulate.omni.offered import iter_supported_versions
+from meshlab.emulate.omni.signed import get_metadata, wrap_service
 from meshlab.emulate.omni.state import StateService
-from meshlab.emulate.omni.talos_door import TalosDoor
-from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.omni.talos_door import TalosProxy
+from meshlab.emulate.processes.tasks import cancel_and_wait
+from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.environment import Site
 from meshlab.live import rpc, yaml_text
 from meshlab.live._generated import cosi_resource_pb2, omni_management_pb2, omni_specs_pb2, siderolink_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.signature import InvalidSignature, ServiceAccount, verify
-from meshlab.review.versions.compatibility import numbers
+from meshlab.review.versions.compatibility import parse_version
 
 specs: Any = omni_specs_pb2
 
 VERSION = "v1.10.4"
 
-OF_CLUSTER = (
+CLUSTER_RESOURCE_TYPES = (
     types.CLUSTER_STATUS,
     types.CLUSTER_BOOTSTRAP_STATUS,
     types.TALOS_UPGRADE_STATUS,
     types.ROTATION_STATUS,
-    *types.ROTATE.values(),
+    *types.CA_ROTATION_TYPES.values(),
     types.KUBERNETES_UPGRADE_STATUS,
 )
 """Per-cluster resources that are deleted with the cluster."""
@@ -80,28 +80,28 @@ class Omni:
         folder: Path | None = None,
     ) -> None:
         self.site = site
-        self._within = folder
-        self._front: Front | None = None
-        self.store = ResourceStore(KINDS, yaml=_omni_yaml)
-        self.machines = Machines(self.store)
+        self._socket_parent = folder
+        self._front: UnixSocketProxy | None = None
+        self.store = ResourceStore(RESOURCE_TYPES, yaml=_render_omni_yaml)
+        self.machines = MachineRegistry(self.store)
         self.log = AuditLog()
-        self.join_token = new_token(self.store, "initial token")
-        self.kubernetes = KubernetesDoor(self._behind)
-        self.nodes: Callable[[KubernetesDoor, str], Nodes] = Nodes
+        self.join_token = create_join_token(self.store, "initial token")
+        self.kubernetes = KubernetesProxy(self._get_kubernetes_backend)
+        self.nodes: Callable[[KubernetesProxy, str], OmniNodeClient] = OmniNodeClient
         self.url = ""
-        self.accounts = Accounts(accounts)
+        self.accounts = AccountService(accounts)
         self._clusters: dict[str, OmniCluster] = {}
         self._server: Any = None
         self._task: asyncio.Task[None] | None = None
         self.problem = ""
-        self._describe()
+        self._publish_initial_resources()
 
-    def _describe(self) -> None:
+    def _publish_initial_resources(self) -> None:
         self.set_version(VERSION)
         catalog = specs.TalosExtensionsSpec(
             items=[{"name": f"siderolabs/{name}"} for name in sorted(EXTENSIONS)]
         )
-        for version, compatible in offered():
+        for version, compatible in iter_supported_versions():
             version_spec = specs.TalosVersionSpec(version=version, compatible_kubernetes_versions=compatible)
             self.store.put(types.TALOS_VERSION, version, version_spec)
             self.store.put(types.TALOS_EXTENSIONS, version, catalog)
@@ -113,7 +113,7 @@ class Omni:
 
     def set_version(self, version: str) -> None:
         """Behave as another release: from 1.11, the install disk is a resource. omnictl must match the API version."""
-        api = types.INSTALL_DISK_API if numbers(version) >= (1, 11) else 2
+        api = types.INSTALL_DISK_API if parse_version(version) >= (1, 11) else 2
         spec = specs.SysVersionSpec(backend_version=version, instance_name="meshlab", backend_api_version=api)
         self.store.put(types.SYS_VERSION, "current", spec)
 
@@ -130,25 +130,27 @@ class Omni:
         import grpc.aio
 
         self._server = grpc.aio.server(options=[("grpc.so_reuseport", 0)])
-        talos_proxy = TalosDoor(self.machines)
+        talos_proxy = TalosProxy(self.machines)
         management = ManagementService(
             self.store, self.kubernetes, lambda: self.url, self.join_token, self.log, self.machines
         )
         services = (
             (
-                _service(cosi_resource_pb2, "State"),
+                _get_descriptor(cosi_resource_pb2, "State"),
                 StateService(self.store, talos_proxy, self.log, self.accounts.roles),
             ),
-            (_service(omni_management_pb2, "ManagementService"), management, self.accounts),
-            (_service(siderolink_pb2, "ProvisionService"), ProvisionService(self.site, self.machines)),
-            *talos_proxy.services(),
+            (_get_descriptor(omni_management_pb2, "ManagementService"), management, self.accounts),
+            (_get_descriptor(siderolink_pb2, "ProvisionService"), ProvisionService(self.site, self.machines)),
+            *talos_proxy.build_services(),
         )
         handlers = [
-            rpc.handler(service, guarded(self.admit, self._strikes, service, *implementations))
+            rpc.create_handler(
+                service, wrap_service(self.admit, self._sample_fault, service, *implementations)
+            )
             for service, *implementations in services
         ]
         self._server.add_generic_rpc_handlers(tuple(handlers))
-        self._front = Front(self._within)
+        self._front = UnixSocketProxy(self._socket_parent)
         self._server.add_insecure_port(f"unix:{self._front.server}")
         await self._server.start()
         self.url = f"http://{host}:{self._front.start(host, port or free_port(host))}"
@@ -158,7 +160,7 @@ class Omni:
 
     async def stop(self) -> None:
         """Stop serving and reconciling. The machines keep running."""
-        await end(self._task)
+        await cancel_and_wait(self._task)
         self._task = None
         for cluster in self._clusters.values():
             await cluster.stop()
@@ -170,12 +172,12 @@ class Omni:
             await self._server.stop(None)
             self._server = None
 
-    def _strikes(self) -> Trouble | None:
-        return self.site.weather.strikes("omni")
+    def _sample_fault(self) -> ApiFault | None:
+        return self.site.api_faults.draw_fault("omni")
 
-    def _behind(self, name: str) -> Behind | None:
+    def _get_kubernetes_backend(self, name: str) -> KubernetesBackend | None:
         cluster = self._clusters.get(name)
-        return cluster.behind() if cluster is not None else None
+        return cluster.get_kubernetes_backend() if cluster is not None else None
 
     async def _run(self) -> None:
         while True:
@@ -193,7 +195,7 @@ class Omni:
         desired = set(self.store.specs(types.CLUSTER))
         for name in set(self._clusters) - desired:
             await self._clusters.pop(name).stop()
-            for kind in OF_CLUSTER:
+            for kind in CLUSTER_RESOURCE_TYPES:
                 self.store.remove(kind, name)
         for name in sorted(desired):
             if name not in self._clusters:
@@ -210,17 +212,17 @@ class Omni:
         try:
             identity = verify(path, metadata, self.accounts.keys)
         except InvalidSignature as error:
-            raise Fault("UNAUTHENTICATED", str(error)) from None
-        authorize(self.accounts.roles[identity], path, request, metadata_of(context))
+            raise TalosRpcError("UNAUTHENTICATED", str(error)) from None
+        authorize(self.accounts.roles[identity], path, request, get_metadata(context))
         return identity
 
 
-def _service(module: Any, name: str) -> Any:
+def _get_descriptor(module: Any, name: str) -> Any:
     return module.DESCRIPTOR.services_by_name[name]
 
 
-def _omni_yaml(kind: Any, spec: Any) -> str:
+def _render_omni_yaml(kind: Any, spec: Any) -> str:
     if kind.name == RESOURCE_DEFINITION.name:
-        return definition_yaml(spec)
-    data = spec_data(spec, keep_names=True)
+        return render_definition_yaml(spec)
+    data = spec_to_dict(spec, keep_names=True)
     return yaml_text.dump({key.replace("_", ""): value for key, value in data.items()})

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Protocol
 
-from meshlab.emulate.cosi.store import Conflict
-from meshlab.emulate.network.api_faults import Trouble
-from meshlab.emulate.talos.api.errors import Fault, from_exception, in_weather
+from meshlab.emulate.cosi.store import ResourceConflictError
+from meshlab.emulate.network.api_faults import ApiFault
+from meshlab.emulate.talos.api.errors import TalosRpcError, call_with_fault, from_exception
 from meshlab.live import rpc
 
-Admit = Callable[[str, Any, Any], str]
+Authenticator = Callable[[str, Any, Any], str]
 """Takes (path, request, context), checks signature and role, and returns the identity or raises `TalosRpcError`."""
-Strikes = Callable[[], Trouble | None]
+FaultSampler = Callable[[], ApiFault | None]
 """Returns the fault to inject into the next call, if any."""
 
 
-class Service(Protocol):
+class OmniServiceHandler(Protocol):
     """A service implementation. Each method takes the request, the gRPC context and the caller's identity."""
 
     signed: bool
@@ -27,59 +27,72 @@ class _Methods:
     """Holds the wrapped methods of one service."""
 
 
-def guarded(admit: Admit, strikes: Strikes, service: Any, *implementations: Service) -> Any:
+def wrap_service(
+    authenticate: Authenticator,
+    sample_fault: FaultSampler,
+    service: Any,
+    *implementations: OmniServiceHandler,
+) -> Any:
     """Combine the implementations of a service into one object with wrapped methods.
 
     Faults are injected only into signed calls, so machine provisioning is unaffected.
     """
     wrapped = _Methods()
-    for method, path, _, _ in rpc.methods(service):
-        wrap = _stream if method.server_streaming else _unary
+    for method, path, _, _ in rpc.iter_methods(service):
+        wrap = _wrap_stream if method.server_streaming else _wrap_unary
         for implementation in implementations:
             if handler := getattr(implementation, method.name, None):
-                guards = (admit, strikes) if implementation.signed else (_anybody, lambda: None)
+                guards = (
+                    (authenticate, sample_fault)
+                    if implementation.signed
+                    else (_allow_anonymous, lambda: None)
+                )
                 setattr(wrapped, method.name, wrap(*guards, path, handler))
     return wrapped
 
 
-def _anybody(path: str, request: Any, context: Any) -> str:
+def _allow_anonymous(path: str, request: Any, context: Any) -> str:
     return ""
 
 
-def _unary(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
+def _wrap_unary(authenticate: Authenticator, sample_fault: FaultSampler, path: str, handler: Any) -> Any:
     async def call(request: Any, context: Any) -> Any:
         try:
-            identity = admit(path, request, context)
-            return await in_weather(strikes(), lambda: behaviour(request, context, identity))
+            identity = authenticate(path, request, context)
+            return await call_with_fault(sample_fault(), lambda: handler(request, context, identity))
         except Exception as error:
-            await _end(context, error)
+            await _abort(context, error)
 
     return call
 
 
-def _stream(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
+def _wrap_stream(authenticate: Authenticator, sample_fault: FaultSampler, path: str, handler: Any) -> Any:
     async def call(request: Any, context: Any) -> AsyncIterator[Any]:
         try:
-            identity = admit(path, request, context)
-            await in_weather(strikes(), _begun)
-            async for item in behaviour(request, context, identity):
+            identity = authenticate(path, request, context)
+            await call_with_fault(sample_fault(), _noop)
+            async for item in handler(request, context, identity):
                 yield item
         except Exception as error:
-            await _end(context, error)
+            await _abort(context, error)
 
     return call
 
 
-async def _begun() -> None:
+async def _noop() -> None:
     """A placeholder handler, for injecting a fault before a stream's first item."""
 
 
-async def _end(context: Any, error: Exception) -> None:
-    fault = Fault(error.code, str(error)) if isinstance(error, Conflict) else from_exception(error)
+async def _abort(context: Any, error: Exception) -> None:
+    fault = (
+        TalosRpcError(error.code, str(error))
+        if isinstance(error, ResourceConflictError)
+        else from_exception(error)
+    )
     await context.abort(fault.status, fault.message)
 
 
-def metadata_of(context: Any) -> dict[str, list[str]]:
+def get_metadata(context: Any) -> dict[str, list[str]]:
     """Return a call's text metadata, grouped by key."""
     metadata: dict[str, list[str]] = {}
     for key, value in context.invocation_metadata() or ():

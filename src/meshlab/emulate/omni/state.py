@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
-from meshlab.emulate.cosi.store import Conflict, ResourceStore, matches, watch_events
-from meshlab.emulate.omni.access import permissions
+from meshlab.emulate.cosi.store import ResourceConflictError, ResourceStore, matches, watch_events
+from meshlab.emulate.omni.access import build_permissions
 from meshlab.emulate.omni.audit import AuditLog
-from meshlab.emulate.omni.machines import HOLDER
-from meshlab.emulate.omni.rules import has_install_disks, insist, insist_on_unused, require_unlocked
-from meshlab.emulate.omni.signed import metadata_of
-from meshlab.emulate.omni.talos_door import TalosDoor
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.omni.machines import FINALIZER
+from meshlab.emulate.omni.rules import has_install_disks, require_unlocked, require_unused, validate_resource
+from meshlab.emulate.omni.signed import get_metadata
+from meshlab.emulate.omni.talos_door import TalosProxy
+from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live._generated import cosi_resource_pb2
 from meshlab.live.omni import resources as types
 
 cosi: Any = cosi_resource_pb2
 
-MADE = frozenset(
+CREATABLE_TYPES = frozenset(
     k.name
     for k in (
         types.CLUSTER,
@@ -29,12 +29,14 @@ MADE = frozenset(
         types.INSTALL_DISK,
         types.MACHINE_LABELS,
         types.MACHINE_CLASS,
-        *types.ROTATE.values(),
+        *types.CA_ROTATION_TYPES.values(),
     )
 )
-CHANGED = MADE | {types.JOIN_TOKEN.name}
-ENDED = CHANGED | {types.LINK.name}
-HELD = frozenset(k.name for k in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE, types.LINK))
+UPDATABLE_TYPES = CREATABLE_TYPES | {types.JOIN_TOKEN.name}
+DESTROYABLE_TYPES = UPDATABLE_TYPES | {types.LINK.name}
+FINALIZED_TYPES = frozenset(
+    k.name for k in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE, types.LINK)
+)
 """Types that get a finalizer, because Omni must clean up before they are destroyed."""
 
 
@@ -44,19 +46,21 @@ class StateService:
     signed = True
 
     def __init__(
-        self, store: ResourceStore, door: TalosDoor, log: AuditLog, roles: Mapping[str, str]
+        self, store: ResourceStore, talos_proxy: TalosProxy, log: AuditLog, roles: Mapping[str, str]
     ) -> None:
         self._roles = roles
         self._store = store
         self._log = log
-        self._door = door
+        self._talos_proxy = talos_proxy
 
-    def _kind(self, type_name: str, allowed: frozenset[str] | None = None) -> Any:
+    def _require_type(self, type_name: str, allowed: frozenset[str] | None = None) -> Any:
         kind = self._store.kinds.get(type_name)
         if kind is None or (kind is types.INSTALL_DISK and not has_install_disks(self._store)):
-            raise Fault("PERMISSION_DENIED", "no access is permitted")
+            raise TalosRpcError("PERMISSION_DENIED", "no access is permitted")
         if allowed is not None and type_name not in allowed:
-            raise Fault("PERMISSION_DENIED", f"only read access is permitted on the resource {type_name}")
+            raise TalosRpcError(
+                "PERMISSION_DENIED", f"only read access is permitted on the resource {type_name}"
+            )
         return kind
 
     def _describe_caller(self, namespace: str, identity: str) -> None:
@@ -66,64 +70,66 @@ class StateService:
             self._store.put(
                 types.CURRENT_USER, "current", types.CURRENT_USER.spec_class(identity=identity, role=role)
             )
-            self._store.put(types.PERMISSIONS, "permissions", permissions(role))
+            self._store.put(types.PERMISSIONS, "permissions", build_permissions(role))
 
     async def Get(self, request: Any, context: Any, identity: str) -> Any:
-        if (metadata := metadata_of(context)).get("runtime") == ["Talos"]:
-            return await self._door.call("Get", request, metadata)
+        if (metadata := get_metadata(context)).get("runtime") == ["Talos"]:
+            return await self._talos_proxy.call("Get", request, metadata)
         self._describe_caller(request.namespace, identity)
-        resource = self._store.get(self._kind(request.type), request.id, request.namespace)
+        resource = self._store.get(self._require_type(request.type), request.id, request.namespace)
         if resource is None:
             path = f"{request.namespace}/{request.id}"
-            raise Fault("NOT_FOUND", f"resource {request.type}({path}@undefined) doesn't exist")
-        return cosi.GetResponse(resource=self._store.written(resource))
+            raise TalosRpcError("NOT_FOUND", f"resource {request.type}({path}@undefined) doesn't exist")
+        return cosi.GetResponse(resource=self._store.ensure_yaml(resource))
 
     async def List(self, request: Any, context: Any, identity: str) -> AsyncIterator[Any]:
-        if (metadata := metadata_of(context)).get("runtime") == ["Talos"]:
-            async for item in self._door.stream("List", request, metadata):
+        if (metadata := get_metadata(context)).get("runtime") == ["Talos"]:
+            async for item in self._talos_proxy.stream("List", request, metadata):
                 yield item
             return
-        self._kind(request.type)
+        self._require_type(request.type)
         self._describe_caller(request.namespace, identity)
         for resource in self._store.list(request.namespace, request.type):
             if matches(resource, request.options):
-                yield cosi.ListResponse(resource=self._store.written(resource))
+                yield cosi.ListResponse(resource=self._store.ensure_yaml(resource))
 
     async def Watch(self, request: Any, context: Any, identity: str) -> AsyncIterator[Any]:
-        if (metadata := metadata_of(context)).get("runtime") == ["Talos"]:
-            async for item in self._door.stream("Watch", request, metadata):
+        if (metadata := get_metadata(context)).get("runtime") == ["Talos"]:
+            async for item in self._talos_proxy.stream("Watch", request, metadata):
                 yield item
             return
-        self._kind(request.type)
+        self._require_type(request.type)
         async for reply in watch_events(self._store, request):
             yield reply
 
     async def Create(self, request: Any, context: Any, identity: str) -> Any:
         metadata = request.resource.metadata
-        kind = self._kind(metadata.type, MADE)
+        kind = self._require_type(metadata.type, CREATABLE_TYPES)
         if self._store.get(kind, metadata.id, metadata.namespace) is not None:
-            raise Conflict("ALREADY_EXISTS", f"resource {metadata.type}({metadata.id}) already exists")
-        insist(self._store, kind, request.resource)
+            raise ResourceConflictError(
+                "ALREADY_EXISTS", f"resource {metadata.type}({metadata.id}) already exists"
+            )
+        validate_resource(self._store, kind, request.resource)
         created = self._put(kind, request.resource)
-        if kind.name in HELD:
-            self._store.hold(kind, metadata.id, HOLDER)
-        self._log.changed("create", identity, request.resource)
-        return cosi.CreateResponse(resource=self._store.written(created))
+        if kind.name in FINALIZED_TYPES:
+            self._store.add_finalizer(kind, metadata.id, FINALIZER)
+        self._log.record_write("create", identity, request.resource)
+        return cosi.CreateResponse(resource=self._store.ensure_yaml(created))
 
     async def Update(self, request: Any, context: Any, identity: str) -> Any:
         metadata = request.new_resource.metadata
-        kind = self._kind(metadata.type, CHANGED)
+        kind = self._require_type(metadata.type, UPDATABLE_TYPES)
         current = self._store.get(kind, metadata.id, metadata.namespace)
         if current is None:
-            raise Conflict("NOT_FOUND", f"resource {metadata.type}({metadata.id}) doesn't exist")
+            raise ResourceConflictError("NOT_FOUND", f"resource {metadata.type}({metadata.id}) doesn't exist")
         if metadata.version != current.metadata.version:
-            raise Conflict(
+            raise ResourceConflictError(
                 "FAILED_PRECONDITION", f"resource {metadata.type}({metadata.id}): version conflict"
             )
-        insist(self._store, kind, request.new_resource)
+        validate_resource(self._store, kind, request.new_resource)
         changed = self._put(kind, request.new_resource)
-        self._log.changed("update", identity, request.new_resource)
-        return cosi.UpdateResponse(resource=self._store.written(changed))
+        self._log.record_write("update", identity, request.new_resource)
+        return cosi.UpdateResponse(resource=self._store.ensure_yaml(changed))
 
     def _put(self, kind: Any, resource: Any) -> Any:
         metadata = resource.metadata
@@ -137,25 +143,25 @@ class StateService:
         )
 
     async def Teardown(self, request: Any, context: Any, identity: str) -> Any:
-        kind = self._kind(request.type, ENDED)
+        kind = self._require_type(request.type, DESTROYABLE_TYPES)
         current = self._store.get(kind, request.id, request.namespace)
         if current is not None and current.metadata.phase == "running":
             require_unlocked(self._store, kind, current.metadata)
-            self._log.note("teardown", identity, kind.name, request.id)
+            self._log.record("teardown", identity, kind.name, request.id)
         return cosi.TeardownResponse(destroy_ready=self._store.teardown(kind, request.id, request.namespace))
 
     async def Destroy(self, request: Any, context: Any, identity: str) -> Any:
-        kind = self._kind(request.type, ENDED)
+        kind = self._require_type(request.type, DESTROYABLE_TYPES)
         current = self._store.get(kind, request.id, request.namespace)
         if current is None:
-            raise Conflict("NOT_FOUND", f"resource {request.type}({request.id}) doesn't exist")
+            raise ResourceConflictError("NOT_FOUND", f"resource {request.type}({request.id}) doesn't exist")
         if current.metadata.finalizers:
             finalizers = " ".join(current.metadata.finalizers)
-            raise Conflict(
+            raise ResourceConflictError(
                 "FAILED_PRECONDITION",
                 f"resource {request.type}({request.id}) has pending finalizers [{finalizers}]",
             )
-        insist_on_unused(self._store, kind, request.id)
+        require_unused(self._store, kind, request.id)
         self._store.remove(kind, request.id, request.namespace)
-        self._log.note("destroy", identity, kind.name, request.id)
+        self._log.record("destroy", identity, kind.name, request.id)
         return cosi.DestroyResponse()

@@ -14,15 +14,17 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshlab.emulate.pods.pod_spec import Spec, inside, local_path, mounts
+from meshlab.emulate.pods.pod_spec import Spec, are_inside_volumes, resolve_host_path, resolve_mounts
 from meshlab.model.spec import data_file
 
-_COPY = re.compile(r"cp (?:-f )?(\S+) (\S+)( \|\| true)?")
-_BESIDE = re.compile(r"sh (config/keeper\.sh) (?:bao|vault) 1 (\d+) (\d+) (\d+) & exec [^;&|]*")
+_COPY_PATTERN = re.compile(r"cp (?:-f )?(\S+) (\S+)( \|\| true)?")
+_KEEPER_COMMAND_PATTERN = re.compile(
+    r"sh (config/keeper\.sh) (?:bao|vault) 1 (\d+) (\d+) (\d+) & exec [^;&|]*"
+)
 _SIGNALS = {"-HUP": signal.SIGHUP, "-1": signal.SIGHUP, "-TERM": signal.SIGTERM, "-15": signal.SIGTERM}
 
 
-def prepare(
+def run_init_container(
     container: Spec,
     folders: Mapping[str, Path],
     variables: Mapping[str, str],
@@ -37,19 +39,19 @@ def prepare(
     script = (
         re.sub(r"\$(\w+)", lambda name: variables.get(name[1], ""), command[2]) if len(command) == 3 else ""
     )
-    match = _COPY.fullmatch(script)
+    match = _COPY_PATTERN.fullmatch(script)
     if match is None or command[:2] != ["sh", "-c"]:
         log.write_text(f"the emulator does not support the command {script or ' '.join(command)}\n")
         return
-    mounted = mounts(container, folders, variables)
-    source = local_path(match[1], mounted)
-    target = local_path(match[2], mounted)
+    mounted = resolve_mounts(container, folders, variables)
+    source = resolve_host_path(match[1], mounted)
+    target = resolve_host_path(match[2], mounted)
     if (
         source
         and target
         and source.is_file()
         and target.parent.is_dir()
-        and inside((source, target), mounted)
+        and are_inside_volumes((source, target), mounted)
     ):
         target.write_text(localise(source.read_text()))
         return
@@ -58,10 +60,14 @@ def prepare(
         raise ValueError(f"init container {container['name']} exited with status 1")
 
 
-def keeper_of(container: Spec, folder: Path, program: str, server: int) -> list[str] | None:
+def build_keeper_command(container: Spec, folder: Path, program: str, server_pid: int) -> list[str] | None:
     """Return the command for Vault's maintenance script, or None unless the container starts an unmodified copy."""
     command = [str(word) for word in container.get("command", ())]
-    match = _BESIDE.fullmatch(command[2]) if len(command) == 3 and command[:2] == ["sh", "-c"] else None
+    match = (
+        _KEEPER_COMMAND_PATTERN.fullmatch(command[2])
+        if len(command) == 3 and command[:2] == ["sh", "-c"]
+        else None
+    )
     bundled_script = data_file("vault-keeper.sh")
     if (
         match is None
@@ -69,11 +75,11 @@ def keeper_of(container: Spec, folder: Path, program: str, server: int) -> list[
         or (folder / match[1]).read_bytes() != bundled_script.read_bytes()
     ):
         return None
-    return ["sh", str(bundled_script), program, str(server), *match.groups()[1:]]
+    return ["sh", str(bundled_script), program, str(server_pid), *match.groups()[1:]]
 
 
 @dataclass(frozen=True)
-class Ran:
+class ExecResult:
     """The exit status, stdout and stderr of a command run in a container."""
 
     status: int = 0
@@ -81,29 +87,29 @@ class Ran:
     errors: bytes = b""
 
 
-def status(program: str, variables: Mapping[str, str]) -> Ran:
+def run_vault_status(program: str, variables: Mapping[str, str]) -> ExecResult:
     """Run ``bao status`` or ``vault status`` with the container's environment."""
     try:
         result = subprocess.run(
             [program, "status"], env=variables, capture_output=True, timeout=60.0, check=False
         )
     except subprocess.TimeoutExpired:
-        return Ran(1, errors=b"Error checking seal status: context deadline exceeded\n")
-    return Ran(result.returncode, result.stdout, result.stderr)
+        return ExecResult(1, errors=b"Error checking seal status: context deadline exceeded\n")
+    return ExecResult(result.returncode, result.stdout, result.stderr)
 
 
-def run(command: Sequence[str], mounted: list[tuple[str, Path]], send: Callable[[int], None]) -> Ran:
+def run(command: Sequence[str], mounted: list[tuple[str, Path]], send: Callable[[int], None]) -> ExecResult:
     """Emulate an exec command. `send` delivers a signal to the container's main process (PID 1)."""
     argv = list(command)
     if argv[:2] == ["sh", "-c"] and len(argv) == 3:
         argv = shlex.split(argv[2])
     match argv:
         case ["cat", path]:
-            host_path = local_path(path, mounted)
-            if host_path is None or not host_path.is_file() or not inside((host_path,), mounted):
-                return Ran(1, errors=f"cat: can't open '{path}': No such file or directory\n".encode())
-            return Ran(output=host_path.read_bytes())
+            host_path = resolve_host_path(path, mounted)
+            if host_path is None or not host_path.is_file() or not are_inside_volumes((host_path,), mounted):
+                return ExecResult(1, errors=f"cat: can't open '{path}': No such file or directory\n".encode())
+            return ExecResult(output=host_path.read_bytes())
         case ["kill", name, "1"] if name in _SIGNALS:
             send(_SIGNALS[name])
-            return Ran()
-    return Ran(127, errors=f"the emulator does not support the command {' '.join(command)}\n".encode())
+            return ExecResult()
+    return ExecResult(127, errors=f"the emulator does not support the command {' '.join(command)}\n".encode())

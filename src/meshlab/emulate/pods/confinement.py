@@ -12,32 +12,32 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from meshlab.emulate.pods.pod_spec import Spec
-from meshlab.emulate.pods.programs import Refusal, given
+from meshlab.emulate.pods.programs import StartupFailure, parse_command
 from meshlab.emulate.pods.vault import expand
 
 
 @dataclass(frozen=True)
-class _Server:
+class _ServerOptions:
     """A chain client's default RPC port, and the names of its data directory and RPC options."""
 
-    data: str
-    port: int
-    switch: str = ""
-    port_by: str = ""
-    address_by: str = ""
+    data_option: str
+    default_port: int
+    enable_option: str = ""
+    port_option: str = ""
+    address_option: str = ""
 
 
 # Defaults come from each program's help at the version in `data/programs.csv`, and for java-tron from the
 # configuration file in its image.
 _SERVERS = {
-    "agave-validator": _Server("--ledger", 0, "--rpc-port", "--rpc-port", "--rpc-bind-address"),
-    "geth": _Server("--datadir", 8545, "--http", "--http.port", "--http.addr"),
-    "lighthouse": _Server("--datadir", 5052, "--http", "--http-port", "--http-address"),
-    "FullNode": _Server("--output-directory", 8090),
+    "agave-validator": _ServerOptions("--ledger", 0, "--rpc-port", "--rpc-port", "--rpc-bind-address"),
+    "geth": _ServerOptions("--datadir", 8545, "--http", "--http.port", "--http.addr"),
+    "lighthouse": _ServerOptions("--datadir", 5052, "--http", "--http-port", "--http-address"),
+    "FullNode": _ServerOptions("--output-directory", 8090),
 }
 
 
-def insist_on_rights(pod: Spec, container: Spec) -> None:
+def check_volume_permissions(pod: Spec, container: Spec) -> None:
     """Raise `ValueError`, with the kubelet's or program's message, if the container's user cannot access a mount.
 
     Volumes belong to root. `fsGroup` grants group access, except to a `hostPath` (Kubernetes 1.36,
@@ -62,7 +62,7 @@ def insist_on_rights(pod: Spec, container: Spec) -> None:
             raise ValueError(f"open {mount['mountPath']}: permission denied to user {context['runAsUser']}")
 
 
-def seccomp_refusal(pod: Spec, container: Spec) -> Refusal | None:
+def check_seccomp(pod: Spec, container: Spec) -> StartupFailure | None:
     """Return how Agave panics under the default seccomp profile; None for a container that would start.
 
     Talos makes ``RuntimeDefault`` the default, and containerd 2.2 allows no io_uring call in it
@@ -70,41 +70,47 @@ def seccomp_refusal(pod: Spec, container: Spec) -> Refusal | None:
     """
     context = (pod["spec"].get("securityContext") or {}) | (container.get("securityContext") or {})
     profile = (context.get("seccompProfile") or {}).get("type", "RuntimeDefault")
-    if given(container)[0] != "agave-validator" or profile != "RuntimeDefault" or context.get("privileged"):
+    if (
+        parse_command(container)[0] != "agave-validator"
+        or profile != "RuntimeDefault"
+        or context.get("privileged")
+    ):
         return None
-    return Refusal(
+    return StartupFailure(
         1, "thread 'main' panicked at fs/src/dirs.rs:12:9:\nassertion failed: io_uring_supported()"
     )
 
 
-def insist_on_a_volume(container: Spec) -> None:
+def require_data_volume(container: Spec) -> None:
     """Raise `ValueError` if a chain node's data directory is not on a writable volume."""
-    program, options = given(container)
+    program, options = parse_command(container)
     if program not in _SERVERS:
         return
-    folder = PurePosixPath(options.get(_SERVERS[program].data, "."))
+    folder = PurePosixPath(options.get(_SERVERS[program].data_option, "."))
     mounts = [entry["mountPath"] for entry in container.get("volumeMounts", []) if not entry.get("readOnly")]
     if not any(folder.is_relative_to(mount) for mount in mounts):
         raise ValueError(
-            f"{_SERVERS[program].data} of {program} is not on a volume: a restart would lose its data"
+            f"{_SERVERS[program].data_option} of {program} is not on a volume: a restart would lose its data"
         )
 
 
-def served(container: Spec, variables: Mapping[str, str]) -> list[int] | None:
+def list_exposed_ports(container: Spec, variables: Mapping[str, str]) -> list[int] | None:
     """Return the RPC ports that other pods can reach, or None for an unknown program."""
-    program, options = given(container)
+    program, options = parse_command(container)
     server = _SERVERS.get(program)
     if server is None:
         return None
     address = (
-        expand(options.get(server.address_by, "127.0.0.1"), variables) if server.address_by else "0.0.0.0"
+        expand(options.get(server.address_option, "127.0.0.1"), variables)
+        if server.address_option
+        else "0.0.0.0"
     )
-    if (server.switch and server.switch not in options) or _is_own(address):
+    if (server.enable_option and server.enable_option not in options) or _is_local_only(address):
         return []
-    return [int(options.get(server.port_by, server.port))]
+    return [int(options.get(server.port_option, server.default_port))]
 
 
-def _is_own(address: str) -> bool:
+def _is_local_only(address: str) -> bool:
     """Return whether a listen address is loopback or invalid, and so unreachable from outside the pod."""
     try:
         return ipaddress.ip_address(address).is_loopback

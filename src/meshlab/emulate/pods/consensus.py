@@ -6,31 +6,33 @@ import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 
-from meshlab.emulate.pods.pod_spec import Kind, Spec, local_path
+from meshlab.emulate.pods.pod_spec import ContainerKind, Spec, resolve_host_path
 
 
-def engine(kind: Kind, container: Spec, mounted: list[tuple[str, Path]], shared: Path) -> list[str]:
+def build_engine_args(
+    kind: ContainerKind, container: Spec, mounted: list[tuple[str, Path]], shared_dir: Path
+) -> list[str]:
     """Return the chain node argument that emulates the Engine API, or nothing for other kinds of container.
 
     The argument names a file in `shared_dir`, which all containers of the pod share. Both clients get the same
     file only if their JWT secrets match.
     """
-    option = {Kind.ETHEREUM: "--led-by", Kind.BEACON: "--leads"}.get(kind)
+    option = {ContainerKind.ETHEREUM: "--led-by", ContainerKind.BEACON: "--leads"}.get(kind)
     if option is None:
         return []
-    secret = _secret([*container.get("command", []), *container.get("args", [])], mounted)
+    secret = _read_jwt_secret([*container.get("command", []), *container.get("args", [])], mounted)
     file_name = hashlib.sha256(secret).hexdigest()[:16] if secret else f"none-of-{kind.value}"
-    shared.mkdir(parents=True, exist_ok=True, mode=0o700)
-    return [f"{option}={shared / file_name}"]
+    shared_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
+    return [f"{option}={shared_dir / file_name}"]
 
 
-def _secret(words: Sequence[str], mounted: list[tuple[str, Path]]) -> bytes:
+def _read_jwt_secret(argv: Sequence[str], mounted: list[tuple[str, Path]]) -> bytes:
     """Read the file named by any option containing ``jwt``, since the option's name varies by client."""
-    for index, argument in enumerate(words):
+    for index, argument in enumerate(argv):
         name, _, value = argument.partition("=")
         if name.startswith("-") and "jwt" in name.lower():
-            path = value or (words[index + 1] if index + 1 < len(words) else "")
-            host_path = local_path(path, mounted) if path.startswith("/") else None
+            path = value or (argv[index + 1] if index + 1 < len(argv) else "")
+            host_path = resolve_host_path(path, mounted) if path.startswith("/") else None
             if host_path is not None and host_path.is_file():
                 return host_path.read_bytes().strip()
     return b""

@@ -11,34 +11,39 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshlab.emulate.image_catalog import discontinued
+from meshlab.emulate.image_catalog import is_discontinued
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, confinement, vault_limits
-from meshlab.emulate.pods.commands import Ran, keeper_of
-from meshlab.emulate.pods.consensus import engine
+from meshlab.emulate.pods.commands import ExecResult, build_keeper_command
+from meshlab.emulate.pods.consensus import build_engine_args
 from meshlab.emulate.pods.pod_spec import (
     RPC_PORTS,
-    Kind,
+    ContainerKind,
     Spec,
-    declared_ports,
+    classify_image,
     is_openbao,
-    kind_of,
-    local_path,
-    local_paths,
-    mounts,
-    working_directory,
+    list_declared_ports,
+    prepare_working_directory,
+    resolve_host_path,
+    resolve_mounts,
+    rewrite_mount_paths,
 )
-from meshlab.emulate.pods.probes import Asked, Timing, Verdict, ask, http_status
-from meshlab.emulate.pods.programs import NoSuchProgram, Refusal, refusal
-from meshlab.emulate.pods.vault import AS_VAULT, REGISTERS, local_config, localise
+from meshlab.emulate.pods.probes import ProbeTarget, ProbeTiming, ProbeTracker, fetch_http_status, run_probe
+from meshlab.emulate.pods.programs import NoSuchProgram, StartupFailure, check_command
+from meshlab.emulate.pods.vault import (
+    SERVICE_REGISTRATION_PATTERN,
+    VAULT_COMPATIBILITY_CONFIG,
+    build_local_config,
+    localise,
+)
 from meshlab.emulate.processes import binaries
-from meshlab.emulate.processes.output import Output
+from meshlab.emulate.processes.output import ContainerLog
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live import private_file
 
-_SOURCES = Path(__file__).parents[3]
-_NOWHERE = Path("/")
+_SOURCE_ROOT = Path(__file__).parents[3]
+_NEUTRAL_CWD = Path("/")
 """A working directory that contains no pod files."""
 
 
@@ -56,7 +61,7 @@ class Backoff:
 
 
 @dataclass(frozen=True)
-class Surroundings:
+class ContainerContext:
     """The pod, machine, directories and environment in which a container runs.
 
     Parameters
@@ -93,7 +98,7 @@ class Surroundings:
 
 
 @dataclass(frozen=True)
-class _Launch:
+class _LaunchSpec:
     argv: list[str]
     env: dict[str, str]
     ports: dict[int, int]
@@ -106,46 +111,46 @@ class Container:
     def __init__(
         self,
         spec: Spec,
-        around: Surroundings,
+        context: ContainerContext,
         processes: ProcessTable,
         *,
         policy: str,
         backoff: Backoff,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
-        confined: Refusal | None = None,
+        seccomp_failure: StartupFailure | None = None,
     ) -> None:
-        self._confined = confined
+        self._seccomp_failure = seccomp_failure
         self.name = str(spec["name"])
         self.image = str(spec.get("image", ""))
-        self.kind = kind_of(self.image)
-        self.log = around.scratch / f"{self.name}.log"
-        self.output = Output(self.log)
+        self.kind = classify_image(self.image)
+        self.log = context.scratch / f"{self.name}.log"
+        self.output = ContainerLog(self.log)
         self.restarts = 0
-        self.ended_before: int | None = None
+        self.previous_exit_code: int | None = None
         self.started_at: float | None = None
         self.running = False
         self.exit_code: int | None = None
         self.message = ""
-        self.account = f"{around.namespace}:{around.account}"
-        self.label = ""
+        self.account = f"{context.namespace}:{context.account}"
+        self.active_label = ""
         """The pod label that marks the active Vault server; empty without Kubernetes service registration."""
-        self._launched: _Launch | None = None
+        self._launched: _LaunchSpec | None = None
         self._spec = spec
-        self._around = around
+        self._context = context
         self._processes = processes
         self._policy = policy
         self._backoff = backoff
         self._sleep = sleep
-        self._ready: Verdict | None = None
+        self._readiness: ProbeTracker | None = None
         self._past_startup = False
         self._ports: dict[int, int] = {}
         self._tasks: list[asyncio.Task[None]] = []
-        self._launching = asyncio.Lock()
+        self._launch_lock = asyncio.Lock()
 
     @property
     def process_name(self) -> str:
         """Name of the process in the process table."""
-        return f"pod-{self._around.namespace}-{self._around.pod_name}-{self.name}"
+        return f"pod-{self._context.namespace}-{self._context.pod_name}-{self.name}"
 
     @property
     def started(self) -> bool:
@@ -155,7 +160,7 @@ class Container:
     @property
     def ready(self) -> bool:
         """Whether it has started and its readiness probe, if any, passes."""
-        return self.started and (self._ready is None or self._ready.passing)
+        return self.started and (self._readiness is None or self._readiness.passing)
 
     @property
     def finished(self) -> bool:
@@ -164,8 +169,8 @@ class Container:
 
     async def start(self) -> None:
         """Start the container and its restart loop."""
-        self._around.scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if self.kind is Kind.PLACEHOLDER:
+        self._context.scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
+        if self.kind is ContainerKind.PLACEHOLDER:
             klog_prefix = time.strftime("I%m%d %H:%M:%S.000000       1 main.go:1]", time.gmtime())
             self.log.write_text(
                 f"{klog_prefix} {self.image or 'no image'}: emulator placeholder; runs nothing\n"
@@ -174,15 +179,15 @@ class Container:
             self._past_startup = True
             self.started_at = time.time()
             return
-        self._tasks.append(asyncio.create_task(self._keep_running(), name=f"{self.process_name} restarts"))
+        self._tasks.append(asyncio.create_task(self._supervise(), name=f"{self.process_name} restarts"))
 
-    async def _keep_running(self) -> None:
+    async def _supervise(self) -> None:
         wait_s = 0.0
         while True:
             began = time.monotonic()
             code = await self._run_once()
             self.running = False
-            if code is not None and not self._restarts_after(code):
+            if code is not None and not self._should_restart(code):
                 self.exit_code = code
                 self.message = f"exited with status {code}"
                 return
@@ -191,223 +196,241 @@ class Container:
             if wait_s:
                 reason = (
                     f'ImagePullBackOff: Back-off pulling image "{self.image}"'
-                    if discontinued(self.image)
+                    if is_discontinued(self.image)
                     else f"CrashLoopBackOff: back-off {wait_s:g}s restarting failed container={self.name} "
-                    f"pod={self._around.pod_name}"
+                    f"pod={self._context.pod_name}"
                 )
                 self.message = f"{reason}; {self.message}"
                 await self._sleep(wait_s)
             wait_s = min(max(2 * wait_s, self._backoff.initial_s), self._backoff.limit_s)
             self.restarts += 1
-            self.ended_before = code
-            self.output.run_again()
+            self.previous_exit_code = code
+            self.output.mark_restart()
 
-    def _restarts_after(self, code: int) -> bool:
+    def _should_restart(self, code: int) -> bool:
         return self._policy == "Always" or (self._policy == "OnFailure" and code != 0)
 
     async def _run_once(self) -> int | None:
         """Run the process and return its exit status, or None if it could not be started."""
-        if discontinued(self.image):
+        if is_discontinued(self.image):
             self.message = f"ErrImagePull: failed to pull image {self.image}: not found"
             return None
         try:
-            failure = refusal(self._spec) or self._confined
+            failure = check_command(self._spec) or self._seccomp_failure
             if failure is not None:
                 with self.log.open("a") as log:
                     log.write(failure.text + "\n")
                 self.started_at, self.message = time.time(), f"exited with status {failure.status}"
                 return failure.status
-            async with self._launching:
-                launch = self._launch()
+            async with self._launch_lock:
+                launch = self._build_launch_spec()
                 self._launched, self._ports = launch, launch.ports
                 child = await self._processes.spawn(
                     self.process_name,
                     launch.argv,
                     env=launch.env,
                     log=self.log,
-                    machine=self._around.machine,
+                    machine=self._context.machine,
                     cwd=launch.cwd,
                 )
-                await self._around.expose(launch.ports)
+                await self._context.expose(launch.ports)
                 await self._start_keeper(launch, child.pid)
         except (OSError, ValueError, binaries.MissingBinary) as error:
             kind = "RunContainerError" if isinstance(error, NoSuchProgram) else "CreateContainerError"
             self.message = f"{kind}: {error}"
             return None
         readiness = self._spec.get("readinessProbe")
-        self._ready = Verdict(Timing.of(readiness)) if readiness else None  # before it counts as running
+        self._readiness = (
+            ProbeTracker(ProbeTiming.from_spec(readiness)) if readiness else None
+        )  # before it counts as running
         self._past_startup = False
         self.running = True
         self.started_at = time.time()
         self.message = ""
-        probing = asyncio.create_task(self._probe(), name=f"{self.process_name} probes")
+        probing = asyncio.create_task(self._run_probes(), name=f"{self.process_name} probes")
         try:
             code = await child.wait()
         finally:
-            await end(probing)
+            await cancel_and_wait(probing)
         await self._processes.kill(self._keeper_name)
         self.message = f"killed by signal {-code}" if code < 0 else f"exited with status {code}"
         return code
 
     @property
     def _keeper_name(self) -> str:
-        return f"keeper-{self._around.namespace}-{self._around.pod_name}-{self.name}"
+        return f"keeper-{self._context.namespace}-{self._context.pod_name}-{self.name}"
 
-    async def _start_keeper(self, launch: _Launch, server: int) -> None:
+    async def _start_keeper(self, launch: _LaunchSpec, server_pid: int) -> None:
         """Start Vault's maintenance script if the container's command includes it."""
-        argv = keeper_of(self._spec, launch.cwd, launch.argv[0], server) if self.kind is Kind.VAULT else None
+        argv = (
+            build_keeper_command(self._spec, launch.cwd, launch.argv[0], server_pid)
+            if self.kind is ContainerKind.VAULT
+            else None
+        )
         if argv is not None:
             env = {name: launch.env.get(name, "") for name in ("PATH", "HOME", "VAULT_API_ADDR")}
-            machine = self._around.machine
+            machine = self._context.machine
             await self._processes.spawn(
                 self._keeper_name, argv, env=env, log=self.log, machine=machine, cwd=launch.cwd
             )
 
-    def _launch(self) -> _Launch:
-        env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self._around.scratch)}
-        if self.kind is Kind.VAULT:
-            return self._vault(env | dict(self._around.cloud))
+    def _build_launch_spec(self) -> _LaunchSpec:
+        env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self._context.scratch)}
+        if self.kind is ContainerKind.VAULT:
+            return self._build_vault_launch_spec(env | dict(self._context.cloud))
         # an installed package is already importable
-        if _SOURCES.name not in ("site-packages", "dist-packages"):
-            env["PYTHONPATH"] = str(_SOURCES)
-        confinement.insist_on_a_volume(self._spec)
-        data = self._data_folder() / self.kind.value
+        if _SOURCE_ROOT.name not in ("site-packages", "dist-packages"):
+            env["PYTHONPATH"] = str(_SOURCE_ROOT)
+        confinement.require_data_volume(self._spec)
+        data = self._find_data_dir() / self.kind.value
         internal_port = free_port()
-        ports = confinement.served(self._spec, self._around.variables)
+        ports = confinement.list_exposed_ports(self._spec, self._context.variables)
         if ports is None:
-            ports = [port for _, port in declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
+            ports = [port for _, port in list_declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
         # -P prevents imports from the working directory.
         argv = [sys.executable, "-P", "-s", "-m", "meshlab.emulate.pods.chain.node"]
-        chain = Kind.ETHEREUM if self.kind is Kind.BEACON else self.kind
+        chain = ContainerKind.ETHEREUM if self.kind is ContainerKind.BEACON else self.kind
         argv += [f"--chain={chain.value}", f"--data={data}", f"--listen=127.0.0.1:{internal_port}"]
-        argv += [f"--speed={self._around.chain_speed}"]
-        argv += engine(
+        argv += [f"--speed={self._context.chain_speed}"]
+        argv += build_engine_args(
             self.kind,
             self._spec,
-            self.mounted(),
-            self._around.shared,
+            self.prepare_mounts(),
+            self._context.shared,
         )
-        return _Launch(argv, env, dict.fromkeys(ports, internal_port), _NOWHERE)
+        return _LaunchSpec(argv, env, dict.fromkeys(ports, internal_port), _NEUTRAL_CWD)
 
-    def run(self, command: Sequence[str]) -> Ran:
+    def run(self, command: Sequence[str]) -> ExecResult:
         """Run a command in the container. This may block for several seconds."""
         cli_name = "bao" if is_openbao(self.image) else "vault"
-        if self.kind is Kind.VAULT and self._launched and list(command) == [cli_name, "status"]:
+        if self.kind is ContainerKind.VAULT and self._launched and list(command) == [cli_name, "status"]:
             address = f"https://127.0.0.1:{self._ports[min(self._ports)]}"
-            return commands.status(self._launched.argv[0], self._launched.env | {"VAULT_ADDR": address})
-        mounted = mounts(self._spec, self._around.folders, self._around.variables)
+            return commands.run_vault_status(
+                self._launched.argv[0], self._launched.env | {"VAULT_ADDR": address}
+            )
+        mounted = resolve_mounts(self._spec, self._context.folders, self._context.variables)
         return commands.run(command, mounted, lambda number: self._processes.send(self.process_name, number))
 
-    async def leads(self) -> bool:
+    async def is_vault_active(self) -> bool:
         """Return whether the container's Vault server is the active node."""
         return (
-            await http_status(self._ports[min(self._ports)], "/v1/sys/health", https=True, timeout_s=5.0)
+            await fetch_http_status(
+                self._ports[min(self._ports)], "/v1/sys/health", https=True, timeout_s=5.0
+            )
             == 200
         )
 
-    def _data_folder(self) -> Path:
+    def _find_data_dir(self) -> Path:
         """Return the first writable volume's directory, or a scratch directory that is deleted with the pod."""
         for mount in self._spec.get("volumeMounts", []):
-            if mount["name"] in self._around.folders and not mount.get("readOnly", False):
-                return self._around.folders[mount["name"]]
-        return self._around.scratch / "data"
+            if mount["name"] in self._context.folders and not mount.get("readOnly", False):
+                return self._context.folders[mount["name"]]
+        return self._context.scratch / "data"
 
-    def mounted(self) -> list[tuple[str, Path]]:
+    def prepare_mounts(self) -> list[tuple[str, Path]]:
         """Return (mount path, host path) pairs. Like the kubelet, create missing directories."""
-        mounted = mounts(self._spec, self._around.folders, self._around.variables)
+        mounted = resolve_mounts(self._spec, self._context.folders, self._context.variables)
         for _, host_path in mounted:
             if not host_path.exists():
                 host_path.mkdir(parents=True)
         return mounted
 
-    def _vault(self, env: dict[str, str]) -> _Launch:
-        context = self._around
+    def _build_vault_launch_spec(self, env: dict[str, str]) -> _LaunchSpec:
+        context = self._context
         openbao = is_openbao(self.image)
-        server = binaries.vault_for(openbao=openbao)
-        mounted = self.mounted()
-        source = self._vault_config(mounted)
-        config = local_config(
-            local_paths(source.read_text(), mounted),
+        server = binaries.select_vault_name(openbao=openbao)
+        mounted = self.prepare_mounts()
+        source = self._find_vault_config(mounted)
+        config = build_local_config(
+            rewrite_mount_paths(source.read_text(), mounted),
             pod_name=context.pod_name,
             namespace=context.namespace,
             environment=context.variables,
             address_of=context.address_of,
             hidden_port=free_port,
         )
-        vault_limits.insist(config.text, [context.scratch, *(folder for _, folder in mounted)])
+        vault_limits.validate_config(config.text, [context.scratch, *(folder for _, folder in mounted)])
         config_path = context.scratch / "config.hcl"
-        private_file.write(config_path, config.text + (AS_VAULT if server == "bao" and not openbao else ""))
-        for name, value in vault_limits.variables(context.variables).items():
+        private_file.write(
+            config_path, config.text + (VAULT_COMPATIBILITY_CONFIG if server == "bao" and not openbao else "")
+        )
+        for name, value in vault_limits.filter_environment(context.variables).items():
             env[name] = localise(
-                local_paths(value, mounted),
+                rewrite_mount_paths(value, mounted),
                 pod_name=context.pod_name,
                 namespace=context.namespace,
                 address_of=context.address_of,
             )
-        if re.search(REGISTERS, source.read_text()):
-            self.label = "openbao-active" if openbao else "vault-active"
+        if re.search(SERVICE_REGISTRATION_PATTERN, source.read_text()):
+            self.active_label = "openbao-active" if openbao else "vault-active"
         if context.proxy:
             env["HTTPS_PROXY"] = f"http://{self.account}@127.0.0.1:{context.proxy}"
         argv = [str(binaries.find(server)), "server", f"-config={config_path}"]
-        folder = working_directory(self._spec, mounted, context.scratch)
-        return _Launch(argv, env, {mapping.port: mapping.hidden for mapping in config.ports}, folder)
+        folder = prepare_working_directory(self._spec, mounted, context.scratch)
+        return _LaunchSpec(
+            argv, env, {mapping.port: mapping.internal_port for mapping in config.ports}, folder
+        )
 
-    def _vault_config(self, mounted: list[tuple[str, Path]]) -> Path:
+    def _find_vault_config(self, mounted: list[tuple[str, Path]]) -> Path:
         """Return the ``-config`` file, or else the first mounted HCL file. Raise `ValueError` if neither exists."""
         argv = " ".join([*self._spec.get("command", []), *self._spec.get("args", [])]).split()
         for argument in argv:
             if argument.startswith(("-config=", "--config=")):
-                host_path = local_path(argument.partition("=")[2], mounted)
-                config_file = _hcl(host_path) if host_path is not None else None
+                host_path = resolve_host_path(argument.partition("=")[2], mounted)
+                config_file = _find_config_file(host_path) if host_path is not None else None
                 if config_file is not None:
                     return config_file
         for _, folder in sorted(mounted):
-            config_file = _hcl(folder)
+            config_file = _find_config_file(folder)
             if config_file is not None:
                 return config_file
         raise ValueError(
-            f"container {self.name} of {self._around.pod_name} mounts no HCL file to configure Vault"
+            f"container {self.name} of {self._context.pod_name} mounts no HCL file to configure Vault"
         )
 
-    async def _probe(self) -> None:
+    async def _run_probes(self) -> None:
         readiness = self._spec.get("readinessProbe")
         liveness = self._spec.get("livenessProbe")
         startup = self._spec.get("startupProbe")
-        if startup and not await self._passes(startup):
-            await self._end_unhealthy("startup")
+        if startup and not await self._run_startup_probe(startup):
+            await self._terminate_unhealthy("startup")
             return
         self._past_startup = True
         async with asyncio.TaskGroup() as group:
-            if readiness and self._ready is not None:
-                group.create_task(self._watch(readiness, self._ready, None))
+            if readiness and self._readiness is not None:
+                group.create_task(self._repeat_probe(readiness, self._readiness, None))
             if liveness:
-                group.create_task(self._watch(liveness, Verdict(Timing.of(liveness)), "liveness"))
+                group.create_task(
+                    self._repeat_probe(liveness, ProbeTracker(ProbeTiming.from_spec(liveness)), "liveness")
+                )
 
-    async def _passes(self, startup: Spec) -> bool:
+    async def _run_startup_probe(self, startup: Spec) -> bool:
         """Repeat the startup probe until it reaches a threshold, and return whether it passed."""
-        tracker = Verdict(Timing.of(startup))
+        tracker = ProbeTracker(ProbeTiming.from_spec(startup))
         await asyncio.sleep(tracker.timing.initial_delay_s)
-        while not tracker.take(await self._ask(startup)):  # noqa: ASYNC110 (polls another process)
+        while not tracker.record(await self._probe_once(startup)):  # noqa: ASYNC110 (polls another process)
             await asyncio.sleep(tracker.timing.period_s)
         return tracker.passing
 
-    async def _watch(self, probe: Spec, verdict: Verdict, kill_for: str | None) -> None:
-        await asyncio.sleep(verdict.timing.initial_delay_s)
+    async def _repeat_probe(self, probe: Spec, tracker: ProbeTracker, kill_for: str | None) -> None:
+        await asyncio.sleep(tracker.timing.initial_delay_s)
         while True:
-            if verdict.take(await self._ask(probe)) and kill_for and not verdict.passing:
-                await self._end_unhealthy(kill_for)
+            if tracker.record(await self._probe_once(probe)) and kill_for and not tracker.passing:
+                await self._terminate_unhealthy(kill_for)
                 return
-            await asyncio.sleep(verdict.timing.period_s)
+            await asyncio.sleep(tracker.timing.period_s)
 
-    async def _ask(self, probe: Spec) -> bool:
+    async def _probe_once(self, probe: Spec) -> bool:
         image = str(self._spec.get("image", ""))
-        named_ports = dict(declared_ports(self._spec))
-        failure = await ask(probe, Asked(self.kind, image, self._around.variables, named_ports, self._ports))
+        named_ports = dict(list_declared_ports(self._spec))
+        failure = await run_probe(
+            probe, ProbeTarget(self.kind, image, self._context.variables, named_ports, self._ports)
+        )
         if self.running:
             self.message = f"probe failed: {failure}" if failure else ""
         return not failure
 
-    async def _end_unhealthy(self, probe: str) -> None:
+    async def _terminate_unhealthy(self, probe: str) -> None:
         """Terminate the process after a probe failure. The restart policy then applies as usual."""
         self.message = f"{probe} probe failed"
         child = self._processes.get(self.process_name)
@@ -417,7 +440,7 @@ class Container:
 
     async def stop(self, grace_s: float) -> None:
         """Send SIGTERM, then SIGKILL after ``grace_s`` seconds. With 0, send SIGKILL immediately."""
-        async with self._launching:  # do not cancel between spawning a process and registering it
+        async with self._launch_lock:  # do not cancel between spawning a process and registering it
             tasks, self._tasks = self._tasks, []
             for task in tasks:
                 task.cancel()
@@ -430,9 +453,9 @@ class Container:
         self.running = False
 
 
-def _hcl(place: Path) -> Path | None:
+def _find_config_file(host_path: Path) -> Path | None:
     """Return the path itself if it is a configuration file, or the first HCL file in a directory."""
-    if place.is_file():
-        return place if place.suffix in (".hcl", ".json") else None
-    files = sorted(place.glob("*.hcl")) if place.is_dir() else []
+    if host_path.is_file():
+        return host_path if host_path.suffix in (".hcl", ".json") else None
+    files = sorted(host_path.glob("*.hcl")) if host_path.is_dir() else []
     return files[0] if files else None

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-_TOKEN = re.compile(
+_TOKEN_PATTERN = re.compile(
     r"""(?P<space>[ \t\n,]+|\#[^\n]*|//[^\n]*|/\*.*?\*/)
     |(?P<string>"(?:[^"\\\n]|\\["\\nt])*")
     |(?P<word>[A-Za-z_][A-Za-z0-9_.-]*)
@@ -14,11 +14,11 @@ _TOKEN = re.compile(
     |(?P<mark>[={}\[\]])""",
     re.VERBOSE | re.DOTALL,
 )
-_CONTROL = re.compile(r"[^\n\t -~\u00a0-\uffff]")
+_INVALID_CHARACTER_PATTERN = re.compile(r"[^\n\t -~\u00a0-\uffff]")
 
 
 @dataclass(frozen=True)
-class Setting:
+class HclSetting:
     """An attribute with its enclosing blocks (type and labels), name, values and line number.
 
     Each block also produces a setting with an empty name, so that empty blocks are visible.
@@ -31,111 +31,111 @@ class Setting:
 
 
 @dataclass(frozen=True)
-class _Word:
+class _HclToken:
     kind: str
     text: str
     line: int
 
 
-def settings(text: str) -> Iterator[Setting]:
+def parse_settings(text: str) -> Iterator[HclSetting]:
     """Yield every setting of a configuration in order.
 
     Raise `ValueError` for invalid syntax, heredocs, string templates and control characters.
     """
-    yield from _Reader(_words(text.replace("\r\n", "\n"))).body((), None)
+    yield from _HclParser(_tokenize(text.replace("\r\n", "\n"))).parse_body((), None)
 
 
-def _words(text: str) -> list[_Word]:
+def _tokenize(text: str) -> list[_HclToken]:
     tokens = []
     offset = 0
-    invalid = _CONTROL.search(text)
+    invalid = _INVALID_CHARACTER_PATTERN.search(text)
     if invalid is not None:
-        raise ValueError(f"line {_line(text, invalid.start())}: invalid character {invalid[0]!r}")
+        raise ValueError(f"line {_get_line_number(text, invalid.start())}: invalid character {invalid[0]!r}")
     while offset < len(text):
-        match = _TOKEN.match(text, offset)
+        match = _TOKEN_PATTERN.match(text, offset)
         if match is None or match.lastgroup is None:
             rest = text[offset:].split("\n", 1)[0][:20]
-            raise ValueError(f"line {_line(text, offset)} cannot be read as HCL: {rest!r}")
+            raise ValueError(f"line {_get_line_number(text, offset)} cannot be read as HCL: {rest!r}")
         if match.lastgroup != "space":
-            tokens.append(_Word(match.lastgroup, match[0], _line(text, offset)))
+            tokens.append(_HclToken(match.lastgroup, match[0], _get_line_number(text, offset)))
         offset = match.end()
     return tokens
 
 
-def _line(text: str, at: int) -> int:
-    return text.count("\n", 0, at) + 1
+def _get_line_number(text: str, offset: int) -> int:
+    return text.count("\n", 0, offset) + 1
 
 
-class _Reader:
-    def __init__(self, words: list[_Word]) -> None:
-        self._words = words
-        self._at = 0
+class _HclParser:
+    def __init__(self, tokens: list[_HclToken]) -> None:
+        self._tokens = tokens
+        self._position = 0
 
-    def _next(self) -> _Word:
-        if self._at == len(self._words):
+    def _consume(self) -> _HclToken:
+        if self._position == len(self._tokens):
             raise ValueError("unexpected end of the HCL configuration")
-        self._at += 1
-        return self._words[self._at - 1]
+        self._position += 1
+        return self._tokens[self._position - 1]
 
-    def _comes(self, *marks: str) -> bool:
-        return self._at < len(self._words) and self._words[self._at].text in marks
+    def _next_is(self, *marks: str) -> bool:
+        return self._position < len(self._tokens) and self._tokens[self._position].text in marks
 
-    def body(self, blocks: tuple[tuple[str, ...], ...], end: str | None) -> Iterator[Setting]:
+    def parse_body(self, blocks: tuple[tuple[str, ...], ...], end: str | None) -> Iterator[HclSetting]:
         """Yield the settings up to the `end` token, or to the end of the input."""
-        while self._at < len(self._words) and not (end is not None and self._comes(end)):
-            first = self._next()
-            name = _named(first)
+        while self._position < len(self._tokens) and not (end is not None and self._next_is(end)):
+            first = self._consume()
+            name = _parse_name(first)
             labels = []
-            while not self._comes("=", "{"):
-                labels.append(_named(self._next()))
-            if self._comes("="):
-                self._next()
-                yield from self._value(blocks, (name, *labels), first.line)
+            while not self._next_is("=", "{"):
+                labels.append(_parse_name(self._consume()))
+            if self._next_is("="):
+                self._consume()
+                yield from self._parse_value(blocks, (name, *labels), first.line)
             else:
-                yield from self._block(blocks, (name, *labels), first.line)
+                yield from self._parse_block(blocks, (name, *labels), first.line)
         if end is not None:
-            self._next()
+            self._consume()
 
-    def _block(
-        self, blocks: tuple[tuple[str, ...], ...], head: tuple[str, ...], line: int
-    ) -> Iterator[Setting]:
-        self._next()
-        yield Setting((*blocks, head), "", (), line)
-        yield from self.body((*blocks, head), "}")
+    def _parse_block(
+        self, blocks: tuple[tuple[str, ...], ...], header: tuple[str, ...], line: int
+    ) -> Iterator[HclSetting]:
+        self._consume()
+        yield HclSetting((*blocks, header), "", (), line)
+        yield from self.parse_body((*blocks, header), "}")
 
-    def _value(
-        self, blocks: tuple[tuple[str, ...], ...], head: tuple[str, ...], line: int
-    ) -> Iterator[Setting]:
-        if self._comes("{"):
-            yield from self._block(blocks, head, line)
+    def _parse_value(
+        self, blocks: tuple[tuple[str, ...], ...], header: tuple[str, ...], line: int
+    ) -> Iterator[HclSetting]:
+        if self._next_is("{"):
+            yield from self._parse_block(blocks, header, line)
             return
-        if len(head) > 1:
-            raise ValueError(f"line {line}: {head[0]} has both block labels and a value")
+        if len(header) > 1:
+            raise ValueError(f"line {line}: {header[0]} has both block labels and a value")
         values: list[str] = []
-        if self._comes("["):
-            self._next()
-            while not self._comes("]"):
-                if self._comes("{"):
-                    yield from self._block(blocks, head, line)
+        if self._next_is("["):
+            self._consume()
+            while not self._next_is("]"):
+                if self._next_is("{"):
+                    yield from self._parse_block(blocks, header, line)
                 else:
-                    values.append(_plain(self._next()))
-            self._next()
+                    values.append(_parse_scalar(self._consume()))
+            self._consume()
         else:
-            values.append(_plain(self._next()))
-        yield Setting(blocks, head[0], tuple(values), line)
+            values.append(_parse_scalar(self._consume()))
+        yield HclSetting(blocks, header[0], tuple(values), line)
 
 
-def _named(word: _Word) -> str:
-    text = word.text.strip('"')
-    if word.kind not in ("word", "string") or not re.fullmatch(r"[\w.-]+", text):
-        raise ValueError(f"line {word.line}: {word.text} is not a valid name")
+def _parse_name(token: _HclToken) -> str:
+    text = token.text.strip('"')
+    if token.kind not in ("word", "string") or not re.fullmatch(r"[\w.-]+", text):
+        raise ValueError(f"line {token.line}: {token.text} is not a valid name")
     return text
 
 
-def _plain(word: _Word) -> str:
-    if word.kind == "mark":
-        raise ValueError(f"line {word.line}: a value was expected, not {word.text}")
-    text = word.text
+def _parse_scalar(token: _HclToken) -> str:
+    if token.kind == "mark":
+        raise ValueError(f"line {token.line}: a value was expected, not {token.text}")
+    text = token.text
     if "${" in text:
-        raise ValueError(f"line {word.line}: {text} contains an unresolved template")
-    return re.sub(r"\\(.)", r"\1", text[1:-1]) if word.kind == "string" else text
+        raise ValueError(f"line {token.line}: {text} contains an unresolved template")
+    return re.sub(r"\\(.)", r"\1", text[1:-1]) if token.kind == "string" else text

@@ -16,7 +16,7 @@ Spec = dict[str, Any]
 """A Kubernetes object or a part of one, as JSON."""
 
 
-class Kind(Enum):
+class ContainerKind(Enum):
     """The implementation that the emulator runs for a container."""
 
     VAULT = "vault"
@@ -28,23 +28,28 @@ class Kind(Enum):
 
 
 _IMAGES = (
-    (Kind.VAULT, ("vault", "vault-enterprise", "openbao", "openbao-ubi", "bao")),
-    (Kind.SOLANA, ("agave", "jito-solana", "solana", "firedancer")),
-    (Kind.ETHEREUM, ("client-go", "geth", "besu", "nethermind", "reth", "erigon")),
-    (Kind.BEACON, ("lighthouse", "prysm", "teku", "nimbus", "lodestar")),
-    (Kind.TRON, ("java-tron", "tron")),
+    (ContainerKind.VAULT, ("vault", "vault-enterprise", "openbao", "openbao-ubi", "bao")),
+    (ContainerKind.SOLANA, ("agave", "jito-solana", "solana", "firedancer")),
+    (ContainerKind.ETHEREUM, ("client-go", "geth", "besu", "nethermind", "reth", "erigon")),
+    (ContainerKind.BEACON, ("lighthouse", "prysm", "teku", "nimbus", "lodestar")),
+    (ContainerKind.TRON, ("java-tron", "tron")),
 )
-RPC_PORTS = {Kind.SOLANA: 8899, Kind.ETHEREUM: 8545, Kind.BEACON: 5052, Kind.TRON: 8090}
+RPC_PORTS = {
+    ContainerKind.SOLANA: 8899,
+    ContainerKind.ETHEREUM: 8545,
+    ContainerKind.BEACON: 5052,
+    ContainerKind.TRON: 8090,
+}
 """The default RPC port for a container that declares no ports."""
 
 
-def kind_of(image: str) -> Kind:
+def classify_image(image: str) -> ContainerKind:
     """Return the container kind, based on the last component of the image name."""
     name = image.rpartition("/")[2].partition("@")[0].partition(":")[0].lower()
     for kind, names in _IMAGES:
         if name in names:
             return kind
-    return Kind.PLACEHOLDER
+    return ContainerKind.PLACEHOLDER
 
 
 def is_openbao(image: str) -> bool:
@@ -73,23 +78,25 @@ class PodAddresses:
     def __init__(self, network: str = "10.244.0.0/16", machines: Iterable[str] = ()) -> None:
         self._salt = min(machines, default="")
         self._network = ipaddress.IPv4Network(network)
-        self._given: dict[str, str] = {}
+        self._assigned: dict[str, str] = {}
 
-    def of(self, key: str) -> str:
+    def get_address(self, key: str) -> str:
         """Return the address for "namespace/name", assigning one on first use."""
-        if key not in self._given:
-            taken = set(self._given.values())
+        if key not in self._assigned:
+            taken = set(self._assigned.values())
             start = int.from_bytes(hashlib.sha256((self._salt + key).encode()).digest()[:4], "big")
-            self._given[key] = next(address for address in self._candidates(start) if address not in taken)
-        return self._given[key]
+            self._assigned[key] = next(
+                address for address in self._list_candidates(start) if address not in taken
+            )
+        return self._assigned[key]
 
-    def _candidates(self, start: int) -> list[str]:
+    def _list_candidates(self, start: int) -> list[str]:
         size = self._network.num_addresses
         addresses = (self._network[(start + i) % size] for i in range(min(size, 1024)))
         return [str(address) for address in addresses if address.packed[3] not in (0, 255)]
 
 
-def environment(
+def build_environment(
     pod: Spec, container: Spec, *, address: str, host_address: str, config: Mapping[str, Mapping[str, bytes]]
 ) -> dict[str, str]:
     """Return the container's environment, expanding ``$(NAME)`` in order like the kubelet.
@@ -114,15 +121,15 @@ def environment(
         elif "fieldRef" in source:
             variables[name] = str(fields.get(source["fieldRef"]["fieldPath"], ""))
         else:
-            value = _reference(source, config)
+            value = _resolve_reference(source, config)
             if value is not None:
                 variables[name] = value
-            elif not _optional(source):
+            elif not _is_optional(source):
                 raise ValueError(f"variable {name} of container {container['name']} has no value: {source}")
     return variables
 
 
-def _reference(source: Spec, config: Mapping[str, Mapping[str, bytes]]) -> str | None:
+def _resolve_reference(source: Spec, config: Mapping[str, Mapping[str, bytes]]) -> str | None:
     for kind in ("secretKeyRef", "configMapKeyRef"):
         if kind in source:
             value = config.get(source[kind].get("name", ""), {}).get(source[kind].get("key", ""))
@@ -130,11 +137,11 @@ def _reference(source: Spec, config: Mapping[str, Mapping[str, bytes]]) -> str |
     return None
 
 
-def _optional(source: Spec) -> bool:
+def _is_optional(source: Spec) -> bool:
     return any(isinstance(reference, dict) and reference.get("optional") for reference in source.values())
 
 
-def below(folder: Path, path: str) -> Path:
+def safe_join(folder: Path, path: str) -> Path:
     """Join a pod-supplied path to a directory. Raise `ValueError` if it could escape the directory."""
     parts = PurePosixPath(path).parts
     if not parts or parts[0] == "/" or ".." in parts or "\0" in path:
@@ -142,7 +149,7 @@ def below(folder: Path, path: str) -> Path:
     return folder.joinpath(*parts)
 
 
-def mounts(
+def resolve_mounts(
     container: Spec, folders: Mapping[str, Path], variables: Mapping[str, str]
 ) -> list[tuple[str, Path]]:
     """Return (mount path, host path) pairs, longest mount path first.
@@ -154,11 +161,13 @@ def mounts(
         folder = folders.get(mount["name"])
         if folder is not None:
             sub_path = mount.get("subPath") or expand(mount.get("subPathExpr", ""), variables)
-            mounted.append((mount["mountPath"].rstrip("/"), below(folder, sub_path) if sub_path else folder))
+            mounted.append(
+                (mount["mountPath"].rstrip("/"), safe_join(folder, sub_path) if sub_path else folder)
+            )
     return sorted(mounted, key=lambda pair: len(pair[0]), reverse=True)
 
 
-def working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch: Path) -> Path:
+def prepare_working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch: Path) -> Path:
     """Mirror the container's ``workingDir`` with symlinks to its volumes, so that relative paths work in every pod."""
     if "workingDir" not in container:
         return scratch
@@ -172,7 +181,7 @@ def working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch:
     return folder
 
 
-def local_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
+def rewrite_mount_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
     """Replace mount paths in a text with their host paths, in a single pass."""
     if not mounted:
         return text
@@ -181,7 +190,7 @@ def local_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
     return re.sub(rf"(?<![\w/.-])({pattern})(?![\w.-])", lambda match: str(host_paths[match[1]]), text)
 
 
-def local_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
+def resolve_host_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
     """Return the host path for a container path, or None if it is outside all mounted volumes."""
     pure = PurePosixPath(path)
     if ".." in pure.parts:
@@ -192,13 +201,15 @@ def local_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
     return None
 
 
-def inside(places: tuple[Path, ...], mounted: list[tuple[str, Path]]) -> bool:
+def are_inside_volumes(host_paths: tuple[Path, ...], mounted: list[tuple[str, Path]]) -> bool:
     """Return whether all paths are inside the mounted volumes after resolving symlinks."""
     volumes = [folder.resolve() for _, folder in mounted]
-    return all(any(host_path.resolve().is_relative_to(volume) for volume in volumes) for host_path in places)
+    return all(
+        any(host_path.resolve().is_relative_to(volume) for volume in volumes) for host_path in host_paths
+    )
 
 
-def declared_ports(container: Spec) -> list[tuple[str, int]]:
+def list_declared_ports(container: Spec) -> list[tuple[str, int]]:
     """Return the name and number of each TCP port that a container declares."""
     ports = container.get("ports", [])
     return [

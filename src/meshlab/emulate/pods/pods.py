@@ -10,12 +10,12 @@ from pathlib import Path
 
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
-from meshlab.emulate.pods.commands import Ran, prepare
-from meshlab.emulate.pods.confinement import insist_on_rights, seccomp_refusal
-from meshlab.emulate.pods.containers import Backoff, Container, Surroundings
-from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, below, environment, pod_key
+from meshlab.emulate.pods.commands import ExecResult, run_init_container
+from meshlab.emulate.pods.confinement import check_seccomp, check_volume_permissions
+from meshlab.emulate.pods.containers import Backoff, Container, ContainerContext
+from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, build_environment, pod_key, safe_join
 from meshlab.emulate.pods.vault import localise
-from meshlab.emulate.processes.output import Wish
+from meshlab.emulate.processes.output import ContainerLogOptions
 from meshlab.emulate.processes.processes import ProcessTable
 
 _LOG_POLL_S = 0.1
@@ -25,7 +25,7 @@ _LOG_POLL_S = 0.1
 class ContainerState:
     """A container's status. ``started`` means that its startup probe passed; ``message`` describes any problem.
 
-    ``ended_before`` is the exit status of the previous run.
+    ``previous_exit_code`` is the exit status of the previous run.
     """
 
     running: bool
@@ -33,7 +33,7 @@ class ContainerState:
     ready: bool
     restarts: int
     message: str
-    ended_before: int | None = None
+    previous_exit_code: int | None = None
 
 
 @dataclass(frozen=True)
@@ -52,14 +52,14 @@ class PodState:
 class _Pod:
     machine: str
     address: str
-    served_at: str | None
+    loopback_address: str | None
     folder: Path
     containers: list[Container] = field(default_factory=list)
     ports: set[int] = field(default_factory=set)
     message: str = ""
 
 
-class Pods:
+class LocalPodRuntime:
     """Runs the pods of all machines in an emulated cluster.
 
     Parameters
@@ -129,20 +129,20 @@ class Pods:
         folder = self._folder / key.replace("/", "_")
         host = self._machines[machine]
         uses_pod_network = not pod["spec"].get("hostNetwork", False)
-        address = self._addresses.of(key) if uses_pod_network else host
+        address = self._addresses.get_address(key) if uses_pod_network else host
         entry = _Pod(machine, address, loopback(address) if uses_pod_network else None, folder)
         self._pods[key] = entry
         try:
-            folders = self._materialise(pod, folder, volumes, config)
+            folders = self._create_volumes(pod, folder, volumes, config)
             for spec in (*pod["spec"].get("initContainers", []), *pod["spec"].get("containers", [])):
-                insist_on_rights(pod, spec)
+                check_volume_permissions(pod, spec)
             for spec in pod["spec"].get("initContainers", []):
-                variables = environment(pod, spec, address=address, host_address=host, config=config)
-                self._prepare(pod, spec, folders, variables, folder)
+                variables = build_environment(pod, spec, address=address, host_address=host, config=config)
+                self._run_init_container(pod, spec, folders, variables, folder)
             for spec in pod["spec"].get("containers", []):
-                variables = environment(pod, spec, address=address, host_address=host, config=config)
-                context = self._surroundings(
-                    pod, entry, folders, below(folder / "c", spec["name"]), variables
+                variables = build_environment(pod, spec, address=address, host_address=host, config=config)
+                context = self._build_context(
+                    pod, entry, folders, safe_join(folder / "c", spec["name"]), variables
                 )
                 policy = str(pod["spec"].get("restartPolicy", "Always"))
                 container = Container(
@@ -152,37 +152,37 @@ class Pods:
                     policy=policy,
                     backoff=self._backoff,
                     sleep=self._sleep,
-                    confined=seccomp_refusal(pod, spec),
+                    seccomp_failure=check_seccomp(pod, spec),
                 )
                 entry.containers.append(container)
                 await container.start()
         except (OSError, ValueError) as error:
             entry.message = f"CreateContainerConfigError: {error}"
 
-    def _prepare(
+    def _run_init_container(
         self, pod: Spec, spec: Spec, folders: Mapping[str, Path], variables: Mapping[str, str], folder: Path
     ) -> None:
         name = pod["metadata"]["name"]
         namespace = pod["metadata"].get("namespace", "default")
 
         def rewrite_addresses(text: str) -> str:
-            return localise(text, pod_name=name, namespace=namespace, address_of=self._addresses.of)
+            return localise(text, pod_name=name, namespace=namespace, address_of=self._addresses.get_address)
 
-        scratch = below(folder / "c", spec["name"])
+        scratch = safe_join(folder / "c", spec["name"])
         scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
-        prepare(spec, folders, variables, rewrite_addresses, scratch / f"{spec['name']}.log")
+        run_init_container(spec, folders, variables, rewrite_addresses, scratch / f"{spec['name']}.log")
 
-    def _surroundings(
+    def _build_context(
         self, pod: Spec, entry: _Pod, folders: Mapping[str, Path], scratch: Path, variables: Mapping[str, str]
-    ) -> Surroundings:
+    ) -> ContainerContext:
         async def expose(ports: dict[int, int]) -> None:
             for port, internal_port in ports.items():
                 await self._fabric.expose(
-                    entry.machine, port, ("127.0.0.1", internal_port), address=entry.served_at
+                    entry.machine, port, ("127.0.0.1", internal_port), address=entry.loopback_address
                 )
                 entry.ports.add(port)
 
-        return Surroundings(
+        return ContainerContext(
             namespace=pod["metadata"].get("namespace", "default"),
             pod_name=pod["metadata"]["name"],
             machine=entry.machine,
@@ -190,7 +190,7 @@ class Pods:
             scratch=scratch,
             shared=entry.folder / "s",
             variables=variables,
-            address_of=self._addresses.of,
+            address_of=self._addresses.get_address,
             expose=expose,
             chain_speed=self._chain_speed,
             cloud=self._cloud(entry.machine),
@@ -199,7 +199,7 @@ class Pods:
         )
 
     @staticmethod
-    def _materialise(
+    def _create_volumes(
         pod: Spec, folder: Path, volumes: Mapping[str, Path], config: Mapping[str, Mapping[str, bytes]]
     ) -> dict[str, Path]:
         """Create empty volumes and write ConfigMap and Secret files with owner-only permissions.
@@ -213,21 +213,21 @@ class Pods:
             name = volume["name"]
             if name in folders:
                 continue
-            volume_dir = folders[name] = below(folder / "v", name)
+            volume_dir = folders[name] = safe_join(folder / "v", name)
             volume_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
-            _write(volume_dir, config.get(name, {}))
+            _write_files(volume_dir, config.get(name, {}))
         return folders
 
     def renew(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
         """Update the mounted ConfigMaps and Secrets of a running pod. Its processes are not notified."""
         entry = self._pods.get(pod_key)
         for name, files in config.items():
-            if entry is not None and (volume_dir := below(entry.folder / "v", name)).is_dir():
-                _write(volume_dir, files)
+            if entry is not None and (volume_dir := safe_join(entry.folder / "v", name)).is_dir():
+                _write_files(volume_dir, files)
 
-    def run(self, pod_key: str, container: str, command: Sequence[str]) -> Ran:
+    def run(self, pod_key: str, container: str, command: Sequence[str]) -> ExecResult:
         """Run a command in a container. Raise `KeyError` if the pod or container does not exist."""
-        return _container_of(self._pods.get(pod_key), pod_key, container).run(command)
+        return _find_container(self._pods.get(pod_key), pod_key, container).run(command)
 
     async def stop(self, machine: str, pod_key: str, grace_s: float = 30.0) -> None:
         """Gracefully stop and remove a pod, keeping its persistent volumes. Do nothing if it is not on this machine."""
@@ -236,7 +236,7 @@ class Pods:
             return
         await asyncio.gather(*(container.stop(grace_s) for container in entry.containers))
         for port in entry.ports:
-            await self._fabric.withdraw(machine, port, address=entry.served_at)
+            await self._fabric.withdraw(machine, port, address=entry.loopback_address)
         shutil.rmtree(entry.folder, ignore_errors=True)
         self._pods.pop(pod_key, None)
 
@@ -266,20 +266,20 @@ class Pods:
         entry = self._pods[pod_key]
         containers = entry.containers
         for container in containers:
-            container.output.look()
+            container.output.poll()
         restarts = sum(container.restarts for container in containers)
         message = entry.message or "; ".join(c.message for c in containers if c.message)
         start_times = [c.started_at for c in containers if c.started_at is not None]
         ready = bool(containers) and not entry.message and all(c.ready for c in containers)
         container_states = {
-            c.name: ContainerState(c.running, c.started, c.ready, c.restarts, c.message, c.ended_before)
+            c.name: ContainerState(c.running, c.started, c.ready, c.restarts, c.message, c.previous_exit_code)
             for c in containers
         }
         started_at = min(start_times) if start_times else None
-        return PodState(self._phase(entry), ready, restarts, message, started_at, container_states)
+        return PodState(self._compute_phase(entry), ready, restarts, message, started_at, container_states)
 
     @staticmethod
-    def _phase(entry: _Pod) -> str:
+    def _compute_phase(entry: _Pod) -> str:
         containers = entry.containers
         if entry.message or not containers or any(c.started_at is None for c in containers):
             return "Pending"
@@ -290,37 +290,39 @@ class Pods:
     def address(self, pod_key: str) -> str:
         """Return a pod's cluster address, even before it has started."""
         entry = self._pods.get(pod_key)
-        return entry.address if entry is not None else self._addresses.of(pod_key)
+        return entry.address if entry is not None else self._addresses.get_address(pod_key)
 
-    def address_of_machine(self, machine: str) -> str:
+    def get_machine_address(self, machine: str) -> str:
         """Return a machine's cluster address, or an address in the documentation range for an unknown machine."""
         return self._machines.get(machine, "192.0.2.1")
 
-    def at(self, host: str) -> str | None:
+    def find_by_address(self, host: str) -> str | None:
         """Return the key of the pod at a loopback address, excluding ``hostNetwork`` pods."""
-        return next((key for key, entry in self._pods.items() if entry.served_at == host), None)
+        return next((key for key, entry in self._pods.items() if entry.loopback_address == host), None)
 
-    def of_process(self, pid: int | None) -> str | None:
+    def find_by_pid(self, pid: int | None) -> str | None:
         """Return the key of the pod that owns a process, excluding ``hostNetwork`` pods."""
         for key, entry in self._pods.items():
             children = (self._processes.get(container.process_name) for container in entry.containers)
-            if entry.served_at and any(child is not None and child.pid == pid for child in children):
+            if entry.loopback_address and any(child is not None and child.pid == pid for child in children):
                 return key
         return None
 
-    async def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncGenerator[bytes, None]:
+    async def logs(
+        self, pod_key: str, container: str | None, options: ContainerLogOptions
+    ) -> AsyncGenerator[bytes, None]:
         """Stream complete log lines of a container, by default the first. Following stops when the pod does.
 
         Raise `LookupError` if the pod, container or requested run does not exist.
         """
         entry = self._pods.get(pod_key)
-        output = _container_of(entry, pod_key, container).output
+        output = _find_container(entry, pod_key, container).output
         position = None
         while True:
-            lines, position = output.read(wish, position)
+            lines, position = output.read(options, position)
             if lines:
                 yield lines
-            if wish.previous or not wish.follow or self._pods.get(pod_key) is not entry:
+            if options.previous or not options.follow or self._pods.get(pod_key) is not entry:
                 return
             await asyncio.sleep(_LOG_POLL_S)
 
@@ -331,17 +333,17 @@ class Pods:
         shutil.rmtree(self._folder, ignore_errors=True)
 
 
-def _write(place: Path, files: Mapping[str, bytes]) -> None:
+def _write_files(volume_dir: Path, files: Mapping[str, bytes]) -> None:
     """Write files into a volume with owner-only permissions."""
     for file, content in files.items():
-        target = below(place, file)
+        target = safe_join(volume_dir, file)
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         target.touch(mode=0o600)
         if target.read_bytes() != content:
             target.write_bytes(content)
 
 
-def _container_of(entry: _Pod | None, pod_key: str, container: str | None) -> Container:
+def _find_container(entry: _Pod | None, pod_key: str, container: str | None) -> Container:
     if entry is None:
         raise KeyError(f"no pod {pod_key} runs here")
     for candidate in entry.containers:

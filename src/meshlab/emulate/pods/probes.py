@@ -11,29 +11,29 @@ from dataclasses import dataclass
 from functools import cache
 
 from meshlab.emulate.pods import questions
-from meshlab.emulate.pods.pod_spec import Kind, Spec
-from meshlab.emulate.pods.programs import image_of
+from meshlab.emulate.pods.pod_spec import ContainerKind, Spec
+from meshlab.emulate.pods.programs import find_image
 
-_VAULT_HEALTH = "/v1/sys/health?standbyok=true&perfstandbyok=true"
+_VAULT_HEALTH_PATH = "/v1/sys/health?standbyok=true&perfstandbyok=true"
 """The request that replaces any exec probe of a Vault container."""
 
 
 @dataclass(frozen=True)
-class Asked:
+class ProbeTarget:
     """The container to probe.
 
     `named_ports` maps port names to pod ports. `internal_ports` maps pod ports to ports on 127.0.0.1.
     """
 
-    kind: Kind
+    kind: ContainerKind
     image: str
     variables: Mapping[str, str]
-    named: Mapping[str, int]
-    hidden: Mapping[int, int]
+    named_ports: Mapping[str, int]
+    internal_ports: Mapping[int, int]
 
 
 @dataclass(frozen=True)
-class Timing:
+class ProbeTiming:
     """A probe's schedule and its failure and success thresholds, with the kubelet's defaults."""
 
     initial_delay_s: float = 0.0
@@ -43,8 +43,8 @@ class Timing:
     successes: int = 1
 
     @staticmethod
-    def of(probe: Spec) -> Timing:
-        return Timing(
+    def from_spec(probe: Spec) -> ProbeTiming:
+        return ProbeTiming(
             float(probe.get("initialDelaySeconds", 0)),
             float(probe.get("periodSeconds", 10)),
             float(probe.get("timeoutSeconds", 1)),
@@ -53,42 +53,50 @@ class Timing:
         )
 
 
-async def ask(probe: Spec, of: Asked) -> str:
+async def run_probe(probe: Spec, target: ProbeTarget) -> str:
     """Run a probe once. Return the failure reason, or an empty string on success."""
-    timeout_s = Timing.of(probe).timeout_s
+    timeout_s = ProbeTiming.from_spec(probe).timeout_s
     if "httpGet" in probe:
         get = probe["httpGet"]
-        port = of.hidden.get(_port(get.get("port", 80), of.named))
+        port = target.internal_ports.get(_resolve_port(get.get("port", 80), target.named_ports))
         https = get.get("scheme", "HTTP").upper() == "HTTPS"
-        return await _get(port, str(get.get("path", "/")), https, timeout_s)
+        return await _probe_http(port, str(get.get("path", "/")), https, timeout_s)
     if "tcpSocket" in probe:
-        port = of.hidden.get(_port(probe["tcpSocket"].get("port", 0), of.named))
-        return "" if port is not None and await _accepts(port, timeout_s) else "dial tcp: connection refused"
-    if of.kind is Kind.VAULT:
-        return await _get(of.hidden[min(of.hidden)], _VAULT_HEALTH, True, timeout_s) if of.hidden else ""
-    return await _command(probe.get("exec", {}).get("command", []), of, timeout_s)
+        port = target.internal_ports.get(_resolve_port(probe["tcpSocket"].get("port", 0), target.named_ports))
+        return (
+            "" if port is not None and await _can_connect(port, timeout_s) else "dial tcp: connection refused"
+        )
+    if target.kind is ContainerKind.VAULT:
+        return (
+            await _probe_http(
+                target.internal_ports[min(target.internal_ports)], _VAULT_HEALTH_PATH, True, timeout_s
+            )
+            if target.internal_ports
+            else ""
+        )
+    return await _probe_exec(probe.get("exec", {}).get("command", []), target, timeout_s)
 
 
-async def _get(port: int | None, path: str, https: bool, timeout_s: float) -> str:
-    status = None if port is None else await http_status(port, path, https=https, timeout_s=timeout_s)
+async def _probe_http(port: int | None, path: str, https: bool, timeout_s: float) -> str:
+    status = None if port is None else await fetch_http_status(port, path, https=https, timeout_s=timeout_s)
     if status is None:
         return "no answer"
     return "" if 200 <= status < 400 else f"HTTP probe failed with statuscode: {status}"
 
 
-async def _command(command: list[str], of: Asked, timeout_s: float) -> str:
+async def _probe_exec(command: list[str], target: ProbeTarget, timeout_s: float) -> str:
     async def call(port: int, method: str, path: str, body: str) -> tuple[int, str]:
-        internal_port = of.hidden.get(port)
-        return (0, "") if internal_port is None else await _exchange(internal_port, method, path, body)
+        internal_port = target.internal_ports.get(port)
+        return (0, "") if internal_port is None else await _send_request(internal_port, method, path, body)
 
     try:
         async with asyncio.timeout(timeout_s):
-            return await questions.ask(command, call, image_of(of.image), of.variables)
+            return await questions.run_exec_probe(command, call, find_image(target.image), target.variables)
     except TimeoutError:
         return f"command timed out after {timeout_s:g}s"
 
 
-async def _exchange(port: int, method: str, path: str, body: str) -> tuple[int, str]:
+async def _send_request(port: int, method: str, path: str, body: str) -> tuple[int, str]:
     """Send an HTTP request to 127.0.0.1 and return the status and body. Status 0 means no response."""
     head = f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n"
     data = body.encode()
@@ -106,15 +114,15 @@ async def _exchange(port: int, method: str, path: str, body: str) -> tuple[int, 
     return int(status[1]) if status is not None else 0, text.decode(errors="replace")
 
 
-def _port(wanted: int | str, named: Mapping[str, int]) -> int:
-    if isinstance(wanted, int) or wanted.isdecimal():
-        return int(wanted)
-    return named.get(wanted, 0)
+def _resolve_port(port: int | str, named_ports: Mapping[str, int]) -> int:
+    if isinstance(port, int) or port.isdecimal():
+        return int(port)
+    return named_ports.get(port, 0)
 
 
-async def http_status(port: int, path: str, *, https: bool, timeout_s: float) -> int | None:
+async def fetch_http_status(port: int, path: str, *, https: bool, timeout_s: float) -> int | None:
     """Return the status of a GET request to 127.0.0.1, or None on failure or timeout."""
-    context = _unchecked() if https else None
+    context = _get_unverified_context() if https else None
     request = f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nUser-Agent: kube-probe\r\nConnection: close\r\n\r\n"
     writer = None
     try:
@@ -132,14 +140,14 @@ async def http_status(port: int, path: str, *, https: bool, timeout_s: float) ->
 
 
 @cache
-def _unchecked() -> ssl.SSLContext:
+def _get_unverified_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
 
 
-async def _accepts(port: int, timeout_s: float) -> bool:
+async def _can_connect(port: int, timeout_s: float) -> bool:
     with contextlib.suppress(TimeoutError, OSError):
         async with asyncio.timeout(timeout_s):
             _, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -149,19 +157,19 @@ async def _accepts(port: int, timeout_s: float) -> bool:
 
 
 @dataclass
-class Verdict:
+class ProbeTracker:
     """Tracks consecutive probe results against the thresholds."""
 
-    timing: Timing
+    timing: ProbeTiming
     passing: bool = False
-    _run: int = 0
-    _last: bool | None = None
+    _streak: int = 0
+    _last_result: bool | None = None
 
-    def take(self, answer: bool) -> bool:
+    def record(self, succeeded: bool) -> bool:
         """Record a result and return whether a threshold has been reached."""
-        self._run = self._run + 1 if answer == self._last else 1
-        self._last = answer
-        decided = self._run >= (self.timing.successes if answer else self.timing.failures)
+        self._streak = self._streak + 1 if succeeded == self._last_result else 1
+        self._last_result = succeeded
+        decided = self._streak >= (self.timing.successes if succeeded else self.timing.failures)
         if decided:
-            self.passing = answer
+            self.passing = succeeded
         return decided

@@ -16,7 +16,7 @@ from meshlab.model.spec import data_file
 
 
 @dataclass(frozen=True)
-class Image:
+class ImageContents:
     """A container image's entrypoint and the programs that it contains."""
 
     name: str
@@ -25,7 +25,7 @@ class Image:
 
 
 @dataclass(frozen=True)
-class Option:
+class ProgramOption:
     """An option or subcommand. ``names`` lists its spellings; ``value`` is ``yes``, ``may`` or empty for no value."""
 
     names: tuple[str, ...]
@@ -34,7 +34,7 @@ class Option:
 
 
 @dataclass(frozen=True)
-class Words:
+class UsageErrorFormat:
     """The exit status and message templates of an argument parsing library."""
 
     status: int
@@ -43,26 +43,26 @@ class Words:
     no_value: str
 
 
-_CLAP_2 = Words(
+_CLAP_2 = UsageErrorFormat(
     1,
     "error: Found argument '{0}' which wasn't expected, or isn't valid in this context",
     "error: The {0} argument is required",
     "error: The argument '{0}' requires a value but none was supplied",
 )
-_CLAP_4 = Words(
+_CLAP_4 = UsageErrorFormat(
     2,
     "error: unexpected argument '{0}' found",
     "error: the following required arguments were not provided:\n  {0}",
     "error: a value is required for '{0}' but none was supplied",
 )
-_GO = Words(
+_GO = UsageErrorFormat(
     1,
     "Incorrect Usage: flag provided but not defined: {0}",
     "Incorrect Usage: Required flag {0} not set",
     "Incorrect Usage: flag needs an argument: {0}",
 )
-_JAVA = Words(1, "Unknown option: {0}", "{0} is required", "Expected a value after parameter {0}")
-_WORDS = {"agave-validator": _CLAP_2, "geth": _GO, "lighthouse": _CLAP_4, "FullNode": _JAVA}
+_JAVA = UsageErrorFormat(1, "Unknown option: {0}", "{0} is required", "Expected a value after parameter {0}")
+_USAGE_ERROR_FORMATS = {"agave-validator": _CLAP_2, "geth": _GO, "lighthouse": _CLAP_4, "FullNode": _JAVA}
 
 
 class NoSuchProgram(ValueError):
@@ -70,51 +70,51 @@ class NoSuchProgram(ValueError):
 
 
 @dataclass(frozen=True)
-class Refusal:
+class StartupFailure:
     """The exit status and output of a program that fails immediately."""
 
     status: int
     text: str
 
 
-def image_of(reference: str) -> Image | None:
+def find_image(reference: str) -> ImageContents | None:
     """Look up an image by the last component of its name. Return None if it is unknown."""
     name = reference.rpartition("/")[2].partition("@")[0].partition(":")[0].lower()
-    return _images().get(name)
+    return _load_images().get(name)
 
 
-def refusal(container: Mapping[str, Any]) -> Refusal | None:
+def check_command(container: Mapping[str, Any]) -> StartupFailure | None:
     """Return the usage error that the real program would report, or None if it would start.
 
     Raise `NoSuchProgram` if the image lacks the program or there is no command to run.
     """
-    image = image_of(str(container.get("image", "")))
+    image = find_image(str(container.get("image", "")))
     if image is None:
         return None
-    argv = _words(container, image)
+    argv = _build_argv(container, image)
     if not argv:
         raise NoSuchProgram("no command specified")
-    program = insist(image, argv[0])
-    return check(program, argv[1:])
+    program = require_program(image, argv[0])
+    return check_arguments(program, argv[1:])
 
 
-def given(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
+def parse_command(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
     """Return a container's program and its option values by canonical name. Both are empty for an unknown image."""
-    image = image_of(str(container.get("image", "")))
-    argv = _words(container, image) if image else []
+    image = find_image(str(container.get("image", "")))
+    argv = _build_argv(container, image) if image else []
     program, *rest = argv or [""]
     program = PurePosixPath(program).name
     values = dict[str, str]()
-    _read(program, rest, values)
+    _parse_arguments(program, rest, values)
     return program, values
 
 
-def _words(container: Mapping[str, Any], image: Image) -> list[str]:
+def _build_argv(container: Mapping[str, Any], image: ImageContents) -> list[str]:
     command = container.get("command") or ([image.entrypoint] if image.entrypoint else [])
     return [str(argument) for argument in (*command, *(container.get("args") or ()))]
 
 
-def insist(image: Image, program: str) -> str:
+def require_program(image: ImageContents, program: str) -> str:
     """Return a program's base name. Raise `NoSuchProgram` if the image lacks it."""
     name = PurePosixPath(program).name
     if name not in image.programs:
@@ -123,54 +123,54 @@ def insist(image: Image, program: str) -> str:
     return name
 
 
-def check(program: str, words: Sequence[str]) -> Refusal | None:
+def check_arguments(program: str, argv: Sequence[str]) -> StartupFailure | None:
     """Return the program's usage error, or None if the arguments are valid or its options are unknown."""
-    return _read(program, words, {})
+    return _parse_arguments(program, argv, {})
 
 
-def _read(program: str, words: Sequence[str], values: dict[str, str]) -> Refusal | None:
+def _parse_arguments(program: str, argv: Sequence[str], values: dict[str, str]) -> StartupFailure | None:
     """Store option values in `values`, and return the first usage error, if any."""
-    options = _options().get(program)
+    options = _load_options().get(program)
     if options is None:
         return None
-    messages = _WORDS[program]
+    messages = _USAGE_ERROR_FORMATS[program]
     options_by_name = {name: option for option in options for name in option.names}
-    rest = list(words)
+    rest = list(argv)
     while rest:
         argument = rest.pop(0)
         name, _, value = argument.partition("=") if argument.startswith("-") else (argument, "", "")
         option = options_by_name.get(name)
         if option is None:
-            return Refusal(messages.status, messages.unknown.format(name))
+            return StartupFailure(messages.status, messages.unknown.format(name))
         has_value = bool(value) or "=" in argument or bool(rest and not rest[0].startswith("--"))
         if option.value == "yes" and not has_value:
-            return Refusal(messages.status, messages.no_value.format(name))
+            return StartupFailure(messages.status, messages.no_value.format(name))
         if option.value == "yes" and "=" not in argument:
             value = rest.pop(0)
         if option.value == "may" and "=" not in argument and rest and not rest[0].startswith("-"):
             value = rest.pop(0)
         values[option.names[0]] = value
     missing = [option.names[0] for option in options if option.required and option.names[0] not in values]
-    return Refusal(messages.status, messages.missing.format(missing[0])) if missing else None
+    return StartupFailure(messages.status, messages.missing.format(missing[0])) if missing else None
 
 
 @cache
-def _images() -> dict[str, Image]:
-    rows = _rows("images.csv")
+def _load_images() -> dict[str, ImageContents]:
+    rows = _read_rows("images.csv")
     return {
-        row["image"]: Image(row["image"], row["entrypoint"], frozenset(row["programs"].split()))
+        row["image"]: ImageContents(row["image"], row["entrypoint"], frozenset(row["programs"].split()))
         for row in rows
     }
 
 
 @cache
-def _options() -> dict[str, list[Option]]:
-    by_program: dict[str, list[Option]] = {}
-    for row in _rows("programs.csv"):
-        option = Option(tuple(row["option"].split()), row["value"], row["required"] == "yes")
+def _load_options() -> dict[str, list[ProgramOption]]:
+    by_program: dict[str, list[ProgramOption]] = {}
+    for row in _read_rows("programs.csv"):
+        option = ProgramOption(tuple(row["option"].split()), row["value"], row["required"] == "yes")
         by_program.setdefault(row["program"], []).append(option)
     return by_program
 
 
-def _rows(name: str) -> Iterable[TableRow]:
+def _read_rows(name: str) -> Iterable[TableRow]:
     return read_table(data_file(name)).rows

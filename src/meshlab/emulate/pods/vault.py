@@ -10,25 +10,25 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from meshlab.emulate.network.addresses import loopback, range_of
+from meshlab.emulate.network.addresses import find_private_range, loopback
 
 API_PORT = 8200
 CLUSTER_PORT = 8201
-AS_VAULT = "\nunsafe_allow_api_audit_creation = true\n"
+VAULT_COMPATIBILITY_CONFIG = "\nunsafe_allow_api_audit_creation = true\n"
 """Appended when OpenBao substitutes for HashiCorp Vault, which enables audit devices only through the API."""
-REGISTERS = r'service_registration\s+"kubernetes"'
-_HELM_WORDS = ("HOST_IP", "POD_IP", "HOSTNAME", "API_ADDR", "TRANSIT_ADDR", "RAFT_ADDR")
+SERVICE_REGISTRATION_PATTERN = r'service_registration\s+"kubernetes"'
+_HELM_PLACEHOLDERS = ("HOST_IP", "POD_IP", "HOSTNAME", "API_ADDR", "TRANSIT_ADDR", "RAFT_ADDR")
 """Bare words that the Vault Helm chart's start script replaces by the variable of that name."""
-_ADDRESS = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?![\d.])")
-_HOST_PORT = re.compile(r":(\d+)$")
+_IPV4_PATTERN = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?![\d.])")
+_PORT_PATTERN = re.compile(r":(\d+)$")
 
 
 @dataclass(frozen=True)
-class Listening:
+class PortMapping:
     """A pod port and the port on 127.0.0.1 that serves it."""
 
     port: int
-    hidden: int
+    internal_port: int
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class LocalConfig:
     """A rewritten configuration and the ports it listens on."""
 
     text: str
-    ports: list[Listening] = field(default_factory=list)
+    ports: list[PortMapping] = field(default_factory=list)
 
 
 def expand(text: str, environment: Mapping[str, str]) -> str:
@@ -46,10 +46,10 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
         return environment.get(match[1], match[0])
 
     text = re.sub(r"\$[({](\w+)[)}]", substitute, text)
-    return re.sub(rf"(?<![\w$])({'|'.join(_HELM_WORDS)})(?!\w)", substitute, text)
+    return re.sub(rf"(?<![\w$])({'|'.join(_HELM_PLACEHOLDERS)})(?!\w)", substitute, text)
 
 
-def pod_names(pod_name: str) -> re.Pattern[str]:
+def compile_pod_name_pattern(pod_name: str) -> re.Pattern[str]:
     """Return a pattern for the DNS names of a StatefulSet's pods. Its groups are the pod and optional namespace.
 
     For ``vault-0``, it matches ``vault-1.vault-internal`` and ``vault-1.vault-internal.vault.svc.cluster.local``.
@@ -77,11 +77,13 @@ def localise(
         in_url = match.string[: match.start()].endswith("//") or match.string[match.end() :].startswith(":")
         return loopback(address_of(f"{match[2] or namespace}/{match[1]}")) if in_url else match[0]
 
-    text = pod_names(pod_name).sub(replace_name, text)
-    return _ADDRESS.sub(lambda match: loopback(match[0]) if range_of(match[0]) else match[0], text)
+    text = compile_pod_name_pattern(pod_name).sub(replace_name, text)
+    return _IPV4_PATTERN.sub(
+        lambda match: loopback(match[0]) if find_private_range(match[0]) else match[0], text
+    )
 
 
-def local_config(
+def build_local_config(
     text: str,
     *,
     pod_name: str,
@@ -111,31 +113,31 @@ def local_config(
     if text.lstrip().startswith("{"):
         raise ValueError(f"the configuration of {pod_name} is JSON; the emulator supports HCL only")
     text = expand(text, environment)
-    text = _keep_names(text, pod_names(pod_name))
+    text = _pin_tls_server_names(text, compile_pod_name_pattern(pod_name))
     text = localise(text, pod_name=pod_name, namespace=namespace, address_of=address_of)
-    text = _edit(text, REGISTERS, lambda block: "")
-    ports: list[Listening] = []
+    text = _edit_blocks(text, SERVICE_REGISTRATION_PATTERN, lambda block: "")
+    ports: list[PortMapping] = []
 
     def rebind_listener(block: str) -> str:
         block, port = _rebind(block, "address", API_PORT, hidden_port, ports)
         block, _ = _rebind(block, "cluster_address", port + 1, hidden_port, ports)
         return block
 
-    text = _edit(text, r'listener\s+"tcp"', rebind_listener)
+    text = _edit_blocks(text, r'listener\s+"tcp"', rebind_listener)
     if not ports:
         raise ValueError(f'the configuration of {pod_name} has no listener "tcp" block')
     return LocalConfig(text, ports)
 
 
 def _rebind(
-    block: str, key: str, default: int, hidden_port: Callable[[], int], ports: list[Listening]
+    block: str, key: str, default: int, allocate_port: Callable[[], int], ports: list[PortMapping]
 ) -> tuple[str, int]:
     """Move a listener address to an internal port. Return the new block and the original port."""
     match = re.search(rf'(?m)^(\s*|.*[{{\s]){key}\s*=\s*"([^"]*)"', block)
-    port_match = _HOST_PORT.search(match[2]) if match is not None else None
+    port_match = _PORT_PATTERN.search(match[2]) if match is not None else None
     port = int(port_match[1]) if port_match is not None else default
-    internal_port = hidden_port()
-    ports.append(Listening(port, internal_port))
+    internal_port = allocate_port()
+    ports.append(PortMapping(port, internal_port))
     line = f'{key} = "127.0.0.1:{internal_port}"'
     if match is None:
         opened = block.index("{") + 1
@@ -144,7 +146,7 @@ def _rebind(
     return block[:start] + line + block[match.end() :], port
 
 
-def _keep_names(text: str, names: re.Pattern[str]) -> str:
+def _pin_tls_server_names(text: str, names: re.Pattern[str]) -> str:
     """Make each HTTPS ``retry_join`` verify the certificate against the originally configured name."""
 
     def pin_name(block: str) -> str:
@@ -154,32 +156,32 @@ def _keep_names(text: str, names: re.Pattern[str]) -> str:
         opened = block.index("{") + 1
         return f'{block[:opened]}\n    leader_tls_servername = "{leader[1]}"{block[opened:]}'
 
-    return _edit(text, "retry_join", pin_name)
+    return _edit_blocks(text, "retry_join", pin_name)
 
 
-def _edit(text: str, head: str, change: Callable[[str], str]) -> str:
+def _edit_blocks(text: str, header: str, change: Callable[[str], str]) -> str:
     """Replace every ``header { ... }`` block with ``change(block)``."""
     parts = []
     offset = 0
-    for start, end in _blocks(text, head):
+    for start, end in _find_blocks(text, header):
         parts += [text[offset:start], change(text[start:end])]
         offset = end
     return "".join([*parts, text[offset:]])
 
 
-def _blocks(text: str, head: str) -> Iterator[tuple[int, int]]:
+def _find_blocks(text: str, header: str) -> Iterator[tuple[int, int]]:
     """Yield the spans of blocks that begin with ``header`` at the start of a line or after a brace."""
-    for match in re.finditer(rf"(?m)(?:(?<=\{{)|^)[ \t]*({head}\s*\{{)", text):
-        yield match.start(1), _closing(text, match.end(1) - 1)
+    for match in re.finditer(rf"(?m)(?:(?<=\{{)|^)[ \t]*({header}\s*\{{)", text):
+        yield match.start(1), _find_block_end(text, match.end(1) - 1)
 
 
-_TOKEN = re.compile(r'"(?:\\.|[^"\\])*"|#[^\n]*|//[^\n]*|/\*.*?\*/|[{}]', re.DOTALL)
+_TOKEN_PATTERN = re.compile(r'"(?:\\.|[^"\\])*"|#[^\n]*|//[^\n]*|/\*.*?\*/|[{}]', re.DOTALL)
 
 
-def _closing(text: str, opened: int) -> int:
+def _find_block_end(text: str, opened: int) -> int:
     """Return the end offset of the block that opens at ``opened``, ignoring braces in strings and comments."""
     depth = 0
-    for token in _TOKEN.finditer(text, opened):
+    for token in _TOKEN_PATTERN.finditer(text, opened):
         depth += {"{": 1, "}": -1}.get(token[0], 0)
         if depth == 0:
             return token.end()

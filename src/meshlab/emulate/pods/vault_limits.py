@@ -10,31 +10,31 @@ import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from meshlab.emulate.pods.hcl import Setting, settings
+from meshlab.emulate.pods.hcl import HclSetting, parse_settings
 
-_TLS = "tls_disable tls_cert_file tls_key_file tls_client_ca_file tls_min_version tls_max_version tls_cipher_suites"
-_RAFT = (
+_TLS_SETTINGS = "tls_disable tls_cert_file tls_key_file tls_client_ca_file tls_min_version tls_max_version tls_cipher_suites"
+_RAFT_SETTINGS = (
     "path node_id performance_multiplier trailing_logs snapshot_threshold snapshot_interval max_entry_size "
     "max_transaction_size autopilot_reconcile_interval autopilot_update_interval max_batch_entries max_batch_size"
 )
-_TELEMETRY = (
+_TELEMETRY_SETTINGS = (
     "prometheus_retention_time disable_hostname enable_hostname_label usage_gauge_period "
     "maximum_gauge_cardinality unauthenticated_metrics_access metrics_prefix"
 )
-_ALLOWED: dict[tuple[str, ...], frozenset[str]] = {
+_ALLOWED_SETTINGS: dict[tuple[str, ...], frozenset[str]] = {
     block_path: frozenset(names.split())
     for block_path, names in {
         (): "ui disable_mlock cluster_name cluster_addr api_addr log_level log_format max_lease_ttl "
         "default_lease_ttl disable_cache cache_size disable_clustering disable_sealwrap introspection_endpoint "
         "enable_response_header_hostname enable_response_header_raft_node_id disable_performance_standby "
         "disable_printable_check default_max_request_duration log_requests_level detect_deadlocks",
-        ("listener tcp",): f"{_TLS} address cluster_address tls_require_and_verify_client_cert "
+        ("listener tcp",): f"{_TLS_SETTINGS} address cluster_address tls_require_and_verify_client_cert "
         "tls_disable_client_certs http_idle_timeout http_read_header_timeout http_read_timeout http_write_timeout "
         "max_request_size max_request_duration x_forwarded_for_authorized_addrs x_forwarded_for_hop_skips "
         "x_forwarded_for_reject_not_present x_forwarded_for_reject_not_authorized",
-        ("listener tcp", "telemetry"): _TELEMETRY,
-        ("telemetry",): _TELEMETRY,
-        ("storage raft",): _RAFT,
+        ("listener tcp", "telemetry"): _TELEMETRY_SETTINGS,
+        ("telemetry",): _TELEMETRY_SETTINGS,
+        ("storage raft",): _RAFT_SETTINGS,
         (
             "storage raft",
             "retry_join",
@@ -50,26 +50,26 @@ _ALLOWED: dict[tuple[str, ...], frozenset[str]] = {
         ("audit file", "options"): "file_path format prefix log_raw hmac_accessor elide_list_responses",
     }.items()
 }
-_OF_THE_POD = (
+_POD_VARIABLES = (
     "HOSTNAME HOST_IP POD_IP POD_NAME NAMESPACE SKIP_CHOWN SKIP_SETCAP TZ "
     "AWS_REGION AWS_DEFAULT_REGION AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN"
 )
-_OF_THE_SERVER = (
+_SERVER_VARIABLE_SUFFIXES = (
     "ADDR API_ADDR CLUSTER_ADDR REDIRECT_ADDR CACERT CLIENT_CERT CLIENT_KEY TLS_SERVER_NAME SKIP_VERIFY RAFT_NODE_ID "
     "LOG_LEVEL LOG_FORMAT K8S_POD_NAME K8S_NAMESPACE SEAL_TYPE AWSKMS_SEAL_KEY_ID UI DISABLE_MLOCK"
 )
-_VARIABLES = frozenset(_OF_THE_POD.split()) | {
-    f"{product}_{name}" for product in ("VAULT", "BAO") for name in _OF_THE_SERVER.split()
+_ALLOWED_VARIABLES = frozenset(_POD_VARIABLES.split()) | {
+    f"{product}_{name}" for product in ("VAULT", "BAO") for name in _SERVER_VARIABLE_SUFFIXES.split()
 }
-_NAMED_LOCAL = re.compile(r"(?:^|\w+://)(/[^?]*)$")
+_LOCAL_PATH_PATTERN = re.compile(r"(?:^|\w+://)(/[^?]*)$")
 
 
-def insist(text: str, folders: Iterable[Path]) -> None:
+def validate_config(text: str, folders: Iterable[Path]) -> None:
     """Raise `ValueError` if a rendered configuration uses an unlisted setting or a path outside `folders`."""
     roots = [folder.resolve() for folder in folders]
-    for setting in settings(text):
-        block_path = tuple(_place(block) for block in setting.blocks)
-        allowed = _ALLOWED.get(block_path)
+    for setting in parse_settings(text):
+        block_path = tuple(_get_block_key(block) for block in setting.blocks)
+        allowed = _ALLOWED_SETTINGS.get(block_path)
         if allowed is None or (setting.name and setting.name not in allowed):
             full_name = ": ".join([*block_path, *([setting.name] if setting.name else [])])
             raise ValueError(
@@ -77,23 +77,23 @@ def insist(text: str, folders: Iterable[Path]) -> None:
                 "configuration): a pod must not be able to run programs or write files as your user"
             )
         for value in setting.values:
-            _insist_on_own_files(setting, value, roots)
+            _check_path(setting, value, roots)
 
 
-def variables(given: Mapping[str, str]) -> dict[str, str]:
+def filter_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Return only the variables that may be passed to the Vault process."""
-    return {name: value for name, value in given.items() if name in _VARIABLES}
+    return {name: value for name, value in environment.items() if name in _ALLOWED_VARIABLES}
 
 
-def _place(block: tuple[str, ...]) -> str:
+def _get_block_key(block: tuple[str, ...]) -> str:
     """Return a block's allowlist key: its type and labels, without the name of an audit device."""
     return " ".join(block[:2]) if block[0] == "audit" else " ".join(block)
 
 
-def _insist_on_own_files(setting: Setting, value: str, roots: list[Path]) -> None:
+def _check_path(setting: HclSetting, value: str, roots: list[Path]) -> None:
     if value.startswith(("http://", "https://")):
         return
-    match = _NAMED_LOCAL.search(value)
+    match = _LOCAL_PATH_PATTERN.search(value)
     path = Path(match[1]).resolve() if match else None
     outside = path is not None and not any(path.is_relative_to(root) for root in roots)
     if outside or ".." in value.split("/"):

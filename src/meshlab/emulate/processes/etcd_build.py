@@ -14,14 +14,14 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.model.errors import LiveError, MeshlabError
-from meshlab.model.user_cache import user_cache
+from meshlab.model.user_cache import get_user_cache_dir
 
 MODULE = Path(__file__).parent / "etcd_module"
 PACKAGE = "go.etcd.io/etcd/server/v3"
 _TIMEOUT_S = 1800.0
 
 
-class NoGo(MeshlabError):
+class GoNotFoundError(MeshlabError):
     """Go is required to build etcd, but is not installed."""
 
 
@@ -33,9 +33,9 @@ def version() -> str:
     return match[1]
 
 
-def place() -> Path:
+def get_binary_path() -> Path:
     """Return the cached binary's path, which may not exist yet."""
-    return user_cache() / f"etcd-{version()}" / "etcd"
+    return get_user_cache_dir() / f"etcd-{version()}" / "etcd"
 
 
 def build() -> Path:
@@ -48,12 +48,12 @@ def build() -> Path:
     LiveError
         The build failed. The message includes the tail of Go's output.
     """
-    binary = place()
+    binary = get_binary_path()
     if binary.is_file():
         return binary
     go = shutil.which("go")
     if go is None:
-        raise NoGo(
+        raise GoNotFoundError(
             f"building etcd {version()} needs Go, which is not on PATH: install it (conda install -c conda-forge go; "
             "brew install go; https://go.dev/dl), or put etcd 3.5.3 or later on PATH"
         )
@@ -74,7 +74,7 @@ def build() -> Path:
         if result.returncode != 0:
             raise LiveError(
                 f"etcd {version()} could not be built with {go}: {result.stderr.strip()[-600:]}; the build needs Go "
-                f"{_go_wanted()} or later and, the first time, network access (GOPROXY)"
+                f"{_read_required_go_version()} or later and, the first time, network access (GOPROXY)"
             )
         temporary.replace(binary)  # Atomic, so concurrent builds cannot leave a partial file.
     except subprocess.TimeoutExpired:
@@ -84,6 +84,6 @@ def build() -> Path:
     return binary
 
 
-def _go_wanted() -> str:
+def _read_required_go_version() -> str:
     match = re.search(r"^go (\S+)", (MODULE / "go.mod").read_text(), re.M)
     return match[1] if match else "a current version"

@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
 
-BLOCK = 64 * 1024
+CHUNK_BYTES = 64 * 1024
 """The maximum chunk size, well below gRPC's limit of 4 MiB per message."""
 POLL_S = 0.1
 
 
-async def pieces(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
+async def stream_chunks(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
     """Yield a log in chunks that may split lines.
 
     Parameters
@@ -22,9 +22,9 @@ async def pieces(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGener
         Called before each poll to decide whether to continue. A truncated log is reread from the start.
     """
     end = _size(log)
-    position = _start_of_last(log, tail, end) if tail >= 0 else 0
+    position = _find_tail_offset(log, tail, end) if tail >= 0 else 0
     while True:
-        while position < end and (block := _read(log, position, min(BLOCK, end - position))):
+        while position < end and (block := _read(log, position, min(CHUNK_BYTES, end - position))):
             position += len(block)
             yield block
         if not follow():
@@ -35,14 +35,14 @@ async def pieces(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGener
             position = 0
 
 
-def _start_of_last(log: Path, lines: int, end: int) -> int:
+def _find_tail_offset(log: Path, lines: int, end: int) -> int:
     """Return the offset of the last `lines` lines before ``end``, counting an unterminated line."""
     if lines == 0:
         return end
     position = end
     remaining = lines
     while position > 0:
-        size = min(BLOCK, position)
+        size = min(CHUNK_BYTES, position)
         block = _read(log, position - size, size)
         if position == end and block.endswith(b"\n"):
             remaining += 1

@@ -16,17 +16,17 @@ from pathlib import Path
 
 
 @dataclass(frozen=True)
-class Wish:
+class ContainerLogOptions:
     """The options of a log request. `since` is a Unix time; `previous` selects the run before the last restart."""
 
     tail: int | None = None
     follow: bool = False
     previous: bool = False
-    stamped: bool = False
+    timestamps: bool = False
     since: float = -math.inf
 
     @classmethod
-    def of(cls, query: Mapping[str, str]) -> Wish:
+    def from_query(cls, query: Mapping[str, str]) -> ContainerLogOptions:
         """Parse the query parameters. Raise `ValueError` for an invalid number or timestamp."""
         since = time.time() - float(query.get("sinceSeconds") or math.inf)
         if text := query.get("sinceTime"):
@@ -38,26 +38,26 @@ class Wish:
         return cls(tail, follow, previous, timestamps, since)
 
 
-class Output:
+class ContainerLog:
     """A log file that successive runs of a container append to."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._begins = [self._size()]
-        self._seen: list[tuple[int, float]] = []
+        self._run_offsets = [self._size()]
+        self._checkpoints: list[tuple[int, float]] = []
 
-    def look(self) -> int:
+    def poll(self) -> int:
         """Return the file size, recording the modification time if the file has grown."""
         size = self._size()
-        if size > (self._seen[-1][0] if self._seen else 0):
-            self._seen.append((size, self._path.stat().st_mtime))
+        if size > (self._checkpoints[-1][0] if self._checkpoints else 0):
+            self._checkpoints.append((size, self._path.stat().st_mtime))
         return size
 
-    def run_again(self) -> None:
+    def mark_restart(self) -> None:
         """Record that later output belongs to a new run."""
-        self._begins.append(self.look())
+        self._run_offsets.append(self.poll())
 
-    def read(self, wish: Wish, after: int | None = None) -> tuple[bytes, int]:
+    def read(self, options: ContainerLogOptions, after: int | None = None) -> tuple[bytes, int]:
         """Return the selected complete lines and their end offset. `after` resumes from an earlier offset.
 
         Raises
@@ -65,9 +65,9 @@ class Output:
         LookupError
             The previous run was requested, but the container has not restarted.
         """
-        if wish.previous and len(self._begins) < 2:
+        if options.previous and len(self._run_offsets) < 2:
             raise LookupError("previous terminated container not found")
-        begin, end = self._begins[-2:] if wish.previous else (self._begins[-1], self.look())
+        begin, end = self._run_offsets[-2:] if options.previous else (self._run_offsets[-1], self.poll())
         offset = begin if after is None else after
         lines = []
         if end > offset:
@@ -76,15 +76,17 @@ class Output:
                 *complete_lines, _ = file.read(end - offset).split(b"\n")
             for line in complete_lines:
                 offset += len(line) + 1
-                written_at = self._seen[bisect_left(self._seen, (offset,))][1]
-                if written_at >= wish.since:
-                    lines.append((_stamp(written_at) if wish.stamped else b"") + line + b"\n")
-        first = 0 if wish.tail is None or after is not None else max(0, len(lines) - wish.tail)
+                written_at = self._checkpoints[bisect_left(self._checkpoints, (offset,))][1]
+                if written_at >= options.since:
+                    lines.append(
+                        (_format_timestamp(written_at) if options.timestamps else b"") + line + b"\n"
+                    )
+        first = 0 if options.tail is None or after is not None else max(0, len(lines) - options.tail)
         return b"".join(lines[first:]), offset
 
     def _size(self) -> int:
         return self._path.stat().st_size if self._path.exists() else 0
 
 
-def _stamp(at: float) -> bytes:
-    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%S.%f}000Z ".encode()
+def _format_timestamp(written_at: float) -> bytes:
+    return f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%dT%H:%M:%S.%f}000Z ".encode()

@@ -19,21 +19,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-_REGISTER = "processes"
+_REGISTRY_DIR = "processes"
 _START_TOLERANCE_S = 1.0
 """Start times of one process read twice may differ by rounding (macOS: whole seconds)."""
 
 
-class Ownership(Protocol):
+class ProcessAttribution(Protocol):
     """The part of `Fabric` that maps processes to machines."""
 
-    def own(self, pid: int, machine: str) -> None: ...
+    def register_process(self, pid: int, machine: str) -> None: ...
 
-    def disown(self, pid: int) -> None: ...
+    def unregister_process(self, pid: int) -> None: ...
 
 
 @dataclass(frozen=True)
-class Leftover:
+class OrphanProcess:
     """A registered process of an earlier supervisor that still runs."""
 
     name: str
@@ -42,7 +42,7 @@ class Leftover:
     machine: str | None
 
 
-class Child:
+class ChildProcess:
     """A running or exited child process."""
 
     def __init__(
@@ -52,7 +52,7 @@ class Child:
         self.log = log
         self.machine = machine
         self._process = process
-        self._ended = asyncio.Event()
+        self._exited = asyncio.Event()
 
     @property
     def pid(self) -> int:
@@ -62,16 +62,16 @@ class Child:
     @property
     def returncode(self) -> int | None:
         """Exit status; negative for a signal, None while it runs."""
-        return self._process.returncode if self._ended.is_set() else None
+        return self._process.returncode if self._exited.is_set() else None
 
     @property
     def running(self) -> bool:
         """Whether the process has not exited. A paused process counts as running."""
-        return not self._ended.is_set()
+        return not self._exited.is_set()
 
     async def wait(self) -> int:
         """Wait for the process to exit and return its status."""
-        await self._ended.wait()
+        await self._exited.wait()
         code = self._process.returncode
         assert code is not None
         return code
@@ -86,7 +86,7 @@ _NEW_USER = 0x10000000
 _SET_PDEATHSIG = 1
 
 
-def _preparation(hostname: str | None) -> Callable[[], None] | None:
+def _make_preexec_fn(hostname: str | None) -> Callable[[], None] | None:
     """Return a hook that sets the child's hostname and parent-death signal, or None outside Linux."""
     if not sys.platform.startswith("linux"):
         return None
@@ -109,7 +109,7 @@ def _preparation(hostname: str | None) -> Callable[[], None] | None:
     return prepare
 
 
-def _start_time(pid: int) -> float | None:
+def _read_start_time(pid: int) -> float | None:
     import psutil
 
     try:
@@ -137,11 +137,11 @@ class ProcessTable:
         Notified of each process's machine, so that traffic is attributed to its source.
     """
 
-    def __init__(self, state_dir: Path, ownership: Ownership | None = None) -> None:
-        self._register = state_dir / _REGISTER
-        self._register.mkdir(parents=True, exist_ok=True)
+    def __init__(self, state_dir: Path, ownership: ProcessAttribution | None = None) -> None:
+        self._registry_dir = state_dir / _REGISTRY_DIR
+        self._registry_dir.mkdir(parents=True, exist_ok=True)
         self._ownership = ownership
-        self._children: dict[str, Child] = {}
+        self._children: dict[str, ChildProcess] = {}
         self._starting: set[str] = set()
         self._watchers: set[asyncio.Task[None]] = set()
 
@@ -155,7 +155,7 @@ class ProcessTable:
         machine: str | None = None,
         cwd: Path | None = None,
         hostname: str | None = None,
-    ) -> Child:
+    ) -> ChildProcess:
         """Start a program in a new process group, appending its output to ``log``.
 
         Parameters
@@ -184,16 +184,16 @@ class ProcessTable:
         machine: str | None,
         cwd: Path | None,
         hostname: str | None,
-    ) -> Child:
-        if name in self._starting or self._running(name) is not None:
+    ) -> ChildProcess:
+        if name in self._starting or self._get_running(name) is not None:
             raise RuntimeError(f"process {name} is already running")
         self._starting.add(name)
         try:
-            return await self._started(name, argv, env, log, machine, cwd, hostname)
+            return await self._start_and_register(name, argv, env, log, machine, cwd, hostname)
         finally:
             self._starting.discard(name)
 
-    async def _started(
+    async def _start_and_register(
         self,
         name: str,
         argv: Sequence[str],
@@ -202,7 +202,7 @@ class ProcessTable:
         machine: str | None,
         cwd: Path | None,
         hostname: str | None,
-    ) -> Child:
+    ) -> ChildProcess:
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("ab") as output:
             process = await asyncio.create_subprocess_exec(
@@ -213,57 +213,57 @@ class ProcessTable:
                 env=None if env is None else dict(env),
                 cwd=cwd,
                 process_group=0,
-                preexec_fn=_preparation(hostname),
+                preexec_fn=_make_preexec_fn(hostname),
             )
         if self._ownership is not None and machine is not None:
-            self._ownership.own(process.pid, machine)
-        child = Child(name, process, log, machine)
+            self._ownership.register_process(process.pid, machine)
+        child = ChildProcess(name, process, log, machine)
         self._children[name] = child
-        self._enter(child)
+        self._write_record(child)
         watcher = asyncio.create_task(self._watch(child), name=f"end of {name}")
         self._watchers.add(watcher)
         watcher.add_done_callback(self._watchers.discard)
         return child
 
-    def _entry(self, name: str) -> Path:
-        return self._register / f"{name.replace('/', '_')}.json"
+    def _get_record_path(self, name: str) -> Path:
+        return self._registry_dir / f"{name.replace('/', '_')}.json"
 
-    def _enter(self, child: Child) -> None:
+    def _write_record(self, child: ChildProcess) -> None:
         record = {
             "name": child.name,
             "pid": child.pid,
-            "started": _start_time(child.pid),
+            "started": _read_start_time(child.pid),
             "machine": child.machine,
         }
-        path = self._entry(child.name)
+        path = self._get_record_path(child.name)
         temporary = path.with_suffix(".new")
         temporary.write_text(json.dumps(record))
         temporary.replace(path)
 
-    async def _watch(self, child: Child) -> None:
+    async def _watch(self, child: ChildProcess) -> None:
         await child._process.wait()
         if self._ownership is not None:
-            self._ownership.disown(child.pid)
+            self._ownership.unregister_process(child.pid)
         if self._children.get(child.name) is child:
-            self._entry(child.name).unlink(missing_ok=True)
-        child._ended.set()
+            self._get_record_path(child.name).unlink(missing_ok=True)
+        child._exited.set()
 
-    def get(self, name: str) -> Child | None:
+    def get(self, name: str) -> ChildProcess | None:
         """Return the latest process with this name, even if it has exited, or None."""
         return self._children.get(name)
 
-    def running(self, machine: str | None = None) -> list[Child]:
+    def running(self, machine: str | None = None) -> list[ChildProcess]:
         """Return the running processes sorted by name, optionally only those of one machine."""
         children = [c for c in self._children.values() if c.running and machine in (None, c.machine)]
         return sorted(children, key=lambda child: child.name)
 
-    def _running(self, name: str) -> Child | None:
+    def _get_running(self, name: str) -> ChildProcess | None:
         child = self._children.get(name)
         return child if child is not None and child.running else None
 
     async def kill(self, name: str) -> None:
         """Send SIGKILL to a process group and wait for the process to exit. Do nothing if it is not running."""
-        child = self._running(name)
+        child = self._get_running(name)
         if child is None:
             return
         _signal_group(child.pid, signal.SIGKILL)
@@ -271,7 +271,7 @@ class ProcessTable:
 
     async def terminate(self, name: str, grace_s: float = 10.0) -> None:
         """Send SIGTERM, escalate to SIGKILL after ``grace_s`` seconds, and wait for the process to exit."""
-        child = self._running(name)
+        child = self._get_running(name)
         if child is None:
             return
         _signal_group(child.pid, signal.SIGCONT)
@@ -292,7 +292,7 @@ class ProcessTable:
 
     def send(self, name: str, signum: int) -> None:
         """Send a signal to a process group. Raise `RuntimeError` if the process is not running."""
-        child = self._running(name)
+        child = self._get_running(name)
         if child is None:
             raise RuntimeError(f"process {name} is not running")
         _signal_group(child.pid, signum)
@@ -303,38 +303,38 @@ class ProcessTable:
         await asyncio.gather(*self._watchers)
 
 
-def leftovers(state_dir: Path) -> list[Leftover]:
+def find_orphans(state_dir: Path) -> list[OrphanProcess]:
     """Return registered processes that are still running. Start times are compared to detect PID reuse."""
     orphans = []
-    for entry in sorted((state_dir / _REGISTER).glob("*.json")):
+    for entry in sorted((state_dir / _REGISTRY_DIR).glob("*.json")):
         try:
             record = json.loads(entry.read_text())
             pid, started = int(record["pid"]), record["started"]
             name, machine = str(record["name"]), record["machine"]
         except (OSError, ValueError, KeyError, TypeError):
             continue
-        actual_start = _start_time(pid)
+        actual_start = _read_start_time(pid)
         if (
             started is not None
             and actual_start is not None
             and abs(actual_start - started) <= _START_TOLERANCE_S
         ):
-            orphans.append(Leftover(name, pid, started, machine))
+            orphans.append(OrphanProcess(name, pid, started, machine))
     return orphans
 
 
-def clean(state_dir: Path) -> list[Leftover]:
+def clean(state_dir: Path) -> list[OrphanProcess]:
     """Kill and return the orphans of an earlier supervisor, and clear the registry."""
-    orphans = leftovers(state_dir)
+    orphans = find_orphans(state_dir)
     for orphan in orphans:
         _signal_group(orphan.pid, signal.SIGKILL)
-    _await_end([orphan.pid for orphan in orphans])
-    for entry in (state_dir / _REGISTER).glob("*.json"):
+    _wait_for_exit([orphan.pid for orphan in orphans])
+    for entry in (state_dir / _REGISTRY_DIR).glob("*.json"):
         entry.unlink(missing_ok=True)
     return orphans
 
 
-def _await_end(pids: Sequence[int], deadline_s: float = 10.0) -> None:
+def _wait_for_exit(pids: Sequence[int], deadline_s: float = 10.0) -> None:
     import psutil
 
     processes = []
@@ -342,7 +342,7 @@ def _await_end(pids: Sequence[int], deadline_s: float = 10.0) -> None:
         with contextlib.suppress(psutil.Error):
             processes.append(psutil.Process(pid))
     _, alive = psutil.wait_procs(processes, timeout=deadline_s)
-    zombies = {p.pid for p in alive if _start_time(p.pid) is None}
+    zombies = {p.pid for p in alive if _read_start_time(p.pid) is None}
     stuck = sorted(p.pid for p in alive if p.pid not in zombies)
     if stuck:
         raise RuntimeError(f"processes {stuck} did not exit within {deadline_s:g} s of SIGKILL")

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-AGAIN_S = 30.0
+CANCEL_RETRY_S = 30.0
 """Longer than the cleanup of any task."""
 
 
-async def end(task: asyncio.Task[Any] | None) -> None:
+async def cancel_and_wait(task: asyncio.Task[Any] | None) -> None:
     """Cancel a task and wait for it to finish, ignoring its outcome.
 
     Awaiting the task under ``suppress(CancelledError)`` would also swallow a cancellation of the caller. The
@@ -21,10 +21,10 @@ async def end(task: asyncio.Task[Any] | None) -> None:
         return
     while not task.done():
         task.cancel()
-        await asyncio.wait([task], timeout=AGAIN_S)
+        await asyncio.wait([task], timeout=CANCEL_RETRY_S)
 
 
-async def again_and_again(work: Callable[[], Awaitable[object]], pause_s: float = 0.1) -> None:
+async def repeat_forever(work: Callable[[], Awaitable[object]], pause_s: float = 0.1) -> None:
     """Run `work` repeatedly until cancelled."""
     while True:
         await work()

@@ -54,7 +54,7 @@ class Disk:
         self.format()
         if not partitions:
             self.user_partitions = [volume for volume in self.user_partitions if volume.disk != self.device]
-            self._record.unlink(missing_ok=True)
+            self._boot_record_path.unlink(missing_ok=True)
 
     @property
     def node_id(self) -> str:
@@ -72,36 +72,38 @@ class Disk:
     # --- images
 
     @property
-    def _record(self) -> Path:
+    def _boot_record_path(self) -> Path:
         return self._directory / "BOOT.json"
 
-    def _image(self) -> dict[str, Any]:
-        if not self._record.exists():
+    def _read_boot_record(self) -> dict[str, Any]:
+        if not self._boot_record_path.exists():
             preinstalled = {"version": self._hardware.talos, "schematic": self._hardware.extensions.schematic}
             return preinstalled if self._hardware.installed else {}
-        image: dict[str, Any] = json.loads(self._record.read_text())
+        image: dict[str, Any] = json.loads(self._boot_record_path.read_text())
         return image
 
     @property
     def installed(self) -> bool:
         """Whether Talos is installed."""
-        return bool(self._image())
+        return bool(self._read_boot_record())
 
     @property
     def version(self) -> str:
         """The Talos version of the installed image, or of the boot medium before installation."""
-        return str(self._image().get("version", self._hardware.talos))
+        return str(self._read_boot_record().get("version", self._hardware.talos))
 
     @property
     def schematic(self) -> str:
         """The schematic ID of the booted image; empty if it has none."""
-        return str(self._image().get("schematic", ""))
+        return str(self._read_boot_record().get("schematic", ""))
 
     @property
     def extensions(self) -> Extensions:
         """The booted extensions. Their names are known only for the schematic of the preinstalled image."""
         preinstalled = self._hardware.extensions
-        if not self._record.exists() or (self.schematic and self.schematic == preinstalled.schematic):
+        if not self._boot_record_path.exists() or (
+            self.schematic and self.schematic == preinstalled.schematic
+        ):
             return preinstalled
         return Extensions(schematic=self.schematic)
 
@@ -119,25 +121,28 @@ class Disk:
     def install(self, version: str, schematic: str = "", device: str = "") -> None:
         """Install Talos on the disk at path ``device``, by default the first disk."""
         (self._directory / "DEVICE").write_text(device.removeprefix("/dev/"))
-        private_file.write(self._record, json.dumps({"version": version, "schematic": schematic}))
+        private_file.write(self._boot_record_path, json.dumps({"version": version, "schematic": schematic}))
 
     def stage(self, version: str, schematic: str = "") -> None:
         """Stage an image for the next boot."""
-        private_file.write(self._record, json.dumps(self._image() | {"next": [version, schematic]}))
+        private_file.write(
+            self._boot_record_path, json.dumps(self._read_boot_record() | {"next": [version, schematic]})
+        )
 
     def revert(self) -> bool:
         """Stage the image that ran before the last upgrade. Return False if there is none."""
-        image = self._image()
+        image = self._read_boot_record()
         if "previous" in image:
             self.stage(*image["previous"])
         return "previous" in image
 
     def boot(self) -> None:
         """Activate the staged image, if any."""
-        image = self._image()
+        image = self._read_boot_record()
         if "next" in image:
             version, schematic = image["next"]
             previous = [self.version, self.schematic]
             private_file.write(
-                self._record, json.dumps({"version": version, "schematic": schematic, "previous": previous})
+                self._boot_record_path,
+                json.dumps({"version": version, "schematic": schematic, "previous": previous}),
             )

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.kubespan.service import MeshNode, mesh_endpoint
-from meshlab.emulate.network.api_faults import Weather
+from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.emulate.talos.disk import Disk
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.timings import Timings
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
     from meshlab.emulate.cosi.store import ResourceStore
     from meshlab.emulate.etcd.client import EtcdClient
-    from meshlab.emulate.etcd.member import Exposure
+    from meshlab.emulate.etcd.member import EtcdPortRelay
     from meshlab.emulate.talos.log import EventLog, KernelLog, ServiceTable
-    from meshlab.emulate.talos.request import Request
+    from meshlab.emulate.talos.request import LifecycleRequest
     from meshlab.live.secret import Secret
     from meshlab.live.talos.config_view import ConfigView
 
@@ -43,7 +43,7 @@ Stage = Literal[
 ]
 
 
-class Api(Protocol):
+class TalosApiProtocol(Protocol):
     """The interface of `api.server.TalosApi`."""
 
     @property
@@ -58,7 +58,7 @@ class Api(Protocol):
     ) -> AsyncGenerator[Any, None]: ...
 
 
-class Flaw(NamedTuple):
+class CertificateDefect(NamedTuple):
     """Defects to inject into an etcd certificate.
 
     ``ahead`` is the issuer's clock skew. ``misnamed`` issues the certificate for the wrong address. ``foreign``
@@ -70,13 +70,13 @@ class Flaw(NamedTuple):
     foreign: bool = False
 
 
-class Etcd(Protocol):
+class EtcdServiceProtocol(Protocol):
     """The interface of `etcd.EtcdService`."""
 
     initial_cluster: dict[str, str]
     """Peer URL by member name, for the process that is about to start."""
     running: bool
-    flaw: Flaw
+    certificate_defect: CertificateDefect
     voting: asyncio.Event
 
     @property
@@ -96,7 +96,7 @@ class Etcd(Protocol):
 
 
 @dataclass(frozen=True)
-class Running:
+class MachineProcess:
     """The process of a service or container. For a container, `pod` is ``namespace/name``."""
 
     name: str
@@ -107,7 +107,7 @@ class Running:
     exited: bool = False
 
 
-class Host(Protocol):
+class MachineProtocol(Protocol):
     """The interface of `machine.Machine` that its components and other machines use."""
 
     hardware: Hardware
@@ -136,9 +136,9 @@ class Host(Protocol):
     @property
     def mesh(self) -> MeshNode | None: ...
     @property
-    def etcd(self) -> Etcd | None: ...
+    def etcd(self) -> EtcdServiceProtocol | None: ...
     @property
-    def api(self) -> Api: ...
+    def api(self) -> TalosApiProtocol: ...
     @property
     def events(self) -> EventLog: ...
     @property
@@ -158,7 +158,7 @@ class Host(Protocol):
     @property
     def hostname(self) -> str: ...
 
-    called: str
+    omni_hostname: str
 
     @property
     def restarting(self) -> bool: ...
@@ -168,13 +168,13 @@ class Host(Protocol):
     @property
     def talos_version(self) -> str: ...
     @property
-    def joined(self) -> str: ...
-    def request(self, request: Request) -> None: ...
-    def validated(self, text: str) -> ConfigView: ...
+    def siderolink_address(self) -> str: ...
+    def request(self, request: LifecycleRequest) -> None: ...
+    def validate_config(self, text: str) -> ConfigView: ...
     def configure(self, text: str, *, save: bool = True) -> None: ...
-    def try_out(self, text: str, seconds: float) -> None: ...
-    def end_trial(self) -> None: ...
-    def node_is(self, ready: bool) -> None: ...
+    def try_config(self, text: str, seconds: float) -> None: ...
+    def cancel_config_rollback(self) -> None: ...
+    def set_node_ready(self, ready: bool) -> None: ...
     def save_config(self, text: str) -> None: ...
     async def restart_kubelet(self) -> None: ...
     async def power_on(self) -> None: ...
@@ -185,46 +185,48 @@ class Host(Protocol):
 class MachineHooks(Protocol):
     """Starts and stops the real processes and services of a machine."""
 
-    async def start_etcd(self, machine: Host, bootstrap: bool) -> None:
+    async def start_etcd(self, machine: MachineProtocol, bootstrap: bool) -> None:
         """Start etcd: as a new cluster if ``bootstrap``, otherwise from existing data or as a newly added member.
 
         ``machine.etcd.initial_cluster`` holds the initial members.
         """
 
-    async def stop_etcd(self, machine: Host, wipe: bool) -> None:
+    async def stop_etcd(self, machine: MachineProtocol, wipe: bool) -> None:
         """Stop etcd if it is running. With ``wipe``, also delete its data."""
 
-    def etcd_ended(self, machine: Host) -> bool:
+    def has_etcd_exited(self, machine: MachineProtocol) -> bool:
         """Return whether the etcd process has exited unexpectedly."""
 
-    def etcd(self, machine: Host) -> EtcdClient | None:
+    def get_etcd_client(self, machine: MachineProtocol) -> EtcdClient | None:
         """Return a client for the machine's running member, or None. The caller must not close it."""
 
-    async def start_control_plane(self, machine: Host) -> None:
+    async def start_control_plane(self, machine: MachineProtocol) -> None:
         """Start the API server, controller manager and scheduler. etcd must already be serving."""
 
-    async def stop_control_plane(self, machine: Host) -> None:
+    async def stop_control_plane(self, machine: MachineProtocol) -> None:
         """Stop the control-plane components if they are running."""
 
-    async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
+    async def list_objects(
+        self, machine: MachineProtocol, plural: str, namespace: str = ""
+    ) -> list[dict[str, Any]] | None:
         """List Kubernetes objects from a control-plane node. Return None if these hooks run no Kubernetes."""
 
-    async def start_kubelet(self, machine: Host) -> None:
+    async def start_kubelet(self, machine: MachineProtocol) -> None:
         """Start the kubelet. The API server may not be available yet."""
 
-    async def restart_kubelet(self, machine: Host) -> None:
+    async def restart_kubelet(self, machine: MachineProtocol) -> None:
         """Restart the kubelet without stopping its pods."""
 
-    def running(self, machine: Host) -> list[Running]:
+    def list_processes(self, machine: MachineProtocol) -> list[MachineProcess]:
         """Return the machine's real processes."""
 
-    def node_changed(self, machine: Host) -> None:
+    def sync_node(self, machine: MachineProtocol) -> None:
         """Update the Kubernetes Node from the current machine configuration."""
 
-    async def stop_kubelet(self, machine: Host) -> None:
+    async def stop_kubelet(self, machine: MachineProtocol) -> None:
         """Stop the kubelet and its pods."""
 
-    def service_log(self, machine: Host, service: str) -> Path | None:
+    def get_service_log_path(self, machine: MachineProtocol, service: str) -> Path | None:
         """Return the log file of a service's process. The file may not exist yet.
 
         Return None for a service without a real process, whose log is kept in memory.
@@ -234,43 +236,45 @@ class MachineHooks(Protocol):
 class NoHooks:
     """Hooks that start no processes, for running a machine without etcd or Kubernetes."""
 
-    async def start_etcd(self, machine: Host, bootstrap: bool) -> None:
+    async def start_etcd(self, machine: MachineProtocol, bootstrap: bool) -> None:
         """Do nothing."""
 
-    async def stop_etcd(self, machine: Host, wipe: bool) -> None:
+    async def stop_etcd(self, machine: MachineProtocol, wipe: bool) -> None:
         """Do nothing."""
 
-    def etcd_ended(self, machine: Host) -> bool:
+    def has_etcd_exited(self, machine: MachineProtocol) -> bool:
         return False
 
-    def etcd(self, machine: Host) -> EtcdClient | None:
+    def get_etcd_client(self, machine: MachineProtocol) -> EtcdClient | None:
         return None
 
-    async def start_control_plane(self, machine: Host) -> None:
+    async def start_control_plane(self, machine: MachineProtocol) -> None:
         """Do nothing."""
 
-    async def stop_control_plane(self, machine: Host) -> None:
+    async def stop_control_plane(self, machine: MachineProtocol) -> None:
         """Do nothing."""
 
-    async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
+    async def list_objects(
+        self, machine: MachineProtocol, plural: str, namespace: str = ""
+    ) -> list[dict[str, Any]] | None:
         return None
 
-    async def start_kubelet(self, machine: Host) -> None:
+    async def start_kubelet(self, machine: MachineProtocol) -> None:
         """Do nothing."""
 
-    async def restart_kubelet(self, machine: Host) -> None:
+    async def restart_kubelet(self, machine: MachineProtocol) -> None:
         """Do nothing."""
 
-    def running(self, machine: Host) -> list[Running]:
+    def list_processes(self, machine: MachineProtocol) -> list[MachineProcess]:
         return []
 
-    def node_changed(self, machine: Host) -> None:
+    def sync_node(self, machine: MachineProtocol) -> None:
         """Do nothing."""
 
-    async def stop_kubelet(self, machine: Host) -> None:
+    async def stop_kubelet(self, machine: MachineProtocol) -> None:
         """Do nothing."""
 
-    def service_log(self, machine: Host, service: str) -> Path | None:
+    def get_service_log_path(self, machine: MachineProtocol, service: str) -> Path | None:
         return None
 
 
@@ -296,12 +300,12 @@ class Site:
     hooks: MachineHooks
     discovery: DiscoveryService = field(default_factory=DiscoveryService)
     timings: Timings = field(default_factory=Timings)
-    exposure: Exposure | None = None
+    exposure: EtcdPortRelay | None = None
     reachable_by: Callable[[str, str], bool] = lambda source, target: True
-    weather: Weather = field(default_factory=Weather)
-    switched_off: Callable[[Host], None] = lambda machine: None
-    join: Callable[[Host, str, Secret[str]], Awaitable[str]] | None = None
-    machines: dict[str, Host] = field(default_factory=dict)
+    api_faults: ApiFaultInjector = field(default_factory=ApiFaultInjector)
+    on_shutdown: Callable[[MachineProtocol], None] = lambda machine: None
+    join: Callable[[MachineProtocol, str, Secret[str]], Awaitable[str]] | None = None
+    machines: dict[str, MachineProtocol] = field(default_factory=dict)
     etcd_membership: asyncio.Lock = field(default_factory=asyncio.Lock)
     planned_addresses: tuple[str, ...] = ()
 
@@ -315,11 +319,11 @@ class Site:
         machine = self.machines.get(target)
         return machine is not None and machine.powered and self.reachable_by(source, target)
 
-    def both_ways(self, one: str, other: str) -> bool:
+    def can_connect(self, first: str, second: str) -> bool:
         """Return whether packets flow between two machines in both directions."""
-        return self.reachable(one, other) and self.reachable(other, one)
+        return self.reachable(first, second) and self.reachable(second, first)
 
-    def known_to(self, machine: Host) -> list[Host]:
+    def list_known_control_planes(self, machine: MachineProtocol) -> list[MachineProtocol]:
         """Return the control-plane nodes that a machine knows: itself, discovered members and the cluster endpoint.
 
         Names are never resolved, so that nothing depends on a DNS zone that is slow to update or private to
@@ -329,7 +333,7 @@ class Site:
         config = machine.config
         if config is None:
             return []
-        endpoint = self._at_endpoint(config)
+        endpoint = self._find_endpoint_machine(config)
         members = machine.store.specs(MEMBER)
         return [
             other
@@ -339,24 +343,24 @@ class Site:
             and (other is machine or other is endpoint or other.hostname in members)
         ]
 
-    def finds_api(self, machine: Host) -> bool:
+    def knows_api_server(self, machine: MachineProtocol) -> bool:
         """Return whether the kubelet has an API server address.
 
         With KubePrism, any known control-plane node counts. Without it, only the cluster endpoint does.
         """
         config = machine.config
         if config is None or not config.at("machine.features.kubePrism.enabled"):
-            return config is not None and self._at_endpoint(config) is not None
-        return bool(self.known_to(machine))
+            return config is not None and self._find_endpoint_machine(config) is not None
+        return bool(self.list_known_control_planes(machine))
 
-    def _at_endpoint(self, config: ConfigView) -> Host | None:
+    def _find_endpoint_machine(self, config: ConfigView) -> MachineProtocol | None:
         host = urlsplit(str(config.at("cluster.controlPlane.endpoint"))).hostname
         for machine in self.machines.values():
             if host in (machine.hardware.address, machine.hardware.external_address):
                 return machine
         return None
 
-    def find(self, target: str) -> Host | None:
+    def find(self, target: str) -> MachineProtocol | None:
         """Find a machine by address, name or hostname."""
         for machine in self.machines.values():
             if target in (
@@ -374,7 +378,9 @@ class Site:
         for machine in self.machines.values():
             if sender is None or machine.mesh is None:
                 continue
-            if endpoint in self._endpoints(sender, machine) and self.reachable(source, machine.name):
+            if endpoint in self._list_routable_endpoints(sender, machine) and self.reachable(
+                source, machine.name
+            ):
                 return machine.mesh
         return None
 
@@ -385,10 +391,10 @@ class Site:
         is_direct = sender.location == receiver.location or sender.external_address is None
         return mesh_endpoint(sender.address if is_direct else str(sender.external_address))
 
-    def _endpoints(self, here: Host, there: Host) -> list[str]:
-        sender = here.hardware
-        receiver = there.hardware
-        announced = there.config.extra_announced_endpoints if there.config is not None else []
+    def _list_routable_endpoints(self, source: MachineProtocol, target: MachineProtocol) -> list[str]:
+        sender = source.hardware
+        receiver = target.hardware
+        announced = target.config.extra_announced_endpoints if target.config is not None else []
         endpoints = list(announced)
         if receiver.external_address is not None:
             endpoints.append(mesh_endpoint(receiver.external_address))

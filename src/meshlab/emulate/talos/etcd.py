@@ -11,21 +11,21 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.etcd.restore import restore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.network.addresses import cluster_address, loopback
-from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.talos.environment import Flaw
+from meshlab.emulate.processes.tasks import cancel_and_wait
+from meshlab.emulate.talos.environment import CertificateDefect
 from meshlab.live._generated import talos_etcd_pb2
 from meshlab.live.talos import resources as types
 
 if TYPE_CHECKING:
     from meshlab.emulate.etcd.client import EtcdClient
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 etcd_pb: Any = talos_etcd_pb2
 
 PEER_PORT = 2380
 
 
-class EtcdNotHere(Exception):
+class EtcdNotRunningError(Exception):
     """The call needs a running etcd on this machine."""
 
 
@@ -42,15 +42,15 @@ class EtcdService:
         The defects to inject into this member's certificate.
     """
 
-    def __init__(self, machine: Host) -> None:
+    def __init__(self, machine: MachineProtocol) -> None:
         self._machine = machine
         self._task: asyncio.Task[None] | None = None
-        self._go = asyncio.Event()
+        self._bootstrap_requested = asyncio.Event()
         self._bootstrap = self._recover = self._skip_hash_check = False
         self.initial_cluster: dict[str, str] = {}
         self.running = False
-        self.promoted = True
-        self.flaw = Flaw()
+        self.allow_promotion = True
+        self.certificate_defect = CertificateDefect()
         self.voting = asyncio.Event()
 
     @property
@@ -77,9 +77,9 @@ class EtcdService:
 
     def client(self) -> EtcdClient:
         """Return a client for the local member. Raise `EtcdNotRunningError` if it is not running."""
-        client = self._machine.site.hooks.etcd(self._machine) if self.running else None
+        client = self._machine.site.hooks.get_etcd_client(self._machine) if self.running else None
         if client is None:
-            raise EtcdNotHere("etcd is not running on this machine")
+            raise EtcdNotRunningError("etcd is not running on this machine")
         return client
 
     def any_client(self) -> EtcdClient:
@@ -88,7 +88,7 @@ class EtcdService:
         Talos shuffles the known control-plane nodes. The emulator always prefers a remote member, to expose
         callers that wrongly assume the local one.
         """
-        for _, client in self._candidates():
+        for _, client in self._list_voting_peers():
             return client
         return self.client()
 
@@ -106,11 +106,11 @@ class EtcdService:
         self._bootstrap = True
         self._recover = recover
         self._skip_hash_check = skip_hash_check
-        self._go.set()
+        self._bootstrap_requested.set()
 
     async def stop(self, *, wipe: bool = False) -> None:
         """Stop the service and its process."""
-        await end(self._task)
+        await cancel_and_wait(self._task)
         self._task = None
         await self._machine.site.hooks.stop_etcd(self._machine, wipe)
         self.running = False
@@ -138,7 +138,7 @@ class EtcdService:
                 elif not await self._join():
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(self._machine.site.timings.etcd_join_retry_s):
-                            await self._go.wait()
+                            await self._bootstrap_requested.wait()
         await self._watch_health()
 
     async def _restore(self) -> None:
@@ -153,7 +153,7 @@ class EtcdService:
         self.running = True
         self._machine.services.set("etcd", "Running", "Started task etcd")
 
-    def _candidates(self) -> list[tuple[Host, EtcdClient]]:
+    def _list_voting_peers(self) -> list[tuple[MachineProtocol, EtcdClient]]:
         """Return the discovered, reachable control-plane nodes that run a voting member, with their clients.
 
         Learners reject nearly every request, and the real etcd client then tries the next member.
@@ -173,16 +173,16 @@ class EtcdService:
                 or not other.etcd.voting.is_set()
             ):
                 continue
-            client = site.hooks.etcd(other) if site.both_ways(machine.name, other.name) else None
+            client = site.hooks.get_etcd_client(other) if site.can_connect(machine.name, other.name) else None
             if client is not None:
                 peers.append((other, client))
         return peers
 
     async def _join(self) -> bool:
-        for _, client in self._candidates():
+        for _, client in self._list_voting_peers():
             try:
                 async with self._machine.site.etcd_membership:
-                    await self._add_by(client)
+                    await self._add_as_learner(client)
             except (EtcdUnavailable, EtcdError) as error:
                 self._machine.kernel.write(f"etcd join: {error}")
             else:
@@ -190,7 +190,7 @@ class EtcdService:
                 return True
         return False
 
-    async def _add_by(self, client: EtcdClient) -> None:
+    async def _add_as_learner(self, client: EtcdClient) -> None:
         members = await client.member_list()
         for member in members:
             if member.name == self._machine.name or self.peer_url in member.peer_urls:
@@ -208,11 +208,11 @@ class EtcdService:
         timings = self._machine.site.timings
         while True:
             healthy = False
-            if self._machine.site.hooks.etcd_ended(self._machine):
-                await self._start_anew()
+            if self._machine.site.hooks.has_etcd_exited(self._machine):
+                await self._restart()
             try:
-                healthy = await self._look()
-            except (EtcdUnavailable, EtcdError, EtcdNotHere, OSError) as error:
+                healthy = await self._check_health()
+            except (EtcdUnavailable, EtcdError, EtcdNotRunningError, OSError) as error:
                 self._machine.services.set("etcd", "Running", str(error), healthy=False)
             else:
                 message = "Health check successful" if healthy else "not a voting member yet"
@@ -221,7 +221,7 @@ class EtcdService:
                 self.voting.set()
             await asyncio.sleep(timings.etcd_health_period_s if healthy else timings.etcd_promote_retry_s)
 
-    async def _start_anew(self) -> None:
+    async def _restart(self) -> None:
         """Restart the process after an unexpected exit. Talos retries indefinitely."""
         message = 'Error running Containerd(etcd), going to restart forever: task "etcd" failed'
         self._machine.services.set("etcd", "Waiting", message, healthy=False)
@@ -230,7 +230,7 @@ class EtcdService:
         await asyncio.sleep(self._machine.site.timings.service_restart_s)
         await self._launch(bootstrap=False)
 
-    async def _look(self) -> bool:
+    async def _check_health(self) -> bool:
         client = self.client()
         status = await client.status()
         self._machine.store.put(
@@ -243,7 +243,7 @@ class EtcdService:
         return True
 
     async def _promote(self, member_id: int) -> None:
-        for _, client in self._candidates() if self.promoted else ():
+        for _, client in self._list_voting_peers() if self.allow_promotion else ():
             try:
                 async with self._machine.site.etcd_membership:
                     await client.member_promote(member_id)
@@ -278,8 +278,8 @@ class EtcdService:
         self._machine.services.set("etcd", "Finished", "left the cluster")
 
 
-def cluster_url(url: str, known: Iterable[str] = ()) -> str:
+def to_cluster_url(url: str, addresses: Iterable[str] = ()) -> str:
     """Replace a loopback host in a URL with the matching cluster address from `addresses`."""
     scheme, _, rest = url.partition("://")
     host, colon, port = rest.partition(":")
-    return f"{scheme}://{cluster_address(host, known)}{colon}{port}" if host.startswith("127.") else url
+    return f"{scheme}://{cluster_address(host, addresses)}{colon}{port}" if host.startswith("127.") else url

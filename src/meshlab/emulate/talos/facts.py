@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, cni_of
+from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, get_cni_name
 from meshlab.emulate.kubespan.discovery import Affiliate
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import mesh_endpoint, prefix_message
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import ServiceTable
-from meshlab.emulate.talos.volumes import ROOT_IMAGE, Volume, volumes
+from meshlab.emulate.talos.volumes import ROOT_IMAGE, Volume, list_volumes
 from meshlab.live._generated import (
     talos_block_pb2,
     talos_cluster_pb2,
@@ -31,7 +31,7 @@ from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.extensions import SCHEMATIC_ENTRY, Extensions
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 block_pb: Any = talos_block_pb2
 cluster_pb: Any = talos_cluster_pb2
@@ -57,7 +57,7 @@ def publish_config(store: ResourceStore, id: str, text: str) -> None:
     store.put(types.MACHINE_CONFIG, id, spec, annotations={"talos.dev/yaml-spec": "1"})
 
 
-def publish(machine: Host) -> None:
+def publish(machine: MachineProtocol) -> None:
     """Publish the resources derived from the machine's hardware and configuration."""
     store = machine.store
     hardware = machine.hardware
@@ -87,7 +87,7 @@ def publish(machine: Host) -> None:
     publish_addresses(store, hardware, None)
     resolvers = [{"ip": ipaddress.ip_address(server).packed} for server in RESOLVERS]
     store.put(types.RESOLVER_STATUS, "resolvers", network_pb.ResolverStatusSpec(dns_servers=resolvers))
-    servers = network_pb.TimeServerStatusSpec(ntp_servers=time_servers(machine))
+    servers = network_pb.TimeServerStatusSpec(ntp_servers=get_time_servers(machine))
     store.put(types.TIME_SERVER_STATUS, "timeservers", servers)
     publish_disks(machine)
     _publish_extensions(store, machine.disk.extensions)
@@ -110,7 +110,7 @@ def _publish_extensions(store: ResourceStore, extensions: Extensions) -> None:
         store.put(types.EXTENSION_STATUS, str(number), spec)
 
 
-def time_servers(machine: Host) -> list[str]:
+def get_time_servers(machine: MachineProtocol) -> list[str]:
     """Return the configured NTP servers, else the Talos default."""
     config = machine.config
     servers = None
@@ -120,10 +120,10 @@ def time_servers(machine: Host) -> list[str]:
     return [str(server) for server in servers or ["time.cloudflare.com"]]
 
 
-def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
+def publish_control_plane_pods(machine: MachineProtocol, *, ready: bool) -> None:
     """Publish the status of the control-plane static pods."""
     assert machine.config is not None
-    manifests_spec = k8s_pb.BootstrapManifestsConfigSpec(cni_name=cni_of(machine.config))
+    manifests_spec = k8s_pb.BootstrapManifestsConfigSpec(cni_name=get_cni_name(machine.config))
     machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", manifests_spec)
     for name, image_path in CONTROL_PLANE_PODS.items():
         spec = k8s_pb.StaticPodStatusSpec()
@@ -137,17 +137,17 @@ def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
         machine.store.put(types.STATIC_POD_STATUS, f"kube-system/{name}-{machine.hostname}", spec)
 
 
-def withdraw_control_plane_pods(machine: Host) -> None:
+def withdraw_control_plane_pods(machine: MachineProtocol) -> None:
     """Remove all static pod statuses."""
     for id in machine.store.specs(types.STATIC_POD_STATUS):
         machine.store.remove(types.STATIC_POD_STATUS, id)
 
 
-def publish_disks(machine: Host) -> None:
+def publish_disks(machine: MachineProtocol) -> None:
     """Publish the disks of a machine, and the volumes on them."""
     store = machine.store
     system_disk = machine.disk.device
-    all_volumes = volumes(machine)
+    all_volumes = list_volumes(machine)
     if machine.config is not None:
         machine.disk.user_partitions = [
             volume for volume in all_volumes if volume.id.startswith("u-") and volume.disk
@@ -156,7 +156,7 @@ def publish_disks(machine: Host) -> None:
     statuses = {}
     devices = {}
     for disk in (ROOT_IMAGE, *machine.hardware.disks):
-        common = {"dev_path": f"/dev/{disk.name}", **_sizes(disk.size)}
+        common = {"dev_path": f"/dev/{disk.name}", **_build_size_fields(disk.size)}
         spec = block_pb.DiskSpec(
             io_size=512,
             sector_size=512,
@@ -189,7 +189,7 @@ def publish_disks(machine: Host) -> None:
             dev_path=volume.partition,
             parent_dev_path=f"/dev/{volume.disk}",
             offset=volume.offset,
-            **_sizes(volume.size),
+            **_build_size_fields(volume.size),
         )
         if volume.mounted_at or (volume.disk == system_disk and volume.id in ("META", "STATE")):
             statuses[volume.id] = block_pb.VolumeStatusSpec(
@@ -198,7 +198,7 @@ def publish_disks(machine: Host) -> None:
                 mount_location=volume.partition,
                 parent_location=f"/dev/{volume.disk}",
                 filesystem=int(volume.id != "META"),
-                **_sizes(volume.size),
+                **_build_size_fields(volume.size),
             )
     store.replace(types.BLOCK_DEVICE, devices)
     store.replace(types.DISCOVERED_VOLUME, discovered)
@@ -208,7 +208,7 @@ def publish_disks(machine: Host) -> None:
         store.put(types.SYSTEM_DISK, "system-disk", spec)
 
 
-def _sizes(size: int) -> dict[str, Any]:
+def _build_size_fields(size: int) -> dict[str, Any]:
     return {"size": size, "pretty_size": f"{size / 1e9:.0f} GB" if size >= 1e9 else f"{size / 1e6:.0f} MB"}
 
 
@@ -217,7 +217,7 @@ def publish_addresses(store: ResourceStore, hardware: Hardware, identity: KubeSp
     prefix_length = ipaddress.ip_network(hardware.network).prefixlen
     primary = f"{hardware.address}/{prefix_length}"
     mesh = [f"{identity.address}/128"] if identity is not None else []
-    external = [f"{address}/32" for address in hardware.told_addresses]
+    external = [f"{address}/32" for address in hardware.platform_addresses]
     for name, addresses in (
         ("default", [primary]),
         ("current", [primary, *external, *mesh]),
@@ -236,10 +236,10 @@ def publish_addresses(store: ResourceStore, hardware: Hardware, identity: KubeSp
 
 
 def _publish_link(
-    store: ResourceStore, index: int, name: str, address: str, *, type: str = "LINK_ETHER", **more: Any
+    store: ResourceStore, index: int, name: str, address: str, *, type: str = "LINK_ETHER", **fields: Any
 ) -> None:
     up = {"operational_state": "OPER_STATE_UP", "link_state": True}
-    store.put(types.LINK_STATUS, name, network_pb.LinkStatusSpec(index=index, type=type, **up, **more))
+    store.put(types.LINK_STATUS, name, network_pb.LinkStatusSpec(index=index, type=type, **up, **fields))
     spec = network_pb.AddressStatusSpec(address=prefix_message(address), link_index=index, link_name=name)
     store.put(types.ADDRESS_STATUS, f"{name}/{address}", spec)
 
@@ -275,7 +275,7 @@ def publish_kubespan(store: ResourceStore, config: ConfigView, identity: KubeSpa
     )
 
 
-def filtered(endpoints: Sequence[str], filters: Sequence[str]) -> list[str]:
+def filter_endpoints(endpoints: Sequence[str], filters: Sequence[str]) -> list[str]:
     """Return the endpoints that pass the CIDR filters. A filter with a leading ``!`` excludes."""
     if not filters:
         return list(endpoints)
@@ -291,7 +291,7 @@ def filtered(endpoints: Sequence[str], filters: Sequence[str]) -> list[str]:
     return accepted
 
 
-def unmet_conditions(machine: Host) -> list[tuple[str, str]]:
+def list_unmet_service_conditions(machine: MachineProtocol) -> list[tuple[str, str]]:
     """Return the ``services`` condition and its reason, or nothing if all required services are healthy."""
     if machine.config is None:
         return []
@@ -307,7 +307,7 @@ def unmet_conditions(machine: Host) -> list[tuple[str, str]]:
     return [("services", ", ".join(waiting))] if waiting else []
 
 
-def unready_pods(machine: Host) -> list[tuple[str, str]]:
+def list_unmet_pod_conditions(machine: MachineProtocol) -> list[tuple[str, str]]:
     """Return the ``staticPods`` condition and its reason, or nothing if all static pods are ready."""
     pods = sorted(machine.store.specs(types.STATIC_POD_STATUS).items())
     waiting = [f"{id} not ready" for id, pod in pods if pod.pod_status["conditions"][0]["status"] != "True"]
@@ -315,12 +315,14 @@ def unready_pods(machine: Host) -> list[tuple[str, str]]:
 
 
 def publish_status(
-    store: ResourceStore, stage: str, number: int, ready: bool, unmet: list[tuple[str, str]]
+    store: ResourceStore, stage: str, stage_number: int, ready: bool, unmet: list[tuple[str, str]]
 ) -> bool:
     """Publish MachineStatus and return whether it changed."""
     before = store.get(types.MACHINE_STATUS, "machine")
     conditions = [{"name": name, "reason": reason} for name, reason in unmet]
-    spec = runtime_pb.MachineStatusSpec(stage=number, status={"ready": ready, "unmet_conditions": conditions})
+    spec = runtime_pb.MachineStatusSpec(
+        stage=stage_number, status={"ready": ready, "unmet_conditions": conditions}
+    )
     after = store.put(types.MACHINE_STATUS, "machine", spec)
     return before is not after
 
@@ -336,14 +338,16 @@ def publish_services(store: ResourceStore, services: ServiceTable) -> None:
     store.replace(types.SERVICE, specs)
 
 
-def mesh_settings(config: ConfigView) -> tuple[object, ...]:
+def get_mesh_settings(config: ConfigView) -> tuple[object, ...]:
     """Return the configuration values that the mesh depends on."""
     kubespan = dict(config.kubespan)
     announced = config.extra_announced_endpoints
     return (kubespan, config.cluster_id, config.discovery_enabled, config.role, config.hostname, announced)
 
 
-def affiliate_of(machine: Host, config: ConfigView, identity: KubeSpanIdentity | None) -> Affiliate:
+def build_affiliate(
+    machine: MachineProtocol, config: ConfigView, identity: KubeSpanIdentity | None
+) -> Affiliate:
     """Build the record that a machine announces to the discovery service."""
     hardware = machine.hardware
     addresses = [hardware.address]
@@ -351,7 +355,7 @@ def affiliate_of(machine: Host, config: ConfigView, identity: KubeSpanIdentity |
     if hardware.external_address is not None:
         endpoints.append(mesh_endpoint(hardware.external_address))
     filters = config.kubespan.get("filters") or {}
-    endpoints = filtered(endpoints, [str(entry) for entry in filters.get("endpoints") or []])
+    endpoints = filter_endpoints(endpoints, [str(entry) for entry in filters.get("endpoints") or []])
     endpoints = list(dict.fromkeys([*endpoints, *config.extra_announced_endpoints]))
     affiliate = Affiliate(
         node_id=machine.node_id,

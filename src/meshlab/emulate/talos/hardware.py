@@ -47,7 +47,7 @@ class Hardware:
         Additional link addresses. They are reported after ``address`` but are not reachable.
     external_address
         The public address. If None, the mesh tries ``address``.
-    external_told
+    external_known_at_boot
         Whether the public address was assigned at boot. Talos reads it from the platform only once (platform/aws,
         ``NetworkConfiguration``). It learns a later one from the discovery service and uses that only for the mesh.
     installed
@@ -68,7 +68,7 @@ class Hardware:
     location: str = ""
     other_addresses: tuple[str, ...] = ()
     external_address: str | None = None
-    external_told: bool = True
+    external_known_at_boot: bool = True
     platform: Literal["metal", "aws"] = "metal"
     region: str = ""
     zone: str = ""
@@ -82,9 +82,9 @@ class Hardware:
     extensions: Extensions = field(default_factory=Extensions)
 
     @property
-    def told_addresses(self) -> list[str]:
+    def platform_addresses(self) -> list[str]:
         """The external addresses that the platform reported at boot."""
-        return [self.external_address] if self.external_address and self.external_told else []
+        return [self.external_address] if self.external_address and self.external_known_at_boot else []
 
     @property
     def provider_id(self) -> str:

@@ -13,14 +13,14 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from meshlab.emulate.cosi.xid import Xids
+from meshlab.emulate.cosi.xid import XidGenerator
 from meshlab.live._generated import machine_pb2
 
 pb: Any = machine_pb2
 
-KEPT_EVENTS = 1000
+MAX_EVENTS = 1000
 
-ACTIONS = {
+SERVICE_ACTIONS = {
     "Initialized": 0,
     "Preparing": 1,
     "Waiting": 2,
@@ -37,23 +37,23 @@ class EventLog:
     """A machine's events since boot. Retains the most recent ones and delivers new ones to subscribers."""
 
     def __init__(self) -> None:
-        self._kept: deque[tuple[float, Any]] = deque(maxlen=KEPT_EVENTS)
+        self._history: deque[tuple[float, Any]] = deque(maxlen=MAX_EVENTS)
         self._subscribers: dict[int, asyncio.Queue[Any | None]] = {}
-        self._next = 0
-        self._ids = Xids()
+        self._next_subscriber_id = 0
+        self._ids = XidGenerator()
 
     def publish(self, payload: Any, actor_id: str = "") -> None:
         """Publish an event, with Talos's type URL prefix instead of the protobuf default."""
-        event = pb.Event(id=self._ids.make(), actor_id=actor_id)
+        event = pb.Event(id=self._ids.generate(), actor_id=actor_id)
         event.data.type_url = f"talos/runtime/{payload.DESCRIPTOR.full_name}"
         event.data.value = payload.SerializeToString()
-        self._kept.append((time.time(), event))
+        self._history.append((time.time(), event))
         for queue in self._subscribers.values():
             queue.put_nowait(event)
 
-    def backlog(self, request: Any) -> list[Any]:
+    def get_backlog(self, request: Any) -> list[Any]:
         """Return the retained events that an ``EventsRequest`` selects."""
-        events = list(self._kept)
+        events = list(self._history)
         if request.tail_seconds > 0:
             events = [
                 (time_s, event) for time_s, event in events if time_s >= time.time() - request.tail_seconds
@@ -65,10 +65,10 @@ class EventLog:
         return [event for _, event in events]
 
     @contextmanager
-    def subscribed(self) -> Iterator[asyncio.Queue[Any | None]]:
+    def subscribe(self) -> Iterator[asyncio.Queue[Any | None]]:
         """Yield a queue of future events. None marks the end of the stream."""
-        subscriber_id = self._next
-        self._next += 1
+        subscriber_id = self._next_subscriber_id
+        self._next_subscriber_id += 1
         queue: asyncio.Queue[Any | None] = asyncio.Queue()
         self._subscribers[subscriber_id] = queue
         try:
@@ -76,14 +76,14 @@ class EventLog:
         finally:
             self._subscribers.pop(subscriber_id, None)
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Close every subscription when the machine shuts down."""
         for queue in self._subscribers.values():
             queue.put_nowait(None)
 
 
 @dataclass
-class Service:
+class TalosService:
     """The state, health and recent history of a Talos service."""
 
     id: str
@@ -93,7 +93,7 @@ class Service:
     history: list[tuple[str, str, float]] = field(default_factory=list)
     health_changed: float = 0.0
 
-    def info(self) -> Any:
+    def to_proto(self) -> Any:
         """Return the service as a ``machine.ServiceInfo`` message."""
         info = pb.ServiceInfo(id=self.id, state=self.state)
         for message, state, time_s in self.history:
@@ -109,21 +109,21 @@ class Service:
 class ServiceTable:
     """A machine's services. Every state change emits an event and a line in the service's log."""
 
-    def __init__(self, events: EventLog, changed: Callable[[], None]) -> None:
+    def __init__(self, events: EventLog, on_change: Callable[[], None]) -> None:
         self._events = events
-        self._changed = changed
-        self._services: dict[str, Service] = {}
+        self._on_change = on_change
+        self._services: dict[str, TalosService] = {}
         self.logs: dict[str, deque[str]] = {}
 
-    def __iter__(self) -> Iterator[Service]:
+    def __iter__(self) -> Iterator[TalosService]:
         return iter([self._services[name] for name in sorted(self._services)])
 
-    def get(self, name: str) -> Service | None:
+    def get(self, name: str) -> TalosService | None:
         return self._services.get(name)
 
     def set(self, name: str, state: str, message: str, *, healthy: bool | None = None) -> None:
         """Set a service's state and health, registering the service if needed."""
-        service = self._services.setdefault(name, Service(name))
+        service = self._services.setdefault(name, TalosService(name))
         if (service.state, service.healthy) == (state, healthy) and service.history:
             return
         now = time.time()
@@ -135,13 +135,15 @@ class ServiceTable:
         service.state = state
         service.healthy = healthy
         service.message = message if healthy is False else ""
-        health = service.info().health
-        event = pb.ServiceStateEvent(service=name, action=ACTIONS[state], message=message, health=health)
+        health = service.to_proto().health
+        event = pb.ServiceStateEvent(
+            service=name, action=SERVICE_ACTIONS[state], message=message, health=health
+        )
         self._events.publish(event)
         timestamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         line = f"{timestamp} INFO service[{name}]({state}): {message}"
         self.logs.setdefault(name, deque(maxlen=1000)).append(line)
-        self._changed()
+        self._on_change()
 
     def clear(self) -> None:
         """Remove all services."""
@@ -156,7 +158,7 @@ class KernelLog:
         self.controllers: list[str] = []
         """The ``controller-runtime`` log."""
 
-    def controller(self, name: str, message: str) -> None:
+    def log_controller(self, name: str, message: str) -> None:
         """Log a controller's message, which Talos also copies to the kernel log."""
         fields = {"component": "controller-runtime", "controller": name}
         timestamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
@@ -165,14 +167,14 @@ class KernelLog:
 
     def write(self, message: str, facility: str = "user", level: str = "info") -> None:
         """Append a message with the ``[talos]`` prefix."""
-        self.put(f"[talos] {message}", facility, level)
+        self.write_raw(f"[talos] {message}", facility, level)
 
-    def put(self, message: str, facility: str, level: str) -> None:
+    def write_raw(self, message: str, facility: str, level: str) -> None:
         """Append a message without a prefix."""
         timestamp = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
         self.lines.append(f"{facility}: {level:>7}: [{timestamp}]: {message}\n")
 
 
-def actor_id() -> str:
+def generate_actor_id() -> str:
     """Generate the ID that correlates the events of one request."""
     return secrets.token_hex(16)

@@ -14,23 +14,23 @@ from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
-from meshlab.emulate.image_catalog import missing
+from meshlab.emulate.image_catalog import find_pull_error
 from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS
 from meshlab.emulate.kubespan.discovery import DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos import facts as machine_facts
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api.server import TalosApi
-from meshlab.emulate.talos.api.upgrade import schematic_of, version_of
+from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
 from meshlab.emulate.talos.disk import Disk
 from meshlab.emulate.talos.environment import Site, Stage
-from meshlab.emulate.talos.etcd import EtcdNotHere, EtcdService
+from meshlab.emulate.talos.etcd import EtcdNotRunningError, EtcdService
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import EventLog, KernelLog, ServiceTable, pb
-from meshlab.emulate.talos.request import Request
-from meshlab.emulate.talos.siderolink import SideroLink, is_complete, sidero_link
+from meshlab.emulate.talos.request import LifecycleRequest
+from meshlab.emulate.talos.siderolink import SideroLink, find_siderolink, is_complete
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema.validation import ConfigError, validate
 from meshlab.live.talos.config_view import ConfigView
@@ -95,16 +95,16 @@ class Machine:
         self.events = EventLog()
         self.kernel = KernelLog()
         self.store = ResourceStore(TALOS_TYPES)
-        self.services = ServiceTable(self.events, self._status_changed)
+        self.services = ServiceTable(self.events, self._update_status)
         self.api = TalosApi(self)
-        self._requests: asyncio.Queue[Request] = asyncio.Queue()
-        self._pending: Request | None = None
-        self._life: asyncio.Task[None] | None = None
-        self._helpers: set[asyncio.Task[None]] = set()
-        self._trial: asyncio.Task[None] | None = None
-        self._moved = asyncio.Event()
-        self._programs = asyncio.Lock()
-        self.called = ""
+        self._requests: asyncio.Queue[LifecycleRequest] = asyncio.Queue()
+        self._pending: LifecycleRequest | None = None
+        self._lifecycle_task: asyncio.Task[None] | None = None
+        self._background_tasks: set[asyncio.Task[None]] = set()
+        self._rollback_task: asyncio.Task[None] | None = None
+        self._stage_changed = asyncio.Event()
+        self._restart_lock = asyncio.Lock()
+        self.omni_hostname = ""
         """The hostname assigned by Omni to an unconfigured machine. Cleared at boot."""
         self.images: set[tuple[int, int, str]] = set()
         site.machines[self.name] = self
@@ -118,12 +118,12 @@ class Machine:
     def hostname(self) -> str:
         """The configured hostname, else the one from Omni, else a stable name derived from the UUID."""
         configured = self.config.hostname if self.config is not None else None
-        return configured or self.called or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
+        return configured or self.omni_hostname or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
 
     @property
     def restarting(self) -> bool:
         """Whether the kubelet or control plane is restarting after a configuration change."""
-        return self._programs.locked()
+        return self._restart_lock.locked()
 
     @property
     def node_id(self) -> str:
@@ -146,31 +146,31 @@ class Machine:
         self.problem = ""
         self._pending = None
         self._requests = asyncio.Queue()
-        self._life = asyncio.create_task(self._live(), name=f"machine-{self.name}")
+        self._lifecycle_task = asyncio.create_task(self._run_lifecycle(), name=f"machine-{self.name}")
 
     async def power_off(self) -> None:
         """Cut the power, stopping all processes without a graceful shutdown."""
         if not self.powered:
             return
         self.powered = False
-        await self._end_life()
+        await self._cancel_lifecycle()
         power_lost = getattr(self.site.hooks, "power_lost", None)
         if power_lost is not None:
             await power_lost(self)
         await self._stop_everything()
-        self._move("off")
+        self._set_stage("off")
 
-    async def _end_life(self) -> None:
-        task, self._life = self._life, None
-        await end(task)
+    async def _cancel_lifecycle(self) -> None:
+        task, self._lifecycle_task = self._lifecycle_task, None
+        await cancel_and_wait(task)
 
     async def wait_for(self, stage: Stage, deadline_s: float = 30.0) -> None:
         """Wait until the machine reaches a stage. Raise `TimeoutError` after ``deadline_s``."""
         try:
             async with asyncio.timeout(deadline_s):
                 while self.stage != stage:
-                    self._moved.clear()
-                    await self._moved.wait()
+                    self._stage_changed.clear()
+                    await self._stage_changed.wait()
         except TimeoutError:
             detail = f" ({self.problem})" if self.problem else ""
             raise TimeoutError(
@@ -184,37 +184,39 @@ class Machine:
         """The kind of the pending request, which blocks other requests; None if idle."""
         return self._pending.kind if self._pending is not None else None
 
-    def request(self, request: Request) -> None:
+    def request(self, request: LifecycleRequest) -> None:
         """Queue a lifecycle request, such as a reboot or reset."""
         self._pending = request
         self._requests.put_nowait(request)
 
-    def validated(self, text: str) -> ConfigView:
+    def validate_config(self, text: str) -> ConfigView:
         """Parse and validate a configuration for the running Talos version. Raise `ConfigError` if it is invalid."""
         return validate(text, mode="cloud" if self.disk.installed else "metal", version=self.talos_version)
 
     def configure(self, text: str, *, save: bool = True) -> None:
         """Apply a configuration immediately. If it is invalid, raise `ConfigError` and change nothing."""
-        view = self.validated(text)
+        view = self.validate_config(text)
         if save:
             self.save_config(text)
         previous = self.config
         self._activate(view, text)
         if self.stage == "maintenance":
-            self.request(Request("configured"))
+            self.request(LifecycleRequest("configured"))
         elif self.stage in ("booting", "running"):
             machine_facts.publish(self)
-            self.site.hooks.node_changed(self)
-            self._keep(self._certify())
+            self.site.hooks.sync_node(self)
+            self._spawn(self._install_api_certificate())
             if previous is not None:
-                self._keep(self._run_anew(previous, view))
-            if previous is None or machine_facts.mesh_settings(previous) != machine_facts.mesh_settings(view):
-                self._keep(self._join_mesh())  # other changes must not interrupt the tunnels
+                self._spawn(self._restart_changed_components(previous, view))
+            if previous is None or machine_facts.get_mesh_settings(
+                previous
+            ) != machine_facts.get_mesh_settings(view):
+                self._spawn(self._join_mesh())  # other changes must not interrupt the tunnels
 
-    def try_out(self, text: str, seconds: float) -> None:
+    def try_config(self, text: str, seconds: float) -> None:
         """Apply a configuration in try mode: roll it back after ``seconds``, unless the machine reboots first."""
         previous = self.config_text
-        self.end_trial()
+        self.cancel_config_rollback()
         self.configure(text, save=False)
 
         async def restore(text: str) -> None:
@@ -222,13 +224,13 @@ class Machine:
             self.configure(text, save=False)
 
         if previous is not None:
-            self._trial = self._keep(restore(previous.reveal()))
+            self._rollback_task = self._spawn(restore(previous.reveal()))
 
-    def end_trial(self) -> None:
+    def cancel_config_rollback(self) -> None:
         """Keep a configuration applied in try mode until the next boot."""
-        if self._trial is not None:
-            self._trial.cancel()
-            self._trial = None
+        if self._rollback_task is not None:
+            self._rollback_task.cancel()
+            self._rollback_task = None
 
     def save_config(self, text: str) -> None:
         """Write a configuration to STATE, for the next boot. Before installation there is no STATE."""
@@ -243,7 +245,7 @@ class Machine:
 
     # --- lifecycle
 
-    async def _live(self) -> None:
+    async def _run_lifecycle(self) -> None:
         try:
             while await self._boot():
                 pass
@@ -253,45 +255,47 @@ class Machine:
             _LOG.exception("emulated machine %s crashed and is powered off", self.name)
         self.powered = False
         await self._stop_everything()
-        self._move("off")
+        self._set_stage("off")
 
     async def _boot(self) -> bool:
         """Run one boot cycle. Return True if the machine should boot again."""
-        self._fresh_boot()
+        self._reset_boot_state()
         await asyncio.sleep(self.site.timings.boot_s)
         self.disk.boot()
-        link = sidero_link(self.hardware.kernel_arguments, self.user_data)
-        self.kernel.controller("network.ResolverSpecController", "setting resolvers")
+        link = find_siderolink(self.hardware.kernel_arguments, self.user_data)
+        self.kernel.log_controller("network.ResolverSpecController", "setting resolvers")
         self._load_config()
         await self.api.start()
         machine_facts.publish(self)
         if link is not None:
-            self._keep(self._join(link))
-        request = await self._maintain(hidden=link is not None) if self.config is None else None
+            self._spawn(self._join_omni(link))
+        request = (
+            await self._run_maintenance_mode(tunnel_only=link is not None) if self.config is None else None
+        )
         if request is None or request.kind == "configured":
             self._pending = None
             if not self.disk.installed:
                 await self._install()
                 return True
-            await self._run()
+            await self._start_services()
             request = await self._requests.get()
-        return await self._finish(request)
+        return await self._shut_down(request)
 
-    def _fresh_boot(self) -> None:
+    def _reset_boot_state(self) -> None:
         self.boots += 1
         self.boot_id = str(uuid.uuid4())
         self.clock_ahead_s = 0.0
         self._pending = None
-        self.events.end()
+        self.events.close()
         self.events = EventLog()
         self.kernel = KernelLog()
         self.store = ResourceStore(TALOS_TYPES)
-        self.services = ServiceTable(self.events, self._status_changed)
+        self.services = ServiceTable(self.events, self._update_status)
         self.config = None
         self.config_text = None
-        self._omni_address = self.called = ""
+        self._omni_address = self.omni_hostname = ""
         self.kernel.write(f"booting Talos {self.talos_version}", "kern")
-        self._move("booting")
+        self._set_stage("booting")
 
     def _load_config(self) -> None:
         path = self.disk.state / "config.yaml"
@@ -304,7 +308,7 @@ class Machine:
         if text is None:
             return
         try:
-            view = self.validated(text)
+            view = self.validate_config(text)
         except ConfigError as error:
             self.kernel.write(f"configuration is refused: {error}", level="err")
             self.events.publish(pb.ConfigValidationErrorEvent(error=str(error)))
@@ -314,11 +318,11 @@ class Machine:
             self.save_config(text)
 
     @property
-    def joined(self) -> str:
+    def siderolink_address(self) -> str:
         """The address on Omni's network for this boot; empty if not registered or the tunnel is down."""
         return "" if self.tunnel_cut else self._omni_address
 
-    async def _join(self, link: SideroLink) -> None:
+    async def _join_omni(self, link: SideroLink) -> None:
         """Register with Omni, retrying until it succeeds. Every boot has a new key and must register again."""
         while self.site.join is not None and not self._omni_address:
             try:
@@ -327,75 +331,79 @@ class Machine:
                 self.kernel.write(f"siderolink: {error}", level="err")
                 await asyncio.sleep(self.site.timings.siderolink_retry_s)
 
-    async def _maintain(self, *, hidden: bool) -> Request:
+    async def _run_maintenance_mode(self, *, tunnel_only: bool) -> LifecycleRequest:
         """Wait in maintenance mode for a configuration or another request.
 
         A machine that joins Omni listens only on its SideroLink tunnel (v1.13.9 maintenance_config.go).
         """
-        if not hidden:
-            self.api.show_maintenance()
+        if not tunnel_only:
+            self.api.enter_maintenance_mode()
         self.services.set("machined", "Running", "Service started", healthy=True)
         self.services.set("apid", "Running", "Service started", healthy=True)
         self.services.set("udevd", "Running", "Service started", healthy=True)
-        self._move("maintenance")
+        self._set_stage("maintenance")
         return await self._requests.get()
 
     async def _install(self) -> None:
-        self._move("installing")
-        self._sequence("install", "START")
-        self._keep(self._certify())
+        self._set_stage("installing")
+        self._emit_sequence_event("install", "START")
+        self._spawn(self._install_api_certificate())
         await asyncio.sleep(self.site.timings.install_s)
-        image = await self._pull("machine.install.image")
+        image = await self._pull_images("machine.install.image")
         assert self.config is not None and self.config_text is not None
         device = str(self.config.at("machine.install.disk") or "")
-        self.disk.install(version_of(image) if image else self.hardware.talos, schematic_of(image), device)
+        self.disk.install(
+            parse_installer_version(image) if image else self.hardware.talos,
+            parse_schematic_id(image),
+            device,
+        )
         self.save_config(self.config_text.reveal())
-        self._sequence("install", "STOP")
-        self._move("rebooting")
+        self._emit_sequence_event("install", "STOP")
+        self._set_stage("rebooting")
         await self._stop_everything()
 
-    async def _pull(self, *places: str) -> str:
+    async def _pull_images(self, *config_paths: str) -> str:
         """Wait until the images at these configuration paths can be pulled, and return the last one."""
         while True:
-            images = [str(self.config.at(path) or "") for path in places if self.config is not None]
-            errors = [error for image in images if image and (error := missing(image))]
+            images = [str(self.config.at(path) or "") for path in config_paths if self.config is not None]
+            errors = [error for image in images if image and (error := find_pull_error(image))]
             if not errors:
                 return images[-1]
             self.kernel.write(f"failed to pull image {errors[0]}", level="err")
             await asyncio.sleep(self.site.timings.trustd_retry_s)
 
-    async def _run(self) -> None:
+    async def _start_services(self) -> None:
         config = self.config
         assert config is not None
         machine_facts.publish(self)  # the hostname may have changed since maintenance mode
-        self._move("booting")
-        self._sequence("boot", "START")
+        self._set_stage("booting")
+        self._emit_sequence_event("boot", "START")
         for name in ("machined", "containerd", "udevd", "syslogd", "auditd", "cri"):
             self.services.set(name, "Running", "Service started", healthy=True)
         if config.is_control_plane:
             self.services.set("trustd", "Running", "Service started", healthy=True)
         self.services.set("apid", "Waiting", "Waiting for a certificate")
-        self._keep(self._certify())
+        self._spawn(self._install_api_certificate())
         await self._join_mesh()
         for volume in config.documents_of("UserVolumeConfig"):
             self.disk.user_volume(str(volume["name"])).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.services.set("kubelet", "Preparing", "Running pre state")
-        self._keep(self._start_kubelet())
+        self._spawn(self._start_kubelet())
         if config.is_control_plane:
             self.etcd = EtcdService(self)
             self.etcd.start()
             self.start_control_plane(self.etcd)
 
-    async def _certify(self) -> None:
+    async def _install_api_certificate(self) -> None:
         """Issue and serve the Talos API certificate. A worker waits for trustd on a control-plane node."""
         while True:
             config = self.config
-            ca = config.authority("machine.ca") if config is not None else None
+            ca = config.get_ca("machine.ca") if config is not None else None
             if config is not None and ca is None:
-                ca = machine_pki.authority_by_trustd(self, config)
+                ca = machine_pki.find_trustd_ca(self, config)
             if config is not None and ca is not None:
-                certificate = machine_pki.api_certificate(self, ca)
-                self.api.show(certificate, client_ca=config.trusted("machine"))
+                certificate = machine_pki.issue_api_certificate(self, ca)
+                self.api.enable_mutual_tls(certificate, client_ca=config.get_trusted_cas("machine"))
                 self.services.set("apid", "Running", "Service started", healthy=True)
                 return
             await asyncio.sleep(self.site.timings.trustd_retry_s)
@@ -410,12 +418,12 @@ class Machine:
         identity = None
         if config.kubespan.get("enabled"):
             key_file = self.disk.state / "kubespan-identity.yaml"
-            identity = KubeSpanIdentity.load_or_make(key_file, config.cluster_id, self.hardware.mac)
+            identity = KubeSpanIdentity.load_or_create(key_file, config.cluster_id, self.hardware.mac)
             machine_facts.publish_kubespan(self.store, config, identity)
         self.mesh = MeshNode(
             self.name,
             config.cluster_id,
-            machine_facts.affiliate_of(self, config, identity),
+            machine_facts.build_affiliate(self, config, identity),
             identity,
             store=self.store,
             discovery=self.site.discovery,
@@ -426,8 +434,8 @@ class Machine:
         self.mesh.start()
 
     async def _start_kubelet(self) -> None:
-        await self._pull("machine.kubelet.image")
-        while not self.site.finds_api(self):  # noqa: ASYNC110 - polls external state
+        await self._pull_images("machine.kubelet.image")
+        while not self.site.knows_api_server(self):  # noqa: ASYNC110 - polls external state
             await asyncio.sleep(self.site.timings.trustd_retry_s)
         await self.site.hooks.start_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
@@ -435,30 +443,30 @@ class Machine:
     async def restart_kubelet(self) -> None:
         """Restart the kubelet without stopping its pods."""
         self.services.set("kubelet", "Stopping", "Sending SIGTERM to task kubelet")
-        await self._pull("machine.kubelet.image")
+        await self._pull_images("machine.kubelet.image")
         await self.site.hooks.restart_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
 
     def start_control_plane(self, etcd: EtcdService) -> None:
         """Start the static pods once the local etcd is a voting member."""
-        self._keep(self._start_control_plane(etcd))
+        self._spawn(self._start_control_plane(etcd))
 
     async def _start_control_plane(self, etcd: EtcdService) -> None:
         await etcd.voting.wait()
-        self.control_plane_is(ready=False)
-        await self._pull(*CONTROL_PLANE_PODS.values())
+        self.set_control_plane_ready(ready=False)
+        await self._pull_images(*CONTROL_PLANE_PODS.values())
         await self.site.hooks.start_control_plane(self)
-        self.control_plane_is(ready=True)
+        self.set_control_plane_ready(ready=True)
 
-    async def _run_anew(self, before: ConfigView, now: ConfigView) -> None:
+    async def _restart_changed_components(self, previous: ConfigView, current: ConfigView) -> None:
         """Restart components whose image or trusted CAs changed. The three static pods restart together."""
-        async with self._programs:
-            cas_changed = before.trusted("cluster") != now.trusted("cluster")
-            if cas_changed or before.kubernetes_version != now.kubernetes_version:
+        async with self._restart_lock:
+            cas_changed = previous.get_trusted_cas("cluster") != current.get_trusted_cas("cluster")
+            if cas_changed or previous.kubernetes_version != current.kubernetes_version:
                 await self.restart_kubelet()
             image_paths = CONTROL_PLANE_PODS.values()
             if self.etcd is not None and (
-                cas_changed or any(before.at(path) != now.at(path) for path in image_paths)
+                cas_changed or any(previous.at(path) != current.at(path) for path in image_paths)
             ):
                 # The old pods stay ready until the kubelet notices the change.
                 await asyncio.sleep(self.site.timings.boot_s)
@@ -466,7 +474,7 @@ class Machine:
                 await self.site.hooks.stop_control_plane(self)
                 await self._start_control_plane(self.etcd)
 
-    async def _finish(self, request: Request) -> bool:
+    async def _shut_down(self, request: LifecycleRequest) -> bool:
         """Run the reboot, shutdown or reset sequence. Return True if the machine should boot again."""
         sequences: dict[str, tuple[str, Stage]] = {
             "reboot": ("reboot", "rebooting"),
@@ -474,16 +482,16 @@ class Machine:
             "reset": ("reset", "resetting"),
         }
         sequence, stage = sequences[request.kind]
-        self._move(stage)
-        self.site.hooks.node_changed(self)
-        self._sequence(sequence, "START", request.actor_id)
+        self._set_stage(stage)
+        self.site.hooks.sync_node(self)
+        self._emit_sequence_event(sequence, "START", request.actor_id)
         if request.kind == "reset" and request.graceful:
-            await self._leave()
+            await self._leave_cluster()
         pause_s = self.site.timings.shutdown_s / 2
         await asyncio.sleep(pause_s)  # pods stop first, which gives the client time to subscribe to events
         # `talosctl shutdown` and `talosctl reset` wait for this event.
         self.events.publish(pb.TaskEvent(task="stopAllServices", action="START"), request.actor_id)
-        self._sequence(sequence, "STOP", request.actor_id)
+        self._emit_sequence_event(sequence, "STOP", request.actor_id)
         await asyncio.sleep(pause_s)  # let the events reach subscribers
         wipe_etcd = request.kind == "reset" and (not request.wipe or "EPHEMERAL" in request.wipe)
         await self._stop_everything(wipe_etcd=wipe_etcd)
@@ -493,24 +501,24 @@ class Machine:
                 return False  # a fully wiped cloud instance has nothing to boot from
         should_reboot = request.kind == "reboot" or (request.kind == "reset" and request.then == "reboot")
         if not should_reboot:
-            self.site.switched_off(self)
+            self.site.on_shutdown(self)
         return should_reboot
 
-    async def _leave(self) -> None:
+    async def _leave_cluster(self) -> None:
         if self.etcd is not None:
             try:
                 await self.etcd.leave()
-            except (EtcdNotHere, EtcdUnavailable, EtcdError) as error:
+            except (EtcdNotRunningError, EtcdUnavailable, EtcdError) as error:
                 self.kernel.write(f"etcd: {error}", level="warning")
         if self.mesh is not None and self.config is not None:
             with contextlib.suppress(DiscoveryUnavailable):
                 self.site.discovery.withdraw(self.config.cluster_id, self.node_id)
 
     async def _stop_everything(self, *, wipe_etcd: bool = False) -> None:
-        for task in list(self._helpers):
+        for task in list(self._background_tasks):
             task.cancel()
-        await asyncio.gather(*self._helpers, return_exceptions=True)
-        self._helpers.clear()
+        await asyncio.gather(*self._background_tasks, return_exceptions=True)
+        self._background_tasks.clear()
         await self.site.hooks.stop_kubelet(self)
         await self.site.hooks.stop_control_plane(self)
         if self.etcd is not None:
@@ -519,42 +527,42 @@ class Machine:
         if self.mesh is not None:
             await self.mesh.stop()
             self.mesh = None
-        self.events.end()
+        self.events.close()
         await self.api.stop()
 
-    def _keep(self, work: Any) -> asyncio.Task[None]:
-        task: asyncio.Task[None] = asyncio.ensure_future(work)
-        self._helpers.add(task)
-        task.add_done_callback(self._helper_done)
+    def _spawn(self, coroutine: Any) -> asyncio.Task[None]:
+        task: asyncio.Task[None] = asyncio.ensure_future(coroutine)
+        self._background_tasks.add(task)
+        task.add_done_callback(self._on_task_done)
         return task
 
-    def _helper_done(self, task: asyncio.Task[None]) -> None:
-        self._helpers.discard(task)
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        self._background_tasks.discard(task)
         error = None if task.cancelled() else task.exception()
         if error is not None:
             self.kernel.write(f"{type(error).__name__}: {error}", level="err")
 
     # --- status
 
-    def _move(self, stage: Stage) -> None:
+    def _set_stage(self, stage: Stage) -> None:
         if stage != self.stage:
             self.stage = stage
             self.kernel.write(f"stage {stage}")
-        self._status_changed(told=True)
-        self._moved.set()
+        self._update_status(force_event=True)
+        self._stage_changed.set()
 
-    def node_is(self, ready: bool) -> None:
+    def set_node_ready(self, ready: bool) -> None:
         """Record the Node's Ready condition, which machine readiness depends on (``nodeReadyCheck``)."""
         self._node_ready = ready
-        self._status_changed()
+        self._update_status()
 
-    def control_plane_is(self, *, ready: bool) -> None:
+    def set_control_plane_ready(self, *, ready: bool) -> None:
         """Record static pod readiness, which machine readiness depends on (``staticPodsCheck``)."""
         machine_facts.publish_control_plane_pods(self, ready=ready)
-        self._status_changed()
+        self._update_status()
 
-    def _status_changed(self, *, told: bool = False) -> None:
-        unmet = machine_facts.unmet_conditions(self)
+    def _update_status(self, *, force_event: bool = False) -> None:
+        unmet = machine_facts.list_unmet_service_conditions(self)
         if (
             self.stage == "booting"
             and self.config is not None
@@ -563,16 +571,16 @@ class Machine:
             and self.services.get("apid")
         ):
             self.stage = "running"
-            self._sequence("boot", "STOP")
-            told = True
-            self._moved.set()
-        unmet += machine_facts.unready_pods(self)
+            self._emit_sequence_event("boot", "STOP")
+            force_event = True
+            self._stage_changed.set()
+        unmet += machine_facts.list_unmet_pod_conditions(self)
         if self.config is not None and not self._node_ready:
             unmet.append(("nodeReady", f'node "{self.hostname}" is not ready'))
         ready = self.stage in ("running", "booting", "maintenance") and not unmet
         if (
             machine_facts.publish_status(self.store, self.stage, STAGE_NUMBERS[self.stage], ready, unmet)
-            or told
+            or force_event
         ):
             self.ready = ready and self.stage != "maintenance"
             status = {
@@ -582,6 +590,6 @@ class Machine:
             self.events.publish(pb.MachineStatusEvent(stage=STAGE_NUMBERS[self.stage], status=status))
         machine_facts.publish_services(self.store, self.services)
 
-    def _sequence(self, name: str, action: str, actor_id: str = "") -> None:
+    def _emit_sequence_event(self, name: str, action: str, actor_id: str = "") -> None:
         self.events.publish(pb.SequenceEvent(sequence=name, action=action), actor_id)
         self.kernel.write(f"{name} sequence: {action.lower()}")

@@ -16,18 +16,18 @@ from typing import Any, TypeVar
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live.talos.config_view import ConfigView
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 NODES = BY_PATH[("", "v1", "nodes")]
-_CORDONED = "talos.dev/cordoned"
+_CORDONED_ANNOTATION = "talos.dev/cordoned"
 """Marks a cordon set by Talos. Talos never lifts any other cordon."""
-_OWNED = "talos.dev/owned-"
-_LOOK_S = 5.0
+_OWNED_ANNOTATION_PREFIX = "talos.dev/owned-"
+_POLL_INTERVAL_S = 5.0
 """The emulator polls the Node, whereas Talos watches it."""
-_AGAIN_S = 0.5
-_LONGEST_S = 30.0
+_RETRY_DELAY_S = 0.5
+_MAX_BACKOFF_S = 30.0
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ class NodeSpec:
     cordoned: bool = False
 
     @classmethod
-    def of(cls, config: ConfigView, *, cordoned: bool = False) -> NodeSpec:
+    def from_config(cls, config: ConfigView, *, cordoned: bool = False) -> NodeSpec:
 
         def read_string_map(path: str) -> dict[str, str]:
             return {str(key): str(value) for key, value in (config.at(path) or {}).items()}
@@ -59,67 +59,67 @@ class NodeSpec:
         return cls(labels, read_string_map("machine.nodeAnnotations"), taints, cordoned)
 
 
-def applied(node: Object, spec: NodeSpec) -> Object:
+def apply_node_spec(node: Object, spec: NodeSpec) -> Object:
     """Return a copy of the Node with the spec applied."""
     metadata = node["metadata"]
     taint_list = node["spec"].get("taints") or []
     current_annotations = metadata.get("annotations") or {}
 
     def read_owned_keys(kind: str) -> set[str]:
-        return set(json.loads(current_annotations.get(_OWNED + kind) or "[]"))
+        return set(json.loads(current_annotations.get(_OWNED_ANNOTATION_PREFIX + kind) or "[]"))
 
     current_taints = {taint["key"]: (taint.get("value", ""), taint["effect"]) for taint in taint_list}
-    labels, owned_labels = _settled(metadata.get("labels") or {}, read_owned_keys("labels"), spec.labels)
-    annotations, owned_annotations = _settled(
+    labels, owned_labels = _merge_owned(metadata.get("labels") or {}, read_owned_keys("labels"), spec.labels)
+    annotations, owned_annotations = _merge_owned(
         current_annotations, read_owned_keys("annotations"), spec.annotations
     )
-    taints, owned_taints = _settled(current_taints, read_owned_keys("taints"), spec.taints)
+    taints, owned_taints = _merge_owned(current_taints, read_owned_keys("taints"), spec.taints)
     for kind, keys in (
         ("labels", owned_labels),
         ("annotations", owned_annotations),
         ("taints", owned_taints),
     ):
-        annotations.pop(_OWNED + kind, None)
+        annotations.pop(_OWNED_ANNOTATION_PREFIX + kind, None)
         if keys:
-            annotations[_OWNED + kind] = json.dumps(sorted(keys), separators=(",", ":"))
-    managed_taints = {key: _taint(key, *taints[key]) for key in sorted(owned_taints)}
+            annotations[_OWNED_ANNOTATION_PREFIX + kind] = json.dumps(sorted(keys), separators=(",", ":"))
+    managed_taints = {key: _build_taint(key, *taints[key]) for key in sorted(owned_taints)}
     retained_taints = [
         managed_taints.pop(taint["key"], taint) for taint in taint_list if taint["key"] in taints
     ]
     unschedulable = bool(node["spec"].get("unschedulable"))
     if spec.cordoned and not unschedulable:
         unschedulable = True
-        annotations[_CORDONED] = "true"
-    elif unschedulable and not spec.cordoned and annotations.pop(_CORDONED, None):
+        annotations[_CORDONED_ANNOTATION] = "true"
+    elif unschedulable and not spec.cordoned and annotations.pop(_CORDONED_ANNOTATION, None):
         unschedulable = False
     return {
         **node,
-        "metadata": _with(metadata, labels=labels, annotations=annotations),
-        "spec": _with(
+        "metadata": _replace_fields(metadata, labels=labels, annotations=annotations),
+        "spec": _replace_fields(
             node["spec"], taints=[*retained_taints, *managed_taints.values()], unschedulable=unschedulable
         ),
     }
 
 
-def _settled(
-    there: Mapping[str, T], owned: set[str], wanted: Mapping[str, T]
+def _merge_owned(
+    current: Mapping[str, T], owned: set[str], desired: Mapping[str, T]
 ) -> tuple[dict[str, T], set[str]]:
     """Return the merged entries and the keys that Talos now owns. Conflicting values set by others are preserved."""
-    now_owned = {key for key, value in wanted.items() if key in owned or there.get(key, value) == value}
-    retained = {key: value for key, value in there.items() if key in wanted or key not in owned}
-    return retained | {key: wanted[key] for key in now_owned}, now_owned
+    now_owned = {key for key, value in desired.items() if key in owned or current.get(key, value) == value}
+    retained = {key: value for key, value in current.items() if key in desired or key not in owned}
+    return retained | {key: desired[key] for key in now_owned}, now_owned
 
 
-def _taint(key: str, value: str, effect: str) -> Object:
-    return _with({"key": key, "effect": effect}, value=value)
+def _build_taint(key: str, value: str, effect: str) -> Object:
+    return _replace_fields({"key": key, "effect": effect}, value=value)
 
 
-def _with(there: Object, **parts: Any) -> Object:
+def _replace_fields(original: Object, **fields: Any) -> Object:
     """Return a copy with these fields replaced. Like the API server, omit empty ones."""
-    return {k: v for k, v in there.items() if k not in parts} | {k: v for k, v in parts.items() if v}
+    return {k: v for k, v in original.items() if k not in fields} | {k: v for k, v in fields.items() if v}
 
 
-class NodeApply:
+class NodeApplyController:
     """Keeps one Node in sync with its machine configuration.
 
     Parameters
@@ -143,14 +143,14 @@ class NodeApply:
         """Start reconciling. The Node need not exist yet."""
         self._task = asyncio.create_task(self._run(), name=f"node settings of {self._name}")
 
-    def describe(self, spec: NodeSpec) -> None:
+    def set_spec(self, spec: NodeSpec) -> None:
         """Replace the desired settings and reconcile immediately."""
         self._spec = spec
         self._changed.set()
 
     async def stop(self) -> None:
         """Stop reconciling and leave the Node unchanged."""
-        await end(self._task)
+        await cancel_and_wait(self._task)
         await self._client.close()
 
     async def _run(self) -> None:
@@ -159,17 +159,17 @@ class NodeApply:
             self._changed.clear()
             try:
                 node = await self._client.get(NODES, "", self._name, timeout_s=10.0)
-                desired = applied(node, self._spec)
+                desired = apply_node_spec(node, self._spec)
                 if desired != node:
                     await self._client.update(NODES, desired, timeout_s=10.0)
                 failures = 0
-                delay_s = _LOOK_S
+                delay_s = _POLL_INTERVAL_S
             except KubeError as error:
-                failures, delay_s = failures + 1, min(_AGAIN_S * 2**failures, _LONGEST_S)
+                failures, delay_s = failures + 1, min(_RETRY_DELAY_S * 2**failures, _MAX_BACKOFF_S)
                 if error.code == 403:
                     self._report(f"k8s.NodeApplyController: {error}")
                 elif error.code in (0, 404, 409):  # not available yet, or a write conflict
-                    delay_s = _AGAIN_S
+                    delay_s = _RETRY_DELAY_S
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(delay_s):
                     await self._changed.wait()

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from meshlab.emulate.kubernetes.node.kubelet import NodeFacts
 from meshlab.emulate.talos.node_apply import CONTROL_PLANE, NodeSpec
 from meshlab.live.talos.settings import KUBERNETES_VERSION
-from meshlab.model.kept_back import kept_back
+from meshlab.model.kept_back import get_system_overhead
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 
-def node_facts(machine: Host, cores: int) -> NodeFacts:
+def build_node_facts(machine: MachineProtocol, cores: int) -> NodeFacts:
     """Return the properties that the kubelet registers. `NodeApplyController` adds the configured ones later.
 
     A control-plane node registers with its taint, so that no pod is scheduled on it in between (Talos
@@ -25,13 +25,13 @@ def node_facts(machine: Host, cores: int) -> NodeFacts:
     assert config is not None
     hardware = machine.hardware
     labels = {"node.kubernetes.io/instance-type": hardware.instance_type} if hardware.instance_type else {}
-    has_control_plane_taint = CONTROL_PLANE in NodeSpec.of(config).taints and config.is_control_plane
+    has_control_plane_taint = CONTROL_PLANE in NodeSpec.from_config(config).taints and config.is_control_plane
     registered = config.at("machine.kubelet.extraConfig.registerWithTaints") or []
     taints = [
         (f"{taint['key']}={taint.get('value', '')}".removesuffix("="), taint["effect"])
         for taint in registered
     ]
-    reserved_cores, reserved_memory = kept_back(config.is_control_plane)
+    reserved_cores, reserved_memory = get_system_overhead(config.is_control_plane)
     disk = max((disk.size for disk in hardware.disks), default=100 * 10**9)
     return NodeFacts(
         machine.hostname,
@@ -55,7 +55,7 @@ def node_facts(machine: Host, cores: int) -> NodeFacts:
     )
 
 
-def folder_of(machine: Host, path: str) -> Path:
+def to_host_path(machine: MachineProtocol, path: str) -> Path:
     """Map a path on the machine to the host: ``/var/mnt/<name>`` to a user volume, anything else to EPHEMERAL.
 
     Raise `ValueError` if the path contains ``..``, which could escape the machine's disk.

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.talos.environment import Flaw
+from meshlab.emulate.talos.environment import CertificateDefect
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
@@ -19,20 +19,20 @@ from meshlab.live.talos.secrets_bundle import encode
 
 if TYPE_CHECKING:
     from meshlab.emulate.etcd.member import TlsFiles
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
     from meshlab.live.talos.config_view import ConfigView
 
 MAINTENANCE_NAME = "maintenance-service.talos.dev"
 YEAR = timedelta(days=365)
 
 
-def addresses(machine: Host) -> list[str]:
+def list_certificate_addresses(machine: MachineProtocol) -> list[str]:
     """Return the IP SANs for a machine: its cluster, loopback and platform addresses."""
     internal = [machine.hardware.address, loopback(machine.hardware.address)]
-    return internal + machine.hardware.told_addresses
+    return internal + machine.hardware.platform_addresses
 
 
-def names_and_addresses(entries: list[str]) -> tuple[list[str], list[str]]:
+def split_sans(entries: list[str]) -> tuple[list[str], list[str]]:
     """Split subject alternative names into DNS names and addresses."""
     import ipaddress
 
@@ -46,12 +46,14 @@ def names_and_addresses(entries: list[str]) -> tuple[list[str], list[str]]:
     return names, ips
 
 
-def maintenance_certificate(machine: Host) -> CertificateAndKey:
+def issue_maintenance_certificate(machine: MachineProtocol) -> CertificateAndKey:
     """Issue the self-signed certificate used in maintenance mode."""
-    return pki.self_signed(MAINTENANCE_NAME, addresses=addresses(machine), names=[MAINTENANCE_NAME])
+    return pki.self_signed(
+        MAINTENANCE_NAME, addresses=list_certificate_addresses(machine), names=[MAINTENANCE_NAME]
+    )
 
 
-def announcement(certificate: CertificateAndKey) -> str:
+def format_certificate_log(certificate: CertificateAndKey) -> str:
     """Return the console line with the certificate's fingerprint (v1.13.9 MaintenanceServiceController)."""
     fields = {
         "component": "controller-runtime",
@@ -61,58 +63,62 @@ def announcement(certificate: CertificateAndKey) -> str:
     return f"server certificate issued {json.dumps(fields)}"
 
 
-def know(one: ConfigView, other: ConfigView) -> bool:
+def trust_each_other(first: ConfigView, second: ConfigView) -> bool:
     """Return whether two machines accept each other's Talos API certificates."""
-    return _takes(one, other) and _takes(other, one)
+    return _trusts(first, second) and _trusts(second, first)
 
 
-def trustd_serves(master: ConfigView, worker: ConfigView) -> bool:
+def trustd_accepts(control_plane: ConfigView, worker: ConfigView) -> bool:
     """Return whether trustd would issue the worker a certificate. This needs a matching token and mutual trust."""
-    return master.secret("machine.token") == worker.secret("machine.token") and know(master, worker)
+    return control_plane.secret("machine.token") == worker.secret("machine.token") and trust_each_other(
+        control_plane, worker
+    )
 
 
-def _takes(one: ConfigView, other: ConfigView) -> bool:
-    return (other.certificate("machine.ca") or "").strip() in one.trusted("machine")
+def _trusts(verifier: ConfigView, peer: ConfigView) -> bool:
+    return (peer.certificate("machine.ca") or "").strip() in verifier.get_trusted_cas("machine")
 
 
-def api_certificate(machine: Host, authority: CertificateAndKey) -> CertificateAndKey:
+def issue_api_certificate(machine: MachineProtocol, ca: CertificateAndKey) -> CertificateAndKey:
     """Issue the Talos API server certificate, valid for 24 hours."""
     config = machine.config
-    names, extra_addresses = names_and_addresses(config.cert_sans if config is not None else [])
+    names, extra_addresses = split_sans(config.cert_sans if config is not None else [])
     return pki.issue(
-        authority,
+        ca,
         usage="server",
         common_name=machine.hostname,
-        addresses=[*addresses(machine), *extra_addresses],
+        addresses=[*list_certificate_addresses(machine), *extra_addresses],
         names=[machine.hostname, *names],
     )
 
 
-def write_files(directory: Path, authority: str, pair: CertificateAndKey) -> TlsFiles:
+def write_files(directory: Path, ca: str, pair: CertificateAndKey) -> TlsFiles:
     """Write CA, certificate and key for a process that reads files (mode 0600, in a directory of mode 0700)."""
     from meshlab.emulate.etcd.member import TlsFiles
 
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     files = TlsFiles(directory / "ca.crt", directory / "tls.crt", directory / "tls.key")
-    for path, text in ((files.ca, authority), (files.cert, pair.certificate), (files.key, pair.key.reveal())):
+    for path, text in ((files.ca, ca), (files.cert, pair.certificate), (files.key, pair.key.reveal())):
         path.touch(mode=0o600)
         path.write_text(text)
     return files
 
 
-def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
+def write_etcd_tls(machine: MachineProtocol, directory: Path) -> TlsFiles:
     """Issue and write one etcd certificate for both client and peer connections.
 
     Raise `ValueError` unless the machine is a configured control-plane node.
     """
-    ca = _authority(machine, "cluster.etcd.ca")
-    ahead, misnamed, foreign = machine.etcd.flaw if machine.etcd is not None else Flaw()
+    ca = _require_ca(machine, "cluster.etcd.ca")
+    ahead, misnamed, foreign = (
+        machine.etcd.certificate_defect if machine.etcd is not None else CertificateDefect()
+    )
     pair = pki.issue(
-        pki.new_authority("ecdsa", organization="etcd") if foreign else ca,
+        pki.create_ca("ecdsa", organization="etcd") if foreign else ca,
         usage="both",
         organizations=["etcd"],
         common_name=machine.hostname,
-        addresses=["192.0.2.1"] if misnamed else [*addresses(machine), "127.0.0.1"],
+        addresses=["192.0.2.1"] if misnamed else [*list_certificate_addresses(machine), "127.0.0.1"],
         names=[machine.hostname, "localhost"],
         lifetime=YEAR,
         now=datetime.now(UTC) + ahead,
@@ -120,8 +126,8 @@ def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
     return write_files(directory, ca.certificate, pair)
 
 
-def kubernetes_certificate(
-    machine: Host,
+def issue_kubernetes_certificate(
+    machine: MachineProtocol,
     common_name: str,
     organizations: list[str],
     usage: pki.Usage,
@@ -130,20 +136,20 @@ def kubernetes_certificate(
 ) -> CertificateAndKey:
     """Issue a certificate from the Kubernetes CA. Only control-plane nodes have its key."""
     return pki.issue(
-        _authority(machine, "cluster.ca"),
+        _require_ca(machine, "cluster.ca"),
         usage=usage,
         organizations=organizations,
         common_name=common_name,
-        addresses=[*addresses(machine), "127.0.0.1"] if usage != "client" else [],
+        addresses=[*list_certificate_addresses(machine), "127.0.0.1"] if usage != "client" else [],
         names=names,
         lifetime=YEAR,
     )
 
 
-def admin_kubeconfig(machine: Host) -> Secret[str]:
+def build_admin_kubeconfig(machine: MachineProtocol) -> Secret[str]:
     """Return a ``system:masters`` kubeconfig for the cluster endpoint, valid for one year."""
-    config = _config(machine)
-    pair = kubernetes_certificate(machine, "admin", ["system:masters"], "client")
+    config = _require_config(machine)
+    pair = issue_kubernetes_certificate(machine, "admin", ["system:masters"], "client")
     name = config.cluster_name
     document = {
         "apiVersion": "v1",
@@ -153,7 +159,7 @@ def admin_kubeconfig(machine: Host) -> Secret[str]:
                 "name": name,
                 "cluster": {
                     "server": config.at("cluster.controlPlane.endpoint"),
-                    "certificate-authority-data": encode(config.trusted("cluster")),
+                    "certificate-authority-data": encode(config.get_trusted_cas("cluster")),
                 },
             }
         ],
@@ -177,25 +183,25 @@ def admin_kubeconfig(machine: Host) -> Secret[str]:
     return Secret(yaml_text.dump(document), name="kubeconfig")
 
 
-def _config(machine: Host) -> ConfigView:
+def _require_config(machine: MachineProtocol) -> ConfigView:
     if machine.config is None:
         raise ValueError(f"{machine.name} has no configuration")
     return machine.config
 
 
-def _authority(machine: Host, path: str) -> CertificateAndKey:
-    ca = _config(machine).authority(path)
+def _require_ca(machine: MachineProtocol, path: str) -> CertificateAndKey:
+    ca = _require_config(machine).get_ca(path)
     if ca is None:
         raise ValueError(f"{machine.name} does not have the CA {path}")
     return ca
 
 
-def authority_by_trustd(machine: Host, config: ConfigView) -> CertificateAndKey | None:
+def find_trustd_ca(machine: MachineProtocol, config: ConfigView) -> CertificateAndKey | None:
     """Return the CA of the first reachable control-plane node whose trustd accepts this worker."""
-    for other in sorted(machine.site.known_to(machine), key=lambda other: other.name):
+    for other in sorted(machine.site.list_known_control_planes(machine), key=lambda other: other.name):
         trustd = other.services.get("trustd")
         if trustd is None or trustd.state != "Running" or other.config is None:
             continue
-        if trustd_serves(other.config, config) and machine.site.both_ways(machine.name, other.name):
-            return other.config.authority("machine.ca")
+        if trustd_accepts(other.config, config) and machine.site.can_connect(machine.name, other.name):
+            return other.config.get_ca("machine.ca")
     return None

@@ -7,7 +7,7 @@ from typing import Literal
 
 
 @dataclass(frozen=True)
-class Request:
+class LifecycleRequest:
     """A request to reboot, shut down, reset or leave maintenance mode (``configured``).
 
     `graceful`, `then` (the action after wiping) and `wipe` (partition labels) apply only to a reset.

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit, urlunsplit
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 
-ARGUMENT = "siderolink.api="
+KERNEL_ARGUMENT_PREFIX = "siderolink.api="
 
 
 @dataclass(frozen=True)
@@ -20,14 +20,18 @@ class SideroLink:
     token: Secret[str]
 
 
-def sidero_link(arguments: Iterable[str], user_data: Secret[str] | str | None) -> SideroLink | None:
+def find_siderolink(arguments: Iterable[str], user_data: Secret[str] | str | None) -> SideroLink | None:
     """Return the SideroLink settings, or None if there are none. Kernel arguments take precedence."""
-    urls = [argument.removeprefix(ARGUMENT) for argument in arguments if argument.startswith(ARGUMENT)]
+    urls = [
+        argument.removeprefix(KERNEL_ARGUMENT_PREFIX)
+        for argument in arguments
+        if argument.startswith(KERNEL_ARGUMENT_PREFIX)
+    ]
     if user_data is not None:
         text = user_data.reveal() if isinstance(user_data, Secret) else user_data
         urls += [
             str(document["apiUrl"])
-            for document in _documents(text)
+            for document in _parse_documents(text)
             if document.get("kind") == "SideroLinkConfig"
         ]
     if not urls:
@@ -41,11 +45,11 @@ def sidero_link(arguments: Iterable[str], user_data: Secret[str] | str | None) -
 
 def is_complete(text: str) -> bool:
     """Return whether a configuration can boot a machine. Without the v1alpha1 document it stays in maintenance mode."""
-    documents = _documents(text)
+    documents = _parse_documents(text)
     return not documents or any("kind" not in document for document in documents)
 
 
-def _documents(text: str) -> list[dict[str, object]]:
+def _parse_documents(text: str) -> list[dict[str, object]]:
     try:
         return [document for document in yaml_text.load_all(text) if isinstance(document, dict)]
     except ValueError:

@@ -13,22 +13,22 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.importers.configs.aws.machines import EBS_TYPES
-from meshlab.importers.configs.document import Document, Keys, documents
-from meshlab.importers.configs.normalize import name_of, range_of, version_of
-from meshlab.importers.configs.places import place
-from meshlab.importers.configs.talos.documents import Config
-from meshlab.importers.configs.talos.nodes import Node, stated
-from meshlab.importers.configs.talos.patches import Patches
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.configs.document import Document, Keys, parse_documents
+from meshlab.importers.configs.normalize import normalize_cidr, normalize_name, normalize_version
+from meshlab.importers.configs.places import resolve_placement
+from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
+from meshlab.importers.configs.talos.patches import TalosPatchLoader
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML, beyond, read_text
-from meshlab.model.parsing.coercion import number
-from meshlab.model.parsing.limits import told
+from meshlab.model.parsing import YAML_LIMITS, make_limit_error, read_text
+from meshlab.model.parsing.coercion import as_number
+from meshlab.model.parsing.limits import format_size_limit
 
 _API = re.compile(r"^apiVersion:\s*[\"']?[\w.]*\bcluster\.x-k8s\.io/", re.MULTILINE)
 _VARIABLE = re.compile(r"\$\{(\w+)(?::?[=-]([^{}]*))?\}")
-_SET = re.compile(r"^\s*(?:export\s+)?(\w+)=(['\"]?)(.*?)\2\s*$", re.MULTILINE)
+_ENV_ASSIGNMENT = re.compile(r"^\s*(?:export\s+)?(\w+)=(['\"]?)(.*?)\2\s*$", re.MULTILINE)
 _CLOUDS = {
     "AWS": "aws",
     "GCP": "gce",
@@ -44,14 +44,14 @@ _CLOUDS = {
     "Packet": "equinixmetal",
 }
 """Cloud providers by kind prefix. All other providers are treated as on-premises."""
-_TYPES = ("instanceType", "machineType", "vmSize", "type", "flavor", "shape")
-_MOST = 10_000
-_PASSED_OVER = (
+_INSTANCE_TYPE_KEYS = ("instanceType", "machineType", "vmSize", "type", "flavor", "shape")
+_MAX_REPLICAS = 10_000
+_IGNORED_PATHS = (
     r"(.*\.)?(apiVersion|kind|metadata|namespace|clusterName|selector|generateType|status|\w+Ref)(\..*)?",
     r".*\.(infrastructureTemplate|sshKeys|sshKeyName|ami|cloudInit|iamInstanceProfile|tags|os|isPublic|id)(\..*)?",
 )
 _UNFILLED = " is filled in by another tool"
-_ASIDE = re.compile(
+_IGNORED_KINDS = re.compile(
     r"MachineHealthCheck|ClusterResourceSet|Secret|ConfigMap|Namespace|\w+(?:Identity|IdentityRef)"
 )
 
@@ -65,17 +65,17 @@ class ClusterApi:
         """Return whether the text uses a Cluster API group."""
         return bool(_API.search(text))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the template's machines. Raise `InputError` if it has neither a control plane nor workers."""
-        text = _filled(text, file)
+        text = _substitute_variables(text, file)
         unknown = tuple(dict.fromkeys(variable[1] for variable in _VARIABLE.finditer(text)))
-        return _Template(documents(text, file), file, unknown).stated()
+        return _ClusterApiReader(parse_documents(text, file), file, unknown).build_spec()
 
 
-def _filled(text: str, file: str) -> str:
+def _substitute_variables(text: str, file: str) -> str:
     """Substitute template variables, leaving undefined ones unchanged."""
     path = Path(file).with_suffix(".env")
-    limits = YAML.raised()
+    limits = YAML_LIMITS.with_env_overrides()
     known: dict[str, str] = {}
     remaining_size = limits.size  # nested variables can expand exponentially
 
@@ -84,54 +84,62 @@ def _filled(text: str, file: str) -> str:
         replacement = known.get(variable[1], variable[0] if variable[2] is None else variable[2])
         remaining_size -= len(replacement)
         if remaining_size < 0:
-            raise beyond(file, f"exceeds {told(limits.size)} after variable substitution", "size")
+            raise make_limit_error(
+                file, f"exceeds {format_size_limit(limits.size)} after variable substitution", "size"
+            )
         return replacement
 
-    for line in _SET.finditer(read_text(path, YAML)) if path.is_file() else ():
+    for line in _ENV_ASSIGNMENT.finditer(read_text(path, YAML_LIMITS)) if path.is_file() else ():
         known[line[1]] = _VARIABLE.sub(value, line[3])
     return _VARIABLE.sub(value, text)
 
 
-class _Template:
-    def __init__(self, found: list[Document], file: str, unknown: tuple[str, ...]) -> None:
+class _ClusterApiReader:
+    def __init__(self, manifests: list[Document], file: str, unknown: tuple[str, ...]) -> None:
         self.file = file
-        self.found = found
-        self.open = unknown
-        self.patches = Patches(file)
-        self.sites: dict[str, Part] = {}
+        self.manifests = manifests
+        self.undefined_variables = unknown
+        self.patches = TalosPatchLoader(file)
+        self.sites: dict[str, PartialComponent] = {}
         self.region, self.zones, self.provider = self._infrastructure()
 
-    def stated(self) -> Stated:
-        shared = Config(whole=True)
-        for manifest in self._of("Cluster"):
+    def build_spec(self) -> PartialSpec:
+        shared = TalosSettings(whole=True)
+        for manifest in self._find_manifests("Cluster"):
             shared.name = shared.name or manifest.text("metadata", "name")
             for key, field_name in (("pods", "pods"), ("services", "services")):
                 keys = ("spec", "clusterNetwork", key, "cidrBlocks")
-                if ranges := [text for text in map(range_of, manifest.texts(*keys)) if text]:
+                if ranges := [text for text in map(normalize_cidr, manifest.texts(*keys)) if text]:
                     shared.networks[field_name] = ranges[0]
-                    shared.place(manifest, *keys, **{field_name: ranges})
-        nodes = [node for manifest in self.found for node in self._set(shared, manifest)]
+                    shared.record_location(manifest, *keys, **{field_name: ranges})
+        nodes = [node for manifest in self.manifests for node in self._read_machine_set(shared, manifest)]
         if not nodes:
             raise InputError.single(
                 self.file, "no control plane or workers found", "import the complete template", 1
             )
-        for manifest in self.found:
-            left = manifest.left(_PASSED_OVER) if not _ASIDE.fullmatch(manifest.kind) else ()
+        for manifest in self.manifests:
+            left = (
+                manifest.describe_unread(_IGNORED_PATHS)
+                if not _IGNORED_KINDS.fullmatch(manifest.kind)
+                else ()
+            )
             shared.left_out += [line for line in left if not line.endswith(_UNFILLED)]
-        if self.open:
+        if self.undefined_variables:
             name = Path(self.file).name
             env_file = Path(self.file).with_suffix(".env").name
-            shared.left_out.append(f"{name}: {', '.join(self.open)}: variables not set here or in {env_file}")
-        return stated(shared, nodes, tuple(self.sites.values()))
+            shared.left_out.append(
+                f"{name}: {', '.join(self.undefined_variables)}: variables not set here or in {env_file}"
+            )
+        return build_partial_spec(shared, nodes, tuple(self.sites.values()))
 
-    def _of(self, kind: str, name: str = "") -> Iterator[Document]:
-        for manifest in self.found:
+    def _find_manifests(self, kind: str, name: str = "") -> Iterator[Document]:
+        for manifest in self.manifests:
             if manifest.kind == kind and (not name or manifest.text("metadata", "name") == name):
                 yield manifest
 
     def _infrastructure(self) -> tuple[str, tuple[str, ...], str]:
         """Return the region, the zones of its subnets and the provider."""
-        for manifest in self.found:
+        for manifest in self.manifests:
             match = re.match(r"(\w+?)(?:Managed)?(?:Cluster|MachineTemplate)$", manifest.kind)
             if match and "infrastructure" in manifest.text("apiVersion"):
                 region = (
@@ -147,17 +155,17 @@ class _Template:
                 return region, known, _CLOUDS.get(match[1], match[1].lower())
         return "", (), ""
 
-    def _set(self, shared: Config, one: Document) -> Iterator[Node]:
+    def _read_machine_set(self, shared: TalosSettings, manifest: Document) -> Iterator[ConfiguredNode]:
         """Yield the machines of a control plane or worker set."""
         spec: tuple[str, ...]
         template: tuple[str, ...]
-        if one.kind.endswith("ControlPlane"):
+        if manifest.kind.endswith("ControlPlane"):
             role = "control-plane"
             spec = ("spec",)
             template = ("spec", "infrastructureTemplate")
-            if not one.has(*template):
+            if not manifest.has(*template):
                 template = ("spec", "machineTemplate", "infrastructureRef")
-        elif one.kind in ("MachineDeployment", "MachinePool"):
+        elif manifest.kind in ("MachineDeployment", "MachinePool"):
             role = "worker"
             spec = ("spec", "template", "spec")
             template = (*spec, "infrastructureRef")
@@ -166,56 +174,64 @@ class _Template:
         config = shared.copy()
         config.left_out = []
         config.role = role
-        version = one.text(*spec, "version")
-        if kubernetes := version_of(version.replace("vv", "v")):
+        version = manifest.text(*spec, "version")
+        if kubernetes := normalize_version(version.replace("vv", "v")):
             config.versions["kubernetes"] = kubernetes
-            config.place(one, *spec, "version", kubernetes=version)
-        for document, keys in self._bootstraps(one, spec):
-            config = self._configured(config, document, keys)
-        fields = self._made_of(one, template)
-        where = one.at("metadata")
-        name = name_of(one.text("metadata", "name")) or role
-        replicas = one.text("spec", "replicas")
+            config.record_location(manifest, *spec, "version", kubernetes=version)
+        for document, keys in self._find_bootstrap_configs(manifest, spec):
+            config = self._apply_bootstrap_config(config, document, keys)
+        fields = self._read_hardware(manifest, template)
+        where = manifest.locate("metadata")
+        name = normalize_name(manifest.text("metadata", "name")) or role
+        replicas = manifest.text("spec", "replicas")
         count = int(replicas) if replicas.isdecimal() else 1
         gaps: tuple[str, ...] = ()
-        if one.has("spec", "replicas") and not replicas.isdecimal():
+        if manifest.has("spec", "replicas") and not replicas.isdecimal():
             gaps = ("machines: the template does not set a replica count; assuming one",)
-        if count > _MOST:
+        if count > _MAX_REPLICAS:
             raise InputError.single(
                 self.file,
-                f"more than {_MOST} machines in one set cannot be imported",
+                f"more than {_MAX_REPLICAS} machines in one set cannot be imported",
                 "",
-                one.line("spec", "replicas"),
+                manifest.line("spec", "replicas"),
             )
         for i in range(count):
-            at = self._place(one.text(*spec, "failureDomain"), i, where)
+            at = self._place(manifest.text(*spec, "failureDomain"), i, where)
             reason = "Cluster API generates machine names at creation"
-            yield Node(config, where, "", f"{name}-{i + 1}", reason, doubts=gaps, said={**fields, **at})
+            yield ConfiguredNode(
+                config, where, "", f"{name}-{i + 1}", reason, gaps=gaps, extra_fields={**fields, **at}
+            )
 
-    def _bootstraps(self, one: Document, spec: tuple[str, ...]) -> Iterator[tuple[Document, Keys]]:
+    def _find_bootstrap_configs(
+        self, manifest: Document, spec: tuple[str, ...]
+    ) -> Iterator[tuple[Document, Keys]]:
         """Yield the locations of a set's Talos config: inline, or in a referenced template."""
-        if one.kind == "TalosControlPlane":
-            yield one, ("spec", "controlPlaneConfig", "controlplane")
+        if manifest.kind == "TalosControlPlane":
+            yield manifest, ("spec", "controlPlaneConfig", "controlplane")
         reference = (*spec, "bootstrap", "configRef")
-        for other in self._of(one.text(*reference, "kind") or "-", one.text(*reference, "name")):
+        for other in self._find_manifests(
+            manifest.text(*reference, "kind") or "-", manifest.text(*reference, "name")
+        ):
             yield other, ("spec", "template", "spec")
 
-    def _configured(self, config: Config, document: Document, keys: Keys) -> Config:
-        if version := version_of(document.text(*keys, "talosVersion")):
+    def _apply_bootstrap_config(self, config: TalosSettings, document: Document, keys: Keys) -> TalosSettings:
+        if version := normalize_version(document.text(*keys, "talosVersion")):
             config.versions.setdefault("talos", version)
-            config.place(document, *keys, "talosVersion", talos=version)
+            config.record_location(document, *keys, "talosVersion", talos=version)
         for key in ("configPatches", "strategicPatches"):
             for i in range(document.count(*keys, key)):
                 at = (*keys, key, i)
-                config = self.patches.written(config, document.value(*at), document.line(*at))
+                config = self.patches.apply_inline(config, document.value(*at), document.line(*at))
         return config
 
-    def _made_of(self, one: Document, template: tuple[str, ...]) -> dict[str, Any]:
+    def _read_hardware(self, manifest: Document, template: tuple[str, ...]) -> dict[str, Any]:
         """Return the machine fields from the infrastructure template."""
         fields: dict[str, Any] = {}
-        for other in self._of(one.text(*template, "kind") or "-", one.text(*template, "name")):
+        for other in self._find_manifests(
+            manifest.text(*template, "kind") or "-", manifest.text(*template, "name")
+        ):
             spec = ("spec", "template", "spec")
-            kind = next(filter(None, (other.text(*spec, key) for key in _TYPES)), "")
+            kind = next(filter(None, (other.text(*spec, key) for key in _INSTANCE_TYPE_KEYS)), "")
             if kind and self.provider in _CLOUDS.values():
                 fields["instance_type"] = kind
             size = other.text(*spec, "rootVolume", "size")
@@ -223,11 +239,11 @@ class _Template:
                 medium = EBS_TYPES.get(other.text(*spec, "rootVolume", "type"), "unknown")
                 fields["disks"] = (c.Disk("root", int(size) * 2.0**30, medium, system=True),)
             # Proxmox and vSphere templates state sizes instead of a type.
-            if cores := number(other.text(*spec, "numCores") or other.text(*spec, "numCPUs")):
-                fields["cores"] = int(cores * (number(other.text(*spec, "numSockets")) or 1))
-            if memory := number(other.text(*spec, "memoryMiB")):
+            if cores := as_number(other.text(*spec, "numCores") or other.text(*spec, "numCPUs")):
+                fields["cores"] = int(cores * (as_number(other.text(*spec, "numSockets")) or 1))
+            if memory := as_number(other.text(*spec, "memoryMiB")):
                 fields["memory"] = memory * 2.0**20
-            if disk := number(
+            if disk := as_number(
                 other.text(*spec, "disks", "bootVolume", "sizeGb") or other.text(*spec, "diskGiB")
             ):
                 fields["disks"] = (c.Disk("root", disk * 2.0**30, "unknown", system=True),)
@@ -235,6 +251,6 @@ class _Template:
 
     def _place(self, zone: str, number: int, where: str) -> dict[str, str]:
         zone = zone or (self.zones[number % len(self.zones)] if self.zones else "")
-        at, parts = place(self.region, zone, where, self.provider)
+        at, parts = resolve_placement(self.region, zone, where, self.provider)
         self.sites |= {part.name: part for part in parts}
         return at

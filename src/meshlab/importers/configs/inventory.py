@@ -8,18 +8,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.importers.configs.normalize import address_of, labels_of, name_of
-from meshlab.importers.configs.places import PROVIDERS, place
-from meshlab.importers.configs.roles import role_by_names, role_named
-from meshlab.importers.partial_spec import Part, Stated, few_enough
+from meshlab.importers.configs.normalize import labels_of, normalize_address, normalize_name
+from meshlab.importers.configs.places import PROVIDERS, resolve_placement
+from meshlab.importers.configs.roles import parse_role, role_by_names
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit
 from meshlab.model.components import Disk, Machine
 from meshlab.model.constraints import parse_taint
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.instances import GIB, instance_type
-from meshlab.model.parsing.cells import amount, size_unit
+from meshlab.model.parsing.cells import parse_amount, parse_size_unit
 from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
 SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 SUFFIXES = (".csv", ".tsv")
@@ -97,7 +97,7 @@ class Inventory:
         cells = re.split(r"[,;\t]", text[:1000].partition("\n")[0].lower())
         return file.lower().endswith(SUFFIXES) or sum(re.sub(r"[\W_]", "", c) in _HEADERS for c in cells) > 1
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines. An empty cell is unknown; unused rows and columns are listed.
 
         Raises
@@ -105,10 +105,10 @@ class Inventory:
         InputError
             No column names the machines, or cells are invalid; each is reported with its line.
         """
-        return _Reader(parse_table(text, file, _HEADERS)).stated()
+        return _InventoryReader(parse_table(text, file, _HEADERS)).build_spec()
 
 
-class _Reader:
+class _InventoryReader:
     def __init__(self, table: CsvTable) -> None:
         self.table = table
         self.file = Path(table.file).name
@@ -127,7 +127,7 @@ class _Reader:
             if header := next((candidate for candidate in headers if candidate in free), ""):
                 self.columns[field] = free.pop(header)
         if "role" not in self.columns and any(
-            role_named(self._cell(row, "instance_type")) for row in table.rows
+            parse_role(self._cell(row, "instance_type")) for row in table.rows
         ):
             self.columns["role"] = self.columns.pop("instance_type")
         disks = [column for header, column in free.items() if _DISK_HEADER.fullmatch(header)]
@@ -135,13 +135,13 @@ class _Reader:
         self.notes = [
             f"{self.file}:{table.header_line}: column {column!r}"
             + "".join(
-                f"; did you mean {near!r}?" for near in near_names(column, _HEADERS)[:1] if near != column
+                f"; did you mean {near!r}?" for near in suggest_names(column, _HEADERS)[:1] if near != column
             )
             for column in table.columns
             if column not in (*self.columns.values(), *disks)
         ]
 
-    def stated(self) -> Stated:
+    def build_spec(self) -> PartialSpec:
         if "name" not in self.columns and not {"role", "count"} <= self.columns.keys():
             hint = "use a header such as name,role,ip,cpu,ram,disk; measurements go to `meshlab capacity --usage`"
             raise InputError.single(
@@ -149,13 +149,13 @@ class _Reader:
             )
         parts = tuple(part for row in self.table.rows for part in self._machines(row))
         raise_problems(self.problems)
-        return Stated(parts, left_out=tuple(self.notes))
+        return PartialSpec(parts, left_out=tuple(self.notes))
 
     def _cell(self, row: TableRow, field: str) -> str:
         cell = " ".join(row[self.columns.get(field, field if field not in _FIELDS else "")].split())
         return "" if cell.lower() in _EMPTY else cell
 
-    def _parsed(self, row: TableRow, field: str, parse: Callable[[str, str], Any]) -> Any:
+    def _parse_cell(self, row: TableRow, field: str, parse: Callable[[str, str], Any]) -> Any:
         column = self.columns.get(field, field)
         cell = self._cell(row, field)
         try:
@@ -168,12 +168,12 @@ class _Reader:
             )
         return None
 
-    def _machines(self, row: TableRow) -> Iterator[Part]:
+    def _machines(self, row: TableRow) -> Iterator[PartialComponent]:
         where = f"{self.file}:{row.line}"
         role_text = self._cell(row, "role")
         label = self._cell(row, "name") if "name" in self.columns else role_text
-        name = name_of(label)
-        role = role_named(role_text) or role_by_names(re.sub(r"\W", " ", role_text))[0].get("role")
+        name = normalize_name(label)
+        role = parse_role(role_text) or role_by_names(re.sub(r"\W", " ", role_text))[0].get("role")
         footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
             " " in label and len(row.cells) == 1
         )
@@ -181,7 +181,7 @@ class _Reader:
             self.notes.append(f"{where}: the row names no machine")
             return
         if role_text and not role:
-            if near := near_names(role_text.lower(), ("control-plane", "master", "worker")):
+            if near := suggest_names(role_text.lower(), ("control-plane", "master", "worker")):
                 self.problems.append(
                     self.table.problem(row, f"unknown role {role_text[:40]!r}", f"did you mean {near[0]!r}?")
                 )
@@ -195,10 +195,10 @@ class _Reader:
         listed = instance_type(fields.get("instance_type", ""))
         provider = self._cell(row, "provider").lower() or (listed.provider if listed else "")
         scheme = next((scheme for scheme, known in PROVIDERS.items() if provider in (scheme, known)), "")
-        location, places = place(self._cell(row, "site"), self._cell(row, "zone"), where, scheme)
+        location, places = resolve_placement(self._cell(row, "site"), self._cell(row, "zone"), where, scheme)
         yield from places
-        count = self._parsed(row, "count", self._integer)
-        few_enough([len(self.lines), count or 1], self.table.file)
+        count = self._parse_cell(row, "count", self._parse_integer)
+        check_machine_limit([len(self.lines), count or 1], self.table.file)
         single = count in (None, 1) and "name" in self.columns
         if count not in (None, 1):
             fields.pop("address", None)
@@ -211,16 +211,16 @@ class _Reader:
                         row, f"{machine_name} is already listed on line {first}", "remove one row"
                     )
                 )
-            yield Part(Machine, machine_name, fields | location, where, gaps, named=single)
+            yield PartialComponent(Machine, machine_name, fields | location, where, gaps, named=single)
 
     def _fields(self, row: TableRow) -> dict[str, Any]:
         parsers: dict[str, Callable[[str, str], Any]] = {
-            "address": _address,
-            "cores": self._cores,
-            "memory": self._memory,
-            "max_pods": self._integer,
-            "monthly_cost": self._cost,
-            "host": lambda cell, _: name_of(cell),
+            "address": _parse_address,
+            "cores": self._parse_cores,
+            "memory": self._parse_memory,
+            "max_pods": self._parse_integer,
+            "monthly_cost": self._parse_cost,
+            "host": lambda cell, _: normalize_name(cell),
             "instance_type": lambda cell, _: cell,
             "labels": lambda cell, _: labels_of(
                 dict(candidate.partition("=")[::2] for candidate in re.split(r"[,; ]+", cell))
@@ -229,10 +229,10 @@ class _Reader:
                 candidate for candidate in re.split(r"[,; ]+", cell) if parse_taint(candidate)
             ),
         }
-        fields = {field: self._parsed(row, field, parse) for field, parse in parsers.items()}
+        fields = {field: self._parse_cell(row, field, parse) for field, parse in parsers.items()}
         disks: list[Disk] = []
         for column in self.disks:
-            for size, entry in self._parsed(row, column, self._disks) or ():
+            for size, entry in self._parse_cell(row, column, self._parse_disks) or ():
                 named = _MEDIUM.search(f"{entry} {column} {self._cell(row, 'medium')}")
                 medium: Any = named[0].lower() if named else "unknown"
                 disk = Disk(f"disk{len(disks)}", size, medium, system=not disks and "data" not in column)
@@ -240,8 +240,8 @@ class _Reader:
         fields["disks"] = tuple(disks) or None
         return {field: value for field, value in fields.items() if value is not None}
 
-    def _integer(self, cell: str, _: str) -> int:
-        value, unit = amount(cell, self.table.decimal)
+    def _parse_integer(self, cell: str, _: str) -> int:
+        value, unit = parse_amount(cell, self.table.decimal)
         if unit == "m":
             value = value / 1000
             unit = ""
@@ -253,40 +253,40 @@ class _Reader:
             raise ValueError(f"{cell[:40]!r} is not a non-negative whole number")
         return int(value)
 
-    def _cores(self, cell: str, unit: str) -> int:
+    def _parse_cores(self, cell: str, unit: str) -> int:
         if threads := re.search(r"\d ?c(?:ores)? ?/ ?(\d{1,4}) ?t", cell, re.IGNORECASE):
             return int(threads[1])
         if re.match(r"[A-Za-z].*\d", cell):
             raise _NotImported(f"{cell[:40]!r} is a CPU model, not a number of cores")
-        return self._integer(cell, unit)
+        return self._parse_integer(cell, unit)
 
-    def _size(self, cell: str, header_unit: str) -> tuple[int, float, str]:
+    def _parse_size(self, cell: str, header_unit: str) -> tuple[int, float, str]:
         match = _SIZE.fullmatch(cell.strip().lstrip("'"))
-        if not match or (value := amount(match[2], self.table.decimal)[0]) < 0:
+        if not match or (value := parse_amount(match[2], self.table.decimal)[0]) < 0:
             raise ValueError(f"{cell[:40]!r} is not a size such as 16GiB")
         unit = (match[3] or header_unit).lower()
-        if value and not size_unit(unit):
+        if value and not parse_size_unit(unit):
             raise ValueError(f"{cell[:40]!r} needs a unit such as GB or MiB, in the cell or in the header")
         return int(match[1] or 1), value, unit
 
-    def _memory(self, cell: str, header_unit: str) -> float:
+    def _parse_memory(self, cell: str, header_unit: str) -> float:
         # A bare number below 512 cannot be MiB: no node runs on that little.
         obvious = "GiB" if re.fullmatch(r"\d{1,3}(?:\.0)?", cell) and float(cell) < 512 else ""
-        modules, value, unit = self._size(cell, header_unit or obvious)
-        binary = size_unit(f"{unit[:1]}iB")  # RAM is sold in powers of two, even when labelled GB
-        return modules * value * (binary or size_unit(unit) or GIB)
+        modules, value, unit = self._parse_size(cell, header_unit or obvious)
+        binary = parse_size_unit(f"{unit[:1]}iB")  # RAM is sold in powers of two, even when labelled GB
+        return modules * value * (binary or parse_size_unit(unit) or GIB)
 
-    def _disks(self, cell: str, header_unit: str) -> list[tuple[float, str]]:
+    def _parse_disks(self, cell: str, header_unit: str) -> list[tuple[float, str]]:
         if cell.startswith("/dev/"):
             raise _NotImported("a device name gives no size")
         disks = []
         for entry in filter(None, re.split(r"[+;|/&]| and |(?<=\D),|, ", cell)):
-            count, value, unit = self._size(_MEDIUM.sub("", entry), header_unit)
-            disks += [(value * (size_unit(unit) or 0.0), entry)] * (count if value else 0)
+            count, value, unit = self._parse_size(_MEDIUM.sub("", entry), header_unit)
+            disks += [(value * (parse_size_unit(unit) or 0.0), entry)] * (count if value else 0)
         return disks
 
-    def _cost(self, cell: str, header_unit: str) -> float:
-        value, unit = amount(cell, self.table.decimal)
+    def _parse_cost(self, cell: str, header_unit: str) -> float:
+        value, unit = parse_amount(cell, self.table.decimal)
         units = f"{unit} {header_unit}".lower()
         if value < 0:
             raise ValueError("a cost cannot be negative")
@@ -302,8 +302,8 @@ class _NotImported(Exception):
     """A valid cell that does not give the field's value."""
 
 
-def _address(cell: str, _: str) -> str | None:
-    address = address_of(cell)
+def _parse_address(cell: str, _: str) -> str | None:
+    address = normalize_address(cell)
     if not address and cell.lower() != "dhcp":
         raise ValueError(f"{cell[:60]!r} is not an IP address")
     return address or None

@@ -10,17 +10,17 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
 from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
-from meshlab.importers.configs.kubernetes.nodes import stated_nodes
+from meshlab.importers.configs.kubernetes.nodes import import_nodes
 from meshlab.importers.configs.kubernetes.objects import Index, has_name, location_of
 from meshlab.importers.configs.kubernetes.software import cni_of, ranges_of
-from meshlab.importers.configs.kubernetes.workloads import workloads
-from meshlab.importers.configs.normalize import name_of
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.configs.kubernetes.workloads import import_workloads
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.coercion import mapping, mappings, texts
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_strings
 from meshlab.model.scope import ASSUMED, WORKLOADS
 from meshlab.model.snapshot import Outcome, Record, Snapshot
-from meshlab.model.snapshot.files import snapshot_of
+from meshlab.model.snapshot.files import snapshot_from_exports
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.kubectl import HELM_HINT, has_objects, parse_export
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
@@ -46,16 +46,16 @@ class Kubectl:
         """Return whether the text contains Kubernetes objects."""
         return has_objects(text)
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Import one file; see `import_snapshot`."""
-        snapshot = snapshot_of([intact_export(text, file)])
-        stated = stated_snapshot(snapshot)
-        if not stated.parts and (releases := unrendered(snapshot)):
+        snapshot = snapshot_from_exports([parse_intact_export(text, file)])
+        stated = import_snapshot(snapshot)
+        if not stated.parts and (releases := find_unrendered(snapshot)):
             raise unrendered_error(releases)
         return stated
 
 
-def intact_export(text: str, file: str) -> Export:
+def parse_intact_export(text: str, file: str) -> Export:
     """Parse a file that the user named; raise `InputError` if it is damaged."""
     export = parse_export(text, file)
     if export.errors:
@@ -63,7 +63,7 @@ def intact_export(text: str, file: str) -> Export:
     return export
 
 
-def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
+def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec:
     """Return the machines and workloads of a snapshot. What it does not cover becomes gaps.
 
     `running` declares that the snapshot is of a running cluster, even if none of its objects shows that.
@@ -75,21 +75,23 @@ def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
     """
     index = Index(snapshot)
     groups = pod_sets(index)
-    nodes = stated_nodes(index)
-    parts = workloads(index, groups)
+    nodes = import_nodes(index)
+    parts = import_workloads(index, groups)
     running = running or is_running_cluster(snapshot)
     gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
-    releases = unrendered(snapshot)
+    releases = find_unrendered(snapshot)
     for kind, count in Counter(release.kind for release in releases).items():
         first = next(release for release in releases if release.kind == kind)
         notes.append(f"{location_of(first)}{f' and {count - 1} more' * (count > 1)}: {_rendering_hint(kind)}")
     if releases:
         gaps.append(
-            f"{WORKLOADS}: {left_out_releases(releases)} (`meshlab init --from-cluster` reads their pods)"
+            f"{WORKLOADS}: {describe_unrendered(releases)} (`meshlab init --from-cluster` reads their pods)"
         )
-    elif declared := [release for kind in _UNRENDERED for release in snapshot.of(kind) if not release.live]:
-        gaps.append(f"{ASSUMED}: {left_out_releases(declared)}, so only their running pods are counted")
+    elif declared := [
+        release for kind in _UNRENDERED for release in snapshot.get_records(kind) if not release.live
+    ]:
+        gaps.append(f"{ASSUMED}: {describe_unrendered(declared)}, so only their running pods are counted")
     return replace(
         nodes,
         parts=(*nodes.parts, *parts),
@@ -98,12 +100,12 @@ def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
         left_out=tuple(notes),
         doubts=tuple(gaps),
         places={**nodes.places, **dict.fromkeys(("cni", "pods", "services"), "Kubernetes")},
-        name=name_of(snapshot.name),
+        name=normalize_name(snapshot.name),
         running=running,
     )
 
 
-def unrendered(snapshot: Snapshot) -> list[Record]:
+def find_unrendered(snapshot: Snapshot) -> list[Record]:
     """Return the Helm releases and overlays whose pods are not in the snapshot."""
     if _has_running_pods(snapshot) and snapshot.covers("Pod"):
         return []
@@ -111,7 +113,7 @@ def unrendered(snapshot: Snapshot) -> list[Record]:
     return [record for kind in _UNRENDERED for record in records if record.kind == kind]
 
 
-def left_out_releases(releases: list[Record]) -> str:
+def describe_unrendered(releases: list[Record]) -> str:
     """Count releases by kind: ``80 HelmReleases, 2 Kustomizations were not rendered``."""
     counts = Counter(record.kind for record in releases)
     kinds = ", ".join(f"{count} {kind}{'s' * (count > 1)}" for kind, count in counts.items())
@@ -121,7 +123,7 @@ def left_out_releases(releases: list[Record]) -> str:
 def unrendered_error(releases: list[Record]) -> InputError:
     """Return the error for an input that has nothing but releases."""
     first = releases[0]
-    message = f"{left_out_releases(releases)}, so the pods are unknown"
+    message = f"{describe_unrendered(releases)}, so the pods are unknown"
     return InputError.single(first.file, message, _rendering_hint(first.kind), first.line)
 
 
@@ -131,41 +133,43 @@ def _rendering_hint(kind: str) -> str:
 
 
 def _has_running_pods(snapshot: Snapshot) -> bool:
-    return any(pod.node and pod.live for pod in snapshot.of("Pod"))
+    return any(pod.node and pod.live for pod in snapshot.get_records("Pod"))
 
 
 def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
     for read in snapshot.reads:
         if read.kind in WORKLOAD_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED):
             yield f"{Path(read.source).name}: cannot list {read.kind} objects: {read.detail or read.outcome}"
-    for record in filter(_supported, snapshot.superseded):
+    for record in filter(_is_supported, snapshot.superseded):
         preferred = snapshot.find(*record.key)
         if preferred and preferred.detail == record.detail and preferred.get("spec") != record.get("spec"):
             yield f"{location_of(record)}: also defined in {Path(preferred.file).name}; using the first"
     others: Counter[str] = Counter()
     for record in snapshot:
-        if _supported(record):
+        if _is_supported(record):
             if not has_name(record):
                 yield f"{location_of(record)}: has no name"
         elif record.kind not in _WITHOUT_NOTE:
-            others[name_of(record.kind)] += 1
+            others[normalize_name(record.kind)] += 1
     if others:
         kinds = ", ".join(f"{kind} ({count})" for kind, count in sorted(others.items()))
         pods = "" if _has_running_pods(snapshot) else " and any pods that they create"
         yield f"unsupported kinds{pods}: {kinds}"
 
 
-def _supported(record: Record) -> bool:
+def _is_supported(record: Record) -> bool:
     return record.kind in _IMPORTED or (record.api_group, record.kind) in OPERATORS
 
 
 def nodes_of(spec: Mapping[str, Any]) -> set[str]:
     """Return the nodes that a PersistentVolume's affinity names."""
-    terms = mappings(mapping(mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms"))
-    expressions = (expression for term in terms for expression in mappings(term.get("matchExpressions")))
+    terms = as_mappings(
+        as_mapping(as_mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms")
+    )
+    expressions = (expression for term in terms for expression in as_mappings(term.get("matchExpressions")))
     return {
         value
         for expression in expressions
         if expression.get("key") == "kubernetes.io/hostname"
-        for value in texts(expression.get("values"))
+        for value in as_strings(expression.get("values"))
     }

@@ -11,18 +11,18 @@ _LABEL = re.compile(r"[A-Za-z0-9][\w./-]{0,316}=[\w.-]{0,253}", re.ASCII)
 
 
 @lru_cache(8192)
-def name_of(text: str) -> str:
+def normalize_name(text: str) -> str:
     """Return a valid component name: up to 63 letters, digits, dots, underscores and hyphens."""
     return re.sub(r"[^A-Za-z0-9._-]+", "-", text).strip("-._")[:63]
 
 
-def version_of(text: str) -> str:
+def normalize_version(text: str) -> str:
     """Return a version such as ``v1.13.9``, or an empty string if invalid. The patch number defaults to 0."""
     match = re.fullmatch(r"v?(\d{1,4}\.\d{1,4})(\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)?", text)
     return f"v{match[1]}{match[2] or '.0'}" if match else ""
 
 
-def address_of(text: str) -> str:
+def normalize_address(text: str) -> str:
     """Return the address part of ``10.0.0.11/24``, or an empty string if invalid."""
     try:
         return str(ipaddress.ip_interface(text).ip)
@@ -30,7 +30,7 @@ def address_of(text: str) -> str:
         return ""
 
 
-def range_of(text: str) -> str:
+def normalize_cidr(text: str) -> str:
     """Return ``10.0.0.0/24`` for ``10.0.0.11/24``, or an empty string if invalid."""
     try:
         return str(ipaddress.ip_network(text, strict=False))
@@ -38,13 +38,13 @@ def range_of(text: str) -> str:
         return ""
 
 
-def range_around(text: str) -> str:
+def parse_interface_subnet(text: str) -> str:
     """Return the subnet of ``10.0.0.11/24``, or an empty string for a single host address."""
-    cidr = range_of(text)
+    cidr = normalize_cidr(text)
     return cidr if cidr and ipaddress.ip_network(cidr).num_addresses > 1 else ""
 
 
-def url_of(text: str) -> str:
+def sanitize_url(text: str) -> str:
     """Keep only the scheme, host and port of a URL. The other parts may contain credentials."""
     try:
         url = urlsplit(text)
@@ -55,9 +55,9 @@ def url_of(text: str) -> str:
     return f"{url.scheme}://{host}{port}" if url.scheme in ("https", "http", "grpc") and host else ""
 
 
-def host_of(text: str) -> str:
+def to_host_url(text: str) -> str:
     """Return ``https://HOST`` for a URL."""
-    url = url_of(text)
+    url = sanitize_url(text)
     return f"https://{urlsplit(url).hostname}" if url else ""
 
 

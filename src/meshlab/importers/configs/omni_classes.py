@@ -6,14 +6,13 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.importers.configs.document import documents
-from meshlab.importers.configs.normalize import name_of
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.configs.document import parse_documents
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, MachineGroup
 from meshlab.model.instances import GIB
 from meshlab.model.parsing import parse_json_documents
-from meshlab.model.parsing.coercion import mapping, mappings, number, texts
-from meshlab.model.parsing.coercion import text as text_of
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
 
 _TYPE = "MachineClasses.omni.sidero.dev"
 _RESOURCE = re.compile(rf"""\btype"?:\s*["']?{re.escape(_TYPE)}""")
@@ -29,36 +28,42 @@ class OmniClasses:
         """Return whether the text has a resource of the machine class type."""
         return bool(_RESOURCE.search(text))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machine fields of each class. Other provider data, which may hold secrets, is ignored."""
         if text.lstrip().startswith("{"):
-            resources = [(mapping(data), file, 0) for data in parse_json_documents(text, file)]
+            resources = [(as_mapping(data), file, 0) for data in parse_json_documents(text, file)]
         else:
             resources = [
-                (document.data, document.at(), document.line("spec", "autoprovision", "providerdata"))
-                for document in documents(text, file)
+                (document.data, document.locate(), document.line("spec", "autoprovision", "providerdata"))
+                for document in parse_documents(text, file)
             ]
         classes = []
         for data, where, line in resources:
-            metadata = mapping(data.get("metadata"))
+            metadata = as_mapping(data.get("metadata"))
             spec = _plain_keys(data.get("spec"))
             if metadata.get("type") != _TYPE:
                 continue
             provider = _plain_keys(spec.get("autoprovision")).get("providerdata")
             if isinstance(provider, str):
-                provider = next((document.data for document in documents(provider, file, line)), None)
-            fields = _selected(texts(spec.get("matchlabels"))) | _provisioned(_plain_keys(provider))
+                provider = next((document.data for document in parse_documents(provider, file, line)), None)
+            fields = _parse_selector_sizes(as_strings(spec.get("matchlabels"))) | _parse_provider_data(
+                _plain_keys(provider)
+            )
             unplaced = provider and not fields.keys() & {"host", "instance_type"}
             gaps = ("host: the provider chooses the hypervisor; machines may share one",) if unplaced else ()
-            classes.append(Part(MachineGroup, name_of(text_of(metadata.get("id"))), fields, where, gaps))
-        return Stated(classes=tuple(classes))
+            classes.append(
+                PartialComponent(
+                    MachineGroup, normalize_name(as_string(metadata.get("id"))), fields, where, gaps
+                )
+            )
+        return PartialSpec(classes=tuple(classes))
 
 
 def _plain_keys(value: Any) -> dict[str, Any]:
-    return {key.lower().replace("_", ""): item for key, item in mapping(value).items()}
+    return {key.lower().replace("_", ""): item for key, item in as_mapping(value).items()}
 
 
-def _selected(selectors: list[str]) -> dict[str, Any]:
+def _parse_selector_sizes(selectors: list[str]) -> dict[str, Any]:
     """Return the sizes on which all alternative selectors agree."""
     common = set.intersection(*(set(_SIZE_LABEL.findall(selector)) for selector in selectors or [""]))
     return dict(
@@ -66,20 +71,20 @@ def _selected(selectors: list[str]) -> dict[str, Any]:
     )
 
 
-def _provisioned(data: dict[str, Any]) -> dict[str, Any]:
+def _parse_provider_data(data: dict[str, Any]) -> dict[str, Any]:
     """The Proxmox, vSphere, libvirt and KubeVirt providers take memory in MiB and disks in GiB."""
-    drives = [data, *map(_plain_keys, mappings(data.get("additionaldisks")))]
-    sizes = [number(drive.get("disksize") or drive.get("size")) * GIB for drive in drives]
+    drives = [data, *map(_plain_keys, as_mappings(data.get("additionaldisks")))]
+    sizes = [as_number(drive.get("disksize") or drive.get("size")) * GIB for drive in drives]
     fields = {
         "cores": int(
-            number(data.get("cores") or data.get("cpu") or data.get("vcpus"))
-            * (number(data.get("sockets")) or 1)
+            as_number(data.get("cores") or data.get("cpu") or data.get("vcpus"))
+            * (as_number(data.get("sockets")) or 1)
         ),
-        "memory": number(data.get("memory")) * 2.0**20,
+        "memory": as_number(data.get("memory")) * 2.0**20,
         "disks": tuple(
             Disk(f"disk{i}", size, "unknown", system=i == 0) for i, size in enumerate(sizes) if size
         ),
-        "host": name_of(text_of(data.get("node"))),
-        "instance_type": text_of(data.get("instancetype") or data.get("servertype") or data.get("flavor")),
+        "host": normalize_name(as_string(data.get("node"))),
+        "instance_type": as_string(data.get("instancetype") or data.get("servertype") or data.get("flavor")),
     }
     return {key: value for key, value in fields.items() if value}

@@ -12,23 +12,23 @@ from collections.abc import Mapping
 from itertools import product
 from typing import Any
 
-from meshlab.importers.configs.document import Document, documents
-from meshlab.importers.configs.normalize import name_of, version_of
-from meshlab.importers.configs.talos.documents import Config
-from meshlab.importers.configs.talos.nodes import Node, stated
-from meshlab.importers.configs.talos.patches import Patches
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.configs.document import Document, parse_documents
+from meshlab.importers.configs.normalize import normalize_name, normalize_version
+from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
+from meshlab.importers.configs.talos.patches import TalosPatchLoader
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Discovery, MachineGroup, Orchestrator
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML, read_text
-from meshlab.model.units import go_duration
+from meshlab.model.parsing import YAML_LIMITS, read_text
+from meshlab.model.units import parse_go_duration
 
 _KIND = re.compile(r"^kind:\s*[\"']?(Cluster|ControlPlane|Workers|Machine)[\"']?\s*(?:#.*)?$", re.MULTILINE)
 _API = re.compile(r"^apiVersion:", re.MULTILINE)
 
-_PASSED_OVER = (r"\w+\.(kind|labels|annotations|name)",)
+_IGNORED_PATHS = (r"\w+\.(kind|labels|annotations|name)",)
 CLASSES = "omni-classes.yaml"
-_MOST = 10_000
+_MAX_CLASS_SIZE = 10_000
 
 
 class OmniTemplate:
@@ -40,7 +40,7 @@ class OmniTemplate:
         """Return whether a document has a template kind and no ``apiVersion``."""
         return any(_KIND.search(entry) and not _API.search(entry) for entry in text.split("\n---"))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the cluster and its machines, with patches applied.
 
         Raises
@@ -48,58 +48,58 @@ class OmniTemplate:
         InputError
             It has no set of machines.
         """
-        return _Template(documents(text, file), file).stated()
+        return _OmniTemplateReader(parse_documents(text, file), file).build_spec()
 
 
-class _Template:
-    def __init__(self, found: list[Document], file: str) -> None:
+class _OmniTemplateReader:
+    def __init__(self, entries: list[Document], file: str) -> None:
         self.file = file
-        self.found = found
-        self.patches = Patches(file)
-        self.machines = {entry.text("name").lower(): entry for entry in found if entry.kind == "Machine"}
-        self.parts: list[Part] = []
+        self.entries = entries
+        self.patches = TalosPatchLoader(file)
+        self.machines = {entry.text("name").lower(): entry for entry in entries if entry.kind == "Machine"}
+        self.parts: list[PartialComponent] = []
 
-    def stated(self) -> Stated:
-        shared = Config(whole=True)
-        for entry in self.found:
+    def build_spec(self) -> PartialSpec:
+        shared = TalosSettings(whole=True)
+        for entry in self.entries:
             if entry.kind == "Cluster":
-                shared = self._cluster(shared, entry)
-        sets = [entry for entry in self.found if entry.kind in ("ControlPlane", "Workers")]
-        nodes = [node for entry in sets for node in self._set(shared, entry)]
+                shared = self._read_cluster(shared, entry)
+        sets = [entry for entry in self.entries if entry.kind in ("ControlPlane", "Workers")]
+        nodes = [node for entry in sets for node in self._read_machine_set(shared, entry)]
         if not nodes:
             hint = "add `machines` or `machineClass` to the `kind: ControlPlane` document"
             raise InputError.single(self.file, "no machines found in the template", hint, 1)
-        for entry in self.found:
+        for entry in self.entries:
             if entry.kind or not entry.has("spec"):  # machine classes have their own importer
-                shared.left_out += entry.left(_PASSED_OVER)
+                shared.left_out += entry.describe_unread(_IGNORED_PATHS)
         if self.patches.missing:
             for config in (shared, *(node.config for node in nodes)):
                 config.whole = False
-        return stated(shared, nodes, self.parts)
+        return build_partial_spec(shared, nodes, self.parts)
 
-    def _cluster(self, config: Config, document: Document) -> Config:
+    def _read_cluster(self, config: TalosSettings, document: Document) -> TalosSettings:
         config.name = document.text("name")
         for key in ("kubernetes", "talos"):
-            if version := version_of(document.text(key, "version")):
+            if version := normalize_version(document.text(key, "version")):
                 config.versions[key] = version
-                config.place(document, key, **{key: version})
+                config.record_location(document, key, **{key: version})
         encrypted = bool(document.flag("features", "diskEncryption"))
-        where = document.at("features") if document.has("features") else document.at("name")
-        interval = go_duration(document.text("features", "backupConfiguration", "interval"))
+        where = document.locate("features") if document.has("features") else document.locate("name")
+        interval = parse_go_duration(document.text("features", "backupConfiguration", "interval"))
         options = {
             "backup_every": max(interval or 0.0, 0.0),
             "extensions": document.texts("systemExtensions"),
             "workers_at_once": self._workers_at_once(),
         }
         fields = {"disk_encryption": encrypted} | {key: value for key, value in options.items() if value}
-        self.parts.append(Part(Orchestrator, "omni", fields, where))
+        self.parts.append(PartialComponent(Orchestrator, "omni", fields, where))
         if document.flag("features", "useEmbeddedDiscoveryService"):
-            self.parts.append(Part(Discovery, "discovery", {"within": "omni"}, where))
-        return self._patched(config, document)
+            self.parts.append(PartialComponent(Discovery, "discovery", {"within": "omni"}, where))
+        return self._apply_patches(config, document)
 
     def _workers_at_once(self) -> int:
         """Return the rollout parallelism if all worker sets agree on it, otherwise 0."""
-        sets = [entry for entry in self.found if entry.kind == "Workers"]
+        sets = [entry for entry in self.entries if entry.kind == "Workers"]
         places = [(f"{word}Strategy", "rolling", "maxParallelism") for word in ("update", "upgrade")]
         if not all(entry.has(*place) for entry in sets for place in places):
             return 0
@@ -109,46 +109,52 @@ class _Template:
         same = numbers[0] if numbers and all(entry == numbers[0] for entry in numbers) else set()
         return min((int(number) for number in same if number.isdecimal()), default=0)
 
-    def _patched(self, config: Config, document: Document) -> Config:
+    def _apply_patches(self, config: TalosSettings, document: Document) -> TalosSettings:
         for i in range(document.count("patches")):
             keys = ("patches", i)
             if file := document.text(*keys, "file"):
-                config = self.patches.of_file(config, file, document.at(*keys, "file"))
+                config = self.patches.apply_file(config, file, document.locate(*keys, "file"))
             elif document.has(*keys, "inline"):
                 line = document.line(*keys, "inline")
-                config = self.patches.written(config, document.value(*keys, "inline"), line)
-            document.part(*keys)
+                config = self.patches.apply_inline(config, document.value(*keys, "inline"), line)
+            document.subdocument(*keys)
         return config
 
-    def _set(self, shared: Config, document: Document) -> list[Node]:
+    def _read_machine_set(self, shared: TalosSettings, document: Document) -> list[ConfiguredNode]:
         """Return the machines of a set, whether listed or requested from a class."""
         role = "control-plane" if document.kind == "ControlPlane" else "worker"
-        name = name_of(document.text("name")) or {"worker": "workers"}.get(role, role)
-        config = self._patched(shared.copy(), document)
+        name = normalize_name(document.text("name")) or {"worker": "workers"}.get(role, role)
+        config = self._apply_patches(shared.copy(), document)
         config.role = role
         nodes = [
-            self._machine(config, document.text("machines", i), f"{name}-{i + 1}", document.at("machines", i))
+            self._read_machine(
+                config, document.text("machines", i), f"{name}-{i + 1}", document.locate("machines", i)
+            )
             for i in range(document.count("machines"))
         ]
         if document.has("machineClass"):
-            nodes += self._of_class(config, document, name)
+            nodes += self._read_machine_class(config, document, name)
         return nodes
 
-    def _machine(self, config: Config, uuid: str, makeshift: str, where: str) -> Node:
+    def _read_machine(
+        self, config: TalosSettings, uuid: str, fallback_name: str, where: str
+    ) -> ConfiguredNode:
         overrides = self.machines.get(uuid.lower())
         if overrides:
-            config = self._patched(config.copy(), overrides)
+            config = self._apply_patches(config.copy(), overrides)
             if disk := overrides.text("install", "disk"):
-                config.disk = disk, overrides.at("install", "disk")
+                config.disk = disk, overrides.locate("install", "disk")
             elif overrides.text("install", "diskSelector"):
-                config.disk = "a disk matched by a selector", overrides.at("install", "diskSelector")
+                config.disk = "a disk matched by a selector", overrides.locate("install", "diskSelector")
         reason = f"the template identifies this machine only as {uuid}"
-        return Node(config, where, makeshift=makeshift, unnamed=reason, ids={"uuid": uuid})
+        return ConfiguredNode(
+            config, where, fallback_name=fallback_name, unnamed_reason=reason, ids={"uuid": uuid}
+        )
 
-    def _labelled(self, config: Config, group: str) -> list[Node]:
+    def _read_labelled_machines(self, config: TalosSettings, group: str) -> list[ConfiguredNode]:
         """Return the machines that the adjacent classes file assigns to a class, with patches applied."""
         path = self.patches.folder / CLASSES
-        entries = documents(read_text(path, YAML), CLASSES) if path.is_file() else []
+        entries = parse_documents(read_text(path, YAML_LIMITS), CLASSES) if path.is_file() else []
         patches: dict[str, list[Document]] = {}
         for entry in entries:
             patches.setdefault(entry.text("metadata", "labels", "omni.sidero.dev/machine"), []).append(entry)
@@ -156,50 +162,61 @@ class _Template:
         nodes = []
         for entry in entries:
             uuid = entry.text("metadata", "id")
-            name = name_of(entry.text("metadata", "labels", "meshlab/machine"))
+            name = normalize_name(entry.text("metadata", "labels", "meshlab/machine"))
             if uuid and name and entry.text("metadata", "labels", "meshlab/class") == group:
                 node_config = config.copy()
                 for patch in patches.get(uuid, ()):
-                    node_config = self.patches.text(
+                    node_config = self.patches.apply_text(
                         node_config, patch.text("spec", "data"), CLASSES, patch.line("spec", "data")
                     )
                 if uuid in disks:  # a MachineInstallDiskConfig, from Omni 1.11
-                    node_config.disk = disks[uuid].text("spec", "disk"), disks[uuid].at("spec", "disk")
+                    node_config.disk = disks[uuid].text("spec", "disk"), disks[uuid].locate("spec", "disk")
                 nodes.append(
-                    Node(node_config, entry.at("metadata", "id"), makeshift=name, ids={"uuid": uuid})
+                    ConfiguredNode(
+                        node_config, entry.locate("metadata", "id"), fallback_name=name, ids={"uuid": uuid}
+                    )
                 )
         return nodes
 
-    def _of_class(self, config: Config, document: Document, name: str) -> list[Node]:
+    def _read_machine_class(
+        self, config: TalosSettings, document: Document, name: str
+    ) -> list[ConfiguredNode]:
         group = document.text("machineClass", "name")
         size = document.text("machineClass", "size")
-        where = document.at("machineClass")
+        where = document.locate("machineClass")
         gaps: tuple[str, ...] = ()
-        if known := self._labelled(config, group):
+        if known := self._read_labelled_machines(config, group):
             group_fields = {
                 "technology": "machine-class",
-                "machines": tuple(node.makeshift for node in known),
+                "machines": tuple(node.fallback_name for node in known),
             }
             self.parts.append(
-                Part(MachineGroup, name_of(group.removeprefix(f"{config.name}-")), group_fields, where)
+                PartialComponent(
+                    MachineGroup, normalize_name(group.removeprefix(f"{config.name}-")), group_fields, where
+                )
             )
             return known
         count = int(size) if size.isdecimal() else 1
         if not size.isdecimal():
             gaps = (f"machines: the template uses all machines of class {group}; assuming one",)
-        if count > _MOST:
+        if count > _MAX_CLASS_SIZE:
             raise InputError.single(
                 self.file,
-                f"more than {_MOST} machines of one class cannot be imported",
+                f"more than {_MAX_CLASS_SIZE} machines of one class cannot be imported",
                 "",
                 document.line("machineClass"),
             )
         reason = f"the template requests {size or 'machines'} of class {group} without naming them"
-        nodes = [Node(config, where, makeshift=f"{name}-{i + 1}", unnamed=reason) for i in range(count)]
+        nodes = [
+            ConfiguredNode(config, where, fallback_name=f"{name}-{i + 1}", unnamed_reason=reason)
+            for i in range(count)
+        ]
         fields: dict[str, Any] = {
             "technology": "machine-class",
-            "machines": tuple(node.makeshift for node in nodes),
+            "machines": tuple(node.fallback_name for node in nodes),
         }
         if nodes:
-            self.parts.append(Part(MachineGroup, name_of(group) or f"{name}-class", fields, where, gaps))
+            self.parts.append(
+                PartialComponent(MachineGroup, normalize_name(group) or f"{name}-class", fields, where, gaps)
+            )
         return nodes

@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.defaults.places import DATACENTRE
-from meshlab.importers.partial_spec import Part
+from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Site, Zone
 
 REGION = "topology.kubernetes.io/region"
@@ -46,31 +46,33 @@ PLATFORMS = {
 
 def place_by_labels(
     labels: Mapping[str, str], where: str, provider: str = ""
-) -> tuple[dict[str, str], tuple[Part, ...]]:
+) -> tuple[dict[str, str], tuple[PartialComponent, ...]]:
     """Resolve a machine's site and zone from its topology labels; see `resolve_placement`."""
     region = labels.get(REGION, "")
     zone = labels.get(ZONE, "")
-    return place(region, zone, where, provider)
+    return resolve_placement(region, zone, where, provider)
 
 
-def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[str, str], tuple[Part, ...]]:
+def resolve_placement(
+    region: str, zone: str, where: str, provider: str = ""
+) -> tuple[dict[str, str], tuple[PartialComponent, ...]]:
     """Return a machine's `site` and `zone` fields and the matching components. Both are empty if unknown.
 
     `provider` is the scheme of the node's providerID. Without it, an AWS-style region name implies AWS.
     """
     if not region and _AWS_REGION.match(zone):
         region = zone.rstrip("abcdefgh")
-    name = name_of(region)
+    name = normalize_name(region)
     fields: dict[str, Any]
     if not name and provider in PROVIDERS:
         name = PROVIDERS[provider]
         gap = f"region: the files specify only the provider, {name}"
-        cloud = Part(Site, name, {"place": "cloud", "provider": name}, where, (gap,))
+        cloud = PartialComponent(Site, name, {"place": "cloud", "provider": name}, where, (gap,))
         if not zone:
             return {"site": name}, (cloud,)
-        zone = name_of(f"{name}-{zone}")
-        return {"site": name, "zone": zone}, (cloud, Part(Zone, zone, {"site": name}, where))
-    if not name and not name_of(zone):
+        zone = normalize_name(f"{name}-{zone}")
+        return {"site": name, "zone": zone}, (cloud, PartialComponent(Zone, zone, {"site": name}, where))
+    if not name and not normalize_name(zone):
         return {}, ()
     name = name or DATACENTRE
     gaps: tuple[str, ...] = ()
@@ -83,8 +85,8 @@ def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[
         name = f"{fields['provider']}-{name}"
     else:
         fields = {"place": "datacentre"}
-    site = Part(Site, name, fields, where, gaps)
+    site = PartialComponent(Site, name, fields, where, gaps)
     if not zone:
         return {"site": name}, (site,)
-    zone = name_of(zone if fields["place"] == "aws-region" else f"{name}-{zone}")
-    return {"site": name, "zone": zone}, (site, Part(Zone, zone, {"site": name}, where))
+    zone = normalize_name(zone if fields["place"] == "aws-region" else f"{name}-{zone}")
+    return {"site": name, "zone": zone}, (site, PartialComponent(Zone, zone, {"site": name}, where))

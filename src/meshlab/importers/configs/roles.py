@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.parsing.coercion import mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 
 EACH = "each.value"
 """The pseudo-attribute for the ``for_each`` entry of a Terraform resource or of its module."""
@@ -32,21 +32,21 @@ _OUTSIDE = _word(
 )
 
 
-def role_named(word: str) -> str:
+def parse_role(word: str) -> str:
     """Return the role that a tag or cell spells out, or an empty string."""
     return next((role for role, pattern in _ROLES.items() if re.fullmatch(pattern, word, re.IGNORECASE)), "")
 
 
 def role_by_tags(values: Mapping[str, Any]) -> str:
     """Return the role in the tags or labels of a Terraform resource, or an empty string."""
-    pairs = mapping(values.get(EACH)) | mapping(values.get("labels")) | mapping(values.get("tags"))
-    pairs |= {text(tag.get("key")): tag.get("value") for tag in mappings(values.get("tag"))}
-    words = [text(value) for key, value in pairs.items() if ROLE_KEY.fullmatch(key)]
+    pairs = as_mapping(values.get(EACH)) | as_mapping(values.get("labels")) | as_mapping(values.get("tags"))
+    pairs |= {as_string(tag.get("key")): tag.get("value") for tag in as_mappings(values.get("tag"))}
+    words = [as_string(value) for key, value in pairs.items() if ROLE_KEY.fullmatch(key)]
     words += [
-        *texts(values.get("tags")),
-        *re.split(r"[;, ]", text(values.get("tags"))),
+        *as_strings(values.get("tags")),
+        *re.split(r"[;, ]", as_string(values.get("tags"))),
     ]
-    return min(filter(None, map(role_named, words)), default="")
+    return min(filter(None, map(parse_role, words)), default="")
 
 
 def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
@@ -57,7 +57,7 @@ def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
     return {}, ()
 
 
-def beside_the_cluster(*names: str) -> bool:
+def is_outside_cluster(*names: str) -> bool:
     """Return whether the names suggest a machine outside the cluster: ``worker-lb``, but not ``worker-db-1``."""
     pool = _word(r"db|database|monitoring|mg[mn]t|management|runner")
     is_node = any(pattern.search(name) for _, pattern in _NAMES[:3] for name in names)

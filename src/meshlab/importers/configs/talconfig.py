@@ -10,29 +10,34 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from meshlab.importers.configs.document import Document, documents
-from meshlab.importers.configs.normalize import address_of, range_of, url_of, version_of
-from meshlab.importers.configs.talos.documents import (
-    Config,
-    cni,
-    firewall_rules,
-    interface,
-    node_labels,
-    node_taints,
-    volume,
+from meshlab.importers.configs.document import Document, parse_documents
+from meshlab.importers.configs.normalize import (
+    normalize_address,
+    normalize_cidr,
+    normalize_version,
+    sanitize_url,
 )
-from meshlab.importers.configs.talos.nodes import Node, stated
-from meshlab.importers.configs.talos.patches import Patches
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.configs.talos.documents import (
+    TalosSettings,
+    firewall_rules,
+    read_cni,
+    read_interface,
+    read_node_labels,
+    read_node_taints,
+    read_volume,
+)
+from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
+from meshlab.importers.configs.talos.patches import TalosPatchLoader
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML, read_text
+from meshlab.model.parsing import YAML_LIMITS, read_text
 
 _KEYS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterName", "nodes", r"\s*(?:-\s+)?\{?hostname")
 )
 _OLD_PATCHES = ("configPatches", "inlinePatch")
 """Where older versions of talhelper had patches: a list of RFC 6902 operations, and a map."""
-_PASSED_OVER = (
+_IGNORED_PATHS = (
     r"domain|imageFactory(\..*)?|additionalMachineCertSans|inlineManifests(\..*)?",
     r"((nodes|controlPlane|worker)\.)?(nodeAnnotations|nameservers|disableSearchDomain|certSANs|talosImageURL"
     r"|noSchematicValidate|filenameTmpl|machineSpec|ignoreHostname|override\w+|machineFiles|imageSchematic)(\..*)?",
@@ -50,7 +55,7 @@ class Talconfig:
         """Return whether the text has the keys ``clusterName``, ``nodes`` and ``hostname``."""
         return all(key.search(text) for key in _KEYS)
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings, with patches applied.
 
         Raises
@@ -58,11 +63,11 @@ class Talconfig:
         InputError
             It has no node.
         """
-        document = documents(text, file)[0]
-        document.filled = _environment(file)
-        patches = Patches(file)
-        shared = _patched(_cluster(document), document, patches)
-        nodes = [_node(shared, document, patches, i) for i in range(document.count("nodes"))]
+        document = parse_documents(text, file)[0]
+        document.variables = _read_environment(file)
+        patches = TalosPatchLoader(file)
+        shared = _apply_patches(_read_shared_config(document), document, patches)
+        nodes = [_read_node(shared, document, patches, i) for i in range(document.count("nodes"))]
         if not nodes:
             raise InputError.single(
                 file, "no machines found in `nodes`", "each node needs a `hostname`", document.line("nodes")
@@ -70,41 +75,41 @@ class Talconfig:
         if patches.missing:
             for node in nodes:
                 node.config.whole = False
-        shared.left_out += document.left(_PASSED_OVER)
-        return stated(shared, nodes)
+        shared.left_out += document.describe_unread(_IGNORED_PATHS)
+        return build_partial_spec(shared, nodes)
 
 
-def _environment(file: str) -> dict[str, str]:
+def _read_environment(file: str) -> dict[str, str]:
     """Read the values of ``${name}`` placeholders from the adjacent `talenv.yaml`."""
     for name in ("talenv.yaml", "talenv.yml"):
         path = Path(file).with_name(name)
         if path.is_file():
             try:
-                env_documents = documents(read_text(path, YAML), str(path))
+                env_documents = parse_documents(read_text(path, YAML_LIMITS), str(path))
             except InputError:
                 return {}  # it may be encrypted
             return {key: document.text(key) for document in env_documents for key in document.data}
     return {}
 
 
-def _cluster(document: Document) -> Config:
-    config = Config(name=document.text("clusterName"))
+def _read_shared_config(document: Document) -> TalosSettings:
+    config = TalosSettings(name=document.text("clusterName"))
     for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
-        if version := version_of(document.text(key)):
+        if version := normalize_version(document.text(key)):
             config.versions[field_name] = version
-            config.place(document, key, **{field_name: version})
-    if endpoint := url_of(document.text("endpoint")):
+            config.record_location(document, key, **{field_name: version})
+    if endpoint := sanitize_url(document.text("endpoint")):
         config.networks["endpoint"] = endpoint
-        config.place(document, "endpoint", endpoint=endpoint)
+        config.record_location(document, "endpoint", endpoint=endpoint)
     for key, field_name in (("clusterPodNets", "pods"), ("clusterSvcNets", "services")):
-        ranges = [text for text in map(range_of, document.texts(key)) if text]
+        ranges = [text for text in map(normalize_cidr, document.texts(key)) if text]
         if ranges:
             config.networks[field_name] = ranges[0]
-            config.place(document, key, **{field_name: ranges})
+            config.record_location(document, key, **{field_name: ranges})
             config.left_out += [
-                f"{document.at(key)}: {field_name}: the second range, {text}" for text in ranges[1:]
+                f"{document.locate(key)}: {field_name}: the second range, {text}" for text in ranges[1:]
             ]
-    cni(config, document, "cniConfig")
+    read_cni(config, document, "cniConfig")
     for key in ("allowSchedulingOnMasters", "allowSchedulingOnControlPlanes"):
         if document.flag(key):
             config.settings["allow_scheduling"] = True
@@ -113,22 +118,26 @@ def _cluster(document: Document) -> Config:
     return config
 
 
-def _patched(config: Config, document: Document, patches: Patches, *keys: str | int) -> Config:
+def _apply_patches(
+    config: TalosSettings, document: Document, patches: TalosPatchLoader, *keys: str | int
+) -> TalosSettings:
     """Apply the patches at a path. Each is inline, or a file reference such as ``@./name.yaml``."""
     for i in range(document.count(*keys, "patches")):
         at = (*keys, "patches", i)
         value = document.value(*at)
         if isinstance(value, str) and value.startswith("@"):
-            config = patches.of_file(config, value[1:], document.at(*at))
+            config = patches.apply_file(config, value[1:], document.locate(*at))
         else:
-            config = patches.written(config, value, document.line(*at))
+            config = patches.apply_inline(config, value, document.line(*at))
     for key in _OLD_PATCHES:
         if document.has(*keys, key):
-            config = patches.written(config, document.value(*keys, key), document.line(*keys, key))
+            config = patches.apply_inline(config, document.value(*keys, key), document.line(*keys, key))
     return config
 
 
-def _node(shared: Config, document: Document, patches: Patches, i: int) -> Node:
+def _read_node(
+    shared: TalosSettings, document: Document, patches: TalosPatchLoader, i: int
+) -> ConfiguredNode:
     keys = ("nodes", i)
     is_control_plane = bool(document.flag(*keys, "controlPlane"))
     group = "controlPlane" if is_control_plane else "worker"
@@ -137,22 +146,26 @@ def _node(shared: Config, document: Document, patches: Patches, i: int) -> Node:
     config.role = "control-plane" if is_control_plane else "worker"
     config.whole = True
     for address in document.text(*keys, "ipAddress").split(","):
-        if known := address_of(address.strip()):
-            config.addresses[known] = document.at(*keys, "ipAddress")
-    _settings(config, document, keys, group)
+        if known := normalize_address(address.strip()):
+            config.addresses[known] = document.locate(*keys, "ipAddress")
+    _apply_node_settings(config, document, keys, group)
     if disk := document.text(*keys, "installDisk"):
-        config.disk = disk, document.at(*keys, "installDisk")
+        config.disk = disk, document.locate(*keys, "installDisk")
     elif document.has(*keys, "installDiskSelector"):
-        document.part(*keys, "installDiskSelector")
-        config.disk = "a disk matched by a selector", document.at(*keys, "installDiskSelector")
+        document.subdocument(*keys, "installDiskSelector")
+        config.disk = "a disk matched by a selector", document.locate(*keys, "installDiskSelector")
     if not document.flag(*keys, "overridePatches"):
-        config = _patched(config, document, patches, group)
-    config = _patched(config, document, patches, *keys)
+        config = _apply_patches(config, document, patches, group)
+    config = _apply_patches(config, document, patches, *keys)
     reason = "the file does not set a hostname"
-    return Node(config, document.at(*keys), document.text(*keys, "hostname"), f"node-{i + 1}", reason)
+    return ConfiguredNode(
+        config, document.locate(*keys), document.text(*keys, "hostname"), f"node-{i + 1}", reason
+    )
 
 
-def _settings(config: Config, document: Document, node: tuple[str | int, ...], group: str) -> None:
+def _apply_node_settings(
+    config: TalosSettings, document: Document, node: tuple[str | int, ...], group: str
+) -> None:
     """Apply node and group settings. A node's value replaces the group's without merging."""
 
     def resolve_path(key: str) -> tuple[str | int, ...]:
@@ -162,12 +175,12 @@ def _settings(config: Config, document: Document, node: tuple[str | int, ...], g
     labels = resolve_path("nodeLabels")
     firewall = resolve_path("ingressFirewall")
     for i in range(document.count(*interfaces)):
-        interface(config, document, *interfaces, i)
-    node_labels(config, document, *labels)
-    node_taints(config, document, *resolve_path("nodeTaints"))
+        read_interface(config, document, *interfaces, i)
+    read_node_labels(config, document, *labels)
+    read_node_taints(config, document, *resolve_path("nodeTaints"))
     for volumes in (resolve_path("volumes"), resolve_path("userVolumes")):
         for i in range(document.count(*volumes)):
-            volume(config, document.part(*volumes, i))
+            read_volume(config, document.subdocument(*volumes, i))
     if document.has(*firewall):
         config.blocks = document.text(*firewall, "defaultAction") != "accept"
         for i in range(document.count(*firewall, "rules")):

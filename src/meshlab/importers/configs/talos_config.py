@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from meshlab.importers.configs.document import Document, documents
-from meshlab.importers.configs.talos.documents import Config
-from meshlab.importers.configs.talos.nodes import Node, stated
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.configs.document import Document, parse_documents
+from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
+from meshlab.importers.partial_spec import PartialSpec
 
 _ROOT = re.compile(r"^(?:version|apiVersion):\s*[\"']?v1alpha1\b", re.MULTILINE)
 _LIVE = re.compile(r"^\s+type:\s*MachineConfigs\.config\.talos\.dev\b", re.MULTILINE)
@@ -28,40 +28,42 @@ class TalosConfig:
         """Look for ``version: v1alpha1``, a top-level ``machine`` or ``cluster`` key, or the resource type."""
         return bool(_ROOT.search(text) or _SECTIONS.search(text) or _LIVE.search(text))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings. Keys and tokens are not read."""
-        parsed = documents(text, file)
+        parsed = parse_documents(text, file)
         live = {
             document.text("node"): document
             for document in reversed(parsed)
             if document.has("spec") and document.has("metadata")
         }
         if live and _LIVE.search(text):
-            return stated(
-                Config(),
+            return build_partial_spec(
+                TalosSettings(),
                 [
-                    _node(_printed(document, file), document.at("spec"))
+                    _build_node(_unwrap_resource(document, file), document.locate("spec"))
                     for document in reversed(live.values())
                 ],
             )
-        config = Config().with_documents(parsed)
+        config = TalosSettings().with_documents(parsed)
         if not (config.role or config.hostname or config.addresses):
-            return stated(config, ())
-        return stated(Config(), [_node(parsed, parsed[0].at("machine"))])
+            return build_partial_spec(config, ())
+        return build_partial_spec(TalosSettings(), [_build_node(parsed, parsed[0].locate("machine"))])
 
 
-def _printed(document: Document, file: str) -> list[Document]:
+def _unwrap_resource(document: Document, file: str) -> list[Document]:
     """Extract the config from a MachineConfig resource, whose spec is a string or a mapping."""
     spec = document.value("spec")
     if isinstance(spec, str):
-        return documents(spec, file, document.line("spec"))
-    return [document.part("spec")]
+        return parse_documents(spec, file, document.line("spec"))
+    return [document.subdocument("spec")]
 
 
-def _node(found: list[Document], where: str) -> Node:
-    config = Config().with_documents(found)
+def _build_node(parsed: list[Document], where: str) -> ConfiguredNode:
+    config = TalosSettings().with_documents(parsed)
     if config.whole:
-        config = config.settled()
+        config = config.with_implied_defaults()
     gaps = () if config.hostname else ("machines: several nodes may share this file; assuming one",)
     fallback_name = f"{config.role or 'machine'}-1"
-    return Node(config, where, makeshift=fallback_name, unnamed="the file sets no hostname", doubts=gaps)
+    return ConfiguredNode(
+        config, where, fallback_name=fallback_name, unnamed_reason="the file sets no hostname", gaps=gaps
+    )

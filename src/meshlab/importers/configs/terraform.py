@@ -13,14 +13,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from meshlab.importers.configs.aws.machines import stated
+from meshlab.importers.configs.aws.machines import import_aws_resources
 from meshlab.importers.configs.aws.resources import INDEX_OF, OWN_INDEX, Resource, Resources
-from meshlab.importers.configs.clouds import elsewhere
+from meshlab.importers.configs.clouds import import_non_aws_machines
 from meshlab.importers.configs.talos.provider import with_talos
-from meshlab.importers.partial_spec import Stated, merge
+from meshlab.importers.partial_spec import PartialSpec, merge
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import parse_json
-from meshlab.model.parsing.coercion import mapping, mappings
+from meshlab.model.parsing.coercion import as_mapping, as_mappings
 
 _HINT = "create the file with `terraform show -json PLAN > plan.json`"
 _INDEX = re.compile(r"\[[^\]]*\]")
@@ -36,11 +36,11 @@ class Terraform:
         is_object = text.lstrip()[:1] == "{"
         return is_object and (file.endswith(".tf.json") or '"terraform_version"' in text[:4_000])
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and their networking. Raise `InputError` if the file is invalid or has no resources."""
         data = parse_json(text, file, _HINT)
-        resources = _Reading(data).resources()
-        if not resources.all and mapping(data).get("version") == 3:
+        resources = _TerraformJsonReader(data).resources()
+        if not resources.all and as_mapping(data).get("version") == 3:
             message = "state files from Terraform 0.11 or older are not supported"
             raise InputError.single(
                 file, message, "export with a newer Terraform: `terraform show -json > state.json`", 1
@@ -48,116 +48,132 @@ class Terraform:
         if not resources.all:
             raise InputError.single(file, "no resources found in the plan or state", _HINT, 1)
         name = Path(file).name
-        return with_talos(merge([stated(resources, name), elsewhere(resources, name)]), resources, name)
+        return with_talos(
+            merge([import_aws_resources(resources, name), import_non_aws_machines(resources, name)]),
+            resources,
+            name,
+        )
 
 
 @dataclass
-class _Reading:
+class _TerraformJsonReader:
     data: Any
     expressions: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
     """The references in each attribute, by resource address."""
-    means: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    aliases: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The references that each module variable and output resolves to."""
 
     def resources(self) -> Resources:
-        data = mapping(self.data)
-        configuration = mapping(data.get("configuration"))
-        self._configured(mapping(configuration.get("root_module")), "")
+        data = as_mapping(self.data)
+        configuration = as_mapping(data.get("configuration"))
+        self._collect_references(as_mapping(configuration.get("root_module")), "")
         for references in self.expressions.values():
-            references |= {key: tuple(self._meant(names)) for key, names in references.items()}
+            references |= {key: tuple(self._resolve_aliases(names)) for key, names in references.items()}
         resources: list[Resource] = []
         if isinstance(data.get("resources"), list):
-            resources += self._of_state_file(data["resources"])
-        resources += _of_configuration(mapping(data.get("resource")))
-        before = mapping(mapping(data.get("prior_state")).get("values"))
-        resources += (entry for entry in self._of_module(mapping(before.get("root_module"))) if entry.data)
+            resources += self._read_state_file(data["resources"])
+        resources += _read_json_configuration(as_mapping(data.get("resource")))
+        before = as_mapping(as_mapping(data.get("prior_state")).get("values"))
+        resources += (
+            entry for entry in self._read_module(as_mapping(before.get("root_module"))) if entry.data
+        )
         for key in ("planned_values", "values"):
-            resources += self._of_module(mapping(mapping(data.get(key)).get("root_module")))
+            resources += self._read_module(as_mapping(as_mapping(data.get(key)).get("root_module")))
         return Resources(tuple(resources), self._region(data, configuration))
 
-    def _of_module(self, module: Mapping[str, Any]) -> Iterator[Resource]:
-        for entry in mappings(module.get("resources")):
+    def _read_module(self, module: Mapping[str, Any]) -> Iterator[Resource]:
+        for entry in as_mappings(module.get("resources")):
             address = str(entry.get("address", ""))
-            values = _visible(mapping(entry.get("values")), entry.get("sensitive_values"))
+            values = _drop_sensitive_values(as_mapping(entry.get("values")), entry.get("sensitive_values"))
             yield self._resource(str(entry.get("type", "")), address, values, entry.get("mode") == "data")
-        for child in mappings(module.get("child_modules")):
-            yield from self._of_module(child)
+        for child in as_mappings(module.get("child_modules")):
+            yield from self._read_module(child)
 
-    def _of_state_file(self, listed: list[Any]) -> Iterator[Resource]:
-        for entry in mappings(listed):
+    def _read_state_file(self, listed: list[Any]) -> Iterator[Resource]:
+        for entry in as_mappings(listed):
             data = entry.get("mode") == "data"
             parts = (entry.get("module"), "data" if data else "", entry.get("type"), entry.get("name"))
             base = ".".join(str(part) for part in parts if part)
-            for instance in mappings(entry.get("instances")):
+            for instance in as_mappings(entry.get("instances")):
                 key = instance.get("index_key")
                 index = "" if key is None else f'["{key}"]' if isinstance(key, str) else f"[{key}]"
-                values = mapping(instance.get("attributes"))
+                values = as_mapping(instance.get("attributes"))
                 sensitive_paths = instance.get("sensitive_attributes")
                 for path in sensitive_paths if isinstance(sensitive_paths, list) else ():
-                    values = _without(values, path)
+                    values = _drop_sensitive_attribute(values, path)
                 yield self._resource(str(entry.get("type", "")), base + index, values, data)
 
     def _resource(self, kind: str, address: str, values: Mapping[str, Any], data: bool) -> Resource:
         return Resource(kind, address, values, self.expressions.get(_INDEX.sub("", address), {}), data)
 
-    def _configured(self, module: Mapping[str, Any], prefix: str) -> None:
+    def _collect_references(self, module: Mapping[str, Any], prefix: str) -> None:
         """Record attribute references, because resources have no ids before apply."""
-        for entry in mappings(module.get("resources")):
+        for entry in as_mappings(module.get("resources")):
             references = {}
-            for name, expression in mapping(entry.get("expressions")).items():
+            for name, expression in as_mapping(entry.get("expressions")).items():
                 blocks = expression if isinstance(expression, list) else [expression]
-                references[name] = tuple(name for block in blocks for name in _named(block, prefix))
-            self.expressions[prefix + str(entry.get("address", ""))] = references
-        for name, output in mapping(module.get("outputs")).items():
-            self.means[prefix + name] = tuple(_named(mapping(output).get("expression"), prefix))
-        for name, call in mapping(module.get("module_calls")).items():
-            child_prefix = f"{prefix}module.{name}."
-            for variable, expression in mapping(mapping(call).get("expressions")).items():
-                # `count.index` in a call is the module's own, not that of a resource in it.
-                self.means[f"{child_prefix}var.{variable}"] = tuple(
-                    f"{INDEX_OF}{child_prefix[:-1]}" if entry.startswith(OWN_INDEX) else entry
-                    for entry in _named(expression, prefix)
+                references[name] = tuple(
+                    name for block in blocks for name in _qualify_references(block, prefix)
                 )
-            self._configured(mapping(mapping(call).get("module")), child_prefix)
+            self.expressions[prefix + str(entry.get("address", ""))] = references
+        for name, output in as_mapping(module.get("outputs")).items():
+            self.aliases[prefix + name] = tuple(
+                _qualify_references(as_mapping(output).get("expression"), prefix)
+            )
+        for name, call in as_mapping(module.get("module_calls")).items():
+            child_prefix = f"{prefix}module.{name}."
+            for variable, expression in as_mapping(as_mapping(call).get("expressions")).items():
+                # `count.index` in a call is the module's own, not that of a resource in it.
+                self.aliases[f"{child_prefix}var.{variable}"] = tuple(
+                    f"{INDEX_OF}{child_prefix[:-1]}" if entry.startswith(OWN_INDEX) else entry
+                    for entry in _qualify_references(expression, prefix)
+                )
+            self._collect_references(as_mapping(as_mapping(call).get("module")), child_prefix)
 
-    def _meant(self, names: tuple[str, ...], through: frozenset[str] = frozenset()) -> Iterator[str]:
+    def _resolve_aliases(
+        self, names: tuple[str, ...], visited: frozenset[str] = frozenset()
+    ) -> Iterator[str]:
         """Follow references through module variables and outputs."""
         for name in names:
             base = _INDEX.sub("", name)
-            if base in self.means and base not in through:
-                yield from self._meant(self.means[base], through | {base})
+            if base in self.aliases and base not in visited:
+                yield from self._resolve_aliases(self.aliases[base], visited | {base})
             else:
                 yield name
 
     def _region(self, data: Mapping[str, Any], configuration: Mapping[str, Any]) -> str:
         """Return the AWS provider's region, from a literal or a variable."""
-        declared = mapping(mapping(data.get("provider")).get("aws")).get("region")
-        provider = mapping(mapping(configuration.get("provider_config")).get("aws"))
-        region = mapping(mapping(provider.get("expressions")).get("region"))
+        declared = as_mapping(as_mapping(data.get("provider")).get("aws")).get("region")
+        provider = as_mapping(as_mapping(configuration.get("provider_config")).get("aws"))
+        region = as_mapping(as_mapping(provider.get("expressions")).get("region"))
         value = region.get("constant_value", declared)
         for text in _references(region):
-            value = mapping(mapping(data.get("variables")).get(text.removeprefix("var."))).get("value", value)
+            value = as_mapping(as_mapping(data.get("variables")).get(text.removeprefix("var."))).get(
+                "value", value
+            )
         return value if isinstance(value, str) and re.fullmatch(r"[a-z]{2}(-[a-z]+)+-\d", value) else ""
 
 
-def _of_configuration(written: Mapping[str, Any]) -> Iterator[Resource]:
+def _read_json_configuration(declared: Mapping[str, Any]) -> Iterator[Resource]:
     """Yield the resources of a ``.tf.json`` file. Each uses its reference expression as a placeholder id."""
-    for kind, named in written.items():
-        for name, attributes in mapping(named).items():
+    for kind, named in declared.items():
+        for name, attributes in as_mapping(named).items():
             yield Resource(
-                kind, f"{kind}.{name}", {**_listed(mapping(attributes)), "id": f"${{{kind}.{name}.id}}"}
+                kind,
+                f"{kind}.{name}",
+                {**_wrap_blocks(as_mapping(attributes)), "id": f"${{{kind}.{name}.id}}"},
             )
 
 
-def _listed(attributes: Mapping[str, Any]) -> dict[str, Any]:
+def _wrap_blocks(attributes: Mapping[str, Any]) -> dict[str, Any]:
     """Wrap each nested block in a list, as plans and states do."""
     return {
-        key: [_listed(value)] if isinstance(value, dict) and key != "tags" else value
+        key: [_wrap_blocks(value)] if isinstance(value, dict) and key != "tags" else value
         for key, value in attributes.items()
     }
 
 
-def _named(expression: Any, prefix: str) -> Iterator[str]:
+def _qualify_references(expression: Any, prefix: str) -> Iterator[str]:
     """Yield an expression's references, prefixed with the address of its module."""
     for text in _references(expression):
         yield text if text.startswith(OWN_INDEX) else prefix + text
@@ -175,19 +191,21 @@ def _references(expression: Any) -> Iterator[str]:
                     yield from _references(entry)
 
 
-def _visible(value: Any, sensitive: Any) -> Any:
+def _drop_sensitive_values(value: Any, sensitive: Any) -> Any:
     """Remove sensitive values. `sensitive` mirrors the value's structure, with True at each one."""
     if isinstance(value, dict):
         marks = sensitive if isinstance(sensitive, dict) else {}
-        return {k: _visible(v, marks.get(k)) for k, v in value.items() if marks.get(k) is not True}
+        return {
+            k: _drop_sensitive_values(v, marks.get(k)) for k, v in value.items() if marks.get(k) is not True
+        }
     if isinstance(value, list):
         listed = sensitive if isinstance(sensitive, list) else []
         marks_of = [*listed, *([None] * (len(value) - len(listed)))]
-        return [_visible(v, m) for v, m in zip(value, marks_of, strict=False) if m is not True]
+        return [_drop_sensitive_values(v, m) for v, m in zip(value, marks_of, strict=False) if m is not True]
     return value
 
 
-def _without(values: dict[str, Any], path: Any) -> dict[str, Any]:
+def _drop_sensitive_attribute(values: dict[str, Any], path: Any) -> dict[str, Any]:
     """Remove the top-level attribute that contains a sensitive path."""
     first = path[0] if isinstance(path, list) and path else path
     name = first.get("value") if isinstance(first, dict) else first

@@ -13,36 +13,36 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
-from meshlab.importers.configs.aws.machines import stated
+from meshlab.importers.configs.aws.machines import import_aws_resources
 from meshlab.importers.configs.aws.resources import Resources
-from meshlab.importers.configs.clouds import elsewhere, image_version
-from meshlab.importers.configs.hcl.configuration import Worked, overlay, worked_out
+from meshlab.importers.configs.clouds import image_version, import_non_aws_machines
+from meshlab.importers.configs.hcl.configuration import HclEvaluation, apply_override, evaluate_configuration
 from meshlab.importers.configs.hcl.syntax import Attribute, Body, parse
 from meshlab.importers.configs.talos.provider import with_talos
-from meshlab.importers.partial_spec import Part, Stated, merge
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge
 from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import parse_json, read_text
-from meshlab.model.parsing.coercion import mapping, mappings, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.spec.load import data_file
 
-_AUTOMATIC = (".tfvars", ".tfvars.json")
-VALUES = (*_AUTOMATIC, ".tfvars.example", ".tfvars.sample")
+_AUTO_VAR_SUFFIXES = (".tfvars", ".tfvars.json")
+VAR_FILE_SUFFIXES = (*_AUTO_VAR_SUFFIXES, ".tfvars.example", ".tfvars.sample")
 _SOURCES = (".tf", ".tofu")
 _BLOCK = re.compile(
     r'^(?:resource|data)[ \t]+"\w+"[ \t]+"[\w-]+"[ \t]*\{|^(?:module|variable|provider)[ \t]+"[\w-]+"[ \t]*\{',
     re.MULTILINE,
 )
-_SAID = re.compile(
+_RELEVANT_ATTRIBUTE = re.compile(
     r"(?:instance_type|availability_zone|subnet_id|private_ip|cidr_block|min_size|desired_capacity|vpc_zone_identifier"
     r"|vpc_security_group_ids|root_block_device|ebs_block_device|size|server_type|machine_type|location|region|zone"
     r"|network|initialization|ipconfig0|datacenter"
     r"|cpu|cores|memory|disks?|node_name|target_node|talos_version|kubernetes_version|all that it makes)\b"
 )
 """Resource attributes that affect the design."""
-_KNOWN = re.compile(r"(?:registry\.terraform\.io/)?terraform-aws-modules/(vpc|ec2-instance|elb)/aws")
+_BUNDLED_MODULE = re.compile(r"(?:registry\.terraform\.io/)?terraform-aws-modules/(vpc|ec2-instance|elb)/aws")
 """Registry modules that have a simplified version in `data/terraform`."""
-_FEW = 3
+_MAX_LISTED = 3
 _HINT = "import the output of `terraform show -json PLAN`, or add a file with the variable values"
 
 
@@ -55,60 +55,69 @@ class TerraformSource:
 
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the file has a Terraform suffix or contains a Terraform block."""
-        return file.endswith((*_SOURCES, *VALUES)) or bool(_BLOCK.search(text))
+        return file.endswith((*_SOURCES, *VAR_FILE_SUFFIXES)) or bool(_BLOCK.search(text))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Import one text without its local modules. Raise `InputError` for invalid HCL or no supported machines."""
-        return self._stated(None, parse(text, file), file)
+        return self._build_spec(None, parse(text, file), file)
 
-    def folder(self, folder: Path) -> Stated:
+    def read_folder(self, folder: Path) -> PartialSpec:
         """Import a folder. Raise `InputError` for an unreadable file, invalid HCL or no supported machines."""
-        return self._stated(folder, None, str(folder))
+        return self._build_spec(folder, None, str(folder))
 
-    def worked_out(self, folder: Path | None, body: Body | None = None) -> Worked:
+    def evaluate(self, folder: Path | None, body: Body | None = None) -> HclEvaluation:
         """Evaluate a folder, or a parsed body if there is no folder."""
-        body = _module(folder) if folder else body or Body()
+        body = _parse_module(folder) if folder else body or Body()
         variables: dict[str, Attribute] = dict(body.attributes)
-        for path in (*(_given_by_itself(folder) if folder else ()), *map(Path, self.values)):
-            variables |= _values(path)
-        installed = _installed(folder) if folder else {}
+        for path in (*(_find_auto_var_files(folder) if folder else ()), *map(Path, self.values)):
+            variables |= _read_var_file(path)
+        installed = _find_installed_modules(folder) if folder else {}
 
-        def load_module(around: str, source: str, names: str) -> tuple[str, Body] | None:
-            module_path = Path(around, source) if folder and source.startswith(".") else installed.get(names)
+        def load_module(parent_folder: str, source: str, names: str) -> tuple[str, Body] | None:
+            module_path = (
+                Path(parent_folder, source) if folder and source.startswith(".") else installed.get(names)
+            )
             if module_path and module_path.is_dir():
-                return str(module_path), _module(module_path)
-            known = _KNOWN.fullmatch(source)
-            return ("", _own(known[1])) if known else None
+                return str(module_path), _parse_module(module_path)
+            known = _BUNDLED_MODULE.fullmatch(source)
+            return ("", _load_bundled_module(known[1])) if known else None
 
-        return worked_out(body, variables, str(folder or "."), load_module, folder)
+        return evaluate_configuration(body, variables, str(folder or "."), load_module, folder)
 
-    def _stated(self, folder: Path | None, body: Body | None, file: str) -> Stated:
+    def _build_spec(self, folder: Path | None, body: Body | None, file: str) -> PartialSpec:
         try:
-            evaluation = self.worked_out(folder, body)
-            resources = Resources(tuple(evaluation.found), evaluation.region)
-            spec = merge([stated(resources, Path(file).name), elsewhere(resources, Path(file).name)])
+            evaluation = self.evaluate(folder, body)
+            resources = Resources(tuple(evaluation.resources), evaluation.region)
+            spec = merge(
+                [
+                    import_aws_resources(resources, Path(file).name),
+                    import_non_aws_machines(resources, Path(file).name),
+                ]
+            )
             spec = with_talos(spec, resources, Path(file).name)
         except RecursionError:
             message = "the chain of references between Terraform values is too long to resolve"
             raise InputError.single(file, message, _HINT) from None
         in_json = sorted(folder.glob("*.tf.json")) if folder else []
         unread = (f"{path.name} and its overrides were not imported" for path in in_json)
-        missing = tuple(f"{Path(file).name}: {entry}" for entry in (*_missing(evaluation), *unread))
-        if not spec.of(Machine):
-            skipped = "; ".join((*spec.left_out, *missing)[:_FEW])
+        missing = tuple(
+            f"{Path(file).name}: {entry}" for entry in (*_describe_unresolved(evaluation), *unread)
+        )
+        if not spec.find_all(Machine):
+            skipped = "; ".join((*spec.left_out, *missing)[:_MAX_LISTED])
             raise InputError.single(
                 file,
                 f"the configuration creates no supported machines{f' ({skipped})' * bool(skipped)}",
                 _HINT,
             )
         evaluation.versions |= image_version(resources)
-        gaps = (*spec.doubts, *_zones(evaluation))
+        gaps = (*spec.doubts, *_describe_assumed_zones(evaluation))
         gaps += tuple(
             f"{key}: {version} comes from a Terraform variable or image name; check that the nodes run it"
             for key, version in evaluation.versions.items()
             if key not in spec.versions
         )
-        parts = tuple(_counted(part, evaluation) for part in spec.parts)
+        parts = tuple(_mark_unknown_count(part, evaluation) for part in spec.parts)
         return replace(
             spec,
             versions={**evaluation.versions, **spec.versions},
@@ -118,7 +127,7 @@ class TerraformSource:
         )
 
 
-def configuration_at(path: str | Path) -> Path | None:
+def find_module_folder(path: str | Path) -> Path | None:
     """Return the Terraform module folder for a file or folder path, or None."""
     path = Path(path)
     if path.suffix in _SOURCES:
@@ -133,21 +142,23 @@ def _files(folder: Path) -> Iterator[Path]:
             yield path
 
 
-def _given_by_itself(folder: Path) -> Iterator[Path]:
+def _find_auto_var_files(folder: Path) -> Iterator[Path]:
     """Return the variable files that Terraform loads automatically, in its order."""
-    first = (folder / f"terraform{ending}" for ending in _AUTOMATIC)
-    others = sorted(path for ending in _AUTOMATIC for path in folder.glob(f"*.auto{ending}"))
+    first = (folder / f"terraform{ending}" for ending in _AUTO_VAR_SUFFIXES)
+    others = sorted(path for ending in _AUTO_VAR_SUFFIXES for path in folder.glob(f"*.auto{ending}"))
     return (path for path in (*first, *others) if path.is_file())
 
 
-def _values(path: Path) -> Mapping[str, Attribute]:
+def _read_var_file(path: Path) -> Mapping[str, Attribute]:
     if path.suffix != ".json":
         return parse(read_text(path), str(path)).attributes
-    data = mapping(parse_json(read_text(path), str(path), "expected one object of variable names and values"))
+    data = as_mapping(
+        parse_json(read_text(path), str(path), "expected one object of variable names and values")
+    )
     return {name: Attribute(1, "", lambda _, value=value: value) for name, value in data.items()}  # type: ignore[misc]
 
 
-def _installed(folder: Path) -> dict[str, Path]:
+def _find_installed_modules(folder: Path) -> dict[str, Path]:
     """Return the folders of the modules that `terraform init` installed, by module key."""
     manifest = folder / ".terraform/modules/modules.json"
     data = (
@@ -156,60 +167,68 @@ def _installed(folder: Path) -> dict[str, Path]:
         else {}
     )
     modules = (
-        (text(entry.get("Key")), text(entry.get("Dir"))) for entry in mappings(mapping(data).get("Modules"))
+        (as_string(entry.get("Key")), as_string(entry.get("Dir")))
+        for entry in as_mappings(as_mapping(data).get("Modules"))
     )
     return {key: folder / path for key, path in modules if key}
 
 
 @cache
-def _own(name: str) -> Body:
+def _load_bundled_module(name: str) -> Body:
     """Load meshlab's simplified version of a popular registry module."""
     path = data_file(f"terraform/{name}.tf")
     return parse(read_text(path), str(path))
 
 
-def _module(folder: Path) -> Body:
+def _parse_module(folder: Path) -> Body:
     merged = Body()
-    for path in sorted(_files(folder), key=_overrides):
+    for path in sorted(_files(folder), key=_is_override_file):
         for block in parse(read_text(path), str(path)).blocks:
             name = block.kind, block.labels
-            before = [b for b in merged.blocks if (b.kind, b.labels) == name] if _overrides(path) else []
+            before = (
+                [b for b in merged.blocks if (b.kind, b.labels) == name] if _is_override_file(path) else []
+            )
             if before and block.kind not in ("locals", "provider"):
-                overlay(before[0].body, block.body)
+                apply_override(before[0].body, block.body)
             else:
                 merged.blocks.append(block)
     return merged
 
 
-def _overrides(path: Path) -> bool:
+def _is_override_file(path: Path) -> bool:
     """See developer.hashicorp.com/terraform/language/files/override."""
     return f"_{path.stem}".endswith("_override")
 
 
-def _missing(worked: Worked) -> Iterator[str]:
+def _describe_unresolved(evaluation: HclEvaluation) -> Iterator[str]:
     """Describe each unresolved value that affects the design, with a few of its uses."""
-    for reason, places in worked.missing.items():
-        relevant = [place for place in places if _SAID.match(place)]
+    for reason, places in evaluation.missing.items():
+        relevant = [place for place in places if _RELEVANT_ATTRIBUTE.match(place)]
         if not relevant:
             continue
         if reason.startswith("module "):
             yield f"{reason} is not among the files, so its resources were not imported"
         else:
-            more = f" and {len(relevant) - _FEW} more" * (len(relevant) > _FEW)
-            yield f"{reason} cannot be resolved from the files: {', '.join(relevant[:_FEW])}{more}"
+            more = f" and {len(relevant) - _MAX_LISTED} more" * (len(relevant) > _MAX_LISTED)
+            yield f"{reason} cannot be resolved from the files: {', '.join(relevant[:_MAX_LISTED])}{more}"
 
 
-def _zones(worked: Worked) -> Iterable[str]:
-    if worked.zones:
+def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:
+    if evaluation.zone_prefix:
         message = "zone: the configuration looks up the available zones in AWS"
-        yield f"{message}; assuming {worked.zones}a, b, c … in that order"
+        yield f"{message}; assuming {evaluation.zone_prefix}a, b, c … in that order"
 
 
-def _counted(part: Part, worked: Worked) -> Part:
+def _mark_unknown_count(part: PartialComponent, evaluation: HclEvaluation) -> PartialComponent:
     """Add a gap to a machine whose instance count could not be resolved."""
     address = part.where.partition(": ")[2]
     reason = next(
-        (reason for entry, reason in worked.uncounted.items() if f"{address}.".startswith(f"{entry}.")), ""
+        (
+            reason
+            for entry, reason in evaluation.unknown_counts.items()
+            if f"{address}.".startswith(f"{entry}.")
+        ),
+        "",
     )
     if part.kind is not Machine or not reason:
         return part

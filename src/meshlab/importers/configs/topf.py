@@ -11,21 +11,21 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from meshlab.importers.configs.document import Document, documents
-from meshlab.importers.configs.normalize import address_of, url_of, version_of
-from meshlab.importers.configs.talos.documents import Config
-from meshlab.importers.configs.talos.nodes import Node, stated
-from meshlab.importers.configs.talos.patches import Patches
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.configs.document import Document, parse_documents
+from meshlab.importers.configs.normalize import normalize_address, normalize_version, sanitize_url
+from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
+from meshlab.importers.configs.talos.patches import TalosPatchLoader
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML, read_text
+from meshlab.model.parsing import YAML_LIMITS, read_text
 
 _KEYS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterEndpoint", "nodes", r"\s*(?:-\s+)?\{?host")
 )
 _PATCH = re.compile(r".+\.ya?ml(?:\.tpl)?")
 _FIELD = re.compile(r"\{\{-?\s*\.(\w+(?:\.\w+)*)\s*-?\}\}")
-_ASIDE = re.compile(r"\{\{-?\s*(?:/\*.{0,4000}?\*/|\$\w+\s*:?=[^{}]*)\s*-?\}\}", re.DOTALL)
+_COMMENT_OR_ASSIGNMENT = re.compile(r"\{\{-?\s*(?:/\*.{0,4000}?\*/|\$\w+\s*:?=[^{}]*)\s*-?\}\}", re.DOTALL)
 _BLOCK = re.compile(
     r"\{\{-?\s*(?:if|range|with)\b(?:(?!\{\{-?\s*(?:if|range|with)\b).)*?\{\{-?\s*end\s*-?\}\}", re.DOTALL
 )
@@ -33,7 +33,7 @@ _BLOCK = re.compile(
 _ROLES = ("control-plane", "worker")
 _HOST = re.compile(r"[a-z0-9][a-z0-9.-]*", re.IGNORECASE)
 """Host names that are safe to use as folder names, which prevents path traversal."""
-_PASSED_OVER = (
+_IGNORED_PATHS = (
     r"schematicId|factory|platform|secureboot|secretsPath|secretsProvider|data(\..*)?",
     r"nodes\.(data|schematicId|factory|platform|secureboot|talosVersion)(\..*)?",
 )
@@ -48,7 +48,7 @@ class Topf:
         """Return whether the text has the keys ``clusterEndpoint``, ``nodes`` and ``host``."""
         return all(key.search(text) for key in _KEYS)
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings, with patches applied.
 
         Raises
@@ -56,62 +56,66 @@ class Topf:
         InputError
             It has no node.
         """
-        document = documents(text, file)[0]
-        patches = Patches(file)
-        shared = Config(name=document.text("clusterName"))
+        document = parse_documents(text, file)[0]
+        patches = TalosPatchLoader(file)
+        shared = TalosSettings(name=document.text("clusterName"))
         for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
-            if version := version_of(document.text(key)):
+            if version := normalize_version(document.text(key)):
                 shared.versions[field_name] = version
-                shared.place(document, key, **{field_name: version})
-        if endpoint := url_of(document.text("clusterEndpoint")):
+                shared.record_location(document, key, **{field_name: version})
+        if endpoint := sanitize_url(document.text("clusterEndpoint")):
             shared.networks["endpoint"] = endpoint
-            shared.place(document, "clusterEndpoint", endpoint=endpoint)
+            shared.record_location(document, "clusterEndpoint", endpoint=endpoint)
         folder = Path(file).parent / (document.text("patchesDir") or ".")
-        nodes = [_node(shared, document, patches, folder, i) for i in range(document.count("nodes"))]
+        nodes = [_read_node(shared, document, patches, folder, i) for i in range(document.count("nodes"))]
         if not nodes:
             raise InputError.single(
                 file, "no machines found in `nodes`", "each node needs a `host`", document.line("nodes")
             )
         if document.text("nodesProvider"):
-            shared.left_out.append(f"{document.at('nodesProvider')}: nodes listed by an external program")
-        shared.left_out += document.left(_PASSED_OVER)
+            shared.left_out.append(f"{document.locate('nodesProvider')}: nodes listed by an external program")
+        shared.left_out += document.describe_unread(_IGNORED_PATHS)
         for node in nodes:
             node.config.whole = not patches.missing
-        return stated(shared, nodes)
+        return build_partial_spec(shared, nodes)
 
 
-def _node(shared: Config, document: Document, patches: Patches, folder: Path, i: int) -> Node:
+def _read_node(
+    shared: TalosSettings, document: Document, patches: TalosPatchLoader, folder: Path, i: int
+) -> ConfiguredNode:
     config = shared.copy()
     config.left_out = []
     host = document.text("nodes", i, "host")
     role = document.text("nodes", i, "role")
     config.platform = document.text("nodes", i, "platform") or document.text("platform") or "metal"
     config.role = "worker" if role == "worker" else "control-plane"
-    if address := address_of(document.text("nodes", i, "ip")):
-        config.addresses[address] = document.at("nodes", i, "ip")
+    if address := normalize_address(document.text("nodes", i, "ip")):
+        config.addresses[address] = document.locate("nodes", i, "ip")
     subfolders = ["all"]
     if role in _ROLES:
         subfolders.append(role)
     if _HOST.fullmatch(host):
         subfolders.append(f"node/{host}")
     for subfolder in subfolders:
-        for path in patches.below(folder / subfolder, _PATCH):
+        for path in patches.find_files(folder / subfolder, _PATCH):
             name = str(path.relative_to(folder))
             try:
-                text = read_text(path, YAML)
+                text = read_text(path, YAML_LIMITS)
             except InputError:
-                config = patches.unread(config, name, "a patch that cannot be read")
+                config = patches.record_unreadable(config, name, "a patch that cannot be read")
                 continue
             if path.suffix == ".tpl":
-                text, complete = _filled(text, document, i)
+                text, complete = _render_template(text, document, i)
                 if not complete:
                     reason = "template conditions and loops; expand them with `topf render`"
-                    config = patches.unread(config, name, reason)
-            config = patches.text(config, text, name, 0)
-    return Node(config, document.at("nodes", i), host, f"node-{i + 1}", "the file does not set `host`")
+                    config = patches.record_unreadable(config, name, reason)
+            config = patches.apply_text(config, text, name, 0)
+    return ConfiguredNode(
+        config, document.locate("nodes", i), host, f"node-{i + 1}", "the file does not set `host`"
+    )
 
 
-def _filled(text: str, document: Document, node: int) -> tuple[str, bool]:
+def _render_template(text: str, document: Document, node: int) -> tuple[str, bool]:
     """Substitute fields, preserving line numbers. Also return whether the template was rendered completely."""
 
     def value(field: re.Match[str]) -> str:
@@ -123,12 +127,12 @@ def _filled(text: str, document: Document, node: int) -> tuple[str, bool]:
         )
         return document.text(*keys) or field[0]
 
-    def blank_out(cut: re.Match[str]) -> str:
-        return "\n" * cut[0].count("\n")
+    def blank_out(match: re.Match[str]) -> str:
+        return "\n" * match[0].count("\n")
 
-    text = _ASIDE.sub(blank_out, text)
+    text = _COMMENT_OR_ASSIGNMENT.sub(blank_out, text)
     complete = True
-    for _ in range(YAML.depth):
+    for _ in range(YAML_LIMITS.depth):
         text, blocks = _BLOCK.subn(blank_out, text)
         if not blocks:
             break

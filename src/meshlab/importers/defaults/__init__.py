@@ -5,28 +5,28 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from meshlab.importers.defaults.cluster import networks, unsaid
-from meshlab.importers.defaults.links import links
-from meshlab.importers.defaults.machines import hosts, machines, with_classes, without_host_zones
-from meshlab.importers.defaults.places import places
+from meshlab.importers.defaults.cluster import build_networks, describe_cluster_defaults
+from meshlab.importers.defaults.links import build_links
+from meshlab.importers.defaults.machines import build_hosts, build_machines, with_classes, without_host_zones
+from meshlab.importers.defaults.places import assign_sites
 from meshlab.importers.defaults.services import (
-    groups_of_voters,
-    mesh,
+    build_mesh,
+    build_raft_groups,
+    build_services,
+    build_workloads,
     on_known_machines,
-    services,
-    workloads,
 )
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as c
 from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 
 __all__ = ["complete"]
 
-_AS_SAID = (c.Application, c.LoadBalancer, c.MachineGroup, c.Firewall)
+_KINDS_WITHOUT_DEFAULTS = (c.Application, c.LoadBalancer, c.MachineGroup, c.Firewall)
 
 
-def complete(stated: Stated, name: str, origin: str) -> Topology:
+def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
     """Build a topology, filling unspecified values from the reference cluster.
 
     Raises
@@ -37,26 +37,28 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
     from meshlab.model.spec import reference
 
     reference_cluster = reference()
-    stated = _without_strangers(without_host_zones(with_classes(stated)))
+    stated = _drop_undefined_machines(without_host_zones(with_classes(stated)))
     stated = _with_schedulable_nodes(stated)
-    ranges = networks(stated)
-    layout = places(stated, ranges, reference_cluster)
+    ranges = build_networks(stated)
+    layout = assign_sites(stated, ranges, reference_cluster)
     stated = _without_needless_mesh(stated, len(layout.sites))
-    all_machines = machines(stated, layout, reference_cluster)
+    all_machines = build_machines(stated, layout, reference_cluster)
     control_planes = tuple(machine.name for machine in all_machines if machine.role == "control-plane")
     components: list[c.Component] = [
         *layout.components,
-        *hosts(all_machines, reference_cluster),
+        *build_hosts(all_machines, reference_cluster),
         *all_machines,
-        *links(stated, layout, reference_cluster),
-        *mesh(stated, reference_cluster),
-        *groups_of_voters(stated, control_planes, reference_cluster),
-        *services(stated, control_planes, reference_cluster),
-        *workloads(stated, control_planes, reference_cluster),
+        *build_links(stated, layout, reference_cluster),
+        *build_mesh(stated, reference_cluster),
+        *build_raft_groups(stated, control_planes, reference_cluster),
+        *build_services(stated, control_planes, reference_cluster),
+        *build_workloads(stated, control_planes, reference_cluster),
     ]
-    components += _beside(stated, {component.name for component in components})
+    components += _build_plain_components(stated, {component.name for component in components})
     voter_gaps = () if control_planes else ("voters: the design has no control-plane nodes; none were added",)
-    _tell(components, (*voter_gaps, *stated.doubts, *unsaid(stated, ranges)))
+    _attach_cluster_gaps(
+        components, (*voter_gaps, *stated.doubts, *describe_cluster_defaults(stated, ranges))
+    )
     name_counts = Counter(component.name for component in components)
     for duplicate, count in name_counts.items():
         if count > 1:
@@ -75,11 +77,11 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
     )
 
 
-def _with_schedulable_nodes(stated: Stated) -> Stated:
+def _with_schedulable_nodes(stated: PartialSpec) -> PartialSpec:
     """Assume that a cluster without workers runs pods on its control plane, unless a source could show otherwise."""
     if "allow_scheduling" in stated.settings or stated.machine_configs or stated.sketch:
         return stated
-    if any(part.get("role") != "control-plane" for part in stated.of(c.Machine)):
+    if any(part.get("role") != "control-plane" for part in stated.find_all(c.Machine)):
         return stated
     gap = "allow-scheduling: not specified; assuming true, because the cluster has no workers"
     return replace(
@@ -87,18 +89,18 @@ def _with_schedulable_nodes(stated: Stated) -> Stated:
     )
 
 
-def _without_needless_mesh(stated: Stated, sites: int) -> Stated:
+def _without_needless_mesh(stated: PartialSpec, sites: int) -> PartialSpec:
     """Disable KubeSpan, as Talos does by default, for a single site with no specified overlay."""
-    if sites > 1 or c.Overlay in stated.absent or stated.of(c.Overlay) or stated.of(c.Discovery):
+    if sites > 1 or c.Overlay in stated.absent or stated.find_all(c.Overlay) or stated.find_all(c.Discovery):
         return stated
     gap = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
     absent = stated.absent | {c.Overlay, c.Discovery}
     return replace(stated, absent=absent, doubts=(*stated.doubts, gap))
 
 
-def _without_strangers(stated: Stated) -> Stated:
+def _drop_undefined_machines(stated: PartialSpec) -> PartialSpec:
     """Remove references to machines that no document defines."""
-    known = {part.name for part in stated.of(c.Machine)}
+    known = {part.name for part in stated.find_all(c.Machine)}
     parts = []
     left_out = list(stated.left_out)
     for part in stated.parts:
@@ -119,17 +121,17 @@ def _without_strangers(stated: Stated) -> Stated:
     return replace(stated, parts=tuple(parts), left_out=tuple(left_out))
 
 
-def _beside(stated: Stated, taken: set[str]) -> list[c.Component]:
+def _build_plain_components(stated: PartialSpec, taken: set[str]) -> list[c.Component]:
     """Build the components that need no defaults. A conflicting name gets a kind suffix: ``etcd-application``."""
     components = []
-    for part in (part for kind in _AS_SAID for part in stated.of(kind)):
+    for part in (part for kind in _KINDS_WITHOUT_DEFAULTS for part in stated.find_all(kind)):
         name = f"{part.name[:49]}-{part.kind.kind}" if part.name in taken else part.name
         taken.add(name)
         components.append(part.kind(name=name, gaps=part.doubts, **part.said))
     return components
 
 
-def _tell(components: list[c.Component], gaps: tuple[str, ...]) -> None:
+def _attach_cluster_gaps(components: list[c.Component], gaps: tuple[str, ...]) -> None:
     """Attach cluster-wide gaps to the API service, or to the first component if there is none."""
     index = next(
         (

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from meshlab.importers.defaults.ranges import free
-from meshlab.importers.partial_spec import Stated
+from meshlab.importers.defaults.ranges import first_free_range
+from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as c
 
 _RANGES = {
@@ -16,17 +16,17 @@ _RANGES = {
 """The Talos default, then fallbacks in case it overlaps a specified range."""
 
 
-def networks(stated: Stated) -> c.Networks:
+def build_networks(stated: PartialSpec) -> c.Networks:
     """Return the cluster's networks, choosing non-overlapping CIDRs for unspecified ones."""
     fields = dict(stated.networks)
-    sites = [part.get("network", "") for part in stated.of(c.Site)]
+    sites = [part.get("network", "") for part in stated.find_all(c.Site)]
     for key, candidates in _RANGES.items():
         others = [fields.get(other, "") for other in _RANGES if other != key]
-        fields.setdefault(key, free(candidates, (*sites, *others)) or candidates[0])
+        fields.setdefault(key, first_free_range(candidates, (*sites, *others)) or candidates[0])
     return replace(c.Networks(), **fields)
 
 
-def unsaid(stated: Stated, ranges: c.Networks) -> Iterator[str]:
+def describe_cluster_defaults(stated: PartialSpec, ranges: c.Networks) -> Iterator[str]:
     """Yield a gap for each assumed version and CIDR."""
     versions = c.Versions()
     for key in ("talos", "kubernetes"):

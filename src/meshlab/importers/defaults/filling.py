@@ -6,16 +6,16 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, NamedTuple, TypeVar
 
-from meshlab.importers.partial_spec import Part
+from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Component
 
 C = TypeVar("C", bound=Component)
 
-AS_THERE = "copied from meshlab's reference cluster"
-NO_RATES = f"fails: the design gives no failure rates; {AS_THERE}"
+FROM_REFERENCE = "copied from meshlab's reference cluster"
+NO_RATES = f"fails: the design gives no failure rates; {FROM_REFERENCE}"
 
 
-class Missing(NamedTuple):
+class FieldDefault(NamedTuple):
     """The value to assume for an unspecified field, and the gap that reports it."""
 
     field: str
@@ -23,7 +23,13 @@ class Missing(NamedTuple):
     gap: str
 
 
-def filled(like: C, part: Part, missing: Iterable[Missing] = (), gaps: Iterable[str] = (), **known: Any) -> C:
+def build_component(
+    template: C,
+    part: PartialComponent,
+    missing: Iterable[FieldDefault] = (),
+    gaps: Iterable[str] = (),
+    **known: Any,
+) -> C:
     """Return a copy of the template with the name and fields of a partial component.
 
     Parameters
@@ -46,5 +52,6 @@ def filled(like: C, part: Part, missing: Iterable[Missing] = (), gaps: Iterable[
     ]
     all_gaps = (*assumptions, *part.doubts, *gaps)
     return replace(
-        like, **{**assumed, **part.said, **known, "name": part.name, "gaps": tuple(dict.fromkeys(all_gaps))}
+        template,
+        **{**assumed, **part.said, **known, "name": part.name, "gaps": tuple(dict.fromkeys(all_gaps))},
     )

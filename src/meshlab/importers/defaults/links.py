@@ -4,35 +4,37 @@ from __future__ import annotations
 
 from itertools import combinations
 
-from meshlab.importers.defaults.filling import AS_THERE, NO_RATES, Missing, filled
-from meshlab.importers.defaults.places import Places
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.defaults.filling import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
+from meshlab.importers.defaults.places import SiteAssignments
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Link
 from meshlab.model.topology import Topology
 
 
-def links(stated: Stated, places: Places, like: Topology) -> list[Link]:
+def build_links(stated: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Link]:
     """Link each pair of sites and of zones in a site. Data centres and single-zone sites get an internal link."""
-    inter_zone = like.links[0]
-    internal = next(link for link in like.links if link.a == link.b)
-    wan = like.links[-1]
+    inter_zone = reference.links[0]
+    internal = next(link for link in reference.links if link.a == link.b)
+    wan = reference.links[-1]
     sites = places.sites
     pairs: list[tuple[str, str, Link]] = []
     for site in sites:
-        inside = places.within(site.name)
+        inside = places.link_endpoints(site.name)
         pairs += [(a, b, inter_zone) for a, b in combinations(inside, 2)]
         if site.place == "datacentre" or len(inside) == 1:
             pairs.append((inside[0], inside[0], internal))
     pairs += [(a.name, b.name, wan) for a, b in combinations(sites, 2)]
-    specified = {frozenset((part.get("a"), part.get("b"))): part for part in stated.of(Link)}
+    specified = {frozenset((part.get("a"), part.get("b"))): part for part in stated.find_all(Link)}
     return [_link(a, b, template, specified.get(frozenset((a, b)))) for a, b, template in pairs]
 
 
-def _link(a: str, b: str, like: Link, said: Part | None) -> Link:
-    median_ms = like.latency.quantile(0.5) * 1000
+def _link(a: str, b: str, template: Link, specified: PartialComponent | None) -> Link:
+    median_ms = template.latency.quantile(0.5) * 1000
     missing = [
-        Missing("latency", None, f"not specified; {median_ms:.3g} ms one way, {AS_THERE}"),
-        Missing("bandwidth", None, f"the design gives no bandwidth, loss or MTU; {AS_THERE}"),
+        FieldDefault("latency", None, f"not specified; {median_ms:.3g} ms one way, {FROM_REFERENCE}"),
+        FieldDefault("bandwidth", None, f"the design gives no bandwidth, loss or MTU; {FROM_REFERENCE}"),
     ]
-    part = Part(Link, f"{a}--{b}", said.said if said else {}, said.where if said else "")
-    return filled(like, part, missing, (NO_RATES,), a=a, b=b)
+    part = PartialComponent(
+        Link, f"{a}--{b}", specified.said if specified else {}, specified.where if specified else ""
+    )
+    return build_component(template, part, missing, (NO_RATES,), a=a, b=b)

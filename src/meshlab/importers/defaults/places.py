@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from meshlab.importers.defaults import ranges
-from meshlab.importers.defaults.filling import NO_RATES, Missing, filled
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.defaults.filling import NO_RATES, FieldDefault, build_component
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Component, Firewall, Machine, Networks, Site, Zone
 from meshlab.model.topology import Topology
 
@@ -20,7 +20,7 @@ _NO_RANGES = "the design gives no address ranges; {} is assumed"
 
 
 @dataclass(frozen=True)
-class Standing:
+class MachineLocation:
     """A machine's site, zone and address, with a gap for each assumed value."""
 
     site: str
@@ -30,11 +30,11 @@ class Standing:
 
 
 @dataclass
-class Places:
+class SiteAssignments:
     """The sites, zones and machine locations of a design, and the rejected addresses."""
 
     components: list[Component] = field(default_factory=list)
-    machines: dict[str, Standing] = field(default_factory=dict)
+    machines: dict[str, MachineLocation] = field(default_factory=dict)
     left_out: list[str] = field(default_factory=list)
 
     @property
@@ -42,27 +42,27 @@ class Places:
         """The sites, in the order of the design."""
         return [part for part in self.components if isinstance(part, Site)]
 
-    def within(self, site: str) -> list[str]:
+    def link_endpoints(self, site: str) -> list[str]:
         """Return a site's zones that have machines, or the site itself."""
         used = {standing.zone for standing in self.machines.values() if standing.site == site}
         return sorted(used - {""}) or [site]
 
 
-def places(stated: Stated, cluster: Networks, like: Topology) -> Places:
+def assign_sites(stated: PartialSpec, cluster: Networks, reference: Topology) -> SiteAssignments:
     """Place all machines. Assumed CIDRs avoid the pod and service ranges."""
-    return _Placing(stated, cluster, like).run()
+    return _SiteAssigner(stated, cluster, reference).run()
 
 
-class _Placing:
-    def __init__(self, stated: Stated, cluster: Networks, like: Topology) -> None:
+class _SiteAssigner:
+    def __init__(self, stated: PartialSpec, cluster: Networks, reference: Topology) -> None:
         self.stated = stated
-        self.like = like
-        self.machines = stated.of(Machine)
-        self.found = Places()
+        self.reference = reference
+        self.machines = stated.find_all(Machine)
+        self.layout = SiteAssignments()
         self.gaps: dict[str, list[str]] = {part.name: [] for part in self.machines}
         self.outside: set[str] = set()
         self.sites = self._sites()
-        self.site_of_zone = {zone.name: str(zone.get("site")) for zone in stated.of(Zone)}
+        self.site_of_zone = {zone.name: str(zone.get("site")) for zone in stated.find_all(Zone)}
         self.site_of = {part.name: self._site_of(part) for part in self.machines}
         self.zone_of = {part.name: part.get("zone", "") for part in self.machines}
         self.taken_ranges = [
@@ -72,27 +72,27 @@ class _Placing:
         ]
         self.addresses = self._addresses()
 
-    def run(self) -> Places:
+    def run(self) -> SiteAssignments:
         counts: Counter[bool] = Counter()
-        for site in self._in_order():
+        for site in self._sorted_sites():
             cloud = site.get("place", "datacentre") != "datacentre"
-            self._site(site, counts[cloud])
+            self._add_site(site, counts[cloud])
             counts[cloud] += 1
-        return self.found
+        return self.layout
 
-    def _sites(self) -> dict[str, Part]:
-        sites = {part.name: part for part in self.stated.of(Site)}
+    def _sites(self) -> dict[str, PartialComponent]:
+        sites = {part.name: part for part in self.stated.find_all(Site)}
         for part in self.machines:
             name = part.get("site", "")
             if name and name not in sites:
-                sites[name] = Part(Site, name, where=part.where)
-        return sites or {DATACENTRE: _nowhere(DATACENTRE)}
+                sites[name] = PartialComponent(Site, name, where=part.where)
+        return sites or {DATACENTRE: _default_site(DATACENTRE)}
 
-    def _in_order(self) -> list[Part]:
+    def _sorted_sites(self) -> list[PartialComponent]:
         """Return cloud sites first, as in the reference cluster."""
         return sorted(self.sites.values(), key=lambda part: part.get("place", "datacentre") == "datacentre")
 
-    def _site_of(self, part: Part) -> str:
+    def _site_of(self, part: PartialComponent) -> str:
         """Choose a machine's site by its site field, zone or address, falling back to the first site."""
         if part.get("site"):
             return str(part.get("site"))
@@ -100,22 +100,22 @@ class _Placing:
             return self.site_of_zone[str(part.get("zone"))]
         address = part.get("address")
         for site in self.sites.values():
-            if address and site.get("network") and _holds(site.get("network"), address):
+            if address and site.get("network") and _contains(site.get("network"), address):
                 return site.name
         networks = [site.get("network") for name, site in self.sites.items() if name not in self.outside]
         if address and all(networks):
-            return self._elsewhere()
+            return self._fallback_site()
         name = next(iter(self.sites))
         if len(self.sites) > 1:
             self.gaps[part.name].append(f"site: not specified; assuming {name}")
         return name
 
-    def _elsewhere(self) -> str:
+    def _fallback_site(self) -> str:
         """Return the data centre for machines whose address is outside every known site."""
         if not self.outside:
             name = next(name for n in count(1) if (name := f"dc-{n}") not in self.sites)
             gap = "site: not specified for machines outside the known subnets; assuming they share a site"
-            self.sites[name] = Part(Site, name, doubts=(gap,))
+            self.sites[name] = PartialComponent(Site, name, doubts=(gap,))
             self.outside.add(name)
         return next(iter(self.outside))
 
@@ -126,147 +126,165 @@ class _Placing:
             address = part.get("address", "")
             if address in owners:
                 text = f"{part.where}: address {address} of {part.name}: already used by {owners[address]}"
-                self.found.left_out.append(text)
+                self.layout.left_out.append(text)
             elif address:
                 owners[address] = part.name
         return {name: address for address, name in owners.items()}
 
-    def _site(self, site: Part, number: int) -> None:
+    def _add_site(self, site: PartialComponent, number: int) -> None:
         machine_names = [part.name for part in self.machines if self.site_of[part.name] == site.name]
         place = site.get("place", "datacentre")
-        zones = self._zones(site, machine_names)
-        network, network_gap = self._network(site, machine_names, number)
-        reference = next(s for s in self.like.sites if (s.place == "datacentre") == (place == "datacentre"))
+        zones = self._assign_zones(site, machine_names)
+        network, network_gap = self._choose_network(site, machine_names, number)
+        reference = next(
+            s for s in self.reference.sites if (s.place == "datacentre") == (place == "datacentre")
+        )
         rates = NO_RATES if place != "cloud" else f"{NO_RATES} (rates of an AWS region)"
         missing = [
-            Missing("network", network, network_gap),
-            Missing("place", place, "not specified; assuming a data centre"),
+            FieldDefault("network", network, network_gap),
+            FieldDefault("place", place, "not specified; assuming a data centre"),
         ]
         firewall = (
             "firewall: the design gives no inbound rules (UDP 51820, TCP 6443, TCP 50000); none were added"
         )
         region = site.get("region", "")
         network = site.get("network", network)
-        firewalled = {name for part in self.stated.of(Firewall) for name in part.get("machines", ())}
+        firewalled = {name for part in self.stated.find_all(Firewall) for name in part.get("machines", ())}
         gaps = (rates,) if machine_names and firewalled.issuperset(machine_names) else (rates, firewall)
-        self.found.components.append(filled(reference, site, missing, gaps, region=region, network=network))
-        subnets = self._subnets(zones, network)
+        self.layout.components.append(
+            build_component(reference, site, missing, gaps, region=region, network=network)
+        )
+        subnets = self._choose_subnets(zones, network)
         for zone in zones:
-            part = next((z for z in self.stated.of(Zone) if z.name == zone), Part(Zone, zone))
+            part = next(
+                (z for z in self.stated.find_all(Zone) if z.name == zone), PartialComponent(Zone, zone)
+            )
             subnet, gap = subnets[zone]
             known = {"site": site.name, "zone_id": part.get("zone_id", "")}
-            self.found.components.append(
-                filled(self.like.zones[0], part, [Missing("subnet", subnet, gap)], (NO_RATES,), **known)
+            self.layout.components.append(
+                build_component(
+                    self.reference.zones[0], part, [FieldDefault("subnet", subnet, gap)], (NO_RATES,), **known
+                )
             )
-        self._stand(site, machine_names, network, {zone: subnet for zone, (subnet, _) in subnets.items()})
+        self._assign_addresses(
+            site, machine_names, network, {zone: subnet for zone, (subnet, _) in subnets.items()}
+        )
 
-    def _zones(self, site: Part, here: list[str]) -> list[str]:
+    def _assign_zones(self, site: PartialComponent, machine_names: list[str]) -> list[str]:
         """Return a site's zones. Every machine gets one if the site is in AWS or has any zone."""
-        known = [part.name for part in self.stated.of(Zone) if part.get("site") == site.name]
-        known += [self.zone_of[name] for name in here if self.zone_of[name]]
+        known = [part.name for part in self.stated.find_all(Zone) if part.get("site") == site.name]
+        known += [self.zone_of[name] for name in machine_names if self.zone_of[name]]
         region = site.get("region") or site.name
         if not known and site.get("place") != "aws-region":
-            for name in here if site.get("provider") == "aws" else ():
+            for name in machine_names if site.get("provider") == "aws" else ():
                 self.gaps[name].append("zone: not specified; the region is unknown too")
             return []
         choice = sorted(set(known)) if site.get("place") != "aws-region" else []
-        for i, name in enumerate(here):
+        for i, name in enumerate(machine_names):
             if not self.zone_of[name]:
                 zone = choice[i % len(choice)] if choice else f"{region}{_LETTERS[i % len(_LETTERS)]}"
                 self.zone_of[name] = zone
                 self.gaps[name].append(f"zone: not specified; assuming {zone}")
-        return sorted({*known, *(self.zone_of[name] for name in here)})
+        return sorted({*known, *(self.zone_of[name] for name in machine_names)})
 
-    def _network(self, site: Part, here: list[str], number: int) -> tuple[str, str]:
+    def _choose_network(
+        self, site: PartialComponent, machine_names: list[str], number: int
+    ) -> tuple[str, str]:
         """Return a site's CIDR and its gap. An unspecified CIDR covers the machines' addresses, or is a free one."""
         if site.get("network"):
             return str(site.get("network")), ""
-        known = [self.addresses[name] for name in here if name in self.addresses]
+        known = [self.addresses[name] for name in machine_names if name in self.addresses]
         subnets = [
-            z.get("subnet") for z in self.stated.of(Zone) if z.get("site") == site.name and z.get("subnet")
+            z.get("subnet")
+            for z in self.stated.find_all(Zone)
+            if z.get("site") == site.name and z.get("subnet")
         ]
         ends = [str(ipaddress.ip_network(text)[i]) for text in subnets for i in (0, -1)]
         interface_ranges = (
-            cidr for cidr in self.stated.ranges if known and all(_holds(cidr, address) for address in known)
+            cidr
+            for cidr in self.stated.ranges
+            if known and all(_contains(cidr, address) for address in known)
         )
         interface_range = next(interface_ranges, "")
-        if interface_range and ranges.apart(ipaddress.ip_network(interface_range), self.taken_ranges):
+        if interface_range and ranges.is_disjoint(ipaddress.ip_network(interface_range), self.taken_ranges):
             self.taken_ranges.append(interface_range)
             return interface_range, ""
         if known or ends:
-            network = ranges.around((*known, *ends))
-            if network is None or not ranges.apart(network, self.taken_ranges):
+            network = ranges.find_covering_network((*known, *ends))
+            if network is None or not ranges.is_disjoint(network, self.taken_ranges):
                 return "", "the design gives no address range; no CIDR covers only this site's machines"
             text = str(network)
             reason = f"the design gives no address ranges; {network} covers the listed addresses"
         else:
             first = 40 if site.get("place", "datacentre") == "datacentre" else 20
             numbers = (*range(first + number, first + 20), *range(100, 200))
-            text = ranges.free((f"10.{n}.0.0/16" for n in numbers), self.taken_ranges)
+            text = ranges.first_free_range((f"10.{n}.0.0/16" for n in numbers), self.taken_ranges)
             reason = _NO_RANGES.format(text)
         self.taken_ranges.append(text)
         return text, reason
 
-    def _subnets(self, zones: list[str], network: str) -> dict[str, tuple[str, str]]:
+    def _choose_subnets(self, zones: list[str], network: str) -> dict[str, tuple[str, str]]:
         """Return each zone's subnet and gap: as specified, covering its addresses, or the next free subnet."""
-        specified = {z.name: str(z.get("subnet")) for z in self.stated.of(Zone) if z.get("subnet")}
+        specified = {z.name: str(z.get("subnet")) for z in self.stated.find_all(Zone) if z.get("subnet")}
         used = [specified[zone] for zone in zones if zone in specified]
         subnets: dict[str, tuple[str, str]] = {}
-        fresh = _parts_of(network) if network else iter(())
+        fresh = _split_network(network) if network else iter(())
         for zone in zones:
             if zone in specified:
                 subnets[zone] = specified[zone], ""
                 continue
             known = [a for name, a in self.addresses.items() if self.zone_of[name] == zone]
-            covering = ranges.around(known) if known else None
+            covering = ranges.find_covering_network(known) if known else None
             if covering:
                 subnet = str(covering)
             else:
-                subnet = "" if known else ranges.free(fresh, used)
-            inside = not network or not subnet or _holds(network, subnet)
-            if subnet and not (inside and ranges.apart(ipaddress.ip_network(subnet), used)):
+                subnet = "" if known else ranges.first_free_range(fresh, used)
+            inside = not network or not subnet or _contains(network, subnet)
+            if subnet and not (inside and ranges.is_disjoint(ipaddress.ip_network(subnet), used)):
                 subnet = ""
             used.append(subnet)
             reason = _NO_RANGES.format(subnet) if subnet else "not specified for this zone"
             subnets[zone] = subnet, reason
         return subnets
 
-    def _stand(self, site: Part, here: list[str], network: str, subnets: dict[str, str]) -> None:
+    def _assign_addresses(
+        self, site: PartialComponent, machine_names: list[str], network: str, subnets: dict[str, str]
+    ) -> None:
         taken = set(self.addresses.values())
         fresh: dict[str, Iterator[str]] = {}
-        for name in here:
+        for name in machine_names:
             zone = self.zone_of[name]
             cidr = subnets.get(zone) or network
             address = self.addresses.get(name, "")
-            if address and cidr and not _can_have(site, cidr, address):
+            if address and cidr and not _is_usable_address(site, cidr, address):
                 part = next(part for part in self.machines if part.name == name)
-                self.found.left_out.append(
+                self.layout.left_out.append(
                     f"{part.where}: address {address} of {name}: not a usable host address in {cidr}"
                 )
                 address = ""
             if not address and cidr:
-                address = next(fresh.setdefault(cidr, ranges.hosts(cidr, taken)), "")
+                address = next(fresh.setdefault(cidr, ranges.iter_free_addresses(cidr, taken)), "")
                 taken.add(address)
                 gap = f"address: not specified; assuming {address}"
                 self.gaps[name].append(gap)
             elif not address:
                 self.gaps[name].append("address: not specified")
-            self.found.machines[name] = Standing(site.name, zone, address, tuple(self.gaps[name]))
+            self.layout.machines[name] = MachineLocation(site.name, zone, address, tuple(self.gaps[name]))
 
 
-def _nowhere(name: str) -> Part:
-    return Part(Site, name, doubts=("site: not specified; assuming all machines share a site",))
+def _default_site(name: str) -> PartialComponent:
+    return PartialComponent(Site, name, doubts=("site: not specified; assuming all machines share a site",))
 
 
-def _holds(network: str, part: str) -> bool:
+def _contains(network: str, part: str) -> bool:
     outer = ipaddress.ip_network(network)
     inner = ipaddress.ip_network(part)
     return outer.version == inner.version and inner.subnet_of(outer)  # type: ignore[arg-type]
 
 
-def _can_have(site: Part, network: str, address: str) -> bool:
+def _is_usable_address(site: PartialComponent, network: str, address: str) -> bool:
     """Return whether a host may use an address. The first and last are reserved, and in AWS the first four."""
-    if not _holds(network, address):
+    if not _contains(network, address):
         return False
     outer = ipaddress.ip_network(network)
     number = int(ipaddress.ip_address(address)) - int(outer.network_address)
@@ -274,7 +292,7 @@ def _can_have(site: Part, network: str, address: str) -> bool:
     return outer.num_addresses < 4 or first <= number < outer.num_addresses - 1
 
 
-def _parts_of(network: str) -> Iterator[str]:
+def _split_network(network: str) -> Iterator[str]:
     """Split a range into /24 (/64) subnets, skipping the first. A small range is split into quarters."""
     outer = ipaddress.ip_network(network)
     usual_prefix = 24 if outer.version == 4 else 64

@@ -5,119 +5,127 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from meshlab.importers.defaults.filling import AS_THERE, NO_RATES, Missing, filled
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.defaults.filling import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
 
-def mesh(stated: Stated, like: Topology) -> list[c.Component]:
+def build_mesh(stated: PartialSpec, reference: Topology) -> list[c.Component]:
     """Return the overlay, discovery service and Omni, if the design has them."""
     components: list[c.Component] = []
     if c.Overlay not in stated.absent:
-        components += [_overlay(stated), _discovery(stated, like)]
-    omni = stated.one(c.Orchestrator)
-    if omni and like.orchestrator:
+        components += [_overlay(stated), _discovery(stated, reference)]
+    omni = stated.find_first(c.Orchestrator)
+    if omni and reference.orchestrator:
         gap = "not specified; assuming Omni does not hold disk encryption keys"
         missing = [
-            Missing("endpoint", "", "not specified"),
-            Missing("disk_encryption", False, gap),
+            FieldDefault("endpoint", "", "not specified"),
+            FieldDefault("disk_encryption", False, gap),
         ]
-        components.append(filled(like.orchestrator, omni, missing, (NO_RATES,)))
+        components.append(build_component(reference.orchestrator, omni, missing, (NO_RATES,)))
     return components
 
 
-def _overlay(stated: Stated) -> c.Overlay:
-    part = stated.one(c.Overlay) or Part(
+def _overlay(stated: PartialSpec) -> c.Overlay:
+    part = stated.find_first(c.Overlay) or PartialComponent(
         c.Overlay, "kubespan", doubts=("overlay: not specified; assuming KubeSpan",)
     )
-    missing = [Missing("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
-    discovery = stated.one(c.Discovery)
+    missing = [FieldDefault("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
+    discovery = stated.find_first(c.Discovery)
     name = discovery.name if discovery else "discovery"
-    return filled(c.Overlay(name="kubespan"), part, missing, discovery=name)
+    return build_component(c.Overlay(name="kubespan"), part, missing, discovery=name)
 
 
-def _discovery(stated: Stated, like: Topology) -> c.Discovery:
-    assert like.discovery is not None
-    part = stated.one(c.Discovery) or Part(
+def _discovery(stated: PartialSpec, reference: Topology) -> c.Discovery:
+    assert reference.discovery is not None
+    part = stated.find_first(c.Discovery) or PartialComponent(
         c.Discovery,
         "discovery",
         doubts=("endpoint: not specified; assuming the public discovery service, as KubeSpan needs one",),
     )
-    return filled(like.discovery, part, (), (NO_RATES,))
+    return build_component(reference.discovery, part, (), (NO_RATES,))
 
 
-def groups_of_voters(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
+def build_raft_groups(
+    stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
+) -> list[c.Component]:
     """Return the etcd group, and Vault's if present. The voters default to the control-plane nodes."""
     components: list[c.Component] = []
     timeouts_gap = "the design gives no Raft timeouts; {} are assumed"
-    etcd = _called(stated, c.RaftGroup, "etcd")
-    voters = etcd.get("voters") or masters
+    etcd = _find_or_empty(stated, c.RaftGroup, "etcd")
+    voters = etcd.get("voters") or control_planes
     if voters:
-        gap = Missing("heartbeat", None, timeouts_gap.format("etcd's defaults, 100 ms and 1 s,"))
-        components.append(filled(like.raft_group("etcd"), etcd, [gap], voters=voters))
-    vault = _vault_machines(stated, masters)
+        gap = FieldDefault("heartbeat", None, timeouts_gap.format("etcd's defaults, 100 ms and 1 s,"))
+        components.append(build_component(reference.raft_group("etcd"), etcd, [gap], voters=voters))
+    vault = _vault_machines(stated, control_planes)
     if vault:
-        gap = Missing("heartbeat", None, timeouts_gap.format("Vault's defaults"))
-        part = _called(stated, c.RaftGroup, "vault")
-        components.append(filled(like.raft_group("vault"), part, [gap], voters=part.get("voters") or vault))
+        gap = FieldDefault("heartbeat", None, timeouts_gap.format("Vault's defaults"))
+        part = _find_or_empty(stated, c.RaftGroup, "vault")
+        components.append(
+            build_component(reference.raft_group("vault"), part, [gap], voters=part.get("voters") or vault)
+        )
     return components
 
 
-def _called(stated: Stated, kind: type[c.Component], name: str) -> Part:
-    return next((part for part in stated.of(kind) if part.name == name), Part(kind, name))
+def _find_or_empty(stated: PartialSpec, kind: type[c.Component], name: str) -> PartialComponent:
+    return next((part for part in stated.find_all(kind) if part.name == name), PartialComponent(kind, name))
 
 
-def _vault(stated: Stated) -> Part | None:
-    return next((part for part in stated.of(c.Workload) if part.get("role") == "vault"), None)
+def _vault(stated: PartialSpec) -> PartialComponent | None:
+    return next((part for part in stated.find_all(c.Workload) if part.get("role") == "vault"), None)
 
 
-def _vault_machines(stated: Stated, masters: tuple[str, ...]) -> tuple[str, ...]:
+def _vault_machines(stated: PartialSpec, control_planes: tuple[str, ...]) -> tuple[str, ...]:
     part = _vault(stated)
-    return (part.get("machines") or masters) if part else ()
+    return (part.get("machines") or control_planes) if part else ()
 
 
-def services(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
+def build_services(
+    stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
+) -> list[c.Component]:
     """Return the API, controller, mesh and management services."""
     components: list[c.Component] = []
-    if masters:
+    if control_planes:
         roles = ("api", "controller")
         components += [
-            filled(service, Part(c.Service, service.name), members=masters)
-            for service in like.services
+            build_component(service, PartialComponent(c.Service, service.name), members=control_planes)
+            for service in reference.services
             if service.role in roles
         ]
     if c.Overlay not in stated.absent:
-        overlay = stated.one(c.Overlay)
+        overlay = stated.find_first(c.Overlay)
         components.append(
             c.Service(name="mesh", role="mesh", members=(overlay.name if overlay else "kubespan",))
         )
-    omni = stated.one(c.Orchestrator)
+    omni = stated.find_first(c.Orchestrator)
     if omni:
         components.append(c.Service(name="management", role="management", members=(omni.name,)))
     return components
 
 
-def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
+def build_workloads(
+    stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
+) -> list[c.Component]:
     """Return Vault and the blockchain nodes."""
     components: list[c.Component] = []
     sizes = [
-        Missing("storage", None, f"the design gives no size; {AS_THERE}"),
-        Missing("image", None, f"not specified; {AS_THERE}"),
+        FieldDefault("storage", None, f"the design gives no size; {FROM_REFERENCE}"),
+        FieldDefault("image", None, f"not specified; {FROM_REFERENCE}"),
     ]
     vault = _vault(stated)
-    machines = _vault_machines(stated, masters)
+    machines = _vault_machines(stated, control_planes)
     if vault and machines:
         gap = "not specified; assuming Shamir key shares, the Vault default"
         probes = "probes: the design does not specify probes, disruption budgets or anti-affinity for Vault"
-        missing = [Missing("seal", "shamir", gap), *sizes]
+        missing = [FieldDefault("seal", "shamir", gap), *sizes]
         missing += [
-            Missing(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
+            FieldDefault(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
         ]
-        template = _template(like.workload("vault-server"), vault)
+        template = _template(reference.workload("vault-server"), vault)
         components.append(
-            filled(
+            build_component(
                 template,
                 vault,
                 missing,
@@ -127,23 +135,25 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
             )
         )
     for chain in CHAINS:
-        for part in (p for p in stated.of(c.Workload) if p.get("role") == chain and p.get("machines")):
-            cores = Missing("cores", None, f"the design gives no cores or memory; {AS_THERE}")
+        for part in (p for p in stated.find_all(c.Workload) if p.get("role") == chain and p.get("machines")):
+            cores = FieldDefault("cores", None, f"the design gives no cores or memory; {FROM_REFERENCE}")
             replicas = len(part.get("machines"))
             components.append(
-                filled(_template(like.workload(chain), part), part, [*sizes, cores], replicas=replicas)
+                build_component(
+                    _template(reference.workload(chain), part), part, [*sizes, cores], replicas=replicas
+                )
             )
     return components
 
 
-def _template(example: c.Workload, part: Part) -> c.Workload:
+def _template(example: c.Workload, part: PartialComponent) -> c.Workload:
     """A workload read from Kubernetes takes no sizes or constraints from the reference cluster."""
     if "controller" not in part.ids:
         return example
     return c.Workload(name=example.name, role=example.role, group=example.group)
 
 
-def on_known_machines(part: Part, names: Mapping[str, str]) -> Part:
+def on_known_machines(part: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
     """Map a workload's nodes to machine names. Pods on other nodes are left to the scheduler."""
     nodes = part.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)

@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping
 
 from meshlab.importers.diagrams.kinds import CLUSTER
-from meshlab.importers.diagrams.names import SOFTWARE, Named, role_of
-from meshlab.importers.diagrams.tree import Tree
+from meshlab.importers.diagrams.names import SOFTWARE, MachineNames, role_of
+from meshlab.importers.diagrams.tree import DiagramTree
 from meshlab.importers.mermaid import Subgraph
 
-_OWN = re.compile(r"\bclusters?\b", re.IGNORECASE)
+_CLUSTER_WORD = re.compile(r"\bclusters?\b", re.IGNORECASE)
 _ENVIRONMENT = re.compile(
     r"\W*(?:pre-?)?(?:prod(?:uction)?|stag(?:e|ing)|dev(?:elopment)?|test(?:ing)?|qa|uat|sandbox|management|mgmt|dr)"
     r"(?:\s+environment)?\b(?:\W.*)?",
@@ -18,26 +18,29 @@ _ENVIRONMENT = re.compile(
 )
 
 
-def clusters(tree: Tree, hosts: Mapping[str, Named]) -> tuple[Subgraph, ...]:
+def find_cluster_frames(tree: DiagramTree, hosts: Mapping[str, MachineNames]) -> tuple[Subgraph, ...]:
     """Return the frames that are separate clusters, in source order. Empty unless there are at least two.
 
     A frame qualifies if it is titled as a cluster or environment and has a control plane. A frame titled
     "cluster" also qualifies with machines of unknown role, but not with workers alone.
     """
-    candidates = [frame for frame in tree.chart.subgraphs if _is_one(frame, tree, hosts)]
-    outer = {ancestor.id for frame in candidates for ancestor in tree.around(frame)}
+    candidates = [frame for frame in tree.chart.subgraphs if _is_cluster(frame, tree, hosts)]
+    outer = {ancestor.id for frame in candidates for ancestor in tree.ancestors(frame)}
     innermost = sorted((frame for frame in candidates if frame.id not in outer), key=lambda frame: frame.line)
     return tuple(innermost) if len(innermost) > 1 else ()
 
 
-def _is_one(frame: Subgraph, tree: Tree, hosts: Mapping[str, Named]) -> bool:
-    if role_of(frame.label) or {frame.id, *(ancestor.id for ancestor in tree.around(frame))} & hosts.keys():
+def _is_cluster(frame: Subgraph, tree: DiagramTree, hosts: Mapping[str, MachineNames]) -> bool:
+    if (
+        role_of(frame.label)
+        or {frame.id, *(ancestor.id for ancestor in tree.ancestors(frame))} & hosts.keys()
+    ):
         return False
     roles = set()
-    for box in tree.within(frame):
+    for box in tree.descendants(frame):
         if box.id in hosts:
-            inherited_roles = [role for ancestor in tree.around(box) if (role := role_of(ancestor.label))]
+            inherited_roles = [role for ancestor in tree.ancestors(box) if (role := role_of(ancestor.label))]
             roles.add(hosts[box.id].role or next(iter(inherited_roles), ""))
     if "control-plane" in roles:
         return bool(CLUSTER.search(frame.label) or _ENVIRONMENT.fullmatch(frame.label))
-    return "" in roles and bool(_OWN.search(frame.label)) and not SOFTWARE.search(frame.label)
+    return "" in roles and bool(_CLUSTER_WORD.search(frame.label)) and not SOFTWARE.search(frame.label)

@@ -26,12 +26,12 @@ _MEMORY = re.compile(
     rf"(?<![\w.])({_SIZE})\s*(?:of\s+)?(?:ram|memory|mem|ddr\d?|ecc)\b|\b(?:ram|memory|mem)\s*[:=]?\s*({_SIZE})(?!\w)",
     re.I,
 )
-_BESIDE_CORES = re.compile(
+_SIZE_AFTER_CORES = re.compile(
     rf"\s*(?:[/,+|·&x]|and|with)?\s*({_SIZE})(?!\w)"
     r"(?!\s*(?:nvme|ssd|hdd|(?:micro[- ]?)?sd|emmc|disk|storage|gp3|io2|ebs))",
     re.I,
 )
-_BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
+_SIZE_BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
 _MEDIA = r"nvme|ssd|hdd|gp3|io2|ebs|(?:micro[- ]?)?sd(?:[- ]card)?|emmc|disks?|storage|volume|os"
 _SLOW = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
 _DISK = re.compile(
@@ -41,19 +41,19 @@ _DISK = re.compile(
 )
 _LATENCY = re.compile(r"(?<![\w.])(\d+(?:[.,]\d+)?)\s?(ms|µs|us)(?!\w)", re.IGNORECASE)
 _RATE = re.compile(r"(?<![\w.])(\d+(?:[.,]\d+)?)\s?([KMGT])(?:bps|bit/s|bits/s|b/s|bit|be)\b", re.IGNORECASE)
-_BOTH_WAYS = re.compile(r"\brtt\b|round[- ]?trip|\bping\b", re.IGNORECASE)
+_ROUND_TRIP = re.compile(r"\brtt\b|round[- ]?trip|\bping\b", re.IGNORECASE)
 _ONE_WAY = re.compile(r"\blink\b|one[- ]way", re.IGNORECASE)
 _LOSS = re.compile(
     r"(\d+(?:\.\d+)?)\s?%\s*(?:packet\s*)?loss|loss\s*[:=]?\s*(\d+(?:\.\d+)?)\s?%", re.IGNORECASE
 )
-_TIMES = {"K": 1e3, "M": 1e6, "G": 1e9, "T": 1e12}
+_SI_FACTORS = {"K": 1e3, "M": 1e6, "G": 1e9, "T": 1e12}
 
 
-def machine_facts(text: str) -> dict[str, Any]:
+def parse_machine_fields(text: str) -> dict[str, Any]:
     """Return the `Machine` fields in a text, in model units."""
     fields: dict[str, Any] = {}
-    private = [a for a in addresses(text) if not ipaddress.ip_address(a).is_global]
-    public = [a for a in addresses(text) if a not in private]
+    private = [a for a in find_addresses(text) if not ipaddress.ip_address(a).is_global]
+    public = [a for a in find_addresses(text) if a not in private]
     known = [*private, *public]
     if known:
         fields["address"] = known[0]
@@ -68,9 +68,11 @@ def machine_facts(text: str) -> dict[str, Any]:
         fields["cores"] = int(cores[1])
     memory = _MEMORY.search(text)
     if cores and not memory:
-        memory = _BESIDE_CORES.match(text, cores.end()) or _BEFORE_CORES.search(text[: cores.start()])
+        memory = _SIZE_AFTER_CORES.match(text, cores.end()) or _SIZE_BEFORE_CORES.search(
+            text[: cores.start()]
+        )
     if memory:
-        fields["memory"] = _bytes(next(filter(None, memory.groups())), binary=True)
+        fields["memory"] = _parse_bytes(next(filter(None, memory.groups())), binary=True)
     disks = tuple(_disks(text))
     if disks:
         fields["disks"] = disks
@@ -84,7 +86,7 @@ def instance_types(text: str) -> set[str]:
     return {match[0] for match in _INSTANCE.finditer(text)}
 
 
-def addresses(text: str) -> list[str]:
+def find_addresses(text: str) -> list[str]:
     """Return the distinct host addresses in a text. "10.0.0.11/24" counts as 10.0.0.11."""
     hosts = []
     for match in _ADDRESS.finditer(text):
@@ -94,37 +96,37 @@ def addresses(text: str) -> list[str]:
     return list(dict.fromkeys(hosts))
 
 
-def short_address(text: str, around: Sequence[str]) -> str:
+def expand_short_address(text: str, ancestor_labels: Sequence[str]) -> str:
     """Expand a line such as ".211" with the CIDR of the nearest enclosing frame."""
     last = re.search(r"^\s*\.(\d{1,3})\s*$", text, re.MULTILINE)
-    range_ = next((cidr for label in around for cidr in ranges(label)), "")
+    range_ = next((cidr for label in ancestor_labels for cidr in find_cidrs(label)), "")
     if last is None or not range_ or int(range_.partition("/")[2]) < 24:
         return ""
     address = ipaddress.ip_address(f"{range_.partition('/')[0].rpartition('.')[0]}.{min(int(last[1]), 255)}")
     return str(address) if address in ipaddress.ip_network(range_) else ""
 
 
-def ranges(text: str) -> list[str]:
+def find_cidrs(text: str) -> list[str]:
     """Return the ranges in a text, such as "10.61.0.0/16"."""
     return [
         f"{match[1]}/{match[2]}" for match in _ADDRESS.finditer(text) if _address(match) and _is_range(match)
     ]
 
 
-def link_facts(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
+def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return the `Link` fields in a text, and gaps for ambiguous values."""
     fields: dict[str, Any] = {}
     gaps: list[str] = []
     if latency := _LATENCY.search(text):
         seconds = _number(latency[1]) / (1e3 if latency[2].lower() == "ms" else 1e6)
-        if _BOTH_WAYS.search(text):
+        if _ROUND_TRIP.search(text):
             seconds /= 2
         elif not _ONE_WAY.search(text):
             gaps.append(f"latency: the design specifies {latency[0]}; assuming this is one-way")
         if seconds > 0:
             fields["latency"] = Distribution.lognormal(seconds, 0.2, source="drawn")
     if rate := _RATE.search(text):
-        fields["bandwidth"] = _number(rate[1]) * _TIMES[rate[2].upper()]
+        fields["bandwidth"] = _number(rate[1]) * _SI_FACTORS[rate[2].upper()]
     if loss := _LOSS.search(text):
         fields["loss"] = min(_number(loss[1] or loss[2]) / 100, 0.99)
     return {key: value for key, value in fields.items() if value}, tuple(gaps)
@@ -135,7 +137,7 @@ def _disks(text: str) -> Iterator[Disk]:
     listed: list[tuple[float, str]] = []
     for match in _DISK.finditer(text):
         count, size, medium = (match[1], match[2], match[3]) if match[2] else (match[5], match[6], match[4])
-        listed += [(_bytes(size, binary=False), medium.lower())] * int(count or 1)
+        listed += [(_parse_bytes(size, binary=False), medium.lower())] * int(count or 1)
     listed.sort(key=lambda disk: bool(_SLOW.fullmatch(disk[1])))
     for i, (size, medium) in enumerate(listed):
         kind: Any = medium if medium in ("nvme", "ssd", "hdd", "gp3", "io2") else "unknown"
@@ -144,7 +146,7 @@ def _disks(text: str) -> Iterator[Disk]:
             yield replace(disk, fsync=SLOW_SYNC) if _SLOW.fullmatch(medium) else disk
 
 
-def _bytes(text: str, *, binary: bool) -> float:
+def _parse_bytes(text: str, *, binary: bool) -> float:
     """Parse a size. Memory needs `binary`, because it is sold in powers of two even when labelled GB."""
     match = re.fullmatch(r"([\d.,]+)\s?([KMGTP])(i?)B?", text, re.IGNORECASE)
     assert match is not None

@@ -6,34 +6,34 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 
-from meshlab.importers.diagrams.facts import machine_facts
-from meshlab.importers.diagrams.kinds import NODE_SOFTWARE, OF_EVERY_NODE, kind_of
+from meshlab.importers.diagrams.facts import parse_machine_fields
+from meshlab.importers.diagrams.kinds import NODE_SOFTWARE, SYSTEM_SOFTWARE, classify_box
 from meshlab.importers.diagrams.names import (
     SOFTWARE,
-    Named,
+    MachineNames,
     Role,
-    host_like,
-    machines_named,
+    parse_hostname,
+    parse_machine_names,
+    parse_name_with_role,
+    parse_unnumbered_name,
     slug,
-    unnumbered,
-    with_role,
 )
-from meshlab.importers.diagrams.roles import told_by_arrows
-from meshlab.importers.diagrams.tree import Box, Tree
+from meshlab.importers.diagrams.roles import find_role_boxes
+from meshlab.importers.diagrams.tree import Box, DiagramTree
 from meshlab.importers.mermaid import Node, Subgraph
 
 _ROLES: dict[str, Role] = {"control-plane": "control-plane", "worker": "worker"}
 _SIZES = {"cores", "memory", "instance_type"}
 _CLUSTER = re.compile(r"\b(?:kubernetes|k8s|k3s|rke2?|microk8s|talos)\b", re.IGNORECASE)
-_BESIDE = re.compile(
+_EXTERNAL_SOFTWARE = re.compile(
     r"nginx|haproxy|squid|\bproxy\b|jenkins|gitlab|postgres|mysql|mongo|redis|kafka|\bnat\b", re.IGNORECASE
 )
 """Software that often runs on dedicated machines outside the cluster."""
-_AROUND = ("hypervisor", "bastion")
+_EXTERNAL_KINDS = ("hypervisor", "bastion")
 """Machines that are not cluster nodes unless their name includes a role."""
 
 
-def hosts(tree: Tree, said_as: Mapping[str, str]) -> dict[str, Named]:
+def find_hosts(tree: DiagramTree, kind_overrides: Mapping[str, str]) -> dict[str, MachineNames]:
     """Return the machines that each box represents, by box id.
 
     The user's `kind_overrides` take precedence. The other rules apply in this order:
@@ -44,17 +44,25 @@ def hosts(tree: Tree, said_as: Mapping[str, str]) -> dict[str, Named]:
     4. Nodes with a machine size, or with a hostname and machines as siblings.
     5. A "worker nodes" frame that shows no machines.
     """
-    roles, pointed_at = told_by_arrows(tree)
-    machines: dict[str, Named] = {}
+    roles, pointed_at = find_role_boxes(tree)
+    machines: dict[str, MachineNames] = {}
     for node in tree.chart.nodes:
-        named = _said(node, said_as) if node.id in said_as else pointed_at.get(node.id) or _by_name(node)
-        if named and node.id not in said_as and _is_within_machine(node, tree):
+        named = (
+            _match_override(node, kind_overrides)
+            if node.id in kind_overrides
+            else pointed_at.get(node.id) or _match_name(node)
+        )
+        if named and node.id not in kind_overrides and _is_within_machine(node, tree):
             continue
         if named:
             machines[node.id] = named
-    for frame in sorted(tree.chart.subgraphs, key=lambda frame: -len(tree.around(frame))):
-        inside = [box for box in tree.within(frame) if box.id in machines]
-        named = _said(frame, said_as) if frame.id in said_as else _frame_named(frame, tree)
+    for frame in sorted(tree.chart.subgraphs, key=lambda frame: -len(tree.ancestors(frame))):
+        inside = [box for box in tree.descendants(frame) if box.id in machines]
+        named = (
+            _match_override(frame, kind_overrides)
+            if frame.id in kind_overrides
+            else _match_frame(frame, tree)
+        )
         if named and not inside:
             machines[frame.id] = named
     row = {frame.parent for frame in tree.chart.subgraphs if frame.id in machines}
@@ -64,96 +72,102 @@ def hosts(tree: Tree, said_as: Mapping[str, str]) -> dict[str, Named]:
             host
             and frame.parent in row
             and frame.id not in machines
-            and host_like(host[1])
-            and tree.within(frame)
+            and parse_hostname(host[1])
+            and tree.descendants(frame)
         ):
-            machines[frame.id] = Named((host_like(host[1]),), "")
+            machines[frame.id] = MachineNames((parse_hostname(host[1]),), "")
     in_frames = {
-        box.id for frame in tree.chart.subgraphs if frame.id in machines for box in tree.within(frame)
+        box.id for frame in tree.chart.subgraphs if frame.id in machines for box in tree.descendants(frame)
     }
     machine_parents = {box.parent for box in tree.boxes if box.id in machines}
     for node in tree.chart.nodes:
-        if node.id in {*machines, *said_as, *in_frames, *roles} or kind_of(node):
+        if node.id in {*machines, *kind_overrides, *in_frames, *roles} or classify_box(node):
             continue
-        in_cluster = any(_CLUSTER.search(frame.label) for frame in tree.around(node))
-        named = _by_look(node, node.parent in machine_parents, in_cluster)
+        in_cluster = any(_CLUSTER.search(frame.label) for frame in tree.ancestors(node))
+        named = _match_heuristically(node, node.parent in machine_parents, in_cluster)
         if named and any(named.names == other.names for other in machines.values()):
-            named = replace(named, names=(_apart(node, named.names[0], tree),))
+            named = replace(named, names=(_disambiguate_name(node, named.names[0], tree),))
         if named:
             machines[node.id] = named
     if not any(named.role == "worker" for named in machines.values()):
-        machines |= _without_machines(tree, {*machines, *said_as})
+        machines |= _find_worker_frames(tree, {*machines, *kind_overrides})
     return {id_: named for id_, named in machines.items() if id_ not in in_frames}
 
 
-def _is_within_machine(node: Node, tree: Tree) -> bool:
+def _is_within_machine(node: Node, tree: DiagramTree) -> bool:
     """Return whether a node is labelled as software inside a machine's frame, even if its id suggests a machine."""
-    software = machines_named(node.label) is None and SOFTWARE.search(node.label)
-    return bool(software) and any(machines_named(frame.label) for frame in tree.around(node))
+    software = parse_machine_names(node.label) is None and SOFTWARE.search(node.label)
+    return bool(software) and any(parse_machine_names(frame.label) for frame in tree.ancestors(node))
 
 
-def _apart(node: Node, name: str, tree: Tree) -> str:
+def _disambiguate_name(node: Node, name: str, tree: DiagramTree) -> str:
     """Make a duplicate machine name unique using the node's id or enclosing frame."""
-    frame = next(iter(tree.around(node)), None)
-    return host_like(node.id) or (f"{slug(frame.id)}-{name}" if frame else f"{name}-{node.line}")
+    frame = next(iter(tree.ancestors(node)), None)
+    return parse_hostname(node.id) or (f"{slug(frame.id)}-{name}" if frame else f"{name}-{node.line}")
 
 
-def _without_machines(tree: Tree, taken: set[str]) -> dict[str, Named]:
+def _find_worker_frames(tree: DiagramTree, taken: set[str]) -> dict[str, MachineNames]:
     """Return frames titled like "worker nodes" that show workloads but no machines."""
     machines = {}
     for frame in tree.chart.subgraphs:
-        plain = unnumbered(frame.label)
-        inside = {box.id for box in tree.within(frame)}
-        ancestors = {box.id for box in tree.around(frame)}
+        plain = parse_unnumbered_name(frame.label)
+        inside = {box.id for box in tree.descendants(frame)}
+        ancestors = {box.id for box in tree.ancestors(frame)}
         if plain and plain.role == "worker" and inside and not taken & {frame.id, *inside, *ancestors}:
             machines[frame.id] = plain
     return machines
 
 
-def _said(box: Box, said_as: Mapping[str, str]) -> Named | None:
-    kind = said_as[box.id]
+def _match_override(box: Box, kind_overrides: Mapping[str, str]) -> MachineNames | None:
+    kind = kind_overrides[box.id]
     if kind not in _ROLES:
         return None
-    named = machines_named(box.label) or unnumbered(box.label) or machines_named(box.id)
-    names = named.names if named else (host_like(box.label) or host_like(box.id) or box.id.lower(),)
-    return Named(names, _ROLES[kind])
+    named = parse_machine_names(box.label) or parse_unnumbered_name(box.label) or parse_machine_names(box.id)
+    names = named.names if named else (parse_hostname(box.label) or parse_hostname(box.id) or box.id.lower(),)
+    return MachineNames(names, _ROLES[kind])
 
 
-def _by_name(box: Box) -> Named | None:
-    kind = kind_of(box)
-    named = machines_named(box.label)
-    if kind in ("omni", "managed") or (kind == "load-balancer" and not _runs_one(box, named)):
+def _match_name(box: Box) -> MachineNames | None:
+    kind = classify_box(box)
+    named = parse_machine_names(box.label)
+    if kind in ("omni", "managed") or (kind == "load-balancer" and not _hosts_load_balancer(box, named)):
         return None
-    named = named or (with_role(box.label) if kind not in _AROUND else None) or machines_named(box.id)
-    return None if named and not named.role and kind in _AROUND else named
+    named = (
+        named
+        or (parse_name_with_role(box.label) if kind not in _EXTERNAL_KINDS else None)
+        or parse_machine_names(box.id)
+    )
+    return None if named and not named.role and kind in _EXTERNAL_KINDS else named
 
 
-def _runs_one(box: Box, named: Named | None) -> bool:
+def _hosts_load_balancer(box: Box, named: MachineNames | None) -> bool:
     """Return whether a box is a machine that runs a load balancer, judging by the role in its title."""
     title = replace(box, id="", label=box.label.split("\n", 1)[0])
-    return named is not None and bool(named.role) and kind_of(title) != "load-balancer"
+    return named is not None and bool(named.role) and classify_box(title) != "load-balancer"
 
 
-def _frame_named(frame: Subgraph, tree: Tree) -> Named | None:
+def _match_frame(frame: Subgraph, tree: DiagramTree) -> MachineNames | None:
     """Match a frame that has a machine name or contains node software."""
-    if kind_of(frame) == "managed":
+    if classify_box(frame) == "managed":
         return None
-    inside = [box.label for box in tree.within(frame) if isinstance(box, Node)]
-    named = machines_named(frame.label) or with_role(frame.label)
-    if named and (inside or not named.counted) and (named.role or kind_of(frame) not in _AROUND):
+    inside = [box.label for box in tree.descendants(frame) if isinstance(box, Node)]
+    named = parse_machine_names(frame.label) or parse_name_with_role(frame.label)
+    if named and (inside or not named.counted) and (named.role or classify_box(frame) not in _EXTERNAL_KINDS):
         return named
     if any(map(_is_master_or_worker, inside)):
         return None
-    if any(OF_EVERY_NODE.search(label) for label in inside) and (plain := unnumbered(frame.label)):
+    if any(SYSTEM_SOFTWARE.search(label) for label in inside) and (
+        plain := parse_unnumbered_name(frame.label)
+    ):
         return plain
     host = frame.label.strip().lower()
     is_host = re.fullmatch(r"[a-z][a-z0-9.-]*", host) and any(NODE_SOFTWARE.search(label) for label in inside)
-    return Named((host,), "") if is_host else None
+    return MachineNames((host,), "") if is_host else None
 
 
 def _is_master_or_worker(label: str) -> bool:
     """Return whether a label is a hostname with a role, such as "k3s-master"."""
-    plain = unnumbered(label)
+    plain = parse_unnumbered_name(label)
     return (
         plain is not None
         and bool(plain.role)
@@ -161,18 +175,18 @@ def _is_master_or_worker(label: str) -> bool:
     )
 
 
-def _by_look(node: Node, beside_machines: bool, in_cluster: bool) -> Named | None:
-    plain = unnumbered(node.label)
+def _match_heuristically(node: Node, has_machine_siblings: bool, in_cluster: bool) -> MachineNames | None:
+    plain = parse_unnumbered_name(node.label)
     if plain:
         return plain
-    name = host_like(node.label)
+    name = parse_hostname(node.label)
     evidence_fields = _SIZES | {"address"} if in_cluster else _SIZES
-    if name and (beside_machines or evidence_fields & machine_facts(node.label).keys()):
-        return Named((name,), "")
-    if _BESIDE.search(node.label.split("\n", 1)[0]) or not _is_sized(node):
+    if name and (has_machine_siblings or evidence_fields & parse_machine_fields(node.label).keys()):
+        return MachineNames((name,), "")
+    if _EXTERNAL_SOFTWARE.search(node.label.split("\n", 1)[0]) or not _is_sized(node):
         return None
-    return Named((host_like(node.id) or node.id.lower(),), "")
+    return MachineNames((parse_hostname(node.id) or node.id.lower(),), "")
 
 
 def _is_sized(node: Node) -> bool:
-    return bool({"cores", "instance_type"} & machine_facts(node.label).keys())
+    return bool({"cores", "instance_type"} & parse_machine_fields(node.label).keys())

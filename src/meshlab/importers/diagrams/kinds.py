@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.importers.mermaid import Node, Subgraph
 from meshlab.model import profiles
 
-AS = {
+ASSIGNABLE_KINDS = {
     "control-plane": "a control-plane node",
     "worker": "a worker",
     "load-balancer": "a load balancer; its arrows point to its targets",
@@ -59,7 +59,7 @@ _KINDS: tuple[tuple[str, re.Pattern[str]], ...] = (
         re.compile(r"\bproxmox\b|\bpve\d*\b|\besxi\b|hypervisor|\bhyper-v\b|\bvcenter\b", re.IGNORECASE),
     ),
 )
-ABOUT = {
+SKIP_REASONS = {
     "managed": "a provider-managed control plane is not modelled",
     "people": "people are not modelled",
     "bastion": "a bastion host is not a cluster node",
@@ -86,7 +86,7 @@ VAULT = re.compile(r"\bvault\b|openbao", re.IGNORECASE)
 ETCD = re.compile(r"\betcd\b", re.IGNORECASE)
 ETCD_HOST = re.compile(r"\s*etcd[-_ ]?(?:node|server|host|vm)?[-_ ]?\d+\b", re.IGNORECASE)
 """Names of dedicated etcd hosts."""
-OF_EVERY_NODE = re.compile(
+SYSTEM_SOFTWARE = re.compile(
     r"kube-?(?:api-?server|scheduler|controller|proxy|let)|kubelet|api[- ]?server|scheduler|controller[- ]manager|"
     r"kubernetes api|containerd|\bcri-?o\b|docker(?! ?hub)|talos|k3s|microk8s|rke2?\b|"
     r"\bcni\b|cilium|flannel|calico|core-?dns|\bapid\b|trustd|kubeprism",
@@ -95,12 +95,12 @@ OF_EVERY_NODE = re.compile(
 """Standard cluster software, which needs no entry in the spec."""
 
 
-def etcd_apart(hosts: Sequence[str], where: str) -> str:
+def describe_external_etcd(hosts: Sequence[str], where: str) -> str:
     """Return the gap for a design with dedicated etcd hosts."""
     return f"voters: {where} has separate etcd hosts ({', '.join(hosts[:5])}); assuming etcd runs on the control plane"
 
 
-def kind_of(box: Node | Subgraph) -> str:
+def classify_box(box: Node | Subgraph) -> str:
     """Return the kind of a non-machine box, or an empty string if it is unrecognised."""
     title = f"{box.label.split(chr(10))[0]} {box.id}"
     texts = {"people": title, "hypervisor": title}
@@ -108,7 +108,7 @@ def kind_of(box: Node | Subgraph) -> str:
     return next((kind for kind, pattern in _KINDS if pattern.search(texts.get(kind, full_text))), "")
 
 
-def balancer_of(label: str) -> Any:
+def classify_load_balancer(label: str) -> Any:
     """Return the `LoadBalancer` technology that a label suggests."""
     return next((technology for technology, pattern in _BALANCERS if pattern.search(label)), "other")
 

@@ -20,17 +20,17 @@ _EITHER = r"servers?|nodes?|bare-?metal|bm|vms?|hosts?|machines?"
 _NOUN = r"(?:[-_ ]?(?:nodes?|servers?|vms?|hosts?|machines?))"
 _WORD = rf"(?:{_CONTROL}|{_WORKER}|{_EITHER}){_NOUN}*"
 _NUMBER = r"(?:\d{1,4}|[a-h])"
-_NAMED = re.compile(
+_NUMBERED_NAME = re.compile(
     rf"(?<![\w.-])(?P<stem>(?:[a-z][a-z0-9]*[-_.]){{0,6}}{_WORD})(?P<gap>[-_ #]{{0,2}})(?P<number>{_NUMBER})"
     r"(?P<rest>(?:[-_][a-z0-9]+)*)(?![\w-])",
     re.IGNORECASE,
 )
 _ADDRESS = re.compile(r"(?<![\w.-])\d{1,3}(?:\.\d{1,3}){3}(?:[/:]\d+)?(?![\w.-])")
 _IN_BRACKETS = re.compile(rf"\((?:k[38]s )?({_CONTROL}|{_WORKER}){_NOUN}*\)\s*$", re.IGNORECASE)
-_SEVERAL = re.compile(r"(?:masters|workers|agents|nodes|servers|vms|hosts|machines)$", re.IGNORECASE)
+_PLURAL = re.compile(r"(?:masters|workers|agents|nodes|servers|vms|hosts|machines)$", re.IGNORECASE)
 _UNNUMBERED = re.compile(rf"(?:the |a )?(?P<stem>(?:[a-z][a-z0-9]*[-_ ]){{0,3}}{_WORD})", re.IGNORECASE)
 _TO = r"\s*(?:\.{2,3}|…|\bto\b|\bthrough\b|[-–—])\s*"
-_MORE = re.compile(rf"(?P<to>{_TO})(?:[a-z][\w .-]*?[-_ ]?)?(?P<last>\d{{1,4}})(?![\w.])", re.IGNORECASE)
+_RANGE_END = re.compile(rf"(?P<to>{_TO})(?:[a-z][\w .-]*?[-_ ]?)?(?P<last>\d{{1,4}})(?![\w.])", re.IGNORECASE)
 _BRACKETS = re.compile(r"[\[{](\d{1,4})(?:\.\.|-|–|…)(\d{1,4})[\]}]")
 _LIST = re.compile(
     r"\s*(?:,|/|&|\+|\band\b)\s*(?:[a-z][\w-]*?[-_ ])?(\d{1,4})(?![\w.:]|\s*(?:v?cpus?|cores?|gi?b|ti?b|x\b))",
@@ -41,11 +41,11 @@ _COUNT = re.compile(
     rf"|(?P<b>{_WORD})\s*(?:[(\[]?\s*[x×*]\s*(?P<after>\d{{1,4}})|[(\[]\s*(?P<within>\d{{1,4}})\s*(?:nodes?|machines?|vms?)?\s*[)\]]))",
     re.IGNORECASE,
 )
-_BROKEN = re.compile(
+_TITLE_CONTINUATION = re.compile(
     r"(?:planes?|nodes?|servers?|vms?|hosts?|machines?)\b(?:[-_ #]{0,2}\d{1,4})?\s*$", re.IGNORECASE
 )
 """The second line of a wrapped title, such as "Nodes" after "Worker"."""
-_PART = re.compile(
+_HARDWARE_SUFFIX = re.compile(
     r"\s+(?:local )?(?:nvme|ssd|hdd|disks?|storage|volumes?|osds?|gpus?|nics?)s?\s*", re.IGNORECASE
 )
 """A suffix that refers to a machine's disk or device instead of the machine."""
@@ -61,7 +61,7 @@ _NO_MACHINE = re.compile(r"\w control$|^(?:(?:host|local|dev\w*) machine|local ?
 """Titles that only resemble cluster nodes, such as "Access Control" and "Host machine"."""
 _PROGRAM = re.compile(r"\w[-_ ](?:managers?|agents?|servers?)$|^virtual[-_ ]nodes?$", re.IGNORECASE)
 """Titles that usually denote software: "Cert Manager", "Cilium Agent", "Git Server"."""
-_OF_A_CLUSTER = re.compile(
+_CLUSTER_QUALIFIER = re.compile(
     r"(?<![a-z])(?:k[038]s|rke2?|kubernetes|talos|swarm|master|worker|control|edge|gpu|metal|physical|dedicated)(?![a-z])",
     re.IGNORECASE,
 )
@@ -70,8 +70,8 @@ _ROLE_LINE = re.compile(
     rf"(?:k[38]s )?(?:(?:{_CONTROL}|{_WORKER}){_NOUN}*(?:\s*(?:[+/&,]|and)\s*|\s*$)){{1,2}}", re.IGNORECASE
 )
 """A line that contains only roles, such as "Control Plane + Worker"."""
-_MOST = 1000
-_TITLE = 3
+_MAX_MACHINES_PER_LABEL = 1000
+_MAX_WORDS_BEFORE_ROLE = 3
 SOFTWARE = re.compile(
     r"etcd|vault|openbao|kube(?!rnetes)-?\w+|scheduler|controller(?!s?[-_ ]?\d)|"
     r"postgres|mysql|maria|mongo|redis|kafka|rabbit|nats|minio|ceph|longhorn|"
@@ -83,7 +83,7 @@ SOFTWARE = re.compile(
 
 
 @dataclass(frozen=True)
-class Named:
+class MachineNames:
     """The machines that a label denotes. `role` is empty if the name implies none.
 
     `counted` means that the names were generated from a count. `several` means that the label is a plural
@@ -96,85 +96,93 @@ class Named:
     several: bool = False
 
 
-def machines_named(text: str) -> Named | None:
+def parse_machine_names(text: str) -> MachineNames | None:
     """Parse a numbered name, range, list or count from a label's title or an id."""
-    line = _plain(title(text))
+    line = _clean_line(title(text))
     spread = _BRACKETS.search(line)
     if spread:
         line = f"{line[: spread.start()]}{spread[1]}..{spread[2]}{line[spread.end() :]}"
     counted = _COUNT.search(line)
     if counted:
-        return _counted(counted)
-    match = _NAMED.search(line)
+        return _expand_count(counted)
+    match = _NUMBERED_NAME.search(line)
     if match is None or _is_software(f"{match['stem']}{match['gap']}{match['number']}"):
         return None
     if not role_of(f"{match['stem']}1") and _is_software(line[: match.start()]):
         return None  # "Ethereum node 1" is a node of a chain, "DNS server 1" a service
     stem = match["stem"]
     before = line[: match.start()]
-    if " " in f"{stem}{match['gap']}" and len(before.split()) <= _TITLE:
+    if " " in f"{stem}{match['gap']}" and len(before.split()) <= _MAX_WORDS_BEFORE_ROLE:
         stem = f"{before}{stem}"  # keep "Edge" in "Edge Node 1", but not "rack" in "rack master-1"
-    stem = _host(stem) + ("-" if match["gap"] or " " in match["stem"] else "")
+    stem = _to_hostname(stem) + ("-" if match["gap"] or " " in match["stem"] else "")
     first = match["number"].lower()
     after = line[match.end() :]
-    if _PART.fullmatch(after):
+    if _HARDWARE_SUFFIX.fullmatch(after):
         return None  # "Node 1 NVMe" is a disk of node 1
     role = role_of(f"{match['stem']}1")
     spread = re.fullmatch(r"-(\d{1,4})", match["rest"])
     if spread and " " in match["gap"]:
         after = f"..{spread[1]}"  # "worker 1-8", unlike the host worker-1-8
     elif match["rest"] or not first.isdigit():
-        return Named((f"{stem}{first}{match['rest'].lower().replace('_', '-')}",), role)
-    more = _MORE.match(after)
-    if more and int(first) < int(more["last"]) < int(first) + _MOST and _is_spread(more["to"], after):
+        return MachineNames((f"{stem}{first}{match['rest'].lower().replace('_', '-')}",), role)
+    more = _RANGE_END.match(after)
+    if (
+        more
+        and int(first) < int(more["last"]) < int(first) + _MAX_MACHINES_PER_LABEL
+        and _is_number_range(more["to"], after)
+    ):
         numbers = [str(n).zfill(len(first)) for n in range(int(first), int(more["last"]) + 1)]
     else:
         numbers = [first]
         while item := _LIST.match(after):
             numbers.append(item[1])
             after = after[item.end() :]
-    return Named(tuple(dict.fromkeys(f"{stem}{number}" for number in numbers)), role)
+    return MachineNames(tuple(dict.fromkeys(f"{stem}{number}" for number in numbers)), role)
 
 
-def unnumbered(text: str) -> Named | None:
+def parse_unnumbered_name(text: str) -> MachineNames | None:
     """Parse a machine name without a number, such as "Master node" or "gateway-vm"."""
-    line = _plain(title(text)).strip(" .:-")
+    line = _clean_line(title(text)).strip(" .:-")
     first, _, other = line.partition("/")
     if other and role_of(first) == role_of(other) != "":
         line = first.strip()  # synonyms, as in "Control Plane / Master Node"
     match = _UNNUMBERED.fullmatch(line)
     if match is None or _is_software(line) or _NO_MACHINE.search(line):
         return None
-    if _PROGRAM.search(line) and not _OF_A_CLUSTER.search(line):
+    if _PROGRAM.search(line) and not _CLUSTER_QUALIFIER.search(line):
         return None
-    return Named((_host(match["stem"]),), role_of(match["stem"]), several=_SEVERAL.search(line) is not None)
+    return MachineNames(
+        (_to_hostname(match["stem"]),), role_of(match["stem"]), several=_PLURAL.search(line) is not None
+    )
 
 
-def with_role(text: str) -> Named | None:
+def parse_name_with_role(text: str) -> MachineNames | None:
     """Parse a name followed by a role, in parentheses ("Raspberry Pi (Worker)") or on its own line."""
-    line, *others = (_plain(line) for line in text.split("\n"))
+    line, *others = (_clean_line(line) for line in text.split("\n"))
     match = _IN_BRACKETS.search(line)
-    if match and (name := _host(line[: match.start()])):
-        return Named((name,), role_of(f"{match[1]}1"))
+    if match and (name := _to_hostname(line[: match.start()])):
+        return MachineNames((name,), role_of(f"{match[1]}1"))
     role = next((other for other in others if _ROLE_LINE.fullmatch(other)), "")
     if not role or _is_software(line) or not re.search(r"\d", line):
         return None
-    return Named((_host(line),), first_role(role))
+    return MachineNames((_to_hostname(line),), primary_role(role))
 
 
 def title(text: str) -> str:
     """Return a label's first line, joined with the second if the title wraps."""
     first, _, rest = text.partition("\n")
     second = rest.split("\n", 1)[0]
-    return f"{first} {second.strip()}" if role_of(first) and _BROKEN.match(second.strip()) else first
+    return (
+        f"{first} {second.strip()}" if role_of(first) and _TITLE_CONTINUATION.match(second.strip()) else first
+    )
 
 
-def host_like(text: str) -> str:
+def parse_hostname(text: str) -> str:
     """Return the hostname in a one-word title that ends in a digit (``infra-0``), or an empty string."""
-    line = _plain(text.split("\n", 1)[0]).strip()
+    line = _clean_line(text.split("\n", 1)[0]).strip()
     if _is_software(line) or not re.fullmatch(r"[A-Za-z][\w.-]*\d", line):
         return ""
-    return _host(line)
+    return _to_hostname(line)
 
 
 def role_of(text: str) -> Role:
@@ -186,24 +194,24 @@ def role_of(text: str) -> Role:
     return "control-plane" if control else "worker"
 
 
-def first_role(text: str) -> Role:
+def primary_role(text: str) -> Role:
     """Return the role in a text, treating "Control Plane + Worker" as control plane."""
     if _NO_MACHINE.search(text.strip()):
         return ""
     return role_of(text) or ("control-plane" if BOTH_ROLES.search(text) or _SERVER.search(text) else "")
 
 
-def _counted(match: re.Match[str]) -> Named | None:
+def _expand_count(match: re.Match[str]) -> MachineNames | None:
     stem = match["a"] or match["b"]
     count = int(match["before"] or match["after"] or match["within"])
     role = role_of(stem)
-    if not 1 <= count <= _MOST or _is_software(stem):
+    if not 1 <= count <= _MAX_MACHINES_PER_LABEL or _is_software(stem):
         return None
-    name = re.sub(r"s$", "", _host(stem))
-    return Named(tuple(f"{name}-{i}" for i in range(1, count + 1)), role, counted=True)
+    name = re.sub(r"s$", "", _to_hostname(stem))
+    return MachineNames(tuple(f"{name}-{i}" for i in range(1, count + 1)), role, counted=True)
 
 
-def _is_spread(between: str, after: str) -> bool:
+def _is_number_range(between: str, after: str) -> bool:
     """Return whether a separator denotes a range. A dash must be followed by a number or a numbered name."""
     return between.strip() not in "-–—" or bool(re.match(r"\s*[-–—]\s*(?:\d|[a-z][\w-]*\d)", after, re.I))
 
@@ -212,12 +220,12 @@ def _is_software(text: str) -> bool:
     return bool(SOFTWARE.search(text))
 
 
-def _plain(line: str) -> str:
+def _clean_line(line: str) -> str:
     """Remove markup, IP addresses and most non-ASCII characters."""
     line = re.sub(r"<[^>]{1,40}>|[*`]{1,3}", "", line)
     line = _ADDRESS.sub(" ", line) if _ADDRESS.sub("", line).strip() else line
     return re.sub(r"[^\x00-\x7f–—…×]+", " ", line).strip()
 
 
-def _host(text: str) -> str:
+def _to_hostname(text: str) -> str:
     return re.sub(r"[^a-z0-9.]+", "-", text.strip().lower()).strip("-.")

@@ -4,22 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.importers.diagrams.facts import addresses
-from meshlab.importers.diagrams.names import Named, Role, host_like, machines_named, slug, unnumbered
-from meshlab.importers.diagrams.tree import Tree
+from meshlab.importers.diagrams.facts import find_addresses
+from meshlab.importers.diagrams.names import (
+    MachineNames,
+    Role,
+    parse_hostname,
+    parse_machine_names,
+    parse_unnumbered_name,
+    slug,
+)
+from meshlab.importers.diagrams.tree import DiagramTree
 from meshlab.importers.mermaid import Node
 
 
-def told_by_arrows(tree: Tree) -> tuple[frozenset[str], Mapping[str, Named]]:
+def find_role_boxes(tree: DiagramTree) -> tuple[frozenset[str], Mapping[str, MachineNames]]:
     """Return the ids of the role boxes, and the hosts they point to by id.
 
     Both roles must be drawn this way. A lone "master node" with arrows to hosts is itself a machine.
     """
     nodes = {node.id: node for node in tree.chart.nodes}
     roles: dict[str, Role] = {}
-    hosts: dict[str, Named] = {}
+    hosts: dict[str, MachineNames] = {}
     for node in tree.chart.nodes:
-        plain = unnumbered(node.label)
+        plain = parse_unnumbered_name(node.label)
         if plain is None or not plain.role:
             continue
         targets = [
@@ -28,13 +35,15 @@ def told_by_arrows(tree: Tree) -> tuple[frozenset[str], Mapping[str, Named]]:
         for target in targets:
             if name := _host(target):
                 roles[node.id] = plain.role
-                hosts[target.id] = Named((name,), plain.role)
+                hosts[target.id] = MachineNames((name,), plain.role)
     return (frozenset(roles), hosts) if len(set(roles.values())) == 2 else (frozenset(), {})
 
 
 def _host(node: Node) -> str:
     """Return the hostname of a one-word box that has an address or ends in a digit."""
-    if machines_named(node.label) or unnumbered(node.label):
+    if parse_machine_names(node.label) or parse_unnumbered_name(node.label):
         return ""
     word = node.label.split("\n", 1)[0].strip()
-    return host_like(node.label) or (slug(word) if addresses(node.label) and " " not in word else "")
+    return parse_hostname(node.label) or (
+        slug(word) if find_addresses(node.label) and " " not in word else ""
+    )

@@ -11,7 +11,7 @@ Box = Node | Subgraph
 
 
 @dataclass(frozen=True)
-class Tree:
+class DiagramTree:
     """Ancestor and descendant lookups for a flowchart."""
 
     chart: Flowchart
@@ -21,7 +21,7 @@ class Tree:
         """Nodes, then frames."""
         return (*self.chart.nodes, *self.chart.subgraphs)
 
-    def around(self, box: Box) -> list[Subgraph]:
+    def ancestors(self, box: Box) -> list[Subgraph]:
         """Return the frames that enclose a box, innermost first."""
         frames: list[Subgraph] = []
         parent = box.parent
@@ -30,7 +30,7 @@ class Tree:
             parent = self._frames[parent].parent
         return frames
 
-    def within(self, frame: Subgraph) -> list[Box]:
+    def descendants(self, frame: Subgraph) -> list[Box]:
         """Return the boxes inside a frame, at any depth."""
         return self._inside.get(frame.id, [])
 
@@ -42,6 +42,6 @@ class Tree:
     def _inside(self) -> dict[str, list[Box]]:
         by_frame: dict[str, list[Box]] = {}
         for box in self.boxes:
-            for frame in self.around(box):
+            for frame in self.ancestors(box):
                 by_frame.setdefault(frame.id, []).append(box)
         return by_frame

@@ -44,7 +44,7 @@ _DATACENTRE = re.compile(
     r"\boffice\b|\bgarage\b|\bbasement\b|\bedge site\b|\blan\b|\bproxmox\b|\besxi\b|\bvsphere\b",
     re.IGNORECASE,
 )
-_NO_NAME = re.compile(
+_GENERIC_WORDS = re.compile(
     r"\([^)]*\)|\[[^\]]*\]|\d+(?:\.\d+){3}\S*|\b(?:the|in|at|and|of|our|own|site|location|region|cluster|network|nodes?|machines?|"
     r"servers?|"
     r"talos|ve|pve|vms?|kubernetes|k[38]s|rke2?|workers?|masters?|control[- ]?planes?|pool|group|physical|hybrid|local|"
@@ -55,7 +55,7 @@ _ZONE = re.compile(r"\b(?:az|(?:availability[- ]?)?zone)[-_ ]?([a-f]|\d)\b", re.
 
 
 @dataclass(frozen=True)
-class Where:
+class LocationHint:
     """The location details in a text. Unknown fields are empty. `zone` is a letter, number or full name."""
 
     place: Literal["aws-region", "cloud", "datacentre", ""] = ""
@@ -70,28 +70,30 @@ class Where:
         return bool(self.region or self.name)
 
 
-def where(text: str) -> Where:
+def parse_location(text: str) -> LocationHint:
     """Parse the location mentioned in a title, label or sentence."""
     letter = _ZONE.search(text)
     zone = letter[1].lower() if letter else ""
     for provider, (name_pattern, regions) in _PROVIDERS.items():
         if re.search(name_pattern, text, re.IGNORECASE):
             region = re.search(rf"(?<![\w-])(?:{regions})(?![\w])", text) if regions else None
-            return Where("cloud", region[0] if region else "", provider, "", zone)
+            return LocationHint("cloud", region[0] if region else "", provider, "", zone)
     if region := _AWS_REGION.search(text):
         letters = {
             letter
             for mentioned_region, letter in aws_places(text)
             if mentioned_region == region[1] and letter
         }
-        return Where("aws-region", region[1], "", "", letters.pop() if len(letters) == 1 else as_letter(zone))
+        return LocationHint(
+            "aws-region", region[1], "", "", letters.pop() if len(letters) == 1 else as_letter(zone)
+        )
     if _AWS.search(text):
-        return Where("aws-region", zone=as_letter(zone))
+        return LocationHint("aws-region", zone=as_letter(zone))
     if _DATACENTRE.search(text):
-        return Where("datacentre", name=_own_name(text), zone=zone)
+        return LocationHint("datacentre", name=_parse_datacentre_name(text), zone=zone)
     if _CLOUD.search(text):
-        return Where("cloud", zone=zone)
-    return Where(zone=zone)
+        return LocationHint("cloud", zone=zone)
+    return LocationHint(zone=zone)
 
 
 def aws_places(text: str) -> set[tuple[str, str]]:
@@ -99,12 +101,14 @@ def aws_places(text: str) -> set[tuple[str, str]]:
     return {(match[1], match[2] or "") for match in _AWS_REGION.finditer(text)}
 
 
-def _own_name(text: str) -> str:
+def _parse_datacentre_name(text: str) -> str:
     """Return a name such as "dc-2", or "lyon" for "Data centre Lyon". Empty if there is none."""
     line = text.split("\n", 1)[0]
     if numbered := re.search(r"\bdc-?\d+\b|\b[a-z][a-z0-9.]*-\d+\b", line):
         return numbered[0].lower()
-    rest = re.sub(r"[^A-Za-z0-9]+", "-", _NO_NAME.sub(" ", _DATACENTRE.sub(" ", line))).strip("-").lower()
+    rest = (
+        re.sub(r"[^A-Za-z0-9]+", "-", _GENERIC_WORDS.sub(" ", _DATACENTRE.sub(" ", line))).strip("-").lower()
+    )
     return rest if re.fullmatch(r"[a-z][a-z0-9-]{1,30}", rest) else ""
 
 

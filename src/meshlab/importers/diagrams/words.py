@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from meshlab.importers.diagrams.facts import instance_types, ranges
+from meshlab.importers.diagrams.facts import find_cidrs, instance_types
 from meshlab.importers.diagrams.names import BOTH_ROLES
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
 
 _CNI = {
@@ -17,8 +17,8 @@ _CNI = {
     "calico": "calico",
     **dict.fromkeys(("antrea", "weave net", "canal", "kube-ovn", "kube-router"), "other"),
 }
-_NOT = r"\b(?:no|not|never|without|instead of|rather than|replac(?:es?|ing)|disabl(?:es?|ed|ing)|drop(?:s|ped)?)\b"
-_GONE = r"\b(?:not|never|off|disabled|unused|removed|replaced|dropped|gone)\b"
+_NEGATION_BEFORE = r"\b(?:no|not|never|without|instead of|rather than|replac(?:es?|ing)|disabl(?:es?|ed|ing)|drop(?:s|ped)?)\b"
+_NEGATION_AFTER = r"\b(?:not|never|off|disabled|unused|removed|replaced|dropped|gone)\b"
 _VERSION = r"\s*(?:linux|os)?\s*(?:version|release)?\s*[-:=(|]?\s*v?(\d+\.\d+(?:\.\d+(?:-[a-z]+\.\d+)?)?)(?![\w.]*\d)"
 _SENTENCE = re.compile(r"(?<=[.;!?])\s+|\n\s*\n|\n\s*[-*#|]|\s+[-–—]\s+")
 _RANGE = r"\d+(?:\.\d+){3}/\d+"
@@ -30,7 +30,7 @@ _ROLES = {"control-plane": r"\b(?:control[- ]?planes?|masters?)\b", "worker": r"
 _KMS = re.compile(r"\b(?:aws[- ]?kms|awskms|amazon kms)\b", re.IGNORECASE)
 
 
-class Words:
+class DesignProse:
     """The prose of a design, sentence by sentence."""
 
     def __init__(self, text: str, file: str = "") -> None:
@@ -41,16 +41,16 @@ class Words:
             re.sub(r"\s+", " ", part) for part in _SENTENCE.split(text) if part and part.strip()
         ]
 
-    def says(self, pattern: str) -> bool:
+    def affirms(self, pattern: str) -> bool:
         """Return whether any sentence mentions the pattern without negating it."""
-        return any(not _denied(sentence, pattern) for sentence in self._with(pattern))
+        return any(not _is_negated(sentence, pattern) for sentence in self._find_sentences(pattern))
 
     def denies(self, pattern: str) -> bool:
         """Return whether the pattern is mentioned, and always negated."""
-        mentions = list(self._with(pattern))
-        return bool(mentions) and all(_denied(sentence, pattern) for sentence in mentions)
+        mentions = list(self._find_sentences(pattern))
+        return bool(mentions) and all(_is_negated(sentence, pattern) for sentence in mentions)
 
-    def _with(self, pattern: str) -> Iterator[str]:
+    def _find_sentences(self, pattern: str) -> Iterator[str]:
         return (sentence for sentence in self.sentences if re.search(pattern, sentence, re.IGNORECASE))
 
     def prefix(self) -> int:
@@ -62,13 +62,13 @@ class Words:
         """Return whether Omni holds the disk encryption keys, or None if encryption is not mentioned."""
         mentions = [
             sentence
-            for sentence in self._with(r"\bdis[ck]s?\b|\bvolumes?\b|\bluks")
+            for sentence in self._find_sentences(r"\bdis[ck]s?\b|\bvolumes?\b|\bluks")
             if re.search(r"encrypt", sentence, re.IGNORECASE)
         ]
         if not mentions:
             return None
         return any(
-            re.search(r"\bomni\b", sentence, re.I) and not _denied(sentence, r"\bomni\b")
+            re.search(r"\bomni\b", sentence, re.I) and not _is_negated(sentence, r"\bomni\b")
             for sentence in mentions
         )
 
@@ -81,17 +81,17 @@ class Words:
                 types_by_role.setdefault(roles[0], set()).update(instance_types(sentence))
         return {role: types.pop() for role, types in types_by_role.items() if len(types) == 1}
 
-    def stated(self, *, vault: bool = True) -> Stated:
+    def build_spec(self, *, vault: bool = True) -> PartialSpec:
         """Return the settings in the prose. Pass ``vault=False`` if Vault runs outside the cluster."""
         gaps: list[str] = []
         versions = dict(self._versions(gaps))
-        cni = {_CNI[name] for name in _CNI if self.says(rf"\b{name}\b")}
+        cni = {_CNI[name] for name in _CNI if self.affirms(rf"\b{name}\b")}
         if len(cni) == 1:
             versions["cni"] = cni.pop()
         networks = dict(self._networks())
         parts = [part for part in (self._overlay(), self._vault() if vault else None) if part]
         absent = {c.Overlay, c.Discovery} if self.denies(r"\bkubespan\b") else set()
-        return Stated(
+        return PartialSpec(
             tuple(part for part in parts if part.kind not in absent),
             versions,
             networks,
@@ -100,14 +100,14 @@ class Words:
             doubts=tuple(gaps),
         )
 
-    def _versions(self, doubts: list[str]) -> Iterator[tuple[str, str]]:
+    def _versions(self, gaps: list[str]) -> Iterator[tuple[str, str]]:
         for key, name in (("talos", "talos"), ("kubernetes", "(?:kubernetes|k8s)")):
             versions = dict.fromkeys(re.findall(rf"\b{name}{_VERSION}", self.text, re.IGNORECASE))
             if len(versions) != 1:
                 continue
             (version,) = versions
             if version.count(".") == 1:
-                doubts.append(
+                gaps.append(
                     f"{key}: {self.file} specifies {version} without a patch version; assuming {version}.0"
                 )
                 version += ".0"
@@ -118,14 +118,14 @@ class Words:
             after = rf"{name}[^.;\n\d]{{0,30}}({_RANGE})"
             near = rf"{after}|({_RANGE})\s+(?:for|as|is)[^.;\d]{{0,15}}{name}"
             match = re.search(near, self.text, re.IGNORECASE)
-            if match and ranges(match[1] or match[2]):
+            if match and find_cidrs(match[1] or match[2]):
                 yield key, match[1] or match[2]
         endpoint = re.search(r"https://[\w.-]+:6443(?![\w/])", self.text)
         if endpoint:
             yield "endpoint", endpoint[0]
         mtu = [
             self._mtu(s)
-            for s in self._with(r"\bmtu\b")
+            for s in self._find_sentences(r"\bmtu\b")
             if re.search(r"\b(?:pods?|cni|cilium|flannel|calico)\b", s, re.I)
         ]
         if any(mtu):
@@ -138,38 +138,40 @@ class Words:
         value = int(number[1] or number[2]) if number else 0
         return value if 576 <= value <= 9216 else 0
 
-    def _overlay(self) -> Part | None:
-        if not self.says(r"\bkubespan\b|\bwireguard\b"):
+    def _overlay(self) -> PartialComponent | None:
+        if not self.affirms(r"\bkubespan\b|\bwireguard\b"):
             return None
         fields: dict[str, Any] = {}
         if self.prefix():
             fields["claimed_prefix"] = self.prefix()
-        for sentence in self._with(r"\bmtu\b"):
+        for sentence in self._find_sentences(r"\bmtu\b"):
             value = self._mtu(sentence)
             if value >= 1280 and re.search(r"kubespan|wireguard|overlay|tunnel", sentence, re.IGNORECASE):
                 fields["mtu"] = value
-        return Part(c.Overlay, "kubespan", fields, self.file)
+        return PartialComponent(c.Overlay, "kubespan", fields, self.file)
 
-    def _vault(self) -> Part | None:
-        if not self.says(r"\b(?:vault|openbao)\b"):
+    def _vault(self) -> PartialComponent | None:
+        if not self.affirms(r"\b(?:vault|openbao)\b"):
             return None
         fields: dict[str, Any] = {"role": "vault"}
-        sealing = [s for s in self._with(r"seal") if re.search(r"\bvault|openbao|unseal", s, re.IGNORECASE)]
-        if any(_KMS.search(sentence) and not _denied(sentence, _KMS.pattern) for sentence in sealing):
+        sealing = [
+            s for s in self._find_sentences(r"seal") if re.search(r"\bvault|openbao|unseal", s, re.IGNORECASE)
+        ]
+        if any(_KMS.search(sentence) and not _is_negated(sentence, _KMS.pattern) for sentence in sealing):
             fields["seal"] = "awskms"
         elif any(
             re.search(r"shamir|unseal keys|key shares|by hand|manual", s, re.IGNORECASE) for s in sealing
         ):
             fields["seal"] = "shamir"
-        return Part(c.Workload, "vault-server", fields, self.file)
+        return PartialComponent(c.Workload, "vault-server", fields, self.file)
 
 
-def _denied(sentence: str, pattern: str) -> bool:
+def _is_negated(sentence: str, pattern: str) -> bool:
     """Return whether a sentence negates the pattern: "no X", "X is off", "Y instead of X"."""
     match = re.search(pattern, sentence, re.IGNORECASE)
     if match is None:
         return False
     before = sentence[max(0, match.start() - 40) : match.start()]
     after = sentence[match.end() : match.end() + 40]
-    negation = re.search(rf"{_NOT}(?:\W+\w+){{0,2}}\W*$", before, re.IGNORECASE)
-    return bool(negation or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_GONE}", after, re.IGNORECASE))
+    negation = re.search(rf"{_NEGATION_BEFORE}(?:\W+\w+){{0,2}}\W*$", before, re.IGNORECASE)
+    return bool(negation or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_NEGATION_AFTER}", after, re.IGNORECASE))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
-from meshlab.importers.mermaid.labels import seen
-from meshlab.importers.mermaid.source import Source
+from meshlab.importers.mermaid.labels import render_label
+from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import Problem
 
 _ID = r"\w(?:[\w-]*\w)?"
@@ -21,7 +21,7 @@ _EDGE = re.compile(
 _NOT_DRAWN = re.compile(r"(?:title|accTitle|accDescr|align)\b.*")
 
 
-def read(source: Source, file: str) -> Flowchart:
+def read(source: MermaidSource, file: str) -> Flowchart:
     """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
     nodes: dict[str, Node] = {}
     groups: dict[str, Subgraph] = {}
@@ -34,7 +34,7 @@ def read(source: Source, file: str) -> Flowchart:
         statement = text.strip()
         offset += len(text) + 1
         if part := _PART.fullmatch(statement):
-            label = seen(part["label"] or ("" if part["what"] == "junction" else part["id"]))
+            label = render_label(part["label"] or ("" if part["what"] == "junction" else part["id"]))
             if part["what"] == "group":
                 groups.setdefault(part["id"], Subgraph(part["id"], label, part["parent"] or "", line))
             else:
@@ -44,7 +44,9 @@ def read(source: Source, file: str) -> Flowchart:
         elif statement and not _NOT_DRAWN.fullmatch(statement):
             unread.append(Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}"))
     drawn = tuple(_edge(edge, nodes, line) for edge, line in edges)
-    return Flowchart("TD", tuple(nodes.values()), tuple(groups.values()), drawn, tuple(unread)).whole(file)
+    return Flowchart("TD", tuple(nodes.values()), tuple(groups.values()), drawn, tuple(unread)).normalize(
+        file
+    )
 
 
 def _edge(edge: re.Match[str], nodes: dict[str, Node], line: int) -> Edge:
@@ -55,4 +57,4 @@ def _edge(edge: re.Match[str], nodes: dict[str, Node], line: int) -> Edge:
     )
     if edge["back"] and not edge["head"]:
         a, b = b, a
-    return Edge(a, b, seen(edge["label"] or ""), bool(edge["back"] and edge["head"]), line=line)
+    return Edge(a, b, render_label(edge["label"] or ""), bool(edge["back"] and edge["head"]), line=line)

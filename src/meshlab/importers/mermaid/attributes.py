@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from meshlab.importers.mermaid.labels import seen
-from meshlab.importers.mermaid.shapes import LONGEST, Unread
+from meshlab.importers.mermaid.labels import render_label
+from meshlab.importers.mermaid.shapes import MAX_LABEL_LENGTH, MermaidSyntaxError
 
 _ATTRIBUTES = re.compile(r'@\{([^}"]*+(?>"[^"]*+"[^}"]*+)*+)\}')
 _QUOTED = re.compile(r'"[^"]*+"')
@@ -16,19 +16,21 @@ _TEXT = r"[|>][-+]?[ \t]*+\n(?P<pad>[ \t]++)([^\n]*+(?>\n(?P=pad)[^\n]*+)*+)"
 _OVER_LINES = re.compile(rf"{_KEY}|{_TEXT}|([^\n]*+))")
 
 
-def attributes(text: str, at: int) -> tuple[int, str | None]:
+def parse_attributes(text: str, offset: int) -> tuple[int, str | None]:
     """Return the offset after `@{…}` and its label. A missing label is None, or "" for an icon or image.
 
     Raise `MermaidSyntaxError` if the brace is not closed.
     """
-    if not text.startswith("@{", at):
-        return at, None
-    match = _ATTRIBUTES.match(text, at, at + LONGEST)
+    if not text.startswith("@{", offset):
+        return offset, None
+    match = _ATTRIBUTES.match(text, offset, offset + MAX_LABEL_LENGTH)
     if not match:
-        raise Unread("'@{' is not closed", at)
+        raise MermaidSyntaxError("'@{' is not closed", offset)
     body = _QUOTED.sub(lambda quoted: quoted[0].replace("\n", "<br>"), match[1])
     pattern = _OVER_LINES if "\n" in body else _IN_ONE_LINE
     values = {pair[1]: pair[pair.lastindex or 1] for pair in pattern.finditer(body)}
     if values.get("label", "").strip():
-        return match.end(), seen(values["label"].replace("''", "'").replace('\\"', '"'), markdown=True)
+        return match.end(), render_label(
+            values["label"].replace("''", "'").replace('\\"', '"'), markdown=True
+        )
     return match.end(), "" if {"icon", "img"} & set(values) else None

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
-from meshlab.importers.mermaid.links import link
-from meshlab.importers.mermaid.shapes import Unread, label
-from meshlab.importers.mermaid.source import Source
+from meshlab.importers.mermaid.links import parse_arrow
+from meshlab.importers.mermaid.shapes import MermaidSyntaxError, parse_shape_label
+from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import Problem
 
 _ID = re.compile(r"[^()\[\n\-{}\s<>:=]++")
@@ -21,13 +21,13 @@ _POINTER = re.compile(r'<\["[^"]*+"\]>[ \t]*+\([^)\n]*+\)')
 """A block arrow, which takes the place of a block."""
 
 
-def read(source: Source, file: str) -> Flowchart:
+def read(source: MermaidSource, file: str) -> Flowchart:
     """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
-    return _Reading(source, file).run()
+    return _BlockParser(source, file).run()
 
 
-class _Reading:
-    def __init__(self, source: Source, file: str) -> None:
+class _BlockParser:
+    def __init__(self, source: MermaidSource, file: str) -> None:
         self.source = source
         self.text = source.text
         self.file = file
@@ -35,79 +35,83 @@ class _Reading:
         self.frames: dict[str, Subgraph] = {}
         self.edges: list[Edge] = []
         self.unread: list[Problem] = []
-        self.around: list[str] = []
+        self.open_subgraphs: list[str] = []
 
     def run(self) -> Flowchart:
         begin = re.compile(r"block(?:-beta)?").match(self.text, self.source.begin)
         offset = begin.end() if begin else len(self.text)
         while (offset := self._skip(offset)) < len(self.text):
-            offset = self._statement(offset)
+            offset = self._parse_statement(offset)
         nodes = tuple(node for id_, node in self.nodes.items() if id_ not in self.frames)
         frames = tuple(self.frames.values())
-        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).whole(self.file)
+        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).normalize(self.file)
 
-    def _statement(self, at: int) -> int:
-        if _END.match(self.text, at):
-            self.around = self.around[:-1]
-            return at + len("end")
-        if ignored := _NOT_DRAWN.match(self.text, at):
+    def _parse_statement(self, offset: int) -> int:
+        if _END.match(self.text, offset):
+            self.open_subgraphs = self.open_subgraphs[:-1]
+            return offset + len("end")
+        if ignored := _NOT_DRAWN.match(self.text, offset):
             return ignored.end()
-        if frame := _FRAME.match(self.text, at):
-            return self._frame(frame.end(), at)
-        id_, at = self._node(at)
-        while id_ and (arrow := link(self.text, at)):
-            other, end = self._node(arrow.end)
+        if frame := _FRAME.match(self.text, offset):
+            return self._open_subgraph(frame.end(), offset)
+        id_, offset = self._parse_node(offset)
+        while id_ and (arrow := parse_arrow(self.text, offset)):
+            other, end = self._parse_node(arrow.end)
             if not other:
                 break
             if arrow.shown:
                 line = self.source.line(self._skip(arrow.begin))
                 self.edges.append(Edge(id_, other, arrow.label, arrow.both, arrow.dotted, line))
             id_ = other
-            at = end
-        return at
+            offset = end
+        return offset
 
-    def _frame(self, at: int, begin: int) -> int:
+    def _open_subgraph(self, offset: int, begin: int) -> int:
         """Parse `block:id["label"]:2`. A block without an id is named after its offset."""
         line = self.source.line(begin)
-        id_match = _ID.match(self.text, at) if self.text[at - 1] == ":" else None
+        id_match = _ID.match(self.text, offset) if self.text[offset - 1] == ":" else None
         id_, title = (id_match[0], id_match[0]) if id_match else (f"block-{begin}", "")
         if id_match:
-            at, label_text = self._label(id_match.end())
+            offset, label_text = self._label(id_match.end())
             title = title if label_text is None else label_text
-        self.frames.setdefault(id_, Subgraph(id_, title, self.around[-1] if self.around else "", line))
-        self.around.append(id_)
-        return self._behind(at)
+        self.frames.setdefault(
+            id_, Subgraph(id_, title, self.open_subgraphs[-1] if self.open_subgraphs else "", line)
+        )
+        self.open_subgraphs.append(id_)
+        return self._skip_width(offset)
 
-    def _node(self, at: int) -> tuple[str, int]:
+    def _parse_node(self, offset: int) -> tuple[str, int]:
         """Register a block and return its id and end offset. The id is empty if there is no block."""
-        match = _ID.match(self.text, at)
+        match = _ID.match(self.text, offset)
         if match is None:
-            end = self.text.find("\n", at)
+            end = self.text.find("\n", offset)
             end = end if end >= 0 else len(self.text)
-            rest = self.text[at:end].strip()[:200]
-            self.unread.append(Problem(self.file, self.source.line(at), 0, f"expected a block at {rest!r}"))
-            return "", max(end, at + 1)
+            rest = self.text[offset:end].strip()[:200]
+            self.unread.append(
+                Problem(self.file, self.source.line(offset), 0, f"expected a block at {rest!r}")
+            )
+            return "", max(end, offset + 1)
         if pointer := _POINTER.match(self.text, match.end()):
-            return "", self._behind(pointer.end())
+            return "", self._skip_width(pointer.end())
         end, label_text = self._label(match.end())
-        parent = self.around[-1] if self.around else ""
-        node = Node(match[0], label_text or match[0], parent, self.source.line(at))
+        parent = self.open_subgraphs[-1] if self.open_subgraphs else ""
+        node = Node(match[0], label_text or match[0], parent, self.source.line(offset))
         if match[0] not in self.nodes or (label_text and self.nodes[match[0]].label == match[0]):
             self.nodes[match[0]] = node
-        return match[0], self._behind(end)
+        return match[0], self._skip_width(end)
 
-    def _label(self, at: int) -> tuple[int, str | None]:
+    def _label(self, offset: int) -> tuple[int, str | None]:
         try:
-            return label(self.text, at)
-        except Unread as unread:
+            return parse_shape_label(self.text, offset)
+        except MermaidSyntaxError as unread:
             self.unread.append(Problem(self.file, self.source.line(unread.at), 0, str(unread)))
-            return self.text.find("\n", at) % (len(self.text) + 1), None
+            return self.text.find("\n", offset) % (len(self.text) + 1), None
 
-    def _behind(self, at: int) -> int:
-        width = _WIDTH.match(self.text, at)
-        return width.end() if width else at
+    def _skip_width(self, offset: int) -> int:
+        width = _WIDTH.match(self.text, offset)
+        return width.end() if width else offset
 
-    def _skip(self, at: int) -> int:
-        while self.text[at : at + 1].isspace():
-            at += 1
-        return at
+    def _skip(self, offset: int) -> int:
+        while self.text[offset : offset + 1].isspace():
+            offset += 1
+        return offset

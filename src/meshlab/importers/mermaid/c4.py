@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
-from meshlab.importers.mermaid.labels import seen
-from meshlab.importers.mermaid.source import Source
+from meshlab.importers.mermaid.labels import render_label
+from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import Problem
 
 _ELEMENT = re.compile(
@@ -17,7 +17,7 @@ _ELEMENT = re.compile(
 )
 _END = re.compile(r"\s*+\}")
 _LINE = re.compile(r"\s*+([^\n]*+)")
-_SAID = re.compile(r'\s*+(?>(\$\w++\s*+=))?+\s*+(?:"([^"]*+)"|([^,"]*+))[^,]*+(?:,|$)')
+_ARGUMENT = re.compile(r'\s*+(?>(\$\w++\s*+=))?+\s*+(?:"([^"]*+)"|([^,"]*+))[^,]*+(?:,|$)')
 _BOX = re.compile(
     r"(?P<plain>Person|System(?:Db|Queue)?)(?:_Ext)?|(?:Container|Component)(?:Db|Queue)?(?:_Ext)?"
 )
@@ -28,20 +28,20 @@ _RELATION = re.compile(
 _NOT_DRAWN = re.compile(r"(?:(?:title|accTitle|accDescr|accDescription|direction|Update\w+)\b.*)?")
 
 
-def read(source: Source, file: str) -> Flowchart:
+def read(source: MermaidSource, file: str) -> Flowchart:
     """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
-    return _Reader(source, file).read()
+    return _C4Parser(source, file).read()
 
 
-class _Reader:
-    def __init__(self, source: Source, file: str) -> None:
+class _C4Parser:
+    def __init__(self, source: MermaidSource, file: str) -> None:
         self.source = source
         self.file = file
         self.nodes: dict[str, Node] = {}
         self.frames: dict[str, Subgraph] = {}
         self.edges: list[Edge] = []
         self.unread: list[Problem] = []
-        self.around = [""]
+        self.open_subgraphs = [""]
 
     def read(self) -> Flowchart:
         text = self.source.text
@@ -49,10 +49,10 @@ class _Reader:
         while offset < len(text):
             if element := _ELEMENT.match(text, offset):
                 offset = element.end()
-                self._element(element)
-            elif (end := _END.match(text, offset)) and len(self.around) > 1:
+                self._add_element(element)
+            elif (end := _END.match(text, offset)) and len(self.open_subgraphs) > 1:
                 offset = end.end()
-                self.around.pop()
+                self.open_subgraphs.pop()
             elif line := _LINE.match(text, offset):
                 offset = line.end()
                 if not _NOT_DRAWN.fullmatch(line[1]):
@@ -63,24 +63,24 @@ class _Reader:
             tuple(self.frames.values()),
             tuple(self.edges),
             tuple(self.unread),
-        ).whole(self.file)
+        ).normalize(self.file)
 
-    def _leave_out(self, found: re.Match[str], statement: str) -> None:
-        line = self.source.line(found.end())
+    def _leave_out(self, match: re.Match[str], statement: str) -> None:
+        line = self.source.line(match.end())
         self.unread.append(
             Problem(self.file, line, 0, f"unrecognised C4 statement: {statement.strip()[:200]!r}")
         )
 
-    def _element(self, element: re.Match[str]) -> None:
+    def _add_element(self, element: re.Match[str]) -> None:
         macro = element["what"]
-        arguments = _said(element["said"])
+        arguments = _parse_arguments(element["said"])
         line = self.source.line(element.start("what"))
         if (box := _BOX.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 3 if box["plain"] else 4])
-            self.nodes[arguments[0]] = Node(arguments[0], label, self.around[-1], line)
+            self.nodes[arguments[0]] = Node(arguments[0], label, self.open_subgraphs[-1], line)
         elif (frame := _FRAME.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 4 if frame["machine"] else 2])
-            self.frames[arguments[0]] = Subgraph(arguments[0], label, self.around[-1], line)
+            self.frames[arguments[0]] = Subgraph(arguments[0], label, self.open_subgraphs[-1], line)
         elif (relation := _RELATION.fullmatch(macro)) and len(arguments) > 1 + bool(relation["numbered"]):
             a, b, *label_parts = arguments[1:] if relation["numbered"] else arguments
             ends = (b, a) if relation["back"] else (a, b)
@@ -88,14 +88,16 @@ class _Reader:
         elif not _NOT_DRAWN.fullmatch(macro):
             self._leave_out(element, element[0])
         if element["opens"]:
-            self.around.append(arguments[0] if arguments and arguments[0] in self.frames else self.around[-1])
+            self.open_subgraphs.append(
+                arguments[0] if arguments and arguments[0] in self.frames else self.open_subgraphs[-1]
+            )
 
 
-def _said(words: str) -> list[str]:
+def _parse_arguments(text: str) -> list[str]:
     """Return the positional arguments, skipping named ones such as `$tags="…"`."""
     arguments = []
     offset = 0
-    while offset < len(words) and (match := _SAID.match(words, offset)):
+    while offset < len(text) and (match := _ARGUMENT.match(text, offset)):
         offset = match.end()
         if not match[1]:
             arguments.append((match[2] or match[3] or "").strip())
@@ -103,4 +105,4 @@ def _said(words: str) -> list[str]:
 
 
 def _label(words: list[str]) -> str:
-    return "\n".join(seen(word) for word in words if word)
+    return "\n".join(render_label(word) for word in words if word)

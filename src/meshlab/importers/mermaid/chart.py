@@ -50,12 +50,12 @@ class Flowchart:
     edges: tuple[Edge, ...] = ()
     unread: tuple[Problem, ...] = field(default=(), compare=False)
 
-    def whole(self, file: str) -> Flowchart:
+    def normalize(self, file: str) -> Flowchart:
         """Drop dangling edges and nesting cycles. Raise `InputError` if the diagram contains only errors."""
         if self.unread and not self.nodes and not self.subgraphs:
             raise InputError(self.unread)
         parents = {frame.id: frame.parent for frame in self.subgraphs}
-        parents = _without_circles({id_: parent for id_, parent in parents.items() if parent in parents})
+        parents = _break_cycles({id_: parent for id_, parent in parents.items() if parent in parents})
         drawn = {node.id for node in self.nodes} | {frame.id for frame in self.subgraphs}
         dangling = [edge for edge in self.edges if not {edge.source, edge.target} <= drawn]
         return replace(
@@ -67,8 +67,8 @@ class Flowchart:
         )
 
 
-def _problems(loose: Iterable[Edge], file: str) -> Iterable[Problem]:
-    for edge in loose:
+def _problems(dangling: Iterable[Edge], file: str) -> Iterable[Problem]:
+    for edge in dangling:
         yield Problem(
             file,
             edge.line,
@@ -77,7 +77,7 @@ def _problems(loose: Iterable[Edge], file: str) -> Iterable[Problem]:
         )
 
 
-def _without_circles(parents: dict[str, str]) -> dict[str, str]:
+def _break_cycles(parents: dict[str, str]) -> dict[str, str]:
     """Remove each parent link that closes a cycle of subgraphs."""
     acyclic = dict(parents)
     done = set[str]()

@@ -9,16 +9,16 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field, replace
 
-from meshlab.importers.mermaid.attributes import attributes
+from meshlab.importers.mermaid.attributes import parse_attributes
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
-from meshlab.importers.mermaid.labels import seen
-from meshlab.importers.mermaid.links import Link, link
-from meshlab.importers.mermaid.shapes import Unread, label
-from meshlab.importers.mermaid.source import Source
+from meshlab.importers.mermaid.labels import render_label
+from meshlab.importers.mermaid.links import MermaidArrow, parse_arrow
+from meshlab.importers.mermaid.shapes import MermaidSyntaxError, parse_shape_label
+from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import InputError, Problem
 
-_MOST_EDGES = 20_000
-_MOST_UNREAD = 1_000
+_MAX_EDGES = 20_000
+_MAX_ERRORS = 1_000
 _DIRECTIONS = {"": "TD", "TB": "TD", "TD": "TD", "v": "TD", "BT": "BT", "^": "BT"}
 _DIRECTIONS |= {"LR": "LR", ">": "LR", "BR": "LR", "RL": "RL", "<": "RL"}
 _HEADER = re.compile(r"[\w-]++[ \t]*+([^\s;]*+)")
@@ -39,7 +39,7 @@ _STATEMENT_ENDS = re.compile(r"(?>:::[\w,-]++)?+[ \t]*+(?>%%[^\n]*+)?+(?=[;\n]|\
 # with a circle or cross tail.
 _RUN = r"(?:[0-9]++|(?>[A-Za-z0-9!#$%&'*+.`?\\/_]|-(?=[^\-.]))++|:(?!::)|,|[^\W\d_a-zA-Z])"
 _ID = re.compile(rf"{_RUN}(?>(?![xo](?:--|==|-\.)){_RUN})*+")
-_APART = re.compile(r"[ \t]++(?=[\[({])")
+_SPACE_BEFORE_SHAPE = re.compile(r"[ \t]++(?=[\[({])")
 _AND = re.compile(r"\s*+&\s*+")
 _CLASS = re.compile(r":::[\w-]++(?>,[\w-]++)*+")
 
@@ -55,7 +55,7 @@ class _Frame:
 
 
 @dataclass(frozen=True)
-class _Named:
+class _NodeReference:
     """One mention of a node, with an optional label."""
 
     id: str
@@ -63,13 +63,13 @@ class _Named:
     at: int
 
 
-def read(source: Source, file: str) -> Flowchart:
+def read(source: MermaidSource, file: str) -> Flowchart:
     """Parse the flowchart, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
-    return _Reader(source, file).read()
+    return _FlowchartParser(source, file).read()
 
 
-class _Reader:
-    def __init__(self, source: Source, file: str) -> None:
+class _FlowchartParser:
+    def __init__(self, source: MermaidSource, file: str) -> None:
         self.source = source
         self.text = source.text
         self.file = file
@@ -91,19 +91,19 @@ class _Reader:
             self._leave_out(header.start(), "expected a direction, as in `flowchart TD`")
             direction = "TD"
         while (offset := self._skip(offset)) < len(self.text):
-            if len(self.unread) == _MOST_UNREAD:
+            if len(self.unread) == _MAX_ERRORS:
                 self._leave_out(offset, "too many syntax errors; skipped the rest of the diagram")
                 break
             try:
-                offset = self._statement(offset)
-            except Unread as error:
+                offset = self._parse_statement(offset)
+            except MermaidSyntaxError as error:
                 self._leave_out(error.at, str(error))
                 end = self.text.find("\n", error.at)
                 offset = end if end >= 0 else len(self.text)
         while len(self.open) > 1:
             self._leave_out(self.open[-1].at, f"subgraph {self.open[-1].label!r} has no `end`", "add one")
             self._close()
-        return self._chart(direction).whole(self.file)
+        return self._chart(direction).normalize(self.file)
 
     def _chart(self, direction: str) -> Flowchart:
         parents = self.parents
@@ -114,47 +114,49 @@ class _Reader:
         subgraphs = [Subgraph(n, f.label, parents.get(n, ""), self.source.line(f.at)) for n, f in frames]
         return Flowchart(direction, tuple(nodes), tuple(subgraphs), tuple(self.edges), tuple(self.unread))
 
-    def _leave_out(self, at: int, reason: str, hint: str = "") -> None:
-        statement = self.text[at : at + 200].split("\n", 1)[0].strip()
-        self.unread.append(Problem(self.file, self.source.line(at), 0, f"{reason}, in {statement!r}", hint))
+    def _leave_out(self, offset: int, reason: str, hint: str = "") -> None:
+        statement = self.text[offset : offset + 200].split("\n", 1)[0].strip()
+        self.unread.append(
+            Problem(self.file, self.source.line(offset), 0, f"{reason}, in {statement!r}", hint)
+        )
 
-    def _skip(self, at: int) -> int:
-        between = _BETWEEN.match(self.text, at)
-        return between.end() if between else at
+    def _skip(self, offset: int) -> int:
+        between = _BETWEEN.match(self.text, offset)
+        return between.end() if between else offset
 
-    def _statement(self, at: int) -> int:
+    def _parse_statement(self, offset: int) -> int:
         """Parse one statement and return its end offset."""
-        if ignored := _NOT_DRAWN.match(self.text, at):
+        if ignored := _NOT_DRAWN.match(self.text, offset):
             return ignored.end()
-        if style := _STYLE.match(self.text, at):
+        if style := _STYLE.match(self.text, offset):
             if style[1] not in self.edge_ids:  # styling an unknown id creates a node
-                self._take_in([_Named(style[1], None, at)])
+                self._register_nodes([_NodeReference(style[1], None, offset)])
             return style.end()
-        if end := _END.match(self.text, at):
+        if end := _END.match(self.text, offset):
             if len(self.open) == 1:
-                raise Unread("`end` without a subgraph", at)
+                raise MermaidSyntaxError("`end` without a subgraph", offset)
             self._close()
             return end.end()
-        if subgraph := _SUBGRAPH.match(self.text, at):
-            return self._subgraph(at, subgraph.end())
-        return self._chain(at)
+        if subgraph := _SUBGRAPH.match(self.text, offset):
+            return self._open_subgraph(offset, subgraph.end())
+        return self._parse_chain(offset)
 
-    def _subgraph(self, begin: int, at: int) -> int:
+    def _open_subgraph(self, begin: int, offset: int) -> int:
         """Parse `subgraph id [label]`, `subgraph id`, or a multi-word label without an id."""
-        if named := _FRAME_ID.match(self.text, at):
+        if named := _FRAME_ID.match(self.text, offset):
             try:
-                end, title = label(self.text, named.end())
-            except Unread:  # the bracket is part of the label
-                end = at
+                end, title = parse_shape_label(self.text, named.end())
+            except MermaidSyntaxError:  # the bracket is part of the label
+                end = offset
                 title = None
             if title is not None and (closed := _STATEMENT_ENDS.match(self.text, end)):
                 self.open.append(_Frame((named[1] or named[2] or "").strip(), title, begin))
                 return closed.end()
-        match = _TITLE.match(self.text, at)
+        match = _TITLE.match(self.text, offset)
         assert match is not None
         label_text = match[1] if match[1] is not None else match[2]
         name = label_text.removeprefix("`").removesuffix("`")
-        self.open.append(_Frame("" if re.search(r"\s", name) else name, seen(label_text), begin))
+        self.open.append(_Frame("" if re.search(r"\s", name) else name, render_label(label_text), begin))
         return match.end()
 
     def _close(self) -> None:
@@ -167,58 +169,58 @@ class _Reader:
         self.frames.setdefault(name, frame)
         self.open[-1].members[name] = None
 
-    def _chain(self, begin: int) -> int:
+    def _parse_chain(self, begin: int) -> int:
         """Parse a chain of nodes and arrows, keeping everything before a syntax error."""
-        sources, offset = self._group(begin)
-        arrow = link(self.text, offset)
+        sources, offset = self._parse_node_group(begin)
+        arrow = parse_arrow(self.text, offset)
         ends = _STATEMENT_ENDS.match(self.text, offset)
         if not arrow and not ends and all(node.label is None for node in sources):
-            raise Unread("expected an arrow", begin)  # the line is prose
+            raise MermaidSyntaxError("expected an arrow", begin)  # the line is prose
         if arrow or sources[0].id not in self.edge_ids:  # otherwise `e1@{…}` styles an edge
-            self._take_in(sources, member=True)
+            self._register_nodes(sources, member=True)
         while arrow:
-            targets, offset = self._group(arrow.end, arrow.begin)
-            self._take_in(targets, member=True)
+            targets, offset = self._parse_node_group(arrow.end, arrow.begin)
+            self._register_nodes(targets, member=True)
             self._connect([n.id for n in sources], [n.id for n in targets], arrow)
             sources = targets
-            arrow = link(self.text, offset)
+            arrow = parse_arrow(self.text, offset)
             ends = _STATEMENT_ENDS.match(self.text, offset)
         if not ends:
-            raise Unread("expected an arrow", offset)
+            raise MermaidSyntaxError("expected an arrow", offset)
         return ends.end()
 
-    def _group(self, at: int, arrow: int = -1) -> tuple[list[_Named], int]:
+    def _parse_node_group(self, offset: int, arrow: int = -1) -> tuple[list[_NodeReference], int]:
         """Parse nodes joined by `&`. `arrow` is the offset of the preceding arrow, for error messages."""
         nodes = []
         while True:
-            name = _ID.match(self.text, at)
+            name = _ID.match(self.text, offset)
             if not name:
-                raise Unread("expected a node", at if arrow < 0 else arrow)
-            space = _APART.match(self.text, name.end())
-            end, label_text = label(self.text, space.end() if space else name.end())
-            end, attribute_label = attributes(self.text, self._class(end))
+                raise MermaidSyntaxError("expected a node", offset if arrow < 0 else arrow)
+            space = _SPACE_BEFORE_SHAPE.match(self.text, name.end())
+            end, label_text = parse_shape_label(self.text, space.end() if space else name.end())
+            end, attribute_label = parse_attributes(self.text, self._skip_class(end))
             nodes.append(
-                _Named(
+                _NodeReference(
                     name[0],
                     label_text
                     if attribute_label is None or (label_text and not attribute_label)
                     else attribute_label,
-                    at,
+                    offset,
                 )
             )
-            at = self._class(end)
-            more = _AND.match(self.text, at)
+            offset = self._skip_class(end)
+            more = _AND.match(self.text, offset)
             if not more:
-                return nodes, at
-            at = more.end()
+                return nodes, offset
+            offset = more.end()
 
-    def _class(self, at: int) -> int:
-        match = _CLASS.match(self.text, at)
-        return match.end() if match else at
+    def _skip_class(self, offset: int) -> int:
+        match = _CLASS.match(self.text, offset)
+        return match.end() if match else offset
 
-    def _take_in(self, found: list[_Named], member: bool = False) -> None:
+    def _register_nodes(self, references: list[_NodeReference], member: bool = False) -> None:
         """Add or update nodes. The last label of a node wins."""
-        for node in found:
+        for node in references:
             known = self.nodes.get(node.id)
             if known is None or node.label or (node.label == "" and known.label == node.id):
                 label_text = node.id if node.label is None else node.label
@@ -226,10 +228,10 @@ class _Reader:
             if member:
                 self.open[-1].members[node.id] = None
 
-    def _connect(self, sources: list[str], targets: list[str], arrow: Link) -> None:
+    def _connect(self, sources: list[str], targets: list[str], arrow: MermaidArrow) -> None:
         line = self.source.line(arrow.begin)
-        if len(self.edges) + len(sources) * len(targets) > _MOST_EDGES:
-            message = f"the diagram has more than {_MOST_EDGES} arrows"
+        if len(self.edges) + len(sources) * len(targets) > _MAX_EDGES:
+            message = f"the diagram has more than {_MAX_EDGES} arrows"
             raise InputError.single(self.file, message, "simplify the diagram", line)
         pairs = [(s, t) for s in sources for t in targets]
         self.edge_ids |= {arrow.id, *(f"L_{s}_{t}_0" for s, t in pairs)}

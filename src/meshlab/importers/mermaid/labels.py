@@ -15,7 +15,7 @@ _EMPHASIS = re.compile(
 )
 
 
-def seen(text: str, markdown: bool = False) -> str:
+def render_label(text: str, markdown: bool = False) -> str:
     """Return a label's displayed text. It is treated as Markdown if `markdown` is set or it is in backticks."""
     text = text.strip()
     if len(text) > 1 and text[0] == text[-1] == '"':

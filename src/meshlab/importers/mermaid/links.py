@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from meshlab.importers.mermaid.labels import seen
-from meshlab.importers.mermaid.shapes import LONGEST
+from meshlab.importers.mermaid.labels import render_label
+from meshlab.importers.mermaid.shapes import MAX_LABEL_LENGTH
 
 
 @dataclass(frozen=True)
-class Link:
+class MermaidArrow:
     """A parsed arrow. One that is not `shown` only affects layout. `id` is the name used by `@{…}`."""
 
     begin: int
@@ -28,7 +28,7 @@ _PIPES = re.compile(r'\s*+\|(?:\s*+"([^"]*+)"\s*+|([^|"\[\](){}]*+)|([^|\n]*+))\
 _OPENING = re.compile(r"([xo<]?)(--|==|-\.)\s*+")
 # An inline label runs to the arrow's second half, even across lines. Mermaid rejects the arrow's own symbol in
 # the label; it is accepted here if the arrow ends on the same line.
-_WORDS = {
+_INLINE_LABELS = {
     sign: re.compile(rf'(?:"([^"]*+)"\s*+{tail}|((?>{word})*+))({line})|([^\n]*?)({line})')
     for sign, tail, word, line in (
         ("--", "[xo<]?", "[^-]|-(?!-)", "--+[-xo>]"),
@@ -39,21 +39,21 @@ _WORDS = {
 _HEADS = {"": "", "<": ">", "x": "x", "o": "o"}
 
 
-def link(text: str, at: int) -> Link | None:
+def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
     """Parse the arrow after a node, possibly on a later line. Return None if there is none."""
-    begin = at = _skip(text, at)
-    id_match = _ID.match(text, at)
+    begin = offset = _skip(text, offset)
+    id_match = _ID.match(text, offset)
     if id_match:
-        at = _skip(text, id_match.end())
-    if line := _LINE.match(text, at):
+        offset = _skip(text, id_match.end())
+    if line := _LINE.match(text, offset):
         tail = line[1] or ""
         stroke = line[2] or ""
         end = line.end()
-        label_match = _PIPES.match(text, end, end + LONGEST)
+        label_match = _PIPES.match(text, end, end + MAX_LABEL_LENGTH)
         label = (label_match[1] or label_match[2] or label_match[3] or "") if label_match else ""
         end = label_match.end() if label_match else end
-    elif (opening := _OPENING.match(text, at)) and (
-        label_match := _WORDS[opening[2]].match(text, opening.end(), opening.end() + LONGEST)
+    elif (opening := _OPENING.match(text, offset)) and (
+        label_match := _INLINE_LABELS[opening[2]].match(text, opening.end(), opening.end() + MAX_LABEL_LENGTH)
     ):
         tail = opening[1]
         stroke = label_match[3] or label_match[5]
@@ -66,10 +66,10 @@ def link(text: str, at: int) -> Link | None:
     else:
         return None
     both = bool(tail) and stroke[-1] == _HEADS[tail]
-    return Link(
+    return MermaidArrow(
         begin,
         _skip(text, end),
-        seen(label),
+        render_label(label),
         both,
         "." in stroke,
         bool(stroke),
@@ -77,14 +77,14 @@ def link(text: str, at: int) -> Link | None:
     )
 
 
-def _skip(text: str, at: int) -> int:
-    while text[at : at + 1].isspace():
-        at += 1
-    return at
+def _skip(text: str, offset: int) -> int:
+    while text[offset : offset + 1].isspace():
+        offset += 1
+    return offset
 
 
-def _without_tail(words: str, sign: str) -> str:
+def _without_tail(label: str, sign: str) -> str:
     """Strip the start of the arrow's second half from a label: a head (`x-- label x--x`) or a dotted arrow's dash."""
     if sign == "-.":
-        words = words.removesuffix("-")
-    return words[:-1] if words.endswith(("x", "o", "<")) else words
+        label = label.removesuffix("-")
+    return label[:-1] if label.endswith(("x", "o", "<")) else label

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 from meshlab.importers.mermaid import architecture, block, c4, flowchart
 from meshlab.importers.mermaid.chart import Flowchart
-from meshlab.importers.mermaid.source import Source
+from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import InputError
 
-READERS: dict[str, Callable[[Source, str], Flowchart]] = {
+READERS: dict[str, Callable[[MermaidSource, str], Flowchart]] = {
     "flowchart": flowchart.read,
     "architecture": architecture.read,
     "architecture-beta": architecture.read,
@@ -34,7 +34,7 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
     InputError
         The diagram type is unsupported, or no statement can be parsed.
     """
-    source = Source(text, first_line)
+    source = MermaidSource(text, first_line)
     if source.kind in READERS:
         return READERS[source.kind](source, file)
     begin = source.text[source.begin :].split("\n", 1)[0][:40]

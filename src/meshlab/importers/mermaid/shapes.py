@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import re
 
-from meshlab.importers.mermaid.labels import seen
+from meshlab.importers.mermaid.labels import render_label
 
-LONGEST = 4000
+MAX_LABEL_LENGTH = 4000
 """A longer label is assumed to have an unclosed bracket or quote."""
 
 
-class Unread(Exception):
+class MermaidSyntaxError(Exception):
     """A statement cannot be parsed from offset `at` onwards."""
 
     def __init__(self, reason: str, at: int) -> None:
@@ -45,24 +45,28 @@ _SHAPES = tuple(
         (r">", _PLAIN, r"\]"),
     )
 )
-_GOES_ON = r"(?=[ \t]*+(?:$|[;&|]|:::|@\{|[xo<]?(?:--|==|-?\.+-)|~~~|\w+@))"
-_TO_ITS_END = {
-    opening: re.compile(rf"\{opening}([^\n]*?)\{closing}{_GOES_ON}", re.MULTILINE)
+_AFTER_SHAPE = r"(?=[ \t]*+(?:$|[;&|]|:::|@\{|[xo<]?(?:--|==|-?\.+-)|~~~|\w+@))"
+_LENIENT_SHAPES = {
+    opening: re.compile(rf"\{opening}([^\n]*?)\{closing}{_AFTER_SHAPE}", re.MULTILINE)
     for opening, closing in ("[]", "()", "{}")
 }
 
 
-def label(text: str, at: int) -> tuple[int, str | None]:
+def parse_shape_label(text: str, offset: int) -> tuple[int, str | None]:
     """Return the offset after a shape and its label, which is None if there is no shape.
 
     Raise `MermaidSyntaxError` if the shape is not closed.
     """
-    if text[at : at + 1] not in ("[", "(", "{", ">"):
-        return at, None
+    if text[offset : offset + 1] not in ("[", "(", "{", ">"):
+        return offset, None
     for shape in _SHAPES:
-        if match := shape.match(text, at, at + LONGEST):
-            return match.end(), seen((match[1] or "") + match[2])
-    lenient_match = _TO_ITS_END[text[at]].match(text, at, at + LONGEST) if text[at] != ">" else None
+        if match := shape.match(text, offset, offset + MAX_LABEL_LENGTH):
+            return match.end(), render_label((match[1] or "") + match[2])
+    lenient_match = (
+        _LENIENT_SHAPES[text[offset]].match(text, offset, offset + MAX_LABEL_LENGTH)
+        if text[offset] != ">"
+        else None
+    )
     if not lenient_match:
-        raise Unread(f"{text[at]!r} is not closed", at)
-    return lenient_match.end(), seen(lenient_match[1])
+        raise MermaidSyntaxError(f"{text[offset]!r} is not closed", offset)
+    return lenient_match.end(), render_label(lenient_match[1])

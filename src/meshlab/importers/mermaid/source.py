@@ -15,7 +15,7 @@ _KEYWORD = re.compile(
 )
 
 
-class Source:
+class MermaidSource:
     """Mermaid text without front matter, directives and comments, mapped to its original line numbers.
 
     `kind` is ``flowchart`` for all flowchart variants, otherwise the opening keyword or an empty string.
@@ -30,9 +30,9 @@ class Source:
         keyword = _KEYWORD.match(self.text, self.begin)
         self.kind = "flowchart" if _FLOWCHART.match(self.text, self.begin) else keyword[0] if keyword else ""
 
-    def line(self, at: int) -> int:
+    def line(self, offset: int) -> int:
         """Return the file's line number for an offset in the text."""
-        return self._lines[min(bisect_right(self._starts, at), len(self._lines)) - 1]
+        return self._lines[min(bisect_right(self._starts, offset), len(self._lines)) - 1]
 
 
 def _without_comments(text: str, first_line: int) -> list[tuple[int, str]]:

@@ -12,9 +12,9 @@ def write(chart: Flowchart) -> str:
     def write_children(parent: str, depth: int) -> None:
         pad = "    " * depth
         for node in (n for n in chart.nodes if n.parent == parent):
-            lines.append(f"{pad}{node.id}[{_quoted(node.label)}]")
+            lines.append(f"{pad}{node.id}[{_quote(node.label)}]")
         for sub in (s for s in chart.subgraphs if s.parent == parent):
-            lines.append(f"{pad}subgraph {sub.id}[{_quoted(sub.label)}]")
+            lines.append(f"{pad}subgraph {sub.id}[{_quote(sub.label)}]")
             write_children(sub.id, depth + 1)
             lines.append(f"{pad}end")
 
@@ -24,11 +24,11 @@ def write(chart: Flowchart) -> str:
             arrow = "<-.->" if edge.both else "-.-"
         else:
             arrow = "<-->" if edge.both else "-->"
-        label = f"|{_quoted(edge.label)}|" if edge.label else ""
+        label = f"|{_quote(edge.label)}|" if edge.label else ""
         lines.append(f"    {edge.source} {arrow}{label} {edge.target}")
     return "\n".join(lines) + "\n"
 
 
-def _quoted(label: str) -> str:
+def _quote(label: str) -> str:
     text = label.replace('"', "#quot;").replace("\n", "<br/>")
     return f'"{text}"'

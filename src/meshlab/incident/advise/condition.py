@@ -7,71 +7,74 @@ from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from meshlab.incident.advise.actions import advice_for
-from meshlab.incident.catalogue.interface import Advice as Remedy
-from meshlab.incident.catalogue.interface import Fault
+from meshlab.incident.advise.actions import build_fault_advice
+from meshlab.incident.catalogue.interface import FaultAdvice, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.collect.observe.observed import away_at_the_end, sealed_at_the_end, so_at_the_end
-from meshlab.incident.detect.interface import Finding, fault_of
+from meshlab.incident.collect.observe.observed import find_still_down, find_still_sealed, find_unresolved
+from meshlab.incident.detect.interface import IncidentFinding, get_fault_definition
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import RaftGroup, State, Timeline, Topology
-from meshlab.planning.advise import Action, Advice, Wake, advise, whom_to_wake
-from meshlab.simulate.run.parts import Part, Sort
+from meshlab.planning.advise import Advice, Escalation, RecoveryAction, advise, list_escalations
+from meshlab.simulate.run.parts import ClusterPart, PartKind
 
 
-class Costs(NamedTuple):
+class Impairment(NamedTuple):
     """An impaired state: its fault, and the Raft engines in which the component loses its vote.
 
     `implied_by_fault` is False if the fault can occur without this state. For example, a slow disk need not
     stall, and a process that exits need not be etcd.
     """
 
-    fault: Fault
+    fault: FaultDefinition
     engines: tuple[str, ...]
-    alone: bool = True
+    implied_by_fault: bool = True
 
 
 ETCD = "etcd"
 VAULT = "hashicorp"
-_NO_PART = Remedy(
+_IDLE_ETCD_ADVICE = FaultAdvice(
     "check the status and log of etcd on {component}",
     "its node responds, but the member is unresponsive or has no leader",
     "do not restart another member until it has rejoined",
 )
-_NO_POD = Remedy(
+_NO_VAULT_ADVICE = FaultAdvice(
     "find out why the Vault pod on {component} does not respond, and unseal it once it is running",
     "its node responds",
     "do not restart another server until it votes again",
 )
-STATES = {
-    "removed": Costs(FAULTS["removed-alive"], (ETCD,)),
-    "sealed": Costs(FAULTS["sealed"], (VAULT,)),
-    "learner": Costs(FAULTS["learner-stuck"], (ETCD,)),
-    "nospace": Costs(FAULTS["nospace"], ()),
-    "dead-voter": Costs(FAULTS["members-differ"], (ETCD,), alone=False),
-    "zombie-voters": Costs(FAULTS["zombie-voters"], ()),
-    "diskless": Costs(FAULTS["diskless"], (ETCD, VAULT)),
-    "stalled": Costs(FAULTS["slow-disk"], (ETCD, VAULT), alone=False),
-    "no-etcd": Costs(FAULTS["ended"], (ETCD,), alone=False),
-    "idle-etcd": Costs(replace(FAULTS["peer-lost"], advice=_NO_PART), (ETCD,), alone=False),
-    "no-vault": Costs(replace(FAULTS["vault-ended"], advice=_NO_POD), (VAULT,), alone=False),
-    "no-kubelet": Costs(FAULTS["kubelet-away"], ()),
+IMPAIRMENTS = {
+    "removed": Impairment(FAULTS["removed-alive"], (ETCD,)),
+    "sealed": Impairment(FAULTS["sealed"], (VAULT,)),
+    "learner": Impairment(FAULTS["learner-stuck"], (ETCD,)),
+    "nospace": Impairment(FAULTS["nospace"], ()),
+    "dead-voter": Impairment(FAULTS["members-differ"], (ETCD,), implied_by_fault=False),
+    "zombie-voters": Impairment(FAULTS["zombie-voters"], ()),
+    "diskless": Impairment(FAULTS["diskless"], (ETCD, VAULT)),
+    "stalled": Impairment(FAULTS["slow-disk"], (ETCD, VAULT), implied_by_fault=False),
+    "no-etcd": Impairment(FAULTS["ended"], (ETCD,), implied_by_fault=False),
+    "idle-etcd": Impairment(
+        replace(FAULTS["peer-lost"], advice=_IDLE_ETCD_ADVICE), (ETCD,), implied_by_fault=False
+    ),
+    "no-vault": Impairment(
+        replace(FAULTS["vault-ended"], advice=_NO_VAULT_ADVICE), (VAULT,), implied_by_fault=False
+    ),
+    "no-kubelet": Impairment(FAULTS["kubelet-away"], ()),
 }
 """The states of a component that is running but unhealthy."""
-DEAD = "dead-voter"
+DEAD_VOTER = "dead-voter"
 """The state and placeholder name of a voter that has no machine."""
-_NO_VOTERS = ("removed", "learner")
-_OF_ETCD = (*_NO_VOTERS, "no-etcd", "idle-etcd")
+_NON_VOTER_STATES = ("removed", "learner")
+_EXCLUSIVE_ETCD_STATES = (*_NON_VOTER_STATES, "no-etcd", "idle-etcd")
 """An etcd member has at most one of these states."""
-_NEED_A_QUORUM = (*_NO_VOTERS, DEAD, "diskless", "nospace")
+_STATES_NEEDING_QUORUM = (*_NON_VOTER_STATES, DEAD_VOTER, "diskless", "nospace")
 """States whose remedy is a change that etcd has to commit."""
-LOOP_S = 10.0
+RESTART_LOOP_S = 10.0
 """An idle etcd that restarted this recently still counts as exited. Talos restarts it every 5 s."""
-_AWAY = (State.DOWN, State.UNREACHABLE, State.BOOTING)
+_DOWN_STATES = (State.DOWN, State.UNREACHABLE, State.BOOTING)
 
 
 @dataclass(frozen=True)
-class Condition:
+class ClusterCondition:
     """The components that are down, and the state of each impaired one (a key of `IMPAIRMENTS`).
 
     `extra_states` holds further states of the same component, such as a learner whose Vault pod is also sealed.
@@ -80,85 +83,97 @@ class Condition:
 
     down: tuple[str, ...] = ()
     states: Mapping[str, str] = field(default_factory=dict, hash=False)
-    more: tuple[tuple[str, str], ...] = ()
+    extra_states: tuple[tuple[str, str], ...] = ()
     unconfirmed: frozenset[str] = field(default=frozenset(), compare=False)
     """Components whose state rests on a single log. They get no destructive advice."""
 
     @classmethod
-    def of(cls, down: Iterable[str], states: Iterable[tuple[str, str]]) -> Condition:
+    def from_states(cls, down: Iterable[str], states: Iterable[tuple[str, str]]) -> ClusterCondition:
         """Build a condition from (component, state) pairs. A component may appear several times."""
         primary: dict[str, str] = {}
         extra: list[tuple[str, str]] = []
         for name, state in states:
             if name not in primary:
                 primary[name] = state
-            elif state == DEAD or (name, state) not in (*primary.items(), *extra):
+            elif state == DEAD_VOTER or (name, state) not in (*primary.items(), *extra):
                 extra.append((name, state))
         return cls(tuple(dict.fromkeys(down)), primary, tuple(extra))
 
     @property
-    def every(self) -> tuple[tuple[str, str], ...]:
+    def all_states(self) -> tuple[tuple[str, str], ...]:
         """All (component, state) pairs."""
-        return (*self.states.items(), *self.more)
+        return (*self.states.items(), *self.extra_states)
 
-    def that_are(self, *states: str) -> set[str]:
+    def get_components_in(self, *states: str) -> set[str]:
         """Return the components that have any of these states."""
-        return {name for name, state in self.every if state in states}
+        return {name for name, state in self.all_states if state in states}
 
-    def dead_voters(self, group: str) -> tuple[str, ...]:
+    def name_dead_voters(self, group: str) -> tuple[str, ...]:
         """Return placeholder names for a group's voters that have no machine."""
-        count = self.every.count((group, DEAD))
-        return (DEAD,) if count == 1 else tuple(f"{DEAD}-{number + 1}" for number in range(count))
+        count = self.all_states.count((group, DEAD_VOTER))
+        return (DEAD_VOTER,) if count == 1 else tuple(f"{DEAD_VOTER}-{number + 1}" for number in range(count))
 
-    def joined(self, other: Condition) -> Condition:
+    def merge(self, other: ClusterCondition) -> ClusterCondition:
         """Combine two conditions. This one takes precedence for dead voter counts and conflicting etcd states."""
-        keys = {_about(*pair) for pair in self.every}
-        additional = (pair for pair in other.every if _about(*pair) not in keys)
-        merged = Condition.of((*self.down, *other.down), (*self.every, *additional))
+        keys = {_get_conflict_key(*pair) for pair in self.all_states}
+        additional = (pair for pair in other.all_states if _get_conflict_key(*pair) not in keys)
+        merged = ClusterCondition.from_states((*self.down, *other.down), (*self.all_states, *additional))
         return replace(merged, unconfirmed=self.unconfirmed | other.unconfirmed.difference(self.states))
 
 
-def _about(name: str, state: str) -> tuple[str, str]:
+def _get_conflict_key(name: str, state: str) -> tuple[str, str]:
     """Return a key that is equal for mutually exclusive states of a component."""
-    return name, ETCD if state in _OF_ETCD else state
+    return name, ETCD if state in _EXCLUSIVE_ETCD_STATES else state
 
 
-def costs(told: Condition, group: RaftGroup) -> set[str]:
+def find_unavailable_components(condition: ClusterCondition, group: RaftGroup) -> set[str]:
     """Return the components that are down, or whose state costs them their vote in a group."""
-    non_voting = {name for name, state in told.every if group.engine in STATES[state].engines}
-    return {*told.down, *non_voting - {group.name}}
+    non_voting = {name for name, state in condition.all_states if group.engine in IMPAIRMENTS[state].engines}
+    return {*condition.down, *non_voting - {group.name}}
 
 
-def found(findings: Iterable[Finding], topology: Topology) -> Condition:
+def infer_condition_from_findings(
+    findings: Iterable[IncidentFinding], topology: Topology
+) -> ClusterCondition:
     """Return the condition that the unresolved findings imply for the components of a topology."""
-    state_by_fault = {impairment.fault: state for state, impairment in STATES.items() if impairment.alone}
+    state_by_fault = {
+        impairment.fault: state for state, impairment in IMPAIRMENTS.items() if impairment.implied_by_fault
+    }
     state_by_fault |= {FAULTS["lost-log"]: "diskless", FAULTS["vault-ended"]: "no-vault"}
     down = []
     states = {}
-    unresolved = [_placed(finding, topology) for finding in findings if finding.end is None]
+    unresolved = [_assign_to_machine(finding, topology) for finding in findings if finding.end is None]
     for finding in unresolved:
         if finding.component not in topology:
             continue
-        fault = fault_of(finding)
+        fault = get_fault_definition(finding)
         if fault in state_by_fault or finding.state is State.SEALED:  # sealed for any reason
             state = state_by_fault.get(fault, "sealed") if fault else "sealed"
-            states[_about(finding.component, state)] = state
+            states[_get_conflict_key(finding.component, state)] = state
         elif finding.state in (State.DOWN, State.UNREACHABLE):
             down.append(finding.component)
     dead_ids = {member for finding in unresolved for member in finding.dead_voters}
-    dead = [(group.name, DEAD) for group in topology.raft_groups if group.engine == ETCD for _ in dead_ids]
-    condition = Condition.of(down, (*((name, state) for (name, _), state in states.items()), *dead))
-    risky = (finding for finding in unresolved if (fault := fault_of(finding)) and fault.advice.destructive)
+    dead = [
+        (group.name, DEAD_VOTER) for group in topology.raft_groups if group.engine == ETCD for _ in dead_ids
+    ]
+    condition = ClusterCondition.from_states(
+        down, (*((name, state) for (name, _), state in states.items()), *dead)
+    )
+    risky = (
+        finding
+        for finding in unresolved
+        if (fault := get_fault_definition(finding)) and fault.advice.destructive
+    )
     return replace(
         condition, unconfirmed=frozenset(finding.component for finding in risky if not finding.corroborated)
     )
 
 
-def doubts_of(findings: Iterable[Finding], topology: Topology) -> Iterator[str]:
+def list_finding_caveats(findings: Iterable[IncidentFinding], topology: Topology) -> Iterator[str]:
     """Describe the findings that `infer_condition_from_findings` assigned by guessing or left out."""
     command = "`kubectl get pods -A -o wide`"
     for finding in (finding for finding in findings if finding.end is None):
-        if (placed := _placed(finding, topology)) is not finding:
+        if (placed := _assign_to_machine(finding, topology)) is not finding:
             guess = f"assuming {placed.component} from its ordinal"
             yield f"the node of {finding.component} is unknown, {guess}; check with {command}"
         elif finding.fault == "vaults-ended":
@@ -168,70 +183,78 @@ def doubts_of(findings: Iterable[Finding], topology: Topology) -> Iterator[str]:
             )
 
 
-def _placed(one: Finding, topology: Topology) -> Finding:
+def _assign_to_machine(finding: IncidentFinding, topology: Topology) -> IncidentFinding:
     """Assign a sealed or exited Vault pod to a machine by its ordinal. Its vote is lost wherever it really runs."""
-    if one.component in topology or not (one.state is State.SEALED or one.fault == "vault-ended"):
-        return one
+    if finding.component in topology or not (finding.state is State.SEALED or finding.fault == "vault-ended"):
+        return finding
     voters = (name for group in topology.raft_groups if group.engine == VAULT for name in group.voters)
     machine = next(
-        (name for ordinal, name in enumerate(voters) if one.component.endswith(f"-{ordinal}")), None
+        (name for ordinal, name in enumerate(voters) if finding.component.endswith(f"-{ordinal}")), None
     )
-    return replace(one, component=machine) if machine else one
+    return replace(finding, component=machine) if machine else finding
 
 
-def watched(observed: Timeline, topology: Topology) -> Condition:
+def infer_condition_from_recording(observed: Timeline, topology: Topology) -> ClusterCondition:
     """Return the condition of a cluster at the end of a recording.
 
     A Raft group that is not serving is listed as down only if no unavailable voter explains it.
     """
     end = observed.horizon - 1e-6
     down_machines = tuple(
-        machine.name for machine in topology.machines if observed.state_at(machine.name, end) in _AWAY
+        machine.name for machine in topology.machines if observed.state_at(machine.name, end) in _DOWN_STATES
     )
     group_state = observed.state_at("etcd", end)
     etcd_serving = group_state is not None and group_state.serving
     idle_states = (State.DOWN, State.UNREACHABLE, State.DEGRADED, *[State.NO_LEADER] * etcd_serving)
-    etcd_states = dict.fromkeys(_left(observed, topology, "etcd", idle_states), "idle-etcd")
+    etcd_states = dict.fromkeys(
+        _find_machines_ending_in(observed, topology, "etcd", idle_states), "idle-etcd"
+    )
     restarted = {
         event.component
         for event in observed.events
-        if event.kind == "etcd-back" and event.time > end - LOOP_S
+        if event.kind == "etcd-back" and event.time > end - RESTART_LOOP_S
     }
     etcd_states |= dict.fromkeys(
-        (*away_at_the_end(observed, "etcd"), *sorted(restarted & {*etcd_states})), "no-etcd"
+        (*find_still_down(observed, "etcd"), *sorted(restarted & {*etcd_states})), "no-etcd"
     )
-    without_pod = _left(observed, topology, "vault", (State.DOWN, State.UNREACHABLE))
+    without_pod = _find_machines_ending_in(observed, topology, "vault", (State.DOWN, State.UNREACHABLE))
     for state, end_event in (("learner", "voter"), ("removed", "member")):
-        etcd_states |= dict.fromkeys(so_at_the_end(observed, state, end_event), state)
+        etcd_states |= dict.fromkeys(find_unresolved(observed, state, end_event), state)
     kinds = [event.kind for event in observed.events]
     states = (
-        *((name, "nospace") for name in so_at_the_end(observed, "alarm", "disarm")),
-        *[("etcd", DEAD)] * (kinds.count("dead-voter") - kinds.count("live-voters")),
+        *((name, "nospace") for name in find_unresolved(observed, "alarm", "disarm")),
+        *[("etcd", DEAD_VOTER)] * (kinds.count("dead-voter") - kinds.count("live-voters")),
         *etcd_states.items(),
-        *((name, "sealed") for name in sealed_at_the_end(observed) if name not in without_pod),
+        *((name, "sealed") for name in find_still_sealed(observed) if name not in without_pod),
         *((name, "no-vault") for name in without_pod),
-        *((name, "no-kubelet") for name in away_at_the_end(observed, "kubelet")),
+        *((name, "no-kubelet") for name in find_still_down(observed, "kubelet")),
     )
     # A learner or removed member stays a non-voter while its machine is down.
-    applicable = ((name, state) for name, state in states if name not in down_machines or state in _NO_VOTERS)
-    condition = Condition.of(down_machines, applicable)
+    applicable = (
+        (name, state) for name, state in states if name not in down_machines or state in _NON_VOTER_STATES
+    )
+    condition = ClusterCondition.from_states(down_machines, applicable)
     down_groups = tuple(
         group.name
         for group in topology.raft_groups
         if (group_state := observed.state_at(group.name, end)) is not None
         and not group_state.serving
-        and costs(condition, group).isdisjoint(group.voters)
+        and find_unavailable_components(condition, group).isdisjoint(group.voters)
         and group.name not in condition.states
     )
     return replace(condition, down=(*down_machines, *down_groups))
 
 
-def _left(observed: Timeline, topology: Topology, sort: Sort, states: Collection[State]) -> list[str]:
+def _find_machines_ending_in(
+    observed: Timeline, topology: Topology, service: PartKind, states: Collection[State]
+) -> list[str]:
     """Return the machines whose service ended the recording in one of `states`, for longer than one lost probe."""
     names = []
     for machine in topology.machines:
         intervals = [
-            interval for interval in observed.parts if interval.component == Part.of(sort, machine.name).name
+            interval
+            for interval in observed.parts
+            if interval.component == ClusterPart.create(service, machine.name).name
         ]
         trailing = list(takewhile(lambda interval: interval.state in states, reversed(intervals)))
         if (
@@ -243,52 +266,60 @@ def _left(observed: Timeline, topology: Topology, sort: Sort, states: Collection
     return names
 
 
-def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, Any], ...], tuple[Advice, ...]]:
+def advise_on_condition(
+    condition: ClusterCondition, topology: Topology
+) -> tuple[tuple[dict[str, Any], ...], tuple[Advice, ...]]:
     """Return the advice for each impaired component, and the advice for each Raft group."""
-    groups = tuple(_of_group(told, topology, group) for group in topology.raft_groups)
+    groups = tuple(_advise_on_group(condition, topology, group) for group in topology.raft_groups)
     etcd_down = any(
         not group_advice.now.serving for group_advice in groups if group_advice.now.group.engine == ETCD
     )
     component_advice = []
-    for name, state in dict.fromkeys(told.every):
-        advice = advice_for(STATES[state].fault, name, topology, confirmed=name not in told.unconfirmed)
-        if etcd_down and state in _NEED_A_QUORUM:
+    for name, state in dict.fromkeys(condition.all_states):
+        advice = build_fault_advice(
+            IMPAIRMENTS[state].fault, name, topology, confirmed=name not in condition.unconfirmed
+        )
+        if etcd_down and state in _STATES_NEEDING_QUORUM:
             advice["do"] = f"only when etcd has a quorum again: {advice['do']}"
         component_advice.append(advice)
     return tuple(component_advice), groups
 
 
-def to_wake(told: Condition, topology: Topology, groups: Iterable[Advice]) -> tuple[Wake, ...]:
+def find_responders(
+    condition: ClusterCondition, topology: Topology, groups: Iterable[Advice]
+) -> tuple[Escalation, ...]:
     """Return the people to page. `groups` is the Raft group advice from `advise_on_condition`."""
-    impaired = sorted({name for name, state in told.every if state != "sealed"})
-    return whom_to_wake(topology, groups, down=told.down, sealed=told.that_are("sealed"), unwell=impaired)
+    impaired = sorted({name for name, state in condition.all_states if state != "sealed"})
+    return list_escalations(
+        topology, groups, down=condition.down, sealed=condition.get_components_in("sealed"), unwell=impaired
+    )
 
 
-def _of_group(told: Condition, topology: Topology, group: RaftGroup) -> Advice:
+def _advise_on_group(condition: ClusterCondition, topology: Topology, group: RaftGroup) -> Advice:
     # Non-voters do not count towards quorum: the last voter of three forms a group of one, which serves.
-    non_voters = told.that_are(*_NO_VOTERS) if group.engine == ETCD else set()
+    non_voters = condition.get_components_in(*_NON_VOTER_STATES) if group.engine == ETCD else set()
     voters = tuple(name for name in group.voters if name not in non_voters) or group.voters
-    dead = told.dead_voters(group.name)
+    dead = condition.name_dead_voters(group.name)
     for name in dead:
         topology = topology.with_component(replace(topology.machine(voters[0]), name=name, address=""))
     topology = topology.with_component(replace(group, voters=(*voters, *dead)))
     advice = next(
         candidate
-        for candidate in advise(topology, {*costs(told, group), *dead})
+        for candidate in advise(topology, {*find_unavailable_components(condition, group), *dead})
         if candidate.group == group.name
     )
-    permanently_lost = {*told.that_are("diskless"), *dead}
+    permanently_lost = {*condition.get_components_in("diskless"), *dead}
 
-    def is_applicable(action: Action) -> bool:
+    def is_applicable(action: RecoveryAction) -> bool:
         """Exclude bringing back a running machine or lost data. Impaired states get their own advice."""
         if action.kind == "rebuild":
             unavailable = permanently_lost | {
-                name for name, cause in advice.now.lost.items() if cause in told.down
+                name for name, cause in advice.now.lost.items() if cause in condition.down
             }
             return len(set(advice.now.group.voters) - unavailable) < advice.now.group.quorum
         if action.kind == "bring-back" and action.component in permanently_lost:
             return False
-        return action.component in told.down or advice.now.lost.get(action.component) in told.down
+        return action.component in condition.down or advice.now.lost.get(action.component) in condition.down
 
-    full = group.engine == ETCD and bool(told.that_are("nospace"))
+    full = group.engine == ETCD and bool(condition.get_components_in("nospace"))
     return replace(advice, actions=tuple(filter(is_applicable, advice.actions)), full=full)

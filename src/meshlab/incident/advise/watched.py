@@ -5,75 +5,90 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from meshlab.incident.advise.actions import advice_for, command_for
+from meshlab.incident.advise.actions import build_fault_advice, build_fault_check_command
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.interface import cited_line
+from meshlab.incident.detect.interface import serialize_citation
 from meshlab.incident.rank.ranking import MOST_PROOF, SURE
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named
 from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.rank.watched import kinds_of, word_of
-from meshlab.incident.store.events import rfc3339
+from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import Interval, Timeline, Topology
 
 
-def document(found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
+def serialize_explanation(explanation: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
     """Return the ranked causes for JSON, each with the samples that support and contradict it."""
-    causes = [_cause(cause, found, observed, topology) for cause in found.causes if cause.fault]
-    causes += [_named(cause, observed) for cause in found.named]
+    causes = [
+        _serialize_simulated_cause(cause, explanation, observed, topology)
+        for cause in explanation.causes
+        if cause.fault
+    ]
+    causes += [_serialize_logged_cause(cause, observed) for cause in explanation.named]
     causes.sort(key=lambda cause: -cause["probability"])
-    best = causes[0] if causes and (found.known or found.first_named) else None
+    best = causes[0] if causes and (explanation.known or explanation.first_named) else None
     fault, component = (FAULTS[best["kind"]], best["components"][0]) if best else (None, "")
     return {
         "causes": causes,
-        "none_of_these": found.none_of_these,
-        "nothing_failed": sum(cause.probability for cause in found.causes if cause.fault is None),
-        "decide_by": _deciding(causes, topology) if best else [],
-        "advice": [advice_for(fault, component, topology)] if fault else [],
-        "quiet": found.first_deviation is None and not found.named,
+        "none_of_these": explanation.none_of_these,
+        "nothing_failed": sum(cause.probability for cause in explanation.causes if cause.fault is None),
+        "decide_by": _suggest_deciding_checks(causes, topology) if best else [],
+        "advice": [build_fault_advice(fault, component, topology)] if fault else [],
+        "quiet": explanation.first_deviation is None and not explanation.named,
     }
 
 
-def _deciding(causes: Sequence[dict[str, Any]], topology: Topology) -> list[dict[str, Any]]:
+def _suggest_deciding_checks(causes: Sequence[dict[str, Any]], topology: Topology) -> list[dict[str, Any]]:
     """Return commands that distinguish the top cause from a look-alike, or from the runner-up if it is uncertain."""
     best, *others = causes
     alike = [rival for rival in candidates(topology) if rival.name in best["alike"][:1]]
     rivals = [(rival.name, word_of(rival, topology), rival.components[0]) for rival in alike]
     if best["probability"] < SURE:
         rivals += [(rival["name"], rival["kind"], rival["components"][0]) for rival in others[:1]]
-    best_command = command_for(FAULTS[best["kind"]], best["components"][0], topology)
+    best_command = build_fault_check_command(FAULTS[best["kind"]], best["components"][0], topology)
     return [
         {
             "between": [best["name"], name],
             "command": "; ".join(
-                dict.fromkeys((best_command, command_for(FAULTS[kind], component, topology)))
+                dict.fromkeys((best_command, build_fault_check_command(FAULTS[kind], component, topology)))
             ),
         }
         for name, kind, component in rivals
     ]
 
 
-def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
+def _serialize_simulated_cause(
+    cause: Cause, explanation: Explanation, observed: Timeline, topology: Topology
+) -> dict[str, Any]:
     """Serialize a simulated fault. If a log names its reason, that becomes the cause and the fault its effect."""
     kinds = kinds_of(cause, topology)
-    explained = [deviation for deviation in found.deviations if cause.why.tells(deviation)]
+    explained = [deviation for deviation in explanation.deviations if cause.why.tells(deviation)]
     entry = {
         **cause.to_dict(),
         "kind": kinds[0],
         "kinds": kinds,
-        "at": _instant(cause.fault.at if cause.fault else None, observed),
-        "chain": _chain(
-            cause, kinds, [deviation for deviation in explained if observed.of(deviation.component)], topology
+        "at": _format_timestamp(cause.fault.at if cause.fault else None, observed),
+        "chain": _build_causal_chain(
+            cause,
+            kinds,
+            [deviation for deviation in explained if observed.get_intervals(deviation.component)],
+            topology,
         ),
-        "for": _lines(explained),
+        "for": _cite_deviations(explained),
         "against": [
-            *(cited_line(location, other.text) for other in found.beside for location in other.proof[:1]),
-            *_lines(deviation for deviation in found.deviations if deviation not in explained),
+            *(
+                serialize_citation(location, other.text)
+                for other in explanation.beside
+                for location in other.proof[:1]
+            ),
+            *_cite_deviations(
+                deviation for deviation in explanation.deviations if deviation not in explained
+            ),
         ],
     }
     if cause.behind is None:
         return entry
-    reason = _named(cause.behind, observed)
+    reason = _serialize_logged_cause(cause.behind, observed)
     first, *rest = entry["chain"]
     return entry | {
         **{key: reason[key] for key in ("kind", "name")},
@@ -84,32 +99,32 @@ def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topol
     }
 
 
-def _named(one: Named, observed: Timeline) -> dict[str, Any]:
-    chain = [{"kind": one.kind, "components": list(one.components), "caused_by": None}]
+def _serialize_logged_cause(cause: Named, observed: Timeline) -> dict[str, Any]:
+    chain = [{"kind": cause.kind, "components": list(cause.components), "caused_by": None}]
     chain += [
-        {"kind": kind, "components": component.split("--"), "caused_by": one.kind}
-        for kind, component in one.follows
+        {"kind": kind, "components": component.split("--"), "caused_by": cause.kind}
+        for kind, component in cause.follows
     ]
     return {
-        "kind": one.kind,
-        "kinds": [one.kind],
-        "name": one.name,
-        "components": list(one.components),
-        "probability": one.probability,
-        "at": _instant(one.at, observed),
+        "kind": cause.kind,
+        "kinds": [cause.kind],
+        "name": cause.name,
+        "components": list(cause.components),
+        "probability": cause.probability,
+        "at": _format_timestamp(cause.at, observed),
         "chain": chain,
-        "for": [cited_line(location, one.text) for location in one.proof[:MOST_PROOF]],
+        "for": [serialize_citation(location, cause.text) for location in cause.proof[:MOST_PROOF]],
         "against": [],
         "alike": [],
     }
 
 
-def _instant(time: float | None, observed: Timeline) -> str | None:
-    return None if time is None or observed.epoch is None else rfc3339(observed.epoch + time)
+def _format_timestamp(time: float | None, observed: Timeline) -> str | None:
+    return None if time is None or observed.epoch is None else format_rfc3339(observed.epoch + time)
 
 
-def _chain(
-    cause: Cause, kinds: Sequence[str], told: Sequence[Interval], topology: Topology
+def _build_causal_chain(
+    cause: Cause, kinds: Sequence[str], explained: Sequence[Interval], topology: Topology
 ) -> list[dict[str, Any]]:
     """Return the faults and the effects of each.
 
@@ -127,7 +142,7 @@ def _chain(
         for index, (part, kind) in enumerate(zip(parts, kinds, strict=True))
     ]
     effects: dict[tuple[str, str], str] = {}
-    for deviation in told:
+    for deviation in explained:
         if deviation.component not in cause.components:
             cause_kind = next(
                 (kind for part, kind in zip(parts, kinds, strict=True) if part.why.tells(deviation)),
@@ -140,10 +155,10 @@ def _chain(
     ]
 
 
-def _lines(deviations: Iterable[Interval]) -> list[dict[str, Any]]:
+def _cite_deviations(deviations: Iterable[Interval]) -> list[dict[str, Any]]:
     """Cite the first sample of each deviation."""
     return [
-        cited_line(
+        serialize_citation(
             location,
             f"{deviation.component} {deviation.state}" + (f": {deviation.cause}" if deviation.cause else ""),
         )

@@ -6,22 +6,22 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-CAUSE = 0.9
-LIKELY = 0.5
-SIGN = 0.1
-PRIORS = {"cause": CAUSE, "intermediate": LIKELY, "symptom": SIGN}
+CAUSE_PRIOR = 0.9
+INTERMEDIATE_PRIOR = 0.5
+SYMPTOM_PRIOR = 0.1
+PRIORS = {"cause": CAUSE_PRIOR, "intermediate": INTERMEDIATE_PRIOR, "symptom": SYMPTOM_PRIOR}
 """The estimated probability, by role, that a fault is the root cause. It orders faults with equal evidence."""
 SEVERITIES = ("critical", "major", "minor")
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
 BURST_GAP_S = 600.0
 """Silence that ends a burst: twice the longest back-off of the kubelet."""
-VARIABLE = re.compile(r"(?<![{%$])\{([a-z_][a-z_0-9]*)\}")
+VARIABLE_PATTERN = re.compile(r"(?<![{%$])\{([a-z_][a-z_0-9]*)\}")
 """A variable in a template. JSONPath, Go templates and shell variables are left alone."""
 
 
-def fill(template: str, values: Mapping[str, str]) -> str:
+def fill_template(template: str, values: Mapping[str, str]) -> str:
     """Substitute the variables of a template. Values are never expanded again."""
-    return VARIABLE.sub(lambda match: values.get(match[1], match[0]), template)
+    return VARIABLE_PATTERN.sub(lambda match: values.get(match[1], match[0]), template)
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class Signature:
 
 
 @dataclass(frozen=True)
-class Advice:
+class FaultAdvice:
     """The recommended action, its reason and the actions to avoid. `destructive` erases data or retires hardware."""
 
     do: str
@@ -81,7 +81,7 @@ class Injection:
 
 
 @dataclass(frozen=True)
-class Fault:
+class FaultDefinition:
     """One diagnosis: how it is detected, what follows from it, what to do, and how it is reproduced."""
 
     id: str
@@ -96,7 +96,7 @@ class Fault:
     leads_to: tuple[str, ...] = ()
     explained_by: tuple[str, ...] = ()
     check: tuple[str, ...] = ()
-    advice: Advice = Advice("read the quoted line and the lines before it")
+    advice: FaultAdvice = FaultAdvice("read the quoted line and the lines before it")
     signatures: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     recovery: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     confirmation: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
@@ -123,6 +123,6 @@ class Fault:
             title = title.replace("{program} on {component}", "{component}")
         elif program and "{program}" not in title:
             title = title.replace("{component}", "{program} on {component}")
-        return fill(
+        return fill_template(
             title, {"component": " and ".join(component.split("--")), "program": program or "a process"}
         )

@@ -19,7 +19,7 @@ _PROBE_CPU_S = 0.05
 """An ordinary pattern scans the probe in under a millisecond."""
 
 
-def _options(*, capture: bool) -> Any:
+def _build_options(*, capture: bool) -> Any:
     options = re2.Options()
     options.encoding = re2.Options.Encoding.LATIN1  # logs need not be valid UTF-8
     options.case_sensitive = options.log_errors = False
@@ -29,17 +29,19 @@ def _options(*, capture: bool) -> Any:
     return options
 
 
-def encoded(text: str) -> bytes:
+def encode_text(text: str) -> bytes:
     """Return a text as the bytes that patterns match."""
     return text.encode("utf-8", "replace")
 
 
 @lru_cache(4_096)
-def compiled(pattern: str) -> Any:
+def compile_pattern(pattern: str) -> Any:
     """Compile a pattern. Raises ValueError if it is invalid, too large, or matches every line."""
     try:
-        result = re2.compile(encoded(f"(?m){pattern}"), _options(capture=True))
-        any_of([pattern])  # an unclosed \Q is valid alone, but would swallow the patterns after it
+        result = re2.compile(encode_text(f"(?m){pattern}"), _build_options(capture=True))
+        compile_alternation(
+            [pattern]
+        )  # an unclosed \Q is valid alone, but would swallow the patterns after it
     except re2.error as error:
         reason = error.args[0]
         reason = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
@@ -53,9 +55,9 @@ def compiled(pattern: str) -> Any:
 
 def check_cost(pattern: str) -> None:
     """Raise ValueError for a pattern like ``[a-m].{300}x``: linear, but at seconds per megabyte."""
-    probe = _probe()
+    probe = _generate_probe_text()
     for _ in range(2):  # one slow measurement may be noise
-        expression = pattern_set([pattern])
+        expression = compile_set([pattern])
         start = time.thread_time()
         expression.Match(probe)
         if time.thread_time() - start < _PROBE_CPU_S:
@@ -64,48 +66,56 @@ def check_cost(pattern: str) -> None:
 
 
 @lru_cache(1)
-def _probe() -> bytes:
+def _generate_probe_text() -> bytes:
     return bytes(random.Random(0).choices(b'abcdefghijklmnopqrstuvwxyz0123456789  ":./=-', k=_PROBE_BYTES))
 
 
-def any_of(patterns: Iterable[str]) -> Any:
+def compile_alternation(patterns: Iterable[str]) -> Any:
     """Compile one expression that matches wherever any of the patterns does."""
-    return re2.compile(encoded("|".join(f"(?m:{pattern})" for pattern in patterns)), _options(capture=False))
+    return re2.compile(
+        encode_text("|".join(f"(?m:{pattern})" for pattern in patterns)), _build_options(capture=False)
+    )
 
 
-def pattern_set(patterns: Iterable[str]) -> Any:
+def compile_set(patterns: Iterable[str]) -> Any:
     """Compile a set whose ``Match`` returns the indexes of all matching patterns in one pass."""
-    result = re2.Set.SearchSet(_options(capture=False))
+    result = re2.Set.SearchSet(_build_options(capture=False))
     for pattern in patterns:
-        result.Add(encoded(f"(?m){pattern}"))
+        result.Add(encode_text(f"(?m){pattern}"))
     result.Compile()
     return result
 
 
-def required(signature: Signature) -> list[str]:
+def get_required_patterns(signature: Signature) -> list[str]:
     """Return the patterns that a record must contain."""
     return [pattern for pattern in (signature.operation, signature.error) if pattern]
 
 
 def matches_text(signature: Signature, text: bytes) -> bool:
     """Return whether a text satisfies the patterns of a signature."""
-    return all(compiled(pattern).search(text) for pattern in required(signature)) and not (
-        signature.unless and compiled(signature.unless).search(text)
-    )
+    return all(
+        compile_pattern(pattern).search(text) for pattern in get_required_patterns(signature)
+    ) and not (signature.unless and compile_pattern(signature.unless).search(text))
 
 
-def group_names(signature: Signature) -> set[str]:
+def get_group_names(signature: Signature) -> set[str]:
     """Return the names of a signature's capture groups."""
-    return {_text(name) for pattern in required(signature) for name in compiled(pattern).groupindex}
+    return {
+        _decode(name)
+        for pattern in get_required_patterns(signature)
+        for name in compile_pattern(pattern).groupindex
+    }
 
 
-def captures(signature: Signature, text: bytes) -> dict[str, str]:
+def extract_captures(signature: Signature, text: bytes) -> dict[str, str]:
     """Return the named groups that a signature captures in a text."""
     matches = (
-        compiled(pattern).search(text) for pattern in required(signature) if compiled(pattern).groupindex
+        compile_pattern(pattern).search(text)
+        for pattern in get_required_patterns(signature)
+        if compile_pattern(pattern).groupindex
     )
     return {
-        _text(name): _text(value)
+        _decode(name): _decode(value)
         for match in matches
         if match
         for name, value in match.groupdict().items()
@@ -113,5 +123,5 @@ def captures(signature: Signature, text: bytes) -> dict[str, str]:
     }
 
 
-def _text(value: bytes | str) -> str:
+def _decode(value: bytes | str) -> str:
     return value.decode("utf-8", "replace") if isinstance(value, bytes) else value

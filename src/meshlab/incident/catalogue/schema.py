@@ -15,18 +15,18 @@ from meshlab.incident.catalogue.interface import (
     LEVELS,
     PRIORS,
     SEVERITIES,
-    VARIABLE,
-    Advice,
-    Fault,
+    VARIABLE_PATTERN,
+    FaultAdvice,
+    FaultDefinition,
     InjectedLog,
     Injection,
     Signature,
 )
 from meshlab.model.errors import Problem
 from meshlab.model.parsing import parse_yaml, read_text
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 
-_ID = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
+_ID_PATTERN = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _CHOICES = {
     "role": (*PRIORS, "harmless"),
     "severity": SEVERITIES,
@@ -34,7 +34,7 @@ _CHOICES = {
     "state": ("degraded", "down", "unreachable", "sealed", "syncing", "none"),
     "level": LEVELS,
 }
-_NESTED = {"Advice": Advice, "Injection": Injection, "InjectedLog | None": InjectedLog}
+_NESTED_TYPES = {"Advice": FaultAdvice, "Injection": Injection, "InjectedLog | None": InjectedLog}
 _SIGNATURE_LISTS = ("signatures", "recovery", "confirmation")
 _COMMAND_VARIABLES = ("node", "address", "pod", "namespace", "host", "port")
 
@@ -46,16 +46,16 @@ class RuleReader:
         self.file = file
         self.document = document
         self.problems: list[Problem] = []
-        self.faults: dict[str, Fault] = {}
+        self.faults: dict[str, FaultDefinition] = {}
         if not isinstance(document, dict) or not document:
             self.report(None, "", "expected a map from fault ids to rules", "see docs/faults.md")
             return
         for name in document:
-            if not _ID.fullmatch(name):
+            if not _ID_PATTERN.fullmatch(name):
                 self.report(
                     document, name, f"invalid id {name[:70]!r}", "use lower-case letters, digits and '-'"
                 )
-            elif fault := self._build(Fault, document, name, id=name, group=group):
+            elif fault := self._build(FaultDefinition, document, name, id=name, group=group):
                 self.faults[name] = replace(fault, kind=fault.kind or name)
 
     @classmethod
@@ -68,13 +68,15 @@ class RuleReader:
         line, column = getattr(parent, "places", {}).get(key, (1, 1))
         self.problems.append(Problem(self.file, line, column, message, hint))
 
-    def _unknown(self, parent: Any, key: str, what: str, name: str, known: Collection[str]) -> None:
-        suggestions = near_names(name, known)
+    def _report_unknown(
+        self, parent: Any, key: str, category: str, name: str, known: Collection[str]
+    ) -> None:
+        suggestions = suggest_names(name, known)
         listed = f"use one of: {', '.join(sorted(known))}" if len(known) < 25 else "see docs/faults.md"
         self.report(
             parent,
             key,
-            f"unknown {what} {name[:70]!r}",
+            f"unknown {category} {name[:70]!r}",
             f"did you mean {suggestions[0]!r}?" if suggestions else listed,
         )
 
@@ -90,18 +92,18 @@ class RuleReader:
             return None
         for name in node:
             if name in field_by_key:
-                values[field_by_key[name].name] = self._value(str(field_by_key[name].type), node, name)
+                values[field_by_key[name].name] = self._parse_value(str(field_by_key[name].type), node, name)
             else:
-                self._unknown(node, name, "key", name, field_by_key)
+                self._report_unknown(node, name, "key", name, field_by_key)
         for name, field in field_by_key.items():
             if field.default is MISSING and not node.get(name):
                 self.report(parent, key, f"{name!r} is required")
         return cls(**values) if len(self.problems) == problem_count else None
 
-    def _value(self, annotation: str, node: Any, key: str) -> Any:
+    def _parse_value(self, annotation: str, node: Any, key: str) -> Any:
         value = node[key]
-        if annotation in _NESTED:
-            return self._build(_NESTED[annotation], node, key)
+        if annotation in _NESTED_TYPES:
+            return self._build(_NESTED_TYPES[annotation], node, key)
         if key in _SIGNATURE_LISTS:
             if isinstance(value, list):
                 return tuple(self._build(Signature, value, index) for index in range(len(value)))
@@ -117,7 +119,7 @@ class RuleReader:
             if not all(isinstance(item, str) for item in items):
                 self.report(node, key, f"{key!r} must be text", "put it in single quotes")
             elif key in _CHOICES and value not in _CHOICES[key]:
-                self._unknown(node, key, key, value, _CHOICES[key])
+                self._report_unknown(node, key, key, value, _CHOICES[key])
             return value if annotation == "str" else tuple(items)
         return value
 
@@ -135,22 +137,22 @@ class RuleReader:
                 self._verify_templates(fault, node)
             for key, others in (("leads-to", fault.leads_to), ("explained-by", fault.explained_by)):
                 for other in (other for other in others if other not in known):
-                    self._unknown(node, key, "fault or kind", other, known)
+                    self._report_unknown(node, key, "fault or kind", other, known)
 
     def _verify_signature(
         self, signature: Signature, parent: Any, index: int, events: Collection[str]
     ) -> None:
         node = parent[index]
         problem_count = len(self.problems)
-        if not (patterns.required(signature) or signature.event):
+        if not (patterns.get_required_patterns(signature) or signature.event):
             self.report(parent, index, "a signature needs 'error', 'operation' or 'event'")
         if not signature.matches:
             self.report(parent, index, "a signature needs an example", "add a log line under 'matches'")
         for event in (event for event in signature.event if event not in events):
-            self._unknown(node, "event", "event", event, events)
+            self._report_unknown(node, "event", "event", event, events)
         for key in (key for key in ("operation", "error", "unless") if node.get(key)):
             try:
-                patterns.compiled(node[key])
+                patterns.compile_pattern(node[key])
                 patterns.check_cost(node[key])
             except ValueError as error:
                 hint = "use RE2 syntax, without lookaround, backreferences or long counted repeats"
@@ -160,7 +162,7 @@ class RuleReader:
         # Whether a line is an `event` depends on its parser, so its text alone cannot exclude it.
         for key in ("matches",) if signature.event else ("matches", "ignores"):
             for number, example in enumerate(getattr(signature, key)):
-                matched = patterns.matches_text(signature, patterns.encoded(example))
+                matched = patterns.matches_text(signature, patterns.encode_text(example))
                 if matched != (key == "matches"):
                     message = (
                         f"the signature {'matches' if matched else 'does not match'} this {key!r} example"
@@ -170,31 +172,31 @@ class RuleReader:
                     else:
                         self.report(node, key, message)
 
-    def _verify_templates(self, fault: Fault, node: Any) -> None:
+    def _verify_templates(self, fault: FaultDefinition, node: Any) -> None:
         advice = node.get("advice", {})
         for parent, key in (
             (node, "title"),
             *((advice, key) for key in ("do", "why", "never", "destructive")),
         ):
             allowed = ["component", "program"] if key == "title" else ["component"]
-            for name in sorted(set(VARIABLE.findall(parent.get(key, ""))).difference(allowed)):
-                self._unknown(parent, key, "variable", name, allowed)
-        variables = set(_COMMAND_VARIABLES).union(*map(patterns.group_names, fault.signatures))
+            for name in sorted(set(VARIABLE_PATTERN.findall(parent.get(key, ""))).difference(allowed)):
+                self._report_unknown(parent, key, "variable", name, allowed)
+        variables = set(_COMMAND_VARIABLES).union(*map(patterns.get_group_names, fault.signatures))
         for parent, key, commands in (
             (node, "check", fault.check),
             (advice, "commands", fault.advice.commands),
             (advice, "destructive-commands", fault.advice.destructive_commands),
         ):
             for command in commands:
-                for name in sorted(set(VARIABLE.findall(command)) - variables):
-                    self._unknown(parent, key, "variable", name, variables)
+                for name in sorted(set(VARIABLE_PATTERN.findall(command)) - variables):
+                    self._report_unknown(parent, key, "variable", name, variables)
                 try:
                     shlex.split(command)
                 except ValueError as error:
                     self.report(parent, key, f"invalid shell command: {error}")
 
 
-def fault_to_dict(fault: Fault) -> dict[str, Any]:
+def fault_to_dict(fault: FaultDefinition) -> dict[str, Any]:
     """Return the fields of a fault that ranking and advice need, in rule file format."""
     data = asdict(
         fault,
@@ -206,7 +208,7 @@ def fault_to_dict(fault: Fault) -> dict[str, Any]:
     return {fault.id: {key: value for key, value in data.items() if key not in omitted}}
 
 
-def fault_from_dict(data: Mapping[str, Any]) -> Fault:
+def fault_from_dict(data: Mapping[str, Any]) -> FaultDefinition:
     """Return the fault that `fault_to_dict` wrote. Raises ValueError if the data is damaged."""
     reader = RuleReader("", data)
     if reader.problems:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.incident.catalogue import patterns
-from meshlab.incident.catalogue.interface import LEVELS, PRIORS, Fault, Signature
+from meshlab.incident.catalogue.interface import LEVELS, PRIORS, FaultDefinition, Signature
 from meshlab.incident.catalogue.schema import RuleReader
 from meshlab.incident.parse.kinds import KINDS
 from meshlab.model.errors import InputError, Problem
@@ -25,7 +25,7 @@ MAX_SIGNATURES = 500
 class Matcher:
     """A signature with its fault. `role` is ``fault``, ``harmless``, ``recovery`` or ``confirmation``."""
 
-    fault: Fault
+    fault: FaultDefinition
     signature: Signature
     role: str
 
@@ -49,10 +49,10 @@ class Matcher:
 class Catalogue:
     """Faults and harmless messages, with their signatures compiled on first use."""
 
-    def __init__(self, entries: Mapping[str, Fault]) -> None:
+    def __init__(self, entries: Mapping[str, FaultDefinition]) -> None:
         self.entries = dict(entries)
         self.faults = {name: fault for name, fault in entries.items() if fault.role != "harmless"}
-        self.matchers = sorted(_matchers(entries.values()), key=_precedence)
+        self.matchers = sorted(_build_matchers(entries.values()), key=_get_precedence)
         self.events = sorted({event for matcher in self.matchers for event in matcher.signature.event})
 
     @cached_property
@@ -60,8 +60,10 @@ class Catalogue:
         """Expressions that find candidate lines. User patterns are separate, so they cannot slow built-in ones."""
         groups: dict[bool, list[str]] = {}
         for matcher in (matcher for matcher in self.matchers if not matcher.signature.event):
-            groups.setdefault(bool(matcher.fault.group), []).append(patterns.required(matcher.signature)[0])
-        return [patterns.any_of(dict.fromkeys(group)) for group in groups.values()]
+            groups.setdefault(bool(matcher.fault.group), []).append(
+                patterns.get_required_patterns(matcher.signature)[0]
+            )
+        return [patterns.compile_alternation(dict.fromkeys(group)) for group in groups.values()]
 
     @cached_property
     def _patterns(self) -> list[str]:
@@ -76,28 +78,30 @@ class Catalogue:
         )
 
     @cached_property
-    def _set(self) -> Any:
-        return patterns.pattern_set(self._patterns)
+    def _pattern_set(self) -> Any:
+        return patterns.compile_set(self._patterns)
 
     @cached_property
-    def _by_hits(self) -> dict[tuple[frozenset[int], str], list[Matcher]]:
+    def _matchers_by_hits(self) -> dict[tuple[frozenset[int], str], list[Matcher]]:
         return {}
 
     def classify(
         self, text: bytes, program: str = "", event: str = "", level: str = "", file: str = ""
     ) -> list[Matcher]:
         """Return the best fault or harmless matcher for a record, and any recovery or confirmation matchers."""
-        key = frozenset(self._set.Match(text) or ()), event
-        if key not in self._by_hits:
+        key = frozenset(self._pattern_set.Match(text) or ()), event
+        if key not in self._matchers_by_hits:
             hits = {self._patterns[index] for index in key[0]}
-            self._by_hits[key] = [
+            self._matchers_by_hits[key] = [
                 matcher
                 for matcher in self.matchers
-                if hits.issuperset(patterns.required(matcher.signature))
+                if hits.issuperset(patterns.get_required_patterns(matcher.signature))
                 and matcher.signature.unless not in hits
                 if not matcher.signature.event or event in matcher.signature.event
             ]
-        accepted = [matcher for matcher in self._by_hits[key] if matcher.accepts(program, event, level, file)]
+        accepted = [
+            matcher for matcher in self._matchers_by_hits[key] if matcher.accepts(program, event, level, file)
+        ]
         primary = [matcher for matcher in accepted if matcher.role in ("fault", "harmless")]
         if primary and primary[0].role == "harmless":
             return primary[:1]
@@ -105,10 +109,12 @@ class Catalogue:
 
     def is_harmless(self, text: str, program: str = "") -> bool:
         """Return whether a line is a known harmless message."""
-        return any(matcher.role == "harmless" for matcher in self.classify(patterns.encoded(text), program))
+        return any(
+            matcher.role == "harmless" for matcher in self.classify(patterns.encode_text(text), program)
+        )
 
 
-def _matchers(entries: Iterable[Fault]) -> Iterator[Matcher]:
+def _build_matchers(entries: Iterable[FaultDefinition]) -> Iterator[Matcher]:
     for fault in entries:
         role = "harmless" if fault.role == "harmless" else "fault"
         yield from (Matcher(fault, signature, role) for signature in fault.signatures)
@@ -116,19 +122,19 @@ def _matchers(entries: Iterable[Fault]) -> Iterator[Matcher]:
         yield from (Matcher(fault, signature, "confirmation") for signature in fault.confirmation)
 
 
-def _precedence(one: Matcher) -> tuple[bool, bool, float]:
+def _get_precedence(matcher: Matcher) -> tuple[bool, bool, float]:
     """Sort fallbacks last and user rules first; then harmless lines, causes and symptoms."""
-    return one.signature.fallback, bool(one.fault.group), -PRIORS.get(one.fault.role, 1.0)
+    return matcher.signature.fallback, bool(matcher.fault.group), -PRIORS.get(matcher.fault.role, 1.0)
 
 
-def _built_in() -> Catalogue:
+def _load_built_in() -> Catalogue:
     readers = [RuleReader.read(data_file(f"faults/{group}.yaml"), group) for group in GROUPS]
     if problems := [problem for reader in readers for problem in reader.problems]:
         raise InputError(problems)
     return Catalogue({name: fault for reader in readers for name, fault in reader.faults.items()})
 
 
-BUILT_IN = _built_in()
+BUILT_IN = _load_built_in()
 FAULTS = BUILT_IN.faults
 """The built-in faults by id. For a finding use `get_fault_definition`, which also covers user rules."""
 SIMULATED_AS = {
@@ -160,13 +166,13 @@ def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Ca
         return BUILT_IN
     readers: list[RuleReader] = []
     problems: list[Problem] = []
-    for file in dict.fromkeys(file for path in paths for file in _rule_files(Path(path).expanduser())):
+    for file in dict.fromkeys(file for path in paths for file in _list_rule_files(Path(path).expanduser())):
         try:
             readers.append(RuleReader.read(file))
         except InputError as error:
             problems += error.problems
     added = {name: fault for reader in readers for name, fault in reader.faults.items()}
-    if (count := len(list(_matchers(added.values())))) > MAX_SIGNATURES:
+    if (count := len(list(_build_matchers(added.values())))) > MAX_SIGNATURES:
         raise InputError.single(paths[0], f"{count} signatures exceed the limit of {MAX_SIGNATURES}")
     entries = BUILT_IN.entries | added
     defined = dict.fromkeys(BUILT_IN.entries, "the built-in catalogue")
@@ -184,7 +190,7 @@ def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Ca
     return Catalogue(entries)
 
 
-def _rule_files(path: Path) -> list[Path]:
+def _list_rule_files(path: Path) -> list[Path]:
     if not path.exists():
         raise InputError.single(path, "no such rule file or directory")
     if not path.is_dir():

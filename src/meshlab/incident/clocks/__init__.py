@@ -14,7 +14,7 @@ Terms used in this package:
 
 from __future__ import annotations
 
-from meshlab.incident.clocks.clocks import Clocks
-from meshlab.incident.clocks.corrected_time import Settled
+from meshlab.incident.clocks.clocks import ClockAligner
+from meshlab.incident.clocks.corrected_time import ClockCorrections
 
-__all__ = ["Clocks", "Settled"]
+__all__ = ["ClockAligner", "ClockCorrections"]

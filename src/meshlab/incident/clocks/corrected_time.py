@@ -15,17 +15,17 @@ if TYPE_CHECKING:
     Stamps = np.ndarray[Any, np.dtype[np.float64]]
 
 Interval = tuple[float, float]
-ALWAYS: Interval = (-math.inf, math.inf)
+UNBOUNDED: Interval = (-math.inf, math.inf)
 
 
-class Step(NamedTuple):
+class ClockStep(NamedTuple):
     """A clock adjustment at Unix time `at`, by between `by[0]` and `by[1]` seconds."""
 
     at: float
     by: Interval
 
 
-class Shift(NamedTuple):
+class StretchCorrection(NamedTuple):
     """The offsets that convert a stretch's timestamps to true time, one interval per era.
 
     Each cut holds the last timestamp known to precede a step and the first known to follow it.
@@ -34,7 +34,7 @@ class Shift(NamedTuple):
     intervals: tuple[Interval, ...]
     cuts: tuple[Interval, ...] = ()
 
-    def at(self, seconds: float) -> Interval:
+    def find_offset(self, seconds: float) -> Interval:
         """Return the offset for a timestamp. Inside a cut, cover the offsets on both sides."""
         index = bisect_right(self.cuts, seconds, key=lambda cut: cut[1])
         if index < len(self.cuts) and seconds > self.cuts[index][0]:
@@ -49,13 +49,13 @@ class ClockSummary:
 
     clock: str
     offset: Interval
-    steps: tuple[Step, ...]
+    steps: tuple[ClockStep, ...]
     how: str
     why: str
 
 
 @dataclass(frozen=True)
-class Settled:
+class ClockCorrections:
     """The solved corrections for all clocks of an incident.
 
     Parameters
@@ -64,11 +64,11 @@ class Settled:
         Messages that describe conflicting log lines and how each conflict was resolved.
     """
 
-    shifts: Mapping[str, Shift] = field(repr=False)
+    shifts: Mapping[str, StretchCorrection] = field(repr=False)
     clocks: Sequence[ClockSummary] = ()
     contradictions: Sequence[str] = ()
 
-    def interval(self, stream: str, stamp: float, resolution: float = 0.0) -> Interval:
+    def correct(self, stream: str, timestamp: float, resolution: float = 0.0) -> Interval:
         """Return the earliest and latest Unix time that a timestamp can represent.
 
         Parameters
@@ -80,26 +80,26 @@ class Settled:
         """
         shift = self.shifts.get(stream)
         if shift is None:
-            return ALWAYS
-        low, high = shift.at(stamp) if shift.cuts else shift.intervals[0]
-        return stamp + low, stamp + high + resolution
+            return UNBOUNDED
+        low, high = shift.find_offset(timestamp) if shift.cuts else shift.intervals[0]
+        return timestamp + low, timestamp + high + resolution
 
-    def intervals(self, stream: str, stamps: Stamps, resolutions: Stamps) -> tuple[Stamps, Stamps]:
+    def correct_many(self, stream: str, timestamps: Stamps, resolutions: Stamps) -> tuple[Stamps, Stamps]:
         """Apply `correct` to an array of timestamps from one stream."""
         import numpy as np
 
         shift = self.shifts.get(stream)
         if shift is not None and shift.cuts:
             pairs = [
-                self.interval(stream, *pair)
-                for pair in zip(stamps.tolist(), resolutions.tolist(), strict=True)
+                self.correct(stream, *pair)
+                for pair in zip(timestamps.tolist(), resolutions.tolist(), strict=True)
             ]
             ends = np.array(pairs).reshape(-1, 2)
             return ends[:, 0], ends[:, 1]
-        low, high = shift.intervals[0] if shift is not None else ALWAYS
-        return stamps + low, stamps + high + resolutions
+        low, high = shift.intervals[0] if shift is not None else UNBOUNDED
+        return timestamps + low, timestamps + high + resolutions
 
-    def told(self) -> list[dict[str, Any]]:
+    def summarize(self) -> list[dict[str, Any]]:
         """Return a JSON-compatible summary of each clock.
 
         True time is the timestamp, read as UTC, plus the offset. The offset applies before the first step, and
@@ -108,8 +108,11 @@ class Settled:
         return [
             {
                 "clock": summary.clock,
-                "offset_s": _plain(summary.offset),
-                "steps": [{"at": _rfc3339(step.at), "by_s": _plain(step.by)} for step in summary.steps],
+                "offset_s": _serialize_interval(summary.offset),
+                "steps": [
+                    {"at": _format_rfc3339(step.at), "by_s": _serialize_interval(step.by)}
+                    for step in summary.steps
+                ],
                 "how": summary.how,
                 "why": summary.why,
             }
@@ -117,11 +120,11 @@ class Settled:
         ]
 
 
-def _plain(interval: Interval) -> list[float | None]:
+def _serialize_interval(interval: Interval) -> list[float | None]:
     return [round(end, 6) if math.isfinite(end) else None for end in interval]
 
 
-def _rfc3339(seconds: float) -> str | None:
+def _format_rfc3339(seconds: float) -> str | None:
     if not -6e10 < seconds < 2.5e11:
         return None  # outside the range of datetime
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -9,22 +9,22 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from meshlab.incident.clocks.days import Dated, first_year, last_year
-from meshlab.incident.clocks.observations import Ledger, Link, Moment
-from meshlab.incident.clocks.streams import ASIDE_S, Stream, Stretch
-from meshlab.incident.clocks.zones import Zone, quarter
+from meshlab.incident.clocks.days import DatedPeriods, find_latest_start_year, infer_start_year
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading, ReadingLink
+from meshlab.incident.clocks.streams import SAME_LINE_TOLERANCE_S, TimestampStream, TimestampStretch
+from meshlab.incident.clocks.zones import ZoneOffsetFunction, round_to_quarter_hour
 from meshlab.incident.parse.timestamps import DAY_S
 
-Pairs = Sequence[tuple[Moment, Moment]]
+ReadingPairs = Sequence[tuple[ClockReading, ClockReading]]
 
 
-class Given(NamedTuple):
+class DateHints(NamedTuple):
     """External hints: the user's zone and year, the current time, and file headers.
 
     `headers` maps a source to the UTC offset that its header line declares, in seconds.
     """
 
-    zone: Zone | None
+    zone: ZoneOffsetFunction | None
     year: int | None
     now: float
     headers: Mapping[str, float] = {}
@@ -38,18 +38,18 @@ class TimeBase(NamedTuple):
     """
 
     clock: str
-    apart: int
-    how: str
-    why: str
+    zone_group: int
+    method: str
+    reason: str
     unknown: str = ""
 
     @property
     def key(self) -> tuple[str, int]:
         """The identity shared by streams with the same offset."""
-        return self.clock, self.apart
+        return self.clock, self.zone_group
 
 
-class Dates:
+class DateResolver:
     """Resolve each stream's year, date and zone, which determine the shifts of its stretches.
 
     Parameters
@@ -59,149 +59,165 @@ class Dates:
     """
 
     def __init__(
-        self, streams: Sequence[Stream], ledger: Ledger, links: Sequence[Link], clock: Callable[[Stream], str]
+        self,
+        streams: Sequence[TimestampStream],
+        observations: ClockObservations,
+        links: Sequence[ReadingLink],
+        clock: Callable[[TimestampStream], str],
     ) -> None:
-        self.dials: dict[Stream, TimeBase] = {}
+        self.time_bases: dict[TimestampStream, TimeBase] = {}
         self._streams = streams
         self._clock = clock
-        self._beside: dict[Stream, list[tuple[Stream, Pairs]]] = defaultdict(list)
-        for (stream, other), sampled in ledger.beside.items():
+        self._simultaneous: dict[TimestampStream, list[tuple[TimestampStream, ReadingPairs]]] = defaultdict(
+            list
+        )
+        for (stream, other), sampled in observations.simultaneous.items():
             if clock(stream) == clock(other) or not (stream.machine and other.machine):
-                self._beside[stream].append((other, sampled.items))
-                self._beside[other].append((stream, [(b, a) for a, b in sampled.items]))
-        self._linked: dict[Stream, list[tuple[Moment, Moment]]] = defaultdict(list)
+                self._simultaneous[stream].append((other, sampled.items))
+                self._simultaneous[other].append((stream, [(b, a) for a, b in sampled.items]))
+        self._linked: dict[TimestampStream, list[tuple[ClockReading, ClockReading]]] = defaultdict(list)
         for link in links:
-            self._linked[link.then.stretch.stream].append((link.first, link.then))
-            self._linked[link.first.stretch.stream].append((link.then, link.first))
-        self._like: dict[object, Stream] = {}
-        self._dated: Dated
+            self._linked[link.second.stretch.stream].append((link.first, link.second))
+            self._linked[link.first.stretch.stream].append((link.second, link.first))
+        self._streams_by_format: dict[object, TimestampStream] = {}
+        self._dated_periods: DatedPeriods
 
-    def find(self, given: Given) -> dict[Stream, TimeBase]:
+    def resolve(self, hints: DateHints) -> dict[TimestampStream, TimeBase]:
         """Return the time base of each stream.
 
         In order of precedence, use the timestamp itself, other timestamps of the same line, the user's hints,
         and the assumption that programs write UTC. The user's zone applies to timestamps added by a host or log
         viewer. It applies to programs' own timestamps only if no such streams remain.
         """
-        for stream in sorted(self._streams, key=lambda stream: not stream.printed):
-            if not stream.lacks and not self._astray(stream):
-                self._set(
+        for stream in sorted(self._streams, key=lambda stream: not stream.host_added):
+            if not stream.lacks and not self._fix_mislabeled_utc(stream):
+                self._set_zone(
                     stream,
                     0.0,
                     TimeBase(self._clock(stream), 0, "stated", "its timestamps include a time zone"),
                 )
-        self._spread([stream for stream in self._streams if stream in self.dials])
-        self._dated = Dated(filter(self._is_dated, self._streams), self._clock)
+        self._propagate([stream for stream in self._streams if stream in self.time_bases])
+        self._dated_periods = DatedPeriods(filter(self._is_dated, self._streams), self._clock)
         guessed = [
-            stream for stream in self._open() if stream.lacks == "year" and not self._year(stream, given)
+            stream
+            for stream in self._iter_unresolved()
+            if stream.lacks == "year" and not self._resolve_year(stream, hints)
         ]
-        for stream in self._open():
-            if stream.printed and stream.source in given.headers:
-                self._given(stream, _fixed(given.headers[stream.source]), "its header gives the time zone")
-        host_streams = [stream for stream in self._open() if stream.printed]
-        if given.zone is not None:
-            for stream in host_streams or list(self._open()):
-                self._given(stream, given.zone)
-        for stream in self._open():
-            if not stream.printed:
-                self._assume(stream, "assumed to be UTC")
-        for stream in self._open():
-            self._assume(stream, "unknown time zone: set it with --zone", "zone")
+        for stream in self._iter_unresolved():
+            if stream.host_added and stream.source in hints.headers:
+                self._apply_zone(
+                    stream, _make_fixed_zone(hints.headers[stream.source]), "its header gives the time zone"
+                )
+        host_streams = [stream for stream in self._iter_unresolved() if stream.host_added]
+        if hints.zone is not None:
+            for stream in host_streams or list(self._iter_unresolved()):
+                self._apply_zone(stream, hints.zone)
+        for stream in self._iter_unresolved():
+            if not stream.host_added:
+                self._assume_zone(stream, "assumed to be UTC")
+        for stream in self._iter_unresolved():
+            self._assume_zone(stream, "unknown time zone: set it with --zone", "zone")
         for stream in guessed:
-            reason = f"unknown year: set it with --year; {self.dials[stream].why}"
-            self.dials[stream] = self.dials[stream]._replace(how="assumed", why=reason)
-        return self.dials
+            reason = f"unknown year: set it with --year; {self.time_bases[stream].reason}"
+            self.time_bases[stream] = self.time_bases[stream]._replace(method="assumed", reason=reason)
+        return self.time_bases
 
-    def _astray(self, stream: Stream) -> bool:
+    def _fix_mislabeled_utc(self, stream: TimestampStream) -> bool:
         """Correct a program that labels local time as UTC, using the host's timestamps. Return whether it did."""
         pairs = [
             (host, program_reading)
-            for other, shared in self._beside[stream]
-            if other.printed
+            for other, shared in self._simultaneous[stream]
+            if other.host_added
             for program_reading, host in shared
         ]
-        pair = None if stream.printed else self._learn(stream, pairs)
+        pair = None if stream.host_added else self._infer_from_pairs(stream, pairs)
         if pair is None or not stream.stretches[0].zone_s:
             return False
-        reason = f"{pair[0].place} has two timestamps that differ by a time zone offset"
-        self._know(stream, TimeBase(self._clock(stream), 0, "found", reason))
+        reason = f"{pair[0].location} has two timestamps that differ by a time zone offset"
+        self._register(stream, TimeBase(self._clock(stream), 0, "found", reason))
         return True
 
-    def _open(self) -> Iterator[Stream]:
+    def _iter_unresolved(self) -> Iterator[TimestampStream]:
         """Yield unresolved streams lazily, skipping those resolved during iteration."""
-        return (stream for stream in self._streams if stream not in self.dials)
+        return (stream for stream in self._streams if stream not in self.time_bases)
 
-    def _set(self, stream: Stream, zone_s: float, dial: TimeBase) -> None:
+    def _set_zone(self, stream: TimestampStream, zone_s: float, time_base: TimeBase) -> None:
         for stretch in stream.stretches:
             stretch.zone_s = zone_s
-        self._know(stream, dial)
+        self._register(stream, time_base)
 
-    def _know(self, stream: Stream, dial: TimeBase) -> None:
-        self.dials[stream] = dial
+    def _register(self, stream: TimestampStream, time_base: TimeBase) -> None:
+        self.time_bases[stream] = time_base
         if stream.lacks != "date":
-            shape = self._clock(stream), stream.lacks, stream.resolution, stream.printed
-            self._like.setdefault(shape, stream)
+            shape = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
+            self._streams_by_format.setdefault(shape, stream)
 
-    def _assume(self, stream: Stream, why: str, unknown: str = "") -> None:
+    def _assume_zone(self, stream: TimestampStream, reason: str, unknown: str = "") -> None:
         """Assume the zone of a similar stream, or UTC in a new zone group, and propagate it."""
-        day = self._day(stream)
+        day = self._infer_day_shift(stream)
         if day is None:
             day = 0.0
-            why = "unknown date"
+            reason = "unknown date"
             unknown = "date"
-        shape = self._clock(stream), stream.lacks, stream.resolution, stream.printed
-        similar = self._like.get(shape)
+        shape = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
+        similar = self._streams_by_format.get(shape)
         if unknown == "zone" and similar is not None:
-            time_base = self.dials[similar]._replace(why=f"assumed to have the time zone of {similar.source}")
-            self._set(stream, similar.stretches[-1].zone_s or 0.0, time_base)
+            time_base = self.time_bases[similar]._replace(
+                reason=f"assumed to have the time zone of {similar.source}"
+            )
+            self._set_zone(stream, similar.stretches[-1].zone_s or 0.0, time_base)
         else:
-            time_base = TimeBase(self._clock(stream), len(self.dials) + 1, "assumed", why, unknown)
-            self._set(stream, -day, time_base)
-        self._spread([stream])
+            time_base = TimeBase(self._clock(stream), len(self.time_bases) + 1, "assumed", reason, unknown)
+            self._set_zone(stream, -day, time_base)
+        self._propagate([stream])
 
-    def _given(self, stream: Stream, zone: Zone, why: str = "time zone set with --zone") -> None:
+    def _apply_zone(
+        self, stream: TimestampStream, zone: ZoneOffsetFunction, reason: str = "time zone set with --zone"
+    ) -> None:
         """Apply a zone from the user or a file header."""
-        if stream in self.dials or (day := self._day(stream)) is None:
+        if stream in self.time_bases or (day := self._infer_day_shift(stream)) is None:
             return
-        self._set(stream, -day, TimeBase(self._clock(stream), 0, "given", why))
+        self._set_zone(stream, -day, TimeBase(self._clock(stream), 0, "given", reason))
         backward_jumps = 0
         for stretch in stream.stretches:
             local = stretch.low + stretch.shift
-            stretch.zone_s = zone(local, stretch.back > backward_jumps) - day
-            backward_jumps = stretch.back
-        self._spread([stream])
+            stretch.zone_s = zone(local, stretch.backward_jumps > backward_jumps) - day
+            backward_jumps = stretch.backward_jumps
+        self._propagate([stream])
 
-    def _spread(self, known: list[Stream]) -> None:
+    def _propagate(self, queue: list[TimestampStream]) -> None:
         """Extend resolved zones, breadth first, to streams that timestamp the same lines."""
-        while known:
-            stream = known.pop(0)
-            time_base = self.dials[stream]
-            for other, pairs in self._beside[stream]:
-                if other not in self.dials and (pair := self._learn(other, pairs)):
-                    method = time_base.how if time_base.apart else "found"
-                    reference = pair[0].place
-                    target = pair[1].place
+        while queue:
+            stream = queue.pop(0)
+            time_base = self.time_bases[stream]
+            for other, pairs in self._simultaneous[stream]:
+                if other not in self.time_bases and (pair := self._infer_from_pairs(other, pairs)):
+                    method = time_base.method if time_base.zone_group else "found"
+                    reference = pair[0].location
+                    target = pair[1].location
                     reason = (
                         f"{target} is the same line as {reference}"
                         if reference != target
                         else f"{reference} has two timestamps"
                     )
-                    self._know(other, time_base._replace(how=method, why=reason))
-                    known.append(other)
+                    self._register(other, time_base._replace(method=method, reason=reason))
+                    queue.append(other)
 
-    def _learn(self, stream: Stream, pairs: Pairs) -> tuple[Moment, Moment] | None:
+    def _infer_from_pairs(
+        self, stream: TimestampStream, pairs: ReadingPairs
+    ) -> tuple[ClockReading, ClockReading] | None:
         """Infer a stream's year and zone from simultaneous readings. Return a supporting pair, or None."""
         pairs = [(known, unresolved) for known, unresolved in pairs if known.stretch.zone_s is not None]
         if stream.lacks == "year" and stream.year is None:
-            years = Counter(first_year(target, _read(reference)) for reference, target in pairs)
+            years = Counter(infer_start_year(target, _to_utc(reference)) for reference, target in pairs)
             if years:
                 stream.year = years.most_common(1)[0][0]
-        votes: dict[Stretch, Counter[float]] = defaultdict(Counter)
+        votes: dict[TimestampStretch, Counter[float]] = defaultdict(Counter)
         evidence = None
         for reference, target in pairs:
-            difference_s = _read(target) - _read(reference)
-            if abs(difference_s - quarter(difference_s)) <= ASIDE_S:
-                votes[target.stretch][quarter(difference_s)] += 1
+            difference_s = _to_utc(target) - _to_utc(reference)
+            if abs(difference_s - round_to_quarter_hour(difference_s)) <= SAME_LINE_TOLERANCE_S:
+                votes[target.stretch][round_to_quarter_hour(difference_s)] += 1
                 evidence = evidence or (reference, target)
         if sum(map(Counter.total, votes.values())) * 3 < len(pairs) or evidence is None:
             return None
@@ -212,41 +228,44 @@ class Dates:
             stretch.zone_s = zone_s
         return evidence
 
-    def _year(self, stream: Stream, given: Given) -> bool:
+    def _resolve_year(self, stream: TimestampStream, hints: DateHints) -> bool:
         """Set the year in which a stream starts, and return False if it is only a guess.
 
         Prefer events shared with dated streams, then the user's year, then nearby dated logs. Fall back to the
         latest possible year.
         """
         votes = Counter(
-            first_year(target, _read(reference)) for reference, target in self._told_by_others(stream)
+            infer_start_year(target, _to_utc(reference))
+            for reference, target in self._iter_dated_pairs(stream)
         )
-        year = votes.most_common(1)[0][0] if votes else given.year or self._dated.year(stream)
-        stream.year = last_year(stream, given.now) if year is None else year
+        year = votes.most_common(1)[0][0] if votes else hints.year or self._dated_periods.guess_year(stream)
+        stream.year = find_latest_start_year(stream, hints.now) if year is None else year
         return year is not None
 
-    def _day(self, stream: Stream) -> float | None:
+    def _infer_day_shift(self, stream: TimestampStream) -> float | None:
         """Return the whole days to add to a stream's timestamps, in seconds, or None if unknown."""
         if stream.lacks != "date":
             return 0.0
         votes = Counter(
-            round((_read(reference) - _read(target)) / DAY_S) * DAY_S
-            for reference, target in self._told_by_others(stream)
+            round((_to_utc(reference) - _to_utc(target)) / DAY_S) * DAY_S
+            for reference, target in self._iter_dated_pairs(stream)
         )
-        return votes.most_common(1)[0][0] if votes else self._dated.day(stream)
+        return votes.most_common(1)[0][0] if votes else self._dated_periods.guess_day_shift(stream)
 
-    def _told_by_others(self, stream: Stream) -> Iterator[tuple[Moment, Moment]]:
+    def _iter_dated_pairs(self, stream: TimestampStream) -> Iterator[tuple[ClockReading, ClockReading]]:
         """Yield (dated reading, this stream's reading) pairs for events shared with dated streams."""
         return (pair for pair in self._linked[stream] if self._is_dated(pair[0].stretch.stream))
 
-    def _is_dated(self, stream: Stream) -> bool:
-        return stream.lacks in ("", "zone") or (stream in self.dials and self.dials[stream].unknown != "date")
+    def _is_dated(self, stream: TimestampStream) -> bool:
+        return stream.lacks in ("", "zone") or (
+            stream in self.time_bases and self.time_bases[stream].unknown != "date"
+        )
 
 
-def _read(moment: Moment) -> float:
+def _to_utc(moment: ClockReading) -> float:
     """Return a reading in UTC, using the date and zone resolved so far."""
     return moment.seconds + moment.stretch.shift
 
 
-def _fixed(ahead_s: float) -> Zone:
+def _make_fixed_zone(ahead_s: float) -> ZoneOffsetFunction:
     return lambda local, second: ahead_s

@@ -6,74 +6,80 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from datetime import UTC, datetime
 
-from meshlab.incident.clocks.observations import Moment
-from meshlab.incident.clocks.streams import Stream, dated
+from meshlab.incident.clocks.observations import ClockReading
+from meshlab.incident.clocks.streams import TimestampStream, apply_year
 from meshlab.incident.parse.timestamps import DAY_S
 
 Span = tuple[float, float]
 _LATEST = datetime(9998, 1, 1, tzinfo=UTC).timestamp()
 
 
-class Dated:
+class DatedPeriods:
     """The periods covered by dated logs, indexed by source, program and clock, and overall."""
 
-    def __init__(self, streams: Iterable[Stream], clock: Callable[[Stream], str]) -> None:
+    def __init__(self, streams: Iterable[TimestampStream], clock: Callable[[TimestampStream], str]) -> None:
         self._clock = clock
         spans: dict[Hashable, list[Span]] = defaultdict(list)
         for stream in streams:
             for stretch in stream.stretches:
                 if stretch.low <= stretch.high:
-                    for group in self._groups(stream):
+                    for group in self._iter_group_keys(stream):
                         spans[group].append((stretch.low + stretch.shift, stretch.high + stretch.shift))
-        self._spans = {group: _joined(group_spans) for group, group_spans in spans.items()}
+        self._spans = {group: _merge_spans(group_spans) for group, group_spans in spans.items()}
 
-    def _groups(self, stream: Stream) -> Iterator[Hashable]:
+    def _iter_group_keys(self, stream: TimestampStream) -> Iterator[Hashable]:
         yield "source", stream.source
         if stream.program:
             yield "program", stream.program
         yield "clock", self._clock(stream)
         yield "all"
 
-    def year(self, stream: Stream) -> int | None:
+    def guess_year(self, stream: TimestampStream) -> int | None:
         """Return the likeliest start year of a stream, or None if no log has a date."""
         first = stream.stretches[0]
         last = stream.stretches[-1]
 
         def span(year: int) -> Span:
-            return dated(first.low, year + first.turn), dated(last.high, year + last.turn)
+            return apply_year(first.low, year + first.rollovers), apply_year(last.high, year + last.rollovers)
 
         years = {
-            year_of(end) + delta for period in self._near(stream) for end in period for delta in (-1, 0, 1)
+            get_year(end) + delta
+            for period in self._find_related_periods(stream)
+            for end in period
+            for delta in (-1, 0, 1)
         }
-        return min(years, key=lambda year: self._apart(span(year), stream), default=None)
+        return min(years, key=lambda year: self._rank_placement(span(year), stream), default=None)
 
-    def day(self, stream: Stream) -> float | None:
+    def guess_day_shift(self, stream: TimestampStream) -> float | None:
         """Return the whole days to add to a stream without dates, in seconds, or None if no log has a date."""
         first = stream.stretches[0]
         last = stream.stretches[-1]
         low = first.low
-        high = last.high + last.turn * DAY_S
+        high = last.high + last.rollovers * DAY_S
         days = {
             (end - high) // DAY_S * DAY_S + delta
-            for period in self._near(stream)
+            for period in self._find_related_periods(stream)
             for end in period
             for delta in (0.0, DAY_S)
         }
-        return min(days, key=lambda day: self._apart((low + day, high + day), stream), default=None)
+        return min(days, key=lambda day: self._rank_placement((low + day, high + day), stream), default=None)
 
-    def _near(self, stream: Stream) -> list[Span]:
+    def _find_related_periods(self, stream: TimestampStream) -> list[Span]:
         """Return the periods of the dated logs most closely related to a stream."""
-        return next((self._spans[group] for group in self._groups(stream) if group in self._spans), [])
+        return next(
+            (self._spans[group] for group in self._iter_group_keys(stream) if group in self._spans), []
+        )
 
-    def _apart(self, span: Span, stream: Stream) -> tuple[float, float, float]:
+    def _rank_placement(self, span: Span, stream: TimestampStream) -> tuple[float, float, float]:
         """Return a sort key: the gap to the nearest related period, then the distance between their ends."""
         distance = min(
-            (max(span[0] - high, low - span[1], 0.0), abs(span[1] - high)) for low, high in self._near(stream)
+            (max(span[0] - high, low - span[1], 0.0), abs(span[1] - high))
+            for low, high in self._find_related_periods(stream)
         )
         return (*distance, span[0])
 
 
-def _joined(spans: list[Span]) -> list[Span]:
+def _merge_spans(spans: list[Span]) -> list[Span]:
     """Merge spans that are at most a day apart."""
     merged: list[Span] = []
     for low, high in sorted(spans):
@@ -84,22 +90,23 @@ def _joined(spans: list[Span]) -> list[Span]:
     return merged
 
 
-def year_of(instant: float) -> int:
+def get_year(instant: float) -> int:
     """Return the year of a Unix time, clamped to the supported range."""
     return datetime.fromtimestamp(min(max(instant, 0.0), _LATEST), UTC).year
 
 
-def first_year(moment: Moment, instant: float) -> int:
+def infer_start_year(reading: ClockReading, instant: float) -> int:
     """Return a stream's start year, given that one of its readings is close to `instant`."""
-    year = year_of(instant)
+    year = get_year(instant)
     nearest_year = min(
-        (year, year - 1, year + 1), key=lambda candidate: abs(dated(moment.seconds, candidate) - instant)
+        (year, year - 1, year + 1),
+        key=lambda candidate: abs(apply_year(reading.seconds, candidate) - instant),
     )
-    return nearest_year - moment.stretch.turn
+    return nearest_year - reading.stretch.rollovers
 
 
-def last_year(stream: Stream, now: float) -> int:
+def find_latest_start_year(stream: TimestampStream, now: float) -> int:
     """Return the latest start year that does not put the stream in the future."""
     last = stream.stretches[-1]
-    year = year_of(now)
-    return year - last.turn - (dated(last.high, year) > now + DAY_S)
+    year = get_year(now)
+    return year - last.rollovers - (apply_year(last.high, year) > now + DAY_S)

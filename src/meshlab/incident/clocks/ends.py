@@ -9,63 +9,75 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from meshlab.incident.clocks.corrected_time import Interval
-from meshlab.incident.clocks.readings import Readings
-from meshlab.incident.clocks.solver.agreements import Agreement
-from meshlab.incident.clocks.solver.profiles import RIGHT, Profile
-from meshlab.incident.clocks.solver.reference_clocks import NEARLY_S, Era, Key
-from meshlab.incident.clocks.solver.steps import Cut, Cuts, ends
-from meshlab.incident.clocks.streams import SILENCE_S
+from meshlab.incident.clocks.readings import ClockHistory
+from meshlab.incident.clocks.solver.agreements import ClockAgreement
+from meshlab.incident.clocks.solver.profiles import SYNCHRONIZED_PROFILE, OffsetProfile
+from meshlab.incident.clocks.solver.reference_clocks import SKEW_THRESHOLD_S, ClockKey, Era
+from meshlab.incident.clocks.solver.steps import Cuts, StepWindow, find_linked_eras
+from meshlab.incident.clocks.streams import MAX_STEP_IDLE_S
 
 
-def with_its_ends(
-    key: Key,
-    own: Profile,
-    readings: Readings,
-    seen: Sequence[Agreement],
+def add_boundary_steps(
+    key: ClockKey,
+    clock_profile: OffsetProfile,
+    readings: ClockHistory,
+    constraints: Sequence[ClockAgreement],
     cuts: Cuts,
-    found: Mapping[Era, Interval],
-) -> Profile:
+    era_offsets: Mapping[Era, Interval],
+) -> OffsetProfile:
     """Add steps from and to the correct time to a profile, where no constraint contradicts them."""
-    skewed_spans = [span for constraint in seen for span in _if_not_right(constraint, key, cuts, found)]
+    skewed_spans = [
+        span for constraint in constraints for span in _find_skewed_spans(constraint, key, cuts, era_offsets)
+    ]
     if not skewed_spans:
-        return own
+        return clock_profile
     first = min(start for start, _ in skewed_spans)
     last = max(end for _, end in skewed_spans)
-    initial_offset = _middle(own.intervals[0])
-    final_offset = _middle(own.intervals[-1])
+    initial_offset = _compute_midpoint(clock_profile.intervals[0])
+    final_offset = _compute_midpoint(clock_profile.intervals[-1])
     before = (
-        [Cut(*jump) for jump in readings.turns_of(-initial_offset) if jump[1] <= first]
-        if abs(initial_offset) > NEARLY_S
+        [StepWindow(*jump) for jump in readings.find_matching_jumps(-initial_offset) if jump[1] <= first]
+        if abs(initial_offset) > SKEW_THRESHOLD_S
         else []
     )
     after = (
-        [Cut(*jump) for jump in readings.turns_of(final_offset) if jump[0] >= last]
-        if abs(final_offset) > NEARLY_S
+        [StepWindow(*jump) for jump in readings.find_matching_jumps(final_offset) if jump[0] >= last]
+        if abs(final_offset) > SKEW_THRESHOLD_S
         else []
     )
-    before = [cut for cut in before if not own.cuts or cut.after <= own.cuts[0].before][-1:]
-    after = [cut for cut in after if not own.cuts or cut.before >= own.cuts[-1].after][:1]
-    head = _across(own.intervals[0], -initial_offset)
-    tail = _across(own.intervals[-1], final_offset)
-    intervals = (head,) * len(before) + own.intervals + (tail,) * len(after)
-    return Profile(intervals, (*before, *own.cuts, *after))
+    before = [cut for cut in before if not clock_profile.cuts or cut.after <= clock_profile.cuts[0].before][
+        -1:
+    ]
+    after = [cut for cut in after if not clock_profile.cuts or cut.before >= clock_profile.cuts[-1].after][:1]
+    head = _estimate_offset_across(clock_profile.intervals[0], -initial_offset)
+    tail = _estimate_offset_across(clock_profile.intervals[-1], final_offset)
+    intervals = (head,) * len(before) + clock_profile.intervals + (tail,) * len(after)
+    return OffsetProfile(intervals, (*before, *clock_profile.cuts, *after))
 
 
-def _across(offset: Interval, step: float) -> Interval:
+def _estimate_offset_across(offset: Interval, step: float) -> Interval:
     """Return the offset on the other side of a step. A short step forward may be just a pause in the log."""
-    low, high = RIGHT.intervals[0]
-    return (min(low, offset[0]), max(high, offset[1])) if 0 < step <= SILENCE_S else (low, high)
+    low, high = SYNCHRONIZED_PROFILE.intervals[0]
+    return (min(low, offset[0]), max(high, offset[1])) if 0 < step <= MAX_STEP_IDLE_S else (low, high)
 
 
-def _if_not_right(one: Agreement, key: Key, cuts: Cuts, found: Mapping[Era, Interval]) -> list[Interval]:
+def _find_skewed_spans(
+    constraint: ClockAgreement, key: ClockKey, cuts: Cuts, era_offsets: Mapping[Era, Interval]
+) -> list[Interval]:
     """Return the constraint's span if a correct clock would violate it by more than an ordinary delay."""
-    first, other = ends(one, cuts)
-    if key == one.one and one.cost(_middle(found.get(other, (0.0, 0.0)))) >= 1:
-        return [one.span]
-    if key == one.other and one.cost(-_middle(found.get(first, (0.0, 0.0)))) >= 1:
-        return [one.other_span]
+    first, other = find_linked_eras(constraint, cuts)
+    if (
+        key == constraint.clock
+        and constraint.compute_cost(_compute_midpoint(era_offsets.get(other, (0.0, 0.0)))) >= 1
+    ):
+        return [constraint.span]
+    if (
+        key == constraint.other
+        and constraint.compute_cost(-_compute_midpoint(era_offsets.get(first, (0.0, 0.0)))) >= 1
+    ):
+        return [constraint.other_span]
     return []
 
 
-def _middle(interval: Interval) -> float:
+def _compute_midpoint(interval: Interval) -> float:
     return (interval[0] + interval[1]) / 2

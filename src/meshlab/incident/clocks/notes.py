@@ -7,78 +7,90 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from meshlab.incident.clocks.dates import TimeBase
-from meshlab.incident.clocks.observations import Ledger, Link, Moment
-from meshlab.incident.clocks.readings import FAR, Readings
-from meshlab.incident.clocks.solver.agreements import Note
-from meshlab.incident.clocks.solver.reference_clocks import TRUE, Key
-from meshlab.incident.clocks.streams import SILENCE_S, Stream
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading, ReadingLink
+from meshlab.incident.clocks.readings import BACKWARD_STEP_SPACING, ClockHistory
+from meshlab.incident.clocks.solver.agreements import OffsetBound
+from meshlab.incident.clocks.solver.reference_clocks import TRUE_TIME, ClockKey
+from meshlab.incident.clocks.streams import MAX_STEP_IDLE_S, TimestampStream
 
-NTP_S = 0.5
+NTP_ERROR_S = 0.5
 """The maximum error of a clock just after NTP steps it."""
 
 
-class Notes:
+class OffsetBoundBuilder:
     """Derive offset bounds once dates and zones are resolved."""
 
-    def __init__(self, dials: Mapping[Stream, TimeBase], readings: Mapping[str, Readings]) -> None:
-        self._dials = dials
+    def __init__(
+        self, time_bases: Mapping[TimestampStream, TimeBase], readings: Mapping[str, ClockHistory]
+    ) -> None:
+        self._time_bases = time_bases
         self._readings = readings
 
-    def of(self, ledger: Ledger, links: Sequence[Link]) -> Iterator[Note]:
+    def build_bounds(
+        self, observations: ClockObservations, links: Sequence[ReadingLink]
+    ) -> Iterator[OffsetBound]:
         """Yield all bounds between two clocks, or between two readings of one clock."""
         for link in links:
-            yield from self._linked(link)
-        for reading, clock, min_s, max_s, lag, reason in ledger.differences.items:
-            key, position = self._place(reading)
-            other, _ = self._place(Moment(clock, 0.0))
+            yield from self._convert_link(link)
+        for reading, clock, min_s, max_s, lag, reason in observations.differences.items:
+            key, position = self._locate(reading)
+            other, _ = self._locate(ClockReading(clock, 0.0))
             if key != other:
-                measurement = Link(reading, reading, min_s - reading.resolution, max_s, 3, lag, reason)
-                yield Note(other, position % FAR + min_s, key, position, measurement)
-        for reading, step_s in ledger.steps:
-            yield from self._set(reading, step_s)
-        for stream in self._dials:
-            yield from self._backward(stream)
+                measurement = ReadingLink(reading, reading, min_s - reading.resolution, max_s, 3, lag, reason)
+                yield OffsetBound(other, position % BACKWARD_STEP_SPACING + min_s, key, position, measurement)
+        for reading, step_s in observations.steps:
+            yield from self._convert_step(reading, step_s)
+        for stream in self._time_bases:
+            yield from self._convert_backward_jumps(stream)
 
-    def _place(self, moment: Moment) -> tuple[Key, float]:
-        time_base = self._dials[moment.stretch.stream]
-        return time_base.key, self._readings[time_base.clock].of(moment)
+    def _locate(self, reading: ClockReading) -> tuple[ClockKey, float]:
+        time_base = self._time_bases[reading.stretch.stream]
+        return time_base.key, self._readings[time_base.clock].locate_reading(reading)
 
-    def _linked(self, link: Link) -> Iterator[Note]:
-        key, position = self._place(link.first)
-        other_key, other_position = self._place(link.then)
+    def _convert_link(self, link: ReadingLink) -> Iterator[OffsetBound]:
+        key, position = self._locate(link.first)
+        other_key, other_position = self._locate(link.second)
         if key != other_key:
-            difference_s = position % FAR - other_position % FAR
-            min_s = link.least + difference_s - link.then.resolution
-            max_s = link.most + difference_s + link.first.resolution
-            yield Note(key, position, other_key, other_position, link._replace(least=min_s, most=max_s))
+            difference_s = position % BACKWARD_STEP_SPACING - other_position % BACKWARD_STEP_SPACING
+            min_s = link.min_s + difference_s - link.second.resolution
+            max_s = link.max_s + difference_s + link.first.resolution
+            yield OffsetBound(
+                key, position, other_key, other_position, link._replace(min_s=min_s, max_s=max_s)
+            )
 
-    def _set(self, moment: Moment, by: float) -> Iterator[Note]:
+    def _convert_step(self, reading: ClockReading, step_s: float) -> Iterator[OffsetBound]:
         """Yield the bounds from a logged step: the clock was off by `step_s` before and correct afterwards."""
-        time_base = self._dials[moment.stretch.stream]
-        before, after = self._readings[time_base.clock].set_at(moment, by)
-        link = Link(moment, moment, 0.0, 0.0, 3, False, f"its clock was stepped by {by:.3f} s")
+        time_base = self._time_bases[reading.stretch.stream]
+        before, after = self._readings[time_base.clock].locate_logged_step(reading, step_s)
+        link = ReadingLink(reading, reading, 0.0, 0.0, 3, False, f"its clock was stepped by {step_s:.3f} s")
         if not time_base.unknown:
-            for position, offset_s in ((before, by), (after, 0.0)):
+            for position, offset_s in ((before, step_s), (after, 0.0)):
                 if math.isfinite(position):
-                    yield Note(
-                        TRUE[0], position % FAR + offset_s, time_base.key, position, _by(link, offset_s)
+                    yield OffsetBound(
+                        TRUE_TIME[0],
+                        position % BACKWARD_STEP_SPACING + offset_s,
+                        time_base.key,
+                        position,
+                        _add_ntp_bounds(link, offset_s),
                     )
         elif math.isfinite(before) and math.isfinite(after):
-            yield Note(time_base.key, before, time_base.key, after, _by(link, -by))
+            yield OffsetBound(time_base.key, before, time_base.key, after, _add_ntp_bounds(link, -step_s))
 
-    def _backward(self, stream: Stream) -> Iterator[Note]:
+    def _convert_backward_jumps(self, stream: TimestampStream) -> Iterator[OffsetBound]:
         """Yield a bound for each backward jump, assuming that log lines are in chronological order."""
         if stream.unordered:
             return
         for previous, following in pairwise(stream.stretches):
-            if following.back > previous.back:
-                first = Moment(previous, previous.high, 0.0, following.line - 1)
-                second = Moment(following, following.low, 0.0, following.line)
-                (key, position), (_, other_position) = self._place(first), self._place(second)
-                step_s = position % FAR - other_position % FAR
-                link = Link(first, second, step_s, step_s + SILENCE_S, 1, True, "the timestamps jump back")
-                yield Note(key, position, key, other_position, link)
+            if following.backward_jumps > previous.backward_jumps:
+                first = ClockReading(previous, previous.high, 0.0, following.line - 1)
+                second = ClockReading(following, following.low, 0.0, following.line)
+                (key, position), (_, other_position) = self._locate(first), self._locate(second)
+                step_s = position % BACKWARD_STEP_SPACING - other_position % BACKWARD_STEP_SPACING
+                link = ReadingLink(
+                    first, second, step_s, step_s + MAX_STEP_IDLE_S, 1, True, "the timestamps jump back"
+                )
+                yield OffsetBound(key, position, key, other_position, link)
 
 
-def _by(link: Link, seconds: float) -> Link:
-    return link._replace(least=seconds - NTP_S, most=seconds + NTP_S)
+def _add_ntp_bounds(link: ReadingLink, seconds: float) -> ReadingLink:
+    return link._replace(min_s=seconds - NTP_ERROR_S, max_s=seconds + NTP_ERROR_S)

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
-from meshlab.incident.clocks.corrected_time import Interval, Settled, Shift
-from meshlab.incident.clocks.dates import Dates, Given, TimeBase
-from meshlab.incident.clocks.ends import with_its_ends
-from meshlab.incident.clocks.notes import Notes
-from meshlab.incident.clocks.observations import UTC, Ledger
-from meshlab.incident.clocks.readings import Readings
-from meshlab.incident.clocks.solver.agreements import Agreement, agreements
-from meshlab.incident.clocks.solver.offsets import close_open_bound, offsets
-from meshlab.incident.clocks.solver.profiles import RIGHT, Profile, profile
-from meshlab.incident.clocks.solver.reference_clocks import TRUE, Era, Key
-from meshlab.incident.clocks.solver.steps import Cut, Placed, explained
-from meshlab.incident.clocks.streams import LEAP_S, Stream, Stretch
-from meshlab.incident.clocks.summary import contradictions, proofs, told
-from meshlab.incident.clocks.uncertainty import with_its_doubts
+from meshlab.incident.clocks.corrected_time import ClockCorrections, Interval, StretchCorrection
+from meshlab.incident.clocks.dates import DateHints, DateResolver, TimeBase
+from meshlab.incident.clocks.ends import add_boundary_steps
+from meshlab.incident.clocks.notes import OffsetBoundBuilder
+from meshlab.incident.clocks.observations import UTC, ClockObservations
+from meshlab.incident.clocks.readings import ClockHistory
+from meshlab.incident.clocks.solver.agreements import ClockAgreement, build_agreements
+from meshlab.incident.clocks.solver.offsets import close_open_bound, solve_offsets
+from meshlab.incident.clocks.solver.profiles import SYNCHRONIZED_PROFILE, OffsetProfile, resolve_profile
+from meshlab.incident.clocks.solver.reference_clocks import TRUE_TIME, ClockKey, Era
+from meshlab.incident.clocks.solver.steps import ClockPlacement, StepWindow, find_best_placement
+from meshlab.incident.clocks.streams import MIN_GAP_S, TimestampStream, TimestampStretch
+from meshlab.incident.clocks.summary import describe_contradictions, select_best_evidence, summarize_clock
+from meshlab.incident.clocks.uncertainty import add_possible_steps
 
 
 class ClockSolver:
@@ -30,29 +30,38 @@ class ClockSolver:
         Maps a machine's name, address or ID to its component name.
     """
 
-    def __init__(self, streams: Sequence[Stream], ledger: Ledger, called: Callable[[str], str]) -> None:
+    def __init__(
+        self,
+        streams: Sequence[TimestampStream],
+        observations: ClockObservations,
+        resolve_name: Callable[[str], str],
+    ) -> None:
         for stream in streams:
             stream.close()
-            stream.afresh()
+            stream.reset_dates()
         self._streams = streams
-        self._ledger = ledger
-        self._called = called
-        self._dials: dict[Stream, TimeBase] = {}
-        self._readings: dict[str, Readings] = {}
+        self._observations = observations
+        self._resolve_name = resolve_name
+        self._time_bases: dict[TimestampStream, TimeBase] = {}
+        self._histories: dict[str, ClockHistory] = {}
 
-    def settled(self, given: Given) -> Settled:
+    def solve(self, hints: DateHints) -> ClockCorrections:
         """Return the correction for every stretch, with clock summaries and warnings."""
-        links = list(self._ledger.links())
-        all_streams = [*(stretch.stream for stretch in self._ledger.clocks.values()), *self._streams]
-        self._dials = Dates(all_streams, self._ledger, links, self._clock).find(given)
-        stretches: dict[str, list[Stretch]] = defaultdict(list)
+        links = list(self._observations.build_links())
+        all_streams = [*(stretch.stream for stretch in self._observations.clocks.values()), *self._streams]
+        self._time_bases = DateResolver(all_streams, self._observations, links, self._get_clock_name).resolve(
+            hints
+        )
+        stretches: dict[str, list[TimestampStretch]] = defaultdict(list)
         for stream in all_streams:
-            stretches[self._dials[stream].clock] += stream.stretches
-        self._readings = {name: Readings(clock_stretches) for name, clock_stretches in stretches.items()}
-        constraints = agreements(Notes(self._dials, self._readings).of(self._ledger, links))
-        placement = explained(constraints)
-        era_offsets, widened = offsets(placement, constraints)
-        unzoned = {time_base.key for time_base in self._dials.values() if time_base.unknown}
+            stretches[self._time_bases[stream].clock] += stream.stretches
+        self._histories = {name: ClockHistory(clock_stretches) for name, clock_stretches in stretches.items()}
+        constraints = build_agreements(
+            OffsetBoundBuilder(self._time_bases, self._histories).build_bounds(self._observations, links)
+        )
+        placement = find_best_placement(constraints)
+        era_offsets, widened = solve_offsets(placement, constraints)
+        unzoned = {time_base.key for time_base in self._time_bases.values() if time_base.unknown}
         closed = {
             era: close_open_bound(offset) for era, offset in era_offsets.items() if era[0] not in unzoned
         }
@@ -62,10 +71,12 @@ class ClockSolver:
             if (low, high) != era_offsets[era]
         ]
         era_offsets |= closed
-        profiles = self._profiles(placement, era_offsets, constraints)
-        evidence = proofs(constraints)
+        profiles = self._build_profiles(placement, era_offsets, constraints)
+        evidence = select_best_evidence(constraints)
         possible_steps = {
-            key: with_its_doubts(key, profiles, self._readings, constraints) for key in profiles if not key[1]
+            key: add_possible_steps(key, profiles, self._histories, constraints)
+            for key in profiles
+            if not key[1]
         }
         widened_profiles = profiles | {
             key: clock_profile for key, (clock_profile, _) in possible_steps.items()
@@ -73,19 +84,21 @@ class ClockSolver:
         shifts = {}
         clocks = []
         for stream in self._streams:
-            time_base = self._dials[stream]
-            clock_profile = profile(time_base, widened_profiles)
+            time_base = self._time_bases[stream]
+            clock_profile = resolve_profile(time_base, widened_profiles)
             if self._follows_uptime(stream):
-                clock_profile = Profile(clock_profile.intervals[-1:])
-            shifts.update({stretch.name: self._shift(stretch, clock_profile) for stretch in stream.stretches})
-            clocks.append(told(stream, time_base, profile(time_base, profiles), evidence))
+                clock_profile = OffsetProfile(clock_profile.intervals[-1:])
+            shifts.update(
+                {stretch.name: self._build_correction(stretch, clock_profile) for stretch in stream.stretches}
+            )
+            clocks.append(summarize_clock(stream, time_base, resolve_profile(time_base, profiles), evidence))
         warnings = (
-            *contradictions(placement, constraints, widened),
+            *describe_contradictions(placement, constraints, widened),
             *(reason for _, reason in possible_steps.values() if reason),
         )
-        return Settled(shifts, clocks, (*warnings, *assumed))
+        return ClockCorrections(shifts, clocks, (*warnings, *assumed))
 
-    def _follows_uptime(self, stream: Stream) -> bool:
+    def _follows_uptime(self, stream: TimestampStream) -> bool:
         """Return whether a Talos log reports a clock step that its own timestamps do not show.
 
         ``talosctl dmesg`` derives them from the uptime and the current time, so earlier steps are already corrected.
@@ -95,46 +108,59 @@ class ClockSolver:
         (stretch,) = stream.stretches
         return any(
             not any(
-                abs(gap.after - reading.seconds) <= LEAP_S and gap.after - gap.before >= step_s - 1
-                for gap in stretch.silences
+                abs(gap.after - reading.seconds) <= MIN_GAP_S and gap.after - gap.before >= step_s - 1
+                for gap in stretch.gaps
             )
-            for reading, step_s in self._ledger.steps
-            if reading.stretch is stretch and abs(step_s) > LEAP_S
+            for reading, step_s in self._observations.steps
+            if reading.stretch is stretch and abs(step_s) > MIN_GAP_S
         )
 
-    def _clock(self, stream: Stream) -> str:
+    def _get_clock_name(self, stream: TimestampStream) -> str:
         """Name a stream's clock after its machine, or after its source if the machine is unknown."""
-        stream = self._ledger.members.get(stream.machine, stream)
+        stream = self._observations.members.get(stream.machine, stream)
         if stream.machine == UTC:
             return UTC
-        return self._called(stream.machine) if stream.machine else f"the clock of {stream.source}"
+        return self._resolve_name(stream.machine) if stream.machine else f"the clock of {stream.source}"
 
-    def _profiles(
-        self, placed: Placed, found: Mapping[Era, Interval], seen: Sequence[Agreement]
-    ) -> dict[Key, Profile]:
+    def _build_profiles(
+        self,
+        placement: ClockPlacement,
+        era_offsets: Mapping[Era, Interval],
+        constraints: Sequence[ClockAgreement],
+    ) -> dict[ClockKey, OffsetProfile]:
         """Build the offset profile of each clock that is linked to others."""
         profiles = {}
-        for key in sorted({key for key, _ in found if key != TRUE[0]}):
-            cuts = placed.cuts.get(key, ())
-            intervals = tuple(found.get((key, number), RIGHT.intervals[0]) for number in range(len(cuts) + 1))
+        for key in sorted({key for key, _ in era_offsets if key != TRUE_TIME[0]}):
+            cuts = placement.cuts.get(key, ())
+            intervals = tuple(
+                era_offsets.get((key, number), SYNCHRONIZED_PROFILE.intervals[0])
+                for number in range(len(cuts) + 1)
+            )
             middles = [(low + high) / 2 for low, high in intervals]
             narrowed = [
-                Cut(*self._readings[key[0]].narrowed(cut.before, cut.after, middles[n] - middles[n + 1]))
+                StepWindow(
+                    *self._histories[key[0]].narrow_step_window(
+                        cut.before, cut.after, middles[n] - middles[n + 1]
+                    )
+                )
                 for n, cut in enumerate(cuts)
             ]
-            profiles[key] = clock_profile = Profile(intervals, tuple(narrowed))
+            profiles[key] = clock_profile = OffsetProfile(intervals, tuple(narrowed))
             if not key[1]:  # with an assumed zone, the offset may just be the zone error
-                profiles[key] = with_its_ends(
-                    key, clock_profile, self._readings[key[0]], seen, placed.cuts, found
+                profiles[key] = add_boundary_steps(
+                    key, clock_profile, self._histories[key[0]], constraints, placement.cuts, era_offsets
                 )
         return profiles
 
-    def _shift(self, stretch: Stretch, own: Profile) -> Shift:
+    def _build_correction(self, stretch: TimestampStretch, clock_profile: OffsetProfile) -> StretchCorrection:
         """Restrict a clock's profile to one stretch and express it in that stretch's raw timestamps."""
-        base = self._readings[self._dials[stretch.stream].clock].place(stretch, 0.0)
-        first = sum(cut.after <= stretch.low + base for cut in own.cuts)
-        last = max(first, sum(cut.before < stretch.high + base for cut in own.cuts))
+        base = self._histories[self._time_bases[stretch.stream].clock].locate(stretch, 0.0)
+        first = sum(cut.after <= stretch.low + base for cut in clock_profile.cuts)
+        last = max(first, sum(cut.before < stretch.high + base for cut in clock_profile.cuts))
         intervals = tuple(
-            (low + stretch.shift, high + stretch.shift) for low, high in own.intervals[first : last + 1]
+            (low + stretch.shift, high + stretch.shift)
+            for low, high in clock_profile.intervals[first : last + 1]
         )
-        return Shift(intervals, tuple((cut.before - base, cut.after - base) for cut in own.cuts[first:last]))
+        return StretchCorrection(
+            intervals, tuple((cut.before - base, cut.after - base) for cut in clock_profile.cuts[first:last])
+        )

@@ -7,37 +7,37 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.incident.parse.timestamps import DAY_S, LEAP_YEAR, in_year
+from meshlab.incident.parse.timestamps import DAY_S, LEAP_YEAR, move_to_year
 
 if TYPE_CHECKING:
     import numpy as np
 
 OUT_OF_ORDER_S = 5.0
 """How far out of order lines can be in a file with several writers."""
-ONE_WRITER = {"etcd": 1.0}
+OUT_OF_ORDER_BY_PROGRAM_S = {"etcd": 1.0}
 """Tighter limits for programs that timestamp each line as they write it."""
-ASIDE_S = 5.0
+SAME_LINE_TOLERANCE_S = 5.0
 """The largest difference between two timestamps of one line, apart from the time zone."""
-SILENCE_S = 60.0
+MAX_STEP_IDLE_S = 60.0
 """How long a log may be idle around a clock step."""
-LEAP_S = 5.0
+MIN_GAP_S = 5.0
 """The shortest gap that is recorded as a possible forward step."""
 HOUR_S = 3600.0
 """The gap left by the start of daylight saving time."""
-MOST_BACKS = 8
+MAX_BACKWARD_JUMPS = 8
 """A stream with more backward jumps is treated as unordered."""
-MOST_SILENCES = 8
-MOST_STRETCHES = 2_000
-_MARCH = in_year(60 * DAY_S, LEAP_YEAR)
+MAX_GAPS = 8
+MAX_STRETCHES = 2_000
+_MARCH = move_to_year(60 * DAY_S, LEAP_YEAR)
 """From 1 March, dates parsed in `LEAP_YEAR` need a shift that differs by one day in common years."""
 
 
-def dated(seconds: float, year: int) -> float:
+def apply_year(seconds: float, year: int) -> float:
     """Return the Unix time of a yearless timestamp in `year`, clamped to years 1 to 9999."""
-    return in_year(seconds, min(max(year, 1), 9999))
+    return move_to_year(seconds, min(max(year, 1), 9999))
 
 
-class Silence(NamedTuple):
+class LogGap(NamedTuple):
     """Two consecutive timestamps that are far apart."""
 
     before: float
@@ -45,7 +45,7 @@ class Silence(NamedTuple):
 
 
 @dataclass(eq=False, slots=True)
-class Stretch:
+class TimestampStretch:
     """Consecutive timestamps of a stream that one shift converts to the clock's UTC reading.
 
     Attributes
@@ -58,15 +58,15 @@ class Stretch:
         The UTC offset, or None until resolved. For timestamps without a date, it includes the day shift.
     """
 
-    stream: Stream = field(repr=False)
+    stream: TimestampStream = field(repr=False)
     name: str
     line: int = 0
     low: float = math.inf
     high: float = -math.inf
-    back: int = 0
-    turn: int = 0
-    silences: list[Silence] = field(default_factory=list)
-    shortest: float = -math.inf
+    backward_jumps: int = 0
+    rollovers: int = 0
+    gaps: list[LogGap] = field(default_factory=list)
+    shortest_gap_s: float = -math.inf
     zone_s: float | None = None
 
     @property
@@ -75,21 +75,21 @@ class Stretch:
         missing = self.stream.lacks
         zone = self.zone_s or 0.0
         if missing == "year":
-            return dated(self.low, (self.stream.year or LEAP_YEAR) + self.turn) - self.low - zone
-        return self.turn * DAY_S - zone if missing == "date" else -zone
+            return apply_year(self.low, (self.stream.year or LEAP_YEAR) + self.rollovers) - self.low - zone
+        return self.rollovers * DAY_S - zone if missing == "date" else -zone
 
-    def silent(self, before: float, after: float) -> None:
+    def record_gap(self, before: float, after: float) -> None:
         """Keep a gap if it is among the `MAX_GAPS` longest."""
-        if after - before < self.shortest:
+        if after - before < self.shortest_gap_s:
             return
-        self.silences.append(Silence(before, after))
-        if len(self.silences) > MOST_SILENCES:
-            self.silences.remove(min(self.silences, key=lambda gap: gap.after - gap.before))
-            self.shortest = min(gap.after - gap.before for gap in self.silences)
+        self.gaps.append(LogGap(before, after))
+        if len(self.gaps) > MAX_GAPS:
+            self.gaps.remove(min(self.gaps, key=lambda gap: gap.after - gap.before))
+            self.shortest_gap_s = min(gap.after - gap.before for gap in self.gaps)
 
 
 @dataclass(eq=False, slots=True)
-class Stream:
+class TimestampStream:
     """The timestamps of one format in one source, written by one machine's clock.
 
     Attributes
@@ -110,61 +110,66 @@ class Stream:
     lacks: str = ""
     resolution: float = 0.0
     program: str = ""
-    printed: bool = False
+    host_added: bool = False
     year: int | None = None
     unordered: bool = False
-    stretches: list[Stretch] = field(default_factory=list)
-    now: Stretch = field(init=False, repr=False)
+    stretches: list[TimestampStretch] = field(default_factory=list)
+    current: TimestampStretch = field(init=False, repr=False)
     last: float = math.inf
     end: float = -math.inf
-    aside: float = 0.0
-    asides: int = 0
-    _before: Stretch | None = None
+    pair_difference_s: float = 0.0
+    pair_count: int = 0
+    _previous: TimestampStretch | None = None
 
-    def samples(self, apart: float) -> bool:
+    def sample_pair(self, difference_s: float) -> bool:
         """Count a line with two timestamps. Return True at powers of two, and when their difference changes."""
-        self.asides += 1
-        if self.asides & (self.asides - 1) and abs(apart - self.aside) <= ASIDE_S:
+        self.pair_count += 1
+        if (
+            self.pair_count & (self.pair_count - 1)
+            and abs(difference_s - self.pair_difference_s) <= SAME_LINE_TOLERANCE_S
+        ):
             return False
-        self.aside = apart
+        self.pair_difference_s = difference_s
         return True
 
-    def read(self, seconds: float, line: int, lines: int = 1) -> Stretch:
+    def read(self, seconds: float, line: int, lines: int = 1) -> TimestampStretch:
         """Add the next timestamp in line order and return its stretch.
 
         `line` and `lines` are the record's first line and length. Multi-line documents need not be chronological.
         """
         if not self.stretches:
-            return self._begin(seconds, line, 0, 0)
-        current = self.now
+            return self._start_stretch(seconds, line, 0, 0)
+        current = self.current
         delta_s = seconds - self.last
-        if 0 <= delta_s < LEAP_S and seconds < self.end:
+        if 0 <= delta_s < MIN_GAP_S and seconds < self.end:
             self.last = seconds
             return current
-        slack = OUT_OF_ORDER_S if self.printed else ONE_WRITER.get(self.program, OUT_OF_ORDER_S)
+        slack = (
+            OUT_OF_ORDER_S if self.host_added else OUT_OF_ORDER_BY_PROGRAM_S.get(self.program, OUT_OF_ORDER_S)
+        )
         if -slack <= delta_s < 0:
-            return self._stray(seconds)
-        before = self._before
+            return self._add_out_of_order(seconds)
+        before = self._previous
         if before is not None and abs(seconds - before.high) <= slack:
             return before
-        rollover = self._turned(delta_s)
+        rollover = self._detect_rollover(delta_s)
         if rollover:
-            return self._begin(seconds, line, current.back, current.turn + rollover)
+            return self._start_stretch(seconds, line, current.backward_jumps, current.rollovers + rollover)
         if delta_s < 0:
-            if lines > 1 or line <= current.line or current.back >= MOST_BACKS:
+            if lines > 1 or line <= current.line or current.backward_jumps >= MAX_BACKWARD_JUMPS:
                 self.unordered = True
-                return self._stray(seconds)
-            return self._begin(seconds, line, current.back + 1, current.turn)
-        current.silent(self.last, seconds)
+                return self._add_out_of_order(seconds)
+            return self._start_stretch(seconds, line, current.backward_jumps + 1, current.rollovers)
+        current.record_gap(self.last, seconds)
         if seconds >= self.end or (self.lacks and delta_s >= HOUR_S):
-            return self._begin(seconds, line, current.back, current.turn)
+            return self._start_stretch(seconds, line, current.backward_jumps, current.rollovers)
         self.last = seconds
         return current
 
-    def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[Stretch], list[int]]:
+    def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[TimestampStretch], list[int]]:
         """Apply `read` to an array. Return the stretches and the number of consecutive timestamps in each."""
         delta_s = seconds[1:] - seconds[:-1]
-        is_jump = (delta_s < 0) | (delta_s >= LEAP_S)
+        is_jump = (delta_s < 0) | (delta_s >= MIN_GAP_S)
         jump_indices = [*(is_jump.nonzero()[0] + 1).tolist(), len(seconds)]
         stretches = []
         counts = []
@@ -173,7 +178,7 @@ class Stream:
             stretch = self.read(seconds.item(index), lines.item(index))
             end = index + 1
             next_jump = jump_indices[bisect_right(jump_indices, index)]
-            if next_jump > end and stretch is self.now and self.last == seconds[index]:
+            if next_jump > end and stretch is self.current and self.last == seconds[index]:
                 end += int(seconds[end:next_jump].searchsorted(self.end))
                 self.last = seconds.item(end - 1)
             stretches.append(stretch)
@@ -181,7 +186,7 @@ class Stream:
             index = end
         return stretches, counts
 
-    def afresh(self) -> None:
+    def reset_dates(self) -> None:
         """Clear the inferred year and zones so that they can be resolved again."""
         self.year = None
         for stretch in self.stretches:
@@ -190,17 +195,17 @@ class Stream:
     def close(self) -> None:
         """Extend the current stretch to the last timestamp. More timestamps can still be added."""
         if self.stretches:
-            self.now.high = max(self.now.high, self.last)
+            self.current.high = max(self.current.high, self.last)
 
-    def _stray(self, seconds: float) -> Stretch:
-        current = self.now
+    def _add_out_of_order(self, seconds: float) -> TimestampStretch:
+        current = self.current
         if self.unordered:
             current.high = max(current.high, self.last)
             self.last = seconds
         current.low = min(current.low, seconds)
         return current
 
-    def _turned(self, ahead: float) -> int:
+    def _detect_rollover(self, delta_s: float) -> int:
         """Return 1 if a jump wraps into the next day or year, -1 for the previous one, and otherwise 0."""
         if self.lacks == "year":
             max_forward_s = max_backward_s = 183 * DAY_S
@@ -208,22 +213,24 @@ class Stream:
             max_forward_s, max_backward_s = DAY_S - HOUR_S, HOUR_S
         else:
             return 0
-        if ahead > max_forward_s:
+        if delta_s > max_forward_s:
             return -1
-        return 1 if ahead < -max_backward_s else 0
+        return 1 if delta_s < -max_backward_s else 0
 
-    def _begin(self, seconds: float, line: int, back: int, turn: int) -> Stretch:
+    def _start_stretch(
+        self, seconds: float, line: int, backward_jumps: int, rollovers: int
+    ) -> TimestampStretch:
         self.close()
-        if len(self.stretches) >= MOST_STRETCHES:
+        if len(self.stretches) >= MAX_STRETCHES:
             self.last = seconds
-            return self.now
+            return self.current
         name = f"{self.source}:{line}" if self.source in self.names else self.source
         while name in self.names:
             name += "'"
         self.names.add(name)
-        self._before = self.stretches[-1] if self.stretches else None
-        self.now = Stretch(self, name, line, seconds, seconds, back, turn)
-        self.stretches.append(self.now)
+        self._previous = self.stretches[-1] if self.stretches else None
+        self.current = TimestampStretch(self, name, line, seconds, seconds, backward_jumps, rollovers)
+        self.stretches.append(self.current)
         self.end = _MARCH if self.lacks == "year" and seconds < _MARCH else math.inf
         self.last = seconds
-        return self.now
+        return self.current

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
 
-from meshlab.incident.parse.timestamps import offset
+from meshlab.incident.parse.timestamps import parse_utc_offset
 from meshlab.model import InputError
 
 QUARTER_S = 900.0
@@ -15,11 +15,11 @@ QUARTER_S = 900.0
 EASTMOST_S = 14 * 3600.0
 WESTMOST_S = -12 * 3600.0
 
-Zone = Callable[[float, bool], float]
+ZoneOffsetFunction = Callable[[float, bool], float]
 """Maps a local time to its UTC offset in seconds. The flag selects the second occurrence of a repeated hour."""
 
 
-def zone(name: str) -> Zone | None:
+def parse_zone(name: str) -> ZoneOffsetFunction | None:
     """Parse a zone name or UTC offset. Return None for an empty string.
 
     Raises
@@ -30,12 +30,12 @@ def zone(name: str) -> Zone | None:
     if not name:
         return None
     if re.fullmatch(r"Z|UTC|[+-]\d\d:?\d\d", name):
-        fixed = offset(name)
+        fixed = parse_utc_offset(name)
         if WESTMOST_S <= fixed <= EASTMOST_S and not fixed % QUARTER_S:
             return lambda local, fold: fixed
     else:
         try:
-            return _named(ZoneInfo(name))
+            return _wrap_zone_info(ZoneInfo(name))
         except (KeyError, ValueError, OSError):
             pass
     raise InputError.single(
@@ -45,14 +45,14 @@ def zone(name: str) -> Zone | None:
     )
 
 
-def _named(place: ZoneInfo) -> Zone:
-    def get_utc_offset(local: float, second: bool) -> float:
-        moment = datetime.fromtimestamp(local, UTC).replace(tzinfo=place, fold=int(second))
+def _wrap_zone_info(zone_info: ZoneInfo) -> ZoneOffsetFunction:
+    def get_utc_offset(local: float, fold: bool) -> float:
+        moment = datetime.fromtimestamp(local, UTC).replace(tzinfo=zone_info, fold=int(fold))
         utc_offset = moment.utcoffset()
         return utc_offset.total_seconds() if utc_offset else 0.0
 
     return get_utc_offset
 
 
-def quarter(seconds: float) -> float:
+def round_to_quarter_hour(seconds: float) -> float:
     return round(seconds / QUARTER_S) * QUARTER_S

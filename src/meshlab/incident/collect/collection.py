@@ -18,31 +18,36 @@ from math import inf
 from pathlib import Path
 from typing import TypeVar
 
-from meshlab.incident.collect.collectors.background import BackgroundCall, Response
-from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
+from meshlab.incident.collect.collectors.background import BackgroundCall, StreamedResponse
+from meshlab.incident.collect.collectors.interface import (
+    Artifact,
+    ArtifactNotFoundError,
+    ArtifactSource,
+    LiveSources,
+)
 from meshlab.incident.collect.collectors.table import COLLECTORS
 from meshlab.incident.collect.files.manifest import FORMAT
-from meshlab.incident.collect.files.masking.masked import LONGEST, masked
-from meshlab.incident.collect.files.names import safe
-from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
-from meshlab.incident.collect.times import rfc3339
-from meshlab.live.errors import NoWay
+from meshlab.incident.collect.files.masking.masked import MAX_SECRET_BYTES, mask_secrets
+from meshlab.incident.collect.files.names import sanitize_path
+from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
+from meshlab.incident.collect.times import format_rfc3339
+from meshlab.live.errors import NoRouteError
 from meshlab.model import MeshlabError
 
 T = TypeVar("T")
 
-WITHIN_S = 50.0
+COLLECTION_TIMEOUT_S = 50.0
 """The overall time limit, chosen so that the user waits less than a minute."""
-ANSWER_S = 15.0
-LEAVE_S = 2.0
-AT_ONCE = 3
+REQUEST_TIMEOUT_S = 15.0
+CLOSE_TIMEOUT_S = 2.0
+MAX_REQUESTS_PER_SOURCE = 3
 """Concurrency is low because the source may already be overloaded."""
-MOST = 32 << 20
+MAX_ARTIFACT_BYTES = 32 << 20
 """Larger artifacts lose their beginning, since the latest records matter most."""
 MANIFEST = "manifest.json"
 
 
-class Outcome(StrEnum):
+class FetchOutcome(StrEnum):
     """The outcome of a request for evidence."""
 
     GOT = "got"
@@ -55,7 +60,7 @@ class Outcome(StrEnum):
 
 
 @dataclass(frozen=True)
-class Result:
+class FetchResult:
     """The manifest entry for one artifact.
 
     `holder` names the source and `what` describes the artifact. `size` is in bytes. `why` explains missing or
@@ -65,18 +70,18 @@ class Result:
     holder: str
     what: str
     file: str
-    outcome: Outcome
+    outcome: FetchOutcome
     size: int = 0
     why: str = ""
     masked: Mapping[str, int] = field(default_factory=dict, hash=False)
 
 
 @dataclass(frozen=True)
-class Collected:
+class CollectedEvidence:
     """The output folder of a collection and the result for each artifact."""
 
     folder: Path
-    results: tuple[Result, ...]
+    results: tuple[FetchResult, ...]
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -86,26 +91,28 @@ class Collected:
     @property
     def missing(self) -> tuple[str, ...]:
         """Descriptions of missing or incomplete artifacts, with reasons."""
-        failures = (Outcome.SILENT, Outcome.REFUSED, Outcome.CUT_SHORT)
+        failures = (FetchOutcome.SILENT, FetchOutcome.REFUSED, FetchOutcome.CUT_SHORT)
         return tuple(
             sorted(f"{result.what}: {result.why}" for result in self.results if result.outcome in failures)
         )
 
 
-def collect(sources: Sources, folder: Path, *, within_s: float = WITHIN_S) -> Collected:
+def collect(
+    sources: LiveSources, folder: Path, *, within_s: float = COLLECTION_TIMEOUT_S
+) -> CollectedEvidence:
     """Write all available evidence to a folder, with a manifest of successes and failures.
 
     Return shortly after `within_s` even if sources hang. Ctrl-C stops the collection immediately and keeps the
     data received so far.
     """
     folder.mkdir(parents=True, exist_ok=True)
-    collection = _Collection(folder, within_s)
+    collection = _CollectionRun(folder, within_s)
     artifact_sources = [source for collector in COLLECTORS for source in collector(sources)]
     futures: dict[str, Future[None]] = {}
     with ThreadPoolExecutor(len(artifact_sources) or 1) as pool:
         try:
             for source in artifact_sources:
-                futures[source.name] = pool.submit(collection.all_of, source)
+                futures[source.name] = pool.submit(collection.collect_source, source)
             wait(futures.values())
         except KeyboardInterrupt:
             collection.stop()  # leaving the block waits until partial results are written
@@ -113,47 +120,51 @@ def collect(sources: Sources, folder: Path, *, within_s: float = WITHIN_S) -> Co
     for name, future in futures.items():
         error = future.exception() if future.done() else None
         if isinstance(error, Exception):
-            failed.append(Result(name, f"all of {name}", "", Outcome.REFUSED, why=_told(error)))
+            failed.append(
+                FetchResult(name, f"all of {name}", "", FetchOutcome.REFUSED, why=_format_error(error))
+            )
     unresponsive = (
-        Result(name, f"all of {name}", "", Outcome.SILENT, why="the machine is unresponsive")
+        FetchResult(name, f"all of {name}", "", FetchOutcome.SILENT, why="the machine is unresponsive")
         for name in sorted(sources.quiet)
     )
     order = {source.name: index for index, source in enumerate(artifact_sources)}
     results = sorted(collection.results, key=lambda entry: (order[entry.holder], entry.file))
-    collected = Collected(folder, (*results, *failed, *unresponsive))
+    collected = CollectedEvidence(folder, (*results, *failed, *unresponsive))
     _write_manifest(collected, sources)
     return collected
 
 
-class _Collection:
+class _CollectionRun:
     """Fetch and save artifacts under a shared deadline."""
 
     def __init__(self, folder: Path, within_s: float) -> None:
         self._folder = folder
-        self._end = time.monotonic() + within_s
-        self._alone = BackgroundCall()
-        self.results: list[Result] = []
+        self._deadline = time.monotonic() + within_s
+        self._background = BackgroundCall()
+        self.results: list[FetchResult] = []
 
     def stop(self) -> None:
-        self._alone.stop()
+        self._background.stop()
 
-    def all_of(self, holder: Holder) -> None:
+    def collect_source(self, source: ArtifactSource) -> None:
         """List the artifacts of a source, fetch each one, and close the source."""
-        response, outcome, reason = self._asked(holder.pieces)
-        if outcome is not Outcome.GOT:
-            description = f"{'the rest' if response.parts else 'all'} of {holder.name}"
-            self.results.append(Result(holder.name, description, "", outcome, why=reason))
-        with ThreadPoolExecutor(AT_ONCE) as pool:
-            results = list(pool.map(lambda artifact: self._kept(holder.name, artifact), response.parts))
+        response, outcome, reason = self._run_request(source.list_artifacts)
+        if outcome is not FetchOutcome.GOT:
+            description = f"{'the rest' if response.parts else 'all'} of {source.name}"
+            self.results.append(FetchResult(source.name, description, "", outcome, why=reason))
+        with ThreadPoolExecutor(MAX_REQUESTS_PER_SOURCE) as pool:
+            results = list(
+                pool.map(lambda artifact: self._fetch_and_save(source.name, artifact), response.parts)
+            )
         self.results.extend(results)
-        self._alone.ask(partial(_left, holder), LEAVE_S)
+        self._background.run(partial(_close_source, source), CLOSE_TIMEOUT_S)
 
-    def _kept(self, holder: str, piece: Piece) -> Result:
-        response, outcome, reason = self._asked(piece.fetch, MOST + LONGEST)
-        if response.left_out:
-            outcome = Outcome.CUT_SHORT
-            reason = f"only its last {MOST >> 20} MiB were kept"
-        name = safe(piece.file)
+    def _fetch_and_save(self, source: str, artifact: Artifact) -> FetchResult:
+        response, outcome, reason = self._run_request(artifact.fetch, MAX_ARTIFACT_BYTES + MAX_SECRET_BYTES)
+        if response.truncated:
+            outcome = FetchOutcome.CUT_SHORT
+            reason = f"only its last {MAX_ARTIFACT_BYTES >> 20} MiB were kept"
+        name = sanitize_path(artifact.file)
         size = 0
         secrets = Counter[str]()
         if any(response.parts):
@@ -162,73 +173,81 @@ class _Collection:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 with path.open("wb") as file:
                     # Truncation may have removed the start of a secret, leaving the rest undetectable.
-                    skip_bytes = LONGEST if response.left_out else 0
-                    size = sum(map(file.write, _behind(skip_bytes, masked(response.parts, secrets))))
+                    skip_bytes = MAX_SECRET_BYTES if response.truncated else 0
+                    size = sum(
+                        map(file.write, _skip_prefix(skip_bytes, mask_secrets(response.parts, secrets)))
+                    )
             except Exception as error:  # for example, a full disk or malformed data
-                size, outcome, reason = 0, Outcome.REFUSED, f"cannot be written: {_told(error)}"
-        return Result(holder, piece.what, name, outcome, size, reason, dict(secrets))
+                size, outcome, reason = 0, FetchOutcome.REFUSED, f"cannot be written: {_format_error(error)}"
+        return FetchResult(source, artifact.description, name, outcome, size, reason, dict(secrets))
 
-    def _asked(
-        self, question: Callable[[], Iterable[T]], most: float = inf
-    ) -> tuple[Response[T], Outcome, str]:
+    def _run_request(
+        self, request: Callable[[], Iterable[T]], max_bytes: float = inf
+    ) -> tuple[StreamedResponse[T], FetchOutcome, str]:
         """Run a request with a timeout and return its response, outcome and failure reason."""
-        timeout_s = min(ANSWER_S, self._end - time.monotonic())
+        timeout_s = min(REQUEST_TIMEOUT_S, self._deadline - time.monotonic())
         if timeout_s <= 0:
-            return Response(), Outcome.CUT_SHORT, "skipped: the time limit was reached"
-        response = self._alone.ask(question, timeout_s, most)
+            return StreamedResponse(), FetchOutcome.CUT_SHORT, "skipped: the time limit was reached"
+        response = self._background.run(request, timeout_s, max_bytes)
         error = response.error
         has_data = any(response.parts)
-        if response.ended and (error is None or (isinstance(error, Nothing) and not has_data)):
-            return response, Outcome.GOT if has_data else Outcome.EMPTY, _told(error)
-        if error is None and self._alone.stopped:
-            return response, Outcome.CUT_SHORT, "interrupted"
-        reason = _told(error) or f"no {'more' if has_data else 'answer'} within {timeout_s:.0f} s"
+        if response.ended and (error is None or (isinstance(error, ArtifactNotFoundError) and not has_data)):
+            return response, FetchOutcome.GOT if has_data else FetchOutcome.EMPTY, _format_error(error)
+        if error is None and self._background.stopped:
+            return response, FetchOutcome.CUT_SHORT, "interrupted"
+        reason = _format_error(error) or f"no {'more' if has_data else 'answer'} within {timeout_s:.0f} s"
         if has_data:
-            return response, Outcome.CUT_SHORT, reason
-        return response, Outcome.SILENT if error is None or _is_silence(error) else Outcome.REFUSED, reason
+            return response, FetchOutcome.CUT_SHORT, reason
+        return (
+            response,
+            FetchOutcome.SILENT if error is None or _is_unreachable(error) else FetchOutcome.REFUSED,
+            reason,
+        )
 
 
-def _behind(begin: int, parts: Iterable[bytes]) -> Iterator[bytes]:
+def _skip_prefix(skip_bytes: int, parts: Iterable[bytes]) -> Iterator[bytes]:
     """Skip the first `skip_bytes` of a stream and the rest of the line they end in."""
     for part in parts:
-        if begin >= len(part):
-            begin -= len(part)
+        if skip_bytes >= len(part):
+            skip_bytes -= len(part)
             continue
-        yield part[part.find(b"\n", begin) + 1 or begin :] if begin else part
-        begin = 0
+        yield part[part.find(b"\n", skip_bytes) + 1 or skip_bytes :] if skip_bytes else part
+        skip_bytes = 0
 
 
-def _left(holder: Holder) -> tuple[()]:
-    holder.leave()
+def _close_source(source: ArtifactSource) -> tuple[()]:
+    source.close()
     return ()
 
 
-def _is_silence(error: Exception) -> bool:
+def _is_unreachable(error: Exception) -> bool:
     """Distinguish a missing response from an error response. Each client signals this differently."""
     if (silent := getattr(error, "silent", None)) is not None:
         return bool(silent)
     return (
-        isinstance(error, (Silent, NoPath, NoWay, TimeoutError, ConnectionError))
+        isinstance(error, (NoResponseError, ProbePathError, NoRouteError, TimeoutError, ConnectionError))
         or getattr(error, "code", "") in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
         or getattr(error, "kind", "") == "unreachable"
     )
 
 
-def _told(error: Exception | None) -> str:
+def _format_error(error: Exception | None) -> str:
     """Format an error as one line, with secrets masked."""
     if error is None:
         return ""
-    known = isinstance(error, (MeshlabError, Silent, NoPath, Refused, Nothing))
+    known = isinstance(
+        error, (MeshlabError, NoResponseError, ProbePathError, ProbeRefusedError, ArtifactNotFoundError)
+    )
     text = " ".join((str(error) if known else f"{type(error).__name__}: {error}").split())[:300]
-    return b"".join(masked([text.encode()], Counter())).decode(errors="replace")
+    return b"".join(mask_secrets([text.encode()], Counter())).decode(errors="replace")
 
 
-def _write_manifest(collected: Collected, sources: Sources) -> None:
+def _write_manifest(collected: CollectedEvidence, sources: LiveSources) -> None:
     content = {
         "format": FORMAT,
         "topology": sources.topology.name,
-        "since": rfc3339(sources.since),
-        "until": rfc3339(sources.until),
+        "since": format_rfc3339(sources.since),
+        "until": format_rfc3339(sources.until),
         "pieces": [asdict(result) for result in collected.results],
     }
     (collected.folder / MANIFEST).write_text(json.dumps(content, indent=1), encoding="utf-8")

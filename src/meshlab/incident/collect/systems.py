@@ -14,14 +14,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.collect.observe.connections import credentials, door_to
-from meshlab.live.omni.reach import account_of
+from meshlab.incident.collect.collectors.interface import LiveSources
+from meshlab.incident.collect.observe.connections import create_api_probe_client, load_talosconfig
+from meshlab.live.omni.reach import find_account
 from meshlab.live.target import Target
 from meshlab.live.vault import InitKeys
 from meshlab.model import CheckFailed, Topology
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
@@ -34,46 +34,52 @@ if TYPE_CHECKING:
     from meshlab.prometheus.client import Prometheus
 
 T = TypeVar("T")
-CALL_S, RETRIES_S = 8.0, 5.0
+CALL_TIMEOUT_S, RETRY_TIMEOUT_S = 8.0, 5.0
 """Limits for one call and for retrying a throttled call. They are short because collection is urgent."""
 
 
 @contextmanager
-def reached(
+def open_live_sources(
     topology: Topology,
     target: Target,
     since: float,
     *,
     prometheus: str | Prometheus = "",
     given: tuple[Path, ...] = (),
-) -> Iterator[Sources]:
+) -> Iterator[LiveSources]:
     """Yield the evidence sources of a cluster without connecting yet. Close connections on exit."""
     workspace = Workspace.locate(target, topology.name)
     short_timeout_target = replace(
-        target, patience=replace(target.patience, call=CALL_S, read_lag=0.0, retries=RETRIES_S)
+        target, patience=replace(target.patience, call=CALL_TIMEOUT_S, read_lag=0.0, retries=RETRY_TIMEOUT_S)
     )
     with ExitStack() as cleanup:
 
         def connect() -> Connections:
-            resource = Connections(short_timeout_target, topology.name, Strongbox.of(workspace))
+            resource = Connections(short_timeout_target, topology.name, SecretStore.for_workspace(workspace))
             cleanup.callback(resource.close)
             return resource
 
-        get_connections = _once(connect)
+        get_connections = _memoize(connect)
 
         def create_talos_client(machine: str) -> TalosClient:
             connections = get_connections()
-            config = credentials(topology, connections.strongbox)
-            return connections.reach.talos(topology.machine(machine).address, config, timeout_s=CALL_S)
+            config = load_talosconfig(topology, connections.secret_store)
+            return connections.reach.talos(
+                topology.machine(machine).address, config, timeout_s=CALL_TIMEOUT_S
+            )
 
         def create_maintenance_client(machine: str) -> TalosClient:
             if get_connections().through_omni:
                 raise CheckFailed("machines are reached only through Omni")
-            return get_connections().reach.talos(topology.machine(machine).address, None, timeout_s=CALL_S)
+            return get_connections().reach.talos(
+                topology.machine(machine).address, None, timeout_s=CALL_TIMEOUT_S
+            )
 
         def create_api_client() -> ApiProbeClient:
             connections = get_connections()
-            resource = door_to(topology, connections.strongbox, connections.reach, patience_s=CALL_S)
+            resource = create_api_probe_client(
+                topology, connections.secret_store, connections.reach, timeout_s=CALL_TIMEOUT_S
+            )
             cleanup.callback(resource.close)
             return resource
 
@@ -83,34 +89,34 @@ def reached(
             return get_connections().talos_secrets.etcd
 
         def read_vault_as_root(pod: str, path: str) -> dict[str, Any]:
-            token = InitKeys.parse(get_connections().strongbox.need(INIT_REPLY)).root_token
+            token = InitKeys.parse(get_connections().secret_store.require(INIT_REPLY)).root_token
             with get_connections().vault(pod, token) as client:
                 return client.read(path)
 
         def create_aws_session() -> AwsSession:
             from meshlab.live.aws.session import AwsSession
 
-            resource = AwsSession.to(short_timeout_target)
+            resource = AwsSession.for_target(short_timeout_target)
             cleanup.callback(resource.close)
             return resource
 
-        account = account_of(target) if target.omni_endpoint else None
+        account = find_account(target) if target.omni_endpoint else None
 
         def create_omni_client() -> OmniClient:
             from meshlab.live.omni.client import OmniClient
 
             assert account is not None
-            return OmniClient(target.omni_endpoint, account, timeout_s=CALL_S)
+            return OmniClient(target.omni_endpoint, account, timeout_s=CALL_TIMEOUT_S)
 
-        yield Sources(
+        yield LiveSources(
             topology,
             since,
             time.time(),
             talos=create_talos_client,
-            door=_once(create_api_client),
+            door=_memoize(create_api_client),
             etcd=(get_etcd_ca, lambda address: get_connections().reach.dial(address)),
-            vault=lambda: read_vault_as_root if INIT_REPLY in get_connections().strongbox else None,
-            aws=_once(create_aws_session),
+            vault=lambda: read_vault_as_root if INIT_REPLY in get_connections().secret_store else None,
+            aws=_memoize(create_aws_session),
             omni=create_omni_client if account is not None else None,
             prometheus=prometheus,
             given=given,
@@ -119,7 +125,7 @@ def reached(
         )
 
 
-def _once(make: Callable[[], T]) -> Callable[[], T]:
+def _memoize(factory: Callable[[], T]) -> Callable[[], T]:
     """Wrap a factory so that it runs once. Concurrent callers wait and share its result or exception."""
     lock = threading.Lock()
     future = Future[T]()
@@ -128,7 +134,7 @@ def _once(make: Callable[[], T]) -> Callable[[], T]:
         with lock:
             if not future.done():
                 try:
-                    future.set_result(make())
+                    future.set_result(factory())
                 except Exception as error:
                     future.set_exception(error)
         return future.result()

@@ -6,7 +6,7 @@ import math
 from datetime import UTC, datetime
 
 
-def rfc3339(seconds: float) -> str | None:
+def format_rfc3339(seconds: float) -> str | None:
     """Return a Unix time in RFC 3339 format with microseconds, or None if it is not finite."""
     if not math.isfinite(seconds):
         return None

@@ -8,47 +8,55 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from meshlab.incident.catalogue.interface import BURST_GAP_S, Fault
+from meshlab.incident.catalogue.interface import BURST_GAP_S, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.interface import UNKNOWN, Finding, Moment, gap, moment, places, span
-from meshlab.incident.store.rows import Row, ordered
+from meshlab.incident.detect.interface import (
+    UNKNOWN_TIME,
+    IncidentFinding,
+    TimeBounds,
+    cite_rows,
+    get_time_bounds,
+    get_time_span,
+    measure_gap,
+)
+from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 
-RESTART_S = 120.0
+NORMAL_RESTART_S = 120.0
 """A state that recovers within this time is part of an ordinary restart."""
 
 Item = TypeVar("Item")
 Key = TypeVar("Key")
 
 
-class RowBurst(list[Row]):
+class RowBurst(list[EvidenceRow]):
     """The rows of one occurrence, the row that shows its `recovery`, and whether it `lapsed` into silence first."""
 
-    recovery: Row | None = None
+    recovery: EvidenceRow | None = None
     lapsed = False
 
     @property
     def seconds(self) -> float:
         """The shortest possible time from its first dated row to its last."""
         dated = [row for row in self if row.dated]
-        return gap(dated[0], dated[-1])[0] if dated else 0.0
+        return measure_gap(dated[0], dated[-1])[0] if dated else 0.0
 
     @property
     def transient(self) -> bool:
         """Whether it recovered, and is not known to have lasted `NORMAL_RESTART_S`."""
         first = next((row for row in self if row.dated), self[0])
         last = self[-1] if self.lapsed or not self.recovery else self.recovery
-        return self.recovery is not None and not gap(first, last)[0] >= RESTART_S
+        return self.recovery is not None and not measure_gap(first, last)[0] >= NORMAL_RESTART_S
 
     @property
-    def open_end(self) -> Moment | None:
+    def open_end(self) -> TimeBounds | None:
         """The end of a lasting state: its last row if it lapsed, else its recovery, else None."""
         if self.lapsed:
-            return span(self)[1]
-        return moment(self.recovery) if self.recovery else None
+            return get_time_span(self)[1]
+        return get_time_bounds(self.recovery) if self.recovery else None
 
 
-def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
+def group_by(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
     """Group items by key, keeping their order."""
     groups: dict[Key, list[Item]] = defaultdict(list)
     for item in items:
@@ -56,7 +64,9 @@ def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list
     return groups
 
 
-def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str] = ()) -> list[RowBurst]:
+def split_bursts(
+    rows: Iterable[EvidenceRow], max_gap_s: float = BURST_GAP_S, until: Sequence[str] = ()
+) -> list[RowBurst]:
     """Split chronological rows at gaps longer than `max_gap_s`, and at each row whose kind is in `until`.
 
     An undated row joins the latest burst, unless it follows that burst's recovery in the same file.
@@ -67,10 +77,10 @@ def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str
         if row.kind in until:
             if result and not recovery:
                 result[-1].recovery = row
-                result[-1].lapsed = gap(result[-1][-1], row)[0] > silence
+                result[-1].lapsed = measure_gap(result[-1][-1], row)[0] > max_gap_s
         elif (
             not result
-            or gap(result[-1][-1], row)[0] > silence
+            or measure_gap(result[-1][-1], row)[0] > max_gap_s
             or (recovery and (row.dated or row.source == recovery.source))
         ):
             result.append(RowBurst([row]))
@@ -81,21 +91,26 @@ def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str
     return result
 
 
-def bursts(
-    rows: Iterable[Row], key: Callable[[Row], Key], silence: float = BURST_GAP_S, until: Sequence[str] = ()
+def group_bursts(
+    rows: Iterable[EvidenceRow],
+    key: Callable[[EvidenceRow], Key],
+    max_gap_s: float = BURST_GAP_S,
+    until: Sequence[str] = (),
 ) -> list[tuple[Key, RowBurst]]:
     """Group rows by key and split each group into bursts."""
     return [
-        (name, burst) for name, group in grouped(rows, key).items() for burst in split(group, silence, until)
+        (name, burst)
+        for name, group in group_by(rows, key).items()
+        for burst in split_bursts(group, max_gap_s, until)
     ]
 
 
-def subject(row: Row) -> str:
+def get_subject(row: EvidenceRow) -> str:
     """Return the component that a row is about, or else the program that logged it."""
     return row.component or row.actor
 
 
-def overlapping(items: Iterable[Item], period: Callable[[Item], Moment]) -> list[list[Item]]:
+def group_overlapping(items: Iterable[Item], period: Callable[[Item], TimeBounds]) -> list[list[Item]]:
     """Group items whose periods overlap, directly or through others, in chronological order."""
     groups: list[list[Item]] = []
     until = -math.inf
@@ -108,38 +123,49 @@ def overlapping(items: Iterable[Item], period: Callable[[Item], Moment]) -> list
     return groups
 
 
-def concurrent(states: Iterable[RowBurst]) -> list[list[RowBurst]]:
+def group_concurrent(states: Iterable[RowBurst]) -> list[list[RowBurst]]:
     """Group lasting states that overlap in time. Those that never ended are kept apart from the others."""
-    by_outcome = grouped(states, lambda rows: rows.open_end is None).values()
+    by_outcome = group_by(states, lambda rows: rows.open_end is None).values()
     return [
         group
         for same_outcome in by_outcome
-        for group in overlapping(same_outcome, lambda rows: (rows[0].t_lo, (rows.open_end or UNKNOWN)[1]))
+        for group in group_overlapping(
+            same_outcome, lambda rows: (rows[0].t_lo, (rows.open_end or UNKNOWN_TIME)[1])
+        )
     ]
 
 
-def merged(states: Sequence[RowBurst]) -> RowBurst:
+def merge_bursts(states: Sequence[RowBurst]) -> RowBurst:
     """Return concurrent states as one that ends with the last of them."""
-    burst = RowBurst(ordered(row for rows in states for row in rows))
-    last = max(states, key=lambda rows: (rows.open_end or UNKNOWN)[1])
+    burst = RowBurst(sort_rows(row for rows in states for row in rows))
+    last = max(states, key=lambda rows: (rows.open_end or UNKNOWN_TIME)[1])
     burst.recovery, burst.lapsed = last.recovery, last.lapsed
     return burst
 
 
-def finding(
-    entry: str | Fault, component: str, text: str, rows: Sequence[Row], *cited: Row | None, **fields: Any
-) -> Finding:
+def build_finding(
+    entry: str | FaultDefinition,
+    component: str,
+    text: str,
+    rows: Sequence[EvidenceRow],
+    *cited: EvidenceRow | None,
+    **fields: Any,
+) -> IncidentFinding:
     """Return the finding that spans some rows, with the kind and state of a catalogue entry.
 
     It ends at its recovery or its last row; the latest burst of a persistent fault stays open. An `entry` outside the
     catalogue is the kind of a stateless event. `cited` rows lead the proof, and `fields` override the result's.
     """
-    fault = FAULTS.get(entry) or Fault(entry, "", entry, state="none") if isinstance(entry, str) else entry
+    fault = (
+        FAULTS.get(entry) or FaultDefinition(entry, "", entry, state="none")
+        if isinstance(entry, str)
+        else entry
+    )
     burst = rows if isinstance(rows, RowBurst) else RowBurst(rows)
-    start, last = span(rows)
+    start, last = get_time_span(rows)
     end = burst.open_end if fault.persistent or burst.recovery else last
     state = None if fault.state == "none" else State(fault.state)
-    proof = places([*filter(None, cited), *rows])
+    proof = cite_rows([*filter(None, cited), *rows])
     fault_id = fault.id if fault.id != fault.kind else ""
-    result = Finding(fault.kind, component, text, start, end, state, proof, fault_id)
+    result = IncidentFinding(fault.kind, component, text, start, end, state, proof, fault_id)
     return replace(result, recovery=burst.recovery.evidence if burst.recovery else "", **fields)

@@ -9,30 +9,30 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.incident.collect.files import NotRead
-from meshlab.incident.detect.bursts import finding, grouped
-from meshlab.incident.detect.coverage import CONTROLLERS, Scope, scope_of
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
+from meshlab.incident.collect.files import UnreadFile
+from meshlab.incident.detect.bursts import build_finding, group_by
+from meshlab.incident.detect.coverage import CONTROLLERS, CaptureScope, determine_scope
+from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
-from meshlab.incident.store.events import rfc3339
-from meshlab.model.parsing.coercion import mappings
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.model.parsing.coercion import as_mappings
 from meshlab.model.snapshot import Health, Record, Snapshot
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 from meshlab.model.snapshot.records import Key
 
-STARTING_S = 300.0
+STARTUP_GRACE_S = 300.0
 """A pod that has been starting for less than this is neither healthy nor failing."""
-_STARTING = ("ContainerCreating", "PodInitializing", "Pending")
+_STARTING_REASONS = ("ContainerCreating", "PodInitializing", "Pending")
 _CONTROLLER_CHECKS = tuple(CHECK_KINDS[kind] for kind in CONTROLLERS)
-_POD_NAMES = {
+_POD_NAME_PATTERNS = {
     "Deployment": re.compile(r"(.+)-\w{5,10}-\w{5}"),
     "StatefulSet": re.compile(r"(.+)-\d+"),
     "DaemonSet": re.compile(r"(.+)-\w{5}"),
 }
 """How each controller names its pods. A table row has no owner references."""
-_FAILING = {
+_FAILING_LABELS = {
     "node": ("node", "not Ready"),
     "machine": ("machine", "not ready"),
     "etcd": ("etcd member", "unhealthy"),
@@ -45,13 +45,13 @@ _FAILING = {
     "pod": ("pod", "not ready"),
     **{CHECK_KINDS[kind]: (kind, "not ready") for kind in CONTROLLERS},
 }
-_PASSING = {"node": "Ready", "machine": "ready", "tunnel": "up", "seal": "unsealed", "pod": "ready"}
+_PASSING_LABELS = {"node": "Ready", "machine": "ready", "tunnel": "up", "seal": "unsealed", "pod": "ready"}
 _MAX_NAMES = 3
 _MAX_PROOFS = 3
 
 
 @dataclass(frozen=True)
-class Check:
+class StatusCheck:
     """The status of one object at capture.
 
     `since` is its last transition in Unix seconds, if known. `record` leads to its owners and events in the snapshot.
@@ -87,7 +87,7 @@ class Check:
             "node": self.node,
             "healthy": self.healthy,
             "status": self.status,
-            "since": None if self.since is None else rfc3339(self.since),
+            "since": None if self.since is None else format_rfc3339(self.since),
             "proof": list(self.proofs),
             "namespace": self.namespace,
         }
@@ -101,14 +101,14 @@ class Capture:
     later log lines.
     """
 
-    checks: tuple[Check, ...] = ()
+    checks: tuple[StatusCheck, ...] = ()
     at: float = math.nan
     checked_at: float = math.nan
     snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
-    scope: Scope = field(default_factory=Scope)
+    scope: CaptureScope = field(default_factory=CaptureScope)
 
     @cached_property
-    def failing(self) -> tuple[Check, ...]:
+    def failing(self) -> tuple[StatusCheck, ...]:
         return tuple(check for check in self.checks if not check.healthy)
 
     @cached_property
@@ -129,17 +129,17 @@ class Capture:
             return False
         return True if self.passing and self.scope.complete else None
 
-    def summary(self) -> str:
+    def summarize(self) -> str:
         """Describe the nodes and what fails, one sentence per kind of object."""
         # Controllers mostly repeat what their pods show.
         pods_fail = any(check.kind == "pod" for check in self.failing)
         shown = [check for check in self.checks if not (pods_fail and check.kind in _CONTROLLER_CHECKS)]
         few = sum(not check.healthy for check in shown) <= _MAX_NAMES
         sentences: list[str] = []
-        for kind, (noun, problem) in _FAILING.items():
+        for kind, (noun, problem) in _FAILING_LABELS.items():
             checks = [check for check in shown if check.kind == kind]
             failing = [check.label for check in checks if not check.healthy]
-            passing = _PASSING.get(kind, "healthy")
+            passing = _PASSING_LABELS.get(kind, "healthy")
             if not checks or (sentences and not failing):
                 continue
             if len(checks) == 1:
@@ -156,8 +156,8 @@ class Capture:
 
     def to_dict(self) -> dict[str, Any]:
         return {
-            "at": rfc3339(self.at),
-            "summary": self.summary(),
+            "at": format_rfc3339(self.at),
+            "summary": self.summarize(),
             "healthy": self.healthy,
             "checks": [check.to_dict() for check in self.checks],
             "coverage": self.scope.to_dict(),
@@ -165,25 +165,25 @@ class Capture:
 
 
 def capture_state(
-    snapshot: Snapshot, evidence: Evidence, at: float, not_read: Sequence[NotRead] = ()
+    snapshot: Snapshot, evidence: Evidence, at: float, not_read: Sequence[UnreadFile] = ()
 ) -> Capture:
     """Return the status of each object in a snapshot. `at` is the last timestamp of the evidence, or NaN."""
     if snapshot.at is not None and not at > snapshot.at:
         at = snapshot.at
-    starting = {pod for pod in snapshot.of("Pod") if _is_starting(pod, at)}
-    rolling_out = {_controller(snapshot, pod) for pod in starting}
-    failed_copies = grouped(
+    starting = {pod for pod in snapshot.get_records("Pod") if _is_starting(pod, at)}
+    rolling_out = {_find_controller(snapshot, pod) for pod in starting}
+    failed_copies = group_by(
         (copy for copy in snapshot.superseded if copy.health.state == "down"), lambda copy: copy.key
     )
     checks = []
     undecided = []
-    for record in _checked_records(snapshot):
+    for record in _select_records(snapshot):
         health = snapshot.health(record)
         in_rollout = health.state == "degraded" and record.key in rolling_out
         if health.state == "unknown" or record in starting or in_rollout:
             undecided.append(record)
         else:
-            checks.append(_check(record, health, failed_copies.get(record.key, ()), evidence))
+            checks.append(_build_check(record, health, failed_copies.get(record.key, ()), evidence))
     checks.sort(
         key=lambda check: (
             check.kind in _CONTROLLER_CHECKS,
@@ -194,17 +194,19 @@ def capture_state(
         )
     )
 
-    ready = (node.condition("Ready") for node in snapshot.of("Node") if node.health.state == "up")
+    ready = (node.condition("Ready") for node in snapshot.get_records("Node") if node.health.state == "up")
     heartbeats = filter(
-        None, (_plausible(unix_time(condition.get("lastHeartbeatTime"))) for condition in ready)
+        None, (_drop_implausible_time(unix_time(condition.get("lastHeartbeatTime"))) for condition in ready)
     )
     checked_at = snapshot.at or max(heartbeats, default=at)
-    return Capture(tuple(checks), at, checked_at, snapshot, scope_of(snapshot, not_read, undecided))
+    return Capture(tuple(checks), at, checked_at, snapshot, determine_scope(snapshot, not_read, undecided))
 
 
-def _checked_records(snapshot: Snapshot) -> Iterator[Record]:
+def _select_records(snapshot: Snapshot) -> Iterator[Record]:
     """Yield one record for each object whose state bears on the cluster's current health."""
-    disconnected = {machine.node for machine in snapshot.of("OmniMachine") if machine.health.state == "down"}
+    disconnected = {
+        machine.node for machine in snapshot.get_records("OmniMachine") if machine.health.state == "down"
+    }
     for record in snapshot:
         stale = record.kind == "TalosMachine" and record.name in disconnected
         if record.kind in CHECK_KINDS and not stale and not _is_irrelevant(record):
@@ -229,38 +231,45 @@ def _is_irrelevant(record: Record) -> bool:
 
 def _is_starting(pod: Record, at: float) -> bool:
     restarted = any(
-        container.get("restartCount") for container in mappings(pod.status.get("containerStatuses"))
+        container.get("restartCount") for container in as_mappings(pod.status.get("containerStatuses"))
     )
     since = pod.health.since
-    return pod.health.reason in _STARTING and not restarted and since is not None and at - since < STARTING_S
+    return (
+        pod.health.reason in _STARTING_REASONS
+        and not restarted
+        and since is not None
+        and at - since < STARTUP_GRACE_S
+    )
 
 
-def _plausible(time: float | None) -> float | None:
+def _drop_implausible_time(time: float | None) -> float | None:
     """Discard Go's zero time and other timestamps that cannot be real."""
     return time if time is not None and 0 < time < 1e11 else None
 
 
-def _check(record: Record, health: Health, failed_copies: Sequence[Record], evidence: Evidence) -> Check:
+def _build_check(
+    record: Record, health: Health, failed_copies: Sequence[Record], evidence: Evidence
+) -> StatusCheck:
     kind = CHECK_KINDS[record.kind]
     name = record.name
-    node = evidence.name(record.node) if record.node else ""
+    node = evidence.resolve_name(record.node) if record.node else ""
     if kind in ("node", "machine"):
-        name = node = node or evidence.name(name)
+        name = node = node or evidence.resolve_name(name)
     elif kind == "pod" and not node and evidence.names.static_pod_node(name):
-        node = evidence.name(f"pod/{name}")
+        node = evidence.resolve_name(f"pod/{name}")
     namespace = "" if record.kind in SYSTEM_KINDS else str(record.get("metadata", "namespace") or "")
     healthy = health.state in ("up", "finished")
-    since = _plausible(health.since)
+    since = _drop_implausible_time(health.since)
     status = health.reason + (",SchedulingDisabled" if record.get("spec", "unschedulable") else "")
     others = () if healthy else tuple(copy.source for copy in failed_copies[:_MAX_PROOFS])
-    return Check(kind, name, node, healthy, status, since, record.source, namespace, record, others)
+    return StatusCheck(kind, name, node, healthy, status, since, record.source, namespace, record, others)
 
 
-def _controller(snapshot: Snapshot, pod: Record) -> Key | None:
+def _find_controller(snapshot: Snapshot, pod: Record) -> Key | None:
     """Return the key of a pod's Deployment, StatefulSet or DaemonSet."""
     if pod.owner and (owner := snapshot.find(*pod.owner)):
         return owner.key if owner.kind in CONTROLLERS else owner.owner
-    for kind, pattern in _POD_NAMES.items():
+    for kind, pattern in _POD_NAME_PATTERNS.items():
         if match := pattern.fullmatch(pod.name):
             # A row without a NAMESPACE column is filed under "default".
             owner = snapshot.find(kind, pod.namespace, match[1]) or snapshot.find(kind, "default", match[1])
@@ -269,23 +278,27 @@ def _controller(snapshot: Snapshot, pod: Record) -> Key | None:
     return None
 
 
-def unreported(capture: Capture, found: Sequence[Finding], evidence: Evidence) -> Iterator[Finding]:
+def detect_unreported_failures(
+    capture: Capture, findings: Sequence[IncidentFinding], evidence: Evidence
+) -> Iterator[IncidentFinding]:
     """Yield a symptom for each failing check that no finding cites, unless its node or its pods account for it."""
-    cited = {location for reported in found if fault_of(reported) for location in reported.proof}
+    cited = {
+        location for reported in findings if get_fault_definition(reported) for location in reported.proof
+    }
     pods = (check.record for check in capture.failing if check.kind == "pod" and check.record)
-    with_failing_pods = {_controller(capture.snapshot, pod) for pod in pods}
+    with_failing_pods = {_find_controller(capture.snapshot, pod) for pod in pods}
     for check in capture.failing:
         is_consequence = check.status == "NodeNotReady" or (
             check.record and check.record.key in with_failing_pods
         )
         if cited.isdisjoint(check.proofs) and not is_consequence:
-            yield _symptom(check, capture.at, evidence)
+            yield _build_symptom(check, capture.at, evidence)
 
 
-def _symptom(check: Check, at: float, evidence: Evidence) -> Finding:
-    noun, problem = _FAILING[check.kind]
+def _build_symptom(check: StatusCheck, at: float, evidence: Evidence) -> IncidentFinding:
+    noun, problem = _FAILING_LABELS[check.kind]
     since = at if check.since is None else check.since
-    start = (since, since) if math.isfinite(since) else UNKNOWN
+    start = (since, since) if math.isfinite(since) else UNKNOWN_TIME
     text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
     if check.kind in _CONTROLLER_CHECKS:
         fault = "replicas-unavailable"
@@ -299,4 +312,4 @@ def _symptom(check: Check, at: float, evidence: Evidence) -> Finding:
             details |= {"pod": check.name, "namespace": check.namespace}
         if check.kind in ("service", "etcd"):
             details["program"] = check.name if check.kind == "service" else "etcd"
-    return finding(fault, component, text, (), start=start, proof=check.proofs, details=details)
+    return build_finding(fault, component, text, (), start=start, proof=check.proofs, details=details)

@@ -7,16 +7,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.incident.collect.files import NotRead
-from meshlab.incident.detect.bursts import grouped
-from meshlab.incident.detect.formatting import first, joined
+from meshlab.incident.collect.files import UnreadFile
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
 from meshlab.model.snapshot.files.export import BUNDLE_PODS
 from meshlab.model.snapshot.health import replica_counts
 
 CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
-_REQUIRED = ("Node", "Pod", *CONTROLLERS)
+_REQUIRED_KINDS = ("Node", "Pod", *CONTROLLERS)
 _PLURALS = {
     "Node": "nodes",
     "Pod": "pods",
@@ -31,15 +31,15 @@ _PLURALS = {
     "VaultMember": "Vault Raft members",
     **{kind: f"{kind}s" for kind in CONTROLLERS},
 }
-_ARCHIVE = re.compile(r"\.(?:zip|tgz|tar(?:\.\w+)?)$")
-_STATUS_REQUEST = re.compile(
+_ARCHIVE_PATTERN = re.compile(r"\.(?:zip|tgz|tar(?:\.\w+)?)$")
+_STATUS_REQUEST_PATTERN = re.compile(
     r"when asked for (?:all of (?!pods on)|nodes of|pods of|events of Kubernetes and)"
 )
 """The requests of `meshlab incident collect` that would have returned the state of something."""
 
 
 @dataclass(frozen=True)
-class Scope:
+class CaptureScope:
     """The extent of the state at capture, in phrases.
 
     Attributes
@@ -74,26 +74,32 @@ class Scope:
         }
 
 
-def scope_of(snapshot: Snapshot, not_read: Sequence[NotRead], undecided: Sequence[Record]) -> Scope:
+def determine_scope(
+    snapshot: Snapshot, not_read: Sequence[UnreadFile], undecided: Sequence[Record]
+) -> CaptureScope:
     """Return the scope of a snapshot. `undecided` are the objects that are neither healthy nor failing."""
-    gaps = [*_failed_reads(snapshot), *_missing_objects(snapshot), *_contradictions(snapshot)]
-    gaps += [f"{name} {reason}" for name, reason in not_read if _STATUS_REQUEST.search(reason)]
-    not_covered = list(_not_covered(snapshot))
+    gaps = [
+        *_describe_failed_reads(snapshot),
+        *_describe_missing_objects(snapshot),
+        *_describe_contradictions(snapshot),
+    ]
+    gaps += [f"{name} {reason}" for name, reason in not_read if _STATUS_REQUEST_PATTERN.search(reason)]
+    not_covered = list(_describe_not_covered(snapshot))
 
     # A support bundle has just two Kubernetes lists. Any other archive may have lost whole namespaces.
     intact_lists = [read.source for read in snapshot.reads if read.complete and snapshot.covers("Node")]
     for name, reason in not_read:
-        if not _ARCHIVE.search(name):
+        if not _ARCHIVE_PATTERN.search(name):
             continue
         if any(file.startswith(f"{name}/") and file.endswith(BUNDLE_PODS) for file in intact_lists):
             not_covered.append(f"the unreadable part of {name}")
         else:
             gaps.append(f"{name} {reason}")
 
-    for kind, records in grouped(undecided, lambda record: record.kind).items():
+    for kind, records in group_by(undecided, lambda record: record.kind).items():
         text = (
             f"{_PLURALS[kind]} that are starting or in an unknown state "
-            f"({first([record.name for record in records])})"
+            f"({summarize_names([record.name for record in records])})"
         )
         lost = any(
             record.health.state == "unknown" and record.detail != Detail.REQUESTS for record in records
@@ -103,87 +109,93 @@ def scope_of(snapshot: Snapshot, not_read: Sequence[NotRead], undecided: Sequenc
         else:
             not_covered.append(text)
 
-    covered = tuple(_covered(snapshot, undecided))
+    covered = tuple(_describe_covered(snapshot, undecided))
     if gaps:
         summary = "The state is partly unknown." if covered else "The state is unknown."
     else:
-        summary = _main_limit(snapshot) if covered and not_covered else ""
-    return Scope(covered, tuple(not_covered), tuple(gaps), summary)
+        summary = _describe_main_limit(snapshot) if covered and not_covered else ""
+    return CaptureScope(covered, tuple(not_covered), tuple(gaps), summary)
 
 
-def _scopes(snapshot: Snapshot, kind: str) -> list[str]:
+def _list_complete_scopes(snapshot: Snapshot, kind: str) -> list[str]:
     """Return the namespaces or machines in which all objects of a kind were read."""
     scopes = {read.scope for read in snapshot.reads if read.kind == kind and read.scope}
     return sorted(scope for scope in scopes if snapshot.covers(kind, scope))
 
 
-def _main_limit(snapshot: Snapshot) -> str:
-    if not snapshot.covers("Pod") and (namespaces := _scopes(snapshot, "Pod")):
-        return f"Pods were checked only in {first(namespaces)}."
-    return "The state covers part of the cluster." if snapshot.of("Pod") else "Pods were not checked."
+def _describe_main_limit(snapshot: Snapshot) -> str:
+    if not snapshot.covers("Pod") and (namespaces := _list_complete_scopes(snapshot, "Pod")):
+        return f"Pods were checked only in {summarize_names(namespaces)}."
+    return (
+        "The state covers part of the cluster." if snapshot.get_records("Pod") else "Pods were not checked."
+    )
 
 
-def _covered(snapshot: Snapshot, undecided: Sequence[Record]) -> Iterator[str]:
+def _describe_covered(snapshot: Snapshot, undecided: Sequence[Record]) -> Iterator[str]:
     by_extent: dict[tuple[str, str], list[str]] = {}
     for kind in CHECK_KINDS:
-        if set(snapshot.of(kind)) <= set(undecided) and not (kind in _REQUIRED and snapshot.covers(kind)):
+        if set(snapshot.get_records(kind)) <= set(undecided) and not (
+            kind in _REQUIRED_KINDS and snapshot.covers(kind)
+        ):
             continue
         if snapshot.covers(kind):
             extent = "all ", ""
-        elif scopes := _scopes(snapshot, kind):
-            extent = "", f" {'in' if kind in _REQUIRED else 'on'} {first(scopes)}"
+        elif scopes := _list_complete_scopes(snapshot, kind):
+            extent = "", f" {'in' if kind in _REQUIRED_KINDS else 'on'} {summarize_names(scopes)}"
         else:
             extent = "the listed ", ""
         by_extent.setdefault(extent, []).append(_PLURALS[kind])
     for (prefix, suffix), plurals in by_extent.items():
-        yield prefix + joined(plurals) + suffix
+        yield prefix + join_names(plurals) + suffix
 
 
-def _not_covered(snapshot: Snapshot) -> Iterator[str]:
-    for kind in _REQUIRED:
+def _describe_not_covered(snapshot: Snapshot) -> Iterator[str]:
+    for kind in _REQUIRED_KINDS:
         if not snapshot.covers(kind):
-            yield f"other {_PLURALS[kind]}" if snapshot.of(kind) else _PLURALS[kind]
-    if snapshot.of("TalosMachine") or snapshot.of("TalosService"):
-        machines = {record.name for record in snapshot.of("Node") or snapshot.of("TalosMachine")}
-        if unread := sorted(machines - {service.node for service in snapshot.of("TalosService")}):
-            yield f"Talos services on {first(unread)}"
+            yield f"other {_PLURALS[kind]}" if snapshot.get_records(kind) else _PLURALS[kind]
+    if snapshot.get_records("TalosMachine") or snapshot.get_records("TalosService"):
+        machines = {
+            record.name for record in snapshot.get_records("Node") or snapshot.get_records("TalosMachine")
+        }
+        if unread := sorted(machines - {service.node for service in snapshot.get_records("TalosService")}):
+            yield f"Talos services on {summarize_names(unread)}"
 
 
-def _failed_reads(snapshot: Snapshot) -> Iterator[str]:
+def _describe_failed_reads(snapshot: Snapshot) -> Iterator[str]:
     failed = (
         read
         for read in snapshot.reads
         if read.kind in CHECK_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED)
     )
-    for reason, reads in grouped(failed, lambda read: read.detail or read.outcome.value).items():
+    for reason, reads in group_by(failed, lambda read: read.detail or read.outcome.value).items():
         plurals = list(dict.fromkeys(_PLURALS[read.kind] for read in reads))
         scopes = sorted({read.scope for read in reads})
-        where = f" of {first(scopes)}" if all(scopes) else ""
-        yield f"{joined(plurals)}{where}: {' '.join(reason.split())}"
+        where = f" of {summarize_names(scopes)}" if all(scopes) else ""
+        yield f"{join_names(plurals)}{where}: {' '.join(reason.split())}"
 
 
-def _missing_objects(snapshot: Snapshot) -> Iterator[str]:
+def _describe_missing_objects(snapshot: Snapshot) -> Iterator[str]:
     """Describe the nodes and pods that other objects prove to exist, but that their lists lack."""
-    pods = snapshot.of("Pod")
-    nodes = {node.name for node in snapshot.of("Node")}
+    pods = snapshot.get_records("Pod")
+    nodes = {node.name for node in snapshot.get_records("Node")}
     if nodes and (unlisted := {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes):
-        yield f"nodes that run pods but are not listed: {first(sorted(unlisted))}"
+        yield f"nodes that run pods but are not listed: {summarize_names(sorted(unlisted))}"
     if all(pod.get("metadata", "namespace") for pod in pods):
         running = {
             controller.namespace
             for kind in CONTROLLERS
-            for controller in snapshot.of(kind)
+            for controller in snapshot.get_records(kind)
             if controller.get("metadata", "namespace") and replica_counts(kind, controller.data)[0]
         }
         if empty := running - {pod.namespace for pod in pods}:
-            yield f"pods of {first(sorted(empty))}: their controllers are listed, but they are not"
+            yield f"pods of {summarize_names(sorted(empty))}: their controllers are listed, but they are not"
 
 
-def _contradictions(snapshot: Snapshot) -> Iterator[str]:
+def _describe_contradictions(snapshot: Snapshot) -> Iterator[str]:
     """Describe failures that a more detailed record hides. Neither states when it was taken."""
     for record in snapshot.superseded:
         preferred = snapshot.find(*record.key)
-        if preferred is None or record.kind not in _REQUIRED or preferred.detail == record.detail:
+        if preferred is None or record.kind not in _REQUIRED_KINDS or preferred.detail == record.detail:
             continue
         if record.health.state == "down" and preferred.health.state == "up":
             yield f"{record.kind} {record.name}: fails in {record.source} but not in {preferred.source}"

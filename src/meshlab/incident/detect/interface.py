@@ -12,28 +12,28 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from meshlab.incident.catalogue.interface import BURST_GAP_S, Fault
-from meshlab.incident.catalogue.patterns import encoded
+from meshlab.incident.catalogue.interface import BURST_GAP_S, FaultDefinition
+from meshlab.incident.catalogue.patterns import encode_text
 from meshlab.incident.catalogue.schema import fault_from_dict, fault_to_dict
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, Matcher
-from meshlab.incident.parse.names import Names
-from meshlab.incident.store.events import rfc3339
-from meshlab.incident.store.rows import Row
-from meshlab.incident.store.topology import ORIGIN, STANDS_IN
+from meshlab.incident.parse.names import NameResolver
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.store.topology import ORIGIN, PLACEHOLDER_ORIGIN
 from meshlab.model import Topology
 from meshlab.model.states import State
 
-Moment = tuple[float, float]
+TimeBounds = tuple[float, float]
 """The earliest and latest possible time of an instant, in Unix seconds."""
-UNKNOWN: Moment = (-math.inf, math.inf)
-COPY_S = 1.0
+UNKNOWN_TIME: TimeBounds = (-math.inf, math.inf)
+DUPLICATE_WINDOW_S = 1.0
 """Talos writes one event to several logs, with timestamps up to this far apart."""
-NOT_MESSAGES = ("command", "sample", "step")
+NON_MESSAGE_KINDS = ("command", "sample", "step")
 """Kinds of rows that signatures skip: a typed ``grep`` for an error is not that error."""
 
 
 @dataclass(frozen=True)
-class Finding:
+class IncidentFinding:
     """A fault, symptom or event, with the log lines that support it.
 
     Parameters
@@ -69,19 +69,19 @@ class Finding:
     kind: str
     component: str
     text: str
-    start: Moment = UNKNOWN
-    end: Moment | None = None
+    start: TimeBounds = UNKNOWN_TIME
+    end: TimeBounds | None = None
     state: State | None = None
     proof: tuple[str, ...] = ()
     fault: str = ""
     dead_voters: tuple[str, ...] = ()
     """The ids of etcd members in this finding that count towards quorum but have no running machine."""
-    last: Moment = field(default=UNKNOWN, compare=False)
+    last: TimeBounds = field(default=UNKNOWN_TIME, compare=False)
     count: int = 0
     recovery: str = ""
     corroborated: bool = False
     details: Mapping[str, str] = field(default_factory=dict, hash=False)
-    definition: Fault | None = field(default=None, compare=False, repr=False)
+    definition: FaultDefinition | None = field(default=None, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Serialize the finding for JSON.
@@ -91,7 +91,7 @@ class Finding:
         """
         optional = {
             "dead_voters": list(self.dead_voters),
-            "last": _middle(self.last),
+            "last": _format_midpoint(self.last),
             "count": self.count,
             "recovery": self.recovery,
             "corroborated": self.corroborated,
@@ -102,10 +102,10 @@ class Finding:
             "kind": self.kind,
             "component": self.component,
             "text": self.text,
-            "from": rfc3339(self.start[0]),
-            "to": rfc3339(self.end[1]) if self.end else None,
-            "began": _middle(self.start),
-            "ended": _middle(self.end) if self.end else None,
+            "from": format_rfc3339(self.start[0]),
+            "to": format_rfc3339(self.end[1]) if self.end else None,
+            "began": _format_midpoint(self.start),
+            "ended": _format_midpoint(self.end) if self.end else None,
             "state": self.state.value if self.state else None,
             "proof": list(self.proof),
             "fault": self.fault,
@@ -113,7 +113,7 @@ class Finding:
         }
 
     @classmethod
-    def from_dict(cls, data: Mapping[str, Any]) -> Finding:
+    def from_dict(cls, data: Mapping[str, Any]) -> IncidentFinding:
         """Parse the output of `to_dict`. Times are preserved to the microsecond.
 
         Raises
@@ -125,13 +125,13 @@ class Finding:
             str(data["kind"]),
             str(data["component"]),
             str(data["text"]),
-            start=_around(data["began"], data["from"]) or UNKNOWN,
-            end=_around(data["ended"], data["to"]),
+            start=_parse_bounds(data["began"], data["from"]) or UNKNOWN_TIME,
+            end=_parse_bounds(data["ended"], data["to"]),
             state=State(data["state"]) if data["state"] else None,
             proof=tuple(map(str, data["proof"])),
             fault=str(data["fault"]),
             dead_voters=tuple(map(str, data.get("dead_voters", ()))),
-            last=_around(data.get("last"), data.get("last")) or UNKNOWN,
+            last=_parse_bounds(data.get("last"), data.get("last")) or UNKNOWN_TIME,
             count=int(data.get("count", 0)),
             recovery=str(data.get("recovery", "")),
             corroborated=data.get("corroborated") is True,
@@ -140,21 +140,21 @@ class Finding:
         )
 
 
-def fault_of(finding: Finding) -> Fault | None:
+def get_fault_definition(finding: IncidentFinding) -> FaultDefinition | None:
     """Return the catalogue entry or user rule of a finding, or None if it is not a fault."""
     return finding.definition or FAULTS.get(finding.fault or finding.kind)
 
 
-class Match(NamedTuple):
+class SignatureMatch(NamedTuple):
     """A row that matches a signature. `text` is what was searched; `lines` includes the repeats folded into it."""
 
-    row: Row
+    row: EvidenceRow
     matcher: Matcher
     text: bytes
     lines: Sequence[int]
 
     @property
-    def fault(self) -> Fault:
+    def fault(self) -> FaultDefinition:
         return self.matcher.fault
 
     @property
@@ -162,15 +162,15 @@ class Match(NamedTuple):
         return self.matcher.role
 
 
-def _around(middle: str | None, edge: str | None) -> Moment | None:
+def _parse_bounds(middle: str | None, edge: str | None) -> TimeBounds | None:
     if middle is None or edge is None:
         return None
     middle_s, edge_s = (datetime.fromisoformat(text).timestamp() for text in (middle, edge))
     return middle_s - abs(edge_s - middle_s), middle_s + abs(edge_s - middle_s)
 
 
-def _middle(of: Moment) -> str | None:
-    return rfc3339(sum(of) / 2) if of != UNKNOWN else None
+def _format_midpoint(bounds: TimeBounds) -> str | None:
+    return format_rfc3339(sum(bounds) / 2) if bounds != UNKNOWN_TIME else None
 
 
 @dataclass(frozen=True)
@@ -180,12 +180,14 @@ class Evidence:
     Rows are in chronological order, with undated rows last.
     """
 
-    rows: tuple[Row, ...]
+    rows: tuple[EvidenceRow, ...]
     topology: Topology
-    names: Names = field(default_factory=Names)
-    matches: tuple[Match, ...] | None = None
+    names: NameResolver = field(default_factory=NameResolver)
+    matches: tuple[SignatureMatch, ...] | None = None
     """The result of `signatures.scan`. Without it, the built-in signatures are matched against `rows`."""
-    _selections: dict[object, list[Row]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    _selections: dict[object, list[EvidenceRow]] = field(
+        default_factory=dict, init=False, repr=False, compare=False
+    )
 
     @cached_property
     def machines(self) -> Mapping[str, tuple[str, ...]]:
@@ -193,7 +195,7 @@ class Evidence:
         rows = (*self.rows, *(match.row for match in self.matches or ()))
         logs = (row for row in rows if row.actor in ("kernel", "talos", "etcd", "systemd", "kubelet"))
         names = {row.component for row in logs if row.component not in ("", row.actor, row.keys.get("name"))}
-        return {**dict.fromkeys(filter(self.names.named, sorted(names)), ()), **self.names.machines}
+        return {**dict.fromkeys(filter(self.names.is_name, sorted(names)), ()), **self.names.machines}
 
     @cached_property
     def namespaces(self) -> Mapping[str, str]:
@@ -205,30 +207,30 @@ class Evidence:
         return {name: candidates.pop() for name, candidates in by_name.items() if len(candidates) == 1}
 
     @cached_property
-    def matched(self) -> tuple[Match, ...]:
+    def matched(self) -> tuple[SignatureMatch, ...]:
         """The rows that match a signature."""
         if self.matches is not None:
             return self.matches
-        rows = (row for row in self.rows if row.kind not in NOT_MESSAGES)
-        texts = ((row, encoded(f"{row.text}\n{json.dumps(dict(row.keys), default=str)}")) for row in rows)
+        rows = (row for row in self.rows if row.kind not in NON_MESSAGE_KINDS)
+        texts = ((row, encode_text(f"{row.text}\n{json.dumps(dict(row.keys), default=str)}")) for row in rows)
         return tuple(
-            Match(row, matcher, text, (row.line,))
+            SignatureMatch(row, matcher, text, (row.line,))
             for row, text in texts
             for matcher in BUILT_IN.classify(text, row.actor, row.kind, row.severity, row.source)
         )
 
-    def without(self, matches: Iterable[Match]) -> Evidence:
+    def exclude_matches(self, matches: Iterable[SignatureMatch]) -> Evidence:
         """Return the evidence without the rows of some matches."""
         hidden = {(match.row.source, line, match.row.kind) for match in matches for line in match.lines}
         rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in hidden)
         return Evidence(rows, self.topology, self.names, self.matched) if len(rows) < len(self.rows) else self
 
     @property
-    def designed(self) -> bool:
+    def has_spec(self) -> bool:
         """Whether the topology comes from a spec instead of being inferred from the evidence."""
-        return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, STANDS_IN)
+        return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, PLACEHOLDER_ORIGIN)
 
-    def of(self, *kinds: str, by: str = "") -> list[Row]:
+    def select(self, *kinds: str, by: str = "") -> list[EvidenceRow]:
         """Return the rows of some kinds in chronological order, optionally only those logged `by` one program."""
         if (kinds, by) not in self._selections:
             self._selections[kinds, by] = [
@@ -236,57 +238,63 @@ class Evidence:
             ]
         return self._selections[kinds, by]
 
-    def about(self, component: str) -> list[Row]:
+    def select_component(self, component: str) -> list[EvidenceRow]:
         """Return the rows of one component in chronological order."""
         if component not in self._selections:
             self._selections[component] = [row for row in self.rows if row.component == component]
         return self._selections[component]
 
-    def near(self, time: float, before: float, after: float, *kinds: str, by: str = "") -> list[Row]:
+    def select_near(
+        self, time: float, before_s: float, after_s: float, *kinds: str, by: str = ""
+    ) -> list[EvidenceRow]:
         """Return the rows of some kinds from ``time - before_s`` to ``time + after_s``, in chronological order."""
-        rows = self.of(*kinds, by=by)
-        return rows[bisect_left(rows, time - before, key=_time) : bisect_right(rows, time + after, key=_time)]
+        rows = self.select(*kinds, by=by)
+        return rows[
+            bisect_left(rows, time - before_s, key=_get_sort_time) : bisect_right(
+                rows, time + after_s, key=_get_sort_time
+            )
+        ]
 
-    def around(self, burst: Iterable[Row], *kinds: str, by: str = "") -> list[Row]:
+    def select_around(self, burst: Iterable[EvidenceRow], *kinds: str, by: str = "") -> list[EvidenceRow]:
         """Return the rows of some kinds that are undated or within `BURST_GAP_S` of a burst."""
-        start, end = span(burst)
-        rows = self.of(*kinds, by=by)
+        start, end = get_time_span(burst)
+        rows = self.select(*kinds, by=by)
         if end is None:
             return rows
-        dated = self.near(start[0], BURST_GAP_S, end[1] - start[0] + BURST_GAP_S, *kinds, by=by)
-        return dated + rows[bisect_left(rows, math.inf, key=_time) :]
+        dated = self.select_near(start[0], BURST_GAP_S, end[1] - start[0] + BURST_GAP_S, *kinds, by=by)
+        return dated + rows[bisect_left(rows, math.inf, key=_get_sort_time) :]
 
-    def name(self, of: object) -> str:
+    def resolve_name(self, alias: object) -> str:
         """Resolve a hostname, address or id to a machine name. An unknown alias is returned unchanged."""
-        return self.names.meant(str(of)).component or str(of)
+        return self.names.resolve(str(alias)).component or str(alias)
 
 
-def _time(row: Row) -> float:
+def _get_sort_time(row: EvidenceRow) -> float:
     return row.time if row.dated else math.inf
 
 
-Rule = Callable[[Evidence], Iterable[Finding]]
+Detector = Callable[[Evidence], Iterable[IncidentFinding]]
 """A function that yields the findings that the evidence supports."""
 
 
-UNNAMED = "a machine"
+UNNAMED_MACHINE = "a machine"
 """The placeholder for a machine that no log line names."""
 
 
-def machine_of(row: Row) -> str:
+def get_machine_name(row: EvidenceRow) -> str:
     """Return the machine of a row, or `UNNAMED_MACHINE` if only the logging program is known."""
-    return row.component if row.component not in ("", row.actor) else UNNAMED
+    return row.component if row.component not in ("", row.actor) else UNNAMED_MACHINE
 
 
-def moment(row: Row) -> Moment:
+def get_time_bounds(row: EvidenceRow) -> TimeBounds:
     return row.t_lo, row.t_hi
 
 
-def distinct(rows: Iterable[Row]) -> list[Row]:
+def deduplicate_rows(rows: Iterable[EvidenceRow]) -> list[EvidenceRow]:
     """Drop repeated lines, and copies of a line in other logs of its node. The copy that names its node is kept."""
     all_rows = list(rows)
     owners: dict[tuple[object, ...], set[str]] = defaultdict(set)
-    previous: dict[tuple[str, str], Row] = {}
+    previous: dict[tuple[str, str], EvidenceRow] = {}
     unique_ids = set()
     for row in sorted(all_rows, key=lambda row: (row.component == row.actor, row.t_lo)):
         seen = owners[(row.t_lo, row.t_hi, row.text) if row.dated else (row.source, row.line)]
@@ -294,15 +302,15 @@ def distinct(rows: Iterable[Row]) -> list[Row]:
             continue
         seen.add(row.component)
         other = previous.get((row.component, row.text))
-        if not (other and other.source != row.source and abs(row.time - other.time) < COPY_S):
+        if not (other and other.source != row.source and abs(row.time - other.time) < DUPLICATE_WINDOW_S):
             previous[row.component, row.text] = row
             unique_ids.add(id(row))
     return [row for row in all_rows if id(row) in unique_ids]
 
 
-def as_said(rows: Iterable[Row]) -> list[Row]:
+def sort_in_log_order(rows: Iterable[EvidenceRow]) -> list[EvidenceRow]:
     """Sort rows by time, placing each undated row after the preceding line of its file."""
-    entries: list[tuple[float, str, int, Row]] = []
+    entries: list[tuple[float, str, int, EvidenceRow]] = []
     time = -math.inf
     source = ""
     for row in sorted(rows, key=lambda row: (row.source, row.line)):
@@ -315,24 +323,24 @@ def as_said(rows: Iterable[Row]) -> list[Row]:
     return [entry[3] for entry in sorted(entries, key=lambda entry: entry[:3])]
 
 
-def gap(one: Row, other: Row) -> Moment:
+def measure_gap(earlier: EvidenceRow, later: EvidenceRow) -> TimeBounds:
     """Return the minimum and maximum seconds between two rows. The gap is exact within one file and clock."""
-    if one.source == other.source and one.clock == other.clock:
-        return other.time - one.time, other.time - one.time
-    return other.t_lo - one.t_hi, other.t_hi - one.t_lo
+    if earlier.source == later.source and earlier.clock == later.clock:
+        return later.time - earlier.time, later.time - earlier.time
+    return later.t_lo - earlier.t_hi, later.t_hi - earlier.t_lo
 
 
-def span(rows: Iterable[Row]) -> tuple[Moment, Moment | None]:
+def get_time_span(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds | None]:
     """Return the time bounds of the first and last dated rows, or ``(UNKNOWN_TIME, None)`` if there are none."""
     dated = [row for row in rows if row.dated]
     if not dated:
-        return UNKNOWN, None
+        return UNKNOWN_TIME, None
     first = min(dated, key=lambda row: row.time)
     last = max(dated, key=lambda row: row.time)
     return (first.t_lo, first.t_hi), (last.t_lo, last.t_hi)
 
 
-def lasted(rows: Iterable[Row]) -> tuple[Moment, Moment]:
+def get_covered_period(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds]:
     """Return the start and end of the period that dated rows cover, including each row's duration."""
     rows = list(rows)
     first = min(rows, key=lambda row: row.time)
@@ -340,16 +348,16 @@ def lasted(rows: Iterable[Row]) -> tuple[Moment, Moment]:
     return (first.t_lo, first.t_hi), (last.t_lo + last.took, last.t_hi + last.took)
 
 
-def places(rows: Iterable[Row], most: int = 6) -> tuple[str, ...]:
+def cite_rows(rows: Iterable[EvidenceRow], limit: int = 6) -> tuple[str, ...]:
     """Return the ``file:line`` of the first few rows. The latest row is always among them."""
     rows = list(rows)
-    locations = tuple(dict.fromkeys(row.evidence for row in rows))[:most]
+    locations = tuple(dict.fromkeys(row.evidence for row in rows))[:limit]
     latest = max((row for row in rows if row.dated), key=lambda row: row.time, default=None)
     return locations if latest is None or latest.evidence in locations else (*locations[:-1], latest.evidence)
 
 
-def cited_line(place: str, text: str = "") -> dict[str, Any]:
+def serialize_citation(location: str, text: str = "") -> dict[str, Any]:
     """Return a ``file:line`` and its text for JSON. The line is None if the location names only a file."""
-    file, _, number = place.rpartition(":")
+    file, _, number = location.rpartition(":")
     line = int(number) if number.isdecimal() else None
-    return {"file": place if line is None else file, "line": line, "text": text}
+    return {"file": location if line is None else file, "line": line, "text": text}

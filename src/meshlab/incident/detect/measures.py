@@ -6,13 +6,13 @@ import re
 from collections.abc import Iterator, Mapping
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
-from meshlab.incident.detect.bursts import finding, grouped, overlapping, subject
-from meshlab.incident.detect.formatting import first, joined
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, lasted
-from meshlab.incident.store.rows import Row, ordered
+from meshlab.incident.detect.bursts import build_finding, get_subject, group_by, group_overlapping
+from meshlab.incident.detect.formatting import join_names, summarize_names
+from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_covered_period
+from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 
-_STATES = {
+_STATE_BY_KIND = {
     "no-leader": State.NO_LEADER,
     "slow-disk": State.DEGRADED,
     "learner-stuck": State.DEGRADED,
@@ -23,76 +23,90 @@ _STATES = {
 """The symptoms that a single series can show, and the component state that each implies."""
 
 
-def troubles(evidence: Evidence) -> Iterator[Finding]:
+def detect_metric_symptoms(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect symptoms that a metric shows directly, such as a missing leader or a slow fsync."""
-    measured = (row for row in evidence.of(*_STATES, by="prometheus") if row.keys.get("metric"))
-    for (kind, component), group in grouped(measured, lambda row: (row.kind, row.component)).items():
+    measured = (row for row in evidence.select(*_STATE_BY_KIND, by="prometheus") if row.keys.get("metric"))
+    for (kind, component), group in group_by(measured, lambda row: (row.kind, row.component)).items():
         dated = [row for row in group if row.dated]
-        for rows in overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [group]:
-            start, end = lasted(rows) if dated else (UNKNOWN, None)
+        for rows in group_overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [
+            group
+        ]:
+            start, end = get_covered_period(rows) if dated else (UNKNOWN_TIME, None)
             fault = "full-disk" if kind == "nospace" else kind
             text = f"metrics show: {rows[0].text}"
-            yield finding(fault, component, text, rows, start=start, end=end, state=_STATES[kind])
+            yield build_finding(
+                fault, component, text, rows, start=start, end=end, state=_STATE_BY_KIND[kind]
+            )
 
 
-def unread(evidence: Evidence) -> Iterator[Finding]:
+def detect_scrape_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect machines that Prometheus can no longer scrape, and jobs that it never scraped.
 
     If all targets of a machine stop responding, the machine or the network path to it has failed. If a job is
     down from the first sample while other jobs on the same machines work, the scrape configuration is wrong:
     many programs serve metrics only on 127.0.0.1.
     """
-    jobs = _scrapes(evidence)
+    jobs = _group_scrapes_by_job(evidence)
     scrapes = [row for rows in jobs.values() for row in rows]
-    machines = grouped(scrapes, subject)
+    machines = group_by(scrapes, get_subject)
     scraped = {row.component for row in scrapes if row.keys.get("high")}
     for job, rows in sorted(jobs.items()):
         job_machines = {row.component for row in rows}
         if job and not any(row.keys.get("high") for row in rows) and job_machines & scraped:
             text = (
-                f"Prometheus never scraped {job} on {first(sorted(job_machines))}, "
+                f"Prometheus never scraped {job} on {summarize_names(sorted(job_machines))}, "
                 "although other jobs there work:"
             )
             text += f" check the scrape configuration; this does not show whether {job} is running"
-            alerts = (row for row in evidence.of("unhealthy") if row.keys.get("alert") and job in row.text)
-            yield finding("observation-gap", job, text, rows, *rows, *alerts, state=None)
-    unreachable = {name: rows for name, rows in machines.items() if name in scraped and _stopped(rows)}
+            alerts = (
+                row for row in evidence.select("unhealthy") if row.keys.get("alert") and job in row.text
+            )
+            yield build_finding("observation-gap", job, text, rows, *rows, *alerts, state=None)
+    unreachable = {
+        name: rows for name, rows in machines.items() if name in scraped and _are_all_targets_down(rows)
+    }
     if unreachable and len(unreachable) < len(machines):
-        rows = [row for name in unreachable for row in _last(unreachable[name]).values()]
-        text = f"all scrapes of {joined(sorted(unreachable))} fail, while other nodes are still scraped"
+        rows = [row for name in unreachable for row in _get_latest_by_target(unreachable[name]).values()]
+        text = f"all scrapes of {join_names(sorted(unreachable))} fail, while other nodes are still scraped"
         name = next(iter(unreachable)) if len(unreachable) == 1 else "machines"
-        yield finding("machine-lost", name, text, rows, kind="unhealthy", state=State.UNREACHABLE)
+        yield build_finding("machine-lost", name, text, rows, kind="unhealthy", state=State.UNREACHABLE)
 
 
-def false_alarms(evidence: Evidence) -> Iterator[Finding]:
+def detect_false_alerts(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect alerts that report a job as down although all its targets are up.
 
     Typical causes are a wrong job name in the rule, or ``absent()`` over labels that no series has
     (prometheus-operator/prometheus-operator#1418, #1766).
     """
-    targets = _scrapes(evidence)
-    for row in evidence.of("unhealthy"):
+    targets = _group_scrapes_by_job(evidence)
+    for row in evidence.select("unhealthy"):
         name = str(row.keys.get("alert", ""))
         job = str(row.keys.get("job", ""))
-        if _AWAY.search(name) and targets.get(job) and all(target.keys.get("low") for target in targets[job]):
+        if (
+            _DOWN_ALERT_PATTERN.search(name)
+            and targets.get(job)
+            and all(target.keys.get("low") for target in targets[job])
+        ):
             text = f"the alert {name} fires although all {len(targets[job])} targets of {job} are up"
-            yield finding(FALSE, job, f"{text}: check its expression", [row], row, *targets[job])
+            yield build_finding(
+                FALSE_ALARM_KIND, job, f"{text}: check its expression", [row], row, *targets[job]
+            )
 
 
-FALSE = "false-alarm"
-_AWAY = re.compile(r"Down|Insufficient|Absent|Missing|Unreachable|Disappeared")
+FALSE_ALARM_KIND = "false-alarm"
+_DOWN_ALERT_PATTERN = re.compile(r"Down|Insufficient|Absent|Missing|Unreachable|Disappeared")
 
 
-def _last(rows: list[Row]) -> Mapping[str, Row]:
-    return {str(row.keys.get("target")): row for row in ordered(rows) if row.dated}
+def _get_latest_by_target(rows: list[EvidenceRow]) -> Mapping[str, EvidenceRow]:
+    return {str(row.keys.get("target")): row for row in sort_rows(rows) if row.dated}
 
 
-def _stopped(rows: list[Row]) -> bool:
+def _are_all_targets_down(rows: list[EvidenceRow]) -> bool:
     """Return whether a machine has several targets, and the latest scrape of each failed."""
-    last = _last(rows)
+    last = _get_latest_by_target(rows)
     return len(last) > 1 and not any(row.keys.get("value") for row in last.values())
 
 
-def _scrapes(evidence: Evidence) -> dict[str, list[Row]]:
-    up = (row for row in evidence.of("unhealthy", "sample") if row.keys.get("metric") == "up")
-    return grouped(up, lambda row: str(row.keys.get("job", "")))
+def _group_scrapes_by_job(evidence: Evidence) -> dict[str, list[EvidenceRow]]:
+    up = (row for row in evidence.select("unhealthy", "sample") if row.keys.get("metric") == "up")
+    return group_by(up, lambda row: str(row.keys.get("job", "")))

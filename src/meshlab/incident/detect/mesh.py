@@ -7,64 +7,77 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from meshlab.incident.detect.bursts import bursts, concurrent, finding, grouped, merged, split
-from meshlab.incident.detect.formatting import first, joined, times
-from meshlab.incident.detect.interface import (
-    UNKNOWN,
-    UNNAMED,
-    Evidence,
-    Finding,
-    Moment,
-    distinct,
-    machine_of,
-    places,
+from meshlab.incident.detect.bursts import (
+    build_finding,
+    group_bursts,
+    group_by,
+    group_concurrent,
+    merge_bursts,
+    split_bursts,
 )
-from meshlab.incident.detect.values import number
-from meshlab.incident.store.rows import Row
+from meshlab.incident.detect.formatting import format_occurrences, join_names, summarize_names
+from meshlab.incident.detect.interface import (
+    UNKNOWN_TIME,
+    UNNAMED_MACHINE,
+    Evidence,
+    IncidentFinding,
+    TimeBounds,
+    cite_rows,
+    deduplicate_rows,
+    get_machine_name,
+)
+from meshlab.incident.detect.values import get_float
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
-RETRIES_S = 30.0
+MAX_RETRY_GAP_S = 30.0
 """Handshake failures further apart than this are isolated losses."""
-PORT = "51820"
+KUBESPAN_PORT = "51820"
 """A peer that appears at any other port is behind a NAT."""
-ROTATES_S = 60.0
+ROTATION_DELAY_S = 60.0
 """An endpoint change this long after peer discovery is a rotation, not the first attempt."""
-EXPIRED_S = 180.0
+SESSION_EXPIRY_S = 180.0
 """WireGuard stops using a session this long after its handshake (REJECT_AFTER_TIME)."""
 
 Pair = tuple[str, str]
 
 
-def pair_down(evidence: Evidence) -> Iterator[Finding]:
+def detect_down_tunnels(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect pairs of machines, single machines and sites without working tunnels.
 
     Each end reports its own status (adapters/kubespan/peer_status.go). The status is ``unknown`` for 15 s after
     each new endpoint is tried, so it does not show that a handshake ever completed. A pair can be down only if
     neither end reports it up. A machine with no working tunnel is reported once instead of once per pair.
     """
-    statuses = _statuses(evidence)
-    latest = _seen(statuses)
+    statuses = _collect_peer_statuses(evidence)
+    latest = _get_latest_statuses(statuses)
     pair_by_row = {replace(row, kind=row.keys["state"]): pair for pair, row in statuses if row.dated}
     definite = (row for row in pair_by_row if row.kind in ("up", "down"))
-    outages = bursts(definite, lambda row: _pair(*pair_by_row[row]), math.inf, ("up",))
+    outages = group_bursts(definite, lambda row: _sort_pair(*pair_by_row[row]), math.inf, ("up",))
     working = {pair: rows for pair, rows in latest.items() if any(row.keys["state"] == "up" for row in rows)}
-    for group in concurrent(burst for _, burst in outages if burst.recovery and not burst.transient):
-        past = merged(group)
+    for group in group_concurrent(burst for _, burst in outages if burst.recovery and not burst.transient):
+        past = merge_bursts(group)
         assert past.recovery is not None
-        for outage in _down(evidence, {**working, **_seen((pair_by_row[row], row) for row in past)}):
+        for outage in _report_disconnections(
+            evidence, {**working, **_get_latest_statuses((pair_by_row[row], row) for row in past)}
+        ):
             yield replace(outage, end=past.open_end, recovery=past.recovery.evidence)
-    yield from _down(evidence, latest)
+    yield from _report_disconnections(evidence, latest)
 
 
-def _down(evidence: Evidence, seen: Mapping[Pair, Sequence[Row]]) -> Iterator[Finding]:
+def _report_disconnections(
+    evidence: Evidence, latest: Mapping[Pair, Sequence[EvidenceRow]]
+) -> Iterator[IncidentFinding]:
     """Yield the sites, machines and pairs that are disconnected according to one set of statuses."""
-    up = {pair for pair, rows in seen.items() if any(row.keys["state"] == "up" for row in rows)}
-    down = {pair: rows for pair, rows in seen.items() if pair not in up and _is_down(rows)}
-    for (left, right), pairs in _sites_apart(evidence, down, up):
+    up = {pair for pair, rows in latest.items() if any(row.keys["state"] == "up" for row in rows)}
+    down = {pair: rows for pair, rows in latest.items() if pair not in up and _is_down(rows)}
+    for (left, right), pairs in _find_partitioned_sites(evidence, down, up):
         rows = [row for pair in pairs for row in down.pop(pair)]
         text = f"{len(pairs)} KubeSpan tunnels between {left} and {right} are down, and none is reported up"
-        yield finding("cut-apart", f"{left}--{right}", text, rows, start=_since(rows), state=State.DOWN)
+        yield build_finding(
+            "cut-apart", f"{left}--{right}", text, rows, start=_estimate_outage_start(rows), state=State.DOWN
+        )
     isolated: dict[str, list[Pair]] = defaultdict(list)
     for pair in down:
         for machine in pair:
@@ -73,39 +86,49 @@ def _down(evidence: Evidence, seen: Mapping[Pair, Sequence[Row]]) -> Iterator[Fi
     for machine, pairs in sorted(isolated.items()):
         others = sorted({name for pair in pairs for name in pair} - {machine})
         rows = [row for pair in pairs for row in down[pair]]
-        text = f"the KubeSpan tunnels from {machine} to {joined(others)} are down"
-        yield Finding("mesh-down", machine, text, _since(rows), None, State.DEGRADED, places(rows))
+        text = f"the KubeSpan tunnels from {machine} to {join_names(others)} are down"
+        yield IncidentFinding(
+            "mesh-down", machine, text, _estimate_outage_start(rows), None, State.DEGRADED, cite_rows(rows)
+        )
     for pair, statuses in sorted(down.items()):
         rows = list(statuses)
         if isolated.keys() & set(pair):
             continue
-        text = f"{joined(pair)} have no working KubeSpan tunnel"
-        text += _shaken(rows)
+        text = f"{join_names(pair)} have no working KubeSpan tunnel"
+        text += _describe_last_handshake(rows)
         if all(row.keys.get("received") == 0 for row in rows):
             text += ", and neither end received anything" * (len(rows) > 1) + " (receiveBytes 0)"
-        if any(_rotates(row) for row in rows):
+        if any(_is_rotating_endpoints(row) for row in rows):
             text += "; their endpoints rotate"
         still_up = sorted(f"{left} to {right}" for left, right in up if {left, right} & set(pair))
         if still_up:
-            text += f"; still up: {first(still_up)}"
-        nat = _translated(seen, up, pair)
+            text += f"; still up: {summarize_names(still_up)}"
+        nat = _describe_nat(latest, up, pair)
         if nat:
             text += f"; {nat}"
-        yield Finding("mesh-pair-down", "--".join(pair), text, _since(rows), None, State.DOWN, places(rows))
+        yield IncidentFinding(
+            "mesh-pair-down",
+            "--".join(pair),
+            text,
+            _estimate_outage_start(rows),
+            None,
+            State.DOWN,
+            cite_rows(rows),
+        )
 
 
-def _sites_apart(
+def _find_partitioned_sites(
     evidence: Evidence, down: Iterable[Pair], up: Iterable[Pair]
 ) -> list[tuple[Pair, list[Pair]]]:
     """Return the pairs of sites that have no tunnel between them, with the affected machine pairs.
 
     Each site must have a working internal tunnel and several affected machines.
     """
-    site = {machine.name: machine.site for machine in evidence.topology.machines if evidence.designed}
+    site = {machine.name: machine.site for machine in evidence.topology.machines if evidence.has_spec}
 
     def group_by_sites(pairs: Iterable[Pair]) -> dict[Pair, list[Pair]]:
         known = (pair for pair in sorted(pairs) if site.keys() >= set(pair))
-        return grouped(known, lambda pair: _pair(site[pair[0]], site[pair[1]]))
+        return group_by(known, lambda pair: _sort_pair(site[pair[0]], site[pair[1]]))
 
     connected = group_by_sites(up)
     return [
@@ -118,29 +141,32 @@ def _sites_apart(
     ]
 
 
-def handshakes(evidence: Evidence) -> Iterator[Finding]:
+def detect_handshake_timeouts(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect repeated handshake timeouts in the kernel log (drivers/net/wireguard/timers.c).
 
     The kernel retries every 5 s. Its log does not show which direction is dropped, or whether the peer is listening.
     """
     retries = (
-        row for row in evidence.of("mesh") if "did not complete after" in row.text and row.keys.get("peer")
+        row
+        for row in evidence.select("mesh")
+        if "did not complete after" in row.text and row.keys.get("peer")
     )
-    for (machine, peer), burst in bursts(
-        distinct(retries), lambda row: (machine_of(row), evidence.name(row.keys["peer"]))
+    for (machine, peer), burst in group_bursts(
+        deduplicate_rows(retries),
+        lambda row: (get_machine_name(row), evidence.resolve_name(row.keys["peer"])),
     ):
-        if len(rows := max(split(burst, RETRIES_S), key=len)) > 1:
-            text = f"WireGuard handshakes from {machine} to {peer} time out ({times(len(rows))})"
-            yield finding("timeout", f"{machine}--{peer}", text, rows)
+        if len(rows := max(split_bursts(burst, MAX_RETRY_GAP_S), key=len)) > 1:
+            text = f"WireGuard handshakes from {machine} to {peer} time out ({format_occurrences(len(rows))})"
+            yield build_finding("timeout", f"{machine}--{peer}", text, rows)
 
 
-def _pair(one: str, other: str) -> Pair:
-    return min(one, other), max(one, other)
+def _sort_pair(left: str, right: str) -> Pair:
+    return min(left, right), max(left, right)
 
 
-def _statuses(evidence: Evidence) -> list[tuple[Pair, Row]]:
+def _collect_peer_statuses(evidence: Evidence) -> list[tuple[Pair, EvidenceRow]]:
     """Return each peer status with its reporting machine and peer, undated ones first and then by time."""
-    rows = [row for row in evidence.of("mesh") if "state" in row.keys]
+    rows = [row for row in evidence.select("mesh") if "state" in row.keys]
     peer_by_key = {
         str(row.keys["key"]): str(row.keys["peer"])
         for row in rows
@@ -152,79 +178,85 @@ def _statuses(evidence: Evidence) -> list[tuple[Pair, Row]]:
     )
     replaced = {row.keys.get("key") for row in self_entries} - {None, ""}
     rows = [row for row in rows if row.keys.get("key") not in replaced]
-    statuses: list[tuple[Pair, Row]] = []
+    statuses: list[tuple[Pair, EvidenceRow]] = []
     for row in sorted(rows, key=lambda row: (row.dated, row.time if row.dated else 0.0)):
         # ``wg show`` identifies a peer only by its key. Use the endpoint if the key's owner is unknown.
         peer = row.keys.get("peer") or peer_by_key.get(str(row.keys.get("key"))) or row.keys.get("endpoint")
         if peer:
-            reporter = machine_of(row) if row.component not in ("talos", "wireguard") else UNNAMED
-            statuses.append(((reporter, evidence.name(peer)), row))
-    return [(pair, row) for pair, row in statuses if pair[0] != UNNAMED] or statuses
+            reporter = (
+                get_machine_name(row) if row.component not in ("talos", "wireguard") else UNNAMED_MACHINE
+            )
+            statuses.append(((reporter, evidence.resolve_name(peer)), row))
+    return [(pair, row) for pair, row in statuses if pair[0] != UNNAMED_MACHINE] or statuses
 
 
-def _seen(statuses: Iterable[tuple[Pair, Row]]) -> Mapping[Pair, Sequence[Row]]:
+def _get_latest_statuses(
+    statuses: Iterable[tuple[Pair, EvidenceRow]],
+) -> Mapping[Pair, Sequence[EvidenceRow]]:
     """Return the last status from each end of each pair."""
     last = dict(statuses)
     return {
         pair: [last[direction] for direction in directions]
-        for pair, directions in grouped(last, lambda direction: _pair(*direction)).items()
+        for pair, directions in group_by(last, lambda direction: _sort_pair(*direction)).items()
     }
 
 
-def _is_down(rows: Sequence[Row]) -> bool:
+def _is_down(rows: Sequence[EvidenceRow]) -> bool:
     """A peer whose endpoints rotate stays ``unknown``, so the age of its handshake decides too."""
     return any(
         row.keys["state"] == "down"
         or (not row.keys.get("handshake") and not row.keys.get("received"))
-        or _handshake_age(row) > EXPIRED_S
+        or _get_handshake_age_s(row) > SESSION_EXPIRY_S
         for row in rows
     )
 
 
-def _handshake_age(row: Row) -> float:
+def _get_handshake_age_s(row: EvidenceRow) -> float:
     """Return the seconds from the last handshake to the status, or 0 if that is unknown."""
-    if handshake := number(row, "handshake"):
-        return max(row.time if row.dated else 0.0, number(row, "endpoint_since"), handshake) - handshake
-    return number(row, "handshake_ago")
+    if handshake := get_float(row, "handshake"):
+        return max(row.time if row.dated else 0.0, get_float(row, "endpoint_since"), handshake) - handshake
+    return get_float(row, "handshake_ago")
 
 
-def _shaken(rows: Sequence[Row]) -> str:
+def _describe_last_handshake(rows: Sequence[EvidenceRow]) -> str:
     """Return a clause about the last handshake, or "" if the rows do not report on handshakes."""
     reported = [row.keys[name] for row in rows for name in ("handshake", "handshake_ago") if name in row.keys]
     if reported and not any(reported):
         return ": no handshake has ever completed"
-    ages_s = [round(age) for row in rows if (age := _handshake_age(row))]
-    return f": the last handshake was {duration(min(ages_s))} ago" if ages_s else ""
+    ages_s = [round(age) for row in rows if (age := _get_handshake_age_s(row))]
+    return f": the last handshake was {humanize_duration(min(ages_s))} ago" if ages_s else ""
 
 
-def _since(rows: Sequence[Row]) -> Moment:
+def _estimate_outage_start(rows: Sequence[EvidenceRow]) -> TimeBounds:
     """Return the time of the last handshake, or of peer discovery if there was none."""
     reported = [row.keys.get("handshake") or row.keys.get("created") for row in rows]
     timestamps = [float(time) for time in reported if time]
-    return (max(timestamps) - 1.0, max(timestamps) + 1.0) if timestamps else UNKNOWN
+    return (max(timestamps) - 1.0, max(timestamps) + 1.0) if timestamps else UNKNOWN_TIME
 
 
-def _rotates(row: Row) -> bool:
+def _is_rotating_endpoints(row: EvidenceRow) -> bool:
     """Return whether the endpoint was changed after the first one failed to complete a handshake."""
     changed = row.keys.get("endpoint_since")
     created = row.keys.get("created")
-    return bool(changed and created and changed - created > ROTATES_S and not row.keys.get("handshake"))
+    return bool(
+        changed and created and changed - created > ROTATION_DELAY_S and not row.keys.get("handshake")
+    )
 
 
-def _translated(seen: Mapping[Pair, Sequence[Row]], up: set[Pair], pair: Pair) -> str:
+def _describe_nat(latest: Mapping[Pair, Sequence[EvidenceRow]], up: set[Pair], pair: Pair) -> str:
     """Describe a neighbour that the two ends reach at different addresses, which indicates a NAT; else ""."""
     for near, far in (pair, pair[::-1]):
         for far_pair in up:
             neighbour = next((name for name in far_pair if name != far), "") if far in far_pair else ""
-            near_pair = _pair(neighbour, near)
+            near_pair = _sort_pair(neighbour, near)
             if not neighbour or neighbour == near or near_pair not in up:
                 continue
             endpoints = {
                 row.component: str(row.keys.get("endpoint", ""))
-                for row in (*seen[near_pair], *seen[far_pair])
+                for row in (*latest[near_pair], *latest[far_pair])
             }
             outside = endpoints.get(near, "")
             inside = endpoints.get(far, "")
-            if outside and inside and outside != inside and not outside.endswith(f":{PORT}"):
+            if outside and inside and outside != inside and not outside.endswith(f":{KUBESPAN_PORT}"):
                 return f"{near} reaches {neighbour}, a neighbour of {far}, behind a NAT ({outside}, not {inside})"
     return ""

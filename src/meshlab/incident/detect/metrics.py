@@ -7,20 +7,20 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from meshlab.incident.detect.bursts import grouped
-from meshlab.incident.detect.formatting import clock, first
-from meshlab.incident.detect.interface import Evidence, Finding, places
-from meshlab.incident.detect.values import number, values
-from meshlab.incident.parse.parsers.prometheus import MISSING
-from meshlab.incident.store.rows import Row
-from meshlab.model.units import duration
-from meshlab.prometheus.clusters import Sampled, is_infrastructure, mixed_clusters
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.formatting import format_time_of_day, summarize_names
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
+from meshlab.incident.detect.values import collect_values, get_float
+from meshlab.incident.parse.parsers.prometheus import GAP_STEP_FACTOR
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.units import humanize_duration
+from meshlab.prometheus.clusters import SampledSeries, is_infrastructure, mixed_clusters
 
-_ITS_OWN = ("up", "scrape_duration_seconds", "scrape_samples_scraped")
+_SCRAPE_METRICS = ("up", "scrape_duration_seconds", "scrape_samples_scraped")
 """Series that Prometheus generates itself. They continue when a scrape fails."""
-_SERVICES = {"etcd": "etcd", "apiserver": "kubernetes-api", "vault": "vault", "openbao": "vault"}
+_SERVICE_BY_PREFIX = {"etcd": "etcd", "apiserver": "kubernetes-api", "vault": "vault", "openbao": "vault"}
 """The service that a metric belongs to, by the prefix of its name or job."""
-_COUNTS = {
+_UNCHANGED_COUNTER_TEXTS = {
     "etcd_server_leader_changes_seen_total": "the leader did not change",
     "etcd_server_proposals_failed_total": "no proposal failed",
     "etcd_server_heartbeat_send_failures_total": "no heartbeat was late",
@@ -29,29 +29,29 @@ _COUNTS = {
     "node_vmstat_oom_kill": "there was no OOM kill",
 }
 """The meaning of an unchanged value across a gap, by counter."""
-MANY = 6
+MIN_SHARED_GAP_TARGETS = 6
 """Simultaneous gaps in this many targets are reported as one, because Prometheus is the likely cause."""
-PROVES = 2.0
+MIN_CONCLUSIVE_COUNT = 2.0
 """A restarted process soon counts to 1 again, so only a higher unchanged value rules out a restart."""
 
 
 @dataclass(frozen=True)
-class _Gap:
+class _SampleGap:
     """A period without samples from one target, and the rows that show it."""
 
     target: str
     begin: float
     end: float
-    rows: Sequence[Row]
+    rows: Sequence[EvidenceRow]
 
     @property
     def service(self) -> str:
         """The affected service, or "" if the gap concerns a machine or several services."""
-        services = {_service(row) for row in self.rows}
+        services = {_get_service(row) for row in self.rows}
         return services.pop() if len(services) == 1 else ""
 
 
-def without_mixed_clusters(rows: Sequence[Row]) -> tuple[tuple[Row, ...], list[str]]:
+def exclude_mixed_clusters(rows: Sequence[EvidenceRow]) -> tuple[tuple[EvidenceRow, ...], list[str]]:
     """Leave out all metrics and their alerts if they come from several clusters. Return the rows and a note."""
     times: dict[str, list[float]] = {}
     for row in rows:
@@ -59,7 +59,7 @@ def without_mixed_clusters(rows: Sequence[Row]) -> tuple[tuple[Row, ...], list[s
             end = round(row.time + row.took) if row.dated else 0
             times.setdefault(str(row.keys["series"]), []).append(end)
     series = [
-        Sampled(title.partition("{")[0], dict(re.findall(r'(\w+)="([^"]*)"', title)), ends)
+        SampledSeries(title.partition("{")[0], dict(re.findall(r'(\w+)="([^"]*)"', title)), ends)
         for title, ends in times.items()
     ]
     mixed = mixed_clusters(series)
@@ -70,7 +70,7 @@ def without_mixed_clusters(rows: Sequence[Row]) -> tuple[tuple[Row, ...], list[s
     return remaining, [f"metrics and alerts were not used: {mixed}; {hint}"]
 
 
-def unmeasured(evidence: Evidence) -> Iterator[Finding]:
+def detect_metric_gaps(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect periods without samples, during which the state of a component is unknown.
 
     A gap can trigger a false alert (openshift/cluster-etcd-operator#673: ``absent()`` was counted as a leader
@@ -78,30 +78,46 @@ def unmeasured(evidence: Evidence) -> Iterator[Finding]:
     value is so low that the process may have restarted.
     """
     sampled = (
-        row for row in evidence.rows if row.dated and row.keys.get("metric") not in (None, "", *_ITS_OWN)
+        row
+        for row in evidence.rows
+        if row.dated and row.keys.get("metric") not in (None, "", *_SCRAPE_METRICS)
     )
-    rows_by_target = grouped(sampled, lambda row: str(row.keys.get("target", "")))
-    gaps = [gap for target, rows in rows_by_target.items() for gap in _gaps(target, rows)]
-    for component, related in _by_component(evidence, rows_by_target, gaps):
+    rows_by_target = group_by(sampled, lambda row: str(row.keys.get("target", "")))
+    gaps = [gap for target, rows in rows_by_target.items() for gap in _find_target_gaps(target, rows)]
+    for component, related in _group_gaps_by_component(evidence, rows_by_target, gaps):
         start = max(gap.begin for gap in related)
         end = min(gap.end for gap in related)
         rows = [row for gap in related for row in gap.rows]
-        text = f"there are no samples of {component} from {clock(start)}Z to {clock(end)}Z"
-        text += f": a gap in the data of {duration(round(end - start))}, during which its state is unknown"
-        failed_scrapes = _asked_in_vain(evidence, related)
+        text = f"there are no samples of {component} from {format_time_of_day(start)}Z to {format_time_of_day(end)}Z"
+        text += f": a gap in the data of {humanize_duration(round(end - start))}, during which its state is unknown"
+        failed_scrapes = _find_failed_scrapes(evidence, related)
         text += "; Prometheus was running, but its scrapes failed" if failed_scrapes else ""
-        counter_notes = (note for gap in related for note in _counted(gap, rows_by_target[gap.target]))
+        counter_notes = (
+            note for gap in related for note in _describe_counter_changes(gap, rows_by_target[gap.target])
+        )
         text += "".join(f"; {note}" for note in dict.fromkeys(counter_notes))
-        alerts = _alerts(evidence, related, start, end, everything=len(related) == len(rows_by_target))
-        text += f"; alerts that fired on missing data: {first(values(alerts, 'alert'))}" if alerts else ""
+        alerts = _find_alerts_in_gap(
+            evidence, related, start, end, all_targets=len(related) == len(rows_by_target)
+        )
+        text += (
+            f"; alerts that fired on missing data: {summarize_names(collect_values(alerts, 'alert'))}"
+            if alerts
+            else ""
+        )
         uncertainty_s = max(row.uncertainty for row in rows)
         since, until = ((time - uncertainty_s, time + uncertainty_s) for time in (start, end))
-        yield Finding(
-            "observation-gap", component, text, since, until, None, places([*rows, *failed_scrapes, *alerts])
+        yield IncidentFinding(
+            "observation-gap",
+            component,
+            text,
+            since,
+            until,
+            None,
+            cite_rows([*rows, *failed_scrapes, *alerts]),
         )
 
 
-def _gaps(target: str, rows: Sequence[Row]) -> Iterator[_Gap]:
+def _find_target_gaps(target: str, rows: Sequence[EvidenceRow]) -> Iterator[_SampleGap]:
     """Yield the periods in which no series of a target has a sample, and at least one reports a gap.
 
     Recording rules, which by convention have a colon in their name, keep producing values for the length of
@@ -116,55 +132,57 @@ def _gaps(target: str, rows: Sequence[Row]) -> Iterator[_Gap]:
     until = periods[0][1] if periods else 0.0
     for start, end in periods:
         spanning = [row for row in missing if row.time <= until + 1 and row.time + row.took >= start - 1]
-        if spanning and start - until > MISSING * min(number(row, "step_s") for row in spanning):
-            yield _Gap(target, until, start, spanning)
+        if spanning and start - until > GAP_STEP_FACTOR * min(get_float(row, "step_s") for row in spanning):
+            yield _SampleGap(target, until, start, spanning)
         until = max(until, end)
 
 
-def _service(row: Row) -> str:
+def _get_service(row: EvidenceRow) -> str:
     names = (str(row.keys["metric"]), str(row.keys.get("job", "")).removeprefix("kube-"))
     prefixes = (name.partition("_")[0] for name in names)
-    return next((_SERVICES[prefix] for prefix in prefixes if prefix in _SERVICES), "")
+    return next((_SERVICE_BY_PREFIX[prefix] for prefix in prefixes if prefix in _SERVICE_BY_PREFIX), "")
 
 
-def _by_component(
-    evidence: Evidence, measured: dict[str, list[Row]], gaps: Sequence[_Gap]
-) -> Iterator[tuple[str, list[_Gap]]]:
+def _group_gaps_by_component(
+    evidence: Evidence, rows_by_target: dict[str, list[EvidenceRow]], gaps: Sequence[_SampleGap]
+) -> Iterator[tuple[str, list[_SampleGap]]]:
     """Group overlapping gaps that affect a whole service or many targets. Yield the others per machine."""
     targets: dict[str, set[str]] = defaultdict(set)
-    for target, rows in measured.items():
+    for target, rows in rows_by_target.items():
         for row in rows:
-            targets[_service(row)].add(target)
+            targets[_get_service(row)].add(target)
     remaining = list(gaps)
     while remaining:
         gap = remaining.pop(0)
         related = [gap]
         for candidate in remaining:
-            if candidate.service == gap.service and all(_overlap(candidate, other) for other in related):
+            if candidate.service == gap.service and all(
+                _do_gaps_overlap(candidate, other) for other in related
+            ):
                 related.append(candidate)
         covers_service = gap.service and {candidate.target for candidate in related} == targets[gap.service]
-        if covers_service or len(related) >= MANY:
+        if covers_service or len(related) >= MIN_SHARED_GAP_TARGETS:
             remaining = [candidate for candidate in remaining if candidate not in related]
             yield gap.service if covers_service else f"{len(related)} targets", related
         else:
-            yield evidence.name(gap.target) if gap.target else "prometheus", [gap]
+            yield evidence.resolve_name(gap.target) if gap.target else "prometheus", [gap]
 
 
-def _overlap(one: _Gap, other: _Gap) -> bool:
-    return min(one.end, other.end) > max(one.begin, other.begin)
+def _do_gaps_overlap(gap: _SampleGap, other: _SampleGap) -> bool:
+    return min(gap.end, other.end) > max(gap.begin, other.begin)
 
 
-def _asked_in_vain(evidence: Evidence, gaps: Sequence[_Gap]) -> list[Row]:
+def _find_failed_scrapes(evidence: Evidence, gaps: Sequence[_SampleGap]) -> list[EvidenceRow]:
     """Return the failed scrapes during the gaps. They show that Prometheus itself was running."""
     return [
         row
-        for row in evidence.of("unhealthy")
+        for row in evidence.select("unhealthy")
         if row.keys.get("metric") == "up"
         and any(row.keys.get("target") == gap.target and gap.begin < row.time < gap.end for gap in gaps)
     ]
 
 
-def _counted(gap: _Gap, rows: Sequence[Row]) -> Iterator[str]:
+def _describe_counter_changes(gap: _SampleGap, rows: Sequence[EvidenceRow]) -> Iterator[str]:
     """Describe how each known counter changed across a gap."""
     for series in dict.fromkeys(row.keys["series"] for row in gap.rows):
         samples = [row for row in rows if row.keys["series"] == series and row.keys.get("value") is not None]
@@ -175,29 +193,29 @@ def _counted(gap: _Gap, rows: Sequence[Row]) -> Iterator[str]:
         name = str(before[-1].keys["metric"])
         old = before[-1].keys["value"]
         new = after[0].keys["low"]
-        if name not in _COUNTS or new is None:
+        if name not in _UNCHANGED_COUNTER_TEXTS or new is None:
             continue
-        if old == new >= PROVES:
-            yield f"{name} is {old:.12g} before and after: {_COUNTS[name]}"
+        if old == new >= MIN_CONCLUSIVE_COUNT:
+            yield f"{name} is {old:.12g} before and after: {_UNCHANGED_COUNTER_TEXTS[name]}"
         elif new > old:
             yield f"{name} went from {old:.12g} to {new:.12g} during the gap"
         elif new < old:
             yield f"{name} went from {old:.12g} to {new:.12g}: its process restarted during the gap"
 
 
-def _alerts(
-    evidence: Evidence, gaps: Sequence[_Gap], begin: float, end: float, *, everything: bool
-) -> list[Row]:
+def _find_alerts_in_gap(
+    evidence: Evidence, gaps: Sequence[_SampleGap], start: float, end: float, *, all_targets: bool
+) -> list[EvidenceRow]:
     """Return the alerts on the affected targets or service that started firing during a gap."""
     targets = {gap.target for gap in gaps}
     service = gaps[0].service
     return [
         row
-        for row in evidence.near(begin, 0.0, end - begin, "unhealthy")
+        for row in evidence.select_near(start, 0.0, end - start, "unhealthy")
         if row.keys.get("alert")
-        and begin < row.time < end
+        and start < row.time < end
         and (
-            everything
+            all_targets
             or row.keys.get("target") in targets
             or (service and str(row.keys["alert"]).lower().startswith(service))
         )

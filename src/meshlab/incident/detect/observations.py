@@ -5,88 +5,93 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from meshlab.incident.collect.observe.observed import LAG, UNHEARD_S
-from meshlab.incident.detect.interface import Finding, Moment
+from meshlab.incident.collect.observe.observed import LAG, UNRESPONSIVE_SYMPTOM_S
+from meshlab.incident.detect.interface import IncidentFinding, TimeBounds
 from meshlab.model import Event, Interval, State, Timeline, Topology
 from meshlab.model.timeline import Span
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
-LASTING_S = 2.0
+MIN_SYMPTOM_S = 2.0
 """A shorter interval may be just one or two lost probes."""
-STUCK_S = 30.0
+STUCK_AFTER_S = 30.0
 """Within this time, a learner is normally promoted and a syncing chain node makes progress."""
 
 
-class _Said(NamedTuple):
+class _EventRule(NamedTuple):
     """The finding that an event produces if `end_event` does not follow within `min_duration_s`."""
 
-    ends: str
+    end_event: str
     kind: str
     fault: str
     state: State | None = None
-    lasted: float = 0.0
+    min_duration_s: float = 0.0
 
 
-_SAID = {
-    "seal": _Said("unseal", "sealed", "sealed", State.SEALED),
-    "etcd-away": _Said("etcd-back", "crash", "ended"),
-    "kubelet-away": _Said("kubelet-back", "unhealthy", "kubelet-away"),
-    "talos-away": _Said("talos-back", "timeout", "talos-away", lasted=UNHEARD_S),
-    "learner": _Said("voter", "learner-stuck", "learner-stuck", lasted=STUCK_S),
-    "removed": _Said("member", "membership", "removed-alive"),
-    "founded": _Said("rejoined", "membership", "second-cluster"),
-    "alarm": _Said("disarm", "nospace", "nospace"),
-    "tunnel-down": _Said("tunnel-up", "mesh-pair-down", "mesh-pair-down"),
-    "disk-gone": _Said("disk-back", "hardware", "disk-lost"),
-    "narrow": _Said("wide", "mtu", "mtu"),
+_EVENT_RULES = {
+    "seal": _EventRule("unseal", "sealed", "sealed", State.SEALED),
+    "etcd-away": _EventRule("etcd-back", "crash", "ended"),
+    "kubelet-away": _EventRule("kubelet-back", "unhealthy", "kubelet-away"),
+    "talos-away": _EventRule("talos-back", "timeout", "talos-away", min_duration_s=UNRESPONSIVE_SYMPTOM_S),
+    "learner": _EventRule("voter", "learner-stuck", "learner-stuck", min_duration_s=STUCK_AFTER_S),
+    "removed": _EventRule("member", "membership", "removed-alive"),
+    "founded": _EventRule("rejoined", "membership", "second-cluster"),
+    "alarm": _EventRule("disarm", "nospace", "nospace"),
+    "tunnel-down": _EventRule("tunnel-up", "mesh-pair-down", "mesh-pair-down"),
+    "disk-gone": _EventRule("disk-back", "hardware", "disk-lost"),
+    "narrow": _EventRule("wide", "mtu", "mtu"),
 }
 """Rules by the kind of the starting event (see `collect.observe.changes`)."""
 
 
-def facts(watch: Timeline, topology: Topology) -> tuple[Finding, ...]:
+def detect_recorded_findings(recording: Timeline, topology: Topology) -> tuple[IncidentFinding, ...]:
     """Return the findings of a recording, with its epoch added to their times."""
-    return (*_said(watch), *_signs(watch, topology))
+    return (*_convert_events(recording), *_convert_intervals(recording, topology))
 
 
-def _said(watch: Timeline) -> Iterator[Finding]:
-    down_pairs = [set(event.component.split("--")) for event in watch.events if event.kind == "tunnel-down"]
-    for index, event in enumerate(watch.events):
+def _convert_events(recording: Timeline) -> Iterator[IncidentFinding]:
+    down_pairs = [
+        set(event.component.split("--")) for event in recording.events if event.kind == "tunnel-down"
+    ]
+    for index, event in enumerate(recording.events):
         if event.kind == "restart":
-            began = _moment(watch, event.span)
-            yield Finding(
+            began = _to_unix_bounds(recording, event.span)
+            yield IncidentFinding(
                 "booted", event.component, event.text, began, began, None, event.evidence, "machine-restarted"
             )
-        if (rule := _SAID.get(event.kind)) is None:
+        if (rule := _EVENT_RULES.get(event.kind)) is None:
             continue
-        later = watch.events[index + 1 :]
+        later = recording.events[index + 1 :]
         end = next(
-            (other for other in later if (other.kind, other.component) == (rule.ends, event.component)), None
+            (other for other in later if (other.kind, other.component) == (rule.end_event, event.component)),
+            None,
         )
-        if (end.time if end else watch.horizon) - event.time >= rule.lasted and _by_itself(
-            event, watch, down_pairs
+        if (end.time if end else recording.horizon) - event.time >= rule.min_duration_s and _is_primary_fault(
+            event, recording, down_pairs
         ):
-            ended = _moment(watch, end.span) if end else None
-            began = _moment(watch, event.span)
+            ended = _to_unix_bounds(recording, end.span) if end else None
+            began = _to_unix_bounds(recording, event.span)
             proof = (*event.evidence, *(end.evidence if end else ()))
-            yield Finding(rule.kind, event.component, event.text, began, ended, rule.state, proof, rule.fault)
+            yield IncidentFinding(
+                rule.kind, event.component, event.text, began, ended, rule.state, proof, rule.fault
+            )
 
 
-def _by_itself(one: Event, watch: Timeline, pairs: list[set[str]]) -> bool:
+def _is_primary_fault(event: Event, recording: Timeline, down_pairs: list[set[str]]) -> bool:
     """Return whether an event is a fault in itself.
 
     A removal counts only if the machine is running. A down tunnel counts only if it shares no machine with another.
     """
-    if one.kind == "removed":
-        return watch.state_at(one.component, one.time) in (State.UP, State.DEGRADED)
-    ends = set(one.component.split("--"))
-    return one.kind != "tunnel-down" or all(other == ends or other.isdisjoint(ends) for other in pairs)
+    if event.kind == "removed":
+        return recording.state_at(event.component, event.time) in (State.UP, State.DEGRADED)
+    ends = set(event.component.split("--"))
+    return event.kind != "tunnel-down" or all(other == ends or other.isdisjoint(ends) for other in down_pairs)
 
 
-def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
+def _convert_intervals(recording: Timeline, topology: Topology) -> Iterator[IncidentFinding]:
     machines = {machine.name for machine in topology.machines}
     chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
-    for interval in watch.intervals:
-        if interval.state is State.UP or interval.length <= LASTING_S:
+    for interval in recording.intervals:
+        if interval.state is State.UP or interval.length <= MIN_SYMPTOM_S:
             continue
         kind = "unhealthy"
         fault = ""
@@ -100,17 +105,17 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
             kind = "sealed"
         elif interval.state is State.DEGRADED and interval.component in chains:
             kind = "chain-stands"
-        elif _stands(interval, watch):
+        elif _is_falling_behind(interval, recording):
             kind = "chain-stands"
-            text = f"{interval.component} responds but falls behind for {duration(round(interval.length))}"
+            text = f"{interval.component} responds but falls behind for {humanize_duration(round(interval.length))}"
         elif interval.state is State.SYNCING:
             kind = "chain-behind"
-        ended = _moment(watch, interval.ended) if interval.end < watch.horizon else None
-        yield Finding(
+        ended = _to_unix_bounds(recording, interval.end_bounds) if interval.end < recording.horizon else None
+        yield IncidentFinding(
             kind,
             interval.component,
             text,
-            _moment(watch, interval.began),
+            _to_unix_bounds(recording, interval.start_bounds),
             ended,
             interval.state,
             interval.evidence,
@@ -118,22 +123,24 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _stands(one: Interval, watch: Timeline) -> bool:
+def _is_falling_behind(interval: Interval, recording: Timeline) -> bool:
     """Return whether the lag of a syncing chain node grows without ever shrinking."""
-    if one.state is not State.SYNCING or one.length < STUCK_S:
+    if interval.state is not State.SYNCING or interval.length < STUCK_AFTER_S:
         return False
     lag_series = (
-        series for series in watch.series if (series.component, series.quantity) == (one.component, LAG)
+        series
+        for series in recording.series
+        if (series.component, series.quantity) == (interval.component, LAG)
     )
     lags = [
         lag
         for series in lag_series
         for time, lag in zip(series.times, series.values, strict=True)
-        if one.start <= time < one.end
+        if interval.start <= time < interval.end
     ]
     return len(lags) > 1 and lags == sorted(lags) and lags[-1] > lags[0]
 
 
-def _moment(watch: Timeline, span: Span) -> Moment:
-    epoch = watch.epoch or 0.0
+def _to_unix_bounds(recording: Timeline, span: Span) -> TimeBounds:
+    epoch = recording.epoch or 0.0
     return epoch + span[0], epoch + span[1]

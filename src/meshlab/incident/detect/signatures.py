@@ -13,57 +13,59 @@ from pathlib import Path
 from meshlab.incident.catalogue import patterns
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.catalogue.table import BUILT_IN, Catalogue, Matcher
-from meshlab.incident.detect.bursts import finding, grouped, split
+from meshlab.incident.detect.bursts import build_finding, group_by, split_bursts
 from meshlab.incident.detect.chains import nodes as chains
-from meshlab.incident.detect.formatting import first, short, times
+from meshlab.incident.detect.formatting import format_occurrences, shorten_text, summarize_names
 from meshlab.incident.detect.interface import (
-    NOT_MESSAGES,
-    UNKNOWN,
-    UNNAMED,
+    NON_MESSAGE_KINDS,
+    UNKNOWN_TIME,
+    UNNAMED_MACHINE,
     Evidence,
-    Finding,
-    Match,
-    distinct,
-    fault_of,
-    machine_of,
-    moment,
-    span,
+    IncidentFinding,
+    SignatureMatch,
+    deduplicate_rows,
+    get_fault_definition,
+    get_machine_name,
+    get_time_bounds,
+    get_time_span,
 )
-from meshlab.incident.detect.kubernetes.pods import pod_of, workload_of
-from meshlab.incident.detect.subjects import failing_program, identify
-from meshlab.incident.detect.values import whole
-from meshlab.incident.parse.blocks import ANSI
-from meshlab.incident.store.rows import Row, ordered
-from meshlab.incident.store.search import Candidate, search
+from meshlab.incident.detect.kubernetes.pods import get_pod_name, get_pod_workload
+from meshlab.incident.detect.subjects import get_failing_program, identify
+from meshlab.incident.detect.values import get_int
+from meshlab.incident.parse.blocks import ANSI_ESCAPE_PATTERN
+from meshlab.incident.store.rows import EvidenceRow, sort_rows
+from meshlab.incident.store.search import StoredRecord, search
 
-UNFOLDED = 100
+MAX_UNFOLDED_MATCHES = 100
 """The number of matches of a signature per log that are stored individually."""
-FOLD_S = 30.0
+FOLD_INTERVAL_S = 30.0
 """Of further matches, only the first and last within this interval are stored."""
-CONFIRMS_S = 3_600.0
+CONFIRMATION_WINDOW_S = 3_600.0
 """How far from a burst a line may be and still confirm it."""
-TOGETHER_S = 120.0
+POD_MERGE_WINDOW_S = 120.0
 """Pods that start to fail in the same way within this time share a finding."""
-_PODS = "pods"
+_PODS_COMPONENT = "pods"
 _NODE_PROGRAMS = ("kernel", "kubelet", "kubectl", "talos", "talosctl", "systemd")
 """Programs whose lines are about a node, even if they do not name it."""
-_ENDPOINT = re.compile(r"(?:https://|dial tcp )(?!127\.|localhost)(?P<host>[\w.-]{1,253}):(?P<port>\d{1,5})")
+_ENDPOINT_PATTERN = re.compile(
+    r"(?:https://|dial tcp )(?!127\.|localhost)(?P<host>[\w.-]{1,253}):(?P<port>\d{1,5})"
+)
 _POD_NOTATIONS = (
     re.compile(r'"pod":\{"name":"(?P<pod>[\w.-]+)","namespace":"(?P<namespace>[\w-]+)"'),
     re.compile(r'\bpod="(?P<namespace>[\w-]+)/(?P<pod>[\w.-]+)"'),
     re.compile(r"\bpod=(?P<pod>[a-z\d.-]+)_(?P<namespace>[a-z\d-]+)\("),
 )
 
-Burst = list[Match]
+MatchBurst = list[SignatureMatch]
 
 
-def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[Match, ...]:
+def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[SignatureMatch, ...]:
     """Match a catalogue against the original lines of an incident."""
-    series: dict[tuple[Matcher, str, str], list[tuple[Candidate, list[int]]]] = defaultdict(list)
+    series: dict[tuple[Matcher, str, str], list[tuple[StoredRecord, list[int]]]] = defaultdict(list)
     for candidate in search(folder, catalogue.prefilters, catalogue.events):
         entry = candidate.entry
-        resolved = candidate.concluded
-        if entry.kind in NOT_MESSAGES:
+        resolved = candidate.resolved
+        if entry.kind in NON_MESSAGE_KINDS:
             continue
         for matcher in catalogue.classify(
             candidate.searchable, candidate.program, entry.kind, entry.level, entry.file
@@ -71,59 +73,67 @@ def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[Match, ...]:
             matches = series[matcher, entry.file, resolved.component]
             # The difference is NaN for undated lines, which are folded too.
             fold = (
-                len(matches) > UNFOLDED
-                and not abs(resolved.earliest - matches[-2][0].concluded.earliest) > FOLD_S
+                len(matches) > MAX_UNFOLDED_MATCHES
+                and not abs(resolved.earliest - matches[-2][0].resolved.earliest) > FOLD_INTERVAL_S
             )
             lines = matches.pop()[1] if fold else []
             lines.append(entry.line)
             matches.append((candidate, lines))
     return tuple(
-        Match(candidate.row(), matcher, b"" if matcher.role == "harmless" else candidate.searchable, lines)
+        SignatureMatch(
+            candidate.to_row(), matcher, b"" if matcher.role == "harmless" else candidate.searchable, lines
+        )
         for (matcher, _, _), matches in series.items()
         for candidate, lines in matches
     )
 
 
-class Recoveries:
+class RecoveryIndex:
     """The lines that match `recovery` signatures. They close the findings of signatures and Python rules alike."""
 
     def __init__(self, evidence: Evidence) -> None:
         lines = [match for match in evidence.matched if match.role == "recovery" and match.row.dated]
         lines.sort(key=lambda match: match.row.time)
-        self._lines = grouped(lines, lambda match: (match.fault.id, _component(match, evidence)))
+        self._lines = group_by(lines, lambda match: (match.fault.id, _resolve_component(match, evidence)))
 
-    def close(self, found: Finding) -> Finding:
+    def close(self, detected: IncidentFinding) -> IncidentFinding:
         """End a finding at the first later recovery of its component whose named groups agree with its details."""
-        fault = fault_of(found)
-        last = sum(found.last) / 2
-        if fault is None or found.recovery or not math.isfinite(last):
-            return found
-        lines = self._lines[fault.id, found.component]
+        fault = get_fault_definition(detected)
+        last = sum(detected.last) / 2
+        if fault is None or detected.recovery or not math.isfinite(last):
+            return detected
+        lines = self._lines[fault.id, detected.component]
         for row, matcher, text, _ in lines[bisect_right(lines, last, key=lambda match: match.row.time) :]:
-            sets_end = found.end is None or row.time < found.last[1] + BURST_GAP_S
+            sets_end = detected.end is None or row.time < detected.last[1] + BURST_GAP_S
             if not (sets_end or fault.persistent):
                 break
-            captured = patterns.captures(matcher.signature, text)
-            if all(found.details.get(name) == value for name, value in captured.items()):
-                return replace(found, end=moment(row) if sets_end else found.end, recovery=row.evidence)
-        return found
+            captured = patterns.extract_captures(matcher.signature, text)
+            if all(detected.details.get(name) == value for name, value in captured.items()):
+                return replace(
+                    detected, end=get_time_bounds(row) if sets_end else detected.end, recovery=row.evidence
+                )
+        return detected
 
 
-def detect(evidence: Evidence, recoveries: Recoveries, excused: Collection[str] = ()) -> Iterator[Finding]:
+def detect_signature_findings(
+    evidence: Evidence, recoveries: RecoveryIndex, excused: Collection[str] = ()
+) -> Iterator[IncidentFinding]:
     """Yield the findings of all signatures, ignoring each ``file:line`` in `excused`."""
     matches = (
         match for match in evidence.matched if match.role != "harmless" and match.row.evidence not in excused
     )
-    groups = grouped(matches, lambda match: (match.role, match.fault.id, _component(match, evidence)))
-    pods: dict[tuple[str, str], list[tuple[list[str], Burst]]] = defaultdict(list)
+    groups = group_by(
+        matches, lambda match: (match.role, match.fault.id, _resolve_component(match, evidence))
+    )
+    pods: dict[tuple[str, str], list[tuple[list[str], MatchBurst]]] = defaultdict(list)
     results = []
     for (role, fault, component), group in sorted(groups.items()):
         by_row = {id(match.row): match for match in group if role == "fault"}
-        for rows in split(ordered(distinct(match.row for match in by_row.values()))):
+        for rows in split_bursts(sort_rows(deduplicate_rows(match.row for match in by_row.values()))):
             burst = [by_row[id(row)] for row in rows]
-            if _significant(burst):
-                confirmation = _confirmation(burst, groups.get(("confirmation", fault, component), ()))
-                detected = _finding(component, component, burst, rows, confirmation)
+            if _is_significant(burst):
+                confirmation = _find_confirmation(burst, groups.get(("confirmation", fault, component), ()))
+                detected = _build_signature_finding(component, component, burst, rows, confirmation)
                 results.append((recoveries.close(detected), burst))
     for detected, burst in sorted(results, key=lambda pair: (pair[0].start[0], pair[0].component)):
         if (
@@ -134,72 +144,80 @@ def detect(evidence: Evidence, recoveries: Recoveries, excused: Collection[str] 
         ):
             yield detected
             continue
-        merged = pods[burst[0].fault.id, workload_of(detected.component, evidence.topology)]
-        if not merged or detected.start[0] > merged[-1][1][0].row.t_lo + TOGETHER_S:
+        merged = pods[burst[0].fault.id, get_pod_workload(detected.component, evidence.topology)]
+        if not merged or detected.start[0] > merged[-1][1][0].row.t_lo + POD_MERGE_WINDOW_S:
             merged.append(([], []))
         pod_names, pod_matches = merged[-1]
         pod_names.append(detected.component)
         pod_matches.extend(burst)
     for (_, workload), merged in pods.items():
         for names, burst in merged:
-            component = names[0] if len(names) == 1 else workload or _PODS
-            yield _finding(component, first(names), burst, [match.row for match in burst])
+            component = names[0] if len(names) == 1 else workload or _PODS_COMPONENT
+            yield _build_signature_finding(
+                component, summarize_names(names), burst, [match.row for match in burst]
+            )
 
 
-def _component(match: Match, evidence: Evidence) -> str:
+def _resolve_component(match: SignatureMatch, evidence: Evidence) -> str:
     row = match.row
     subject = match.fault.subject
     if match.matcher.signature.component:
         return match.matcher.signature.component
     if subject == "pod":
-        return _pod(match).get("pod") or pod_of(row) or _PODS
-    if subject == "chain" and (chain := chains.chain(chains.program(row))):
-        return chains.component(evidence, chains.Node(chain, chains.machine(evidence, row)))
-    return machine_of(row) if row.actor in _NODE_PROGRAMS else row.component or UNNAMED
+        return _extract_pod(match).get("pod") or get_pod_name(row) or _PODS_COMPONENT
+    if subject == "chain" and (chain := chains.identify_chain(chains.get_chain_program(row))):
+        return chains.get_workload_name(evidence, chains.ChainNodeKey(chain, chains.get_host(evidence, row)))
+    return get_machine_name(row) if row.actor in _NODE_PROGRAMS else row.component or UNNAMED_MACHINE
 
 
-def _is_node(component: str, burst: Burst, evidence: Evidence) -> bool:
+def _is_node(component: str, burst: MatchBurst, evidence: Evidence) -> bool:
     return "address" in identify(component, evidence) and not burst[0].row.keys.get("namespace")
 
 
-def _count(burst: Burst) -> int:
+def _count_occurrences(burst: MatchBurst) -> int:
     """Count occurrences. A Kubernetes event or a table row carries its own count."""
-    return sum(max(len(match.lines), whole(match.row, "count")) for match in burst)
+    return sum(max(len(match.lines), get_int(match.row, "count")) for match in burst)
 
 
-def _significant(burst: Burst) -> bool:
+def _is_significant(burst: MatchBurst) -> bool:
     """Return whether a burst reaches the count and duration that one of its signatures requires."""
-    counts = {id(match.row): _count([match]) for match in burst}
+    counts = {id(match.row): _count_occurrences([match]) for match in burst}
     return any(
         sum(counts[id(row)] for row in run) >= signature.min_count
         and max(run.seconds, 0) >= signature.min_seconds
         for signature in (matcher.signature for matcher in {match.matcher for match in burst})
-        for run in split((match.row for match in burst), signature.max_gap)
+        for run in split_bursts((match.row for match in burst), signature.max_gap)
     )
 
 
-def _confirmation(burst: Burst, matches: Sequence[Match]) -> Row | None:
+def _find_confirmation(burst: MatchBurst, matches: Sequence[SignatureMatch]) -> EvidenceRow | None:
     """Return a line from about the same time that confirms a burst and is not part of it."""
     burst_lines = {match.row.evidence for match in burst}
-    start, end = span(match.row for match in burst)
+    start, end = get_time_span(match.row for match in burst)
     for row in (match.row for match in matches if match.row.evidence not in burst_lines):
-        if end is None or (row.dated and start[0] - CONFIRMS_S <= row.time <= end[1] + CONFIRMS_S):
+        if end is None or (
+            row.dated and start[0] - CONFIRMATION_WINDOW_S <= row.time <= end[1] + CONFIRMATION_WINDOW_S
+        ):
             return row
     return None
 
 
-def _finding(
-    component: str, name: str, burst: Burst, rows: Sequence[Row], confirmation: Row | None = None
-) -> Finding:
+def _build_signature_finding(
+    component: str,
+    name: str,
+    burst: MatchBurst,
+    rows: Sequence[EvidenceRow],
+    confirmation: EvidenceRow | None = None,
+) -> IncidentFinding:
     fault = burst[0].fault
-    count = _count(burst)
+    count = _count_occurrences(burst)
     decisive = min(burst, key=lambda match: fault.signatures.index(match.matcher.signature))
-    details = _details(decisive)
+    details = _extract_details(decisive)
     title = fault.describe(name, details.get("program", ""))
-    text = f"{title} ({times(count)}): {_quote(decisive)}{_variants(burst)}"
+    text = f"{title} ({format_occurrences(count)}): {_quote(decisive)}{_describe_variants(burst)}"
     return replace(
-        finding(fault, component, text, rows, decisive.row, confirmation),
-        last=span(rows)[1] or UNKNOWN,
+        build_finding(fault, component, text, rows, decisive.row, confirmation),
+        last=get_time_span(rows)[1] or UNKNOWN_TIME,
         count=count,
         corroborated=confirmation is not None,
         details=details,
@@ -207,20 +225,20 @@ def _finding(
     )
 
 
-def _variants(burst: Burst) -> str:
+def _describe_variants(burst: MatchBurst) -> str:
     """List the values of named groups that differ within a burst, since only one line is quoted."""
     captured: dict[str, set[str]] = defaultdict(set)
     for match in burst:
-        for name, value in patterns.captures(match.matcher.signature, match.text).items():
-            captured[name].add(short(value, 80))
+        for name, value in patterns.extract_captures(match.matcher.signature, match.text).items():
+            captured[name].add(shorten_text(value, 80))
     return "".join(
-        f"; {name}: {first(sorted(variants))}"
+        f"; {name}: {summarize_names(sorted(variants))}"
         for name, variants in sorted(captured.items())
         if len(variants) > 1
     )
 
 
-def _pod(match: Match) -> dict[str, str]:
+def _extract_pod(match: SignatureMatch) -> dict[str, str]:
     """Return the ``pod`` and ``namespace`` that a record names, from its fields or the kubelet's notations."""
     keys = match.row.keys
     if keys.get("namespace") and keys.get("name"):
@@ -231,22 +249,24 @@ def _pod(match: Match) -> dict[str, str]:
     )
 
 
-def _quote(match: Match) -> str:
+def _quote(match: SignatureMatch) -> str:
     """Return the parsed message if it contains the error, and otherwise the original line that does."""
     text = match.row.text
     if match.matcher.signature.event:
-        return short(text)
-    for pattern in patterns.required(match.matcher.signature)[-1:]:
-        lines = (patterns.encoded(text), *match.text.split(b"\n")[:-1])
-        text = next(filter(patterns.compiled(pattern).search, lines), lines[0]).decode("utf-8", "replace")
-    return short(ANSI.sub("", text))
+        return shorten_text(text)
+    for pattern in patterns.get_required_patterns(match.matcher.signature)[-1:]:
+        lines = (patterns.encode_text(text), *match.text.split(b"\n")[:-1])
+        text = next(filter(patterns.compile_pattern(pattern).search, lines), lines[0]).decode(
+            "utf-8", "replace"
+        )
+    return shorten_text(ANSI_ESCAPE_PATTERN.sub("", text))
 
 
-def _details(match: Match) -> dict[str, str]:
-    endpoint = _ENDPOINT.search(match.text.decode("utf-8", "replace"))
+def _extract_details(match: SignatureMatch) -> dict[str, str]:
+    endpoint = _ENDPOINT_PATTERN.search(match.text.decode("utf-8", "replace"))
     details = endpoint.groupdict() if endpoint else {}
     if match.fault.subject == "pod":
-        details |= _pod(match)
-    if "{program}" in match.fault.title and (program := failing_program(match.row)):
+        details |= _extract_pod(match)
+    if "{program}" in match.fault.title and (program := get_failing_program(match.row)):
         details["program"] = program
-    return details | patterns.captures(match.matcher.signature, match.text)
+    return details | patterns.extract_captures(match.matcher.signature, match.text)

@@ -5,17 +5,17 @@ from __future__ import annotations
 import re
 
 from meshlab.incident.detect.interface import Evidence
-from meshlab.incident.detect.vault.pods import is_pod, pod
+from meshlab.incident.detect.vault.pods import find_vault_pod, is_vault_pod
 from meshlab.incident.parse.names import is_address
-from meshlab.incident.store.rows import Row
-from meshlab.incident.store.topology import STANDS_IN
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.store.topology import PLACEHOLDER_ORIGIN
 
-_ROUTABLE = re.compile(r"(?!127\.|169\.254\.)\d+(?:\.\d+){3}")
+_ROUTABLE_IPV4_PATTERN = re.compile(r"(?!127\.|169\.254\.)\d+(?:\.\d+){3}")
 _REPORTERS = ("kernel", "talos", "systemd", "kubectl", "kubernetes", "go")
 """Writers that report the failures of other programs, and log formats that name no program."""
 
 
-def failing_program(row: Row) -> str:
+def get_failing_program(row: EvidenceRow) -> str:
     """Return the program whose failure a row reports, or an empty string if the row does not identify it."""
     if named := row.keys.get("container") or (row.actor == "talos" and row.keys.get("service")):
         return str(named)
@@ -33,20 +33,26 @@ def identify(component: str, evidence: Evidence) -> dict[str, str]:
     name = component.split("--")[0]
     if is_address(name):
         return {"address": name}
-    if is_pod(name):
-        return _pod(name, evidence)
-    machines = evidence.topology.machines if evidence.topology.origin != STANDS_IN else ()
+    if is_vault_pod(name):
+        return _identify_pod(name, evidence)
+    machines = evidence.topology.machines if evidence.topology.origin != PLACEHOLDER_ORIGIN else ()
     if name not in evidence.machines and not any(machine.name == name for machine in machines):
-        return _pod(name, evidence) if name in evidence.namespaces and name not in evidence.topology else {}
-    addresses = [alias for alias in evidence.machines.get(name, ()) if _ROUTABLE.fullmatch(alias)]
-    vault = pod(evidence, name)
+        return (
+            _identify_pod(name, evidence)
+            if name in evidence.namespaces and name not in evidence.topology
+            else {}
+        )
+    addresses = [
+        alias for alias in evidence.machines.get(name, ()) if _ROUTABLE_IPV4_PATTERN.fullmatch(alias)
+    ]
+    vault = find_vault_pod(evidence, name)
     return {
         "node": name,
         "address": addresses[0] if len(addresses) == 1 else name,
-        **(_pod(vault, evidence) if vault else {}),
+        **(_identify_pod(vault, evidence) if vault else {}),
     }
 
 
-def _pod(name: str, evidence: Evidence) -> dict[str, str]:
+def _identify_pod(name: str, evidence: Evidence) -> dict[str, str]:
     namespace = evidence.namespaces.get(name)
     return {"pod": name, "namespace": namespace} if namespace else {"pod": name}

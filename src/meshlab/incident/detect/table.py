@@ -18,159 +18,171 @@ from meshlab.incident.detect import (
 )
 from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
-from meshlab.incident.detect.interface import UNNAMED, Evidence, Finding, Rule, distinct, fault_of, span
+from meshlab.incident.detect.interface import (
+    UNNAMED_MACHINE,
+    Detector,
+    Evidence,
+    IncidentFinding,
+    deduplicate_rows,
+    get_fault_definition,
+    get_time_span,
+)
 from meshlab.incident.detect.kubernetes import api, nodes, pods
 from meshlab.incident.detect.machines import instances, kills, talos
-from meshlab.incident.detect.signatures import Recoveries, detect
+from meshlab.incident.detect.signatures import RecoveryIndex, detect_signature_findings
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.detect.vault import peers as peers_of_vault
 from meshlab.incident.detect.vault import seals, servers, terms
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 
-RULES: tuple[Rule, ...] = (
+DETECTORS: tuple[Detector, ...] = (
     # etcd
-    leaders.changes,
-    leaders.leaderless,
-    disk.slow_disk,
-    disk.slow_answers,
-    members.removed_alive,
-    members.returned,
-    members.changed,
-    members.compared,
-    members.other_cluster,
-    members.came_back_empty,
-    members.in_maintenance,
-    learners.stuck,
-    peers.unreached,
-    peers.by_metrics,
-    storage.nospace,
-    storage.corrupt,
-    storage.damaged,
+    leaders.detect_leader_changes,
+    leaders.detect_leaderless_members,
+    disk.detect_slow_disks,
+    disk.detect_slow_requests,
+    members.detect_removed_running_members,
+    members.detect_zombie_voters,
+    members.detect_membership_changes,
+    members.detect_member_list_differences,
+    members.detect_cluster_id_mismatches,
+    members.detect_wiped_members,
+    members.detect_voters_in_maintenance,
+    learners.detect_stuck_learners,
+    peers.detect_lost_peers,
+    peers.detect_lost_peers_in_metrics,
+    storage.detect_nospace_alarms,
+    storage.detect_inconsistent_data,
+    storage.detect_damaged_data,
     # Vault
-    terms.changes,
-    terms.disruptive_rejoin,
-    servers.removed,
-    servers.one_way,
-    seals.sealed,
-    seals.empty,
-    peers_of_vault.unreached,
-    peers_of_vault.ended,
-    peers_of_vault.in_vain,
-    peers_of_vault.misaddressed,
+    terms.detect_leader_changes,
+    terms.detect_disruptive_rejoins,
+    servers.detect_removed_servers,
+    servers.detect_asymmetric_connectivity,
+    seals.detect_sealed_servers,
+    seals.detect_uninitialized_servers,
+    peers_of_vault.detect_peer_timeouts,
+    peers_of_vault.detect_stopped_servers,
+    peers_of_vault.detect_failed_elections,
+    peers_of_vault.detect_loopback_addresses,
     # clocks and certificates
-    clocks.too_new,
-    certificates.expired,
-    certificates.shown,
-    clocks.off,
-    clocks.was_set,
+    clocks.detect_not_yet_valid_certificates,
+    certificates.detect_expired_certificates,
+    certificates.detect_rejected_certificates,
+    clocks.detect_clock_skew,
+    clocks.detect_clock_steps,
     # machines and the mesh
-    talos.killed,
-    talos.restarted,
-    talos.unwell,
-    mesh.pair_down,
-    mesh.handshakes,
+    talos.detect_oom_controller_kills,
+    talos.detect_restart_loops,
+    talos.detect_unhealthy_services,
+    mesh.detect_down_tunnels,
+    mesh.detect_handshake_timeouts,
     # Kubernetes
-    nodes.node_deleted,
-    api.client_fault,
-    api.one_api_server,
-    nodes.cut_off,
-    pods.transient,
+    nodes.detect_deleted_nodes,
+    api.detect_etcd_client_faults,
+    api.detect_single_api_server_failures,
+    nodes.detect_lease_failures,
+    pods.detect_transient_waits,
     # changes
-    changes.lane,
+    changes.detect_changes,
     # EC2 instances
-    instances.ended,
-    instances.impaired,
-    instances.refused,
+    instances.detect_shutdowns,
+    instances.detect_impaired_instances,
+    instances.detect_launch_failures,
     # metrics
-    metrics.unmeasured,
-    measures.troubles,
-    measures.unread,
+    metrics.detect_metric_gaps,
+    measures.detect_metric_symptoms,
+    measures.detect_scrape_failures,
     # false alarms
-    outside.probes,
-    measures.false_alarms,
+    outside.detect_tcp_health_checks,
+    measures.detect_false_alerts,
     # the network and external services
-    outside.disconnected,
-    outside.unconnected,
-    outside.unanswered,
-    outside.unresolved,
-    paths.largest,
-    paths.one_way,
-    ways.slow,
+    outside.detect_lost_omni_links,
+    outside.detect_missing_routes,
+    outside.detect_unreachable_destinations,
+    outside.detect_dns_failures,
+    paths.detect_mtu_limits,
+    paths.detect_one_way_paths,
+    ways.detect_slow_network,
     # killed processes and chain nodes
-    kills.by_kernel,
-    kills.without_memory,
-    kills.by_others,
-    rewinds.unclean,
-    refusals.too_old,
-    refusals.same_block,
-    limits.full,
-    heights.standing,
-    limits.reached,
-    partners.missing,
+    kills.detect_oom_kills,
+    kills.detect_oom_without_victim,
+    kills.detect_unexplained_sigkills,
+    rewinds.detect_rewinds,
+    refusals.detect_missed_upgrades,
+    refusals.detect_rejected_blocks,
+    limits.detect_full_disks,
+    heights.detect_stalled_heights,
+    limits.detect_system_limits,
+    partners.detect_missing_peers,
 )
 
-_GENERIC = (outside.unanswered, outside.unresolved)
+_FALLBACK_DETECTORS = (outside.detect_unreachable_destinations, outside.detect_dns_failures)
 """Detectors that see only the lines that match no specific signature."""
-_VAGUE = ("ended", "certificate-shown", "no-answer", "killed")
+_NONSPECIFIC_FAULTS = ("ended", "certificate-shown", "no-answer", "killed")
 """Faults that are reported only if no other finding rests on the same lines."""
 
 
-def findings(evidence: Evidence, rules: Sequence[Rule] = RULES) -> tuple[Finding, ...]:
+def detect_findings(evidence: Evidence, rules: Sequence[Detector] = DETECTORS) -> tuple[IncidentFinding, ...]:
     """Return the findings of the signatures and of `rules` in time order, undated ones last."""
     matches = [match for match in evidence.matched if match.role in ("fault", "harmless")]
-    visible = evidence.without(
+    visible = evidence.exclude_matches(
         match for match in matches if match.role == "harmless" or not match.fault.group
     )
-    unmatched = evidence.without(match for match in matches if not match.matcher.signature.fallback)
+    unmatched = evidence.exclude_matches(match for match in matches if not match.matcher.signature.fallback)
     rows = {row.evidence: row for row in evidence.rows}
-    recoveries = Recoveries(evidence)
+    recoveries = RecoveryIndex(evidence)
     detected = [
-        recoveries.close(_with_evidence(finding, rows))
+        recoveries.close(_annotate_finding(finding, rows))
         for rule in rules
-        for finding in rule(unmatched if rule in _GENERIC else visible)
+        for finding in rule(unmatched if rule in _FALLBACK_DETECTORS else visible)
     ]
     # A Python rule that reports the same kind from the same line has seen more context than a signature.
     covered = {
         (finding.kind, line) for finding in detected if _is_specific(finding) for line in finding.proof
     }
-    excused = {line for finding in detected if finding.kind == measures.FALSE for line in finding.proof}
+    excused = {
+        line for finding in detected if finding.kind == measures.FALSE_ALARM_KIND for line in finding.proof
+    }
     detected += [
         finding
-        for finding in detect(evidence, recoveries, excused)
+        for finding in detect_signature_findings(evidence, recoveries, excused)
         if (finding.kind, finding.proof[0]) not in covered
     ]
-    explained = {line for finding in detected if finding.fault not in _VAGUE for line in finding.proof}
-    return in_order(
+    explained = {
+        line for finding in detected if finding.fault not in _NONSPECIFIC_FAULTS for line in finding.proof
+    }
+    return sort_findings(
         replace(finding, details={**identify(finding.component, evidence), **finding.details})
-        if fault_of(finding)
+        if get_fault_definition(finding)
         else finding
         for finding in detected
-        if finding.fault not in _VAGUE or explained.isdisjoint(finding.proof)
+        if finding.fault not in _NONSPECIFIC_FAULTS or explained.isdisjoint(finding.proof)
     )
 
 
-def _with_evidence(finding: Finding, rows: Mapping[str, Row]) -> Finding:
+def _annotate_finding(finding: IncidentFinding, rows: Mapping[str, EvidenceRow]) -> IncidentFinding:
     """Fill in the time of a finding's latest line, and whether two programs or nodes corroborate it."""
     proof = [rows[line] for line in finding.proof if line in rows]
-    source_by_reporter = {(row.component, row.actor): row.source for row in distinct(proof)}
+    source_by_reporter = {(row.component, row.actor): row.source for row in deduplicate_rows(proof)}
     return replace(
         finding,
-        component=finding.component or UNNAMED,
-        last=finding.end or span(proof)[1] or finding.start,
+        component=finding.component or UNNAMED_MACHINE,
+        last=finding.end or get_time_span(proof)[1] or finding.start,
         corroborated=finding.corroborated or len(set(source_by_reporter.values())) > 1,
     )
 
 
-def _is_specific(finding: Finding) -> bool:
+def _is_specific(finding: IncidentFinding) -> bool:
     """Return whether a finding supersedes signatures. ``sealed`` does not, since a signature may add the reason."""
-    return (finding.fault or finding.kind) not in (*_VAGUE, "sealed")
+    return (finding.fault or finding.kind) not in (*_NONSPECIFIC_FAULTS, "sealed")
 
 
-def in_order(found: Iterable[Finding]) -> tuple[Finding, ...]:
+def sort_findings(detected: Iterable[IncidentFinding]) -> tuple[IncidentFinding, ...]:
     """Sort findings chronologically, with undated ones last."""
     return tuple(
         sorted(
-            found,
+            detected,
             key=lambda finding: (
                 finding.start[0] == float("-inf"),
                 finding.start,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 
 
-def number(row: Row, name: str) -> float:
+def get_float(row: EvidenceRow, name: str) -> float:
     """Return a numeric field, or 0 if it is missing or not a finite number."""
     value = row.keys.get(name)
     if not isinstance(value, (int, float)) or isinstance(value, bool) or not math.isfinite(value):
@@ -16,11 +16,11 @@ def number(row: Row, name: str) -> float:
     return float(value)
 
 
-def whole(row: Row, name: str) -> int:
+def get_int(row: EvidenceRow, name: str) -> int:
     """Return an integer field such as a block height, or 0 if it is missing, invalid or negative."""
-    return max(int(number(row, name)), 0)
+    return max(int(get_float(row, name)), 0)
 
 
-def values(rows: Iterable[Row], *names: str) -> list[str]:
+def collect_values(rows: Iterable[EvidenceRow], *names: str) -> list[str]:
     """Return the distinct non-empty values of some fields, sorted."""
     return sorted({str(row.keys[name]) for row in rows for name in names if row.keys.get(name)})

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.store.spans import LogSpan
-from meshlab.incident.store.templates import Template
+from meshlab.incident.store.templates import LogTemplate
 
 if TYPE_CHECKING:
     import numpy as np
@@ -32,7 +32,7 @@ class Burst:
     `reason` is new, recurring, surging, node-specific or background. A higher `score` is more unusual.
     """
 
-    template: Template
+    template: LogTemplate
     start: float
     last: float
     count: int
@@ -66,12 +66,12 @@ class Baseline:
 
     def __init__(
         self,
-        templates: Sequence[Template],
+        templates: Sequence[LogTemplate],
         spans: Mapping[str, LogSpan],
         harmless: Callable[[str, str], bool],
     ) -> None:
         self.spans = spans
-        self._files: dict[str, list[Template]] = defaultdict(list)
+        self._files: dict[str, list[LogTemplate]] = defaultdict(list)
         self._lines: dict[str, tuple[np.ndarray, np.ndarray, np.ndarray]] = {}
         self._runs: dict[str, set[str]] = defaultdict(set)
         self._logs: dict[object, set[str]] = defaultdict(set)
@@ -87,7 +87,7 @@ class Baseline:
         benign = {id(one) for one in templates if one.level in LEVELS and harmless(one.example, one.program)}
         self.bursts = self._scored([burst for burst in bursts if id(burst.template) not in benign])
 
-    def locate(self, place: str) -> tuple[Template | None, float]:
+    def locate(self, place: str) -> tuple[LogTemplate | None, float]:
         """Return the template and time of a ``file:line``, or None and NaN."""
         import numpy as np
 
@@ -107,7 +107,7 @@ class Baseline:
             return None, math.nan
         return templates[owners[index]], float(times[index])
 
-    def is_routine(self, template: Template, start: float, last: float) -> bool:
+    def is_routine(self, template: LogTemplate, start: float, last: float) -> bool:
         """Return whether a message is chronic and at its usual rate between two times."""
         bursts = self._bursts(template)
         surging = any(one.start <= last + 1 and start - 1 <= one.last for one in bursts if one.unusual)
@@ -131,12 +131,12 @@ class Baseline:
         span = self.spans.get(file)
         return (span.first, span.last) if span else (math.nan, math.nan)
 
-    def _bursts(self, template: Template) -> list[Burst]:
+    def _bursts(self, template: LogTemplate) -> list[Burst]:
         if id(template) not in self._cache:
             self._cache[id(template)] = list(self._split(template))
         return self._cache[id(template)]
 
-    def _split(self, template: Template) -> Iterator[Burst]:
+    def _split(self, template: LogTemplate) -> Iterator[Burst]:
         import numpy as np
 
         dated = np.flatnonzero(np.isfinite(template.times))
@@ -168,7 +168,7 @@ class Baseline:
         if len(surge):
             yield from (burst(run, "surging") for run in runs(surge))
 
-    def _differs_from_peers(self, template: Template) -> bool:
+    def _differs_from_peers(self, template: LogTemplate) -> bool:
         """Return whether the same program has logs on two other nodes, and neither contains the message."""
         if not template.program or len(self._logs[template.id]) > 1:
             return False

@@ -8,9 +8,9 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Sequence
 from itertools import product
 
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
-from meshlab.incident.detect.kubernetes.pods import workload_of
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
+from meshlab.incident.detect.kubernetes.pods import get_pod_workload
 from meshlab.model import Topology
 
 SLACK_S = 10.0
@@ -36,10 +36,10 @@ EVERYWHERE = frozenset(
 _Index = dict[tuple[str, str, bool], list[int]]
 
 
-def parts_of(finding: Finding, topology: Topology) -> frozenset[str]:
+def parts_of(finding: IncidentFinding, topology: Topology) -> frozenset[str]:
     """Gives what a finding is about: both ends of a pair, a pod and its workload."""
     ends = finding.component.split("--")
-    return frozenset({*ends, *(workload_of(name, topology) for name in ends)} - {""})
+    return frozenset({*ends, *(get_pod_workload(name, topology) for name in ends)} - {""})
 
 
 class Consequences:
@@ -48,12 +48,14 @@ class Consequences:
     Findings are identified by their position in `found`. Those in `ignored` are never returned as effects.
     """
 
-    def __init__(self, found: Sequence[Finding], evidence: Evidence, ignored: Container[int] = ()) -> None:
+    def __init__(
+        self, found: Sequence[IncidentFinding], evidence: Evidence, ignored: Container[int] = ()
+    ) -> None:
         self._found = found
         self._places = [_places(one, evidence) for one in found]
         self._index: _Index = defaultdict(list)
         for number, one in sorted(enumerate(found), key=lambda pair: pair[1].start[0]):
-            if one.component != LANE and number not in ignored:
+            if one.component != CHANGES_COMPONENT and number not in ignored:
                 for place in self._where(one.kind, number):
                     self._index[one.kind, place, one.start[1] - one.start[0] <= LATER_S].append(number)
 
@@ -80,8 +82,8 @@ class Consequences:
         cause = self._found[number]
         effects = set[int]()
         since = cause.start[0] - SLACK_S
-        until = cause.end[1] + LATER_S if cause.end and cause.start != UNKNOWN else math.inf
-        for kind in fault.leads_to if (fault := fault_of(cause)) else ():
+        until = cause.end[1] + LATER_S if cause.end and cause.start != UNKNOWN_TIME else math.inf
+        for kind in fault.leads_to if (fault := get_fault_definition(cause)) else ():
             for place, precise in product(self._where(kind, number), (True, False)):
                 if others := index.get((kind, place, precise)):
                     low = (
@@ -96,7 +98,7 @@ class Consequences:
         return effects
 
 
-def _places(finding: Finding, evidence: Evidence) -> frozenset[str]:
+def _places(finding: IncidentFinding, evidence: Evidence) -> frozenset[str]:
     """Gives the names of what a finding is about: both ends of a pair, a pod and its machine, a chain's machines.
 
     A member of etcd that nothing names may be any of them.
@@ -108,6 +110,6 @@ def _places(finding: Finding, evidence: Evidence) -> frozenset[str]:
         names |= {
             machine for one in evidence.topology.workloads if one.name == name for machine in one.machines
         }
-    if finding.kind == "peer-lost" and not any(map(evidence.names.named, names)):
+    if finding.kind == "peer-lost" and not any(map(evidence.names.is_name, names)):
         names |= set(evidence.names.machines)
     return frozenset(names)

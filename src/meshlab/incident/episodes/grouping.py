@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
 
-from meshlab.incident.detect.bursts import grouped
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.signals import RETRY_S, Signal
@@ -68,12 +68,12 @@ def _weight(signal: Signal) -> float:
     return max(signal.burst.score, 0.0) * (0.6 if signal.serious else 0.4) if signal.burst else 1.0
 
 
-def causal_view(signal: Signal) -> Finding:
+def causal_view(signal: Signal) -> IncidentFinding:
     """Return a signal's finding with the time span during which it can have had effects."""
     assert signal.finding is not None
     if not signal.dated:
         return signal.finding
-    low, high = (signal.start,) * 2 if signal.finding.start == UNKNOWN else signal.finding.start
+    low, high = (signal.start,) * 2 if signal.finding.start == UNKNOWN_TIME else signal.finding.start
     low = max(low, signal.start - GAP_S)
     high = min(high, signal.start + GAP_S)
     if signal.truncated and signal.role != "symptom":
@@ -84,7 +84,7 @@ def causal_view(signal: Signal) -> Finding:
     return replace(signal.finding, start=(low, high), end=None if lasting else (signal.last, signal.last))
 
 
-def uncited(found: Iterable[Finding], baseline: Baseline, within: tuple[float, float]) -> list[Burst]:
+def uncited(found: Iterable[IncidentFinding], baseline: Baseline, within: tuple[float, float]) -> list[Burst]:
     """Return the bursts between two times of which no finding cites a line, the most unusual first."""
     cited: dict[int, list[float]] = defaultdict(list)
     for finding in found:
@@ -106,7 +106,7 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
     """
     from networkx.utils import UnionFind
 
-    boots = [row.time for row in evidence.of("booted") if row.dated and not row.keys.get("ready")]
+    boots = [row.time for row in evidence.select("booted") if row.dated and not row.keys.get("ready")]
     known = [one for one in signals if one.finding]
     foreground = [one for one in known if not one.background]
     links = list(_links(known, evidence))
@@ -121,7 +121,7 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
             related[effect].append(cause)
         elif (cause in current) == (effect in current):
             sets.union(cause, effect)
-    groups = grouped(foreground, sets.__getitem__)
+    groups = group_by(foreground, sets.__getitem__)
     unknown = _attach([one for one in signals if one.burst and not one.background], list(groups.values()))
     for pair in _neighbours(unknown, boots):
         sets.union(*pair)

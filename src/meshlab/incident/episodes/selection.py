@@ -9,9 +9,9 @@ from typing import Any
 
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.signals import RETRY_S
-from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import InputError
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 RANKING_KEYS = ("causes", "none_of_these", "nothing_failed", "decide_by", "advice", "quiet")
 MAX_ERRORS = 20
@@ -22,7 +22,7 @@ def select(
     known: Document,
     *,
     at: float | None = None,
-    within: tuple[float, float] = ALWAYS,
+    within: tuple[float, float] = UNBOUNDED_WINDOW,
     index: int | None = None,
 ) -> dict[str, Any]:
     """Return a copy of a diagnosis whose ranking, errors and headline describe one episode.
@@ -119,7 +119,7 @@ def _roughly(seconds: float) -> str:
     for unit, name in ((86400, "days"), (3600, "hours"), (60, "minutes")):
         if seconds >= 2 * unit:
             return f"{round(seconds / unit)} {name}"
-    return duration(round(seconds))
+    return humanize_duration(round(seconds))
 
 
 def with_episodes(known: Document) -> dict[str, Any]:

@@ -6,13 +6,13 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from meshlab.incident.catalogue.interface import Fault
-from meshlab.incident.detect.bursts import grouped
-from meshlab.incident.detect.capture import Capture, Check
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import Evidence, Finding, Moment, fault_of
+from meshlab.incident.catalogue.interface import FaultDefinition
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.capture import Capture, StatusCheck
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBounds, get_fault_definition
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""
@@ -48,7 +48,7 @@ class Signal:
     program: str
     component: str
     count: int
-    finding: Finding | None = None
+    finding: IncidentFinding | None = None
     burst: Burst | None = None
     node: str = ""
     service: str = ""
@@ -64,8 +64,8 @@ class Signal:
         return math.isfinite(self.start)
 
     @property
-    def fault(self) -> Fault | None:
-        return fault_of(self.finding) if self.finding else None
+    def fault(self) -> FaultDefinition | None:
+        return get_fault_definition(self.finding) if self.finding else None
 
     @property
     def role(self) -> str:
@@ -83,14 +83,14 @@ class Signal:
         return self.count >= SUSTAINED_LINES and self.last - self.start >= RETRY_S / 2
 
 
-def midpoint(moment: Moment | None) -> float:
+def midpoint(moment: TimeBounds | None) -> float:
     """Return the middle of a moment's finite bounds, or NaN if it has none."""
     bounds = [bound for bound in moment or () if math.isfinite(bound)]
     return sum(bounds) / len(bounds) if bounds else math.nan
 
 
 def signals(
-    found: Sequence[Finding],
+    found: Sequence[IncidentFinding],
     bursts: Sequence[Burst],
     evidence: Evidence,
     capture: Capture,
@@ -105,7 +105,7 @@ def signals(
     known = [
         history.of_finding(one, until)
         for one in found
-        if one.component != LANE and (one.state or fault_of(one))
+        if one.component != CHANGES_COMPONENT and (one.state or get_fault_definition(one))
     ]
     unknown = [
         Signal(one.start, one.last, of.file, of.program, of.component, one.count, burst=one)
@@ -113,7 +113,7 @@ def signals(
         for of in (one.template,)
         if of.level != "warning" or (one.unusual and (one.count >= SUSTAINED_LINES or of.program == "kernel"))
     ]
-    repeats = grouped(
+    repeats = group_by(
         (one for one in known if one.fault and one.dated), lambda one: (one.fault, one.component)
     )
     chronic = {one for group in repeats.values() for one in _usual(group)}
@@ -140,7 +140,7 @@ class _History:
         self._rows = {match.row.evidence: match.row for match in evidence.matched}
         self._rows |= {row.evidence: row for row in evidence.rows}
         self._failing = {place: check for check in capture.failing for place in check.proofs}
-        self._checks: dict[tuple[str, str], Check] = {}
+        self._checks: dict[tuple[str, str], StatusCheck] = {}
         self._status_files = {check.proof.rpartition(":")[0] for check in capture.checks}
         self._status_files |= {one.file for one in capture.snapshot.superseded if one.kind in ("Node", "Pod")}
         self._namespaces = {check.namespace for check in capture.checks if check.kind == "pod"} - {""}
@@ -156,7 +156,7 @@ class _History:
         self._ready = [row for row in self._ready if not row.keys.get("capture")]
         self._boots = [
             (boot.component, boot.time, self._ready_after(boot.component, boot.time))
-            for boot in evidence.of("booted")
+            for boot in evidence.select("booted")
             if boot.dated and not boot.keys.get("ready")
         ]
         # The kernel's first lines are often overwritten. A log that starts shortly before "ready" shows a boot too.
@@ -165,12 +165,14 @@ class _History:
             for row in self._ready
             if row.time - (first := baseline.span(row.source)[0]) < GAP_S
         ]
-        self._starts = [row for row in evidence.of("started") if row.dated and row.actor in _CONTROL_PLANE]
+        self._starts = [
+            row for row in evidence.select("started") if row.dated and row.actor in _CONTROL_PLANE
+        ]
 
     def _ready_after(self, node: str, time: float) -> float:
         return next((row.time for row in self._ready if row.component == node and row.time >= time), math.nan)
 
-    def of_finding(self, finding: Finding, until: float) -> Signal:
+    def of_finding(self, finding: IncidentFinding, until: float) -> Signal:
         place = finding.proof[0] if finding.proof else ""
         row = self._rows.get(place)
         file = place.rpartition(":")[0]
@@ -232,7 +234,7 @@ class _History:
         template, _ = self._baseline.locate(signal.finding.proof[0])
         return template is not None and self._baseline.is_routine(template, signal.start, signal.last)
 
-    def _check_of(self, signal: Signal) -> Check | None:
+    def _check_of(self, signal: Signal) -> StatusCheck | None:
         """Return the status check of the pod or service that a signal is about, else of the one that logged it."""
         own = self._checks.get((signal.component, ""))
         if check := own or self._checks.get((signal.component, signal.service or signal.program)):
@@ -257,7 +259,7 @@ class _History:
             return not self._capture.at - signal.last > GAP_S
         return not last - signal.last > RETRY_S / 2
 
-    def _confirming(self, signal: Signal) -> Check | None:
+    def _confirming(self, signal: Signal) -> StatusCheck | None:
         proof = signal.finding.proof if signal.finding else ()
         return next((self._failing[place] for place in proof if place in self._failing), None)
 
@@ -294,7 +296,7 @@ class _History:
         if not vouched:  # a short pause does not end hours of errors
             timeout = max(timeout, (signal.last - signal.start) / 20)
         if silence > timeout:
-            quiet = f"not logged in the last {duration(round(silence / 60) * 60)}"
+            quiet = f"not logged in the last {humanize_duration(round(silence / 60) * 60)}"
             if vouched or (self._capture.nodes_healthy and logged > timeout):
                 return True, f"{quiet}, and {passing}"
             if persistent:

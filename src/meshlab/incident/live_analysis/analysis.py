@@ -17,23 +17,28 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.incident.collect.observe.samples import read_samples
-from meshlab.incident.live_analysis.outlook import Course, causes, joined, state
-from meshlab.incident.live_analysis.silence import heard
+from meshlab.incident.live_analysis.outlook import (
+    RankingTracker,
+    merge_status,
+    summarize_ranking,
+    summarize_state,
+)
+from meshlab.incident.live_analysis.silence import build_timeline_without_blackouts
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.hypotheses import Memory
-from meshlab.incident.record import ABOUT, SAMPLES, TOPOLOGY
+from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, TOPOLOGY_FILE
 from meshlab.model.parsing import read_json
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
 
-Told = Mapping[str, Any]
+AnalysisUpdate = Mapping[str, Any]
 
 PAUSE_S = 1.0
-REMEMBERED = 2_000
+MAX_CACHED_SIMULATIONS = 2_000
 """Each cached simulation takes about 20 KB and stays valid for 10 s of the incident."""
-KINDNESS = 10
+RANKING_NICENESS = 10
 """Lowers the ranking's CPU priority in favour of the recording."""
 
 
@@ -41,18 +46,18 @@ class LiveAnalysis:
     """A context manager that runs the analysis workers for a recording folder."""
 
     def __init__(self, folder: Path) -> None:
-        self._tellers = {task: _Teller(folder, task) for task in JUDGED}
+        self._workers = {task: _AnalysisWorker(folder, task) for task in WORKER_TASKS}
 
     @property
-    def latest(self) -> Told | None:
+    def latest(self) -> AnalysisUpdate | None:
         """The current state with the latest ranking, or None before the first result."""
-        status, ranking = (self._tellers[task].latest for task in ("state", "causes"))
-        return joined(status, ranking) if status else None
+        status, ranking = (self._workers[task].latest for task in ("state", "causes"))
+        return merge_status(status, ranking) if status else None
 
     @property
-    def gone(self) -> tuple[str, ...]:
+    def exited_workers(self) -> tuple[str, ...]:
         """The tasks whose worker has exited. The recording continues without them."""
-        return tuple(task for task, worker in self._tellers.items() if worker.gone)
+        return tuple(task for task, worker in self._workers.items() if worker.has_exited)
 
     def __enter__(self) -> LiveAnalysis:
         return self
@@ -60,33 +65,33 @@ class LiveAnalysis:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        for worker in self._tellers.values():
-            worker.end()
+        for worker in self._workers.values():
+            worker.stop()
 
 
-class _Teller:
+class _AnalysisWorker:
     """A subprocess that prints JSON updates. `latest` is the most recent one."""
 
-    def __init__(self, folder: Path, what: str) -> None:
-        self.latest: Told | None = None
-        command = [sys.executable, "-P", "-m", __name__, what, str(folder)]
+    def __init__(self, folder: Path, task: str) -> None:
+        self.latest: AnalysisUpdate | None = None
+        command = [sys.executable, "-P", "-m", __name__, task, str(folder)]
         self._process = subprocess.Popen(  # a separate session, so that Ctrl-C reaches only the recording
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
         )
-        self._reader = threading.Thread(target=self._read, name=f"judge-{what}", daemon=True)
+        self._reader = threading.Thread(target=self._read_updates, name=f"judge-{task}", daemon=True)
         self._reader.start()
 
-    def _read(self) -> None:
+    def _read_updates(self) -> None:
         assert self._process.stdout is not None
         with self._process.stdout as output:
             for line in output:
                 self.latest = json.loads(line)
 
     @property
-    def gone(self) -> bool:
+    def has_exited(self) -> bool:
         return self._process.poll() is not None
 
-    def end(self) -> None:
+    def stop(self) -> None:
         self._process.terminate()
         self._process.wait()
         self._reader.join()
@@ -94,54 +99,54 @@ class _Teller:
         self._process.stdin.close()
 
 
-def states(folder: Path) -> Iterator[Told]:
+def stream_states(folder: Path) -> Iterator[AnalysisUpdate]:
     """Yield the current state of a recording indefinitely."""
-    topology = load(folder / TOPOLOGY)
+    topology = load(folder / TOPOLOGY_FILE)
     while True:
-        samples = read_samples(folder / SAMPLES)
-        yield state(samples, heard(samples, topology), topology)
+        samples = read_samples(folder / SAMPLES_FILE)
+        yield summarize_state(samples, build_timeline_without_blackouts(samples, topology), topology)
 
 
-def rankings(folder: Path) -> Iterator[Told]:
+def stream_rankings(folder: Path) -> Iterator[AnalysisUpdate]:
     """Yield the current ranking of causes indefinitely."""
-    os.nice(KINDNESS)
-    topology = load(folder / TOPOLOGY)
-    embedded = read_json(folder / ABOUT, "start a new recording")["about"].get("profile") == "embedded"
+    os.nice(RANKING_NICENESS)
+    topology = load(folder / TOPOLOGY_FILE)
+    embedded = read_json(folder / HEADER_FILE, "start a new recording")["about"].get("profile") == "embedded"
     parameters = Parameters.embedded() if embedded else None
-    tracker = Course()
+    tracker = RankingTracker()
     cache: Memory = {}
     while True:
-        timeline = heard(read_samples(folder / SAMPLES), topology)
-        if len(cache) > REMEMBERED:
+        timeline = build_timeline_without_blackouts(read_samples(folder / SAMPLES_FILE), topology)
+        if len(cache) > MAX_CACHED_SIMULATIONS:
             cache.clear()
         if timeline.horizon > 0 and timeline.components:
             explanation = explain(topology, timeline, parameters=parameters, memory=cache)
-            yield causes(
-                explanation, timeline, topology, settled=tracker.settled(explanation, timeline.horizon)
+            yield summarize_ranking(
+                explanation, timeline, topology, settled=tracker.update(explanation, timeline.horizon)
             )
         else:
             time.sleep(PAUSE_S)
 
 
-JUDGED = {"state": states, "causes": rankings}
+WORKER_TASKS = {"state": stream_states, "causes": stream_rankings}
 
 
 def main() -> None:
     """Print a task's updates until the parent exits. After each, sleep at least as long as it took to compute."""
-    threading.Thread(target=_end_with_the_watch, daemon=True).start()
+    threading.Thread(target=_exit_when_stdin_closes, daemon=True).start()
     task, folder = sys.argv[1:]
     began = time.monotonic()
-    for update in JUDGED[task](Path(folder)):
+    for update in WORKER_TASKS[task](Path(folder)):
         print(json.dumps(update), flush=True)
         time.sleep(max(PAUSE_S, time.monotonic() - began))
         began = time.monotonic()
 
 
-def _end_with_the_watch() -> None:
+def _exit_when_stdin_closes() -> None:
     sys.stdin.read()
     os._exit(0)
 
 
 if __name__ == "__main__":
-    look_seldom()
+    reduce_gc_frequency()
     main()

@@ -22,34 +22,34 @@ from subprocess import DEVNULL, PIPE, Popen
 from time import process_time
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.incident.parse.blocks import Lines
+from meshlab.incident.parse.blocks import LineBlock
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import LineCounts, Piece, Pieces, Run
+from meshlab.incident.parse.records import FileParser, LineCounts, LineRun, LocatedRecord
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.files import Source
+    from meshlab.incident.collect.files import EvidenceFile
 
-WORTH = 128 << 20
+MIN_PARALLEL_BYTES = 128 << 20
 """Remaining bytes from which worker processes repay their start, even if the lines have few shapes."""
-SLOW_S = 5.0
+SLOW_INPUT_CPU_S = 5.0
 """After this much CPU time the input counts as slow to parse, and an eighth of `MIN_PARALLEL_BYTES` is enough."""
-AHEAD = 512 << 20
+READ_AHEAD_BYTES = 512 << 20
 """Total size of the files parsed in advance. Their results are spooled to disk."""
-MOST = 4
+MAX_WORKERS = 4
 """With more workers, the main process becomes the bottleneck."""
-_AT_ONCE = 100
-_BLOCKS = 8
+_MAX_BATCH_RECORDS = 100
+_MAX_BATCH_BLOCKS = 8
 
 
-class Reading(NamedTuple):
+class ParsedFile(NamedTuple):
     """A file and its records. `counts` is complete once `records` is exhausted."""
 
-    source: Source
-    pieces: Iterator[Piece | Run]
-    tally: LineCounts
+    source: EvidenceFile
+    records: Iterator[LocatedRecord | LineRun]
+    counts: LineCounts
 
 
-def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None, None]:
+def parse_files(sources: Iterable[EvidenceFile], folder: Path) -> Generator[ParsedFile, None, None]:
     """Yield each file with its records. Close the generator to stop the workers.
 
     The result does not depend on the number of cores.
@@ -58,55 +58,57 @@ def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None
     started = process_time()
     remaining_bytes = sum(source.size for source in pending)
     while pending:
-        threshold_bytes = WORTH // 8 if process_time() - started > SLOW_S else WORTH
-        if remaining_bytes >= threshold_bytes and len(pending) > 1 and cores() > 1:
+        threshold_bytes = (
+            MIN_PARALLEL_BYTES // 8 if process_time() - started > SLOW_INPUT_CPU_S else MIN_PARALLEL_BYTES
+        )
+        if remaining_bytes >= threshold_bytes and len(pending) > 1 and count_cores() > 1:
             yield from _read_ahead(pending, folder)
             return
         remaining_bytes -= pending[0].size
-        yield _reading(pending.popleft(), None)
+        yield _load_or_parse(pending.popleft(), None)
 
 
-def _read_ahead(sources: Iterable[Source], folder: Path) -> Iterator[Reading]:
-    submitted: deque[tuple[Source, Future[Path | None]]] = deque()
+def _read_ahead(sources: Iterable[EvidenceFile], folder: Path) -> Iterator[ParsedFile]:
+    submitted: deque[tuple[EvidenceFile, Future[Path | None]]] = deque()
     with ExitStack() as stack:
-        pool = _Helpers(min(cores(), MOST), folder, stack)
+        pool = _ParserPool(min(count_cores(), MAX_WORKERS), folder, stack)
         submitted_bytes = 0
         for source in sources:
-            submitted.append((source, pool.read(source)))
+            submitted.append((source, pool.submit(source)))
             submitted_bytes += source.size
-            while submitted_bytes > AHEAD and len(submitted) > MOST:
+            while submitted_bytes > READ_AHEAD_BYTES and len(submitted) > MAX_WORKERS:
                 submitted_bytes -= submitted[0][0].size
-                yield _reading(*submitted.popleft())
-        yield from starmap(_reading, submitted)
+                yield _load_or_parse(*submitted.popleft())
+        yield from starmap(_load_or_parse, submitted)
 
 
-def cores() -> int:
+def count_cores() -> int:
     """Return the number of cores that this process may use."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-def _reading(source: Source, begun: Future[Path | None] | None) -> Reading:
-    spool = begun.result() if begun else None
+def _load_or_parse(source: EvidenceFile, future: Future[Path | None] | None) -> ParsedFile:
+    spool = future.result() if future else None
     if spool is None:
-        parser = Pieces(READERS)
-        return Reading(source, _read(parser, source.path), parser.tally)
-    return Reading(source, _unspooled(spool), pickle.loads(spool.with_suffix(".tally").read_bytes()))
+        parser = FileParser(READERS)
+        return ParsedFile(source, _parse_path(parser, source.path), parser.counts)
+    return ParsedFile(source, _read_spool(spool), pickle.loads(spool.with_suffix(".tally").read_bytes()))
 
 
-def _read(pieces: Pieces, path: Path) -> Iterator[Piece | Run]:
+def _parse_path(parser: FileParser, path: Path) -> Iterator[LocatedRecord | LineRun]:
     with path.open("rb") as stream:
-        yield from pieces.runs(stream)
+        yield from parser.read_runs(stream)
 
 
-class _Helpers:
+class _ParserPool:
     """Worker processes that each parse one file at a time. One thread waits on each process."""
 
     def __init__(self, count: int, folder: Path, stack: ExitStack) -> None:
         self._spools = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=".read-", dir=folder)))
-        self._asked = 0
+        self._submitted = 0
         self._idle: SimpleQueue[Popen[bytes] | None] = SimpleQueue()
         self._threads = ThreadPoolExecutor(count, "meshlab-reads")
-        processes = [_started() for _ in range(count)]
+        processes = [_start_worker() for _ in range(count)]
         for started in filter(None, processes):
             stack.enter_context(started)
         stack.callback(self._threads.shutdown, cancel_futures=True)
@@ -115,14 +117,14 @@ class _Helpers:
             if process is not None:
                 stack.callback(process.kill)
 
-    def read(self, source: Source) -> Future[Path | None]:
+    def submit(self, source: EvidenceFile) -> Future[Path | None]:
         """Queue a file for parsing. The future holds the path of its spool file, or None on failure."""
-        self._asked += 1
+        self._submitted += 1
         return self._threads.submit(
-            self._ask, source.path.resolve(), self._spools.resolve() / str(self._asked)
+            self._parse_in_worker, source.path.resolve(), self._spools.resolve() / str(self._submitted)
         )
 
-    def _ask(self, path: Path, spool: Path) -> Path | None:
+    def _parse_in_worker(self, path: Path, spool: Path) -> Path | None:
         process = self._idle.get()
         try:
             if process is not None and process.stdin and process.stdout:
@@ -134,7 +136,7 @@ class _Helpers:
             self._idle.put(process)
 
 
-def _started() -> Popen[bytes] | None:
+def _start_worker() -> Popen[bytes] | None:
     """Start a worker in its own session, so that only the main process receives Ctrl-C."""
     argv = [sys.executable, "-P", "-c", f"from {__name__} import _serve; _serve()"]
     try:
@@ -145,44 +147,44 @@ def _started() -> Popen[bytes] | None:
 
 def _serve() -> None:
     for line in sys.stdin:
-        _spool(*map(Path, json.loads(line)))
+        _write_spool(*map(Path, json.loads(line)))
         print(end=".", flush=True)
 
 
-def _spool(path: Path, spool: Path) -> None:
+def _write_spool(path: Path, spool: Path) -> None:
     """Pickle the records of a file. Line blocks are stored as file positions, without their content."""
 
-    def reduce_to_position(block: Lines) -> tuple[object, ...]:
-        return _block, (path, len(block.data), block.number, block.offset, block.cut)
+    def reduce_to_position(block: LineBlock) -> tuple[object, ...]:
+        return _reload_block, (path, len(block.data), block.number, block.offset, block.truncated)
 
-    parser = Pieces(READERS)
-    records = _read(parser, path)
+    parser = FileParser(READERS)
+    records = _parse_path(parser, path)
     with spool.open("wb") as file:
-        while batch := list(_some(records)):
+        while batch := list(_take_batch(records)):
             pickler = pickle.Pickler(file, pickle.HIGHEST_PROTOCOL)
-            pickler.dispatch_table = {**copyreg.dispatch_table, Lines: reduce_to_position}  # type: ignore[dict-item]
+            pickler.dispatch_table = {**copyreg.dispatch_table, LineBlock: reduce_to_position}  # type: ignore[dict-item]
             pickler.dump(batch)
-    spool.with_suffix(".tally").write_bytes(pickle.dumps(parser.tally))
+    spool.with_suffix(".tally").write_bytes(pickle.dumps(parser.counts))
 
 
-def _some(found: Iterator[Piece | Run]) -> Iterator[Piece | Run]:
+def _take_batch(records: Iterator[LocatedRecord | LineRun]) -> Iterator[LocatedRecord | LineRun]:
     """Yield the next batch. It spans only a few blocks, because each run keeps its block in memory."""
     seen_blocks = set()
-    for record in islice(found, _AT_ONCE):
+    for record in islice(records, _MAX_BATCH_RECORDS):
         yield record
-        if isinstance(record, Run):
+        if isinstance(record, LineRun):
             seen_blocks.add(record.block)
-            if len(seen_blocks) == _BLOCKS:
+            if len(seen_blocks) == _MAX_BATCH_BLOCKS:
                 return
 
 
-def _block(path: Path, size: int, number: int, offset: int, cut: bool) -> Lines:
+def _reload_block(path: Path, size: int, number: int, offset: int, truncated: bool) -> LineBlock:
     with path.open("rb") as file:
         file.seek(offset)
-        return Lines(file.read(size), number, offset, cut)
+        return LineBlock(file.read(size), number, offset, truncated)
 
 
-def _unspooled(spool: Path) -> Iterator[Piece | Run]:
+def _read_spool(spool: Path) -> Iterator[LocatedRecord | LineRun]:
     size = spool.stat().st_size
     with spool.open("rb") as file:
         while file.tell() < size:

@@ -16,88 +16,99 @@ from typing import BinaryIO, NamedTuple
 
 import orjson
 
-from meshlab.incident.parse.blocks import ANSI, LONGEST_LINE, Line, Lines, blocks, clean
-from meshlab.incident.parse.multiline.documents import is_empty_list, items
-from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.blocks import (
+    ANSI_ESCAPE_PATTERN,
+    MAX_LINE_BYTES,
+    LineBlock,
+    SourceLine,
+    clean_line,
+    read_blocks,
+)
+from meshlab.incident.parse.multiline.documents import is_empty_list, iter_list_items
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.incident.parse.multiline.table import LAYOUTS
-from meshlab.incident.parse.parsers.bare_errors import error
-from meshlab.incident.parse.parsers.fallback import unparsed
-from meshlab.incident.parse.parsers.interface import Family, LogRecord, Reader, json_object
-from meshlab.incident.parse.parsers.shapes import CRI, Glances, Shapes
-from meshlab.incident.parse.timestamps import Stamp
+from meshlab.incident.parse.parsers.bare_errors import parse_bare_error
+from meshlab.incident.parse.parsers.fallback import make_unparsed_record
+from meshlab.incident.parse.parsers.interface import LogParser, LogRecord, Reader, parse_json_object
+from meshlab.incident.parse.parsers.shapes import CRI_PREFIX, ShapeCache, ShapeMatches
+from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.incident.parse.tolerant import TolerantReader
 
 OBJECT, UNPARSED, SECTION = "object", "unparsed", "section"
 """Forms of a record other than a log line: a document or table row, unknown text, and a marker between two logs."""
-MOST_LISTED = 1_000
+MAX_LISTED_UNPARSED = 1_000
 """Unparsed lines beyond this limit are counted but not listed."""
-DEEPEST = 6
-_MOST_TEXT = 8_000
+MAX_WRAPPER_DEPTH = 6
+_MAX_HEAD_CHARACTERS = 8_000
 """How much of the start of a multi-line record is kept for parsing."""
-_LAST_LINES = 12
+_MAX_TAIL_LINES = 12
 """The last lines are kept too, because they hold the result: a ping's packet loss or a trace's root cause."""
-MANY = 32
+MIN_COLUMNAR_LINES = 32
 """Longer runs are faster to process as columns than line by line."""
 _FENCE = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
 _QUOTED = re.compile(r"(?:[>*-] +)*`*(?<=[ `])([^\s`].*?)`*$", re.S)
 """A line quoted in Markdown: as a block quote, a list item or inline code."""
-_GOES_ON = re.compile(
+_CONTINUATION = re.compile(
     r"\s|Caused by:|Trace\[\d+\]:|\.\.\. |\}|\)|\]|[\w$.]+(?:Exception|Error)\b(?::|$)"
     r"|goroutine \d|panic[:(]|\[signal SIG|created by |(?:[\w-]+\.)+[a-z]+/\S+$|[\w/@~%-]++\.[\w./@~%-]*+\(.*\)$"
 )
 _SECTION = re.compile(r"==== (START|END) logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====$")
 """``kubectl cluster-info dump`` writes these around the log of each container."""
-_BEGUN = re.compile(r"(?:[^{\"]{1,80}[:|] )?\{\"")
-_TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+(?:"|\\?\Z)|[-+.\w]++|:', re.S)
+_JSON_START = re.compile(r"(?:[^{\"]{1,80}[:|] )?\{\"")
+_JSON_TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+(?:"|\\?\Z)|[-+.\w]++|:', re.S)
 
 
-class Piece(NamedTuple):
+class LocatedRecord(NamedTuple):
     """A log record and its position in the file.
 
     Attributes
     ----------
-    said
+    record
         The parsed record.
-    outer
+    wrappers
         The wrappers around it, outermost first.
     reader
         The name of its parser.
     line, lines, offset, length
         Its first line (1-based), its line count and its byte range.
-    glanced
+    deferred_parser
         For an incomplete fast-path record, the parser that can complete it.
     form
         `OBJECT`, `UNPARSED`, `SECTION`, or empty for a log line.
     """
 
-    said: LogRecord
-    outer: tuple[LogRecord, ...]
+    record: LogRecord
+    wrappers: tuple[LogRecord, ...]
     reader: str
     line: int
     lines: int
     offset: int
     length: int
-    glanced: Reader | None = None
+    deferred_parser: Reader | None = None
     form: str = ""
 
-    def words(self) -> LogRecord:
+    def parse_fully(self) -> LogRecord:
         """Return the complete record, including its message and fields."""
-        return self.said if self.glanced is None else in_full(self.glanced, self.said.text)
+        return (
+            self.record
+            if self.deferred_parser is None
+            else parse_deferred_text(self.deferred_parser, self.record.text)
+        )
 
 
-def again(reader: Reader, line: bytes, number: int) -> LogRecord:
+def parse_deferred_bytes(reader: Reader, line: bytes, number: int) -> LogRecord:
     """Fully parse a raw line that took the fast path."""
-    text = clean(line.decode("utf-8", "surrogateescape"), number)
-    prefix = CRI.match(text)
-    return in_full(reader, text[prefix.end() :] if prefix else text)
+    text = clean_line(line.decode("utf-8", "surrogateescape"), number)
+    prefix = CRI_PREFIX.match(text)
+    return parse_deferred_text(reader, text[prefix.end() :] if prefix else text)
 
 
-def in_full(reader: Reader, text: str) -> LogRecord:
+def parse_deferred_text(reader: Reader, text: str) -> LogRecord:
     """Fully parse a decoded, unwrapped line that took the fast path."""
-    item = json_object(text)
+    item = parse_json_object(text)
     record = reader.line(text) if item is None else next(iter(reader.item(item) or ()), None)
     assert record is not None
-    return _unpainted(record)
+    return _strip_colors(record)
 
 
 @dataclass
@@ -115,49 +126,49 @@ class LineCounts:
     """The number of truncated lines."""
 
 
-Found = tuple[LogRecord, tuple[LogRecord, ...], str]
+ParseResult = tuple[LogRecord, tuple[LogRecord, ...], str]
 """A record, its wrappers and the name of its parser."""
 
 
-class _Part(NamedTuple):
+class _PartialLine(NamedTuple):
     """The text received so far of a line that a wrapper split into fragments."""
 
     text: str
-    outer: tuple[LogRecord, ...]
+    wrappers: tuple[LogRecord, ...]
     reader: str
-    first: Line
+    first: SourceLine
 
 
-class Run(NamedTuple):
+class LineRun(NamedTuple):
     """Consecutive single-line records of a block that all took the fast path."""
 
-    block: Lines
-    glances: Glances
+    block: LineBlock
+    matches: ShapeMatches
     begin: int
     end: int
     readers: Mapping[str, Reader]
 
     @property
-    def some(self) -> slice:
+    def indices(self) -> slice:
         """The range of the run within its block."""
         return slice(self.begin, self.end)
 
-    def piece(self, place: int) -> Piece:
+    def build_record(self, index: int) -> LocatedRecord:
         """Build the record for the line at an index of the block."""
-        line = self.block.line(place)
-        matches = self.glances
-        shape = matches.shapes[matches.codes.item(place)]
-        text = clean(line.text, line.number)
+        line = self.block.decode_line(index)
+        matches = self.matches
+        shape = matches.shapes[matches.codes.item(index)]
+        text = clean_line(line.text, line.number)
         wrappers: tuple[LogRecord, ...] = ()
         if shape.outer:
             fields = {"stream": text.split(" ", 2)[1]}
             text = text[shape.prefix :]
-            stamp = Stamp(matches.outer_seconds.item(place), shape.outer.resolution)
+            stamp = ParsedTimestamp(matches.outer_seconds.item(index), shape.outer.resolution)
             wrappers = (LogRecord(text, stamp, fields=fields, inner=text),)
-        stamp = Stamp(matches.seconds.item(place), shape.resolution, shape.lacks)
-        took = matches.took.item(place)
+        stamp = ParsedTimestamp(matches.seconds.item(index), shape.resolution, shape.lacks)
+        took = matches.durations_s.item(index)
         record = LogRecord(text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=took)
-        return Piece(
+        return LocatedRecord(
             record,
             wrappers,
             shape.reader,
@@ -169,353 +180,388 @@ class Run(NamedTuple):
         )
 
 
-class Pieces:
+class FileParser:
     """Parses one file with a list of parsers. `counts` is complete after the last record is yielded."""
 
-    def __init__(self, readers: Sequence[Reader], max_listed: int = MOST_LISTED) -> None:
-        self.tally = LineCounts()
+    def __init__(self, readers: Sequence[Reader], max_listed: int = MAX_LISTED_UNPARSED) -> None:
+        self.counts = LineCounts()
         self._max_listed = max_listed
-        self._readers: tuple[Reader, ...] = tuple(TolerantReader(reader.afresh()) for reader in readers)
-        fast_path_names = {reader.name for reader in readers if type(reader).glance is not Family.glance}
-        self._glancing = {reader.name: reader for reader in self._readers if reader.name in fast_path_names}
-        self._shapes = Shapes([reader.glance for reader in self._glancing.values()])
-        self._before = [self._readers[0]] * (DEEPEST + 2)  # one per wrapper depth
-        self._last: Piece | None = None
-        self._text = ""
+        self._readers: tuple[Reader, ...] = tuple(TolerantReader(reader.for_new_file()) for reader in readers)
+        fast_path_names = {
+            reader.name for reader in readers if type(reader).detect_shape is not LogParser.detect_shape
+        }
+        self._fast_path_readers = {
+            reader.name: reader for reader in self._readers if reader.name in fast_path_names
+        }
+        self._shapes = ShapeCache([reader.detect_shape for reader in self._fast_path_readers.values()])
+        self._previous_readers = [self._readers[0]] * (MAX_WRAPPER_DEPTH + 2)  # one per wrapper depth
+        self._pending: LocatedRecord | None = None
+        self._pending_text = ""
         self._indent = ""
-        self._end: deque[str] = deque(maxlen=_LAST_LINES)
-        self._around: tuple[LogRecord, ...] = ()
-        self._parts: dict[object, _Part] = {}
-        self._block: Block | None = None
-        self._held: list[Line] = []
+        self._pending_tail: deque[str] = deque(maxlen=_MAX_TAIL_LINES)
+        self._pending_wrappers: tuple[LogRecord, ...] = ()
+        self._partial_lines: dict[object, _PartialLine] = {}
+        self._block: MultilineBlock | None = None
+        self._block_lines: list[SourceLine] = []
 
-    def read(self, stream: BinaryIO) -> Iterator[Piece]:
+    def read(self, stream: BinaryIO) -> Iterator[LocatedRecord]:
         """Yield the parsed records of a stream in line order."""
-        for result in self.runs(stream):
-            if isinstance(result, Run):
-                yield from map(result.piece, range(result.begin, result.end))
+        for result in self.read_runs(stream):
+            if isinstance(result, LineRun):
+                yield from map(result.build_record, range(result.begin, result.end))
             elif result.form != UNPARSED:
                 yield result
 
-    def runs(self, stream: BinaryIO) -> Iterator[Piece | Run]:
+    def read_runs(self, stream: BinaryIO) -> Iterator[LocatedRecord | LineRun]:
         """Yield all records, including unparsed lines. Consecutive lines of known shapes form one `LineRun`."""
-        for block in blocks(stream):
-            self.tally.lines += block.count
-            self.tally.cut += block.cut
-            matches = self._shapes.glance(block)
+        for block in read_blocks(stream):
+            self.counts.lines += block.count
+            self.counts.cut += block.truncated
+            matches = self._shapes.match_block(block)
             run_ends = chain((matches.codes < 0).nonzero()[0].tolist(), (block.count,))
             index = 0
             end = next(run_ends)
             while index < block.count:
-                if index < end and self._begins_anew():
-                    yield from self._run(Run(block, matches, index, end, self._glancing))
+                if index < end and self._can_start_run():
+                    yield from self._emit_run(LineRun(block, matches, index, end, self._fast_path_readers))
                     index = end
                     continue
-                line = block.line(index)
-                yield from self._take(line, clean(line.text, line.number))
+                line = block.decode_line(index)
+                yield from self._feed_line(line, clean_line(line.text, line.number))
                 index += 1
                 if index > end:
                     end = next(run_ends)
-        yield from self._close()
-        yield from self._let_go()
-        for part in self._parts.values():
-            record, wrappers, reader = self._within(part.text, part.outer, part.reader)
-            yield Piece(record, wrappers, reader, part.first.number, 1, part.first.offset, part.first.length)
+        yield from self._close_block()
+        yield from self._flush_pending()
+        for part in self._partial_lines.values():
+            record, wrappers, reader = self._parse_wrapped(part.text, part.wrappers, part.reader)
+            yield LocatedRecord(
+                record, wrappers, reader, part.first.number, 1, part.first.offset, part.first.length
+            )
 
-    def _begins_anew(self) -> bool:
+    def _can_start_run(self) -> bool:
         """Return whether a fast-path line here is certain not to continue the pending record."""
-        last = self._last
+        last = self._pending
         return (
             last is not None
             and last.lines == 1
-            and not (last.said.more or self._parts)
-            and (not self._around or "stream" in self._around[-1].fields)
-            and self._before[len(self._around)].name in self._glancing
+            and not (last.record.more or self._partial_lines)
+            and (not self._pending_wrappers or "stream" in self._pending_wrappers[-1].fields)
+            and self._previous_readers[len(self._pending_wrappers)].name in self._fast_path_readers
         )
 
-    def _run(self, run: Run) -> Iterator[Piece | Run]:
+    def _emit_run(self, run: LineRun) -> Iterator[LocatedRecord | LineRun]:
         """Yield a run except for its last line, which stays pending because the next line may continue it."""
-        yield from self._let_go()
-        self.tally.rows += run.end - run.begin
-        shapes = run.glances.shapes
-        for code in set(run.glances.codes[run.some].tolist()):
-            self.tally.formats.update(shape.reader for shape in (shapes[code], shapes[code].outer) if shape)
-        if run.end - run.begin > MANY:
+        yield from self._flush_pending()
+        self.counts.rows += run.end - run.begin
+        shapes = run.matches.shapes
+        for code in set(run.matches.codes[run.indices].tolist()):
+            self.counts.formats.update(shape.reader for shape in (shapes[code], shapes[code].outer) if shape)
+        if run.end - run.begin > MIN_COLUMNAR_LINES:
             yield run._replace(end=run.end - 1)
         else:
-            yield from map(run.piece, range(run.begin, run.end - 1))
-        last = run.piece(run.end - 1)
-        self._last, self._text, self._around = last, last.said.text, last.outer
-        self._before[len(last.outer)] = self._glancing[last.reader]
+            yield from map(run.build_record, range(run.begin, run.end - 1))
+        last = run.build_record(run.end - 1)
+        self._pending, self._pending_text, self._pending_wrappers = last, last.record.text, last.wrappers
+        self._previous_readers[len(last.wrappers)] = self._fast_path_readers[last.reader]
 
-    def _take(self, line: Line, text: str) -> Iterator[Piece]:
+    def _feed_line(self, line: SourceLine, text: str) -> Iterator[LocatedRecord]:
         if text[-5:] == " ====" and (marker := _SECTION.search(text, max(0, len(text) - 500))):
-            yield from self._section(line, text, marker)
+            yield from self._handle_section_marker(line, text, marker)
             return
         if self._block is not None:
-            if not _FENCE.match(text) and self._block.take(line.text if self._block.raw else text):
-                self._held.append(line)
+            if not _FENCE.match(text) and self._block.try_append(line.text if self._block.raw else text):
+                self._block_lines.append(line)
                 if self._block.closed:
-                    yield from self._close()
+                    yield from self._close_block()
                 return
-            yield from self._close()
-        yield from self._single(line, text)
+            yield from self._close_block()
+        yield from self._handle_line(line, text)
 
-    def _section(self, line: Line, text: str, marker: re.Match[str]) -> Iterator[Piece]:
+    def _handle_section_marker(
+        self, line: SourceLine, text: str, marker: re.Match[str]
+    ) -> Iterator[LocatedRecord]:
         """End the open record at a marker, which shares its line with a log that lacks a final newline."""
         if marker.start():
-            yield from self._take(line, text[: marker.start()])
+            yield from self._feed_line(line, text[: marker.start()])
         else:
-            self.tally.rows += 1
-        yield from self._close()
-        yield from self._let_go()
+            self.counts.rows += 1
+        yield from self._close_block()
+        yield from self._flush_pending()
         names = {"container": marker[2] or "", "namespace": marker[3], "pod": marker[4]}
         record = LogRecord(marker[0], fields=names if marker[1] == "START" else {})
-        yield Piece(record, (), "kubernetes", line.number, 1, line.offset, line.length, form=SECTION)
+        yield LocatedRecord(record, (), "kubernetes", line.number, 1, line.offset, line.length, form=SECTION)
 
-    def _single(self, line: Line, text: str, *, alone: bool = False) -> Iterator[Piece]:
+    def _handle_line(self, line: SourceLine, text: str, *, alone: bool = False) -> Iterator[LocatedRecord]:
         if not text.strip() or _FENCE.match(text):
-            self.tally.blank += 1
+            self.counts.blank += 1
             return
         if self._indent:  # the whole log is indented, as in a Markdown code block
             self._indent = self._indent if text.startswith(self._indent) else ""
             text = text[len(self._indent) :]
-        last = self._last
-        if last is not None and last.said.more and not last.outer and last.said.more.match(text):
-            self._goes_on(line, text)
+        last = self._pending
+        if last is not None and last.record.more and not last.wrappers and last.record.more.match(text):
+            self._extend_pending(line, text)
             return
-        results = self._said(text) or (self._item(_pairs(text)) if alone and text[:1] == "{" else [])
+        results = self._parse_text(text) or (
+            self._parse_item(_salvage_pairs(text)) if alone and text[:1] == "{" else []
+        )
         if results:
-            yield from self._understood(line, text, results)
+            yield from self._accept_line(line, text, results)
             return
-        if self._last is not None and (
-            _GOES_ON.match(text) or _ends(self._text, text) or _closes(self._text, text)
+        if self._pending is not None and (
+            _CONTINUATION.match(text)
+            or _completes_json(self._pending_text, text)
+            or _completes_quote(self._pending_text, text)
         ):
-            self._goes_on(line, text)
+            self._extend_pending(line, text)
             return
         block = None if alone else next(filter(None, (begin(text) for begin in LAYOUTS)), None)
         if block is not None:
-            yield from self._let_go()
+            yield from self._flush_pending()
             self._block = block
-            self._held = [line]
+            self._block_lines = [line]
             if block.closed:
-                yield from self._close()
+                yield from self._close_block()
             return
         quoted = _QUOTED.match(text)
-        results = self._said(quoted[1]) if quoted else []
-        if not results and self._last is None and text[:1].isspace():
-            results = self._said(text.lstrip())
+        results = self._parse_text(quoted[1]) if quoted else []
+        if not results and self._pending is None and text[:1].isspace():
+            results = self._parse_text(text.lstrip())
             if results:
                 self._indent = text[: -len(text.lstrip())]
-        if not results and (record := error(quoted[1] if quoted else text)):
+        if not results and (record := parse_bare_error(quoted[1] if quoted else text)):
             results = [(record, (), "errors")]
         if results:
-            yield from self._understood(line, text, results)
+            yield from self._accept_line(line, text, results)
             return
-        yield from self._let_go()  # later lines must not continue the record above this one
-        self.tally.not_understood += 1
-        if len(self.tally.listed) < self._max_listed:
-            self.tally.listed.append((line.number, text[:200]))
-        yield Piece(unparsed(text), (), "", line.number, 1, line.offset, line.length, form=UNPARSED)
+        yield from self._flush_pending()  # later lines must not continue the record above this one
+        self.counts.not_understood += 1
+        if len(self.counts.listed) < self._max_listed:
+            self.counts.listed.append((line.number, text[:200]))
+        yield LocatedRecord(
+            make_unparsed_record(text), (), "", line.number, 1, line.offset, line.length, form=UNPARSED
+        )
 
-    def _understood(self, line: Line, text: str, found: list[Found]) -> Iterator[Piece]:
+    def _accept_line(
+        self, line: SourceLine, text: str, results: list[ParseResult]
+    ) -> Iterator[LocatedRecord]:
         """Flush the pending record, and hold this line's record until the next line shows whether it continues."""
         first = line
-        record, wrappers, reader = found[-1]
-        if not record.text and not record.kind and len(found) == 1:
-            self.tally.blank += 1
+        record, wrappers, reader = results[-1]
+        if not record.text and not record.kind and len(results) == 1:
+            self.counts.blank += 1
             return
         layers = (*wrappers, record) if record.inner else wrappers
         if layers:
-            if self._parts or layers[0].cut or (len(layers) > 1 and any(layer.cut for layer in layers)):
-                joined = self._put_together(layers, reader, line)
+            if (
+                self._partial_lines
+                or layers[0].cut
+                or (len(layers) > 1 and any(layer.cut for layer in layers))
+            ):
+                joined = self._join_fragments(layers, reader, line)
                 if joined is None:
-                    self.tally.rows += 1
+                    self.counts.rows += 1
                     return
                 first = joined.first
-                found = [self._within(joined.text, joined.outer, joined.reader)]
-                layers = joined.outer
+                results = [self._parse_wrapped(joined.text, joined.wrappers, joined.reader)]
+                layers = joined.wrappers
                 text = joined.text
-            elif record.inner and self._goes_on_from(layers) and self._belongs(record.inner):
-                self._goes_on(line, record.inner)
+            elif record.inner and self._has_pending_source(layers) and self._is_continuation(record.inner):
+                self._extend_pending(line, record.inner)
                 return
             else:
                 text = layers[-1].inner
-        yield from self._let_go()
-        self.tally.rows += 1
+        yield from self._flush_pending()
+        self.counts.rows += 1
         position = (first.number, line.number - first.number + 1)
         length = line.offset + line.length - first.offset
-        for result in found[:-1]:
-            yield Piece(*result, *position, first.offset, length)
-        self._last = Piece(*found[-1], *position, first.offset, length)
-        self._text = text
-        self._around = layers
+        for result in results[:-1]:
+            yield LocatedRecord(*result, *position, first.offset, length)
+        self._pending = LocatedRecord(*results[-1], *position, first.offset, length)
+        self._pending_text = text
+        self._pending_wrappers = layers
 
-    def _belongs(self, text: str) -> bool:
+    def _is_continuation(self, text: str) -> bool:
         """Return whether an unwrapped line continues the pending record."""
-        pattern = self._last.said.more if self._last else None
-        return bool(_GOES_ON.match(text) or (pattern and pattern.match(text)))
+        pattern = self._pending.record.more if self._pending else None
+        return bool(_CONTINUATION.match(text) or (pattern and pattern.match(text)))
 
-    def _goes_on_from(self, layers: tuple[LogRecord, ...]) -> bool:
+    def _has_pending_source(self, layers: tuple[LogRecord, ...]) -> bool:
         """Return whether the wrappers identify the same source as those of the pending record."""
-        return self._last is not None and _source(layers) == _source(self._around)
+        return self._pending is not None and _make_source_key(layers) == _make_source_key(
+            self._pending_wrappers
+        )
 
-    def _put_together(self, layers: tuple[LogRecord, ...], reader: str, line: Line) -> _Part | None:
+    def _join_fragments(
+        self, layers: tuple[LogRecord, ...], reader: str, line: SourceLine
+    ) -> _PartialLine | None:
         """Add a fragment of a split line. Return the complete line, or None if more fragments follow."""
         for depth, layer in enumerate(layers, 1):
-            source = _source(layers[:depth])
-            part = self._parts.pop(source, None)
+            source = _make_source_key(layers[:depth])
+            part = self._partial_lines.pop(source, None)
             if part is not None or layer.cut:
-                part = part or _Part("", layers[:depth], reader, line)
+                part = part or _PartialLine("", layers[:depth], reader, line)
                 part = part._replace(text=part.text + layer.inner)
-                if layer.cut and len(part.text) < LONGEST_LINE:
-                    self._parts[source] = part
+                if layer.cut and len(part.text) < MAX_LINE_BYTES:
+                    self._partial_lines[source] = part
                     return None
                 return part
-        return _Part(layers[-1].inner, layers, reader, line)
+        return _PartialLine(layers[-1].inner, layers, reader, line)
 
-    def _within(self, text: str, outer: tuple[LogRecord, ...], reader: str) -> Found:
+    def _parse_wrapped(self, text: str, wrappers: tuple[LogRecord, ...], reader: str) -> ParseResult:
         """Parse an unwrapped line. If no parser accepts it, the innermost wrapper becomes the record."""
-        results = self._said(text, outer)
-        return results[-1] if results else (outer[-1]._replace(text=text), outer[:-1], reader)
+        results = self._parse_text(text, wrappers)
+        return results[-1] if results else (wrappers[-1]._replace(text=text), wrappers[:-1], reader)
 
-    def _goes_on(self, line: Line, text: str) -> None:
-        last = self._last
+    def _extend_pending(self, line: SourceLine, text: str) -> None:
+        last = self._pending
         assert last is not None
-        self.tally.rows += 1
-        if len(self._text) < _MOST_TEXT:
-            self._text += "\n" + text[:_MOST_TEXT]
+        self.counts.rows += 1
+        if len(self._pending_text) < _MAX_HEAD_CHARACTERS:
+            self._pending_text += "\n" + text[:_MAX_HEAD_CHARACTERS]
         else:
-            self._end.append(text[:_MOST_TEXT])
+            self._pending_tail.append(text[:_MAX_HEAD_CHARACTERS])
         length = line.offset + line.length - last.offset
-        self._last = last._replace(lines=line.number - last.line + 1, length=length)
+        self._pending = last._replace(lines=line.number - last.line + 1, length=length)
 
-    def _let_go(self) -> Iterator[Piece]:
+    def _flush_pending(self) -> Iterator[LocatedRecord]:
         """Yield the pending record, parsing it again if it gained continuation lines."""
-        last, self._last = self._last, None
+        last, self._pending = self._pending, None
         if last is None:
             return
-        if "\n" in self._text:
-            last = last._replace(said=last.words(), glanced=None)
-            full_text = "\n".join((self._text, *self._end))
-            self._end.clear()
-            if self._around:
-                record, wrappers, _ = self._within(full_text, self._around, last.reader)
-                last = last._replace(said=record, outer=wrappers)
-            elif results := self._said(full_text):
+        if "\n" in self._pending_text:
+            last = last._replace(record=last.parse_fully(), deferred_parser=None)
+            full_text = "\n".join((self._pending_text, *self._pending_tail))
+            self._pending_tail.clear()
+            if self._pending_wrappers:
+                record, wrappers, _ = self._parse_wrapped(full_text, self._pending_wrappers, last.reader)
+                last = last._replace(record=record, wrappers=wrappers)
+            elif results := self._parse_text(full_text):
                 record, wrappers, _ = results[-1]
-                last = last._replace(said=record, outer=wrappers)
+                last = last._replace(record=record, wrappers=wrappers)
         yield last
 
-    def _close(self) -> Iterator[Piece]:
+    def _close_block(self) -> Iterator[LocatedRecord]:
         """Yield the records of the open multi-line block. Its leftover lines are parsed individually."""
         block = self._block
-        block_lines = self._held
+        block_lines = self._block_lines
         self._block = None
-        self._held = []
+        self._block_lines = []
         if block is None:
             return
         consumed: set[int] = set()
-        for record in block.records():
-            results = list(self._of_record(record, block_lines))
+        for record in block.iter_records():
+            results = list(self._parse_block_record(record, block_lines))
             if results or (record.item is None and record.cells is None) or is_empty_list(record.item):
                 consumed.update(range(record.first, record.first + record.lines))
             yield from (located._replace(form=OBJECT) for located in results)
         for index, line in enumerate(block_lines):
             if index in consumed and (line.length > 1 or line.text.strip() or block.raw):
-                self.tally.rows += 1
+                self.counts.rows += 1
             else:
-                yield from self._single(line, clean(line.text, line.number), alone=True)
+                yield from self._handle_line(line, clean_line(line.text, line.number), alone=True)
 
-    def _of_record(self, record: Record, held: list[Line]) -> Iterator[Piece]:
+    def _parse_block_record(
+        self, record: BlockRecord, block_lines: list[SourceLine]
+    ) -> Iterator[LocatedRecord]:
         """Parse a table row or document. If no parser accepts a document, parse the objects that it lists."""
-        first = held[record.first]
-        last = held[record.first + record.lines - 1]
+        first = block_lines[record.first]
+        last = block_lines[record.first + record.lines - 1]
         begin, end = record.span or (
-            first.offset - held[0].offset,
-            last.offset + last.length - held[0].offset,
+            first.offset - block_lines[0].offset,
+            last.offset + last.length - block_lines[0].offset,
         )
-        position = (first.number, record.lines, held[0].offset + begin, end - begin)
+        position = (first.number, record.lines, block_lines[0].offset + begin, end - begin)
         if record.cells is not None:
             for parser in self._readers:
                 if row := parser.row(record.cells):
-                    yield from (Piece(*result, *position) for result in self._inside(row, (), parser.name))
+                    yield from (
+                        LocatedRecord(*result, *position) for result in self._unwrap(row, (), parser.name)
+                    )
                     break
         elif record.item is not None:
-            results = self._item(record.item)
+            results = self._parse_item(record.item)
             yield from (
-                Piece(log_record, wrappers, reader, *position) for log_record, wrappers, reader in results
+                LocatedRecord(log_record, wrappers, reader, *position)
+                for log_record, wrappers, reader in results
             )
             if not results and record.span is None:
-                document_lines = held[record.first : record.first + record.lines]
-                for result in items(record.item, "\n".join(line.text for line in document_lines)):
-                    yield from self._of_record(_moved(result, record.first, begin), held)
+                document_lines = block_lines[record.first : record.first + record.lines]
+                for result in iter_list_items(record.item, "\n".join(line.text for line in document_lines)):
+                    yield from self._parse_block_record(
+                        _shift_record(result, record.first, begin), block_lines
+                    )
 
-    def _said(self, text: str, outer: tuple[LogRecord, ...] = ()) -> list[Found]:
+    def _parse_text(self, text: str, wrappers: tuple[LogRecord, ...] = ()) -> list[ParseResult]:
         """Parse a line, trying the previous line's parser first. A JSON line can produce several records."""
         start = text[:1]
         if start == "{" or (start == " " and text.lstrip()[:1] == "{"):
-            item = _object(text)
-            return self._item(item, outer) if item is not None else []
-        depth = len(outer)
-        previous_reader = self._before[depth]
+            item = _parse_json_line(text)
+            return self._parse_item(item, wrappers) if item is not None else []
+        depth = len(wrappers)
+        previous_reader = self._previous_readers[depth]
         record = previous_reader.line(text)
         if record is not None:
-            return self._inside(record, outer, previous_reader.name)
+            return self._unwrap(record, wrappers, previous_reader.name)
         for reader in self._readers:
             if reader is not previous_reader and (record := reader.line(text)) is not None:
-                self._before[depth] = reader
-                return self._inside(record, outer, reader.name)
+                self._previous_readers[depth] = reader
+                return self._unwrap(record, wrappers, reader.name)
         return []
 
-    def _item(self, item: dict[str, object], outer: tuple[LogRecord, ...] = ()) -> list[Found]:
-        for reader in (self._before[len(outer)], *self._readers):
+    def _parse_item(self, item: dict[str, object], wrappers: tuple[LogRecord, ...] = ()) -> list[ParseResult]:
+        for reader in (self._previous_readers[len(wrappers)], *self._readers):
             results = reader.item(item)
             if results is not None:
-                self._before[len(outer)] = reader
-                return [result for record in results for result in self._inside(record, outer, reader.name)]
+                self._previous_readers[len(wrappers)] = reader
+                return [
+                    result for record in results for result in self._unwrap(record, wrappers, reader.name)
+                ]
         return []
 
-    def _inside(self, said: LogRecord, outer: tuple[LogRecord, ...], reader: str) -> list[Found]:
+    def _unwrap(self, record: LogRecord, wrappers: tuple[LogRecord, ...], reader: str) -> list[ParseResult]:
         """Parse the line that a record wraps. Fall back to the record itself."""
-        self.tally.formats.add(reader)
-        said = _unpainted(said)
-        if said.inner and len(outer) < DEEPEST:
-            results = self._said(said.inner, (*outer, said))
+        self.counts.formats.add(reader)
+        record = _strip_colors(record)
+        if record.inner and len(wrappers) < MAX_WRAPPER_DEPTH:
+            results = self._parse_text(record.inner, (*wrappers, record))
             if results:
                 return results
-        return [(said, outer, reader)]
+        return [(record, wrappers, reader)]
 
 
-def _unpainted(said: LogRecord) -> LogRecord:
+def _strip_colors(record: LogRecord) -> LogRecord:
     """Remove ANSI escapes that were hidden inside a quoted string."""
-    if "\x1b" in said.text or "#033[" in said.text:
-        return said._replace(text=ANSI.sub("", said.text), inner=ANSI.sub("", said.inner))
-    return said
+    if "\x1b" in record.text or "#033[" in record.text:
+        return record._replace(
+            text=ANSI_ESCAPE_PATTERN.sub("", record.text), inner=ANSI_ESCAPE_PATTERN.sub("", record.inner)
+        )
+    return record
 
 
-def _ends(begun: str, text: str) -> bool:
+def _completes_json(previous: str, text: str) -> bool:
     """Return whether a line ends a JSON object that a terminal wrapped. The object may follow a source prefix."""
-    return text[-1:] == "}" and begun[-1:] != "}" and _BEGUN.match(begun) is not None
+    return text[-1:] == "}" and previous[-1:] != "}" and _JSON_START.match(previous) is not None
 
 
-def _closes(begun: str, text: str) -> bool:
+def _completes_quote(previous: str, text: str) -> bool:
     """Return whether a line ends a quoted string that a terminal wrapped."""
-    return text[-1:] == '"' and text.count('"') % 2 == 1 == begun.count('"') % 2
+    return text[-1:] == '"' and text.count('"') % 2 == 1 == previous.count('"') % 2
 
 
-def _source(layers: tuple[LogRecord, ...]) -> object:
+def _make_source_key(layers: tuple[LogRecord, ...]) -> object:
     """Return a key that separates the interleaved lines of different writers."""
     return tuple((layer.program, layer.of, layer.fields.get("stream")) for layer in layers)
 
 
-def _moved(record: Record, lines: int, offset: int) -> Record:
+def _shift_record(record: BlockRecord, lines: int, offset: int) -> BlockRecord:
     """Convert a record's position from document-relative to block-relative."""
     begin, end = record.span or (0, 0)
     return record._replace(first=record.first + lines, span=(begin + offset, end + offset))
 
 
-def _object(text: str) -> dict[str, object] | None:
+def _parse_json_line(text: str) -> dict[str, object] | None:
     """Parse a JSON object, salvaging the complete pairs if it is truncated.
 
     Return None if the line only opens a multi-line document.
@@ -524,16 +570,16 @@ def _object(text: str) -> dict[str, object] | None:
         item = orjson.loads(text)
     except (ValueError, RecursionError):
         if "\n" in text:
-            return _object(text.replace("\n", ""))
-        return None if text.rstrip()[-1:] in "{[," else _pairs(text) or None
+            return _parse_json_line(text.replace("\n", ""))
+        return None if text.rstrip()[-1:] in "{[," else _salvage_pairs(text) or None
     return item if isinstance(item, dict) else None
 
 
-def _pairs(text: str) -> dict[str, object]:
+def _salvage_pairs(text: str) -> dict[str, object]:
     """Extract the complete scalar key-value pairs, at any depth, from truncated JSON."""
     if text.count('"') < 6:
         return {}
-    tokens = _TOKEN.findall(text)
+    tokens = _JSON_TOKEN.findall(text)
     pairs = {}
     for index in range(len(tokens) - 2):
         if tokens[index + 1] == ":" and tokens[index][0] == '"':

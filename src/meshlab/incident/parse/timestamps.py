@@ -15,10 +15,10 @@ LEAP_YEAR = 2000
 DAY_S = 86400.0
 EARLIEST, LATEST = -70 * 365 * DAY_S, 1000 * 365 * DAY_S
 """The range of plausible Unix times, even for a wrong clock: about 1900 to 2970."""
-LONGEST_S = 100 * 365 * DAY_S
+MAX_DURATION_S = 100 * 365 * DAY_S
 
 
-class Stamp(NamedTuple):
+class ParsedTimestamp(NamedTuple):
     """A timestamp as written in a log.
 
     Attributes
@@ -36,7 +36,7 @@ class Stamp(NamedTuple):
     lacks: str = ""
 
 
-_FULL = re.compile(
+_ISO_TIMESTAMP = re.compile(
     r"(\d{4}-\d\d-\d\d[T ]\d\d):([0-5]\d):([0-5]\d|60)(?:[.,](\d{1,9}))?\s?(Z|UTC|[+-]\d\d:?\d\d)?", re.ASCII
 )
 _MONTH_NAMES = (
@@ -45,55 +45,55 @@ _MONTH_NAMES = (
 )
 _MONTHS = {name: month for month, names in enumerate(_MONTH_NAMES.split(), 1) for name in names.split("/")}
 """journalctl localizes month names. German, Spanish, Italian and Portuguese also use three letters."""
-_REMEMBERED = 5_000
+_CACHE_SIZE = 5_000
 
 
-def slashed(text: str) -> Stamp | None:
+def parse_slashed_timestamp(text: str) -> ParsedTimestamp | None:
     """Like `parse_iso_timestamp`, but also accept the ``2026/03/04`` of Go's log package."""
-    return full(text.replace("/", "-"))
+    return parse_iso_timestamp(text.replace("/", "-"))
 
 
-def unix(text: str) -> Stamp:
+def parse_unix_timestamp(text: str) -> ParsedTimestamp:
     """Parse Unix seconds with a fraction."""
-    return Stamp(float(text), _place(text.partition(".")[2]))
+    return ParsedTimestamp(float(text), _get_resolution(text.partition(".")[2]))
 
 
-def full(text: str, at: int = 0) -> Stamp | None:
+def parse_iso_timestamp(text: str, position: int = 0) -> ParsedTimestamp | None:
     """Parse the timestamp at `position`, or return None if it is absent or invalid.
 
     Accepts ``2026-02-11T10:33:14.302Z``, ``… 10:33:14.302038``, ``…+0800`` and ``… +0000 UTC``.
     """
-    match = _FULL.match(text, at)
+    match = _ISO_TIMESTAMP.match(text, position)
     if match is None:
         return None
     hour, minute, second, fraction, zone = match.groups()
-    start_s = _hour(hour)
+    start_s = _parse_date_and_hour(hour)
     if start_s is None:
         return None
     seconds = start_s + int(minute) * 60 + int(second)
     resolution = 1.0
     if fraction:
         seconds = seconds + float("." + fraction)
-        resolution = _PLACES[len(fraction)]
+        resolution = _RESOLUTION_BY_DIGITS[len(fraction)]
     if zone is None:
-        return Stamp(seconds, resolution, "zone")
-    return Stamp(seconds if zone == "Z" else seconds - offset(zone), resolution)
+        return ParsedTimestamp(seconds, resolution, "zone")
+    return ParsedTimestamp(seconds if zone == "Z" else seconds - parse_utc_offset(zone), resolution)
 
 
-@lru_cache(_REMEMBERED)
-def _hour(text: str) -> float | None:
-    day = midnight(text[:10])
+@lru_cache(_CACHE_SIZE)
+def _parse_date_and_hour(text: str) -> float | None:
+    day = parse_day_start(text[:10])
     hour = int(text[11:])
     return None if day is None or hour > 23 else day + hour * 3600
 
 
-def rfc3339(text: str) -> Stamp | None:
+def parse_go_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse a leading RFC 3339 timestamp. Return None for Go's zero time (year 1), which means "never"."""
-    return None if text.startswith("0001-") else full(text)
+    return None if text.startswith("0001-") else parse_iso_timestamp(text)
 
 
-@lru_cache(_REMEMBERED)
-def midnight(day: str) -> float | None:
+@lru_cache(_CACHE_SIZE)
+def parse_day_start(day: str) -> float | None:
     """Return the Unix time of midnight UTC on a date such as ``2026-02-11``, or None if it is invalid."""
     try:
         return (date.fromisoformat(day) - date(1970, 1, 1)).days * DAY_S
@@ -101,7 +101,7 @@ def midnight(day: str) -> float | None:
         return None
 
 
-def time_of_day(hours: str, minutes: str, seconds: str, fraction: str | None = None) -> float | None:
+def parse_time_of_day(hours: str, minutes: str, seconds: str, fraction: str | None = None) -> float | None:
     """Return the seconds since midnight, or None if the time is invalid. Leap seconds (:60) are accepted."""
     hour = int(hours)
     minute = int(minutes)
@@ -112,25 +112,37 @@ def time_of_day(hours: str, minutes: str, seconds: str, fraction: str | None = N
     return whole_seconds + float("0." + fraction) if fraction else float(whole_seconds)
 
 
-def yearless(month: str, day: str, clock: float | None, fraction: str | None = None) -> Stamp | None:
+def make_yearless_timestamp(
+    month: str, day: str, time_of_day_s: float | None, fraction: str | None = None
+) -> ParsedTimestamp | None:
     """Build a timestamp from a month (``Jan`` or ``01``), a day and a time of day."""
-    start_s = _day_of_year(month.strip(" 月"), day)
-    return None if start_s is None or clock is None else Stamp(start_s + clock, _place(fraction), "year")
+    start_s = _parse_month_and_day(month.strip(" 月"), day)
+    return (
+        None
+        if start_s is None or time_of_day_s is None
+        else ParsedTimestamp(start_s + time_of_day_s, _get_resolution(fraction), "year")
+    )
 
 
 @lru_cache(1_000)
-def _day_of_year(month: str, day: str) -> float | None:
+def _parse_month_and_day(month: str, day: str) -> float | None:
     number = _MONTHS.get(month[:3].title()) if not month.isdigit() else int(month)
-    return None if number is None else midnight(f"{LEAP_YEAR}-{number:02}-{int(day):02}")
+    return None if number is None else parse_day_start(f"{LEAP_YEAR}-{number:02}-{int(day):02}")
 
 
-def dateless(clock: float | None, fraction: str | None = None) -> Stamp | None:
+def make_dateless_timestamp(
+    time_of_day_s: float | None, fraction: str | None = None
+) -> ParsedTimestamp | None:
     """Build a timestamp from a time of day alone."""
-    start_s = midnight(f"{LEAP_YEAR}-01-01")
-    return None if clock is None or start_s is None else Stamp(start_s + clock, _place(fraction), "date")
+    start_s = parse_day_start(f"{LEAP_YEAR}-01-01")
+    return (
+        None
+        if time_of_day_s is None or start_s is None
+        else ParsedTimestamp(start_s + time_of_day_s, _get_resolution(fraction), "date")
+    )
 
 
-def in_year(seconds: float, year: int) -> float:
+def move_to_year(seconds: float, year: int) -> float:
     """Move a yearless timestamp into `year`. 29 February becomes 1 March outside leap years."""
     moment = datetime.fromtimestamp(seconds, UTC)
     year_start_s = datetime(year, 1, 1, tzinfo=UTC).timestamp()
@@ -146,51 +158,53 @@ _CTIME = re.compile(
 )
 
 
-def ctime(text: str, at: int = 0) -> Stamp | None:
+def parse_ctime(text: str, position: int = 0) -> ParsedTimestamp | None:
     """Parse ``Tue Jul 14 08:09:05 2026``, with an optional time zone before or after the year."""
-    match = _CTIME.match(text, at)
+    match = _CTIME.match(text, position)
     if match is None:
         return None
-    stamp = yearless(match[1], match[2], time_of_day(match[3], match[4], match[5]))
+    stamp = make_yearless_timestamp(match[1], match[2], parse_time_of_day(match[3], match[4], match[5]))
     missing = "" if (match[6] or match[8]) in ("UTC", "GMT") else "zone"
-    return None if stamp is None else Stamp(in_year(stamp.seconds, int(match[7])), 1.0, missing)
+    return (
+        None if stamp is None else ParsedTimestamp(move_to_year(stamp.seconds, int(match[7])), 1.0, missing)
+    )
 
 
-def offset(zone: str) -> float:
+def parse_utc_offset(zone: str) -> float:
     """Return the UTC offset in seconds of ``Z``, ``+02:00`` or ``-0500``."""
     if zone in ("Z", "UTC"):
         return 0.0
     return (-1 if zone[0] == "-" else 1) * (int(zone[1:3]) * 3600.0 + int(zone[-2:]) * 60.0)
 
 
-_PLACES = tuple(10.0**-digits for digits in range(20))
+_RESOLUTION_BY_DIGITS = tuple(10.0**-digits for digits in range(20))
 
 
-def _place(fraction: str | None) -> float:
-    return _PLACES[min(len(fraction), 19)] if fraction else 1.0
+def _get_resolution(fraction: str | None) -> float:
+    return _RESOLUTION_BY_DIGITS[min(len(fraction), 19)] if fraction else 1.0
 
 
 _UNITS = GO_UNITS | {"d": DAY_S, "w": 7 * DAY_S, "mo": 30 * DAY_S, "y": 365 * DAY_S}
 
 
-def span(text: str) -> float | None:
+def parse_log_duration(text: str) -> float | None:
     """Return the seconds of a Go or kubectl duration: ``2.903117442s``, ``1m8.5s``, ``4d4h41m``."""
     return sum_duration(text, _UNITS)
 
 
-def signed_span(text: str) -> float | None:
+def parse_signed_duration(text: str) -> float | None:
     """Return the seconds of a Go duration that may be negative: ``-2m3.5s``."""
-    seconds = span(text.lstrip("+-"))
+    seconds = parse_log_duration(text.lstrip("+-"))
     return -seconds if seconds and text[0] == "-" else seconds
 
 
-def spelled_span(text: str) -> float | None:
+def parse_spelled_duration(text: str) -> float | None:
     """Return the seconds of ``35 minutes, 12 seconds, 487 ms``, or None if the text has no duration."""
     parts = re.findall(r"(\d+(?:\.\d+)?) ?(days?|hours?|minutes?|seconds?|ms|s|m|h)\b", text)
     return sum(float(count) * _UNITS.get(name, _UNITS[name[0]]) for count, name in parts) if parts else None
 
 
-def unit(text: str) -> tuple[int, float] | None:
+def split_duration_unit(text: str) -> tuple[int, float] | None:
     """For a single-term duration such as ``271.5ms``, return the length of the number and the unit in seconds."""
     match = DURATION_TERM.fullmatch(text)
     return (match.end(1), _UNITS[match[2]]) if match and match[2] in _UNITS else None

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from meshlab.incident.parse.parsers.interface import Item, LogRecord, Reader
-from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.timestamps import EARLIEST, LATEST, LONGEST_S
+from meshlab.incident.parse.parsers.shapes import LineShape
+from meshlab.incident.parse.timestamps import EARLIEST, LATEST, MAX_DURATION_S
 
-_SPOILED = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+_MALFORMED_INPUT_ERRORS = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Raised by input such as a 5,000-digit number, a missing key, or a list in place of a string."""
 
 
@@ -19,38 +19,38 @@ class TolerantReader(Reader):
         self.name = reader.name
         self._reader = reader
 
-    def afresh(self) -> Reader:
-        return TolerantReader(self._reader.afresh())
+    def for_new_file(self) -> Reader:
+        return TolerantReader(self._reader.for_new_file())
 
     def line(self, text: str) -> LogRecord | None:
         try:
             record = self._reader.line(text)
-            return record and _possible(record)
-        except _SPOILED:
+            return record and _drop_implausible_times(record)
+        except _MALFORMED_INPUT_ERRORS:
             return None
 
     def item(self, item: Item) -> list[LogRecord] | None:
         try:
             records = self._reader.item(item)
-            return None if records is None else [_possible(record) for record in records]
-        except _SPOILED:
+            return None if records is None else [_drop_implausible_times(record) for record in records]
+        except _MALFORMED_INPUT_ERRORS:
             return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         try:
             record = self._reader.row(cells)
-            return record and _possible(record)
-        except _SPOILED:
+            return record and _drop_implausible_times(record)
+        except _MALFORMED_INPUT_ERRORS:
             return None
 
-    def glance(self, text: str) -> Shape | None:
+    def detect_shape(self, text: str) -> LineShape | None:
         try:
-            return self._reader.glance(text)
-        except _SPOILED:
+            return self._reader.detect_shape(text)
+        except _MALFORMED_INPUT_ERRORS:
             return None
 
 
-def _possible(said: LogRecord) -> LogRecord:
-    if said.stamp is not None and not EARLIEST < said.stamp.seconds < LATEST:
-        said = said._replace(stamp=None)
-    return said if abs(said.took) < LONGEST_S else said._replace(took=0.0)
+def _drop_implausible_times(record: LogRecord) -> LogRecord:
+    if record.stamp is not None and not EARLIEST < record.stamp.seconds < LATEST:
+        record = record._replace(stamp=None)
+    return record if abs(record.took) < MAX_DURATION_S else record._replace(took=0.0)

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from meshlab.incident.catalogue.interface import CAUSE, SIGN, Fault
+from meshlab.incident.catalogue.interface import CAUSE_PRIOR, SYMPTOM_PRIOR, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
-from meshlab.incident.detect.table import findings
+from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
+from meshlab.incident.detect.table import detect_findings
 from meshlab.incident.episodes.consequences import parts_of
-from meshlab.incident.parse.names import Names
+from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.rank import ranking
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named, explain
@@ -26,7 +26,7 @@ from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.rank.simulation.window import BLIP_S, Window, check, deviating, incident_in, with_parts
 from meshlab.incident.rank.watched import kinds_of, word_of
 from meshlab.incident.record import Incident
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State
 from meshlab.simulate import Fault as Simulated
 
@@ -61,7 +61,7 @@ def explained(
     progress: Progress | None = None,
 ) -> Explanation:
     """Gives the causes of an incident that was watched, by all its evidence; raises what `explain` does."""
-    seen = incident.watched
+    seen = incident.recorded_timeline
     topology = incident.topology
     assert seen is not None
     check(seen, topology)
@@ -81,9 +81,10 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         one
         for one in ranking.rank(facts.found, facts.evidence).causes
         if not (reason and reason.proof == one.finding.proof)
-        if facts.falls_behind(one.finding) or (_key(one.finding) not in played and one.fault.prior > SIGN)
+        if facts.falls_behind(one.finding)
+        or (_key(one.finding) not in played and one.fault.prior > SYMPTOM_PRIOR)
     ]
-    unseen = [one for one in causes if one.fault.prior >= CAUSE or _key(one.finding) in UNNOTICED]
+    unseen = [one for one in causes if one.fault.prior >= CAUSE_PRIOR or _key(one.finding) in UNNOTICED]
     following = [sign for one in unseen for sign in one.explains]
     unseen = [one for one in unseen if one.finding not in following] or unseen
     of_unknown = [
@@ -135,15 +136,15 @@ def _given(names: object) -> dict[str, str]:
     return {str(also): str(name) for name, others in kept if isinstance(others, list) for also in others}
 
 
-def _key(one: Finding) -> str:
+def _key(one: IncidentFinding) -> str:
     return one.fault or one.kind
 
 
-def _fault(one: Finding) -> Fault:
+def _fault(one: IncidentFinding) -> FaultDefinition:
     return one.definition or FAULTS[_key(one)]
 
 
-def _between(rows: Sequence[Row], since: float, until: float) -> Iterator[Row]:
+def _between(rows: Sequence[EvidenceRow], since: float, until: float) -> Iterator[EvidenceRow]:
     """Gives the rows that may be of a time. A line without one, a panic say, is older than those below it."""
     over: dict[str, int] = {}
     for row in rows:
@@ -157,7 +158,7 @@ class _Facts:
     """The facts of an incident's own time, found anew in its own lines: a log tells of the faults before it too."""
 
     def __init__(self, incident: Incident) -> None:
-        seen = incident.watched
+        seen = incident.recorded_timeline
         assert seen is not None
         self._incident = incident
         self._epoch = seen.epoch or 0.0
@@ -169,12 +170,12 @@ class _Facts:
         since = self._epoch + min(window.start, self._trouble[0] - SOON_S)
         until = self._epoch + window.end + AFTER_S
         given = _given(incident.about.get("names"))
-        names = Names(incident.topology, given)
-        names.settle()
+        names = NameResolver(incident.topology, given)
+        names.finalize()
         own = _between(incident.rows, since, until)
         rows = tuple(replace(row, component=given.get(row.component, row.component)) for row in own)
         self.evidence = Evidence(rows, incident.topology, names)
-        self.found = [one for one in findings(self.evidence) if _key(one) not in EARLY]
+        self.found = [one for one in detect_findings(self.evidence) if _key(one) not in EARLY]
         # Stored rows hold only what the parsers classified; signatures also matched the other lines.
         again = {_key(one) for one in self.found}
         self.found += [
@@ -190,21 +191,21 @@ class _Facts:
             or (self._is_watched(one) and (one.end is None or one.end[1] >= since))
         ]
 
-    def _at(self, one: Finding) -> float | None:
-        return None if one.start == UNKNOWN else sum(one.start) / 2 - self._epoch
+    def _at(self, one: IncidentFinding) -> float | None:
+        return None if one.start == UNKNOWN_TIME else sum(one.start) / 2 - self._epoch
 
-    def _near(self, one: Finding, first: float, last: float) -> bool:
+    def _near(self, one: IncidentFinding, first: float, last: float) -> bool:
         before = EARLY_S if _key(one) in EARLY else SOON_S
         return one.start[1] - self._epoch >= first - before and one.start[0] - self._epoch <= last + AFTER_S
 
-    def _is_watched(self, one: Finding) -> bool:
+    def _is_watched(self, one: IncidentFinding) -> bool:
         return all(map(self._incident.is_sample, one.proof))
 
-    def falls_behind(self, one: Finding) -> bool:
+    def falls_behind(self, one: IncidentFinding) -> bool:
         """Says whether a chain node says by itself that it gets no further, while its network does."""
         return self._is_watched(one) and one.kind == "chain-stands" and one.state is State.SYNCING
 
-    def unreached(self, one: Finding) -> bool:
+    def unreached(self, one: IncidentFinding) -> bool:
         """Says whether a machine lived while its Talos API was silent: no lane tells of that."""
         return self._is_watched(one) and one.fault == "talos-away"
 
@@ -215,21 +216,23 @@ class _Facts:
         )
         return beyond and self.share_told(cause) == 1
 
-    def weight(self, one: Finding) -> float:
+    def weight(self, one: IncidentFinding) -> float:
         """Gives how many times likelier a line makes the fault that it names."""
         return 1 + _fault(one).prior / ranking.BY_ITSELF
 
     def favour(self, fault: Simulated, word: str) -> float:
         """Gives how many times likelier the lines make a fault."""
-        telling = (one for one in self.naming(fault, word) if _fault(one).prior > SIGN)
+        telling = (one for one in self.naming(fault, word) if _fault(one).prior > SYMPTOM_PRIOR)
         return max(map(self.weight, telling), default=1.0)
 
-    def naming(self, fault: Simulated, word: str, when: tuple[float, float] | None = None) -> list[Finding]:
+    def naming(
+        self, fault: Simulated, word: str, when: tuple[float, float] | None = None
+    ) -> list[IncidentFinding]:
         """Gives the facts of lines that name a fault, or a reason for it."""
         topology = self._incident.topology
         machines = machines_of(fault, topology)
 
-        def is_on(one: Finding) -> bool:
+        def is_on(one: IncidentFinding) -> bool:
             ends = parts_of(one, topology)
             if fault.kind == "partition":
                 return ends == {
@@ -242,7 +245,7 @@ class _Facts:
         return [
             one
             for one in self.found
-            if fault_of(one) and _key(one) in (word, *FAULTS[word].explained_by) and is_on(one)
+            if get_fault_definition(one) and _key(one) in (word, *FAULTS[word].explained_by) and is_on(one)
             if not self._is_watched(one) and self._near(one, *(when or self._trouble))
         ]
 
@@ -265,7 +268,9 @@ class _Facts:
         )
         return told / (told + left) if told else 0.0
 
-    def named(self, one: Finding, probability: float, explains: Sequence[Finding] = ()) -> Named:
+    def named(
+        self, one: IncidentFinding, probability: float, explains: Sequence[IncidentFinding] = ()
+    ) -> Named:
         """Gives a fact as a cause; where the watch saw what came of it begin within its own time, that dates it."""
         seen = (sign for sign in explains if self._is_watched(sign) and sign.start[1] <= one.start[1])
         at = self._at(min(seen, key=lambda sign: sign.start, default=one))

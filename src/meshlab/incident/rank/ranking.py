@@ -10,9 +10,9 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from meshlab.incident.catalogue.interface import SIGN, Fault
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
+from meshlab.incident.catalogue.interface import SYMPTOM_PRIOR, FaultDefinition
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.episodes.consequences import Consequences
 
 HARMLESS = ("probe", "false-alarm")
@@ -43,11 +43,11 @@ class Cause:
         Findings that follow from it, and signs that do not.
     """
 
-    finding: Finding
-    fault: Fault
+    finding: IncidentFinding
+    fault: FaultDefinition
     probability: float
-    explains: tuple[Finding, ...]
-    leaves: tuple[Finding, ...]
+    explains: tuple[IncidentFinding, ...]
+    leaves: tuple[IncidentFinding, ...]
 
 
 @dataclass(frozen=True)
@@ -60,9 +60,13 @@ class Ranking:
     quiet: bool
 
 
-def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = False) -> Ranking:
+def rank(found: Sequence[IncidentFinding], evidence: Evidence, *, complaints: bool = False) -> Ranking:
     """Ranks the faults that findings tell of; `complaints` says whether there are errors on which no finding rests."""
-    signs = [one for one in found if one.component != LANE and (one.state or fault_of(one))]
+    signs = [
+        one
+        for one in found
+        if one.component != CHANGES_COMPONENT and (one.state or get_fault_definition(one))
+    ]
     if not signs:
         nothing = nothing_failed(found, complaints)
         return Ranking((), 1 - nothing, nothing, quiet=True)
@@ -74,7 +78,7 @@ def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = Fal
         + (by_chance - alone[number])
         + sum(math.log(SHOWS) - alone[other] for other in follows[number])
         for number, one in enumerate(signs)
-        if (fault := fault_of(one))
+        if (fault := get_fault_definition(one))
     }
     nothing = math.log(QUIET) + by_chance
     other = math.log(OTHER) + by_chance - min(alone)
@@ -89,7 +93,7 @@ def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = Fal
             tuple(one for other, one in enumerate(signs) if other != number and other not in follows[number]),
         )
         for number, score in scores.items()
-        if (fault := fault_of(signs[number]))
+        if (fault := get_fault_definition(signs[number]))
     ]
     causes.sort(key=lambda one: (-one.probability, one.finding.start, one.finding.component))
     return Ranking(
@@ -97,7 +101,7 @@ def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = Fal
     )
 
 
-def nothing_failed(found: Sequence[Finding], complaints: bool, healthy: bool = False) -> float:
+def nothing_failed(found: Sequence[IncidentFinding], complaints: bool, healthy: bool = False) -> float:
     """Return the probability that nothing failed, given that no finding shows a fault.
 
     Unexplained errors (`complaints`) lower it. Passing status checks or findings of harmless noise raise it.
@@ -107,14 +111,18 @@ def nothing_failed(found: Sequence[Finding], complaints: bool, healthy: bool = F
     return EXPLAINED if healthy or any(one.kind in HARMLESS for one in found) else 0.5
 
 
-def _by_itself(sign: Finding) -> float:
+def _by_itself(sign: IncidentFinding) -> float:
     """Gives how often a sign comes without the cause: what lasts, or is not over, seldom does.
 
     A fault of its own may last as long as it likes: two faults in one night explain each its own signs. So may
     a time of which nothing is known.
     """
-    fault = fault_of(sign)
-    if sign.start == UNKNOWN or sign.kind == "observation-gap" or (fault and fault.prior > SIGN):
+    fault = get_fault_definition(sign)
+    if (
+        sign.start == UNKNOWN_TIME
+        or sign.kind == "observation-gap"
+        or (fault and fault.prior > SYMPTOM_PRIOR)
+    ):
         return BY_ITSELF
     lasted = sum(sign.end) / 2 - sum(sign.start) / 2 if sign.end else math.inf
     return BY_ITSELF / (1 + min(max(lasted, 0.0) / SHORT_S, 3.0))

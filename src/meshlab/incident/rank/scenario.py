@@ -9,17 +9,17 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.interface import UNKNOWN, Finding
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.rank.joined import BY_OTHERS
 from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.record import Incident
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.topology import is_derived
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.spec import reference
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.simulate import Fault, Scenario, parse_scenario
-from meshlab.simulate.scenario.checks import faults_findings
+from meshlab.simulate.scenario.checks import check_faults
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
 BEFORE_S = 10.0
@@ -55,7 +55,7 @@ class Staged:
     """
 
     scenario: Scenario
-    finding: Finding
+    finding: IncidentFinding
     zero: float
     endless: bool
     logged: frozenset[str] = frozenset()
@@ -72,12 +72,14 @@ def modelled(incident: Incident) -> bool:
     return designed(incident) or is_derived(incident.topology)
 
 
-def fact_of(incident: Incident, cause: Mapping[str, Any]) -> Finding | None:
+def fact_of(incident: Incident, cause: Mapping[str, Any]) -> IncidentFinding | None:
     """Return the first finding of a ranked cause."""
     return next((incident.findings[index] for index in cause.get("findings", ())), None)
 
 
-def staged(incident: Incident, finding: Finding, until: float = math.inf, captured: float = 0.0) -> Staged:
+def staged(
+    incident: Incident, finding: IncidentFinding, until: float = math.inf, captured: float = 0.0
+) -> Staged:
     """Return the scenario of a finding. It ends at `until`, when the evidence was `captured`, or after a day.
 
     Raises
@@ -95,7 +97,7 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf, captur
     rows = [row for row in incident.rows if row.evidence in finding.proof]
     faults = [_moved(one, word, finding.component, rows, topology) for one in examples]
     finding = _taking_effect(finding, incident.findings)
-    if finding.start == UNKNOWN:
+    if finding.start == UNKNOWN_TIME:
         raise NotPlayedError("the fault's start time is unknown")
     began = sum(finding.start) / 2
     lasts = round(sum(finding.end) / 2 - began, 1) if finding.end else math.inf
@@ -104,14 +106,14 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf, captur
     if timed and lasts <= 0:
         raise NotPlayedError("the fault's duration is unknown: all its lines have the same time")
     if timed and math.isinf(lasts) and left < SHORTEST_S:
-        after = duration(round(max(left, 0.0), 1))
+        after = humanize_duration(round(max(left, 0.0), 1))
         raise NotPlayedError(f"the fault's duration is unknown: the logs end {after} after it began")
     scenario = Scenario(
         incident.name,
         BEFORE_S + min(max(round(left, 1), SHORTEST_S), LONGEST_S),
         tuple(replace(one, lasts=lasts) if _has_length(one) else one for one in faults),
     )
-    if wrong := next(faults_findings(scenario, topology), None):
+    if wrong := next(check_faults(scenario, topology), None):
         raise NotPlayedError(f"the scenario does not fit the cluster: {wrong.message}")
     zero = began - BEFORE_S
     names = services(topology)
@@ -161,7 +163,7 @@ def _has_length(fault: Fault) -> bool:
     return fault.lasts > 0 and not (fault.kind == "lose-disk" and math.isinf(fault.lasts))
 
 
-def _taking_effect(finding: Finding, found: Iterable[Finding]) -> Finding:
+def _taking_effect(finding: IncidentFinding, found: Iterable[IncidentFinding]) -> IncidentFinding:
     """Gives the fact that has a fault's time: that an instance is to be ended is told before it is off."""
     if finding.state is not None or "instance" not in FAULTS[finding.fault or finding.kind].leads_to:
         return finding
@@ -174,7 +176,7 @@ def _taking_effect(finding: Finding, found: Iterable[Finding]) -> Finding:
     return next(off, replace(finding, end=None))
 
 
-def _moved(example: Fault, word: str, component: str, rows: list[Row], topology: Topology) -> Fault:
+def _moved(example: Fault, word: str, component: str, rows: list[EvidenceRow], topology: Topology) -> Fault:
     """Gives an example with the parts of a fact in the place of those of the reference cluster."""
     if example.groups:
         return replace(example, groups=_sides(example, component, topology))
@@ -219,7 +221,7 @@ def _machine(component: str, topology: Topology) -> str:
     )
 
 
-def _program(rows: list[Row]) -> str:
+def _program(rows: list[EvidenceRow]) -> str:
     """Gives the one program that lines are about, or else are by."""
     about = [str(row.keys[key]) for row in rows for key in _NAMING if row.keys.get(key)]
     words = {

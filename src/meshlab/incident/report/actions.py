@@ -6,11 +6,16 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from meshlab.incident.advise.actions import advice_for, command_for
-from meshlab.incident.advise.condition import STATES, advised, to_wake, watched
+from meshlab.incident.advise.actions import build_fault_advice, build_fault_check_command
+from meshlab.incident.advise.condition import (
+    IMPAIRMENTS,
+    advise_on_condition,
+    find_responders,
+    infer_condition_from_recording,
+)
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.collect.observe.margin import margins
-from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.rank.simulation.replay import Outage
@@ -20,7 +25,7 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
 from meshlab.incident.report.counterfactuals import BY_KMS, IN_THE_SPEC, Counterfactual, worthwhile
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 Kind = Literal["now", "never", "wake", "prevent", "detect", "tell apart", "model"]
 MOST_CITED = 2
@@ -70,7 +75,7 @@ def actions(
     ]
     if explanation.known:  # else what was simulated is not what happened
         found += _model(table)
-    alike = grouped(found, lambda one: (one.kind, one.text))
+    alike = group_by(found, lambda one: (one.kind, one.text))
     return tuple(
         Action(
             *what,
@@ -83,7 +88,7 @@ def actions(
 
 def last_troubles(observed: Timeline, names: Iterable[str]) -> tuple[str, ...]:
     """Gives the first line of the last stretch in which each part was not up."""
-    lanes = ([one for one in observed.of(name) if one.state is not State.UP] for name in names)
+    lanes = ([one for one in observed.get_intervals(name) if one.state is not State.UP] for name in names)
     return tuple(line for lane in lanes if lane for line in lane[-1].evidence[:1])
 
 
@@ -98,12 +103,12 @@ def _of_the_named(explanation: Explanation) -> list[Action]:
     named = explanation.best.behind if explanation.known else explanation.first_named
     if named is None:
         return []
-    return [_of_advice(advice_for(FAULTS[named.kind], named.components[0]), named.proof)]
+    return [_of_advice(build_fault_advice(FAULTS[named.kind], named.components[0]), named.proof)]
 
 
 def _just_missed(observed: Timeline, name: str) -> bool:
     """Says whether a machine that was well fell silent too shortly before the end to be called away."""
-    lane = observed.of(name)[-2:]
+    lane = observed.get_intervals(name)[-2:]
     return [one.state for one in lane] == [State.UP, State.UNREACHABLE] and lane[-1].length <= BLIP_S
 
 
@@ -111,10 +116,10 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
     """What is left to do when the watch ends; voters are counted as `advise` counts them."""
     observed = incident.timeline
     topology = incident.topology
-    told = watched(observed, topology)
+    told = infer_condition_from_recording(observed, topology)
     late = [one.name for one in topology.machines if _just_missed(observed, one.name)]
     told = replace(told, down=tuple(name for name in told.down if name not in late))
-    parts, groups = advised(told, topology)
+    parts, groups = advise_on_condition(told, topology)
     away = [one.name for one in topology.machines if one.name in told.down]
     found: list[Action] = []
     if late:
@@ -136,11 +141,11 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
             found.append(
                 Action("never", f"do not restart or drain {', '.join(now.up)}", advice.verdict, lines)
             )
-    for (name, what), part in zip(dict.fromkeys(told.every), parts, strict=True):
+    for (name, what), part in zip(dict.fromkeys(told.all_states), parts, strict=True):
         if what != "sealed":
-            hit = (one.name for one in topology.raft_groups if one.engine in STATES[what].engines)
+            hit = (one.name for one in topology.raft_groups if one.engine in IMPAIRMENTS[what].engines)
             found.append(_of_advice(part, last_troubles(observed, [name, *hit])))
-    if sealed := sorted(told.that_are("sealed")):
+    if sealed := sorted(told.get_components_in("sealed")):
         why = "a Shamir-sealed pod neither votes nor serves requests until an operator unseals it"
         found.append(
             Action("now", f"unseal Vault on {', '.join(sealed)}", why, last_troubles(observed, ["vault"]))
@@ -151,7 +156,7 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
             Action("now", text, "still unresponsive when the recording ended", last_troubles(observed, away))
         )
     if not explanation.all_silent:
-        for one in to_wake(told, topology, groups):
+        for one in find_responders(told, topology, groups):
             short = (group.group for group in groups if group.now.lost)
             lines = last_troubles(observed, [*one.components, *short])
             found += [Action("wake", one.who, one.why, lines[:1])] if one.at_once else []
@@ -163,7 +168,10 @@ def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
     if len(names) < 2 or not explanation.known or explanation.best.behind:
         return []
     alike = (one for one in candidates(topology) if one.name in names and one.fault)
-    checks = (command_for(FAULTS[word_of(one, topology)], one.components[0], topology) for one in alike)
+    checks = (
+        build_fault_check_command(FAULTS[word_of(one, topology)], one.components[0], topology)
+        for one in alike
+    )
     why = f"the recording cannot distinguish between: {', '.join(names)}"
     return [Action("tell apart", f"run: {'; '.join(dict.fromkeys(checks))}", why, (RANKING,))]
 
@@ -186,7 +194,7 @@ def _prevent(incident: Incident, proposed: Collection[str]) -> list[Action]:
     topology = incident.topology
     observed = incident.timeline
     found: list[Action] = []
-    near = [m for m in margins(topology, observed) if m.spare <= 0 and m.seconds > 1.0]
+    near = [m for m in compute_quorum_margins(topology, observed) if m.spare <= 0 and m.seconds > 1.0]
     shared = _shared_voters(topology)
     if near and shared:
         seconds = max(m.seconds for m in near)
@@ -194,7 +202,7 @@ def _prevent(incident: Incident, proposed: Collection[str]) -> list[Action]:
             Action(
                 "prevent",
                 f"run the voters of {' and '.join(shared)} on separate machines, or use five voters each",
-                f"they share all their machines and could tolerate no further failure for {duration(seconds)}",
+                f"they share all their machines and could tolerate no further failure for {humanize_duration(seconds)}",
                 last_troubles(observed, shared),
             )
         )
@@ -220,7 +228,9 @@ def _shared_voters(topology: Topology) -> list[str]:
 def _vault_machine_lost(incident: Incident) -> bool:
     voters = {voter for g in incident.topology.raft_groups if g.name == "vault" for voter in g.voters}
     return any(
-        not i.state.serving and i.length > 1.0 for voter in voters for i in incident.timeline.of(voter)
+        not i.state.serving and i.length > 1.0
+        for voter in voters
+        for i in incident.timeline.get_intervals(voter)
     )
 
 
@@ -229,8 +239,8 @@ def _model(table: Sequence[Outage]) -> list[Action]:
     return [
         Action(
             "model",
-            f"find out why {o.service} was unavailable for {duration(o.observed or 0.0)}, then calibrate",
-            f"predicted {duration(o.predicted.low)} to {duration(o.predicted.high)} (90 % interval)",
+            f"find out why {o.service} was unavailable for {humanize_duration(o.observed or 0.0)}, then calibrate",
+            f"predicted {humanize_duration(o.predicted.low)} to {humanize_duration(o.predicted.high)} (90 % interval)",
             (REPLAY,),
         )
         for o in wrong

@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.store.rows import Row
-from meshlab.reporting.blocks import Block, Code, Fact, Section, Sentence, Statement, Table, plain
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.reporting.blocks import Block, Code, Fact, Section, Sentence, Statement, Table, to_plain_text
 
 RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
 """What is cited in the place of a line by that which was simulated."""
@@ -57,7 +57,7 @@ def listing(
     return (Table(caption, headings, cells, evidence),) if rows else ()
 
 
-def blameless(sections: Iterable[Section], rows: Sequence[Row]) -> tuple[Section, ...]:
+def blameless(sections: Iterable[Section], rows: Sequence[EvidenceRow]) -> tuple[Section, ...]:
     """Gives sections that call who acted ``account 1``, ``account 2``; the lines that they cite say who it is."""
     parts = {*_NOBODY, *(name for row in rows for name in (row.component, row.actor))}
     acted = (
@@ -75,9 +75,11 @@ def blameless(sections: Iterable[Section], rows: Sequence[Row]) -> tuple[Section
 
     def told(block: Block) -> Block:
         if isinstance(block, Sentence):
-            return replace(block, line=without(plain(block.line)))
+            return replace(block, line=without(to_plain_text(block.line)))
         if isinstance(block, Table):
-            return replace(block, rows=tuple(tuple(without(plain(c)) for c in row) for row in block.rows))
+            return replace(
+                block, rows=tuple(tuple(without(to_plain_text(c)) for c in row) for row in block.rows)
+            )
         return replace(block, text=without(block.text)) if isinstance(block, Statement | Fact) else block
 
     return tuple(replace(one, blocks=tuple(map(told, one.blocks))) for one in sections)

@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from functools import partial, reduce
 from typing import TYPE_CHECKING
 
-from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.rank.scenario import voters_hit
 from meshlab.incident.report.blocks import OTHERWISE
 from meshlab.model import InputError, State, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.reporting.blocks import Section, Statement, Table
 from meshlab.simulate import Prediction, Scenario
-from meshlab.simulate.scenario.checks import faults_findings
+from meshlab.simulate.scenario.checks import check_faults
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 if TYPE_CHECKING:
@@ -136,7 +136,7 @@ def evaluate(
     for words, design in _designs(topology):
         if split and len(design.machines) > len(machines):
             continue  # Added machines would be on neither side of the partition, and so bridge it.
-        if not any(faults_findings(was, design)):  # a process may run elsewhere there
+        if not any(check_faults(was, design)):  # a process may run elsewhere there
             found += _compared(words, hit, today, play(design, was))
     for words, scenario in _alarms(was, responded):
         found += _compared(words, hit, today, play(topology, scenario))
@@ -166,7 +166,7 @@ def _alarms(was: Scenario, responded: float | None) -> Iterator[tuple[str, Scena
     if responded is not None and first.at + CALLED_S < responded < first.until < math.inf:
         took = responded - first.at
         shorter = replace(first, lasts=first.lasts - took + CALLED_S)
-        words = f"an alert with a response in {duration(CALLED_S)} instead of {duration(round(took))}"
+        words = f"an alert with a response in {humanize_duration(CALLED_S)} instead of {humanize_duration(round(took))}"
         yield words, replace(was, faults=(shorter, *later))
 
 
@@ -176,12 +176,12 @@ def _waited(was: Scenario, play: Callable[[Scenario], Prediction]) -> tuple[str,
         return None
     first, second = was.faults
     alone = play(replace(was, faults=(first,), horizon=DAY_S))
-    lanes = (run.of(name) for run in alone.timelines for name in alone.services)
+    lanes = (run.get_intervals(name) for run in alone.timelines for name in alone.services)
     over = max((one.end for lane in lanes for one in lane if one.state is not State.UP), default=0.0)
     if not second.at < over < DAY_S:
         return None
-    what = KINDS[second.kind].says(second)
-    later = duration(round(over - second.at))
+    what = KINDS[second.kind].describe(second)
+    later = humanize_duration(round(over - second.at))
     words = f"'{what}' postponed until full recovery, by up to {later}"
     return words, replace(was, faults=(first, replace(second, at=over + 1.0)), horizon=over + DAY_S)
 
@@ -224,7 +224,7 @@ def section(
             (Statement("None of the simulated changes would have shortened an outage.", (OTHERWISE,)),),
         )
     rows = tuple(
-        (one.change, one.service, duration(one.was), duration(one.would), _saves(one.saved))
+        (one.change, one.service, humanize_duration(one.was), humanize_duration(one.would), _saves(one.saved))
         for one in sorted(found, key=lambda one: -one.saved[1])
     )
     headings = ("change", "service", "downtime without it", "downtime with it", "saving (90 % interval)")
@@ -243,7 +243,7 @@ def worthwhile(found: Sequence[Counterfactual]) -> dict[str, str]:
         change: "; ".join(
             f"{'saves ' * (one.saved[1] > 0)}{_saves(one.saved)} of {one.service} downtime" for one in own
         )
-        for change, own in grouped(ordered, lambda one: one.change).items()
+        for change, own in group_by(ordered, lambda one: one.change).items()
         if sum(one.saved[1] for one in own) > 0 and any(one.saved[0] > 0 for one in own)
     }
 
@@ -251,8 +251,8 @@ def worthwhile(found: Sequence[Counterfactual]) -> dict[str, str]:
 def _saves(saved: tuple[float, float, float]) -> str:
     low, mid, high = saved
     word = "" if mid > 0 else "costs "
-    return f"{word}{duration(abs(mid))} ({_signed(low)} to {_signed(high)})"
+    return f"{word}{humanize_duration(abs(mid))} ({_signed(low)} to {_signed(high)})"
 
 
 def _signed(seconds: float) -> str:
-    return duration(seconds) if seconds >= 0 else f"-{duration(-seconds)}"
+    return humanize_duration(seconds) if seconds >= 0 else f"-{humanize_duration(-seconds)}"

@@ -15,9 +15,9 @@ from meshlab.incident.report.actions import Action, actions
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, blameless
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE, urgent
 from meshlab.incident.report.quotes import quoted
-from meshlab.incident.store.store import FILE
+from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.model import Estimate, Timeline, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.simulate import Prediction
 
 if TYPE_CHECKING:
@@ -101,7 +101,9 @@ def build_report(
         "counterfactuals": None if tried is None else counterfactuals.section(tried),
         "before": sections.before(incident),
         "events": sections.logs(incident),
-        "explorer": sections.EXPLORER if incident.folder and (incident.folder / FILE).exists() else None,
+        "explorer": sections.EXPLORER
+        if incident.folder and (incident.folder / ENTRIES_FILE).exists()
+        else None,
         "limits": sections.limits(incident, explanation),
     }
     report = Report(
@@ -132,7 +134,7 @@ def _simulations(explanation: Explanation, how: str) -> dict[str, str]:
     return {
         RANKING: f"{explanation.simulations} simulations of {explanation.candidates} candidates, each compared with"
         " the recording; the scores are in explanation.json.",
-        REPLAY: f"The best-fitting candidate, simulated for {duration(scenario.horizon)}: {faults}{leaders}. {how}.",
+        REPLAY: f"The best-fitting candidate, simulated for {humanize_duration(scenario.horizon)}: {faults}{leaders}. {how}.",
         OTHERWISE: f"The faults of the best candidate ({faults}), simulated with and without each change; seed 0.",
     }
 
@@ -166,7 +168,7 @@ def _subtitle(incident: Incident, author: str) -> str:
     observed = incident.timeline
     folder = incident.folder
     given = "" if folder is not None and incident.name == folder.name else incident.name
-    watched = f"{duration(observed.horizon)} recorded"
+    watched = f"{humanize_duration(observed.horizon)} recorded"
     if observed.epoch is not None:
         start = datetime.fromtimestamp(observed.epoch, UTC)
         watched = f"{start:%Y-%m-%d %H:%M:%S} UTC, {watched}"

@@ -11,7 +11,7 @@ from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report.actions import Action
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 LEAST_BLUR_S = 0.001
 """Nothing that is asked over a network is known more exactly."""
@@ -26,7 +26,7 @@ NOTABLE = 0.01
 """What is less likely is shown only when all is asked for, or when nothing is likelier."""
 BUDGET_S = 30 * 86400 * 0.001
 """What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
-BUDGET = f"The error budget is {duration(BUDGET_S)} (99.9 % over 30 days)."
+BUDGET = f"The error budget is {humanize_duration(BUDGET_S)} (99.9 % over 30 days)."
 
 
 def budget(seconds: float) -> str:
@@ -59,7 +59,7 @@ def blur(seconds: float) -> str:
     """Gives the half-width in which an instant is known, to two digits and never below a millisecond."""
     seconds = max(seconds, LEAST_BLUR_S)
     digits = 1 - math.floor(math.log10(seconds))
-    return f"±{duration(round(seconds, digits))}"
+    return f"±{humanize_duration(round(seconds, digits))}"
 
 
 def downtime(outage: Outage) -> str:
@@ -67,10 +67,10 @@ def downtime(outage: Outage) -> str:
     if outage.observed is None:
         return "not probed"
     spread = f" {blur(outage.uncertainty)}" if outage.uncertainty > 0 and outage.observed > 0 else ""
-    late = f"writes delayed for {duration(round(outage.late, 1))}" if outage.late >= 0.05 else ""
+    late = f"writes delayed for {humanize_duration(round(outage.late, 1))}" if outage.late >= 0.05 else ""
     if not outage.observed:
         return f"available, {late}" if late else "0 s"
-    return ", ".join(filter(None, [duration(outage.observed) + spread, late]))
+    return ", ".join(filter(None, [humanize_duration(outage.observed) + spread, late]))
 
 
 def measured(outage: Outage) -> str:
@@ -78,7 +78,7 @@ def measured(outage: Outage) -> str:
     if outage.measured is None or outage.measured_range is None:
         return downtime(outage)
     low, high = outage.measured_range
-    return duration(outage.measured) + (f" ({spread(low, high)})" if low < high else "")
+    return humanize_duration(outage.measured) + (f" ({spread(low, high)})" if low < high else "")
 
 
 def expected(outage: Outage) -> str:
@@ -88,7 +88,9 @@ def expected(outage: Outage) -> str:
 
 def spread(low: float, high: float) -> str:
     """Gives an interval of seconds."""
-    return duration(high) if low == high else f"{duration(low)} to {duration(high)}"
+    return (
+        humanize_duration(high) if low == high else f"{humanize_duration(low)} to {humanize_duration(high)}"
+    )
 
 
 def answer_line(explanation: Explanation) -> str:
@@ -101,7 +103,7 @@ def unasked_line(explanation: Explanation) -> str:
     """Gives what Omni's trouble may have hidden; empty where it hid nothing."""
     if not explanation.unasked:
         return ""
-    seconds = duration(round(explanation.unasked))
+    seconds = humanize_duration(round(explanation.unasked))
     return (
         f"machines could not be probed through Omni for up to {seconds}, so a machine fault is not ruled out"
     )
@@ -158,12 +160,14 @@ def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[Ou
             word = "unavailable for " if outage.observed else ""
             beside = f"; expected {expected(outage)} ({verdict})" if foreseen else ""
             more = ", ongoing when the recording ended" * outage.goes_on
-            more += f", not observable for {duration(round(outage.unseen))}" * (outage.unseen > UNSEEN_S)
+            more += f", not observable for {humanize_duration(round(outage.unseen))}" * (
+                outage.unseen > UNSEEN_S
+            )
             lines.append(
                 OutageLine(f"{outage.service}: {word}{downtime(outage)}{more}{beside}", own, foreseen)
             )
         elif outage.unseen > UNSEEN_S:
-            unseen = f"not observable for {duration(round(outage.unseen))}"
+            unseen = f"not observable for {humanize_duration(round(outage.unseen))}"
             lines.append(OutageLine(f"{outage.service}: {unseen}; otherwise available", own))
         elif foreseen and outage.inside is False:
             text = f"{outage.service}: no outage; expected {expected(outage)} (not as expected)"
@@ -180,7 +184,7 @@ def through_the_cluster(observed: Timeline, topology: Topology) -> list[str]:
     """
     found = []
     for pods in topology.workloads:
-        lacking = [one for one in observed.of(pods.group or pods.name) if not one.state.serving]
+        lacking = [one for one in observed.get_intervals(pods.group or pods.name) if not one.state.serving]
         if lacking and all(
             one.state is State.UNREACHABLE
             and any(observed.state_at(name, (one.start + one.end) / 2) is State.UP for name in pods.machines)
@@ -199,4 +203,4 @@ def lasted(cause: Cause) -> str:
     """Gives how long a fault lasted."""
     if cause.fault is None or cause.fault.lasts == 0:
         return ""
-    return "ongoing" if math.isinf(cause.fault.lasts) else duration(cause.fault.lasts)
+    return "ongoing" if math.isinf(cause.fault.lasts) else humanize_duration(cause.fault.lasts)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.detect.formatting import short
-from meshlab.incident.store.events import said_at
-from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, table
+from meshlab.incident.detect.formatting import shorten_text
+from meshlab.incident.store.events import iter_events_at
+from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE, EntryResolution, read_columns
 from meshlab.reporting.blocks import Figure
 
 if TYPE_CHECKING:
@@ -43,8 +43,8 @@ def lines(folder: Path) -> dict[str, Any]:
     """
     import numpy as np
 
-    kept = table(folder / FILE, ("kind", "level"))
-    when = table(folder / CONCLUDED, Concluded._fields)
+    kept = read_columns(folder / ENTRIES_FILE, ("kind", "level"))
+    when = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields)
     earliest, latest = (when[end].to_numpy() for end in ("earliest", "latest"))
     dated = np.flatnonzero(np.isfinite(earliest) & np.isfinite(latest))
     if not len(dated):
@@ -64,14 +64,14 @@ def lines(folder: Path) -> dict[str, Any]:
     moment = (time * (MOMENTS / max(end - begin, 1e-3))).astype(np.int64) * len(names) + part
     chosen = np.lexsort((_turn(moment), -rank, ~noted))[:MOST_LINES]
     chosen = chosen[np.lexsort((chosen, time[chosen]))]
-    said = said_at(folder, dated[chosen])
+    said = iter_events_at(folder, dated[chosen])
     return {
         "from": begin,
         "to": end,
         "parts": [names[n] or "unattributed" for n in most],
         "grains": _grains(time, part, rank),
         "lines": [
-            [round(at, 3), of, grave, short(one["raw"], LONGEST), f"{one['file']}:{one['line']}"]
+            [round(at, 3), of, grave, shorten_text(one["raw"], LONGEST), f"{one['file']}:{one['line']}"]
             for at, of, grave, one in zip(
                 *(column[chosen].tolist() for column in (time, part, rank)), said, strict=True
             )

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from meshlab.incident.detect.bursts import bursts as row_bursts
-from meshlab.incident.store.rows import Row
-from meshlab.model.units import duration
+from meshlab.incident.detect.bursts import group_bursts
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.units import humanize_duration
 
 GAP_S = 10.0
 """Lines that say the same within so many seconds of each other are one burst."""
@@ -21,10 +21,10 @@ _MOST = 160
 class Burst:
     """Lines of one machine that say the same: the first of them, and how many and until when."""
 
-    rows: tuple[Row, ...]
+    rows: tuple[EvidenceRow, ...]
 
     @property
-    def first(self) -> Row:
+    def first(self) -> EvidenceRow:
         return self.rows[0]
 
     @property
@@ -35,7 +35,9 @@ class Burst:
         if len(self.rows) == 1:
             return text
         length = self.rows[-1].time - self.first.time
-        return f"{text} ({len(self.rows)} similar lines{f' in {duration(length)}' if length else ''})"
+        return (
+            f"{text} ({len(self.rows)} similar lines{f' in {humanize_duration(length)}' if length else ''})"
+        )
 
     @property
     def evidence(self) -> tuple[str, ...]:
@@ -43,7 +45,7 @@ class Burst:
         return tuple(dict.fromkeys((self.first.evidence, self.rows[-1].evidence)))
 
 
-def bursts(rows: Iterable[Row]) -> list[Burst]:
+def bursts(rows: Iterable[EvidenceRow]) -> list[Burst]:
     """Gives rows, in order of time, folded into bursts, by the time at which each began."""
-    similar = row_bursts(rows, lambda row: (row.component, row.kind, _VARIES.sub("#", row.text)), GAP_S)
+    similar = group_bursts(rows, lambda row: (row.component, row.kind, _VARIES.sub("#", row.text)), GAP_S)
     return sorted((Burst(tuple(own)) for _, own in similar), key=lambda one: one.first.time)

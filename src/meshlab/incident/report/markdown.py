@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from meshlab.incident.report.blocks import SIMULATIONS, Page
-from meshlab.model.sanitize import plain
+from meshlab.model.sanitize import sanitize_text
 from meshlab.reporting.blocks import Document, Heading, Link, Section, Sentence
 from meshlab.reporting.markdown import markdown_report
 
@@ -34,7 +34,7 @@ def markdown(
         if links and line.isdigit():
             # Percent-encoding keeps a file name from adding a URL scheme or closing the link.
             path = name if folder == "." else f"{folder}/{name}"
-            return Link(place, f"{quote(plain(path, line=True), safe='/._-')}#L{line}")
+            return Link(place, f"{quote(sanitize_text(path, single_line=True), safe='/._-')}#L{line}")
         return Link(place, f"#{place}" if place in SIMULATIONS else "")
 
     sections = report.sections

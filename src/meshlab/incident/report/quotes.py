@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
-from meshlab.incident.collect.files.store import LIST, changed
-from meshlab.incident.parse.blocks import blocks
-from meshlab.incident.store.store import FILE
+from meshlab.incident.collect.files.store import INDEX_FILE, find_changed_copies
+from meshlab.incident.parse.blocks import read_blocks
+from meshlab.incident.store.store import ENTRIES_FILE
 
 CHANGED = "(this file was deleted or changed after it was imported)"
 LONGEST = 1_200
@@ -28,9 +28,9 @@ def quoted(folder: Path, sources: Path, places: Iterable[str]) -> dict[str, str]
         name, _, line = place.rpartition(":")
         if line.isdecimal():
             asked[name].add(int(line))
-    records = _records(folder / FILE, asked)
+    records = _records(folder / ENTRIES_FILE, asked)
     found: dict[str, str] = {}
-    other = changed(folder) if (folder / LIST).exists() else []
+    other = find_changed_copies(folder) if (folder / INDEX_FILE).exists() else []
     for name, numbers in sorted(asked.items()):
         path = sources / name
         if name in other:
@@ -41,10 +41,10 @@ def quoted(folder: Path, sources: Path, places: Iterable[str]) -> dict[str, str]
         with path.open("rb") as file:
             where = {number: at for (of, number), at in records.items() if of == name and number in numbers}
             wanted = sorted(numbers - where.keys())
-            for block in blocks(file) if wanted else ():
+            for block in read_blocks(file) if wanted else ():
                 for row in (number - block.number for number in wanted):
                     if 0 <= row < block.count:
-                        where[block.number + row] = block.line(row)[2:]
+                        where[block.number + row] = block.decode_line(row)[2:]
                 if block.number + block.count > wanted[-1]:
                     break
             for number, (offset, length) in where.items():

@@ -6,10 +6,10 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from meshlab.incident.collect.observe.margin import margins
-from meshlab.incident.collect.observe.observed import SPARE, about_the_observer
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import Finding
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.collect.observe.observed import SPARE, get_overload_notes
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.rank.simulation.explain import Cause, Explanation
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.rank.simulation.window import BLIP_S
@@ -34,9 +34,9 @@ from meshlab.incident.report.formatting import (
 )
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Interval, State, Timeline
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.reporting.blocks import Block, Figure, Section, Statement, Table
 
 AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
@@ -73,7 +73,9 @@ def summary(
     if hidden := unasked_line(explanation):
         blocks.append(Statement(_sentence(hidden), last_troubles(observed, ["management"])))
     if first is None:
-        blocks.append(Statement(f"No failure was observed in {duration(observed.horizon)} of recording."))
+        blocks.append(
+            Statement(f"No failure was observed in {humanize_duration(observed.horizon)} of recording.")
+        )
         return Section("Summary", tuple(blocks))
     if explanation.known and (reason := explanation.best.behind):
         blocks.append(Statement(f"Underlying cause: {reason.name}: {reason.text}.", reason.proof))
@@ -88,7 +90,7 @@ def summary(
         )
     )
     blocks += _before(explanation.unexplained)
-    blocks += [Statement(_sentence(note)) for note in about_the_observer(observed)]
+    blocks += [Statement(_sentence(note)) for note in get_overload_notes(observed)]
     if incident.notes.strip():
         blocks.append(Statement(f"Operator notes: {incident.notes.strip()}"))
     return Section("Summary", tuple(blocks))
@@ -107,7 +109,7 @@ def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> 
             text += f"; {budget(gone)} of a month's error budget"
         if gone and service in indirect:
             text += "; unreachable only through the cluster"
-        seen = [one for name in line.services for one in observed.of(name)]
+        seen = [one for name in line.services for one in observed.get_intervals(name)]
         lines = _first_lines([one for one in seen if one.state is not State.UP] or seen)[:1]
         found.append(Statement(f"{text}.", (*lines, *[REPLAY] * line.compared)))
     if unseen := [name for name, gone in seconds.items() if gone is None]:
@@ -124,7 +126,7 @@ def helped_most(savings: Mapping[str, str]) -> list[Statement]:
 
 
 def _at_the_end(observed: Timeline) -> Statement:
-    lanes = [lane for name in observed.components if (lane := observed.of(name))]
+    lanes = [lane for name in observed.components if (lane := observed.get_intervals(name))]
     last = [lane[-1] for lane in lanes]
     left = [
         one
@@ -153,7 +155,7 @@ def _before(odd: Sequence[Interval]) -> list[Statement]:
     one = odd[0]
     text = (
         f"This cause does not explain {len(odd)} earlier {'anomaly' if len(odd) == 1 else 'anomalies'},"
-        f" such as {one.component} {one.state} for {duration(one.length)} ({one.cause})."
+        f" such as {one.component} {one.state} for {humanize_duration(one.length)} ({one.cause})."
     )
     return [Statement(text, one.evidence)]
 
@@ -187,7 +189,7 @@ def impact(table: Sequence[Outage], how: str) -> Section:
         (
             o.service,
             expected(o),
-            duration(o.expected.mid),
+            humanize_duration(o.expected.mid),
             measured(o),
             "" if o.inside is None else "yes" if o.inside else "no",
             budget(o.observed) if o.observed else "",
@@ -239,11 +241,11 @@ def course(incident: Incident, explanation: Explanation) -> Section:
         return Section("Sequence of events", (Statement("No failure was observed."),))
     epoch = observed.epoch or 0.0
     lines = _facts_since(incident, first)
-    told = next((one for one in lines if one.component != LANE), None)
-    done = [one for one in lines if one.component == LANE]
+    told = next((one for one in lines if one.component != CHANGES_COMPONENT), None)
+    done = [one for one in lines if one.component == CHANGES_COMPONENT]
 
-    def after(one: Finding) -> str:
-        return f"{duration(round(max(0.0, sum(one.start) / 2 - epoch - first.start)))} later: {one.text}."
+    def after(one: IncidentFinding) -> str:
+        return f"{humanize_duration(round(max(0.0, sum(one.start) / 2 - epoch - first.start)))} later: {one.text}."
 
     blocks = [
         Statement(f"Trigger: {_trigger(explanation, observed)}.", first.evidence),
@@ -269,7 +271,7 @@ def _chain(incident: Incident, explanation: Explanation) -> list[Statement]:
         return []
     left: dict[tuple[str, State], Interval] = {}
     for one in sorted(explanation.deviations, key=lambda one: one.start):
-        if best.why.tells(one) and observed.of(one.component):
+        if best.why.tells(one) and observed.get_intervals(one.component):
             left.setdefault((one.component, one.state), one)
     links = [(part.name, part) for part in best.parts]
     found: list[Statement] = []
@@ -282,9 +284,9 @@ def _chain(incident: Incident, explanation: Explanation) -> list[Statement]:
     return found
 
 
-def _facts_since(incident: Incident, first: Interval) -> list[Finding]:
+def _facts_since(incident: Incident, first: Interval) -> list[IncidentFinding]:
     """What lines tell of the time from the first sign on."""
-    began = (incident.timeline.epoch or 0.0) + first.began[0]
+    began = (incident.timeline.epoch or 0.0) + first.start_bounds[0]
     since = (one for one in incident.findings if one.start[0] > -math.inf and one.start[1] >= began)
     return [one for one in since if not all(map(incident.is_sample, one.proof))]
 
@@ -293,7 +295,9 @@ def responded(incident: Incident, explanation: Explanation) -> float | None:
     """Gives when something was first changed after the first sign, in seconds of the watch."""
     first = explanation.first_sign
     epoch = incident.timeline.epoch or 0.0
-    done = (one for one in (_facts_since(incident, first) if first else ()) if one.component == LANE)
+    done = (
+        one for one in (_facts_since(incident, first) if first else ()) if one.component == CHANGES_COMPONENT
+    )
     return next((sum(one.start) / 2 - epoch for one in done), None)
 
 
@@ -311,7 +315,7 @@ def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
     """Which parts were well again, and which not; only the last trouble of each counts."""
     observed = incident.timeline
     last = {one.component: one for one in explanation.deviations if one.length > BLIP_S}
-    last = {name: one for name, one in last.items() if observed.of(name)}
+    last = {name: one for name, one in last.items() if observed.get_intervals(name)}
     back = {
         name: one
         for name, one in last.items()
@@ -329,15 +333,15 @@ def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
 def _well_and_luckily(incident: Incident, explanation: Explanation) -> list[Statement]:
     observed = incident.timeline
     found = []
-    for near in margins(incident.topology, observed):
-        lane = [one for one in observed.of(near.group) if one.state is not State.UP]
+    for near in compute_quorum_margins(incident.topology, observed):
+        lane = [one for one in observed.get_intervals(near.group) if one.state is not State.UP]
         if near.spare == 0 and near.seconds > BLIP_S and lane:
             if not observed.downtime(near.group):
                 said = f"What went well: {near.group} stayed available after losing a voter."
                 found.append(Statement(said, _first_lines(lane[:1])))
-            said = f"Near miss: {near.group} was one failure from losing quorum for {duration(round(near.seconds))}."
+            said = f"Near miss: {near.group} was one failure from losing quorum for {humanize_duration(round(near.seconds))}."
             found.append(Statement(said, _first_lines(lane[:1])))
-    lost = {one.group for one in margins(incident.topology, observed) if one.spare < 0}
+    lost = {one.group for one in compute_quorum_margins(incident.topology, observed) if one.spare < 0}
     return [] if lost or explanation.all_silent else found
 
 
@@ -356,7 +360,7 @@ def changes(incident: Incident) -> Section:
     ]
     seen = (one for one in observed.events if written.isdisjoint(one.evidence))
     entries += [(one.time, 0.0, one.component, one.kind, one.text, one.evidence) for one in seen]
-    for one in (one for one in incident.findings if one.component == LANE):
+    for one in (one for one in incident.findings if one.component == CHANGES_COMPONENT):
         if 0 <= (time := sum(one.start) / 2 - (observed.epoch or 0.0)) <= observed.horizon:
             entries.append((time, (one.start[1] - one.start[0]) / 2, "", "change", one.text, one.proof[:2]))
     caption = "Observed state changes and elections, and the changes logged in the same period."
@@ -409,7 +413,7 @@ def before(incident: Incident) -> Section:
     return Section("Before the recording", (table if rows else nothing,), folded=True)
 
 
-def _told(incident: Incident) -> list[Row]:
+def _told(incident: Incident) -> list[EvidenceRow]:
     """The rows of logs, events and our journal that are of the time that was watched."""
     start = incident.timeline.epoch or 0.0
     end = incident.timeline.horizon
@@ -422,7 +426,7 @@ def causes(explanation: Explanation) -> Section:
     blocks: list[Block] = [
         Table(
             f"The best of {explanation.candidates} candidates, from {explanation.simulations} simulations"
-            f" in {duration(explanation.seconds)}. Likelihoods are relative to no failure.",
+            f" in {humanize_duration(explanation.seconds)}. Likelihoods are relative to no failure.",
             ("rank", "cause", "probability", "began", "lasted", "rate per year", "log likelihood ratio"),
             tuple(
                 (
@@ -491,7 +495,7 @@ def margin(incident: Incident) -> Section:
     """How long each raft group was how far from losing its quorum."""
     observed = incident.timeline
     rows = []
-    for one in margins(incident.topology, observed):
+    for one in compute_quorum_margins(incident.topology, observed):
         if one.spare > 0:
             meaning = f"tolerates {one.spare} more failure{'s' * (one.spare > 1)}"
         elif one.spare == 0:
@@ -502,7 +506,12 @@ def margin(incident: Incident) -> Section:
         samples = (pair for own in counted for pair in zip(own.evidence, own.values, strict=False))
         cited = [place for place, spare in samples if place and spare == one.spare][:1]
         rows.append(
-            (one.group, meaning, duration(one.seconds), cited or last_troubles(observed, [one.group]))
+            (
+                one.group,
+                meaning,
+                humanize_duration(one.seconds),
+                cited or last_troubles(observed, [one.group]),
+            )
         )
     caption = "Time that each Raft group spent at each margin. Learners and sealed pods do not vote."
     table = listing(caption, ("Raft group", "margin", "duration"), rows)

@@ -12,12 +12,12 @@ from collections import defaultdict
 TOLERANCE_S = 5.0
 HISTORY_TOLERANCE_S = 120.0
 """Ages in a ``.state`` file count from the moment that file was collected, and a bundle takes a while to collect."""
-_DIFFERS = re.compile(r" \(\S+ ago\)$|, asked for by \S+$|(?<= was called) from \S+(?=:)")
-_COMPARED = 400
+_LOG_SPECIFIC_TEXT = re.compile(r" \(\S+ ago\)$|, asked for by \S+$|(?<= was called) from \S+(?=:)")
+_COMPARED_CHARACTERS = 400
 """The kernel log truncates long messages, so only their start is compared."""
 
 
-class Duplicates:
+class DuplicateFinder:
     """Collects events, and pairs them one to one across files, so that true repetitions keep their count."""
 
     def __init__(self) -> None:
@@ -25,10 +25,10 @@ class Duplicates:
 
     def add(self, row: int, node: str, file: str, text: str, time: float) -> None:
         """Record an event by its row number in the store."""
-        key = node, _DIFFERS.sub("", text)[:_COMPARED].rstrip(": ")
+        key = node, _LOG_SPECIFIC_TEXT.sub("", text)[:_COMPARED_CHARACTERS].rstrip(": ")
         self._events[key].setdefault(file, []).append((time, row))
 
-    def rows(self) -> list[int]:
+    def find_rows(self) -> list[int]:
         """Return the sorted row numbers of the copies. The original is in the log that has the event most often."""
         copies = []
         for files in self._events.values():

@@ -7,18 +7,18 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
-ALONE = 500
+MAX_UNFOLDED_LINES = 500
 """This many similar lines are kept individually, so counts up to this limit are exact."""
-GAP_S = 10.0
+BURST_GAP_S = 10.0
 """Further lines belong to one burst while they are at most this far apart."""
-_VARIES = re.compile(r"[0-9a-f]*\d[0-9a-f]*(?:[.:]\d+)*")
-Line = tuple[str, str, str, str, float]
+_NUMBER_OR_ID = re.compile(r"[0-9a-f]*\d[0-9a-f]*(?:[.:]\d+)*")
+FoldableLine = tuple[str, str, str, str, float]
 """Component, kind, file, text and time."""
 
 
-def folded(lines: Iterable[Line]) -> dict[int, str]:
+def fold_lines(lines: Iterable[FoldableLine]) -> dict[int, str]:
     """Map the index of each line to keep to a text suffix, which reports the size of its burst.
 
     Lines are similar if component, kind, file and text match, ignoring numbers. Fast-path lines have no stored
@@ -31,29 +31,31 @@ def folded(lines: Iterable[Line]) -> dict[int, str]:
         if kind == "state":  # each describes another object
             suffixes[index] = ""
             continue
-        key = component, kind, file, text and _VARIES.sub("#", text[:200])
+        key = component, kind, file, text and _NUMBER_OR_ID.sub("#", text[:200])
         burst = bursts.get(key)
-        if burst is not None and abs(time - burst.last) <= GAP_S:
+        if burst is not None and abs(time - burst.last) <= BURST_GAP_S:
             burst.last = time
             burst.count += 1
-        elif counts[key] < ALONE:
+        elif counts[key] < MAX_UNFOLDED_LINES:
             counts[key] += 1
             suffixes[index] = ""
         else:  # undated lines also end up here
             if burst is not None:
-                suffixes[burst.place] = str(burst)
+                suffixes[burst.index] = str(burst)
             bursts[key] = _Burst(index, time, time)
-    return suffixes | {burst.place: str(burst) for burst in bursts.values()}
+    return suffixes | {burst.index: str(burst) for burst in bursts.values()}
 
 
 @dataclass(slots=True)
 class _Burst:
-    place: int
+    index: int
     first: float
     last: float
     count: int = 1
 
     def __str__(self) -> str:
         return (
-            f" ({self.count} similar lines in {duration(self.last - self.first)})" if self.count > 1 else ""
+            f" ({self.count} similar lines in {humanize_duration(self.last - self.first)})"
+            if self.count > 1
+            else ""
         )

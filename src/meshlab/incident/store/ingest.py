@@ -9,21 +9,27 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.clocks import Clocks
-from meshlab.incident.collect.files import NotRead, Source, opened
-from meshlab.incident.collect.files.places import about_node_file, node_folders
-from meshlab.incident.parse.names import Names
-from meshlab.incident.parse.parallel import readings
+from meshlab.incident.clocks import ClockAligner
+from meshlab.incident.collect.files import EvidenceFile, UnreadFile, open_evidence
+from meshlab.incident.collect.files.places import find_node_folders, infer_node_file_origin
+from meshlab.incident.parse.names import NameResolver
+from meshlab.incident.parse.parallel import parse_files
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.snapshot import SavedSnapshot
-from meshlab.incident.parse.records import OBJECT, SECTION, UNPARSED, LineCounts, Piece, Run
-from meshlab.incident.store.conclusions import conclude, span
-from meshlab.incident.store.events import rfc3339
-from meshlab.incident.store.origin import file_origin, section_origin
-from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.parse.parsers.snapshot import SnapshotParser
+from meshlab.incident.parse.records import OBJECT, SECTION, UNPARSED, LineCounts, LineRun, LocatedRecord
+from meshlab.incident.store.conclusions import read_extent, resolve_entries
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.store.origin import infer_file_origin, infer_section_origin
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.incident.store.snapshot import FileObjects
-from meshlab.incident.store.spans import RING_BUFFER
-from meshlab.incident.store.store import FILE, Entry, Writer, entries, entry
+from meshlab.incident.store.spans import RING_BUFFER_BYTES
+from meshlab.incident.store.store import (
+    ENTRIES_FILE,
+    ParquetRowWriter,
+    StoredEntry,
+    make_entry,
+    make_entry_columns,
+)
 from meshlab.model import InputError
 
 if TYPE_CHECKING:
@@ -34,7 +40,7 @@ Progress = Callable[[str], None]
 
 
 @dataclass(frozen=True)
-class Ingested:
+class IngestResult:
     """The result of `ingest`.
 
     Attributes
@@ -57,10 +63,10 @@ class Ingested:
 
     folder: Path
     tallies: Mapping[str, LineCounts]
-    not_read: Sequence[NotRead]
+    not_read: Sequence[UnreadFile]
     clocks: Sequence[Mapping[str, Any]]
-    names: Names = field(repr=False)
-    sources: Sequence[Source] = field(default=(), repr=False)
+    names: NameResolver = field(repr=False)
+    sources: Sequence[EvidenceFile] = field(default=(), repr=False)
     contradictions: Sequence[str] = ()
     objects: Sequence[FileObjects] = field(default=(), repr=False)
 
@@ -70,11 +76,11 @@ def ingest(
     folder: Path,
     *,
     topology: Topology | None = None,
-    given: Mapping[str, str] | None = None,
+    aliases: Mapping[str, str] | None = None,
     zone: str = "",
     year: int | None = None,
     progress: Progress | None = None,
-) -> Ingested:
+) -> IngestResult:
     """Read files, folders, archives and standard input (``-``) into an incident folder.
 
     Parameters
@@ -91,73 +97,84 @@ def ingest(
     InputError
         The folder is already used for something else.
     """
-    names = Names(topology, given)
-    clocks = Clocks(zone=zone, year=year)
+    names = NameResolver(topology, aliases)
+    clocks = ClockAligner(zone=zone, year=year)
     line_counts: dict[str, LineCounts] = {}
     objects: list[FileObjects] = []
-    sources = opened(paths, folder)
+    sources = open_evidence(paths, folder)
     files = list(sources)
-    nodes = node_folders(source.name for source in files)
-    with Writer(folder / FILE, Entry) as writer, closing(readings(files, folder)) as parsed_files:
+    nodes = find_node_folders(source.name for source in files)
+    with (
+        ParquetRowWriter(folder / ENTRIES_FILE, StoredEntry) as writer,
+        closing(parse_files(files, folder)) as parsed_files,
+    ):
         for source, records, counts in parsed_files:
             if progress:
                 progress(source.name)
-            metadata = about_node_file(source.name, nodes) or source.about
+            metadata = infer_node_file_origin(source.name, nodes) or source.about
             objects.append(FileObjects(source, counts))
-            _store(records, objects[-1], metadata, writer, names, clocks)
+            _store_file(records, objects[-1], metadata, writer, names, clocks)
             line_counts[source.name] = counts
-    names.settle()
-    aligned = clocks.settled(lambda name: names.meant(name).component)
-    conclude(folder, names, aligned)
+    names.finalize()
+    aligned = clocks.solve(lambda name: names.resolve(name).component)
+    resolve_entries(folder, names, aligned)
     skipped = tuple(sources.not_read)
-    copied = tuple(sources.kept)
-    return Ingested(
-        folder, line_counts, skipped, aligned.told(), names, copied, aligned.contradictions, objects
+    copied = tuple(sources.copied)
+    return IngestResult(
+        folder, line_counts, skipped, aligned.summarize(), names, copied, aligned.contradictions, objects
     )
 
 
-def _store(
-    pieces: Iterable[Piece | Run],
+def _store_file(
+    records: Iterable[LocatedRecord | LineRun],
     objects: FileObjects,
-    about: Mapping[str, str],
-    writer: Writer[Entry],
-    names: Names,
-    clocks: Clocks,
+    metadata: Mapping[str, str],
+    writer: ParquetRowWriter[StoredEntry],
+    names: NameResolver,
+    clocks: ClockAligner,
 ) -> None:
     """Store the records of one file, and pass them to `objects`, `names` and `clocks`."""
     source = objects.source
     file = source.name
-    origin = file_origin(about)
-    command = about.get("command", "")
+    origin = infer_file_origin(metadata)
+    command = metadata.get("command", "")
     listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
-    ring_buffer = source.size > RING_BUFFER and "program" in about
-    for located in pieces:
-        if isinstance(located, Run):
-            writer.put(entries(located, file, clocks.follow(located, file, origin.clock), origin))
+    ring_buffer = source.size > RING_BUFFER_BYTES and "program" in metadata
+    for located in records:
+        if isinstance(located, LineRun):
+            writer.add_columns(
+                make_entry_columns(located, file, clocks.add_batch(located, file, origin.clock), origin)
+            )
             continue
-        if located.reader == SavedSnapshot.name:
+        if located.reader == SnapshotParser.name:
             located = located._replace(form=OBJECT)
         elif located.form == SECTION:
-            origin = section_origin(located.said.fields, names) if located.said.fields else file_origin(about)
+            origin = (
+                infer_section_origin(located.record.fields, names)
+                if located.record.fields
+                else infer_file_origin(metadata)
+            )
         elif located.form == UNPARSED and (
-            listing or (ring_buffer and located.line == 1 and not located.said.stamp)
+            listing or (ring_buffer and located.line == 1 and not located.record.stamp)
         ):
             # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
-            located = located._replace(said=LogRecord(located.said.text, level="debug" if listing else ""))
-        if located.said.state is not None:
-            objects.add(located.said.state, located.line)
-        machine = _machine(located) if located.outer else ""
-        names.see(located.said, machine, origin.subject, file)
-        clock = clocks.see(located, file, machine or origin.clock)
-        writer.add(entry(located, file, clock, origin._replace(writer=machine) if machine else origin))
+            located = located._replace(
+                record=LogRecord(located.record.text, level="debug" if listing else "")
+            )
+        if located.record.state is not None:
+            objects.add(located.record.state, located.line)
+        machine = _get_wrapper_host(located) if located.wrappers else ""
+        names.observe(located.record, machine, origin.subject, file)
+        clock = clocks.add_record(located, file, machine or origin.clock)
+        writer.add(make_entry(located, file, clock, origin._replace(writer=machine) if machine else origin))
 
 
-def _machine(piece: Piece) -> str:
+def _get_wrapper_host(located: LocatedRecord) -> str:
     """Return the outermost wrapper's subject, which identifies the clock that wrote the line."""
-    return next((layer.of for layer in piece.outer if layer.of), "")
+    return next((layer.of for layer in located.wrappers if layer.of), "")
 
 
-def insist_on_lines(ingested: Ingested, within: tuple[float, float]) -> None:
+def require_lines_in_window(ingested: IngestResult, within: tuple[float, float]) -> None:
     """Check that the logs overlap the period to analyze.
 
     Raises
@@ -165,15 +182,17 @@ def insist_on_lines(ingested: Ingested, within: tuple[float, float]) -> None:
     InputError
         All timestamps are before the period, or all are after it.
     """
-    _, earliest, latest = span(ingested.folder)
+    _, earliest, latest = read_extent(ingested.folder)
     if math.isfinite(earliest) and (latest < within[0] or within[1] < earliest):
-        hint = f"the logs cover {rfc3339(earliest)} to {rfc3339(latest)}"
+        hint = f"the logs cover {format_rfc3339(earliest)} to {format_rfc3339(latest)}"
         raise InputError.single("--since, --until", "no log line falls in that period", hint)
 
 
-def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:
+def summarize_ingest(
+    ingested: IngestResult, within: tuple[float, float] = UNBOUNDED_WINDOW
+) -> dict[str, Any]:
     """Return the document that `meshlab incident ingest --json` prints."""
-    components, earliest, latest = span(ingested.folder)
+    components, earliest, latest = read_extent(ingested.folder)
     clipped = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
     earliest = max(earliest, within[0])
     latest = min(latest, within[1])
@@ -196,7 +215,7 @@ def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, 
         "clocks": ingested.clocks,
         "contradictions": list(ingested.contradictions),
         "components": components,
-        "from": rfc3339(earliest),
-        "to": rfc3339(latest),
+        "from": format_rfc3339(earliest),
+        "to": format_rfc3339(latest),
         **({"cut": True} if clipped else {}),
     }

@@ -8,15 +8,15 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.collect.files.names import safe
+from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.parse.blocks import blocks, clean
+from meshlab.incident.parse.blocks import clean_line, read_blocks
 from meshlab.incident.parse.records import OBJECT
-from meshlab.incident.store.store import FILE, among, columns
+from meshlab.incident.store.store import ENTRIES_FILE, is_in, read_batches
 
 MAX_QUOTE = 4_000
 SEVERITY = {"warning": 1, "error": 2, "critical": 3}
-_CONTINUED = 3
+_MAX_CONTINUATION_LINES = 3
 _COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
 """Commands that print their result last."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
@@ -36,42 +36,43 @@ def shorten(text: str, width: int) -> str:
     return f"{text[:head]} … {text[-max(1, width - 3 - head) :]}"
 
 
-def original_lines(folder: Path, places: Iterable[str]) -> dict[str, str]:
+def read_original_lines(folder: Path, locations: Iterable[str]) -> dict[str, str]:
     """Return the text at each ``file:line`` of an evidence store, without colours and control characters.
 
     For a JSON or YAML object, whose first line is not informative, this is the summary of its most severe
     conditions. Places that do not exist are left out.
     """
     wanted: dict[str, set[int]] = defaultdict(set)
-    for location in places:
+    for location in locations:
         file, _, number = location.rpartition(":")
-        if number.isdecimal() and file == safe(file) and (folder / SOURCES / file).is_file():
+        if number.isdecimal() and file == sanitize_path(file) and (folder / SOURCES / file).is_file():
             wanted[file].add(int(number))
     quotes = {}
     for file, numbers in wanted.items():
         remaining = sorted(numbers - {0}, reverse=True)
         with (folder / SOURCES / file).open("rb") as stream:
-            for block in blocks(stream):
+            for block in read_blocks(stream):
                 while remaining and remaining[-1] < block.number + block.count:
-                    line = block.line(remaining.pop() - block.number)
-                    quotes[f"{file}:{line.number}"] = clean(line.text, line.number).strip()
+                    line = block.decode_line(remaining.pop() - block.number)
+                    quotes[f"{file}:{line.number}"] = clean_line(line.text, line.number).strip()
                 if not remaining:
                     break
     if quotes:
-        quotes |= _summaries(folder, quotes)
+        quotes |= _summarize_records(folder, quotes)
     return {location: _CONTROL.sub(" ", shorten(text, MAX_QUOTE)) for location, text in quotes.items()}
 
 
-def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
+def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
     """Return the text of the records that span more than the given line, or only a part of it."""
     import numpy as np
 
     numbers = [int(location.rpartition(":")[2]) for location in lines]
     texts: dict[str, dict[int, list[str]]] = defaultdict(dict)
-    for batch in columns(
-        folder / FILE, ("file", "line", "lines", "offset", "length", "program", "form", "level", "text")
+    for batch in read_batches(
+        folder / ENTRIES_FILE,
+        ("file", "line", "lines", "offset", "length", "program", "form", "level", "text"),
     ):
-        is_compound = (batch["lines"].to_numpy() > 1) | among(batch["form"], OBJECT)
+        is_compound = (batch["lines"].to_numpy() > 1) | is_in(batch["form"], OBJECT)
         for row in batch.filter(is_compound & np.isin(batch["line"], numbers)).to_pylist():
             location = f"{row['file']}:{row['line']}"
             line = lines.get(location)
@@ -81,15 +82,17 @@ def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
             if is_object or line in ("{", "metadata:"):  # stores of earlier releases have no form
                 texts[location].setdefault(SEVERITY.get(row["level"], 0), []).append(row["text"])
             elif line.endswith((":", "=", "=<")):  # the error is on the following lines
-                texts[location][0] = [" ".join((line, *_continuation(folder, row)[:_CONTINUED]))]
+                texts[location][0] = [
+                    " ".join((line, *_read_continuation(folder, row)[:_MAX_CONTINUATION_LINES]))
+                ]
             elif row["program"] in _COMMANDS:
-                texts[location][0] = [" ".join((line, "…", *_continuation(folder, row)[-2:]))]
+                texts[location][0] = [" ".join((line, "…", *_read_continuation(folder, row)[-2:]))]
     return {location: "; ".join(dict.fromkeys(levels[max(levels)])) for location, levels in texts.items()}
 
 
-def _continuation(folder: Path, row: dict[str, Any]) -> list[str]:
+def _read_continuation(folder: Path, row: dict[str, Any]) -> list[str]:
     """Return the non-blank lines of a record after its first."""
     with (folder / SOURCES / row["file"]).open("rb") as stream:
         stream.seek(row["offset"])
         lines = stream.read(row["length"]).decode("utf-8", "replace").split("\n")[1:]
-    return [" ".join(clean(line, 0).split()) for line in lines if line.strip()]
+    return [" ".join(clean_line(line, 0).split()) for line in lines if line.strip()]

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from meshlab.incident.parse.names import Names
+from meshlab.incident.parse.names import NameResolver
 
 _PROGRAMS = {"cri": "containerd", "machined": "talos", "controller-runtime": "talos", "dmesg": "kernel"}
 
 
-class Origin(NamedTuple):
+class LogOrigin(NamedTuple):
     """Defaults for attributes that a line does not state. Unknown fields are empty."""
 
     subject: str = ""
@@ -21,20 +21,20 @@ class Origin(NamedTuple):
     program: str = ""
 
 
-def file_origin(about: Mapping[str, str]) -> Origin:
+def infer_file_origin(metadata: Mapping[str, str]) -> LogOrigin:
     """Return the origin implied by the metadata that was derived from a file's path."""
-    machine = about.get("machine", "")
-    program = about.get("container", "")
-    if not program and about.get("command", "").startswith("talosctl logs"):
-        program = about.get("program", "")
-    subject = machine or about.get("pod", "")
-    return Origin(subject, subject, machine, _PROGRAMS.get(program, program))
+    machine = metadata.get("machine", "")
+    program = metadata.get("container", "")
+    if not program and metadata.get("command", "").startswith("talosctl logs"):
+        program = metadata.get("program", "")
+    subject = machine or metadata.get("pod", "")
+    return LogOrigin(subject, subject, machine, _PROGRAMS.get(program, program))
 
 
-def section_origin(marker: Mapping[str, str], names: Names) -> Origin:
+def infer_section_origin(marker: Mapping[str, str], names: NameResolver) -> LogOrigin:
     """Return the origin of a container's log in a cluster dump."""
     pod = marker["pod"]
     container = marker["container"]
     subject = (marker["namespace"] == "kube-system" and names.static_pod_node(pod)) or pod
     # Each container is its own stream of timestamps; otherwise time would run backwards at every marker.
-    return Origin(subject, names.pod_nodes.get(pod, subject), f"{container}/{subject}", container)
+    return LogOrigin(subject, names.pod_nodes.get(pod, subject), f"{container}/{subject}", container)

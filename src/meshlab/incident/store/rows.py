@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model import Event, InputError
-from meshlab.model.parsing import json_lines
+from meshlab.model.parsing import read_json_lines
 
-ALWAYS = (-math.inf, math.inf)
+UNBOUNDED_WINDOW = (-math.inf, math.inf)
 """The default analysis period."""
 
 
 @dataclass(frozen=True)
-class Row:
+class EvidenceRow:
     """An event that happened between `t_lo` and `t_hi` (Unix seconds).
 
     The interval includes the timestamp's resolution and the uncertainty of its clock. It is infinite for
@@ -86,7 +86,7 @@ class Row:
         }
 
     @classmethod
-    def from_dict(cls, data: Mapping[str, Any]) -> Row:
+    def from_dict(cls, data: Mapping[str, Any]) -> EvidenceRow:
         """Build a row from the output of `to_dict`.
 
         Raises
@@ -118,14 +118,14 @@ _TYPES: dict[str, type | tuple[type, ...]] = {
 }
 
 
-def ordered(rows: Iterable[Row]) -> tuple[Row, ...]:
+def sort_rows(rows: Iterable[EvidenceRow]) -> tuple[EvidenceRow, ...]:
     """Sort rows by time, with undated rows last. The order of overlapping intervals is not meaningful."""
     return tuple(
         sorted(rows, key=lambda row: (not row.dated, row.time if row.dated else 0.0, row.source, row.line))
     )
 
 
-def events(rows: Iterable[Row], epoch: float) -> tuple[Event, ...]:
+def to_timeline_events(rows: Iterable[EvidenceRow], epoch: float) -> tuple[Event, ...]:
     """Convert the dated rows to timeline events with times relative to `epoch`."""
     return tuple(
         Event(
@@ -142,11 +142,11 @@ def events(rows: Iterable[Row], epoch: float) -> tuple[Event, ...]:
     )
 
 
-def write_rows(rows: Iterable[Row], path: Path) -> None:
+def write_rows(rows: Iterable[EvidenceRow], path: Path) -> None:
     path.write_text("".join(json.dumps(row.to_dict(), default=str) + "\n" for row in rows), encoding="utf-8")
 
 
-def read_rows(path: Path) -> tuple[Row, ...]:
+def read_rows(path: Path) -> tuple[EvidenceRow, ...]:
     """Read a file that `write_rows` wrote.
 
     Raises
@@ -156,9 +156,9 @@ def read_rows(path: Path) -> tuple[Row, ...]:
     """
     rows = []
     hint = "remove the line, or collect the rows again"
-    for line, data in json_lines(path, hint):
+    for line, data in read_json_lines(path, hint):
         try:
-            rows.append(Row.from_dict(data))
+            rows.append(EvidenceRow.from_dict(data))
         except ValueError as error:
             raise InputError.single(path, f"not a row: {error}", hint, line) from None
     return tuple(rows)

@@ -7,50 +7,52 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.store.events import LONGEST_RAW, SourceFiles
-from meshlab.incident.store.events import Candidate as Candidate
+from meshlab.incident.store.events import MAX_RAW_BYTES, SourceFiles
+from meshlab.incident.store.events import StoredRecord as StoredRecord
 from meshlab.incident.store.store import (
-    Entry,
-    among,
-    file_ranges,
-    joined,
+    StoredEntry,
+    is_in,
+    iter_file_ranges,
+    read_joined_batches,
 )
 from meshlab.model.parsing.streams import matching_lines
 
 if TYPE_CHECKING:
     import numpy as np
 
-_CHUNK = 4 << 20
+_CHUNK_BYTES = 4 << 20
 
 
-def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> Iterator[Candidate]:
+def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> Iterator[StoredRecord]:
     """Yield the records that have one of `kinds`, or a line that matches one of the compiled byte expressions."""
     import numpy as np
 
     with SourceFiles(folder) as sources:
-        for batch in joined(folder, Entry._fields):
-            chosen = among(batch["kind"], *kinds)
-            for name, file_rows in file_ranges(batch):
+        for batch in read_joined_batches(folder, StoredEntry._fields):
+            chosen = is_in(batch["kind"], *kinds)
+            for name, file_rows in iter_file_ranges(batch):
                 starts = batch["offset"][file_rows].to_numpy()
                 ends = starts + batch["length"][file_rows].to_numpy()
                 with (folder / SOURCES / name).open("rb") as file:
-                    lines = _matching_lines(file, int(starts.min()), int(ends.max()), expressions)
+                    lines = _find_matching_ranges(file, int(starts.min()), int(ends.max()), expressions)
                 started_before_end = np.searchsorted(lines[:, 0], ends)
                 ended_before_start = np.searchsorted(lines[:, 1], starts, "right")
                 chosen[file_rows] |= started_before_end > ended_before_start
             chosen &= batch["duplicate"].to_numpy() == 0
-            for record in sources.stored(batch.filter(chosen), originals=True):
+            for record in sources.iter_records(batch.filter(chosen), originals=True):
                 # Without a kind, a signature may need the unescaped message to recognize the line.
-                yield record if record.entry.kind else record._replace(entry=record.parsed())
+                yield record if record.entry.kind else record._replace(entry=record.parse_entry())
 
 
-def _matching_lines(file: BinaryIO, start: int, end: int, expressions: Sequence[Any]) -> np.ndarray[Any, Any]:
+def _find_matching_ranges(
+    file: BinaryIO, start: int, end: int, expressions: Sequence[Any]
+) -> np.ndarray[Any, Any]:
     """Return the start and end offset of each matching line in a byte range, in order."""
     import numpy as np
 
     ranges: set[tuple[int, int]] = set()
     file.seek(start)
-    while start < end and (chunk := file.read(min(_CHUNK, end - start)) + file.readline(LONGEST_RAW)):
+    while start < end and (chunk := file.read(min(_CHUNK_BYTES, end - start)) + file.readline(MAX_RAW_BYTES)):
         for expression in expressions:
             ranges.update((start + first, start + last) for first, last in matching_lines(expression, chunk))
         start += len(chunk)

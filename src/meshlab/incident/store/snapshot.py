@@ -12,21 +12,21 @@ from dataclasses import replace
 from functools import partial
 from pathlib import PurePosixPath
 
-from meshlab.incident.collect.files import NotRead, Source
-from meshlab.incident.parse.names import Names
+from meshlab.incident.collect.files import EvidenceFile, UnreadFile
+from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.parse.records import LineCounts
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError
-from meshlab.model.parsing import JSON
-from meshlab.model.parsing.streams import Stream
+from meshlab.model.parsing import JSON_LIMITS
+from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot import Coverage, Detail, Outcome, Record, Snapshot, storage
-from meshlab.model.snapshot.files import snapshot_of
+from meshlab.model.snapshot.files import snapshot_from_exports
 from meshlab.model.snapshot.files.export import Export, kind_of_file
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
 from meshlab.model.snapshot.files.reader import without_logs
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 
-_HEAD = 64 << 10
+_HEAD_BYTES = 64 << 10
 _JSON_LOG = re.compile(r'\s*\{\s*"(?!apiVersion"|kind"|items"|metadata"|selfLink")|.{0,300}"auditID"', re.S)
 _TALOS_FILES = {
     "TalosService": re.compile(r"\.state$|resources/services\.(?:v1alpha1\.talos\.dev\.)?yaml$", re.I),
@@ -38,15 +38,17 @@ _PER_MACHINE = ("TalosService", "KubeSpanPeer")
 class FileObjects:
     """The snapshot records that the parsers found in one file."""
 
-    def __init__(self, source: Source, tally: LineCounts) -> None:
+    def __init__(self, source: EvidenceFile, counts: LineCounts) -> None:
         self.source = source
-        self.tally = tally
-        self.saved = PurePosixPath(source.name).name == storage.RECORDS
+        self.counts = counts
+        self.is_saved_snapshot = PurePosixPath(source.name).name == storage.RECORDS
         self._records: dict[object, Record] = {}
 
     def add(self, record: Record, line: int) -> None:
         """Add a record. Of the versions of an object that a watch prints, only the last is kept."""
-        versioned = record.detail == Detail.FULL and record.kind not in SYSTEM_KINDS and not self.saved
+        versioned = (
+            record.detail == Detail.FULL and record.kind not in SYSTEM_KINDS and not self.is_saved_snapshot
+        )
         key = record.key if versioned else (record.key, line)
         self._records[key] = replace(record, file=self.source.name, line=line)
 
@@ -56,7 +58,10 @@ class FileObjects:
 
 
 def assemble(
-    files: Sequence[FileObjects], not_read: Sequence[NotRead], names: Names, rows: Sequence[Row]
+    files: Sequence[FileObjects],
+    not_read: Sequence[UnreadFile],
+    names: NameResolver,
+    rows: Sequence[EvidenceRow],
 ) -> Snapshot:
     """Return the snapshot of the evidence. `rows` are in chronological order, and decide which record is the latest.
 
@@ -65,11 +70,11 @@ def assemble(
     InputError
         A saved snapshot is damaged or has a newer format.
     """
-    manifests = _manifests(files)
-    exports = {file.source.name: _export(file) for file in files if not file.saved}
+    manifests = _read_manifests(files)
+    exports = {file.source.name: _build_export(file) for file in files if not file.is_saved_snapshot}
     for name, reason in not_read:
         if not reason.startswith("is identical to"):
-            _add_damage(exports.setdefault(name, Export(name)), reason)
+            _mark_unreadable(exports.setdefault(name, Export(name)), reason)
 
     writers = {row.evidence: row.component for row in rows}
     positions = {row.evidence: position for position, row in enumerate(rows)}
@@ -77,13 +82,15 @@ def assemble(
         record for export in exports.values() for record in export.records if _has_state(record)
     ]
     parsed_records.sort(key=lambda record: -positions.get(record.source, -1))
-    saved = _saved_exports(files, manifests)
+    saved = _build_saved_exports(files, manifests)
     saved_records = (record for export in saved for record in export.records if _has_state(record))
-    records = [_on_machine(record, names, "") for record in saved_records]
-    records += [_on_machine(record, names, writers.get(record.source, "")) for record in parsed_records]
+    records = [_assign_to_machine(record, names, "") for record in saved_records]
+    records += [
+        _assign_to_machine(record, names, writers.get(record.source, "")) for record in parsed_records
+    ]
 
-    machine_reads = list(_machine_reads(records, {export.file for export in saved}))
-    reads = snapshot_of([*saved, *exports.values(), Export("", reads=machine_reads)]).reads
+    machine_reads = list(_iter_machine_coverage(records, {export.file for export in saved}))
+    reads = snapshot_from_exports([*saved, *exports.values(), Export("", reads=machine_reads)]).reads
     name = next((manifest.name for manifest in manifests.values()), "")
     return Snapshot(records, reads, name)
 
@@ -93,22 +100,24 @@ def _has_state(record: Record) -> bool:
     return record.live or record.detail != Detail.FULL or record.kind == "Event"
 
 
-def _manifests(files: Sequence[FileObjects]) -> dict[PurePosixPath, storage.Manifest]:
+def _read_manifests(files: Sequence[FileObjects]) -> dict[PurePosixPath, storage.Manifest]:
     """Return the manifest of each saved snapshot, by its folder."""
     manifests = {}
     for file in files:
         path = PurePosixPath(file.source.name)
-        if path.name == storage.MANIFEST and "snapshot" in file.tally.formats:
+        if path.name == storage.MANIFEST and "snapshot" in file.counts.formats:
             content = file.source.path.read_text("utf-8", "replace")
             manifests[path.parent] = storage.parse_manifest(content, file.source.name)
     return manifests
 
 
-def _saved_exports(
+def _build_saved_exports(
     files: Sequence[FileObjects], manifests: Mapping[PurePosixPath, storage.Manifest]
 ) -> list[Export]:
     """Return the saved snapshots, the latest first. One that lost records keeps the rest, but none of its coverage."""
-    records = {PurePosixPath(file.source.name).parent: file.records for file in files if file.saved}
+    records = {
+        PurePosixPath(file.source.name).parent: file.records for file in files if file.is_saved_snapshot
+    }
     exports = []
     for folder in sorted({*records, *manifests}):
         export = Export(str(folder / storage.RECORDS), records.get(folder, []))
@@ -127,31 +136,31 @@ def _saved_exports(
     return sorted(exports, key=lambda export: -max((read.at or 0.0 for read in export.reads), default=0.0))
 
 
-def _export(file: FileObjects) -> Export:
+def _build_export(file: FileObjects) -> Export:
     name = file.source.name
     records = file.records
-    content = _kubectl_output(file.source)
+    content = _read_kubectl_output(file.source)
     parsed = parse_export(content, name) if content else None
     # `parse_export` reports log lines below a table as errors. The file is intact if the log parsers accept them.
-    if parsed and not (parsed.errors and records and not file.tally.not_understood):
-        return replace(parsed, records=_merged(records, parsed.records))
+    if parsed and not (parsed.errors and records and not file.counts.not_understood):
+        return replace(parsed, records=_merge_records(records, parsed.records))
     export = Export(name)
     export.add_unlisted(records)
     if parsed:
         export.reads = [read for read in parsed.reads if read.outcome == Outcome.DENIED]
-    elif not records and file.tally.not_understood:
-        _add_damage(export, "cannot be parsed")
+    elif not records and file.counts.not_understood:
+        _mark_unreadable(export, "cannot be parsed")
     return export
 
 
-def _kubectl_output(source: Source) -> str:
+def _read_kubectl_output(source: EvidenceFile) -> str:
     """Return kubectl output without its container logs, or an empty string for other or oversized files."""
     if source.about.keys() & {"program", "container"} or source.about.get("command") == "kubectl logs":
         return ""
-    limit = JSON.raised().size
+    limit = JSON_LIMITS.with_env_overrides().size
     with source.path.open("rb") as file:
-        stream = Stream(iter(partial(file.read, _HEAD), b""))
-        head = stream.peek(_HEAD).decode("utf-8-sig", "replace")
+        stream = ByteStream(iter(partial(file.read, _HEAD_BYTES), b""))
+        head = stream.peek(_HEAD_BYTES).decode("utf-8-sig", "replace")
         if _JSON_LOG.match(head) or not has_objects(head):
             return ""
         content = bytearray()
@@ -162,29 +171,29 @@ def _kubectl_output(source: Source) -> str:
     return content.decode("utf-8", "replace")
 
 
-def _merged(found: list[Record], exported: list[Record]) -> list[Record]:
+def _merge_records(parsed: list[Record], exported: list[Record]) -> list[Record]:
     """Add the objects that only the export has. Its table rows also have the namespace of a saved command line."""
     rows = {(record.kind, record.line): record for record in exported if record.detail == Detail.TABLE}
-    known = {(record.kind, record.name) for record in found}
+    known = {(record.kind, record.name) for record in parsed}
     return [
-        *(rows.get((record.kind, record.line), record) for record in found),
+        *(rows.get((record.kind, record.line), record) for record in parsed),
         *(record for record in exported if (record.kind, record.name) not in known),
     ]
 
 
-def _add_damage(export: Export, why: str) -> None:
+def _mark_unreadable(export: Export, reason: str) -> None:
     """Mark the kinds that a file contains, or is named after, as not read."""
     kinds = {record.kind for record in export.records}
     kinds.update(kind for kind, pattern in _TALOS_FILES.items() if pattern.search(export.file))
     if kinds or kind_of_file(export.file):
-        export.add_error(InputError.single(export.file, why), kinds)
+        export.add_error(InputError.single(export.file, reason), kinds)
 
 
-def _on_machine(record: Record, names: Names, writer: str) -> Record:
+def _assign_to_machine(record: Record, names: NameResolver, writer: str) -> Record:
     """File a system record under its machine's name, so that an address and a hostname give one record."""
     if record.kind not in SYSTEM_KINDS:
         return record
-    node = (names.meant(record.node).component or record.node) if record.node else writer
+    node = (names.resolve(record.node).component or record.node) if record.node else writer
     # Several etcd endpoints can share an address, so a name with a port is kept.
     named_after_machine = record.kind == "TalosMachine" or (
         record.name in ("", record.node) and ":" not in record.name
@@ -196,7 +205,7 @@ def _on_machine(record: Record, names: Names, writer: str) -> Record:
     return replace(record, data={**record.data, "metadata": metadata, "spec": {"nodeName": node}})
 
 
-def _machine_reads(records: Sequence[Record], saved: set[str]) -> Iterator[Coverage]:
+def _iter_machine_coverage(records: Sequence[Record], saved: set[str]) -> Iterator[Coverage]:
     """Yield a read for each machine that reported its services or peers. A saved snapshot states its own reads."""
     files = {
         (record.kind, record.node): record.file

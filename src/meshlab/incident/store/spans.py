@@ -8,11 +8,17 @@ from typing import NamedTuple
 
 import orjson
 
-from meshlab.incident.collect.files.places import about
+from meshlab.incident.collect.files.places import infer_origin
 from meshlab.incident.parse.records import OBJECT, UNPARSED
-from meshlab.incident.store.store import among, file_ranges, joined, midpoints, values
+from meshlab.incident.store.store import (
+    compute_midpoints,
+    is_in,
+    iter_file_ranges,
+    iter_values,
+    read_joined_batches,
+)
 
-RING_BUFFER = 950_000
+RING_BUFFER_BYTES = 950_000
 """Size in bytes from which a Talos service log is assumed to have filled its ring buffer of about 1 MiB."""
 
 
@@ -24,7 +30,7 @@ class LogSpan(NamedTuple):
     wrapped: bool
 
 
-def log_spans(folder: Path) -> dict[str, LogSpan]:
+def read_log_spans(folder: Path) -> dict[str, LogSpan]:
     """Return the span of each file that has log lines with timestamps.
 
     A log counts as wrapped if it begins in the middle of a line, fills the ring buffer of a Talos service, or is a
@@ -35,17 +41,20 @@ def log_spans(folder: Path) -> dict[str, LogSpan]:
     spans: dict[str, LogSpan] = {}
     partial = set[str]()
     booted = set[str]()
-    for batch in joined(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
+    for batch in read_joined_batches(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
         dated = np.isfinite(batch["latest"])
-        first_lines = batch.filter((batch["line"].to_numpy() == 1) & ~dated & among(batch["form"], UNPARSED))
-        partial.update(file for file, text in values(first_lines, ("file", "text")) if text[:1] not in "{[")
-        booted.update(batch["file"].filter(among(batch["kind"], "booted")).to_pylist())
-        lines = batch.filter(dated & ~among(batch["form"], OBJECT))
-        times = midpoints(lines) + lines["took"].to_numpy()
-        for file, file_rows in file_ranges(lines):
+        first_lines = batch.filter((batch["line"].to_numpy() == 1) & ~dated & is_in(batch["form"], UNPARSED))
+        partial.update(
+            file for file, text in iter_values(first_lines, ("file", "text")) if text[:1] not in "{["
+        )
+        booted.update(batch["file"].filter(is_in(batch["kind"], "booted")).to_pylist())
+        lines = batch.filter(dated & ~is_in(batch["form"], OBJECT))
+        times = compute_midpoints(lines) + lines["took"].to_numpy()
+        for file, file_rows in iter_file_ranges(lines):
             first, last, _ = spans.get(file, (math.inf, -math.inf, False))
             buffer_full = (
-                lines["offset"][file_rows.stop - 1].as_py() > RING_BUFFER and "program" in about(file)[0]
+                lines["offset"][file_rows.stop - 1].as_py() > RING_BUFFER_BYTES
+                and "program" in infer_origin(file)[0]
             )
             spans[file] = LogSpan(
                 min(first, float(times[file_rows].min())),
@@ -56,7 +65,7 @@ def log_spans(folder: Path) -> dict[str, LogSpan]:
     return {file: span._replace(wrapped=span.wrapped or file in partial) for file, span in spans.items()}
 
 
-def capture_time(folder: Path) -> float | None:
+def estimate_capture_time(folder: Path) -> float | None:
     """Return the latest timestamp or node heartbeat in Unix seconds, or None if there is none.
 
     Bundles and dumps do not record when they were made, so this is a lower bound.
@@ -64,10 +73,10 @@ def capture_time(folder: Path) -> float | None:
     import numpy as np
 
     times: list[float] = []
-    for batch in joined(folder, ("kind", "fields")):
-        if len(dated := midpoints(batch)[np.isfinite(batch["latest"])]):
+    for batch in read_joined_batches(folder, ("kind", "fields")):
+        if len(dated := compute_midpoints(batch)[np.isfinite(batch["latest"])]):
             times.append(float(dated.max()))
-        for fields in batch["fields"].filter(among(batch["kind"], "state")).to_pylist():
+        for fields in batch["fields"].filter(is_in(batch["kind"], "state")).to_pylist():
             if '"capture":"node"' in fields and isinstance(seen := orjson.loads(fields).get("seen"), float):
                 times.append(seen)
     return max(times, default=None)

@@ -11,29 +11,29 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, get_type_hi
 import orjson
 
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import Piece, Run
-from meshlab.incident.store.origin import Origin
+from meshlab.incident.parse.records import LineRun, LocatedRecord
+from meshlab.incident.store.origin import LogOrigin
 from meshlab.model import InputError
-from meshlab.model.formats import check_format, marker
+from meshlab.model.formats import check_format, make_format_marker
 
 if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
 
-FILE = "evidence.parquet"
-CONCLUDED = "concluded.parquet"
-_BATCH = 50_000
-_ROWS = 1_000
+ENTRIES_FILE = "evidence.parquet"
+RESOLUTIONS_FILE = "concluded.parquet"
+_ROW_GROUP_SIZE = 50_000
+_MAX_PENDING_ROWS = 1_000
 """Kept small because the garbage collector repeatedly scans rows that are still Python objects."""
 _ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
-_TEXTS = ("text", "fields")
+_FREE_TEXT_COLUMNS = ("text", "fields")
 """All other string columns have few distinct values and are dictionary-encoded."""
-_ADDED: dict[str, str | int] = {"form": "", "writer": "", "node": "", "duplicate": 0}
+_COLUMN_DEFAULTS: dict[str, str | int] = {"form": "", "writer": "", "node": "", "duplicate": 0}
 """Columns that stores of earlier releases lack, with the value that readers get instead."""
 T = TypeVar("T", bound=tuple)  # type: ignore[type-arg]
 
 
-class Entry(NamedTuple):
+class StoredEntry(NamedTuple):
     """A log record as stored, before name resolution and clock correction. Field names are column names.
 
     Attributes
@@ -75,25 +75,25 @@ class Entry(NamedTuple):
     writer: str = ""
 
 
-def entry(piece: Piece, file: str, stream: str, origin: Origin) -> Entry:
+def make_entry(located: LocatedRecord, file: str, stream: str, origin: LogOrigin) -> StoredEntry:
     """Return the row that is stored for a record."""
-    record = piece.said
-    deferred = piece.glanced is not None
+    record = located.record
+    deferred = located.deferred_parser is not None
     stamp = record.stamp
     subject = record.of
     program = record.program
-    for layer in reversed(piece.outer):
+    for layer in reversed(located.wrappers):
         if stamp is None:
             stamp = layer.stamp
         subject = subject or layer.of
         program = program or layer.program
     seconds, resolution, lacks = stamp if stamp is not None else (None, 0.0, "")
-    return Entry(
+    return StoredEntry(
         file,
-        piece.line,
-        piece.lines,
-        piece.offset,
-        piece.length,
+        located.line,
+        located.lines,
+        located.offset,
+        located.length,
         stream,
         seconds,
         resolution,
@@ -104,31 +104,31 @@ def entry(piece: Piece, file: str, stream: str, origin: Origin) -> Entry:
         record.level,
         record.kind,
         "" if deferred else record.text,
-        fields_of(record),
-        piece.reader if deferred else "",
-        piece.form,
+        serialize_fields(record),
+        located.reader if deferred else "",
+        located.form,
         origin.writer,
     )
 
 
-def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.Array]:
+def make_entry_columns(run: LineRun, file: str, streams: pa.Array, origin: LogOrigin) -> list[pa.Array]:
     """Return the `StoredEntry` columns for a run of fast-path lines."""
     import numpy as np
     import pyarrow as pa
 
     block = run.block
-    matches = run.glances
-    indices = run.some
+    matches = run.matches
+    indices = run.indices
     count = run.end - run.begin
     codes = pa.array(matches.codes[indices])
-    line_starts = block.edges[run.begin : run.end + 1]
+    line_starts = block.line_starts[run.begin : run.end + 1]
 
-    def expand(each: list[str]) -> pa.Array:
+    def expand(per_shape: list[str]) -> pa.Array:
         """Expand one value per shape to one per line."""
-        return pa.array(each).dictionary_encode().take(codes)
+        return pa.array(per_shape).dictionary_encode().take(codes)
 
-    def repeat(word: str) -> pa.Array:
-        return pa.DictionaryArray.from_arrays(np.zeros(count, np.int32), [word])
+    def repeat(value: str) -> pa.Array:
+        return pa.DictionaryArray.from_arrays(np.zeros(count, np.int32), [value])
 
     shapes = matches.shapes
     empty = pa.repeat("", count)
@@ -142,11 +142,11 @@ def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.A
         pa.array(matches.seconds[indices]),
         pa.array([shape.resolution for shape in shapes]).take(codes),
         expand([shape.lacks for shape in shapes]),
-        pa.array(matches.took[indices]),
+        pa.array(matches.durations_s[indices]),
         expand([shape.program or origin.program for shape in shapes]),
         pa.array([name or origin.subject for name in matches.names])
         .dictionary_encode()
-        .take(pa.array(matches.about[indices])),
+        .take(pa.array(matches.subject_codes[indices])),
         expand([shape.level for shape in shapes]),
         expand([shape.kind for shape in shapes]),
         empty,
@@ -157,26 +157,28 @@ def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.A
     ]
 
 
-def fields_of(said: LogRecord) -> str:
+def serialize_fields(record: LogRecord) -> str:
     """Return a record's fields as JSON, or an empty string if it has no kind or no fields."""
-    if not (said.kind and said.fields):
+    if not (record.kind and record.fields):
         return ""
     try:
-        return orjson.dumps(said.fields, default=str, option=orjson.OPT_NON_STR_KEYS).decode()
+        return orjson.dumps(record.fields, default=str, option=orjson.OPT_NON_STR_KEYS).decode()
     except TypeError:
-        return orjson.dumps(_writable(said.fields), default=str).decode()
+        return orjson.dumps(_make_serializable(record.fields), default=str).decode()
 
 
-def _writable(value: object, depth: int = 20) -> object:
+def _make_serializable(value: object, depth: int = 20) -> object:
     """Replace integers beyond 64 bits and too deeply nested values with None."""
     if not depth or (isinstance(value, int) and value.bit_length() > 63):
         return None
     if isinstance(value, Mapping):
-        return {str(key): _writable(item, depth - 1) for key, item in value.items()}
-    return [_writable(item, depth - 1) for item in value] if isinstance(value, (list, tuple)) else value
+        return {str(key): _make_serializable(item, depth - 1) for key, item in value.items()}
+    return (
+        [_make_serializable(item, depth - 1) for item in value] if isinstance(value, (list, tuple)) else value
+    )
 
 
-class Concluded(NamedTuple):
+class EntryResolution(NamedTuple):
     """The resolved component and corrected time interval of a `StoredEntry`.
 
     The interval of an undated entry is infinite. `node` is the machine that wrote the line, if known.
@@ -190,22 +192,22 @@ class Concluded(NamedTuple):
     duplicate: int = 0
 
 
-class Writer(Generic[T]):
+class ParquetRowWriter(Generic[T]):
     """Write rows of one kind to a Parquet file. An unclosed file is invalid and must be rewritten."""
 
-    def __init__(self, path: Path, kind: type[T]) -> None:
+    def __init__(self, path: Path, row_type: type[T]) -> None:
         import pyarrow as pa
         import pyarrow.parquet as parquet
 
         self._path = path
-        self._part = path.with_name(path.name + ".part")
-        self._schema = _schema(kind)
+        self._partial_path = path.with_name(path.name + ".part")
+        self._schema = _build_schema(row_type)
         dictionary_columns = [field.name for field in self._schema if pa.types.is_dictionary(field.type)]
         numeric_encodings = {
-            name: _ENCODINGS[hint] for name, hint in get_type_hints(kind).items() if hint is not str
+            name: _ENCODINGS[hint] for name, hint in get_type_hints(row_type).items() if hint is not str
         }
         self._file = parquet.ParquetWriter(
-            self._part,
+            self._partial_path,
             self._schema,
             compression="zstd",
             use_dictionary=dictionary_columns,
@@ -213,65 +215,65 @@ class Writer(Generic[T]):
             write_statistics=["line"],
             store_schema=False,  # dictionary columns read back as plain strings
         )
-        self._file.add_key_value_metadata({"format": marker("evidence")})
+        self._file.add_key_value_metadata({"format": make_format_marker("evidence")})
         self._rows: list[T] = []
-        self._held: list[pa.RecordBatch] = []
+        self._batches: list[pa.RecordBatch] = []
         self._count = 0
 
-    def add(self, one: T) -> None:
+    def add(self, row: T) -> None:
         """Append one row."""
-        self._rows.append(one)
-        if len(self._rows) >= _ROWS:
-            self._hold_rows()
+        self._rows.append(row)
+        if len(self._rows) >= _MAX_PENDING_ROWS:
+            self._buffer_rows()
 
-    def put(self, columns: Sequence[pa.Array]) -> None:
+    def add_columns(self, columns: Sequence[pa.Array]) -> None:
         """Append many rows, given as one array per column."""
-        self._hold_rows()
-        self._hold(columns)
+        self._buffer_rows()
+        self._buffer_columns(columns)
 
-    def _hold_rows(self) -> None:
+    def _buffer_rows(self) -> None:
         import pyarrow as pa
 
         rows, self._rows = self._rows, []
         if rows:
             transposed = zip(zip(*rows, strict=True), self._schema, strict=True)
-            self._hold([pa.array(column, field.type) for column, field in transposed])
+            self._buffer_columns([pa.array(column, field.type) for column, field in transposed])
 
-    def _hold(self, columns: Sequence[pa.Array]) -> None:
+    def _buffer_columns(self, columns: Sequence[pa.Array]) -> None:
         import pyarrow as pa
 
         typed = [column.cast(field.type) for column, field in zip(columns, self._schema, strict=True)]
-        self._held.append(pa.record_batch(typed, schema=self._schema))
+        self._batches.append(pa.record_batch(typed, schema=self._schema))
         self._count += len(columns[0])
-        while self._count >= _BATCH:
+        while self._count >= _ROW_GROUP_SIZE:
             self._flush()
 
     def _flush(self) -> None:
         """Write one row group. All but the last have the same size, so that two files can be read in lockstep."""
         import pyarrow as pa
 
-        buffered = pa.Table.from_batches(self._held, self._schema)
-        self._held = buffered.slice(_BATCH).to_batches()
-        self._count = max(0, self._count - _BATCH)
+        buffered = pa.Table.from_batches(self._batches, self._schema)
+        self._batches = buffered.slice(_ROW_GROUP_SIZE).to_batches()
+        self._count = max(0, self._count - _ROW_GROUP_SIZE)
         if buffered.num_rows:
-            self._file.write_table(buffered.slice(0, _BATCH).unify_dictionaries())
+            self._file.write_table(buffered.slice(0, _ROW_GROUP_SIZE).unify_dictionaries())
 
-    def __enter__(self) -> Writer[T]:
+    def __enter__(self) -> ParquetRowWriter[T]:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
             with self._file:
                 if kind is None:
-                    self._hold_rows()
+                    self._buffer_rows()
                     self._flush()
             if kind is None:
-                self._part.replace(self._path)
+                self._partial_path.replace(self._path)
         finally:
-            self._part.unlink(missing_ok=True)
+            self._partial_path.unlink(missing_ok=True)
 
 
-def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
+def read_batches(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     """Yield the named columns of a store file in batches, in write order.
 
     Columns with few distinct strings stay dictionary-encoded; use `is_in` and `iter_values` on them.
@@ -283,18 +285,18 @@ def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     """
     import pyarrow.parquet as parquet
 
-    with _readable(path):
-        encoded = [name for name in parquet.read_schema(path).names if name not in _TEXTS]
+    with _check_readable(path):
+        encoded = [name for name in parquet.read_schema(path).names if name not in _FREE_TEXT_COLUMNS]
         file = parquet.ParquetFile(path, read_dictionary=encoded)
-        for batch in file.iter_batches(_BATCH, columns=list(names), use_threads=False):
+        for batch in file.iter_batches(_ROW_GROUP_SIZE, columns=list(names), use_threads=False):
             yield _with_defaults(batch, names)
 
 
-def table(path: Path, names: Sequence[str]) -> pa.Table:
+def read_columns(path: Path, names: Sequence[str]) -> pa.Table:
     """Read the named columns at once. Raises the same errors as `read_batches`."""
     import pyarrow.parquet as parquet
 
-    with _readable(path):
+    with _check_readable(path):
         return _with_defaults(parquet.ParquetFile(path).read(columns=list(names)), names)
 
 
@@ -302,21 +304,21 @@ def _with_defaults(data: Any, names: Sequence[str]) -> Any:
     import pyarrow as pa
 
     for name in set(names).difference(data.schema.names):
-        data = data.append_column(name, pa.repeat(_ADDED[name], data.num_rows))
+        data = data.append_column(name, pa.repeat(_COLUMN_DEFAULTS[name], data.num_rows))
     return data.select(list(names))
 
 
-def joined(folder: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
+def read_joined_batches(folder: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     """Yield batches with these columns of `StoredEntry` and all columns of `EntryResolution`."""
     import pyarrow as pa
 
-    concluded = columns(folder / CONCLUDED, Concluded._fields)
-    for left, right in zip(columns(folder / FILE, names), concluded, strict=True):
-        yield pa.record_batch([*left.columns, *right.columns], [*names, *Concluded._fields])
+    concluded = read_batches(folder / RESOLUTIONS_FILE, EntryResolution._fields)
+    for left, right in zip(read_batches(folder / ENTRIES_FILE, names), concluded, strict=True):
+        yield pa.record_batch([*left.columns, *right.columns], [*names, *EntryResolution._fields])
 
 
 @contextmanager
-def _readable(path: Path) -> Iterator[None]:
+def _check_readable(path: Path) -> Iterator[None]:
     import pyarrow as pa
     import pyarrow.parquet as parquet
 
@@ -332,7 +334,7 @@ def _readable(path: Path) -> Iterator[None]:
         ) from None
 
 
-def among(column: pa.Array, *wanted: str) -> np.ndarray:
+def is_in(column: pa.Array, *wanted: str) -> np.ndarray:
     """Return a mask of the rows whose value is one of `wanted`."""
     import numpy as np
 
@@ -341,7 +343,7 @@ def among(column: pa.Array, *wanted: str) -> np.ndarray:
     return matches.take(np.asarray(encoded.indices))
 
 
-def values(batch: pa.RecordBatch, names: Sequence[str]) -> Iterator[tuple[Any, ...]]:
+def iter_values(batch: pa.RecordBatch, names: Sequence[str]) -> Iterator[tuple[Any, ...]]:
     """Yield these columns of each row as Python values."""
     arrays = (batch[name] for name in names)
     return zip(
@@ -350,7 +352,7 @@ def values(batch: pa.RecordBatch, names: Sequence[str]) -> Iterator[tuple[Any, .
     )
 
 
-def file_ranges(batch: pa.RecordBatch) -> Iterator[tuple[str, slice]]:
+def iter_file_ranges(batch: pa.RecordBatch) -> Iterator[tuple[str, slice]]:
     """Yield each file of a batch with the range of its rows."""
     import numpy as np
 
@@ -358,7 +360,7 @@ def file_ranges(batch: pa.RecordBatch) -> Iterator[tuple[str, slice]]:
     return ((batch["file"][begin].as_py(), slice(begin, end)) for begin, end in pairwise(edges))
 
 
-def midpoints(batch: pa.RecordBatch) -> np.ndarray:
+def compute_midpoints(batch: pa.RecordBatch) -> np.ndarray:
     """Return the middle of each row's time interval in Unix seconds, or NaN if it has no timestamp."""
     import numpy as np
 
@@ -366,7 +368,7 @@ def midpoints(batch: pa.RecordBatch) -> np.ndarray:
         return np.asarray(np.add(batch["earliest"], batch["latest"]) / 2)
 
 
-def _schema(kind: type) -> pa.Schema:
+def _build_schema(row_type: type) -> pa.Schema:
     import pyarrow as pa
 
     types = {
@@ -375,5 +377,7 @@ def _schema(kind: type) -> pa.Schema:
         float | None: pa.float64(),
         str: pa.dictionary(pa.int32(), pa.string()),
     }
-    hints = get_type_hints(kind).items()
-    return pa.schema([(name, pa.string() if name in _TEXTS else types[hint]) for name, hint in hints])
+    hints = get_type_hints(row_type).items()
+    return pa.schema(
+        [(name, pa.string() if name in _FREE_TEXT_COLUMNS else types[hint]) for name, hint in hints]
+    )

@@ -15,12 +15,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.parse.names import program_of
+from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.records import OBJECT, SECTION
 from meshlab.incident.store.events import SourceFiles, reparse
 from meshlab.incident.store.lines import SEVERITY, shorten
-from meshlab.incident.store.store import among, file_ranges, joined, midpoints, values
+from meshlab.incident.store.store import (
+    compute_midpoints,
+    is_in,
+    iter_file_ranges,
+    iter_values,
+    read_joined_batches,
+)
 
 if TYPE_CHECKING:
     import numpy as np
@@ -37,11 +43,11 @@ _VARIABLE = re.compile(
 _REPEATED = re.compile(r"<\*>(?:[\s,:;]++<\*>)+")
 _ZEROS = bytes.maketrans(b"123456789abcdef", b"0" * 15)
 """Messages that differ only in hexadecimal digits are masked once."""
-_STORED = ("file", "line", "offset", "length", "program", "level", "kind", "text", "reader")
+_ENTRY_COLUMNS = ("file", "line", "offset", "length", "program", "level", "kind", "text", "reader")
 
 
 @dataclass(frozen=True, eq=False)
-class Template:
+class LogTemplate:
     """The lines of one file, program and node that share a template.
 
     Parameters
@@ -70,19 +76,19 @@ class Template:
     example: str = ""
 
 
-def template_of(message: str) -> str:
+def mask_message(message: str) -> str:
     """Mask the numbers, addresses, paths and generated names in a message.
 
     Examples
     --------
-    >>> template_of("pod web-5d9c: dial tcp 10.0.0.7:2379: i/o timeout")
+    >>> mask_message("pod web-5d9c: dial tcp 10.0.0.7:2379: i/o timeout")
     'pod <*>: dial tcp <*>: i/o timeout'
     """
     masked = _REPEATED.sub("<*>", _VARIABLE.sub("<*>", shorten(message, 10 * MAX_TEXT)))
     return shorten(" ".join(masked.split()), MAX_TEXT)
 
 
-def templates(folder: Path) -> list[Template]:
+def build_templates(folder: Path) -> list[LogTemplate]:
     """Return the templates of an evidence store in order of first appearance.
 
     They cover parsed and unparsed lines above debug level, and the warnings and errors in Kubernetes objects and
@@ -93,16 +99,27 @@ def templates(folder: Path) -> list[Template]:
     groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
     cache: dict[bytes, str] = {}
     with SourceFiles(folder) as sources:
-        for file, line, offset, length, program, level, kind, text, reader, node, subject, time in _lines(
-            folder
-        ):
-            data = sources.record(file, offset, length) if reader else text.encode()
+        for (
+            file,
+            line,
+            offset,
+            length,
+            program,
+            level,
+            kind,
+            text,
+            reader,
+            node,
+            subject,
+            time,
+        ) in _iter_template_lines(folder):
+            data = sources.read_bytes(file, offset, length) if reader else text.encode()
             shape = data.translate(_ZEROS)
             if (masked := cache.get(shape)) is None:
                 if len(cache) >= _MAX_CACHED:
                     cache.clear()
                 text = reparse(reader, data, line).text if reader else text
-                masked = cache[shape] = template_of(text)
+                masked = cache[shape] = mask_message(text)
             key = masked, level, program, file, node or subject, kind
             if (group := groups.get(key)) is None:
                 text = text or (reparse(reader, data, line).text if reader else "")
@@ -110,11 +127,11 @@ def templates(folder: Path) -> list[Template]:
             group[1].append(time)
             group[2].append(line)
     return [
-        Template(
+        LogTemplate(
             hashlib.sha256(masked.encode()).hexdigest()[:12],
             masked,
             level or guess_level(example) or "info",
-            program or program_of(file),
+            program or infer_program(file),
             file,
             node,
             np.asarray(times),
@@ -126,25 +143,25 @@ def templates(folder: Path) -> list[Template]:
     ]
 
 
-def _lines(folder: Path) -> Iterator[tuple[Any, ...]]:
+def _iter_template_lines(folder: Path) -> Iterator[tuple[Any, ...]]:
     """Yield the stored columns, the node and the time of each record that belongs to a template."""
     import numpy as np
 
     file = ""
     previous = math.nan
-    for batch in joined(folder, (*_STORED, "form", "took")):
-        objects = among(batch["form"], OBJECT)
-        markers = among(batch["form"], SECTION)
-        times = midpoints(batch) + batch["took"].to_numpy()
+    for batch in read_joined_batches(folder, (*_ENTRY_COLUMNS, "form", "took")):
+        objects = is_in(batch["form"], OBJECT)
+        markers = is_in(batch["form"], SECTION)
+        times = compute_midpoints(batch) + batch["took"].to_numpy()
         keeps_time = np.isfinite(times) | objects | markers
-        keeps_time[[rows.start for name, rows in file_ranges(batch) if name != file]] = True
+        keeps_time[[rows.start for name, rows in iter_file_ranges(batch) if name != file]] = True
         # Forward-fill: an undated line takes the time of the preceding line in its file.
         time_sources = np.maximum.accumulate(np.where(keeps_time, np.arange(len(keeps_time)), -1))
         times = np.append(times, previous)[time_sources]
         file = batch["file"][-1].as_py()
         previous = times[-1]
         skipped = markers | (np.asarray(batch["duplicate"]) > 0)
-        skipped |= among(batch["level"], "debug") & among(batch["kind"], "")
-        skipped |= objects & (~among(batch["level"], *SEVERITY) | among(batch["kind"], "state"))
+        skipped |= is_in(batch["level"], "debug") & is_in(batch["kind"], "")
+        skipped |= objects & (~is_in(batch["level"], *SEVERITY) | is_in(batch["kind"], "state"))
         selected = batch.append_column("time", times).filter(~skipped)
-        yield from values(selected, (*_STORED, "node", "component", "time"))
+        yield from iter_values(selected, (*_ENTRY_COLUMNS, "node", "component", "time"))

@@ -8,16 +8,16 @@ import time
 from collections.abc import Callable
 from contextlib import closing
 
-from meshlab.live.errors import NoWay
+from meshlab.live.errors import NoRouteError
 from meshlab.live.target import ReachRule, Target
 
 PORT = 50000
-FRESH_S = 30.0
+CACHE_TTL_S = 30.0
 """How long a reachable endpoint is reused before it is probed again."""
-CONNECT_S = 3.0
+CONNECT_TIMEOUT_S = 3.0
 
 
-class Endpoint:
+class EndpointAccess:
     """Connects through the first reachable Talos endpoint."""
 
     def __init__(
@@ -27,28 +27,30 @@ class Endpoint:
         self._target = target
         self._clock = clock
         self._lock = threading.Lock()
-        self._good: tuple[str, float] = ("", float("-inf"))
+        self._last_reachable: tuple[str, float] = ("", float("-inf"))
 
-    def host(self) -> str:
+    def select_host(self) -> str:
         """Return an endpoint that accepts connections, or raise `NoRouteError`."""
         with self._lock:
-            host, since = self._good
-            if self._clock() - since > FRESH_S:
-                host = next(filter(self._open, self.hosts), "")
+            host, since = self._last_reachable
+            if self._clock() - since > CACHE_TTL_S:
+                host = next(filter(self._is_reachable, self.hosts), "")
                 if not host:
-                    raise NoWay(f"no endpoint accepts connections on port {PORT}: {', '.join(self.hosts)}")
-                self._good = (host, self._clock())
+                    raise NoRouteError(
+                        f"no endpoint accepts connections on port {PORT}: {', '.join(self.hosts)}"
+                    )
+                self._last_reachable = (host, self._clock())
             return host
 
     def address(self, machine: str) -> str:
-        return self._target.dial(self.host())
+        return self._target.dial(self.select_host())
 
-    def _open(self, host: str) -> bool:
+    def _is_reachable(self, host: str) -> bool:
         from meshlab.live.talos.channel import split_endpoint
 
         name, port = split_endpoint(host)
         try:
-            with closing(socket.create_connection((self._target.dial(name), port), CONNECT_S)):
+            with closing(socket.create_connection((self._target.dial(name), port), CONNECT_TIMEOUT_S)):
                 return True
         except OSError:
             return False

@@ -7,7 +7,7 @@ from typing import Protocol
 from meshlab.live.target import ReachRule, Target
 
 
-class Way(Protocol):
+class AccessMethod(Protocol):
     """Maps cluster addresses to reachable addresses. Ports and certificate verification are unaffected."""
 
     def __init__(self, rule: ReachRule, target: Target, cluster: str) -> None: ...

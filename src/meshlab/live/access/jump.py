@@ -13,16 +13,16 @@ import threading
 import time
 from collections.abc import Callable
 
-from meshlab.live.errors import NoWay
+from meshlab.live.errors import NoRouteError
 from meshlab.live.target import ReachRule, Target
 
 PORTS = (2379, 50000, 6443)
-READY_S = 30.0
-AGAIN_S = 10.0
+READY_TIMEOUT_S = 30.0
+RETRY_DELAY_S = 10.0
 """After a failure, callers get the cached error for this long."""
 _LOOPBACK = ipaddress.ip_network("127.0.0.0/8")
 
-_WITH_US = 'exec 3<&0 </dev/null; { read -r _ <&3; kill 0; } >/dev/null 2>&1 & exec "$@" 3<&-'
+_EXIT_WITH_PARENT_SCRIPT = 'exec 3<&0 </dev/null; { read -r _ <&3; kill 0; } >/dev/null 2>&1 & exec "$@" 3<&-'
 """A shell wrapper that terminates a program when this process exits for any reason.
 
 The kernel closes the stdin pipe on exit, and a watcher then kills the dedicated process group. `kill 0` is safe
@@ -30,7 +30,7 @@ against PID reuse. Linux's parent-death signal is unsuitable because it tracks t
 """
 
 
-class Jump:
+class JumpHostAccess:
     """Reaches machines through one SSH host."""
 
     def __init__(
@@ -43,42 +43,42 @@ class Jump:
         self._clock = clock
         self._lock = threading.Lock()
         self._closed = threading.Event()
-        self._open: dict[str, tuple[str, subprocess.Popen[bytes]]] = {}
+        self._tunnels: dict[str, tuple[str, subprocess.Popen[bytes]]] = {}
         self._failed_at = float("-inf")
         self._failure = ""
 
     def address(self, machine: str) -> str:
         # Check before locking, so that an existing tunnel is usable while another is slow to open.
-        existing = self._standing(machine)
+        existing = self._find_tunnel(machine)
         if existing:
             return existing
         with self._lock:
-            return self._standing(machine) or self._opened(machine)
+            return self._find_tunnel(machine) or self._open_tunnel(machine)
 
-    def _standing(self, machine: str) -> str:
+    def _find_tunnel(self, machine: str) -> str:
         """Return the local address of the machine's running tunnel, or an empty string."""
-        local_address, process = self._open.get(machine, ("", None))
+        local_address, process = self._tunnels.get(machine, ("", None))
         return local_address if process is not None and process.poll() is None else ""
 
-    def _opened(self, machine: str) -> str:
+    def _open_tunnel(self, machine: str) -> str:
         if self._closed.is_set():
-            raise NoWay(f"the SSH tunnel through {self._host} was closed")
-        if self._clock() - self._failed_at < AGAIN_S:
-            raise NoWay(self._failure)
-        if machine in self._open:
-            _end(self._open.pop(machine)[1])
-        local_address = _own_address(machine)
+            raise NoRouteError(f"the SSH tunnel through {self._host} was closed")
+        if self._clock() - self._failed_at < RETRY_DELAY_S:
+            raise NoRouteError(self._failure)
+        if machine in self._tunnels:
+            _kill_ssh(self._tunnels.pop(machine)[1])
+        local_address = _allocate_loopback_address(machine)
         remote_address = self._target.dial(machine)
         try:
-            self._open[machine] = local_address, self._carried(local_address, remote_address)
-        except NoWay as error:
+            self._tunnels[machine] = local_address, self._start_ssh(local_address, remote_address)
+        except NoRouteError as error:
             self._failed_at, self._failure = self._clock(), str(error)
             raise
         return local_address
 
-    def _carried(self, here: str, there: str) -> subprocess.Popen[bytes]:
+    def _start_ssh(self, local_address: str, remote_address: str) -> subprocess.Popen[bytes]:
         """Start `ssh` and wait until it forwards the machine's ports."""
-        forwards = [f"-L{here}:{port}:{there}:{port}" for port in PORTS]
+        forwards = [f"-L{local_address}:{port}:{remote_address}:{port}" for port in PORTS]
         options = (
             "BatchMode=yes",
             "ControlPath=none",  # a shared connection would keep the ports open after this `ssh` exits
@@ -98,27 +98,27 @@ class Jump:
         ]
         try:
             process = subprocess.Popen(
-                ["sh", "-c", _WITH_US, "sh", *ssh],
+                ["sh", "-c", _EXIT_WITH_PARENT_SCRIPT, "sh", *ssh],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,
                 process_group=0,
             )
         except OSError as error:
-            raise NoWay(f"cannot start ssh for jump host {self._host}: {error.strerror}") from None
+            raise NoRouteError(f"cannot start ssh for jump host {self._host}: {error.strerror}") from None
         ready = False
         try:
-            ready = self._carries(process, here)
+            ready = self._wait_for_tunnel(process, local_address)
         finally:
-            stderr = "" if ready else _end(process)
+            stderr = "" if ready else _kill_ssh(process)
         if not ready:
-            raise NoWay(f"cannot connect through jump host {self._host}: {stderr or 'no response'}")
+            raise NoRouteError(f"cannot connect through jump host {self._host}: {stderr or 'no response'}")
         return process
 
-    def _carries(self, process: subprocess.Popen[bytes], here: str) -> bool:
+    def _wait_for_tunnel(self, process: subprocess.Popen[bytes], local_address: str) -> bool:
         """Return True once the tunnel listens, or False on exit, close or timeout."""
-        deadline = self._clock() + READY_S
-        while not _listens(here):
+        deadline = self._clock() + READY_TIMEOUT_S
+        while not _is_listening(local_address):
             if process.poll() is not None or self._closed.is_set() or self._clock() > deadline:
                 return False
             time.sleep(0.05)
@@ -127,29 +127,29 @@ class Jump:
     def close(self) -> None:
         self._closed.set()  # makes a thread that is waiting for a tunnel release the lock
         with self._lock:
-            for _, process in self._open.values():
-                _end(process)
-            self._open.clear()
+            for _, process in self._tunnels.values():
+                _kill_ssh(process)
+            self._tunnels.clear()
 
 
-def _end(process: subprocess.Popen[bytes]) -> str:
+def _kill_ssh(process: subprocess.Popen[bytes]) -> str:
     """Kill the process and return the last line of its stderr."""
     process.kill()
     stderr = process.communicate()[1].decode(errors="replace").strip().splitlines()
     return stderr[-1] if stderr else ""
 
 
-def _own_address(machine: str) -> str:
+def _allocate_loopback_address(machine: str) -> str:
     """Return a loopback address with free ports, stable per machine if possible."""
     number = int(ipaddress.ip_address(machine))
     for attempt in range(1, 250):
         address = str(_LOOPBACK[(number + attempt * 0x10000) % (_LOOPBACK.num_addresses - 2) + 1])
-        if all(_free(address, port) for port in PORTS):
+        if all(_is_port_free(address, port) for port in PORTS):
             return address
-    raise NoWay("no loopback address has free ports for the SSH tunnel")
+    raise NoRouteError("no loopback address has free ports for the SSH tunnel")
 
 
-def _free(address: str, port: int) -> bool:
+def _is_port_free(address: str, port: int) -> bool:
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -159,7 +159,7 @@ def _free(address: str, port: int) -> bool:
         return True
 
 
-def _listens(address: str) -> bool:
+def _is_listening(address: str) -> bool:
     with socket.socket() as probe:
         probe.settimeout(1.0)
         return probe.connect_ex((address, PORTS[-1])) == 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.live.target import ReachRule, Target
 
 
-class Private:
+class PrivateAccess:
     """Reaches machines at their own addresses."""
 
     def __init__(self, rule: ReachRule, target: Target, cluster: str) -> None:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from meshlab.live.access.endpoint import Endpoint
-from meshlab.live.access.interface import Way
-from meshlab.live.access.jump import Jump
-from meshlab.live.access.private import Private
-from meshlab.live.access.public import Public
+from meshlab.live.access.endpoint import EndpointAccess
+from meshlab.live.access.interface import AccessMethod
+from meshlab.live.access.jump import JumpHostAccess
+from meshlab.live.access.private import PrivateAccess
+from meshlab.live.access.public import PublicAccess
 
-WAYS: dict[str, type[Way]] = {"private": Private, "public": Public, "jump": Jump, "endpoint": Endpoint}
+ACCESS_METHODS: dict[str, type[AccessMethod]] = {
+    "private": PrivateAccess,
+    "public": PublicAccess,
+    "jump": JumpHostAccess,
+    "endpoint": EndpointAccess,
+}

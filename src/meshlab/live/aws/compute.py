@@ -14,9 +14,9 @@ from meshlab.live.aws.objects import (
     InstanceHealth,
     LaunchTemplate,
     ScheduledEvent,
+    build_tag_specifications,
+    parse_tags,
     tag_list,
-    tagged,
-    tags_of,
 )
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.volumes import Volume
@@ -26,7 +26,7 @@ TALOS_OWNER = "540036508848"
 STANDARD_FAMILIES = "acdhimrtz"
 """First letters of the instance types under the standard vCPU quota, except for `OTHER_FAMILIES`."""
 OTHER_FAMILIES = ("dl", "hpc", "inf", "mac", "trn")
-USER_DATA_LIMIT = 16 * 1024
+MAX_USER_DATA_BYTES = 16 * 1024
 ROOT_DEVICE = "/dev/xvda"
 _TAGGED_AT_LAUNCH = ("instance", "volume", "network-interface")
 
@@ -62,7 +62,7 @@ class LaunchSpec:
             "ImageId": self.image,
             "InstanceType": self.instance_type,
             "SecurityGroupIds": list(self.security_groups),
-            "BlockDeviceMappings": _mappings(self.volume, self.volume_device, self.kms_key),
+            "BlockDeviceMappings": _build_device_mappings(self.volume, self.volume_device, self.kms_key),
             "MetadataOptions": {
                 "HttpTokens": "required",
                 "HttpEndpoint": "enabled",
@@ -83,19 +83,21 @@ def launch_tags(tags: Mapping[str, str]) -> list[dict[str, Any]]:
     return [{"ResourceType": kind, "Tags": tag_list(tags)} for kind in _TAGGED_AT_LAUNCH]
 
 
-def _mappings(volume: Volume, device: str = ROOT_DEVICE, kms_key: str | None = None) -> list[dict[str, Any]]:
+def _build_device_mappings(
+    volume: Volume, device: str = ROOT_DEVICE, kms_key: str | None = None
+) -> list[dict[str, Any]]:
     ebs: dict[str, Any] = {
         "VolumeSize": volume.gib,
         "VolumeType": volume.type,
         "Encrypted": True,
         "DeleteOnTermination": True,
-        **{key.capitalize(): value for key, value in volume.bought.items()},
+        **{key.capitalize(): value for key, value in volume.provisioned.items()},
         **({"KmsKeyId": kms_key} if kms_key else {}),
     }
     return [{"DeviceName": device, "Ebs": ebs}]
 
 
-def talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Image:
+def find_talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Image:
     """Return the official Talos AMI for an exact version and architecture in the session's region.
 
     Raises
@@ -119,7 +121,7 @@ def talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Image:
     return Image(rows[0]["ImageId"], rows[0]["Name"], rows[0]["Architecture"], rows[0]["OwnerId"])
 
 
-def zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
+def list_zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
     """Return the sorted names of the zones that offer an instance type."""
     rows = aws.rows(
         "ec2",
@@ -131,7 +133,7 @@ def zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
     return tuple(sorted(row["Location"] for row in rows))
 
 
-def quota(aws: AwsSession, service: str, code: str) -> float:
+def get_quota(aws: AwsSession, service: str, code: str) -> float:
     """Return the account's applied value of a quota, by its Service Quotas codes."""
     response = aws.call("service-quotas", "get_service_quota", ServiceCode=service, QuotaCode=code)
     return float(response["Quota"]["Value"])
@@ -142,9 +144,9 @@ def is_standard(instance_type: str) -> bool:
     return instance_type[:1] in STANDARD_FAMILIES and not instance_type.startswith(OTHER_FAMILIES)
 
 
-def architecture(aws: AwsSession, instance_type: str) -> str:
+def get_architecture(aws: AwsSession, instance_type: str) -> str:
     """The architecture of an instance type as Talos names it: ``amd64`` or ``arm64``."""
-    supported = _instance_types(aws, [instance_type])[instance_type]["ProcessorInfo"][
+    supported = _describe_instance_types(aws, [instance_type])[instance_type]["ProcessorInfo"][
         "SupportedArchitectures"
     ]
     return "arm64" if "arm64" in supported else "amd64"
@@ -152,24 +154,26 @@ def architecture(aws: AwsSession, instance_type: str) -> str:
 
 def nvme_instance_store(aws: AwsSession, instance_type: str) -> list[int]:
     """Return the size in bytes of each NVMe instance store volume of an instance type."""
-    info = _instance_types(aws, [instance_type])[instance_type].get("InstanceStorageInfo", {})
+    info = _describe_instance_types(aws, [instance_type])[instance_type].get("InstanceStorageInfo", {})
     if info.get("NvmeSupport") == "unsupported":
         return []
     return [disk["SizeInGB"] * 10**9 for disk in info.get("Disks", ()) for _ in range(disk["Count"])]
 
 
-def vcpus_in_use(aws: AwsSession, *, but: tuple[str, str]) -> float:
+def count_vcpus_in_use(aws: AwsSession, *, exclude_tag: tuple[str, str]) -> float:
     """Count the vCPUs under the standard On-Demand quota, except on instances with `exclude_tag`."""
     states = [{"Name": "instance-state-name", "Values": ["pending", "running"]}]
     instances = [
-        item for item in _instances(aws, Filters=states) if item.on_demand and item.tags.get(but[0]) != but[1]
+        item
+        for item in _describe_instances(aws, Filters=states)
+        if item.on_demand and item.tags.get(exclude_tag[0]) != exclude_tag[1]
     ]
     types = [item.type for item in instances if is_standard(item.type)]
-    type_info = _instance_types(aws, sorted(set(types))) if types else {}
+    type_info = _describe_instance_types(aws, sorted(set(types))) if types else {}
     return float(sum(type_info[kind]["VCpuInfo"]["DefaultVCpus"] for kind in types))
 
 
-def _instance_types(aws: AwsSession, types: list[str]) -> dict[str, dict[str, Any]]:
+def _describe_instance_types(aws: AwsSession, types: list[str]) -> dict[str, dict[str, Any]]:
     rows = aws.rows("ec2", "describe_instance_types", "InstanceTypes", InstanceTypes=types)
     return {row["InstanceType"]: row for row in rows}
 
@@ -184,12 +188,12 @@ def create_launch_template(
         LaunchTemplateName=name,
         LaunchTemplateData=spec.data(),
         ClientToken=token,
-        TagSpecifications=tagged("launch-template", tags),
+        TagSpecifications=build_tag_specifications("launch-template", tags),
     )["LaunchTemplate"]
-    return launch_template_of(row)
+    return parse_launch_template(row)
 
 
-def template_data(aws: AwsSession, template: str) -> dict[str, Any]:
+def get_template_data(aws: AwsSession, template: str) -> dict[str, Any]:
     """Return the ``LaunchTemplateData`` of a template's default version."""
     rows = aws.rows(
         "ec2",
@@ -253,12 +257,12 @@ def run_instance(
         raise ValueError("launching an EC2 instance needs either a launch template or a launch spec")
     params: dict[str, Any] = dict(spec.data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
     if volume is not None:
-        params["BlockDeviceMappings"] = _mappings(volume, kms_key=kms_key)
+        params["BlockDeviceMappings"] = _build_device_mappings(volume, kms_key=kms_key)
     if user_data is not None:
         raw = user_data.reveal() if isinstance(user_data, Secret) else user_data
-        if len(raw) > USER_DATA_LIMIT:
+        if len(raw) > MAX_USER_DATA_BYTES:
             raise ValueError(
-                f"user data is {len(raw)} bytes, over EC2's limit of {USER_DATA_LIMIT}: generate the config without"
+                f"user data is {len(raw)} bytes, over EC2's limit of {MAX_USER_DATA_BYTES}: generate the config without"
                 " docs"
             )
         params["UserData"] = raw
@@ -273,24 +277,24 @@ def run_instance(
         TagSpecifications=launch_tags(tags),
         **params,
     )
-    return instance_of(response["Instances"][0])
+    return parse_instance(response["Instances"][0])
 
 
-def instance(aws: AwsSession, instance_id: str) -> Instance:
+def get_instance(aws: AwsSession, instance_id: str) -> Instance:
     """Return an instance, or raise NOT_FOUND."""
-    instances = _instances(aws, InstanceIds=[instance_id])
+    instances = _describe_instances(aws, InstanceIds=[instance_id])
     if not instances:
         raise AwsError(ErrorKind.NOT_FOUND, "InvalidInstanceID.NotFound", f"instance {instance_id} not found")
     return instances[0]
 
 
-def _instances(aws: AwsSession, **params: Any) -> list[Instance]:
+def _describe_instances(aws: AwsSession, **params: Any) -> list[Instance]:
     reservations = aws.rows("ec2", "describe_instances", "Reservations", **params)
-    instances = [instance_of(row) for reservation in reservations for row in reservation["Instances"]]
+    instances = [parse_instance(row) for reservation in reservations for row in reservation["Instances"]]
     return sorted(instances, key=lambda item: item.id)
 
 
-def health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:
+def get_instance_health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:
     """Return the status checks and scheduled events of instances, in the order of `ids`."""
     rows = aws.rows(
         "ec2",
@@ -299,11 +303,11 @@ def health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:
         InstanceIds=list(ids),
         IncludeAllInstances=True,
     )
-    health_by_id = {row["InstanceId"]: _health_of(row) for row in rows}
+    health_by_id = {row["InstanceId"]: _parse_health(row) for row in rows}
     return [health_by_id[instance_id] for instance_id in ids if instance_id in health_by_id]
 
 
-def _health_of(row: Mapping[str, Any]) -> InstanceHealth:
+def _parse_health(row: Mapping[str, Any]) -> InstanceHealth:
     events = tuple(
         ScheduledEvent(e["Code"], e.get("Description", ""), e.get("NotBefore"), e.get("NotAfter"))
         for e in row.get("Events", [])
@@ -356,7 +360,7 @@ def reboot(aws: AwsSession, instance_id: str) -> None:
     aws.call("ec2", "reboot_instances", InstanceIds=[instance_id])
 
 
-def console(aws: AwsSession, instance_id: str) -> str:
+def get_console_output(aws: AwsSession, instance_id: str) -> str:
     """Return up to the last 64 KiB of an instance's serial console output.
 
     Without ``Latest``, AWS returns output buffered at the last start, minutes late. The option requires a Nitro
@@ -366,21 +370,21 @@ def console(aws: AwsSession, instance_id: str) -> str:
     return str(response.get("Output", ""))
 
 
-def user_data(aws: AwsSession, instance_id: str) -> Secret[bytes]:
+def get_user_data(aws: AwsSession, instance_id: str) -> Secret[bytes]:
     """Return an instance's decoded user data."""
     response = aws.call("ec2", "describe_instance_attribute", InstanceId=instance_id, Attribute="userData")
     raw = response.get("UserData", {}).get("Value") or ""
     return Secret(base64.b64decode(raw), name=f"user data of {instance_id}")
 
 
-def launch_template_of(row: Mapping[str, Any]) -> LaunchTemplate:
+def parse_launch_template(row: Mapping[str, Any]) -> LaunchTemplate:
     """Convert an item of DescribeLaunchTemplates."""
     return LaunchTemplate(
-        row["LaunchTemplateId"], row["LaunchTemplateName"], int(row["DefaultVersionNumber"]), tags_of(row)
+        row["LaunchTemplateId"], row["LaunchTemplateName"], int(row["DefaultVersionNumber"]), parse_tags(row)
     )
 
 
-def instance_of(row: Mapping[str, Any]) -> Instance:
+def parse_instance(row: Mapping[str, Any]) -> Instance:
     """Convert an item of DescribeInstances."""
     reason = row.get("StateReason", {})
     text = ": ".join(part for part in (reason.get("Code", ""), reason.get("Message", "")) if part)
@@ -396,5 +400,5 @@ def instance_of(row: Mapping[str, Any]) -> Instance:
         token=row.get("ClientToken", "") or "",
         state_reason=text or row.get("StateTransitionReason", "") or "",
         on_demand=not row.get("InstanceLifecycle"),
-        tags=tags_of(row),
+        tags=parse_tags(row),
     )

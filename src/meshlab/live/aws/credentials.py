@@ -16,7 +16,7 @@ KEY_FILE = "aws-access-key"
 
 
 @dataclass(frozen=True)
-class Credentials:
+class AwsCredentials:
     """An explicit access key, used instead of boto3's default credential chain."""
 
     access_key: str
@@ -29,7 +29,7 @@ class Credentials:
         private_file.write(folder / KEY_FILE, json.dumps(pair))
 
     @classmethod
-    def of(cls, target: Target) -> Credentials | None:
+    def load(cls, target: Target) -> AwsCredentials | None:
         """Read an emulated target's key. Return None if the file is missing, or raise `LiveError` if it is invalid."""
         path = target.directory / KEY_FILE
         try:
@@ -41,5 +41,5 @@ class Credentials:
             raise LiveError(f"cannot read the AWS emulator's access key from {path}: {error}") from None
 
 
-NOBODY = Credentials("meshlab-embedded", Secret("not-a-secret", name="AWS secret key"))
+DUMMY_CREDENTIALS = AwsCredentials("meshlab-embedded", Secret("not-a-secret", name="AWS secret key"))
 """Placeholder keys for an endpoint that does not authenticate requests."""

@@ -69,10 +69,10 @@ class AwsError(LiveError):
         super().__init__(f"{place}{code}: {message}{trailer} [{kind}]")
 
     def __reduce__(self) -> tuple[object, ...]:
-        return (_rebuilt, (self.kind, self.code, self.message, self.request_id, self.operation))
+        return (_unpickle_error, (self.kind, self.code, self.message, self.request_id, self.operation))
 
 
-def _rebuilt(kind: ErrorKind, code: str, message: str, request_id: str, operation: str) -> AwsError:
+def _unpickle_error(kind: ErrorKind, code: str, message: str, request_id: str, operation: str) -> AwsError:
     return AwsError(kind, code, message, request_id=request_id, operation=operation)
 
 

@@ -9,11 +9,11 @@ from datetime import datetime
 from typing import Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
-from meshlab.live.aws.objects import Key, tag_list, tags_of
+from meshlab.live.aws.objects import KmsKey, parse_tags, tag_list
 from meshlab.live.aws.session import AwsSession
 
-POLICY = "vault-unseal"
-TRUST = {
+UNSEAL_POLICY_NAME = "vault-unseal"
+EC2_TRUST_POLICY = {
     "Version": "2012-10-17",
     "Statement": [
         {"Effect": "Allow", "Principal": {"Service": "ec2.amazonaws.com"}, "Action": "sts:AssumeRole"}
@@ -35,7 +35,7 @@ def unseal_policy(key_arn: str) -> dict[str, Any]:
     }
 
 
-def create_key(aws: AwsSession, description: str, tags: Mapping[str, str]) -> Key:
+def create_key(aws: AwsSession, description: str, tags: Mapping[str, str]) -> KmsKey:
     """Create a KMS key. Not idempotent: after a lost response, use :func:`find_keys_by_tags`.
 
     Deleting a key takes 7 to 30 days.
@@ -44,7 +44,7 @@ def create_key(aws: AwsSession, description: str, tags: Mapping[str, str]) -> Ke
     response = aws.call(
         "kms", "create_key", Description=description, KeyUsage="ENCRYPT_DECRYPT", Tags=kms_tags
     )
-    return Key(*(response["KeyMetadata"][name] for name in ("KeyId", "Arn", "KeyState")))
+    return KmsKey(*(response["KeyMetadata"][name] for name in ("KeyId", "Arn", "KeyState")))
 
 
 def enable_rotation(aws: AwsSession, key: str) -> None:
@@ -52,11 +52,11 @@ def enable_rotation(aws: AwsSession, key: str) -> None:
     aws.call("kms", "enable_key_rotation", KeyId=key)
 
 
-def revive(aws: AwsSession, found: Key) -> None:
+def restore_key(aws: AwsSession, kms_key: KmsKey) -> None:
     """Enable a key that is disabled or pending deletion."""
-    if found.state == "PendingDeletion":
-        aws.call("kms", "cancel_key_deletion", KeyId=found.id)
-    aws.call("kms", "enable_key", KeyId=found.id)
+    if kms_key.state == "PendingDeletion":
+        aws.call("kms", "cancel_key_deletion", KeyId=kms_key.id)
+    aws.call("kms", "enable_key", KeyId=kms_key.id)
 
 
 def create_alias(aws: AwsSession, alias: str, key: str) -> None:
@@ -64,7 +64,7 @@ def create_alias(aws: AwsSession, alias: str, key: str) -> None:
     aws.call("kms", "create_alias", AliasName=alias, TargetKeyId=key)
 
 
-def key(aws: AwsSession, name: str) -> Key | None:
+def find_key(aws: AwsSession, name: str) -> KmsKey | None:
     """Return a key by ID, ARN or alias, or None. A lookup by alias omits the key's other aliases."""
     try:
         row = aws.call("kms", "describe_key", KeyId=name)["KeyMetadata"]
@@ -73,12 +73,12 @@ def key(aws: AwsSession, name: str) -> Key | None:
             return None
         raise
     if name.startswith("alias/"):
-        return Key(row["KeyId"], row["Arn"], row["KeyState"], (name,))
+        return KmsKey(row["KeyId"], row["Arn"], row["KeyState"], (name,))
     aliases = aws.rows("kms", "list_aliases", "Aliases", KeyId=row["KeyId"])
-    return Key(row["KeyId"], row["Arn"], row["KeyState"], tuple(sorted(a["AliasName"] for a in aliases)))
+    return KmsKey(row["KeyId"], row["Arn"], row["KeyState"], tuple(sorted(a["AliasName"] for a in aliases)))
 
 
-def keys_tagged(aws: AwsSession, tags: Mapping[str, str]) -> list[Key]:
+def find_keys_by_tags(aws: AwsSession, tags: Mapping[str, str]) -> list[KmsKey]:
     """Return the keys that have all of `tags`, including keys pending deletion.
 
     Keys whose policy hides their tags were not created by meshlab and are skipped. The AWS-managed key for
@@ -88,7 +88,7 @@ def keys_tagged(aws: AwsSession, tags: Mapping[str, str]) -> list[Key]:
     for row in aws.rows("kms", "list_keys", "Keys"):
         actual_tags = key_tags(aws, row["KeyId"])
         if all(actual_tags.get(name) == value for name, value in tags.items()):
-            kms_key = key(aws, row["KeyId"])
+            kms_key = find_key(aws, row["KeyId"])
             if kms_key is not None:
                 matches.append(kms_key)
     return matches
@@ -126,7 +126,7 @@ def create_role(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
         "iam",
         "create_role",
         RoleName=name,
-        AssumeRolePolicyDocument=json.dumps(TRUST),
+        AssumeRolePolicyDocument=json.dumps(EC2_TRUST_POLICY),
         Tags=tag_list(tags),
     )
     return str(response["Role"]["Arn"])
@@ -135,7 +135,7 @@ def create_role(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
 def allow_unseal(aws: AwsSession, role: str, key_arn: str) -> None:
     """Allow a role to use a key for Vault auto-unseal. Idempotent."""
     document = json.dumps(unseal_policy(key_arn))
-    aws.call("iam", "put_role_policy", RoleName=role, PolicyName=POLICY, PolicyDocument=document)
+    aws.call("iam", "put_role_policy", RoleName=role, PolicyName=UNSEAL_POLICY_NAME, PolicyDocument=document)
 
 
 def create_instance_profile(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
@@ -151,7 +151,7 @@ def put_role_in_profile(aws: AwsSession, profile: str, role: str) -> None:
 
 
 @dataclass(frozen=True)
-class Access:
+class InstanceRoleAccess:
     """The instance profile association and IMDS hop limit, which determine whether pods can use a role."""
 
     association: str
@@ -159,7 +159,7 @@ class Access:
     hops: int
 
 
-def access(aws: AwsSession, instance_id: str) -> Access:
+def get_role_access(aws: AwsSession, instance_id: str) -> InstanceRoleAccess:
     """Return an instance's role access. The association and profile are empty if it has no profile."""
     filters = [{"Name": "instance-id", "Values": [instance_id]}]
     rows = aws.rows(
@@ -169,25 +169,25 @@ def access(aws: AwsSession, instance_id: str) -> Access:
     reservations = aws.rows("ec2", "describe_instances", "Reservations", InstanceIds=[instance_id])
     hops = int(reservations[0]["Instances"][0]["MetadataOptions"]["HttpPutResponseHopLimit"])
     if association is None:
-        return Access("", "", hops)
-    return Access(
+        return InstanceRoleAccess("", "", hops)
+    return InstanceRoleAccess(
         association["AssociationId"], association["IamInstanceProfile"]["Arn"].rpartition("/")[2], hops
     )
 
 
-def give_profile(aws: AwsSession, instance_id: str, profile: str) -> None:
+def associate_profile(aws: AwsSession, instance_id: str, profile: str) -> None:
     """Associate a profile with a running instance that has none."""
     aws.call(
         "ec2", "associate_iam_instance_profile", InstanceId=instance_id, IamInstanceProfile={"Name": profile}
     )
 
 
-def take_profile(aws: AwsSession, association: str) -> None:
+def disassociate_profile(aws: AwsSession, association: str) -> None:
     """Remove an instance profile association."""
     aws.call("ec2", "disassociate_iam_instance_profile", AssociationId=association)
 
 
-def set_hops(aws: AwsSession, instance_id: str, hops: int) -> None:
+def set_hop_limit(aws: AwsSession, instance_id: str, hops: int) -> None:
     """Set the IMDS hop limit, still requiring IMDSv2 tokens. Pods need a limit of 2."""
     options = {"HttpTokens": "required", "HttpEndpoint": "enabled", "HttpPutResponseHopLimit": hops}
     aws.call("ec2", "modify_instance_metadata_options", InstanceId=instance_id, **options)
@@ -213,7 +213,7 @@ def role_and_profile(aws: AwsSession, name: str) -> list[IamEntity]:
     ):
         if reply := _read(aws, operation, **{f"{field}Name": name}):
             row = reply[field]
-            entities.append(IamEntity(kind, name, row[f"{field}Id"], row["CreateDate"], tags_of(row)))
+            entities.append(IamEntity(kind, name, row[f"{field}Id"], row["CreateDate"], parse_tags(row)))
     return entities
 
 
@@ -228,16 +228,16 @@ def roles_in_profile(aws: AwsSession, name: str) -> tuple[str, ...] | None:
     return None if response is None else tuple(r["RoleName"] for r in response["InstanceProfile"]["Roles"])
 
 
-def _read(aws: AwsSession, operation: str, **named: str) -> dict[str, Any] | None:
+def _read(aws: AwsSession, operation: str, **params: str) -> dict[str, Any] | None:
     try:
-        return aws.call("iam", operation, **named)
+        return aws.call("iam", operation, **params)
     except AwsError as error:
         if error.kind is ErrorKind.NOT_FOUND:
             return None
         raise
 
 
-def take_role_from_profile(aws: AwsSession, profile: str, role: str) -> None:
+def remove_role_from_profile(aws: AwsSession, profile: str, role: str) -> None:
     """Remove a role from an instance profile."""
     aws.call("iam", "remove_role_from_instance_profile", InstanceProfileName=profile, RoleName=role)
 
@@ -250,7 +250,7 @@ def delete_instance_profile(aws: AwsSession, name: str) -> None:
 def delete_role(aws: AwsSession, name: str) -> None:
     """Delete a role and its unseal policy. Fails with DEPENDENCY if a profile contains the role."""
     try:
-        aws.call("iam", "delete_role_policy", RoleName=name, PolicyName=POLICY)
+        aws.call("iam", "delete_role_policy", RoleName=name, PolicyName=UNSEAL_POLICY_NAME)
     except AwsError as error:
         if error.kind is not ErrorKind.NOT_FOUND:  # the role may exist without the policy
             raise

@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.live.aws.session import AwsSession
 
 TTL_S = 60
-_OF_EVERY_ZONE = ("NS", "SOA")
+_DEFAULT_RECORD_TYPES = ("NS", "SOA")
 
 
 @dataclass(frozen=True)
@@ -22,7 +22,7 @@ class PrivateZone:
 
 
 @dataclass(frozen=True)
-class Record:
+class DnsRecord:
     """A record set. An alias record has no values and no TTL."""
 
     name: str
@@ -31,10 +31,10 @@ class Record:
     values: tuple[str, ...]
 
 
-def private_zones(aws: AwsSession) -> list[PrivateZone]:
+def list_private_zones(aws: AwsSession) -> list[PrivateZone]:
     """Return the account's private zones in all regions, sorted by ID."""
     rows = aws.rows("route53", "list_hosted_zones", "HostedZones")
-    zones = (_zone_of(row) for row in rows if row.get("Config", {}).get("PrivateZone"))
+    zones = (_parse_zone(row) for row in rows if row.get("Config", {}).get("PrivateZone"))
     return sorted(zones, key=lambda zone: zone.id)
 
 
@@ -48,10 +48,10 @@ def create_zone(aws: AwsSession, name: str, vpc: str, comment: str, *, token: st
         CallerReference=token,
         HostedZoneConfig={"Comment": comment, "PrivateZone": True},
     )
-    return _zone_of(response["HostedZone"])
+    return _parse_zone(response["HostedZone"])
 
 
-def networks_of(aws: AwsSession, zone: str) -> tuple[str, ...]:
+def list_zone_vpcs(aws: AwsSession, zone: str) -> tuple[str, ...]:
     """Return the IDs of the VPCs associated with a zone."""
     return tuple(row["VPCId"] for row in aws.call("route53", "get_hosted_zone", Id=zone).get("VPCs", []))
 
@@ -62,27 +62,27 @@ def associate_zone(aws: AwsSession, zone: str, vpc: str) -> None:
     aws.call("route53", "associate_vpc_with_hosted_zone", HostedZoneId=zone, VPC=vpc_reference)
 
 
-def records(aws: AwsSession, zone: str) -> list[Record]:
+def list_records(aws: AwsSession, zone: str) -> list[DnsRecord]:
     """Return a zone's first 300 record sets, apex first, without NS and SOA."""
     rows = aws.call("route53", "list_resource_record_sets", HostedZoneId=zone)["ResourceRecordSets"]
     return [
-        Record(
+        DnsRecord(
             row["Name"].rstrip("."),
             row["Type"],
             int(row.get("TTL", 0)),
             tuple(entry["Value"] for entry in row.get("ResourceRecords", [])),
         )
         for row in rows
-        if row["Type"] not in _OF_EVERY_ZONE
+        if row["Type"] not in _DEFAULT_RECORD_TYPES
     ]
 
 
-def point(aws: AwsSession, zone: PrivateZone, addresses: Sequence[str]) -> None:
+def set_apex_addresses(aws: AwsSession, zone: PrivateZone, addresses: Sequence[str]) -> None:
     """Set the A record at the zone's apex to exactly these addresses. Idempotent."""
-    _change(aws, zone.id, "UPSERT", Record(zone.name, "A", TTL_S, tuple(addresses)))
+    _change(aws, zone.id, "UPSERT", DnsRecord(zone.name, "A", TTL_S, tuple(addresses)))
 
 
-def delete_record(aws: AwsSession, zone: str, record: Record) -> None:
+def delete_record(aws: AwsSession, zone: str, record: DnsRecord) -> None:
     """Delete a record set, which must match the existing one exactly."""
     _change(aws, zone, "DELETE", record)
 
@@ -92,7 +92,7 @@ def delete_zone(aws: AwsSession, zone: str) -> None:
     aws.call("route53", "delete_hosted_zone", Id=zone)
 
 
-def _change(aws: AwsSession, zone: str, action: str, record: Record) -> None:
+def _change(aws: AwsSession, zone: str, action: str, record: DnsRecord) -> None:
     record_set = {
         "Name": record.name,
         "Type": record.type,
@@ -103,6 +103,6 @@ def _change(aws: AwsSession, zone: str, action: str, record: Record) -> None:
     aws.call("route53", "change_resource_record_sets", HostedZoneId=zone, ChangeBatch=batch)
 
 
-def _zone_of(row: Mapping[str, Any]) -> PrivateZone:
+def _parse_zone(row: Mapping[str, Any]) -> PrivateZone:
     comment = row.get("Config", {}).get("Comment") or ""
     return PrivateZone(row["Id"].rpartition("/")[2], row["Name"].rstrip("."), comment)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.live.aws.objects import (
-    Address,
+    ElasticIp,
     Gateway,
     GroupRule,
     RouteTable,
@@ -19,13 +19,13 @@ from meshlab.live.aws.objects import (
     Subnet,
     Vpc,
     Zone,
-    tagged,
-    tags_of,
+    build_tag_specifications,
+    parse_tags,
 )
 from meshlab.live.aws.session import AwsSession
 
 
-def zones(aws: AwsSession) -> list[Zone]:
+def list_zones(aws: AwsSession) -> list[Zone]:
     """Return the available zones, sorted by name."""
     filters = [{"Name": "state", "Values": ["available"]}]
     rows = aws.rows("ec2", "describe_availability_zones", "AvailabilityZones", Filters=filters)
@@ -34,8 +34,10 @@ def zones(aws: AwsSession) -> list[Zone]:
 
 def create_vpc(aws: AwsSession, cidr: str, tags: Mapping[str, str]) -> Vpc:
     """Create a VPC. Not idempotent: after a lost response, find it by its tags."""
-    row = aws.call("ec2", "create_vpc", CidrBlock=cidr, TagSpecifications=tagged("vpc", tags))["Vpc"]
-    return vpc_of(row)
+    row = aws.call(
+        "ec2", "create_vpc", CidrBlock=cidr, TagSpecifications=build_tag_specifications("vpc", tags)
+    )["Vpc"]
+    return parse_vpc(row)
 
 
 def enable_vpc_dns(aws: AwsSession, vpc: str) -> None:
@@ -52,9 +54,9 @@ def create_subnet(aws: AwsSession, vpc: str, zone: str, cidr: str, tags: Mapping
         VpcId=vpc,
         AvailabilityZone=zone,
         CidrBlock=cidr,
-        TagSpecifications=tagged("subnet", tags),
+        TagSpecifications=build_tag_specifications("subnet", tags),
     )["Subnet"]
-    return subnet_of(row)
+    return parse_subnet(row)
 
 
 def set_public_addresses(aws: AwsSession, subnet: str, on: bool) -> None:
@@ -64,8 +66,10 @@ def set_public_addresses(aws: AwsSession, subnet: str, on: bool) -> None:
 
 def create_internet_gateway(aws: AwsSession, tags: Mapping[str, str]) -> Gateway:
     """Create an internet gateway. Not idempotent: after a lost response, find it by its tags."""
-    response = aws.call("ec2", "create_internet_gateway", TagSpecifications=tagged("internet-gateway", tags))
-    return gateway_of(response["InternetGateway"])
+    response = aws.call(
+        "ec2", "create_internet_gateway", TagSpecifications=build_tag_specifications("internet-gateway", tags)
+    )
+    return parse_gateway(response["InternetGateway"])
 
 
 def attach_internet_gateway(aws: AwsSession, gateway: str, vpc: str) -> None:
@@ -80,9 +84,9 @@ def create_route_table(aws: AwsSession, vpc: str, tags: Mapping[str, str], *, to
         "create_route_table",
         VpcId=vpc,
         ClientToken=token,
-        TagSpecifications=tagged("route-table", tags),
+        TagSpecifications=build_tag_specifications("route-table", tags),
     )["RouteTable"]
-    return route_table_of(row)
+    return parse_route_table(row)
 
 
 def create_route(aws: AwsSession, table: str, destination: str, gateway: str) -> None:
@@ -105,39 +109,54 @@ def create_security_group(
         VpcId=vpc,
         GroupName=name,
         Description=description,
-        TagSpecifications=tagged("security-group", tags),
+        TagSpecifications=build_tag_specifications("security-group", tags),
     )
     return str(response["GroupId"])
 
 
-def authorize(aws: AwsSession, group: str, rule: GroupRule) -> None:
+def authorize_ingress(aws: AwsSession, group: str, rule: GroupRule) -> None:
     """Add an ingress rule. Fails with EXISTS for a duplicate."""
     aws.call(
-        "ec2", "authorize_security_group_ingress", GroupId=group, IpPermissions=[_permission(group, rule)]
+        "ec2",
+        "authorize_security_group_ingress",
+        GroupId=group,
+        IpPermissions=[_to_ip_permission(group, rule)],
     )
 
 
-def let_out(aws: AwsSession, group: str, rule: GroupRule) -> None:
+def authorize_egress(aws: AwsSession, group: str, rule: GroupRule) -> None:
     """Add an egress rule. Fails with EXISTS for a duplicate."""
     aws.call(
-        "ec2", "authorize_security_group_egress", GroupId=group, IpPermissions=[_permission(group, rule)]
+        "ec2",
+        "authorize_security_group_egress",
+        GroupId=group,
+        IpPermissions=[_to_ip_permission(group, rule)],
     )
 
 
-def keep_in(aws: AwsSession, group: str, rule: GroupRule) -> None:
+def revoke_egress(aws: AwsSession, group: str, rule: GroupRule) -> None:
     """Remove an egress rule."""
-    aws.call("ec2", "revoke_security_group_egress", GroupId=group, IpPermissions=[_permission(group, rule)])
+    aws.call(
+        "ec2", "revoke_security_group_egress", GroupId=group, IpPermissions=[_to_ip_permission(group, rule)]
+    )
 
 
-def revoke(aws: AwsSession, group: str, rule: GroupRule) -> None:
+def revoke_ingress(aws: AwsSession, group: str, rule: GroupRule) -> None:
     """Remove an ingress rule."""
-    aws.call("ec2", "revoke_security_group_ingress", GroupId=group, IpPermissions=[_permission(group, rule)])
+    aws.call(
+        "ec2", "revoke_security_group_ingress", GroupId=group, IpPermissions=[_to_ip_permission(group, rule)]
+    )
 
 
-def allocate_address(aws: AwsSession, tags: Mapping[str, str]) -> Address:
+def allocate_address(aws: AwsSession, tags: Mapping[str, str]) -> ElasticIp:
     """Allocate an Elastic IP. Not idempotent: after a lost response, find it by its tags."""
-    row = aws.call("ec2", "allocate_address", Domain="vpc", TagSpecifications=tagged("elastic-ip", tags))
-    return address_of(row)
+    row = aws.call(
+        "ec2",
+        "allocate_address",
+        Domain="vpc",
+        TagSpecifications=build_tag_specifications("elastic-ip", tags),
+    )
+    return parse_address(row)
 
 
 def associate_address(aws: AwsSession, address: str, instance: str) -> str:
@@ -191,12 +210,12 @@ def delete_vpc(aws: AwsSession, vpc: str) -> None:
     aws.call("ec2", "delete_vpc", VpcId=vpc)
 
 
-def vpc_of(row: Mapping[str, Any]) -> Vpc:
+def parse_vpc(row: Mapping[str, Any]) -> Vpc:
     """Convert an item of DescribeVpcs."""
-    return Vpc(row["VpcId"], row["CidrBlock"], row.get("State", ""), tags_of(row))
+    return Vpc(row["VpcId"], row["CidrBlock"], row.get("State", ""), parse_tags(row))
 
 
-def subnet_of(row: Mapping[str, Any]) -> Subnet:
+def parse_subnet(row: Mapping[str, Any]) -> Subnet:
     """Convert an item of DescribeSubnets."""
     return Subnet(
         row["SubnetId"],
@@ -204,17 +223,17 @@ def subnet_of(row: Mapping[str, Any]) -> Subnet:
         row["AvailabilityZone"],
         row["CidrBlock"],
         bool(row.get("MapPublicIpOnLaunch")),
-        tags_of(row),
+        parse_tags(row),
     )
 
 
-def gateway_of(row: Mapping[str, Any]) -> Gateway:
+def parse_gateway(row: Mapping[str, Any]) -> Gateway:
     """Convert an item of DescribeInternetGateways."""
     attached = [a["VpcId"] for a in row.get("Attachments", []) if a.get("State") in ("available", "attached")]
-    return Gateway(row["InternetGatewayId"], attached[0] if attached else "", tags_of(row))
+    return Gateway(row["InternetGatewayId"], attached[0] if attached else "", parse_tags(row))
 
 
-def route_table_of(row: Mapping[str, Any]) -> RouteTable:
+def parse_route_table(row: Mapping[str, Any]) -> RouteTable:
     """Convert an item of DescribeRouteTables."""
     routes = tuple(
         sorted((r.get("DestinationCidrBlock", ""), r.get("GatewayId", "")) for r in row.get("Routes", []))
@@ -224,32 +243,32 @@ def route_table_of(row: Mapping[str, Any]) -> RouteTable:
         sorted((a["RouteTableAssociationId"], a["SubnetId"]) for a in associations if "SubnetId" in a)
     )
     main = any(a.get("Main") for a in associations)
-    return RouteTable(row["RouteTableId"], row["VpcId"], routes, pairs, main, tags_of(row))
+    return RouteTable(row["RouteTableId"], row["VpcId"], routes, pairs, main, parse_tags(row))
 
 
-def security_group_of(row: Mapping[str, Any]) -> SecurityGroup:
+def parse_security_group(row: Mapping[str, Any]) -> SecurityGroup:
     """Convert an item of DescribeSecurityGroups."""
     group = row["GroupId"]
-    ingress = tuple(_rule_of(group, p) for p in row.get("IpPermissions", []))
-    egress = tuple(_rule_of(group, p) for p in row.get("IpPermissionsEgress", []))
+    ingress = tuple(_parse_rule(group, p) for p in row.get("IpPermissions", []))
+    egress = tuple(_parse_rule(group, p) for p in row.get("IpPermissionsEgress", []))
     return SecurityGroup(
         group,
         row.get("VpcId", ""),
         row["GroupName"],
         tuple(sorted(ingress, key=_rule_key)),
         tuple(sorted(egress, key=_rule_key)),
-        tags_of(row),
+        parse_tags(row),
     )
 
 
-def address_of(row: Mapping[str, Any]) -> Address:
+def parse_address(row: Mapping[str, Any]) -> ElasticIp:
     """Convert an item of DescribeAddresses."""
-    return Address(
+    return ElasticIp(
         row["AllocationId"],
         row.get("PublicIp", ""),
         row.get("AssociationId", "") or "",
         row.get("InstanceId", "") or "",
-        tags_of(row),
+        parse_tags(row),
     )
 
 
@@ -257,7 +276,7 @@ def _rule_key(rule: GroupRule) -> tuple[str, int, int, tuple[str, ...]]:
     return (rule.protocol, rule.first_port, rule.last_port, rule.peers)
 
 
-def _rule_of(group: str, permission: Mapping[str, Any]) -> GroupRule:
+def _parse_rule(group: str, permission: Mapping[str, Any]) -> GroupRule:
     peers = [r["CidrIp"] for r in permission.get("IpRanges", [])]
     peers += [r["PrefixListId"] for r in permission.get("PrefixListIds", [])]
     peers += [r["CidrIpv6"] for r in permission.get("Ipv6Ranges", [])]
@@ -272,13 +291,13 @@ def _rule_of(group: str, permission: Mapping[str, Any]) -> GroupRule:
     )
 
 
-def rule_description(why: str) -> str:
+def sanitize_description(text: str) -> str:
     """Restrict a rule description to the characters and length that EC2 accepts."""
-    return re.sub(r"[^a-zA-Z0-9._:/()#,@-]+", " ", why)[:255].strip()
+    return re.sub(r"[^a-zA-Z0-9._:/()#,@-]+", " ", text)[:255].strip()
 
 
-def _permission(group: str, rule: GroupRule) -> dict[str, Any]:
-    description = {"Description": text} if (text := rule_description(rule.why)) else {}
+def _to_ip_permission(group: str, rule: GroupRule) -> dict[str, Any]:
+    description = {"Description": text} if (text := sanitize_description(rule.description)) else {}
     ports = {"FromPort": rule.first_port, "ToPort": rule.last_port} if rule.protocol != "-1" else {}
     permission: dict[str, Any] = {"IpProtocol": rule.protocol, **ports}
     for peer in rule.peers:

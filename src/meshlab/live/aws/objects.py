@@ -81,7 +81,7 @@ class GroupRule:
     first_port: int
     last_port: int
     peers: tuple[str, ...]
-    why: str = field(default="", compare=False)
+    description: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -149,7 +149,7 @@ class InstanceHealth:
 
 
 @dataclass(frozen=True)
-class Address:
+class ElasticIp:
     """An Elastic IP. `association` is empty if it is not in use."""
 
     id: str
@@ -160,7 +160,7 @@ class Address:
 
 
 @dataclass(frozen=True)
-class Key:
+class KmsKey:
     """A KMS key; ``state`` is Enabled, Disabled, PendingDeletion…"""
 
     id: str
@@ -169,7 +169,7 @@ class Key:
     aliases: tuple[str, ...] = ()
 
 
-def tags_of(row: Mapping[str, Any]) -> dict[str, str]:
+def parse_tags(row: Mapping[str, Any]) -> dict[str, str]:
     """Return the tags of an API response item as a dict sorted by key."""
     return {
         tag["Key"]: tag["Value"] for tag in sorted(row.get("Tags") or [], key=lambda tag: str(tag["Key"]))
@@ -181,6 +181,6 @@ def tag_list(tags: Mapping[str, str]) -> list[dict[str, str]]:
     return [{"Key": key, "Value": value} for key, value in sorted(tags.items())]
 
 
-def tagged(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:
+def build_tag_specifications(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:
     """Return the TagSpecifications for one resource type."""
     return [{"ResourceType": kind, "Tags": tag_list(tags)}]

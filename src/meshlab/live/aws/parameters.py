@@ -13,7 +13,7 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.model import LiveError
 
 
-class Foreign(LiveError):
+class ForeignParameterError(LiveError):
     """The parameter has a value that meshlab did not write."""
 
 
@@ -25,15 +25,17 @@ def read(aws: AwsSession, name: str) -> tuple[str, int]:
     ForeignParameterError
         The value was not written by `write`.
     """
-    value, latest = _got(aws, name)
+    value, latest = _get_parameter(aws, name)
     version = latest
     while version:
         expected, _, text = value.partition(" ")
         if not expected.isdecimal():
-            raise Foreign(f"SSM parameter {name} has a value that meshlab did not write: delete it")
+            raise ForeignParameterError(
+                f"SSM parameter {name} has a value that meshlab did not write: delete it"
+            )
         if int(expected) == version:
             return text, latest
-        value, version = _got(aws, f"{name}:{version - 1}") if version > 1 else ("", 0)
+        value, version = _get_parameter(aws, f"{name}:{version - 1}") if version > 1 else ("", 0)
     return "", latest
 
 
@@ -56,7 +58,7 @@ def delete(aws: AwsSession, name: str) -> None:
     aws.call("ssm", "delete_parameter", Name=name)
 
 
-def _got(aws: AwsSession, name: str) -> tuple[str, int]:
+def _get_parameter(aws: AwsSession, name: str) -> tuple[str, int]:
     try:
         parameter = aws.call("ssm", "get_parameter", Name=name)["Parameter"]
     except AwsError as error:

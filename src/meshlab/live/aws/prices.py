@@ -12,8 +12,8 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
 from meshlab.model.topology import Topology
-from meshlab.planning.cost.line import EBS, paid_at, region_of
-from meshlab.planning.tables import Row, priced_in
+from meshlab.planning.cost.line import EBS_TYPES, get_billing_category, get_price_region
+from meshlab.planning.tables import RangeRow, make_price_key
 
 PRICING_REGION = "us-east-1"
 """One of the few regions with a Pricing API endpoint. It serves all regions' prices [AWS Price List Query API]."""
@@ -26,23 +26,23 @@ class NoPrice(LiveError):
 def pricing_session(target: Target) -> AwsSession | None:
     """Return a session for the Pricing API, or None if the target has no real AWS account."""
     has_aws = "aws" in target.clients.systems if target.clients is not None else target.real
-    return AwsSession.to(replace(target, region=PRICING_REGION), attempts=2) if has_aws else None
+    return AwsSession.for_target(replace(target, region=PRICING_REGION), attempts=2) if has_aws else None
 
 
-def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Row], tuple[str, ...]]:
+def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, RangeRow], tuple[str, ...]]:
     """Return the prices of a design's instance and volume types by region, and notes on those that AWS lacks."""
-    machines = [m for m in topology.machines if paid_at(m, topology) == "aws"]
+    machines = [m for m in topology.machines if get_billing_category(m, topology) == "aws"]
     items = {
-        (region_of(m, topology), item)
+        (get_price_region(m, topology), item)
         for m in machines
-        for item in (m.instance_type, *(disk.medium for disk in m.disks if disk.medium in EBS))
+        for item in (m.instance_type, *(disk.medium for disk in m.disks if disk.medium in EBS_TYPES))
     }
     prices = {}
     notes = []
     for region, item in sorted(pair for pair in items if all(pair)):
-        kinds, volumes = ([], [item]) if item in EBS else ([item], [])
+        kinds, volumes = ([], [item]) if item in EBS_TYPES else ([item], [])
         try:
-            prices[priced_in(item, region)] = live_prices(session, region, kinds, volumes)[item]
+            prices[make_price_key(item, region)] = live_prices(session, region, kinds, volumes)[item]
         except NoPrice:
             notes.append(f"the AWS Pricing API has no single price for {item} in {region}")
     return prices, tuple(notes)
@@ -50,7 +50,7 @@ def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Ro
 
 def live_prices(
     session: AwsSession, region: str, instance_types: Iterable[str], volumes: Iterable[str] = ("gp3",)
-) -> dict[str, Row]:
+) -> dict[str, RangeRow]:
     """Fetch On-Demand (Linux, shared tenancy) and EBS storage prices, keyed like ``data/prices.csv``.
 
     Parameters
@@ -70,7 +70,7 @@ def live_prices(
         An item does not have exactly one price.
     """
     today = datetime.now(UTC).date().isoformat()
-    prices: dict[str, Row] = {}
+    prices: dict[str, RangeRow] = {}
     for kind in sorted(set(instance_types)):
         filters = {
             "instanceType": kind,
@@ -80,27 +80,33 @@ def live_prices(
             "preInstalledSw": "NA",
             "capacitystatus": "Used",
         }
-        prices[kind] = _one(session, "AmazonEC2", filters, "USD/h", f"AWS Pricing API, {region}, {today} [S]")
+        prices[kind] = _fetch_price(
+            session, "AmazonEC2", filters, "USD/h", f"AWS Pricing API, {region}, {today} [S]"
+        )
     for kind in sorted(set(volumes)):
         storage = {"regionCode": region, "productFamily": "Storage", "volumeApiName": kind}
         source = f"AWS Pricing API, {region}, {today} [S]"
-        prices[kind] = _one(session, "AmazonEC2", storage, "USD/GB-month", source)
+        prices[kind] = _fetch_price(session, "AmazonEC2", storage, "USD/GB-month", source)
     return prices
 
 
-def _one(session: AwsSession, service: str, filters: dict[str, str], unit: str, source: str) -> Row:
+def _fetch_price(
+    session: AwsSession, service: str, filters: dict[str, str], unit: str, source: str
+) -> RangeRow:
     rows = [{"Type": "TERM_MATCH", "Field": name, "Value": value} for name, value in filters.items()]
     listed = session.rows("pricing", "get_products", "PriceList", ServiceCode=service, Filters=rows)
-    prices = {price for text in listed for price in _on_demand(json.loads(str(text))) if price > 0}
+    prices = {
+        price for text in listed for price in _parse_on_demand_prices(json.loads(str(text))) if price > 0
+    }
     if len(prices) != 1:
         query = ", ".join(f"{name} {value}" for name, value in filters.items())
         result = "no price" if not prices else f"{len(prices)} different prices"
         raise NoPrice(f"the AWS Pricing API returned {result} for {query}")
     price = prices.pop()
-    return Row(price, price, price, unit, source)
+    return RangeRow(price, price, price, unit, source)
 
 
-def _on_demand(product: dict[str, Any]) -> list[float]:
+def _parse_on_demand_prices(product: dict[str, Any]) -> list[float]:
     offers = product.get("terms", {}).get("OnDemand", {}).values()
     return [
         float(dimension["pricePerUnit"]["USD"])

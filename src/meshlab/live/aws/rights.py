@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
-from meshlab.live.aws.session import AwsSession, Identity
+from meshlab.live.aws.session import AwsSession, CallerIdentity
 
 
-def principal(aws: AwsSession, identity: Identity) -> str:
+def resolve_principal(aws: AwsSession, identity: CallerIdentity) -> str:
     """Return the caller's user or role ARN. Empty for root and federated users, which IAM cannot simulate.
 
     Raises
@@ -25,7 +25,7 @@ def principal(aws: AwsSession, identity: Identity) -> str:
 
 def simulate(
     aws: AwsSession,
-    who: str,
+    principal_arn: str,
     actions: Sequence[str],
     resources: Sequence[str],
     context: Mapping[str, str],
@@ -49,8 +49,13 @@ def simulate(
     results: dict[str, bool | None] = dict.fromkeys(actions, False)
     for resource in resources:
         if pending := [action for action, allowed in results.items() if not allowed]:
-            decisions = _decisions(
-                aws, pending, unrelated, PolicySourceArn=who, ResourceArns=[resource], ContextEntries=entries
+            decisions = _simulate_batch(
+                aws,
+                pending,
+                unrelated,
+                PolicySourceArn=principal_arn,
+                ResourceArns=[resource],
+                ContextEntries=entries,
             )
             results |= {
                 action: decisions.get(action) for action in pending if decisions.get(action) is not False
@@ -58,7 +63,7 @@ def simulate(
     return results
 
 
-def _decisions(
+def _simulate_batch(
     aws: AwsSession, actions: list[str], unrelated: Collection[str], **params: Any
 ) -> dict[str, bool]:
     try:
@@ -71,8 +76,8 @@ def _decisions(
         # IAM rejects a batch whose actions "require different authorization information".
         if not (half := len(actions) // 2):
             return {}
-        first = _decisions(aws, actions[:half], unrelated, **params)
-        return first | _decisions(aws, actions[half:], unrelated, **params)
+        first = _simulate_batch(aws, actions[:half], unrelated, **params)
+        return first | _simulate_batch(aws, actions[half:], unrelated, **params)
     ignored = {key.lower() for key in unrelated}
     decided = {}
     for row in rows:
@@ -90,6 +95,6 @@ def _decisions(
     return decided
 
 
-def may_not_ask(error: AwsError) -> bool:
+def is_simulation_unavailable(error: AwsError) -> bool:
     """Return whether an error means only that the permissions cannot be simulated."""
     return error.kind in (ErrorKind.DENIED, ErrorKind.NOT_FOUND, ErrorKind.INVALID)

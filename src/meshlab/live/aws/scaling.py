@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from meshlab.live.aws.objects import tag_list, tags_of
+from meshlab.live.aws.objects import parse_tags, tag_list
 from meshlab.live.aws.session import AwsSession
 
 SUSPENDED = (
@@ -66,7 +66,7 @@ def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
             suspended=frozenset(entry["ProcessName"] for entry in row.get("SuspendedProcesses", ())),
             members={entry["InstanceId"]: entry["LifecycleState"] for entry in row.get("Instances", ())},
             deleting=bool(row.get("Status")),
-            tags=tags_of(row),
+            tags=parse_tags(row),
             arn=row["AutoScalingGroupARN"],
             created=row["CreatedTime"],
         )

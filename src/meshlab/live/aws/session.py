@@ -19,17 +19,17 @@ from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
 from meshlab.live import permission
-from meshlab.live.aws.credentials import NOBODY, Credentials
+from meshlab.live.aws.credentials import DUMMY_CREDENTIALS, AwsCredentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
-from meshlab.live.clients import Clients, client_raised, not_bound
+from meshlab.live.clients import Clients, describe_client_error, describe_unbound
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
-from meshlab.once import Once
+from meshlab.once import SingleFlightCache
 
-_READS = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
-_CREATES = ("create_", "run_", "allocate_")
+_READ_PREFIXES = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
+_CREATE_PREFIXES = ("create_", "run_", "allocate_")
 _EC2_ID = re.compile(r"^[a-z]+(-[a-z]+)*-[0-9a-f]{8,17}$")
-_NAMED_BY = {
+_NAME_PARAMETERS = {
     "create_alias": "AliasName",
     "create_role": "RoleName",
     "create_instance_profile": "InstanceProfileName",
@@ -53,7 +53,7 @@ class NotLoopback(LiveError):
 
 
 @dataclass(frozen=True)
-class Identity:
+class CallerIdentity:
     """The account and principal, shown to the user before any resource is created."""
 
     account: str
@@ -62,7 +62,7 @@ class Identity:
 
 
 @dataclass(frozen=True)
-class Exchange:
+class AwsCallRecord:
     """A completed call for the journal, without its parameters. `code` is "ok" or the error code."""
 
     operation: str
@@ -112,13 +112,13 @@ class AwsSession:
         *,
         endpoint_url: str | None = None,
         profile: str | None = None,
-        credentials: Credentials | None = None,
+        credentials: AwsCredentials | None = None,
         bound: Clients | None = None,
         attempts: int = 5,
         settle_s: float = 30.0,
         patience_s: float = 120.0,
         read_timeout_s: float = 60.0,
-        on_call: Callable[[Exchange], None] | None = None,
+        on_call: Callable[[AwsCallRecord], None] | None = None,
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
@@ -143,20 +143,22 @@ class AwsSession:
         self._clients: dict[tuple[str, bool], Any] = {}
         self._lock = threading.RLock()
         self._boto: Any = None
-        self._fresh: dict[str, float] = {}
+        self._created_at: dict[str, float] = {}
         self._random = random.Random()
-        self._reads: Once | None = None
+        self._read_cache: SingleFlightCache | None = None
 
     @classmethod
-    def to(
-        cls, target: Target, on_call: Callable[[Exchange], None] | None = None, *, attempts: int = 5
+    def for_target(
+        cls, target: Target, on_call: Callable[[AwsCallRecord], None] | None = None, *, attempts: int = 5
     ) -> AwsSession:
         """Create a session for a target's real or emulated AWS account."""
         return cls(
             target.region,
             endpoint_url=target.aws_endpoint or None,
             profile=None if target.aws_endpoint else target.aws_profile or None,
-            credentials=Credentials.of(target) if target.aws_endpoint and target.clients is None else None,
+            credentials=AwsCredentials.load(target)
+            if target.aws_endpoint and target.clients is None
+            else None,
             bound=target.clients,
             attempts=attempts,
             settle_s=target.patience.read_lag,
@@ -182,8 +184,8 @@ class AwsSession:
         other = copy(self)
         other.region = region
         other._clients = {}
-        other._fresh = {}
-        other._reads = None
+        other._created_at = {}
+        other._read_cache = None
         return other
 
     def __repr__(self) -> str:
@@ -224,28 +226,30 @@ class AwsSession:
             client = self._boto_session().client(
                 name, region_name=self.region, endpoint_url=self.endpoint_url, config=Config(**common)
             )
-        client.meta.events.register("before-send", lambda **_: permission.insist())
+        client.meta.events.register("before-send", lambda **_: permission.check_allowed())
         return client
 
     def _bound_client(self, session: Any, name: str, config: Any) -> Any:
         """Create a client from the user's session, which supplies credentials, endpoint, proxy, CA and hooks."""
         if session is None:
-            raise AwsError(ErrorKind.DENIED, "NotBound", not_bound("aws"))
+            raise AwsError(ErrorKind.DENIED, "NotBound", describe_unbound("aws"))
         endpoint = {"endpoint_url": self.endpoint_url} if self.endpoint_url else {}
         try:
             with _SESSION_LOCKS.setdefault(session, threading.Lock()):
                 return session.client(name, region_name=self.region, config=config, **endpoint)
         except Exception as error:
-            raise AwsError(ErrorKind.DENIED, type(error).__name__, client_raised("aws", error)) from None
+            raise AwsError(
+                ErrorKind.DENIED, type(error).__name__, describe_client_error("aws", error)
+            ) from None
 
     def _boto_session(self) -> Any:
         if self._boto is None:
             import boto3
 
             if self.emulated:
-                credentials = self._credentials or NOBODY
+                credentials = self._credentials or DUMMY_CREDENTIALS
                 self._boto = boto3.Session(
-                    botocore_session=_deaf_session(),
+                    botocore_session=_create_isolated_session(),
                     aws_access_key_id=credentials.access_key,
                     aws_secret_access_key=credentials.secret_key.reveal(),
                     region_name=self.region,
@@ -267,29 +271,29 @@ class AwsSession:
                     raise AwsError(ErrorKind.DENIED, "ProfileNotFound", str(error)) from None
         return self._boto
 
-    def identity(self) -> Identity:
+    def identity(self) -> CallerIdentity:
         """Return the caller's identity from STS."""
         response = self.call("sts", "get_caller_identity")
-        return Identity(response["Account"], response["Arn"], self.emulated)
+        return CallerIdentity(response["Account"], response["Arn"], self.emulated)
 
     @contextmanager
-    def one_look(self) -> Iterator[None]:
+    def cache_reads(self) -> Iterator[None]:
         """Cache read calls within the block, so that each distinct request is sent once."""
-        before, self._reads = self._reads, Once()
+        before, self._read_cache = self._read_cache, SingleFlightCache()
         try:
             yield
         finally:
-            self._reads = before
+            self._read_cache = before
 
-    def look_anew(self) -> None:
+    def clear_read_cache(self) -> None:
         """Discard the responses stored by `cache_reads`."""
-        if self._reads is not None:
-            self._reads = Once()
+        if self._read_cache is not None:
+            self._read_cache = SingleFlightCache()
 
     def expect(self, *names: str) -> None:
         """Mark resources as recently created, so that NotFound errors for them are retried."""
         for name in names:
-            self._fresh[name] = self._clock()
+            self._created_at[name] = self._clock()
 
     def allowed(self, service: str, operation: str, **params: Any) -> bool:
         """Check permission for a call with DryRun, which changes nothing and does not check capacity.
@@ -316,9 +320,9 @@ class AwsSession:
 
     def rows(self, service: str, operation: str, key: str, **params: Any) -> list[dict[str, Any]]:
         """Return the items under `key` from all pages of a listing."""
-        return list(self.each_row(service, operation, key, **params))
+        return list(self.iter_rows(service, operation, key, **params))
 
-    def each_row(self, service: str, operation: str, key: str, **params: Any) -> Iterator[dict[str, Any]]:
+    def iter_rows(self, service: str, operation: str, key: str, **params: Any) -> Iterator[dict[str, Any]]:
         """Yield the items of a listing, fetching pages on demand."""
         token_in, token_out = {
             "resourcegroupstaggingapi": ("PaginationToken", "PaginationToken"),
@@ -348,25 +352,27 @@ class AwsSession:
         ValueError
             The client token is missing. One generated by the SDK would not survive a restart.
         """
-        reads = self._reads
-        if reads is None or not operation.startswith(_READS):
+        reads = self._read_cache
+        if reads is None or not operation.startswith(_READ_PREFIXES):
             return self._call(service, operation, params)
         return deepcopy(
-            reads.asked(repr((service, operation, params)), lambda: self._call(service, operation, params))
+            reads.get_or_compute(
+                repr((service, operation, params)), lambda: self._call(service, operation, params)
+            )
         )
 
     def _call(self, service: str, operation: str, params: dict[str, Any]) -> dict[str, Any]:
-        client = self.client(service, repeat=operation.startswith(_READS) or "ClientToken" in params)
+        client = self.client(service, repeat=operation.startswith(_READ_PREFIXES) or "ClientToken" in params)
         _require_token(client, operation, params)
         began = self._clock()
         backoff_s = 0.1
         while True:
             started = self._clock()
             try:
-                response = self._once(client, f"{service}.{operation}", params)
+                response = self._call_once(client, f"{service}.{operation}", params)
             except AwsError as error:
                 self._report(f"{service}.{operation}", error.request_id, params, error.code, started)
-                timeout_s = self._patience_for(error)
+                timeout_s = self._get_retry_timeout_s(error)
                 if self._clock() - began + backoff_s > timeout_s:
                     raise
                 self._sleep(backoff_s * (0.5 + self._random.random() / 2))
@@ -376,11 +382,11 @@ class AwsSession:
             self._report(f"{service}.{operation}", metadata.get("RequestId", ""), params, "ok", started)
             self.expect(*_new_names(operation, params, response))
             if service != "ec2" and operation.startswith("delete_"):
-                for name in _names(params):
-                    self._fresh.pop(name, None)
+                for name in _iter_resource_names(params):
+                    self._created_at.pop(name, None)
             return dict(response)
 
-    def _patience_for(self, error: AwsError) -> float:
+    def _get_retry_timeout_s(self, error: AwsError) -> float:
         if error.kind is ErrorKind.THROTTLED:
             return self._patience_s
         if error.kind is ErrorKind.LAGGING:
@@ -393,12 +399,12 @@ class AwsSession:
     ) -> None:
         if self._on_call is not None:
             token = params.get("ClientToken")
-            self._on_call(Exchange(operation, request_id, token, code, self._clock() - started))
+            self._on_call(AwsCallRecord(operation, request_id, token, code, self._clock() - started))
 
-    def _once(self, client: Any, operation: str, params: dict[str, Any]) -> dict[str, Any]:
+    def _call_once(self, client: Any, operation: str, params: dict[str, Any]) -> dict[str, Any]:
         from botocore import exceptions
 
-        read = operation.partition(".")[2].startswith(_READS)
+        read = operation.partition(".")[2].startswith(_READ_PREFIXES)
         try:
             response: dict[str, Any] = getattr(client, operation.partition(".")[2])(**params)
             return response
@@ -408,7 +414,7 @@ class AwsSession:
             kind = classify(code, message, int(metadata.get("HTTPStatusCode", 0)))
             # Tag-based policies deny access to a resource that is not yet visible.
             unseen = kind is ErrorKind.NOT_FOUND or code == "UnauthorizedOperation"
-            if unseen and self._names_fresh(operation, params):
+            if unseen and self._references_new_resource(operation, params):
                 kind = ErrorKind.LAGGING
             request_id = str(metadata.get("RequestId", ""))
         except exceptions.ParamValidationError as error:
@@ -431,20 +437,23 @@ class AwsSession:
             message = "details may contain credentials; call the boto3 session directly to see the message"
         raise AwsError(kind, code, message, request_id=request_id, operation=operation) from None
 
-    def _names_fresh(self, operation: str, params: dict[str, Any]) -> bool:
+    def _references_new_resource(self, operation: str, params: dict[str, Any]) -> bool:
         lag = max(self.settle_s, 1.0) * (1 if operation.startswith("ec2.") else _SLOW_LAG)
-        return any(self._fresh.get(name, -math.inf) > self._clock() - lag for name in _names(params))
+        return any(
+            self._created_at.get(name, -math.inf) > self._clock() - lag
+            for name in _iter_resource_names(params)
+        )
 
 
 @cache
-def _models() -> Any:
+def _get_model_loader() -> Any:
     """Return a shared service model loader, because loading dominates the cost of creating a client."""
     from botocore.loaders import Loader
 
     return Loader()
 
 
-def _deaf_session() -> Any:
+def _create_isolated_session() -> Any:
     """Create a botocore session that ignores profiles, config files and credential providers."""
     from botocore.credentials import CredentialResolver
     from botocore.session import Session
@@ -453,7 +462,7 @@ def _deaf_session() -> Any:
     session.set_config_variable("config_file", os.devnull)
     session.set_config_variable("credentials_file", os.devnull)
     session.set_config_variable("ignore_configured_endpoint_urls", True)
-    session.register_component("data_loader", _models())
+    session.register_component("data_loader", _get_model_loader())
     session.register_component("credential_provider", CredentialResolver(providers=[]))
     return session
 
@@ -462,7 +471,7 @@ def _require_token(client: Any, operation: str, params: dict[str, Any]) -> None:
     name = client.meta.method_to_api_mapping.get(operation)
     if name is None:
         raise ValueError(f"{client.meta.service_model.service_name} has no operation {operation}")
-    if operation.startswith(_READS) or "ClientToken" in params or params.get("DryRun"):
+    if operation.startswith(_READ_PREFIXES) or "ClientToken" in params or params.get("DryRun"):
         return
     shape = client.meta.service_model.operation_model(name).input_shape
     token = shape.members.get("ClientToken") if shape is not None else None
@@ -473,28 +482,32 @@ def _require_token(client: Any, operation: str, params: dict[str, Any]) -> None:
         )
 
 
-def _texts(value: Any) -> Iterator[str]:
+def _iter_strings(value: Any) -> Iterator[str]:
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict):
         for inner in value.values():
-            yield from _texts(inner)
+            yield from _iter_strings(inner)
     elif isinstance(value, (list, tuple)):
         for inner in value:
-            yield from _texts(inner)
+            yield from _iter_strings(inner)
 
 
-def _names(params: dict[str, Any]) -> Iterator[str]:
+def _iter_resource_names(params: dict[str, Any]) -> Iterator[str]:
     for key, value in params.items():
-        yield from [f"{key}={value}"] if key in _AMBIGUOUS else _texts(value)
+        yield from [f"{key}={value}"] if key in _AMBIGUOUS else _iter_strings(value)
 
 
-def _new_names(operation: str, params: dict[str, Any], answer: dict[str, Any]) -> list[str]:
+def _new_names(operation: str, params: dict[str, Any], response: dict[str, Any]) -> list[str]:
     """Return the names under which later calls refer to what a successful call created."""
-    if (key := _NAMED_BY.get(operation)) and not params.get("Overwrite"):
-        return list(_names({key: params[key]}))
+    if (key := _NAME_PARAMETERS.get(operation)) and not params.get("Overwrite"):
+        return list(_iter_resource_names({key: params[key]}))
     if operation == "create_key":
-        return [answer["KeyMetadata"]["KeyId"], answer["KeyMetadata"]["Arn"]]
+        return [response["KeyMetadata"]["KeyId"], response["KeyMetadata"]["Arn"]]
     if operation == "create_hosted_zone":
-        return [answer["HostedZone"]["Id"].rpartition("/")[2]]
-    return [text for text in _texts(answer) if _EC2_ID.match(text)] if operation.startswith(_CREATES) else []
+        return [response["HostedZone"]["Id"].rpartition("/")[2]]
+    return (
+        [text for text in _iter_strings(response) if _EC2_ID.match(text)]
+        if operation.startswith(_CREATE_PREFIXES)
+        else []
+    )

@@ -7,20 +7,20 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.live.aws import keys
-from meshlab.live.aws.compute import instance_of, launch_template_of
+from meshlab.live.aws.compute import parse_instance, parse_launch_template
 from meshlab.live.aws.network import (
-    address_of,
-    gateway_of,
-    route_table_of,
-    security_group_of,
-    subnet_of,
-    vpc_of,
+    parse_address,
+    parse_gateway,
+    parse_route_table,
+    parse_security_group,
+    parse_subnet,
+    parse_vpc,
 )
 from meshlab.live.aws.session import AwsSession
 
 
 @dataclass(frozen=True)
-class _Kind:
+class _DescribeCall:
     operation: str
     key: str
     id_key: str
@@ -31,23 +31,25 @@ def _raw(row: Mapping[str, Any]) -> Mapping[str, Any]:
     return row
 
 
-_KINDS = {
-    "vpc": _Kind("describe_vpcs", "Vpcs", "VpcId", vpc_of),
-    "subnet": _Kind("describe_subnets", "Subnets", "SubnetId", subnet_of),
-    "internet-gateway": _Kind(
-        "describe_internet_gateways", "InternetGateways", "InternetGatewayId", gateway_of
+_DESCRIBE_CALLS = {
+    "vpc": _DescribeCall("describe_vpcs", "Vpcs", "VpcId", parse_vpc),
+    "subnet": _DescribeCall("describe_subnets", "Subnets", "SubnetId", parse_subnet),
+    "internet-gateway": _DescribeCall(
+        "describe_internet_gateways", "InternetGateways", "InternetGatewayId", parse_gateway
     ),
-    "route-table": _Kind("describe_route_tables", "RouteTables", "RouteTableId", route_table_of),
-    "security-group": _Kind("describe_security_groups", "SecurityGroups", "GroupId", security_group_of),
-    "launch-template": _Kind(
-        "describe_launch_templates", "LaunchTemplates", "LaunchTemplateId", launch_template_of
+    "route-table": _DescribeCall("describe_route_tables", "RouteTables", "RouteTableId", parse_route_table),
+    "security-group": _DescribeCall(
+        "describe_security_groups", "SecurityGroups", "GroupId", parse_security_group
     ),
-    "elastic-ip": _Kind("describe_addresses", "Addresses", "AllocationId", address_of),
-    "volume": _Kind("describe_volumes", "Volumes", "VolumeId", _raw),
-    "network-interface": _Kind(
+    "launch-template": _DescribeCall(
+        "describe_launch_templates", "LaunchTemplates", "LaunchTemplateId", parse_launch_template
+    ),
+    "elastic-ip": _DescribeCall("describe_addresses", "Addresses", "AllocationId", parse_address),
+    "volume": _DescribeCall("describe_volumes", "Volumes", "VolumeId", _raw),
+    "network-interface": _DescribeCall(
         "describe_network_interfaces", "NetworkInterfaces", "NetworkInterfaceId", _raw
     ),
-    "instance": _Kind("describe_instances", "Reservations", "InstanceId", instance_of),
+    "instance": _DescribeCall("describe_instances", "Reservations", "InstanceId", parse_instance),
 }
 
 
@@ -57,13 +59,13 @@ def find_by_tag(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> list[Any
     Kinds are named as EC2's resource types: vpc, subnet, internet-gateway, route-table, security-group,
     launch-template, elastic-ip, volume, network-interface, instance. Terminated instances are left out.
     """
-    return _described(aws, kind, [{"Name": f"tag:{k}", "Values": [v]} for k, v in sorted(tags.items())])
+    return _describe(aws, kind, [{"Name": f"tag:{k}", "Values": [v]} for k, v in sorted(tags.items())])
 
 
 def find_by(aws: AwsSession, kind: str, **filters: str) -> list[Any]:
     """Return the resources that match EC2 filters, sorted by ID. `vpc_id` stands for the filter ``vpc-id``."""
     chosen = [{"Name": k.replace("_", "-"), "Values": [v]} for k, v in sorted(filters.items())]
-    return _described(aws, kind, chosen)
+    return _describe(aws, kind, chosen)
 
 
 def read(aws: AwsSession, kind: str, object_id: str) -> Any:
@@ -96,11 +98,11 @@ _PREFIXES = {
     "i": ("instance", "instance-id"),
 }
 """The resource kind and filter name for each ID prefix."""
-FILTER_VALUES = 200
+MAX_FILTER_VALUES = 200
 """EC2's limit per request."""
 
 
-def existing(aws: AwsSession, ids: Iterable[str]) -> list[str]:
+def find_existing_ids(aws: AwsSession, ids: Iterable[str]) -> list[str]:
     """Return the IDs that exist, regardless of tags. IDs of unsupported kinds are omitted."""
     ids_by_prefix: dict[str, list[str]] = {}
     for resource_id in sorted(ids):
@@ -108,16 +110,18 @@ def existing(aws: AwsSession, ids: Iterable[str]) -> list[str]:
     existing_ids: list[str] = []
     for prefix, (kind, filter_name) in _PREFIXES.items():
         candidates = ids_by_prefix.get(prefix, [])
-        for start in range(0, len(candidates), FILTER_VALUES):
-            filters = [{"Name": filter_name, "Values": candidates[start : start + FILTER_VALUES]}]
-            existing_ids += [resource.id for resource in _described(aws, kind, filters)]
+        for start in range(0, len(candidates), MAX_FILTER_VALUES):
+            filters = [{"Name": filter_name, "Values": candidates[start : start + MAX_FILTER_VALUES]}]
+            existing_ids += [resource.id for resource in _describe(aws, kind, filters)]
     return existing_ids
 
 
-def _described(aws: AwsSession, kind: str, filters: list[dict[str, Any]]) -> list[Any]:
-    if kind not in _KINDS:
-        raise ValueError(f"unknown kind {kind!r} of AWS resource; one of {', '.join(sorted(_KINDS))}")
-    call = _KINDS[kind]
+def _describe(aws: AwsSession, kind: str, filters: list[dict[str, Any]]) -> list[Any]:
+    if kind not in _DESCRIBE_CALLS:
+        raise ValueError(
+            f"unknown kind {kind!r} of AWS resource; one of {', '.join(sorted(_DESCRIBE_CALLS))}"
+        )
+    call = _DESCRIBE_CALLS[kind]
     rows = aws.rows("ec2", call.operation, call.key, **({"Filters": filters} if filters else {}))
     if kind == "instance":
         rows = [row for reservation in rows for row in reservation["Instances"]]
@@ -142,11 +146,11 @@ class Leftovers:
 
 
 def _ids(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> set[str]:
-    id_key = _KINDS[kind].id_key
+    id_key = _DESCRIBE_CALLS[kind].id_key
     return {item[id_key] if isinstance(item, Mapping) else item.id for item in find_by_tag(aws, kind, tags)}
 
 
-def leftovers(
+def find_leftovers(
     aws: AwsSession, tag: tuple[str, str], *, vpcs: Sequence[str] = (), roles: Sequence[str] = ()
 ) -> Leftovers:
     """Find resources that still have the cluster's tag, and network interfaces in its VPCs.
@@ -163,7 +167,7 @@ def leftovers(
         TagFilters=[{"Key": name, "Values": [value]}],
     )
     arns = sorted(row["ResourceARN"] for row in rows)
-    kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_KINDS)
+    kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_DESCRIBE_CALLS)
     existing_ids = {kind: _ids(aws, kind, {name: value}) for kind in sorted(kinds)}
     resources = []
     pending = []
@@ -172,7 +176,7 @@ def leftovers(
         if ":ec2:" in arn and object_id not in existing_ids.get(kind, {object_id}):
             continue
         if ":kms:" in arn:
-            kms_key = keys.key(aws, object_id)
+            kms_key = keys.find_key(aws, object_id)
             if kms_key is None:
                 continue
             if kms_key.state == "PendingDeletion":

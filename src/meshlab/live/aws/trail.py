@@ -9,13 +9,15 @@ from typing import Any
 
 from meshlab.live.aws.session import AwsSession
 
-FILTER_VALUES = 200
+MAX_FILTER_VALUES = 200
 """The limit per filter (EC2 API reference, `Filter`)."""
 _GLOBAL_SOURCES = ("iam.amazonaws.com", "route53.amazonaws.com")
 _FINISHED = ("Successful", "Failed", "Cancelled")
 
 
-def reservations(aws: AwsSession, addresses: Iterable[str], tags: dict[str, str]) -> list[dict[str, Any]]:
+def find_reservations(
+    aws: AwsSession, addresses: Iterable[str], tags: dict[str, str]
+) -> list[dict[str, Any]]:
     """Return the reservations of instances that have the tags, or one of the addresses in the same VPC.
 
     A terminated instance loses its address but keeps its tags for about an hour. Other VPCs may reuse the
@@ -29,14 +31,14 @@ def reservations(aws: AwsSession, addresses: Iterable[str], tags: dict[str, str]
     networks = {instance["VpcId"] for row in rows for instance in row["Instances"] if instance.get("VpcId")}
     vpc_filters = [{"Name": "vpc-id", "Values": sorted(networks)}] if networks else []
     wanted = sorted(addresses)
-    for first in range(0, len(wanted), FILTER_VALUES):
-        batch = wanted[first : first + FILTER_VALUES]
+    for first in range(0, len(wanted), MAX_FILTER_VALUES):
+        batch = wanted[first : first + MAX_FILTER_VALUES]
         rows += describe({"Name": "private-ip-address", "Values": batch}, *vpc_filters)
     rows_by_id = {row["ReservationId"]: row for row in rows}
     return [rows_by_id[name] for name in sorted(rows_by_id)]
 
 
-def statuses(aws: AwsSession, ids: Iterable[str]) -> list[dict[str, Any]]:
+def list_instance_statuses(aws: AwsSession, ids: Iterable[str]) -> list[dict[str, Any]]:
     """Return the status checks and scheduled events of instances."""
     return aws.rows(
         "ec2",
@@ -56,7 +58,7 @@ def changes(aws: AwsSession, since: datetime, until: datetime) -> Iterator[dict[
             yield from (event for event in events if event.get("EventSource") in _GLOBAL_SOURCES)
 
 
-def changes_of(
+def iter_resource_changes(
     aws: AwsSession, resource: str, since: datetime, *, is_global: bool = False
 ) -> Iterator[dict[str, Any]]:
     """Yield the write events of one resource, newest first. IAM and Route 53 resources are global."""
@@ -67,7 +69,7 @@ def changes_of(
 
 def _events(aws: AwsSession, key: str, value: str, **window: datetime) -> Iterator[dict[str, Any]]:
     selected = [{"AttributeKey": key, "AttributeValue": value}]
-    return aws.each_row("cloudtrail", "lookup_events", "Events", LookupAttributes=selected, **window)
+    return aws.iter_rows("cloudtrail", "lookup_events", "Events", LookupAttributes=selected, **window)
 
 
 def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
@@ -75,7 +77,7 @@ def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
 
     AWS lists unfinished activities first, however old, and then the others, newest first.
     """
-    listed = aws.each_row(
+    listed = aws.iter_rows(
         "autoscaling", "describe_scaling_activities", "Activities", IncludeDeletedGroups=True
     )
     for activity in listed:

@@ -8,7 +8,7 @@ from typing import Any
 
 from meshlab.live.aws.session import AwsSession
 
-INCLUDED = {"iops": 3000, "throughput": 125}
+GP3_BASELINE = {"iops": 3000, "throughput": 125}
 """Baseline IOPS and MiB/s (EC2 user guide, General Purpose SSD volumes)."""
 
 
@@ -18,15 +18,17 @@ class Volume:
 
     gib: int = 50
     type: str = "gp3"
-    iops: int = INCLUDED["iops"]
-    throughput: int = INCLUDED["throughput"]
+    iops: int = GP3_BASELINE["iops"]
+    throughput: int = GP3_BASELINE["throughput"]
 
     @property
-    def bought(self) -> dict[str, int]:
+    def provisioned(self) -> dict[str, int]:
         """The IOPS and throughput settings that differ from the type's baseline."""
-        baseline = Volume.of(self.gib, self.type, 0, 0)
+        baseline = Volume.with_defaults(self.gib, self.type, 0, 0)
         return {
-            key: value for key in INCLUDED if (value := getattr(self, key)) not in (0, getattr(baseline, key))
+            key: value
+            for key in GP3_BASELINE
+            if (value := getattr(self, key)) not in (0, getattr(baseline, key))
         }
 
     def changes(self, wanted: Volume) -> dict[str, int | str]:
@@ -39,19 +41,19 @@ class Volume:
         }
 
     @classmethod
-    def of(cls, gib: int, kind: str, iops: int, throughput: int) -> Volume:
+    def with_defaults(cls, gib: int, kind: str, iops: int, throughput: int) -> Volume:
         """Create a volume, replacing an `iops` or `throughput` of 0 with the type's baseline."""
-        included = INCLUDED if kind == "gp3" else dict.fromkeys(INCLUDED, 0)
+        included = GP3_BASELINE if kind == "gp3" else dict.fromkeys(GP3_BASELINE, 0)
         return cls(gib, kind, iops or included["iops"], throughput or included["throughput"])
 
 
 def root_volume(aws: AwsSession, instance_id: str) -> tuple[str, Volume] | None:
     """Return the ID and settings of an instance's first volume, or None if it has none."""
     filters = [{"Name": "attachment.instance-id", "Values": [instance_id]}]
-    return root_among(aws.rows("ec2", "describe_volumes", "Volumes", Filters=filters), instance_id)
+    return select_root_volume(aws.rows("ec2", "describe_volumes", "Volumes", Filters=filters), instance_id)
 
 
-def root_among(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str, Volume] | None:
+def select_root_volume(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str, Volume] | None:
     """Like `root_volume`, but select from existing DescribeVolumes results."""
     attached = [
         row for row in rows if any(a.get("InstanceId") == instance_id for a in row.get("Attachments", []))
@@ -61,7 +63,9 @@ def root_among(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str
     row = min(attached, key=lambda volume: str(volume["Attachments"][0]["Device"]))
     iops = int(row.get("Iops") or 0)
     throughput = int(row.get("Throughput") or 0)
-    return str(row["VolumeId"]), Volume.of(int(row["Size"]), str(row["VolumeType"]), iops, throughput)
+    return str(row["VolumeId"]), Volume.with_defaults(
+        int(row["Size"]), str(row["VolumeType"]), iops, throughput
+    )
 
 
 def modify_volume(aws: AwsSession, volume_id: str, changes: dict[str, int | str]) -> None:

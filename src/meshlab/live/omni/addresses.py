@@ -11,11 +11,11 @@ from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.signature import ServiceAccount
 
-FRESH_S = 5.0
+CACHE_TTL_S = 5.0
 """Short, because a replacement machine has the same address but a new ID."""
 
 
-class Addresses:
+class MachineIdResolver:
     """A cached mapping from addresses to the IDs of a cluster's machines.
 
     Omni finds a machine by its id, its name, or the first address of its node, and by no other
@@ -36,15 +36,15 @@ class Addresses:
         self._clock = clock
         self._lock = threading.Lock()
         self._ids: dict[str, str] = {}
-        self._until = float("-inf")
+        self._expires_at = float("-inf")
 
-    def called(self, address: str, timeout_s: float) -> str:
+    def resolve(self, address: str, timeout_s: float) -> str:
         """Return the ID of the machine at an address, or the address itself if it is unknown."""
         with self._lock:
-            if self._clock() >= self._until:
+            if self._clock() >= self._expires_at:
                 with suppress(OmniError):  # the subsequent Talos call reports the error
                     self._ids = self._read(timeout_s)
-                self._until = self._clock() + FRESH_S
+                self._expires_at = self._clock() + CACHE_TTL_S
             return self._ids.get(address, address)
 
     def _read(self, timeout_s: float) -> dict[str, str]:

@@ -12,7 +12,7 @@ from meshlab.live.omni.client import OmniError
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
 
-LOOKED_BACK = timedelta(days=30)
+LOOKBACK = timedelta(days=30)
 _CHANGES = frozenset(("create", "update", "update_with_conflicts", "teardown", "destroy"))
 
 
@@ -20,18 +20,18 @@ _CHANGES = frozenset(("create", "update", "update_with_conflicts", "teardown", "
 class Author:
     """Who changed a resource, and when."""
 
-    who: str
+    user: str
     time: datetime
 
     def __str__(self) -> str:
-        return f"{self.who} changed it at {self.time:%Y-%m-%d %H:%M} UTC"
+        return f"{self.user} changed it at {self.time:%Y-%m-%d %H:%M} UTC"
 
 
-def authors(client: OmniClient) -> dict[tuple[str, str], Author]:
+def read_authors(client: OmniClient) -> dict[tuple[str, str], Author]:
     """Return who last changed each resource in 30 days, by type and id; empty if the log cannot be read in full."""
     last_authors: dict[tuple[str, str], Author] = {}
     try:
-        for line in client.audit_log((datetime.now(UTC) - LOOKED_BACK).date()):
+        for line in client.audit_log((datetime.now(UTC) - LOOKBACK).date()):
             event = json.loads(line)
             if event.get("event_type") not in _CHANGES:
                 continue

@@ -9,16 +9,16 @@ from typing import Any
 
 from meshlab.live import permission, rpc
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.connection import connected
+from meshlab.live.omni.connection import open_channel
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos.resources import Resource, ResourceType, from_message
 from meshlab.model.errors import LiveError
 
-LOST = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL")
+UNKNOWN_OUTCOME_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL")
 """gRPC codes for which the call may or may not have taken effect."""
 
-AGAIN_S = (0.05, 0.2)
+READ_RETRY_DELAYS_S = (0.05, 0.2)
 
 
 class OmniError(LiveError):
@@ -33,7 +33,7 @@ class OmniError(LiveError):
     @property
     def outcome_unknown(self) -> bool:
         """Whether the call may have had its effect although it failed here."""
-        return self.code in LOST
+        return self.code in UNKNOWN_OUTCOME_CODES
 
     @property
     def silent(self) -> bool:
@@ -55,7 +55,7 @@ class OmniClient:
     def __init__(self, endpoint: str, account: ServiceAccount, *, timeout_s: float = 15.0) -> None:
         from meshlab.live._generated import cosi_resource_pb2, omni_management_pb2
 
-        self._channel = connected(endpoint)
+        self._channel = open_channel(endpoint)
         self.endpoint = endpoint
         self._account = account
         self._timeout_s = timeout_s
@@ -82,19 +82,19 @@ class OmniClient:
 
     def _call(self, service: str, method: str, request: Any, metadata: Sequence[tuple[str, str]] = ()) -> Any:
         """Make a call, retrying lost or throttled reads so that one failure among dozens does not abort a plan."""
-        for pause_s in AGAIN_S if method in ("Get", "List") else ():
+        for pause_s in READ_RETRY_DELAYS_S if method in ("Get", "List") else ():
             try:
-                return self._once(service, method, request, metadata)
+                return self._call_once(service, method, request, metadata)
             except OmniError as error:
                 if error.code not in ("UNAVAILABLE", "RESOURCE_EXHAUSTED"):
                     raise
             time.sleep(pause_s)
-        return self._once(service, method, request, metadata)
+        return self._call_once(service, method, request, metadata)
 
-    def _once(self, service: str, method: str, request: Any, metadata: Sequence[tuple[str, str]]) -> Any:
+    def _call_once(self, service: str, method: str, request: Any, metadata: Sequence[tuple[str, str]]) -> Any:
         import grpc
 
-        permission.insist()
+        permission.check_allowed()
         stub = self._state if service == "cosi.resource.State" else self._manager
         signed = [*metadata, *self._account.sign(f"/{service}/{method}", metadata)]
         try:
@@ -172,12 +172,12 @@ class OmniClient:
         annotations: Mapping[str, str] | None = None,
     ) -> None:
         """Create a resource, or fail with ``ALREADY_EXISTS``."""
-        resource = self._resource(kind, id, "1", spec, labels or {}, annotations or {})
+        resource = self._build_resource(kind, id, "1", spec, labels or {}, annotations or {})
         self._call("cosi.resource.State", "Create", self._cosi.CreateRequest(resource=resource, options={}))
 
     def update(
         self,
-        there: Resource,
+        existing: Resource,
         spec: Any,
         labels: Mapping[str, str] | None = None,
         annotations: Mapping[str, str] | None = None,
@@ -185,16 +185,16 @@ class OmniClient:
         phase: str = "running",
     ) -> None:
         """Update a resource. Fails with ``FAILED_PRECONDITION`` if it has changed since it was read."""
-        kind = types.OMNI_TYPES[there.type]
-        labels = there.labels if labels is None else labels
-        annotations = there.annotations if annotations is None else annotations
-        resource = self._resource(kind, there.id, there.version, spec, labels, annotations)
-        resource.metadata.finalizers.extend(there.finalizers)
+        kind = types.OMNI_TYPES[existing.type]
+        labels = existing.labels if labels is None else labels
+        annotations = existing.annotations if annotations is None else annotations
+        resource = self._build_resource(kind, existing.id, existing.version, spec, labels, annotations)
+        resource.metadata.finalizers.extend(existing.finalizers)
         resource.metadata.phase = phase
         request = self._cosi.UpdateRequest(new_resource=resource, options={})
         self._call("cosi.resource.State", "Update", request)
 
-    def _resource(
+    def _build_resource(
         self,
         kind: ResourceType,
         id: str,

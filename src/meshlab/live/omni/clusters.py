@@ -15,9 +15,9 @@ from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.talos.resources import Resource, ResourceType
 
-PARTS = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
+CHILD_TYPES = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
 """The resource types that belong to a cluster, in deletion order."""
-ORDER = (
+CREATION_ORDER = (
     types.CLUSTER,
     types.CONFIG_PATCH,
     types.INSTALL_DISK,
@@ -33,17 +33,17 @@ Wait = Callable[[Callable[[], list[str]]], None]
 
 
 @dataclass(frozen=True)
-class Change:
+class TemplateChange:
     """A resource that differs from the template, with its desired and current state. None means absent."""
 
     kind: ResourceType
     id: str
-    wanted: template.Wanted | None
-    there: Resource | None
+    wanted: template.DesiredResource | None
+    existing: Resource | None
 
     @property
     def verb(self) -> Literal["create", "update", "delete"]:
-        if self.there is None:
+        if self.existing is None:
             return "create"
         return "update" if self.wanted else "delete"
 
@@ -51,7 +51,9 @@ class Change:
         return f"{self.verb} {self.kind.plural} {self.id}"
 
 
-def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = ()) -> list[Change]:
+def diff_template(
+    client: OmniClient, text: str, extra_resources: Sequence[template.DesiredResource] = ()
+) -> list[TemplateChange]:
     """Return the ordered changes that make a cluster match its template and `extra_resources`.
 
     Raises
@@ -59,12 +61,13 @@ def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = (
     meshlab.live.omni.template.TemplateError
         The template is not valid.
     """
-    wanted = [*template.read(text), *beside]
+    wanted = [*template.read(text), *extra_resources]
     if install_disks.uses_resources(client):
         wanted = list(install_disks.as_resources(wanted))
     name = wanted[0].id
     existing = {
-        (item.type, item.id): item for item in (*of_cluster(client, name), *labelled.ours(client, name))
+        (item.type, item.id): item
+        for item in (*list_cluster_resources(client, name), *labelled.list_managed(client, name))
     }
     differences = []
     for item in wanted:
@@ -73,57 +76,59 @@ def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = (
         if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS, types.INSTALL_DISK):
             present = client.find(item.kind, item.id)
         desired = (
-            labelled.beside_others(item, present) if present and item.kind is types.MACHINE_LABELS else item
+            labelled.merge_labels(item, present) if present and item.kind is types.MACHINE_LABELS else item
         )
         if present is None or not matches(desired, present):
-            differences.append(Change(item.kind, item.id, desired, present))
-    differences += [_going(item) for item in existing.values()]
-    if beside:  # Omni does not release a machine that has lost its class label
-        class_members = {item.id for item in beside if labelled.CLASS in item.labels}
+            differences.append(TemplateChange(item.kind, item.id, desired, present))
+    differences += [_plan_removal(item) for item in existing.values()]
+    if extra_resources:  # Omni does not release a machine that has lost its class label
+        class_members = {item.id for item in extra_resources if labelled.CLASS in item.labels}
         allocated = client.resources(
             types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name, types.LABEL_BY_CLASS: ""}
         )
-        differences += [_going(node) for node in allocated if node.id not in class_members]
-    return sorted(differences, key=_turn)
+        differences += [_plan_removal(node) for node in allocated if node.id not in class_members]
+    return sorted(differences, key=_change_sort_key)
 
 
-def _going(item: Resource) -> Change:
+def _plan_removal(item: Resource) -> TemplateChange:
     kind = types.OMNI_TYPES[item.type]
-    return Change(kind, item.id, labelled.taken_off(item) if kind is types.MACHINE_LABELS else None, item)
+    return TemplateChange(
+        kind, item.id, labelled.strip_managed_labels(item) if kind is types.MACHINE_LABELS else None, item
+    )
 
 
-def _turn(change: Change) -> tuple[bool, int]:
+def _change_sort_key(change: TemplateChange) -> tuple[bool, int]:
     """Order by kind, updates included: a machine allocated before its install disk is updated loses the wrong disk."""
-    return change.verb == "delete", ORDER.index(change.kind)
+    return change.verb == "delete", CREATION_ORDER.index(change.kind)
 
 
-def of_cluster(client: OmniClient, name: str) -> list[Resource]:
+def list_cluster_resources(client: OmniClient, name: str) -> list[Resource]:
     """Return a cluster and its user-created resources, in deletion order."""
     selector = {types.LABEL_CLUSTER: name}
-    parts = [item for kind in PARTS for item in client.resources(kind, selector)]
+    parts = [item for kind in CHILD_TYPES for item in client.resources(kind, selector)]
     cluster = client.find(types.CLUSTER, name)
     user_created = [item for item in parts if not item.owner and types.LABEL_BY_CLASS not in item.labels]
     return [*user_created, *([cluster] if cluster else [])]
 
 
-def matches(wanted: template.Wanted, there: Resource) -> bool:
+def matches(wanted: template.DesiredResource, existing: Resource) -> bool:
     """Return whether a resource needs no update."""
     return (
-        there.phase == "running"
-        and (bool(there.spec == wanted.spec) or _means_the_same(wanted, there))
-        and dict(there.labels) == dict(wanted.labels)
-        and dict(there.annotations) == dict(wanted.annotations)
+        existing.phase == "running"
+        and (bool(existing.spec == wanted.spec) or _is_equivalent_patch(wanted, existing))
+        and dict(existing.labels) == dict(wanted.labels)
+        and dict(existing.annotations) == dict(wanted.annotations)
     )
 
 
-def _means_the_same(wanted: template.Wanted, there: Resource) -> bool:
+def _is_equivalent_patch(wanted: template.DesiredResource, existing: Resource) -> bool:
     """Compare patches as parsed YAML, because omnictl sorts and indents differently."""
     if wanted.kind is not types.CONFIG_PATCH:
         return False
-    return bool(yaml_text.load_all(wanted.spec.data) == yaml_text.load_all(there.spec.data))
+    return bool(yaml_text.load_all(wanted.spec.data) == yaml_text.load_all(existing.spec.data))
 
 
-def sync(client: OmniClient, wanted: Sequence[Change], wait: Wait) -> None:
+def sync(client: OmniClient, wanted: Sequence[TemplateChange], wait: Wait) -> None:
     """Apply the changes from `diff_template`.
 
     Raises
@@ -133,24 +138,24 @@ def sync(client: OmniClient, wanted: Sequence[Change], wait: Wait) -> None:
     """
     for change in wanted:
         if change.wanted is not None:
-            _put(client, change.wanted, change.there)
-    _remove(client, [change.there for change in wanted if change.wanted is None and change.there], wait)
+            _put(client, change.wanted, change.existing)
+    _remove(client, [change.existing for change in wanted if change.wanted is None and change.existing], wait)
 
 
-def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> None:
-    if there is None:
+def _put(client: OmniClient, item: template.DesiredResource, existing: Resource | None) -> None:
+    if existing is None:
         client.create(item.kind, item.id, item.spec, item.labels, item.annotations)
         return
     try:
         if item.kind is types.MACHINE_LABELS and labelled.CLUSTER not in item.labels:
             install_disks.release(client, item.id)
-        client.update(there, item.spec, item.labels, item.annotations)
+        client.update(existing, item.spec, item.labels, item.annotations)
     except OmniError as error:
         # Omni may have removed the machine since it was read, which also removes its labels.
         if (
             error.code != "NOT_FOUND"
             or item.kind is not types.MACHINE_LABELS
-            or item != labelled.taken_off(there)
+            or item != labelled.strip_managed_labels(existing)
         ):
             raise
 
@@ -158,7 +163,7 @@ def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> N
 def delete(client: OmniClient, name: str, wait: Wait) -> None:
     """Delete a cluster and its resources. Omni resets the machines and makes them available again."""
     wait(lambda: [] if client.remove(types.CLUSTER, name) else [f"Clusters {name}"])
-    sync(client, [_going(item) for item in labelled.ours(client, name)], wait)
+    sync(client, [_plan_removal(item) for item in labelled.list_managed(client, name)], wait)
 
 
 def release(
@@ -170,7 +175,7 @@ def release(
     """
     labels = client.find(types.MACHINE_LABELS, machine)
     if labels is not None and labels.labels.get(labelled.CLUSTER) == cluster:
-        _put(client, labelled.taken_off(labels), labels)  # or its class would take it again
+        _put(client, labelled.strip_managed_labels(labels), labels)  # or its class would take it again
     node = client.find(types.MACHINE_SET_NODE, machine)
     member = node is not None and node.labels.get(types.LABEL_CLUSTER) == cluster
     if member and not client.remove(types.MACHINE_SET_NODE, machine):
@@ -202,9 +207,9 @@ def _remove(client: OmniClient, items: Iterable[Resource], wait: Wait) -> None:
     for phase in (machines, [entry for entry in standalone if entry not in machines]):
         remaining = [(kind, item.id) for kind, item in phase]
 
-        def retry_removal(left: list[tuple[ResourceType, str]] = remaining) -> list[str]:
-            left[:] = [entry for entry in left if not client.remove(*entry)]
-            return [f"{kind.plural} {id}" for kind, id in left]
+        def retry_removal(remaining: list[tuple[ResourceType, str]] = remaining) -> list[str]:
+            remaining[:] = [entry for entry in remaining if not client.remove(*entry)]
+            return [f"{kind.plural} {id}" for kind, id in remaining]
 
         if remaining:
             wait(retry_removal)

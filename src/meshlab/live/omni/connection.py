@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from meshlab.live import rpc
 
 
-def connected(endpoint: str, *, of_its_own: bool = False) -> Any:
+def open_channel(endpoint: str, *, dedicated: bool = False) -> Any:
     """Create a channel to Omni without connecting yet.
 
     The server is verified against the CAs in ``SSL_CERT_FILE``, or gRPC's default roots.
@@ -34,7 +34,7 @@ def connected(endpoint: str, *, of_its_own: bool = False) -> Any:
         raise ValueError(f"Omni endpoint {endpoint!r} is not a https://, http:// or grpc:// URL")
     target = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
     options = [("grpc.max_receive_message_length", rpc.MAX_MESSAGE_BYTES), ("grpc.enable_retries", 0)]
-    if of_its_own:
+    if dedicated:
         options.append(("grpc.use_local_subchannel_pool", 1))
     if parts.scheme != "https":
         return grpc.insecure_channel(target, options=options)

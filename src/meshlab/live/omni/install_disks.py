@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.template import Wanted
+from meshlab.live.omni.template import DesiredResource
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -23,20 +23,20 @@ def uses_resources(client: OmniClient) -> bool:
     return bool(client.get(types.SYS_VERSION, "current").spec.backend_api_version >= types.INSTALL_DISK_API)
 
 
-def machine_of(patch: Wanted | Resource) -> str:
+def get_patch_machine(patch: DesiredResource | Resource) -> str:
     """Return the UUID of the machine that a patch is for, or an empty string if it is for several."""
     return patch.labels.get(types.LABEL_MACHINE) or patch.labels.get(types.LABEL_OWN_MACHINE, "")
 
 
-def selected(item: Wanted | Resource) -> str:
+def get_disk_selection(item: DesiredResource | Resource) -> str:
     """Return the install disk or disk selector that a resource sets, or an empty string."""
     if isinstance(item.spec, types.INSTALL_DISK.spec_class):
         return str(item.spec.disk_selector or item.spec.disk)
-    install = _install(yaml_text.load_all(getattr(item.spec, "data", "")))
+    install = _get_install_section(yaml_text.load_all(getattr(item.spec, "data", "")))
     return str(install.get("diskSelector") or install.get("disk") or "")
 
 
-def user_volumes(item: Wanted | Resource) -> list[object]:
+def user_volumes(item: DesiredResource | Resource) -> list[object]:
     """Return the ``UserVolumeConfig`` documents of a config patch."""
     documents = yaml_text.load_all(getattr(item.spec, "data", ""))
     return [
@@ -46,21 +46,21 @@ def user_volumes(item: Wanted | Resource) -> list[object]:
     ]
 
 
-def as_resources(wanted: Iterable[Wanted]) -> Iterator[Wanted]:
+def as_resources(wanted: Iterable[DesiredResource]) -> Iterator[DesiredResource]:
     """Move the install disk out of each machine's patch into a resource, as omnictl 1.11 writes it."""
     for item in wanted:
         documents = yaml_text.load_all(item.spec.data) if item.kind is types.CONFIG_PATCH else []
-        disk = _install(documents).pop("disk", "")
-        if not (disk and machine_of(item)):
+        disk = _get_install_section(documents).pop("disk", "")
+        if not (disk and get_patch_machine(item)):
             yield item
             continue
         generated = types.LABEL_SYSTEM_PATCH in item.labels
         annotations = {types.BY_TEMPLATE: ""} if generated else {}
         spec = types.INSTALL_DISK.spec_class(disk=disk)
-        yield Wanted(types.INSTALL_DISK, machine_of(item), spec, annotations=annotations)
+        yield DesiredResource(types.INSTALL_DISK, get_patch_machine(item), spec, annotations=annotations)
         if not generated:
-            if not _install(documents):
-                del _machine(documents)["install"]
+            if not _get_install_section(documents):
+                del _get_machine_section(documents)["install"]
             yield replace(item, spec=types.CONFIG_PATCH.spec_class(data=yaml_text.dump_all(documents)))
 
 
@@ -72,7 +72,7 @@ def release(client: OmniClient, machine: str) -> None:
         client.update(existing, existing.spec, annotations=annotations)
 
 
-def _machine(documents: list[Any]) -> dict[str, Any]:
+def _get_machine_section(documents: list[Any]) -> dict[str, Any]:
     return next(
         (
             document["machine"]
@@ -83,5 +83,5 @@ def _machine(documents: list[Any]) -> dict[str, Any]:
     )
 
 
-def _install(documents: list[Any]) -> dict[str, Any]:
-    return _machine(documents).get("install") or {}
+def _get_install_section(documents: list[Any]) -> dict[str, Any]:
+    return _get_machine_section(documents).get("install") or {}

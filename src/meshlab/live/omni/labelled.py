@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.template import Wanted
+from meshlab.live.omni.template import DesiredResource
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -29,23 +29,25 @@ def _specs() -> Any:
     return omni_specs_pb2
 
 
-def labels(cluster: str, machine: str, name: str, of_class: str = "") -> Wanted:
+def build_labels(cluster: str, machine: str, name: str, class_name: str = "") -> DesiredResource:
     """Build the MachineLabels resource for a machine UUID."""
-    values = {CLUSTER: cluster, NAME: name} | ({CLASS: of_class} if of_class else {})
-    return Wanted(types.MACHINE_LABELS, machine, _specs().MachineLabelsSpec(), values)
+    values = {CLUSTER: cluster, NAME: name} | ({CLASS: class_name} if class_name else {})
+    return DesiredResource(types.MACHINE_LABELS, machine, _specs().MachineLabelsSpec(), values)
 
 
-def machine_class(cluster: str, name: str) -> Wanted:
+def machine_class(cluster: str, name: str) -> DesiredResource:
     """Build a machine class that matches the `CLASS` label."""
     spec = _specs().MachineClassSpec(match_labels=[f"{CLASS} = {name}"])
-    return Wanted(types.MACHINE_CLASS, name, spec, {CLUSTER: cluster})
+    return DesiredResource(types.MACHINE_CLASS, name, spec, {CLUSTER: cluster})
 
 
-def patch(cluster: str, machine: str, text: str) -> Wanted:
+def build_patch(cluster: str, machine: str, text: str) -> DesiredResource:
     """Build a machine-scoped config patch, which omnictl's template sync leaves alone."""
     patch_labels = {CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
     spec = _specs().ConfigPatchSpec(data=text)
-    return Wanted(types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, patch_labels, {"name": "meshlab"})
+    return DesiredResource(
+        types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, patch_labels, {"name": "meshlab"}
+    )
 
 
 def is_generated_patch(item: Resource) -> bool:
@@ -54,7 +56,7 @@ def is_generated_patch(item: Resource) -> bool:
     return item.id == install_disk or item.id.endswith(("-meshlab", "-meshlab-registries"))
 
 
-def as_yaml(wanted: Iterable[Wanted]) -> str:
+def as_yaml(wanted: Iterable[DesiredResource]) -> str:
     """Serialize resources for ``omnictl apply``."""
     documents = [
         {
@@ -75,21 +77,29 @@ def as_yaml(wanted: Iterable[Wanted]) -> str:
     return yaml_text.dump_all(documents)
 
 
-def ours(client: OmniClient, cluster: str) -> list[Resource]:
+def list_managed(client: OmniClient, cluster: str) -> list[Resource]:
     """Return the labels, patches and classes that meshlab manages for a cluster."""
     kinds = (types.MACHINE_LABELS, types.CONFIG_PATCH, types.MACHINE_CLASS)
     return [item for kind in kinds for item in client.resources(kind, {CLUSTER: cluster})]
 
 
-def beside_others(wanted: Wanted, there: Resource) -> Wanted:
+def merge_labels(wanted: DesiredResource, existing: Resource) -> DesiredResource:
     """Merge meshlab's labels with those set by users, the image or Omni."""
-    return replace(wanted, labels={**_others(there), **wanted.labels}, annotations=there.annotations)
+    return replace(
+        wanted, labels={**_get_unmanaged_labels(existing), **wanted.labels}, annotations=existing.annotations
+    )
 
 
-def taken_off(there: Resource) -> Wanted:
+def strip_managed_labels(existing: Resource) -> DesiredResource:
     """Return a machine's labels without those of meshlab."""
-    return Wanted(types.MACHINE_LABELS, there.id, there.spec, _others(there), there.annotations)
+    return DesiredResource(
+        types.MACHINE_LABELS,
+        existing.id,
+        existing.spec,
+        _get_unmanaged_labels(existing),
+        existing.annotations,
+    )
 
 
-def _others(there: Resource) -> Mapping[str, str]:
-    return {key: value for key, value in there.labels.items() if key not in (CLUSTER, NAME, CLASS)}
+def _get_unmanaged_labels(existing: Resource) -> Mapping[str, str]:
+    return {key: value for key, value in existing.labels.items() if key not in (CLUSTER, NAME, CLASS)}

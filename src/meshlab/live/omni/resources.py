@@ -23,58 +23,58 @@ LOCKED = f"{PREFIX}locked"
 """`BY_TEMPLATE`, `CLUSTER_LOCKED` and `LOCKED` are annotation keys."""
 
 
-def _kind(
+def _define_type(
     plural: str, message: str, namespace: str = "default", columns: tuple[tuple[str, str], ...] = ()
 ) -> ResourceType:
     return ResourceType(f"{plural}.omni.sidero.dev", namespace, "omni_specs", message, columns=columns)
 
 
-CLUSTER = _kind(
+CLUSTER = _define_type(
     "Clusters",
     "ClusterSpec",
     columns=(("Talos Version", "{.talosversion}"), ("Kubernetes Version", "{.kubernetesversion}")),
 )
-MACHINE_SET = _kind("MachineSets", "MachineSetSpec")
-MACHINE_SET_NODE = _kind("MachineSetNodes", "MachineSetNodeSpec")
-CONFIG_PATCH = _kind("ConfigPatches", "ConfigPatchSpec")
-EXTENSIONS = _kind("ExtensionsConfigurations", "ExtensionsConfigurationSpec")
-MACHINE = _kind("Machines", "MachineSpec")
-MACHINE_LABELS = _kind("MachineLabels", "MachineLabelsSpec")
-MACHINE_CLASS = _kind("MachineClasses", "MachineClassSpec")
-MACHINE_STATUS = _kind("MachineStatuses", "MachineStatusSpec")
-MACHINE_SET_STATUS = _kind("MachineSetStatuses", "MachineSetStatusSpec")
-CLUSTER_STATUS = _kind("ClusterStatuses", "ClusterStatusSpec")
-CLUSTER_MACHINE_STATUS = _kind("ClusterMachineStatuses", "ClusterMachineStatusSpec")
-TALOS_UPGRADE_STATUS = _kind("TalosUpgradeStatuses", "TalosUpgradeStatusSpec")
-KUBERNETES_UPGRADE_STATUS = _kind("KubernetesUpgradeStatuses", "KubernetesUpgradeStatusSpec")
-CLUSTER_BOOTSTRAP_STATUS = _kind("ClusterBootstrapStatuses", "ClusterBootstrapStatusSpec")
-ROTATE = {
-    "talos": _kind("RotateTalosCAs", "RotateTalosCASpec"),
-    "kubernetes": _kind("RotateKubernetesCAs", "RotateKubernetesCASpec"),
+MACHINE_SET = _define_type("MachineSets", "MachineSetSpec")
+MACHINE_SET_NODE = _define_type("MachineSetNodes", "MachineSetNodeSpec")
+CONFIG_PATCH = _define_type("ConfigPatches", "ConfigPatchSpec")
+EXTENSIONS = _define_type("ExtensionsConfigurations", "ExtensionsConfigurationSpec")
+MACHINE = _define_type("Machines", "MachineSpec")
+MACHINE_LABELS = _define_type("MachineLabels", "MachineLabelsSpec")
+MACHINE_CLASS = _define_type("MachineClasses", "MachineClassSpec")
+MACHINE_STATUS = _define_type("MachineStatuses", "MachineStatusSpec")
+MACHINE_SET_STATUS = _define_type("MachineSetStatuses", "MachineSetStatusSpec")
+CLUSTER_STATUS = _define_type("ClusterStatuses", "ClusterStatusSpec")
+CLUSTER_MACHINE_STATUS = _define_type("ClusterMachineStatuses", "ClusterMachineStatusSpec")
+TALOS_UPGRADE_STATUS = _define_type("TalosUpgradeStatuses", "TalosUpgradeStatusSpec")
+KUBERNETES_UPGRADE_STATUS = _define_type("KubernetesUpgradeStatuses", "KubernetesUpgradeStatusSpec")
+CLUSTER_BOOTSTRAP_STATUS = _define_type("ClusterBootstrapStatuses", "ClusterBootstrapStatusSpec")
+CA_ROTATION_TYPES = {
+    "talos": _define_type("RotateTalosCAs", "RotateTalosCASpec"),
+    "kubernetes": _define_type("RotateKubernetesCAs", "RotateKubernetesCASpec"),
 }
 """Rotation requests by CA. Each new resource version triggers a rotation."""
-ROTATION_STATUS = _kind("ClusterSecretsRotationStatuses", "ClusterSecretsRotationStatusSpec")
-ROTATED = {ca: f"{PREFIX}rotate-{ca}-ca-version" for ca in ROTATE}
+ROTATION_STATUS = _define_type("ClusterSecretsRotationStatuses", "ClusterSecretsRotationStatusSpec")
+ROTATED = {ca: f"{PREFIX}rotate-{ca}-ca-version" for ca in CA_ROTATION_TYPES}
 """Annotations on `ROTATION_STATUS` with the last request version that Omni accepted, by CA."""
-LINK = _kind("Links", "SiderolinkSpec")
+LINK = _define_type("Links", "SiderolinkSpec")
 """A machine's SideroLink connection. Deleting it removes the machine from Omni."""
-JOIN_TOKEN = _kind("JoinTokens", "JoinTokenSpec")
+JOIN_TOKEN = _define_type("JoinTokens", "JoinTokenSpec")
 """The resource ID is the secret token and must not be displayed."""
-JOIN_TOKEN_STATUS = _kind("JoinTokenStatuses", "JoinTokenStatusSpec")
-NODE_TOKEN_STATUS = _kind("NodeUniqueTokenStatuses", "NodeUniqueTokenStatusSpec")
+JOIN_TOKEN_STATUS = _define_type("JoinTokenStatuses", "JoinTokenStatusSpec")
+NODE_TOKEN_STATUS = _define_type("NodeUniqueTokenStatuses", "NodeUniqueTokenStatusSpec")
 """Whether a machine's own credential is on its disk or only in memory."""
-INSTALL_DISK = _kind("MachineInstallDiskConfigs", "MachineInstallDiskConfigSpec")
+INSTALL_DISK = _define_type("MachineInstallDiskConfigs", "MachineInstallDiskConfigSpec")
 INSTALL_DISK_API = 3
 """The API version (Omni 1.11) that has `INSTALL_DISK` and rejects ``machine.install.disk`` in patches."""
-CURRENT_USER = _kind("CurrentUsers", "CurrentUserSpec", "virtual")
+CURRENT_USER = _define_type("CurrentUsers", "CurrentUserSpec", "virtual")
 ROLES = ("None", "InfraProvider", "Reader", "Auditor", "Operator", "Admin")
 """From weakest to strongest (v1.10.4 ``client/pkg/access/role/role.go``)."""
-TALOS_VERSION = _kind("TalosVersions", "TalosVersionSpec")
-TALOS_EXTENSIONS = _kind("TalosExtensions", "TalosExtensionsSpec")
-BACKUP_STORE = _kind("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
+TALOS_VERSION = _define_type("TalosVersions", "TalosVersionSpec")
+TALOS_EXTENSIONS = _define_type("TalosExtensions", "TalosExtensionsSpec")
+BACKUP_STORE = _define_type("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
 """The location and errors of the etcd backup store. A singleton with the ID `BACKUP_STORE_ID`."""
 BACKUP_STORE_ID = "etcdbackup-store-status"
-PERMISSIONS = _kind("Permissions", "PermissionsSpec", "virtual")
+PERMISSIONS = _define_type("Permissions", "PermissionsSpec", "virtual")
 SYS_VERSION = ResourceType("SysVersions.system.sidero.dev", "ephemeral", "omni_specs", "SysVersionSpec")
 
 OMNI_TYPES: Mapping[str, ResourceType] = {
@@ -95,7 +95,7 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         CLUSTER_BOOTSTRAP_STATUS,
         TALOS_UPGRADE_STATUS,
         KUBERNETES_UPGRADE_STATUS,
-        *ROTATE.values(),
+        *CA_ROTATION_TYPES.values(),
         ROTATION_STATUS,
         LINK,
         JOIN_TOKEN,

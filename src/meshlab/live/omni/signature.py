@@ -28,7 +28,7 @@ SIGNED_HEADERS = (
 )
 CLOCK_SKEW_S = 300.0
 SERVICE_ACCOUNT_DOMAIN = "serviceaccount.omni.sidero.dev"
-UNSIGNED = frozenset(
+UNSIGNED_METHODS = frozenset(
     f"/auth.AuthService/{name}"
     for name in ("RegisterPublicKey", "ConfirmPublicKey", "AwaitPublicKeyConfirmation")
 )
@@ -101,7 +101,7 @@ class ServiceAccount:
         import pysequoia
 
         timestamp = str(int(time.time() if now is None else now))
-        headers = _headers([*metadata, ("x-sidero-timestamp", timestamp)])
+        headers = _collect_signed_headers([*metadata, ("x-sidero-timestamp", timestamp)])
         payload = json.dumps({"headers": headers, "method": method}, sort_keys=True)
         signer, fingerprint = _signer(self.private_key.reveal())
         detached = pysequoia.SignatureMode.DETACHED
@@ -130,7 +130,7 @@ def _certificate(public_key: str) -> Any:
     return pysequoia.Cert.from_bytes(public_key.encode())
 
 
-def _headers(metadata: Sequence[tuple[str, str]]) -> dict[str, list[str] | None]:
+def _collect_signed_headers(metadata: Sequence[tuple[str, str]]) -> dict[str, list[str] | None]:
     values: dict[str, list[str]] = {}
     for key, value in metadata:
         values.setdefault(key, []).append(value)
@@ -165,7 +165,7 @@ def verify(
     if scheme != "siderov1" or abs(age) > CLOCK_SKEW_S or signed.get("method") != method:
         raise InvalidSignature("invalid signature")
     headers = signed.get("headers") or {}
-    actual = _headers(metadata)
+    actual = _collect_signed_headers(metadata)
     if any(headers.get(name) != actual[name] for name in SIGNED_HEADERS):
         raise InvalidSignature("invalid signature")
     # Match by fingerprint only, as Omni does: omnictl sends the account's short name.

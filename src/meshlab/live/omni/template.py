@@ -13,9 +13,9 @@ from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.resources import ResourceType
 from meshlab.model.errors import MeshlabError
-from meshlab.model.units import go_duration
+from meshlab.model.units import parse_go_duration
 
-ALLOWED = {
+SUPPORTED_KEYS = {
     "Cluster": "kind name kubernetes talos features systemExtensions patches",
     "ControlPlane": "kind machines patches",
     "Workers": "kind name machines machineClass updateStrategy deleteStrategy upgradeStrategy patches",
@@ -38,7 +38,7 @@ class TemplateError(MeshlabError, ValueError):
 
 
 @dataclass(frozen=True)
-class Wanted:
+class DesiredResource:
     """A resource that a template specifies."""
 
     kind: ResourceType
@@ -48,7 +48,7 @@ class Wanted:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-def read(text: str) -> list[Wanted]:
+def read(text: str) -> list[DesiredResource]:
     """Parse a template into resources in creation order, starting with the cluster.
 
     Raises
@@ -60,33 +60,33 @@ def read(text: str) -> list[Wanted]:
         documents = [document for document in yaml_text.load_all(text) if document is not None]
     except ValueError as error:
         raise TemplateError([str(error)]) from None
-    problems = list(_problems(documents))
+    problems = list(_validate_documents(documents))
     if problems:
         raise TemplateError(problems)
-    return list(_resources(documents))
+    return list(_build_resources(documents))
 
 
-def _problems(documents: list[Any]) -> Iterator[str]:
+def _validate_documents(documents: list[Any]) -> Iterator[str]:
     if not all(isinstance(document, Mapping) for document in documents):
         yield "every document must be a mapping"
         return
     kinds = [str(document.get("kind")) for document in documents]
     for document, kind in zip(documents, kinds, strict=True):
-        if kind not in ALLOWED:
-            yield f"unknown kind {kind!r} (supported: {', '.join(ALLOWED)})"
+        if kind not in SUPPORTED_KEYS:
+            yield f"unknown kind {kind!r} (supported: {', '.join(SUPPORTED_KEYS)})"
             continue
-        for key in sorted(set(document) - set(ALLOWED[kind].split())):
+        for key in sorted(set(document) - set(SUPPORTED_KEYS[kind].split())):
             yield f"{kind}: unknown or unsupported key {key}"
     for kind in ("Cluster", "ControlPlane"):
         if kinds.count(kind) != 1:
             yield f"exactly one {kind} is needed, {kinds.count(kind)} found"
     for document in documents:
         if document.get("kind") == "Cluster":
-            yield from _cluster_problems(document)
-    yield from _machine_problems(documents)
+            yield from _validate_cluster(document)
+    yield from _validate_machines(documents)
 
 
-def _cluster_problems(document: Mapping[str, Any]) -> Iterator[str]:
+def _validate_cluster(document: Mapping[str, Any]) -> Iterator[str]:
     name = str(document.get("name") or "")
     if not name or not all(letter.isalnum() or letter in "-_" for letter in name):
         yield f"Cluster: name {name!r} must be letters, digits, - and _"
@@ -96,7 +96,7 @@ def _cluster_problems(document: Mapping[str, Any]) -> Iterator[str]:
         yield "Cluster: talos.version must start with v"
 
 
-def _machine_problems(documents: list[Any]) -> Iterator[str]:
+def _validate_machines(documents: list[Any]) -> Iterator[str]:
     owners: dict[str, str] = {}
     for document in documents:
         if document.get("kind") not in ("ControlPlane", "Workers"):
@@ -115,17 +115,19 @@ def _machine_problems(documents: list[Any]) -> Iterator[str]:
             yield f"Machine {document.get('name')} is not in any machine set"
 
 
-def _resources(documents: list[Any]) -> Iterator[Wanted]:
+def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
     from meshlab.live._generated import omni_specs_pb2
 
     pb: Any = omni_specs_pb2
     cluster = next(document for document in documents if document["kind"] == "Cluster")
     name = str(cluster["name"])
-    yield Wanted(types.CLUSTER, name, _cluster(pb, cluster), annotations={types.BY_TEMPLATE: ""})
-    yield from _patches(pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name})
+    yield DesiredResource(
+        types.CLUSTER, name, _build_cluster_spec(pb, cluster), annotations={types.BY_TEMPLATE: ""}
+    )
+    yield from _build_patches(pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name})
     if "systemExtensions" in cluster:
         extensions = pb.ExtensionsConfigurationSpec(extensions=cluster["systemExtensions"] or [])
-        yield Wanted(types.EXTENSIONS, f"schematic-{name}", extensions, {types.LABEL_CLUSTER: name})
+        yield DesiredResource(types.EXTENSIONS, f"schematic-{name}", extensions, {types.LABEL_CLUSTER: name})
     locked = {str(d["name"]) for d in documents if d["kind"] == "Machine" and d.get("locked")}
     for document in documents:
         if document["kind"] not in ("ControlPlane", "Workers"):
@@ -134,21 +136,21 @@ def _resources(documents: list[Any]) -> Iterator[Wanted]:
         set_id = f"{name}-{'control-planes' if is_control_plane else document.get('name') or 'workers'}"
         role = types.LABEL_CONTROL_PLANE if is_control_plane else types.LABEL_WORKER
         labels = {types.LABEL_CLUSTER: name, role: ""}
-        yield Wanted(types.MACHINE_SET, set_id, _machine_set(pb, document), labels)
+        yield DesiredResource(types.MACHINE_SET, set_id, _build_machine_set_spec(pb, document), labels)
         set_labels = {types.LABEL_CLUSTER: name, types.LABEL_MACHINE_SET: set_id}
-        yield from _patches(pb, document, SET_WEIGHT, set_id, set_labels)
+        yield from _build_patches(pb, document, SET_WEIGHT, set_id, set_labels)
         for machine in map(str, document.get("machines") or []):
             node_annotations = {types.LOCKED: ""} if machine in locked else {}
             node_labels = labels | {types.LABEL_MACHINE_SET: set_id}
-            yield Wanted(
+            yield DesiredResource(
                 types.MACHINE_SET_NODE, machine, pb.MachineSetNodeSpec(), node_labels, node_annotations
             )
     for document in documents:
         if document["kind"] == "Machine":
-            yield from _machine(pb, document, name)
+            yield from _build_machine_patches(pb, document, name)
 
 
-def _cluster(pb: Any, document: Mapping[str, Any]) -> Any:
+def _build_cluster_spec(pb: Any, document: Mapping[str, Any]) -> Any:
     settings = document.get("features") or {}
     features = pb.ClusterSpec.Features(
         enable_workload_proxy=bool(settings.get("enableWorkloadProxy")),
@@ -162,16 +164,16 @@ def _cluster(pb: Any, document: Mapping[str, Any]) -> Any:
         talos_version=str(document["talos"]["version"]).removeprefix("v"),
         features=features,
     )
-    interval = _seconds((settings.get("backupConfiguration") or {}).get("interval"))
+    interval = _parse_backup_interval_s((settings.get("backupConfiguration") or {}).get("interval"))
     if interval:
         spec.backup_configuration.enabled = True
         spec.backup_configuration.interval.seconds = interval
     return spec
 
 
-def _seconds(duration: object) -> int:
+def _parse_backup_interval_s(duration: object) -> int:
     """Parse a Go duration such as ``1h30m``. Return 0 if it is unset."""
-    seconds = go_duration(str(duration or "0"))
+    seconds = parse_go_duration(str(duration or "0"))
     if seconds is None or (seconds and seconds < 1):
         raise TemplateError(
             [f"Cluster: backup interval {str(duration)[:40]!r} is not a duration such as 1h or 90m"]
@@ -179,7 +181,7 @@ def _seconds(duration: object) -> int:
     return round(seconds)
 
 
-def _machine_set(pb: Any, document: Mapping[str, Any]) -> Any:
+def _build_machine_set_spec(pb: Any, document: Mapping[str, Any]) -> Any:
     spec = pb.MachineSetSpec(update_strategy=_ROLLING)
     if machine_class := document.get("machineClass"):
         size = str(machine_class["size"])
@@ -197,20 +199,20 @@ def _machine_set(pb: Any, document: Mapping[str, Any]) -> Any:
     return spec
 
 
-def _machine(pb: Any, document: Mapping[str, Any], cluster: str) -> Iterator[Wanted]:
+def _build_machine_patches(pb: Any, document: Mapping[str, Any], cluster: str) -> Iterator[DesiredResource]:
     name = str(document["name"])
     labels = {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: name}
     disk = (document.get("install") or {}).get("disk")
     if disk:
         patch = {"name": "install-disk", "inline": {"machine": {"install": {"disk": disk}}}}
         system = labels | {types.LABEL_SYSTEM_PATCH: ""}
-        yield from _patches(pb, {"patches": [patch]}, INSTALL_WEIGHT, f"cm-{name}", system)
-    yield from _patches(pb, document, MACHINE_WEIGHT, f"cm-{name}", labels)
+        yield from _build_patches(pb, {"patches": [patch]}, INSTALL_WEIGHT, f"cm-{name}", system)
+    yield from _build_patches(pb, document, MACHINE_WEIGHT, f"cm-{name}", labels)
 
 
-def _patches(
+def _build_patches(
     pb: Any, document: Mapping[str, Any], weight: int, prefix: str, labels: Mapping[str, str]
-) -> Iterator[Wanted]:
+) -> Iterator[DesiredResource]:
     for number, patch in enumerate(document.get("patches") or []):
         name = str(patch.get("name") or patch.get("file") or "")
         inline = patch.get("inline")
@@ -218,7 +220,7 @@ def _patches(
             raise TemplateError([f"{prefix}: patch {name} has no inline content (files are unsupported)"])
         data = inline if isinstance(inline, str) else _dump(inline)
         id = str(patch.get("idOverride") or f"{weight + number:03d}-{prefix}-{name}")
-        yield Wanted(types.CONFIG_PATCH, id, pb.ConfigPatchSpec(data=data), labels, {"name": name})
+        yield DesiredResource(types.CONFIG_PATCH, id, pb.ConfigPatchSpec(data=data), labels, {"name": name})
 
 
 def _dump(inline: Any) -> str:

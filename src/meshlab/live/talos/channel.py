@@ -52,11 +52,11 @@ class Channel(ABC):
         self._channel.close()
 
     @abstractmethod
-    def metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
+    def build_metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
         """Return the gRPC metadata for a method path such as ``/machine.MachineService/Version``."""
 
     @abstractmethod
-    def failure(self, error: Any, method: str, node: str | None) -> LiveError:
+    def translate_error(self, error: Any, method: str, node: str | None) -> LiveError:
         """Convert a gRPC error to the exception to raise."""
 
     def _method(self, service: Any, name: str) -> Any:
@@ -77,19 +77,19 @@ class Channel(ABC):
         """Make a unary call and return its reply. Raise `TalosError` on failure or timeout."""
         import grpc
 
-        permission.insist()
-        headers = self.metadata(f"/{service.full_name}/{name}", node, metadata)
+        permission.check_allowed()
+        headers = self.build_metadata(f"/{service.full_name}/{name}", node, metadata)
         sent_at = time.monotonic()
         try:
             return self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=headers)
         except grpc.RpcError as error:
-            failure = self.failure(error, name, node)
+            failure = self.translate_error(error, name, node)
             if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-                self.dial_anew(sent_at)
+                self.reconnect_if_stalled(sent_at)
             raise failure from None
 
     @abstractmethod
-    def dial_anew(self, asked: float) -> None:
+    def reconnect_if_stalled(self, sent_at: float) -> None:
         """Make the next call reconnect if no data has arrived since the monotonic time `sent_at`."""
 
     def stream(
@@ -107,13 +107,13 @@ class Channel(ABC):
         """
         import grpc
 
-        permission.insist()
-        headers = self.metadata(f"/{service.full_name}/{name}", node, ())
+        permission.check_allowed()
+        headers = self.build_metadata(f"/{service.full_name}/{name}", node, ())
         call = self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=headers)
         try:
             yield from call
         except grpc.RpcError as error:
-            raise self.failure(error, name, node) from None
+            raise self.translate_error(error, name, node) from None
         finally:
             call.cancel()
 
@@ -123,14 +123,14 @@ class Channel(ABC):
         """Make a client-streaming call and return its reply."""
         import grpc
 
-        permission.insist()
-        headers = self.metadata(f"/{service.full_name}/{name}", None, ())
+        permission.check_allowed()
+        headers = self.build_metadata(f"/{service.full_name}/{name}", None, ())
         try:
             return self._method(service, name)(
                 requests, timeout=timeout_s or self.timeout_s, metadata=headers
             )
         except grpc.RpcError as error:
-            raise self.failure(error, name, None) from None
+            raise self.translate_error(error, name, None) from None
 
 
 class TalosChannel(Channel):
@@ -187,15 +187,15 @@ class TalosChannel(Channel):
         super().close()
         self._tunnel.close()
 
-    def dial_anew(self, asked: float) -> None:
+    def reconnect_if_stalled(self, sent_at: float) -> None:
         """Drop a stalled connection, which also fails its other calls."""
-        self._tunnel.drop_if_silent(asked)
+        self._tunnel.drop_if_stalled(sent_at)
 
-    def metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
+    def build_metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
         """Return the metadata, including the node to proxy to, if any."""
         return [("runtime", "Talos"), *([("node", node)] if node else []), *more]
 
-    def failure(self, error: Any, method: str, node: str | None) -> TalosError:
+    def translate_error(self, error: Any, method: str, node: str | None) -> TalosError:
         """Convert a gRPC error, using the tunnel's error message if the connection failed."""
         code = error.code().name
         message = error.details() or code.replace("_", " ").lower()

@@ -18,8 +18,8 @@ from meshlab.live.talos.resources import (
     VERSION,
     Resource,
     ResourceType,
+    find_type,
     from_message,
-    known_type,
 )
 from meshlab.live.talos.talosconfig import Talosconfig
 
@@ -38,7 +38,7 @@ class MachineEvent:
 
 
 @dataclass(frozen=True)
-class Change:
+class ResourceChange:
     """An event from a resource watch."""
 
     kind: Literal["created", "updated", "destroyed", "bootstrapped", "errored", "noop"]
@@ -115,16 +115,16 @@ class TalosClient:
         """The target machine's name or address, as passed by the caller."""
         return self.node or self._channel.host
 
-    def patient(self, timeout_s: float) -> TalosClient:
+    def set_timeout(self, timeout_s: float) -> TalosClient:
         """Set the default deadline and return this client."""
         self._channel.timeout_s = timeout_s
         return self
 
     # --- calls
 
-    def _one(self, method: str, request: Any = None, *, timeout_s: float | None = None) -> Any:
+    def _call_machine(self, method: str, request: Any = None, *, timeout_s: float | None = None) -> Any:
         """Make a unary MachineService call and return the single message in its reply."""
-        return self._single(method, self._call(self._machine, method, request, timeout_s=timeout_s))
+        return self._unwrap_reply(method, self._call(self._machine, method, request, timeout_s=timeout_s))
 
     def _call(self, service: Any, method: str, request: Any = None, *, timeout_s: float | None = None) -> Any:
         from google.protobuf.empty_pb2 import Empty
@@ -132,9 +132,9 @@ class TalosClient:
         message = Empty() if request is None else request
         return self._channel.call(service, method, message, node=self.node, timeout_s=timeout_s)
 
-    def _single(self, method: str, reply: Any) -> Any:
+    def _unwrap_reply(self, method: str, reply: Any) -> Any:
         for message in reply.messages:
-            error = _error_in(message, self.name, method)
+            error = _extract_proxy_error(message, self.name, method)
             if error is not None:
                 raise error
             return message
@@ -158,7 +158,7 @@ class TalosClient:
         result: dict[str, Any | TalosError] = {}
         for item in reply.messages:
             node = item.metadata.hostname or self.name
-            result[node] = _error_in(item, node, method) or item
+            result[node] = _extract_proxy_error(item, node, method) or item
         for node in nodes:
             result.setdefault(node, TalosError("INTERNAL", "Talos sent no reply for this node", node, method))
         return result
@@ -167,7 +167,7 @@ class TalosClient:
 
     def version(self, *, timeout_s: float | None = None) -> Any:
         """Return ``machine.Version``, with ``version.tag``, ``platform`` and ``features``."""
-        return self._one("Version", timeout_s=timeout_s)
+        return self._call_machine("Version", timeout_s=timeout_s)
 
     def talos_version(self) -> str:
         """Return the running version, such as ``v1.13.9``. Works in maintenance mode on every minor version."""
@@ -175,24 +175,24 @@ class TalosClient:
 
     def hostname(self) -> str:
         """Return the hostname."""
-        return str(self._one("Hostname").hostname)
+        return str(self._call_machine("Hostname").hostname)
 
     def service_list(self) -> dict[str, Any]:
         """Return ``machine.ServiceInfo``, with ``state`` and ``health``, by service ID."""
-        return {service.id: service for service in self._one("ServiceList").services}
+        return {service.id: service for service in self._call_machine("ServiceList").services}
 
     def disks(self) -> list[Any]:
         """Return a ``storage.Disk`` for each disk."""
         service = self._storage.DESCRIPTOR.services_by_name["StorageService"]
-        return list(self._single("Disks", self._call(service, "Disks")).disks)
+        return list(self._unwrap_reply("Disks", self._call(service, "Disks")).disks)
 
     def memory(self) -> Any:
         """Return ``machine.MemInfo``, in KiB."""
-        return self._one("Memory").meminfo
+        return self._call_machine("Memory").meminfo
 
     def read(self, path: str, *, timeout_s: float | None = None) -> bytes:
         """Return the content of a file."""
-        return self._bytes("Read", self._pb.ReadRequest(path=path), timeout_s=timeout_s)
+        return self._read_bytes("Read", self._pb.ReadRequest(path=path), timeout_s=timeout_s)
 
     def boot_id(self, *, timeout_s: float | None = None) -> str:
         """Return the kernel's boot ID, which changes on every reboot."""
@@ -200,11 +200,11 @@ class TalosClient:
 
     def clock(self) -> Any:
         """Make the machine query its time server, and return both times as ``time.Time``."""
-        return self._single("Time", self._call(self._time, "Time"))
+        return self._unwrap_reply("Time", self._call(self._time, "Time"))
 
     def mounts(self) -> list[Any]:
         """Return a ``machine.MountStat`` for each mounted file system."""
-        return list(self._one("Mounts").stats)
+        return list(self._call_machine("Mounts").stats)
 
     def dmesg(self) -> str:
         """Return the kernel log."""
@@ -212,11 +212,11 @@ class TalosClient:
 
     def read_dmesg(self) -> Iterator[bytes]:
         """Stream the kernel log in chunks."""
-        return self._parts("Dmesg", self._pb.DmesgRequest())
+        return self._stream_bytes("Dmesg", self._pb.DmesgRequest())
 
     def log_names(self) -> list[str]:
         """Return the names of the available service and system logs."""
-        return sorted(self._one("LogsContainers").ids)
+        return sorted(self._call_machine("LogsContainers").ids)
 
     def logs(self, service: str, *, tail: int = -1) -> str:
         """Return the last `tail` lines of a service's log, or all for -1."""
@@ -225,24 +225,24 @@ class TalosClient:
     def read_log(self, service: str, *, tail: int = -1) -> Iterator[bytes]:
         """Like `logs`, but stream the log in chunks."""
         request = self._pb.LogsRequest(namespace="system", id=service, driver="CONTAINERD", tail_lines=tail)
-        return self._parts("Logs", request)
+        return self._stream_bytes("Logs", request)
 
     def pod_containers(self) -> list[Any]:
         """Return a ``machine.ContainerInfo`` for each pod container, including exited ones and sandboxes."""
         request = self._pb.ContainersRequest(namespace="k8s.io", driver="CRI")
-        return list(self._one("Containers", request).containers)
+        return list(self._call_machine("Containers", request).containers)
 
     def read_container_log(self, id: str) -> Iterator[bytes]:
         """Stream the raw CRI log of a container from :meth:`pod_containers`."""
         request = self._pb.LogsRequest(namespace="k8s.io", id=id, driver="CRI", tail_lines=-1)
-        return self._parts("Logs", request)
+        return self._stream_bytes("Logs", request)
 
-    def _bytes(self, method: str, request: Any, *, timeout_s: float | None = None) -> bytes:
-        return b"".join(self._parts(method, request, timeout_s))
+    def _read_bytes(self, method: str, request: Any, *, timeout_s: float | None = None) -> bytes:
+        return b"".join(self._stream_bytes(method, request, timeout_s))
 
-    def _parts(self, method: str, request: Any, timeout_s: float | None = None) -> Iterator[bytes]:
+    def _stream_bytes(self, method: str, request: Any, timeout_s: float | None = None) -> Iterator[bytes]:
         for item in self._stream(self._machine, method, request, timeout_s):
-            error = _error_in(item, self.name, method)
+            error = _extract_proxy_error(item, self.name, method)
             if error is not None:
                 raise error
             yield item.bytes
@@ -280,7 +280,7 @@ class TalosClient:
         request = self._pb.ApplyConfigurationRequest(
             data=text.encode(), mode=mode.upper().replace("-", "_"), dry_run=dry_run
         )
-        return self._one("ApplyConfiguration", request, timeout_s=timeout_s)
+        return self._call_machine("ApplyConfiguration", request, timeout_s=timeout_s)
 
     def bootstrap(self, *, recover_etcd: bool = False, recover_skip_hash_check: bool = False) -> None:
         """Bootstrap etcd. Call this once per cluster, on one control-plane node.
@@ -292,15 +292,15 @@ class TalosClient:
         request = self._pb.BootstrapRequest(
             recover_etcd=recover_etcd, recover_skip_hash_check=recover_skip_hash_check
         )
-        self._one("Bootstrap", request)
+        self._call_machine("Bootstrap", request)
 
     def reboot(self, *, mode: Literal["default", "powercycle", "force"] = "default") -> str:
         """Request a reboot and return the actor ID for :meth:`events`."""
-        return str(self._one("Reboot", self._pb.RebootRequest(mode=mode.upper())).actor_id)
+        return str(self._call_machine("Reboot", self._pb.RebootRequest(mode=mode.upper())).actor_id)
 
     def shutdown(self, *, force: bool = False) -> str:
         """Request a shutdown and return the actor ID."""
-        return str(self._one("Shutdown", self._pb.ShutdownRequest(force=force)).actor_id)
+        return str(self._call_machine("Shutdown", self._pb.ShutdownRequest(force=force)).actor_id)
 
     def reset(
         self,
@@ -322,7 +322,7 @@ class TalosClient:
         """
         labels = [self._pb.ResetPartitionSpec(label=label, wipe=True) for label in wipe]
         request = self._pb.ResetRequest(graceful=graceful, reboot=reboot, system_partitions_to_wipe=labels)
-        return str(self._one("Reset", request, timeout_s=timeout_s).actor_id)
+        return str(self._call_machine("Reset", request, timeout_s=timeout_s).actor_id)
 
     def upgrade(self, image: str, *, timeout_s: float | None = None) -> list[str]:
         """Pull and install an image as talosctl 1.13 does, and return the installer's messages.
@@ -356,18 +356,18 @@ class TalosClient:
             pass
         return containerd
 
-    def upgrade_at_once(self, image: str) -> str:
+    def upgrade_and_reboot(self, image: str) -> str:
         """Upgrade with the single call used before Talos 1.13, and return the actor ID.
 
         Talos drains the node. A control-plane node rejects the call if etcd is unhealthy.
         """
-        return str(self._one("Upgrade", self._pb.UpgradeRequest(image=image)).actor_id)
+        return str(self._call_machine("Upgrade", self._pb.UpgradeRequest(image=image)).actor_id)
 
     def kubeconfig(self) -> Secret[str]:
         """Return an admin kubeconfig for the cluster."""
         from google.protobuf.empty_pb2 import Empty
 
-        packed = self._bytes("Kubeconfig", Empty())
+        packed = self._read_bytes("Kubeconfig", Empty())
         with tarfile.open(fileobj=io.BytesIO(packed), mode="r:gz") as archive:
             first = archive.next()  # Talos omits the end-of-archive marker, so reading further fails
             file = archive.extractfile(first) if first is not None else None
@@ -383,32 +383,36 @@ class TalosClient:
         Any control plane may answer, unless ``query_local`` asks for this machine's own etcd. Either needs a quorum.
         """
         return list(
-            self._one("EtcdMemberList", self._pb.EtcdMemberListRequest(query_local=query_local)).members
+            self._call_machine(
+                "EtcdMemberList", self._pb.EtcdMemberListRequest(query_local=query_local)
+            ).members
         )
 
     def etcd_status(self) -> Any:
         """Return the local member's ``machine.EtcdMemberStatus``: leader, Raft term and index, and size."""
-        return self._one("EtcdStatus").member_status
+        return self._call_machine("EtcdStatus").member_status
 
     def etcd_alarms(self) -> list[Any]:
         """Return a ``machine.EtcdMemberAlarm`` for each active alarm."""
-        return list(self._one("EtcdAlarmList").member_alarms)
+        return list(self._call_machine("EtcdAlarmList").member_alarms)
 
     def etcd_remove_member(self, member_id: int) -> None:
         """Remove a member by its id."""
-        self._one("EtcdRemoveMemberByID", self._pb.EtcdRemoveMemberByIDRequest(member_id=member_id))
+        self._call_machine("EtcdRemoveMemberByID", self._pb.EtcdRemoveMemberByIDRequest(member_id=member_id))
 
     def etcd_forfeit_leadership(self) -> str:
         """Transfer leadership and return the new leader's name. Empty if this member was not the leader."""
-        return str(self._one("EtcdForfeitLeadership", self._pb.EtcdForfeitLeadershipRequest()).member)
+        return str(
+            self._call_machine("EtcdForfeitLeadership", self._pb.EtcdForfeitLeadershipRequest()).member
+        )
 
     def etcd_disarm(self) -> None:
         """Disarm the alarms of all members."""
-        self._one("EtcdAlarmDisarm")
+        self._call_machine("EtcdAlarmDisarm")
 
     def etcd_defragment(self, *, timeout_s: float = 60.0) -> None:
         """Defragment the local member, which serves no requests in the meantime."""
-        self._one("EtcdDefragment", timeout_s=timeout_s)
+        self._call_machine("EtcdDefragment", timeout_s=timeout_s)
 
     def etcd_snapshot(self, *, timeout_s: float = 120.0) -> Iterator[bytes]:
         """Stream an etcd snapshot in chunks."""
@@ -421,7 +425,7 @@ class TalosClient:
 
         data: Any = common_pb2
         chunks = (data.Data(bytes=chunk) for chunk in snapshot)
-        self._single(
+        self._unwrap_reply(
             "EtcdRecover",
             self._channel.send_stream(self._machine, "EtcdRecover", chunks, timeout_s=timeout_s),
         )
@@ -438,9 +442,9 @@ class TalosClient:
         """
         request = self._pb.EventsRequest(tail_events=tail, tail_seconds=since_s, with_actor_id=actor_id)
         for item in self._stream(self._machine, "Events", request, timeout_s):
-            yield self._event(item)
+            yield self._parse_event(item)
 
-    def _event(self, item: Any) -> MachineEvent:
+    def _parse_event(self, item: Any) -> MachineEvent:
         kind = item.data.type_url.rsplit("/", 1)[-1].rsplit(".", 1)[-1]
         message_class = getattr(self._pb, kind, None) if kind else None
         payload = message_class.FromString(item.data.value) if message_class is not None else None
@@ -458,7 +462,7 @@ class TalosClient:
         )
         service = self._cluster.DESCRIPTOR.services_by_name["ClusterService"]
         for item in self._stream(service, "HealthCheck", request, wait_s + 10.0):
-            error = _error_in(item, self.name, "HealthCheck")
+            error = _extract_proxy_error(item, self.name, "HealthCheck")
             if error is not None:
                 raise error
             yield str(item.message)
@@ -485,7 +489,7 @@ class TalosClient:
         namespace: str | None = None,
         *,
         timeout_s: float = 60.0,
-    ) -> Iterator[Change]:
+    ) -> Iterator[ResourceChange]:
         """Yield the current state and then each change, for one resource or a type.
 
         When watching a type, a ``bootstrapped`` event follows the initial state.
@@ -497,17 +501,17 @@ class TalosClient:
         )
         for reply in self._stream(self._state, "Watch", request, timeout_s):
             for event in reply.event:
-                yield _change(self._cosi, event)
+                yield _parse_change(self._cosi, event)
 
 
-def _change(cosi: Any, event: Any) -> Change:
+def _parse_change(cosi: Any, event: Any) -> ResourceChange:
     kind: Any = cosi.EventType.Name(event.event_type).lower()
     old = from_message(event.old) if event.HasField("old") else None
-    return Change(kind, from_message(event.resource), old)
+    return ResourceChange(kind, from_message(event.resource), old)
 
 
 def _type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tuple[str, str]:
-    resource_type = known_type(kind) if isinstance(kind, str) else kind
+    resource_type = find_type(kind) if isinstance(kind, str) else kind
     if resource_type is None and namespace is None:
         raise ValueError(f"unknown resource type {kind!r}; specify its namespace")
     return (resource_type.name if resource_type else str(kind)), namespace or (
@@ -515,7 +519,7 @@ def _type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tupl
     )
 
 
-def _error_in(item: Any, node: str, method: str) -> TalosError | None:
+def _extract_proxy_error(item: Any, node: str, method: str) -> TalosError | None:
     """Return the per-node error embedded in a successful proxied reply, if any."""
     if not item.HasField("metadata") or not item.metadata.error:
         return None

@@ -96,7 +96,7 @@ class ConfigView:
         document = self.document("KubeSpanEndpointsConfig") or {}
         return [str(endpoint) for endpoint in document.get("extraAnnouncedEndpoints") or []]
 
-    def trusted(self, part: Literal["machine", "cluster"]) -> str:
+    def get_trusted_cas(self, part: Literal["machine", "cluster"]) -> str:
         """Return the PEM CA bundle for the Talos API (machine) or Kubernetes (cluster).
 
         It contains the issuing CA and the additional CAs accepted during a rotation.
@@ -106,7 +106,7 @@ class ConfigView:
         ]
         return "\n".join([self._pem(f"{part}.ca.crt"), *accepted])
 
-    def authority(self, path: str) -> CertificateAndKey | None:
+    def get_ca(self, path: str) -> CertificateAndKey | None:
         """Return the CA at a path such as ``machine.ca``, or None if its key is absent, as on a worker."""
         if not self.at(f"{path}.key"):
             return None

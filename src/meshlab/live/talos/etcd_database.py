@@ -7,24 +7,24 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-Kind = Literal["snapshot", "database"]
+EtcdBackupKind = Literal["snapshot", "database"]
 
-_PAGE = 512
+_PAGE_BYTES = 512
 """The database size is a multiple of this. A snapshot adds a 32-byte hash (etcd v3.6, etcdutl/snapshot)."""
-_HASH = 32
-_BOLT = (0xED0CDAED).to_bytes(4, "little")
+_HASH_BYTES = 32
+_BBOLT_MAGIC = (0xED0CDAED).to_bytes(4, "little")
 """bbolt's magic number, 16 bytes into the file (go.etcd.io/bbolt v1.4 db.go)."""
 
 
-class NotEtcd(ValueError):
+class InvalidEtcdBackupError(ValueError):
     """The data is not an etcd backup, or is truncated or corrupt."""
 
 
 @dataclass
-class Examined:
+class EtcdBackupStream:
     """An iterable that hashes a backup's chunks while passing them through. Read `kind` after consuming it."""
 
-    pieces: Iterable[bytes]
+    chunks: Iterable[bytes]
     size: int = 0
 
     def __post_init__(self) -> None:
@@ -33,21 +33,21 @@ class Examined:
         self._head = b""
 
     def __iter__(self) -> Iterator[bytes]:
-        for chunk in self.pieces:
+        for chunk in self.chunks:
             self.size += len(chunk)
             self._head = (self._head + chunk)[:20] if len(self._head) < 20 else self._head
             buffered = self._tail + chunk
-            self._tail = buffered[-_HASH:]
+            self._tail = buffered[-_HASH_BYTES:]
             self._digest.update(buffered[: len(buffered) - len(self._tail)])
             yield chunk
 
     @property
-    def kind(self) -> Kind:
+    def kind(self) -> EtcdBackupKind:
         """The backup format. Raises `InvalidEtcdBackupError` for an unknown format or a hash mismatch."""
-        if self._head[16:20] != _BOLT:
-            raise NotEtcd("not an etcd snapshot: create one with `talosctl etcd snapshot`")
-        if self.size % _PAGE == 0:
+        if self._head[16:20] != _BBOLT_MAGIC:
+            raise InvalidEtcdBackupError("not an etcd snapshot: create one with `talosctl etcd snapshot`")
+        if self.size % _PAGE_BYTES == 0:
             return "database"
-        if self.size % _PAGE != _HASH or self._digest.digest() != self._tail:
-            raise NotEtcd("the etcd snapshot is truncated or altered: hash mismatch")
+        if self.size % _PAGE_BYTES != _HASH_BYTES or self._digest.digest() != self._tail:
+            raise InvalidEtcdBackupError("the etcd snapshot is truncated or altered: hash mismatch")
         return "snapshot"

@@ -47,7 +47,7 @@ def read_extensions(client: Any) -> Extensions:
     return Extensions(names, "" if schematic == EMPTY_SCHEMATIC else schematic)
 
 
-def schematic_of(image: str) -> str:
+def parse_schematic_id(image: str) -> str:
     """Return the schematic ID in an installer's name, on any registry; empty for none or the empty schematic."""
     match = re.search(r"/([0-9a-f]{64})(?:[:@]|$)", image)
     return match[1] if match and match[1] != EMPTY_SCHEMATIC else ""

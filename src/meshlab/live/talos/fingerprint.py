@@ -10,7 +10,7 @@ import base64
 import hashlib
 import re
 
-_ANNOUNCED = re.compile(r'server certificate issued \{[^{}]*"fingerprint": "([A-Za-z0-9+/]{43}=)"')
+_CONSOLE_PATTERN = re.compile(r'server certificate issued \{[^{}]*"fingerprint": "([A-Za-z0-9+/]{43}=)"')
 """The console message of the maintenance service in Talos 1.12 and 1.13."""
 
 
@@ -24,7 +24,7 @@ def fingerprint(certificate: bytes) -> str:
     return base64.b64encode(hashlib.sha256(subject_public_key_info).digest()).decode()
 
 
-def on_console(text: str) -> str:
+def parse_console_fingerprint(text: str) -> str:
     """Return the last fingerprint in console output, or an empty string."""
-    matches = _ANNOUNCED.findall(text)
+    matches = _CONSOLE_PATTERN.findall(text)
     return str(matches[-1]) if matches else ""

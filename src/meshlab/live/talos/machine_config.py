@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.live.talos.config_schema.minors import minor
-from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle, encode, pair
+from meshlab.live.talos.config_schema.minors import get_minor
+from meshlab.live.talos.secrets_bundle import RotatableCA, SecretsBundle, encode, encode_pair
 from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings, NodeSettings, UserVolume
 
 EXCLUDE_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -17,7 +17,9 @@ KUBEPRISM_PORT = 7445
 Document = dict[str, Any]
 
 
-def machine_config(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Secret[str]:
+def generate_machine_config(
+    bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
+) -> Secret[str]:
     """Generate and validate the multi-document config of one machine.
 
     Only a control-plane node's config contains CA keys and etcd settings.
@@ -31,40 +33,40 @@ def machine_config(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSe
     """
     from meshlab.live.talos.config_schema.validation import validate
 
-    text = yaml_text.dump_all(documents(bundle, cluster, node))
+    text = yaml_text.dump_all(build_documents(bundle, cluster, node))
     validate(text, version=cluster.talos_version)
     return Secret(text, name=f"machine configuration of {node.hostname or node.role}")
 
 
-def documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> list[Document]:
+def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> list[Document]:
     """Return a machine's config documents as plain data, with unmasked secrets."""
     main: Document = {
         "version": "v1alpha1",
         "debug": False,
         "persist": True,
-        "machine": _machine(bundle, cluster, node),
-        "cluster": _cluster(bundle, cluster, node),
+        "machine": _build_machine_section(bundle, cluster, node),
+        "cluster": _build_cluster_section(bundle, cluster, node),
     }
-    if cluster.kubespan is not None and not minor(cluster.talos_version).mesh_document:
-        main["machine"]["network"]["kubespan"] = kubespan(cluster.kubespan)
-    return [main, *shared_documents(cluster), *own_documents(node)]
+    if cluster.kubespan is not None and not get_minor(cluster.talos_version).mesh_document:
+        main["machine"]["network"]["kubespan"] = build_kubespan_config(cluster.kubespan)
+    return [main, *build_shared_documents(cluster), *build_node_documents(node)]
 
 
-def shared_documents(cluster: ClusterSettings) -> list[Document]:
+def build_shared_documents(cluster: ClusterSettings) -> list[Document]:
     """Return the cluster-wide extra documents: ``KubeSpanConfig``, if this Talos version has it."""
-    if cluster.kubespan is None or not minor(cluster.talos_version).mesh_document:
+    if cluster.kubespan is None or not get_minor(cluster.talos_version).mesh_document:
         return []
-    return [_document("KubeSpanConfig", **kubespan(cluster.kubespan))]
+    return [_document("KubeSpanConfig", **build_kubespan_config(cluster.kubespan))]
 
 
-def own_documents(node: NodeSettings) -> list[Document]:
+def build_node_documents(node: NodeSettings) -> list[Document]:
     """Return a node's extra documents, such as its hostname, volumes and endpoints."""
     hostname = {"auto": "stable"} if node.hostname is None else {"auto": "off", "hostname": node.hostname}
     result = [_document("HostnameConfig", **hostname)]
     if node.extra_announced_endpoints:
         announced = list(node.extra_announced_endpoints)
         result.append(_document("KubeSpanEndpointsConfig", extraAnnouncedEndpoints=announced))
-    result += [_user_volume(volume) for volume in node.user_volumes]
+    result += [_build_user_volume(volume) for volume in node.user_volumes]
     return [*result, *(dict(document) for document in node.extra_documents)]
 
 
@@ -72,13 +74,13 @@ def _document(kind: str, **content: Any) -> Document:
     return {"apiVersion": "v1alpha1", "kind": kind, **content}
 
 
-def _machine(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:
+def _build_machine_section(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:
     is_control_plane = node.role == "controlplane"
     labels = {EXCLUDE_FROM_LOAD_BALANCERS: ""} if is_control_plane else {}
     machine: Document = {
         "type": node.role,
         "token": bundle.machine_token.reveal(),
-        "ca": pair(bundle.os) if is_control_plane else {"crt": encode(bundle.os.certificate)},
+        "ca": encode_pair(bundle.os) if is_control_plane else {"crt": encode(bundle.os.certificate)},
         "certSANs": list(node.cert_sans),
         "kubelet": {
             "image": f"ghcr.io/siderolabs/kubelet:{cluster.kubernetes_version}",
@@ -100,7 +102,7 @@ def _machine(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
             "hostDNS": {"enabled": True, "forwardKubeDNSToHost": True},
         },
     }
-    machine |= accepted(bundle, "os")
+    machine |= build_accepted_cas(bundle, "os")
     if cluster.time_servers:
         machine["time"] = {"servers": list(cluster.time_servers)}
     if node.sysctls:
@@ -127,7 +129,7 @@ def taint_settings(node: NodeSettings) -> Document:
     return {"nodeTaints": {entry["key"]: f"{entry['value']}:{entry['effect']}" for entry in taints}}
 
 
-def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:
+def _build_cluster_section(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:
     is_control_plane = node.role == "controlplane"
     service: Document = {"endpoint": cluster.discovery_endpoint} if cluster.discovery_endpoint else {}
     common: Document = {
@@ -142,12 +144,14 @@ def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
             "serviceSubnets": list(cluster.service_subnets),
         },
         "token": bundle.bootstrap_token.reveal(),
-        "ca": pair(bundle.kubernetes) if is_control_plane else {"crt": encode(bundle.kubernetes.certificate)},
+        "ca": encode_pair(bundle.kubernetes)
+        if is_control_plane
+        else {"crt": encode(bundle.kubernetes.certificate)},
         "discovery": {
             "enabled": cluster.discovery,
             "registries": {"kubernetes": {"disabled": True}, "service": service},
         },
-        **accepted(bundle, "kubernetes"),
+        **build_accepted_cas(bundle, "kubernetes"),
     }
     if not is_control_plane:
         return common
@@ -155,7 +159,7 @@ def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
     version = cluster.kubernetes_version
     return common | {
         "secretboxEncryptionSecret": bundle.secretbox_secret.reveal(),
-        "aggregatorCA": pair(bundle.aggregator),
+        "aggregatorCA": encode_pair(bundle.aggregator),
         "serviceAccount": {"key": encode(bundle.service_account_key)},
         "apiServer": {
             "image": f"registry.k8s.io/kube-apiserver:{version}",
@@ -171,14 +175,14 @@ def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
         "controllerManager": {"image": f"registry.k8s.io/kube-controller-manager:{version}"},
         "proxy": {"image": f"registry.k8s.io/kube-proxy:{version}"},
         "scheduler": {"image": f"registry.k8s.io/kube-scheduler:{version}"},
-        "etcd": {"ca": pair(bundle.etcd), **etcd_settings(cluster)},
+        "etcd": {"ca": encode_pair(bundle.etcd), **etcd_settings(cluster)},
         "allowSchedulingOnControlPlanes": cluster.allow_scheduling_on_control_planes,
     }
 
 
-def accepted(bundle: SecretsBundle, which: Authority) -> Document:
+def build_accepted_cas(bundle: SecretsBundle, which: RotatableCA) -> Document:
     """Return the ``acceptedCAs`` entry during a CA rotation, and otherwise an empty dict."""
-    secondary = bundle.beside.get(which)
+    secondary = bundle.secondary_cas.get(which)
     return {"acceptedCAs": [{"crt": encode(secondary.authority.certificate)}]} if secondary else {}
 
 
@@ -211,7 +215,7 @@ def _pod_security() -> Document:
     }
 
 
-def kubespan(settings: KubeSpanSettings) -> Document:
+def build_kubespan_config(settings: KubeSpanSettings) -> Document:
     """Convert KubeSpan settings to machine config keys."""
     content: Document = {"enabled": True}
     if settings.advertise_kubernetes_networks:
@@ -232,7 +236,7 @@ def kubespan(settings: KubeSpanSettings) -> Document:
     return content
 
 
-def _user_volume(volume: UserVolume) -> Document:
+def _build_user_volume(volume: UserVolume) -> Document:
     provisioning: Document = {"diskSelector": {"match": volume.disk_match}}
     for key, value in (("grow", volume.grow), ("minSize", volume.min_size), ("maxSize", volume.max_size)):
         if value is not None:

@@ -10,13 +10,13 @@ from meshlab.live import yaml_text
 REPLACED_LISTS = frozenset({"podSubnets", "serviceSubnets", "auditPolicy", "ports"})
 
 
-def patched(config: str, patches: list[str]) -> str:
+def apply_patches(config: str, patches: list[str]) -> str:
     """Merge each patch into a multi-document config, in order."""
     documents = [document for document in yaml_text.load_all(config) if document is not None]
     for patch in patches:
         for document in yaml_text.load_all(patch):
             if document is not None:
-                documents = _with(documents, document)
+                documents = _apply_patch_document(documents, document)
     return yaml_text.dump_all(documents)
 
 
@@ -26,17 +26,17 @@ def _identity(document: Mapping[str, Any]) -> tuple[str, str, str]:
     return (str(document.get("apiVersion")), str(document["kind"]), str(document.get("name") or ""))
 
 
-def _with(documents: list[Any], patch: Mapping[str, Any]) -> list[Any]:
+def _apply_patch_document(documents: list[Any], patch: Mapping[str, Any]) -> list[Any]:
     wanted = _identity(patch)
     for index, document in enumerate(documents):
         if _identity(document) == wanted:
             if patch.get("$patch") == "delete":
                 return documents[:index] + documents[index + 1 :]
-            return [*documents[:index], merged(document, patch), *documents[index + 1 :]]
+            return [*documents[:index], merge_values(document, patch), *documents[index + 1 :]]
     return [*documents, dict(patch)]
 
 
-def merged(base: Any, patch: Any, key: str = "") -> Any:
+def merge_values(base: Any, patch: Any, key: str = "") -> Any:
     """Merge plain data: maps merge, lists append (some replace), anything else is overwritten."""
     if isinstance(base, Mapping) and isinstance(patch, Mapping):
         result = dict(base)
@@ -44,7 +44,7 @@ def merged(base: Any, patch: Any, key: str = "") -> Any:
             if isinstance(value, Mapping) and value.get("$patch") == "delete":
                 result.pop(name, None)
             else:
-                result[name] = merged(base[name], value, str(name)) if name in base else value
+                result[name] = merge_values(base[name], value, str(name)) if name in base else value
         return result
     if isinstance(base, list) and isinstance(patch, list) and key not in REPLACED_LISTS:
         return [*base, *patch]

@@ -23,7 +23,7 @@ NODE_LIFETIME = timedelta(hours=24)
 
 # Talos does not backdate certificates. This margin tolerates small clock differences.
 BACKDATE = timedelta(minutes=1)
-RENEWAL = timedelta(days=30)
+RENEWAL_WINDOW = timedelta(days=30)
 """How long before expiry a certificate is renewed."""
 
 KeyKind = Literal["ecdsa", "ed25519", "rsa"]
@@ -75,7 +75,7 @@ def standard_key_pem(key: Secret[str]) -> Secret[str]:
     return Secret(key.reveal().replace(ED25519_LABEL, "PRIVATE KEY"), name=key.name)
 
 
-def load_key(key: Secret[str], *, used: bool = True) -> Any:
+def load_key(key: Secret[str], *, validate_rsa: bool = True) -> Any:
     """Read a private key written by Talos or by :func:`key_pem`.
 
     Parameters
@@ -92,7 +92,9 @@ def load_key(key: Secret[str], *, used: bool = True) -> Any:
 
     try:
         pem = standard_key_pem(key).reveal().encode()
-        return serialization.load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=not used)
+        return serialization.load_pem_private_key(
+            pem, password=None, unsafe_skip_rsa_key_validation=not validate_rsa
+        )
     except (ValueError, TypeError):
         raise ValueError(f"{key.name or 'private key'}: not a PEM private key") from None
 
@@ -113,7 +115,7 @@ def load_certificate(pem: str) -> x509.Certificate:
         raise ValueError("not a PEM certificate") from None
 
 
-def made_by(pem: str, authorities: str) -> bool:
+def is_issued_by(pem: str, authorities: str) -> bool:
     """Return whether a CA in the PEM bundle `authorities` issued the certificate."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
@@ -128,7 +130,7 @@ def made_by(pem: str, authorities: str) -> bool:
     return False
 
 
-def prints(pem: str) -> frozenset[str]:
+def compute_fingerprints(pem: str) -> frozenset[str]:
     """Return the SHA-256 fingerprint of each certificate in a PEM bundle."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
@@ -145,13 +147,13 @@ def expiry(pem: str) -> datetime:
     return load_certificate(pem).not_valid_after_utc
 
 
-def ends_soon(pem: str) -> str:
+def get_imminent_expiry(pem: str) -> str:
     """Return the expiry date if it is less than `RENEWAL_WINDOW` away, and otherwise an empty string."""
     end = expiry(pem)
-    return f"{end:%Y-%m-%d}" if end - datetime.now(UTC) < RENEWAL else ""
+    return f"{end:%Y-%m-%d}" if end - datetime.now(UTC) < RENEWAL_WINDOW else ""
 
 
-def renewed_from(pem: str) -> datetime:
+def get_renewal_time(pem: str) -> datetime:
     """Return when a server certificate is due for renewal: with a third of its lifetime left."""
     certificate = load_certificate(pem)
     return (
@@ -199,7 +201,7 @@ def _pem(certificate: x509.Certificate) -> str:
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 
-def new_authority(
+def create_ca(
     kind: KeyKind, *, organization: str = "", common_name: str = "", lifetime: timedelta = CA_LIFETIME
 ) -> CertificateAndKey:
     """Create a self-signed CA for server and client use, with a random serial and key identifier."""
@@ -301,7 +303,7 @@ def self_signed(
 ) -> CertificateAndKey:
     """Create a server certificate from a throwaway CA, like that of a machine in maintenance mode."""
     return issue(
-        new_authority("ed25519", common_name="maintenance"),
+        create_ca("ed25519", common_name="maintenance"),
         usage="server",
         common_name=common_name,
         addresses=addresses,

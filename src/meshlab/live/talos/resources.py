@@ -365,7 +365,7 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
 }
 
 
-def known_type(name: str) -> ResourceType | None:
+def find_type(name: str) -> ResourceType | None:
     """Find a type by its full name, plural or alias, ignoring case."""
     wanted = name.lower()
     for kind in TALOS_TYPES.values():

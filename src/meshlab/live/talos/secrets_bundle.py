@@ -33,7 +33,7 @@ class SecretsBundleError(MeshlabError, ValueError):
     """A secrets bundle cannot be read; the message names the entry, never its value."""
 
 
-Authority = Literal["os", "kubernetes"]
+RotatableCA = Literal["os", "kubernetes"]
 """The CAs that can be rotated: the Talos API's (``os``) and that of Kubernetes."""
 
 
@@ -42,7 +42,7 @@ class UnsupportedConfiguration(SecretsBundleError):
 
 
 @dataclass(frozen=True)
-class Beside:
+class SecondaryCA:
     """A CA that is trusted but not issuing during a rotation: the old CA if `former`, otherwise the new one."""
 
     authority: CertificateAndKey
@@ -67,7 +67,7 @@ class SecretsBundle:
         Certificate authorities: etcd, Kubernetes, the front proxy, and the Talos API.
     service_account_key
         RSA key that signs service account tokens.
-    beside
+    secondary_cas
         The secondary (trusted but not issuing) CA of each rotation in progress.
     """
 
@@ -81,16 +81,16 @@ class SecretsBundle:
     aggregator: CertificateAndKey
     os: CertificateAndKey
     service_account_key: Secret[str]
-    beside: Mapping[Authority, Beside] = field(default_factory=dict)
+    secondary_cas: Mapping[RotatableCA, SecondaryCA] = field(default_factory=dict)
 
-    def issuing(self, which: Authority) -> CertificateAndKey:
+    def get_issuing_ca(self, which: RotatableCA) -> CertificateAndKey:
         """Return the CA that currently issues certificates."""
         return self.os if which == "os" else self.kubernetes
 
-    def trusted(self, which: Authority) -> str:
+    def get_trusted_cas(self, which: RotatableCA) -> str:
         """Return the PEM bundle of trusted CAs, starting with the issuing CA."""
-        secondary = self.beside.get(which)
-        return self.issuing(which).certificate + (secondary.authority.certificate if secondary else "")
+        secondary = self.secondary_cas.get(which)
+        return self.get_issuing_ca(which).certificate + (secondary.authority.certificate if secondary else "")
 
     @classmethod
     def generate(cls) -> SecretsBundle:
@@ -98,13 +98,13 @@ class SecretsBundle:
         return cls(
             cluster_id=base64.urlsafe_b64encode(secrets.token_bytes(32)).decode(),
             cluster_secret=Secret(_random_key(), name="cluster secret"),
-            machine_token=Secret(_token(), name="machine token"),
-            bootstrap_token=Secret(_token(), name="bootstrap token"),
+            machine_token=Secret(_generate_token(), name="machine token"),
+            bootstrap_token=Secret(_generate_token(), name="bootstrap token"),
             secretbox_secret=Secret(_random_key(), name="secretbox encryption secret"),
-            etcd=pki.new_authority("ecdsa", organization="etcd"),
-            kubernetes=pki.new_authority("ecdsa", organization="kubernetes"),
-            aggregator=pki.new_authority("ecdsa", common_name="front-proxy"),
-            os=pki.new_authority("ed25519", organization="talos"),
+            etcd=pki.create_ca("ecdsa", organization="etcd"),
+            kubernetes=pki.create_ca("ecdsa", organization="kubernetes"),
+            aggregator=pki.create_ca("ecdsa", common_name="front-proxy"),
+            os=pki.create_ca("ed25519", organization="talos"),
             service_account_key=pki.key_pem(pki.new_key("rsa"), name="service account key"),
         )
 
@@ -118,17 +118,17 @@ class SecretsBundle:
             },
             "trustdinfo": {"token": self.machine_token.reveal()},
             "certs": {
-                "etcd": pair(self.etcd),
-                "k8s": pair(self.kubernetes),
-                "k8saggregator": pair(self.aggregator),
+                "etcd": encode_pair(self.etcd),
+                "k8s": encode_pair(self.kubernetes),
+                "k8saggregator": encode_pair(self.aggregator),
                 "k8sserviceaccount": {"key": encode(self.service_account_key)},
-                "os": pair(self.os),
+                "os": encode_pair(self.os),
             },
         }
-        if self.beside:  # talosctl ignores unknown keys
+        if self.secondary_cas:  # talosctl ignores unknown keys
             document["beside"] = {
-                which: pair(entry.authority) | {"former": entry.former}
-                for which, entry in self.beside.items()
+                which: encode_pair(entry.authority) | {"former": entry.former}
+                for which, entry in self.secondary_cas.items()
             }
         return Secret(yaml_text.dump(document), name="Talos secrets bundle")
 
@@ -189,25 +189,26 @@ class SecretsBundle:
             raise SecretsBundleError(
                 "secrets bundle: not a mapping; is this the output of `talosctl gen secrets`?"
             )
-        if _at(document, "secrets.aescbcencryptionsecret", required=False):
+        if _read_string(document, "secrets.aescbcencryptionsecret", required=False):
             raise SecretsBundleError(
                 "secrets bundle: the legacy secrets.aescbcencryptionsecret is not supported; use secretbox"
             )
         return cls(
-            cluster_id=_at(document, "cluster.id"),
-            cluster_secret=Secret(_at(document, "cluster.secret"), name="cluster secret"),
-            machine_token=Secret(_at(document, "trustdinfo.token"), name="machine token"),
-            bootstrap_token=Secret(_at(document, "secrets.bootstraptoken"), name="bootstrap token"),
+            cluster_id=_read_string(document, "cluster.id"),
+            cluster_secret=Secret(_read_string(document, "cluster.secret"), name="cluster secret"),
+            machine_token=Secret(_read_string(document, "trustdinfo.token"), name="machine token"),
+            bootstrap_token=Secret(_read_string(document, "secrets.bootstraptoken"), name="bootstrap token"),
             secretbox_secret=Secret(
-                _at(document, "secrets.secretboxencryptionsecret"), name="secretbox encryption secret"
+                _read_string(document, "secrets.secretboxencryptionsecret"),
+                name="secretbox encryption secret",
             ),
-            etcd=_pair_at(document, "certs.etcd"),
-            kubernetes=_pair_at(document, "certs.k8s"),
-            aggregator=_pair_at(document, "certs.k8saggregator"),
-            os=_pair_at(document, "certs.os"),
-            service_account_key=_key_at(document, "certs.k8sserviceaccount.key"),
-            beside={
-                which: Beside(_pair_at(document, f"beside.{which}"), bool(entry.get("former")))
+            etcd=_read_pair(document, "certs.etcd"),
+            kubernetes=_read_pair(document, "certs.k8s"),
+            aggregator=_read_pair(document, "certs.k8saggregator"),
+            os=_read_pair(document, "certs.os"),
+            service_account_key=_read_key(document, "certs.k8sserviceaccount.key"),
+            secondary_cas={
+                which: SecondaryCA(_read_pair(document, f"beside.{which}"), bool(entry.get("former")))
                 for which, entry in (document.get("beside") or {}).items()
             },
         )
@@ -219,7 +220,7 @@ def encode(value: Secret[str] | str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def pair(authority: CertificateAndKey) -> dict[str, str]:
+def encode_pair(authority: CertificateAndKey) -> dict[str, str]:
     """Return the base64 ``{crt, key}`` mapping for a CA."""
     return {"crt": encode(authority.certificate), "key": encode(authority.key)}
 
@@ -228,12 +229,12 @@ def _random_key() -> str:
     return base64.b64encode(secrets.token_bytes(32)).decode()
 
 
-def _token() -> str:
+def _generate_token() -> str:
     text = "".join(secrets.choice(TOKEN_ALPHABET) for _ in range(22))
     return f"{text[:6]}.{text[6:]}"
 
 
-def _at(document: Mapping[str, Any], path: str, *, required: bool = True) -> str:
+def _read_string(document: Mapping[str, Any], path: str, *, required: bool = True) -> str:
     value: Any = document
     for part in path.split("."):
         value = value.get(part) if isinstance(value, Mapping) else None
@@ -244,70 +245,72 @@ def _at(document: Mapping[str, Any], path: str, *, required: bool = True) -> str
     return value
 
 
-def _decoded(document: Mapping[str, Any], path: str) -> str:
+def _read_pem(document: Mapping[str, Any], path: str) -> str:
     try:
-        return base64.b64decode(_at(document, path), validate=True).decode()
+        return base64.b64decode(_read_string(document, path), validate=True).decode()
     except (binascii.Error, UnicodeDecodeError):
         raise SecretsBundleError(f"secrets bundle: {path} is not base64-encoded PEM") from None
 
 
-def _key_at(document: Mapping[str, Any], path: str) -> Secret[str]:
-    key = Secret(_decoded(document, path), name=path)
+def _read_key(document: Mapping[str, Any], path: str) -> Secret[str]:
+    key = Secret(_read_pem(document, path), name=path)
     try:
-        pki.load_key(key, used=False)
+        pki.load_key(key, validate_rsa=False)
     except ValueError as error:
         raise SecretsBundleError(f"secrets bundle: {error}") from None
     return key
 
 
-def _pair_at(document: Mapping[str, Any], path: str) -> CertificateAndKey:
-    certificate = _decoded(document, f"{path}.crt")
+def _read_pair(document: Mapping[str, Any], path: str) -> CertificateAndKey:
+    certificate = _read_pem(document, f"{path}.crt")
     try:
         pki.load_certificate(certificate)
     except ValueError as error:
         raise SecretsBundleError(f"secrets bundle: {path}.crt: {error}") from None
-    return CertificateAndKey(certificate, _key_at(document, f"{path}.key"))
+    return CertificateAndKey(certificate, _read_key(document, f"{path}.key"))
 
 
-Turn = Literal["accepted", "issuing", "alone"]
-TURNS: tuple[Turn, ...] = get_args(Turn)
+RotationStage = Literal["accepted", "issuing", "alone"]
+ROTATION_STAGES: tuple[RotationStage, ...] = get_args(RotationStage)
 """The stages that rotate a CA without locking out clients (siderolabs/talos v1.13.9, ``pkg/rotate/pki``).
 
 The new CA is first only trusted, then issues while the old one is still trusted, and finally is the only CA.
 """
 
 
-def turn_of(bundle: SecretsBundle, which: Authority) -> Turn:
+def get_rotation_stage(bundle: SecretsBundle, which: RotatableCA) -> RotationStage:
     """Return the last completed stage, or ``alone`` if no rotation is in progress."""
-    secondary = bundle.beside.get(which)
+    secondary = bundle.secondary_cas.get(which)
     if secondary is None:
         return "alone"
     return "issuing" if secondary.former else "accepted"
 
 
-def turned(bundle: SecretsBundle, which: Authority, turn: Turn) -> SecretsBundle:
+def advance_rotation(bundle: SecretsBundle, which: RotatableCA, stage: RotationStage) -> SecretsBundle:
     """Return the bundle at the next rotation stage. Raise `ValueError` if `stage` is out of order."""
-    if TURNS.index(turn) != (TURNS.index(turn_of(bundle, which)) + 1) % len(TURNS):
-        raise ValueError(f"CA rotation cannot move from stage {turn_of(bundle, which)} to {turn}")
-    secondary = dict(bundle.beside)
+    if ROTATION_STAGES.index(stage) != (ROTATION_STAGES.index(get_rotation_stage(bundle, which)) + 1) % len(
+        ROTATION_STAGES
+    ):
+        raise ValueError(f"CA rotation cannot move from stage {get_rotation_stage(bundle, which)} to {stage}")
+    secondary = dict(bundle.secondary_cas)
     present = secondary.pop(which, None)
-    if turn == "accepted":
-        secondary[which] = Beside(_new_authority(which), former=False)
-    elif turn == "issuing":
+    if stage == "accepted":
+        secondary[which] = SecondaryCA(_new_authority(which), former=False)
+    elif stage == "issuing":
         assert present is not None
-        secondary[which] = Beside(bundle.issuing(which), former=True)
+        secondary[which] = SecondaryCA(bundle.get_issuing_ca(which), former=True)
         issuing = present.authority
         bundle = replace(bundle, os=issuing) if which == "os" else replace(bundle, kubernetes=issuing)
-    return replace(bundle, beside=secondary)
+    return replace(bundle, secondary_cas=secondary)
 
 
-def newest(bundle: SecretsBundle, which: Authority) -> CertificateAndKey:
+def get_newest_ca(bundle: SecretsBundle, which: RotatableCA) -> CertificateAndKey:
     """Return the newest CA, which may not be issuing yet."""
-    secondary = bundle.beside.get(which)
-    return secondary.authority if secondary and not secondary.former else bundle.issuing(which)
+    secondary = bundle.secondary_cas.get(which)
+    return secondary.authority if secondary and not secondary.former else bundle.get_issuing_ca(which)
 
 
-def _new_authority(which: Authority) -> CertificateAndKey:
+def _new_authority(which: RotatableCA) -> CertificateAndKey:
     if which == "os":
-        return pki.new_authority("ed25519", organization="talos")
-    return pki.new_authority("ecdsa", organization="kubernetes")
+        return pki.create_ca("ed25519", organization="talos")
+    return pki.create_ca("ecdsa", organization="kubernetes")

@@ -56,7 +56,12 @@ class Talosconfig:
         """Issue a client certificate (Ed25519, client use only) with the given roles and wrap it in a context."""
         client = pki.issue(bundle.os, usage="client", organizations=roles, lifetime=lifetime)
         return cls(
-            context, tuple(endpoints), tuple(nodes), bundle.trusted("os"), client.certificate, client.key
+            context,
+            tuple(endpoints),
+            tuple(nodes),
+            bundle.get_trusted_cas("os"),
+            client.certificate,
+            client.key,
         )
 
     def to_yaml(self) -> Secret[str]:
@@ -114,13 +119,13 @@ class Talosconfig:
             context=name,
             endpoints=tuple(entry.get("endpoints") or ()),
             nodes=tuple(entry.get("nodes") or ()),
-            ca=_pem(entry, name, "ca"),
-            certificate=_pem(entry, name, "crt"),
-            key=Secret(_pem(entry, name, "key"), name="talosconfig key"),
+            ca=_decode_pem(entry, name, "ca"),
+            certificate=_decode_pem(entry, name, "crt"),
+            key=Secret(_decode_pem(entry, name, "key"), name="talosconfig key"),
         )
 
 
-def _pem(entry: Mapping[str, object], context: str, field: str) -> str:
+def _decode_pem(entry: Mapping[str, object], context: str, field: str) -> str:
     value = entry.get(field)
     if not isinstance(value, str) or not value:
         raise TalosconfigError(f"talosconfig: context {context!r} has no {field}")

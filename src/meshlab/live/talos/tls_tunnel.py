@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.live.key_pair import load_pair
-from meshlab.live.listener import SocketListener, abort, both_ways, streams
+from meshlab.live.listener import SocketListener, abort, open_streams, relay_streams
 from meshlab.live.talos import pki
 from meshlab.live.talos.fingerprint import fingerprint
 from meshlab.live.talos.talosconfig import Talosconfig
@@ -40,7 +40,7 @@ def tls_context(config: Talosconfig | None) -> ssl.SSLContext:
     return context
 
 
-class _Loop:
+class _SharedLoop:
     """The event loop that runs all tunnels, in a daemon thread."""
 
     _lock = threading.Lock()
@@ -58,7 +58,7 @@ class _Loop:
 
 
 @dataclass
-class _State:
+class _TunnelState:
     """State shared with the event loop. It is separate so that the tunnel can be garbage-collected."""
 
     host: str
@@ -71,12 +71,12 @@ class _State:
     silent: bool = False
     refused: bool = False
     listener: SocketListener | None = None
-    heard_at: float = -math.inf
+    last_received_at: float = -math.inf
 
-    def heard(self) -> None:
-        self.heard_at = time.monotonic()
+    def record_activity(self) -> None:
+        self.last_received_at = time.monotonic()
 
-    def tell(self, problem: str, *, silent: bool = False, refused: bool = False) -> None:
+    def record_outcome(self, problem: str, *, silent: bool = False, refused: bool = False) -> None:
         """Record a connection's outcome. It remains visible while the next attempt is in progress."""
         self.problem = problem
         self.silent = silent
@@ -107,9 +107,9 @@ class TlsTunnel:
     ) -> None:
         self._directory = tempfile.mkdtemp(prefix="meshlab-")
         self._path = str(Path(self._directory) / "talos.sock")
-        self._state = _State(host, port, context, server_name, connect_timeout_s, fingerprint)
-        loop = _Loop.get()
-        loop.call_soon_threadsafe(_listen, self._state, _bound(self._path))
+        self._state = _TunnelState(host, port, context, server_name, connect_timeout_s, fingerprint)
+        loop = _SharedLoop.get()
+        loop.call_soon_threadsafe(_listen, self._state, _create_listening_socket(self._path))
         self._finalizer = weakref.finalize(self, _finish, self._state, loop, self._directory)
 
     @property
@@ -132,18 +132,18 @@ class TlsTunnel:
         """Whether the last connection failed because either side rejected the other's certificate."""
         return self._state.refused
 
-    def drop_if_silent(self, since: float) -> None:
+    def drop_if_stalled(self, since: float) -> None:
         """Close all connections unless data has arrived after the monotonic time `since`.
 
         A merely slow machine keeps its connection, because other calls share it and a handshake would add load.
         """
         state = self._state
-        loop = _Loop.get()
+        loop = _SharedLoop.get()
 
         def drop() -> None:
-            if state.listener is not None and state.heard_at < since:
+            if state.listener is not None and state.last_received_at < since:
                 if not state.problem:  # report the interrupted calls as timed out, not refused
-                    state.tell("no answer in time", silent=True)
+                    state.record_outcome("no answer in time", silent=True)
                 state.listener.drop()
 
         loop.call_soon_threadsafe(drop)
@@ -153,7 +153,7 @@ class TlsTunnel:
         self._finalizer()
 
 
-def _finish(state: _State, loop: asyncio.AbstractEventLoop, directory: str) -> None:
+def _finish(state: _TunnelState, loop: asyncio.AbstractEventLoop, directory: str) -> None:
     def stop() -> None:
         if state.listener is not None:
             state.listener.close()
@@ -164,7 +164,7 @@ def _finish(state: _State, loop: asyncio.AbstractEventLoop, directory: str) -> N
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def _bound(path: str) -> socket.socket:
+def _create_listening_socket(path: str) -> socket.socket:
     """Create a socket that queues connections even before the event loop accepts them."""
     server_socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -176,14 +176,16 @@ def _bound(path: str) -> socket.socket:
     return server_socket
 
 
-def _listen(state: _State, listening: socket.socket) -> None:
+def _listen(state: _TunnelState, listening: socket.socket) -> None:
     async def serve(accepted: socket.socket, _: object) -> None:
-        await _carry(state, *await streams(accepted))
+        await _relay_connection(state, *await open_streams(accepted))
 
     state.listener = SocketListener(listening, serve)
 
 
-async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _relay_connection(
+    state: _TunnelState, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
     remote_writer: asyncio.StreamWriter | None = None
     try:
         try:
@@ -192,40 +194,40 @@ async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.St
                     state.host, state.port, ssl=state.context, server_hostname=state.server_name or ""
                 )
         except TimeoutError:
-            state.tell(
+            state.record_outcome(
                 f"no answer from {state.host}:{state.port} within {state.connect_timeout_s:g} s", silent=True
             )
             return
         except ssl.SSLCertVerificationError as error:
             message = f"the certificate of {state.host}:{state.port} is refused: {error.verify_message}"
-            state.tell(message, refused=True)
+            state.record_outcome(message, refused=True)
             return
         except ssl.SSLError as error:
-            state.tell(f"TLS with {state.host}:{state.port} failed: {error.reason}")
+            state.record_outcome(f"TLS with {state.host}:{state.port} failed: {error.reason}")
             return
         except OSError as error:
-            state.tell(f"cannot connect to {state.host}:{state.port}: {error.strerror or error}")
+            state.record_outcome(f"cannot connect to {state.host}:{state.port}: {error.strerror or error}")
             return
-        state.heard()
-        mismatch = _another(state, remote_writer.get_extra_info("ssl_object"))
-        state.tell(mismatch, refused=bool(mismatch))
+        state.record_activity()
+        mismatch = _check_fingerprint(state, remote_writer.get_extra_info("ssl_object"))
+        state.record_outcome(mismatch, refused=bool(mismatch))
         if state.refused:
             return
-        _notice_silence(remote_writer.get_extra_info("socket"))
+        _enable_keepalive(remote_writer.get_extra_info("socket"))
 
         def on_error(error: BaseException) -> None:
             if isinstance(error, ssl.SSLError):
                 message = f"TLS with {state.host}:{state.port} failed: {error}"
-                state.tell(message, refused="ALERT" in (error.reason or ""))
+                state.record_outcome(message, refused="ALERT" in (error.reason or ""))
 
-        await both_ways((reader, writer), (remote_reader, remote_writer), on_error, state.heard)
+        await relay_streams((reader, writer), (remote_reader, remote_writer), on_error, state.record_activity)
     finally:
         for stream in (writer, remote_writer):
             if stream is not None:
                 abort(stream.transport)
 
 
-def _another(state: _State, tls: ssl.SSLObject) -> str:
+def _check_fingerprint(state: _TunnelState, tls: ssl.SSLObject) -> str:
     """Return an error message if the certificate does not match the pinned fingerprint, or an empty string."""
     if not state.fingerprint:
         return ""
@@ -238,7 +240,7 @@ def _another(state: _State, tls: ssl.SSLObject) -> str:
     )
 
 
-def _notice_silence(connection: Any) -> None:
+def _enable_keepalive(connection: Any) -> None:
     """Make the kernel drop the connection if the peer stops responding."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in (

@@ -14,7 +14,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-PIECE = 1 << 16
+CHUNK_BYTES = 1 << 16
 
 
 class NotASnapshot(Exception):
@@ -22,28 +22,30 @@ class NotASnapshot(Exception):
 
 
 @dataclass(frozen=True)
-class Snapshot:
+class VaultSnapshotInfo:
     """A snapshot's Raft index and its Unix creation time."""
 
     index: int
-    made: float
+    created_at: float
 
 
-def examined(pieces: Iterable[bytes]) -> Snapshot:
+def verify_snapshot(chunks: Iterable[bytes]) -> VaultSnapshotInfo:
     """Read a snapshot, verify its checksums and return its metadata. Raise `NotASnapshot` if it is invalid."""
     sums = dict[str, str]()
     checksum_file = b""
     index = 0
     created_at = 0.0
     try:
-        with tarfile.open(fileobj=io.BufferedReader(_Pieces(iter(pieces)), PIECE), mode="r|gz") as archive:
+        with tarfile.open(
+            fileobj=io.BufferedReader(_ChunkReader(iter(chunks)), CHUNK_BYTES), mode="r|gz"
+        ) as archive:
             for member in archive:
                 content = archive.extractfile(member)
                 if content is None:
                     continue
                 digest = hashlib.sha256()
                 first_chunk = b""
-                while chunk := content.read(PIECE):
+                while chunk := content.read(CHUNK_BYTES):
                     digest.update(chunk)
                     first_chunk = first_chunk or chunk
                 sums[member.name] = digest.hexdigest()
@@ -60,25 +62,25 @@ def examined(pieces: Iterable[bytes]) -> Snapshot:
     for name, expected in expected_sums.items():
         if sums.get(name) != expected:
             raise NotASnapshot(f"the snapshot is damaged: checksum mismatch for {name}")
-    return Snapshot(index, created_at)
+    return VaultSnapshotInfo(index, created_at)
 
 
-class _Pieces(io.RawIOBase):
+class _ChunkReader(io.RawIOBase):
     """A non-seekable file over an iterator of byte chunks."""
 
-    def __init__(self, pieces: Iterator[bytes]) -> None:
-        self._pieces = pieces
-        self._left = b""
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks = chunks
+        self._pending = b""
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
-        while not self._left:
-            chunk = next(self._pieces, None)
+        while not self._pending:
+            chunk = next(self._chunks, None)
             if chunk is None:
                 return 0
-            self._left = chunk
-        size = min(len(buffer), len(self._left))
-        buffer[:size], self._left = self._left[:size], self._left[size:]
+            self._pending = chunk
+        size = min(len(buffer), len(self._pending))
+        buffer[:size], self._pending = self._pending[:size], self._pending[size:]
         return size

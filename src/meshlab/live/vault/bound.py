@@ -8,7 +8,7 @@ from typing import Any
 import hvac
 import requests
 
-from meshlab.live.clients import client_raised, without_userinfo
+from meshlab.live.clients import describe_client_error, without_userinfo
 from meshlab.live.secret import Secret
 from meshlab.live.vault.client import Health, VaultClient, VaultError
 
@@ -20,13 +20,13 @@ class BoundVaultClient(VaultClient):
         self.url = self.name = without_userinfo(str(client.url))
         self._dial = None
         # hvac builds the requests; the session below hands them to the user's adapter.
-        self._session = _Forwarding(client.adapter)
+        self._session = _ForwardingSession(client.adapter)
         self._client = hvac.Client(url=_PLACEHOLDER, token="", session=self._session, timeout=timeout_s)
 
     def health(self) -> Health:
         """Return the state of the server behind the client's URL."""
-        with self._errors(changing=False):
-            return self._health(self._client.sys.read_health_status(method="GET"))
+        with self._translate_errors(mutating=False):
+            return self._parse_health(self._client.sys.read_health_status(method="GET"))
 
     def with_token(self, token: Secret[str] | Secret[bytes]) -> VaultClient:
         """Refuse: the user's client sends only its own token."""
@@ -41,7 +41,7 @@ _PLACEHOLDER = "vault:"
 """The base URL of forwarded requests; the user's adapter supplies the real one."""
 
 
-class _Forwarding(requests.Session):
+class _ForwardingSession(requests.Session):
     """Passes path, body and timeout to an hvac adapter, which adds its URL, token, namespace, CA and proxy."""
 
     def __init__(self, adapter: Any) -> None:
@@ -59,7 +59,7 @@ class _Forwarding(requests.Session):
         except Exception as error:
             reading = method.lower() in ("get", "list")
             raise VaultError(
-                "failed" if reading else "unknown-outcome", client_raised("vault", error)
+                "failed" if reading else "unknown-outcome", describe_client_error("vault", error)
             ) from None
         if isinstance(answer, requests.Response):
             return answer

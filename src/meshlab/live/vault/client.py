@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.live import permission
 from meshlab.live.secret import Secret
-from meshlab.live.vault.archive import PIECE
-from meshlab.live.vault.transport import Dial, NotDialled, NotLetThrough, Transport
+from meshlab.live.vault.archive import CHUNK_BYTES
+from meshlab.live.vault.transport import Dial, DialError, PortForwardDeniedError, VaultTransport
 from meshlab.model import LiveError
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     import requests
 
-Kind = Literal[
+VaultErrorKind = Literal[
     "unreachable", "unknown-outcome", "sealed", "not-initialised", "denied", "invalid", "not-found", "failed"
 ]
 
@@ -30,9 +30,9 @@ class VaultError(LiveError):
     `kind` is ``unreachable`` if the request had no effect, and ``unknown-outcome`` if it may have had one.
     """
 
-    def __init__(self, kind: Kind, message: str, server: str = "") -> None:
+    def __init__(self, kind: VaultErrorKind, message: str, server: str = "") -> None:
         super().__init__(f"{server}: {message}" if server else message)
-        self.kind: Kind = kind
+        self.kind: VaultErrorKind = kind
         self.server = server
 
 
@@ -168,7 +168,7 @@ class VaultClient:
         self._tls = tls
         self._timeout_s = timeout_s
         self._dial = dial
-        self._transport = Transport(tls, dial)
+        self._transport = VaultTransport(tls, dial)
         self._session = self._transport.session
         self._client: Any = hvac.Client(
             url=url,
@@ -210,17 +210,19 @@ class VaultClient:
 
         The request needs no secret, so it also works if the server's certificate has expired.
         """
-        with self._errors(changing=False):
-            response = self._transport.of_anybody(lambda: self._client.sys.read_health_status(method="GET"))
-        return self._health(response)
+        with self._translate_errors(mutating=False):
+            response = self._transport.call_allowing_untrusted(
+                lambda: self._client.sys.read_health_status(method="GET")
+            )
+        return self._parse_health(response)
 
-    def _health(self, answer: Any) -> Health:
-        if isinstance(answer, dict):
+    def _parse_health(self, response: Any) -> Health:
+        if isinstance(response, dict):
             code = 200
-            data = answer
+            data = response
         else:
-            code = answer.status_code
-            data = _json(answer)
+            code = response.status_code
+            data = _json(response)
         if code == 500 and "errors" in data:  # an error from Vault itself, so it is reachable
             raise VaultError("failed", "; ".join(map(str, data["errors"] or ()))[:300], self.name)
         if "initialized" not in data:
@@ -238,7 +240,7 @@ class VaultClient:
 
     def initialized(self) -> bool:
         """Return whether Vault is initialised."""
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             return bool(self._client.sys.read_init_status()["initialized"])
 
     # -- initialisation
@@ -260,7 +262,7 @@ class VaultClient:
         """
         kind = "recovery" if auto_unseal else "secret"
         body = {f"{kind}_shares": shares, f"{kind}_threshold": threshold}
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             from hvac.adapters import RawAdapter
 
             response = RawAdapter.from_adapter(self._client.adapter).put(
@@ -277,39 +279,39 @@ class VaultClient:
 
         `migrate` also authorizes migration to the seal in the server's configuration.
         """
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             for key in keys:
                 if not self._client.sys.submit_unseal_key(key=key.reveal(), migrate=migrate)["sealed"]:
                     return True
         return False
 
-    def asks_for(self) -> tuple[int, int]:
+    def read_key_threshold(self) -> tuple[int, int]:
         """Return (threshold, total shares), or zeros if the server has no keys yet."""
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             status = self._client.sys.read_seal_status()
         return int(status["t"]), int(status["n"])
 
-    def seal(self) -> Seal:
+    def read_seal(self) -> Seal:
         """Return the server's seal status."""
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             status = self._client.sys.read_seal_status()
         return Seal(str(status["type"]), bool(status["sealed"]), bool(status.get("migration")))
 
-    def forget_keys(self) -> None:
+    def reset_unseal(self) -> None:
         """Discard the unseal keys submitted so far."""
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.submit_unseal_key(reset=True)
 
     def join(self, leader_url: str, *, ca_certificate: str = "") -> None:
         """Join another server's Raft cluster, for setups without ``retry_join``."""
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.join_raft_cluster(
                 leader_api_addr=leader_url, retry=True, leader_ca_cert=ca_certificate or None
             )
 
     def raft_peers(self) -> tuple[RaftPeer, ...]:
         """Return the members of the Raft cluster."""
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             data = self._client.sys.read_raft_config()["data"]["config"]["servers"]
         peers = (RaftPeer(s["node_id"], s["address"], bool(s["leader"]), bool(s["voter"])) for s in data)
         return tuple(sorted(peers, key=lambda peer: peer.node))
@@ -341,40 +343,40 @@ class VaultClient:
 
     def remove_peer(self, node: str) -> None:
         """Remove a member from the Raft cluster."""
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.remove_raft_node(server_id=node)
 
     def step_down(self) -> None:
         """Make the active server step down."""
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.step_down()
 
     # -- configuration
 
     def audit_devices(self) -> tuple[str, ...]:
         """Return the paths of the audit devices."""
-        return self._listed(lambda: self._client.sys.list_enabled_audit_devices())
+        return self._list_keys(lambda: self._client.sys.list_enabled_audit_devices())
 
     def auth_methods(self) -> tuple[str, ...]:
         """Return the paths of the auth methods, such as ``kubernetes/``."""
-        return self._listed(lambda: self._client.sys.list_auth_methods())
+        return self._list_keys(lambda: self._client.sys.list_auth_methods())
 
     def engines(self) -> tuple[str, ...]:
         """Return the paths of the secrets engines, such as ``kv/``."""
-        return self._listed(lambda: self._client.sys.list_mounted_secrets_engines())
+        return self._list_keys(lambda: self._client.sys.list_mounted_secrets_engines())
 
     def policies(self) -> tuple[str, ...]:
         """Return the policy names."""
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             data = self._client.sys.list_policies()
         return tuple(sorted(data["data"]["policies"] if "data" in data else data["policies"]))
 
     def write_policy(self, name: str, text: str) -> None:
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.create_or_update_policy(name=name, policy=text)
 
     def enable_auth(self, method: str) -> None:
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.enable_auth_method(method_type=method)
 
     def configure_kubernetes_auth(self, host: str, ca_certificate: str = "") -> None:
@@ -387,7 +389,7 @@ class VaultClient:
     def write_kubernetes_role(
         self, name: str, *, accounts: list[str], namespaces: list[str], policies: list[str], ttl: str = "1h"
     ) -> None:
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.auth.kubernetes.create_role(
                 name=name,
                 bound_service_account_names=accounts,
@@ -397,19 +399,19 @@ class VaultClient:
             )
 
     def enable_engine(self, engine: str, path: str, **options: str) -> None:
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.sys.enable_secrets_engine(backend_type=engine, path=path, options=options or None)
 
     def revoke_self(self) -> None:
         """Revoke this client's token."""
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.auth.token.revoke_self()
 
     def read(self, path: str) -> dict[str, Any]:
         """Return the data at an API path."""
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             response = self._client.adapter.get(f"/v1/{path}")
-        return data_of(response)
+        return unwrap_data(response)
 
     def find(self, path: str) -> dict[str, Any]:
         """Return the data at an API path, or an empty dict if it does not exist."""
@@ -422,14 +424,16 @@ class VaultClient:
 
     def write(self, path: str, body: Mapping[str, object]) -> None:
         """POST a JSON body to an API path."""
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             self._client.adapter.post(f"/v1/{path}", json=dict(body))
 
-    def answer(self, method: str, path: str, body: Mapping[str, object] | None = None) -> Secret[bytes]:
+    def request_secret(
+        self, method: str, path: str, body: Mapping[str, object] | None = None
+    ) -> Secret[bytes]:
         """Send a request and return the unparsed body as a secret, because it may contain keys."""
         from hvac.adapters import RawAdapter
 
-        with self._errors(changing=method != "GET"):
+        with self._translate_errors(mutating=method != "GET"):
             raw = RawAdapter.from_adapter(self._client.adapter)
             response = raw.request(method, f"/v1/{path}", json=dict(body) if body is not None else None)
             return Secret(bytes(response.content), name=f"answer of {path}")
@@ -440,10 +444,10 @@ class VaultClient:
         """Stream a Raft snapshot. Its data is encrypted with Vault's keys."""
         from hvac.adapters import RawAdapter
 
-        with self._errors(changing=False):
+        with self._translate_errors(mutating=False):
             raw = RawAdapter.from_adapter(self._client.adapter)
             response = raw.get("/v1/sys/storage/raft/snapshot", stream=True, timeout=timeout_s)
-            yield from response.iter_content(PIECE)
+            yield from response.iter_content(CHUNK_BYTES)
 
     def restore(self, pieces: Iterable[bytes], *, other_keys: bool = False, timeout_s: float = 600.0) -> None:
         """Replace all of Vault's data with a snapshot.
@@ -461,55 +465,57 @@ class VaultClient:
         from hvac.adapters import RawAdapter
 
         path = "snapshot-force" if other_keys else "snapshot"
-        with self._errors(changing=True):
+        with self._translate_errors(mutating=True):
             raw = RawAdapter.from_adapter(self._client.adapter)
             raw.post(f"/v1/sys/storage/raft/{path}", data=iter(pieces), timeout=timeout_s)
 
-    def _listed(self, call: Callable[[], Any]) -> tuple[str, ...]:
-        with self._errors(changing=False):
+    def _list_keys(self, call: Callable[[], Any]) -> tuple[str, ...]:
+        with self._translate_errors(mutating=False):
             data = call()
-        return tuple(sorted(data_of(data)))
+        return tuple(sorted(unwrap_data(data)))
 
     @contextmanager
-    def _errors(self, *, changing: bool) -> Iterator[None]:
+    def _translate_errors(self, *, mutating: bool) -> Iterator[None]:
         import requests
         from hvac import exceptions as hv
 
-        permission.insist()
+        permission.check_allowed()
         try:
             yield
-        except NotLetThrough as error:
+        except PortForwardDeniedError as error:
             raise VaultError("denied", str(error), self.name) from None
-        except NotDialled as error:
+        except DialError as error:
             raise VaultError("unreachable", str(error), self.name) from None
         except requests.exceptions.ConnectTimeout:
             raise VaultError("unreachable", "connection timed out", self.name) from None
         except requests.exceptions.SSLError as error:
-            maybe_sent = changing and self._dial is not None  # `dial` has already completed the handshake
+            maybe_sent = mutating and self._dial is not None  # `dial` has already completed the handshake
             raise VaultError(
-                "unknown-outcome" if maybe_sent else "unreachable", f"TLS: {_cause(error)}", self.name
+                "unknown-outcome" if maybe_sent else "unreachable",
+                f"TLS: {_describe_cause(error)}",
+                self.name,
             ) from None
         except requests.exceptions.RequestException as error:
-            had_no_effect = _refused(error) or not changing
-            kind: Kind = "unreachable" if had_no_effect else "unknown-outcome"
-            raise VaultError(kind, f"no answer ({_cause(error)})", self.name) from None
+            had_no_effect = _is_connection_refused(error) or not mutating
+            kind: VaultErrorKind = "unreachable" if had_no_effect else "unknown-outcome"
+            raise VaultError(kind, f"no answer ({_describe_cause(error)})", self.name) from None
         except hv.VaultError as error:
-            raise VaultError(_kind(error, changing), _hvac_text(error), self.name) from None
+            raise VaultError(_classify_error(error, mutating), _format_hvac_error(error), self.name) from None
 
 
-def data_of(answer: Mapping[str, Any]) -> dict[str, Any]:
+def unwrap_data(response: Mapping[str, Any]) -> dict[str, Any]:
     """Return a response's ``data``, which may be empty, or the entire response if it has no envelope."""
-    return dict(answer["data"] or {}) if "data" in answer else dict(answer)
+    return dict(response["data"] or {}) if "data" in response else dict(response)
 
 
-def _kind(error: Any, changing: bool) -> Kind:
+def _classify_error(error: Any, mutating: bool) -> VaultErrorKind:
     from hvac import exceptions as hv
 
-    text = _hvac_text(error)
+    text = _format_hvac_error(error)
     if isinstance(error, hv.VaultDown):
         if "sealed" in text.lower():
             return "sealed"
-        return "unknown-outcome" if changing and "reach" not in text else "unreachable"
+        return "unknown-outcome" if mutating and "reach" not in text else "unreachable"
     if isinstance(error, hv.VaultNotInitialized):
         return "not-initialised"
     if isinstance(error, (hv.Forbidden, hv.Unauthorized)):
@@ -525,7 +531,7 @@ def _kind(error: Any, changing: bool) -> Kind:
     return "failed"
 
 
-def _hvac_text(error: Any) -> str:
+def _format_hvac_error(error: Any) -> str:
     """Return the server's error on one line, joining the items of a "1 error occurred:" list.
 
     hvac appends method and URL, and neither holds a secret here.
@@ -535,20 +541,20 @@ def _hvac_text(error: Any) -> str:
     return "; ".join(items or lines[:1])[:300] or type(error).__name__
 
 
-def _refused(error: BaseException) -> bool:
+def _is_connection_refused(error: BaseException) -> bool:
     return "Connection refused" in str(error) or "NewConnectionError" in str(error)
 
 
-def _cause(error: BaseException) -> str:
+def _describe_cause(error: BaseException) -> str:
     inner = error.args[0] if error.args else error
     reason = getattr(inner, "reason", inner)
     text = str(reason).split(": ")[-1] or type(error).__name__
     return text[:200]
 
 
-def _json(answer: requests.Response) -> dict[str, Any]:
+def _json(response: requests.Response) -> dict[str, Any]:
     try:
-        data = answer.json()
+        data = response.json()
     except ValueError:
         return {}
     return data if isinstance(data, dict) else {}

@@ -15,15 +15,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.live.secret import Secret
-from meshlab.live.vault.client import VaultClient, VaultError, data_of
+from meshlab.live.vault.client import VaultClient, VaultError, unwrap_data
 
-OF_UNSEALING = ("sys/rotate/root", "sys/rekey")
-OF_RECOVERY = ("sys/rotate/recovery", "sys/rekey-recovery-key")
+UNSEAL_REKEY_PATHS = ("sys/rotate/root", "sys/rekey")
+RECOVERY_REKEY_PATHS = ("sys/rotate/recovery", "sys/rekey-recovery-key")
 """Each pair has the newer API path first."""
 
 
 @dataclass(frozen=True)
-class Begun:
+class RekeyStatus:
     """The progress of a rekey.
 
     Parameters
@@ -37,11 +37,11 @@ class Begun:
     """
 
     nonce: str = ""
-    given: int = 0
-    waits: bool = False
+    keys_submitted: int = 0
+    awaits_verification: bool = False
 
 
-class Rekeying:
+class RekeyClient:
     """Controls Vault's rekey operation, of which only one can run at a time.
 
     Parameters
@@ -54,15 +54,15 @@ class Rekeying:
 
     def __init__(self, client: VaultClient, *, recovery: bool = False) -> None:
         self._client = client
-        self._paths = OF_RECOVERY if recovery else OF_UNSEALING
+        self._paths = RECOVERY_REKEY_PATHS if recovery else UNSEAL_REKEY_PATHS
         self._path = ""
 
-    def begun(self) -> Begun:
+    def read_status(self) -> RekeyStatus:
         """Return the progress of the current rekey."""
-        response = self._ask("GET", "init")
+        response = self._request("GET", "init")
         if not response.get("started"):
-            return Begun()
-        return Begun(
+            return RekeyStatus()
+        return RekeyStatus(
             str(response["nonce"]), int(response.get("progress", 0)), bool(response.get("verification_nonce"))
         )
 
@@ -73,41 +73,41 @@ class Rekeying:
             "secret_threshold": threshold,
             "require_verification": True,
         }
-        self._ask("POST", "init", body)
+        self._request("POST", "init", body)
 
-    def make(self, keys: Iterable[Secret[str]]) -> tuple[Secret[str], ...]:
+    def generate_keys(self, keys: Iterable[Secret[str]]) -> tuple[Secret[str], ...]:
         """Submit the current keys and return the new, unverified ones. Raise `VaultError` if they are rejected."""
-        nonce = self.begun().nonce
+        nonce = self.read_status().nonce
         for key in keys:
-            response = self._ask("POST", "update", {"key": key.reveal(), "nonce": nonce})
+            response = self._request("POST", "update", {"key": key.reveal(), "nonce": nonce})
             if response.get("complete"):
                 return tuple(
                     Secret(str(new_key), name="Vault unseal key") for new_key in response["keys_base64"]
                 )
         raise VaultError("invalid", "too few unseal keys to authorize the rekey", self._client.name)
 
-    def show(self, keys: Iterable[Secret[str]]) -> None:
+    def verify_keys(self, keys: Iterable[Secret[str]]) -> None:
         """Submit the new keys, which activates them and invalidates the old. Raise `VaultError` if they are
         rejected.
         """
-        nonce = str(self._ask("GET", "verify")["nonce"])
+        nonce = str(self._request("GET", "verify")["nonce"])
         for key in keys:
-            if self._ask("POST", "verify", {"key": key.reveal(), "nonce": nonce}).get("complete"):
+            if self._request("POST", "verify", {"key": key.reveal(), "nonce": nonce}).get("complete"):
                 return
         raise VaultError("invalid", "too few new keys to verify the rekey of Vault", self._client.name)
 
     def cancel(self) -> None:
         """Cancel the rekey, keeping the current keys. HashiCorp Vault requires the nonce."""
-        self._ask("DELETE", "init", {"nonce": self.begun().nonce})
+        self._request("DELETE", "init", {"nonce": self.read_status().nonce})
 
-    def good(self, keys: Iterable[Secret[str]]) -> bool:
+    def are_keys_valid(self, keys: Iterable[Secret[str]]) -> bool:
         """Test keys by authorizing a rekey with them and then cancelling it.
 
         False is inconclusive, because HashiCorp Vault returns 500 for both wrong keys and internal errors.
         """
         self.begin(1, 1)
         try:
-            self.make(keys)
+            self.generate_keys(keys)
         except VaultError as error:
             if error.kind not in ("invalid", "failed"):
                 raise
@@ -116,16 +116,16 @@ class Rekeying:
             self.cancel()
         return True
 
-    def _ask(self, method: str, what: str, body: dict[str, object] | None = None) -> dict[str, Any]:
+    def _request(self, method: str, endpoint: str, body: dict[str, object] | None = None) -> dict[str, Any]:
         if not self._path:
-            self._path = self._found()
-        return _data(self._client.answer(method, f"{self._path}/{what}", body))
+            self._path = self._detect_path()
+        return _parse_response(self._client.request_secret(method, f"{self._path}/{endpoint}", body))
 
-    def _found(self) -> str:
+    def _detect_path(self) -> str:
         """Return the rekey path that this server supports."""
         newer, older = self._paths
         try:
-            self._client.answer("GET", f"{newer}/init")
+            self._client.request_secret("GET", f"{newer}/init")
         except VaultError as error:
             if error.kind != "not-found":
                 raise
@@ -133,6 +133,6 @@ class Rekeying:
         return newer
 
 
-def _data(answer: Secret[bytes]) -> dict[str, Any]:
-    text = answer.reveal()
-    return data_of(json.loads(text)) if text.strip() else {}
+def _parse_response(response: Secret[bytes]) -> dict[str, Any]:
+    text = response.reveal()
+    return unwrap_data(json.loads(text)) if text.strip() else {}

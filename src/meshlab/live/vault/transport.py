@@ -12,74 +12,76 @@ from meshlab.live.kubernetes_transport import KubernetesError
 T = TypeVar("T")
 Dial = Callable[[bool], ssl.SSLSocket]
 """Opens a connection and completes the TLS handshake. The argument enables certificate verification."""
-BUSY = (429, 500, 503)
+RETRYABLE_STATUSES = (429, 500, 503)
 """Transient API server errors when opening a port forward."""
-PAUSES_S = (0.1, 0.4)
+RETRY_DELAYS_S = (0.1, 0.4)
 
 
-class NotDialled(Exception):
+class DialError(Exception):
     """No connection was established, so nothing was sent."""
 
 
-class NotTrusted(NotDialled):
+class UntrustedServerError(DialError):
     """The server's certificate failed verification."""
 
 
-class NotLetThrough(NotDialled):
+class PortForwardDeniedError(DialError):
     """The Kubernetes credentials may not forward ports. Retrying does not help."""
 
 
-class Transport:
+class VaultTransport:
     """A `requests` session that uses an in-memory TLS context or a dial function."""
 
     def __init__(self, tls: ssl.SSLContext | None, dial: Dial | None) -> None:
         import requests
 
         self._dial = dial
-        self._proven = True
+        self._verify_server = True
         self.session = requests.Session()
         # Proxies and certificates of the environment are for other traffic.
         self.session.trust_env = False
         if tls is not None or dial is not None:
-            self.session.mount("https://", _adapter(tls, self._connect if dial else None))
-        self.session.auth = self._without_token
+            self.session.mount("https://", _create_adapter(tls, self._connect if dial else None))
+        self.session.auth = self._strip_token_if_unverified
 
-    def _without_token(self, request: Any) -> Any:
+    def _strip_token_if_unverified(self, request: Any) -> Any:
         """Keep the token from an unverified server. hvac adds it even to requests that need none."""
-        if not self._proven:
+        if not self._verify_server:
             request.headers.pop("X-Vault-Token", None)
         return request
 
-    def of_anybody(self, ask: Callable[[], T]) -> T:
+    def call_allowing_untrusted(self, send: Callable[[], T]) -> T:
         """Send a non-secret request. If verification fails, retry without the token on a throwaway connection."""
         try:
-            return ask()
-        except NotTrusted:
-            self._proven = False
+            return send()
+        except UntrustedServerError:
+            self._verify_server = False
             try:
-                return ask()
+                return send()
             finally:
-                self._proven = True
+                self._verify_server = True
                 self.session.close()
 
     def _connect(self) -> ssl.SSLSocket:
         assert self._dial is not None
         try:
-            for pause_s in PAUSES_S:
+            for pause_s in RETRY_DELAYS_S:
                 try:
-                    return self._dial(self._proven)
+                    return self._dial(self._verify_server)
                 except KubernetesError as error:
-                    if error.code not in BUSY:
+                    if error.code not in RETRYABLE_STATUSES:
                         raise
                 time.sleep(pause_s)
-            return self._dial(self._proven)
+            return self._dial(self._verify_server)
         except ssl.SSLCertVerificationError as error:
-            raise NotTrusted(f"TLS: {error.verify_message}; no secret was sent to the server") from None
+            raise UntrustedServerError(
+                f"TLS: {error.verify_message}; no secret was sent to the server"
+            ) from None
         except KubernetesError as error:
-            raise (NotLetThrough if error.code == 403 else NotDialled)(str(error)) from None
+            raise (PortForwardDeniedError if error.code == 403 else DialError)(str(error)) from None
 
 
-def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | None) -> Any:
+def _create_adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | None) -> Any:
     from requests import exceptions
     from requests.adapters import HTTPAdapter
     from urllib3.connection import HTTPSConnection

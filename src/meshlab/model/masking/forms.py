@@ -17,14 +17,19 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from meshlab.model.masking.kubernetes import BLOCK, MORE, Span, secret_values
+from meshlab.model.masking.kubernetes import (
+    BLOCK_SCALAR_HEADER,
+    NEEDS_MORE_INPUT,
+    Span,
+    find_secret_value_spans,
+)
 
-__all__ = ["LINES", "MORE", "Form", "Span", "places"]
+__all__ = ["NEEDS_MORE_INPUT", "SECRET_LINE_PREFILTER", "SecretPattern", "Span", "find_secret_candidates"]
 
 Match = re.Match[bytes]
 
 
-class Form(NamedTuple):
+class SecretPattern(NamedTuple):
     """A rule that detects one type of secret.
 
     Parameters
@@ -41,83 +46,93 @@ class Form(NamedTuple):
         Returns False for a match that is a false positive.
     """
 
-    what: str
-    words: tuple[bytes, ...]
-    then: bytes
+    label: str
+    keywords: tuple[bytes, ...]
+    prefilter: bytes
     secret: re.Pattern[bytes] | None = None
-    is_one: Callable[[Match], bool] = lambda match: True
+    confirm: Callable[[Match], bool] = lambda match: True
 
-    def spans(self, data: bytes, at: int, more: bool) -> list[Span]:
+    def find_spans(self, data: bytes, offset: int, has_more_input: bool) -> list[Span]:
         """Return the byte ranges to mask for the keyword at `offset`, or `NEEDS_MORE_INPUT`."""
         if self.secret is None:
-            return secret_values(data, at, more=more)
-        match = self.secret.match(data, at)
+            return find_secret_value_spans(data, offset, has_more_input=has_more_input)
+        match = self.secret.match(data, offset)
         if match is None:
             return []
-        if more and match.end() > len(data) - 8:
-            return MORE
-        if not match["secret"] or not self.is_one(match):
+        if has_more_input and match.end() > len(data) - 8:
+            return NEEDS_MORE_INPUT
+        if not match["secret"] or not self.confirm(match):
             return []
-        return _in_yaml(match, more) if _alone(match) else [match.span("secret")]
+        return (
+            _find_yaml_scalar_spans(match, has_more_input)
+            if _is_unquoted_yaml_entry(match)
+            else [match.span("secret")]
+        )
 
 
-_SEPARATED = rb"(?:\\*[\"'])?[ \t]*[:=]"
+_KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
 _VALUE = (
     rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)(?P<quote>\\*[\"'])?"
     rb"(?P<secret>(?(quote)(?:(?!(?<!\\)(?P=quote))[^\n])+|[^\s\"'&]*[^\s\"'&,;)}\]]))"
 )
-_NO_SECRET = re.compile(
+_PLACEHOLDER_PATTERN = re.compile(
     rb"(?i)(?:null|nil|none|true|false|unset|undefined|\(?redacted\)?|simple|[x*.]+|-+)$|<[^>]*>$|hmac-sha256:"
     rb"|\$[({]|\$[A-Z_]+$|\{\{|/(?:var|etc|run|usr|home|opt|tmp|mnt|secrets?|vault)/|file:"
 )
-_NAME_OF_OBJECT = re.compile(rb"(?!.*[a-z0-9]{24})(?:[a-z0-9.-]{1,63}/)?[a-z][a-z0-9]*(?:[-.][a-z0-9]+)*$")
+_OBJECT_NAME_PATTERN = re.compile(
+    rb"(?!.*[a-z0-9]{24})(?:[a-z0-9.-]{1,63}/)?[a-z][a-z0-9]*(?:[-.][a-z0-9]+)*$"
+)
 """A Kubernetes object name. `secret="kube-system/vault-tls"` is a reference and needs no masking."""
-_MADE_UP = re.compile(rb"(?=[^\d]*\d)(?=[^A-Za-z]*[A-Za-z])[\w.~+/=:-]{12,}")
-_ALONE = re.compile(rb"[ \t-]*[\w.-]*$")
+_RANDOM_TOKEN_PATTERN = re.compile(rb"(?=[^\d]*\d)(?=[^A-Za-z]*[A-Za-z])[\w.~+/=:-]{12,}")
+_YAML_KEY_PREFIX_PATTERN = re.compile(rb"[ \t-]*[\w.-]*$")
 
 
-def _alone(match: Match) -> bool:
+def _is_unquoted_yaml_entry(match: Match) -> bool:
     """Return whether the match is a YAML ``key: value`` line with an unquoted value."""
     if "gap" not in match.re.groupindex or match["quote"] or match["gap"][:1] != b":" or match["gap"] == b":":
         return False
-    return _ALONE.match(_before(match)) is not None
+    return _YAML_KEY_PREFIX_PATTERN.match(_get_line_prefix(match)) is not None
 
 
-def _before(match: Match) -> bytes:
+def _get_line_prefix(match: Match) -> bytes:
     """Return up to 200 bytes that precede the match on its line."""
     data = match.string
     return data[max(data.rfind(b"\n", 0, match.start()) + 1, match.start() - 200) : match.start()]
 
 
-def _in_yaml(match: Match, more: bool) -> list[Span]:
+def _find_yaml_scalar_spans(match: Match, has_more_input: bool) -> list[Span]:
     """Return the spans of an unquoted YAML value: the rest of the line, or each line of a block scalar."""
     data = match.string
     begin = match.start("secret")
-    end = _line_end(data, begin)
+    end = _find_line_end(data, begin)
     comment = data.find(b" #", begin, end)
     value_end = end if comment < 0 else comment
-    if not BLOCK.match(data[begin:value_end]):
-        return MORE if more and end == len(data) else [(begin, begin + len(data[begin:value_end].rstrip()))]
+    if not BLOCK_SCALAR_HEADER.match(data[begin:value_end]):
+        return (
+            NEEDS_MORE_INPUT
+            if has_more_input and end == len(data)
+            else [(begin, begin + len(data[begin:value_end].rstrip()))]
+        )
     key_line_start = data.rfind(b"\n", 0, match.start()) + 1
     key_indent = len(data[key_line_start:begin]) - len(data[key_line_start:begin].lstrip(b" -"))
     spans: list[Span] = []
     while end < len(data):
         line_start = end + 1
-        end = _line_end(data, end + 1)
+        end = _find_line_end(data, end + 1)
         text = data[line_start:end]
         if text.strip() and len(text) - len(text.lstrip(b" ")) <= key_indent:
             return spans
         if text.strip():
             spans.append((line_start, end))
-    return MORE if more else spans
+    return NEEDS_MORE_INPUT if has_more_input else spans
 
 
-def _line_end(data: bytes, at: int) -> int:
-    end = data.find(b"\n", at)
+def _find_line_end(data: bytes, offset: int) -> int:
+    end = data.find(b"\n", offset)
     return end if end >= 0 else len(data)
 
 
-def _holds_a_key(match: Match) -> bool:
+def _decodes_to_private_key(match: Match) -> bool:
     value = match["secret"]
     try:
         return b"PRIVATE KEY" in base64.b64decode(value[: len(value) // 4 * 4])
@@ -125,15 +140,15 @@ def _holds_a_key(match: Match) -> bool:
         return True
 
 
-def _made_up(match: Match) -> bool:
+def _is_random_token(match: Match) -> bool:
     """Return whether the value looks generated, unlike the words in `bearer token authentication`."""
-    return _MADE_UP.match(match["secret"]) is not None
+    return _RANDOM_TOKEN_PATTERN.match(match["secret"]) is not None
 
 
-def _is_value(match: Match) -> bool:
+def _is_literal_value(match: Match) -> bool:
     """Return whether the match is an assigned value, and not a placeholder or the next word of a sentence."""
     value = match["secret"]
-    if _NO_SECRET.match(value):
+    if _PLACEHOLDER_PATTERN.match(value):
         return False
     if match["quote"]:
         return True
@@ -142,35 +157,40 @@ def _is_value(match: Match) -> bool:
     if b"=" in match["gap"] and match["gap"][-1:] not in b" \t":
         return True
     after = match.string[match.end() : match.end() + 200].split(b"\n", 1)[0].strip()
-    fills_line = _ALONE.match(_before(match)) is not None and after[:1] in (b"", b"#")
-    return fills_line or _MADE_UP.match(value) is not None
+    fills_line = _YAML_KEY_PREFIX_PATTERN.match(_get_line_prefix(match)) is not None and after[:1] in (
+        b"",
+        b"#",
+    )
+    return fills_line or _RANDOM_TOKEN_PATTERN.match(value) is not None
 
 
-def _is_phrase(match: Match) -> bool:
+def _is_passphrase(match: Match) -> bool:
     """Return whether the match is a password. Unquoted YAML passwords may contain spaces."""
-    return _is_value(match) or (_alone(match) and not _NO_SECRET.match(match["secret"]))
+    return _is_literal_value(match) or (
+        _is_unquoted_yaml_entry(match) and not _PLACEHOLDER_PATTERN.match(match["secret"])
+    )
 
 
 def _is_secret(match: Match) -> bool:
     before = match.string[max(0, match.start() - 1) : match.start()]
     bare = match["key"] is None and not before.isalnum() and before not in (b"_", b"-")
-    return _is_value(match) and not (bare and _NAME_OF_OBJECT.match(match["secret"]))
+    return _is_literal_value(match) and not (bare and _OBJECT_NAME_PATTERN.match(match["secret"]))
 
 
-FORMS = (
-    Form(
+SECRET_PATTERNS = (
+    SecretPattern(
         "unseal key",
         (b"operator unseal ",),
         rb"[^\s-]",
         re.compile(rb"(?i:operator unseal) (?P<secret>[^\s-]\S*)"),
     ),
-    Form(
+    SecretPattern(
         "password",
         (b"--password ", b"--token ", b"-password ", b"--secret-key "),
         rb"[^\s-]",
         re.compile(rb"--?[\w-]+ (?P<secret>[^\s-]\S*)"),
     ),
-    Form(
+    SecretPattern(
         "private key",
         (b"-----begin ",),
         rb"[a-z0-9 ]*private key",
@@ -180,14 +200,14 @@ FORMS = (
             rb"|(?>(?:\s|\\[nr])*[A-Za-z0-9+/=]{40,})*+(?:(?:\s|\\[nr])*[A-Za-z0-9+/=]*\Z)?)"  # truncated key
         ),
     ),
-    Form(
+    SecretPattern(
         "private key",
         (b"ls0tls1crudjti",),  # -----BEGIN in base64
         rb"",
         re.compile(rb"(?P<secret>LS0tLS1CRUdJTi[A-Za-z0-9+/=]+)"),
-        _holds_a_key,
+        _decodes_to_private_key,
     ),
-    Form(
+    SecretPattern(
         "AWS key",
         (b"akia", b"asia"),
         rb"[a-z0-9]{16}",
@@ -195,61 +215,63 @@ FORMS = (
             rb"(?<![A-Za-z0-9+/])A[KS]IA(?P<secret>[A-Z0-9]{16}(?:[,\s\"']{1,3}[A-Za-z0-9/+]{40}(?![A-Za-z0-9/+=]))?)\b"
         ),
     ),
-    Form(
+    SecretPattern(
         "token",
         (b"hvs.", b"hvb.", b"hvr.", b"ghp_", b"gho_", b"ghs_", b"github_pat_", b"age-secret-key-"),
         rb"[a-z0-9_-]{20}",
         re.compile(rb"(?:hv[sbr]\.|gh[pos]_|github_pat_|AGE-SECRET-KEY-)(?P<secret>[A-Za-z0-9_-]{20,})"),
     ),
-    Form(
+    SecretPattern(
         "token",
         (b"eyj",),
         rb"[a-z0-9_-]+\.eyj[a-z0-9_-]+\.",
         re.compile(rb"(?P<secret>eyJ[A-Za-z0-9_-]+\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*)"),
     ),
-    Form(
+    SecretPattern(
         "token",
         (b"bearer ", b"basic "),
         rb" *[a-z0-9_.~+/=-]{12}",
         re.compile(rb"(?i:bearer|basic) +(?P<secret>[A-Za-z0-9_.~+/=-]{12,})"),
-        _made_up,
+        _is_random_token,
     ),
-    Form(
+    SecretPattern(
         "password",
         (b"://",),
         rb"[^ \t/:@\"']*:[^ \t/@\"']+@",
         re.compile(rb"://[^\s/:@\"']*:(?P<secret>[^\s/@\"']+)@"),
     ),
-    Form(
+    SecretPattern(
         "password",
         (b"passwd", b"password", b"passphrase"),
-        _SEPARATED,
+        _KEY_SEPARATOR,
         re.compile(rb"(?i:passwd|password|passphrase)" + _VALUE),
-        _is_phrase,
+        _is_passphrase,
     ),
-    Form(
+    SecretPattern(
         "secret",
         (b"secret",),
-        rb"(?:[-_]?key)?" + _SEPARATED,
+        rb"(?:[-_]?key)?" + _KEY_SEPARATOR,
         re.compile(rb"(?i:secret)(?P<key>(?i:[-_]?key))?" + _VALUE),
         _is_secret,
     ),
-    Form(
+    SecretPattern(
         "secret",
         (b"api", b"access", b"account", b"encryption", b"preshared", b"private"),
-        rb"[-_]?key" + _SEPARATED,
+        rb"[-_]?key" + _KEY_SEPARATOR,
         re.compile(rb"(?i:api|access|account|encryption|preshared|private)(?i:[-_]?key)" + _VALUE),
-        _is_value,
+        _is_literal_value,
     ),
-    Form(
+    SecretPattern(
         "token",
         (b"token",),
-        _SEPARATED,
+        _KEY_SEPARATOR,
         re.compile(rb"(?<!initial-cluster-)(?i:token)" + _VALUE),
-        _is_value,
+        _is_literal_value,
     ),
-    Form("password", (b"auth",), _SEPARATED, re.compile(rb"\b(?i:auth)" + _VALUE), _made_up),  # registry auth
-    Form(
+    SecretPattern(
+        "password", (b"auth",), _KEY_SEPARATOR, re.compile(rb"\b(?i:auth)" + _VALUE), _is_random_token
+    ),  # registry auth
+    SecretPattern(
         "password",  # in a pod's environment
         (b"name:", b'name"', b'name\\"'),
         rb":? *\\*\"?[a-z0-9_.-]*(?:passw|passphrase|secret|token|_key)",
@@ -257,15 +279,15 @@ FORMS = (
             rb"(?i:name)\\*\"?: *\\*\"?[\w.-]*(?i:passw|passphrase|secret|token|_key)\w*\\*\"?,?\s*\\*\"?value"
             + _VALUE
         ),
-        lambda match: not _NO_SECRET.match(match["secret"]),
+        lambda match: not _PLACEHOLDER_PATTERN.match(match["secret"]),
     ),
-    Form(
+    SecretPattern(
         "unseal key",
         (b"unseal key ", b"recovery key "),
         rb"[0-9]+:",
         re.compile(rb"(?i:unseal|recovery) (?i:key) [0-9]+:\s*(?P<secret>[A-Za-z0-9+/=]{20,})"),
     ),
-    Form(
+    SecretPattern(
         "unseal key",
         (b"keys_b64", b"keys_hex", b"keys_base64", b'keys"'),
         rb"\\*\"?[ \t]*:[ \t]*\[(?:[ \t\r\n]*$|\\*\"[a-z0-9+/=]{44})",
@@ -273,22 +295,26 @@ FORMS = (
             rb"keys\w*\\*\": *\[(?P<secret>(?:[\s,]*\\*\"(?:[0-9a-f]{64,66}|[A-Za-z0-9+/=]{44})\\*\")+)"
         ),
     ),
-    Form("Kubernetes Secret", (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
-    Form("Kubernetes Secret", (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\""),
-    Form("Kubernetes Secret", (b"data:",), rb"[ \t\r\n]*$"),
-    Form("Kubernetes Secret", (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*$"),
+    SecretPattern("Kubernetes Secret", (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
+    SecretPattern("Kubernetes Secret", (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\""),
+    SecretPattern("Kubernetes Secret", (b"data:",), rb"[ \t\r\n]*$"),
+    SecretPattern("Kubernetes Secret", (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*$"),
 )
-LINES = b"|".join(re.escape(word) + form.then for form in FORMS for word in form.words)
+SECRET_LINE_PREFILTER = b"|".join(
+    re.escape(word) + form.prefilter for form in SECRET_PATTERNS for word in form.keywords
+)
 """An RE2-compatible regex for lines that may contain a secret. Match it case-insensitively."""
-_WORDS = tuple((word, number) for number, form in enumerate(FORMS) for word in form.words)
+_INDEXED_KEYWORDS = tuple(
+    (word, number) for number, form in enumerate(SECRET_PATTERNS) for word in form.keywords
+)
 
 
-def places(text: bytes) -> list[tuple[int, Form]]:
+def find_secret_candidates(text: bytes) -> list[tuple[int, SecretPattern]]:
     """Return the offset and pattern of every keyword in a lowercase text, ordered by offset."""
     hits = []
-    for keyword, index in _WORDS:
+    for keyword, index in _INDEXED_KEYWORDS:
         offset = text.find(keyword)
         while offset >= 0:
             hits.append((offset, index))
             offset = text.find(keyword, offset + 1)
-    return [(offset, FORMS[index]) for offset, index in sorted(hits)]
+    return [(offset, SECRET_PATTERNS[index]) for offset, index in sorted(hits)]

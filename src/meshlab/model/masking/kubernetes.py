@@ -12,47 +12,47 @@ from functools import lru_cache
 from typing import NamedTuple
 
 Span = tuple[int, int]
-MORE: list[Span] = [(-1, -1)]
+NEEDS_MORE_INPUT: list[Span] = [(-1, -1)]
 """Sentinel result: the buffer ended before the secret could be delimited."""
 
-_HOLDS = (b"data", b"stringData")
+_DATA_KEYS = (b"data", b"stringData")
 _LINE = re.compile(rb"(?P<indent>[ -]*)(?P<key>[\w.\"'-]+):(?:[ \t]+(?P<value>[^\r\n]+))?")
-BLOCK = re.compile(rb"[|>][-+\d]*\s*$")
+BLOCK_SCALAR_HEADER = re.compile(rb"[|>][-+\d]*\s*$")
 """The indicator that starts a multi-line YAML string."""
 
 
-class _Member(NamedTuple):
+class _MappingEntry(NamedTuple):
     """A mapping key and the byte range of its value. An empty key marks the end of the buffer."""
 
     key: bytes
     begin: int = 0
     end: int = 0
-    plain: bool = True
+    is_scalar: bool = True
 
 
-def secret_values(data: bytes, at: int, *, more: bool) -> list[Span]:
+def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -> list[Span]:
     """Return the byte ranges of a Secret's values, an empty list for other objects, or `NEEDS_MORE_INPUT`.
 
     `offset` points at a candidate ``data:``, ``stringData:`` or ``kind:`` key, or in JSON at its opening quote.
     """
     scanner = None
-    if data[at : at + 1] == b'"':
-        prefix = data[max(0, at - 7) : at]
+    if data[offset : offset + 1] == b'"':
+        prefix = data[max(0, offset - 7) : offset]
         backslashes = len(prefix) - len(prefix.rstrip(b"\\"))
-        quote_start = at - backslashes
-        scanner = _Json(data[quote_start : at + 1])
-        at = quote_start
+        quote_start = offset - backslashes
+        scanner = _JsonScanner(data[quote_start : offset + 1])
+        offset = quote_start
     else:
-        line_start = data.rfind(b"\n", 0, at) + 1
-        if data[line_start:at].removesuffix(b"string").strip(b" -"):
+        line_start = data.rfind(b"\n", 0, offset) + 1
+        if data[line_start:offset].removesuffix(b"string").strip(b" -"):
             return []  # A longer key, such as "metadata:".
-        at = line_start
+        offset = line_start
     spans: list[Span] = []
     is_secret = False
     seen: set[bytes] = set()
-    for member in scanner.members(data, at) if scanner else _yaml_members(data, at):
-        if not member.key and more:
-            return MORE
+    for member in scanner.iter_entries(data, offset) if scanner else _iter_yaml_entries(data, offset):
+        if not member.key and has_more_input:
+            return NEEDS_MORE_INPUT
         if member.key in seen:
             break  # A repeated key belongs to the next object.
         seen.add(member.key)
@@ -62,25 +62,27 @@ def secret_values(data: bytes, at: int, *, more: bool) -> list[Span]:
             is_secret = True
             if spans:
                 return spans  # The scan that starts at "kind" finds any later values.
-        elif member.key in _HOLDS:
-            values = scanner.values(data, member) if scanner else _yaml_values(data, member)
+        elif member.key in _DATA_KEYS:
+            values = (
+                scanner.find_value_spans(data, member) if scanner else _find_yaml_value_spans(data, member)
+            )
             if values is None:
                 break
             spans += values
-        elif not is_secret and not member.plain:
+        elif not is_secret and not member.is_scalar:
             break  # A Secret has only scalars between "data" and "kind".
     return spans if is_secret else []
 
 
-class _Json:
+class _JsonScanner:
     """Scans JSON objects with a given quote sequence. Quotes are escaped if the JSON is nested in a string."""
 
     def __init__(self, quote: bytes) -> None:
-        self._string, self._key, self._pair, self._token = _json_patterns(quote)
+        self._string, self._key, self._pair, self._token = _compile_json_patterns(quote)
 
-    def members(self, data: bytes, at: int) -> Iterator[_Member]:
+    def iter_entries(self, data: bytes, offset: int) -> Iterator[_MappingEntry]:
         """Yield an object's entries, starting with the one at `offset`."""
-        while key := self._key.match(data, at):
+        while key := self._key.match(data, offset):
             begin = end = key.end()
             plain = data[begin : begin + 1] not in (b"{", b"[")
             depth = 0
@@ -88,7 +90,7 @@ class _Json:
                 if token["secret"]:
                     return  # A nested Secret gets its own scan.
                 if token["edge"] in (b"{", b"["):
-                    if depth and key["key"] in _HOLDS:
+                    if depth and key["key"] in _DATA_KEYS:
                         return  # Secret data contains only strings.
                     depth += 1
                 elif token["edge"] in (b"}", b"]"):
@@ -97,16 +99,16 @@ class _Json:
                     end = token.start()
                     break
             else:
-                yield _Member(b"")
+                yield _MappingEntry(b"")
                 return
-            yield _Member(key["key"], begin, end, plain)
+            yield _MappingEntry(key["key"], begin, end, plain)
             if depth < 0:
                 return
-            at = end + 1
-        if len(data) - at < 200:
-            yield _Member(b"")
+            offset = end + 1
+        if len(data) - offset < 200:
+            yield _MappingEntry(b"")
 
-    def values(self, data: bytes, member: _Member) -> list[Span] | None:
+    def find_value_spans(self, data: bytes, member: _MappingEntry) -> list[Span] | None:
         """Return the value spans of a string map, or None if the entry is not a string map."""
         offset = member.begin + 1
         spans: list[Span] = []
@@ -117,7 +119,7 @@ class _Json:
 
 
 @lru_cache(8)
-def _json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
+def _compile_json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
     q = re.escape(quote)
     inside = rb"(?>[^\"\\]|\\.)*+" if quote == b'"' else rb"(?>(?!(?<!\\)" + q + rb")[^\n])*+"
     string = q + inside + q
@@ -128,40 +130,40 @@ def _json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
     return tuple(re.compile(pattern, re.DOTALL) for pattern in (string, key, pair, token))
 
 
-def _yaml_members(data: bytes, at: int) -> Iterator[_Member]:
+def _iter_yaml_entries(data: bytes, offset: int) -> Iterator[_MappingEntry]:
     """Yield a mapping's entries, starting with the line at `offset`."""
-    first = _LINE.match(data, at)
+    first = _LINE.match(data, offset)
     if first is None:
         return
     width = len(first["indent"])
     current: re.Match[bytes] | None = first
-    while (end := data.find(b"\n", at)) >= 0:
-        at = end + 1
-        line = _LINE.match(data, at)
-        blank = data[at : at + width + 1].strip(b" ") in (b"", b"\n", b"\r")
-        if blank or data.startswith(b"#", at):
+    while (end := data.find(b"\n", offset)) >= 0:
+        offset = end + 1
+        line = _LINE.match(data, offset)
+        blank = data[offset : offset + width + 1].strip(b" ") in (b"", b"\n", b"\r")
+        if blank or data.startswith(b"#", offset):
             continue
-        indent = re.match(rb" *", data[at : at + width + 1])
+        indent = re.match(rb" *", data[offset : offset + width + 1])
         assert indent is not None and current is not None
         if len(indent[0]) > width:
             continue
-        yield _yaml_member(current, at)
+        yield _make_yaml_entry(current, offset)
         if len(indent[0]) < width or line is None or len(line["indent"]) != width:
             return
         current = line
-    yield _Member(b"")
+    yield _MappingEntry(b"")
     if current is not None:
-        yield _yaml_member(current, len(data))
+        yield _make_yaml_entry(current, len(data))
 
 
-def _yaml_member(line: re.Match[bytes], end: int) -> _Member:
+def _make_yaml_entry(line: re.Match[bytes], end: int) -> _MappingEntry:
     begin = line.start("value") if line["value"] else line.end()
-    return _Member(
+    return _MappingEntry(
         line["key"].strip(b"\"'"), begin, line.end() if line["value"] else end, bool(line["value"])
     )
 
 
-def _yaml_values(data: bytes, member: _Member) -> list[Span]:
+def _find_yaml_value_spans(data: bytes, member: _MappingEntry) -> list[Span]:
     """Return the value spans of a string map, with one span per line for multi-line values."""
     spans: list[Span] = []
     width = None
@@ -173,7 +175,7 @@ def _yaml_values(data: bytes, member: _Member) -> list[Span]:
         if line and width is None:
             width = len(line["indent"])
         if line and len(line["indent"]) == width:
-            if line["value"] and not BLOCK.match(line["value"]):
+            if line["value"] and not BLOCK_SCALAR_HEADER.match(line["value"]):
                 spans.append(line.span("value"))
         elif data[offset:end].strip():
             spans.append((offset, end))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.model.masking.forms import places
+from meshlab.model.masking.forms import find_secret_candidates
 
 MASK = "********"
 
@@ -19,7 +19,7 @@ def mask_text(text: str) -> str:
     """
     data = text.encode(errors="replace")
     masked = bytearray(data)
-    for offset, pattern in places(data.lower()):
-        for first, last in pattern.spans(data, offset, False):
+    for offset, pattern in find_secret_candidates(data.lower()):
+        for first, last in pattern.find_spans(data, offset, False):
             masked[first:last] = bytes(last - first)
     return re.sub("\0+", MASK, masked.decode(errors="replace"))

@@ -7,44 +7,60 @@ from __future__ import annotations
 
 from meshlab.model.parsing.files import (
     STDIN,
-    file_lines,
-    file_parts,
-    near_file,
+    decode_text,
+    iter_file_chunks,
     read_bytes,
+    read_numbered_lines,
     read_text,
-    text_of,
+    suggest_path,
 )
-from meshlab.model.parsing.json_text import json_lines, parse_json, parse_json_documents, read_json
-from meshlab.model.parsing.limits import JSON, TEXT, VARIABLE, XML, YAML, Clock, Limits, beyond
+from meshlab.model.parsing.json_text import parse_json, parse_json_documents, read_json, read_json_lines
+from meshlab.model.parsing.limits import (
+    JSON_LIMITS,
+    LIMITS_ENV_VAR,
+    TEXT_LIMITS,
+    XML_LIMITS,
+    YAML_LIMITS,
+    Limits,
+    ParseTimer,
+    make_limit_error,
+)
 from meshlab.model.parsing.xml_text import Element, parse_xml
-from meshlab.model.parsing.yaml_text import List, Map, is_text, parse_yaml, parse_yaml_documents, plain
+from meshlab.model.parsing.yaml_text import (
+    YamlList,
+    YamlMap,
+    is_yaml_string,
+    parse_yaml,
+    parse_yaml_documents,
+    strip_positions,
+)
 
 __all__ = [
-    "JSON",
+    "JSON_LIMITS",
+    "LIMITS_ENV_VAR",
     "STDIN",
-    "TEXT",
-    "VARIABLE",
-    "XML",
-    "YAML",
-    "Clock",
+    "TEXT_LIMITS",
+    "XML_LIMITS",
+    "YAML_LIMITS",
     "Element",
     "Limits",
-    "List",
-    "Map",
-    "beyond",
-    "file_lines",
-    "file_parts",
-    "is_text",
-    "json_lines",
-    "near_file",
+    "ParseTimer",
+    "YamlList",
+    "YamlMap",
+    "decode_text",
+    "is_yaml_string",
+    "iter_file_chunks",
+    "make_limit_error",
     "parse_json",
     "parse_json_documents",
     "parse_xml",
     "parse_yaml",
     "parse_yaml_documents",
-    "plain",
     "read_bytes",
     "read_json",
+    "read_json_lines",
+    "read_numbered_lines",
     "read_text",
-    "text_of",
+    "strip_positions",
+    "suggest_path",
 ]

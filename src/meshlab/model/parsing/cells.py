@@ -30,7 +30,7 @@ _SIZES |= {
 }
 
 
-def amount(text: str, decimal: str = ".") -> tuple[float, str]:
+def parse_amount(text: str, decimal: str = ".") -> tuple[float, str]:
     """Split a cell into its number and its unit. `decimal` decides cells such as ``1,234``.
 
     Examples
@@ -42,7 +42,7 @@ def amount(text: str, decimal: str = ".") -> tuple[float, str]:
     if not match:
         raise ValueError(f"{text[:60]!r} is not a number")
     digits = re.sub(r"[\s'\u2019_]", "", match[2])
-    mark = _mark(digits) or decimal
+    mark = _infer_decimal_mark(digits) or decimal
     if not mark and not digits.lstrip("+-").isdigit():
         raise ValueError(f"{text!r} is ambiguous; remove the thousands separator or add a trailing zero")
     integer_part, _, fraction = digits.partition(mark or ".")
@@ -55,31 +55,31 @@ def amount(text: str, decimal: str = ".") -> tuple[float, str]:
     raise ValueError(f"{text[:60]!r} is not a number")
 
 
-def number(text: str, decimal: str = ".") -> float:
+def parse_number_cell(text: str, decimal: str = ".") -> float:
     """Parse a cell that holds a number without a unit."""
-    value, unit = amount(text, decimal)
+    value, unit = parse_amount(text, decimal)
     if unit:
         raise ValueError(f"{text[:60]!r} is not a number")
     return value
 
 
-def size_unit(unit: str) -> float | None:
+def parse_size_unit(unit: str) -> float | None:
     """Return the bytes in a unit (``GiB``, ``gb``, ``Gi``, ``Mi B``, ``kilobytes``), or None if it is not a size."""
     return _SIZES.get("".join(unit.lower().split()))
 
 
-def decimal_mark(cells: Iterable[str]) -> str:
+def detect_decimal_mark(cells: Iterable[str]) -> str:
     """Return the decimal mark of the first number that shows it, or an empty string."""
     for cell in cells:
         match = _AMOUNT.fullmatch(cell[:200]) if "," in cell or "." in cell else None
-        if match and (mark := _mark(match[2])):
+        if match and (mark := _infer_decimal_mark(match[2])):
             with suppress(ValueError):  # Ignore addresses, versions and dates.
-                amount(cell, mark)
+                parse_amount(cell, mark)
                 return mark
     return ""
 
 
-def _mark(digits: str) -> str:
+def _infer_decimal_mark(digits: str) -> str:
     marks = [char for char in digits if char in ".,"]
     if not marks or (len(marks) == 1 and _GROUPED[marks[0]].fullmatch(digits)):
         return ""
@@ -88,7 +88,7 @@ def _mark(digits: str) -> str:
     return marks[-1]
 
 
-def day_first(cells: Iterable[str]) -> bool | None:
+def detect_day_first(cells: Iterable[str]) -> bool | None:
     """Return whether a column's dates put the day before the month, or None if no date shows it."""
     for cell in cells:
         if match := _NUMERIC_DATE.match(cell):
@@ -99,7 +99,7 @@ def day_first(cells: Iterable[str]) -> bool | None:
     return None
 
 
-def timestamp(text: str, dayfirst: bool | None = None) -> datetime:
+def parse_date_cell(text: str, dayfirst: bool | None = None) -> datetime:
     """Parse a date or time, a Unix time or a spreadsheet serial date. UTC is assumed; a month means its 15th.
 
     Examples
@@ -107,22 +107,22 @@ def timestamp(text: str, dayfirst: bool | None = None) -> datetime:
     >>> {str(parse_date_cell(text).date()) for text in ("2026-03-25", "25.03.2026", "Mar 25, 2026", "1774396800000")}
     {'2026-03-25'}
     """
-    dayfirst = day_first([text]) if dayfirst is None else dayfirst
+    dayfirst = detect_day_first([text]) if dayfirst is None else dayfirst
     numeric = _NUMERIC_DATE.match(text)
     if numeric and dayfirst is None and int(numeric[1]) != int(numeric[3]):
         raise ValueError(f"the order of day and month in {text!r} is ambiguous; use YYYY-MM-DD")
     try:
-        parsed = _timestamp(text[:80], bool(numeric and dayfirst))
+        parsed = _parse_datetime(text[:80], bool(numeric and dayfirst))
         return parsed.astimezone(UTC) if parsed.tzinfo else parsed.replace(tzinfo=UTC)
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text[:60]!r} is not a date; use YYYY-MM-DD") from None
 
 
-def _timestamp(text: str, dayfirst: bool) -> datetime:
+def _parse_datetime(text: str, dayfirst: bool) -> datetime:
     if re.fullmatch(r"\d{5}([.,]\d+)?", text):
-        return datetime(1899, 12, 30, tzinfo=UTC) + timedelta(seconds=round(number(text) * 86_400))
+        return datetime(1899, 12, 30, tzinfo=UTC) + timedelta(seconds=round(parse_number_cell(text) * 86_400))
     if re.fullmatch(r"\d{9,19}([.,]\d+)?|\d[.,]\d+[eE]\+?\d\d?|\d{1,3}([,. ]\d{3}){3,}", text):
-        seconds = number(text)
+        seconds = parse_number_cell(text)
         while seconds > 1e11:  # milliseconds, microseconds or nanoseconds
             seconds /= 1_000
         return datetime.fromtimestamp(seconds, UTC)

@@ -6,27 +6,27 @@ import re
 from typing import Any
 
 
-def mapping(value: Any) -> dict[str, Any]:
+def as_mapping(value: Any) -> dict[str, Any]:
     """Return the value if it is a dict, otherwise an empty dict."""
     return value if isinstance(value, dict) else {}
 
 
-def mappings(value: Any) -> list[dict[str, Any]]:
+def as_mappings(value: Any) -> list[dict[str, Any]]:
     """Return the dicts in a list, ignoring other items."""
     return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
 
 
-def texts(value: Any) -> list[str]:
+def as_strings(value: Any) -> list[str]:
     """Return the strings in a list, ignoring other items."""
     return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
 
-def text(value: Any) -> str:
+def as_string(value: Any) -> str:
     """Return the value if it is a string, otherwise an empty string."""
     return value if isinstance(value, str) else ""
 
 
-def number(value: Any) -> float:
+def as_number(value: Any) -> float:
     """Convert a number or a string of digits to float. Return 0 for anything else."""
     if isinstance(value, str) and re.fullmatch(r"\d{1,15}", value):
         return float(value)

@@ -14,12 +14,12 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.parsing.limits import TEXT, Limits, beyond, told
+from meshlab.model.parsing.limits import TEXT_LIMITS, Limits, format_size_limit, make_limit_error
 
 STDIN = "-"
-_CHUNK = 1 << 20
-_OWN_STREAMS = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
-_KINDS = {
+_CHUNK_BYTES = 1 << 20
+_PROCESS_STREAM_PREFIXES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
+_SPECIAL_FILE_TYPES = {
     stat.S_IFIFO: "a named pipe",
     stat.S_IFCHR: "a device",
     stat.S_IFBLK: "a device",
@@ -27,7 +27,7 @@ _KINDS = {
 }
 
 
-def read_text(path: str | Path, limits: Limits = TEXT, hint: str = "") -> str:
+def read_text(path: str | Path, limits: Limits = TEXT_LIMITS, hint: str = "") -> str:
     """Read and decode a text file.
 
     Parameters
@@ -42,15 +42,15 @@ def read_text(path: str | Path, limits: Limits = TEXT, hint: str = "") -> str:
     InputError
         The file is missing, is not a regular file, exceeds the limits or cannot be decoded.
     """
-    return text_of(read_bytes(path, limits, hint), str(path))
+    return decode_text(read_bytes(path, limits, hint), str(path))
 
 
-def read_bytes(path: str | Path, limits: Limits = TEXT, hint: str = "") -> bytes:
+def read_bytes(path: str | Path, limits: Limits = TEXT_LIMITS, hint: str = "") -> bytes:
     """Read a binary file; see `read_text`."""
-    return b"".join(file_parts(path, limits.raised(), hint))
+    return b"".join(iter_file_chunks(path, limits.with_env_overrides(), hint))
 
 
-def file_parts(path: str | Path, limits: Limits, hint: str = "") -> Iterator[bytes]:
+def iter_file_chunks(path: str | Path, limits: Limits, hint: str = "") -> Iterator[bytes]:
     """Yield a file in chunks, using constant memory; see `read_text`.
 
     `limits` is used as is. Call `Limits.with_env_overrides` first to apply the user's overrides.
@@ -58,11 +58,11 @@ def file_parts(path: str | Path, limits: Limits, hint: str = "") -> Iterator[byt
     name = str(path)
     try:
         if name == STDIN:
-            yield from _stream(os.dup(0), name, limits)
+            yield from _read_pipe(os.dup(0), name, limits)
         else:
-            yield from _file(Path(path), name, limits)
+            yield from _read_path(Path(path), name, limits)
     except FileNotFoundError:
-        raise InputError.single(name, "no such file", hint or near_file(Path(path))) from None
+        raise InputError.single(name, "no such file", hint or suggest_path(Path(path))) from None
     except IsADirectoryError:
         raise InputError.single(name, "is a folder, not a file", hint or "specify a file inside it") from None
     except (OSError, ValueError) as error:  # ValueError: a name with a NUL in it
@@ -70,7 +70,7 @@ def file_parts(path: str | Path, limits: Limits, hint: str = "") -> Iterator[byt
         raise InputError.single(name, f"cannot be read: {reason.lower()}", hint or "check the path") from None
 
 
-def text_of(data: bytes, file: str) -> str:
+def decode_text(data: bytes, file: str) -> str:
     """Decode UTF-8, or raise `InputError` with the position of the first invalid byte.
 
     UTF-16 with a byte-order mark is also accepted, because PowerShell's ``>`` writes it.
@@ -89,13 +89,15 @@ def text_of(data: bytes, file: str) -> str:
         ) from None
 
 
-def file_lines(path: str | Path, limits: Limits = TEXT, hint: str = "") -> Iterator[tuple[int, str]]:
+def read_numbered_lines(
+    path: str | Path, limits: Limits = TEXT_LIMITS, hint: str = ""
+) -> Iterator[tuple[int, str]]:
     """Return (line number, text) pairs. Invalid UTF-8, which is common in logs, becomes U+FFFD."""
     text = read_bytes(path, limits, hint).decode("utf-8", errors="replace")
     return enumerate(text.split("\n"), 1)
 
 
-def near_file(path: Path) -> str:
+def suggest_path(path: Path) -> str:
     """Return a hint for a missing file, such as a similar file name or the missing folder."""
     if re.match(r"[A-Za-z][\w+.-]+:/", str(path)):
         return "expected a local path, not a URL; download the file first"
@@ -109,43 +111,43 @@ def near_file(path: Path) -> str:
     return f"did you mean {path.parent / matches[0]}?" if matches else "check the path"
 
 
-def _file(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
-    is_process_stream = name.startswith(_OWN_STREAMS)
-    _refuse_what_is_no_file(path.stat().st_mode, name, is_process_stream)
+def _read_path(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
+    is_process_stream = name.startswith(_PROCESS_STREAM_PREFIXES)
+    _require_regular_file(path.stat().st_mode, name, is_process_stream)
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     file_stat = os.fstat(descriptor)
     if stat.S_ISFIFO(file_stat.st_mode) and is_process_stream:
-        yield from _stream(descriptor, name, limits)
+        yield from _read_pipe(descriptor, name, limits)
         return
     try:
-        _refuse_what_is_no_file(file_stat.st_mode, name, is_process_stream)
+        _require_regular_file(file_stat.st_mode, name, is_process_stream)
         if file_stat.st_size > limits.size:
-            raise _too_large(name, limits, f"is {told(file_stat.st_size)}")
-        yield from _all(descriptor, name, limits)
+            raise _make_size_error(name, limits, f"is {format_size_limit(file_stat.st_size)}")
+        yield from _read_to_eof(descriptor, name, limits)
     finally:
         os.close(descriptor)
 
 
-def _refuse_what_is_no_file(mode: int, name: str, own: bool) -> None:
-    if stat.S_ISREG(mode) or (own and stat.S_ISFIFO(mode)):
+def _require_regular_file(mode: int, name: str, is_process_stream: bool) -> None:
+    if stat.S_ISREG(mode) or (is_process_stream and stat.S_ISFIFO(mode)):
         return
     if stat.S_ISDIR(mode):
         raise IsADirectoryError
-    file_type = _KINDS.get(stat.S_IFMT(mode), "a special file")
+    file_type = _SPECIAL_FILE_TYPES.get(stat.S_IFMT(mode), "a special file")
     raise InputError.single(name, f"is {file_type}, not a file", "specify a regular file")
 
 
-def _all(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
+def _read_to_eof(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
     """Yield chunks while enforcing the size limit. Files in /proc can be longer than their reported size."""
     total_bytes = 0
-    while chunk := os.read(descriptor, _CHUNK):
+    while chunk := os.read(descriptor, _CHUNK_BYTES):
         total_bytes += len(chunk)
         if total_bytes > limits.size:
-            raise _too_large(name, limits, f"is larger than {told(limits.size)}")
+            raise _make_size_error(name, limits, f"is larger than {format_size_limit(limits.size)}")
         yield chunk
 
 
-def _stream(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
+def _read_pipe(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
     """Yield chunks until the writer closes the pipe. Only waiting counts towards the time limit."""
     total_bytes = 0
     waited_s = 0.0
@@ -155,17 +157,17 @@ def _stream(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
             ready, _, _ = select.select([descriptor], [], [], max(0.0, limits.time - waited_s))
             waited_s += time.monotonic() - wait_start
             if not ready:
-                raise beyond(name, f"reading timed out after {limits.time:g} s", "time")
-            chunk = os.read(descriptor, _CHUNK)
+                raise make_limit_error(name, f"reading timed out after {limits.time:g} s", "time")
+            chunk = os.read(descriptor, _CHUNK_BYTES)
             if not chunk:
                 return
             total_bytes += len(chunk)
             if total_bytes > limits.size:
-                raise _too_large(name, limits, f"is larger than {told(limits.size)}")
+                raise _make_size_error(name, limits, f"is larger than {format_size_limit(limits.size)}")
             yield chunk
     finally:
         os.close(descriptor)
 
 
-def _too_large(name: str, limits: Limits, message: str) -> InputError:
-    return beyond(name, f"{message}; the size limit is {told(limits.size)}", "size")
+def _make_size_error(name: str, limits: Limits, message: str) -> InputError:
+    return make_limit_error(name, f"{message}; the size limit is {format_size_limit(limits.size)}", "size")

@@ -11,19 +11,19 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.parsing.files import file_lines, read_text
-from meshlab.model.parsing.limits import JSON, Limits, beyond
+from meshlab.model.parsing.files import read_numbered_lines, read_text
+from meshlab.model.parsing.limits import JSON_LIMITS, Limits, make_limit_error
 
 _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[{]|[\]}]', re.DOTALL)
-_PIECE = re.compile(r"^\{[ \t]*\n(?:[^}\n][^\n]*\n|\n)*\}[ \t]*$", re.MULTILINE)
-_STRANGE = re.compile(
+_TOP_LEVEL_OBJECT_PATTERN = re.compile(r"^\{[ \t]*\n(?:[^}\n][^\n]*\n|\n)*\}[ \t]*$", re.MULTILINE)
+_NON_FINITE_PATTERN = re.compile(
     r'"(?:[^"\\]|\\.)*"|(?P<strange>NaN|-?Infinity|-?\d[\d.]*[eE]\+?\d{3,}|-?\d{309,})', re.DOTALL
 )
 
 
 def read_json(path: str | Path, hint: str = "") -> Any:
     """Read and parse a JSON file; see `parse_json`."""
-    return parse_json(read_text(path, JSON, hint), str(path), hint)
+    return parse_json(read_text(path, JSON_LIMITS, hint), str(path), hint)
 
 
 def parse_json(text: str, file: str, hint: str = "") -> Any:
@@ -34,7 +34,7 @@ def parse_json(text: str, file: str, hint: str = "") -> Any:
     InputError
         The text is invalid, has a duplicate key or a non-finite number, or exceeds the limits.
     """
-    return _parsed(text, file, hint, JSON.raised(), unique=True)
+    return _parse_within_limits(text, file, hint, JSON_LIMITS.with_env_overrides(), unique=True)
 
 
 def parse_json_documents(text: str, file: str, hint: str = "") -> list[Any]:
@@ -42,23 +42,23 @@ def parse_json_documents(text: str, file: str, hint: str = "") -> list[Any]:
 
     kubectl prints multiple lists in this form, with other lines between them.
     """
-    matches = list(_PIECE.finditer(text))
+    matches = list(_TOP_LEVEL_OBJECT_PATTERN.finditer(text))
     if len(matches) < 2 or text[: matches[0].start()].strip():
         return [parse_json(text, file, hint)]
     try:
         return [parse_json(text, file, hint)]
     except InputError:
-        limits = JSON.raised()
+        limits = JSON_LIMITS.with_env_overrides()
         return [
-            _parsed(
+            _parse_within_limits(
                 match[0], file, hint, limits, unique=True, first_line=text.count("\n", 0, match.start()) + 1
             )
             for match in matches
         ]
 
 
-def json_lines(
-    path: str | Path, hint: str = "", *, torn: bool = False, others: bool = False
+def read_json_lines(
+    path: str | Path, hint: str = "", *, allow_truncated: bool = False, skip_non_json: bool = False
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield the line number and object of each line in a JSON Lines file.
 
@@ -69,87 +69,95 @@ def json_lines(
     skip_non_json
         Skip lines that do not start with a brace, such as plain text in a JSON log.
     """
-    limits = JSON.raised()
+    limits = JSON_LIMITS.with_env_overrides()
     last: tuple[int, str] | None = None
-    for number, line in file_lines(path, JSON, hint):
-        if others and not line.lstrip().startswith("{"):
+    for number, line in read_numbered_lines(path, JSON_LIMITS, hint):
+        if skip_non_json and not line.lstrip().startswith("{"):
             continue
         if last is not None:
-            yield from _row(*last, str(path), hint, limits)
+            yield from _parse_line(*last, str(path), hint, limits)
         last = (number, line)
     if last is not None:
         try:
-            yield from _row(*last, str(path), hint, limits)
+            yield from _parse_line(*last, str(path), hint, limits)
         except InputError:
-            if not torn:
+            if not allow_truncated:
                 raise
 
 
-def _row(
+def _parse_line(
     number: int, line: str, file: str, hint: str, limits: Limits
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     if not line.strip():
         return
-    row = _parsed(line, file, hint, limits, unique=False, first_line=number)
+    row = _parse_within_limits(line, file, hint, limits, unique=False, first_line=number)
     if not isinstance(row, dict):
         raise InputError.single(file, "not a JSON object", hint, number)
     yield number, row
 
 
-def _parsed(text: str, file: str, hint: str, limits: Limits, *, unique: bool, first_line: int = 1) -> Any:
+def _parse_within_limits(
+    text: str, file: str, hint: str, limits: Limits, *, unique: bool, first_line: int = 1
+) -> Any:
     container_count = text.count("[") + text.count("{")
     if container_count + text.count(",") > limits.values:
-        raise beyond(file, f"contains more than {limits.values} values", "values", first_line)
+        raise make_limit_error(file, f"contains more than {limits.values} values", "values", first_line)
     try:
-        data = json.loads(text, parse_constant=_no_number, object_pairs_hook=_unique if unique else None)
+        data = json.loads(
+            text,
+            parse_constant=_reject_constant,
+            object_pairs_hook=_reject_duplicate_keys if unique else None,
+        )
     except RecursionError:
-        raise _too_deep(text, file, limits, first_line) from None
+        raise _make_depth_error(text, file, limits, first_line) from None
     except json.JSONDecodeError as error:
         # With a raised recursion limit, the parser can reach the end of the text before RecursionError.
-        if container_count > limits.depth and _nests(text, limits.depth):
-            raise _too_deep(text, file, limits, first_line) from None
+        if container_count > limits.depth and _exceeds_depth(text, limits.depth):
+            raise _make_depth_error(text, file, limits, first_line) from None
         message = f"not JSON: {error.msg[:1].lower()}{error.msg[1:]}"
         problem = Problem(file, error.lineno - 1 + first_line, error.colno, message, hint)
         raise InputError([problem]) from None
-    except _Twice as error:
+    except _DuplicateKeyError as error:
         key = json.dumps(error.key)
         offset = text.rfind(key)
         line = (text.count("\n", 0, offset) if offset >= 0 else 0) + first_line
         raise InputError.single(file, f"duplicate key {key[:60]}", "keep one of them", line) from None
     except ValueError:
-        raise _strange(text, file, hint, first_line) from None
+        raise _make_non_finite_error(text, file, hint, first_line) from None
     if container_count > limits.depth or "e" in text or "E" in text:
-        _look_through(data, text, file, hint, limits, first_line)
+        _check_depth_and_numbers(data, text, file, hint, limits, first_line)
     return data
 
 
-class _Twice(ValueError):
+class _DuplicateKeyError(ValueError):
     def __init__(self, key: str) -> None:
         super().__init__(key)
         self.key = key
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     result = dict(pairs)
     if len(result) < len(pairs):
         seen: set[str] = set()
         for key, _ in pairs:
             if key in seen:
-                raise _Twice(key)
+                raise _DuplicateKeyError(key)
             seen.add(key)
     return result
 
 
-def _no_number(text: str) -> Any:
+def _reject_constant(text: str) -> Any:
     raise ValueError(text)
 
 
-def _look_through(data: Any, text: str, file: str, hint: str, limits: Limits, first_line: int) -> None:
+def _check_depth_and_numbers(
+    data: Any, text: str, file: str, hint: str, limits: Limits, first_line: int
+) -> None:
     """Reject excessive nesting, and numbers that overflow to infinity (1e999)."""
     level = [data]
     for _ in range(limits.depth + 1):
         if any(isinstance(value, float) and not math.isfinite(value) for value in level):
-            raise _strange(text, file, hint, first_line)
+            raise _make_non_finite_error(text, file, hint, first_line)
         level = [
             child
             for value in level
@@ -159,10 +167,10 @@ def _look_through(data: Any, text: str, file: str, hint: str, limits: Limits, fi
         if not level:
             return
     if any(isinstance(value, (dict, list)) for value in level):
-        raise _too_deep(text, file, limits, first_line)
+        raise _make_depth_error(text, file, limits, first_line)
 
 
-def _nests(text: str, depth: int) -> bool:
+def _exceeds_depth(text: str, depth: int) -> bool:
     """Return whether arrays and objects are nested more than `depth` levels deep."""
     return any(
         current_depth > depth
@@ -170,7 +178,7 @@ def _nests(text: str, depth: int) -> bool:
     )
 
 
-def _too_deep(text: str, file: str, limits: Limits, first_line: int) -> InputError:
+def _make_depth_error(text: str, file: str, limits: Limits, first_line: int) -> InputError:
     depth = 0
     line = first_line
     for token in _TOKEN.finditer(text):
@@ -179,11 +187,11 @@ def _too_deep(text: str, file: str, limits: Limits, first_line: int) -> InputErr
         if depth > limits.depth:
             line += text.count("\n", 0, token.start())
             break
-    return beyond(file, f"nests deeper than {limits.depth} lists and objects", "depth", line)
+    return make_limit_error(file, f"nests deeper than {limits.depth} lists and objects", "depth", line)
 
 
-def _strange(text: str, file: str, hint: str, first_line: int) -> InputError:
-    match = next((m for m in _STRANGE.finditer(text) if m["strange"]), None)
+def _make_non_finite_error(text: str, file: str, hint: str, first_line: int) -> InputError:
+    match = next((m for m in _NON_FINITE_PATTERN.finditer(text) if m["strange"]), None)
     line = first_line + (text.count("\n", 0, match.start()) if match else 0)
     number = match["strange"][:40] if match else "a value"
     return InputError.single(file, f"not JSON: {number} is not a finite number", hint, line)

@@ -9,12 +9,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, fields, replace
 
 from meshlab.model.errors import InputError
-from meshlab.model.units import UnitError, duration, parse, size
+from meshlab.model.units import UnitError, humanize_bytes, humanize_duration, parse_with_unit
 
-VARIABLE = "MESHLAB_LIMITS"
+LIMITS_ENV_VAR = "MESHLAB_LIMITS"
 """The variable that overrides the limits. ``meshlab --limits`` sets it so that runner processes inherit them."""
 
-DEEPEST = 1_000
+MAX_DEPTH_LIMIT = 1_000
 _EXAMPLE = "for example size=200MB,depth=300,values=5000000,time=5min"
 
 
@@ -39,7 +39,7 @@ class Limits:
     values: int = 1_000_000
     time: float = 20.0
 
-    def raised(self) -> Limits:
+    def with_env_overrides(self) -> Limits:
         """Return a copy with the overrides in ``MESHLAB_LIMITS`` applied.
 
         Raises
@@ -47,93 +47,102 @@ class Limits:
         InputError
             The variable's value is invalid.
         """
-        text = os.environ.get(VARIABLE, "")
+        text = os.environ.get(LIMITS_ENV_VAR, "")
         if not text:
             return self
-        limits = self.with_text(text)
+        limits = self.with_overrides(text)
         if limits.depth > self.depth:  # Parsers use several stack frames per level.
             sys.setrecursionlimit(max(sys.getrecursionlimit(), 1_000 + 20 * limits.depth))
         return limits
 
-    def with_text(self, text: str) -> Limits:
+    def with_overrides(self, text: str) -> Limits:
         """Return a copy with overrides such as ``size=200MB,depth=300`` applied."""
         overrides: dict[str, float | int] = {}
         for part in filter(None, (part.strip() for part in text.split(","))):
             name, _, value = (word.strip() for word in part.partition("="))
-            if name not in _READ:
+            if name not in _LIMIT_PARSERS:
                 known = ", ".join(field.name for field in fields(self))
                 raise InputError.single(
                     "--limits", f"invalid limit {part!r}; expected one of {known}", _EXAMPLE
                 )
             try:
-                overrides[name] = _READ[name](value)
+                overrides[name] = _LIMIT_PARSERS[name](value)
             except ValueError as error:
                 raise InputError.single("--limits", f"{name}: {error}", _EXAMPLE) from None
         return replace(self, **overrides)  # type: ignore[arg-type]
 
-    def clock(self, file: str) -> Clock:
+    def start_timer(self, file: str) -> ParseTimer:
         """Start measuring the CPU time spent on a file."""
-        return Clock(file, self.time)
+        return ParseTimer(file, self.time)
 
 
-class Clock:
+class ParseTimer:
     """Measures the thread's CPU time. `check` raises `InputError` once the limit is exceeded."""
 
     def __init__(self, file: str, seconds: float) -> None:
         self._file = file
-        self._seconds = seconds
-        self._begun = time.thread_time()
+        self._limit_s = seconds
+        self._started_s = time.thread_time()
 
     def check(self, line: int = 0) -> None:
-        if time.thread_time() - self._begun > self._seconds:
-            raise beyond(self._file, f"takes longer than {duration(self._seconds)} to read", "time", line)
+        if time.thread_time() - self._started_s > self._limit_s:
+            raise make_limit_error(
+                self._file, f"takes longer than {humanize_duration(self._limit_s)} to read", "time", line
+            )
 
 
-def beyond(file: str, message: str, limit: str, line: int = 0) -> InputError:
+def make_limit_error(file: str, message: str, limit: str, line: int = 0) -> InputError:
     """Build the error for an exceeded limit, with a hint on how to raise it."""
-    return InputError.single(file, message, f"to raise the limit: meshlab --limits {_RAISED[limit]} …", line)
+    return InputError.single(
+        file, message, f"to raise the limit: meshlab --limits {_OVERRIDE_EXAMPLES[limit]} …", line
+    )
 
 
-def told(count: float) -> str:
+def format_size_limit(count: float) -> str:
     """Format a byte count for a limit error."""
-    return size(count)
+    return humanize_bytes(count)
 
 
-_RAISED = {"size": "size=200MB", "depth": "depth=300", "values": "values=5000000", "time": "time=5min"}
+_OVERRIDE_EXAMPLES = {
+    "size": "size=200MB",
+    "depth": "depth=300",
+    "values": "values=5000000",
+    "time": "time=5min",
+}
 
 
-def _size(text: str) -> float:
-    return _some(parse(text, "size"), text)
+def _parse_size(text: str) -> float:
+    return _require_positive(parse_with_unit(text, "size"), text)
 
 
-def _time(text: str) -> float:
-    return _some(parse(text, "duration"), text)
+def _parse_time(text: str) -> float:
+    return _require_positive(parse_with_unit(text, "duration"), text)
 
 
-def _some(value: float, text: str) -> float:
+def _require_positive(value: float, text: str) -> float:
     if value <= 0:
         raise UnitError(f"the --limits value {text} is too small")
     return value
 
 
-def _whole(most: int) -> Callable[[str], int]:
+def _make_integer_parser(maximum: int) -> Callable[[str], int]:
     def read(text: str) -> int:
-        if not (text.isascii() and text.isdigit() and 0 < int(text[:20]) <= most):
-            raise UnitError(f"{text!r} is not an integer from 1 to {most}")
+        if not (text.isascii() and text.isdigit() and 0 < int(text[:20]) <= maximum):
+            raise UnitError(f"{text!r} is not an integer from 1 to {maximum}")
         return int(text[:20])
 
     return read
 
 
-_READ: dict[str, Callable[[str], float | int]] = {
-    "size": _size,
-    "depth": _whole(DEEPEST),
-    "values": _whole(10**12),
-    "time": _time,
+_LIMIT_PARSERS: dict[str, Callable[[str], float | int]] = {
+    "size": _parse_size,
+    "depth": _make_integer_parser(MAX_DEPTH_LIMIT),
+    "values": _make_integer_parser(10**12),
+    "time": _parse_time,
 }
 
-TEXT = Limits()
-JSON = Limits(values=5_000_000)
-XML = Limits()
-YAML = Limits(size=8 * 2.0**20, values=250_000)
+TEXT_LIMITS = Limits()
+JSON_LIMITS = Limits(values=5_000_000)
+XML_LIMITS = Limits()
+YAML_LIMITS = Limits(size=8 * 2.0**20, values=250_000)
 """Lower than the others, because the YAML parser is slower and stores the position of every value."""

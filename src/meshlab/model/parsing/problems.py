@@ -9,7 +9,7 @@ from meshlab.model.errors import InputError, Problem
 _QUOTED = re.compile(r"'.*'|\".*\"")
 
 
-def without_values(error: InputError, before: int) -> InputError:
+def redact_parse_error(error: InputError, line_offset: int) -> InputError:
     """Return the error without its quoted text, and with `line_offset` added to its line numbers.
 
     A parser can quote a secret: to YAML, a password that begins with ``*`` is an undefined alias.
@@ -17,7 +17,7 @@ def without_values(error: InputError, before: int) -> InputError:
     return InputError(
         Problem(
             problem.file,
-            problem.line + before,
+            problem.line + line_offset,
             problem.column,
             _QUOTED.sub("…", problem.message),
             problem.hint,

@@ -5,85 +5,85 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-PART = 1 << 20
-CUT = "it is truncated"
+STREAM_CHUNK_BYTES = 1 << 20
+TRUNCATED_REASON = "it is truncated"
 
 
-class Damaged(Exception):
+class CorruptStreamError(Exception):
     """The rest of a stream is unreadable. The bytes read so far are valid."""
 
 
-class Stream:
+class ByteStream:
     """A buffered, forward-only stream over an iterable of chunks.
 
     If the source raises `CorruptStreamError`, the stream ends and `damage` holds the message. `bytes_read`
     counts the bytes received from the source.
     """
 
-    def __init__(self, parts: Iterable[bytes]) -> None:
-        self._parts = iter(parts)
-        self._held = b""
-        self._at = 0
+    def __init__(self, chunks: Iterable[bytes]) -> None:
+        self._chunks = iter(chunks)
+        self._buffer = b""
+        self._offset = 0
         self.damage = ""
-        self.came = 0
+        self.bytes_read = 0
 
     def peek(self, size: int) -> bytes:
         """Return up to `size` bytes without consuming them."""
-        if len(self._held) - self._at < size:
-            chunks = [self._held[self._at :]]
+        if len(self._buffer) - self._offset < size:
+            chunks = [self._buffer[self._offset :]]
             count = len(chunks[0])
-            while count < size and (chunk := self._next()):
+            while count < size and (chunk := self._fetch_chunk()):
                 chunks.append(chunk)
                 count += len(chunk)
-            self._held = b"".join(chunks)
-            self._at = 0
-        return self._held[self._at : self._at + size]
+            self._buffer = b"".join(chunks)
+            self._offset = 0
+        return self._buffer[self._offset : self._offset + size]
 
     def take(self, size: int) -> bytes:
         """Consume and return up to `size` bytes."""
         data = self.peek(size)
-        self._at += len(data)
+        self._offset += len(data)
         return data
 
-    def parts(self, size: int | None = None) -> Iterator[bytes]:
+    def iter_chunks(self, size: int | None = None) -> Iterator[bytes]:
         """Yield the rest of the stream in chunks, or at most `size` bytes of it."""
         remaining = size
         while remaining is None or remaining > 0:
-            if self._at == len(self._held):
-                self._held = self._next()
-                self._at = 0
-                if not self._held:
+            if self._offset == len(self._buffer):
+                self._buffer = self._fetch_chunk()
+                self._offset = 0
+                if not self._buffer:
                     return
-            end = len(self._held) if remaining is None else min(self._at + remaining, len(self._held))
-            chunk = self._held[self._at : end]
-            self._at = end
+            end = len(self._buffer) if remaining is None else min(self._offset + remaining, len(self._buffer))
+            chunk = self._buffer[self._offset : end]
+            self._offset = end
             remaining = None if remaining is None else remaining - len(chunk)
             yield chunk
 
-    def exactly(self, size: int) -> Iterator[bytes]:
+    def iter_exactly(self, size: int) -> Iterator[bytes]:
         """Yield `size` bytes in chunks. Raise `CorruptStreamError` if the stream ends early."""
         received = 0
-        for chunk in self.parts(size):
+        for chunk in self.iter_chunks(size):
             received += len(chunk)
             yield chunk
         if received < size:
-            raise Damaged(self.damage or CUT)
+            raise CorruptStreamError(self.damage or TRUNCATED_REASON)
 
-    def back(self, data: bytes) -> None:
+    def push_back(self, data: bytes) -> None:
         """Return unused bytes to the front of the stream."""
         if data:
-            self._held = data + self._held[self._at :]
-            self._at = 0
+            self._buffer = data + self._buffer[self._offset :]
+            self._offset = 0
 
-    def _next(self) -> bytes:
+    def _fetch_chunk(self) -> bytes:
         if self.damage:
             return b""
         try:
-            chunk = next(filter(None, self._parts), b"")
-        except Damaged as damage:
+            chunk = next(filter(None, self._chunks), b"")
+        except CorruptStreamError as damage:
             self.damage = str(damage)
             return b""
-        self.came += len(chunk)
+        self.bytes_read += len(chunk)
         return chunk
 
 

@@ -12,10 +12,10 @@ from itertools import islice
 from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.parsing.cells import decimal_mark
-from meshlab.model.parsing.files import read_bytes, text_of
-from meshlab.model.parsing.limits import JSON, beyond
-from meshlab.model.suggestions import near_names
+from meshlab.model.parsing.cells import detect_decimal_mark
+from meshlab.model.parsing.files import decode_text, read_bytes
+from meshlab.model.parsing.limits import JSON_LIMITS, make_limit_error
+from meshlab.model.suggestions import suggest_names
 
 Columns = Mapping[str, Sequence[str]]
 """Expected columns, each with its other accepted names."""
@@ -58,7 +58,7 @@ class CsvTable:
     @cached_property
     def decimal(self) -> str:
         """The decimal mark for `cells.parse_number_cell`; empty if the table does not determine it."""
-        mark = decimal_mark(cell for row in self.rows for cell in row.cells.values())
+        mark = detect_decimal_mark(cell for row in self.rows for cell in row.cells.values())
         return mark or ("" if self.separator == ";" else ".")
 
     def problem(self, row: TableRow, message: str, hint: str = "") -> Problem:
@@ -76,7 +76,7 @@ def decode_table(data: bytes, file: str) -> str:
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         raise InputError.single(file, "is a workbook or an archive, not a text table", "save it as CSV")
     try:
-        return text_of(data, file)
+        return decode_text(data, file)
     except InputError:
         if b"\0" in data:
             raise
@@ -114,31 +114,32 @@ def parse_table(
     if sep_directive := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
         text = text[sep_directive.end() :]
         separators = sep_directive[1]
-    aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
+    aliases = _index_aliases({**dict.fromkeys(required, ()), **(columns or {})})
     separator, line = _find_header(text, file, separators, aliases)
-    records = (record for record in _records(text, file, separator) if record[0] >= line)
-    return _table(file, next(records)[1], records, columns, required, line, separator)
+    records = (record for record in _iter_records(text, file, separator) if record[0] >= line)
+    return _build_table(file, next(records)[1], records, columns, required, line, separator)
 
 
-def table_of_rows(
+def table_from_rows(
     file: str,
     rows: Iterable[tuple[int, Mapping[str, str]]],
     columns: Columns | None = None,
     required: Sequence[str] = (),
 ) -> CsvTable:
     """Build a table from (line, cells by column) pairs, such as the rows of a DataFrame or a spec."""
-    aliases = _aliases(columns or {})
+    aliases = _index_aliases(columns or {})
     named = [
-        (line, {aliases.get(_letters(k), k): v.strip(_BLANKS) for k, v in row.items()}) for line, row in rows
+        (line, {aliases.get(_make_alias_key(k), k): v.strip(_BLANKS) for k, v in row.items()})
+        for line, row in rows
     ]
     headers = list(dict.fromkeys(header for _, row in named for header in row))
     records = (
         (line, [row.get(header, "") for header in headers]) for line, row in named if any(row.values())
     )
-    return _table(file, headers, records, columns, required, named[0][0] if named else 0, ",")
+    return _build_table(file, headers, records, columns, required, named[0][0] if named else 0, ",")
 
 
-def _table(
+def _build_table(
     file: str,
     headers: Sequence[str],
     records: Iterable[tuple[int, Sequence[str]]],
@@ -147,16 +148,16 @@ def _table(
     header_line: int,
     separator: str,
 ) -> CsvTable:
-    aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
-    named = [_column(header, aliases) for header in headers]
+    aliases = _index_aliases({**dict.fromkeys(required, ()), **(columns or {})})
+    named = [_parse_column_header(header, aliases) for header in headers]
     names = [name for name, _ in named]
     _check_header(file, header_line, [name for name in names if name], required)
     rows: list[TableRow] = []
     problems: list[Problem] = []
-    limit = JSON.raised().values
+    limit = JSON_LIMITS.with_env_overrides().values
     for line, cells in records:
         if (len(rows) + len(problems)) * len(names) > limit:
-            raise beyond(file, f"has more than {limit:,} cells", "values", line)
+            raise make_limit_error(file, f"has more than {limit:,} cells", "values", line)
         if any(cells[len(names) :]):
             message = f"the row has {len(cells)} cells, but the header has {len(names)}"
             problems.append(Problem(file, line, 0, message, f"quote cells that contain {separator!r}"))
@@ -183,28 +184,28 @@ def raise_problems(problems: Sequence[Problem]) -> None:
         raise InputError(problems)
 
 
-def normalised(name: str) -> str:
+def normalize_column_name(name: str) -> str:
     """Return a name in lower case, with hyphens for spaces and underscores."""
     return re.sub(r"[\s_]+", "-", name.strip(_BLANKS).lower())
 
 
-def _aliases(columns: Columns) -> dict[str, str]:
-    return {_letters(alias): name for name, others in columns.items() for alias in (*others, name)}
+def _index_aliases(columns: Columns) -> dict[str, str]:
+    return {_make_alias_key(alias): name for name, others in columns.items() for alias in (*others, name)}
 
 
-def _letters(name: str) -> str:
+def _make_alias_key(name: str) -> str:
     return re.sub(r"[\s_:*#-]+", "", name.lower())
 
 
-def _column(header: str, aliases: Mapping[str, str]) -> tuple[str, str]:
+def _parse_column_header(header: str, aliases: Mapping[str, str]) -> tuple[str, str]:
     match = _UNIT.fullmatch(header) if len(header) < 1_000 else None
     if match and not re.fullmatch(r"[\w%$€£/ .-]+", match[2]):
         match = None
     name, unit = (match[1], match[2].strip()) if match else (header, "")
-    return aliases.get(_letters(name), normalised(name)), unit
+    return aliases.get(_make_alias_key(name), normalize_column_name(name)), unit
 
 
-def _records(text: str, file: str, separator: str) -> Iterator[tuple[int, list[str]]]:
+def _iter_records(text: str, file: str, separator: str) -> Iterator[tuple[int, list[str]]]:
     # The sentinel comes back as a record of its own unless a quote is left open.
     lines = io.StringIO(text + "\n\x1a", newline=None)
     reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
@@ -229,8 +230,10 @@ def _find_header(text: str, file: str, separators: str, aliases: Mapping[str, st
     errors = []
     for separator in separators:
         try:
-            for line, cells in islice(_records(text[:4_000_000], file, separator), _HEADER_SEARCH_ROWS):
-                known = len({_column(cell, aliases)[0] for cell in cells} & set(aliases.values()))
+            for line, cells in islice(_iter_records(text[:4_000_000], file, separator), _HEADER_SEARCH_ROWS):
+                known = len(
+                    {_parse_column_header(cell, aliases)[0] for cell in cells} & set(aliases.values())
+                )
                 words = sum(bool(cell) and not cell[0].isdigit() for cell in cells)
                 candidates.append(((known, words, -line), separator, line))
         except InputError as error:
@@ -250,7 +253,7 @@ def _check_header(file: str, line: int, names: Sequence[str], required: Sequence
         seen.add(name)
     for name in required:
         if name not in seen:
-            near = near_names(name, (other for other in names if other not in required))
+            near = suggest_names(name, (other for other in names if other not in required))
             hint = f"is {near[0]!r} misspelt?" if near else f"the header needs: {', '.join(required)}"
             problems.append(Problem(file, line, 0, f"the column {name!r} is missing", hint))
     raise_problems(problems)

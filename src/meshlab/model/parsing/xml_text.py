@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from xml.parsers import expat
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.limits import XML, Limits, beyond
+from meshlab.model.parsing.limits import XML_LIMITS, Limits, make_limit_error
 
 
 @dataclass(slots=True)
@@ -28,8 +28,8 @@ def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
     InputError
         The XML is invalid, declares entities, has an unsupported encoding or exceeds the limits.
     """
-    limits = limits or XML.raised()
-    timer = limits.clock(file)
+    limits = limits or XML_LIMITS.with_env_overrides()
+    timer = limits.start_timer(file)
     root = Element("", {}, 0, file)
     stack = [root]
     count = 0
@@ -40,9 +40,9 @@ def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
         count += 1
         line = parser.CurrentLineNumber
         if len(stack) > limits.depth:
-            raise beyond(file, f"nests deeper than {limits.depth} elements", "depth", line)
+            raise make_limit_error(file, f"nests deeper than {limits.depth} elements", "depth", line)
         if count > limits.values:
-            raise beyond(file, f"contains more than {limits.values} elements", "values", line)
+            raise make_limit_error(file, f"contains more than {limits.values} elements", "values", line)
         if count % 256 == 0:
             timer.check(line)
         element = Element(tag, attributes, line, file)

@@ -9,13 +9,13 @@ from functools import cache, lru_cache
 from typing import Any, NamedTuple
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.parsing.limits import YAML, Limits, beyond
+from meshlab.model.parsing.limits import YAML_LIMITS, Limits, make_limit_error
 
 _TAG = "tag:yaml.org,2002:"
 _PLAIN_TAGS = {"", "!", f"{_TAG}str", f"{_TAG}map", f"{_TAG}seq"}
 
 
-class Map(dict[str, Any]):
+class YamlMap(dict[str, Any]):
     """A YAML mapping. `places` holds the 1-based line and column of each key."""
 
     def __init__(self) -> None:
@@ -23,7 +23,7 @@ class Map(dict[str, Any]):
         self.places: dict[str | int, tuple[int, int]] = {}
 
 
-class List(list[Any]):
+class YamlList(list[Any]):
     """A YAML sequence. `places` holds the 1-based line and column of each item."""
 
     def __init__(self) -> None:
@@ -31,23 +31,23 @@ class List(list[Any]):
         self.places: dict[str | int, tuple[int, int]] = {}
 
 
-def plain(node: Any) -> Any:
+def strip_positions(node: Any) -> Any:
     """Copy a document to built-in dicts and lists, expanding aliases."""
     if isinstance(node, dict):
-        return {key: plain(value) for key, value in node.items()}
+        return {key: strip_positions(value) for key, value in node.items()}
     if isinstance(node, list):
-        return [plain(item) for item in node]
+        return [strip_positions(item) for item in node]
     return node
 
 
-def is_text(word: str) -> bool:
+def is_yaml_string(word: str) -> bool:
     """Return whether YAML 1.2 reads an unquoted scalar as a string, rather than a number, boolean or null."""
     from ruamel.yaml.nodes import ScalarNode
 
-    return str(_kinds_1_2()(ScalarNode, word, (True, False))) == f"{_TAG}str"
+    return str(_get_yaml_1_2_resolver()(ScalarNode, word, (True, False))) == f"{_TAG}str"
 
 
-def parse_yaml(text: str, file: str, limits: Limits = YAML, *, unique: bool = True) -> Any:
+def parse_yaml(text: str, file: str, limits: Limits = YAML_LIMITS, *, unique: bool = True) -> Any:
     """Parse one document to `YamlMap`, `YamlList` and scalars. An alias shares its anchor's object.
 
     Without `unique`, the last of two equal keys wins.
@@ -57,30 +57,38 @@ def parse_yaml(text: str, file: str, limits: Limits = YAML, *, unique: bool = Tr
     InputError
         The text is invalid, exceeds the limits, or has a second document, a duplicate key or a recursive alias.
     """
-    documents = _documents(text, file, 1, limits, unique)
+    documents = _parse_documents(text, file, 1, limits, unique)
     return documents[0] if documents else None
 
 
 def parse_yaml_documents(text: str, file: str) -> list[Any]:
     """Parse a multi-document stream; see `parse_yaml`. The limits apply to the stream as a whole."""
-    return _documents(text, file, None, YAML)
+    return _parse_documents(text, file, None, YAML_LIMITS)
 
 
-def _documents(text: str, file: str, most: int | None, limits: Limits, unique: bool = True) -> list[Any]:
+def _parse_documents(
+    text: str, file: str, max_documents: int | None, limits: Limits, unique: bool = True
+) -> list[Any]:
     from ruamel.yaml import YAML as Ruamel
     from ruamel.yaml import events as ruamel_events
     from ruamel.yaml.error import MarkedYAMLError, YAMLError
     from ruamel.yaml.reader import ReaderError
 
-    if libyaml_events := _quick_events(text):
+    if libyaml_events := _parse_with_libyaml(text):
         with suppress(*libyaml_events.errors):  # Fall back to ruamel, which parses it or reports the error.
             return list(
-                _Composer(libyaml_events, _kinds_1_2(), file, limits.raised(), unique).documents(most)
+                _Composer(
+                    libyaml_events, _get_yaml_1_2_resolver(), file, limits.with_env_overrides(), unique
+                ).iter_documents(max_documents)
             )
     yaml = Ruamel(typ="safe", pure=True)
     try:
-        events = _Events(yaml.parse(text), ruamel_events)
-        return list(_Composer(events, yaml.resolver.resolve, file, limits.raised(), unique).documents(most))
+        events = _ParserEvents(yaml.parse(text), ruamel_events)
+        return list(
+            _Composer(
+                events, yaml.resolver.resolve, file, limits.with_env_overrides(), unique
+            ).iter_documents(max_documents)
+        )
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
@@ -97,22 +105,22 @@ def _documents(text: str, file: str, most: int | None, limits: Limits, unique: b
 
 
 @cache
-def _kinds_1_2() -> Callable[..., Any]:
+def _get_yaml_1_2_resolver() -> Callable[..., Any]:
     """Return a cached function that resolves the YAML 1.2 tag of an unquoted scalar."""
     from ruamel.yaml import YAML as Ruamel
 
     return lru_cache(10_000)(Ruamel(typ="safe", pure=True).resolver.resolve)
 
 
-class _Events(NamedTuple):
+class _ParserEvents(NamedTuple):
     """A parser's event stream, the module that defines its event classes, and its exception types."""
 
-    found: Iterator[Any]
-    kinds: Any
+    stream: Iterator[Any]
+    event_types: Any
     errors: tuple[type[Exception], ...] = ()
 
 
-def _quick_events(text: str) -> _Events | None:
+def _parse_with_libyaml(text: str) -> _ParserEvents | None:
     """Return libyaml's events, or None if it is not installed or could read the text differently from ruamel.
 
     libyaml is 30 times faster, but implements only YAML 1.1. It has three more line-break characters, differs
@@ -123,166 +131,177 @@ def _quick_events(text: str) -> _Events | None:
         from yaml import CSafeLoader
     except ImportError:
         return None
-    if _READ_OTHERWISE.search(text):
+    if _LIBYAML_INCOMPATIBLE_PATTERN.search(text):
         return None
-    return _Events(yaml.parse(text, Loader=CSafeLoader), yaml.events, (yaml.YAMLError, UnicodeError))
+    return _ParserEvents(yaml.parse(text, Loader=CSafeLoader), yaml.events, (yaml.YAMLError, UnicodeError))
 
 
-_READ_OTHERWISE = re.compile("[\t\x85\u2028\u2029\ufeff]|^%", re.MULTILINE)
+_LIBYAML_INCOMPATIBLE_PATTERN = re.compile("[\t\x85\u2028\u2029\ufeff]|^%", re.MULTILINE)
 
 
 class _Composer:
     """Builds documents from parser events while enforcing the limits."""
 
     def __init__(
-        self, events: _Events, resolve: Callable[..., Any], file: str, limits: Limits, unique: bool = True
+        self,
+        events: _ParserEvents,
+        resolve: Callable[..., Any],
+        file: str,
+        limits: Limits,
+        unique: bool = True,
     ) -> None:
         self.unique = unique
-        self.events = events.found
+        self.events = events.stream
         self.resolve = resolve
-        self.kinds = events.kinds
+        self.event_types = events.event_types
         self.file = file
         self.limits = limits
-        self.clock = limits.clock(file)
+        self.timer = limits.start_timer(file)
         self.anchors: dict[str, Any] = {}
-        self.open: set[int] = set()
+        self.open_container_ids: set[int] = set()
         self.shapes: dict[int, tuple[int, int]] = {}
         """The expanded value count and the height of each container, by object id."""
         self.count = 0
 
-    def documents(self, most: int | None) -> Iterator[Any]:
+    def iter_documents(self, max_documents: int | None) -> Iterator[Any]:
         """Yield each document. Raise `InputError` if there are more than `max_documents`."""
         count = 0
         for event in self.events:
-            if isinstance(event, self.kinds.DocumentStartEvent):
+            if isinstance(event, self.event_types.DocumentStartEvent):
                 count += 1
-                if most is not None and count > most:
+                if max_documents is not None and count > max_documents:
                     message = "found a second document; only one YAML document is allowed"
-                    raise self._wrong(event, message, "remove the extra document")
+                    raise self._make_error(event, message, "remove the extra document")
                 self.anchors.clear()
-                yield self._value(next(self.events), 1)[0]
+                yield self._compose_value(next(self.events), 1)[0]
 
-    def _value(self, event: Any, depth: int) -> tuple[Any, int, int]:
+    def _compose_value(self, event: Any, depth: int) -> tuple[Any, int, int]:
         """Return a value, its expanded value count and its nesting height."""
         line = event.start_mark.line + 1
-        if isinstance(event, self.kinds.AliasEvent):
-            return self._alias(event, depth)
-        self._counted(1, line)
+        if isinstance(event, self.event_types.AliasEvent):
+            return self._resolve_alias(event, depth)
+        self._count_values(1, line)
         tag = event.tag or ""
         if tag not in _PLAIN_TAGS:
-            raise self._wrong(event, f"unsupported YAML tag {tag.removeprefix(_TAG)!r}", "remove the tag")
-        if isinstance(event, self.kinds.ScalarEvent):
-            value = self._scalar(event, tag)
+            raise self._make_error(
+                event, f"unsupported YAML tag {tag.removeprefix(_TAG)!r}", "remove the tag"
+            )
+        if isinstance(event, self.event_types.ScalarEvent):
+            value = self._compose_scalar(event, tag)
             if event.anchor is not None:
                 self.anchors[event.anchor] = value
             return value, 1, 0
         if depth > self.limits.depth:
             message = f"nests deeper than {self.limits.depth} lists and maps"
-            raise beyond(self.file, message, "depth", line)
-        container: Map | List = Map() if isinstance(event, self.kinds.MappingStartEvent) else List()
+            raise make_limit_error(self.file, message, "depth", line)
+        container: YamlMap | YamlList = (
+            YamlMap() if isinstance(event, self.event_types.MappingStartEvent) else YamlList()
+        )
         if event.anchor is not None:
             self.anchors[event.anchor] = container
-        self.open.add(id(container))
+        self.open_container_ids.add(id(container))
         count, height = (
-            self._map(container, depth) if isinstance(container, Map) else self._list(container, depth)
+            self._fill_map(container, depth)
+            if isinstance(container, YamlMap)
+            else self._fill_list(container, depth)
         )
-        self.open.discard(id(container))
+        self.open_container_ids.discard(id(container))
         self.shapes[id(container)] = (count + 1, height + 1)
         return container, count + 1, height + 1
 
-    def _list(self, holder: List, depth: int) -> tuple[int, int]:
+    def _fill_list(self, container: YamlList, depth: int) -> tuple[int, int]:
         count = height = 0
-        while not isinstance(event := next(self.events), self.kinds.SequenceEndEvent):
-            holder.places[len(holder)] = _place(event)
-            value, values, child_height = self._value(event, depth + 1)
-            holder.append(value)
+        while not isinstance(event := next(self.events), self.event_types.SequenceEndEvent):
+            container.places[len(container)] = _get_position(event)
+            value, values, child_height = self._compose_value(event, depth + 1)
+            container.append(value)
             count = count + values
             height = max(height, child_height)
         return count, height
 
-    def _map(self, holder: Map, depth: int) -> tuple[int, int]:
+    def _fill_map(self, container: YamlMap, depth: int) -> tuple[int, int]:
         count = height = 0
         merged: list[tuple[Any, Any]] = []
-        while not isinstance(event := next(self.events), self.kinds.MappingEndEvent):
-            key = self._key(event)
+        while not isinstance(event := next(self.events), self.event_types.MappingEndEvent):
+            key = self._compose_key(event)
             merging = key == "<<" and not event.style
-            if self.unique and not merging and key in holder:
+            if self.unique and not merging and key in container:
                 message = f'duplicate key "{key[:60]}"'
-                raise self._wrong(event, message, "keep one of them")
-            value, values, child_height = self._value(next(self.events), depth + 1)
+                raise self._make_error(event, message, "keep one of them")
+            value, values, child_height = self._compose_value(next(self.events), depth + 1)
             if merging:
                 merged.append((event, value))
             else:
-                holder[key], holder.places[key] = value, _place(event)
+                container[key], container.places[key] = value, _get_position(event)
             count = count + values
             height = max(height, child_height)
         for event, value in merged:
-            self._merge(holder, event, value)
+            self._merge(container, event, value)
         return count, height
 
-    def _key(self, event: Any) -> str:
-        if isinstance(event, self.kinds.AliasEvent):
+    def _compose_key(self, event: Any) -> str:
+        if isinstance(event, self.event_types.AliasEvent):
             key = self.anchors.get(event.anchor)
-            if isinstance(key, (Map, List)) or event.anchor not in self.anchors:
-                raise self._wrong(event, "a key must be a scalar, not a list or a map")
+            if isinstance(key, (YamlMap, YamlList)) or event.anchor not in self.anchors:
+                raise self._make_error(event, "a key must be a scalar, not a list or a map")
             return str(key)
-        if not isinstance(event, self.kinds.ScalarEvent):
-            raise self._wrong(event, "a key must be a scalar, not a list or a map", "write `key: value`")
-        self._counted(1, event.start_mark.line + 1)
+        if not isinstance(event, self.event_types.ScalarEvent):
+            raise self._make_error(event, "a key must be a scalar, not a list or a map", "write `key: value`")
+        self._count_values(1, event.start_mark.line + 1)
         if event.anchor is not None:
             self.anchors[event.anchor] = event.value
         return str(event.value)
 
-    def _merge(self, holder: Map, event: Any, value: Any) -> None:
+    def _merge(self, container: YamlMap, event: Any, value: Any) -> None:
         """Apply a ``<<`` merge: copy the keys that `container` lacks, with their source positions."""
-        for source in value if isinstance(value, List) else [value]:
-            if not isinstance(source, Map):
-                raise self._wrong(event, "not YAML: `<<` needs a map or a list of maps")
-            self._counted(len(source), event.start_mark.line + 1)
+        for source in value if isinstance(value, YamlList) else [value]:
+            if not isinstance(source, YamlMap):
+                raise self._make_error(event, "not YAML: `<<` needs a map or a list of maps")
+            self._count_values(len(source), event.start_mark.line + 1)
             for key, item in source.items():
-                if key not in holder:
-                    holder[key], holder.places[key] = item, source.places[key]
+                if key not in container:
+                    container[key], container.places[key] = item, source.places[key]
 
-    def _alias(self, event: Any, depth: int) -> tuple[Any, int, int]:
+    def _resolve_alias(self, event: Any, depth: int) -> tuple[Any, int, int]:
         line = event.start_mark.line + 1
         if event.anchor not in self.anchors:
-            raise self._wrong(event, f"not YAML: found undefined alias {event.anchor!r}")
+            raise self._make_error(event, f"not YAML: found undefined alias {event.anchor!r}")
         value = self.anchors[event.anchor]
-        if id(value) in self.open:
-            raise self._wrong(event, "recursive YAML alias", "replace the alias with a value")
+        if id(value) in self.open_container_ids:
+            raise self._make_error(event, "recursive YAML alias", "replace the alias with a value")
         count, height = self.shapes.get(id(value), (1, 0))
-        self._counted(count, line)
+        self._count_values(count, line)
         if depth + height - 1 > self.limits.depth:
             message = f"nests deeper than {self.limits.depth} lists and maps"
-            raise beyond(self.file, message, "depth", line)
+            raise make_limit_error(self.file, message, "depth", line)
         return value, count, height
 
-    def _scalar(self, event: Any, tag: str) -> Any:
+    def _compose_scalar(self, event: Any, tag: str) -> Any:
         from ruamel.yaml.nodes import ScalarNode
 
         if tag not in ("", "!") or event.style:
             return event.value
         resolved = str(self.resolve(ScalarNode, event.value, event.implicit))
-        return _scalar(event.value, resolved.removeprefix(_TAG))
+        return _convert_scalar(event.value, resolved.removeprefix(_TAG))
 
-    def _counted(self, values: int, line: int) -> None:
+    def _count_values(self, values: int, line: int) -> None:
         before = self.count
         self.count += values
         if self.count > self.limits.values:
             message = f"contains more than {self.limits.values} values after expanding aliases"
-            raise beyond(self.file, message, "values", line)
+            raise make_limit_error(self.file, message, "values", line)
         if before >> 8 != self.count >> 8:
-            self.clock.check(line)
+            self.timer.check(line)
 
-    def _wrong(self, event: Any, message: str, hint: str = "") -> InputError:
-        return InputError([Problem(self.file, *_place(event), message, hint)])
+    def _make_error(self, event: Any, message: str, hint: str = "") -> InputError:
+        return InputError([Problem(self.file, *_get_position(event), message, hint)])
 
 
-def _place(event: Any) -> tuple[int, int]:
+def _get_position(event: Any) -> tuple[int, int]:
     return event.start_mark.line + 1, event.start_mark.column + 1
 
 
-def _scalar(text: str, kind: str) -> Any:
+def _convert_scalar(text: str, kind: str) -> Any:
     """Convert a scalar to its resolved type. Dates and malformed numbers (``0x``) remain strings."""
     try:
         match kind:
@@ -291,21 +310,21 @@ def _scalar(text: str, kind: str) -> Any:
             case "bool":
                 return text.lower() in ("true", "yes", "on")
             case "int":
-                return _whole(text.replace("_", ""))
+                return _parse_int(text.replace("_", ""))
             case "float":
-                return _float(text.replace("_", "").lower())
+                return _parse_float(text.replace("_", "").lower())
     except ValueError:
         pass
     return text
 
 
-def _whole(text: str) -> int:
+def _parse_int(text: str) -> int:
     digits = text.lstrip("+-")
     base = {"0x": 16, "0o": 8, "0b": 2}.get(digits[:2].lower(), 10)
     return int(text, base)
 
 
-def _float(text: str) -> float:
+def _parse_float(text: str) -> float:
     if text.endswith((".inf", ".nan")):
         return float(text.replace(".", ""))
     return float(text)

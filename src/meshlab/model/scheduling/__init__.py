@@ -4,6 +4,16 @@ from __future__ import annotations
 
 from meshlab.model.scheduling.nodes import allocatable
 from meshlab.model.scheduling.placement import Move, Pending, Placement, place
-from meshlab.model.scheduling.redundancy import Loss, losses, n_plus_one, survives
+from meshlab.model.scheduling.redundancy import Loss, iter_losses, n_plus_one, survives
 
-__all__ = ["Loss", "Move", "Pending", "Placement", "allocatable", "losses", "n_plus_one", "place", "survives"]
+__all__ = [
+    "Loss",
+    "Move",
+    "Pending",
+    "Placement",
+    "allocatable",
+    "iter_losses",
+    "n_plus_one",
+    "place",
+    "survives",
+]

@@ -14,13 +14,13 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from meshlab.model.components import Workload, stated
+from meshlab.model.components import Workload, is_specified
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
     PodAffinity,
     TopologySpread,
+    matches_selector,
     parse_selector,
-    selects,
     tolerates,
 )
 from meshlab.model.errors import MeshlabError
@@ -31,7 +31,7 @@ from meshlab.model.scheduling.nodes import (
     node_taints,
     system_pods,
 )
-from meshlab.model.scope import NODE_STATES, NODES, WORKLOADS, scope_of
+from meshlab.model.scope import NODE_STATES, NODES, WORKLOADS, compute_scope
 from meshlab.model.topology import Topology
 
 Array = NDArray[Any]
@@ -75,7 +75,7 @@ class Domains(NamedTuple):
         return sums.take(self.ids)
 
 
-class Spread(NamedTuple):
+class SpreadConstraint(NamedTuple):
     """A required spread constraint. A pod fits where its domain has at most `slack` pods above the minimum."""
 
     group: int
@@ -87,7 +87,7 @@ class Spread(NamedTuple):
 
 
 @dataclass
-class Template:
+class PodTemplate:
     """One workload's pod. A group is a set of workloads whose pods are counted together on each node."""
 
     workload: Workload
@@ -100,7 +100,7 @@ class Template:
     groups: list[int] = field(default_factory=list)
     exclusions: dict[tuple[str, int, str], Domains] = field(default_factory=dict)
     affinity: list[tuple[int, Domains]] = field(default_factory=list)
-    spread: list[Spread] = field(default_factory=list)
+    spread: list[SpreadConstraint] = field(default_factory=list)
     preferences: list[tuple[int, Domains, float]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -110,11 +110,11 @@ class Template:
         self.shared = {claim.type for claim in self.workload.extra_volumes if claim.shared} - {"network"}
 
 
-class Compiled:
+class CompiledCluster:
     """Nodes and pod templates by index. Amounts are whole millicores and bytes, so sums are exact."""
 
     def __init__(self, topology: Topology, scale: Scale = 1.0) -> None:
-        _check(scale, topology)
+        _validate_scale(scale, topology)
         machines = topology.machines
         self.workloads = topology.all_workloads
         self.names = [machine.name for machine in machines]
@@ -123,7 +123,7 @@ class Compiled:
         extended = sorted({name for w in self.workloads for name, _ in w.extended_resources})
         self.resources = ("cores", "memory", "ephemeral-storage", "pods", *extended)
         self.units = np.array([1000.0 if name == "cores" else 1.0 for name in self.resources])
-        self.allocatable = self._matrix([allocatable(machine) for machine in machines])
+        self.allocatable = self._build_resource_matrix([allocatable(machine) for machine in machines])
         # An import that never saw the Node object cannot know the labels and devices that are added at run time.
         self._unobserved = np.array(
             [bool(m.gaps) and m.reserved_cores is None and not m.ephemeral_storage for m in machines], bool
@@ -131,19 +131,19 @@ class Compiled:
         for name in set(extended) - {name for m in machines for name, _ in m.extended_resources}:
             self.allocatable[self.resources.index(name), self._unobserved] = np.inf
         self._control_plane = {machine.name for machine in topology.control_plane}
-        self.system = self._matrix(list(system_pods(topology).values()))
+        self.system = self._build_resource_matrix(list(system_pods(topology).values()))
         self.unsized = np.isinf(self.allocatable)
         self.any_unsized = [bool(row.any()) for row in self.unsized]
-        self.inverse = 1 / np.maximum(self.allocatable[:2], 1)
+        self.inverse_allocatable = 1 / np.maximum(self.allocatable[:2], 1)
         self.priorities = sorted({workload.priority for workload in self.workloads})
         self.assumptions = [
             f"{key} of {w.name}"
             for w in self.workloads
             if w.gaps
             for key in _PLACEMENT_KEYS
-            if not stated(w, key)
+            if not is_specified(w, key)
         ]
-        scope = scope_of(topology)
+        scope = compute_scope(topology)
         self.assumptions += [text for key, text in UNREAD.items() if scope.reasons(key)]
         self.disk_space = np.array(
             [
@@ -170,18 +170,18 @@ class Compiled:
         for w, labels in enumerate(self._pod_labels):
             for pair in labels.items():
                 self._by_label[pair].append(w)
-        self.templates = [self._template(workload, scale) for workload in self.workloads]
+        self.templates = [self._build_template(workload, scale) for workload in self.workloads]
         self._add_host_ports()
         self._add_anti_affinity()
         for w in range(len(self.templates)):
             self._add_affinity(w)
             self._add_spread(w)
 
-    def _matrix(self, rows: list[dict[str, float]]) -> Array:
+    def _build_resource_matrix(self, rows: list[dict[str, float]]) -> Array:
         amounts = np.array([[row.get(name, 0.0) for row in rows] for name in self.resources])
         return np.asarray(np.rint(amounts * self.units[:, None]))
 
-    def _template(self, workload: Workload, scale: Scale) -> Template:
+    def _build_template(self, workload: Workload, scale: Scale) -> PodTemplate:
         amounts = workload.requests
         for name in amounts:
             if isinstance(scale, Mapping):
@@ -200,7 +200,7 @@ class Compiled:
         if not self._control_plane.isdisjoint(workload.machines):
             tolerations += (CONTROL_PLANE,)
         tier = self.priorities.index(workload.priority)
-        return Template(workload, request, selected, *self._tolerate(tolerations), workload.mobility, tier)
+        return PodTemplate(workload, request, selected, *self._tolerate(tolerations), workload.mobility, tier)
 
     def _select(self, selector: str) -> Array:
         if selector not in self._selections:
@@ -245,7 +245,7 @@ class Compiled:
             self._domains[topology] = Domains(ids, ids > 0, len(seen) - 1, len(seen) - 1 == len(ids))
         return self._domains[topology]
 
-    def _group(self, members: frozenset[int]) -> int:
+    def _register_group(self, members: frozenset[int]) -> int:
         if members not in self._groups:
             self._groups[members] = len(self._groups)
             self.lowest_tier.append(
@@ -255,7 +255,7 @@ class Compiled:
                 self.templates[w].groups.append(self._groups[members])
         return self._groups[members]
 
-    def _matching(self, w: int, term: PodAffinity | TopologySpread) -> frozenset[int]:
+    def _find_matching_workloads(self, w: int, term: PodAffinity | TopologySpread) -> frozenset[int]:
         if not term.selector:
             return frozenset((w,))
         namespaces = (term.namespaces if isinstance(term, PodAffinity) else ()) or (
@@ -275,12 +275,12 @@ class Compiled:
                 other
                 for other in (min(narrowed, key=len) if narrowed else range(len(self.workloads)))
                 if ("*" in namespaces or self.workloads[other].namespace in namespaces)
-                and selects(term.selector, self._pod_labels[other])
+                and matches_selector(term.selector, self._pod_labels[other])
             )
         return self._matches[term.selector, namespaces]
 
     def _exclude(self, w: int, cause: str, others: frozenset[int], topology: str) -> None:
-        self.templates[w].exclusions[cause, self._group(others), topology] = self.domains(topology)
+        self.templates[w].exclusions[cause, self._register_group(others), topology] = self.domains(topology)
 
     def _add_host_ports(self) -> None:
         users: dict[str, list[tuple[int, str]]] = defaultdict(list)
@@ -297,12 +297,14 @@ class Compiled:
         owners: dict[tuple[frozenset[int], str], set[int]] = defaultdict(set)
         for w, template in enumerate(self.templates):
             for term in template.workload.anti_affinity:
-                targets = self._matching(w, term)
+                targets = self._find_matching_workloads(w, term)
                 if term.required:
                     self._exclude(w, "anti-affinity", targets, term.topology)
                     owners[targets, term.topology].add(w)
                 else:
-                    template.preferences.append((self._group(targets), self.domains(term.topology), 2.0))
+                    template.preferences.append(
+                        (self._register_group(targets), self.domains(term.topology), 2.0)
+                    )
         # Required anti-affinity is symmetric: a running pod also repels the pods that its terms select.
         for (targets, topology), members in owners.items():
             repelling = frozenset(members)
@@ -311,16 +313,22 @@ class Compiled:
 
     def _add_affinity(self, w: int) -> None:
         template = self.templates[w]
-        required = [self._matching(w, term) for term in template.workload.affinity if term.required]
+        required = [
+            self._find_matching_workloads(w, term) for term in template.workload.affinity if term.required
+        ]
         for term in template.workload.affinity:
             if term.required:
                 # kube-scheduler counts only the pods that match all required terms.
                 template.affinity.append(
-                    (self._group(frozenset.intersection(*required)), self.domains(term.topology))
+                    (self._register_group(frozenset.intersection(*required)), self.domains(term.topology))
                 )
             else:
                 template.preferences.append(
-                    (self._group(self._matching(w, term)), self.domains(term.topology), -2.0)
+                    (
+                        self._register_group(self._find_matching_workloads(w, term)),
+                        self.domains(term.topology),
+                        -2.0,
+                    )
                 )
 
     def _add_spread(self, w: int) -> None:
@@ -329,8 +337,8 @@ class Compiled:
         keys = [self.domains(term.topology).labelled for term in workload.spread if term.required]
         for term in workload.spread:
             # Unlike in affinity terms, a selector that matches everything counts no pods here.
-            members = frozenset() if term.selector == "*" else self._matching(w, term)
-            group = self._group(members)
+            members = frozenset() if term.selector == "*" else self._find_matching_workloads(w, term)
+            group = self._register_group(members)
             domains = self.domains(term.topology)
             if not term.required:
                 template.preferences.append((group, domains, 2.0))
@@ -341,7 +349,7 @@ class Compiled:
             if term.honor_taints:
                 counted &= template.tolerated
             template.spread.append(
-                Spread(
+                SpreadConstraint(
                     group,
                     domains,
                     counted,
@@ -358,10 +366,10 @@ class Compiled:
             # kube-scheduler's built-in constraints prefer other nodes and zones for the pods of one controller.
             for domains in (self.domains("node"), self.domains("zone")):
                 if domains.size > 1:
-                    template.preferences.append((self._group(frozenset((w,))), domains, 0.5))
+                    template.preferences.append((self._register_group(frozenset((w,))), domains, 0.5))
 
 
-def _check(scale: Scale, topology: Topology) -> None:
+def _validate_scale(scale: Scale, topology: Topology) -> None:
     for name, _ in scale if isinstance(scale, Mapping) else ():
         topology.workload(name)
     for factor in scale.values() if isinstance(scale, Mapping) else (scale,):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from meshlab.model.components import Machine, stated
+from meshlab.model.components import Machine, is_specified
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.kept_back import MIB, NETWORK_PODS, RESERVED, STATIC_PODS
 from meshlab.model.topology import Topology
@@ -15,7 +15,7 @@ _SYSTEM_STORAGE = 256 * MIB
 _EVICTION_STORAGE_SHARE = 0.1
 
 
-def reserved(machine: Machine, resource: str) -> float:
+def get_reserved_amount(machine: Machine, resource: str) -> float:
     """Return the ``cores`` or bytes of ``memory`` that are not allocatable."""
     override = machine.reserved_cores if resource == "cores" else machine.reserved_memory
     return RESERVED[machine.role][resource] if override is None else override
@@ -55,12 +55,14 @@ def allocatable(machine: Machine) -> dict[str, float]:
     {'cores': 3.95, 'memory': inf, 'ephemeral-storage': inf, 'pods': 110.0}
     """
     amounts = {
-        key: max(0.0, size - reserved(machine, key)) if size and stated(machine, key) else math.inf
+        key: max(0.0, size - get_reserved_amount(machine, key))
+        if size and is_specified(machine, key)
+        else math.inf
         for key, size in (("cores", machine.cores), ("memory", machine.memory))
     }
     disks = [disk for disk in machine.disks if disk.system] or machine.disks
     storage = math.inf
-    if disks and disks[0].size and stated(machine, "disks"):
+    if disks and disks[0].size and is_specified(machine, "disks"):
         storage = max(0.0, disks[0].size * (1 - _EVICTION_STORAGE_SHARE) - _SYSTEM_STORAGE)
     amounts |= {"ephemeral-storage": machine.ephemeral_storage or storage, "pods": float(machine.max_pods)}
     return amounts | dict(machine.extended_resources)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from meshlab.model.scheduling.compiled import Compiled, Scale
+from meshlab.model.scheduling.compiled import CompiledCluster, Scale
 from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
 from meshlab.model.topology import Topology, UnknownComponent
 
@@ -93,14 +93,14 @@ class Placement:
         """Return a mutable copy of the state."""
         return self._state.copy()
 
-    def _name(self, node: int) -> str:
+    def _get_node_name(self, node: int) -> str:
         return "" if node == UNBOUND else self._cluster.names[node]
 
     @cached_property
     def nodes(self) -> dict[str, tuple[str, ...]]:
         """The machine of each pod, by workload; an empty string for a pod that is not running."""
         return {
-            name: tuple(map(self._name, self._state.where[w]))
+            name: tuple(map(self._get_node_name, self._state.where[w]))
             for name, w in self._cluster.workload_index.items()
         }
 
@@ -111,8 +111,8 @@ class Placement:
             Move(
                 self._cluster.workloads[w].name,
                 replica,
-                self._name(source),
-                self._name(self._state.where[w][replica]),
+                self._get_node_name(source),
+                self._get_node_name(self._state.where[w][replica]),
             )
             for (w, replica), source in sorted(self._sources.items())
             if source != UNBOUND
@@ -128,12 +128,15 @@ class Placement:
             if pod in self._pinned:
                 counts[pod[0], ((self._pinned[pod], len(state.open)),)] += 1
             elif pod in state.homes:
-                if (key := state.equivalence(pod)) not in causes:
+                if (key := state.get_equivalence_key(pod)) not in causes:
                     causes[key] = tuple(state.causes(pod).items())
                 counts[pod[0], causes[key]] += 1
         return self._earlier + tuple(
             Pending(
-                self._cluster.workloads[w].name, pods, _reason(cause_counts, len(state.open)), cause_counts
+                self._cluster.workloads[w].name,
+                pods,
+                _describe_causes(cause_counts, len(state.open)),
+                cause_counts,
             )
             for (w, cause_counts), pods in counts.items()
         )
@@ -172,30 +175,33 @@ class Placement:
 
     def requested(self, machine: str) -> dict[str, float]:
         """Return the requests on a machine in cores and bytes, including Talos' system pods."""
-        amounts = self._state.used[:, _index(self._cluster.node_index, machine)] / self._cluster.units
+        amounts = self._state.used[:, _lookup_index(self._cluster.node_index, machine)] / self._cluster.units
         return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
 
     def allocatable(self, machine: str) -> dict[str, float]:
         """Return a machine's limit for each resource in `requested`; infinite if it is unknown."""
         amounts = (
-            self._cluster.allocatable[:, _index(self._cluster.node_index, machine)] / self._cluster.units
+            self._cluster.allocatable[:, _lookup_index(self._cluster.node_index, machine)]
+            / self._cluster.units
         )
         return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
 
     def pods_on(self, machine: str) -> dict[str, int]:
         """Return the number of pods on a machine, by workload."""
-        pods = self._state.pods[_index(self._cluster.node_index, machine)]
+        pods = self._state.pods[_lookup_index(self._cluster.node_index, machine)]
         return dict(Counter(self._cluster.workloads[w].name for w, _ in sorted(pods)))
 
     def running(self, workload: str) -> int:
         """Return how many pods of a workload have a node."""
-        nodes = self._state.where[_index(self._cluster.workload_index, workload)]
+        nodes = self._state.where[_lookup_index(self._cluster.workload_index, workload)]
         return len(nodes) - nodes.count(UNBOUND)
 
     def eligible(self, workload: str) -> tuple[str, ...]:
         """Return the machines that a workload's node selector, node affinity and tolerations allow."""
-        template = self._cluster.templates[_index(self._cluster.workload_index, workload)]
-        return tuple(map(self._name, np.flatnonzero(template.selected & template.tolerated).tolist()))
+        template = self._cluster.templates[_lookup_index(self._cluster.workload_index, workload)]
+        return tuple(
+            map(self._get_node_name, np.flatnonzero(template.selected & template.tolerated).tolist())
+        )
 
     def violations(self) -> list[tuple[str, tuple[str, ...], str]]:
         """Return (workload, machines, cause) for running pods that break a selector, taint or exclusion rule."""
@@ -212,7 +218,7 @@ class Placement:
                 for cause, passed in state.filters(pod):
                     if cause in ("taint", "node-selector", "host-port", "anti-affinity") and not passed[node]:
                         machines_by_violation.setdefault((template.workload.name, cause), {})[
-                            self._name(node)
+                            self._get_node_name(node)
                         ] = None
                 state.bind(pod, node)
         return [
@@ -228,7 +234,7 @@ class Placement:
         """
         state = self._state.copy()
         names = [machines] if isinstance(machines, str) else machines
-        lost = sorted({_index(self._cluster.node_index, name) for name in names})
+        lost = sorted({_lookup_index(self._cluster.node_index, name) for name in names})
         state.open[lost] = False
         sources = {}
         pinned = {}
@@ -254,13 +260,13 @@ class Placement:
         return Placement(state, sources, pinned, self.pending)
 
 
-def _index(known: Mapping[str, int], name: str) -> int:
+def _lookup_index(known: Mapping[str, int], name: str) -> int:
     if name not in known:
         raise UnknownComponent(name, known)
     return known[name]
 
 
-def _reason(causes: tuple[tuple[str, int], ...], nodes: int) -> str:
+def _describe_causes(causes: tuple[tuple[str, int], ...], nodes: int) -> str:
     if causes and causes[0][0] in _PINNED:
         return _PINNED[causes[0][0]]
     parts = (
@@ -271,7 +277,7 @@ def _reason(causes: tuple[tuple[str, int], ...], nodes: int) -> str:
 
 
 # Keyed by identity, because hashing a large topology is slow.
-_PLACED: dict[int, Placement] = {}
+_PLACEMENT_CACHE: dict[int, Placement] = {}
 
 
 def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
@@ -298,31 +304,37 @@ def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -
     ('', 'master-2', 'master-3')
     """
     if scale != 1.0:
-        return _place(Compiled(topology, scale), reschedule)
-    if id(topology) not in _PLACED:
-        _PLACED[id(topology)] = _place(Compiled(topology), False)
-        weakref.finalize(topology, _PLACED.pop, id(topology), None)
-    cached = _PLACED[id(topology)]
-    return _place(Compiled(topology), True) if reschedule and cached.overcommitted else cached
+        return _place(CompiledCluster(topology, scale), reschedule)
+    if id(topology) not in _PLACEMENT_CACHE:
+        _PLACEMENT_CACHE[id(topology)] = _place(CompiledCluster(topology), False)
+        weakref.finalize(topology, _PLACEMENT_CACHE.pop, id(topology), None)
+    cached = _PLACEMENT_CACHE[id(topology)]
+    return _place(CompiledCluster(topology), True) if reschedule and cached.overcommitted else cached
 
 
 def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
     """Return the result of `place` with the NotReady nodes lost and their pods rescheduled."""
     if not topology.not_ready:
         return place(topology, scale, reschedule=reschedule)
-    return _place(Compiled(topology, scale), reschedule, topology.not_ready).after_loss(topology.not_ready)
+    return _place(CompiledCluster(topology, scale), reschedule, topology.not_ready).after_loss(
+        topology.not_ready
+    )
 
 
-def _place(cluster: Compiled, reschedule: bool, closed: Iterable[str] = ()) -> Placement:
+def _place(cluster: CompiledCluster, reschedule: bool, closed: Iterable[str] = ()) -> Placement:
     state = Scheduler(cluster)
     templates = cluster.templates
     state.open[[cluster.node_index[name] for name in closed]] = False
-    for w in sorted(range(len(templates)), key=lambda w: (templates[w].mobility != "none", state.order(w))):
+    for w in sorted(
+        range(len(templates)), key=lambda w: (templates[w].mobility != "none", state.get_queue_key(w))
+    ):
         template = templates[w]
         homes = [cluster.node_index.get(name, UNBOUND) for name in template.workload.bound]
         for home in homes:
             pod = state.add(w, home)
-            if home != UNBOUND and (not reschedule or not state.open[home] or state.has_room(w, home)):
+            if home != UNBOUND and (
+                not reschedule or not state.open[home] or state.has_resources_for(w, home)
+            ):
                 state.bind(pod, home)
         if template.workload.controller == "daemonset":
             eligible = np.flatnonzero(template.selected & template.tolerated & state.open).tolist()

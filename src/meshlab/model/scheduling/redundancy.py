@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.components import stated
+from meshlab.model.components import is_specified
 from meshlab.model.errors import MeshlabError
 from meshlab.model.scheduling.compiled import Scale
 from meshlab.model.scheduling.placement import Pending, Placement, place_on_ready_nodes
-from meshlab.model.scope import NODES, scope_of
+from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.topology import Topology
 
 DOMAINS = ("node", "host", "zone")
@@ -103,7 +103,7 @@ def first_few(items: Sequence[object], limit: int = 3) -> str:
     )
 
 
-def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> Iterator[Loss]:
+def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> Iterator[Loss]:
     """Yield the rows of `n_plus_one` one at a time."""
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
@@ -121,9 +121,9 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
         for need in needs:
             dependents[need].append(name)
     workloads = {workload.name for workload in topology.all_workloads}
-    unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not stated(m, "host"))
+    unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not is_specified(m, "host"))
     already_down = _too_few_pods(topology, before, {pods.workload for pods in before.pending})
-    all_nodes_known = not scope_of(topology).reasons(NODES)
+    all_nodes_known = not compute_scope(topology).reasons(NODES)
     for (domain, name), machines in members.items():
         failed = {*machines, *topology.not_ready}
         after = before.after_loss(machines)
@@ -197,7 +197,7 @@ def n_plus_one(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scal
     >>> loss.name, loss.pending, loss.unavailable
     ('worker-1', (), ('solana',))
     """
-    return tuple(losses(topology, domains, scale))
+    return tuple(iter_losses(topology, domains, scale))
 
 
 def survives(
@@ -214,7 +214,7 @@ def survives(
     (True, False)
     """
     verdict: bool | None = True
-    for loss in losses(topology, domains, scale):
+    for loss in iter_losses(topology, domains, scale):
         result = loss.has_capacity if capacity_only else loss.survives
         if result is False:
             return False

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.units import quantity
+from meshlab.model.units import parse_kubernetes_quantity
 
 
 def pod_requests(spec: Mapping[str, Any]) -> dict[str, float]:
@@ -27,27 +27,27 @@ def pod_requests(spec: Mapping[str, Any]) -> dict[str, float]:
     running: dict[str, float] = {}
     peaks = []
     for container in spec.get("initContainers") or ():
-        peaks.append(_add(running, _requests(container)))
+        peaks.append(_add(running, _get_container_requests(container)))
         if container.get("restartPolicy") == "Always":
             running = peaks[-1]
     for container in spec.get("containers") or ():
-        running = _add(running, _requests(container))
+        running = _add(running, _get_container_requests(container))
     for peak in peaks:
         running = running | {name: max(amount, running.get(name, 0.0)) for name, amount in peak.items()}
     pod = spec.get("resources") or {}
-    total = _amounts(pod.get("limits")) | running | _amounts(pod.get("requests"))
-    return _add(total, _amounts(spec.get("overhead")))
+    total = _parse_amounts(pod.get("limits")) | running | _parse_amounts(pod.get("requests"))
+    return _add(total, _parse_amounts(spec.get("overhead")))
 
 
-def _requests(container: Mapping[str, Any]) -> dict[str, float]:
+def _get_container_requests(container: Mapping[str, Any]) -> dict[str, float]:
     resources = container.get("resources") or {}
-    return _amounts(resources.get("limits")) | _amounts(resources.get("requests"))
+    return _parse_amounts(resources.get("limits")) | _parse_amounts(resources.get("requests"))
 
 
-def _amounts(given: Mapping[str, Any] | None) -> dict[str, float]:
+def _parse_amounts(quantities: Mapping[str, Any] | None) -> dict[str, float]:
     amounts = {}
-    for name, text in (given or {}).items():
-        amount = 0.0 if text is None else quantity(text)
+    for name, text in (quantities or {}).items():
+        amount = 0.0 if text is None else parse_kubernetes_quantity(text)
         if amount is None or amount < 0:
             raise ValueError(f"invalid quantity {str(text)[:80]!r} for {name}")
         amounts[name] = amount

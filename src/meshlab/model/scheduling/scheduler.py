@@ -11,7 +11,7 @@ from heapq import heapify, heappop, heappush
 
 import numpy as np
 
-from meshlab.model.scheduling.compiled import Array, Compiled, Template
+from meshlab.model.scheduling.compiled import Array, CompiledCluster, PodTemplate
 
 Pod = tuple[int, int]
 """Workload index and replica number."""
@@ -27,7 +27,7 @@ class Scheduler:
     its volumes are. A node that is not `open` accepts no pods but remains a topology domain, as a NotReady node does.
     """
 
-    def __init__(self, cluster: Compiled) -> None:
+    def __init__(self, cluster: CompiledCluster) -> None:
         self.cluster = cluster
         self.open = np.ones(len(cluster.names), bool)
         self.used = cluster.system.copy()
@@ -38,14 +38,14 @@ class Scheduler:
         self.homes: dict[Pod, int] = {}
         self._tiers = np.zeros((max(0, len(cluster.priorities) - 1), *self.used.shape))
         self._counts = [np.zeros(len(cluster.names))] * len(cluster.lowest_tier)
-        self._private: set[int] = set()
+        self._unshared_workloads: set[int] = set()
 
     def copy(self) -> Scheduler:
         """Return an independent state. Per-workload data is shared until one side changes it."""
         other = copy.copy(self)
         for name in ("open", "used", "free", "where", "pods", "homes", "_tiers", "_counts", "_disk_space"):
             setattr(other, name, getattr(self, name).copy())
-        self._private, other._private = set(), set()
+        self._unshared_workloads, other._unshared_workloads = set(), set()
         return other
 
     def add(self, w: int, home: int = UNBOUND) -> Pod:
@@ -71,8 +71,8 @@ class Scheduler:
         self.pods[node] = tuple(other for other in self.pods[node] if other != pod)
 
     def _unshare(self, w: int) -> None:
-        if w not in self._private:
-            self._private.add(w)
+        if w not in self._unshared_workloads:
+            self._unshared_workloads.add(w)
             self.where[w] = self.where[w].copy()
             for group in self.cluster.templates[w].groups:
                 self._counts[group] = self._counts[group].copy()
@@ -90,7 +90,7 @@ class Scheduler:
         for group in template.groups:
             self._counts[group][node] += sign
 
-    def has_room(self, w: int, node: int) -> bool:
+    def has_resources_for(self, w: int, node: int) -> bool:
         """Return whether a node has the resources for one more pod of a workload."""
         return all(self.free[r, node] >= amount for r, amount in self.cluster.templates[w].amounts)
 
@@ -167,19 +167,19 @@ class Scheduler:
         mask = self.feasible(pod)
         if not np.count_nonzero(mask):
             return UNBOUND
-        cost = self._cost(self.cluster.templates[pod[0]])
+        cost = self._score_nodes(self.cluster.templates[pod[0]])
         cost[~mask] = np.inf
         node = int(cost.argmin())
         self.bind(pod, node)
         return node
 
-    def _cost(self, template: Template) -> Array:
+    def _score_nodes(self, template: PodTemplate) -> Array:
         """Return each node's cost for a pod; lower is better."""
         cluster = self.cluster
         # LeastAllocated and BalancedAllocation add up to the larger of the CPU and memory shares.
         cost: Array = np.maximum(
-            (self.used[0] + template.request[0]) * cluster.inverse[0],
-            (self.used[1] + template.request[1]) * cluster.inverse[1],
+            (self.used[0] + template.request[0]) * cluster.inverse_allocatable[0],
+            (self.used[1] + template.request[1]) * cluster.inverse_allocatable[1],
         )
         if not (template.request[0] and template.request[1]) or any(cluster.any_unsized[:2]):
             cost += 0.02 * self.used[3]
@@ -210,7 +210,7 @@ class Scheduler:
         nodes = np.flatnonzero(mask & enough[-1])
         options = []
         for node in nodes[enough[:, nodes].argmax(axis=0).argsort(kind="stable")].tolist():
-            if victims := self._victims(pod, node):
+            if victims := self._select_victims(pod, node):
                 options.append((templates[victims[0][0]].tier, len(victims), node, victims))
                 if len(self.open) > _COMPARE_VICTIMS_UP_TO:
                     break
@@ -222,7 +222,7 @@ class Scheduler:
         self.bind(pod, node)
         return victims
 
-    def _victims(self, pod: Pod, node: int) -> list[Pod]:
+    def _select_victims(self, pod: Pod, node: int) -> list[Pod]:
         """Remove all pods of lower priority, then reprieve as many as possible, highest priority first."""
         templates = self.cluster.templates
         lower = [
@@ -238,7 +238,7 @@ class Scheduler:
         victims = []
         for other in lower:
             self._account(other[0], node, 1)
-            if possible and not (self.has_room(pod[0], node) and self.feasible(pod)[node]):
+            if possible and not (self.has_resources_for(pod[0], node) and self.feasible(pod)[node]):
                 self._account(other[0], node, -1)
                 victims.append(other)
         for w, _ in victims:
@@ -251,26 +251,26 @@ class Scheduler:
         waiting = list(sources)
         progress = True
         while waiting and progress:
-            queue = [(self.order(pod[0]), pod) for pod in waiting]
+            queue = [(self.get_queue_key(pod[0]), pod) for pod in waiting]
             heapify(queue)
             waiting = []
             progress = False
             failed = None
             while queue:
                 pod = heappop(queue)[1]
-                if self.equivalence(pod) != failed and self.schedule(pod) == UNBOUND:
+                if self.get_equivalence_key(pod) != failed and self.schedule(pod) == UNBOUND:
                     for victim in self.preempt(pod):
                         sources.setdefault(victim, self.homes[victim])
-                        heappush(queue, (self.order(victim[0]), victim))
+                        heappush(queue, (self.get_queue_key(victim[0]), victim))
                 if pod in self.homes:
                     waiting.append(pod)
-                    failed = self.equivalence(pod)
+                    failed = self.get_equivalence_key(pod)
                 else:
                     progress = bool(waiting)
                     failed = None
         return sources
 
-    def order(self, w: int) -> tuple[float, ...]:
+    def get_queue_key(self, w: int) -> tuple[float, ...]:
         """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""
         template = self.cluster.templates[w]
         return (
@@ -281,6 +281,6 @@ class Scheduler:
             -template.request[0],
         )
 
-    def equivalence(self, pod: Pod) -> tuple[int, int]:
+    def get_equivalence_key(self, pod: Pod) -> tuple[int, int]:
         """Return a key shared by unbound pods that pass the same filters."""
         return pod[0], UNBOUND if self.cluster.templates[pod[0]].mobility == "any" else self.homes[pod]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from meshlab.model.snapshot.kinds import system_of
+from meshlab.model.snapshot.kinds import get_reporting_system
 
 
 class Outcome(StrEnum):
@@ -47,7 +47,7 @@ class Coverage:
     @property
     def system(self) -> str:
         """The system that reports this kind."""
-        return system_of(self.kind)
+        return get_reporting_system(self.kind)
 
     @property
     def complete(self) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.coercion import dig, mapping, mappings, number, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 
 Object = dict[str, Any]
@@ -35,23 +35,23 @@ class Health(NamedTuple):
 _NO_STATUS = Health("unknown", "no status")
 
 
-def health_of(kind: str, data: Object) -> Health:
+def derive_health(kind: str, data: Object) -> Health:
     """Return the state of an object in the shape of the Kubernetes API."""
     if kind in SYSTEM_KINDS:
         return _reported_health(data)
     return _RULES.get(kind, _generic_health)(data)
 
 
-def condition_of(data: Object, name: str) -> Object:
+def find_status_condition(data: Object, name: str) -> Object:
     """Return the condition of this type; empty if the object has none."""
-    conditions = mappings(dig(data, "status", "conditions"))
+    conditions = as_mappings(dig(data, "status", "conditions"))
     return next((condition for condition in conditions if condition.get("type") == name), {})
 
 
 def unix_time(value: Any) -> float | None:
     """Parse an RFC 3339 timestamp; None if it is missing or invalid."""
     try:
-        parsed = datetime.fromisoformat(text(value))
+        parsed = datetime.fromisoformat(as_string(value))
     except ValueError:
         return None
     return parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()
@@ -59,96 +59,100 @@ def unix_time(value: Any) -> float | None:
 
 def replica_counts(kind: str, data: Object) -> tuple[int, int]:
     """Return the ready and the desired number of pods of a controller."""
-    status = mapping(data.get("status"))
+    status = as_mapping(data.get("status"))
     if kind == "DaemonSet":
-        return int(number(status.get("numberReady"))), int(number(status.get("desiredNumberScheduled")))
+        return int(as_number(status.get("numberReady"))), int(as_number(status.get("desiredNumberScheduled")))
     desired = dig(data, "spec", "replicas")
-    return int(number(status.get("readyReplicas"))), 1 if desired is None else int(number(desired))
+    return int(as_number(status.get("readyReplicas"))), 1 if desired is None else int(as_number(desired))
 
 
-def _status_of(condition: Object) -> str:
+def _get_condition_status(condition: Object) -> str:
     # YAML that was edited by hand can have a boolean here.
     return str(condition.get("status", ""))
 
 
-def _explained_by(condition: Object, state: str, reason: str) -> Health:
+def _health_from_condition(condition: Object, state: str, reason: str) -> Health:
     since = unix_time(condition.get("lastTransitionTime"))
-    return Health(state, reason, text(condition.get("message")), since)
+    return Health(state, reason, as_string(condition.get("message")), since)
 
 
 def _reported_health(data: Object) -> Health:
-    status = mapping(data.get("status"))
+    status = as_mapping(data.get("status"))
     return Health(
-        text(status.get("state")) or "unknown",
-        text(status.get("reason")),
-        text(status.get("message")),
-        number(status.get("since")) or None,
+        as_string(status.get("state")) or "unknown",
+        as_string(status.get("reason")),
+        as_string(status.get("message")),
+        as_number(status.get("since")) or None,
     )
 
 
 def _node_health(data: Object) -> Health:
-    ready = condition_of(data, "Ready")
+    ready = find_status_condition(data, "Ready")
     if not ready:
         return _NO_STATUS
-    if _status_of(ready) == "True":
-        return _explained_by(ready, "up", "Ready")
-    return _explained_by(ready, "down", "NotReady" if _status_of(ready) == "False" else "Unknown")
+    if _get_condition_status(ready) == "True":
+        return _health_from_condition(ready, "up", "Ready")
+    return _health_from_condition(
+        ready, "down", "NotReady" if _get_condition_status(ready) == "False" else "Unknown"
+    )
 
 
 def _pod_health(data: Object) -> Health:
-    status = mapping(data.get("status"))
-    phase = text(status.get("phase"))
+    status = as_mapping(data.get("status"))
+    phase = as_string(status.get("phase"))
     if not phase:
         return _NO_STATUS
-    ready = condition_of(data, "Ready")
+    ready = find_status_condition(data, "Ready")
     if phase in ("Succeeded", "Failed"):
-        return _explained_by(ready, "finished", text(status.get("reason")) or phase)
-    containers = mappings(status.get("containerStatuses"))
+        return _health_from_condition(ready, "finished", as_string(status.get("reason")) or phase)
+    containers = as_mappings(status.get("containerStatuses"))
     if phase == "Running" and not ready and not any("ready" in container for container in containers):
         return Health("unknown", "Running, readiness not reported")
     # On an unreachable node the container statuses are stale, but the Ready condition is not.
     containers_ready = all(container.get("ready", True) is True for container in containers)
-    if phase == "Running" and containers_ready and _status_of(ready) in ("True", ""):
-        return _explained_by(ready, "up", phase)
-    health = _explained_by(ready or condition_of(data, "PodScheduled"), "down", _pod_failure(status))
+    if phase == "Running" and containers_ready and _get_condition_status(ready) in ("True", ""):
+        return _health_from_condition(ready, "up", phase)
+    health = _health_from_condition(
+        ready or find_status_condition(data, "PodScheduled"), "down", _pod_failure(status)
+    )
     return health._replace(since=health.since or unix_time(dig(data, "metadata", "creationTimestamp")))
 
 
 def _pod_failure(status: Object) -> str:
-    if reason := text(status.get("reason")):
+    if reason := as_string(status.get("reason")):
         return reason
     for key in ("initContainerStatuses", "containerStatuses"):
-        for container in mappings(status.get(key)):
-            if reason := text(dig(container, "state", "waiting", "reason")):
+        for container in as_mappings(status.get(key)):
+            if reason := as_string(dig(container, "state", "waiting", "reason")):
                 return reason
-    return "NotReady" if status["phase"] == "Running" else text(status["phase"])
+    return "NotReady" if status["phase"] == "Running" else as_string(status["phase"])
 
 
 def _replica_health(data: Object, kind: str = "") -> Health:
-    status = mapping(data.get("status"))
+    status = as_mapping(data.get("status"))
     if not status:
         return _NO_STATUS
     # The API omits a count of zero. None marks a count that the source does not show.
     if status.get("numberReady" if kind == "DaemonSet" else "readyReplicas", 0) is None:
         return Health("unknown", "readiness not reported")
     ready, desired = replica_counts(kind, data)
-    condition = condition_of(data, "ReplicaFailure") or condition_of(data, "Available")
+    condition = find_status_condition(data, "ReplicaFailure") or find_status_condition(data, "Available")
     reason = f"{ready} of {desired} pods Ready"
     if ready >= desired:
-        return _explained_by(condition, "up", reason)
-    return _explained_by(condition, "degraded" if ready else "down", reason)
+        return _health_from_condition(condition, "up", reason)
+    return _health_from_condition(condition, "degraded" if ready else "down", reason)
 
 
 def _job_health(data: Object) -> Health:
     for name in ("Failed", "Complete"):
-        condition = condition_of(data, name)
-        if _status_of(condition) == "True":
-            return _explained_by(condition, "finished", text(condition.get("reason")) or name)
+        condition = find_status_condition(data, name)
+        if _get_condition_status(condition) == "True":
+            return _health_from_condition(condition, "finished", as_string(condition.get("reason")) or name)
     return Health("present")
 
 
 def _volume_health(data: Object) -> Health:
-    phase = text(dig(data, "status", "phase"))
+    phase = as_string(dig(data, "status", "phase"))
     if not phase:
         return _NO_STATUS
     # A claim that waits for its first consumer is Pending without any fault.
@@ -157,11 +161,11 @@ def _volume_health(data: Object) -> Health:
 
 
 def _generic_health(data: Object) -> Health:
-    ready = condition_of(data, "Ready")
+    ready = find_status_condition(data, "Ready")
     if not ready:
         return Health("present")
-    state = {"True": "up", "False": "down"}.get(_status_of(ready), "unknown")
-    return _explained_by(ready, state, text(ready.get("reason")))
+    state = {"True": "up", "False": "down"}.get(_get_condition_status(ready), "unknown")
+    return _health_from_condition(ready, state, as_string(ready.get("reason")))
 
 
 _RULES: dict[str, Callable[[Object], Health]] = {

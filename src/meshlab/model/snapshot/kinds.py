@@ -65,6 +65,6 @@ SYSTEM_KINDS = {
 """The system that reports each kind that is not a Kubernetes object."""
 
 
-def system_of(kind: str) -> str:
+def get_reporting_system(kind: str) -> str:
     """Return the system that reports a kind."""
     return SYSTEM_KINDS.get(kind, "kubernetes")

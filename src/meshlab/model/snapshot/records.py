@@ -7,8 +7,8 @@ from enum import IntEnum
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text
-from meshlab.model.snapshot.health import Health, condition_of, health_of
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
+from meshlab.model.snapshot.health import Health, derive_health, find_status_condition
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
 from meshlab.model.snapshot.redaction import redact
 
@@ -51,12 +51,12 @@ class Record:
     @cached_property
     def name(self) -> str:
         """The object's name."""
-        return text(self.get("metadata", "name") or self.get("metadata", "generateName"))
+        return as_string(self.get("metadata", "name") or self.get("metadata", "generateName"))
 
     @cached_property
     def namespace(self) -> str:
         """The namespace; empty for a cluster-scoped kind. For a Talos service or KubeSpan peer it is the machine."""
-        return namespace_of(self.kind, self.get("metadata", "namespace"))
+        return resolve_namespace(self.kind, self.get("metadata", "namespace"))
 
     @property
     def key(self) -> Key:
@@ -71,30 +71,32 @@ class Record:
     @property
     def api_group(self) -> str:
         """The API group; empty for the core group."""
-        return text(self.get("apiVersion")).rpartition("/")[0]
+        return as_string(self.get("apiVersion")).rpartition("/")[0]
 
     @property
     def labels(self) -> dict[str, Any]:
         """The object's labels."""
-        return mapping(self.get("metadata", "labels"))
+        return as_mapping(self.get("metadata", "labels"))
 
     @property
     def status(self) -> dict[str, Any]:
         """The object's status."""
-        return mapping(self.data.get("status"))
+        return as_mapping(self.data.get("status"))
 
     @property
     def node(self) -> str:
         """The node that the object runs on; empty if there is none."""
-        return text(self.get("spec", "nodeName"))
+        return as_string(self.get("spec", "nodeName"))
 
     @property
     def owners(self) -> list[Key]:
         """The keys of the owners, with the controller first."""
-        references = mappings(self.get("metadata", "ownerReferences"))
+        references = as_mappings(self.get("metadata", "ownerReferences"))
         references.sort(key=lambda reference: not reference.get("controller"))
-        named = ((text(reference.get("kind")), text(reference.get("name"))) for reference in references)
-        return [(kind, namespace_of(kind, self.namespace), name) for kind, name in named]
+        named = (
+            (as_string(reference.get("kind")), as_string(reference.get("name"))) for reference in references
+        )
+        return [(kind, resolve_namespace(kind, self.namespace), name) for kind, name in named]
 
     @property
     def owner(self) -> Key | None:
@@ -108,7 +110,7 @@ class Record:
             return True
         if self.get("metadata", "uid"):
             return True
-        if mapping(self.get("metadata")).get("creationTimestamp", "") is None:
+        if as_mapping(self.get("metadata")).get("creationTimestamp", "") is None:
             # Generators such as `kubectl create --dry-run` write a null timestamp and a status of zero values.
             return any(self.status.values())
         return bool(self.get("status"))
@@ -116,20 +118,20 @@ class Record:
     @cached_property
     def health(self) -> Health:
         """The state that the object itself reports."""
-        return health_of(self.kind, self.data)
+        return derive_health(self.kind, self.data)
 
     def condition(self, name: str) -> dict[str, Any]:
         """Return the condition of this type; empty if the object has none."""
-        return condition_of(self.data, name)
+        return find_status_condition(self.data, name)
 
 
-def namespace_of(kind: str, stated: Any) -> str:
+def resolve_namespace(kind: str, declared: Any) -> str:
     """Return the namespace under which an object of this kind is filed."""
     if kind in SYSTEM_KINDS:
-        return text(stated)
+        return as_string(declared)
     if kind in KUBERNETES_KINDS and not KUBERNETES_KINDS[kind].namespaced:
         return ""
-    return text(stated) or "default"
+    return as_string(declared) or "default"
 
 
 def kubernetes_record(
@@ -141,7 +143,7 @@ def kubernetes_record(
     """
     redact(data)
     data["kind"] = kind
-    group = text(data.get("apiVersion")).rpartition("/")[0]
+    group = as_string(data.get("apiVersion")).rpartition("/")[0]
     if resource := KUBERNETES_KINDS.get(kind):
         data.setdefault("apiVersion", resource.api_version)
         if group not in (resource.group, *_ALTERNATIVE_GROUPS):

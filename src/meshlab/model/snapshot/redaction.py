@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from meshlab.model.masking.text import MASK, mask_text
-from meshlab.model.parsing.coercion import mappings
+from meshlab.model.parsing.coercion import as_mappings
 
 KEPT_ANNOTATIONS = frozenset(
     {
@@ -77,7 +77,7 @@ def _redact_map(key: str, values: dict[str, Any]) -> None:
 
 def _redact_list(key: str, items: list[Any], parent: dict[str, Any]) -> None:
     if key in ("env", "httpHeaders"):
-        for item in mappings(items):
+        for item in as_mappings(items):
             if item.get("value"):
                 item["value"] = MASK
     elif key in ("command", "args", "mountOptions"):

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 
-from meshlab.model.parsing.coercion import mapping, text
+from meshlab.model.parsing.coercion import as_mapping, as_string
 from meshlab.model.snapshot.coverage import Coverage
 from meshlab.model.snapshot.health import Health
-from meshlab.model.snapshot.records import Detail, Key, Record, namespace_of
+from meshlab.model.snapshot.records import Detail, Key, Record, resolve_namespace
 
 
 class Snapshot:
@@ -73,7 +73,7 @@ class Snapshot:
         """Unix time of the last read; None if the source does not record it."""
         return max((read.at for read in self.reads if read.at is not None), default=None)
 
-    def of(self, kind: str, namespace: str | None = None) -> list[Record]:
+    def get_records(self, kind: str, namespace: str | None = None) -> list[Record]:
         """Return the records of a kind, in one namespace or in all."""
         return self._by_kind.get((kind, namespace), [])
 
@@ -100,7 +100,7 @@ class Snapshot:
 
     @cached_property
     def _has_failed_node(self) -> bool:
-        return any(node.health.state == "down" for node in self.of("Node"))
+        return any(node.health.state == "down" for node in self.get_records("Node"))
 
     @cached_property
     def _superseded_health(self) -> dict[Key, Health]:
@@ -121,16 +121,16 @@ class Snapshot:
             record.get("metadata", "annotations", "kubernetes.io/config.mirror"),
         )
         events = self._events.get(record.key, [])
-        return [event for event in events if not uid or _subject(event).get("uid") in accepted_uids]
+        return [event for event in events if not uid or _get_event_subject(event).get("uid") in accepted_uids]
 
     @cached_property
     def _events(self) -> dict[Key, list[Record]]:
         events: dict[Key, list[Record]] = {}
-        for event in self.of("Event"):
-            subject = _subject(event)
-            kind = text(subject.get("kind"))
-            namespace = namespace_of(kind, subject.get("namespace") or event.namespace)
-            events.setdefault((kind, namespace, text(subject.get("name"))), []).append(event)
+        for event in self.get_records("Event"):
+            subject = _get_event_subject(event)
+            kind = as_string(subject.get("kind"))
+            namespace = resolve_namespace(kind, subject.get("namespace") or event.namespace)
+            events.setdefault((kind, namespace, as_string(subject.get("name"))), []).append(event)
         return events
 
     def covers(self, kind: str, scope: str = "") -> bool:
@@ -153,15 +153,15 @@ class Snapshot:
         return f"{kind} objects were not read"
 
 
-def _subject(event: Record) -> dict[str, object]:
-    return mapping(event.get("involvedObject") or event.get("regarding"))
+def _get_event_subject(event: Record) -> dict[str, object]:
+    return as_mapping(event.get("involvedObject") or event.get("regarding"))
 
 
 def _described_object(record: Record) -> tuple[str, str]:
     """Return the kind and name of the object that a record is about."""
     if record.kind == "Event":
-        subject = _subject(record)
-        return text(subject.get("kind")), text(subject.get("name"))
+        subject = _get_event_subject(record)
+        return as_string(subject.get("kind")), as_string(subject.get("name"))
     return record.kind.removesuffix("Metrics"), record.name
 
 
@@ -175,7 +175,7 @@ def _with_namespaces(records: list[Record]) -> Iterator[Record]:
         if record.detail == Detail.TABLE and not record.get("metadata", "namespace"):
             candidates = namespaces.get(_described_object(record), set())
             if len(candidates) == 1:
-                metadata = {**mapping(record.get("metadata")), "namespace": next(iter(candidates))}
+                metadata = {**as_mapping(record.get("metadata")), "namespace": next(iter(candidates))}
                 data = {**record.data, "metadata": metadata}
                 record = Record(record.kind, data, record.file, record.line, record.detail)
         yield record

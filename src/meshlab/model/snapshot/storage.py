@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from meshlab.model.errors import InputError
-from meshlab.model.formats import check_document, marker
-from meshlab.model.parsing import JSON, beyond, parse_json, text_of
-from meshlab.model.parsing.coercion import texts
-from meshlab.model.parsing.limits import told
-from meshlab.model.parsing.problems import without_values
-from meshlab.model.parsing.streams import Stream
+from meshlab.model.formats import check_document, make_format_marker
+from meshlab.model.parsing import JSON_LIMITS, decode_text, make_limit_error, parse_json
+from meshlab.model.parsing.coercion import as_strings
+from meshlab.model.parsing.limits import format_size_limit
+from meshlab.model.parsing.problems import redact_parse_error
+from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.records import Detail, Record
 from meshlab.model.snapshot.snapshot import Snapshot
@@ -95,7 +95,7 @@ def _is_saved_snapshot(path: Path) -> bool:
         if not path.is_file():
             return False
         with zipfile.ZipFile(path) as archive, archive.open(MANIFEST) as member:
-            manifest = json.loads(member.read(int(JSON.size)))
+            manifest = json.loads(member.read(int(JSON_LIMITS.size)))
             names = set(archive.namelist())
     except (OSError, KeyError, ValueError, RuntimeError, EOFError, zipfile.BadZipFile, zlib.error):
         return False
@@ -105,7 +105,7 @@ def _is_saved_snapshot(path: Path) -> bool:
 def _write_archive(snapshot: Snapshot, file: IO[bytes]) -> None:
     records = [*snapshot, *snapshot.superseded]
     manifest = {
-        "format": marker("snapshot"),
+        "format": make_format_marker("snapshot"),
         "name": snapshot.name,
         "count": len(records),
         "notes": snapshot.source_notes,
@@ -134,7 +134,7 @@ def _encode_record(record: Record) -> bytes:
         raise InputError.single(record.file, message, "quote or remove it", record.line) from None
 
 
-def damaged(file: str, reason: str, line: int = 0) -> InputError:
+def make_corruption_error(file: str, reason: str, line: int = 0) -> InputError:
     """Return the error for a damaged snapshot."""
     return InputError.single(file, f"the snapshot is damaged: {reason}", _HINT, line)
 
@@ -143,16 +143,16 @@ def parse_manifest(text: str, file: str) -> Manifest:
     """Decode `MANIFEST`. Raise `NewerFormat` if a later release wrote it, and `InputError` if it is damaged."""
     document = parse_json(text, file, _HINT)
     if check_document("snapshot", document, file) is None:
-        raise damaged(file, "it has no format marker")
-    fields = _checked_fields(document, _MANIFEST_FIELDS, file)
+        raise make_corruption_error(file, "it has no format marker")
+    fields = _validate_fields(document, _MANIFEST_FIELDS, file)
     reads = []
     for entry in fields["reads"]:
-        read = _checked_fields(entry, _READ_FIELDS, file)
+        read = _validate_fields(entry, _READ_FIELDS, file)
         if read["outcome"] not in list(Outcome):
-            raise damaged(file, "`outcome` is invalid")
+            raise make_corruption_error(file, "`outcome` is invalid")
         read["outcome"] = Outcome(read["outcome"])
         reads.append(Coverage(**read))
-    return Manifest(fields["name"], reads, texts(fields["notes"]), fields["count"])
+    return Manifest(fields["name"], reads, as_strings(fields["notes"]), fields["count"])
 
 
 def parse_record(text: str, file: str, line: int) -> Record:
@@ -160,45 +160,47 @@ def parse_record(text: str, file: str, line: int) -> Record:
     try:
         document = parse_json(text, file, _HINT)
     except InputError as error:
-        raise without_values(error, line - 1) from None
-    fields = _checked_fields(document, _RECORD_FIELDS, file, line)
+        raise redact_parse_error(error, line - 1) from None
+    fields = _validate_fields(document, _RECORD_FIELDS, file, line)
     if not Detail.TABLE <= fields["detail"] <= Detail.FULL:
-        raise damaged(file, "`detail` is invalid", line)
+        raise make_corruption_error(file, "`detail` is invalid", line)
     fields["detail"] = Detail(fields["detail"])
     return Record(**fields)
 
 
-def read_records(stream: Stream, file: str) -> list[Record]:
+def read_records(stream: ByteStream, file: str) -> list[Record]:
     """Decode all of `RECORDS`. The JSON limits apply to each line."""
     return [
-        parse_record(text_of(line, file), file, number)
-        for number, line in enumerate(_lines(stream, file), 1)
+        parse_record(decode_text(line, file), file, number)
+        for number, line in enumerate(_iter_lines(stream, file), 1)
         if line.strip()
     ]
 
 
-def _lines(stream: Stream, file: str) -> Iterator[bytes]:
-    limits = JSON.raised()
+def _iter_lines(stream: ByteStream, file: str) -> Iterator[bytes]:
+    limits = JSON_LIMITS.with_env_overrides()
     total_limit = TOTAL_SIZE_FACTOR * limits.size
     pending = b""
     count = 0
-    for part in stream.parts():
+    for part in stream.iter_chunks():
         *lines, pending = (pending + part).split(b"\n")
         count += len(lines)
-        if stream.came > total_limit:
-            raise beyond(file, f"is larger than {told(total_limit)}", "size")
+        if stream.bytes_read > total_limit:
+            raise make_limit_error(file, f"is larger than {format_size_limit(total_limit)}", "size")
         if len(pending) > limits.size:
-            raise beyond(file, f"has a record larger than {told(limits.size)}", "size", count + 1)
+            raise make_limit_error(
+                file, f"has a record larger than {format_size_limit(limits.size)}", "size", count + 1
+            )
         if count > limits.values:
-            raise beyond(file, f"has more than {limits.values} lines", "values")
+            raise make_limit_error(file, f"has more than {limits.values} lines", "values")
         yield from lines
     if stream.damage:
-        raise damaged(file, stream.damage)
+        raise make_corruption_error(file, stream.damage)
     yield pending
 
 
-def _checked_fields(document: Any, types: dict[str, Any], file: str, line: int = 0) -> dict[str, Any]:
+def _validate_fields(document: Any, types: dict[str, Any], file: str, line: int = 0) -> dict[str, Any]:
     for name, expected in types.items():
         if not isinstance(document, dict) or not isinstance(document.get(name), expected):
-            raise damaged(file, f"`{name}` is missing or invalid", line)
+            raise make_corruption_error(file, f"`{name}` is missing or invalid", line)
     return {name: document.get(name) for name in types}

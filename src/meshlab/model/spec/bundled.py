@@ -7,8 +7,8 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.files import STDIN, near_file
-from meshlab.model.suggestions import near_names
+from meshlab.model.parsing.files import STDIN, suggest_path
+from meshlab.model.suggestions import suggest_names
 
 _PACKAGE = Path(__file__).parents[2]
 _SPECS = ("reference", "starter")
@@ -54,11 +54,11 @@ def file_or_bundled(name_or_file: str | Path, bundled: dict[str, Path], kind: st
         hint = f"to use the bundled {kind}, pass its name: {path.stem}"
         raise InputError.single(name, "no such file", hint)
     if name == path.stem:
-        suggestions = near_names(name, bundled)
+        suggestions = suggest_names(name, bundled)
         hint = (
             f"did you mean {suggestions[0]!r}?"
             if suggestions
-            else f"{near_file(path)} (bundled: {', '.join(bundled)})"
+            else f"{suggest_path(path)} (bundled: {', '.join(bundled)})"
         )
         raise InputError.single(name, f"no such file or bundled {kind}", hint)
     return path

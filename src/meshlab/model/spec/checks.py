@@ -9,17 +9,19 @@ from collections.abc import Callable, Iterator
 
 from meshlab.model.errors import Problem
 from meshlab.model.spec import meant, workload_checks
-from meshlab.model.spec.build import link_name
-from meshlab.model.spec.doubt import Doubt
-from meshlab.model.spec.found import Found
-from meshlab.model.spec.schema import LinkSpec, Named, Spec
-from meshlab.model.spec.source_map import Path
-from meshlab.model.suggestions import near_names
+from meshlab.model.spec.build import default_link_name
+from meshlab.model.spec.doubt import PlaceholderPaths
+from meshlab.model.spec.found import SpecViolation
+from meshlab.model.spec.schema import ComponentSpec, LinkSpec, Spec
+from meshlab.model.spec.source_map import KeyPath
+from meshlab.model.suggestions import suggest_names
 
 _UNNAMED = re.compile(r"unnamed\.part\.\d+")
 
 
-def check(spec: Spec, place: Callable[[Path], tuple[int, int]], doubt: Doubt, file: str) -> list[Problem]:
+def run_spec_checks(
+    spec: Spec, locate: Callable[[KeyPath], tuple[int, int]], placeholders: PlaceholderPaths, file: str
+) -> list[Problem]:
     """Run every rule on a spec that matches the schema, possibly after error recovery.
 
     `locate` maps a path to its line and column. Violations that depend on `placeholders` are omitted, because
@@ -28,16 +30,18 @@ def check(spec: Spec, place: Callable[[Path], tuple[int, int]], doubt: Doubt, fi
     problems: dict[tuple[int, int, str], Problem] = {}
     for rule in RULES:
         for violation in rule(spec):
-            if doubt.under(violation.path) or any(doubt.touches(path) for path in violation.rests_on):
+            if placeholders.covers(violation.path) or any(
+                placeholders.overlaps(path) for path in violation.related_paths
+            ):
                 continue
-            line, column = place(violation.path)
+            line, column = locate(violation.path)
             message = _UNNAMED.sub("this component", violation.message)
             problem = Problem(file, line, column, message, violation.hint)
             problems.setdefault((line, column, message), problem)
     return list(problems.values())
 
 
-def _parts(spec: Spec) -> Iterator[tuple[Path, Named, str]]:
+def _iter_components(spec: Spec) -> Iterator[tuple[KeyPath, ComponentSpec, str]]:
     """Yield the path, model and kind of every component."""
     for i, site in enumerate(spec.sites):
         yield ("sites", i), site, "site"
@@ -68,16 +72,16 @@ def _parts(spec: Spec) -> Iterator[tuple[Path, Named, str]]:
             yield (key, i), named, key[:-1]
 
 
-def _named(spec: Spec) -> Iterator[tuple[Path, str, str]]:
+def _iter_names(spec: Spec) -> Iterator[tuple[KeyPath, str, str]]:
     """Yield the path of each component's name, the name and the component's kind."""
-    for path, part, kind in _parts(spec):
+    for path, part, kind in _iter_components(spec):
         if isinstance(part, LinkSpec):
-            yield path, part.name or link_name(*part.between), kind
+            yield path, part.name or default_link_name(*part.between), kind
         else:
             yield (*path, "name"), part.name, kind
 
 
-_OPTIONAL = {
+_OPTIONAL_SECTIONS = {
     "host": "hosts",
     "overlay": "overlay",
     "discovery": "discovery",
@@ -92,12 +96,12 @@ _OPTIONAL = {
 }
 
 
-def names_are_unique(spec: Spec) -> Iterator[Found]:
+def check_unique_names(spec: Spec) -> Iterator[SpecViolation]:
     """Names must be unique across kinds, because scenarios and commands refer to components by name alone."""
     seen: dict[str, str] = {}
-    for path, name, kind in _named(spec):
+    for path, name, kind in _iter_names(spec):
         if name in seen:
-            yield Found(
+            yield SpecViolation(
                 path,
                 f"the name {name!r} is used twice, for "
                 + (f"two {kind}s" if seen[name] == kind else f"a {seen[name]} and a {kind}"),
@@ -106,47 +110,51 @@ def names_are_unique(spec: Spec) -> Iterator[Found]:
         seen.setdefault(name, kind)
 
 
-def disks_are_told_apart(spec: Spec) -> Iterator[Found]:
+def check_unique_disk_names(spec: Spec) -> Iterator[SpecViolation]:
     """Disk names must be unique within a machine."""
     for i, machine in enumerate(spec.machines):
         for j, disk in enumerate(machine.disks):
             if any(disk.name == before.name for before in machine.disks[:j]):
-                path: Path = ("machines", i, "disks", j, "name")
-                yield Found(path, f"{machine.name} has two disks called {disk.name!r}", "rename one of them")
+                path: KeyPath = ("machines", i, "disks", j, "name")
+                yield SpecViolation(
+                    path, f"{machine.name} has two disks called {disk.name!r}", "rename one of them"
+                )
 
 
-def references_are_known(spec: Spec) -> Iterator[Found]:
+def check_references(spec: Spec) -> Iterator[SpecViolation]:
     """Every reference must name an existing component of an allowed kind."""
     kinds: dict[str, list[str]] = {}
-    for _, name, kind in _named(spec):
+    for _, name, kind in _iter_names(spec):
         kinds.setdefault(name, []).append(kind)
     kinds_with_duplicates = {
         kind for name_kinds in kinds.values() if len(name_kinds) > 1 for kind in name_kinds
     }
-    name_paths: dict[str, list[Path]] = {}
-    for named_path, _, kind in _named(spec):
+    name_paths: dict[str, list[KeyPath]] = {}
+    for named_path, _, kind in _iter_names(spec):
         name_paths.setdefault(kind, []).append(named_path)
-    sections: dict[str, list[Path]] = {kind: [(section,)] for kind, section in _OPTIONAL.items()}
+    sections: dict[str, list[KeyPath]] = {kind: [(section,)] for kind, section in _OPTIONAL_SECTIONS.items()}
     paths_by_kind = sections | name_paths
     all_paths = tuple(path for paths in paths_by_kind.values() for path in paths)
 
-    def check_reference(path: Path, name: str | None, *fits: str) -> Iterator[Found]:
+    def check_reference(path: KeyPath, name: str | None, *allowed_kinds: str) -> Iterator[SpecViolation]:
         if not name:
             return
         if name not in kinds:
-            known = [n for n, name_kinds in kinds.items() if set(name_kinds) & set(fits)]
-            if kinds_with_duplicates & set(fits):
+            known = [n for n, name_kinds in kinds.items() if set(name_kinds) & set(allowed_kinds)]
+            if kinds_with_duplicates & set(allowed_kinds):
                 return  # A duplicate name, reported separately, may be a typo for this one.
-            suggestions = near_names(name, known or list(kinds))
+            suggestions = suggest_names(name, known or list(kinds))
             hint = (
                 f"did you mean {suggestions[0]!r}?"
                 if suggestions
                 else f"known: {', '.join(known[:20]) or 'none'}"
             )
-            related_paths = tuple(p for kind in fits for p in paths_by_kind.get(kind, []))
-            yield Found(path, f"unknown {' or '.join(fits)} {name!r}", hint, related_paths)
-        elif not set(kinds[name]) & set(fits):
-            yield Found(path, f"{name!r} is a {kinds[name][0]}; expected a {' or '.join(fits)}", "")
+            related_paths = tuple(p for kind in allowed_kinds for p in paths_by_kind.get(kind, []))
+            yield SpecViolation(path, f"unknown {' or '.join(allowed_kinds)} {name!r}", hint, related_paths)
+        elif not set(kinds[name]) & set(allowed_kinds):
+            yield SpecViolation(
+                path, f"{name!r} is a {kinds[name][0]}; expected a {' or '.join(allowed_kinds)}", ""
+            )
 
     places = ("site", "zone", "machine")
     for i, machine in enumerate(spec.machines):
@@ -179,7 +187,7 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
                 "orchestrator",
                 "workload",
             )
-    for path, pods in workload_checks.entries(spec):
+    for path, pods in workload_checks.iter_workloads(spec):
         for j, name in enumerate(pods.machines):
             yield from check_reference((*path, "machines", j), name, "machine")
         for j, name in enumerate(pods.needs):
@@ -208,8 +216,8 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
     for i, edge in enumerate(spec.drawn):
         for key, name in (("source", edge.source), ("target", edge.target)):
             if name not in kinds:
-                suggestions = near_names(name, list(kinds))
-                yield Found(
+                suggestions = suggest_names(name, list(kinds))
+                yield SpecViolation(
                     ("drawn", i, key),
                     f"unknown component {name!r}",
                     f"did you mean {suggestions[0]!r}?" if suggestions else "",
@@ -217,24 +225,26 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
                 )
 
 
-def machines_have_a_place(spec: Spec) -> Iterator[Found]:
+def check_machine_locations(spec: Spec) -> Iterator[SpecViolation]:
     """A machine must be in a zone, or in a site that has no zones."""
     zone_site = {zone.name: site.name for site in spec.sites for zone in site.zones}
     zoned = {site.name for site in spec.sites if site.zones}
     for i, machine in enumerate(spec.machines):
-        path: Path = ("machines", i)
-        related_paths: tuple[Path, ...] = ((*path, "site"), (*path, "zone"))
+        path: KeyPath = ("machines", i)
+        related_paths: tuple[KeyPath, ...] = ((*path, "site"), (*path, "zone"))
         if not machine.site and not machine.zone:
-            yield Found(path, f"{machine.name} has no location", "set `zone` or `site`", related_paths)
+            yield SpecViolation(
+                path, f"{machine.name} has no location", "set `zone` or `site`", related_paths
+            )
         elif machine.zone and machine.site and zone_site.get(machine.zone, machine.site) != machine.site:
-            yield Found(
+            yield SpecViolation(
                 (*path, "zone"),
                 f"zone {machine.zone} is not in site {machine.site}",
                 f"that zone is in site {zone_site[machine.zone]}",
                 related_paths,
             )
         elif machine.site in zoned and not machine.zone:
-            yield Found(
+            yield SpecViolation(
                 (*path, "site"),
                 f"site {machine.site} has zones, so {machine.name} must be in one of them",
                 "set `zone`",
@@ -242,22 +252,22 @@ def machines_have_a_place(spec: Spec) -> Iterator[Found]:
             )
 
 
-def addresses_fit(spec: Spec) -> Iterator[Found]:
+def check_addresses(spec: Spec) -> Iterator[SpecViolation]:
     """Addresses must be unique and inside their subnet. Site networks must not overlap the pod or service CIDR."""
     ranges = {site.name: site.network for site in spec.sites} | {
         zone.name: zone.subnet
         for site in spec.sites
         for zone in site.zones
-        if zone.subnet and (not site.network or _within(zone.subnet, site.network))
+        if zone.subnet and (not site.network or _is_subnet(zone.subnet, site.network))
     }
     seen: dict[str, str] = {}
     for i, machine in enumerate(spec.machines):
         if not machine.address:
             continue
-        path: Path = ("machines", i, "address")
+        path: KeyPath = ("machines", i, "address")
         is_first = machine.address not in seen
         if not is_first:
-            yield Found(
+            yield SpecViolation(
                 path,
                 f"{machine.name} has the same address as {seen[machine.address]}",
                 "use unique addresses; KubeSpan drops the second peer",
@@ -265,18 +275,20 @@ def addresses_fit(spec: Spec) -> Iterator[Found]:
         seen.setdefault(machine.address, machine.name)
         subnet = ranges.get(machine.zone or machine.site or "", "")
         if is_first and subnet and ipaddress.ip_address(machine.address) not in ipaddress.ip_network(subnet):
-            yield Found(path, f"{machine.address} is not in {subnet} of {machine.zone or machine.site}", "")
+            yield SpecViolation(
+                path, f"{machine.address} is not in {subnet} of {machine.zone or machine.site}", ""
+            )
     for i, site in enumerate(spec.sites):
         for j, zone in enumerate(site.zones):
-            if zone.subnet and site.network and not _within(zone.subnet, site.network):
-                yield Found(
+            if zone.subnet and site.network and not _is_subnet(zone.subnet, site.network):
+                yield SpecViolation(
                     ("sites", i, "zones", j, "subnet"),
                     f"{zone.subnet} is not in {site.network} of {site.name}",
                     "",
                 )
         for key, other in (("pods", spec.networks.pods), ("services", spec.networks.services)):
-            if site.network and _overlap(site.network, other):
-                yield Found(
+            if site.network and _cidrs_overlap(site.network, other):
+                yield SpecViolation(
                     ("sites", i, "network"),
                     f"{site.network} overlaps the {key} network {other}",
                     "choose another range",
@@ -284,19 +296,19 @@ def addresses_fit(spec: Spec) -> Iterator[Found]:
                 )
 
 
-def _within(inner: str, outer: str) -> bool:
+def _is_subnet(inner: str, outer: str) -> bool:
     a = ipaddress.ip_network(inner)
     b = ipaddress.ip_network(outer)
     return a.version == b.version and a.subnet_of(b)  # type: ignore[arg-type]
 
 
-def _overlap(a: str, b: str) -> bool:
+def _cidrs_overlap(a: str, b: str) -> bool:
     first = ipaddress.ip_network(a)
     second = ipaddress.ip_network(b)
     return first.version == second.version and first.overlaps(second)
 
 
-def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
+def check_raft_member_placement(spec: Spec) -> Iterator[SpecViolation]:
     """A node runs one etcd member. Voters that are pods may share a node; the design review reports that."""
     pods = Counter((w.group, machine) for w in spec.workloads for machine in w.machines)
     voters = Counter((g.name, machine) for g in spec.raft_groups for machine in g.voters)
@@ -304,7 +316,7 @@ def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
         for machine, count in Counter(group.voters).items():
             if count > 1 and (group.engine == "etcd" or count != pods[group.name, machine]):
                 j = [k for k, voter in enumerate(group.voters) if voter == machine][1]
-                yield Found(
+                yield SpecViolation(
                     ("raft-groups", i, "voters", j),
                     f"{count} members of the raft group {group.name!r} are on one machine, {machine}",
                     "they would fail together; use separate machines",
@@ -317,40 +329,40 @@ def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
         ]
         if workload.group and repeated:
             j = [k for k, m in enumerate(workload.machines) if m == repeated[0]][1]
-            yield Found(
+            yield SpecViolation(
                 ("workloads", i, "machines", j),
                 f"two members of the raft group {workload.group!r} are on one machine, {repeated[0]}",
                 "they would fail together; use separate machines",
             )
 
 
-def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
+def check_etcd_timeouts(spec: Spec) -> Iterator[SpecViolation]:
     """etcd rejects an election timeout under five heartbeats or over 50 s (embed/config.go Validate)."""
     for i, group in enumerate(spec.raft_groups):
         if group.engine != "etcd":
             continue
         heartbeat = 0.1 if group.heartbeat is None else group.heartbeat
         election = 1.0 if group.election is None else group.election
-        path: Path = ("raft-groups", i, "election" if group.election is not None else "heartbeat")
-        related_paths: tuple[Path, ...] = tuple(
+        path: KeyPath = ("raft-groups", i, "election" if group.election is not None else "heartbeat")
+        related_paths: tuple[KeyPath, ...] = tuple(
             ("raft-groups", i, key) for key in ("engine", "heartbeat", "election")
         )
         if heartbeat <= 0:
-            yield Found(
+            yield SpecViolation(
                 ("raft-groups", i, "heartbeat"),
                 "the heartbeat interval must be greater than zero",
                 "etcd's default is 100ms",
                 related_paths,
             )
         elif election < 5 * heartbeat:
-            yield Found(
+            yield SpecViolation(
                 path,
                 f"election timeout {election:g} s is less than five heartbeats of {heartbeat:g} s",
                 "etcd will not start; raise `election` or lower `heartbeat`",
                 related_paths,
             )
         elif election > 50:
-            yield Found(
+            yield SpecViolation(
                 path,
                 f"election timeout {election:g} s exceeds 50 s",
                 "etcd will not start; lower `election`",
@@ -358,11 +370,11 @@ def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
             )
 
 
-def replicas_have_machines(spec: Spec) -> Iterator[Found]:
+def check_replica_machines(spec: Spec) -> Iterator[SpecViolation]:
     """A workload with a profile must list one machine per replica, which locates its local volume."""
     for i, workload in enumerate(spec.workloads):
         if workload.role and len(workload.machines) != workload.replicas:
-            yield Found(
+            yield SpecViolation(
                 ("workloads", i, "replicas" if workload.replicas != 1 else "machines"),
                 f"{workload.name} has {workload.replicas} replicas but {len(workload.machines)} machines",
                 "list one machine per replica",
@@ -370,27 +382,27 @@ def replicas_have_machines(spec: Spec) -> Iterator[Found]:
             )
 
 
-def needs_are_acyclic(spec: Spec) -> Iterator[Found]:
+def check_dependency_cycles(spec: Spec) -> Iterator[SpecViolation]:
     """Dependencies must be acyclic, because the services in a cycle could never start."""
     needs: dict[str, tuple[str, ...]] = {s.name: s.needs for s in spec.services}
-    paths: dict[str, Path] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
-    for path, pods in workload_checks.entries(spec):
+    paths: dict[str, KeyPath] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
+    for path, pods in workload_checks.iter_workloads(spec):
         if pods.needs:
             needs[pods.name] = pods.needs
             paths[pods.name] = (*path, "needs")
     reported: set[frozenset[str]] = set()
     for start in needs:
-        cycle = _cycle(start, needs)
+        cycle = _find_cycle(start, needs)
         if cycle and frozenset(cycle) not in reported:
             reported.add(frozenset(cycle))
-            yield Found(
+            yield SpecViolation(
                 paths[start],
                 f"cyclic dependency: {' -> '.join([*cycle, cycle[0]])}",
                 "remove one of the `needs` entries",
             )
 
 
-def _cycle(start: str, needs: dict[str, tuple[str, ...]]) -> list[str] | None:
+def _find_cycle(start: str, needs: dict[str, tuple[str, ...]]) -> list[str] | None:
     stack: list[tuple[str, list[str]]] = [(start, [start])]
     seen: set[str] = set()
     while stack:
@@ -404,7 +416,7 @@ def _cycle(start: str, needs: dict[str, tuple[str, ...]]) -> list[str] | None:
     return None
 
 
-def places_are_linked(spec: Spec) -> Iterator[Found]:
+def check_locations_linked(spec: Spec) -> Iterator[SpecViolation]:
     """Every pair of sites or zones with machines needs a link that describes the network between them."""
     parent = {z.name: s.name for s in spec.sites for z in s.zones}
     known = {s.name for s in spec.sites} | set(parent) | {m.name for m in spec.machines}
@@ -414,7 +426,7 @@ def places_are_linked(spec: Spec) -> Iterator[Found]:
     zoned = set(parent.values())
     places = (m.zone or m.site or "" for m in spec.machines)
     used = sorted({place for place in places if place in known and place not in zoned})
-    related_paths: tuple[Path, ...] = tuple(("links", i, "between") for i in range(len(spec.links))) or (
+    related_paths: tuple[KeyPath, ...] = tuple(("links", i, "between") for i in range(len(spec.links))) or (
         ("links",),
     )
     for i, a in enumerate(used):
@@ -424,17 +436,17 @@ def places_are_linked(spec: Spec) -> Iterator[Found]:
             ]
             if not any(pair in linked_pairs for pair in candidate_pairs):
                 hint = f"add `- {{between: [{a}, {b}], latency: …}}`"
-                yield Found(("links",), f"no link connects {a} and {b}", hint, related_paths)
+                yield SpecViolation(("links",), f"no link connects {a} and {b}", hint, related_paths)
 
 
-def failures_are_whole(spec: Spec) -> Iterator[Found]:
+def check_failure_rates(spec: Spec) -> Iterator[SpecViolation]:
     """`repair` and `fails-between` require `fails`, which must lie within `fails-between`."""
-    for path, part, _ in _parts(spec):
+    for path, part, _ in _iter_components(spec):
         name = part.name or "this link"
         if part.fails is None:
             for key, value in (("repair", part.repair), ("fails-between", part.fails_between)):
                 if value is not None:
-                    yield Found(
+                    yield SpecViolation(
                         (*path, key),
                         f"{name} has `{key}` but no failure rate",
                         "set `fails`, for example 0.1/y",
@@ -443,7 +455,7 @@ def failures_are_whole(spec: Spec) -> Iterator[Found]:
         elif part.fails_between is not None:
             low, high = part.fails_between
             if not low <= part.fails <= high:
-                yield Found(
+                yield SpecViolation(
                     (*path, "fails-between"),
                     f"`fails` of {name} is outside its `fails-between` interval",
                     "write [low, high] with low <= fails <= high",
@@ -451,18 +463,18 @@ def failures_are_whole(spec: Spec) -> Iterator[Found]:
                 )
 
 
-RULES: tuple[Callable[[Spec], Iterator[Found]], ...] = (
-    names_are_unique,
-    disks_are_told_apart,
-    references_are_known,
-    machines_have_a_place,
-    addresses_fit,
-    raft_members_are_apart,
-    raft_times_are_legal,
-    replicas_have_machines,
-    needs_are_acyclic,
-    places_are_linked,
-    failures_are_whole,
+RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
+    check_unique_names,
+    check_unique_disk_names,
+    check_references,
+    check_machine_locations,
+    check_addresses,
+    check_raft_member_placement,
+    check_etcd_timeouts,
+    check_replica_machines,
+    check_dependency_cycles,
+    check_locations_linked,
+    check_failure_rates,
     *meant.RULES,
     *workload_checks.RULES,
 )

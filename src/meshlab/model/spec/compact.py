@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.model.spec.lines import comment, scalar
-from meshlab.model.spec.plain_yaml import written
+from meshlab.model.spec.lines import format_yaml_comment, format_yaml_scalar
+from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 _WIDTH = 120
 _MAX_INLINE_LINES = 3
@@ -26,18 +26,18 @@ def compact_lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Itera
     anchors: set[str] = set()
     after_block = False
     for index, (key, value) in enumerate(data.items()):
-        section = list(_entry(key, value, "", anchors))
+        section = list(_format_entry(key, value, "", anchors))
         if index and (after_block or len(section) > 1 or key in comments):
             yield ""
         if key in comments:
-            yield from comment(comments[key])
+            yield from format_yaml_comment(comments[key])
         yield from section
         after_block = len(section) > 1
 
 
-def _entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str]:
-    start = f"{indent}{_key(key)}:"
-    inline = _inline(start, value, f"{indent}  ")
+def _format_entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str]:
+    start = f"{indent}{_format_key(key)}:"
+    inline = _format_inline(start, value, f"{indent}  ")
     entries = isinstance(value, list) and any(isinstance(item, dict) for item in value)
     if inline and not (entries and (len(inline) > 1 or not indent)):
         yield from inline
@@ -45,19 +45,19 @@ def _entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str
     yield start
     if isinstance(value, dict):
         for name, part in value.items():
-            yield from _entry(name, part, f"{indent}  ", anchors)
+            yield from _format_entry(name, part, f"{indent}  ", anchors)
     else:
-        for anchor, item in _merged(value, anchors):
-            yield from _item(anchor, item, f"{indent}  ", anchors)
+        for anchor, item in _factor_into_merges(value, anchors):
+            yield from _format_item(anchor, item, f"{indent}  ", anchors)
 
 
-def _inline(start: str, value: Any, indent: str) -> list[str]:
+def _format_inline(start: str, value: Any, indent: str) -> list[str]:
     """Return a value in flow style, wrapped between its parts; nothing if it needs block style to be readable."""
-    line = f"{start} {_flow(value)}"
+    line = f"{start} {_format_flow(value)}"
     if len(line) <= _WIDTH or not value or not isinstance(value, dict | list):
         return [line]
     opening, closing = "{}" if isinstance(value, dict) else "[]"
-    first, *rest = _parts(value)
+    first, *rest = _format_flow_items(value)
     lines = [f"{start} {opening}{first}"]
     for part in rest:
         if len(f"{lines[-1]}, {part},") <= _WIDTH:
@@ -69,19 +69,19 @@ def _inline(start: str, value: Any, indent: str) -> list[str]:
     return lines if len(lines) <= _MAX_INLINE_LINES and max(map(len, lines)) <= _WIDTH else []
 
 
-def _item(anchor: str, item: Any, indent: str, anchors: set[str]) -> Iterator[str]:
+def _format_item(anchor: str, item: Any, indent: str, anchors: set[str]) -> Iterator[str]:
     start = f"{indent}- &{anchor}" if anchor else f"{indent}-"
-    if inline := _inline(start, item, f"{indent}   "):
+    if inline := _format_inline(start, item, f"{indent}   "):
         yield from inline
         return
     first, *rest = (
-        text for key, value in item.items() for text in _entry(key, value, f"{indent}  ", anchors)
+        text for key, value in item.items() for text in _format_entry(key, value, f"{indent}  ", anchors)
     )
     yield from (start, first) if anchor else (f"{start} {first.lstrip()}",)
     yield from rest
 
 
-def _merged(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
+def _factor_into_merges(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
     """Return each item with its anchor, if it needs one, and reduced to how it differs from an earlier item."""
     names: dict[int, str] = {}
     bases: list[int] = []
@@ -89,8 +89,8 @@ def _merged(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
     for index, item in enumerate(items):
         if not isinstance(item, dict):
             continue
-        shared = {base: _shared(items[base], item) for base in bases[-_LOOKBACK:]}
-        saving, best = max(((len(_flow(part)), base) for base, part in shared.items()), default=(0, 0))
+        shared = {base: _find_inherited_values(items[base], item) for base in bases[-_LOOKBACK:]}
+        saving, best = max(((len(_format_flow(part)), base) for base, part in shared.items()), default=(0, 0))
         if saving < _MIN_SAVING:
             bases.append(index)
             continue
@@ -101,7 +101,7 @@ def _merged(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
     return [(names.get(index, ""), item) for index, item in enumerate(reduced)]
 
 
-def _shared(base: dict[str, Any], item: dict[str, Any]) -> dict[str, Any]:
+def _find_inherited_values(base: dict[str, Any], item: dict[str, Any]) -> dict[str, Any]:
     """Return what `item` would inherit from `base`. A merge cannot remove a key, and should join only like entries."""
     if base.get("not-ready"):  # clearing one node must not clear others
         return {}
@@ -124,23 +124,23 @@ def _new_anchor(item: dict[str, Any], anchors: set[str]) -> str:
     return name
 
 
-def _parts(value: dict[str, Any] | list[Any]) -> list[str]:
+def _format_flow_items(value: dict[str, Any] | list[Any]) -> list[str]:
     if isinstance(value, dict):
-        return [f"{_key(key)}: {_flow(part)}" for key, part in value.items()]
-    return [_flow(part) for part in value]
+        return [f"{_format_key(key)}: {_format_flow(part)}" for key, part in value.items()]
+    return [_format_flow(part) for part in value]
 
 
-def _key(key: str) -> str:
-    return key if key == "<<" else _flow(key)
+def _format_key(key: str) -> str:
+    return key if key == "<<" else _format_flow(key)
 
 
-def _flow(value: Any) -> str:
+def _format_flow(value: Any) -> str:
     if isinstance(value, _Alias):
         return value
     if isinstance(value, dict):
-        return "{" + ", ".join(_parts(value)) + "}"
+        return "{" + ", ".join(_format_flow_items(value)) + "}"
     if isinstance(value, list):
-        return "[" + ", ".join(_parts(value)) + "]"
+        return "[" + ", ".join(_format_flow_items(value)) + "]"
     if isinstance(value, str) and re.search(r"[\[\]{},:?]", value):
-        return written(str(value), style='"').rstrip("\n")
-    return scalar(value)
+        return dump_portable_yaml(str(value), style='"').rstrip("\n")
+    return format_yaml_scalar(value)

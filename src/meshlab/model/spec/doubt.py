@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from meshlab.model.spec.source_map import Path
+from meshlab.model.spec.source_map import KeyPath
 
 
-class Doubt:
+class PlaceholderPaths:
     """The paths that hold placeholders instead of user input. Errors that depend on them are suppressed."""
 
-    def __init__(self, paths: Iterable[Path] = ()) -> None:
+    def __init__(self, paths: Iterable[KeyPath] = ()) -> None:
         self._paths = set(paths)
 
-    def add(self, path: Path) -> None:
+    def add(self, path: KeyPath) -> None:
         self._paths.add(path)
 
-    def under(self, path: Path) -> bool:
+    def covers(self, path: KeyPath) -> bool:
         """Return whether the path is a placeholder or lies inside one."""
         return any(path[: len(p)] == p for p in self._paths)
 
-    def touches(self, path: Path) -> bool:
+    def overlaps(self, path: KeyPath) -> bool:
         """Return whether the path is a placeholder, lies inside one or contains one."""
         return any(path[: len(p)] == p or p[: len(path)] == path for p in self._paths)

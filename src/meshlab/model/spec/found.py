@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from meshlab.model.spec.source_map import Path
+from meshlab.model.spec.source_map import KeyPath
 
 
-class Found(NamedTuple):
+class SpecViolation(NamedTuple):
     """A rule violation at `path`. `related_paths` locate the other values that the rule relied on."""
 
-    path: Path
+    path: KeyPath
     message: str
     hint: str = ""
-    rests_on: tuple[Path, ...] = ()
+    related_paths: tuple[KeyPath, ...] = ()

@@ -9,44 +9,44 @@ from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any
 
-from meshlab.model.spec.plain_yaml import written
+from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 NOT_READY_HINT = (
     "A machine with `not-ready: true` counts as failed. Delete the key when the node is Ready again."
 )
 
 
-def lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]:
+def iter_block_lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]:
     """Yield the lines of a mapping. Each of `comments` precedes the key it is stored under."""
     for key, value in data.items():
         if key in comments:
-            yield from comment(comments[key])
+            yield from format_yaml_comment(comments[key])
         if isinstance(value, dict | list) and value:
-            yield f"{scalar(key)}:"
-            yield from (f"  {line}" for line in _block(value))
+            yield f"{format_yaml_scalar(key)}:"
+            yield from (f"  {line}" for line in _format_block(value))
         else:
-            yield f"{scalar(key)}: {scalar(value)}"
+            yield f"{format_yaml_scalar(key)}: {format_yaml_scalar(value)}"
 
 
-def comment(text: str) -> Iterator[str]:
+def format_yaml_comment(text: str) -> Iterator[str]:
     """Yield a text as YAML comment lines."""
-    return (f"# {_printable(line)}".rstrip() for line in text.split("\n"))
+    return (f"# {_escape_unprintable(line)}".rstrip() for line in text.split("\n"))
 
 
-def _block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
+def _format_block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
     if isinstance(value, dict):
-        yield from lines(value, _gaps(value))
+        yield from iter_block_lines(value, _build_gap_comments(value))
         return
     for item in value:
         if isinstance(item, dict | list) and item:
-            first, *others = _block(item)
+            first, *others = _format_block(item)
             yield f"- {first}"
             yield from (f"  {line}" for line in others)
         else:
-            yield f"- {scalar(item)}"
+            yield f"- {format_yaml_scalar(item)}"
 
 
-def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
+def _build_gap_comments(part: Mapping[str, Any]) -> dict[str, str]:
     """Return comments by field. Gaps about the name or an omitted field are attached to the `gaps` key."""
     comments: dict[str, list[str]] = {}
     if part.get("not-ready") is True:
@@ -59,19 +59,19 @@ def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
     return {key: "\n".join(texts) for key, texts in comments.items()}
 
 
-def scalar(value: Any) -> str:
+def format_yaml_scalar(value: Any) -> str:
     """Format a scalar, an empty mapping or an empty list on one line."""
-    return str(value) if isinstance(value, dict | list) else _one_line(value)
+    return str(value) if isinstance(value, dict | list) else _format_single_line(value)
 
 
 @lru_cache(maxsize=1024, typed=True)
-def _one_line(value: Any) -> str:
+def _format_single_line(value: Any) -> str:
     if isinstance(value, str):
-        return written(str(value), style=None if value.isprintable() else '"').rstrip("\n")
-    return written(float(value) if isinstance(value, float) else value).rstrip("\n")
+        return dump_portable_yaml(str(value), style=None if value.isprintable() else '"').rstrip("\n")
+    return dump_portable_yaml(float(value) if isinstance(value, float) else value).rstrip("\n")
 
 
-def _printable(text: str) -> str:
+def _escape_unprintable(text: str) -> str:
     """Escape line breaks and invisible characters. Python's escape sequences are also valid in YAML."""
     if text.isprintable():
         return text

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
-from meshlab.model.parsing import YAML, parse_yaml, plain, read_text
+from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
 from meshlab.model.spec.bundled import data_file, spec_file
 from meshlab.model.topology import Topology
 
@@ -26,32 +26,32 @@ def load(file: str | Path) -> Topology:
         The file is unreadable or is not a valid spec. The error lists all problems.
     """
     path = spec_file(file)
-    return parse(read_text(path, YAML), str(file if path == Path(file) else path))
+    return parse(read_text(path, YAML_LIMITS), str(file if path == Path(file) else path))
 
 
 def parse(text: str, file: str = "<spec>") -> Topology:
     """Parse the text of a spec. `file` is the name used in error messages."""
-    from meshlab.model.spec.build import topology
-    from meshlab.model.spec.checks import check
-    from meshlab.model.spec.repair import Repair
-    from meshlab.model.spec.source_map import Places
+    from meshlab.model.spec.build import topology_from_spec
+    from meshlab.model.spec.checks import run_spec_checks
+    from meshlab.model.spec.repair import SchemaRecovery
+    from meshlab.model.spec.source_map import YamlSourceMap
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):
         raise InputError.single(
             file, "a spec must be a YAML mapping", "start it with `meshlab: v1` and `name:`", line=1
         )
-    source_map = Places(file, root)
-    check_format("spec", root.get("meshlab"), file, source_map.of(("meshlab",))[0])
-    recovery = Repair(plain(root), source_map)
+    source_map = YamlSourceMap(file, root)
+    check_format("spec", root.get("meshlab"), file, source_map.locate(("meshlab",))[0])
+    recovery = SchemaRecovery(strip_positions(root), source_map)
     problems = list(recovery.problems)
     if recovery.spec is not None:
-        problems += check(recovery.spec, recovery.place, recovery.doubt, file)
+        problems += run_spec_checks(recovery.spec, recovery.locate, recovery.placeholders, file)
     if recovery.spec is None and not problems:
         problems = [Problem(file, 1, 1, "not a valid spec", "see docs/reference/spec.md")]
     if problems or recovery.spec is None:
         raise InputError(problems)
-    return topology(recovery.spec, origin=file)
+    return topology_from_spec(recovery.spec, origin=file)
 
 
 @cache

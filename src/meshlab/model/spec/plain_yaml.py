@@ -5,30 +5,30 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from meshlab.model.parsing import is_text
+from meshlab.model.parsing import is_yaml_string
 
 WIDTH = 1 << 20
 """A line width large enough to disable wrapping."""
 
 
-def written(value: Any, *, style: str | None = None) -> str:
+def dump_portable_yaml(value: Any, *, style: str | None = None) -> str:
     """Serialize one document in block style, preserving key order. `style` is the scalar style, such as ``"``."""
     import yaml
 
     options = {"default_flow_style": False, "sort_keys": False, "allow_unicode": True, "width": WIDTH}
-    text = str(yaml.dump(value, Dumper=_dumper(), default_style=style, **options))
+    text = str(yaml.dump(value, Dumper=_build_dumper(), default_style=style, **options))
     return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
 @cache
-def _dumper() -> type[Any]:
+def _build_dumper() -> type[Any]:
     """Extend libyaml's YAML 1.1 dumper to quote strings that YAML 1.2 reads as another type, such as ``1e5``."""
     from yaml import CSafeDumper
 
     dumper: Any = type("Dumper", (CSafeDumper,), {})
 
     def represent_string(writer: Any, value: str) -> Any:
-        quoted = writer.default_style or (None if is_text(value) else "'")
+        quoted = writer.default_style or (None if is_yaml_string(value) else "'")
         return writer.represent_scalar("tag:yaml.org,2002:str", value, style=quoted)
 
     dumper.add_representer(str, represent_string)

@@ -11,19 +11,19 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, get_args, get_origin
 
 from meshlab.model.errors import Problem
-from meshlab.model.spec.doubt import Doubt
+from meshlab.model.spec.doubt import PlaceholderPaths
 from meshlab.model.spec.schema import Spec
-from meshlab.model.spec.source_map import Path, Places
-from meshlab.model.suggestions import near_names
+from meshlab.model.spec.source_map import KeyPath, YamlSourceMap
+from meshlab.model.suggestions import suggest_names
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
     from pydantic.fields import FieldInfo
 
-_ROUNDS = 12
+_MAX_ROUNDS = 12
 _MISSING = object()
 # Placeholders for required fields, by key. `_make_placeholder` handles those that depend on the path.
-_NEUTRAL: dict[str, Any] = {
+_PLACEHOLDERS: dict[str, Any] = {
     "meshlab": "v1",
     "latency": "1ms",
     "size": "1GiB",
@@ -35,105 +35,105 @@ _NEUTRAL: dict[str, Any] = {
 }
 
 
-class Repair:
+class SchemaRecovery:
     """Validates and repairs `data` in place, collecting `problems`. `spec` is None if recovery fails."""
 
-    def __init__(self, data: dict[str, Any], places: Places) -> None:
+    def __init__(self, data: dict[str, Any], source_map: YamlSourceMap) -> None:
         self.data = data
-        self.places = places
-        self.doubt = Doubt()
+        self.source_map = source_map
+        self.placeholders = PlaceholderPaths()
         self.problems: list[Problem] = []
-        self._renamed: dict[Path, str] = {}
-        self._unnamed = 0
+        self._renamed: dict[KeyPath, str] = {}
+        self._generated_name_count = 0
         self.spec = self._run()
 
-    def place(self, path: Path) -> tuple[int, int]:
+    def locate(self, path: KeyPath) -> tuple[int, int]:
         """Return the line and column of a path, following corrected keys back to their original spelling."""
-        original_path: Path = ()
+        original_path: KeyPath = ()
         for i, key in enumerate(path):
             original_path = (*original_path, self._renamed.get(path[: i + 1], key))
-        return self.places.of(original_path)
+        return self.source_map.locate(original_path)
 
     def _run(self) -> Spec | None:
         from pydantic import ValidationError
 
-        for _ in range(_ROUNDS):
+        for _ in range(_MAX_ROUNDS):
             try:
                 return Spec.model_validate(self.data)
             except ValidationError as error:
-                self._mend([(_path(detail), detail) for detail in error.errors()])
+                self._recover([(_get_error_path(detail), detail) for detail in error.errors()])
         return None
 
-    def _mend(self, items: list[tuple[Path, Any]]) -> None:
-        items = [(path, detail) for path, detail in items if not _is_noise(path, detail, items)]
-        for path, detail in sorted(items, key=lambda pair: pair[1]["type"] != "extra_forbidden"):
-            if detail["type"] == "missing" and _look(self.data, path) is not _MISSING:
+    def _recover(self, details: list[tuple[KeyPath, Any]]) -> None:
+        details = [(path, detail) for path, detail in details if not _is_redundant(path, detail, details)]
+        for path, detail in sorted(details, key=lambda pair: pair[1]["type"] != "extra_forbidden"):
+            if detail["type"] == "missing" and _get_at_path(self.data, path) is not _MISSING:
                 continue  # Correcting a misspelled key has just supplied it.
-            if not self.doubt.under(path):
+            if not self.placeholders.covers(path):
                 self._report(path, detail)
             if detail["type"] == "extra_forbidden":
-                self._unknown_key(path)
+                self._fix_unknown_key(path)
             else:
                 self._replace(path, detail)
 
-    def _report(self, path: Path, item: Any) -> None:
-        line, column = self.place(path)
-        message, hint = explain(item, path)
-        problem = Problem(self.places.file, line, column, message, hint)
+    def _report(self, path: KeyPath, detail: Any) -> None:
+        line, column = self.locate(path)
+        message, hint = explain_schema_error(detail, path)
+        problem = Problem(self.source_map.file, line, column, message, hint)
         if problem not in self.problems:
             self.problems.append(problem)
 
-    def _unknown_key(self, path: Path) -> None:
-        parent = _look(self.data, path[:-1])
+    def _fix_unknown_key(self, path: KeyPath) -> None:
+        parent = _get_at_path(self.data, path[:-1])
         key = str(path[-1])
         value = parent.pop(key)
-        suggestion = _near_key(key, path[:-1])
+        suggestion = _suggest_key(key, path[:-1])
         if suggestion and suggestion in parent:
-            self.doubt.add((*path[:-1], suggestion))
+            self.placeholders.add((*path[:-1], suggestion))
         elif suggestion:
             parent[suggestion] = value
             self._renamed[(*path[:-1], suggestion)] = key
 
-    def _replace(self, path: Path, item: Any) -> None:
-        self.doubt.add(path)
-        parent = _look(self.data, path[:-1])
+    def _replace(self, path: KeyPath, detail: Any) -> None:
+        self.placeholders.add(path)
+        parent = _get_at_path(self.data, path[:-1])
         key = path[-1] if path else ""
         if isinstance(parent, list) and isinstance(key, int):
-            value = {} if item["type"] in ("model_type", "model_attributes_type") else self._name()
+            value = {} if detail["type"] in ("model_type", "model_attributes_type") else self._generate_name()
             if key < len(parent):
                 parent[key] = value
             else:
                 parent.append(value)
         elif isinstance(parent, dict):
-            field = _field(path)
+            field = _find_field(path)
             if field is not None and not field.is_required():
                 parent.pop(str(key), None)
             else:
-                parent[str(key)] = self._neutral(path)
+                parent[str(key)] = self._make_placeholder(path)
         else:
-            self._replace(path[:-1], item)
+            self._replace(path[:-1], detail)
 
-    def _neutral(self, path: Path) -> Any:
+    def _make_placeholder(self, path: KeyPath) -> Any:
         key = str(path[-1])
         if key == "role":
             return "worker"
         if key == "between":
-            return [self._name(), self._name()]
+            return [self._generate_name(), self._generate_name()]
         if key == "machines":
-            return [{}] if len(path) == 1 else [self._name()]
+            return [{}] if len(path) == 1 else [self._generate_name()]
         if key == "voters":
-            return [self._name()]
-        return _NEUTRAL.get(key) or self._name()
+            return [self._generate_name()]
+        return _PLACEHOLDERS.get(key) or self._generate_name()
 
-    def _name(self) -> str:
-        self._unnamed += 1
-        return f"unnamed.part.{self._unnamed}"
+    def _generate_name(self) -> str:
+        self._generated_name_count += 1
+        return f"unnamed.part.{self._generated_name_count}"
 
 
-def _path(item: Any) -> Path:
-    loc: tuple[str | int, ...] = item["loc"]
+def _get_error_path(detail: Any) -> KeyPath:
+    loc: tuple[str | int, ...] = detail["loc"]
     # An unknown key is user input, so keep it even if it resembles a union tag.
-    last = len(loc) - 1 if item["type"] == "extra_forbidden" else len(loc)
+    last = len(loc) - 1 if detail["type"] == "extra_forbidden" else len(loc)
     return tuple(part for i, part in enumerate(loc) if i == last or not _is_union_tag(part))
 
 
@@ -141,28 +141,28 @@ def _is_union_tag(part: str | int) -> bool:
     return isinstance(part, str) and ("[" in part or part in ("str", "constrained-str"))
 
 
-def _is_noise(path: Path, item: Any, items: list[tuple[Path, Any]]) -> bool:
+def _is_redundant(path: KeyPath, detail: Any, details: list[tuple[KeyPath, Any]]) -> bool:
     """Return whether an error follows from another: a list shortened by invalid items, or a union's other branch."""
-    match item["type"]:
+    match detail["type"]:
         case "too_short":
-            return any(other != path and other[: len(path)] == path for other, _ in items)
+            return any(other != path and other[: len(path)] == path for other, _ in details)
         case "literal_error":
-            return str(item["ctx"]["expected"]) == "''"
+            return str(detail["ctx"]["expected"]) == "''"
         case "string_pattern_mismatch" | "string_too_long" | "string_type":
             other_branch_errors = [
-                other for p, other in items if p == path and other["type"] == "value_error"
+                other for p, other in details if p == path and other["type"] == "value_error"
             ]
-            return bool(other_branch_errors) and "/" in str(item["input"])
+            return bool(other_branch_errors) and "/" in str(detail["input"])
         case "value_error":
             other_branch_errors = [
-                other for p, other in items if p == path and other["type"] == "string_pattern_mismatch"
+                other for p, other in details if p == path and other["type"] == "string_pattern_mismatch"
             ]
-            return bool(other_branch_errors) and "/" not in str(item["input"])
+            return bool(other_branch_errors) and "/" not in str(detail["input"])
         case _:
             return False
 
 
-class _Given:
+class _TruncatedValue:
     """An input value, shortened to 80 characters for error messages."""
 
     def __init__(self, value: Any) -> None:
@@ -176,61 +176,63 @@ class _Given:
         return self._text if len(self._text) <= 80 else f"{self._text[:77]}..."
 
 
-def explain(item: Any, path: Path) -> tuple[str, str]:
+def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
     """Translate a pydantic error to a user-facing message and hint."""
-    label = _where(path)
-    value = _Given(item.get("input"))
-    match item["type"]:
+    label = _format_path(path)
+    value = _TruncatedValue(detail.get("input"))
+    match detail["type"]:
         case "extra_forbidden":
-            suggestion = _near_key(str(path[-1]), path[:-1])
-            known = ", ".join(_keys(path[:-1]))
+            suggestion = _suggest_key(str(path[-1]), path[:-1])
+            known = ", ".join(_list_valid_keys(path[:-1]))
             return (
                 f"unknown key {str(path[-1])!r}",
                 f"did you mean {suggestion!r}?" if suggestion else f"valid keys: {known}",
             )
         case "missing" if isinstance(path[-1], int):
-            return f"{_where(path[:-1])}: too few items, got {path[-1]}", ""
+            return f"{_format_path(path[:-1])}: too few items, got {path[-1]}", ""
         case "missing":
-            part = _where(path[:-1]) or "the spec"
+            part = _format_path(path[:-1]) or "the spec"
             return f"{str(path[-1])!r} is missing in {part}", "add it"
         case "literal_error":
-            expected = str(item["ctx"]["expected"])
+            expected = str(detail["ctx"]["expected"])
             options = expected.replace("'", "").replace(" or ", ", ").split(", ")
-            suggestions = near_names(str(value), options)
+            suggestions = suggest_names(str(value), options)
             return (
                 f"{label}: {value!r} is not one of {expected}",
                 f"did you mean {suggestions[0]!r}?" if suggestions else "",
             )
         case "value_error":
-            return f"{label}: {item['ctx']['error']!s}", ""
+            return f"{label}: {detail['ctx']['error']!s}", ""
         case "string_pattern_mismatch":
             return f"{label}: {value!r} is not a valid name", "letters, digits, dot, dash and underscore only"
         case "too_short":
             return f"{label}: must not be empty", "add at least one item"
         case "too_long":
-            limit = item["ctx"]["max_length"]
-            return f"{label}: got {item['ctx']['actual_length']} items, expected {limit}", ""
+            limit = detail["ctx"]["max_length"]
+            return f"{label}: got {detail['ctx']['actual_length']} items, expected {limit}", ""
         case "model_type" | "model_attributes_type" | "dict_type":
             return f"{label}: expected a mapping, but got {value!r}", ""
         case "tuple_type" | "list_type":
             return f"{label}: expected a list, but got {value!r}", "start each item with a dash"
         case _:
-            text = str(item["msg"]).replace("Input should be a valid", "should be a").replace("Input s", "s")
+            text = (
+                str(detail["msg"]).replace("Input should be a valid", "should be a").replace("Input s", "s")
+            )
             text = text.replace("a integer", "an integer").split(", unable")[0]
             return f"{label}: {text[:1].lower()}{text[1:]}, but got {value!r}", ""
 
 
-def _where(path: Path) -> str:
+def _format_path(path: KeyPath) -> str:
     """Shorten a path for a message that already has a line number: ``disks.size``, ``voters``, ``this machine``."""
     words = [str(part) for part in path if not isinstance(part, int)]
-    if len(words) > 1 and words[0] in ("sites", "machines", "links", *_PLURALS):
+    if len(words) > 1 and words[0] in ("sites", "machines", "links", *_LIST_SECTIONS):
         return ".".join(words[1:])
     if len(words) == 1 and isinstance(path[-1], int):
         return f"this {words[0].rstrip('s')}"
     return ".".join(words)
 
 
-_PLURALS = (
+_LIST_SECTIONS = (
     "hosts",
     "raft-groups",
     "services",
@@ -243,7 +245,7 @@ _PLURALS = (
 )
 
 
-def _look(data: Any, path: Path) -> Any:
+def _get_at_path(data: Any, path: KeyPath) -> Any:
     for key in path:
         try:
             data = data[key]
@@ -261,40 +263,40 @@ _KUBERNETES_KEYS = {
 }
 
 
-def _near_key(key: str, path: Path) -> str | None:
-    if _KUBERNETES_KEYS.get(key) in _keys(path):
+def _suggest_key(key: str, path: KeyPath) -> str | None:
+    if _KUBERNETES_KEYS.get(key) in _list_valid_keys(path):
         return _KUBERNETES_KEYS[key]
-    suggestions = near_names(key.replace("_", "-"), _keys(path))
+    suggestions = suggest_names(key.replace("_", "-"), _list_valid_keys(path))
     return suggestions[0] if suggestions else None
 
 
-def _keys(path: Path) -> list[str]:
-    model = _model(path)
+def _list_valid_keys(path: KeyPath) -> list[str]:
+    model = _find_model(path)
     return [field.alias or name for name, field in model.model_fields.items()] if model else []
 
 
-def _model(path: Path) -> type[BaseModel] | None:
+def _find_model(path: KeyPath) -> type[BaseModel] | None:
     """Return the pydantic model of the mapping at a path."""
     model: type[BaseModel] = Spec
     for part in path:
         if isinstance(part, int):
             continue
         fields = {field.alias or name: field for name, field in model.model_fields.items()}
-        inner = list(_models(fields[part].annotation)) if part in fields else []
+        inner = list(_iter_models(fields[part].annotation)) if part in fields else []
         if not inner:
             return None
         model = inner[0]
     return model
 
 
-def _field(path: Path) -> FieldInfo | None:
-    model = _model(path[:-1])
+def _find_field(path: KeyPath) -> FieldInfo | None:
+    model = _find_model(path[:-1])
     if model is None:
         return None
     return {field.alias or name: field for name, field in model.model_fields.items()}.get(str(path[-1]))
 
 
-def _models(annotation: Any) -> Iterator[type[BaseModel]]:
+def _iter_models(annotation: Any) -> Iterator[type[BaseModel]]:
     from pydantic import BaseModel
 
     if get_origin(annotation) is None:
@@ -302,4 +304,4 @@ def _models(annotation: Any) -> Iterator[type[BaseModel]]:
             yield annotation
         return
     for arg in get_args(annotation):
-        yield from _models(arg)
+        yield from _iter_models(arg)

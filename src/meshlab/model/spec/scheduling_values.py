@@ -9,32 +9,37 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, WithJsonSchema
 
 from meshlab.model.constraints import Labels, parse_selector, parse_taint
-from meshlab.model.units import quantity
+from meshlab.model.units import parse_kubernetes_quantity
 
 _KEY = re.compile(r"[A-Za-z0-9][\w./-]{0,316}", re.ASCII)
-_OWN_KEYS = {"cpu": "cores", "memory": "memory", "ephemeral-storage": "ephemeral-storage", "pods": "max-pods"}
+_BUILTIN_RESOURCE_KEYS = {
+    "cpu": "cores",
+    "memory": "memory",
+    "ephemeral-storage": "ephemeral-storage",
+    "pods": "max-pods",
+}
 
 
-def _value(
+def _make_annotations(
     convert: Callable[[Any], Any], description: str, *types: str
 ) -> tuple[BeforeValidator, WithJsonSchema]:
     return BeforeValidator(convert), WithJsonSchema({"type": list(types), "description": description})
 
 
-def _amount(value: Any) -> float:
-    number = quantity(value)
+def _parse_amount(value: Any) -> float:
+    number = parse_kubernetes_quantity(value)
     if number is None or not 0 <= number <= 2.0**60:
         raise ValueError(f"expected a non-negative quantity such as 2, 0.5 or 500m, got {str(value)[:80]!r}")
     return number
 
 
-def _key(value: Any) -> str:
+def _parse_label_key(value: Any) -> str:
     if not isinstance(value, str) or not _KEY.fullmatch(value):
         raise ValueError(f"{str(value)[:80]!r} is not a valid label key")
     return value
 
 
-def _labels(value: Any) -> Labels:
+def _parse_labels(value: Any) -> Labels:
     if not isinstance(value, dict):
         raise ValueError("expected a mapping such as {disk: ssd}")
     labels = {}
@@ -44,54 +49,56 @@ def _labels(value: Any) -> Labels:
             text = text.lower()
         if not re.fullmatch(r"[\w.-]{0,253}", text, re.ASCII):
             raise ValueError(f"{text[:80]!r} is not a valid label value")
-        labels[_key(key)] = text
+        labels[_parse_label_key(key)] = text
     return tuple(sorted(labels.items()))
 
 
-def _resources(value: Any) -> tuple[tuple[str, float], ...]:
+def _parse_resources(value: Any) -> tuple[tuple[str, float], ...]:
     if not isinstance(value, dict):
         raise ValueError("expected a mapping such as {nvidia.com/gpu: 1}")
     for key in value:
-        if key in _OWN_KEYS or key in _OWN_KEYS.values():
-            raise ValueError(f"{key} is not an extended resource; use the `{_OWN_KEYS.get(key, key)}` key")
-    return tuple(sorted((_key(key), _amount(item)) for key, item in value.items()))
+        if key in _BUILTIN_RESOURCE_KEYS or key in _BUILTIN_RESOURCE_KEYS.values():
+            raise ValueError(
+                f"{key} is not an extended resource; use the `{_BUILTIN_RESOURCE_KEYS.get(key, key)}` key"
+            )
+    return tuple(sorted((_parse_label_key(key), _parse_amount(item)) for key, item in value.items()))
 
 
-def _selector(value: Any) -> str:
+def _validate_selector(value: Any) -> str:
     if isinstance(value, dict):
-        return ", ".join(f"{key}={item}" for key, item in _labels(value))
+        return ", ".join(f"{key}={item}" for key, item in _parse_labels(value))
     if not isinstance(value, str):
         raise ValueError("expected a label selector such as disk=ssd")
     parse_selector(value)
     return value
 
 
-def _toleration(value: Any) -> str:
+def _validate_toleration(value: Any) -> str:
     parse_taint(str(value))
     return str(value)
 
 
-def _taint(value: Any) -> str:
+def _validate_taint(value: Any) -> str:
     key, _, effect = parse_taint(str(value))
     if key == "*" or not effect:
         raise ValueError(f"the taint {value!r} needs a key and an effect, such as dedicated=db:NoSchedule")
     return str(value)
 
 
-def _host_port(value: Any) -> str:
+def _parse_host_port(value: Any) -> str:
     match = re.fullmatch(r"(?:[0-9a-f.:]+:)?(\d{1,5})(?:/(?:tcp|udp|sctp))?", str(value).lower(), re.ASCII)
     if not match or not 0 < int(match[1]) < 65536:
         raise ValueError(f"{str(value)[:80]!r} is not a host port such as 443, 53/udp or 10.0.0.1:80")
     return match[0]
 
 
-def _pod_count(value: Any) -> int | str:
+def _parse_pod_count(value: Any) -> int | str:
     if not re.fullmatch(r"\d{1,9}|(?:100|\d\d?)%", text := str(value), re.ASCII):
         raise ValueError(f"expected a number of pods or a percentage such as 50%, got {text[:80]!r}")
     return text if text.endswith("%") else int(text)
 
 
-def _table(value: Any) -> str | tuple[Labels, ...]:
+def _parse_table(value: Any) -> str | tuple[Labels, ...]:
     if isinstance(value, str):
         return value
     if not isinstance(value, list | tuple) or not all(
@@ -102,15 +109,24 @@ def _table(value: Any) -> str | tuple[Labels, ...]:
     return tuple(tuple((str(k), "" if v is None else str(v)) for k, v in row.items()) for row in value)
 
 
-Cores = Annotated[float, *_value(_amount, "CPU cores, for example 2 or 500m", "number", "string")]
-LabelKey = Annotated[str, *_value(_key, "a label key", "string")]
-LabelMap = Annotated[Labels, *_value(_labels, "labels by key", "object")]
-Resources = Annotated[tuple[tuple[str, float], ...], *_value(_resources, "quantities by name", "object")]
-Selector = Annotated[str, *_value(_selector, "a label selector", "string", "object")]
-Taint = Annotated[str, *_value(_taint, "key=value:effect", "string")]
-Toleration = Annotated[str, *_value(_toleration, "key[=value][:effect]", "string")]
-HostPort = Annotated[str, *_value(_host_port, "a port such as 443 or 53/udp", "integer", "string")]
-PodCount = Annotated[int | str, *_value(_pod_count, "a number of pods or a percentage", "integer", "string")]
+Cores = Annotated[
+    float, *_make_annotations(_parse_amount, "CPU cores, for example 2 or 500m", "number", "string")
+]
+LabelKey = Annotated[str, *_make_annotations(_parse_label_key, "a label key", "string")]
+LabelMap = Annotated[Labels, *_make_annotations(_parse_labels, "labels by key", "object")]
+Resources = Annotated[
+    tuple[tuple[str, float], ...], *_make_annotations(_parse_resources, "quantities by name", "object")
+]
+Selector = Annotated[str, *_make_annotations(_validate_selector, "a label selector", "string", "object")]
+Taint = Annotated[str, *_make_annotations(_validate_taint, "key=value:effect", "string")]
+Toleration = Annotated[str, *_make_annotations(_validate_toleration, "key[=value][:effect]", "string")]
+HostPort = Annotated[
+    str, *_make_annotations(_parse_host_port, "a port such as 443 or 53/udp", "integer", "string")
+]
+PodCount = Annotated[
+    int | str, *_make_annotations(_parse_pod_count, "a number of pods or a percentage", "integer", "string")
+]
 Table = Annotated[
-    str | tuple[Labels, ...], *_value(_table, "a CSV file or a list of rows", "string", "array")
+    str | tuple[Labels, ...],
+    *_make_annotations(_parse_table, "a CSV file or a list of rows", "string", "array"),
 ]

@@ -22,7 +22,17 @@ from meshlab.model.spec.scheduling_values import (
     Taint,
     Toleration,
 )
-from meshlab.model.spec.values import Address, Duration, Frequency, Ports, Prefix, Rate, Share, Size, Spread
+from meshlab.model.spec.values import (
+    Address,
+    Duration,
+    DurationDistribution,
+    Frequency,
+    Ports,
+    Prefix,
+    Rate,
+    Share,
+    Size,
+)
 
 MAX_PODS = 150_000
 """The number of pods that Kubernetes supports in one cluster."""
@@ -36,7 +46,7 @@ else:
     Role = Literal[*PROFILES]
 
 
-class Part(BaseModel):
+class SpecModel(BaseModel):
     """Base class for spec models. Keys are hyphenated, and unknown keys are rejected."""
 
     model_config = ConfigDict(
@@ -48,7 +58,7 @@ class Part(BaseModel):
     )
 
 
-class Named(Part):
+class ComponentSpec(SpecModel):
     """The fields that all components share: name, failure rate, repair time and provenance."""
 
     name: Name = Field(description="Unique name.")
@@ -58,7 +68,9 @@ class Named(Part):
     fails_between: tuple[Frequency, Frequency] | None = Field(
         None, description="90 % interval of `fails`, as [low, high]."
     )
-    repair: Spread | None = Field(None, description="Time to recover from a failure; 1h if omitted.")
+    repair: DurationDistribution | None = Field(
+        None, description="Time to recover from a failure; 1h if omitted."
+    )
     source: str = Field("", description="Where the numbers come from.")
     gaps: tuple[str, ...] = Field(
         (), description="Values that were assumed, each as `field` or `field: reason`."
@@ -71,12 +83,12 @@ class Named(Part):
         return Reliability(self.fails, self.repair or Distribution.constant(3600.0), low, high, self.source)
 
 
-class ZoneSpec(Named):
+class ZoneSpec(ComponentSpec):
     zone_id: str = Field("", description="AWS zone ID, such as use1-az1.")
     subnet: Prefix | Literal[""] = Field("", description="Subnet (CIDR).")
 
 
-class SiteSpec(Named):
+class SiteSpec(ComponentSpec):
     place: Literal["aws-region", "cloud", "datacentre"] = Field("datacentre", description="Type of site.")
     provider: str = Field("", description="Cloud provider, if not AWS.")
     region: str = Field("", description="Cloud region, such as us-east-1.")
@@ -84,7 +96,7 @@ class SiteSpec(Named):
     zones: tuple[ZoneSpec, ...] = Field((), description="Availability zones.")
 
 
-class DiskSpec(Part):
+class DiskSpec(SpecModel):
     name: Name = Field(description="Device name, such as nvme0n1.")
     size: Size = Field(description="Capacity, such as 100GiB.")
     medium: Medium = Field("nvme", description="Disk or EBS volume type.")
@@ -92,10 +104,12 @@ class DiskSpec(Part):
     endurance: Size = Field(0.0, description="Rated lifetime writes (TBW), such as 14PB; 0: unknown.")
     iops: int = Field(0, ge=0, description="Provisioned IOPS; 0: the medium's default.")
     throughput: Size = Field(0.0, description="Provisioned bytes per second, such as 125MiB; 0: default.")
-    fsync: Spread = Field(Distribution.lognormal(0.0007, 0.33), description="Duration of one fsync.")
+    fsync: DurationDistribution = Field(
+        Distribution.lognormal(0.0007, 0.33), description="Duration of one fsync."
+    )
 
 
-class HostSpec(Named):
+class HostSpec(ComponentSpec):
     cores: int = Field(0, ge=0, description="CPU cores.")
     memory: Size = Field(0.0, description="RAM, such as 128GiB.")
     monthly_cost: float | None = Field(
@@ -103,7 +117,7 @@ class HostSpec(Named):
     )
 
 
-class MachineSpec(Named):
+class MachineSpec(ComponentSpec):
     role: Literal["control-plane", "worker"] = Field(description="Node role.")
     site: Name | None = Field(None, description="Site; may be omitted if `zone` is set.")
     zone: Name | None = Field(None, description="Zone; required if the site has zones.")
@@ -120,7 +134,7 @@ class MachineSpec(Named):
     sysctls: tuple[Annotated[str, StringConstraints(pattern=r"^[\w./-]+=.+$")], ...] = Field(
         (), description="Kernel parameters, such as vm.max_map_count=1000000."
     )
-    boot: Spread = Field(Distribution.lognormal(90.0, 0.35), description="Boot duration.")
+    boot: DurationDistribution = Field(Distribution.lognormal(90.0, 0.35), description="Boot duration.")
     host: Name | None = Field(None, description="Hypervisor that runs this machine.")
     labels: LabelMap = Field((), description="Node labels, in addition to the well-known ones.")
     taints: tuple[Taint, ...] = Field((), description="Taints, such as dedicated=db:NoSchedule.")
@@ -143,17 +157,17 @@ class MachineSpec(Named):
     )
 
 
-class LinkSpec(Named):
+class LinkSpec(ComponentSpec):
     name: Name | None = Field(None, description="Unique name; derived from `between` if omitted.")  # type: ignore[assignment]
     between: tuple[Name, Name] = Field(description="Two sites or zones; repeat one for its internal network.")
-    latency: Spread = Field(description="One-way latency, such as 4ms.")
+    latency: DurationDistribution = Field(description="One-way latency, such as 4ms.")
     loss: Share = Field(0.0, description="Normal packet loss, such as 0.05%.")
     bandwidth: Rate = Field(0.0, description="Bandwidth, such as 1Gbps.")
     mtu: int = Field(1500, ge=576, le=9216, description="MTU in bytes.")
     routed: bool = Field(False, description="Routes private addresses (VPN, peering or leased line).")
 
 
-class OverlaySpec(Named):
+class OverlaySpec(ComponentSpec):
     name: Name = Field("kubespan", description="Unique name.")
     technology: Literal["kubespan"] = Field("kubespan", description="Overlay type.")
     mtu: int = Field(1420, ge=1280, le=9216, description="Tunnel MTU in bytes.")
@@ -169,13 +183,13 @@ class OverlaySpec(Named):
     )
 
 
-class DiscoverySpec(Named):
+class DiscoverySpec(ComponentSpec):
     name: Name = Field("discovery", description="Unique name.")
     endpoint: str = Field("https://discovery.talos.dev/", description="Service URL.")
     within: Name | None = Field(None, description="Name of the orchestrator, if embedded in it.")
 
 
-class OrchestratorSpec(Named):
+class OrchestratorSpec(ComponentSpec):
     name: Name = Field("omni", description="Unique name.")
     endpoint: str = Field("", description="Omni URL.")
     hosted: Literal["saas", "self"] = Field("saas", description="SaaS or self-hosted.")
@@ -188,7 +202,7 @@ class OrchestratorSpec(Named):
     monthly_cost: float = Field(0.0, ge=0, description="Subscription in USD per month.")
 
 
-class RaftGroupSpec(Named):
+class RaftGroupSpec(ComponentSpec):
     engine: Literal["etcd", "hashicorp"] = Field(description="Raft library; Vault uses `hashicorp`.")
     voters: tuple[Name, ...] = Field(min_length=1, description="Machines that run a voting member.")
     heartbeat: Duration | None = Field(None, description="Heartbeat, such as 100ms; default: the engine's.")
@@ -205,13 +219,13 @@ class RaftGroupSpec(Named):
     )
 
 
-class ServiceSpec(Named):
+class ServiceSpec(ComponentSpec):
     role: Literal["api", "controller", "mesh", "management"] = Field("api", description="Type of service.")
     members: tuple[Name, ...] = Field((), description="Components that provide the service.")
     needs: tuple[Name, ...] = Field((), description="Components that the service depends on.")
 
 
-class TopologyTerm(Part):
+class TopologyTerm(SpecModel):
     """A constraint over topology domains. A bare name, such as `zone`, is short for `{topology: zone}`."""
 
     topology: LabelKey = Field(description="`node`, `host`, `zone`, `site` or a node label.")
@@ -237,19 +251,19 @@ class SpreadSpec(TopologyTerm):
     honor_taints: bool = Field(False, description="`nodeTaintsPolicy: Honor`.")
 
 
-class DisruptionBudgetSpec(Part):
+class DisruptionBudgetSpec(SpecModel):
     min_available: PodCount | None = Field(None, description="Pods that must stay ready, such as 2 or 50%.")
     max_unavailable: PodCount | None = Field(None, description="Pods that may be unavailable.")
 
 
-class VolumeSpec(Part):
+class VolumeSpec(SpecModel):
     name: Name = Field(description="Volume name.")
     size: Size = Field(0.0, description="Size, such as 10GiB.")
     type: Literal["local", "zonal", "network"] = Field("local", description="Where it can be attached.")
     shared: bool = Field(False, description="One volume for all pods.")
 
 
-class ApplicationSpec(Named):
+class ApplicationSpec(ComponentSpec):
     machines: tuple[Name, ...] = Field(
         (), description="Where the pods run now, in turn; if omitted, they are scheduled."
     )
@@ -287,7 +301,7 @@ class ApplicationSpec(Named):
 
     @field_validator("affinity", "anti_affinity", "spread", mode="before")
     @classmethod
-    def _listed(cls, value: Any) -> Any:
+    def _wrap_in_list(cls, value: Any) -> Any:
         return [value] if isinstance(value, str) else value
 
 
@@ -306,7 +320,7 @@ class WorkloadSpec(ApplicationSpec):
     )
 
 
-class LoadBalancerSpec(Named):
+class LoadBalancerSpec(ComponentSpec):
     technology: Literal["aws-nlb", "vip", "dns", "haproxy", "other"] = Field(
         "other", description="Type of load balancer; `vip` is a layer-2 virtual IP."
     )
@@ -316,7 +330,7 @@ class LoadBalancerSpec(Named):
     keeps_client_address: bool | None = Field(None, description="Preserves the client IP address.")
 
 
-class GroupSpec(Named):
+class GroupSpec(ComponentSpec):
     technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = Field(
         "pool", description="Type of group."
     )
@@ -327,14 +341,14 @@ class GroupSpec(Named):
     )
 
 
-class FirewallRuleSpec(Part):
+class FirewallRuleSpec(SpecModel):
     protocol: Literal["tcp", "udp"] = Field(description="Protocol.")
     ports: Ports = Field(description="Port or range, such as 2379-2380.")
     sources: tuple[Prefix | Name, ...] = Field(min_length=1, description="CIDR ranges or component names.")
     reason: str = Field("", description="Purpose of the rule.")
 
 
-class EgressRuleSpec(Part):
+class EgressRuleSpec(SpecModel):
     protocol: Literal["tcp", "udp"] = Field(description="Protocol.")
     ports: Ports = Field(description="Port or range, such as 2379-2380.")
     destinations: tuple[Prefix | Name, ...] = Field(
@@ -343,7 +357,7 @@ class EgressRuleSpec(Part):
     reason: str = Field("", description="Purpose of the rule.")
 
 
-class FirewallSpec(Named):
+class FirewallSpec(ComponentSpec):
     machines: tuple[Name, ...] = Field((), description="Machines that the rules apply to.")
     rules: tuple[FirewallRuleSpec, ...] = Field((), description="Allowed inbound traffic.")
     egress: tuple[EgressRuleSpec, ...] = Field(
@@ -351,14 +365,14 @@ class FirewallSpec(Named):
     )
 
 
-class DrawnEdgeSpec(Part):
+class DrawnEdgeSpec(SpecModel):
     source: Name = Field(description="Component where the arrow starts.")
     target: Name = Field(description="Component where the arrow ends.")
     label: str = Field("", description="Arrow label.")
     both: bool = Field(False, description="The arrow is bidirectional.")
 
 
-class VersionsSpec(Part):
+class VersionsSpec(SpecModel):
     talos: str = Field(default="v1.13.9", description="Talos version.")
     kubernetes: str = Field(default="v1.36.3", description="Kubernetes version.")
     cni: Literal["flannel", "cilium", "calico", "other", "none"] = Field(
@@ -373,7 +387,7 @@ class VersionsSpec(Part):
     )
 
 
-class NetworksSpec(Part):
+class NetworksSpec(SpecModel):
     pods: Prefix = Field(default="10.244.0.0/16", description="Pod CIDR.")
     services: Prefix = Field(default="10.96.0.0/12", description="Service CIDR.")
     operators: tuple[Prefix, ...] = Field(default=(), description="CIDRs that administrators connect from.")
@@ -382,13 +396,13 @@ class NetworksSpec(Part):
     time_servers: tuple[str, ...] = Field(default=(), description="NTP servers; empty: time.cloudflare.com.")
 
 
-class ControlPlaneSpec(Part):
+class ControlPlaneSpec(SpecModel):
     allow_scheduling: bool = Field(default=False, description="Schedule workloads on control-plane nodes.")
     cert_sans: tuple[str, ...] = Field(default=(), description="Extra SANs for the API server certificate.")
     advertised_subnets: tuple[Prefix, ...] = Field(default=(), description="CIDRs for etcd peer addresses.")
 
 
-class Spec(Part):
+class Spec(SpecModel):
     """One hybrid cluster."""
 
     meshlab: Literal["v1"] = Field(description="Spec format version.")

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from meshlab.model.spec.found import Found
+from meshlab.model.spec.found import SpecViolation
 from meshlab.model.topology import Topology
 
 
-def objections(topology: Topology) -> tuple[Found, ...]:
+def find_spec_violations(topology: Topology) -> tuple[SpecViolation, ...]:
     """Return the violations that `load` would report for this topology's spec."""
     from pydantic import ValidationError
 
     from meshlab.model.spec.checks import RULES
     from meshlab.model.spec.schema import Spec
-    from meshlab.model.spec.write import document
+    from meshlab.model.spec.write import to_spec_dict
 
     try:
-        spec = Spec.model_validate(document(topology))
+        spec = Spec.model_validate(to_spec_dict(topology))
     except ValidationError as error:
         return tuple(
-            Found(detail["loc"], f"{'.'.join(map(str, detail['loc']))}: {detail['msg']}")
+            SpecViolation(detail["loc"], f"{'.'.join(map(str, detail['loc']))}: {detail['msg']}")
             for detail in error.errors()
         )
     return tuple({violation.message: violation for rule in RULES for violation in rule(spec)}.values())

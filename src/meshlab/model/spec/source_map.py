@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-Path = tuple[str | int, ...]
+KeyPath = tuple[str | int, ...]
 
 
-class Places:
+class YamlSourceMap:
     """The source positions of a document returned by `parse_yaml`.
 
     A merged key (``<<: *master``) is located in the mapping that defines it.
@@ -17,12 +17,12 @@ class Places:
         self.file = file
         self._root = root
 
-    def of(self, path: Path) -> tuple[int, int]:
+    def locate(self, path: KeyPath) -> tuple[int, int]:
         """Return the 1-based line and column of a path, or of its nearest existing ancestor."""
         node = self._root
         position = (1, 1)
         for key in path:
-            key_position = _key_place(node, key)
+            key_position = _get_key_position(node, key)
             if key_position is None:
                 break
             position = key_position
@@ -33,5 +33,5 @@ class Places:
         return position
 
 
-def _key_place(node: Any, key: str | int) -> tuple[int, int] | None:
+def _get_key_position(node: Any, key: str | int) -> tuple[int, int] | None:
     return getattr(node, "places", {}).get(key)

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, WithJsonSchema
 
 from meshlab.model.distribution import Distribution
-from meshlab.model.units import EXAMPLES, Dimension, UnitError, parse
+from meshlab.model.units import EXAMPLES, Dimension, UnitError, parse_with_unit
 
-_GREATEST: dict[Dimension, tuple[float, str]] = {
+_MAX_VALUES: dict[Dimension, tuple[float, str]] = {
     "duration": (10_000 * 31_557_600.0, "10,000 years"),
     "rate": (1e18, "1 exabit per second"),
     "size": (2.0**80, "1 YiB"),
@@ -19,23 +19,23 @@ _GREATEST: dict[Dimension, tuple[float, str]] = {
 }
 
 
-def _meant(found: float, value: Any, dimension: Dimension) -> float:
+def _check_range(parsed: float, value: Any, dimension: Dimension) -> float:
     """Return `parsed`, or raise `UnitError` if it is negative or implausibly large."""
-    if found < 0:
+    if parsed < 0:
         raise UnitError(f"a {dimension} cannot be negative: {value!r}")
-    maximum, maximum_text = _GREATEST[dimension]
-    if found > maximum:
+    maximum, maximum_text = _MAX_VALUES[dimension]
+    if parsed > maximum:
         raise UnitError(f"a {dimension} cannot exceed {maximum_text}: {value!r}")
-    return found
+    return parsed
 
 
-def _quantity(dimension: Dimension) -> tuple[BeforeValidator, WithJsonSchema]:
+def _make_quantity_annotations(dimension: Dimension) -> tuple[BeforeValidator, WithJsonSchema]:
     def convert(value: Any) -> float:
         if not isinstance(value, (str, int, float)):
             raise UnitError(f"expected a {dimension}, for example {EXAMPLES[dimension]}")
         # Kubernetes writes 512Mi for 512MiB.
         binary = dimension == "size" and str(value).endswith(("Ki", "Mi", "Gi", "Ti", "Pi"))
-        return _meant(parse(f"{value}B" if binary else value, dimension), value, dimension)
+        return _check_range(parse_with_unit(f"{value}B" if binary else value, dimension), value, dimension)
 
     schema = {
         "type": ["string", "number"],
@@ -44,13 +44,13 @@ def _quantity(dimension: Dimension) -> tuple[BeforeValidator, WithJsonSchema]:
     return BeforeValidator(convert), WithJsonSchema(schema)
 
 
-Duration = Annotated[float, *_quantity("duration")]
-Rate = Annotated[float, *_quantity("rate")]
-Size = Annotated[float, *_quantity("size")]
-Share = Annotated[float, *_quantity("share")]
-Frequency = Annotated[float, *_quantity("frequency")]
+Duration = Annotated[float, *_make_quantity_annotations("duration")]
+Rate = Annotated[float, *_make_quantity_annotations("rate")]
+Size = Annotated[float, *_make_quantity_annotations("size")]
+Share = Annotated[float, *_make_quantity_annotations("share")]
+Frequency = Annotated[float, *_make_quantity_annotations("frequency")]
 
-_FORMS = {
+_DISTRIBUTIONS_BY_KEYS = {
     frozenset({"median", "sigma"}): "lognormal",
     frozenset({"mean"}): "exponential",
     frozenset({"low", "high"}): "uniform",
@@ -59,27 +59,30 @@ _FORMS = {
 }
 
 
-def distribution(value: Any) -> Distribution:
+def parse_duration_distribution(value: Any) -> Distribution:
     """Parse a constant duration, such as ``0.8ms``, or a mapping of distribution parameters.
 
     ``{median, sigma}`` is lognormal, ``{mean}`` exponential, ``{low, high}`` uniform, ``{low, mode, high}``
     triangular and ``{mean, shape}`` gamma. Each may also have a ``source``.
     """
     if isinstance(value, (str, int, float)):
-        return Distribution.constant(_meant(parse(value, "duration"), value, "duration"))
+        return Distribution.constant(_check_range(parse_with_unit(value, "duration"), value, "duration"))
     if not isinstance(value, dict):
         raise UnitError(
             "expected a duration or a distribution, for example 12ms or {median: 0.8ms, sigma: 0.35}"
         )
     parameters = {str(key): item for key, item in value.items()}
     source = str(parameters.pop("source", ""))
-    kind = _FORMS.get(frozenset(parameters))
+    kind = _DISTRIBUTIONS_BY_KEYS.get(frozenset(parameters))
     if kind is None:
-        forms = "; ".join("{" + ", ".join(sorted(form)) + "}" for form in _FORMS)
+        forms = "; ".join("{" + ", ".join(sorted(form)) + "}" for form in _DISTRIBUTIONS_BY_KEYS)
         raise UnitError(
             f"unknown distribution with {', '.join(sorted(parameters)) or 'nothing'}; use one of: {forms}"
         )
-    numbers = {k: _bare(k, v) if k in _BARE else _time(k, v) for k, v in parameters.items()}
+    numbers = {
+        k: _parse_unitless_parameter(k, v) if k in _UNITLESS_LABELS else _parse_duration_parameter(k, v)
+        for k, v in parameters.items()
+    }
     try:
         match kind:
             case "lognormal":
@@ -99,35 +102,35 @@ def distribution(value: Any) -> Distribution:
         raise UnitError(f"invalid {kind} distribution; expected {order}") from None
 
 
-_BARE = {"sigma": "lognormal sigma", "shape": "gamma shape"}
+_UNITLESS_LABELS = {"sigma": "lognormal sigma", "shape": "gamma shape"}
 
 
-_WITHIN = {"sigma": (0.0, 5.0), "shape": (1e-3, 1e6)}
+_UNITLESS_RANGES = {"sigma": (0.0, 5.0), "shape": (1e-3, 1e6)}
 """The allowed ranges. With a sigma of 5, the 95th percentile is already 3,700 times the median."""
 
 
-def _time(key: str, value: Any) -> float:
+def _parse_duration_parameter(key: str, value: Any) -> float:
     if not isinstance(value, (str, int, float)):
         raise UnitError(f"{key} must be a duration, for example {EXAMPLES['duration']}")
-    seconds = _meant(parse(value, "duration"), value, "duration")
+    seconds = _check_range(parse_with_unit(value, "duration"), value, "duration")
     if seconds == 0 and key in ("median", "mean"):
         raise UnitError(f"{key} must be greater than zero; for a constant zero, write 0s")
     return seconds
 
 
-def _bare(key: str, value: Any) -> float:
+def _parse_unitless_parameter(key: str, value: Any) -> float:
     if isinstance(value, (int, float)) and not isinstance(value, bool):
-        low, high = _WITHIN[key]
+        low, high = _UNITLESS_RANGES[key]
         if not low <= value <= high:
-            raise UnitError(f"{_BARE[key]} must be between {low:g} and {high:g}, got {value!r}")
+            raise UnitError(f"{_UNITLESS_LABELS[key]} must be between {low:g} and {high:g}, got {value!r}")
         return float(value)
-    raise UnitError(f"{_BARE[key]} must be a number without a unit, such as 0.35, got {value!r}")
+    raise UnitError(f"{_UNITLESS_LABELS[key]} must be a number without a unit, such as 0.35, got {value!r}")
 
 
 _DURATION_SCHEMA = {"type": ["string", "number"], "description": "a duration, for example 12ms"}
-Spread = Annotated[
+DurationDistribution = Annotated[
     Distribution,
-    BeforeValidator(distribution),
+    BeforeValidator(parse_duration_distribution),
     WithJsonSchema(
         {
             "description": "a duration: constant (12ms), lognormal {median, sigma}, exponential {mean}, "
@@ -150,14 +153,14 @@ Spread = Annotated[
 ]
 
 
-def _address(value: Any) -> str:
+def _parse_address(value: Any) -> str:
     try:
         return str(ipaddress.ip_address(str(value)))
     except ValueError:
         raise UnitError(f"{value!r} is not an IP address") from None
 
 
-def _prefix(value: Any) -> str:
+def _parse_cidr(value: Any) -> str:
     try:
         return str(ipaddress.ip_network(str(value)))
     except ValueError as error:
@@ -165,16 +168,16 @@ def _prefix(value: Any) -> str:
 
 
 Address = Annotated[
-    str, BeforeValidator(_address), WithJsonSchema({"type": "string", "description": "an IP address"})
+    str, BeforeValidator(_parse_address), WithJsonSchema({"type": "string", "description": "an IP address"})
 ]
 Prefix = Annotated[
     str,
-    BeforeValidator(_prefix),
+    BeforeValidator(_parse_cidr),
     WithJsonSchema({"type": "string", "description": "a range like 10.20.0.0/16"}),
 ]
 
 
-def _ports(value: Any) -> tuple[int, int]:
+def _parse_ports(value: Any) -> tuple[int, int]:
     parts = str(value).split("-")
     if not 1 <= len(parts) <= 2 or not all(part.strip().isdigit() for part in parts):
         raise UnitError(f"{value!r} is not a port or a range of ports like 2379-2380")
@@ -187,6 +190,6 @@ def _ports(value: Any) -> tuple[int, int]:
 
 Ports = Annotated[
     tuple[int, int],
-    BeforeValidator(_ports),
+    BeforeValidator(_parse_ports),
     WithJsonSchema({"type": ["string", "integer"], "description": "a port or a range like 2379-2380"}),
 ]

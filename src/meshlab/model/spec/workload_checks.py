@@ -5,23 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.constraints import TOPOLOGY_KEYS
-from meshlab.model.spec.found import Found
+from meshlab.model.spec.found import SpecViolation
 from meshlab.model.spec.schema import MAX_PODS, ApplicationSpec, Spec
-from meshlab.model.spec.source_map import Path
-from meshlab.model.suggestions import near_names
+from meshlab.model.spec.source_map import KeyPath
+from meshlab.model.suggestions import suggest_names
 
 
-def entries(spec: Spec) -> Iterator[tuple[Path, ApplicationSpec]]:
+def iter_workloads(spec: Spec) -> Iterator[tuple[KeyPath, ApplicationSpec]]:
     """Yield every workload of both sections with its path."""
     for section, workloads in (("workloads", spec.workloads), ("applications", spec.applications)):
         for i, workload in enumerate(workloads):
             yield (section, i), workload
 
 
-def pod_counts_agree(spec: Spec) -> Iterator[Found]:
+def check_pod_counts(spec: Spec) -> Iterator[SpecViolation]:
     """No count exceeds the replicas, and the cluster stays within the Kubernetes pod limit."""
     total = 0
-    for path, workload in entries(spec):
+    for path, workload in iter_workloads(spec):
         replicas = (
             len(spec.machines)
             if workload.controller == "daemonset"
@@ -32,39 +32,41 @@ def pod_counts_agree(spec: Spec) -> Iterator[Found]:
                 message = (
                     f"`{key}` of {workload.name} is {count}, which exceeds its replica count of {replicas}"
                 )
-                yield Found((*path, key), message, f"lower `{key}`", ((*path, "replicas"),))
+                yield SpecViolation((*path, key), message, f"lower `{key}`", ((*path, "replicas"),))
         if total <= MAX_PODS < total + replicas:
-            yield Found(
+            yield SpecViolation(
                 path, f"the cluster exceeds the Kubernetes limit of {MAX_PODS:,} pods", "lower `replicas`"
             )
         total += replicas
 
 
-def budgets_have_one_limit(spec: Spec) -> Iterator[Found]:
+def check_disruption_budgets(spec: Spec) -> Iterator[SpecViolation]:
     """Kubernetes rejects a disruption budget with both limits, and one with neither has no effect."""
-    for path, workload in entries(spec):
+    for path, workload in iter_workloads(spec):
         budget = workload.disruption_budget
         where = (*path, "disruption-budget")
         if budget and (budget.min_available is None) == (budget.max_unavailable is None):
             message = f"the disruption budget of {workload.name} needs exactly one limit"
-            yield Found(where, message, "set either `min-available` or `max-unavailable`", (where,))
+            yield SpecViolation(where, message, "set either `min-available` or `max-unavailable`", (where,))
 
 
-def profile_settings_have_a_profile(spec: Spec) -> Iterator[Found]:
+def check_profile_settings(spec: Spec) -> Iterator[SpecViolation]:
     """A forgotten `role` must not turn Vault or a blockchain node into an ordinary application."""
     for i, workload in enumerate(spec.workloads):
         keys = [key for key in ("group", "mode", "seal", "audit_devices") if getattr(workload, key)]
         if keys and not workload.role:
             message = f"{workload.name} sets `{keys[0].replace('_', '-')}`, but 'role' is missing"
-            yield Found(("workloads", i), message, "add it", (("workloads", i, "role"),))
+            yield SpecViolation(("workloads", i), message, "add it", (("workloads", i, "role"),))
         if workload.role and not workload.replicas and not workload.machines:
-            yield Found(("workloads", i, "replicas"), f"{workload.name} has no replicas", "set at least 1")
+            yield SpecViolation(
+                ("workloads", i, "replicas"), f"{workload.name} has no replicas", "set at least 1"
+            )
 
 
-def topology_names_are_spelled_correctly(spec: Spec) -> Iterator[Found]:
+def check_topology_keys(spec: Spec) -> Iterator[SpecViolation]:
     """A misspelled short name would be taken for a label that no node has, which disables anti-affinity."""
     known = {*TOPOLOGY_KEYS, *(key for machine in spec.machines for key, _ in machine.labels)}
-    for path, workload in entries(spec):
+    for path, workload in iter_workloads(spec):
         for key, terms in (
             ("affinity", workload.affinity),
             ("anti-affinity", workload.anti_affinity),
@@ -74,9 +76,9 @@ def topology_names_are_spelled_correctly(spec: Spec) -> Iterator[Found]:
                 name = term.topology
                 if name in known or "/" in name:
                     continue
-                near = ["node"] if name == "hostname" else near_names(name, list(TOPOLOGY_KEYS))
+                near = ["node"] if name == "hostname" else suggest_names(name, list(TOPOLOGY_KEYS))
                 if near:
-                    yield Found(
+                    yield SpecViolation(
                         (*path, key),
                         f"unknown topology {name!r}",
                         f"did you mean {near[0]!r}?",
@@ -84,7 +86,7 @@ def topology_names_are_spelled_correctly(spec: Spec) -> Iterator[Found]:
                     )
 
 
-def hosts_are_in_one_site(spec: Spec) -> Iterator[Found]:
+def check_host_sites(spec: Spec) -> Iterator[SpecViolation]:
     """The machines of one hypervisor cannot be in different sites."""
     sites = {zone.name: site.name for site in spec.sites for zone in site.zones}
     seen: dict[str, str] = {}
@@ -92,13 +94,13 @@ def hosts_are_in_one_site(spec: Spec) -> Iterator[Found]:
         site = machine.site or sites.get(machine.zone or "")
         if machine.host and site and seen.setdefault(machine.host, site) != site:
             message = f"host {machine.host} has machines in both {seen[machine.host]} and {site}"
-            yield Found(("machines", i, "host"), message, "give each hypervisor its own name")
+            yield SpecViolation(("machines", i, "host"), message, "give each hypervisor its own name")
 
 
 RULES = (
-    pod_counts_agree,
-    budgets_have_one_limit,
-    profile_settings_have_a_profile,
-    topology_names_are_spelled_correctly,
-    hosts_are_in_one_site,
+    check_pod_counts,
+    check_disruption_budgets,
+    check_profile_settings,
+    check_topology_keys,
+    check_host_sites,
 )

@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.model import components as c
 from meshlab.model.distribution import Distribution
 from meshlab.model.spec.compact import compact_lines
-from meshlab.model.spec.lines import NOT_READY_HINT, lines
+from meshlab.model.spec.lines import NOT_READY_HINT, iter_block_lines
 from meshlab.model.topology import Topology
 from meshlab.model.units import UNITS, Dimension
 
@@ -30,7 +30,7 @@ _SECTIONS: dict[type[c.Component], str] = {
     c.MachineGroup: "groups",
     c.Firewall: "firewalls",
 }
-_SINGLE = {"overlay", "discovery", "orchestrator"}
+_SINGLETON_SECTIONS = {"overlay", "discovery", "orchestrator"}
 _UNITS: dict[Dimension, tuple[str, ...]] = {
     "duration": ("d", "h", "m", "s"),
     "size": ("PB", "TiB", "TB", "GiB", "GB", "MiB", "MB", "B"),
@@ -55,7 +55,7 @@ _DURATIONS = {
 }
 
 
-def document(topology: Topology) -> dict[str, Any]:
+def to_spec_dict(topology: Topology) -> dict[str, Any]:
     """Return the spec as plain data, with its sections in reading order."""
     data: dict[str, Any] = {"meshlab": "v1", "name": topology.name}
     for key, value in (
@@ -63,15 +63,15 @@ def document(topology: Topology) -> dict[str, Any]:
         ("networks", topology.networks),
         ("control-plane", topology.settings),
     ):
-        part = _part(value)
+        part = _dump_fields(value)
         if part:
             data[key] = part
     for cls, section in _SECTIONS.items():
-        parts = [_component(topology, component) for component in topology.of(cls)]
+        parts = [_dump_component(topology, component) for component in topology.get_components(cls)]
         if parts:
-            data[section] = parts[0] if section in _SINGLE else parts
+            data[section] = parts[0] if section in _SINGLETON_SECTIONS else parts
     if topology.drawn:
-        data["drawn"] = [_part(edge) for edge in topology.drawn]
+        data["drawn"] = [_dump_fields(edge) for edge in topology.drawn]
     for key, table in vars(topology.tables).items():
         if table:
             data[key] = table if isinstance(table, str) else [dict(row) for row in table]
@@ -99,12 +99,12 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     >>> parse(dump(reference(), compact=True)).components == reference().components
     True
     """
-    data = document(topology)
+    data = to_spec_dict(topology)
     if compact:
         pinned = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
         head = {key: data[key] for key in ("meshlab", "name")}
         data = {**head, "versions": pinned | data.pop("versions", {}), **data}
-    layout = compact_lines if compact else lines
+    layout = compact_lines if compact else iter_block_lines
     return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
 
 
@@ -122,11 +122,11 @@ def _with_hints(topology: Topology, comments: Mapping[str, str]) -> dict[str, st
     return {**comments, "machines": "\n".join((comments.get("machines", ""), *hints)).strip()}
 
 
-def _component(topology: Topology, component: c.Component) -> dict[str, Any]:
-    part = _part(component)
+def _dump_component(topology: Topology, component: c.Component) -> dict[str, Any]:
+    part = _dump_fields(component)
     match component:
         case c.Site():
-            zones = [_part(zone) for zone in topology.zones if zone.site == component.name]
+            zones = [_dump_fields(zone) for zone in topology.zones if zone.site == component.name]
             for zone in zones:
                 zone.pop("site")
             if zones:
@@ -141,21 +141,21 @@ def _component(topology: Topology, component: c.Component) -> dict[str, Any]:
     return part
 
 
-def _part(value: Any) -> dict[str, Any]:
+def _dump_fields(value: Any) -> dict[str, Any]:
     """Return a dataclass's non-default fields, with the name first and reliability and provenance last."""
     data: dict[str, Any] = {}
     trailing: dict[str, Any] = {}
     for field in fields(value):
         field_value = getattr(value, field.name)
         if field.name == "reliability":
-            trailing.update(_reliability(field_value))
+            trailing.update(_dump_reliability(field_value))
         elif field_value is not None and (
             field_value != field.default or _depends_on_engine(value, field.name)
         ):
             target = trailing if field.name in ("source", "gaps") and "name" in data else data
             is_port_list = isinstance(value, c.LoadBalancer) and field.name == "ports"
             target[field.name.replace("_", "-")] = (
-                list(field_value) if is_port_list else _value(field.name, field_value)
+                list(field_value) if is_port_list else _dump_value(field.name, field_value)
             )
     return data | trailing
 
@@ -169,26 +169,26 @@ def _depends_on_engine(value: Any, name: str) -> bool:
     )
 
 
-def _reliability(given: c.Reliability | None) -> dict[str, Any]:
-    if given is None:
+def _dump_reliability(reliability: c.Reliability | None) -> dict[str, Any]:
+    if reliability is None:
         return {}
-    data: dict[str, Any] = {"fails": _frequency(given.rate)}
-    if (given.low, given.high) not in ((given.rate, given.rate), (0.0, 0.0)):
-        data["fails-between"] = [_frequency(given.low), _frequency(given.high)]
-    data["repair"] = _distribution(given.repair)
+    data: dict[str, Any] = {"fails": _format_frequency(reliability.rate)}
+    if (reliability.low, reliability.high) not in ((reliability.rate, reliability.rate), (0.0, 0.0)):
+        data["fails-between"] = [_format_frequency(reliability.low), _format_frequency(reliability.high)]
+    data["repair"] = _dump_distribution(reliability.repair)
     return data
 
 
-def _frequency(per_second: float) -> str:
-    return _quantity(per_second, "frequency")
+def _format_frequency(per_second: float) -> str:
+    return _format_quantity(per_second, "frequency")
 
 
-def _seconds(value: float) -> str:
-    return _quantity(value, "duration")
+def _format_seconds(value: float) -> str:
+    return _format_quantity(value, "duration")
 
 
 @lru_cache(maxsize=1024)
-def _quantity(value: float, dimension: Dimension) -> str:
+def _format_quantity(value: float, dimension: Dimension) -> str:
     """Return a quantity in a readable unit from which it is parsed back without rounding."""
     units = ("ms", "us", "s") if dimension == "duration" and 0 < value < 1 else _UNITS[dimension]
     for digits in (6, 15, 17):
@@ -202,7 +202,7 @@ def _quantity(value: float, dimension: Dimension) -> str:
     return f"{float(value)!r}{units[-1]}"
 
 
-def _distribution(d: Distribution) -> Any:
+def _dump_distribution(d: Distribution) -> Any:
     forms = {
         "constant": {},
         "uniform": {"low": d.a, "high": d.b},
@@ -212,18 +212,18 @@ def _distribution(d: Distribution) -> Any:
         "gamma": {"mean": d.a, "shape": d.b},
     }
     if d.kind == "constant":
-        return _seconds(d.a)
+        return _format_seconds(d.a)
     data: dict[str, Any] = {
-        k: (v if k in ("sigma", "shape") else _seconds(v)) for k, v in forms[d.kind].items()
+        k: (v if k in ("sigma", "shape") else _format_seconds(v)) for k, v in forms[d.kind].items()
     }
     return data | ({"source": d.source} if d.source else {})
 
 
-def _value(name: str, given: Any) -> Any:
-    if isinstance(given, Distribution):
-        return _distribution(given)
+def _dump_value(name: str, value: Any) -> Any:
+    if isinstance(value, Distribution):
+        return _dump_distribution(value)
     if name in _DURATIONS:
-        return _seconds(given)
+        return _format_seconds(value)
     if name in (
         "memory",
         "reserved_memory",
@@ -233,19 +233,19 @@ def _value(name: str, given: Any) -> Any:
         "throughput",
         "quota",
     ) or name.endswith("storage"):
-        return _quantity(given, "size")
+        return _format_quantity(value, "size")
     if name in ("bandwidth", "network_rate"):
-        return _quantity(given, "rate")
+        return _format_quantity(value, "rate")
     if name == "ports":
-        return given[0] if given[0] == given[1] else f"{given[0]}-{given[1]}"
+        return value[0] if value[0] == value[1] else f"{value[0]}-{value[1]}"
     if name == "labels":
-        return dict(given)
+        return dict(value)
     if name == "extended_resources":
-        return {key: int(amount) if amount == int(amount) else amount for key, amount in given}
+        return {key: int(amount) if amount == int(amount) else amount for key, amount in value}
     if name == "disruption_budget":
-        return _part(given)
+        return _dump_fields(value)
     if name in ("affinity", "anti_affinity", "spread"):
-        return [term if len(term) > 1 else term["topology"] for term in map(_part, given)]
-    if isinstance(given, tuple):
-        return [_part(item) if hasattr(item, "__dataclass_fields__") else item for item in given]
-    return given
+        return [term if len(term) > 1 else term["topology"] for term in map(_dump_fields, value)]
+    if isinstance(value, tuple):
+        return [_dump_fields(item) if hasattr(item, "__dataclass_fields__") else item for item in value]
+    return value

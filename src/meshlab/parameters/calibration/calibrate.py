@@ -8,10 +8,15 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Link, Machine, RaftGroup
 from meshlab.model.errors import InputError
-from meshlab.parameters.calibration.etcd import learn_etcd
-from meshlab.parameters.calibration.histories import History, learn_histories
-from meshlab.parameters.calibration.outcome import Calibration, Fit, NotLearnt, ordered
-from meshlab.parameters.calibration.steps import StepRun, learn_steps
+from meshlab.parameters.calibration.etcd import fit_etcd_metrics
+from meshlab.parameters.calibration.histories import RecordedTimeline, fit_histories
+from meshlab.parameters.calibration.outcome import (
+    Calibration,
+    ParameterFit,
+    UnfittedParameter,
+    select_best_fits,
+)
+from meshlab.parameters.calibration.steps import StepRun, fit_step_durations
 from meshlab.parameters.table import Parameters
 
 if TYPE_CHECKING:
@@ -22,7 +27,7 @@ if TYPE_CHECKING:
 def calibrate(
     topology: Topology,
     *,
-    histories: Sequence[History] = (),
+    histories: Sequence[RecordedTimeline] = (),
     scrapes: Sequence[Scrape] = (),
     steps: Sequence[StepRun] = (),
     parameters: Parameters | None = None,
@@ -48,46 +53,47 @@ def calibrate(
     if not (histories or scrapes or steps):
         raise InputError.single("calibrate", "no measurements given", "pass them with --from")
     table = (parameters or Parameters.defaults()).joined(topology)
-    results: list[Fit | NotLearnt] = [
-        *learn_histories(histories, topology, table),
-        *learn_etcd(scrapes, topology, table),
-        *learn_steps(steps, table),
+    results: list[ParameterFit | UnfittedParameter] = [
+        *fit_histories(histories, topology, table),
+        *fit_etcd_metrics(scrapes, topology, table),
+        *fit_step_durations(steps, table),
     ]
-    fits = ordered(fit for fit in results if isinstance(fit, Fit))
+    fits = select_best_fits(fit for fit in results if isinstance(fit, ParameterFit))
     unfitted = tuple(
         sorted(
-            (result for result in results if isinstance(result, NotLearnt)), key=lambda result: result.name
+            (result for result in results if isinstance(result, UnfittedParameter)),
+            key=lambda result: result.name,
         )
     )
     return Calibration(topology.name, fits, unfitted)
 
 
-def calibrated(topology: Topology, calibration: Calibration) -> Topology:
+def apply_calibration(topology: Topology, calibration: Calibration) -> Topology:
     """Return the topology with calibrated component values, each citing its source.
 
     This covers boot and fsync times, link latencies, database sizes and quotas, failure rates and repair times.
     Parameters without a component (``vault.mount``, ``ethereum.catch-up``) appear only in the parameter table.
     """
     for component in topology:
-        changed = _calibrated(component, calibration)
+        changed = _calibrate_component(component, calibration)
         if changed is not component:
             topology = topology.with_component(changed)
     return topology
 
 
-def _calibrated(component: Component, calibration: Calibration) -> Component:
+def _calibrate_component(component: Component, calibration: Calibration) -> Component:
     name = f"{component.kind}.{component.name}"
     fits = {fit.name: fit for fit in calibration.fits}
     if isinstance(component, Machine) and f"{name}.boot" in fits:
-        component = replace(component, boot=fits[f"{name}.boot"].row().value)
+        component = replace(component, boot=fits[f"{name}.boot"].to_parameter().value)
     if isinstance(component, Machine) and f"{name}.fsync" in fits and component.disks:
         system = next((d for d in component.disks if d.system), component.disks[0])
-        updated_disk = replace(system, fsync=fits[f"{name}.fsync"].row().value)
+        updated_disk = replace(system, fsync=fits[f"{name}.fsync"].to_parameter().value)
         component = replace(
             component, disks=tuple(updated_disk if d is system else d for d in component.disks)
         )
     if isinstance(component, Link) and f"{name}.latency" in fits:
-        component = replace(component, latency=fits[f"{name}.latency"].row().value)
+        component = replace(component, latency=fits[f"{name}.latency"].to_parameter().value)
     if isinstance(component, RaftGroup):
         if size := fits.get(f"raft.{component.name}.database-size"):
             component = replace(component, database_size=size.value.a)
@@ -102,6 +108,6 @@ def _calibrated(component: Component, calibration: Calibration) -> Component:
         component = replace(component, reliability=reliability, source=rate.source)
     if reliability is not None and f"{name}.repair" in fits:
         component = replace(
-            component, reliability=replace(reliability, repair=fits[f"{name}.repair"].row().value)
+            component, reliability=replace(reliability, repair=fits[f"{name}.repair"].to_parameter().value)
         )
     return component

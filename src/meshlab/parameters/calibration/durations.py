@@ -21,34 +21,34 @@ if TYPE_CHECKING:
     from meshlab.parameters.table import Parameter
 
 Z90 = 1.6448536269514722
-SPREAD_DOUBT = 0.5
+LOG_SIGMA_PRIOR_STD = 0.5
 """Puts sigma within a factor of 2.3 of its prior value with 90 % probability."""
-SIGNIFICANT = 6
+SIGNIFICANT_DIGITS = 6
 """Precision of fitted values. More digits are noise, and fewer would lose accuracy in a spec's units."""
 
 
 @dataclass(frozen=True)
-class Measured:
+class MeasuredDuration:
     """Bounds on a duration, in seconds. They are equal if it is exact; `high` is infinite if it is right-censored."""
 
     low: float
     high: float
 
     @classmethod
-    def exactly(cls, seconds: float) -> Measured:
+    def exactly(cls, seconds: float) -> MeasuredDuration:
         return cls(seconds, seconds)
 
 
 @dataclass(frozen=True)
-class Prior:
+class DurationPrior:
     """A prior for the median and sigma of a lognormal duration."""
 
     median: float
-    doubt: float
+    log_median_std: float
     sigma: float
 
     @classmethod
-    def of(cls, row: Parameter) -> Prior:
+    def from_parameter(cls, row: Parameter) -> DurationPrior:
         """Derive a prior from a parameter's distribution.
 
         The parameter's bounds are taken as a 90 % interval of the median. A constant has no spread, so sigma
@@ -70,13 +70,13 @@ class Prior:
         return cls(median, max(log_median_std, 0.05), sigma)
 
     @classmethod
-    def vague(cls, median: float) -> Prior:
+    def vague(cls, median: float) -> DurationPrior:
         """Return a weakly informative prior: the median within a factor of 27, and sigma near 0.5."""
         return cls(median, 2.0, 0.5)
 
 
 @dataclass(frozen=True)
-class Posterior:
+class DurationPosterior:
     """A fitted lognormal with credible intervals for its median and sigma."""
 
     value: Distribution
@@ -84,7 +84,9 @@ class Posterior:
     sigma: Estimate
 
 
-def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float = 0.9) -> Posterior:
+def fit_durations(
+    measurements: Sequence[MeasuredDuration], prior: DurationPrior, confidence: float = 0.9
+) -> DurationPosterior:
     """Return the posterior of a lognormal duration.
 
     Notes
@@ -101,57 +103,72 @@ def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float 
     """
     import numpy as np
 
-    for m in measured:
+    for m in measurements:
         if not (0 <= m.low <= m.high and m.high > 0):
             raise ValueError(f"a measurement has invalid duration bounds: {m.low:g} to {m.high:g} s")
-    log_bounds = [math.log(max(x, 1e-9)) for m in measured for x in (m.low, m.high) if 0 < x < math.inf]
+    log_bounds = [math.log(max(x, 1e-9)) for m in measurements for x in (m.low, m.high) if 0 < x < math.inf]
     centre = math.log(prior.median)
-    lows = [centre - 5 * prior.doubt, *log_bounds]
-    highs = [centre + 5 * prior.doubt, *log_bounds]
+    lows = [centre - 5 * prior.log_median_std, *log_bounds]
+    highs = [centre + 5 * prior.log_median_std, *log_bounds]
     mu = np.linspace(min(lows), max(highs), 101)
     log_sigma = np.linspace(
-        math.log(prior.sigma) - 4 * SPREAD_DOUBT, math.log(prior.sigma) + 4 * SPREAD_DOUBT, 41
+        math.log(prior.sigma) - 4 * LOG_SIGMA_PRIOR_STD, math.log(prior.sigma) + 4 * LOG_SIGMA_PRIOR_STD, 41
     )
-    weight = _weights(measured, prior, mu, log_sigma)
+    weight = _compute_posterior(measurements, prior, mu, log_sigma)
     for _ in range(3):  # Zoom in on the region that holds the probability mass.
-        mu = _closer(mu, weight.sum(axis=1))
-        log_sigma = _closer(log_sigma, weight.sum(axis=0))
-        weight = _weights(measured, prior, mu, log_sigma)
+        mu = _refine_grid(mu, weight.sum(axis=1))
+        log_sigma = _refine_grid(log_sigma, weight.sum(axis=0))
+        weight = _compute_posterior(measurements, prior, mu, log_sigma)
     tail = (1 - confidence) / 2
     mu_marginal = weight.sum(axis=1)
     sigma_marginal = weight.sum(axis=0)
     method = "posterior by grid integration"
     mean_mu = float(mu_marginal @ mu)
     mean_log_sigma = float(sigma_marginal @ log_sigma)
-    median = _rounded(math.exp(mean_mu))
-    median_bounds = [math.exp(_quantile(mu, mu_marginal, q)) for q in (tail, 1 - tail)]
-    sigma_bounds = [math.exp(_quantile(log_sigma, sigma_marginal, q)) for q in (tail, 1 - tail)]
-    sigma = _rounded(math.exp(mean_log_sigma))
-    return Posterior(
+    median = _round_significant(math.exp(mean_mu))
+    median_bounds = [math.exp(_interpolate_quantile(mu, mu_marginal, q)) for q in (tail, 1 - tail)]
+    sigma_bounds = [math.exp(_interpolate_quantile(log_sigma, sigma_marginal, q)) for q in (tail, 1 - tail)]
+    sigma = _round_significant(math.exp(mean_log_sigma))
+    return DurationPosterior(
         Distribution.lognormal(median, sigma),
-        Estimate(_rounded(median_bounds[0]), median, _rounded(median_bounds[1]), confidence, method),
-        Estimate(_rounded(sigma_bounds[0]), sigma, _rounded(sigma_bounds[1]), confidence, method),
+        Estimate(
+            _round_significant(median_bounds[0]),
+            median,
+            _round_significant(median_bounds[1]),
+            confidence,
+            method,
+        ),
+        Estimate(
+            _round_significant(sigma_bounds[0]),
+            sigma,
+            _round_significant(sigma_bounds[1]),
+            confidence,
+            method,
+        ),
     )
 
 
-def _weights(
-    measured: Sequence[Measured], prior: Prior, mu: NDArray[np.float64], lam: NDArray[np.float64]
+def _compute_posterior(
+    measurements: Sequence[MeasuredDuration],
+    prior: DurationPrior,
+    mu: NDArray[np.float64],
+    log_sigma: NDArray[np.float64],
 ) -> NDArray[np.float64]:
     """Return the normalised posterior on the grid. Rows are mu, and columns are log sigma."""
     import numpy as np
     from scipy.special import log_ndtr
 
     m = mu[:, None]
-    sigma = np.exp(lam)[None, :]
-    log_p = -0.5 * ((m - math.log(prior.median)) / prior.doubt) ** 2
-    log_p = log_p - 0.5 * ((lam[None, :] - math.log(prior.sigma)) / SPREAD_DOUBT) ** 2
-    exact = np.array([math.log(x.low) for x in measured if x.low == x.high > 0])
+    sigma = np.exp(log_sigma)[None, :]
+    log_p = -0.5 * ((m - math.log(prior.median)) / prior.log_median_std) ** 2
+    log_p = log_p - 0.5 * ((log_sigma[None, :] - math.log(prior.sigma)) / LOG_SIGMA_PRIOR_STD) ** 2
+    exact = np.array([math.log(x.low) for x in measurements if x.low == x.high > 0])
     if len(exact):
         n = len(exact)
         mean = float(exact.mean())
         squares = float(((exact - mean) ** 2).sum())
         log_p = log_p - n * np.log(sigma) - 0.5 * (squares + n * (m - mean) ** 2) / sigma**2
-    for low, high in ((x.low, x.high) for x in measured if x.low != x.high):
+    for low, high in ((x.low, x.high) for x in measurements if x.low != x.high):
         above = (
             log_ndtr(-((math.log(low) - m) / sigma)) if low > 0 else np.zeros(np.broadcast(m, sigma).shape)
         )
@@ -168,7 +185,7 @@ def _weights(
     return np.asarray(weight / weight.sum(), dtype=float)
 
 
-def _closer(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDArray[np.float64]:
+def _refine_grid(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDArray[np.float64]:
     import numpy as np
 
     significant = np.flatnonzero(weight > weight.max() * 1e-7)
@@ -177,12 +194,12 @@ def _closer(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDArray[n
     return np.linspace(grid[low], grid[high], len(grid))
 
 
-def _quantile(grid: NDArray[np.float64], weight: NDArray[np.float64], p: float) -> float:
+def _interpolate_quantile(grid: NDArray[np.float64], weight: NDArray[np.float64], p: float) -> float:
     import numpy as np
 
     below = np.cumsum(weight) - weight / 2
     return float(np.interp(p, below, grid))
 
 
-def _rounded(value: float) -> float:
-    return float(f"{value:.{SIGNIFICANT}g}")
+def _round_significant(value: float) -> float:
+    return float(f"{value:.{SIGNIFICANT_DIGITS}g}")

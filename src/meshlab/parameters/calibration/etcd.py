@@ -8,8 +8,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.model.distribution import Distribution, Estimate
-from meshlab.parameters.calibration.histogram import Fitted, Histogram, TooLittle, fit_histogram
-from meshlab.parameters.calibration.outcome import Evidence, Fit, NotLearnt
+from meshlab.parameters.calibration.histogram import (
+    Histogram,
+    HistogramFit,
+    SparseHistogramError,
+    fit_histogram,
+)
+from meshlab.parameters.calibration.outcome import FitEvidence, ParameterFit, UnfittedParameter
 from meshlab.parameters.calibration.rates import RatePrior
 
 if TYPE_CHECKING:
@@ -23,44 +28,46 @@ PEER_RTT = "etcd_network_peer_round_trip_time_seconds"
 LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
 DATABASE_SIZE = "etcd_mvcc_db_total_size_in_bytes"
 QUOTA = "etcd_server_quota_backend_bytes"
-LONG_ENOUGH = 3600.0
+MIN_EXPOSURE_S = 3600.0
 """The shortest period from which a leader change rate is estimated. Shorter scrapes usually cover a test."""
 
 
-def learn_etcd(scrapes: Sequence[Scrape], topology: Topology, table: Parameters) -> Iterator[Fit | NotLearnt]:
+def fit_etcd_metrics(
+    scrapes: Sequence[Scrape], topology: Topology, table: Parameters
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit parameters to the scrapes of one cluster's etcd members. Each scrape must name its machine."""
     members = {scrape.server: scrape.machine for scrape in scrapes if scrape.server and scrape.machine}
     round_trips: dict[str, list[tuple[Scrape, Labels, Histogram]]] = {}
     for scrape in scrapes:
-        yield from _disk(scrape, table, WAL_FSYNC, "fsync", "duration of an etcd WAL fsync")
-        yield from _disk(
+        yield from _fit_disk_latency(scrape, table, WAL_FSYNC, "fsync", "duration of an etcd WAL fsync")
+        yield from _fit_disk_latency(
             scrape, table, BACKEND_COMMIT, "backend-commit", "duration of an etcd backend commit"
         )
-        for labels, histogram in scrape.histograms(PEER_RTT).items():
-            name, unfitted = _way(scrape, labels, members, topology)
+        for labels, histogram in scrape.extract_histograms(PEER_RTT).items():
+            name, unfitted = _find_latency_parameter(scrape, labels, members, topology)
             if unfitted:
                 yield unfitted
             else:
                 round_trips.setdefault(name, []).append((scrape, labels, histogram))
     for name, entries in sorted(round_trips.items()):
-        yield from _round_trips(name, entries, topology, table)
-    yield from _leader_changes(scrapes, topology)
-    yield from _database(scrapes, topology)
+        yield from _fit_link_latency(name, entries, topology, table)
+    yield from _fit_leader_change_rate(scrapes, topology)
+    yield from _read_database_gauges(scrapes, topology)
 
 
-def _database(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[Fit]:
+def _read_database_gauges(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[ParameterFit]:
     """Yield the largest database and the smallest quota: one full member raises NOSPACE for the whole cluster."""
     group = next((g for g in topology.raft_groups if g.engine == "etcd"), None)
     for quantity, metric, worst in (("database-size", DATABASE_SIZE, max), ("quota", QUOTA, min)):
         scrapes_by_value = {
-            scrape.value(metric): scrape for scrape in scrapes if 0 < scrape.value(metric) < math.inf
+            scrape.get_value(metric): scrape for scrape in scrapes if 0 < scrape.get_value(metric) < math.inf
         }
         if group and scrapes_by_value:
             value = worst(scrapes_by_value)
             scrape = scrapes_by_value[value]
             exact = Estimate(value, value, value)
-            evidence = (Evidence(scrape.file, metric, 1, scrape.date, scrape.line(metric)),)
-            yield Fit(
+            evidence = (FitEvidence(scrape.file, metric, 1, scrape.date, scrape.find_line(metric)),)
+            yield ParameterFit(
                 f"raft.{group.name}.{quantity}",
                 Distribution.constant(value),
                 "B",
@@ -71,31 +78,33 @@ def _database(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[Fit]:
             )
 
 
-def _disk(
+def _fit_disk_latency(
     scrape: Scrape, table: Parameters, metric: str, quantity: str, meaning: str
-) -> Iterator[Fit | NotLearnt]:
+) -> Iterator[ParameterFit | UnfittedParameter]:
     name = f"machine.{scrape.machine}.{quantity}"
-    for labels, histogram in scrape.histograms(metric).items():
-        evidence = Evidence(scrape.file, metric, histogram.count, scrape.date, scrape.line(metric, labels))
+    for labels, histogram in scrape.extract_histograms(metric).items():
+        evidence = FitEvidence(
+            scrape.file, metric, histogram.count, scrape.date, scrape.find_line(metric, labels)
+        )
         try:
             fitted = fit_histogram(histogram)
-        except TooLittle as error:
-            yield NotLearnt(name, str(error), str(evidence))
+        except SparseHistogramError as error:
+            yield UnfittedParameter(name, str(error), str(evidence))
             return
-        yield _fit(name, fitted, (evidence,), table, meaning)
+        yield _build_fit(name, fitted, (evidence,), table, meaning)
         return
-    yield NotLearnt(name, f"the /metrics scrape has no {metric}", scrape.file)
+    yield UnfittedParameter(name, f"the /metrics scrape has no {metric}", scrape.file)
 
 
-def _fit(
+def _build_fit(
     name: str,
-    fitted: Fitted,
-    evidence: tuple[Evidence, ...],
+    fitted: HistogramFit,
+    evidence: tuple[FitEvidence, ...],
     table: Parameters,
     meaning: str,
     scale: float = 1.0,
     note: str = "",
-) -> Fit:
+) -> ParameterFit:
     median = fitted.median
     interval = Estimate(
         median.low * scale, median.mid * scale, median.high * scale, median.confidence, median.method
@@ -115,21 +124,21 @@ def _fit(
         f"{value.kind} by interval-censored maximum likelihood over the buckets and the sum{note}; "
         f"99th percentile {p99} s{warning}"
     )
-    return Fit(
+    return ParameterFit(
         name, value, "s", "median", interval, method, evidence,
         table.rows.get(name), fitted.goodness, meaning,
     )  # fmt: skip
 
 
-def _way(
+def _find_latency_parameter(
     scrape: Scrape, labels: Labels, members: Mapping[str, str], topology: Topology
-) -> tuple[str, NotLearnt | None]:
+) -> tuple[str, UnfittedParameter | None]:
     """Return the name of the link or local latency parameter for a peer, or the reason that none applies."""
     peer = dict(labels).get("To", "")
     peer_machine = members.get(peer, "")
-    location = f"{scrape.file}:{scrape.line(PEER_RTT, labels)}"
+    location = f"{scrape.file}:{scrape.find_line(PEER_RTT, labels)}"
     if not peer_machine:
-        return "", NotLearnt(
+        return "", UnfittedParameter(
             f"link.{scrape.machine}--{peer}.latency",
             f"etcd peer {peer} does not match the server ID of any scrape; scrape every member",
             location,
@@ -139,24 +148,25 @@ def _way(
         return f"link.{link.name}.latency", None
     if topology.machine(scrape.machine).place == topology.machine(peer_machine).place:
         return "local.latency", None
-    return "", NotLearnt(
+    return "", UnfittedParameter(
         f"link.{scrape.machine}--{peer_machine}.latency",
         "the spec has no link between these machines",
         location,
     )
 
 
-def _round_trips(
-    name: str, found: list[tuple[Scrape, Labels, Histogram]], topology: Topology, table: Parameters
-) -> Iterator[Fit | NotLearnt]:
+def _fit_link_latency(
+    name: str, entries: list[tuple[Scrape, Labels, Histogram]], topology: Topology, table: Parameters
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a link's combined histograms. Latency is half the round trip, minus the tunnel's overhead."""
     evidence = tuple(
-        Evidence(s.file, PEER_RTT, h.count, s.date, s.line(PEER_RTT, labels)) for s, labels, h in found
+        FitEvidence(s.file, PEER_RTT, h.count, s.date, s.find_line(PEER_RTT, labels))
+        for s, labels, h in entries
     )
     try:
-        fitted = fit_histogram(summed(h for _, _, h in found))
-    except (TooLittle, ValueError) as error:
-        yield NotLearnt(name, str(error), "; ".join(str(e) for e in evidence))
+        fitted = fit_histogram(merge_histograms(h for _, _, h in entries))
+    except (SparseHistogramError, ValueError) as error:
+        yield UnfittedParameter(name, str(error), "; ".join(str(e) for e in evidence))
         return
     tunnel_s = table.value("kubespan.added-latency") if topology.overlay else 0.0
     one_way_s = fitted.value.mean / 2
@@ -165,10 +175,10 @@ def _round_trips(
         "; one-way latency is estimated as half the round-trip time between etcd peers (including processing)"
         + (", minus the latency that KubeSpan adds" if tunnel_s else "")
     )
-    yield _fit(name, fitted, evidence, table, "one-way latency in seconds", scale, note)
+    yield _build_fit(name, fitted, evidence, table, "one-way latency in seconds", scale, note)
 
 
-def summed(histograms: Iterable[Histogram]) -> Histogram:
+def merge_histograms(histograms: Iterable[Histogram]) -> Histogram:
     """Add histograms bucket by bucket.
 
     Raises
@@ -183,27 +193,31 @@ def summed(histograms: Iterable[Histogram]) -> Histogram:
     return Histogram(parts[0].edges, counts, math.fsum(h.total for h in parts))
 
 
-def _leader_changes(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[Fit | NotLearnt]:
+def _fit_leader_change_rate(
+    scrapes: Sequence[Scrape], topology: Topology
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit the leader change rate to the scrape that covers the longest period."""
     group = next((g for g in topology.raft_groups if g.engine == "etcd"), None)
-    usable = [s for s in scrapes if math.isfinite(s.value(LEADER_CHANGES)) and math.isfinite(s.exposure)]
+    usable = [s for s in scrapes if math.isfinite(s.get_value(LEADER_CHANGES)) and math.isfinite(s.exposure)]
     if group is None or not usable:
         return
     name = f"raft.{group.name}.leader-changes"
     scrape = max(usable, key=lambda s: s.exposure)
     # etcd counts the first leader that a member sees as a change.
     initial_changes = 0 if math.isfinite(scrape.since) else 1
-    changes = max(round(scrape.value(LEADER_CHANGES)) - initial_changes, 0)
-    evidence = Evidence(scrape.file, LEADER_CHANGES, changes, scrape.date, scrape.line(LEADER_CHANGES))
-    if scrape.exposure < LONG_ENOUGH:
-        yield NotLearnt(
+    changes = max(round(scrape.get_value(LEADER_CHANGES)) - initial_changes, 0)
+    evidence = FitEvidence(
+        scrape.file, LEADER_CHANGES, changes, scrape.date, scrape.find_line(LEADER_CHANGES)
+    )
+    if scrape.exposure < MIN_EXPOSURE_S:
+        yield UnfittedParameter(
             name,
             f"the scrape covers only {scrape.exposure:.0f} s; estimating the leader change rate needs at least an hour",
             str(evidence),
         )
         return
-    rate = RatePrior(0.5, 0.0).after(changes, scrape.exposure)
-    yield Fit(
+    rate = RatePrior(0.5, 0.0).estimate_posterior(changes, scrape.exposure)
+    yield ParameterFit(
         name,
         Distribution.constant(float(f"{rate.mid:.6g}")),
         "1/s",

@@ -13,20 +13,20 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.distribution import Distribution, Estimate
 from meshlab.parameters.calibration.durations import Z90
-from meshlab.parameters.calibration.outcome import Goodness
+from meshlab.parameters.calibration.outcome import GoodnessOfFit
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-FEWEST = 50
+MIN_MEASUREMENTS = 50
 """With fewer measurements, the confidence interval would be wider than that of the bundled default."""
-UNDECIDED = 6.0
+AIC_TIE_THRESHOLD = 6.0
 """Within this AIC difference the worse family has a weight of 5 % or more, and intervals cover both."""
-FORMS = ("lognormal", "gamma")
+DISTRIBUTION_FAMILIES = ("lognormal", "gamma")
 
 
-class TooLittle(ValueError):
+class SparseHistogramError(ValueError):
     """A histogram has too few measurements or non-empty buckets to fit a distribution."""
 
 
@@ -53,7 +53,7 @@ class Histogram:
         return sum(self.counts)
 
     @classmethod
-    def of(cls, values: NDArray[np.float64], upper: tuple[float, ...]) -> Histogram:
+    def from_values(cls, values: NDArray[np.float64], upper: tuple[float, ...]) -> Histogram:
         """Count values into buckets with the given upper bounds, plus a +Inf bucket."""
         import numpy as np
 
@@ -64,16 +64,16 @@ class Histogram:
 
 
 @dataclass(frozen=True)
-class Fitted:
+class HistogramFit:
     """The best-fitting distribution, with confidence intervals for its median and 99th percentile."""
 
     value: Distribution
     median: Estimate
     p99: Estimate
-    goodness: Goodness
+    goodness: GoodnessOfFit
 
 
-def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
+def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit:
     """Return the lognormal or gamma distribution with the lowest AIC.
 
     Notes
@@ -87,29 +87,32 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
         There are fewer than 50 measurements, or they fill too few buckets to show their spread.
     """
     filled = sum(1 for count in histogram.counts if count)
-    if histogram.count < FEWEST:
-        raise TooLittle(
-            f"only {histogram.count} measurements, at least {FEWEST} are needed; measure for longer"
+    if histogram.count < MIN_MEASUREMENTS:
+        raise SparseHistogramError(
+            f"only {histogram.count} measurements, at least {MIN_MEASUREMENTS} are needed; measure for longer"
         )
     if filled < (2 if math.isfinite(histogram.total) else 3):
         first = next(i for i, count in enumerate(histogram.counts) if count)
         between = f"{histogram.edges[first]:g} and {histogram.edges[first + filled]:g} s"
         mean = f", with a mean of {histogram.total / histogram.count:.4g} s" if histogram.total else ""
-        raise TooLittle(
+        raise SparseHistogramError(
             f"all {histogram.count} measurements fall in {filled} bucket{'s' if filled > 1 else ''} (between "
             f"{between}{mean}), too few to fit a distribution; measure the durations directly"
         )
-    optima = {family: _maximise(family, histogram) for family in FORMS}
+    optima = {family: _maximise_likelihood(family, histogram) for family in DISTRIBUTION_FAMILIES}
     aic = {family: 2 * 2 - 2 * log_likelihood for family, (_, log_likelihood, _) in optima.items()}
-    family = min(FORMS, key=lambda name: aic[name])
+    family = min(DISTRIBUTION_FAMILIES, key=lambda name: aic[name])
     log_params = optima[family][0]
-    distance, p_value = _goodness(family, log_params, histogram)
+    distance, p_value = _compute_goodness_of_fit(family, log_params, histogram)
     plausible = sorted(
-        (name for name in FORMS if aic[name] - aic[family] < UNDECIDED), key=lambda name: aic[name]
+        (name for name in DISTRIBUTION_FAMILIES if aic[name] - aic[family] < AIC_TIE_THRESHOLD),
+        key=lambda name: aic[name],
     )
 
     def estimate_interval(p: float) -> Estimate:
-        estimates = [_estimate(name, optima[name][0], optima[name][2], p, confidence) for name in plausible]
+        estimates = [
+            _estimate_quantile(name, optima[name][0], optima[name][2], p, confidence) for name in plausible
+        ]
         method = "interval-censored maximum likelihood" + (
             f"; the interval covers {' and '.join(plausible)}, which fit about equally well"
             if len(plausible) > 1
@@ -119,31 +122,33 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
         high = max(e.high for e in estimates)
         return Estimate(low, estimates[0].mid, high, confidence, method)
 
-    return Fitted(
-        _distribution(family, log_params),
+    return HistogramFit(
+        _build_rounded_distribution(family, log_params),
         estimate_interval(0.5),
         estimate_interval(0.99),
-        Goodness(distance, p_value, aic),
+        GoodnessOfFit(distance, p_value, aic),
     )
 
 
-Point = tuple[float, float]
+LogParameters = tuple[float, float]
 """The logarithms of a lognormal's median and sigma, or of a gamma's mean and shape."""
 
 
-def _distribution(form: str, at: Point) -> Distribution:
-    a, b = (float(f"{math.exp(x):.6g}") for x in at)
-    return Distribution.lognormal(a, b) if form == "lognormal" else Distribution.gamma(a, b)
+def _build_rounded_distribution(family: str, log_params: LogParameters) -> Distribution:
+    a, b = (float(f"{math.exp(x):.6g}") for x in log_params)
+    return Distribution.lognormal(a, b) if family == "lognormal" else Distribution.gamma(a, b)
 
 
-def _moments(form: str, at: Point, edges: NDArray[np.float64]) -> tuple[NDArray[np.float64], ...]:
+def _compute_bucket_moments(
+    family: str, log_params: LogParameters, edges: NDArray[np.float64]
+) -> tuple[NDArray[np.float64], ...]:
     """Integrate 1, x and x^2 times the density over each bucket."""
     import numpy as np
     from scipy.special import gammainc, gammaincc, ndtr
 
-    a, b = (math.exp(x) for x in at)
+    a, b = (math.exp(x) for x in log_params)
     moments = []
-    if form == "lognormal":
+    if family == "lognormal":
         with np.errstate(divide="ignore"):
             z = (np.log(edges) - math.log(a)) / b
         for k in (0, 1, 2):
@@ -163,11 +168,13 @@ def _moments(form: str, at: Point, edges: NDArray[np.float64]) -> tuple[NDArray[
     return tuple(moments)
 
 
-def _log_likelihood(form: str, at: Point, histogram: Histogram, edges: NDArray[np.float64]) -> float:
+def _compute_log_likelihood(
+    family: str, log_params: LogParameters, histogram: Histogram, edges: NDArray[np.float64]
+) -> float:
     import numpy as np
 
     counts = np.array(histogram.counts, dtype=float)
-    mass, first, second = _moments(form, at, edges)
+    mass, first, second = _compute_bucket_moments(family, log_params, edges)
     filled = counts > 0
     if (mass[filled] <= 0).any():
         return -1e300
@@ -181,7 +188,9 @@ def _log_likelihood(form: str, at: Point, histogram: Histogram, edges: NDArray[n
     return log_likelihood if math.isfinite(log_likelihood) else -1e300
 
 
-def _maximise(form: str, histogram: Histogram) -> tuple[Point, float, NDArray[np.float64]]:
+def _maximise_likelihood(
+    family: str, histogram: Histogram
+) -> tuple[LogParameters, float, NDArray[np.float64]]:
     """Return the best log parameters, their log-likelihood and their covariance."""
     import numpy as np
     from scipy.optimize import minimize
@@ -194,22 +203,24 @@ def _maximise(form: str, histogram: Histogram) -> tuple[Point, float, NDArray[np
     sd_log = math.sqrt(max(float(counts @ (np.log(middles) - mean_log) ** 2 / counts.sum()), 0.01))
     mean = histogram.total / histogram.count if math.isfinite(histogram.total) else math.exp(mean_log)
 
-    def loss(at: NDArray[np.float64]) -> float:
-        return -_log_likelihood(form, (float(at[0]), float(at[1])), histogram, edges)
+    def loss(log_params: NDArray[np.float64]) -> float:
+        return -_compute_log_likelihood(
+            family, (float(log_params[0]), float(log_params[1])), histogram, edges
+        )
 
     starts = (
         [(mean_log, math.log(sd_log)), (math.log(mean), math.log(0.5))]
-        if form == "lognormal"
+        if family == "lognormal"
         else [(math.log(mean), math.log(1 / sd_log**2)), (math.log(mean), 0.7)]
     )
     start = min(starts, key=lambda point: loss(np.array(point)))
     options = {"xatol": 1e-5, "fatol": 1e-6, "maxiter": 4000}
     best = minimize(loss, start, method="Nelder-Mead", options=options)
     log_params = (float(best.x[0]), float(best.x[1]))
-    return log_params, -float(best.fun), _covariance(loss, best.x)
+    return log_params, -float(best.fun), _estimate_covariance(loss, best.x)
 
 
-def _covariance(loss: object, at: NDArray[np.float64]) -> NDArray[np.float64]:
+def _estimate_covariance(loss: object, log_params: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the inverse of the Hessian, computed by central differences."""
     import numpy as np
 
@@ -220,46 +231,63 @@ def _covariance(loss: object, at: NDArray[np.float64]) -> NDArray[np.float64]:
         for j in range(2):
             e = np.eye(2)[i] * step
             f = np.eye(2)[j] * step
-            corners = loss(at + e + f) - loss(at + e - f) - loss(at - e + f) + loss(at - e - f)
+            corners = (
+                loss(log_params + e + f)
+                - loss(log_params + e - f)
+                - loss(log_params - e + f)
+                + loss(log_params - e - f)
+            )
             hessian[i, j] = corners / (4 * step * step)
     covariance = np.linalg.pinv(hessian)
     return np.asarray(covariance, dtype=float)
 
 
-def _estimate(form: str, at: Point, covariance: NDArray[np.float64], p: float, confidence: float) -> Estimate:
+def _estimate_quantile(
+    family: str, log_params: LogParameters, covariance: NDArray[np.float64], p: float, confidence: float
+) -> Estimate:
     from statistics import NormalDist
 
     import numpy as np
 
-    def log_quantile(point: Point) -> float:
-        return math.log(_exact(form, point).quantile(p))
+    def log_quantile(point: LogParameters) -> float:
+        return math.log(_build_distribution(family, point).quantile(p))
 
     step = 1e-5
     slope = np.array(
         [
-            (log_quantile((at[0] + step, at[1])) - log_quantile((at[0] - step, at[1]))) / (2 * step),
-            (log_quantile((at[0], at[1] + step)) - log_quantile((at[0], at[1] - step))) / (2 * step),
+            (
+                log_quantile((log_params[0] + step, log_params[1]))
+                - log_quantile((log_params[0] - step, log_params[1]))
+            )
+            / (2 * step),
+            (
+                log_quantile((log_params[0], log_params[1] + step))
+                - log_quantile((log_params[0], log_params[1] - step))
+            )
+            / (2 * step),
         ]
     )
     error = math.sqrt(max(float(slope @ covariance @ slope), 0.0))
     z = Z90 if confidence == 0.9 else NormalDist().inv_cdf((1 + confidence) / 2)
-    middle = log_quantile(at)
+    middle = log_quantile(log_params)
     low, mid, high = (math.exp(middle + k * z * error) for k in (-1, 0, 1))
     return Estimate(low, mid, high, confidence)
 
 
-def _exact(form: str, at: Point) -> Distribution:
-    a = math.exp(at[0])
-    b = math.exp(at[1])
-    return Distribution.lognormal(a, b) if form == "lognormal" else Distribution.gamma(a, b)
+def _build_distribution(family: str, log_params: LogParameters) -> Distribution:
+    a = math.exp(log_params[0])
+    b = math.exp(log_params[1])
+    return Distribution.lognormal(a, b) if family == "lognormal" else Distribution.gamma(a, b)
 
 
-def _goodness(form: str, at: Point, histogram: Histogram) -> tuple[float, float]:
+def _compute_goodness_of_fit(
+    family: str, log_params: LogParameters, histogram: Histogram
+) -> tuple[float, float]:
     """Return the largest CDF difference at the bucket edges, and the chi-square p-value."""
     import numpy as np
     from scipy.special import gammaincc
 
-    mass = _moments(form, at, np.array(histogram.edges))[0]
+    mass = _compute_bucket_moments(family, log_params, np.array(histogram.edges))[0]
     counts = np.array(histogram.counts, dtype=float)
     n = counts.sum()
     distance = float(np.abs(np.cumsum(mass) - np.cumsum(counts) / n).max())

@@ -14,8 +14,8 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Timeline
-from meshlab.parameters.calibration.durations import Measured, Prior, fit_durations
-from meshlab.parameters.calibration.outcome import Evidence, Fit, NotLearnt
+from meshlab.parameters.calibration.durations import DurationPrior, MeasuredDuration, fit_durations
+from meshlab.parameters.calibration.outcome import FitEvidence, ParameterFit, UnfittedParameter
 from meshlab.parameters.calibration.rates import RatePrior
 from meshlab.parameters.table import Parameter
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class History:
+class RecordedTimeline:
     """A Timeline with the file that it was read from."""
 
     timeline: Timeline
@@ -41,10 +41,10 @@ class History:
         )
 
 
-Seen = tuple[History, Measured, Interval]
+DurationObservation = tuple[RecordedTimeline, MeasuredDuration, Interval]
 
 
-def check_histories(histories: Sequence[History]) -> None:
+def check_histories(histories: Sequence[RecordedTimeline]) -> None:
     """Check that the timelines can be used together as measurements.
 
     Raises
@@ -80,9 +80,9 @@ def check_histories(histories: Sequence[History]) -> None:
                 )
 
 
-def learn_histories(
-    histories: Sequence[History], topology: Topology, table: Parameters
-) -> Iterator[Fit | NotLearnt]:
+def fit_histories(
+    histories: Sequence[RecordedTimeline], topology: Topology, table: Parameters
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit the parameters of every component that the timelines cover."""
     check_histories(histories)
     for history in histories:
@@ -94,8 +94,10 @@ def learn_histories(
                 "check that the timeline was recorded on this cluster",
             )
     for machine in topology.machines:
-        observations = [observation for history in histories for observation in _boots(history, machine.name)]
-        yield from _duration(
+        observations = [
+            observation for history in histories for observation in _find_boots(history, machine.name)
+        ]
+        yield from _fit_duration(
             f"machine.{machine.name}.boot",
             observations,
             table,
@@ -104,36 +106,38 @@ def learn_histories(
         )
     for group in topology.raft_groups:
         observations = [
-            observation for history in histories for observation in _leaderless(history, group.name)
+            observation
+            for history in histories
+            for observation in _find_leaderless_periods(history, group.name)
         ]
         meaning = "time with quorum but no leader (informational; not used by the simulator)"
-        yield from _duration(
+        yield from _fit_duration(
             f"raft.{group.name}.leaderless", observations, table, "leaderless periods", meaning
         )
     for workload in topology.workloads:
         if workload.is_blockchain:
-            yield from _catch_up(histories, workload.name, workload.role, table)
+            yield from _fit_catch_up_rate(histories, workload.name, workload.role, table)
     for component in topology:
         if component.reliability is not None:
-            yield from _failures(histories, component)
+            yield from _fit_reliability(histories, component)
 
 
-def _measured(interval: Interval, after: float) -> Measured:
+def _measure_interval(interval: Interval, end_uncertainty: float) -> MeasuredDuration:
     """Return bounds on an interval's length, given the uncertainty of its start and end."""
-    uncertainty = interval.uncertainty + after
+    uncertainty = interval.uncertainty + end_uncertainty
     if uncertainty <= 0:
-        return Measured.exactly(interval.length)
-    return Measured(max(interval.length - uncertainty, 0.0), interval.length + uncertainty)
+        return MeasuredDuration.exactly(interval.length)
+    return MeasuredDuration(max(interval.length - uncertainty, 0.0), interval.length + uncertainty)
 
 
-def _boots(history: History, machine: str) -> Iterator[Seen]:
+def _find_boots(history: RecordedTimeline, machine: str) -> Iterator[DurationObservation]:
     """Yield a machine's boot durations.
 
     In an executed timeline, a boot lasts from the API call until the machine is back. In an observed one it is
     only bounded, because the Talos API responds late in a boot: it lies between the time seen booting and the
     whole downtime.
     """
-    for outage in _stretches(history.timeline, machine):
+    for outage in _iter_outages(history.timeline, machine):
         booting = [i for i in outage if i.state is State.BOOTING]
         executed = history.timeline.origin == "executed"
         if not booting or (outage[0].start <= 0 and not (executed and outage[0] is booting[0])):
@@ -143,41 +147,42 @@ def _boots(history: History, machine: str) -> Iterator[Seen]:
         if executed:
             yield (
                 history,
-                Measured.exactly(booting_s) if finished else Measured(booting_s, math.inf),
+                MeasuredDuration.exactly(booting_s) if finished else MeasuredDuration(booting_s, math.inf),
                 booting[0],
             )
             continue
-        uncertainty = booting[0].uncertainty + _slack_after(history.timeline, outage[-1])
+        uncertainty = booting[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
         downtime_s = outage[-1].end - outage[0].start + outage[0].uncertainty + uncertainty
         low = max(booting_s - uncertainty, 0.0)
-        yield history, Measured(low, downtime_s if finished else math.inf), booting[0]
+        yield history, MeasuredDuration(low, downtime_s if finished else math.inf), booting[0]
 
 
-def _leaderless(history: History, group: str) -> Iterator[Seen]:
+def _find_leaderless_periods(history: RecordedTimeline, group: str) -> Iterator[DurationObservation]:
     """Yield the leaderless periods that began with a leader loss during the recording."""
-    intervals = history.timeline.of(group)
+    intervals = history.timeline.get_intervals(group)
     for before, gap in itertools.pairwise(intervals):
         if gap.state is not State.NO_LEADER or not before.state.serving or before.end < gap.start - 1e-6:
             continue
         following = history.timeline.state_at(group, gap.end)
-        uncertainty = _slack_after(history.timeline, gap)
-        measurement = _measured(gap, uncertainty)
+        uncertainty = _get_end_uncertainty(history.timeline, gap)
+        measurement = _measure_interval(gap, uncertainty)
         # Censored by a worse state or the end of the recording.
         if following is None or not following.serving:
-            measurement = Measured(measurement.low, math.inf)
+            measurement = MeasuredDuration(measurement.low, math.inf)
         yield history, measurement, gap
 
 
-def _slack_after(timeline: Timeline, interval: Interval) -> float:
+def _get_end_uncertainty(timeline: Timeline, interval: Interval) -> float:
     return next(
-        (i.uncertainty for i in timeline.of(interval.component) if i.start >= interval.end - 1e-9), 0.0
+        (i.uncertainty for i in timeline.get_intervals(interval.component) if i.start >= interval.end - 1e-9),
+        0.0,
     )
 
 
-def _stretches(timeline: Timeline, component: str) -> Iterator[list[Interval]]:
+def _iter_outages(timeline: Timeline, component: str) -> Iterator[list[Interval]]:
     """Yield each run of adjacent intervals in which a component is not serving."""
     run: list[Interval] = []
-    for interval in timeline.of(component):
+    for interval in timeline.get_intervals(component):
         if run and (interval.state.serving or interval.start > run[-1].end + 1e-6):
             yield run
             run = []
@@ -187,27 +192,38 @@ def _stretches(timeline: Timeline, component: str) -> Iterator[list[Interval]]:
         yield run
 
 
-def _duration(
-    name: str, seen: Sequence[Seen], table: Parameters, what: str, meaning: str, prior: Prior | None = None
-) -> Iterator[Fit | NotLearnt]:
+def _fit_duration(
+    name: str,
+    observations: Sequence[DurationObservation],
+    table: Parameters,
+    label: str,
+    meaning: str,
+    prior: DurationPrior | None = None,
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a duration parameter. Yield nothing if no observation is usable."""
     usable = [
-        (history, m, i) for history, m, i in seen if m.high > 0 and not (m.low <= 0 and m.high == math.inf)
+        (history, m, i)
+        for history, m, i in observations
+        if m.high > 0 and not (m.low <= 0 and m.high == math.inf)
     ]
     if not usable:
         return
     previous = table.rows.get(name)
     measurements = [m for _, m, _ in usable]
     if not any(m.high < math.inf for m in measurements):
-        yield NotLearnt(
+        yield UnfittedParameter(
             name,
-            f"no {what} finished during the recording ({len(measurements)} started)",
-            str(_evidence(usable, what)[0]),
+            f"no {label} finished during the recording ({len(measurements)} started)",
+            str(_summarize_evidence(usable, label)[0]),
         )
         return
     if prior is None:
         ends = sorted(m.high if m.high < math.inf else m.low for m in measurements)
-        prior = Prior.of(previous) if previous else Prior.vague(max(ends[len(ends) // 2], 1e-3))
+        prior = (
+            DurationPrior.from_parameter(previous)
+            if previous
+            else DurationPrior.vague(max(ends[len(ends) // 2], 1e-3))
+        )
     try:
         posterior = fit_durations(measurements, prior)
     except ValueError as error:
@@ -216,42 +232,43 @@ def _duration(
     method = f"lognormal posterior; prior: {'previous value' if previous else 'vague'}" + (
         f"; {censored_count} unfinished when the recording ended" if censored_count else ""
     )
-    yield Fit(
-        name, posterior.value, "s", "median", posterior.median, method, _evidence(usable, what), previous,
+    yield ParameterFit(
+        name, posterior.value, "s", "median", posterior.median, method, _summarize_evidence(usable, label), previous,
         meaning=meaning if previous is None or not previous.meaning else previous.meaning,
     )  # fmt: skip
 
 
-def _evidence(seen: Sequence[Seen], what: str) -> tuple[Evidence, ...]:
-    by_file: dict[str, list[Seen]] = {}
-    for observation in seen:
+def _summarize_evidence(observations: Sequence[DurationObservation], label: str) -> tuple[FitEvidence, ...]:
+    by_file: dict[str, list[DurationObservation]] = {}
+    for observation in observations:
         by_file.setdefault(observation[0].file, []).append(observation)
     return tuple(
-        Evidence(file, _where(group, what), len(group), group[0][0].date) for file, group in by_file.items()
+        FitEvidence(file, _describe_observations(group, label), len(group), group[0][0].date)
+        for file, group in by_file.items()
     )
 
 
-def _where(found: Sequence[Seen], what: str) -> str:
+def _describe_observations(observations: Sequence[DurationObservation], label: str) -> str:
     times = ", ".join(
-        f"{i.start:.1f} s" + (f" [{i.evidence[0]}]" if i.evidence else "") for _, _, i in found[:3]
+        f"{i.start:.1f} s" + (f" [{i.evidence[0]}]" if i.evidence else "") for _, _, i in observations[:3]
     )
-    return f"{what} (of {found[0][2].component} at {times}{', …' if len(found) > 3 else ''})"
+    return f"{label} (of {observations[0][2].component} at {times}{', …' if len(observations) > 3 else ''})"
 
 
-def _catch_up(
-    histories: Sequence[History], workload: str, role: str, table: Parameters
-) -> Iterator[Fit | NotLearnt]:
+def _fit_catch_up_rate(
+    histories: Sequence[RecordedTimeline], workload: str, role: str, table: Parameters
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a blockchain node's sync speed: the rate at which its lag falls, plus the chain's growth rate."""
     name = f"{role}.catch-up"
     growth_rate = 1 / table.value(f"{role}.block-time")
-    rates: list[Seen] = []
+    rates: list[DurationObservation] = []
     syncing = 0
     for history in histories:
-        for interval in history.timeline.of(workload):
+        for interval in history.timeline.get_intervals(workload):
             if interval.state is not State.SYNCING:
                 continue
             syncing += 1
-            regression = _slope(history.timeline, workload, interval)
+            regression = _fit_lag_slope(history.timeline, workload, interval)
             if regression is None:
                 continue
             slope, error = regression
@@ -260,24 +277,28 @@ def _catch_up(
                 high = growth_rate - slope + 1.645 * error
                 exact = error <= 1e-6 * abs(slope)
                 measurement = (
-                    Measured.exactly(growth_rate - slope) if exact else Measured(max(low, 1e-9), high)
+                    MeasuredDuration.exactly(growth_rate - slope)
+                    if exact
+                    else MeasuredDuration(max(low, 1e-9), high)
                 )
                 rates.append((history, measurement, interval))
     if syncing and not rates:
-        yield NotLearnt(
+        yield UnfittedParameter(
             name, f"{workload} was syncing {syncing} times, but no decreasing block lag was recorded"
         )
-    for fit in _duration(name, rates, table, "catch-up periods", "blockchain sync speed in blocks/second"):
-        if isinstance(fit, Fit):
+    for fit in _fit_duration(
+        name, rates, table, "catch-up periods", "blockchain sync speed in blocks/second"
+    ):
+        if isinstance(fit, ParameterFit):
             old = table.rows.get(name)
-            yield Fit(
+            yield ParameterFit(
                 fit.name, fit.value, "blocks/s", fit.bounded, fit.interval,
                 f"{fit.method}; rate of lag decrease plus chain growth of {growth_rate:.4g} blocks/s",
                 fit.evidence, old, meaning=old.meaning if old else fit.meaning,
             )  # fmt: skip
 
 
-def _slope(timeline: Timeline, component: str, interval: Interval) -> tuple[float, float] | None:
+def _fit_lag_slope(timeline: Timeline, component: str, interval: Interval) -> tuple[float, float] | None:
     """Return the least-squares slope of the lag (blocks/s) within an interval, and its standard error."""
     points = [
         (time, value)
@@ -299,7 +320,9 @@ def _slope(timeline: Timeline, component: str, interval: Interval) -> tuple[floa
     return slope, math.sqrt(residual_squares / (n - 2) / time_squares)
 
 
-def _failures(histories: Sequence[History], component: Component) -> Iterator[Fit | NotLearnt]:
+def _fit_reliability(
+    histories: Sequence[RecordedTimeline], component: Component
+) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a component's failure rate and repair time, if it was observed for long enough."""
     reliability = component.reliability
     assert reliability is not None
@@ -309,41 +332,43 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
     ]
     if not observed or reliability.rate <= 0:
         return
-    exposure = math.fsum(i.length for h in observed for i in h.timeline.of(component.name) if i.state.serving)
-    failures = [(h, outage) for h in observed for outage in _failed(h.timeline, component)]
-    prior = RatePrior.of(reliability.rate, reliability.low, reliability.high)
-    evidence = _counted(observed, failures, component.name)
-    if prior.worth(exposure):
-        rate = prior.after(len(failures), exposure)
+    exposure = math.fsum(
+        i.length for h in observed for i in h.timeline.get_intervals(component.name) if i.state.serving
+    )
+    failures = [(h, outage) for h in observed for outage in _find_failures(h.timeline, component)]
+    prior = RatePrior.from_bounds(reliability.rate, reliability.low, reliability.high)
+    evidence = _build_failure_evidence(observed, failures, component.name)
+    if prior.is_informative(exposure):
+        rate = prior.estimate_posterior(len(failures), exposure)
         old = Parameter(
             f"{name}.fails", Distribution.constant(reliability.rate), "1/s", reliability.low, reliability.high,
             reliability.source,
         )  # fmt: skip
-        yield Fit(
+        yield ParameterFit(
             old.name, Distribution.constant(float(f"{rate.mid:.6g}")), "1/s", "rate", rate,
             f"{len(failures)} failures in {exposure:.6g} s; prior: the spec's rate, "
             f"weighted as {prior.failures:.2g} " f"failures in {prior.exposure:.3g} s",
             evidence, old, meaning="failures per second of operation",
         )  # fmt: skip
     elif failures:
-        yield NotLearnt(
+        yield UnfittedParameter(
             f"{name}.fails",
             f"{exposure:.0f} s of observation is too short to update the spec's failure rate (weighted as "
             f"{prior.exposure:.3g} s); incident recordings overstate how often failures occur",
             str(evidence[0]),
         )
-    observations: list[Seen] = []
+    observations: list[DurationObservation] = []
     for history, outage in failures:
         length = outage[-1].end - outage[0].start
-        uncertainty = outage[0].uncertainty + _slack_after(history.timeline, outage[-1])
+        uncertainty = outage[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
         finished = outage[-1].end < history.timeline.horizon - 1e-9
         high = length + uncertainty if finished else math.inf
         if uncertainty or not finished:
-            measurement = Measured(max(length - uncertainty, 0.0), high)
+            measurement = MeasuredDuration(max(length - uncertainty, 0.0), high)
         else:
-            measurement = Measured.exactly(length)
+            measurement = MeasuredDuration.exactly(length)
         observations.append((history, measurement, outage[0]))
-    if observations and prior.worth(exposure):
+    if observations and prior.is_informative(exposure):
         value = reliability.repair
         row = Parameter(
             f"{name}.repair", value, "s", value.quantile(0.05), value.quantile(0.95),
@@ -351,18 +376,18 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
         )  # fmt: skip
         from meshlab.parameters.table import Parameters
 
-        yield from _duration(
+        yield from _fit_duration(
             row.name, observations, Parameters({row.name: row}), "repairs", "time from failure to recovery"
         )
 
 
-def _failed(timeline: Timeline, component: Component) -> Iterator[list[Interval]]:
+def _find_failures(timeline: Timeline, component: Component) -> Iterator[list[Interval]]:
     """Yield the outages caused by a failure of the component itself.
 
     A machine that was unreachable but did not reboot may only have been partitioned. A graceful shutdown is not
     a failure either.
     """
-    for outage in _stretches(timeline, component.name):
+    for outage in _iter_outages(timeline, component.name):
         before = timeline.state_at(component.name, outage[0].start - 1e-6) if outage[0].start > 0 else None
         if before is None or not before.serving:
             continue
@@ -380,11 +405,13 @@ def _failed(timeline: Timeline, component: Component) -> Iterator[list[Interval]
         yield outage
 
 
-def _counted(
-    observed: Sequence[History], failures: Sequence[tuple[History, list[Interval]]], name: str
-) -> tuple[Evidence, ...]:
+def _build_failure_evidence(
+    observed: Sequence[RecordedTimeline],
+    failures: Sequence[tuple[RecordedTimeline, list[Interval]]],
+    name: str,
+) -> tuple[FitEvidence, ...]:
     return tuple(
-        Evidence(
+        FitEvidence(
             history.file,
             f"failures of {name} in {history.timeline.horizon:.0f} s",
             sum(1 for source, _ in failures if source is history),

@@ -11,13 +11,13 @@ from meshlab.model.distribution import Distribution, Estimate
 from meshlab.model.errors import InputError
 from meshlab.model.formats import check_document
 from meshlab.model.parsing import parse_json
-from meshlab.parameters.table import Parameter, parse_distribution, write_distribution
+from meshlab.parameters.table import Parameter, format_distribution, parse_distribution
 
 FORMAT = "meshlab-calibration-1"
 
 
 @dataclass(frozen=True)
-class Evidence:
+class FitEvidence:
     """The origin of a set of measurements.
 
     ``what`` names the metric or event, ``count`` is the number of measurements, and ``date`` is their ISO date.
@@ -36,7 +36,7 @@ class Evidence:
 
 
 @dataclass(frozen=True)
-class Goodness:
+class GoodnessOfFit:
     """How well a fitted distribution matches its histogram.
 
     ``distance`` is the largest CDF difference at the bucket edges. ``p_value`` comes from Pearson's chi-square
@@ -50,7 +50,7 @@ class Goodness:
 
 
 @dataclass(frozen=True)
-class Fit:
+class ParameterFit:
     """One calibrated parameter.
 
     ``value`` describes how the quantity varies. ``interval`` is the uncertainty of the statistic that
@@ -63,9 +63,9 @@ class Fit:
     bounded: str
     interval: Estimate
     method: str
-    evidence: tuple[Evidence, ...]
+    evidence: tuple[FitEvidence, ...]
     replaced: Parameter | None = None
-    goodness: Goodness | None = None
+    goodness: GoodnessOfFit | None = None
     meaning: str = ""
 
     @property
@@ -85,7 +85,7 @@ class Fit:
             f"; and {len(self.evidence) - 3} more" if len(self.evidence) > 3 else ""
         )
 
-    def row(self) -> Parameter:
+    def to_parameter(self) -> Parameter:
         """Return a parameter row whose bounds are the 5th and 95th percentiles of the fitted distribution."""
         value = Distribution(self.value.kind, self.value.a, self.value.b, self.value.c, self.source)
         low = value.quantile(0.05)
@@ -97,7 +97,7 @@ class Fit:
         interval = self.interval
         return {
             "name": self.name,
-            "value": write_distribution(self.value),
+            "value": format_distribution(self.value),
             "unit": self.unit,
             "interval": {
                 "of": self.bounded,
@@ -112,7 +112,7 @@ class Fit:
                 {"file": e.file, "line": e.line, "what": e.what, "count": e.count, "date": e.date}
                 for e in self.evidence
             ],
-            "replaced": _replaced(self.replaced),
+            "replaced": _parameter_to_dict(self.replaced),
             "goodness": None
             if self.goodness is None
             else {
@@ -124,7 +124,7 @@ class Fit:
         }
 
     @classmethod
-    def from_dict(cls, data: Mapping[str, Any]) -> Fit:
+    def from_dict(cls, data: Mapping[str, Any]) -> ParameterFit:
         """Restore a fit from the output of `to_dict`."""
         interval = data["interval"]
         goodness = data.get("goodness")
@@ -138,13 +138,13 @@ class Fit:
             ),
             str(data["method"]),
             tuple(
-                Evidence(e["file"], e["what"], int(e["count"]), e["date"], int(e.get("line", 0)))
+                FitEvidence(e["file"], e["what"], int(e["count"]), e["date"], int(e.get("line", 0)))
                 for e in data["evidence"]
             ),
-            _row(data["name"], data.get("replaced")),
+            _parameter_from_dict(data["name"], data.get("replaced")),
             None
             if goodness is None
-            else Goodness(
+            else GoodnessOfFit(
                 goodness["distance"],
                 float("nan") if goodness["p_value"] is None else goodness["p_value"],
                 goodness.get("aic", {}),
@@ -154,7 +154,7 @@ class Fit:
 
 
 @dataclass(frozen=True)
-class NotLearnt:
+class UnfittedParameter:
     """A parameter that could not be fitted, with the reason. `place` is the location of the evidence."""
 
     name: str
@@ -167,14 +167,14 @@ class Calibration:
     """The fitted and unfitted parameters of one cluster."""
 
     cluster: str
-    fits: tuple[Fit, ...]
-    not_learnt: tuple[NotLearnt, ...] = ()
+    fits: tuple[ParameterFit, ...]
+    not_learnt: tuple[UnfittedParameter, ...] = ()
 
     def rows(self) -> tuple[Parameter, ...]:
         """Return the fits as parameter rows."""
-        return tuple(fit.row() for fit in self.fits)
+        return tuple(fit.to_parameter() for fit in self.fits)
 
-    def __getitem__(self, name: str) -> Fit:
+    def __getitem__(self, name: str) -> ParameterFit:
         for fit in self.fits:
             if fit.name == name:
                 return fit
@@ -210,27 +210,27 @@ class Calibration:
         if not isinstance(data, dict) or data.get("format") != FORMAT:
             raise InputError.single(file, f"not a calibration file: `format` must be {FORMAT!r}", hint, 1)
         try:
-            fits = tuple(Fit.from_dict(item) for item in data["fits"])
-            missing = tuple(NotLearnt(n["name"], n["reason"], n["place"]) for n in data["not_learnt"])
+            fits = tuple(ParameterFit.from_dict(item) for item in data["fits"])
+            missing = tuple(UnfittedParameter(n["name"], n["reason"], n["place"]) for n in data["not_learnt"])
         except (KeyError, TypeError, ValueError) as error:
             raise InputError.single(file, f"the calibration file is damaged: {error!r}", hint) from None
         return cls(str(data.get("cluster", "")), fits, missing)
 
 
-def ordered(fits: Iterable[Fit]) -> tuple[Fit, ...]:
+def select_best_fits(fits: Iterable[ParameterFit]) -> tuple[ParameterFit, ...]:
     """Keep the fit with the most measurements for each parameter, sorted by name."""
-    best: dict[str, Fit] = {}
+    best: dict[str, ParameterFit] = {}
     for fit in fits:
         if fit.name not in best or best[fit.name].count < fit.count:
             best[fit.name] = fit
     return tuple(best[name] for name in sorted(best))
 
 
-def _replaced(row: Parameter | None) -> dict[str, Any] | None:
+def _parameter_to_dict(row: Parameter | None) -> dict[str, Any] | None:
     if row is None:
         return None
     return {
-        "value": write_distribution(row.value),
+        "value": format_distribution(row.value),
         "unit": row.unit,
         "low": row.low,
         "high": row.high,
@@ -238,7 +238,7 @@ def _replaced(row: Parameter | None) -> dict[str, Any] | None:
     }
 
 
-def _row(name: str, data: Mapping[str, Any] | None) -> Parameter | None:
+def _parameter_from_dict(name: str, data: Mapping[str, Any] | None) -> Parameter | None:
     if data is None:
         return None
     value = parse_distribution(data["value"], data["source"])

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from meshlab.model.distribution import Estimate
 
-WORTH = 0.1
+MIN_EXPOSURE_RATIO = 0.1
 """An exposure below this fraction of the prior's barely changes the estimate."""
 
 
@@ -18,7 +18,7 @@ class RatePrior:
     exposure: float
 
     @classmethod
-    def of(cls, rate: float, low: float = 0.0, high: float = 0.0) -> RatePrior:
+    def from_bounds(cls, rate: float, low: float = 0.0, high: float = 0.0) -> RatePrior:
         """Return the Gamma prior with mean `rate` whose 5th and 95th percentiles have the ratio low : high.
 
         Without bounds, the prior has the weight of half a failure.
@@ -45,7 +45,7 @@ class RatePrior:
             shape = float(brentq(ratio_error, min_shape, max_shape))
         return cls(shape, shape / rate)
 
-    def after(self, failures: int, exposure: float, confidence: float = 0.9) -> Estimate:
+    def estimate_posterior(self, failures: int, exposure: float, confidence: float = 0.9) -> Estimate:
         """Return the posterior mean and interval of the rate after `failures` in `exposure` seconds.
 
         Notes
@@ -66,6 +66,6 @@ class RatePrior:
         low, high = (float(gammaincinv(shape, q)) * scale for q in (tail, 1 - tail))
         return Estimate(low, shape * scale, high, confidence, "Gamma posterior")
 
-    def worth(self, exposure: float) -> bool:
+    def is_informative(self, exposure: float) -> bool:
         """Return whether an exposure is long enough to update this prior."""
-        return exposure >= WORTH * self.exposure
+        return exposure >= MIN_EXPOSURE_RATIO * self.exposure

@@ -18,8 +18,8 @@ from meshlab.model.parsing import read_text
 from meshlab.parameters.calibration.histogram import Histogram
 
 Labels = frozenset[tuple[str, str]]
-_TAKEN = re.compile(r"^#\s*scraped at:?\s*([0-9.eE+]+)\s*$", re.MULTILINE)
-_STARTED = "process_start_time_seconds"
+_SCRAPED_AT_PATTERN = re.compile(r"^#\s*scraped at:?\s*([0-9.eE+]+)\s*$", re.MULTILINE)
+_START_TIME_METRIC = "process_start_time_seconds"
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class Scrape:
     """
 
     file: str
-    taken: float
+    scraped_at: float
     values: Mapping[tuple[str, Labels], float] = field(repr=False)
     lines: Mapping[tuple[str, Labels], int] = field(repr=False)
     machine: str = ""
@@ -40,13 +40,13 @@ class Scrape:
 
     @property
     def date(self) -> str:
-        return datetime.datetime.fromtimestamp(self.taken, datetime.UTC).date().isoformat()
+        return datetime.datetime.fromtimestamp(self.scraped_at, datetime.UTC).date().isoformat()
 
     @property
     def exposure(self) -> float:
         """The seconds since the server's start or the earlier scrape; NaN if unknown."""
-        start = self.since if math.isfinite(self.since) else self.value(_STARTED)
-        return self.taken - start
+        start = self.since if math.isfinite(self.since) else self.get_value(_START_TIME_METRIC)
+        return self.scraped_at - start
 
     @property
     def server(self) -> str:
@@ -56,11 +56,11 @@ class Scrape:
                 return dict(labels).get("server_id", "")
         return ""
 
-    def value(self, name: str) -> float:
+    def get_value(self, name: str) -> float:
         """Return the value of an unlabelled sample, or NaN if it is missing."""
         return self.values.get((name, frozenset()), math.nan)
 
-    def line(self, name: str, labels: Labels = frozenset()) -> int:
+    def find_line(self, name: str, labels: Labels = frozenset()) -> int:
         """Return the first line number of a metric with these labels, or 0 if it is missing."""
         matches = [
             line
@@ -69,7 +69,7 @@ class Scrape:
         ]
         return min(matches, default=0)
 
-    def histograms(self, name: str) -> dict[Labels, Histogram]:
+    def extract_histograms(self, name: str) -> dict[Labels, Histogram]:
         """Return a metric's histograms, keyed by their labels without ``le``.
 
         Raises
@@ -84,19 +84,19 @@ class Scrape:
                 series_labels = frozenset(pair for pair in labels if pair[0] != "le")
                 buckets.setdefault(series_labels, []).append((upper, value))
         return {
-            labels: self._histogram(name, labels, sorted(series_buckets))
+            labels: self._build_histogram(name, labels, sorted(series_buckets))
             for labels, series_buckets in sorted(buckets.items(), key=lambda item: sorted(item[0]))
         }
 
-    def _histogram(self, name: str, labels: Labels, found: list[tuple[float, float]]) -> Histogram:
-        line = self.line(name, labels)
-        if found[-1][0] != math.inf:
+    def _build_histogram(self, name: str, labels: Labels, buckets: list[tuple[float, float]]) -> Histogram:
+        line = self.find_line(name, labels)
+        if buckets[-1][0] != math.inf:
             raise InputError.single(
                 self.file, f"the histogram {name} has no +Inf bucket", "save the full /metrics output", line
             )
         previous = 0.0
         counts = []
-        for upper, value in found:
+        for upper, value in buckets:
             if value < previous - 1e-9 or value != round(value):
                 raise InputError.single(
                     self.file,
@@ -108,9 +108,9 @@ class Scrape:
             counts.append(round(value - previous))
             previous = value
         total = self.values.get((f"{name}_sum", labels), math.nan)
-        return Histogram((0.0, *(upper for upper, _ in found)), tuple(counts), total)
+        return Histogram((0.0, *(upper for upper, _ in buckets)), tuple(counts), total)
 
-    def minus(self, earlier: Scrape) -> Scrape:
+    def subtract(self, earlier: Scrape) -> Scrape:
         """Return the change since an earlier scrape of the same server.
 
         Raises
@@ -123,19 +123,21 @@ class Scrape:
                 self.file,
                 f"server ID {self.server or 'no id'} differs from {earlier.server or 'no id'} in {earlier.file}",
                 "both scrapes must come from the same server",
-                self.line("etcd_server_id"),
+                self.find_line("etcd_server_id"),
             )
-        if self.value(_STARTED) != earlier.value(_STARTED) and math.isfinite(self.value(_STARTED)):
+        if self.get_value(_START_TIME_METRIC) != earlier.get_value(_START_TIME_METRIC) and math.isfinite(
+            self.get_value(_START_TIME_METRIC)
+        ):
             raise InputError.single(
                 self.file,
                 f"the server was restarted after {earlier.file} was scraped (its start time changed)",
                 "use each scrape separately, or two with no restart between them",
-                self.line(_STARTED),
+                self.find_line(_START_TIME_METRIC),
             )
-        if self.taken < earlier.taken:
+        if self.scraped_at < earlier.scraped_at:
             raise InputError.single(
                 self.file,
-                f"scrapes are out of order: this one was taken {earlier.taken - self.taken:.3g} s before "
+                f"scrapes are out of order: this one was taken {earlier.scraped_at - self.scraped_at:.3g} s before "
                 f"{earlier.file}",
                 "pass the earlier scrape first, or correct its time with a line `# scraped at: <Unix time>`",
             )
@@ -157,7 +159,12 @@ class Scrape:
                 )
             values[key] = current - before
         return Scrape(
-            f"{self.file} minus {earlier.file}", self.taken, values, self.lines, self.machine, earlier.taken
+            f"{self.file} minus {earlier.file}",
+            self.scraped_at,
+            values,
+            self.lines,
+            self.machine,
+            earlier.scraped_at,
         )
 
 
@@ -168,7 +175,7 @@ def read_scrape(path: Path, machine: str = "") -> Scrape:
     return parse_scrape(text, str(path), modified_at, machine)
 
 
-def parse_scrape(text: str, file: str, taken: float, machine: str = "") -> Scrape:
+def parse_scrape(text: str, file: str, scraped_at: float, machine: str = "") -> Scrape:
     """Parse metrics in the Prometheus text format.
 
     Parameters
@@ -181,23 +188,25 @@ def parse_scrape(text: str, file: str, taken: float, machine: str = "") -> Scrap
     InputError
         A line is malformed, or the server's start time is later than the scrape.
     """
-    match = _TAKEN.search(text)
+    match = _SCRAPED_AT_PATTERN.search(text)
     if match:
-        taken = float(match.group(1))
-    values, lines = _samples(text, file)
-    scrape = Scrape(file, taken, values, lines, machine)
-    started = scrape.value(_STARTED)
-    if started > taken + 1.0:
+        scraped_at = float(match.group(1))
+    values, lines = _parse_samples(text, file)
+    scrape = Scrape(file, scraped_at, values, lines, machine)
+    started = scrape.get_value(_START_TIME_METRIC)
+    if started > scraped_at + 1.0:
         raise InputError.single(
             file,
-            f"the server's start time is {started - taken:.3g} s after the scrape was taken",
+            f"the server's start time is {started - scraped_at:.3g} s after the scrape was taken",
             "the clocks differ; set the scrape time with a line `# scraped at: <Unix time>`",
-            scrape.line(_STARTED),
+            scrape.find_line(_START_TIME_METRIC),
         )
     return scrape
 
 
-def _samples(text: str, file: str) -> tuple[dict[tuple[str, Labels], float], dict[tuple[str, Labels], int]]:
+def _parse_samples(
+    text: str, file: str
+) -> tuple[dict[tuple[str, Labels], float], dict[tuple[str, Labels], int]]:
     from prometheus_client.parser import text_string_to_metric_families
 
     values: dict[tuple[str, Labels], float] = {}

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError
-from meshlab.parameters.calibration.durations import Measured, Prior, fit_durations
-from meshlab.parameters.calibration.outcome import Evidence, Fit
+from meshlab.parameters.calibration.durations import DurationPrior, MeasuredDuration, fit_durations
+from meshlab.parameters.calibration.outcome import FitEvidence, ParameterFit
 from meshlab.parameters.table import Parameter
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ class StepRun:
     planned: Distribution | None = None
 
 
-def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
+def fit_step_durations(runs: Sequence[StepRun], table: Parameters) -> Iterator[ParameterFit]:
     """Yield a fit named ``step.<kind>`` for each kind of step.
 
     Raises
@@ -63,32 +63,34 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
                 planned.quantile(0.95),
                 planned.source or "[E] planned step duration",
             )
-        measurements = [Measured.exactly(max(run.end - run.start, 1e-3)) for run in kind_runs]
+        measurements = [MeasuredDuration.exactly(max(run.end - run.start, 1e-3)) for run in kind_runs]
         prior = (
-            Prior.of(previous)
+            DurationPrior.from_parameter(previous)
             if previous
-            else Prior.vague(sorted(m.low for m in measurements)[len(measurements) // 2])
+            else DurationPrior.vague(sorted(m.low for m in measurements)[len(measurements) // 2])
         )
-        posterior = fit_durations(measurements, Prior(prior.median, max(prior.doubt, 1.0), prior.sigma))
-        yield Fit(
+        posterior = fit_durations(
+            measurements, DurationPrior(prior.median, max(prior.log_median_std, 1.0), prior.sigma)
+        )
+        yield ParameterFit(
             name,
             posterior.value,
             "s",
             "median",
             posterior.median,
             f"lognormal posterior; prior: {'previous value, within a factor of 5' if previous else 'vague'}",
-            _evidence(kind, kind_runs),
+            _summarize_evidence(kind, kind_runs),
             previous,
             meaning=f"duration of one {kind} step",
         )
 
 
-def _evidence(kind: str, runs: Sequence[StepRun]) -> tuple[Evidence, ...]:
+def _summarize_evidence(kind: str, runs: Sequence[StepRun]) -> tuple[FitEvidence, ...]:
     by_file: dict[str, list[StepRun]] = {}
     for run in runs:
         by_file.setdefault(run.file, []).append(run)
     return tuple(
-        Evidence(
+        FitEvidence(
             file,
             f"{kind} steps",
             len(file_runs),

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import Any, TypeGuard
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.parsing import JSON, parse_json, parse_yaml, read_text
+from meshlab.model.parsing import JSON_LIMITS, parse_json, parse_yaml, read_text
 from meshlab.model.states import State
-from meshlab.model.timeline import LAST_EPOCH, Timeline
-from meshlab.parameters.calibration.histories import History
+from meshlab.model.timeline import MAX_UNIX_TIME, Timeline
+from meshlab.parameters.calibration.histories import RecordedTimeline
 
-Where = tuple[str | int, ...]
+JsonPath = tuple[str | int, ...]
 
 
-def read_history(path: Path, name: str = "") -> History:
+def read_history(path: Path, name: str = "") -> RecordedTimeline:
     """Read an incident's ``timeline.json`` or the output of ``observe --json``.
 
     Raises
@@ -24,48 +24,48 @@ def read_history(path: Path, name: str = "") -> History:
     InputError
         The file is not a timeline, or has negative durations, overlapping states or decreasing timestamps.
     """
-    return parse_history(read_text(path, JSON), name or str(path))
+    return parse_history(read_text(path, JSON_LIMITS), name or str(path))
 
 
-def parse_history(text: str, file: str) -> History:
+def parse_history(text: str, file: str) -> RecordedTimeline:
     """Parse a timeline from JSON text; see `read_history`."""
     data = parse_json(text, file)
     if not isinstance(data, dict) or not {"origin", "horizon_s", "intervals"} <= data.keys():
         raise InputError.single(file, "not a timeline: origin, horizon_s and intervals are required", "", 1)
-    problems = list(_problems(data))
+    problems = list(_find_problems(data))
     if problems:
-        from meshlab.model.spec.source_map import Places
+        from meshlab.model.spec.source_map import YamlSourceMap
 
-        places = Places(file, parse_yaml(text, file))
+        places = YamlSourceMap(file, parse_yaml(text, file))
         raise InputError(
-            Problem(file, *places.of(json_path), message, "correct the timeline or omit this file")
+            Problem(file, *places.locate(json_path), message, "correct the timeline or omit this file")
             for json_path, message in problems
         )
     try:
-        return History(Timeline.from_dict(data).shifted(0.0), file)
+        return RecordedTimeline(Timeline.from_dict(data).shifted(0.0), file)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise InputError.single(file, f"not a timeline: {error}") from None
 
 
-def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
+def _find_problems(data: dict[str, Any]) -> Iterator[tuple[JsonPath, str]]:
     horizon = data["horizon_s"]
-    if not _number(horizon) or horizon < 0:
+    if not _is_finite_number(horizon) or horizon < 0:
         yield ("horizon_s",), f"horizon_s must be a non-negative number, got {horizon!r}"
         return
     epoch = data.get("epoch")
-    if epoch is not None and (not _number(epoch) or not 0 <= epoch <= LAST_EPOCH):
+    if epoch is not None and (not _is_finite_number(epoch) or not 0 <= epoch <= MAX_UNIX_TIME):
         yield ("epoch",), f"epoch must be a Unix timestamp, got {epoch!r}"
     last: dict[str, tuple[float, str]] = {}
     if not isinstance(data["intervals"], list):
         yield ("intervals",), "the timeline's intervals must be a list"
         return
     rows = [(i, row) for i, row in enumerate(data["intervals"]) if isinstance(row, dict)]
-    for index, row in sorted(rows, key=lambda r: (str(r[1].get("component")), _start(r[1]))):
-        json_path: Where = ("intervals", index)
+    for index, row in sorted(rows, key=lambda r: (str(r[1].get("component")), _get_start_s(r[1]))):
+        json_path: JsonPath = ("intervals", index)
         start = row.get("start_s")
         end = row.get("end_s")
         name = str(row.get("component"))
-        if not (_number(start) and _number(end)):
+        if not (_is_finite_number(start) and _is_finite_number(end)):
             yield json_path, f"an interval of {name} needs numeric start_s and end_s"
             continue
         if row.get("state") not in {str(state) for state in State}:
@@ -92,7 +92,7 @@ def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
     all_series = data.get("series", ())
     for index, series in enumerate(all_series if isinstance(all_series, list) else ()):
         times = series.get("times_s", ()) if isinstance(series, dict) else ()
-        if not (isinstance(times, list) and all(_number(time) for time in times)):
+        if not (isinstance(times, list) and all(_is_finite_number(time) for time in times)):
             continue  # Reported when the Timeline is built.
         reversal = next((i for i in range(1, len(times)) if times[i] < times[i - 1]), None)
         if reversal is not None:
@@ -103,10 +103,10 @@ def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
             )
 
 
-def _start(row: dict[str, Any]) -> float:
+def _get_start_s(row: dict[str, Any]) -> float:
     value = row.get("start_s")
     return float(value) if isinstance(value, (int, float)) else 0.0
 
 
-def _number(value: object) -> TypeGuard[float]:
+def _is_finite_number(value: object) -> TypeGuard[float]:
     return isinstance(value, (int, float)) and not isinstance(value, bool) and math.isfinite(value)

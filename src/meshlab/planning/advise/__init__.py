@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from meshlab.planning.advise.actions import Action
+from meshlab.planning.advise.actions import RecoveryAction
 from meshlab.planning.advise.advice import Advice, advise
 from meshlab.planning.advise.exposure import Exposure
-from meshlab.planning.advise.people import Wake, whom_to_wake
+from meshlab.planning.advise.people import Escalation, list_escalations
 from meshlab.planning.advise.prohibitions import Prohibition
-from meshlab.planning.advise.situation import Breaker, Situation
+from meshlab.planning.advise.situation import CriticalComponent, GroupQuorumStatus
 
 __all__ = [
-    "Action",
     "Advice",
-    "Breaker",
+    "CriticalComponent",
+    "Escalation",
     "Exposure",
+    "GroupQuorumStatus",
     "Prohibition",
-    "Situation",
-    "Wake",
+    "RecoveryAction",
     "advise",
-    "whom_to_wake",
+    "list_escalations",
 ]

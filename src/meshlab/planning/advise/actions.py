@@ -8,13 +8,13 @@ from math import inf
 from meshlab.model import Machine, RaftGroup, Topology
 from meshlab.model.components import Component
 from meshlab.parameters import Parameters
-from meshlab.planning.advise.exposure import Exposure, exposure
-from meshlab.planning.advise.situation import Situation, situation
-from meshlab.planning.advise.words import joined
+from meshlab.planning.advise.exposure import Exposure, estimate_exposure
+from meshlab.planning.advise.situation import GroupQuorumStatus, assess_quorum
+from meshlab.planning.advise.words import join_names
 
 
 @dataclass(frozen=True)
-class Action:
+class RecoveryAction:
     """One way to recover a Raft group.
 
     `what` describes the action and `why` explains when it applies. `component` is the component restored or
@@ -33,101 +33,109 @@ class Action:
     component: str = ""
 
 
-def actions(topology: Topology, parameters: Parameters, now: Situation) -> tuple[Action, ...]:
+def list_recovery_actions(
+    topology: Topology, parameters: Parameters, status: GroupQuorumStatus
+) -> tuple[RecoveryAction, ...]:
     """Return the recovery actions for one group, safest first.
 
     Actions that preserve data come first. Ties are broken by the larger resulting margin, then the lower
     probability of losing quorum during the action, then the shorter duration.
     """
     candidates = [
-        _bring_back(topology, parameters, now, component)
-        for component in sorted(now.down)
-        if component in now.lost.values() or _stands_in_the_way(topology, now, component)
+        _plan_restore(topology, parameters, status, component)
+        for component in sorted(status.down)
+        if component in status.lost.values() or _restoring_improves_margin(topology, status, component)
     ]
     candidates += [
         action
-        for voter in now.lost
-        if now.serving and (action := _replace(topology, parameters, now, voter)) is not None
+        for voter in status.lost
+        if status.serving and (action := _plan_replacement(topology, parameters, status, voter)) is not None
     ]
-    if now.up and len(now.up) < now.group.quorum:
-        candidates.append(_rebuild(topology, parameters, now))
-    return tuple(sorted(candidates, key=lambda a: (not a.keeps_data, -a.after, *_times(a), a.what)))
+    if status.up and len(status.up) < status.group.quorum:
+        candidates.append(_plan_rebuild(topology, parameters, status))
+    return tuple(
+        sorted(candidates, key=lambda a: (not a.keeps_data, -a.after, *_get_risk_and_duration(a), a.what))
+    )
 
 
-def _times(action: Action) -> tuple[float, float]:
+def _get_risk_and_duration(action: RecoveryAction) -> tuple[float, float]:
     """Return the probability of quorum loss and the duration in seconds, or the worst case if unknown."""
     estimate = action.exposure
     return (estimate.risk.mid, estimate.seconds.mid) if estimate else (1.0, inf)
 
 
-def _stands_in_the_way(topology: Topology, now: Situation, component: str) -> bool:
+def _restoring_improves_margin(topology: Topology, status: GroupQuorumStatus, component: str) -> bool:
     """Return whether restoring a component, such as a link or the mesh, would raise the quorum margin."""
-    return situation(topology, now.group, now.down - {component}).margin > now.margin
+    return assess_quorum(topology, status.group, status.down - {component}).margin > status.margin
 
 
-def _bring_back(topology: Topology, parameters: Parameters, now: Situation, component: str) -> Action:
+def _plan_restore(
+    topology: Topology, parameters: Parameters, status: GroupQuorumStatus, component: str
+) -> RecoveryAction:
     part = topology[component]
-    restored_voters = [voter for voter, cause in now.lost.items() if cause == component]
-    status_after = situation(topology, now.group, now.down - {component})
+    restored_voters = [voter for voter, cause in status.lost.items() if cause == component]
+    status_after = assess_quorum(topology, status.group, status.down - {component})
     durations = [part.reliability.repair] if part.reliability else []
-    if component == now.group.name:
-        return _of_the_group_itself(topology, parameters, now, status_after.margin)
+    if component == status.group.name:
+        return _plan_group_repair(topology, parameters, status, status_after.margin)
     if not restored_voters:
-        return Action(
+        return RecoveryAction(
             "restore",
             f"restore {component}",
             "the voters are running but cannot reach each other",
-            (f"restore {component}", f"wait for {now.group.name} to recover; it needs no other action"),
-            exposure(durations, now.breakers),
+            (f"restore {component}", f"wait for {status.group.name} to recover; it needs no other action"),
+            estimate_exposure(durations, status.breakers),
             status_after.margin,
             True,
-            _repair_source(part),
+            _format_repair_source(part),
             component,
         )
     durations.append(max((topology.machine(v).boot for v in restored_voters), key=lambda boot: boot.mean))
     steps = [
         f"restore {component}" if part.kind != "machine" else f"bring {component} back with its disk intact"
     ]
-    if _sealed_after_restart(topology, now.group):
+    if _is_sealed_after_restart(topology, status.group):
         durations.append(parameters.distribution("vault.unseal-by-people"))
         steps.append(
-            f"unseal Vault on {joined(restored_voters)}: with a Shamir seal, a restarted pod needs the unseal keys"
+            f"unseal Vault on {join_names(restored_voters)}: with a Shamir seal, a restarted pod needs the unseal keys"
         )
     role = "a voter" if len(restored_voters) == 1 else "voters"
-    steps.append(f"wait for {joined(restored_voters)} to rejoin {now.group.name} as {role}")
-    return Action(
+    steps.append(f"wait for {join_names(restored_voters)} to rejoin {status.group.name} as {role}")
+    return RecoveryAction(
         "bring-back",
         f"bring back {component}",
-        f"the data on {joined(restored_voters)} is intact: only a short Raft catch-up is needed",
+        f"the data on {join_names(restored_voters)} is intact: only a short Raft catch-up is needed",
         tuple(steps),
-        exposure(durations, now.breakers),
+        estimate_exposure(durations, status.breakers),
         status_after.margin,
         True,
-        _repair_source(part),
+        _format_repair_source(part),
         component,
     )
 
 
-def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situation, after: int) -> Action:
+def _plan_group_repair(
+    topology: Topology, parameters: Parameters, status: GroupQuorumStatus, margin_after: int
+) -> RecoveryAction:
     """Return the action for a group that is unavailable although its machines are up."""
-    name = now.group.name
-    voters = joined(now.group.voters)
-    if _sealed_after_restart(topology, now.group):
-        return Action(
+    name = status.group.name
+    voters = join_names(status.group.voters)
+    if _is_sealed_after_restart(topology, status.group):
+        return RecoveryAction(
             "unseal",
             f"unseal {name} on {voters}",
             "Vault is unavailable although its machines are up; the pods are probably sealed",
             (
                 "check each pod (vault status) for a seal, a missing leader or an unwritable audit log",
-                f"unseal the pods on {voters} until at least {now.group.quorum} are unsealed",
+                f"unseal the pods on {voters} until at least {status.group.quorum} are unsealed",
             ),
-            exposure([parameters.distribution("vault.unseal-by-people")], now.breakers),
-            after,
+            estimate_exposure([parameters.distribution("vault.unseal-by-people")], status.breakers),
+            margin_after,
             True,
             parameters["vault.unseal-by-people"].source,
             name,
         )
-    return Action(
+    return RecoveryAction(
         "find-out",
         f"find out why {name} is unavailable",
         "the machines are up, so the fault is in the Raft group itself; the repair time is unknown",
@@ -136,52 +144,57 @@ def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situat
             "rerun with the result: meshlab advise --state NAME=nospace (or learner, removed)",
         ),
         None,
-        after,
+        margin_after,
         True,
         "no repair time: the fault is not identified",
         name,
     )
 
 
-def _replace(topology: Topology, parameters: Parameters, now: Situation, voter: str) -> Action | None:
+def _plan_replacement(
+    topology: Topology, parameters: Parameters, status: GroupQuorumStatus, voter: str
+) -> RecoveryAction | None:
     """Plan the replacement of a failed cloud voter: remove it first, then add (etcd docs, Runtime reconfiguration)."""
     machine = topology.machine(voter)
     if not machine.instance_type:
         return None
-    zone = _zone_for(topology, machine, now.down)
+    zone = _choose_replacement_zone(topology, machine, status.down)
     if zone is None:
         return None
-    moved = _moved(topology, machine, zone)
-    status_after = situation(moved, moved.raft_group(now.group.name), now.down - {voter})
-    if now.group.engine == "etcd":
+    moved = _move_to_zone(topology, machine, zone)
+    status_after = assess_quorum(moved, moved.raft_group(status.group.name), status.down - {voter})
+    if status.group.engine == "etcd":
         remove = f"remove the failed member {voter} first (talosctl etcd remove-member on a healthy voter)"
         join = "Talos adds the new member as a learner and promotes it once it has caught up"
     else:
         remove = f"remove the failed peer {voter} first (raft remove-peer on the active node)"
         join = "unseal and join an empty pod; autopilot promotes it after its stabilisation time"
     location = f" in {zone}" if zone != machine.zone else ""
-    durations = [parameters.distribution(f"{_engine(now.group)}.member-replace"), machine.boot]
-    if _sealed_after_restart(topology, now.group):
+    durations = [
+        parameters.distribution(f"{_get_parameter_prefix(status.group)}.member-replace"),
+        machine.boot,
+    ]
+    if _is_sealed_after_restart(topology, status.group):
         durations.append(parameters.distribution("vault.unseal-by-people"))
-    return Action(
+    return RecoveryAction(
         "replace",
         f"replace {voter} with a new machine{location}",
         "use this if the machine's disk is permanently lost",
         (remove, f"launch a new control-plane node{location} with the same machine config", join),
-        exposure(durations, now.breakers),
+        estimate_exposure(durations, status.breakers),
         status_after.margin,
         True,
-        parameters[f"{_engine(now.group)}.member-replace"].source,
+        parameters[f"{_get_parameter_prefix(status.group)}.member-replace"].source,
         voter,
     )
 
 
-def _rebuild(topology: Topology, parameters: Parameters, now: Situation) -> Action:
-    survivor = now.up[0]
+def _plan_rebuild(topology: Topology, parameters: Parameters, status: GroupQuorumStatus) -> RecoveryAction:
+    survivor = status.up[0]
     steps: tuple[str, ...]
-    if now.group.engine == "etcd":
+    if status.group.engine == "etcd":
         steps = (
-            f"back up etcd on every surviving member first ({joined(now.up)}): talosctl cp "
+            f"back up etcd on every surviving member first ({join_names(status.up)}): talosctl cp "
             "/var/lib/etcd/member/snap/db (an API snapshot needs quorum)",
             "keep the failed voters powered off: if two return, they form a second cluster",
             "wipe EPHEMERAL on the control-plane nodes (destroys their etcd data) until every etcd is Preparing",
@@ -191,32 +204,32 @@ def _rebuild(topology: Topology, parameters: Parameters, now: Situation) -> Acti
         source = "Talos documentation, Disaster recovery [S]"
     else:
         steps = (
-            f"back up the Raft data of every surviving pod first ({joined(now.up)})",
+            f"back up the Raft data of every surviving pod first ({join_names(status.up)})",
             "keep the failed voters powered off",
-            f"write raft/peers.json listing only {joined(now.up)}, then restart and unseal that pod",
+            f"write raft/peers.json listing only {join_names(status.up)}, then restart and unseal that pod",
             "join empty pods one at a time, or restore the latest Raft snapshot into a new cluster",
         )
         source = "OpenBao and Vault: lost quorum recovery with peers.json [R]"
     durations = [
-        parameters.distribution(f"{_engine(now.group)}.member-replace"),
+        parameters.distribution(f"{_get_parameter_prefix(status.group)}.member-replace"),
         topology.machine(survivor).boot,
     ]
-    if _sealed_after_restart(topology, now.group):
+    if _is_sealed_after_restart(topology, status.group):
         durations.append(parameters.distribution("vault.unseal-by-people"))
-    return Action(
+    return RecoveryAction(
         "rebuild",
-        f"rebuild {now.group.name} from the data on {joined(now.up)}",
+        f"rebuild {status.group.name} from the data on {join_names(status.up)}",
         "only if the failed voters are permanently lost: committed writes that the survivors lack are lost",
         steps,
-        exposure(durations, ()),
+        estimate_exposure(durations, ()),
         0,
         False,
         source,
-        now.group.name,
+        status.group.name,
     )
 
 
-def _zone_for(topology: Topology, machine: Machine, down: frozenset[str]) -> str | None:
+def _choose_replacement_zone(topology: Topology, machine: Machine, down: frozenset[str]) -> str | None:
     """Return the machine's zone if it is up, otherwise the site's healthy zone with the fewest voters."""
     if machine.site in down:
         return None
@@ -227,19 +240,19 @@ def _zone_for(topology: Topology, machine: Machine, down: frozenset[str]) -> str
     return min(zones, key=lambda zone: (load[zone], zone), default=None)
 
 
-def _moved(topology: Topology, machine: Machine, place: str) -> Topology:
-    return topology if place == machine.zone else topology.with_component(replace(machine, zone=place))
+def _move_to_zone(topology: Topology, machine: Machine, zone: str) -> Topology:
+    return topology if zone == machine.zone else topology.with_component(replace(machine, zone=zone))
 
 
-def _engine(group: RaftGroup) -> str:
+def _get_parameter_prefix(group: RaftGroup) -> str:
     """Return the parameter prefix of the group's engine, which may differ from the group's name."""
     return "etcd" if group.engine == "etcd" else "vault"
 
 
-def _sealed_after_restart(topology: Topology, group: RaftGroup) -> bool:
+def _is_sealed_after_restart(topology: Topology, group: RaftGroup) -> bool:
     return any(w.group == group.name and w.seal == "shamir" for w in topology.workloads)
 
 
-def _repair_source(part: Component) -> str:
-    distribution_source = part.reliability.repair.source if part.reliability else ""
-    return f"repair time of {part.name}: {distribution_source or part.source or 'no source given'}"
+def _format_repair_source(component: Component) -> str:
+    distribution_source = component.reliability.repair.source if component.reliability else ""
+    return f"repair time of {component.name}: {distribution_source or component.source or 'no source given'}"

@@ -8,9 +8,9 @@ from typing import Any
 
 from meshlab.model import State, Topology
 from meshlab.parameters import Parameters
-from meshlab.planning.advise.actions import Action, actions
-from meshlab.planning.advise.prohibitions import Prohibition, prohibitions
-from meshlab.planning.advise.situation import YEAR, Situation, situation
+from meshlab.planning.advise.actions import RecoveryAction, list_recovery_actions
+from meshlab.planning.advise.prohibitions import Prohibition, list_prohibitions
+from meshlab.planning.advise.situation import YEAR_S, GroupQuorumStatus, assess_quorum
 
 
 @dataclass(frozen=True)
@@ -19,9 +19,9 @@ class Advice:
     down.
     """
 
-    now: Situation
+    now: GroupQuorumStatus
     prohibitions: tuple[Prohibition, ...]
-    actions: tuple[Action, ...]
+    actions: tuple[RecoveryAction, ...]
     full: bool = False
     """Whether the group rejects writes because it is out of space, regardless of quorum."""
 
@@ -61,7 +61,7 @@ class Advice:
             "quorum": status.group.quorum,
             "margin": status.margin,
             "next_loss_ends_it": [
-                {"component": critical.component, "failures_per_year": critical.reliability.rate * YEAR}
+                {"component": critical.component, "failures_per_year": critical.reliability.rate * YEAR_S}
                 for critical in status.breakers
             ],
             "must_not": [asdict(prohibition) for prohibition in self.prohibitions],
@@ -71,9 +71,11 @@ class Advice:
                     "what": action.what,
                     "why": action.why,
                     "steps": list(action.steps),
-                    "exposed_s": _interval(action.exposure.seconds) if action.exposure else None,
+                    "exposed_s": _estimate_to_dict(action.exposure.seconds) if action.exposure else None,
                     "quorum_loss_probability": (
-                        _interval(action.exposure.risk) if status.serving and action.exposure else None
+                        _estimate_to_dict(action.exposure.risk)
+                        if status.serving and action.exposure
+                        else None
                     ),
                     "margin_after": action.after,
                     "keeps_data": action.keeps_data,
@@ -114,12 +116,16 @@ def advise(
         topology[name]  # raises UnknownComponent
     results = []
     for group in topology.raft_groups:
-        status = situation(topology, group, down_names)
+        status = assess_quorum(topology, group, down_names)
         results.append(
-            Advice(status, prohibitions(topology, status), actions(topology, effective_parameters, status))
+            Advice(
+                status,
+                list_prohibitions(topology, status),
+                list_recovery_actions(topology, effective_parameters, status),
+            )
         )
     return tuple(results)
 
 
-def _interval(estimate: Any) -> dict[str, float | str]:
+def _estimate_to_dict(estimate: Any) -> dict[str, float | str]:
     return {"low": estimate.low, "mid": estimate.mid, "high": estimate.high, "method": estimate.method}

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.advise.situation import Breaker
+    from meshlab.planning.advise.situation import CriticalComponent
 
 SAMPLES = 20_000
 
@@ -30,7 +30,9 @@ class Exposure:
     risk: Estimate
 
 
-def exposure(parts: Sequence[Distribution], breakers: Sequence[Breaker], *, seed: int = 0) -> Exposure | None:
+def estimate_exposure(
+    durations: Sequence[Distribution], critical_components: Sequence[CriticalComponent], *, seed: int = 0
+) -> Exposure | None:
     """Estimate the exposure of consecutive steps with the given `durations`; return None if there are none.
 
     Notes
@@ -41,25 +43,29 @@ def exposure(parts: Sequence[Distribution], breakers: Sequence[Breaker], *, seed
     """
     import numpy as np
 
-    if not parts:
+    if not durations:
         return None
-    rng = np.random.Generator(np.random.Philox(key=[seed, len(parts)]))
+    rng = np.random.Generator(np.random.Philox(key=[seed, len(durations)]))
     total_s = np.zeros(SAMPLES)
-    for duration in parts:
+    for duration in durations:
         total_s = total_s + np.asarray(duration.sample(rng, SAMPLES))
     method = f"{SAMPLES} samples, seed {seed}"
-    rates = [sum(critical.reliability.rate for critical in breakers)]
-    rates.append(sum(critical.reliability.low or critical.reliability.rate for critical in breakers))
-    rates.append(sum(critical.reliability.high or critical.reliability.rate for critical in breakers))
-    mid, low, high = (_lost(rate, total_s) for rate in rates)
+    rates = [sum(critical.reliability.rate for critical in critical_components)]
+    rates.append(
+        sum(critical.reliability.low or critical.reliability.rate for critical in critical_components)
+    )
+    rates.append(
+        sum(critical.reliability.high or critical.reliability.rate for critical in critical_components)
+    )
+    mid, low, high = (_compute_loss_probability(rate, total_s) for rate in rates)
     return Exposure(
-        Estimate.of(total_s, method=method),
+        Estimate.from_samples(total_s, method=method),
         Estimate(low, mid, high, 0.9, f"1 - E[exp(-rate x time)], {method}"),
     )
 
 
-def _lost(rate: float, time: NDArray[np.float64]) -> float:
+def _compute_loss_probability(rate: float, durations_s: NDArray[np.float64]) -> float:
     import numpy as np
 
-    value = float(np.mean(-np.expm1(-rate * time)))
+    value = float(np.mean(-np.expm1(-rate * durations_s)))
     return value if math.isfinite(value) else 1.0

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from meshlab.model import Topology
 from meshlab.planning.advise.advice import Advice
-from meshlab.planning.advise.words import joined
+from meshlab.planning.advise.words import join_names
 
 KEY_HOLDERS = "the holders of Vault's unseal keys"
 OPERATOR = "the control-plane operator (with an admin talosconfig)"
@@ -15,7 +15,7 @@ DATA_OWNER = "someone authorised to accept the loss of committed data"
 
 
 @dataclass(frozen=True)
-class Wake:
+class Escalation:
     """A responder to page (`who`), the reason (`why`) and the affected components.
 
     `at_once` is false if every Raft group is available and can lose another voter.
@@ -27,14 +27,14 @@ class Wake:
     components: tuple[str, ...]
 
 
-def whom_to_wake(
+def list_escalations(
     topology: Topology,
     groups: Iterable[Advice],
     *,
     down: Collection[str] = (),
     sealed: Collection[str] = (),
     unwell: Collection[str] = (),
-) -> tuple[Wake, ...]:
+) -> tuple[Escalation, ...]:
     """Return one escalation per responder that is needed.
 
     Parameters
@@ -45,10 +45,10 @@ def whom_to_wake(
         Components that are running but unhealthy for another reason.
     """
     groups = tuple(groups)
-    needed = [(_looks_after(topology, name), f"{name} is down", [name]) for name in down]
+    needed = [(_find_responsible_role(topology, name), f"{name} is down", [name]) for name in down]
     needed += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
     for advice in groups:
-        needed += _for_group(topology, advice, sealed)
+        needed += _list_group_responders(topology, advice, sealed)
     reasons_by_role: dict[str, dict[str, None]] = {}
     components_by_role: dict[str, dict[str, None]] = {}
     for role, reason, names in needed:
@@ -56,12 +56,12 @@ def whom_to_wake(
         components_by_role.setdefault(role, {}).update(dict.fromkeys(names))
     is_urgent = any(group.full or group.now.margin <= 0 for group in groups)
     return tuple(
-        Wake(role, "; ".join(reasons), is_urgent, tuple(components_by_role[role]))
+        Escalation(role, "; ".join(reasons), is_urgent, tuple(components_by_role[role]))
         for role, reasons in reasons_by_role.items()
     )
 
 
-def _looks_after(topology: Topology, name: str) -> str:
+def _find_responsible_role(topology: Topology, name: str) -> str:
     component = topology[name]
     if component.kind in ("site", "zone", "machine", "group") and (machines := topology.machines_in(name)):
         site = machines[0].site
@@ -73,7 +73,7 @@ def _looks_after(topology: Topology, name: str) -> str:
     return f"the operator of {name}" if component.kind == "workload" else OPERATOR
 
 
-def _for_group(
+def _list_group_responders(
     topology: Topology, advice: Advice, sealed: Collection[str]
 ) -> Iterator[tuple[str, str, list[str]]]:
     status = advice.now
@@ -86,15 +86,23 @@ def _for_group(
     sealed_voters = [voter for voter in status.group.voters if voter in sealed] if seals else []
     if "shamir" in seals:
         if sealed_voters:
-            yield KEY_HOLDERS, f"the unseal keys are needed to unseal {joined(sealed_voters)}", sealed_voters
+            yield (
+                KEY_HOLDERS,
+                f"the unseal keys are needed to unseal {join_names(sealed_voters)}",
+                sealed_voters,
+            )
         if down_voters := [voter for voter in status.lost if voter not in sealed_voters]:
-            yield KEY_HOLDERS, f"Vault on {joined(down_voters)} will be sealed after a restart", down_voters
+            yield (
+                KEY_HOLDERS,
+                f"Vault on {join_names(down_voters)} will be sealed after a restart",
+                down_voters,
+            )
         if name in status.down:
             yield KEY_HOLDERS, f"the {name} pods are probably sealed", [name]
     elif sealed_voters:
         yield (
             "the operator of Vault's auto-unseal KMS",
-            f"auto-unseal has not unsealed {joined(sealed_voters)}",
+            f"auto-unseal has not unsealed {join_names(sealed_voters)}",
             sealed_voters,
         )
     if advice.actions and not any(action.keeps_data for action in advice.actions):

@@ -8,14 +8,14 @@ from math import comb
 
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.components import Component, Reliability
-from meshlab.simulate.run.steady_state import raft_standing
+from meshlab.simulate.run.steady_state import compute_raft_state
 
-YEAR = 31_557_600.0
-_MOST_LOOKED_AT = 1_000
+YEAR_S = 31_557_600.0
+_MAX_COMBINATIONS = 1_000
 
 
 @dataclass(frozen=True)
-class Breaker:
+class CriticalComponent:
     """A working component whose failure would break the group's quorum."""
 
     component: str
@@ -23,7 +23,7 @@ class Breaker:
 
 
 @dataclass(frozen=True)
-class Situation:
+class GroupQuorumStatus:
     """The status of one Raft group with some components down.
 
     ``up`` lists the voters whose machine is running. ``lost`` maps each other voter to the failed component
@@ -38,7 +38,7 @@ class Situation:
     up: tuple[str, ...]
     lost: dict[str, str]
     margin: int
-    breakers: tuple[Breaker, ...]
+    breakers: tuple[CriticalComponent, ...]
 
     @property
     def serving(self) -> bool:
@@ -50,7 +50,7 @@ class Situation:
         return sum(b.reliability.rate for b in self.breakers)
 
 
-def situation(topology: Topology, group: RaftGroup, down: frozenset[str]) -> Situation:
+def assess_quorum(topology: Topology, group: RaftGroup, down: frozenset[str]) -> GroupQuorumStatus:
     """Return the status of a group while the components in `down` are down.
 
     Raises
@@ -58,56 +58,58 @@ def situation(topology: Topology, group: RaftGroup, down: frozenset[str]) -> Sit
     UnknownComponent
         A name in `down` is not in the topology.
     """
-    lost = {voter: cause for voter in group.voters if (cause := _taken_by(topology, voter, down))}
+    lost = {voter: cause for voter in group.voters if (cause := _find_failed_domain(topology, voter, down))}
     up = tuple(voter for voter in group.voters if voter not in lost)
-    state = raft_standing(topology, group, down)
-    return Situation(
+    state = compute_raft_state(topology, group, down)
+    return GroupQuorumStatus(
         group,
         down,
         state,
         up,
         lost,
-        _margin(topology, group, down, up, state),
-        _breakers(topology, group, down) if state.serving else (),
+        _compute_margin(topology, group, down, up, state),
+        _find_critical_components(topology, group, down) if state.serving else (),
     )
 
 
-def _taken_by(topology: Topology, voter: str, down: frozenset[str]) -> str:
+def _find_failed_domain(topology: Topology, voter: str, down: frozenset[str]) -> str:
     """Return the largest failed site, zone, group or machine that contains a voter; empty if the voter is up."""
-    domains = [name for name in down if _holds(topology, name, voter)]
+    domains = [name for name in down if _contains_voter(topology, name, voter)]
     return max(domains, key=lambda name: (len(topology.machines_in(name)), name), default="")
 
 
-def _holds(topology: Topology, name: str, voter: str) -> bool:
+def _contains_voter(topology: Topology, name: str, voter: str) -> bool:
     return any(machine.name == voter for machine in topology.machines_in(name))
 
 
-def _margin(
+def _compute_margin(
     topology: Topology, group: RaftGroup, down: frozenset[str], up: tuple[str, ...], state: State
 ) -> int:
     if not state.serving:
         return min(len(up) - group.quorum, -1)
     for failure_count in range(1, len(up) + 1):
         # Too many combinations: count voters instead. Reachability was checked for smaller sets.
-        if comb(len(up), failure_count) > _MOST_LOOKED_AT:
+        if comb(len(up), failure_count) > _MAX_COMBINATIONS:
             return max(len(up) - group.quorum, failure_count - 1)
         if any(
-            not raft_standing(topology, group, down | set(chosen)).serving
+            not compute_raft_state(topology, group, down | set(chosen)).serving
             for chosen in combinations(up, failure_count)
         ):
             return failure_count - 1
     return len(up)
 
 
-def _breakers(topology: Topology, group: RaftGroup, down: frozenset[str]) -> tuple[Breaker, ...]:
+def _find_critical_components(
+    topology: Topology, group: RaftGroup, down: frozenset[str]
+) -> tuple[CriticalComponent, ...]:
     return tuple(
-        Breaker(component.name, component.reliability)
-        for component in _that_can_fail(topology, down)
-        if component.reliability and not raft_standing(topology, group, down | {component.name}).serving
+        CriticalComponent(component.name, component.reliability)
+        for component in _list_fallible_components(topology, down)
+        if component.reliability and not compute_raft_state(topology, group, down | {component.name}).serving
     )
 
 
-def _that_can_fail(topology: Topology, down: frozenset[str]) -> tuple[Component, ...]:
+def _list_fallible_components(topology: Topology, down: frozenset[str]) -> tuple[Component, ...]:
     down_machines = {
         machine.name for name in down if name in topology for machine in topology.machines_in(name)
     }

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 
-def joined(names: Iterable[str], word: str = "and") -> str:
+def join_names(names: Iterable[str], conjunction: str = "and") -> str:
     """Join names as "a, b and c"."""
     listed = list(names)
-    return ", ".join(listed[:-1]) + f" {word} " + listed[-1] if len(listed) > 1 else "".join(listed)
+    return ", ".join(listed[:-1]) + f" {conjunction} " + listed[-1] if len(listed) > 1 else "".join(listed)
 
 
-def either(names: Iterable[str]) -> str:
+def join_alternatives(names: Iterable[str]) -> str:
     """Join names as "a, b or c"."""
-    return joined(names, "or")
+    return join_names(names, "or")

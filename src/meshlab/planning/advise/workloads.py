@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import listed
-from meshlab.simulate.run.steady_state import WorkloadState, workload_states
+from meshlab.model.sanitize import join_truncated
+from meshlab.simulate.run.steady_state import WorkloadState, compute_workload_states
 
 _OUT_OF_SERVICE = (
     "bring the node back, or confirm that it is powered off and run `kubectl taint node NODE "
@@ -38,7 +38,9 @@ class WorkloadAdvice:
 
     def __str__(self) -> str:
         states = {"unavailable": self.unavailable, "degraded": self.degraded}
-        affected = "; ".join(f"{listed(names, 5)} {state}" for state, names in states.items() if names)
+        affected = "; ".join(
+            f"{join_truncated(names, 5)} {state}" for state, names in states.items() if names
+        )
         return f"{affected} ({self.example}): {self.remedy}."
 
 
@@ -47,7 +49,7 @@ def advise_workloads(topology: Topology, down: Iterable[str]) -> tuple[WorkloadA
     ordinary = {workload.name for workload in topology.applications}
     groups: dict[str, list[WorkloadState]] = {cause: [] for cause in _REMEDIES}
     for affected in sorted(
-        workload_states(topology, down) if ordinary else (), key=lambda w: w.state.serving
+        compute_workload_states(topology, down) if ordinary else (), key=lambda w: w.state.serving
     ):
         if affected.name in ordinary and affected.cause in groups:
             groups[affected.cause].append(affected)

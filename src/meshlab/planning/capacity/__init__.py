@@ -7,19 +7,19 @@ from __future__ import annotations
 
 from meshlab.planning.capacity.fits import Fit, fits
 from meshlab.planning.capacity.forecast import Resource, forecast
-from meshlab.planning.capacity.nodes import Node, nodes
+from meshlab.planning.capacity.nodes import WorkloadSize, list_workload_sizes
 from meshlab.planning.capacity.recovery import Recovery, recoveries
-from meshlab.planning.capacity.said import Room, room
+from meshlab.planning.capacity.said import CapacitySummary, summarise_capacity
 
 __all__ = [
+    "CapacitySummary",
     "Fit",
-    "Node",
     "Recovery",
     "Resource",
-    "Room",
+    "WorkloadSize",
     "fits",
     "forecast",
-    "nodes",
+    "list_workload_sizes",
     "recoveries",
-    "room",
+    "summarise_capacity",
 ]

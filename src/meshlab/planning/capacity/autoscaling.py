@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 
 
-def autoscaling_warning(topology: Topology, domains: Sequence[str]) -> str:
+def check_autoscaling_capacity(topology: Topology, domains: Sequence[str]) -> str:
     """Return a sentence if N+1 capacity is lost with every autoscaler at its maximum; otherwise an empty string."""
     from meshlab.model.scheduling import survives
 
@@ -28,7 +28,7 @@ def autoscaling_warning(topology: Topology, domains: Sequence[str]) -> str:
     )
     if survives(largest, domains, capacity_only=True) is not False:
         return ""
-    maxima = listed(
+    maxima = join_truncated(
         (f"{component.max_replicas} replicas of {component.name}" for component in scaled.values()), 3
     )
     return f"There is no N+1 capacity if the autoscalers reach their maximum ({maxima})"

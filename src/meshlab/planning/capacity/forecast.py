@@ -8,17 +8,17 @@ from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Topology
-from meshlab.model.units import size
-from meshlab.planning.capacity.claims import DAY, Claim, claims
-from meshlab.planning.capacity.fits import need
-from meshlab.planning.sampling import WORLDS, Worlds
-from meshlab.planning.tables import growth, rests_on
+from meshlab.model.units import humanize_bytes
+from meshlab.planning.capacity.claims import DAY_S, ResourceConsumption, sample_consumption
+from meshlab.planning.capacity.fits import format_users_need
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
+from meshlab.planning.tables import classify_sources, load_growth_table
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.cost.price_sampling import Draws
+    from meshlab.planning.cost.price_sampling import PriceSampler
 
 
 @dataclass(frozen=True)
@@ -62,20 +62,18 @@ class Resource:
 
         def show(value: float) -> str:
             if self.unit == "B":
-                return size(value)
+                return humanize_bytes(value)
             return f"{value / 1e6:.4g} Mbps" if self.unit == "bps" else f"{value:.4g}"
 
         preposition = "" if self.unit == self.resource else "of "
 
         low, used, high = (show(value) for value in (self.used.low, self.used.mid, self.used.high))
         used += "" if low == high else f" ({low} to {high})"
-        return (
-            f"{need(self.users)} {used} {preposition}{self.resource}, {self.subject} has {show(self.limit)}"
-        )
+        return f"{format_users_need(self.users)} {used} {preposition}{self.resource}, {self.subject} has {show(self.limit)}"
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON-compatible data; infinite days become None."""
-        days = {key: _finite(value) for key, value in asdict(self.days_left).items()}
+        days = {key: _infinity_to_none(value) for key, value in asdict(self.days_left).items()}
         return {
             **asdict(self),
             "users": list(self.users),
@@ -87,30 +85,30 @@ class Resource:
 
 
 @dataclass(frozen=True)
-class Prospect:
+class SampledForecast:
     """Samples of the days until a resource runs out, which can be evaluated for any horizon."""
 
-    claim: Claim
+    consumption: ResourceConsumption
     days: NDArray[np.float64]
     used: Estimate
     days_left: Estimate
 
-    def within(self, days: float) -> float:
+    def probability_within(self, days: float) -> float:
         """Return the probability that the resource runs out within `days`."""
         import numpy as np
 
         return float(np.mean(self.days <= days))
 
-    def quantiles(self, *shares: float) -> tuple[float, ...]:
+    def quantiles(self, *probabilities: float) -> tuple[float, ...]:
         """Return quantiles of the days left; infinity means never."""
         import numpy as np
 
         # Quantiles of a sample with infinities must not interpolate between a number and infinity.
-        return tuple(float(x) for x in np.quantile(self.days, shares, method="lower"))
+        return tuple(float(x) for x in np.quantile(self.days, probabilities, method="lower"))
 
-    def resource(self, horizon: float) -> Resource:
+    def summarise(self, horizon: float) -> Resource:
         """Return the forecast for a horizon in seconds."""
-        consumption = self.claim
+        consumption = self.consumption
         return Resource(
             consumption.subject,
             consumption.resource,
@@ -118,20 +116,20 @@ class Prospect:
             self.used,
             consumption.limit,
             self.days_left,
-            self.within(horizon / DAY),
+            self.probability_within(horizon / DAY_S),
             consumption.consequence,
             consumption.users,
             consumption.source,
             "; ".join(consumption.growth_sources),
-            "measured" if consumption.measured else rests_on(consumption.growth_sources),
+            "measured" if consumption.measured else classify_sources(consumption.growth_sources),
         )
 
 
 def forecast(
     topology: Topology,
     *,
-    horizon: float = 730 * DAY,
-    samples: int = WORLDS,
+    horizon: float = 730 * DAY_S,
+    samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
     day: date | None = None,
 ) -> tuple[Resource, ...]:
@@ -148,27 +146,36 @@ def forecast(
     day
         Date to which data sizes are projected (default: today).
     """
-    return tuple(sampled.resource(horizon) for sampled in each_prospect(topology, samples, seed, day))
+    return tuple(
+        sampled.summarise(horizon) for sampled in iter_sampled_forecasts(topology, samples, seed, day)
+    )
 
 
-def prospects(
-    topology: Topology, *, samples: int = WORLDS, seed: int = 0, day: date | None = None
-) -> tuple[Prospect, ...]:
+def sample_forecasts(
+    topology: Topology, *, samples: int = DEFAULT_SAMPLE_COUNT, seed: int = 0, day: date | None = None
+) -> tuple[SampledForecast, ...]:
     """Return the samples for every limited resource, for callers that evaluate several horizons."""
-    return tuple(each_prospect(topology, samples, seed, day))
+    return tuple(iter_sampled_forecasts(topology, samples, seed, day))
 
 
-def each_prospect(topology: Topology, samples: int, seed: int, day: date | None) -> Iterator[Prospect]:
+def iter_sampled_forecasts(
+    topology: Topology, samples: int, seed: int, day: date | None
+) -> Iterator[SampledForecast]:
     """Yield the forecasts one at a time, so that their samples need not all be in memory."""
-    from meshlab.planning.cost.price_sampling import Draws
+    from meshlab.planning.cost.price_sampling import PriceSampler
 
-    for consumption in claims(topology, Worlds(growth(topology), samples, seed, day), Draws(samples, seed)):
-        yield _prospect(consumption, f"{samples} samples, seed {seed}")
+    for consumption in sample_consumption(
+        topology, GrowthSampler(load_growth_table(topology), samples, seed, day), PriceSampler(samples, seed)
+    ):
+        yield _build_forecast(consumption, f"{samples} samples, seed {seed}")
 
 
-def prospects_in(
-    topology: Topology, worlds: Worlds, sent: Draws, known: Iterable[Prospect] = ()
-) -> tuple[Prospect, ...]:
+def forecast_with_samplers(
+    topology: Topology,
+    sampler: GrowthSampler,
+    traffic_sampler: PriceSampler,
+    reusable: Iterable[SampledForecast] = (),
+) -> tuple[SampledForecast, ...]:
     """Return the forecasts using existing samplers.
 
     Parameters
@@ -178,64 +185,70 @@ def prospects_in(
     reusable
         Forecasts for another design from the same samplers. Those with identical consumption are reused.
     """
-    method = f"{worlds.count} samples, seed {worlds.seed}"
-    by_resource = {(cached.claim.subject, cached.claim.resource): cached for cached in known}
+    method = f"{sampler.count} samples, seed {sampler.seed}"
+    by_resource = {(cached.consumption.subject, cached.consumption.resource): cached for cached in reusable}
     forecasts = []
-    for consumption in claims(topology, worlds, sent):
+    for consumption in sample_consumption(topology, sampler, traffic_sampler):
         cached = by_resource.get((consumption.subject, consumption.resource))
         forecasts.append(
             cached
-            if cached is not None and _alike(cached.claim, consumption)
-            else _prospect(consumption, method)
+            if cached is not None and _is_same_consumption(cached.consumption, consumption)
+            else _build_forecast(consumption, method)
         )
     return tuple(forecasts)
 
 
-def _alike(one: Claim, other: Claim) -> bool:
+def _is_same_consumption(first: ResourceConsumption, second: ResourceConsumption) -> bool:
     import numpy as np
 
     scalar_fields = ("unit", "limit", "consequence", "users", "source", "growth_sources")
     return (
-        all(getattr(one, name) == getattr(other, name) for name in scalar_fields)
-        and np.array_equal(one.used, other.used)
-        and np.array_equal(one.daily, other.daily)
+        all(getattr(first, name) == getattr(second, name) for name in scalar_fields)
+        and np.array_equal(first.used, second.used)
+        and np.array_equal(first.daily, second.daily)
     )
 
 
-def first_exhausted(topology: Topology, worlds: Worlds, sent: Draws) -> tuple[NDArray[np.float64], str]:
+def find_first_exhausted(
+    topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler
+) -> tuple[NDArray[np.float64], str]:
     """Return the days until any resource runs out in each sample, and the resource that is most often first."""
     import numpy as np
 
-    consumptions = list(claims(topology, worlds, sent))
+    consumptions = list(sample_consumption(topology, sampler, traffic_sampler))
     if not consumptions:
-        return np.full(worlds.count, np.inf), "nothing"
-    days = np.array([_days(consumption) for consumption in consumptions])
+        return np.full(sampler.count, np.inf), "nothing"
+    days = np.array([_compute_days_left(consumption) for consumption in consumptions])
     first = np.bincount(days.argmin(axis=0), minlength=len(consumptions)).argmax()
     return days.min(axis=0), f"{consumptions[first].subject}'s {consumptions[first].resource}"
 
 
-def _days(claim: Claim) -> NDArray[np.float64]:
+def _compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
     import numpy as np
 
-    headroom = np.maximum(claim.limit - claim.used, 0.0)
+    headroom = np.maximum(consumption.limit - consumption.used, 0.0)
     with np.errstate(divide="ignore", invalid="ignore"):
-        return np.where(claim.daily > 0, headroom / claim.daily, np.where(headroom > 0, np.inf, 0.0))
+        return np.where(
+            consumption.daily > 0, headroom / consumption.daily, np.where(headroom > 0, np.inf, 0.0)
+        )
 
 
-def _prospect(claim: Claim, method: str) -> Prospect:
+def _build_forecast(consumption: ResourceConsumption, method: str) -> SampledForecast:
     import numpy as np
 
-    days = _days(claim)
+    days = _compute_days_left(consumption)
     low, mid, high = (float(x) for x in np.quantile(days, [0.05, 0.5, 0.95], method="lower"))
-    return Prospect(claim, days, _used(claim.used, method), Estimate(low, mid, high, 0.9, method))
+    return SampledForecast(
+        consumption, days, _summarise_usage(consumption.used, method), Estimate(low, mid, high, 0.9, method)
+    )
 
 
-def _used(worlds: NDArray[np.float64], method: str) -> Estimate:
-    first = float(worlds[0])
-    if float(worlds.min()) == float(worlds.max()):
+def _summarise_usage(samples: NDArray[np.float64], method: str) -> Estimate:
+    first = float(samples[0])
+    if float(samples.min()) == float(samples.max()):
         return Estimate(first, first, first, 0.9, "from the spec")
-    return Estimate.of(worlds, method=method)
+    return Estimate.from_samples(samples, method=method)
 
 
-def _finite(value: Any) -> Any:
+def _infinity_to_none(value: Any) -> Any:
     return None if value == float("inf") else value

@@ -7,19 +7,19 @@ from datetime import date
 from typing import Any
 
 from meshlab.model import Topology
-from meshlab.planning.capacity.needs import Need, Needs
-from meshlab.planning.clients import kind_of
+from meshlab.planning.capacity.needs import RequirementCalculator, ResourceRequirement
+from meshlab.planning.clients import build_row_selector
 
 
 @dataclass(frozen=True)
-class Node:
+class WorkloadSize:
     """One workload's requirements. `runs` describes its client, version and mode."""
 
     workload: str
     runs: str
-    cores: Need
-    memory: Need
-    storage: Need
+    cores: ResourceRequirement
+    memory: ResourceRequirement
+    storage: ResourceRequirement
 
     @property
     def sources(self) -> tuple[str, ...]:
@@ -39,13 +39,15 @@ class Node:
         }
 
 
-def nodes(topology: Topology, day: date | None = None) -> tuple[Node, ...]:
+def list_workload_sizes(topology: Topology, day: date | None = None) -> tuple[WorkloadSize, ...]:
     """Return the requirements of every workload on `day` (default: today)."""
     sizes = []
-    needs = Needs(topology, day)
+    needs = RequirementCalculator(topology, day)
     for workload in topology.workloads:
-        software = " + ".join(program.told() for program in kind_of(workload, topology).programs)
-        cores, memory = (needs.of(workload, resource) for resource in ("cores", "memory"))
-        storage = needs.storage(workload)
-        sizes.append(Node(workload.name, software or workload.role, cores, memory, storage))
+        software = " + ".join(
+            program.describe() for program in build_row_selector(workload, topology).programs
+        )
+        cores, memory = (needs.for_workload(workload, resource) for resource in ("cores", "memory"))
+        storage = needs.for_storage(workload)
+        sizes.append(WorkloadSize(workload.name, software or workload.role, cores, memory, storage))
     return tuple(sizes)

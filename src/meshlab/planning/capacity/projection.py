@@ -12,16 +12,16 @@ from functools import cache, partial
 from typing import Any, NamedTuple
 
 from meshlab.model import Topology, Workload
-from meshlab.model.scope import Scope, scope_of
+from meshlab.model.scope import Scope, compute_scope
 from meshlab.planning import tables
-from meshlab.planning.capacity.autoscaling import autoscaling_warning
-from meshlab.planning.capacity.needs import Needs
-from meshlab.planning.clients import kind_of
-from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.capacity.autoscaling import check_autoscaling_capacity
+from meshlab.planning.capacity.needs import RequirementCalculator
+from meshlab.planning.clients import build_row_selector
+from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.reference_date import today
-from meshlab.planning.sampling import triangle
-from meshlab.planning.table_validation import RELATIVE, SCALE
-from meshlab.planning.usage.sampling import line_at, score
+from meshlab.planning.sampling import triangular_quantile
+from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
+from meshlab.planning.usage.sampling import evaluate_trend, quantile_to_score
 
 MAX_DAYS = 36_525
 DOMAINS = ("node", "host", "zone")
@@ -95,7 +95,7 @@ class Headroom:
         }
 
 
-def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[Demand]:
+def iter_growing_demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[Demand]:
     """Yield each demand that has growth data.
 
     Precedence: the workload's measurements, the user's rows, node measurements, bundled rows.
@@ -104,9 +104,9 @@ def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[De
 
     from meshlab.model.scheduling import place
 
-    table = tables.growth(topology)
-    needs = Needs(topology, day)
-    z = score(quantile)
+    table = tables.load_growth_table(topology)
+    needs = RequirementCalculator(topology, day)
+    z = quantile_to_score(quantile)
     measured = {(m.subject, m.resource): m for m in topology.inputs.measurements if m.trend.fitted}
     node_growth_rates = {}
     for resource in ("cores", "memory"):
@@ -114,33 +114,37 @@ def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[De
         trends = [measured[m.name, resource].trend for m in machines if (m.name, resource) in measured]
         total = sum(trend.level for trend in trends)
         if total and not any((w.name, resource) in measured for w in topology.all_workloads):
-            node_growth_rates[resource] = sum(line_at(trend, day, z)[1] for trend in trends) / total
+            node_growth_rates[resource] = sum(evaluate_trend(trend, day, z)[1] for trend in trends) / total
     for workload in topology.all_workloads:
         name = workload.name
-        selector = kind_of(workload, topology)
+        selector = build_row_selector(workload, topology)
         scalable = workload.controller in ("deployment", "statefulset") and not workload.role
         for resource in ("cores", "memory", *(("replicas",) if scalable else ())):
-            rows = [row for _, row in selector.rows(table, f"{resource}-growth")]
+            rows = [row for _, row in selector.select_rows(table, f"{resource}-growth")]
             stated = any(row.origin for row in rows)
-            level = workload.replicas if resource == "replicas" else needs.of(workload, resource).takes
+            level = (
+                workload.replicas
+                if resource == "replicas"
+                else needs.for_workload(workload, resource).effective
+            )
             if measurement := measured.get((name, resource)):
                 per_node = workload.controller == "daemonset"
                 pods = max(len(place(topology).nodes[name] if per_node else workload.bound), 1)
-                used, daily = line_at(measurement.trend, day, z)
+                used, daily = evaluate_trend(measurement.trend, day, z)
                 yield Demand(name, resource, used / pods, daily / pods, "measured")
             elif level and resource in node_growth_rates and not stated:
                 yield Demand(name, resource, level, level * node_growth_rates[resource], "measured on nodes")
-            elif rows and (level or rows[0].unit != RELATIVE):
+            elif rows and (level or rows[0].unit != RELATIVE_GROWTH_UNIT):
                 daily = sum(
-                    float(triangle(np.array(quantile), row.low, row.mid, row.high))
-                    * SCALE[row.unit]
-                    * (level if row.unit == RELATIVE else 1)
+                    float(triangular_quantile(np.array(quantile), row.low, row.mid, row.high))
+                    * UNIT_SCALE[row.unit]
+                    * (level if row.unit == RELATIVE_GROWTH_UNIT else 1)
                     for row in rows
                 )
                 yield Demand(name, resource, level, daily, "stated" if stated else "bundled")
 
 
-def projected(
+def project_topology(
     topology: Topology, on: Date, *, day: Date | None = None, quantile: float = 0.5, growth: float = 1.0
 ) -> Topology:
     """Return the topology with requests and replicas grown linearly from `day` (default: today) to `on`.
@@ -151,18 +155,20 @@ def projected(
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> later = projected(reference(), Date(2028, 1, 1), day=Date(2027, 1, 1))
+    >>> later = project_topology(reference(), Date(2028, 1, 1), day=Date(2027, 1, 1))
     >>> later.workload("solana").memory > reference().workload("solana").memory
     True
     """
     day = day or today()
-    return _grown(topology, tuple(demands(topology, day, quantile)), growth * (on - day).days)
+    return _apply_growth(
+        topology, tuple(iter_growing_demands(topology, day, quantile)), growth * (on - day).days
+    )
 
 
-def _grown(topology: Topology, found: Sequence[Demand], days: float) -> Topology:
+def _apply_growth(topology: Topology, growing_demands: Sequence[Demand], days: float) -> Topology:
     changed: dict[str, Workload] = {}
     slots = sum(machine.max_pods for machine in topology.machines)
-    for name, resource, level, daily, _ in found:
+    for name, resource, level, daily, _ in growing_demands:
         workload = changed.get(name) or topology.workload(name)
         value = level + max(daily, 0.0) * days
         if value <= getattr(workload, resource):
@@ -193,16 +199,16 @@ def n_plus_one_date(
     from meshlab.model.scheduling.redundancy import first_few, n_plus_one
 
     day = day or today()
-    scope = scope_of(topology)
-    median = tuple(demands(topology, day))
-    current_losses = n_plus_one(_grown(topology, median, 0), domains)
+    scope = compute_scope(topology)
+    median = tuple(iter_growing_demands(topology, day))
+    current_losses = n_plus_one(_apply_growth(topology, median, 0), domains)
     kinds = " or ".join(dict.fromkeys(loss.domain for loss in current_losses))
     success_text = f"N+1 capacity for the loss of any one {kinds} holds"
     requesting = [w.name for w in topology.all_workloads if w.cores or w.memory]
     unknown = tuple(dict.fromkeys(text for loss in current_losses for text in loss.unknown))
     failed = [loss for loss in current_losses if loss.has_capacity is False]
     if failed:
-        domain, pending, reason = _cause(_grown(topology, median, 0), domains)
+        domain, pending, reason = _explain_shortfall(_apply_growth(topology, median, 0), domains)
         exceeds_requests = any(
             d.basis == "measured" and d.level > getattr(topology[d.workload], d.resource) for d in median
         )
@@ -226,8 +232,8 @@ def n_plus_one_date(
         )
     else:
         last_day = min(int(horizon / 86_400), MAX_DAYS, (Date.max - day).days)
-        steps = Steps(3 * (last_day.bit_length() + 1), progress)  # at most three bisections
-        headroom = _search(topology, day, last_day, growth, domains, success_text, steps)
+        steps = StepCounter(3 * (last_day.bit_length() + 1), progress)  # at most three bisections
+        headroom = _search_end_date(topology, day, last_day, growth, domains, success_text, steps)
         steps.end()
     proven = [loss for loss in current_losses if loss.all_nodes_known]
     quorum_lost = tuple(loss.name for loss in proven if not loss.quorum)
@@ -238,7 +244,7 @@ def n_plus_one_date(
     sentences.append(headroom.summary)
     if unavailable:
         sentences.append(f"Regardless of capacity, a single loss takes down {first_few(unavailable)}")
-    autoscaling = "" if failed else autoscaling_warning(_grown(topology, median, 0), domains)
+    autoscaling = "" if failed else check_autoscaling_capacity(_apply_growth(topology, median, 0), domains)
     if autoscaling:
         sentences.append(autoscaling)
     sentences += [note.removesuffix(".") for note in scope.not_ready_notes()]
@@ -255,59 +261,72 @@ def n_plus_one_date(
     )
 
 
-def _search(
-    topology: Topology, day: Date, last: int, growth: float, domains: Sequence[str], holds: str, steps: Steps
+def _search_end_date(
+    topology: Topology,
+    day: Date,
+    last_day: int,
+    growth: float,
+    domains: Sequence[str],
+    success_text: str,
+    steps: StepCounter,
 ) -> Headroom:
-    search = cache(partial(_first_failure, topology, last=last, growth=growth, domains=domains, steps=steps))
+    search = cache(
+        partial(_find_first_failure, topology, last_day=last_day, growth=growth, domains=domains, steps=steps)
+    )
 
     def find_failure_date(quantile: float) -> Date | None:
-        days = search(tuple(demands(topology, day, quantile)))
-        return day + timedelta(days) if days <= last else None
+        days = search(tuple(iter_growing_demands(topology, day, quantile)))
+        return day + timedelta(days) if days <= last_day else None
 
-    end = day + timedelta(last)
+    end = day + timedelta(last_day)
     earliest = find_failure_date(0.95)
     date = find_failure_date(0.5) if earliest else None
     if date is None:
         risk = f" (until {earliest} if growth is at the top of its range)" if earliest else ""
-        return Headroom("holds", f"{holds} through {end}{risk}", earliest=earliest)
+        return Headroom("holds", f"{success_text} through {end}{risk}", earliest=earliest)
     latest = find_failure_date(0.05)
     earliest = min(earliest or date, date)
     latest = latest and max(latest, date)
-    domain, pending, reason = _cause(projected(topology, date, day=day, growth=growth), domains)
+    domain, pending, reason = _explain_shortfall(
+        project_topology(topology, date, day=day, growth=growth), domains
+    )
     spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {end}'})"
     summary = f"N+1 capacity ends on {date}{spread}: {reason}"
     return Headroom("ends", summary, date, earliest, latest, float((date - day).days), domain, pending)
 
 
-def _first_failure(
+def _find_first_failure(
     topology: Topology,
-    found: Sequence[Demand],
-    last: int,
+    growing_demands: Sequence[Demand],
+    last_day: int,
     growth: float,
     domains: Sequence[str],
-    steps: Steps,
+    steps: StepCounter,
 ) -> int:
     """Return the first day without N+1, or ``last + 1``."""
     from meshlab.model.scheduling import survives
 
     def fails(days: int) -> bool:
         steps.begin(f"N+1 in {days} days")
-        return survives(_grown(topology, found, growth * days), domains, capacity_only=True) is False
+        return (
+            survives(_apply_growth(topology, growing_demands, growth * days), domains, capacity_only=True)
+            is False
+        )
 
-    return bisect_left(range(last), True, key=fails) if fails(last) else last + 1
+    return bisect_left(range(last_day), True, key=fails) if fails(last_day) else last_day + 1
 
 
-def without_a_loss(topology: Topology) -> str:
+def describe_no_loss(topology: Topology) -> str:
     """Return the phrase for the state before any further node is lost."""
     return "even without a further loss" if topology.not_ready else "even with every node up"
 
 
-def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, ...], str]:
+def _explain_shortfall(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, ...], str]:
     """Return the first failing domain, its Pending workloads and a description."""
     from meshlab.model.scheduling.placement import place_on_ready_nodes
-    from meshlab.model.scheduling.redundancy import first_few, losses
+    from meshlab.model.scheduling.redundancy import first_few, iter_losses
 
-    loss = next(loss for loss in losses(topology, domains) if loss.has_capacity is False)
+    loss = next(loss for loss in iter_losses(topology, domains) if loss.has_capacity is False)
     unschedulable = [pods for pods in loss.pending if pods.insufficient or pods.workload in loss.unavailable]
     already_pending = [
         pods for pods in place_on_ready_nodes(topology, reschedule=True).pending if pods in unschedulable
@@ -316,7 +335,7 @@ def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, 
     lacking = " and ".join(
         dict.fromkeys(resource for pods in already_pending or unschedulable for resource in pods.insufficient)
     )
-    condition = without_a_loss(topology) if already_pending else f"if {loss.domain} {loss.name} is lost"
+    condition = describe_no_loss(topology) if already_pending else f"if {loss.domain} {loss.name} is lost"
     reason = f"insufficient {lacking}" if lacking else "no eligible node"
     return (
         "" if already_pending else loss.name,

@@ -8,13 +8,13 @@ from typing import Any
 
 from meshlab.model import Estimate, Topology
 from meshlab.parameters import Parameters
-from meshlab.planning.capacity.claims import WIREGUARD_RATE
+from meshlab.planning.capacity.claims import WIREGUARD_RATE_BPS
 from meshlab.planning.capacity.needs import ETCD
-from meshlab.planning.clients import kind_of
-from meshlab.planning.sampling import WORLDS, Worlds
-from meshlab.planning.tables import growth
+from meshlab.planning.clients import build_row_selector
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
+from meshlab.planning.tables import load_growth_table
 
-HOUR = 3_600.0
+HOUR_S = 3_600.0
 
 
 @dataclass(frozen=True)
@@ -39,8 +39,8 @@ def recoveries(
     topology: Topology,
     parameters: Parameters | None = None,
     *,
-    outages: tuple[float, ...] = (HOUR, 24 * HOUR),
-    samples: int = WORLDS,
+    outages: tuple[float, ...] = (HOUR_S, 24 * HOUR_S),
+    samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
 ) -> tuple[Recovery, ...]:
     """Estimate catch-up times: of chain nodes after `outages` (seconds) or disk loss, of voters after disk loss.
@@ -71,8 +71,8 @@ def recoveries(
             results.append(
                 Recovery(
                     workload.name,
-                    f"an outage of {outage / HOUR:g} h",
-                    Estimate.of(fastest_s, method=method),
+                    f"an outage of {outage / HOUR_S:g} h",
+                    Estimate.from_samples(fastest_s, method=method),
                     strategy,
                     float(np.mean(net_rate <= 0)),
                     resolved[f"{role}.catch-up"].source,
@@ -82,16 +82,18 @@ def recoveries(
             Recovery(
                 workload.name,
                 "a lost disk",
-                Estimate.of(disk_swap_s + resync_s, method=method),
+                Estimate.from_samples(disk_swap_s + resync_s, method=method),
                 "snapshot",
                 0.0,
                 f"{resolved['disk.replace'].source}; {resolved[f'{role}.resync'].source}",
             )
         )
-    return (*results, *_voters(topology, resolved, samples, seed))
+    return (*results, *_estimate_voter_recoveries(topology, resolved, samples, seed))
 
 
-def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> Iterator[Recovery]:
+def _estimate_voter_recoveries(
+    topology: Topology, parameters: Parameters, samples: int, seed: int
+) -> Iterator[Recovery]:
     """Yield each group's time to recover a voter's lost disk: a reboot plus a full database copy from the leader.
 
     The copy runs at the lowest rate of the machine's interface, the link and single-core WireGuard. The group
@@ -99,30 +101,30 @@ def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> I
     """
     import numpy as np
 
-    sampler = Worlds(growth(topology), samples, seed)
+    sampler = GrowthSampler(load_growth_table(topology), samples, seed)
     for group in topology.raft_groups:
         selectors = (
             [ETCD]
             if group.engine == "etcd"
-            else [kind_of(w, topology) for w in topology.workloads if w.group == group.name]
+            else [build_row_selector(w, topology) for w in topology.workloads if w.group == group.name]
         )
-        sized = [selector for selector in selectors if sampler.knows(selector, "size")]
+        sized = [selector for selector in selectors if sampler.has_rows(selector, "size")]
         if len(group.voters) < 2 or not sized:
             continue
         leader = group.voters[0]
         voter = topology.machine(group.voters[-1])
         link = topology.link_between(leader, voter.name)
-        rates = [voter.network_rate, link.bandwidth if link else 0.0, WIREGUARD_RATE]
+        rates = [voter.network_rate, link.bandwidth if link else 0.0, WIREGUARD_RATE_BPS]
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])
-        boot_s = np.asarray(known.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
+        boot_s = np.asarray(parameters.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
         transfer_s = (
             8 * (group.database_size or sampler(sized[0], "size")) / min(rate for rate in rates if rate)
         )
         yield Recovery(
             group.name,
             "a lost disk of one voter",
-            Estimate.of(boot_s + transfer_s, method=f"{samples} samples, seed {seed}"),
+            Estimate.from_samples(boot_s + transfer_s, method=f"{samples} samples, seed {seed}"),
             "the leader's copy",
             0.0,
-            f"{known[f'machine.{voter.name}.boot'].source}; {sampler.source(sized[0], 'size')}",
+            f"{parameters[f'machine.{voter.name}.boot'].source}; {sampler.format_sources(sized[0], 'size')}",
         )

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from meshlab.planning.capacity.fits import Fit
 from meshlab.planning.capacity.forecast import Resource
 
-_SAME = {"disk space": "storage"}
+_FIT_RESOURCE_NAMES = {"disk space": "storage"}
 """Maps resource names in forecasts to those in fit checks, where they differ."""
 
 
 @dataclass(frozen=True)
-class Room:
+class CapacitySummary:
     """Sentences on shortfalls (`short`), `unknown` inputs and sizes below the recommendation (`scarce`)."""
 
     short: tuple[str, ...]
@@ -28,7 +28,7 @@ class Room:
         return "no shortfall found, but some sizing inputs are unknown" if self.unknown else "everything fits"
 
 
-def lacking(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple[Fit | Resource, ...]:
+def find_shortfalls(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple[Fit | Resource, ...]:
     """Return the checks and forecasts that do not fit, omitting forecasts that repeat a check."""
     shortfalls: dict[tuple[str, str], Fit | Resource] = {
         (fit.machine, fit.resource): fit for fit in fits if not fit.fits
@@ -36,31 +36,31 @@ def lacking(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple[Fit | R
     for forecast in resources:
         if not forecast.fits:
             shortfalls.setdefault(
-                (forecast.subject, _SAME.get(forecast.resource, forecast.resource)), forecast
+                (forecast.subject, _FIT_RESOURCE_NAMES.get(forecast.resource, forecast.resource)), forecast
             )
     return tuple(shortfalls.values())
 
 
-def room(fits: Iterable[Fit], resources: Iterable[Resource]) -> Room:
+def summarise_capacity(fits: Iterable[Fit], resources: Iterable[Resource]) -> CapacitySummary:
     """Combine fit checks and forecasts into a summary without duplicates."""
     checks = tuple(fits)
-    reasons = [shortfall.reason for shortfall in lacking(checks, resources)]
-    return Room(
+    reasons = [shortfall.reason for shortfall in find_shortfalls(checks, resources)]
+    return CapacitySummary(
         tuple(dict.fromkeys(reasons)),
-        _together((fit.unknown, fit.machine) for fit in checks),
-        _together((fit.advice, fit.machine) for fit in checks),
+        _group_by_message((fit.unknown, fit.machine) for fit in checks),
+        _group_by_message((fit.advice, fit.machine) for fit in checks),
     )
 
 
-def _together(said: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+def _group_by_message(messages: Iterable[tuple[str, str]]) -> tuple[str, ...]:
     """Return each distinct message, prefixed with the machines it applies to."""
     machines: dict[str, list[str]] = {}
-    for text, machine in said:
+    for text, machine in messages:
         if text:
             machines.setdefault(text, []).append(machine)
-    return tuple(f"{_listed(names)}: {text}" for text, names in machines.items())
+    return tuple(f"{_format_names(names)}: {text}" for text, names in machines.items())
 
 
-def _listed(names: list[str], most: int = 5) -> str:
-    suffix = f" and {len(names) - most} more" if len(names) > most else ""
-    return ", ".join(names[:most]) + suffix
+def _format_names(names: list[str], limit: int = 5) -> str:
+    suffix = f" and {len(names) - limit} more" if len(names) > limit else ""
+    return ", ".join(names[:limit]) + suffix

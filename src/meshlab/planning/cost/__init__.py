@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
-from meshlab.planning.cost.bill import CostItem, monthly_cost, monthly_total
-from meshlab.planning.cost.borrowed import borrowed, elsewhere
+from meshlab.planning.cost.bill import CostItem, compute_monthly_total, monthly_cost
+from meshlab.planning.cost.borrowed import describe_price_fallbacks, list_non_default_regions
 from meshlab.planning.cost.traffic import Flow
 
-__all__ = ["CostItem", "Flow", "borrowed", "elsewhere", "monthly_cost", "monthly_total"]
+__all__ = [
+    "CostItem",
+    "Flow",
+    "compute_monthly_total",
+    "describe_price_fallbacks",
+    "list_non_default_regions",
+    "monthly_cost",
+]

@@ -8,19 +8,26 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.components import Host
-from meshlab.planning.cost.aws import aws_lines
-from meshlab.planning.cost.clouds import cloud_lines
-from meshlab.planning.cost.line import GIB, TABLE, Line, has_own_price, hourly, unpriced
-from meshlab.planning.cost.price_sampling import Draws
-from meshlab.planning.cost.rack import rack_lines
-from meshlab.planning.sampling import WORLDS
-from meshlab.review.interface import names
+from meshlab.planning.cost.aws import price_aws
+from meshlab.planning.cost.clouds import price_other_clouds
+from meshlab.planning.cost.line import (
+    GIB,
+    USER_PRICES_LABEL,
+    BillLine,
+    has_explicit_price,
+    make_hourly_line,
+    make_unpriced_line,
+)
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.cost.rack import price_on_premises
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.review.interface import join_names
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.tables import Row
+    from meshlab.planning.tables import RangeRow
 
 
 @dataclass(frozen=True)
@@ -48,7 +55,11 @@ class CostItem:
 
 
 def monthly_cost(
-    topology: Topology, *, samples: int = WORLDS, seed: int = 0, live_prices: dict[str, Row] | None = None
+    topology: Topology,
+    *,
+    samples: int = DEFAULT_SAMPLE_COUNT,
+    seed: int = 0,
+    live_prices: dict[str, RangeRow] | None = None,
 ) -> tuple[CostItem, ...]:
     """Return the monthly cost items in USD, followed by their total.
 
@@ -60,69 +71,73 @@ def monthly_cost(
     live_prices
         Overrides for rows of the price table, with the same keys (see `meshlab.live.aws.prices`).
     """
-    sampler = Draws(samples, seed, live_prices, topology=topology)
+    sampler = PriceSampler(samples, seed, live_prices, topology=topology)
     method = f"{samples} samples, seed {seed}"
-    lines = list(_lines(topology, sampler))
+    lines = list(_iter_bill_lines(topology, sampler))
     items = [
         CostItem(
             line.item,
             line.count,
             line.unit,
-            Estimate.of(line.monthly, method=method),
+            Estimate.from_samples(line.monthly, method=method),
             line.source,
             (line.missing,) if line.missing else (),
         )
         for line in lines
     ]
-    return (*items, _total(lines, sampler))
+    return (*items, _build_total_item(lines, sampler))
 
 
-def monthly_total(topology: Topology, draws: Draws) -> CostItem:
+def compute_monthly_total(topology: Topology, sampler: PriceSampler) -> CostItem:
     """Return only the bill's total, using an existing sampler."""
-    return _total(list(_lines(topology, draws)), draws)
+    return _build_total_item(list(_iter_bill_lines(topology, sampler)), sampler)
 
 
-def monthly_worlds(topology: Topology, draws: Draws) -> tuple[NDArray[np.float64], dict[str, float]]:
+def sample_monthly_total(
+    topology: Topology, sampler: PriceSampler
+) -> tuple[NDArray[np.float64], dict[str, float]]:
     """Return samples of the total in USD per month, and the quantity of each unpriced item.
 
     Use one sampler to compare two designs. Their cost difference is complete if their unpriced items are equal.
     """
-    lines = list(_lines(topology, draws))
-    return _sum(lines, draws), {line.missing: line.count for line in lines if line.missing}
+    lines = list(_iter_bill_lines(topology, sampler))
+    return _sum_lines(lines, sampler), {line.missing: line.count for line in lines if line.missing}
 
 
-def _total(lines: list[Line], draws: Draws) -> CostItem:
-    method = f"{draws.count} samples, seed {draws.seed}"
+def _build_total_item(lines: list[BillLine], sampler: PriceSampler) -> CostItem:
+    method = f"{sampler.count} samples, seed {sampler.seed}"
     missing = tuple(line.missing for line in lines if line.missing)
-    return CostItem("total", 1, "", Estimate.of(_sum(lines, draws), method=method), "", missing)
+    return CostItem(
+        "total", 1, "", Estimate.from_samples(_sum_lines(lines, sampler), method=method), "", missing
+    )
 
 
-def _sum(lines: list[Line], draws: Draws) -> NDArray[np.float64]:
-    return sum((line.monthly for line in lines), start=draws.zeros())
+def _sum_lines(lines: list[BillLine], sampler: PriceSampler) -> NDArray[np.float64]:
+    return sum((line.monthly for line in lines), start=sampler.zeros())
 
 
-def _own_prices(topology: Topology, draws: Draws) -> Iterator[Line]:
+def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield hosts, and machines with their own price. That price includes disks; a host's includes its machines."""
     names_by_price: dict[tuple[str, float], list[str]] = {}
     components: tuple[Host | Machine, ...] = (*topology.hosts, *topology.machines)
     for component in components:
-        if draws.stated(component.name):
-            yield hourly(f"{component.kind} {component.name}", component.name, 1, draws)
+        if sampler.has_user_price(component.name):
+            yield make_hourly_line(f"{component.kind} {component.name}", component.name, 1, sampler)
         elif component.monthly_cost is not None:
             names_by_price.setdefault((component.kind, component.monthly_cost), []).append(component.name)
         elif isinstance(component, Host):
             guests = topology.machines_in(component.name)
-            if not guests or not all(has_own_price(machine, draws) for machine in guests):
-                yield unpriced(
-                    f"host {component.name}", 1, "piece", "set its `monthly-cost` in the spec", draws
+            if not guests or not all(has_explicit_price(machine, sampler) for machine in guests):
+                yield make_unpriced_line(
+                    f"host {component.name}", 1, "piece", "set its `monthly-cost` in the spec", sampler
                 )
     for (kind, price), members in names_by_price.items():
-        listed = names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
+        listed = join_names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
         label = f"{kind}{'s' if len(members) > 1 else ''} {listed}"
-        yield Line(label, len(members), "piece", draws.zeros() + price * len(members), "the spec")
+        yield BillLine(label, len(members), "piece", sampler.zeros() + price * len(members), "the spec")
 
 
-def _claims(topology: Topology, draws: Draws) -> Iterator[Line]:
+def _price_persistent_volumes(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the persistent volumes that are not on the machines' disks."""
     for kind in ("zonal", "network"):
         sizes = (
@@ -134,24 +149,38 @@ def _claims(topology: Topology, draws: Draws) -> Iterator[Line]:
         name = f"{kind} persistent volumes"
         item = f"{kind}-volume"
         size_gib = sum(sizes) / GIB
-        if size_gib and draws.priced(item):
-            yield Line(name, size_gib, "GiB", draws.price(item) * size_gib, draws.price_source(item))
+        if size_gib and sampler.has_price(item):
+            yield BillLine(
+                name,
+                size_gib,
+                "GiB",
+                sampler.sample_price(item) * size_gib,
+                sampler.format_price_source(item),
+            )
         elif size_gib:
-            yield unpriced(name, size_gib, "GiB", f"add {item} to {TABLE}, in USD/GB-month", draws)
+            yield make_unpriced_line(
+                name, size_gib, "GiB", f"add {item} to {USER_PRICES_LABEL}, in USD/GB-month", sampler
+            )
 
 
-def _lines(topology: Topology, draws: Draws) -> Iterator[Line]:
-    yield from _own_prices(topology, draws)
-    yield from _claims(topology, draws)
-    yield from aws_lines(topology, draws)
-    yield from cloud_lines(topology, draws)
-    yield from rack_lines(topology, draws)
+def _iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    yield from _price_explicit_costs(topology, sampler)
+    yield from _price_persistent_volumes(topology, sampler)
+    yield from price_aws(topology, sampler)
+    yield from price_other_clouds(topology, sampler)
+    yield from price_on_premises(topology, sampler)
     if topology.orchestrator:
         price = topology.orchestrator.monthly_cost
         if price:
-            yield Line("Omni subscription", 1, "month", draws.zeros() + price, "the spec")
-        elif draws.stated("omni"):
-            yield Line("Omni subscription", 1, "month", draws.price("omni"), draws.price_source("omni"))
+            yield BillLine("Omni subscription", 1, "month", sampler.zeros() + price, "the spec")
+        elif sampler.has_user_price("omni"):
+            yield BillLine(
+                "Omni subscription",
+                1,
+                "month",
+                sampler.sample_price("omni"),
+                sampler.format_price_source("omni"),
+            )
         else:
             hint = "set `orchestrator.monthly-cost` in the spec"
-            yield unpriced("Omni subscription", 1, "month", hint, draws)
+            yield make_unpriced_line("Omni subscription", 1, "month", hint, sampler)

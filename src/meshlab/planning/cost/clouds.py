@@ -7,40 +7,51 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
-from meshlab.planning.cost.line import TABLE, Line, hourly, list_priced, region_of, unpriced
+from meshlab.planning.cost.line import (
+    USER_PRICES_LABEL,
+    BillLine,
+    find_list_priced_machines,
+    get_price_region,
+    make_hourly_line,
+    make_unpriced_line,
+)
 
 if TYPE_CHECKING:
-    from meshlab.planning.cost.price_sampling import Draws
+    from meshlab.planning.cost.price_sampling import PriceSampler
 
 
-def cloud_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
+def price_other_clouds(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the bill lines for machines at other clouds, by provider and instance type.
 
     The price item ``<provider>-other`` covers volumes, addresses and traffic.
     """
     providers = {site.name: site.provider or site.name for site in topology.sites if site.place == "cloud"}
-    machines = list_priced(topology, "cloud", draws)
-    counts = Counter((providers[m.site], m.instance_type, region_of(m, topology)) for m in machines)
+    machines = find_list_priced_machines(topology, "cloud", sampler)
+    counts = Counter((providers[m.site], m.instance_type, get_price_region(m, topology)) for m in machines)
     is_multi_region = len({region for _, _, region in counts}) > 1
     for (provider, instance_type, region), count in sorted(counts.items()):
         suffix = f", {region}" if is_multi_region and region else ""
         if not instance_type:
             hint = "set the machines' `monthly-cost` in the spec"
-            yield unpriced(f"{provider}, machines without a type{suffix}", count, "piece", hint, draws)
-        elif draws.priced(instance_type, region):
-            yield hourly(f"{provider} {instance_type}{suffix}", instance_type, count, draws, region)
+            yield make_unpriced_line(
+                f"{provider}, machines without a type{suffix}", count, "piece", hint, sampler
+            )
+        elif sampler.has_price(instance_type, region):
+            yield make_hourly_line(
+                f"{provider} {instance_type}{suffix}", instance_type, count, sampler, region
+            )
         else:
-            yield unpriced(
+            yield make_unpriced_line(
                 f"{provider} {instance_type}{suffix}",
                 count,
                 "piece",
-                f"add {instance_type} to {TABLE}",
-                draws,
+                f"add {instance_type} to {USER_PRICES_LABEL}",
+                sampler,
             )
     for provider in sorted({provider for provider, _, _ in counts}):
         item = f"{provider.lower().replace(' ', '-')}-other"
         name = f"{provider}, volumes, addresses and traffic"
-        if draws.priced(item):
-            yield Line(name, 1, "month", draws.price(item), draws.price_source(item))
+        if sampler.has_price(item):
+            yield BillLine(name, 1, "month", sampler.sample_price(item), sampler.format_price_source(item))
         else:
-            yield unpriced(name, 1, "month", f"add {item} to {TABLE}", draws)
+            yield make_unpriced_line(name, 1, "month", f"add {item} to {USER_PRICES_LABEL}", sampler)

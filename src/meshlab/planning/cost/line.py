@@ -13,17 +13,17 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.cost.price_sampling import Draws
+    from meshlab.planning.cost.price_sampling import PriceSampler
 
 HOURS_PER_MONTH = 730.5
 GB = 1e9
 GIB = 2**30
-TABLE = "your prices"
-EBS = ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")
+USER_PRICES_LABEL = "your prices"
+EBS_TYPES = ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")
 
 
 @dataclass(frozen=True)
-class Line:
+class BillLine:
     """A billed item with its quantity and samples of its cost in USD per month.
 
     If the price is unknown, ``missing`` explains how to supply it and `monthly` is zero, which makes the total
@@ -38,17 +38,17 @@ class Line:
     missing: str = ""
 
 
-def unpriced(item: str, count: float, unit: str, how: str, draws: Draws) -> Line:
-    return Line(item, count, unit, draws.zeros(), how, f"{item}: {how}")
+def make_unpriced_line(item: str, count: float, unit: str, hint: str, sampler: PriceSampler) -> BillLine:
+    return BillLine(item, count, unit, sampler.zeros(), hint, f"{item}: {hint}")
 
 
-def hourly(name: str, item: str, count: float, draws: Draws, region: str = "") -> Line:
+def make_hourly_line(name: str, item: str, count: float, sampler: PriceSampler, region: str = "") -> BillLine:
     """Return the monthly line for an item that is billed by the hour."""
-    monthly = draws.price(item, region) * count * HOURS_PER_MONTH
-    return Line(name, count, "piece", monthly, draws.price_source(item, region))
+    monthly = sampler.sample_price(item, region) * count * HOURS_PER_MONTH
+    return BillLine(name, count, "piece", monthly, sampler.format_price_source(item, region))
 
 
-def paid_at(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "rack"]:
+def get_billing_category(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "rack"]:
     """Return whether a machine is billed by AWS, by another cloud or as on-premises hardware (``rack``)."""
     site = next((site for site in topology.sites if site.name == machine.site), None)
     place = site.place if site else "datacentre"
@@ -64,20 +64,22 @@ def paid_at(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "ra
     )
 
 
-def has_own_price(part: Machine | Host, draws: Draws) -> bool:
+def has_explicit_price(component: Machine | Host, sampler: PriceSampler) -> bool:
     """Return whether the spec or the user's prices give the cost of this machine or host."""
-    return part.monthly_cost is not None or draws.stated(part.name)
+    return component.monthly_cost is not None or sampler.has_user_price(component.name)
 
 
-def list_priced(topology: Topology, payee: str, draws: Draws) -> list[Machine]:
+def find_list_priced_machines(topology: Topology, category: str, sampler: PriceSampler) -> list[Machine]:
     """Return the machines in a billing category that have neither an explicit price nor a host."""
     return [
         machine
         for machine in topology.machines
-        if not machine.host and not has_own_price(machine, draws) and paid_at(machine, topology) == payee
+        if not machine.host
+        and not has_explicit_price(machine, sampler)
+        and get_billing_category(machine, topology) == category
     ]
 
 
-def region_of(machine: Machine, topology: Topology) -> str:
+def get_price_region(machine: Machine, topology: Topology) -> str:
     """Return the region of a machine's site, or an empty string."""
     return next((site.region for site in topology.sites if site.name == machine.site), "")

@@ -5,16 +5,22 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
-from meshlab.model.parsing.table import normalised
-from meshlab.planning.sampling import triangle
-from meshlab.planning.tables import PRICED_REGION, Row, priced_in, prices, traffic
+from meshlab.model.parsing.table import normalize_column_name
+from meshlab.planning.sampling import triangular_quantile
+from meshlab.planning.tables import (
+    DEFAULT_PRICE_REGION,
+    RangeRow,
+    load_prices,
+    load_traffic_table,
+    make_price_key,
+)
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
 
-class Draws:
+class PriceSampler:
     """Samples rows of ``data/prices.csv`` and ``data/traffic.csv``, reproducibly for a given seed.
 
     Parameters
@@ -29,46 +35,48 @@ class Draws:
         self,
         count: int,
         seed: int,
-        overrides: dict[str, Row] | None = None,
+        overrides: dict[str, RangeRow] | None = None,
         *,
         topology: Topology | None = None,
     ) -> None:
-        self._tables = {"price": prices(topology, overrides), "traffic": traffic()}
+        self._tables = {"price": load_prices(topology, overrides), "traffic": load_traffic_table()}
         self.count = count
         self.seed = seed
-        self._drawn: dict[tuple[str, str], NDArray[np.float64]] = {}
+        self._row_samples: dict[tuple[str, str], NDArray[np.float64]] = {}
 
-    def priced(self, item: str, region: str = "") -> bool:
+    def has_price(self, item: str, region: str = "") -> bool:
         """Return whether there is a price for the region, or a fallback from `DEFAULT_PRICE_REGION`."""
-        return self._of(item, region) in self._tables["price"]
+        return self._resolve_price_key(item, region) in self._tables["price"]
 
-    def stated(self, item: str, region: str = "") -> bool:
-        return self.priced(item, region) and bool(self._tables["price"][self._of(item, region)].origin)
-
-    def used_origins(self) -> set[str]:
-        """Return ``file:line`` of the user's price rows that have been drawn so far."""
-        return {self._tables[table][name].origin for table, name in self._drawn if table == "price"}
-
-    def price(self, item: str, region: str = "") -> NDArray[np.float64]:
-        return self._draw("price", self._of(item, region))
-
-    def price_source(self, item: str, region: str = "") -> str:
-        """Return the source of a price, with a note if it is a fallback from the default region."""
-        key = self._of(item, region)
-        is_fallback = key != priced_in(item, region) and not self.stated(item, region)
-        return self.sources("price", key) + (
-            f"; {PRICED_REGION} price used for {region}" if is_fallback else ""
+    def has_user_price(self, item: str, region: str = "") -> bool:
+        return self.has_price(item, region) and bool(
+            self._tables["price"][self._resolve_price_key(item, region)].origin
         )
 
-    def _of(self, item: str, region: str) -> str:
-        item = normalised(item)
-        regional_key = priced_in(item, normalised(region))
+    def get_used_origins(self) -> set[str]:
+        """Return ``file:line`` of the user's price rows that have been drawn so far."""
+        return {self._tables[table][name].origin for table, name in self._row_samples if table == "price"}
+
+    def sample_price(self, item: str, region: str = "") -> NDArray[np.float64]:
+        return self._draw("price", self._resolve_price_key(item, region))
+
+    def format_price_source(self, item: str, region: str = "") -> str:
+        """Return the source of a price, with a note if it is a fallback from the default region."""
+        key = self._resolve_price_key(item, region)
+        is_fallback = key != make_price_key(item, region) and not self.has_user_price(item, region)
+        return self.format_sources("price", key) + (
+            f"; {DEFAULT_PRICE_REGION} price used for {region}" if is_fallback else ""
+        )
+
+    def _resolve_price_key(self, item: str, region: str) -> str:
+        item = normalize_column_name(item)
+        regional_key = make_price_key(item, normalize_column_name(region))
         return regional_key if regional_key in self._tables["price"] else item
 
-    def traffic(self, quantity: str) -> NDArray[np.float64]:
+    def sample_traffic(self, quantity: str) -> NDArray[np.float64]:
         return self._draw("traffic", quantity)
 
-    def sources(self, table: str, *names: str) -> str:
+    def format_sources(self, table: str, *names: str) -> str:
         """Return the distinct sources of these rows, with their dates where known."""
         return "; ".join(dict.fromkeys(self._tables[table][name].source for name in names))
 
@@ -79,16 +87,16 @@ class Draws:
 
     def _draw(self, table: str, name: str) -> NDArray[np.float64]:
         key = (table, name)
-        if key not in self._drawn:
+        if key not in self._row_samples:
             import numpy as np
 
             row = self._tables[table][name]
             # A stream per row, named by the row, so that a new row does not change the others' draws.
             rng = np.random.default_rng([self.seed, *f"{table}/{name}".encode()])
-            self._drawn[key] = triangle(rng.random(self.count), row.low, row.mid, row.high)
-        return self._drawn[key]
+            self._row_samples[key] = triangular_quantile(rng.random(self.count), row.low, row.mid, row.high)
+        return self._row_samples[key]
 
-    def triangle(self, name: str, row: Row) -> NDArray[np.float64]:
+    def sample_row(self, name: str, row: RangeRow) -> NDArray[np.float64]:
         """Sample a row from another table. `name` identifies its random stream."""
         self._tables.setdefault("other", {})[name] = row
         return self._draw("other", name)

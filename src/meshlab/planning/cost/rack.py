@@ -7,78 +7,96 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, MachineGroup, Topology
-from meshlab.planning.cost.line import GIB, TABLE, Line, hourly, list_priced, paid_at, unpriced
-from meshlab.planning.cost.traffic import sent_by
-from meshlab.review.interface import stated
+from meshlab.planning.cost.line import (
+    GIB,
+    USER_PRICES_LABEL,
+    BillLine,
+    find_list_priced_machines,
+    get_billing_category,
+    make_hourly_line,
+    make_unpriced_line,
+)
+from meshlab.planning.cost.traffic import sample_chain_egress_rate
+from meshlab.review.interface import is_specified
 
 if TYPE_CHECKING:
-    from meshlab.planning.cost.price_sampling import Draws
+    from meshlab.planning.cost.price_sampling import PriceSampler
 
-INCLUDED_MEMORY = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
+INCLUDED_MEMORY_BYTES = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
 """Memory included in the ``server-16-cores`` and ``server-32-cores`` prices of ``prices.csv``."""
 
 
-def colocated(topology: Topology, draws: Draws) -> list[Machine]:
+def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[Machine]:
     """Return the machines whose cost is estimated as that of a colocated server.
 
     They have no price, at least 16 cores and 64 GiB, and a site with a stated uplink. The estimate would be far off
     for anything smaller.
     """
-    uplinks = [x for x in topology.links if x.a != x.b and x.bandwidth and stated(x, "bandwidth")]
+    uplinks = [x for x in topology.links if x.a != x.b and x.bandwidth and is_specified(x, "bandwidth")]
     sites = {end for link in uplinks for end in (link.a, link.b)}
     return [
         machine
-        for machine in list_priced(topology, "rack", draws)
+        for machine in find_list_priced_machines(topology, "rack", sampler)
         if machine.cores >= 16
         and machine.memory >= 64e9
-        and stated(machine, "cores")
+        and is_specified(machine, "cores")
         and machine.site in sites
         and not machine.instance_type
     ]
 
 
-def rack_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
+def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the lines for on-premises machines without an explicit price, switches, uplinks and transit."""
-    racked = colocated(topology, draws)
+    racked = find_colocated_machines(topology, sampler)
     estimated = {machine.name for machine in racked}
-    others = Counter(m.instance_type for m in list_priced(topology, "rack", draws) if m.name not in estimated)
+    others = Counter(
+        m.instance_type
+        for m in find_list_priced_machines(topology, "rack", sampler)
+        if m.name not in estimated
+    )
     for instance_type, count in sorted(others.items()):
         name = f"on-premises {instance_type or 'machines'}"
-        if draws.priced(instance_type):
-            yield hourly(name, instance_type, count, draws)
+        if sampler.has_price(instance_type):
+            yield make_hourly_line(name, instance_type, count, sampler)
         else:
-            yield unpriced(name, count, "piece", "set the machines' `monthly-cost` in the spec", draws)
-    for size, machines in _by_size(racked).items():
-        yield from _servers(size, machines, draws)
+            yield make_unpriced_line(
+                name, count, "piece", "set the machines' `monthly-cost` in the spec", sampler
+            )
+    for size, machines in _group_by_size(racked).items():
+        yield from _price_servers(size, machines, sampler)
     if racked:
-        monthly = len(racked) * draws.price("remote-hands")
-        yield Line("remote hands", len(racked), "server", monthly, draws.sources("price", "remote-hands"))
-    if any(paid_at(m, topology) == "rack" for m in topology.machines):
+        monthly = len(racked) * sampler.sample_price("remote-hands")
+        yield BillLine(
+            "remote hands", len(racked), "server", monthly, sampler.format_sources("price", "remote-hands")
+        )
+    if any(get_billing_category(m, topology) == "rack" for m in topology.machines):
         for item, line in (
-            *_uplinks(topology, draws),
-            *_transit(topology, draws),
-            *_switches(topology, draws),
+            *_price_uplinks(topology, sampler),
+            *_price_transit(topology, sampler),
+            *_price_switches(topology, sampler),
         ):
-            is_priced = racked or draws.stated(item)
+            is_priced = racked or sampler.has_user_price(item)
             yield (
                 line
                 if is_priced
-                else unpriced(line.item, line.count, line.unit, f"add {item} to {TABLE}", draws)
+                else make_unpriced_line(
+                    line.item, line.count, line.unit, f"add {item} to {USER_PRICES_LABEL}", sampler
+                )
             )
 
 
-def _switches(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
-    switches = [group for group in topology.of(MachineGroup) if group.technology == "switch"]
+def _price_switches(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
+    switches = [group for group in topology.get_components(MachineGroup) if group.technology == "switch"]
     if switches:
-        monthly = len(switches) * draws.price("tor-switch") / draws.price("server-life")
-        sources = draws.sources("price", "tor-switch", "server-life")
+        monthly = len(switches) * sampler.sample_price("tor-switch") / sampler.sample_price("server-life")
+        sources = sampler.format_sources("price", "tor-switch", "server-life")
         yield (
             "tor-switch",
-            Line("top-of-rack switches, depreciation", len(switches), "piece", monthly, sources),
+            BillLine("top-of-rack switches, depreciation", len(switches), "piece", monthly, sources),
         )
 
 
-def _by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
+def _group_by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
     """Group servers by the smallest priced size with enough cores, or by core count if there is none."""
     groups: dict[str, list[Machine]] = {}
     for machine in sorted(racked, key=lambda m: m.cores):
@@ -87,32 +105,40 @@ def _by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
     return groups
 
 
-def _servers(size: str, machines: Sequence[Machine], draws: Draws) -> Iterator[Line]:
+def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler) -> Iterator[BillLine]:
     name = f"servers of {size.replace('-', ' ')}"
     count = len(machines)
     purchase_item = f"server-{size}"
     power_item = f"server-power-{size}"
-    if not (draws.priced(purchase_item) and draws.priced(power_item)):
+    if not (sampler.has_price(purchase_item) and sampler.has_price(power_item)):
         hint = "set the machines' `monthly-cost` in the spec"
-        yield unpriced(name, count, "piece", hint, draws)
+        yield make_unpriced_line(name, count, "piece", hint, sampler)
         return
-    monthly = count * draws.price(purchase_item) / draws.price("server-life")
-    yield Line(
-        f"{name}, depreciation", count, "piece", monthly, draws.sources("price", purchase_item, "server-life")
+    monthly = count * sampler.sample_price(purchase_item) / sampler.sample_price("server-life")
+    yield BillLine(
+        f"{name}, depreciation",
+        count,
+        "piece",
+        monthly,
+        sampler.format_sources("price", purchase_item, "server-life"),
     )
-    monthly = count * draws.price(power_item) * draws.price("colocation")
-    yield Line(
-        f"{name}, colocation", count, "piece", monthly, draws.sources("price", power_item, "colocation")
+    monthly = count * sampler.sample_price(power_item) * sampler.sample_price("colocation")
+    yield BillLine(
+        f"{name}, colocation",
+        count,
+        "piece",
+        monthly,
+        sampler.format_sources("price", power_item, "colocation"),
     )
-    included = INCLUDED_MEMORY.get(size, INCLUDED_MEMORY["32-cores"])
+    included = INCLUDED_MEMORY_BYTES.get(size, INCLUDED_MEMORY_BYTES["32-cores"])
     extra_gib = sum(max(0.0, machine.memory - included) for machine in machines) / GIB
     if extra_gib:
-        monthly = extra_gib * draws.price("server-memory") / draws.price("server-life")
-        sources = draws.sources("price", "server-memory", "server-life")
-        yield Line(f"more memory in {name}", extra_gib, "GiB", monthly, sources)
+        monthly = extra_gib * sampler.sample_price("server-memory") / sampler.sample_price("server-life")
+        sources = sampler.format_sources("price", "server-memory", "server-life")
+        yield BillLine(f"more memory in {name}", extra_gib, "GiB", monthly, sources)
 
 
-def _uplinks(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
+def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
     """Price the port of each data centre's fastest uplink."""
     ports: Counter[str] = Counter()
     for site in topology.sites:
@@ -128,30 +154,34 @@ def _uplinks(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
         qualifier = "more than" if item == "uplink-10g" else "up to"
         yield (
             item,
-            Line(
+            BillLine(
                 f"uplink of the data centre, port of {qualifier} 1 Gbps",
                 count,
                 "piece",
-                count * draws.price(item),
-                draws.sources("price", item),
+                count * sampler.sample_price(item),
+                sampler.format_sources("price", item),
             ),
         )
 
 
-def _transit(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
+def _price_transit(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
     """Price IP transit for the traffic of on-premises chain nodes."""
-    racked = {m.name for m in topology.machines if paid_at(m, topology) == "rack"}
+    racked = {m.name for m in topology.machines if get_billing_category(m, topology) == "rack"}
     replicas = [
         w for w in topology.workloads for name in w.machines[: w.replicas] if name in racked and not w.group
     ]
-    egress = [sent_by(w, topology, draws) for w in replicas]
+    egress = [sample_chain_egress_rate(w, topology, sampler) for w in replicas]
     if any(sources for _, sources in egress):
-        rate = sum((rate for rate, _ in egress), start=draws.zeros()) * 8 / 1e6
+        rate = sum((rate for rate, _ in egress), start=sampler.zeros()) * 8 / 1e6
         traffic_sources = dict.fromkeys(text for _, sources in egress for text in sources)
-        source = "; ".join([draws.sources("price", "transit"), *traffic_sources])
+        source = "; ".join([sampler.format_sources("price", "transit"), *traffic_sources])
         yield (
             "transit",
-            Line(
-                "IP transit of the chains", float(rate.mean()), "Mbps", rate * draws.price("transit"), source
+            BillLine(
+                "IP transit of the chains",
+                float(rate.mean()),
+                "Mbps",
+                rate * sampler.sample_price("transit"),
+                source,
             ),
         )

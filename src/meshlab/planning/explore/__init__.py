@@ -6,20 +6,20 @@ Start with `exploration.explore`. `dimensions` lists the choices that can be var
 from __future__ import annotations
 
 from meshlab.planning.explore.dimensions import DIMENSIONS, Dimension
-from meshlab.planning.explore.exploration import Exploration, Explored, explore
-from meshlab.planning.explore.limits import Limits, Rejected, limits
-from meshlab.planning.explore.recommendation import Alternative, Option, Recommendation
+from meshlab.planning.explore.exploration import EvaluatedDesign, Exploration, explore
+from meshlab.planning.explore.limits import ConstraintViolation, Limits, parse_limits
+from meshlab.planning.explore.recommendation import Alternative, DesignComparison, Recommendation
 
 __all__ = [
     "DIMENSIONS",
     "Alternative",
+    "ConstraintViolation",
+    "DesignComparison",
     "Dimension",
+    "EvaluatedDesign",
     "Exploration",
-    "Explored",
     "Limits",
-    "Option",
     "Recommendation",
-    "Rejected",
     "explore",
-    "limits",
+    "parse_limits",
 ]

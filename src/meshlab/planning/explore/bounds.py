@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.planning.explore.limits import CONFIDENCE
 
 if TYPE_CHECKING:
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Bound:
+class ConstraintSummary:
     """The effect of one constraint on an exploration.
 
     A design can violate several constraints but is rejected by only the first (see `limits.find_violations`).
@@ -21,38 +21,39 @@ class Bound:
     """
 
     constraint: str
-    asked: str
-    missing: int
-    rejects: int
-    alone: int
+    requirement: str
+    violations: int
+    rejections: int
+    sole_violations: int
 
     @property
     def verdict(self) -> str:
         """A description of whether the constraint is binding."""
-        if self.rejects:
+        if self.rejections:
             return "rejects designs"
         return (
             "every design that fails this requirement was already rejected for another reason"
-            if self.missing
+            if self.violations
             else "met by all designs"
         )
 
 
-def bounds(found: Exploration) -> tuple[Bound, ...]:
+def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, ...]:
     """Return a summary of each constraint that applies to the exploration."""
-    limits = found.limits
+    limits = exploration.limits
     unlimited = float("inf")
     descriptions = {"fits": "every workload fits on its machine"}
-    if any(violation.constraint == "price" for design in found.designs for violation in design.missed):
+    if any(violation.constraint == "price" for design in exploration.designs for violation in design.missed):
         descriptions["price"] = "the design adds no item with an unknown price"
-    if found.load:
-        for kind in found.today.measures.latency:
-            descriptions[f"load {kind}"] = f"sustains {found.load:,g} requests per second"
+    if exploration.load:
+        for kind in exploration.today.measures.latency:
+            descriptions[f"load {kind}"] = f"sustains {exploration.load:,g} requests per second"
     descriptions |= {
         f"min-availability {name}": f"at least {minimum:.5%}" for name, minimum in limits.availability.items()
     }
     descriptions |= {
-        f"max-latency {kind}": f"p99 at most {duration(maximum)}" for kind, maximum in limits.latency.items()
+        f"max-latency {kind}": f"p99 at most {humanize_duration(maximum)}"
+        for kind, maximum in limits.latency.items()
     }
     if limits.budget < unlimited:
         descriptions["budget"] = f"at most {limits.budget:,.0f} USD per month (median)"
@@ -60,19 +61,23 @@ def bounds(found: Exploration) -> tuple[Bound, ...]:
         descriptions["horizon"] = (
             f"no resource runs out within {limits.horizon:.0f} months ({CONFIDENCE:.0%} probability)"
         )
-    if found.sizing and any(
-        violation.constraint == "n+1" for design in found.designs for violation in design.missed
+    if exploration.sizing and any(
+        violation.constraint == "n+1" for design in exploration.designs for violation in design.missed
     ):
-        descriptions["n+1"] = found.sizing.goal
-    return tuple(_bound(found, constraint, text) for constraint, text in descriptions.items())
+        descriptions["n+1"] = exploration.sizing.goal
+    return tuple(
+        _count_violations(exploration, constraint, text) for constraint, text in descriptions.items()
+    )
 
 
-def _bound(found: Exploration, constraint: str, text: str) -> Bound:
-    violated_by_design = [[violation.constraint for violation in design.missed] for design in found.designs]
-    return Bound(
+def _count_violations(exploration: Exploration, constraint: str, text: str) -> ConstraintSummary:
+    violated_by_design = [
+        [violation.constraint for violation in design.missed] for design in exploration.designs
+    ]
+    return ConstraintSummary(
         constraint,
         text,
-        missing=sum(constraint in violated for violated in violated_by_design),
-        rejects=sum(violated[:1] == [constraint] for violated in violated_by_design),
-        alone=sum(violated == [constraint] for violated in violated_by_design),
+        violations=sum(constraint in violated for violated in violated_by_design),
+        rejections=sum(violated[:1] == [constraint] for violated in violated_by_design),
+        sole_violations=sum(violated == [constraint] for violated in violated_by_design),
     )

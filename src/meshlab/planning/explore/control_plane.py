@@ -6,10 +6,10 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
 from meshlab.model import Firewall, InputError, Machine, MachineGroup, RaftGroup, Service, Topology, Zone
-from meshlab.planning.tables import explored
+from meshlab.planning.tables import load_exploration_table
 
 
-def masters(topology: Topology, value: str) -> Topology:
+def with_control_plane_count(topology: Topology, value: str) -> Topology:
     """Return the topology with this many control-plane nodes.
 
     New nodes copy the existing ones in turn, including their zones and their membership of etcd and services.
@@ -21,32 +21,32 @@ def masters(topology: Topology, value: str) -> Topology:
         return topology.without(*(m.name for m in existing[wanted:]))
     changed = topology
     for position in range(len(existing), wanted):
-        changed = _another_master(changed, existing[position % len(existing)])
+        changed = _add_control_plane_node(changed, existing[position % len(existing)])
     return changed
 
 
-def _another_master(topology: Topology, like: Machine) -> Topology:
+def _add_control_plane_node(topology: Topology, template: Machine) -> Topology:
     new = replace(
-        like,
-        name=unused(topology, like.name.rstrip("0123456789") or "master-"),
-        address=next_address(topology, like),
+        template,
+        name=find_unused_name(topology, template.name.rstrip("0123456789") or "master-"),
+        address=find_free_address(topology, template),
         not_ready=False,
     )
-    changed = inserted(topology, new, after=topology.control_plane[-1].name)
+    changed = insert_machine(topology, new, after=topology.control_plane[-1].name)
     for component in topology:
         match component:
-            case RaftGroup(engine="etcd") if like.name in component.voters:
+            case RaftGroup(engine="etcd") if template.name in component.voters:
                 changed = changed.with_component(replace(component, voters=(*component.voters, new.name)))
-            case Service() if like.name in component.members:
+            case Service() if template.name in component.members:
                 changed = changed.with_component(replace(component, members=(*component.members, new.name)))
-            case MachineGroup() | Firewall() if like.name in component.machines:
+            case MachineGroup() | Firewall() if template.name in component.machines:
                 changed = changed.with_component(replace(component, machines=(*component.machines, new.name)))
             case _:
                 pass
     return changed
 
 
-def over_zones(topology: Topology, count: int) -> Topology:
+def spread_over_zones(topology: Topology, count: int) -> Topology:
     """Spread the control-plane nodes round-robin over the first `count` zones of their site."""
     site = topology.control_plane[0].site
     zones = [zone for zone in topology.zones if zone.site == site]
@@ -58,21 +58,23 @@ def over_zones(topology: Topology, count: int) -> Topology:
         )
     changed = topology
     for position, machine in enumerate(topology.control_plane):
-        changed = _moved(changed, machine, zones[position % count])
+        changed = _move_to_zone(changed, machine, zones[position % count])
     return changed
 
 
-def _moved(topology: Topology, machine: Machine, zone: Zone) -> Topology:
+def _move_to_zone(topology: Topology, machine: Machine, zone: Zone) -> Topology:
     if machine.zone == zone.name:
         return topology
     relocated = replace(machine, zone=zone.name, site=zone.site)
-    return topology.with_component(replace(relocated, address=next_address(topology, relocated, zone.subnet)))
+    return topology.with_component(
+        replace(relocated, address=find_free_address(topology, relocated, zone.subnet))
+    )
 
 
-def system_disk(topology: Topology, medium: str) -> Topology:
+def with_system_disk(topology: Topology, medium: str) -> Topology:
     """Switch the control plane's disks between gp3 and io2, scaling fsync latency by ``data/explore.csv``."""
     changed = topology
-    io2_ratio = explored()["io2-fsync"]
+    io2_ratio = load_exploration_table()["io2-fsync"]
     for machine in topology.control_plane:
         disks = []
         for disk in machine.disks:
@@ -85,7 +87,7 @@ def system_disk(topology: Topology, medium: str) -> Topology:
     return changed
 
 
-def inserted(topology: Topology, machine: Machine, *, after: str) -> Topology:
+def insert_machine(topology: Topology, machine: Machine, *, after: str) -> Topology:
     """Insert a machine after the named component, to keep related machines together in the spec."""
     components = list(topology.components)
     position = next(i for i, component in enumerate(components) if component.name == after)
@@ -93,7 +95,7 @@ def inserted(topology: Topology, machine: Machine, *, after: str) -> Topology:
     return replace(topology, components=tuple(components))
 
 
-def unused(topology: Topology, stem: str) -> str:
+def find_unused_name(topology: Topology, stem: str) -> str:
     """Return the first of stem1, stem2, ... that is not a component name."""
     number = 1
     while f"{stem}{number}" in topology:
@@ -101,7 +103,7 @@ def unused(topology: Topology, stem: str) -> str:
     return f"{stem}{number}"
 
 
-def next_address(topology: Topology, machine: Machine, subnet: str = "") -> str:
+def find_free_address(topology: Topology, machine: Machine, subnet: str = "") -> str:
     """Return the first free address, starting at the machine's, or at host 11 if it is outside `subnet`."""
     taken = {m.address for m in topology.machines}
     if not machine.address:

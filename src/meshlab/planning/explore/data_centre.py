@@ -7,16 +7,16 @@ from dataclasses import replace
 from functools import lru_cache
 
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, Workload
-from meshlab.model.units import parse
+from meshlab.model.units import parse_with_unit
 from meshlab.parameters import Parameters
-from meshlab.planning.explore.workers import another_worker
-from meshlab.planning.tables import explored
+from meshlab.planning.explore.workers import add_worker
+from meshlab.planning.tables import load_exploration_table
 
-YEAR = 31_557_600.0
+YEAR_S = 31_557_600.0
 _SAMPLES = 20_000
 
 
-def vault_on(topology: Topology, role: str) -> Topology:
+def with_vault_on(topology: Topology, role: str) -> Topology:
     """Move Vault's pods to the first control-plane nodes (``masters``) or workers, keeping their number."""
     changed = topology
     machines = topology.control_plane if role == "masters" else topology.workers
@@ -37,15 +37,15 @@ def vault_on(topology: Topology, role: str) -> Topology:
     return changed
 
 
-def chain_replicas(topology: Topology, value: str) -> Topology:
+def with_chain_replicas(topology: Topology, value: str) -> Topology:
     """Set the replica count of each chain, adding a copy of its first machine for each new replica."""
     changed = topology
     wanted = int(value)
-    for workload in chains(topology):
+    for workload in list_chain_workloads(topology):
         placed = list(workload.machines[:wanted])
         for _ in range(wanted - len(placed)):
             template = changed.machine(workload.machines[0])
-            changed, name = another_worker(changed, template)
+            changed, name = add_worker(changed, template)
             placed.append(name)
         changed = changed.with_component(
             replace(workload, machines=tuple(placed), replicas=min(wanted, len(placed)))
@@ -53,7 +53,7 @@ def chain_replicas(topology: Topology, value: str) -> Topology:
     return changed
 
 
-def switches(topology: Topology, value: str) -> Topology:
+def with_switches(topology: Topology, value: str) -> Topology:
     """Model top-of-rack switches as failure domains: one per site (``shared``) or one per machine.
 
     The spec models the switch as a link from the site to itself, whose failure only partitions the machines.
@@ -66,7 +66,9 @@ def switches(topology: Topology, value: str) -> Topology:
             continue
         local_link = next((link for link in topology.links if link.a == link.b == site.name), None)
         reliability = (
-            local_link.reliability if local_link is not None and local_link.reliability else _switch()
+            local_link.reliability
+            if local_link is not None and local_link.reliability
+            else _load_switch_reliability()
         )
         if local_link is not None:
             changed = changed.with_component(replace(local_link, reliability=None))
@@ -84,25 +86,29 @@ def switches(topology: Topology, value: str) -> Topology:
     return changed
 
 
-def _switch() -> Reliability:
-    row = explored()["switch-fails"]
-    repair = explored()["switch-repair"]
+def _load_switch_reliability() -> Reliability:
+    row = load_exploration_table()["switch-fails"]
+    repair = load_exploration_table()["switch-repair"]
     return Reliability(
-        row.mid / YEAR, Distribution.lognormal(repair.mid, 1.5), row.low / YEAR, row.high / YEAR, row.source
+        row.mid / YEAR_S,
+        Distribution.lognormal(repair.mid, 1.5),
+        row.low / YEAR_S,
+        row.high / YEAR_S,
+        row.source,
     )
 
 
-def uplink(topology: Topology, value: str) -> Topology:
+def with_uplink_bandwidth(topology: Topology, value: str) -> Topology:
     """Set the bandwidth of every data centre uplink, keeping its latency and failure rate."""
     data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
     changed = topology
     for link in topology.links:
         if link.a != link.b and {link.a, link.b} & data_centres:
-            changed = changed.with_component(replace(link, bandwidth=parse(value, "rate")))
+            changed = changed.with_component(replace(link, bandwidth=parse_with_unit(value, "rate")))
     return changed
 
 
-def uplink_today(topology: Topology) -> str | None:
+def get_uplink_bandwidth(topology: Topology) -> str | None:
     """Return the bandwidth of the fastest data centre uplink in spec notation, such as ``10Gbps``."""
     data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
     bandwidths = [
@@ -113,18 +119,18 @@ def uplink_today(topology: Topology) -> str | None:
     return f"{max(bandwidths) / 1e9:g}Gbps" if bandwidths else None
 
 
-def worker_memory(topology: Topology, value: str) -> Topology:
+def with_worker_memory(topology: Topology, value: str) -> Topology:
     """Multiply the memory of workers that run chain nodes by a factor such as ``1.5x``."""
     changed = topology
     factor = float(value.removesuffix("x"))
-    chain_machines = {name for workload in chains(topology) for name in workload.machines}
+    chain_machines = {name for workload in list_chain_workloads(topology) for name in workload.machines}
     for machine in topology.workers:
         if machine.name in chain_machines:
             changed = changed.with_component(replace(machine, memory=factor * machine.memory))
     return changed
 
 
-def spare_workers(topology: Topology, value: str) -> Topology:
+def with_spare_workers(topology: Topology, value: str) -> Topology:
     """Add idle copies of the largest worker, to which a chain node can fail over.
 
     Notes
@@ -137,7 +143,9 @@ def spare_workers(topology: Topology, value: str) -> Topology:
     only this mean. A Vault pod on the failed worker is assumed to be recreated on the spare in the same time.
     """
     count = int(value)
-    used = [topology.machine(name) for w in chains(topology) for name in w.machines[: w.replicas]]
+    used = [
+        topology.machine(name) for w in list_chain_workloads(topology) for name in w.machines[: w.replicas]
+    ]
     hosts = [m for m in dict.fromkeys(used) if m.reliability]
     if not count or not hosts:
         return topology
@@ -145,41 +153,43 @@ def spare_workers(topology: Topology, value: str) -> Topology:
     blocking_probability = erlang_loss(count, offered_load)
     parameters = Parameters.for_topology(topology)
     changed = topology
-    for workload in chains(topology):
+    for workload in list_chain_workloads(topology):
         for name in workload.machines[: workload.replicas]:
             machine = topology.machine(name)
             if machine.reliability:
                 resync = parameters.distribution(f"{workload.role}.resync")
-                repair = _moved_or_mended(
+                repair = _fit_repair_with_spare(
                     workload.role, machine.reliability.repair, resync, blocking_probability
                 )
                 reliability = replace(machine.reliability, repair=repair)
                 changed = changed.with_component(replace(machine, reliability=reliability))
     largest = max(topology.workers, key=lambda m: (m.cores, m.memory))
     for _ in range(count):
-        changed, _name = another_worker(changed, largest)
+        changed, _name = add_worker(changed, largest)
     return changed
 
 
-def erlang_loss(servers: int, offered: float) -> float:
+def erlang_loss(servers: int, offered_load: float) -> float:
     """Return the probability that all servers are busy (Erlang B), for any service time distribution."""
     blocking = 1.0
     for k in range(1, servers + 1):
-        blocking = offered * blocking / (k + offered * blocking)
+        blocking = offered_load * blocking / (k + offered_load * blocking)
     return blocking
 
 
 @lru_cache(maxsize=64)
-def _moved_or_mended(kind: str, repair: Distribution, resync: Distribution, none_free: float) -> Distribution:
+def _fit_repair_with_spare(
+    role: str, repair: Distribution, resync: Distribution, blocking_probability: float
+) -> Distribution:
     """Fit a lognormal to the outage duration when a spare can take over, matching mean and variance."""
     import numpy as np
 
-    row = explored()["takeover"]
-    rng = np.random.default_rng([0, *kind.encode()])
+    row = load_exploration_table()["takeover"]
+    rng = np.random.default_rng([0, *role.encode()])
     repair_s = np.asarray(repair.sample(rng, _SAMPLES))
     takeover_s = rng.triangular(row.low, row.mid, row.high, _SAMPLES)
     with_spare_s = np.minimum(repair_s, takeover_s + np.asarray(resync.sample(rng, _SAMPLES)))
-    outage_s = np.where(rng.random(_SAMPLES) < none_free, repair_s, with_spare_s)
+    outage_s = np.where(rng.random(_SAMPLES) < blocking_probability, repair_s, with_spare_s)
     mean = float(outage_s.mean())
     deviation = float(outage_s.std())
     sigma = math.sqrt(math.log1p((deviation / mean) ** 2))
@@ -187,12 +197,12 @@ def _moved_or_mended(kind: str, repair: Distribution, resync: Distribution, none
     return Distribution.lognormal(mean / math.exp(sigma**2 / 2), sigma, source=source)
 
 
-def chains(topology: Topology) -> tuple[Workload, ...]:
+def list_chain_workloads(topology: Topology) -> tuple[Workload, ...]:
     """Return the chain nodes, which are the workloads outside any Raft group."""
     return tuple(w for w in topology.workloads if not w.group)
 
 
-def vault_today(topology: Topology) -> str | None:
+def get_vault_placement(topology: Topology) -> str | None:
     """Return ``masters`` or ``workers``; None if Vault is absent or runs on both."""
     for group in topology.raft_groups:
         if group.engine == "hashicorp":

@@ -10,10 +10,10 @@ from itertools import product
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.planning.explore.sizing import WorkerChange
-from meshlab.planning.explore.workers import rebalanced, with_count, with_size
+from meshlab.planning.explore.workers import rebalance, with_count, with_size
 
-TODAY = "today"
-MOST = 1_000
+CURRENT_DESIGN_NAME = "today"
+MAX_DESIGNS = 1_000
 """The limit for one exploration; a larger result would be unreadable."""
 
 
@@ -28,18 +28,18 @@ class Design:
     name: str
     choices: dict[str, str]
     topology: Topology
-    told: str = ""
+    refinement: str = ""
 
     @property
     def is_today(self) -> bool:
-        return self.name == TODAY
+        return self.name == CURRENT_DESIGN_NAME
 
 
-def designs(
+def generate_designs(
     topology: Topology,
     varied: Mapping[str, tuple[str, ...]],
     *,
-    asked: bool = True,
+    explicit: bool = True,
     fix: WorkerChange | None = None,
 ) -> tuple[Design, ...]:
     """Return the current design and every distinct combination of the values, in a fixed order.
@@ -55,23 +55,23 @@ def designs(
     count = 1
     for values in varied.values():
         count *= len(values)
-    if count > MOST:
+    if count > MAX_DESIGNS:
         raise InputError.single(
             "--vary",
-            f"{count:,} combinations exceed the limit of {MOST:,} designs per search",
+            f"{count:,} combinations exceed the limit of {MAX_DESIGNS:,} designs per search",
             "pass fewer dimensions or values to --vary",
         )
     current = {name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied}
-    refining = [name for name in varied if _says_more(name, current[name], topology)]
+    refining = [name for name in varied if _refines_spec(name, current[name], topology)]
     fix = fix or WorkerChange()
     changes = {name: dimension.change for name, dimension in DIMENSIONS.items()}
     changes["workers"] = partial(with_count, like=fix.added)
-    changes["worker-size"] = partial(with_size, only=() if asked else fix.resized)
-    by_name = {TODAY: Design(TODAY, current, topology)}
+    changes["worker-size"] = partial(with_size, only=() if explicit else fix.resized)
+    by_name = {CURRENT_DESIGN_NAME: Design(CURRENT_DESIGN_NAME, current, topology)}
     if refining:
         name = ", ".join(f"{key}={current[key]}" for key in refining)
         refinement = "; ".join(DIMENSIONS[key].says for key in refining)
-        by_name[name] = Design(name, current, _built(topology, current, changes), refinement)
+        by_name[name] = Design(name, current, _apply_choices(topology, current, changes), refinement)
     for combination in product(*varied.values()):
         choices = dict(zip(varied, combination, strict=True))
         changed = [key for key, value in choices.items() if value != current[key]]
@@ -81,22 +81,22 @@ def designs(
         if not changed or name in by_name:
             continue
         try:
-            by_name[name] = Design(name, choices, _built(topology, choices, changes))
+            by_name[name] = Design(name, choices, _apply_choices(topology, choices, changes))
         except InputError:
-            if asked:
+            if explicit:
                 raise
     return tuple(by_name.values())
 
 
-def _says_more(name: str, value: str, topology: Topology) -> bool:
+def _refines_spec(name: str, value: str, topology: Topology) -> bool:
     dimension = DIMENSIONS[name]
     return bool(dimension.says) and dimension.change(topology, value) != topology
 
 
-def _built(
+def _apply_choices(
     topology: Topology, choices: Mapping[str, str], changes: Mapping[str, Callable[[Topology, str], Topology]]
 ) -> Topology:
     for name in DIMENSIONS:
         if name in choices:
             topology = changes[name](topology, choices[name])
-    return rebalanced(topology) if choices.keys() & {"workers", "worker-size"} else topology
+    return rebalance(topology) if choices.keys() & {"workers", "worker-size"} else topology

@@ -28,56 +28,56 @@ class Dimension:
     accepts: Callable[[str], bool] | None = None
 
 
-def _masters_today(topology: Topology) -> str | None:
+def _get_control_plane_count(topology: Topology) -> str | None:
     return str(len(topology.control_plane)) if topology.control_plane else None
 
 
-def _zones_today(topology: Topology) -> str | None:
+def _get_zone_spread(topology: Topology) -> str | None:
     masters = topology.control_plane
     if not masters or not all(m.zone for m in masters):
         return None
     return "regions" if len({m.site for m in masters}) > 1 else str(len({m.zone for m in masters}))
 
 
-def _zones(topology: Topology, value: str) -> Topology:
-    if value == _zones_today(topology):
+def _with_zone_spread(topology: Topology, value: str) -> Topology:
+    if value == _get_zone_spread(topology):
         return topology
     if value == "regions":
-        return regions.over_regions(topology)
-    return control_plane.over_zones(topology, int(value))
+        return regions.spread_over_regions(topology)
+    return control_plane.spread_over_zones(topology, int(value))
 
 
-def _replicas_today(topology: Topology) -> str | None:
-    nodes = data_centre.chains(topology)
+def _get_chain_replicas(topology: Topology) -> str | None:
+    nodes = data_centre.list_chain_workloads(topology)
     return str(max(w.replicas for w in nodes)) if nodes else None
 
 
-def _switches_today(topology: Topology) -> str | None:
+def _get_switch_layout(topology: Topology) -> str | None:
     """Return ``shared`` for a data centre, unless the spec already defines switch groups."""
-    if any(group.technology == "switch" for group in topology.of(MachineGroup)):
+    if any(group.technology == "switch" for group in topology.get_components(MachineGroup)):
         return None
     return "shared" if any(site.place == "datacentre" for site in topology.sites) else None
 
 
-def _disk_today(topology: Topology) -> str | None:
+def _get_disk_type(topology: Topology) -> str | None:
     media = {d.medium for m in topology.control_plane for d in m.disks if d.medium in ("gp3", "io2")}
     return media.pop() if len(media) == 1 else None
 
 
-def _spares_today(topology: Topology) -> str | None:
+def _get_spare_count(topology: Topology) -> str | None:
     """Return the number of idle workers, or None if there are no chain nodes."""
-    if not data_centre.chains(topology):
+    if not data_centre.list_chain_workloads(topology):
         return None
     busy = {name for w in topology.workloads for name in w.machines}
     return str(sum(m.name not in busy for m in topology.workers))
 
 
-def _workers_today(topology: Topology) -> str | None:
-    return str(len(topology.workers)) if workers.schedulable(topology) else None
+def _get_worker_count(topology: Topology) -> str | None:
+    return str(len(topology.workers)) if workers.list_schedulable(topology) else None
 
 
-def _size_today(topology: Topology) -> str | None:
-    machines = workers.schedulable(topology)
+def _get_worker_size(topology: Topology) -> str | None:
+    machines = workers.list_schedulable(topology)
     return "1x" if machines and all(map(workers.is_sized, machines)) else None
 
 
@@ -87,7 +87,7 @@ DIMENSIONS = {
         Dimension(
             "worker-size",
             ("1x", "2x"),
-            _size_today,
+            _get_worker_size,
             workers.with_size,
             "CPU and memory of the workers, as a multiple of the spec's or an instance type",
             accepts=workers.is_size,
@@ -95,56 +95,68 @@ DIMENSIONS = {
         Dimension(
             "workers",
             ("3", "4", "5"),
-            _workers_today,
+            _get_worker_count,
             workers.with_count,
             f"number of workers, at most {workers.MAX_WORKERS:,}",
             accepts=workers.is_count,
         ),
         Dimension(
-            "masters", ("3", "5"), _masters_today, control_plane.masters, "number of control-plane nodes"
+            "masters",
+            ("3", "5"),
+            _get_control_plane_count,
+            control_plane.with_control_plane_count,
+            "number of control-plane nodes",
         ),
-        Dimension("zones", ("1", "3", "regions"), _zones_today, _zones, "control-plane zones or regions"),
-        Dimension("disk", ("gp3", "io2"), _disk_today, control_plane.system_disk, "control-plane disk type"),
+        Dimension(
+            "zones",
+            ("1", "3", "regions"),
+            _get_zone_spread,
+            _with_zone_spread,
+            "control-plane zones or regions",
+        ),
+        Dimension(
+            "disk", ("gp3", "io2"), _get_disk_type, control_plane.with_system_disk, "control-plane disk type"
+        ),
         Dimension(
             "vault",
             ("masters", "workers"),
-            data_centre.vault_today,
-            data_centre.vault_on,
+            data_centre.get_vault_placement,
+            data_centre.with_vault_on,
             "where Vault's pods run",
         ),
         Dimension(
             "chain-replicas",
             ("1", "2"),
-            _replicas_today,
-            data_centre.chain_replicas,
+            _get_chain_replicas,
+            data_centre.with_chain_replicas,
             "replicas of each chain node, one per machine",
         ),
         Dimension(
             "worker-memory",
             ("1x", "1.5x", "2x"),
-            lambda topology: "1x" if data_centre.chains(topology) else None,
-            data_centre.worker_memory,
+            lambda topology: "1x" if data_centre.list_chain_workloads(topology) else None,
+            data_centre.with_worker_memory,
             "memory of the workers that run chain nodes, as a multiple of the spec's",
         ),
         Dimension(
             "spare-workers",
             ("0", "1", "2"),
-            _spares_today,
-            data_centre.spare_workers,
+            _get_spare_count,
+            data_centre.with_spare_workers,
             "idle workers that can take over a chain node",
         ),
         Dimension(
             "uplink",
             ("1Gbps", "10Gbps"),
-            data_centre.uplink_today,
-            data_centre.uplink,
+            data_centre.get_uplink_bandwidth,
+            data_centre.with_uplink_bandwidth,
             "bandwidth of the data centre's uplink",
         ),
         Dimension(
             "tor",
             ("shared", "own"),
-            _switches_today,
-            data_centre.switches,
+            _get_switch_layout,
+            data_centre.with_switches,
             "top-of-rack switches: one shared, or one per worker",
             says="the spec models the top-of-rack switch as a free link whose failure only partitions the machines; "
             "here it is a device with a price, whose failure takes its machines down",
@@ -154,11 +166,11 @@ DIMENSIONS = {
 """In order of application: changes to machines come before changes that depend on all machines."""
 
 
-_DEFAULT = {"spare-workers": 2, "uplink": 0, "worker-memory": 0}
+_DEFAULT_VALUE_COUNTS = {"spare-workers": 2, "uplink": 0, "worker-memory": 0}
 """Limits on the number of values tried by default. A dimension with 0 is suggested in rejection messages."""
 
 
-def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tuple[str, ...]]:
+def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tuple[str, ...]]:
     """Parse ``NAME=VALUE,VALUE`` arguments into the values to try. With no arguments, return the default set.
 
     Raises
@@ -169,7 +181,7 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
     chosen: dict[str, tuple[str, ...]] = {}
     problems: list[Problem] = []
     for argument in varied:
-        name, requested = _read(argument, problems)
+        name, requested = _parse_vary_argument(argument, problems)
         if name:
             chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *requested)))
     for name in chosen:
@@ -183,25 +195,25 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
     if chosen:
         return {name: chosen[name] for name in DIMENSIONS if name in chosen}
     return {
-        name: _values(dimension, topology)[: _DEFAULT.get(name)]
+        name: _list_values(dimension, topology)[: _DEFAULT_VALUE_COUNTS.get(name)]
         for name, dimension in DIMENSIONS.items()
-        if _DEFAULT.get(name) != 0 and _applies(dimension, topology)
+        if _DEFAULT_VALUE_COUNTS.get(name) != 0 and _is_applicable(dimension, topology)
     }
 
 
-def applicable(topology: Topology) -> dict[str, tuple[str, ...]]:
+def list_applicable_dimensions(topology: Topology) -> dict[str, tuple[str, ...]]:
     """Return every dimension that can be varied in this topology, with all its values."""
-    return {name: _values(d, topology) for name, d in DIMENSIONS.items() if _applies(d, topology)}
+    return {name: _list_values(d, topology) for name, d in DIMENSIONS.items() if _is_applicable(d, topology)}
 
 
-def _values(dimension: Dimension, topology: Topology) -> tuple[str, ...]:
+def _list_values(dimension: Dimension, topology: Topology) -> tuple[str, ...]:
     count = len(topology.workers)
     return (str(count), str(count + 1)) if dimension.name == "workers" else dimension.values
 
 
-def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
-    location = f"--vary {word}"
-    name, separator, values = word.partition("=")
+def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
+    location = f"--vary {argument}"
+    name, separator, values = argument.partition("=")
     if name not in DIMENSIONS:
         suggestions = get_close_matches(name, DIMENSIONS, n=1)
         hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(DIMENSIONS)}"
@@ -226,12 +238,12 @@ def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
     return name, tuple(value for value in requested if value in valid)
 
 
-def _applies(dimension: Dimension, topology: Topology) -> bool:
+def _is_applicable(dimension: Dimension, topology: Topology) -> bool:
     """Return whether the topology has this dimension and supports all its standard values."""
     if dimension.today(topology) is None or (dimension.accepts and not topology.applications):
         return False
     try:
-        for value in _values(dimension, topology):
+        for value in _list_values(dimension, topology):
             dimension.change(topology, value)
     except InputError:
         return False

@@ -8,22 +8,35 @@ from datetime import date
 from typing import Any, cast
 
 from meshlab.model import InputError, Topology, UnknownComponent
-from meshlab.model.reachability import stranded
-from meshlab.planning.explore.data_centre import switches
-from meshlab.planning.explore.designs import Design, designs
-from meshlab.planning.explore.dimensions import DIMENSIONS, dimensions
-from meshlab.planning.explore.front import dominators, objectives
-from meshlab.planning.explore.limits import MINUTES_PER_YEAR, Limits, Rejected, missed, remedy
-from meshlab.planning.explore.measures import DAYS_PER_MONTH, Measurer, Measures, Shift, Waiting, shown_from
+from meshlab.model.reachability import cannot_join_cluster
+from meshlab.planning.explore.data_centre import with_switches
+from meshlab.planning.explore.designs import Design, generate_designs
+from meshlab.planning.explore.dimensions import DIMENSIONS, select_dimensions
+from meshlab.planning.explore.front import compute_objectives, find_dominators
+from meshlab.planning.explore.limits import (
+    MINUTES_PER_YEAR,
+    ConstraintViolation,
+    Limits,
+    find_violations,
+    suggest_dimension,
+)
+from meshlab.planning.explore.measures import (
+    DAYS_PER_MONTH,
+    DesignMeasurer,
+    DesignMetrics,
+    SamplingCorrection,
+    TailLatency,
+    apply_correction,
+)
 from meshlab.planning.explore.recommendation import Recommendation, recommend
-from meshlab.planning.explore.sizing import Sizing, WorkerChange, size_workers, unbilled
-from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.explore.sizing import Sizing, WorkerChange, count_unbilled_capacity, size_workers
+from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.reference_date import today
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 
 @dataclass(frozen=True)
-class Explored:
+class EvaluatedDesign:
     """A design with its metrics and its outcome.
 
     ``missed`` lists the violated constraints, starting with the one that rejects it. ``front`` is true on the
@@ -32,14 +45,14 @@ class Explored:
     """
 
     design: Design
-    measures: Measures
-    missed: tuple[Rejected, ...]
+    measures: DesignMetrics
+    missed: tuple[ConstraintViolation, ...]
     front: bool
     dominated_by: str | None
     worst: str
 
     @property
-    def rejected(self) -> Rejected | None:
+    def rejected(self) -> ConstraintViolation | None:
         """The violation that rejects the design, or None."""
         return self.missed[0] if self.missed else None
 
@@ -48,7 +61,7 @@ class Explored:
         import numpy as np
 
         metrics = self.measures
-        low, mid, high = (_finite(metrics.exhaustion_quantile(p)) for p in (0.1, 0.5, 0.9))
+        low, mid, high = (_infinity_to_none(metrics.exhaustion_quantile(p)) for p in (0.1, 0.5, 0.9))
         return {
             "name": self.design.name,
             "choices": self.design.choices,
@@ -57,13 +70,13 @@ class Explored:
                     "availability": 1 - entry.point,
                     "downtime_min_per_year": entry.point * MINUTES_PER_YEAR,
                     "interval_min_per_year": [
-                        float(x) * MINUTES_PER_YEAR for x in np.quantile(entry.worlds, [0.05, 0.95])
+                        float(x) * MINUTES_PER_YEAR for x in np.quantile(entry.samples, [0.05, 0.95])
                     ],
                 }
                 for name, entry in metrics.downtime.items()
             },
             "worst_service": self.worst,
-            "latency_p99_s": {kind: _waiting(entry) for kind, entry in metrics.latency.items()},
+            "latency_p99_s": {kind: _latency_to_dict(entry) for kind, entry in metrics.latency.items()},
             "exhausted_after_months": {
                 "p10": low,
                 "p50": mid,
@@ -91,7 +104,7 @@ class Exploration:
     paired sample differences to those results.
     """
 
-    designs: tuple[Explored, ...]
+    designs: tuple[EvaluatedDesign, ...]
     services: tuple[str, ...]
     limits: Limits
     recommendation: Recommendation
@@ -100,20 +113,20 @@ class Exploration:
     sizing: Sizing | None = None
 
     @property
-    def today(self) -> Explored:
+    def today(self) -> EvaluatedDesign:
         return next(candidate for candidate in self.designs if candidate.design.is_today)
 
     @property
-    def base(self) -> Explored:
+    def base(self) -> EvaluatedDesign:
         """The baseline for comparisons: the refined current design if there is one, otherwise the current design."""
-        return next((candidate for candidate in self.designs if candidate.design.told), self.today)
+        return next((candidate for candidate in self.designs if candidate.design.refinement), self.today)
 
-    def __getitem__(self, name: str) -> Explored:
+    def __getitem__(self, name: str) -> EvaluatedDesign:
         return next(candidate for candidate in self.designs if candidate.design.name == name)
 
     def to_dict(self) -> dict[str, Any]:
         constraints = asdict(self.limits)
-        constraints["budget"] = _finite(constraints["budget"])
+        constraints["budget"] = _infinity_to_none(constraints["budget"])
         return {
             "n_plus_one": self.sizing and self.sizing.to_dict(),
             "designs": [design.to_dict(self.limits.horizon) for design in self.designs],
@@ -135,7 +148,7 @@ def explore(
     service: str = "",
     samples: int = 4_000,
     seed: int = 0,
-    worlds: int = WORLDS,
+    worlds: int = DEFAULT_SAMPLE_COUNT,
     day: date | None = None,
     progress: Progress | None = None,
 ) -> Exploration:
@@ -183,51 +196,58 @@ def explore(
             f"the request rate must be finite and at least 0, got {load:g}",
             "for example --load 200",
         )
-    _answerable(topology, service)
-    if unreachable := [machine.name for machine in topology.machines if stranded(topology, machine)]:
+    _validate_service(topology, service)
+    if unreachable := [
+        machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)
+    ]:
         message = f"cannot compare designs: {unreachable[0]} cannot reach any control-plane node"
         raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
-    measure = Measurer(samples, seed, load, day, topology)
+    measure = DesignMeasurer(samples, seed, load, day, topology)
     coarse = measure(topology)
-    precise = Measurer(worlds, seed, load, day, topology).own(topology, coarse.downtime)
+    precise = DesignMeasurer(worlds, seed, load, day, topology).measure_with_all_clients(
+        topology, coarse.downtime
+    )
     arguments = tuple(varied)
-    choices = dimensions(topology, arguments) if arguments else {}
+    choices = select_dimensions(topology, arguments) if arguments else {}
     horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
     sizing = size_workers(topology, horizon=horizon, day=day, seed=seed)
     sizes = choices.get("worker-size", ("1x",))
     fix = next((option for option in sizing.options if not arguments or option.size in sizes), None)
-    choices = choices or _default(topology, precise, asked, fix)
+    choices = choices or _select_default_dimensions(topology, precise, asked, fix)
     if (
         not arguments
         and "tor" in choices
-        and measure.unpriced(switches(topology, "shared")) != precise.unpriced
+        and measure.count_unpriced(with_switches(topology, "shared")) != precise.unpriced
     ):
         del choices["tor"]  # every variant would include the unpriced switch and be rejected for it
-    chosen = designs(topology, choices, asked=bool(arguments), fix=fix)
-    steps = Steps(len(chosen), progress)
-    measured: list[Measures] = []
-    shift = Shift(precise, coarse)
+    chosen = generate_designs(topology, choices, explicit=bool(arguments), fix=fix)
+    steps = StepCounter(len(chosen), progress)
+    measured: list[DesignMetrics] = []
+    shift = SamplingCorrection(precise, coarse)
     for design in chosen:
         steps.begin(design.name)
-        metrics = shown_from(shift, coarse if design.is_today else measure(design.topology))
-        unpriced = {**metrics.unpriced, **unbilled(topology, design.topology, measure.prices)}
+        metrics = apply_correction(shift, coarse if design.is_today else measure(design.topology))
+        unpriced = {**metrics.unpriced, **count_unbilled_capacity(topology, design.topology, measure.prices)}
         measured.append(replace(metrics, unpriced=unpriced))
-        _answered(measured[-1], asked)
+        _validate_latency_limits(measured[-1], asked)
     steps.end()
-    baseline_index = next((i for i, design in enumerate(chosen) if design.told), 0)
-    services = _compared(measured[baseline_index:], service)
+    baseline_index = next((i for i, design in enumerate(chosen) if design.refinement), 0)
+    services = _select_compared_services(measured[baseline_index:], service)
     if fix:  # a change needed for N+1 is not rejected for lack of a price
         fixed = fix.apply(topology)
-        required = {**measure.unpriced(fixed), **unbilled(topology, fixed, measure.prices)}
+        required = {
+            **measure.count_unpriced(fixed),
+            **count_unbilled_capacity(topology, fixed, measure.prices),
+        }
         precise = replace(precise, unpriced={**precise.unpriced, **required})
     violations = [
-        (*missed(d.topology, m, asked, precise, day), *sizing.missed_by(d.topology))
+        (*find_violations(d.topology, m, asked, precise, day), *sizing.find_violations(d.topology))
         for d, m in zip(chosen, measured, strict=True)
     ]
-    front, dominated_by = _compare(chosen, measured, violations, services, baseline_index)
+    front, dominated_by = _find_pareto_front(chosen, measured, violations, services, baseline_index)
     evaluated = tuple(
-        Explored(
+        EvaluatedDesign(
             d, m, violated, on_front, name, max(services, key=lambda s: (m.downtime[s].point, s), default="")
         )
         for d, m, violated, on_front, name in zip(
@@ -244,37 +264,37 @@ def explore(
     return Exploration(evaluated, services, asked, recommendation, method, load, sizing)
 
 
-def _compare(
+def _find_pareto_front(
     chosen: Sequence[Design],
-    measured: Sequence[Measures],
-    misses: Sequence[Sequence[Rejected]],
+    measured: Sequence[DesignMetrics],
+    violations: Sequence[Sequence[ConstraintViolation]],
     services: Sequence[str],
-    base: int,
+    baseline_index: int,
 ) -> tuple[list[bool], list[str | None]]:
     """Return, for each design, whether it is on the Pareto front and which design on the front dominates it.
 
     The current design takes the result of the refined baseline, if any, because its spec is less detailed.
     """
-    feasible = [i for i, violated in enumerate(misses) if not violated and i >= base]
-    points = objectives(measured, services)
+    feasible = [i for i, violated in enumerate(violations) if not violated and i >= baseline_index]
+    points = compute_objectives(measured, services)
     front = [False] * len(chosen)
     dominated_by = cast("list[str | None]", [None] * len(chosen))
-    for i, dominator in zip(feasible, dominators([points[i] for i in feasible]), strict=True):
+    for i, dominator in zip(feasible, find_dominators([points[i] for i in feasible]), strict=True):
         front[i] = dominator is None
         dominated_by[i] = None if dominator is None else chosen[feasible[dominator]].name
-    if base and not misses[0]:
-        front[0], dominated_by[0] = front[base], dominated_by[base]
+    if baseline_index and not violations[0]:
+        front[0], dominated_by[0] = front[baseline_index], dominated_by[baseline_index]
     return front, dominated_by
 
 
-def _default(
-    topology: Topology, own: Measures, asked: Limits, fix: WorkerChange | None
+def _select_default_dimensions(
+    topology: Topology, current: DesignMetrics, constraints: Limits, fix: WorkerChange | None
 ) -> dict[str, tuple[str, ...]]:
     """Return the default dimensions, plus any that the current design needs to fix a capacity shortfall."""
-    choices = dimensions(topology)
-    suggestion = remedy(own, asked)
+    choices = select_dimensions(topology)
+    suggestion = suggest_dimension(current, constraints)
     if suggestion and DIMENSIONS[suggestion.partition("=")[0]].today(topology):
-        choices |= dimensions(topology, [suggestion])
+        choices |= select_dimensions(topology, [suggestion])
     if fix and fix.added:
         choices["workers"] = (str(len(topology.workers)), str(len(topology.workers) + len(fix.added)))
     if fix and fix.resized and topology.applications:
@@ -282,15 +302,15 @@ def _default(
     return {name: choices[name] for name in DIMENSIONS if name in choices}
 
 
-def _answerable(topology: Topology, service: str) -> None:
+def _validate_service(topology: Topology, service: str) -> None:
     names = topology.service_names
     if service and service not in names:
         raise UnknownComponent(service, names, "service")
 
 
-def _answered(measures: Measures, asked: Limits) -> None:
+def _validate_latency_limits(measures: DesignMetrics, constraints: Limits) -> None:
     """Reject a latency limit for a request type that the design does not serve."""
-    for kind in asked.latency:
+    for kind in constraints.latency:
         if kind not in measures.latency:
             available = ", ".join(measures.latency) or "none"
             raise InputError.single(
@@ -300,7 +320,7 @@ def _answered(measures: Measures, asked: Limits) -> None:
             )
 
 
-def _compared(measured: Sequence[Measures], service: str) -> tuple[str, ...]:
+def _select_compared_services(measured: Sequence[DesignMetrics], service: str) -> tuple[str, ...]:
     """Return `service` if given, else the services whose downtime varies between designs, else all."""
     names = list(measured[0].downtime)
     if service:
@@ -309,13 +329,17 @@ def _compared(measured: Sequence[Measures], service: str) -> tuple[str, ...]:
     return tuple(changed or names)
 
 
-def _waiting(one: Waiting) -> dict[str, Any]:
+def _latency_to_dict(latency: TailLatency) -> dict[str, Any]:
     """Return a p99 (None if saturated) and, under load, the maximum request rate."""
-    data: dict[str, Any] = {"value": _finite(one.p99), "low": _finite(one.low), "high": _finite(one.high)}
-    if one.load:
-        data |= {"at_most_per_s": _finite(one.most), "saturated": one.saturated}
+    data: dict[str, Any] = {
+        "value": _infinity_to_none(latency.p99),
+        "low": _infinity_to_none(latency.low),
+        "high": _infinity_to_none(latency.high),
+    }
+    if latency.load:
+        data |= {"at_most_per_s": _infinity_to_none(latency.most), "saturated": latency.saturated}
     return data
 
 
-def _finite(value: float) -> float | None:
+def _infinity_to_none(value: float) -> float | None:
     return None if value == float("inf") else value

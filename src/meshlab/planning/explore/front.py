@@ -5,13 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from meshlab.planning.explore.measures import Measures
+from meshlab.planning.explore.measures import DesignMetrics
 
 Objectives = tuple[float, ...]
 """Values to minimise: downtimes, p99 latencies, negated months until exhaustion, and cost."""
 
 
-def objectives(measured: Sequence[Measures], services: Sequence[str]) -> list[Objectives]:
+def compute_objectives(measured: Sequence[DesignMetrics], services: Sequence[str]) -> list[Objectives]:
     """Return each design's objectives, all of which are minimised.
 
     Notes
@@ -24,8 +24,8 @@ def objectives(measured: Sequence[Measures], services: Sequence[str]) -> list[Ob
     """
     return [
         (
-            *(_digits(metrics.downtime[name].point, 9) for name in services),
-            *(_digits(metrics.latency[kind].p99, 2) for kind in sorted(metrics.latency)),
+            *(_round_significant(metrics.downtime[name].point, 9) for name in services),
+            *(_round_significant(metrics.latency[kind].p99, 2) for kind in sorted(metrics.latency)),
             -round(min(metrics.exhaustion_quantile(0.5), 1e9), 1),
             float(round(metrics.cost_mid)),
         )
@@ -33,12 +33,12 @@ def objectives(measured: Sequence[Measures], services: Sequence[str]) -> list[Ob
     ]
 
 
-def dominates(one: Objectives, other: Objectives) -> bool:
+def dominates(first: Objectives, second: Objectives) -> bool:
     """Return whether `first` is better in at least one objective and worse in none."""
-    return all(a <= b for a, b in zip(one, other, strict=True)) and one != other
+    return all(a <= b for a, b in zip(first, second, strict=True)) and first != second
 
 
-def dominators(points: Sequence[Objectives]) -> list[int | None]:
+def find_dominators(points: Sequence[Objectives]) -> list[int | None]:
     """Return, for each design, the index of a design on the front that dominates it, or None if there is none.
 
     The dominator with the largest sum of relative gains is chosen; ties go to the first.
@@ -49,28 +49,28 @@ def dominators(points: Sequence[Objectives]) -> list[int | None]:
     best: list[int | None] = []
     for position, point in enumerate(table):
         better = np.flatnonzero((table <= point).all(axis=1) & (table < point).any(axis=1))
-        best.append(_best(table, position, better.tolist()))
+        best.append(_pick_largest_gain(table, position, better.tolist()))
     front = {position for position, dominator in enumerate(best) if dominator is None}
     for position, dominator in enumerate(best):
         if dominator is not None and dominator not in front:
             candidates = [index for index in sorted(front) if dominates(points[index], points[position])]
-            best[position] = _best(table, position, candidates)
+            best[position] = _pick_largest_gain(table, position, candidates)
     return best
 
 
-def _best(table: object, position: int, above: list[int]) -> int | None:
+def _pick_largest_gain(table: object, position: int, candidates: list[int]) -> int | None:
     import numpy as np
 
-    if not above:
+    if not candidates:
         return None
     points = np.asarray(table)
     point = points[position]
     scale = np.where(point != 0, np.abs(point), 1.0)
-    gains = ((point - points[above]) / scale).sum(axis=1)
-    return above[int(gains.argmax())]
+    gains = ((point - points[candidates]) / scale).sum(axis=1)
+    return candidates[int(gains.argmax())]
 
 
-def _digits(value: float, count: int) -> float:
+def _round_significant(value: float, digits: int) -> float:
     if value == 0 or not math.isfinite(value):
         return value
-    return round(value, count - 1 - math.floor(math.log10(abs(value))))
+    return round(value, digits - 1 - math.floor(math.log10(abs(value))))

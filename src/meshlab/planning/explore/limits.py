@@ -9,9 +9,9 @@ from difflib import get_close_matches
 from typing import Any
 
 from meshlab.model import InputError, Problem, Topology
-from meshlab.model.units import UnitError, duration, parse
+from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.planning.capacity import fits
-from meshlab.planning.explore.measures import LATENCIES, Measures
+from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DesignMetrics
 
 MINUTES_PER_YEAR = 525_960.0
 CONFIDENCE = 0.9
@@ -29,7 +29,7 @@ class Limits:
 
 
 @dataclass(frozen=True)
-class Rejected:
+class ConstraintViolation:
     """A violated constraint, with the design's value and the limit. ``by`` is the excess as a fraction of the limit."""
 
     constraint: str
@@ -43,8 +43,12 @@ class Rejected:
         return {**asdict(self), "by": self.by if self.by < float("inf") else None}
 
 
-def limits(
-    horizon: float, budget: float | None, least: Iterable[str], most: Iterable[str], services: Iterable[str]
+def parse_limits(
+    horizon: float,
+    budget: float | None,
+    min_availability: Iterable[str],
+    max_latency: Iterable[str],
+    services: Iterable[str],
 ) -> Limits:
     """Parse ``SERVICE=0.999`` and ``KIND=50ms`` arguments.
 
@@ -54,45 +58,57 @@ def limits(
         A service or request type is unknown, or a value is not a valid fraction or duration.
     """
     problems: list[Problem] = []
-    availability = _read("--min-availability", least, tuple(services), "share", "0.999", problems)
-    latency_s = _read("--max-latency", most, LATENCIES, "duration", "50ms", problems)
+    availability = _parse_assignments(
+        "--min-availability", min_availability, tuple(services), "share", "0.999", problems
+    )
+    latency_s = _parse_assignments(
+        "--max-latency", max_latency, COMPARED_REQUEST_TYPES, "duration", "50ms", problems
+    )
     if problems:
         raise InputError(problems)
     return Limits(horizon, float("inf") if budget is None else budget, availability, latency_s)
 
 
-def _read(
+def _parse_assignments(
     option: str,
-    words: Iterable[str],
-    known: tuple[str, ...],
-    what: Any,
+    arguments: Iterable[str],
+    valid_names: tuple[str, ...],
+    unit_kind: Any,
     example: str,
     problems: list[Problem],
 ) -> dict[str, float]:
     values: dict[str, float] = {}
-    for argument in words:
+    for argument in arguments:
         location = f"{option} {argument}"
         name, _, text = argument.partition("=")
-        if name not in known:
-            suggestions = get_close_matches(name, known, n=1)
-            hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(known)}"
+        if name not in valid_names:
+            suggestions = get_close_matches(name, valid_names, n=1)
+            hint = (
+                f"did you mean {suggestions[0]!r}?"
+                if suggestions
+                else f"choose from {', '.join(valid_names)}"
+            )
             problems.append(Problem(location, 0, 0, f"unknown name {name!r}", hint))
             continue
         try:
-            values[name] = parse(text, what)
+            values[name] = parse_with_unit(text, unit_kind)
         except UnitError as error:
             problems.append(Problem(location, 0, 0, str(error), f"use {name}={example}"))
             continue
-        if what == "share" and not 0 < values[name] < 1:
+        if unit_kind == "share" and not 0 < values[name] < 1:
             problems.append(
                 Problem(location, 0, 0, "availability must be between 0 and 1", f"use {name}={example}")
             )
     return values
 
 
-def missed(
-    topology: Topology, measures: Measures, asked: Limits, today: Measures, day: date | None = None
-) -> tuple[Rejected, ...]:
+def find_violations(
+    topology: Topology,
+    measures: DesignMetrics,
+    constraints: Limits,
+    current: DesignMetrics,
+    day: date | None = None,
+) -> tuple[ConstraintViolation, ...]:
     """Return the constraints that a design violates. The first is the reason for its rejection.
 
     Capacity shortfalls, added unpriced items and overloads come first, in that order, because they make the
@@ -103,16 +119,18 @@ def missed(
     if unfit:
         excess = max(0.0, unfit.used / unfit.available - 1) if unfit.available else float("inf")
         violations.append(
-            Rejected("fits", unfit.used, unfit.available, f"does not fit: {unfit.reason}", excess)
+            ConstraintViolation("fits", unfit.used, unfit.available, f"does not fit: {unfit.reason}", excess)
         )
     for item, count in measures.unpriced.items():
-        existing = today.unpriced.get(item, 0.0)
+        existing = current.unpriced.get(item, 0.0)
         if count > existing:
             reason = f"cost unknown: the design adds {count - existing:g} of an unpriced item ({item})"
             violations.append(
-                Rejected("price", count, existing, reason, count / existing - 1 if existing else float("inf"))
+                ConstraintViolation(
+                    "price", count, existing, reason, count / existing - 1 if existing else float("inf")
+                )
             )
-    for checks in (_overloads(measures), _checks(measures, asked)):
+    for checks in (_check_load(measures), _check_limits(measures, constraints)):
         failed = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])
         violations += [replace(violation, by=excess) for excess, violation in failed]
     return tuple(violations)
@@ -122,9 +140,9 @@ _REMEDIES = {"uplink": "uplink=1Gbps,10Gbps", "memory": "worker-memory=1x,1.5x"}
 """For each resource, the non-default ``--vary`` argument that adds more of it."""
 
 
-def remedy(measures: Measures, asked: Limits) -> str:
+def suggest_dimension(measures: DesignMetrics, constraints: Limits) -> str:
     """Return a ``--vary`` argument for the resource that runs out too early, or an empty string."""
-    if measures.exhaustion_quantile(1 - CONFIDENCE) >= asked.horizon:
+    if measures.exhaustion_quantile(1 - CONFIDENCE) >= constraints.horizon:
         return ""
     return next(
         (argument for resource, argument in _REMEDIES.items() if measures.first_exhausted.endswith(resource)),
@@ -132,7 +150,7 @@ def remedy(measures: Measures, asked: Limits) -> str:
     )
 
 
-def _overloads(measures: Measures) -> Iterable[tuple[float, Rejected]]:
+def _check_load(measures: DesignMetrics) -> Iterable[tuple[float, ConstraintViolation]]:
     for kind, latency in measures.latency.items():
         if latency.saturated:
             reason = (
@@ -142,37 +160,47 @@ def _overloads(measures: Measures) -> Iterable[tuple[float, Rejected]]:
             # A load exactly at the maximum is still a violation, so keep the excess positive.
             yield (
                 max(latency.load / latency.most - 1, 1e-9),
-                Rejected(f"load {kind}", latency.most, latency.load, reason),
+                ConstraintViolation(f"load {kind}", latency.most, latency.load, reason),
             )
 
 
-def _checks(measures: Measures, asked: Limits) -> Iterable[tuple[float, Rejected]]:
+def _check_limits(
+    measures: DesignMetrics, constraints: Limits
+) -> Iterable[tuple[float, ConstraintViolation]]:
     """Yield each limit's relative excess, which is positive if violated, and the violation to report."""
-    for service, minimum in asked.availability.items():
+    for service, minimum in constraints.availability.items():
         down = measures.downtime[service].point
         max_down = 1 - minimum
         reason = (
             f"{service} availability is {1 - down:.5%} ({down * MINUTES_PER_YEAR:,.0f} minutes of downtime per year), "
             f"below the required {minimum:.5%} ({max_down * MINUTES_PER_YEAR:,.0f} minutes)"
         )
-        yield down / max_down - 1, Rejected(f"min-availability {service}", 1 - down, minimum, reason)
-    for kind, limit in asked.latency.items():
+        yield (
+            down / max_down - 1,
+            ConstraintViolation(f"min-availability {service}", 1 - down, minimum, reason),
+        )
+    for kind, limit in constraints.latency.items():
         if measures.latency[kind].saturated:
             continue  # already reported as an overload
         value = measures.latency[kind].p99
-        reason = f"{kind} p99 latency is {duration(value)}, above the limit of {duration(limit)}"
-        yield value / limit - 1, Rejected(f"max-latency {kind}", value, limit, reason)
-    if asked.budget < float("inf"):
+        reason = (
+            f"{kind} p99 latency is {humanize_duration(value)}, above the limit of {humanize_duration(limit)}"
+        )
+        yield value / limit - 1, ConstraintViolation(f"max-latency {kind}", value, limit, reason)
+    if constraints.budget < float("inf"):
         value = measures.cost_mid
-        reason = f"costs {value:,.0f} USD per month (median), above the budget of {asked.budget:,.0f}"
-        yield value / asked.budget - 1, Rejected("budget", value, asked.budget, reason)
+        reason = f"costs {value:,.0f} USD per month (median), above the budget of {constraints.budget:,.0f}"
+        yield value / constraints.budget - 1, ConstraintViolation("budget", value, constraints.budget, reason)
     months = measures.exhaustion_quantile(1 - CONFIDENCE)
     first = measures.first_exhausted
-    if months < asked.horizon:
+    if months < constraints.horizon:
         reason = (
             f"{first} has a {1 - CONFIDENCE:.0%} chance of running out within {months:.1f} months, before the "
-            f"{asked.horizon:.4g}-month horizon"
+            f"{constraints.horizon:.4g}-month horizon"
         )
-        if suggestion := remedy(measures, asked):
+        if suggestion := suggest_dimension(measures, constraints):
             reason += f"; try --vary {suggestion}"
-        yield asked.horizon / max(months, 1e-9) - 1, Rejected("horizon", months, asked.horizon, reason)
+        yield (
+            constraints.horizon / max(months, 1e-9) - 1,
+            ConstraintViolation("horizon", months, constraints.horizon, reason),
+        )

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING
 
 from meshlab.availability.exact.structure import structure
 from meshlab.availability.trees.formula import Formula
-from meshlab.availability.trees.rates import rates, sampled, steady
+from meshlab.availability.trees.rates import collect_rates, sample_unavailabilities, to_unavailabilities
 from meshlab.model import MachineGroup, Topology
-from meshlab.planning.capacity.forecast import first_exhausted
-from meshlab.planning.cost.bill import monthly_worlds
-from meshlab.planning.cost.price_sampling import Draws
+from meshlab.planning.capacity.forecast import find_first_exhausted
+from meshlab.planning.cost.bill import sample_monthly_total
+from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.latency.hops import Latency, latency_of
 from meshlab.planning.latency.requests import NoSuchRequest, walk
-from meshlab.planning.sampling import Worlds
-from meshlab.planning.tables import growth
+from meshlab.planning.sampling import GrowthSampler
+from meshlab.planning.tables import load_growth_table
 
 if TYPE_CHECKING:
     import numpy as np
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
     Samples = NDArray[np.float64]
 
-LATENCIES = ("api-write", "vault-write", "etcd-put")
+COMPARED_REQUEST_TYPES = ("api-write", "vault-write", "etcd-put")
 """The kinds of requests whose 99th percentile is compared."""
 DAYS_PER_MONTH = 30.4375
-BLOCKS = 20
+LATENCY_BATCHES = 20
 """Latency samples are split into this many batches to estimate the interval of a difference between designs."""
 
 
@@ -37,11 +37,11 @@ class Downtime:
     """A service's unavailability: exact at the spec's failure rates (`point`), and for sampled rates."""
 
     point: float
-    worlds: Samples
+    samples: Samples
 
 
 @dataclass(frozen=True)
-class Waiting:
+class TailLatency:
     """The p99 latency of one request type in seconds, with its 95 % interval.
 
     `blocks` holds the p99 of each sample batch. Latency is measured at `load` requests per second. Above the
@@ -59,7 +59,7 @@ class Waiting:
 
 
 @dataclass(frozen=True)
-class Measures:
+class DesignMetrics:
     """The metrics by which designs are compared.
 
     `exhausted` holds samples of the months until a resource runs out, and `cost` samples in USD per month.
@@ -69,12 +69,12 @@ class Measures:
     """
 
     downtime: dict[str, Downtime]
-    latency: dict[str, Waiting]
+    latency: dict[str, TailLatency]
     exhausted: Samples
     first_exhausted: str
     cost: Samples
     unpriced: Mapping[str, float] = field(default_factory=dict)
-    shift: Shift | None = None
+    correction: SamplingCorrection | None = None
 
     @property
     def cost_mid(self) -> float:
@@ -84,75 +84,81 @@ class Measures:
         """Return a quantile of the cost in USD per month."""
         import numpy as np
 
-        return float(np.quantile(self.cost, p)) + (self.shift.cost(p) if self.shift else 0.0)
+        return float(np.quantile(self.cost, p)) + (self.correction.for_cost(p) if self.correction else 0.0)
 
     def exhaustion_quantile(self, p: float) -> float:
         """Return a quantile of the months until the first resource runs out; infinity means never."""
         import numpy as np
 
         months = float(np.quantile(self.exhausted, p, method="lower"))
-        return max(0.0, months + self.shift.months(p)) if self.shift else months
+        return max(0.0, months + self.correction.for_exhaustion_time(p)) if self.correction else months
 
     def exhausted_within(self, months: float) -> float:
         """Return the probability that any resource runs out within `months`."""
         import numpy as np
 
         probability = float(np.mean(self.exhausted <= months))
-        return min(1.0, max(0.0, probability + self.shift.within(months))) if self.shift else probability
+        return (
+            min(1.0, max(0.0, probability + self.correction.for_exhaustion_probability(months)))
+            if self.correction
+            else probability
+        )
 
 
 @dataclass(frozen=True)
-class Shift:
+class SamplingCorrection:
     """The difference between the current design's `precise` (many samples) and `coarse` (few samples) metrics."""
 
-    own: Measures
-    few: Measures
-    _kept: dict[tuple[str, float], float] = field(default_factory=dict, compare=False, repr=False)
+    precise: DesignMetrics
+    coarse: DesignMetrics
+    _cache: dict[tuple[str, float], float] = field(default_factory=dict, compare=False, repr=False)
 
-    def cost(self, p: float) -> float:
-        return self._once("cost", p, lambda metrics: metrics.cost_quantile(p))
+    def for_cost(self, p: float) -> float:
+        return self._compute_offset("cost", p, lambda metrics: metrics.cost_quantile(p))
 
-    def months(self, p: float) -> float:
-        return self._once("months", p, lambda metrics: metrics.exhaustion_quantile(p))
+    def for_exhaustion_time(self, p: float) -> float:
+        return self._compute_offset("months", p, lambda metrics: metrics.exhaustion_quantile(p))
 
-    def within(self, months: float) -> float:
-        return self._once("within", months, lambda metrics: metrics.exhausted_within(months))
+    def for_exhaustion_probability(self, months: float) -> float:
+        return self._compute_offset("within", months, lambda metrics: metrics.exhausted_within(months))
 
-    def _once(self, what: str, at: float, of: Callable[[Measures], float]) -> float:
+    def _compute_offset(
+        self, name: str, argument: float, statistic: Callable[[DesignMetrics], float]
+    ) -> float:
         """Return the cached difference of a statistic, or 0 if either value is infinite."""
-        if (what, at) not in self._kept:
-            precise = of(self.own)
-            coarse = of(self.few)
+        if (name, argument) not in self._cache:
+            precise = statistic(self.precise)
+            coarse = statistic(self.coarse)
             is_finite = precise < float("inf") and coarse < float("inf")
-            self._kept[what, at] = precise - coarse if is_finite else 0.0
-        return self._kept[what, at]
+            self._cache[name, argument] = precise - coarse if is_finite else 0.0
+        return self._cache[name, argument]
 
 
-def shown_from(shift: Shift, one: Measures) -> Measures:
+def apply_correction(correction: SamplingCorrection, metrics: DesignMetrics) -> DesignMetrics:
     """Return metrics that add a design's sampled differences to the current design's precise results."""
-    precise = shift.own
-    coarse = shift.few
+    precise = correction.precise
+    coarse = correction.coarse
     latency = {
-        kind: _moved(tail, precise.latency[kind], coarse.latency[kind])
+        kind: _correct_latency(tail, precise.latency[kind], coarse.latency[kind])
         if kind in precise.latency and kind in coarse.latency
         else tail
-        for kind, tail in one.latency.items()
+        for kind, tail in metrics.latency.items()
     }
-    return replace(one, latency=latency, shift=shift)
+    return replace(metrics, latency=latency, correction=correction)
 
 
-def _moved(one: Waiting, own: Waiting, few: Waiting) -> Waiting:
+def _correct_latency(latency: TailLatency, precise: TailLatency, coarse: TailLatency) -> TailLatency:
     """Apply the correction, clamped at zero. Skip it if any of the three latencies is saturated."""
-    if one.saturated or own.saturated or few.saturated:
-        return one
+    if latency.saturated or precise.saturated or coarse.saturated:
+        return latency
     p99, low, high = (
-        max(0.0, getattr(one, name) + getattr(own, name) - getattr(few, name))
+        max(0.0, getattr(latency, name) + getattr(precise, name) - getattr(coarse, name))
         for name in ("p99", "low", "high")
     )
-    return replace(one, p99=p99, low=low, high=high)
+    return replace(latency, p99=p99, low=low, high=high)
 
 
-class Measurer:
+class DesignMeasurer:
     """Measures designs using common random numbers, caching results that designs share.
 
     Parameters
@@ -180,69 +186,73 @@ class Measurer:
         self.samples = samples
         self.seed = seed
         self.load = load
-        self.growth = Worlds(growth(topology), samples, seed, day)
-        self.prices = Draws(samples, seed, topology=topology)
-        self._compiled: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
-        self._waiting: dict[tuple[object, ...], dict[str, Waiting]] = {}
+        self.growth = GrowthSampler(load_growth_table(topology), samples, seed, day)
+        self.prices = PriceSampler(samples, seed, topology=topology)
+        self._downtime_cache: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
+        self._latency_cache: dict[tuple[object, ...], dict[str, TailLatency]] = {}
 
-    def __call__(self, topology: Topology) -> Measures:
+    def __call__(self, topology: Topology) -> DesignMetrics:
         """Measure a design for comparison. Spare workers send no requests, so they do not affect latency."""
-        return self._measured(topology, _busy(topology), self._downtime(topology))
+        return self._measure(topology, _without_idle_workers(topology), self._measure_downtime(topology))
 
-    def own(self, topology: Topology, downtime: dict[str, Downtime]) -> Measures:
+    def measure_with_all_clients(self, topology: Topology, downtime: dict[str, Downtime]) -> DesignMetrics:
         """Measure a design as other commands do, with requests from every machine, reusing a known `downtime`."""
-        return self._measured(topology, topology, downtime)
+        return self._measure(topology, topology, downtime)
 
-    def unpriced(self, topology: Topology) -> Mapping[str, float]:
+    def count_unpriced(self, topology: Topology) -> Mapping[str, float]:
         """Return the quantity of each item without a price."""
-        return monthly_worlds(topology, self.prices)[1]
+        return sample_monthly_total(topology, self.prices)[1]
 
-    def _measured(self, topology: Topology, asking: Topology, downtime: dict[str, Downtime]) -> Measures:
-        exhausted, first = first_exhausted(topology, self.growth, self.prices)
-        cost, unpriced = monthly_worlds(topology, self.prices)
-        return Measures(
+    def _measure(
+        self, topology: Topology, latency_topology: Topology, downtime: dict[str, Downtime]
+    ) -> DesignMetrics:
+        exhausted, first = find_first_exhausted(topology, self.growth, self.prices)
+        cost, unpriced = sample_monthly_total(topology, self.prices)
+        return DesignMetrics(
             downtime,
-            self._latency(asking),
+            self._measure_latencies(latency_topology),
             exhausted / DAYS_PER_MONTH,
             first,
             cost,
             unpriced,
         )
 
-    def _downtime(self, topology: Topology) -> dict[str, Downtime]:
+    def _measure_downtime(self, topology: Topology) -> dict[str, Downtime]:
         import numpy as np
 
-        from meshlab.availability.exact.evaluate import probabilities
-        from meshlab.availability.exact.exact import service_diagrams
+        from meshlab.availability.exact.evaluate import evaluate_probabilities
+        from meshlab.availability.exact.exact import compile_service
 
-        point = steady(rates(topology))
-        samples = sampled(topology, seed=self.seed)
+        point = to_unavailabilities(collect_rates(topology))
+        samples = sample_unavailabilities(topology, seed=self.seed)
         downtime = {}
         for name, formula in structure(topology).items():
-            diagrams = service_diagrams(formula)
+            diagrams = compile_service(formula)
             key = tuple((event, point.get(event, 0.0)) for event in diagrams.events)
-            cached = self._compiled.get(formula)
+            cached = self._downtime_cache.get(formula)
             if cached is None or cached[0] != key:
                 count = next((values.size for values in samples.values()), 1)
                 unavailability = np.zeros((len(diagrams.events), 1 + count))
                 for i, event in enumerate(diagrams.events):
                     if event in samples:
                         unavailability[i, 0], unavailability[i, 1:] = point[event], samples[event]
-                down = probabilities(diagrams, unavailability)
+                down = evaluate_probabilities(diagrams, unavailability)
                 cached = key, Downtime(float(down[0]), down[1:])
-                self._compiled[formula] = cached
+                self._downtime_cache[formula] = cached
             downtime[name] = cached[1]
         return downtime
 
-    def _latency(self, topology: Topology) -> dict[str, Waiting]:
-        key = _without_failures(topology)
-        if key not in self._waiting:
-            self._waiting[key] = {
-                kind: latency for kind in LATENCIES if (latency := self._wait(topology, kind)) is not None
+    def _measure_latencies(self, topology: Topology) -> dict[str, TailLatency]:
+        key = _make_latency_key(topology)
+        if key not in self._latency_cache:
+            self._latency_cache[key] = {
+                kind: latency
+                for kind in COMPARED_REQUEST_TYPES
+                if (latency := self._measure_request(topology, kind)) is not None
             }
-        return self._waiting[key]
+        return self._latency_cache[key]
 
-    def _wait(self, topology: Topology, kind: str) -> Waiting | None:
+    def _measure_request(self, topology: Topology, kind: str) -> TailLatency | None:
         import numpy as np
 
         try:
@@ -252,15 +262,17 @@ class Measurer:
         except NoSuchRequest:
             return None
         if path.saturated:
-            infinite = np.full(BLOCKS, np.inf)
-            return Waiting(np.inf, np.inf, np.inf, infinite, self.load, path.most, path.saturated)
+            infinite = np.full(LATENCY_BATCHES, np.inf)
+            return TailLatency(np.inf, np.inf, np.inf, infinite, self.load, path.most, path.saturated)
         latency: Latency = latency_of(kind, self.load, path.hops, most=path.most, saturated="", method="")
         total = np.sum([hop.seconds for hop in path.hops], axis=0)
-        batch_p99s = np.array([np.quantile(batch, 0.99) for batch in np.array_split(total, BLOCKS)])
-        return Waiting(latency.p99.value, latency.p99.low, latency.p99.high, batch_p99s, self.load, path.most)
+        batch_p99s = np.array([np.quantile(batch, 0.99) for batch in np.array_split(total, LATENCY_BATCHES)])
+        return TailLatency(
+            latency.p99.value, latency.p99.low, latency.p99.high, batch_p99s, self.load, path.most
+        )
 
 
-def _busy(topology: Topology) -> Topology:
+def _without_idle_workers(topology: Topology) -> Topology:
     if topology.applications:
         return topology
     used = {name for w in topology.workloads for name in w.machines}
@@ -268,7 +280,7 @@ def _busy(topology: Topology) -> Topology:
     return topology.without(*idle) if idle and len(idle) < len(topology.workers) else topology
 
 
-def _without_failures(topology: Topology) -> tuple[object, ...]:
+def _make_latency_key(topology: Topology) -> tuple[object, ...]:
     """Return a cache key that ignores reliability, since latency does not depend on it."""
     return tuple(
         replace(component, reliability=None)

@@ -4,38 +4,38 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from meshlab.planning.explore.exploration import Exploration, Explored
+from meshlab.planning.explore.exploration import EvaluatedDesign, Exploration
 
 _NUMBERS = {"0": "no", "1": "one", "2": "two", "3": "three", "4": "four", "5": "five"}
 
 
-def _count(noun: str) -> Callable[[str], str]:
+def _make_count_formatter(noun: str) -> Callable[[str], str]:
     return lambda value: f"{_NUMBERS.get(value, value)} {noun}{'' if value == '1' else 's'}"
 
 
 _PHRASES: dict[str, Callable[[str], str]] = {
-    "workers": _count("worker"),
+    "workers": _make_count_formatter("worker"),
     "worker-size": lambda value: f"workers of size {value}",
-    "masters": _count("control-plane node"),
+    "masters": _make_count_formatter("control-plane node"),
     "zones": lambda value: (
         "the control plane across three regions"
         if value == "regions"
-        else f"the control plane in {_count('zone')(value)}"
+        else f"the control plane in {_make_count_formatter('zone')(value)}"
     ),
     "disk": lambda value: f"{value} system disks for the control plane",
     "vault": lambda value: f"Vault on the {'control-plane nodes' if value == 'masters' else value}",
-    "chain-replicas": lambda value: f"{_count('replica')(value)} of each chain node",
+    "chain-replicas": lambda value: f"{_make_count_formatter('replica')(value)} of each chain node",
     "worker-memory": lambda value: f"{value.removesuffix('x')} times the memory on chain workers",
-    "spare-workers": _count("spare worker"),
+    "spare-workers": _make_count_formatter("spare worker"),
     "uplink": lambda value: f"an uplink of {value.removesuffix('Gbps')} Gbps",
     "tor": lambda value: "a switch for each worker" if value == "own" else "one switch for all workers",
 }
 
 
-def phrase(found: Exploration, one: Explored) -> str:
+def describe_design(exploration: Exploration, candidate: EvaluatedDesign) -> str:
     """Describe how a design differs from the current one, with the ``--vary`` values in parentheses."""
-    current = found.base.design.choices
-    changed = {name: value for name, value in one.design.choices.items() if current[name] != value}
+    current = exploration.base.design.choices
+    changed = {name: value for name, value in candidate.design.choices.items() if current[name] != value}
     if not changed:
         return "the current design"
     description = ", ".join(_PHRASES[name](value) for name, value in changed.items())

@@ -7,27 +7,27 @@ from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate
-from meshlab.model.units import duration
-from meshlab.planning.explore.designs import TODAY, Design
-from meshlab.planning.explore.limits import MINUTES_PER_YEAR, Limits, Rejected
-from meshlab.planning.explore.measures import BLOCKS, Measures
+from meshlab.model.units import humanize_duration
+from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME, Design
+from meshlab.planning.explore.limits import MINUTES_PER_YEAR, ConstraintViolation, Limits
+from meshlab.planning.explore.measures import LATENCY_BATCHES, DesignMetrics
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-SURE = 0.95
+MIN_IMPROVEMENT_PROBABILITY = 0.95
 """The fraction of samples in which a design must reduce downtime to be recommended for that reason."""
 _T_95 = 2.093
 """Student's t, 19 degrees of freedom, two-sided 95 %."""
-MATERIAL = 1.0
+MIN_SAVED_MINUTES = 1.0
 """The smallest yearly downtime reduction, summed over services, that is worth paying for."""
-SLOWER = 1.1
+MAX_SLOWDOWN = 1.1
 """A p99 that grows by more than this factor is a regression, which the user must accept explicitly."""
 
 
 @dataclass(frozen=True)
-class Option:
+class DesignComparison:
     """The differences between a design and the baseline.
 
     Attributes
@@ -61,12 +61,14 @@ class Option:
     def to_dict(self) -> dict[str, Any]:
         return {
             "design": self.design,
-            "less_downtime_min_per_year": {name: _plain(estimate) for name, estimate in self.saved.items()},
-            "less_downtime_of_all_min_per_year": _plain(self.saved_in_all),
+            "less_downtime_min_per_year": {
+                name: _estimate_to_dict(estimate) for name, estimate in self.saved.items()
+            },
+            "less_downtime_of_all_min_per_year": _estimate_to_dict(self.saved_in_all),
             "sure": self.sure,
-            "p99_change_s": {name: _plain(estimate) for name, estimate in self.quicker.items()},
-            "later_exhausted_months": _plain(self.longer),
-            "costs_more_per_month": _plain(self.costs),
+            "p99_change_s": {name: _estimate_to_dict(estimate) for name, estimate in self.quicker.items()},
+            "later_exhausted_months": _estimate_to_dict(self.longer),
+            "costs_more_per_month": _estimate_to_dict(self.costs),
             "fully_priced": self.fully_priced,
             "minutes_per_year_for_a_dollar_a_month": self.per_dollar,
         }
@@ -82,7 +84,7 @@ class Alternative:
 
 
 @dataclass(frozen=True)
-class Nearest:
+class ClosestDesign:
     """The design closest to feasible when all are rejected, with the constraints that it `misses`."""
 
     design: str
@@ -100,11 +102,11 @@ class Recommendation:
 
     design: str | None
     why: str
-    buys: Option | None
+    buys: DesignComparison | None
     alternatives: tuple[Alternative, ...]
     rule: str
-    nearest: Nearest | None = None
-    against: str = TODAY
+    nearest: ClosestDesign | None = None
+    against: str = CURRENT_DESIGN_NAME
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -118,77 +120,91 @@ class Recommendation:
         }
 
 
-def option(name: str, one: Measures, today: Measures, services: Sequence[str]) -> Option:
+def compare_with_baseline(
+    name: str, candidate: DesignMetrics, baseline: DesignMetrics, services: Sequence[str]
+) -> DesignComparison:
     """Compare a design with the baseline, using paired samples."""
     import numpy as np
 
     saved = {
-        service: _difference(
-            today.downtime[service].worlds - one.downtime[service].worlds,
-            today.downtime[service].point - one.downtime[service].point,
+        service: _estimate_saved_minutes(
+            baseline.downtime[service].samples - candidate.downtime[service].samples,
+            baseline.downtime[service].point - candidate.downtime[service].point,
         )
         for service in services
     }
     total_saved = sum(
-        (today.downtime[service].worlds - one.downtime[service].worlds for service in services),
+        (baseline.downtime[service].samples - candidate.downtime[service].samples for service in services),
         start=np.zeros(1),
     )
-    point = sum(today.downtime[service].point - one.downtime[service].point for service in services)
+    point = sum(baseline.downtime[service].point - candidate.downtime[service].point for service in services)
     with np.errstate(invalid="ignore"):
-        months = one.exhausted - today.exhausted
+        months = candidate.exhausted - baseline.exhausted
     months = np.where(np.isnan(months), 0.0, months)  # inf - inf: neither design runs out
-    extra_months = one.exhaustion_quantile(0.5) - today.exhaustion_quantile(0.5)
-    return Option(
+    extra_months = candidate.exhaustion_quantile(0.5) - baseline.exhaustion_quantile(0.5)
+    return DesignComparison(
         name,
         saved,
-        _difference(total_saved, point),
+        _estimate_saved_minutes(total_saved, point),
         float(np.mean(total_saved > 0)),
-        {kind: _slower(one, today, kind) for kind in one.latency if _both_answer(one, today, kind)},
-        _apart(months, extra_months if np.isfinite(extra_months) else 0.0, "paired samples"),
-        _apart(one.cost - today.cost, one.cost_mid - today.cost_mid, "paired price samples"),
-        one.unpriced == today.unpriced,
+        {
+            kind: _estimate_p99_change(candidate, baseline, kind)
+            for kind in candidate.latency
+            if _can_compare_latency(candidate, baseline, kind)
+        },
+        _estimate_median_difference(
+            months, extra_months if np.isfinite(extra_months) else 0.0, "paired samples"
+        ),
+        _estimate_median_difference(
+            candidate.cost - baseline.cost, candidate.cost_mid - baseline.cost_mid, "paired price samples"
+        ),
+        candidate.unpriced == baseline.unpriced,
     )
 
 
-def _apart(worlds: NDArray[np.float64], mid: float, method: str) -> Estimate:
+def _estimate_median_difference(samples: NDArray[np.float64], mid: float, method: str) -> Estimate:
     """Return the difference of the reported medians, `mid`, with the 90 % interval of the paired differences."""
-    spread = Estimate.of(worlds, method=method)
+    spread = Estimate.from_samples(samples, method=method)
     return replace(spread, low=min(spread.low, mid), mid=mid, high=max(spread.high, mid))
 
 
-def _difference(worlds: NDArray[np.float64], point: float) -> Estimate:
+def _estimate_saved_minutes(samples: NDArray[np.float64], point: float) -> Estimate:
     """Return the exact difference in minutes per year, with a 90 % interval from sampled failure rates."""
     import numpy as np
 
-    low, high = np.quantile(worlds, [0.05, 0.95]) * MINUTES_PER_YEAR
+    low, high = np.quantile(samples, [0.05, 0.95]) * MINUTES_PER_YEAR
     mid = point * MINUTES_PER_YEAR
     return Estimate(
         min(float(low), mid), mid, max(float(high), mid), 0.9, "exact; interval from sampled failure rates"
     )
 
 
-def _both_answer(one: Measures, today: Measures, kind: str) -> bool:
+def _can_compare_latency(candidate: DesignMetrics, baseline: DesignMetrics, kind: str) -> bool:
     """Return whether both designs sustain the load, so that both have a finite p99."""
-    return kind in today.latency and not (one.latency[kind].saturated or today.latency[kind].saturated)
+    return kind in baseline.latency and not (
+        candidate.latency[kind].saturated or baseline.latency[kind].saturated
+    )
 
 
-def _slower(one: Measures, today: Measures, kind: str) -> Estimate:
+def _estimate_p99_change(candidate: DesignMetrics, baseline: DesignMetrics, kind: str) -> Estimate:
     """Return the change in p99 in seconds, with a 95 % interval from the batch differences (Student's t)."""
     import numpy as np
 
-    differences = one.latency[kind].blocks - today.latency[kind].blocks
-    mid = one.latency[kind].p99 - today.latency[kind].p99
-    half_width = _T_95 * float(np.std(differences, ddof=1)) / BLOCKS**0.5
-    return Estimate(mid - half_width, mid, mid + half_width, 0.95, f"{BLOCKS} batches of paired samples")
+    differences = candidate.latency[kind].blocks - baseline.latency[kind].blocks
+    mid = candidate.latency[kind].p99 - baseline.latency[kind].p99
+    half_width = _T_95 * float(np.std(differences, ddof=1)) / LATENCY_BATCHES**0.5
+    return Estimate(
+        mid - half_width, mid, mid + half_width, 0.95, f"{LATENCY_BATCHES} batches of paired samples"
+    )
 
 
 def recommend(
     designs: Sequence[Design],
-    measured: Sequence[Measures],
-    misses: Sequence[Sequence[Rejected]],
+    measured: Sequence[DesignMetrics],
+    violations: Sequence[Sequence[ConstraintViolation]],
     front: Sequence[bool],
     services: Sequence[str],
-    asked: Limits,
+    constraints: Limits,
 ) -> Recommendation:
     """Choose the design to recommend.
 
@@ -203,20 +219,21 @@ def recommend(
 
     Differences are relative to the refined baseline, if there is one.
     """
-    rejections = [next(iter(violated), None) for violated in misses]
+    rejections = [next(iter(violated), None) for violated in violations]
     current = next(i for i, d in enumerate(designs) if d.is_today)
-    baseline = next((i for i, d in enumerate(designs) if d.told), current)
+    baseline = next((i for i, d in enumerate(designs) if d.refinement), current)
     comparisons = [
-        option(d.name, m, measured[baseline], services) for d, m in zip(designs, measured, strict=True)
+        compare_with_baseline(d.name, m, measured[baseline], services)
+        for d, m in zip(designs, measured, strict=True)
     ]
     # The refined baseline is the current design, so it is not a candidate for change.
     feasible = [
         i for i, reason in enumerate(rejections) if reason is None and (i == current or i != baseline)
     ]
     if not feasible:
-        closest = _nearest(designs, measured, misses)
-        return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST, closest)
-    regressions = [_loss(m, measured[baseline], services, asked) for m in measured]
+        closest = _find_closest(designs, measured, violations)
+        return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST_RULE, closest)
+    regressions = [_find_regression(m, measured[baseline], services, constraints) for m in measured]
     violation = rejections[current]
     if violation is not None:
         harmless = [i for i in feasible if not regressions[i]]
@@ -224,7 +241,7 @@ def recommend(
             harmless or feasible,
             key=lambda i: (round(measured[i].cost_mid), -comparisons[i].saved_in_all.mid, i),
         )
-        rule = _CHEAPEST
+        rule = _CHEAPEST_RULE
         reason = f"the current design misses a requirement: {violation.reason}"
         if not harmless:
             regression = regressions[chosen]
@@ -232,14 +249,14 @@ def recommend(
                 f"; every design that meets the requirements has a regression, in this case: {regression}"
             )
     else:
-        rule = _MOST_FOR_THE_MONEY
+        rule = _BEST_VALUE_RULE
         better = [
             i
             for i in feasible
             if i != current
             and front[i]
-            and comparisons[i].sure >= SURE
-            and comparisons[i].saved_in_all.mid >= MATERIAL
+            and comparisons[i].sure >= MIN_IMPROVEMENT_PROBABILITY
+            and comparisons[i].saved_in_all.mid >= MIN_SAVED_MINUTES
             and not regressions[i]
         ]
         free = [i for i in better if comparisons[i].costs.mid <= 0]
@@ -256,7 +273,7 @@ def recommend(
             )
     if chosen == current:  # report no difference, even if the baseline is more detailed
         comparisons[current] = replace(comparisons[baseline], design=designs[current].name)
-    others = _alternatives(
+    others = _list_alternatives(
         designs, measured, rejections, comparisons, regressions, baseline if chosen == current else chosen
     )
     return Recommendation(
@@ -264,69 +281,73 @@ def recommend(
     )
 
 
-def _nearest(
-    designs: Sequence[Design], measured: Sequence[Measures], misses: Sequence[Sequence[Rejected]]
-) -> Nearest:
+def _find_closest(
+    designs: Sequence[Design],
+    measured: Sequence[DesignMetrics],
+    violations: Sequence[Sequence[ConstraintViolation]],
+) -> ClosestDesign:
     """Return the design with the fewest, then smallest, violations. Ties favour the current design, then cost."""
     closest = min(
         range(len(designs)),
         key=lambda i: (
-            len(misses[i]),
-            sum(violation.by for violation in misses[i]),
+            len(violations[i]),
+            sum(violation.by for violation in violations[i]),
             not designs[i].is_today,
             measured[i].cost_mid,
             i,
         ),
     )
-    return Nearest(
+    return ClosestDesign(
         designs[closest].name,
-        tuple(violation.constraint for violation in misses[closest]),
-        tuple(violation.reason for violation in misses[closest]),
+        tuple(violation.constraint for violation in violations[closest]),
+        tuple(violation.reason for violation in violations[closest]),
     )
 
 
-_CHEAPEST = (
+_CHEAPEST_RULE = (
     "if the current design misses a requirement, pick the cheapest design that meets them all, "
     "without regressions if possible"
 )
-_MOST_FOR_THE_MONEY = (
+_BEST_VALUE_RULE = (
     "a candidate meets all requirements, is Pareto-optimal, "
-    f"saves at least {MATERIAL:g} minute of downtime per year (summed over services), "
-    f"beats the current design in {SURE:.0%} of samples, "
+    f"saves at least {MIN_SAVED_MINUTES:g} minute of downtime per year (summed over services), "
+    f"beats the current design in {MIN_IMPROVEMENT_PROBABILITY:.0%} of samples, "
     "and has no regressions (lower availability, a resource running out sooner, "
-    f"or a p99 over {SLOWER - 1:.0%} slower unless --max-latency allows "
+    f"or a p99 over {MAX_SLOWDOWN - 1:.0%} slower unless --max-latency allows "
     "it). Candidates at no extra cost rank first, by downtime saved; the rest by downtime saved per dollar"
 )
 
 
-def _loss(one: Measures, today: Measures, services: Sequence[str], asked: Limits) -> str:
+def _find_regression(
+    candidate: DesignMetrics, baseline: DesignMetrics, services: Sequence[str], constraints: Limits
+) -> str:
     """Describe the first metric other than cost that is worse than the baseline, or return an empty string."""
     for name in services:
-        increase = one.downtime[name].point - today.downtime[name].point
+        increase = candidate.downtime[name].point - baseline.downtime[name].point
         if increase > 1e-12:
             return f"{name} downtime would rise by {increase * MINUTES_PER_YEAR:,.1f} minutes per year"
-    for kind, tail in one.latency.items():
-        if kind in asked.latency or kind not in today.latency:
+    for kind, tail in candidate.latency.items():
+        if kind in constraints.latency or kind not in baseline.latency:
             continue
         if tail.saturated:
             return f"{kind} could not sustain {tail.load:,g} requests per second"
-        if tail.p99 > SLOWER * today.latency[kind].p99:
+        if tail.p99 > MAX_SLOWDOWN * baseline.latency[kind].p99:
             return (
-                f"{kind} p99 would rise from {duration(today.latency[kind].p99)} to {duration(tail.p99)}; set "
+                f"{kind} p99 would rise from {humanize_duration(baseline.latency[kind].p99)} to {humanize_duration(tail.p99)}; set "
                 f"--max-latency {kind}=... to accept this"
             )
-    if one.exhaustion_quantile(0.5) < 0.99 * today.exhaustion_quantile(0.5):
-        months = one.exhaustion_quantile(0.5)
-        return f"{one.first_exhausted} would run out in {months:.0f} months"
+    if candidate.exhaustion_quantile(0.5) < 0.99 * baseline.exhaustion_quantile(0.5):
+        months = candidate.exhaustion_quantile(0.5)
+        return f"{candidate.first_exhausted} would run out in {months:.0f} months"
     return ""
 
 
-def _alternatives(
+def _list_alternatives(
     designs: Sequence[Design],
-    measured: Sequence[Measures],
-    out: Sequence[Rejected | None],
-    options: Sequence[Option],
-    losses: Sequence[str],
+    measured: Sequence[DesignMetrics],
+    rejections: Sequence[ConstraintViolation | None],
+    options: Sequence[DesignComparison],
+    regressions: Sequence[str],
     chosen: int,
 ) -> tuple[Alternative, ...]:
     """Explain the case against each design that differs from the recommended one in a single choice."""
@@ -334,17 +355,15 @@ def _alternatives(
     choices = designs[chosen].choices
     for i, design in enumerate(designs):
         different = [f"{k}={v}" for k, v in design.choices.items() if choices[k] != v]
-        if len(different) != 1 or (design.is_today and any(d.told for d in designs)):
+        if len(different) != 1 or (design.is_today and any(d.refinement for d in designs)):
             continue
-        rejection = out[i]
+        rejection = rejections[i]
         if rejection is not None:
             alternatives.append(Alternative(design.name, different[0], f"rejected by {rejection.constraint}"))
             continue
         minutes = options[i].saved_in_all.mid - options[chosen].saved_in_all.mid
         dollars = measured[i].cost_mid - measured[chosen].cost_mid
-        reason = (
-            f"{_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
-        )
+        reason = f"{_format_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
         if abs(minutes) < 1e-6:
             reason = "same downtime"
         direction = "more" if dollars >= 0 else "less"
@@ -355,21 +374,21 @@ def _alternatives(
             reason += ", not counting unpriced items"
         elif minutes > 1e-6 and dollars >= 1:
             reason += f" ({minutes / dollars:.2g} minutes per dollar)"
-        if losses[i]:
-            reason += f"; {losses[i]}"
-        elif options[i].saved_in_all.mid > 0 and options[i].sure < SURE:
+        if regressions[i]:
+            reason += f"; {regressions[i]}"
+        elif options[i].saved_in_all.mid > 0 and options[i].sure < MIN_IMPROVEMENT_PROBABILITY:
             reason += f"; reduces downtime in only {options[i].sure:.0%} of samples"
         alternatives.append(Alternative(design.name, different[0], reason))
     return tuple(alternatives)
 
 
-def _amount(value: float) -> str:
+def _format_amount(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.2g}"
 
 
-def _plain(estimate: Estimate) -> dict[str, Any]:
-    return {key: _finite(value) for key, value in asdict(estimate).items()}
+def _estimate_to_dict(estimate: Estimate) -> dict[str, Any]:
+    return {key: _infinity_to_none(value) for key, value in asdict(estimate).items()}
 
 
-def _finite(value: Any) -> Any:
+def _infinity_to_none(value: Any) -> Any:
     return None if isinstance(value, float) and value in (float("inf"), float("-inf")) else value

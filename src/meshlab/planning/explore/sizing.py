@@ -12,19 +12,19 @@ from typing import Any
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.scheduling import allocatable, place
 from meshlab.model.scheduling.placement import Pending, place_on_ready_nodes
-from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, losses
+from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, iter_losses
 from meshlab.planning.capacity.projection import (
     MAX_DAYS,
     Headroom,
+    describe_no_loss,
     n_plus_one_date,
-    projected,
-    without_a_loss,
+    project_topology,
 )
-from meshlab.planning.cost.bill import monthly_worlds
-from meshlab.planning.cost.price_sampling import Draws
+from meshlab.planning.cost.bill import sample_monthly_total
+from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore import workers
-from meshlab.planning.explore.limits import CONFIDENCE, Rejected
-from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.explore.limits import CONFIDENCE, ConstraintViolation
+from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.reference_date import today
 
 _MAX_POOLS = 3
@@ -52,7 +52,7 @@ class WorkerChange:
         """Return the topology with this change."""
         changed = workers.with_size(topology, self.size, self.resized)
         count = len(changed.workers) + len(self.added)
-        return workers.rebalanced(workers.with_count(changed, str(count), self.added))
+        return workers.rebalance(workers.with_count(changed, str(count), self.added))
 
     @property
     def price(self) -> str:
@@ -132,19 +132,19 @@ class Sizing:
             lines += [note.removesuffix(".") for note in self.headroom.coverage.notes]
         return lines
 
-    def missed_by(self, topology: Topology) -> tuple[Rejected, ...]:
+    def find_violations(self, topology: Topology) -> tuple[ConstraintViolation, ...]:
         """Return the N+1 requirement if a variant of the design misses it."""
-        later = projected(topology, self.end, day=self.day, quantile=CONFIDENCE)
-        loss = _first_failure(later, self.domains)
+        later = project_topology(topology, self.end, day=self.day, quantile=CONFIDENCE)
+        loss = _find_failing_loss(later, self.domains)
         if loss is None:
             return ()
-        unschedulable = _short(loss)
+        unschedulable = _list_unschedulable(loss)
         names = first_few(list(dict.fromkeys(pending.workload for pending in unschedulable)))
         always = set(unschedulable) <= set(place_on_ready_nodes(later, reschedule=True).pending)
-        condition = without_a_loss(later) if always else f"if {loss.domain} {loss.name} is lost"
+        condition = describe_no_loss(later) if always else f"if {loss.domain} {loss.name} is lost"
         reason = f"by {self.end}, pods of {names} stay Pending {condition}"
         pods = sum(pending.pods for pending in unschedulable)
-        return (Rejected("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
+        return (ConstraintViolation("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data."""
@@ -178,13 +178,15 @@ def size_workers(
     day = day or today()
     end = day + timedelta(min(int(horizon / 86_400), MAX_DAYS, (date.max - day).days))
     headroom = n_plus_one_date(topology, horizon=horizon, day=day, growth=growth, progress=progress)
-    later = projected(topology, end, day=day, quantile=CONFIDENCE, growth=growth)
+    later = project_topology(topology, end, day=day, quantile=CONFIDENCE, growth=growth)
     present = tuple(d for d in DOMAINS if d == "node" or any(getattr(m, d) for m in topology.machines))
     for count in range(len(present), 0, -1):
         domains = present[:count]
-        unschedulable = {pending.workload for loss in losses(later, domains) for pending in _short(loss)}
+        unschedulable = {
+            pending.workload for loss in iter_losses(later, domains) for pending in _list_unschedulable(loss)
+        }
         options = (
-            _priced(topology, list(_changes(later, domains, unschedulable, progress)), seed)
+            _price_changes(topology, list(_search_changes(later, domains, unschedulable, progress)), seed)
             if unschedulable
             else ()
         )
@@ -193,7 +195,7 @@ def size_workers(
     return Sizing(headroom, day, end, (), uncovered=present)
 
 
-def _short(loss: Loss) -> list[Pending]:
+def _list_unschedulable(loss: Loss) -> list[Pending]:
     if not loss.all_nodes_known:
         return []
     return [
@@ -201,12 +203,12 @@ def _short(loss: Loss) -> list[Pending]:
     ]
 
 
-def _first_failure(topology: Topology, domains: Sequence[str]) -> Loss | None:
+def _find_failing_loss(topology: Topology, domains: Sequence[str]) -> Loss | None:
     """Return a loss without capacity, trying the largest domains first."""
-    return next((loss for loss in losses(topology, domains[::-1]) if loss.has_capacity is False), None)
+    return next((loss for loss in iter_losses(topology, domains[::-1]) if loss.has_capacity is False), None)
 
 
-def _usable(topology: Topology, name: str) -> list[Machine]:
+def _list_usable_machines(topology: Topology, name: str) -> list[Machine]:
     """Return the machines of known size that a workload's pods could use."""
     workload = topology.workload(name)
     pinned = workload.mobility == "none" and workload.machines and all(workload.bound)
@@ -214,15 +216,15 @@ def _usable(topology: Topology, name: str) -> list[Machine]:
     return list(filter(workers.is_sized, map(topology.machine, dict.fromkeys(names))))
 
 
-def _changes(
-    later: Topology, domains: Sequence[str], short: set[str], progress: Progress | None
+def _search_changes(
+    later: Topology, domains: Sequence[str], unschedulable: set[str], progress: Progress | None
 ) -> Iterator[WorkerChange]:
-    usable = {m.name for name in short for m in _usable(later, name)}
+    usable = {m.name for name in unschedulable for m in _list_usable_machines(later, name)}
     machines = [m for m in later.machines if m.name in usable]
-    pools = workers.pools(machines)
+    pools = workers.group_into_pools(machines)
     groups = [*pools[:_MAX_POOLS], *([machines] if len(pools) > 1 else [])]
-    trials = [(group, size) for group in groups for size in ("1x", *workers.larger_sizes(group))]
-    steps = Steps(len(trials), progress)
+    trials = [(group, size) for group in groups for size in ("1x", *workers.list_larger_sizes(group))]
+    steps = StepCounter(len(trials), progress)
     for group, size in trials:
         steps.begin(f"N+1 with {group[0].name} at size {size}")
         names = tuple(m.name for m in group)
@@ -230,22 +232,24 @@ def _changes(
             resized = workers.with_size(later, size, names)
         except InputError:
             continue
-        added = _additions(resized, domains, set(names))
+        added = _find_workers_to_add(resized, domains, set(names))
         if added is not None:
             yield WorkerChange(size, () if size == "1x" else names, added)
     steps.end()
 
 
-def _additions(topology: Topology, domains: Sequence[str], preferred: set[str]) -> tuple[Machine, ...] | None:
+def _find_workers_to_add(
+    topology: Topology, domains: Sequence[str], preferred: set[str]
+) -> tuple[Machine, ...] | None:
     """Return the machines to copy until every loss is survived; None if copies do not help."""
     grown = topology
     added = list[Machine]()
     attempts: Counter[tuple[str, str, int]] = Counter()
-    while loss := _first_failure(grown, domains):
-        unschedulable = _short(loss)
+    while loss := _find_failing_loss(grown, domains):
+        unschedulable = _list_unschedulable(loss)
         state = (loss.domain, loss.name, sum(pending.pods for pending in unschedulable))
         attempts[state] += 1
-        templates = _models(topology, grown, loss, unschedulable[0].workload)
+        templates = _find_templates(topology, grown, loss, unschedulable[0].workload)
         templates = [m for m in templates if m.name in preferred] or templates
         # Topology spread can need a node in every zone before one more pod is scheduled.
         if not templates or attempts[state] > 2 + len(topology.zones):
@@ -259,24 +263,24 @@ def _additions(topology: Topology, domains: Sequence[str], preferred: set[str]) 
         if len(grown.workers) + max(needed, 1) > workers.MAX_WORKERS:
             return None
         for _ in range(max(1, math.floor(needed / 4))):
-            added.append(workers.least_crowded(grown, templates))
-            grown = workers.another_worker(grown, added[-1])[0]
+            added.append(workers.pick_least_crowded(grown, templates))
+            grown = workers.add_worker(grown, added[-1])[0]
     for template in dict.fromkeys(added if len(added) > 1 else ()):
         while template in added:
             fewer = list(added)
             fewer.remove(template)
-            if _first_failure(WorkerChange(added=tuple(fewer)).apply(topology), domains):
+            if _find_failing_loss(WorkerChange(added=tuple(fewer)).apply(topology), domains):
                 break
             added = fewer
     return tuple(added)
 
 
-def _models(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[Machine]:
+def _find_templates(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[Machine]:
     """Return the machines of which a copy could run a Pending pod of this workload."""
     workload = topology.workload(name)
     usable = [
         m
-        for m in _usable(topology, name)
+        for m in _list_usable_machines(topology, name)
         if all(allocatable(m)[key] >= getattr(workload, key) for key in ("cores", "memory"))
     ]
     if workload.mobility == "zone":
@@ -297,7 +301,7 @@ def _models(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[
     ]
 
 
-def unbilled(before: Topology, after: Topology, draws: Draws) -> dict[str, float]:
+def count_unbilled_capacity(before: Topology, after: Topology, sampler: PriceSampler) -> dict[str, float]:
     """Count the added capacity that looks free in the bill only because its price is unknown."""
     import numpy as np
 
@@ -307,24 +311,28 @@ def unbilled(before: Topology, after: Topology, draws: Draws) -> dict[str, float
     counts = {_ON_UNSIZED_HOST: float(sum(m.host in unsized for m in changed))}
     if resized := {m.name: m for m in changed if m.name in sizes and not m.host}:
         resized_only = replace(before, components=tuple(resized.get(c.name, c) for c in before))
-        if np.array_equal(monthly_worlds(resized_only, draws)[0], monthly_worlds(before, draws)[0]):
+        if np.array_equal(
+            sample_monthly_total(resized_only, sampler)[0], sample_monthly_total(before, sampler)[0]
+        ):
             counts["the new size of resized machines"] = len(resized)
     return {item: count for item, count in counts.items() if count}
 
 
-def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> tuple[WorkerChange, ...]:
+def _price_changes(
+    topology: Topology, changes: Sequence[WorkerChange], seed: int
+) -> tuple[WorkerChange, ...]:
     """Price and describe the changes, and drop oversized ones. Unpriced ones come last, smallest first."""
     import numpy as np
 
-    sampler = Draws(_PRICE_SAMPLES, seed, topology=topology)
-    cost, unpriced = monthly_worlds(topology, sampler)
+    sampler = PriceSampler(_PRICE_SAMPLES, seed, topology=topology)
+    cost, unpriced = sample_monthly_total(topology, sampler)
     cores, memory = (sum(getattr(m, key) for m in topology.machines) for key in ("cores", "memory"))
     by_description = {}
     for change in changes:
         changed = change.apply(topology)
-        new_cost, new_unpriced = monthly_worlds(changed, sampler)
+        new_cost, new_unpriced = sample_monthly_total(changed, sampler)
         extra_cost = float(np.median(new_cost - cost))
-        hidden = unbilled(topology, changed, sampler)
+        hidden = count_unbilled_capacity(topology, changed, sampler)
         is_priced = new_unpriced == unpriced and not hidden
         description = _describe(change, topology, changed)
         if _ON_UNSIZED_HOST in hidden:
@@ -337,9 +345,9 @@ def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> t
             description=description,
         )
 
-    def order(one: WorkerChange) -> tuple[float, float, int]:
-        price = math.inf if one.monthly is None else round(one.monthly)
-        return price, round(one.cores / cores + one.memory / memory, 6), len(one.resized)
+    def order(option: WorkerChange) -> tuple[float, float, int]:
+        price = math.inf if option.monthly is None else round(option.monthly)
+        return price, round(option.cores / cores + option.memory / memory, 6), len(option.resized)
 
     selected: list[WorkerChange] = []
     for option in sorted(by_description.values(), key=order):
@@ -359,11 +367,11 @@ def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:
 
     parts = [
         f"resize {first_few([m.name for m in pool])} to {size(pool[0])}"
-        for pool in workers.pools(map(after.machine, change.resized))
+        for pool in workers.group_into_pools(map(after.machine, change.resized))
     ]
     new = [m for m in after.machines if m.name not in before]
     template = {m.name: like.name for m, like in zip(new, change.added, strict=True)}
-    for pool in workers.pools(new):
+    for pool in workers.group_into_pools(new):
         places = Counter(f"on {m.host}" if m.host else f"in {m.zone}" for m in pool if m.host or m.zone)
         where = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
         count = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"

@@ -4,43 +4,43 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.planning.explore.designs import TODAY
+from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME
 
 if TYPE_CHECKING:
     from meshlab.model import Estimate
-    from meshlab.planning.explore.exploration import Exploration, Explored
-    from meshlab.planning.explore.measures import Waiting
-    from meshlab.planning.explore.recommendation import Option, Recommendation
+    from meshlab.planning.explore.exploration import EvaluatedDesign, Exploration
+    from meshlab.planning.explore.measures import TailLatency
+    from meshlab.planning.explore.recommendation import DesignComparison, Recommendation
 
-MOST_ROWS = 30
+MAX_ROWS = 30
 
 
-def columns(found: Exploration) -> list[str]:
+def format_headings(exploration: Exploration) -> list[str]:
     """Return the column headings for `format_design_row`."""
-    kinds = found.today.measures.latency
+    kinds = exploration.today.measures.latency
     return [
         "design",
         "most downtime, min/year",
-        *(f"{k} p99{' under load' if found.load else ''}" for k in kinds),
+        *(f"{k} p99{' under load' if exploration.load else ''}" for k in kinds),
         "capacity lasts",
         "USD per month",
         "verdict",
     ]
 
 
-def rejected_by(found: Exploration) -> dict[str, int]:
+def count_rejections(exploration: Exploration) -> dict[str, int]:
     """Return the number of designs that each constraint rejects, in order of first occurrence."""
     counts: dict[str, int] = {}
-    for candidate in found.designs:
+    for candidate in exploration.designs:
         if candidate.rejected:
             counts[candidate.rejected.constraint] = counts.get(candidate.rejected.constraint, 0) + 1
     return counts
 
 
-def rejections(found: Exploration) -> list[str]:
+def format_rejections(exploration: Exploration) -> list[str]:
     """Return one line per constraint, with the number of rejected designs and the first as an example."""
-    by_constraint: dict[str, list[Explored]] = {}
-    for candidate in found.designs:
+    by_constraint: dict[str, list[EvaluatedDesign]] = {}
+    for candidate in exploration.designs:
         if candidate.rejected:
             by_constraint.setdefault(candidate.rejected.constraint, []).append(candidate)
     return [
@@ -50,143 +50,156 @@ def rejections(found: Exploration) -> list[str]:
     ]
 
 
-def shown(found: Exploration) -> list[Explored]:
+def select_displayed_designs(exploration: Exploration) -> list[EvaluatedDesign]:
     """Return all designs if they fit, otherwise those within one choice of the current or recommended design."""
-    if len(found.designs) <= MOST_ROWS:
-        return list(found.designs)
+    if len(exploration.designs) <= MAX_ROWS:
+        return list(exploration.designs)
     names = {
-        found.recommendation.design,
-        *(candidate.design for candidate in found.recommendation.alternatives),
+        exploration.recommendation.design,
+        *(candidate.design for candidate in exploration.recommendation.alternatives),
     }
-    current = found.today.design.choices
+    current = exploration.today.design.choices
     return [
         candidate
-        for candidate in found.designs
+        for candidate in exploration.designs
         if candidate.design.name in names
         or sum(current[k] != v for k, v in candidate.design.choices.items()) <= 1
     ]
 
 
-def row(one: Explored, found: Exploration) -> list[str]:
+def format_design_row(candidate: EvaluatedDesign, exploration: Exploration) -> list[str]:
     """Return the table cells for one design: its metrics, cost and verdict."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
-    metrics = one.measures
-    kinds = found.today.measures.latency
-    verdict = "Pareto-optimal" if one.front else f"dominated by {one.dominated_by}"
-    if one.rejected:
-        verdict = f"rejected: {one.rejected.constraint}"
-    if one.design.name == found.recommendation.design:
+    metrics = candidate.measures
+    kinds = exploration.today.measures.latency
+    verdict = "Pareto-optimal" if candidate.front else f"dominated by {candidate.dominated_by}"
+    if candidate.rejected:
+        verdict = f"rejected: {candidate.rejected.constraint}"
+    if candidate.design.name == exploration.recommendation.design:
         verdict = "recommended"
-    down = metrics.downtime[one.worst].point * MINUTES_PER_YEAR if one.worst else 0.0
+    down = metrics.downtime[candidate.worst].point * MINUTES_PER_YEAR if candidate.worst else 0.0
     return [
-        one.design.name,
-        f"{one.worst} {down:,.3g}",
-        *(_p99(metrics.latency[kind]) if kind in metrics.latency else "" for kind in kinds),
-        f"{_months(metrics.exhaustion_quantile(0.5))} (p10: {_months(metrics.exhaustion_quantile(0.1))})",
-        _dollars(one),
+        candidate.design.name,
+        f"{candidate.worst} {down:,.3g}",
+        *(_format_p99(metrics.latency[kind]) if kind in metrics.latency else "" for kind in kinds),
+        f"{_format_months(metrics.exhaustion_quantile(0.5))} (p10: {_format_months(metrics.exhaustion_quantile(0.1))})",
+        _format_cost(candidate),
         verdict,
     ]
 
 
-def _p99(one: Waiting) -> str:
-    from meshlab.model.units import duration
+def _format_p99(latency: TailLatency) -> str:
+    from meshlab.model.units import humanize_duration
 
-    return f"saturates at {one.most:,.0f} requests/s" if one.saturated else duration(one.p99)
+    return (
+        f"saturates at {latency.most:,.0f} requests/s"
+        if latency.saturated
+        else humanize_duration(latency.p99)
+    )
 
 
-def _dollars(one: Explored) -> str:
-    low, mid, high = (one.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
-    if one.measures.unpriced and not high:
+def _format_cost(candidate: EvaluatedDesign) -> str:
+    low, mid, high = (candidate.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
+    if candidate.measures.unpriced and not high:
         return "unknown"
-    return f"{'at least ' if one.measures.unpriced else ''}{mid:,.0f} ({low:,.0f} to {high:,.0f})"
+    return f"{'at least ' if candidate.measures.unpriced else ''}{mid:,.0f} ({low:,.0f} to {high:,.0f})"
 
 
-def not_priced(found: Exploration) -> list[str]:
+def format_price_notes(exploration: Exploration) -> list[str]:
     """Return notes on unpriced items, which make costs a lower bound, and on fallback prices."""
-    from meshlab.planning.cost import borrowed
+    from meshlab.planning.cost import describe_price_fallbacks
 
-    missing = dict.fromkeys(item for candidate in found.designs for item in candidate.measures.unpriced)
+    missing = dict.fromkeys(item for candidate in exploration.designs for item in candidate.measures.unpriced)
     lines = [f"costs exclude {item}" for item in missing]
-    if missing and found.limits.budget < float("inf"):
+    if missing and exploration.limits.budget < float("inf"):
         lines.append("unpriced items may push a design over the budget")
     return [
         *lines,
-        *dict.fromkeys(text for candidate in found.designs for text in borrowed(candidate.design.topology)),
+        *dict.fromkeys(
+            text
+            for candidate in exploration.designs
+            for text in describe_price_fallbacks(candidate.design.topology)
+        ),
     ]
 
 
-def _months(value: float) -> str:
+def _format_months(value: float) -> str:
     return "indefinitely" if value == float("inf") else f"{value:.0f} mo"
 
 
-def n_plus_one(found: Exploration) -> list[str]:
+def format_n_plus_one(exploration: Exploration) -> list[str]:
     """Return when N+1 capacity ends, the cheapest fix and the next two options."""
-    if found.sizing is None:
+    if exploration.sizing is None:
         return []
     return [
-        *found.sizing.lines,
-        *(f"  or {option.description} ({option.price})" for option in found.sizing.options[1:3]),
+        *exploration.sizing.lines,
+        *(f"  or {option.description} ({option.price})" for option in exploration.sizing.options[1:3]),
     ]
 
 
-def advice(advice: Recommendation) -> list[str]:
+def format_recommendation(recommendation: Recommendation) -> list[str]:
     """Return lines with the recommended design, its benefits and cost, the alternatives and the selection rule."""
-    if advice.design is None or advice.buys is None:
-        return [f"recommended: none, {advice.why}", *_nearest(advice)]
-    lines = [f"recommended: {advice.design}, because {advice.why}"]
-    if advice.design != TODAY:
-        lines += [f"  {line}" for line in _bought(advice.buys)]
+    if recommendation.design is None or recommendation.buys is None:
+        return [f"recommended: none, {recommendation.why}", *_format_closest(recommendation)]
+    lines = [f"recommended: {recommendation.design}, because {recommendation.why}"]
+    if recommendation.design != CURRENT_DESIGN_NAME:
+        lines += [f"  {line}" for line in _format_comparison(recommendation.buys)]
     lines += [
-        f"  alternative {alternative.differs}: {alternative.why}" for alternative in advice.alternatives
+        f"  alternative {alternative.differs}: {alternative.why}"
+        for alternative in recommendation.alternatives
     ]
-    lines.append(f"  selection rule: {advice.rule}")
+    lines.append(f"  selection rule: {recommendation.rule}")
     return lines
 
 
-def _bought(buys: Option) -> list[str]:
+def _format_comparison(comparison: DesignComparison) -> list[str]:
     lines = [
-        f"{name} downtime per year: {_minutes(saved)}"
-        for name, saved in buys.saved.items()
+        f"{name} downtime per year: {_format_saved_minutes(saved)}"
+        for name, saved in comparison.saved.items()
         if abs(saved.mid) >= 0.05
     ]
     if len(lines) > 8:
-        lines = [f"downtime per year, summed over {len(lines)} services: {_minutes(buys.saved_in_all)}"]
+        lines = [
+            f"downtime per year, summed over {len(lines)} services: {_format_saved_minutes(comparison.saved_in_all)}"
+        ]
     lines += [
         f"{kind} p99: {change.mid * 1e3:+.1f} ms (95 %: {change.low * 1e3:+.1f} to {change.high * 1e3:+.1f})"
-        for kind, change in buys.quicker.items()
+        for kind, change in comparison.quicker.items()
         if change.low > 0 or change.high < 0
     ]
-    if abs(buys.longer.mid) >= 0.5:
-        lines.append(f"time until a resource runs out: {buys.longer.mid:+.0f} months")
-    costs = buys.costs
+    if abs(comparison.longer.mid) >= 0.5:
+        lines.append(f"time until a resource runs out: {comparison.longer.mid:+.0f} months")
+    costs = comparison.costs
     lines.append(
         f"costs {round(costs.mid):+,} USD per month (90 %: {round(costs.low):+,} to {round(costs.high):+,})"
-        if buys.fully_priced
+        if comparison.fully_priced
         else "the extra cost is unknown, because the change includes unpriced items"
     )
-    if abs(buys.saved_in_all.mid) < 0.05:
+    if abs(comparison.saved_in_all.mid) < 0.05:
         return [*lines, "same downtime as the current design"]
-    if buys.per_dollar is not None:
-        lines.append(f"saves {buys.per_dollar:.2g} minutes of downtime per year for each extra USD per month")
-    return [*lines, f"less downtime than the current design in {buys.sure:.0%} of samples"]
+    if comparison.per_dollar is not None:
+        lines.append(
+            f"saves {comparison.per_dollar:.2g} minutes of downtime per year for each extra USD per month"
+        )
+    return [*lines, f"less downtime than the current design in {comparison.sure:.0%} of samples"]
 
 
-def _nearest(advice: Recommendation) -> list[str]:
-    closest = advice.nearest
+def _format_closest(recommendation: Recommendation) -> list[str]:
+    closest = recommendation.nearest
     if closest is None:
         return []
     lines = [f"closest design: {closest.design}, which misses {' and '.join(closest.misses)}"]
     return [*lines, *(f"  {reason}" for reason in closest.reasons)]
 
 
-def said_in_full(found: Exploration) -> list[str]:
+def format_baseline_notes(exploration: Exploration) -> list[str]:
     """Explain how the refined baseline differs from the spec, if there is one."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
-    base = found.base
-    today = found.today
-    if not base.design.told:
+    base = exploration.base
+    today = exploration.today
+    if not base.design.refinement:
         return []
     dollars = base.measures.cost_mid - today.measures.cost_mid
     baseline_downtime = base.measures.downtime
@@ -202,13 +215,13 @@ def said_in_full(found: Exploration) -> list[str]:
         else ""
     )
     return [
-        f"the baseline {base.design.name} is the current design in more detail: {base.design.told}. "
+        f"the baseline {base.design.name} is the current design in more detail: {base.design.refinement}. "
         f"This alone changes the cost by {dollars:+,.0f} USD per month{downtime_note}",
         f"differences and the recommendation are relative to {base.design.name}",
     ]
 
 
-def _minutes(saved: Estimate) -> str:
+def _format_saved_minutes(saved: Estimate) -> str:
     direction = "less" if saved.mid >= 0 else "more"
     low, high = sorted((abs(saved.low), abs(saved.high)))
     if saved.low < 0 < saved.high:

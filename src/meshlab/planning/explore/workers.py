@@ -10,25 +10,25 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.model import Firewall, InputError, Machine, MachineGroup, Topology
-from meshlab.model.components import stated
+from meshlab.model.components import is_specified
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.instances import InstanceType, instance_type, instance_types
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.placement import place_on_ready_nodes
-from meshlab.planning.explore.control_plane import inserted, next_address, unused
+from meshlab.planning.explore.control_plane import find_free_address, find_unused_name, insert_machine
 
 MAX_WORKERS = 1_000
-_FACTOR = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
-_SERIES = re.compile(r"[^.]+\.|.+-|[a-z]+")
+_FACTOR_PATTERN = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
+_SERIES_PATTERN = re.compile(r"[^.]+\.|.+-|[a-z]+")
 """The part of an instance type's name that its sizes share: ``m6i.``, ``n2-standard-``, ``cx``."""
 
 
-def schedulable(topology: Topology) -> tuple[Machine, ...]:
+def list_schedulable(topology: Topology) -> tuple[Machine, ...]:
     """Return the machines that accept ordinary pods."""
     return topology.machines if topology.settings.allow_scheduling else topology.workers
 
 
-def pools(machines: Iterable[Machine]) -> list[list[Machine]]:
+def group_into_pools(machines: Iterable[Machine]) -> list[list[Machine]]:
     """Group machines by size and taints, untainted and large pools first."""
     groups: dict[object, list[Machine]] = {}
     for machine in machines:
@@ -38,30 +38,30 @@ def pools(machines: Iterable[Machine]) -> list[list[Machine]]:
     return sorted(groups.values(), key=lambda pool: (bool(pool[0].taints), -len(pool), -pool[0].memory))
 
 
-def least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
+def pick_least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
     """Return the candidate whose zone, and then whose host, has the fewest schedulable nodes."""
-    count = Counter(name for m in schedulable(topology) for name in (m.place, m.host))
+    count = Counter(name for m in list_schedulable(topology) for name in (m.place, m.host))
     return min(candidates, key=lambda m: (count[m.place], count[m.host]))
 
 
-def another_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
+def add_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
     """Add a worker that copies `like`, and return its name too. If the host is full, the host is copied as well."""
     stem = like.name.rstrip("0123456789") if like.role == "worker" else ""
-    name = unused(topology, stem or "worker-")
+    name = find_unused_name(topology, stem or "worker-")
     subnet = next((zone.subnet for zone in topology.zones if zone.name == like.zone), "")
     new = replace(
         like,
         name=name,
         role="worker",
-        address=next_address(topology, like, subnet),
+        address=find_free_address(topology, like, subnet),
         other_addresses=(),
         unschedulable=False,
         not_ready=False,
         labels=tuple(pair for pair in like.labels if pair[0] != TOPOLOGY_KEYS["node"]),
     )
-    changed = inserted(topology, new, after=(topology.workers or topology.machines)[-1].name)
-    if like.host in _overcommitted_hosts(changed):
-        host = replace(topology[like.host], name=unused(topology, like.host.rstrip("0123456789")))
+    changed = insert_machine(topology, new, after=(topology.workers or topology.machines)[-1].name)
+    if like.host in _find_overcommitted_hosts(changed):
+        host = replace(topology[like.host], name=find_unused_name(topology, like.host.rstrip("0123456789")))
         changed = changed.with_component(host).with_component(replace(new, host=host.name))
     for group in topology if like.role == "worker" else ():
         if isinstance(group, MachineGroup | Firewall) and like.name in group.machines:
@@ -69,7 +69,7 @@ def another_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
     return changed, name
 
 
-def _overcommitted_hosts(topology: Topology) -> list[str]:
+def _find_overcommitted_hosts(topology: Topology) -> list[str]:
     return [
         host.name
         for host in topology.hosts
@@ -77,7 +77,7 @@ def _overcommitted_hosts(topology: Topology) -> list[str]:
     ]
 
 
-def rebalanced(topology: Topology) -> Topology:
+def rebalance(topology: Topology) -> Topology:
     """Move the application pods that overflow their stated machine to where the scheduler puts them."""
     if not topology.applications or not place(topology).overcommitted:
         return topology
@@ -102,12 +102,12 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
     a Raft voter are never removed.
     """
     delta = int(value) - len(topology.workers)
-    pool = pools(schedulable(topology))[0]
+    pool = group_into_pools(list_schedulable(topology))[0]
     for template in like[: max(delta, 0)]:
         current = topology.machine(template.name) if template.name in topology else template
-        topology, _ = another_worker(topology, replace(current, zone=template.zone, host=template.host))
+        topology, _ = add_worker(topology, replace(current, zone=template.zone, host=template.host))
     for _n in range(delta - len(like)):
-        topology, _ = another_worker(topology, least_crowded(topology, pool))
+        topology, _ = add_worker(topology, pick_least_crowded(topology, pool))
     stateful = (w for w in topology.all_workloads if w.role or any(c.type == "local" for c in w.claims))
     protected = {n for w in stateful if w.controller != "daemonset" for n in w.machines}
     protected |= {voter for group in topology.raft_groups for voter in group.voters}
@@ -117,18 +117,18 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
             message = f"{len(topology.workers)} workers hold local data and cannot be removed"
             raise InputError.single(f"workers={value}", message, "use a higher count")
         count = Counter(m.place for m in topology.workers)
-        topology = topology.without(max(pools(removable)[0], key=lambda m: count[m.place]).name)
+        topology = topology.without(max(group_into_pools(removable)[0], key=lambda m: count[m.place]).name)
     return topology
 
 
 def is_size(value: str) -> bool:
     """Return whether the text is a factor such as ``1.5x``, ``2x-memory`` or ``2x-cpu``, or a known instance type."""
-    return min(_factors(value)) > 0 or instance_type(value) is not None
+    return min(_parse_factors(value)) > 0 or instance_type(value) is not None
 
 
-def _factors(value: str) -> tuple[float, float]:
+def _parse_factors(value: str) -> tuple[float, float]:
     """Return the factors for CPU and memory; zeros if the text is not a factor."""
-    match = _FACTOR.fullmatch(value)
+    match = _FACTOR_PATTERN.fullmatch(value)
     if not match:
         return 0.0, 0.0
     factor = float(match["factor"])
@@ -139,7 +139,7 @@ def _factors(value: str) -> tuple[float, float]:
 
 def is_sized(machine: Machine) -> bool:
     """Return whether a machine's CPU and memory are known."""
-    return all(getattr(machine, key) and stated(machine, key) for key in ("cores", "memory"))
+    return all(getattr(machine, key) and is_specified(machine, key) for key in ("cores", "memory"))
 
 
 def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Topology:
@@ -149,30 +149,30 @@ def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Top
     """
     if value == "1x":
         return topology
-    names = set(only) or {m.name for m in topology.workers or schedulable(topology)}
-    parts = (_resized(c, value) if isinstance(c, Machine) and c.name in names else c for c in topology)
+    names = set(only) or {m.name for m in topology.workers or list_schedulable(topology)}
+    parts = (_resize_machine(c, value) if isinstance(c, Machine) and c.name in names else c for c in topology)
     changed = replace(topology, components=tuple(parts))
     grown = {m.host for m in changed.machines if m.memory > topology.machine(m.name).memory}
-    if full := [host for host in _overcommitted_hosts(changed) if host in grown]:
+    if full := [host for host in _find_overcommitted_hosts(changed) if host in grown]:
         raise InputError.single(
             f"worker-size={value}", f"host {full[0]} has too little memory", "use a smaller size"
         )
     return changed
 
 
-def _resized(machine: Machine, value: str) -> Machine:
+def _resize_machine(machine: Machine, value: str) -> Machine:
     current_type = instance_type(machine.instance_type)
     new_type = instance_type(value)
     fields: dict[str, Any]
     if new_type is None and current_type is None:
-        cpu, ram = _factors(value)
+        cpu, ram = _parse_factors(value)
         fields = {
             "instance_type": "",
             "cores": math.ceil(machine.cores * cpu),
             "memory": machine.memory * ram,
         }
     else:
-        new_type = new_type or (current_type and _scaled(current_type, *_factors(value)))
+        new_type = new_type or (current_type and _find_scaled_type(current_type, *_parse_factors(value)))
         if current_type is None or new_type is None or new_type.provider != current_type.provider:
             message = f"{machine.name} ({machine.instance_type or 'no instance type'}) is not available in this size"
             raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
@@ -184,31 +184,34 @@ def _resized(machine: Machine, value: str) -> Machine:
     return replace(machine, monthly_cost=None, **fields)
 
 
-def _series(name: str) -> str:
-    return match[0] if (match := _SERIES.match(name)) else name
+def _get_series(name: str) -> str:
+    return match[0] if (match := _SERIES_PATTERN.match(name)) else name
 
 
-def _scaled(now: InstanceType, cpu: float, ram: float) -> InstanceType | None:
+def _find_scaled_type(current_type: InstanceType, cpu: float, ram: float) -> InstanceType | None:
     series = (
         candidate
-        for candidate in instance_types(now.provider)
-        if _series(candidate.name) == _series(now.name)
+        for candidate in instance_types(current_type.provider)
+        if _get_series(candidate.name) == _get_series(current_type.name)
     )
-    return next((t for t in series if t.cores >= cpu * now.cores and t.memory >= ram * now.memory), None)
+    return next(
+        (t for t in series if t.cores >= cpu * current_type.cores and t.memory >= ram * current_type.memory),
+        None,
+    )
 
 
-def larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
+def list_larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
     """Return the sizes worth trying for these machines: the next instance types if they share one, else factors."""
     current_type = instance_type(machines[0].instance_type)
     if current_type is None or any(m.instance_type != machines[0].instance_type for m in machines):
         return "1.5x-memory", "2x-memory", "2x-cpu", "1.5x", "2x", "4x"
-    series = _series(current_type.name)
+    series = _get_series(current_type.name)
     # EC2's compute, general and memory series of one generation differ only in memory per vCPU.
     related = {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}
     larger = [
         candidate.name
         for candidate in instance_types(current_type.provider)
-        if _series(candidate.name) in related
+        if _get_series(candidate.name) in related
         and candidate != current_type
         and candidate.cores >= current_type.cores
         and candidate.memory >= current_type.memory

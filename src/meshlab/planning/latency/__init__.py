@@ -15,7 +15,7 @@ from meshlab.planning.latency.requests import REQUESTS, NoSuchRequest, walk
 from meshlab.planning.latency.stretch import stretched
 from meshlab.planning.latency.timers import Timers, advised, timers
 from meshlab.planning.latency.tunnel import TunnelCost, tunnel_cost
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 __all__ = [
     "REQUESTS",
@@ -49,7 +49,7 @@ def latency(
     load: float = 0.0,
     without: Iterable[str] = (),
     relayed: bool = False,
-    samples: int = WORLDS,
+    samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
 ) -> Latency:
     """Gives how long a kind of request takes.

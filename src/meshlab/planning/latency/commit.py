@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Estimate, Topology
 from meshlab.planning.latency.network import WIREGUARD_DELAY, Ways
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 if TYPE_CHECKING:
     import numpy as np
@@ -32,7 +32,7 @@ class CommitLatency:
 
 
 def commit_latency(
-    topology: Topology, group: str = "etcd", *, samples: int = WORLDS, seed: int = 0
+    topology: Topology, group: str = "etcd", *, samples: int = DEFAULT_SAMPLE_COUNT, seed: int = 0
 ) -> tuple[CommitLatency, ...]:
     """Return a Raft group's commit latency for each possible leader, without load or queueing.
 
@@ -55,7 +55,7 @@ def commit_latency(
         p50, p95, p99 = (float(x) for x in np.quantile(commit, [0.5, 0.95, 0.99]))
         network = float(np.median(np.sort(trips, axis=0)[needed - 1])) if needed else 0.0
         dominant = "network" if network > p50 / 2 else "disk"
-        spread = Estimate.of(commit, method=f"{samples} samples, seed {seed}")
+        spread = Estimate.from_samples(commit, method=f"{samples} samples, seed {seed}")
         found.append(CommitLatency(leader, p50, p95, p99, spread, dominant))
     return tuple(found)
 

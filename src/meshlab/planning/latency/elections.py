@@ -85,7 +85,7 @@ def _choice(
 ) -> Choice:
     import numpy as np
 
-    from meshlab.simulate.raft_groups.failovers import GroupSettings, failovers
+    from meshlab.simulate.raft_groups.failovers import GroupSettings, sample_failovers
 
     voters = group.voters
     delays = {
@@ -103,7 +103,7 @@ def _choice(
         delays=delays,
         fsyncs={i: topology.machine(name).fsync for i, name in enumerate(voters)},
     )
-    played = failovers(settings, n=samples, seed=seed)
+    played = sample_failovers(settings, n=samples, seed=seed)
     served = np.isfinite(played.serving)
     method = f"{samples} simulated leader failures, seed {seed}"
     against = _against(heartbeat, election, trip, float(served.mean()))
@@ -117,8 +117,8 @@ def _choice(
     return Choice(
         heartbeat,
         election,
-        Estimate.of(elected, method=method),
-        Estimate.of(serving, method=method),
+        Estimate.from_samples(elected, method=method),
+        Estimate.from_samples(serving, method=method),
         float(np.quantile(serving, 0.99, method="lower")),
         played.split_share,
         false,

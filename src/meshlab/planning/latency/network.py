@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Topology
-from meshlab.model.reachability import never_meet
+from meshlab.model.reachability import can_never_connect
 from meshlab.planning.latency.all_pairs import NEIGHBOUR, relayed_ways
 from meshlab.planning.latency.hops import Hop, Latency, latency_of
 
@@ -73,7 +73,7 @@ class Ways:
         one = self.topology.machine(a)
         two = self.topology.machine(b)
         gone = (link is not None and link.name in self.down) or (link is None and one.site != two.site)
-        if gone or never_meet(self.topology, one, two):
+        if gone or can_never_connect(self.topology, one, two):
             over = self._relays(a, b) if self.relayed else ()
             if not over:
                 return np.full(self.count, np.inf)

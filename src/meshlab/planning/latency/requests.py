@@ -11,8 +11,8 @@ from meshlab.planning.latency.commit import commit_at_rest, commit_under_load, l
 from meshlab.planning.latency.hops import Hop
 from meshlab.planning.latency.network import Ways
 from meshlab.planning.latency.queueing import Queue
-from meshlab.planning.sampling import triangle
-from meshlab.planning.tables import Row, latencies
+from meshlab.planning.sampling import triangular_quantile
+from meshlab.planning.tables import RangeRow, load_latency_table
 
 if TYPE_CHECKING:
     import numpy as np
@@ -35,7 +35,7 @@ class Walk:
     topology: Topology
     ways: Ways
     load: float
-    table: dict[str, Row]
+    table: dict[str, RangeRow]
     hops: list[Hop]
     most: float = float("inf")
     saturated: str = ""
@@ -51,7 +51,7 @@ class Walk:
     def quantity(self, name: str) -> Samples:
         """Draws a row of ``data/latency.csv``."""
         row = self.table[name]
-        return triangle(self.rng.random(self.count), row.low, row.mid, row.high)
+        return triangular_quantile(self.rng.random(self.count), row.low, row.mid, row.high)
 
     def up(self, names: tuple[str, ...]) -> list[str]:
         """Gives those of these machines that have power."""
@@ -126,7 +126,7 @@ def walk(
     if request not in REQUESTS:
         raise NoSuchRequest(f"unknown request type {request!r}; choose from {', '.join(REQUESTS)}")
     rng = np.random.default_rng([seed, *request.encode()])
-    path = Walk(topology, Ways(topology, down, samples, rng, relayed), load, latencies(), [])
+    path = Walk(topology, Ways(topology, down, samples, rng, relayed), load, load_latency_table(), [])
     REQUESTS[request](path)
     return path
 
@@ -276,7 +276,7 @@ def _to_vault(path: Walk) -> RaftGroup:
     return group
 
 
-def _commit(path: Walk, group: RaftGroup, writes: Row | None) -> None:
+def _commit(path: Walk, group: RaftGroup, writes: RangeRow | None) -> None:
     """The quorum: a leader drawn in each stretch of worlds, its batches and its followers' under the load."""
     import numpy as np
 
@@ -301,7 +301,7 @@ def _commit(path: Walk, group: RaftGroup, writes: Row | None) -> None:
 
 
 def _led_by(
-    path: Walk, group: RaftGroup, leader: str, up: list[str], count: int, writes: Row | None
+    path: Walk, group: RaftGroup, leader: str, up: list[str], count: int, writes: RangeRow | None
 ) -> tuple[Samples, Samples]:
     import numpy as np
 
@@ -311,7 +311,7 @@ def _led_by(
     def fsync(name: str) -> Samples:
         drawn = ways.draw(path.topology.machine(name).fsync)
         if writes is not None:
-            times = np.round(triangle(path.rng.random(count), writes.low, writes.mid, writes.high))
+            times = np.round(triangular_quantile(path.rng.random(count), writes.low, writes.mid, writes.high))
             drawn = drawn * times
         return drawn
 

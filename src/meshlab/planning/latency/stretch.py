@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import combinations
 
 from meshlab.model import Distribution, Link, Machine, Topology
-from meshlab.planning.tables import latencies
+from meshlab.planning.tables import load_latency_table
 
 SPREAD = 0.1
 """Sigma of a long way's latency: it is light in fibre for the most part [E]."""
@@ -42,7 +42,7 @@ def _longer(topology: Topology, a: Machine, b: Machine, round_trip: float) -> Li
     source = f"requested round-trip time of {round_trip:g} s"
     latency = Distribution.lognormal(round_trip / 2, SPREAD, source=source)
     now = topology.link_between(a.name, b.name)
-    loss = latencies()["long-haul-loss"]
+    loss = load_latency_table()["long-haul-loss"]
     if now is None:
         return Link(name=f"{a.name}--{b.name}", a=a.name, b=b.name, latency=latency, loss=loss.mid)
     return replace(

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from meshlab.model import Link, Overlay, Topology
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 
 @dataclass(frozen=True)
@@ -23,7 +23,9 @@ class TunnelCost:
         return asdict(self)
 
 
-def tunnel_cost(topology: Topology, request: str, *, samples: int = WORLDS, seed: int = 0) -> TunnelCost:
+def tunnel_cost(
+    topology: Topology, request: str, *, samples: int = DEFAULT_SAMPLE_COUNT, seed: int = 0
+) -> TunnelCost:
     """Gives what the tunnel costs a request at rest: with it less without it, world by world on the same draws."""
     import numpy as np
 

@@ -9,9 +9,9 @@ from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
-from meshlab.planning.progress import Progress, Steps, with_ticks
+from meshlab.planning.progress import Progress, StepCounter, with_ticks
 from meshlab.planning.reference_date import today
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
@@ -61,7 +61,7 @@ def answers(
     horizon: float = TWO_YEARS,
     growth: float = 1.0,
     load: float = 0.0,
-    samples: int = WORLDS,
+    samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
     day: date | None = None,
     changed: Mapping[str, Topology] | None = None,
@@ -94,7 +94,7 @@ def answers(
     others = changed or {}
     if tick is not None:
         progress = with_ticks(progress, tick, STEPS * (1 + len(others)))
-    steps = Steps((len(REQUESTS) + len(_QUESTIONS)) * (1 + len(others)), progress)
+    steps = StepCounter((len(REQUESTS) + len(_QUESTIONS)) * (1 + len(others)), progress)
     asked = _Asked(horizon, growth, load, samples, seed, day or today())
     found = _answered(topology, asked, steps, "")
     beside = {name: _answered(other, asked, steps, f"{name}: ") for name, other in others.items()}
@@ -125,7 +125,7 @@ _QUESTIONS = (
 )
 
 
-def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> Answers:
+def _answered(topology: Topology, asked: _Asked, steps: StepCounter, which: str) -> Answers:
     from meshlab.availability import availability
     from meshlab.model.scheduling import n_plus_one
     from meshlab.planning.advise import advise

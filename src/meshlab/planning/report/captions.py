@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from meshlab.model.topology import UnknownComponent
-from meshlab.planning.report.document import Report, Table, plain
+from meshlab.planning.report.document import Report, Table, to_plain_text
 
 # Current wording: released wording, by which users' notebooks select tables.
 _RELEASED = {
@@ -31,7 +31,9 @@ _RELEASED = {
 
 def find_table(plan: Report, prefix: str) -> Table:
     """Return the first table whose current or released caption starts with `prefix`."""
-    tables = {plain(b.caption): b for one in plan.sections for b in one.blocks if isinstance(b, Table)}
+    tables = {
+        to_plain_text(b.caption): b for one in plan.sections for b in one.blocks if isinstance(b, Table)
+    }
     for caption, table in tables.items():
         released = re.sub("|".join(_RELEASED), lambda found: _RELEASED[found[0]], caption)
         if caption.startswith(prefix) or released.startswith(

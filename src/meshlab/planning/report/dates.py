@@ -7,9 +7,9 @@ from datetime import date
 
 from meshlab.model import Topology
 from meshlab.planning.capacity import Resource
-from meshlab.planning.capacity.forecast import prospects
-from meshlab.planning.sampling import WORLDS
-from meshlab.planning.whatif.growth import grown_from, sooner
+from meshlab.planning.capacity.forecast import sample_forecasts
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
 
 
 @dataclass(frozen=True)
@@ -27,17 +27,17 @@ def runouts(
     *,
     horizon: float,
     growth: float = 1.0,
-    samples: int = WORLDS,
+    samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
     day: date | None = None,
 ) -> tuple[Runout, ...]:
     """Gives every limited resource with the distribution of its date, the soonest first."""
     found = [
         Runout(
-            grown_from(one, horizon=horizon, growth=growth),
-            *(sooner(days, growth) for days in one.quantiles(0.1, 0.5, 0.9)),
+            scale_forecast(one, horizon=horizon, growth=growth),
+            *(scale_days_left(days, growth) for days in one.quantiles(0.1, 0.5, 0.9)),
         )
-        for one in prospects(topology, samples=samples, seed=seed, day=day)
+        for one in sample_forecasts(topology, samples=samples, seed=seed, day=day)
     ]
     return tuple(
         sorted(found, key=lambda r: (r.resource.days_left.mid, r.resource.subject, r.resource.resource))

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from meshlab.planning.tables import Document
+from meshlab.planning.tables import SourceDocument
 from meshlab.reporting.blocks import (
     Basis,
     Block,
@@ -17,11 +17,11 @@ from meshlab.reporting.blocks import (
     Sentence,
     Table,
     Text,
-    pieces,
-    plain,
+    get_fragments,
+    to_plain_text,
 )
 
-__all__ = ["Basis", "Block", "Figure", "Line", "Number", "Section", "Sentence", "Table", "plain"]
+__all__ = ["Basis", "Block", "Figure", "Line", "Number", "Section", "Sentence", "Table", "to_plain_text"]
 
 _NUMBER = re.compile(
     r"(?P<name>[Nn]\+1|\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
@@ -41,7 +41,7 @@ class Source:
     place: str
     value: str
     text: str
-    told: tuple[str | Document, ...] = ()
+    told: tuple[str | SourceDocument, ...] = ()
 
     @property
     def tag(self) -> str:
@@ -108,5 +108,5 @@ class Report:
 
     def bases(self) -> tuple[Basis, ...]:
         """Return the distinct provenances of all numbers, in order of appearance."""
-        parts = (piece for line in self.lines() for piece in pieces(line))
+        parts = (piece for line in self.lines() for piece in get_fragments(line))
         return tuple(dict.fromkeys(piece.basis for piece in parts if isinstance(piece, Number)))

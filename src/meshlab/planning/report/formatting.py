@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING
 
 from meshlab.model import Estimate
-from meshlab.model.units import size
+from meshlab.model.units import humanize_bytes
 
 if TYPE_CHECKING:
     from meshlab.planning.cost import CostItem
@@ -115,7 +115,7 @@ def money_between(monthly: Estimate) -> str:
 
 def used(unit: str, value: float) -> str:
     if unit == "B":
-        return size(value)
+        return humanize_bytes(value)
     return f"{value / 1e6:,.0f} Mbps" if unit == "bps" else f"{value:,.4g} {unit}"
 
 

@@ -8,12 +8,12 @@ from contextlib import suppress
 import numpy as np
 
 from meshlab.model.parsing import cells
-from meshlab.model.parsing.coercion import dig, mappings, text
+from meshlab.model.parsing.coercion import as_mappings, as_string, dig
 from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.units import quantity
+from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.planning.usage.series import METRICS_API, Series, Usage
 
-_NAMES = {
+_SERIES_NAMES = {
     "NodeMetrics": {"cpu": "node cpu cores", "memory": "node_memory_working_set_bytes"},
     "PodMetrics": {"cpu": "pod cpu cores", "memory": "container_memory_working_set_bytes"},
 }
@@ -22,13 +22,13 @@ _NAMES = {
 def current_usage(snapshot: Snapshot, default_time: float) -> Usage:
     """Return one sample per node, pod and resource. `default_time` applies if no record has a timestamp."""
     # All samples get the same time. Otherwise the pods of a workload would not add up, and would look like a history.
-    sample_time = max(_timestamps(snapshot), default=default_time)
+    sample_time = max(_parse_timestamps(snapshot), default=default_time)
     series: list[Series] = []
     notes = []
     for kind, noun in (("NodeMetrics", "node"), ("PodMetrics", "pod")):
-        measured = [list(_series(record, sample_time)) for record in snapshot.of(kind)]
+        measured = [list(_extract_series(record, sample_time)) for record in snapshot.get_records(kind)]
         series += [sample for record_samples in measured for sample in record_samples]
-        if invalid := sum(len(record_samples) < len(_NAMES[kind]) for record_samples in measured):
+        if invalid := sum(len(record_samples) < len(_SERIES_NAMES[kind]) for record_samples in measured):
             notes.append(f"{invalid} of {len(measured)} {kind} objects lack a valid CPU or memory value")
         if reason := snapshot.why_unread(kind):
             notes.append(f"current use of {'some ' if measured else ''}{noun}s is unknown: {reason}")
@@ -37,26 +37,28 @@ def current_usage(snapshot: Snapshot, default_time: float) -> Usage:
                 f"current use of {noun}s is unknown: no {kind} objects; is metrics-server installed?"
             )
     nodes = {sample.labels.get("node") for sample in series} - {None}
-    if nodes and (missing := [node.name for node in snapshot.of("Node") if node.name not in nodes]):
+    if nodes and (missing := [node.name for node in snapshot.get_records("Node") if node.name not in nodes]):
         notes.append(f"the metrics API has no sample for {len(missing)} of the nodes, such as {missing[0]}")
     return Usage(tuple(series), tuple(notes))
 
 
-def _timestamps(snapshot: Snapshot) -> Iterator[float]:
-    for timestamp in {text(record.get("timestamp")) for kind in _NAMES for record in snapshot.of(kind)}:
+def _parse_timestamps(snapshot: Snapshot) -> Iterator[float]:
+    for timestamp in {
+        as_string(record.get("timestamp")) for kind in _SERIES_NAMES for record in snapshot.get_records(kind)
+    }:
         with suppress(ValueError):
-            yield cells.timestamp(timestamp).timestamp()
+            yield cells.parse_date_cell(timestamp).timestamp()
 
 
-def _series(record: Record, at: float) -> Iterator[Series]:
+def _extract_series(record: Record, sample_time: float) -> Iterator[Series]:
     if record.kind == "NodeMetrics":
         labels = {"node": record.name, "job": METRICS_API}
         parts = [record.data]
     else:
         labels = {"namespace": record.namespace, "pod": record.name, "job": METRICS_API}
-        parts = mappings(record.get("containers"))
-    for resource, name in _NAMES[record.kind].items():
-        amounts = [quantity(dig(part, "usage", resource)) for part in parts]
+        parts = as_mappings(record.get("containers"))
+    for resource, name in _SERIES_NAMES[record.kind].items():
+        amounts = [parse_kubernetes_quantity(dig(part, "usage", resource)) for part in parts]
         valid = [amount for amount in amounts if amount is not None and amount >= 0]
         if valid and len(valid) == len(amounts):
-            yield Series(name, labels, np.array([at]), np.array([sum(valid)]), "metrics API")
+            yield Series(name, labels, np.array([sample_time]), np.array([sum(valid)]), "metrics API")

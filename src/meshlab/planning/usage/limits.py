@@ -4,22 +4,24 @@ from __future__ import annotations
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 
-SHARED = "shared file system"
+SHARED_FILE_SYSTEM = "shared file system"
 """The `part` of a volume far larger than its claim: NFS and local volumes report their whole file system."""
-ETCD_QUOTA = 2_147_483_648.0
+ETCD_QUOTA_BYTES = 2_147_483_648.0
 """The default of etcd's --quota-backend-bytes."""
 
 
-def stated_limit(topology: Topology, subject: str, resource: str, part: str = "") -> float:
+def get_spec_limit(topology: Topology, subject: str, resource: str, part: str = "") -> float:
     """Return the size of a machine, disk, volume or etcd quota, in cores or bytes; 0 if it is unknown."""
-    component = component_of(topology, subject)
+    component = find_component(topology, subject)
     if isinstance(component, RaftGroup):
-        return component.quota or ETCD_QUOTA
+        return component.quota or ETCD_QUOTA_BYTES
     if isinstance(component, Workload) and resource == "storage":
         return next((volume.size for volume in component.claims if volume.name == part), 0.0)
-    if not isinstance(component, Machine) or not stated(component, resource.replace("storage", "disks")):
+    if not isinstance(component, Machine) or not is_specified(
+        component, resource.replace("storage", "disks")
+    ):
         return 0.0
     if resource != "storage":
         return float(getattr(component, resource))
@@ -29,13 +31,13 @@ def stated_limit(topology: Topology, subject: str, resource: str, part: str = ""
     return disks[0].size if len(disks) == 1 else 0.0
 
 
-def limit_of(topology: Topology, found: Measurement) -> float:
+def get_effective_limit(topology: Topology, measurement: Measurement) -> float:
     """Return the measured capacity, unless there is none or the design has been resized since."""
-    size = stated_limit(topology, found.subject, found.resource, found.part)
-    return found.limit if found.limit and size == found.stated_limit else size
+    size = get_spec_limit(topology, measurement.subject, measurement.resource, measurement.part)
+    return measurement.limit if measurement.limit and size == measurement.stated_limit else size
 
 
-def measurements(topology: Topology) -> list[Measurement]:
+def list_measurements(topology: Topology) -> list[Measurement]:
     """Return the measurements, except those of components that have been removed from the design."""
     return [
         measurement
@@ -44,19 +46,19 @@ def measurements(topology: Topology) -> list[Measurement]:
     ]
 
 
-def resource_name(topology: Topology, found: Measurement) -> str:
+def format_resource_name(topology: Topology, measurement: Measurement) -> str:
     """Return the name that forecasts use for a measured resource."""
-    component = component_of(topology, found.subject)
-    if found.resource != "storage":
-        return found.resource
+    component = find_component(topology, measurement.subject)
+    if measurement.resource != "storage":
+        return measurement.resource
     if isinstance(component, RaftGroup):
         return "database quota"
     if isinstance(component, Machine):
-        return f"disk space on {found.part}" if found.part else "disk space"
-    return f"volume {found.claim or ('' if found.part == 'data' else found.part)}".strip()
+        return f"disk space on {measurement.part}" if measurement.part else "disk space"
+    return f"volume {measurement.claim or ('' if measurement.part == 'data' else measurement.part)}".strip()
 
 
-def component_of(topology: Topology, name: str) -> Component | None:
+def find_component(topology: Topology, name: str) -> Component | None:
     """Return a component, or None for a measured volume that the spec does not have."""
     if name not in topology:
         return None

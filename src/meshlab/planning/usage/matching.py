@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 from meshlab.planning.usage.series import Series
 from meshlab.prometheus.clusters import is_cluster_label
 
@@ -32,15 +32,15 @@ METRICS = {
     "apiserver_storage_size_bytes": ("storage", "used"),
 }
 """The resource and role of each exporter metric. Other series are recognised by the words in their names."""
-_EXPORTED = re.compile(
+_EXPORTER_METRIC_PATTERN = re.compile(
     r"(node|kubelet|kube|container|go|process|etcd_(mvcc|server|disk|network|debugging))_\w+"
 )
-_RESOURCES = {
+_RESOURCE_KEYWORDS = {
     "memory": {"memory", "mem", "ram", "rss"},
     "cores": {"cpu", "cpus", "cores", "millicores"},
     "storage": {"disk", "disks", "storage", "volume", "volumes", "pvc", "filesystem", "fs", "space"},
 }
-_ROLES = {
+_ROLE_KEYWORDS = {
     "used": {"used", "usage"},
     "free": {"free", "avail", "available"},
     "limit": {"limit", "limits", "capacity", "quota", "total"},
@@ -60,9 +60,9 @@ _NOT_USAGE = {
     "swap",
 }
 _VOCABULARY = {"", "value", "size", "data", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
-_VOCABULARY = _VOCABULARY.union(*_RESOURCES.values(), *_ROLES.values())
+_VOCABULARY = _VOCABULARY.union(*_RESOURCE_KEYWORDS.values(), *_ROLE_KEYWORDS.values())
 _NODE_LABELS = ("node", "nodename", "machine", "host", "hostname", "instance")
-_CONTEXT = {
+_CONTEXT_LABELS = {
     "job",
     "namespace",
     "service",
@@ -81,11 +81,11 @@ _VAULT_POD = re.compile(r"(.*-)?(vault|openbao)-\d+")
 _POD_SUFFIXES = (r"$", r"-(\d+|[a-z0-9]{5})$", r"-((?=[a-z]*\d)[a-z0-9]{1,10}|[^aeiou-]{5,10})-[a-z0-9]{5}$")
 
 
-class Unmatched(ValueError):
+class UnusableSeriesError(ValueError):
     """A series that cannot be used; the message is the reason."""
 
 
-class Target(NamedTuple):
+class MeasurementTarget(NamedTuple):
     """A measured resource. `part` is a volume of the spec or a mount point, and `claim` a PersistentVolumeClaim."""
 
     subject: str
@@ -94,23 +94,23 @@ class Target(NamedTuple):
     claim: str = ""
 
 
-class Match(NamedTuple):
+class SeriesMatch(NamedTuple):
     """A series' target, its role (used, free, limit, size or counter), and its pod if it measures a single one."""
 
-    target: Target
+    target: MeasurementTarget
     role: str
     pod: str = ""
 
 
-class Matcher:
+class SeriesMatcher:
     """Matches series to the machines, workloads and etcd of one topology."""
 
     def __init__(self, topology: Topology) -> None:
         self._etcd = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
-        self._workloads = {_slug(w.name): w for w in topology.all_workloads}
-        self._vault = [_slug(w.name) for w in topology.all_workloads if w.role == "vault"]
+        self._workloads = {_slugify(w.name): w for w in topology.all_workloads}
+        self._vault = [_slugify(w.name) for w in topology.all_workloads if w.role == "vault"]
         self._machines = {
-            _slug(name): m
+            _slugify(name): m
             for m in topology.machines
             for name in (*m.other_addresses, m.address, m.name)
             if name
@@ -119,19 +119,25 @@ class Matcher:
         if self._etcd:
             self._all |= dict.fromkeys(("etcd", self._etcd.name), self._etcd)
 
-    def match(self, series: Series) -> Match:
+    def match(self, series: Series) -> SeriesMatch:
         """Return the target and role of a series, or raise `UnusableSeriesError`."""
         metric = series.name.lower()
         labels = series.labels
-        if metric not in METRICS and _EXPORTED.fullmatch(metric) and "used" not in metric.split("_"):
-            raise Unmatched("this metric is not a measure of CPU, memory or storage use")
+        if (
+            metric not in METRICS
+            and _EXPORTER_METRIC_PATTERN.fullmatch(metric)
+            and "used" not in metric.split("_")
+        ):
+            raise UnusableSeriesError("this metric is not a measure of CPU, memory or storage use")
         label_values = [
-            value for name, value in labels.items() if name not in _CONTEXT and not is_cluster_label(name)
+            value
+            for name, value in labels.items()
+            if name not in _CONTEXT_LABELS and not is_cluster_label(name)
         ]
-        legend = _slug(" ".join([metric, *label_values]))
-        stem = _slug(Path(series.file).stem)
+        legend = _slugify(" ".join([metric, *label_values]))
+        stem = _slugify(Path(series.file).stem)
         claim = labels.get("persistentvolumeclaim", "")
-        component = self._component(series, legend, stem)
+        component = self._find_component(series, legend, stem)
         name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
         words = f"-{legend}-"
         for identifier in (
@@ -140,81 +146,85 @@ class Matcher:
             *(labels.get(key, "") for key in _NODE_LABELS),
             name,
         ):
-            words = words.replace(f"-{_slug(identifier)}-", "-")
-        resource, role = METRICS.get(metric) or _meaning(
+            words = words.replace(f"-{_slugify(identifier)}-", "-")
+        resource, role = METRICS.get(metric) or _infer_resource_and_role(
             series, component, set(words.split("-")), set(stem.split("-"))
         )
         if series.unit not in ("", "share", "cores" if resource == "cores" else "bytes"):
-            raise Unmatched(f"{resource} cannot be measured in {series.unit}")
+            raise UnusableSeriesError(f"{resource} cannot be measured in {series.unit}")
         if isinstance(component, RaftGroup) and resource != "storage":
-            raise Unmatched("only the database size of etcd is forecast")
+            raise UnusableSeriesError("only the database size of etcd is forecast")
         if not isinstance(component, Workload):
-            return Match(Target(name, resource, labels.get("mountpoint", "")), role)
+            return SeriesMatch(MeasurementTarget(name, resource, labels.get("mountpoint", "")), role)
         replica = re.search(
-            rf"{re.escape(_slug(name))}-(\d+|[a-z0-9]{{8,10}}-[a-z0-9]{{5}})(?![a-z0-9])", legend
+            rf"{re.escape(_slugify(name))}-(\d+|[a-z0-9]{{8,10}}-[a-z0-9]{{5}})(?![a-z0-9])", legend
         )
         pod = labels.get("pod") or (replica[0] if replica and re.search(r"\d", replica[1]) else "")
         if resource != "storage":
-            return Match(Target(name, resource), role, pod)
-        volumes = {_slug(volume.name): volume.name for volume in component.claims}
-        part = volumes.get(_longest(legend, volumes), next(iter(volumes.values()), "data"))
-        return Match(Target(name, resource, part, claim or pod), role)
+            return SeriesMatch(MeasurementTarget(name, resource), role, pod)
+        volumes = {_slugify(volume.name): volume.name for volume in component.claims}
+        part = volumes.get(_find_longest_phrase(legend, volumes), next(iter(volumes.values()), "data"))
+        return SeriesMatch(MeasurementTarget(name, resource, part, claim or pod), role)
 
-    def _component(self, series: Series, legend: str, stem: str) -> Component | None:
+    def _find_component(self, series: Series, legend: str, stem: str) -> Component | None:
         """Return the measured component; None for a volume that belongs to no workload of the spec."""
         labels = series.labels
         if self._etcd and series.name.lower().startswith(("etcd_", "apiserver_storage_")):
             return self._etcd
         namespace = labels.get("namespace", "")
         if claim := labels.get("persistentvolumeclaim"):
-            return self._workload(_phrases(_slug(claim)), namespace) or self._by_role(claim, namespace)
+            return self._find_workload(
+                _list_phrases(_slugify(claim)), namespace
+            ) or self._find_workload_by_role(claim, namespace)
         # node_exporter's series carry the exporter's own pod label.
         is_node_metric = series.name.lower().startswith(("node_", "node ")) and ":" not in series.name
         if (pod := labels.get("pod")) and not is_node_metric and "node-exporter" not in pod:
-            workload = self._workload((re.sub(suffix, "", _slug(pod)) for suffix in _POD_SUFFIXES), namespace)
-            workload = workload or self._by_role(pod, namespace)
+            workload = self._find_workload(
+                (re.sub(suffix, "", _slugify(pod)) for suffix in _POD_SUFFIXES), namespace
+            )
+            workload = workload or self._find_workload_by_role(pod, namespace)
             if workload is None:
-                raise Unmatched("the pod belongs to no workload of the spec")
+                raise UnusableSeriesError("the pod belongs to no workload of the spec")
             return workload
         if (
             self._etcd
-            and "etcd" in (*stem.split("-"), *_slug(labels.get("job", "")).split("-"))
+            and "etcd" in (*stem.split("-"), *_slugify(labels.get("job", "")).split("-"))
             and not is_node_metric
         ):
-            return self._workloads.get(_longest(legend, self._workloads), self._etcd)
+            return self._workloads.get(_find_longest_phrase(legend, self._workloads), self._etcd)
         for key in ("workload", "application", "component"):
-            if _slug(labels.get(key, "")) in self._all:
-                return self._all[_slug(labels[key])]
+            if _slugify(labels.get(key, "")) in self._all:
+                return self._all[_slugify(labels[key])]
         if is_node_metric and set(legend.split("-")) <= _VOCABULARY | {"node"}:
-            return self._machine_of_file(Path(series.file))
+            return self._find_machine_by_path(Path(series.file))
         candidates: Mapping[str, Component] = self._machines if is_node_metric else self._all
         unknown = [word for word in legend.split("-") if word not in _VOCABULARY]
-        name = _longest(legend if unknown else f"{legend}-{stem}", candidates)
-        if name and not _inside_another_name(candidates[name], " ".join([series.name, *labels.values()])):
+        name = _find_longest_phrase(legend if unknown else f"{legend}-{stem}", candidates)
+        if name and not _is_inside_another_name(candidates[name], " ".join([series.name, *labels.values()])):
             return candidates[name]
-        near = near_names("-".join(unknown), candidates)
-        raise Unmatched(
+        near = suggest_names("-".join(unknown), candidates)
+        raise UnusableSeriesError(
             "it names no machine or workload of the spec" + (f" (did you mean {near[0]!r}?)" if near else "")
         )
 
-    def _machine_of_file(self, file: Path) -> Machine:
+    def _find_machine_by_path(self, file: Path) -> Machine:
         for text in (file.stem, file.absolute().parent.name):
-            if name := _longest(_slug(text), self._machines):
+            if name := _find_longest_phrase(_slugify(text), self._machines):
                 return self._machines[name]
         example = next((machine.name for machine in self._machines.values()), "worker-1")
-        raise Unmatched(
+        raise UnusableSeriesError(
             f"it names no node; put the node's name in the file or folder name, as in '{example} {file.name}'"
         )
 
-    def _by_role(self, pod_or_claim: str, namespace: str) -> Workload | None:
+    def _find_workload_by_role(self, pod_or_claim: str, namespace: str) -> Workload | None:
         """Return Vault or a chain, whose StatefulSets are not named exactly like the workload."""
         if _VAULT_POD.fullmatch(pod_or_claim):
-            return self._workload(self._vault, namespace)
+            return self._find_workload(self._vault, namespace)
         # A chain on several machines has one StatefulSet per machine, so its pods are named like solana-1-0.
-        workload = self._workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
+        workload = self._find_workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
         return workload if workload and workload.role else None
 
-    def _workload(self, names: Iterable[str], namespace: str) -> Workload | None:
+    def _find_workload(self, names: Iterable[str], namespace: str) -> Workload | None:
         for name in names:
             for spelling in (f"{namespace}-{name}", f"{name}-{namespace}", name):
                 workload = self._workloads.get(spelling)
@@ -223,26 +233,28 @@ class Matcher:
         return None
 
 
-def _meaning(series: Series, component: Component | None, words: set[str], file: set[str]) -> tuple[str, str]:
+def _infer_resource_and_role(
+    series: Series, component: Component | None, words: set[str], file_words: set[str]
+) -> tuple[str, str]:
     """Return resource and role from the words of a legend, or else from those of the file name."""
     if words & _NOT_USAGE:
-        raise Unmatched("this metric is not a measure of CPU, memory or storage use")
+        raise UnusableSeriesError("this metric is not a measure of CPU, memory or storage use")
     role = next(
         (
             role
-            for tokens in (words, file & _ROLES["free"])
-            for role, keywords in _ROLES.items()
+            for tokens in (words, file_words & _ROLE_KEYWORDS["free"])
+            for role, keywords in _ROLE_KEYWORDS.items()
             if keywords & tokens
         ),
         "used",
     )
     role = "used" if ":" in series.name and role == "limit" else role  # recording rules keep "_total"
-    if "size" in words and not words & (set().union(*_ROLES.values()) - {"total"}):
+    if "size" in words and not words & (set().union(*_ROLE_KEYWORDS.values()) - {"total"}):
         role = "size"
     if {"persistentvolumeclaim", "mountpoint"} & set(series.labels):
         return "storage", role
-    for tokens in (words, {series.unit}, file):
-        named = [resource for resource, keywords in _RESOURCES.items() if keywords & tokens]
+    for tokens in (words, {series.unit}, file_words):
+        named = [resource for resource, keywords in _RESOURCE_KEYWORDS.items() if keywords & tokens]
         if len(named) == 1:
             return named[0], role
     if isinstance(component, RaftGroup) or "size" in words:
@@ -253,10 +265,12 @@ def _meaning(series: Series, component: Component | None, words: set[str], file:
             return "storage", role
     elif isinstance(component, Machine) and series.values.max() > component.memory > 0:
         return "storage", role
-    raise Unmatched("the resource is unclear; put cpu, memory or disk in the column name or the file name")
+    raise UnusableSeriesError(
+        "the resource is unclear; put cpu, memory or disk in the column name or the file name"
+    )
 
 
-def _inside_another_name(component: Component, text: str) -> bool:
+def _is_inside_another_name(component: Component, text: str) -> bool:
     """Return whether a workload's name occurs only within longer names, as ``web`` does in ``web-admin``."""
     if not isinstance(component, Workload):
         return False
@@ -270,16 +284,16 @@ def _inside_another_name(component: Component, text: str) -> bool:
     )
 
 
-def _slug(text: str) -> str:
+def _slugify(text: str) -> str:
     return re.sub(r"[^a-z0-9]+", "-", text[:600].lower()).strip("-")
 
 
-def _phrases(slug: str) -> list[str]:
+def _list_phrases(slug: str) -> list[str]:
     """Return the runs of consecutive words in a slug, longest first."""
     words = slug.split("-")
     runs = ("-".join(words[a : a + n]) for a in range(len(words)) for n in range(1, 13))
     return sorted(dict.fromkeys(runs), key=len, reverse=True)
 
 
-def _longest(slug: str, known: Mapping[str, object]) -> str:
-    return next((phrase for phrase in _phrases(slug) if phrase in known), "")
+def _find_longest_phrase(slug: str, known: Mapping[str, object]) -> str:
+    return next((phrase for phrase in _list_phrases(slug) if phrase in known), "")

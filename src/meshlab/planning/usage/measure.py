@@ -10,16 +10,16 @@ import numpy as np
 
 from meshlab.model import Topology, Workload
 from meshlab.model.inputs import Measurement
-from meshlab.planning.progress import Progress, Steps
-from meshlab.planning.usage.limits import SHARED, component_of, stated_limit
-from meshlab.planning.usage.matching import Match, Matcher, Target, Unmatched
+from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.usage.limits import SHARED_FILE_SYSTEM, find_component, get_spec_limit
+from meshlab.planning.usage.matching import MeasurementTarget, SeriesMatch, SeriesMatcher, UnusableSeriesError
 from meshlab.planning.usage.series import METRICS_API, Series
 from meshlab.planning.usage.trend import Values, fit_trend
 from meshlab.prometheus.services import ServiceAddress
 
 PLOTTED_POINTS = 400
-_WEEK = 604_800.0
-_VIRTUAL = ("tmpfs", "overlay", "squashfs", "ramfs", "rootfs", "vfat")
+_WEEK_S = 604_800.0
+_VIRTUAL_FILE_SYSTEMS = ("tmpfs", "overlay", "squashfs", "ramfs", "rootfs", "vfat")
 Samples = tuple[Values, Values]
 
 
@@ -27,11 +27,11 @@ def measure(
     topology: Topology, series: Iterable[Series], progress: Progress | None = None
 ) -> tuple[tuple[Measurement, ...], tuple[str, ...]]:
     """Return the measurements, and a note for each file and reason that left series unused."""
-    matcher = Matcher(topology)
-    groups: dict[Target, list[tuple[Match, Series]]] = {}
+    matcher = SeriesMatcher(topology)
+    groups: dict[MeasurementTarget, list[tuple[SeriesMatch, Series]]] = {}
     unused: dict[tuple[str, str], list[Series]] = {}
-    for time_series in _joined(series):
-        if time_series.labels.get("fstype") in _VIRTUAL or time_series.labels.get("mode") in (
+    for time_series in _join_time_ranges(series):
+        if time_series.labels.get("fstype") in _VIRTUAL_FILE_SYSTEMS or time_series.labels.get("mode") in (
             "idle",
             "iowait",
             "steal",
@@ -40,10 +40,10 @@ def measure(
         try:
             match = matcher.match(time_series)
             groups.setdefault(match.target, []).append((match, time_series))
-        except Unmatched as reason:
+        except UnusableSeriesError as reason:
             unused.setdefault((time_series.file, str(reason)), []).append(time_series)
     measurements = []
-    steps = Steps(len(groups), progress)
+    steps = StepCounter(len(groups), progress)
     mounts: dict[tuple[str, str], str] = {}
     for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
         steps.begin(target.subject)
@@ -52,26 +52,28 @@ def measure(
         if device and mounts.setdefault((target.subject, device), target.part) != target.part:
             continue  # a bind mount of a file system that is already measured
         try:
-            measurements.append(_measurement(topology, target, _preferring_history(group)))
-        except Unmatched as reason:
+            measurements.append(_build_measurement(topology, target, _prefer_history(group)))
+        except UnusableSeriesError as reason:
             unused.setdefault((first.file, str(reason)), []).append(first)
     steps.end()
-    return tuple(measurements), tuple(_note(reason, skipped) for (_, reason), skipped in unused.items())
+    return tuple(measurements), tuple(
+        _format_unused_note(reason, skipped) for (_, reason), skipped in unused.items()
+    )
 
 
-def _preferring_history(group: list[tuple[Match, Series]]) -> list[tuple[Match, Series]]:
+def _prefer_history(group: list[tuple[SeriesMatch, Series]]) -> list[tuple[SeriesMatch, Series]]:
     """Drop samples of the metrics API where there is a history. They are measured differently and would distort it."""
     history = [(match, series) for match, series in group if series.labels.get("job") != METRICS_API]
     return history if any(match.role != "limit" for match, _ in history) else group
 
 
-def _note(reason: str, series: Sequence[Series]) -> str:
+def _format_unused_note(reason: str, series: Sequence[Series]) -> str:
     first = series[0]
     more = f" and {len(series) - 1} more" if len(series) > 1 else ""
     return f"{first.file}{f':{first.line}' if first.line else ''}: unused series {first}{more}: {reason}"
 
 
-def _joined(series: Iterable[Series]) -> Iterator[Series]:
+def _join_time_ranges(series: Iterable[Series]) -> Iterator[Series]:
     """Join the parts of series that were queried in several time ranges."""
     parts: dict[object, list[Series]] = {}
     for segment in series:
@@ -79,36 +81,40 @@ def _joined(series: Iterable[Series]) -> Iterator[Series]:
             (segment.file, segment.name, segment.unit, *sorted(segment.labels.items())), []
         ).append(segment)
     for segments in parts.values():
-        times, values = _combined([(segment.times, segment.values) for segment in segments], np.maximum)
+        times, values = _reduce_by_time([(segment.times, segment.values) for segment in segments], np.maximum)
         yield replace(segments[0], times=times, values=values)
 
 
-def _combined(parts: Sequence[Samples], how: np.ufunc, step: float = 0.0) -> Samples:
+def _reduce_by_time(parts: Sequence[Samples], reducer: np.ufunc, step: float = 0.0) -> Samples:
     """Reduce the samples that have the same time, after rounding times down to a multiple of `step`."""
     times, values = (np.concatenate(column) for column in zip(*parts, strict=True))
     times = times // step * step if step else times
     order = np.argsort(times, kind="stable")
     distinct, starts = np.unique(times[order], return_index=True)
-    return distinct, how.reduceat(values[order], starts)
+    return distinct, reducer.reduceat(values[order], starts)
 
 
-def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match, Series]]) -> Measurement:
+def _build_measurement(
+    topology: Topology, target: MeasurementTarget, group: Sequence[tuple[SeriesMatch, Series]]
+) -> Measurement:
     # "size" means capacity if there is also a used or free series, and otherwise the amount of data.
     size_role = "limit" if any(match.role in ("used", "free") for match, _ in group) else "used"
     group = [
         (match._replace(role=size_role) if match.role == "size" else match, series) for match, series in group
     ]
     limits = [(series.times, series.values) for match, series in group if match.role == "limit"]
-    stated = stated_limit(topology, *target[:3])
-    capacity = _combined(limits, np.minimum) if limits else (np.zeros(1), np.array([stated]))
+    stated = get_spec_limit(topology, *target[:3])
+    capacity = _reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([stated]))
     usable = [pair for pair in group if pair[0].role in ("used", "counter")]
     usable = usable or [pair for pair in group if pair[0].role == "free"]
     # cAdvisor reports each pod's total in addition to its containers.
     usable = [pair for pair in usable if pair[1].labels.get("container", "") not in ("", "POD")] or usable
     if not usable:
-        raise Unmatched("it is a limit without a matching usage series")
+        raise UnusableSeriesError("it is a limit without a matching usage series")
     if not capacity[1][-1] and target.subject not in topology:
-        raise Unmatched("the volume belongs to no workload of the spec, and its capacity was not measured")
+        raise UnusableSeriesError(
+            "the volume belongs to no workload of the spec, and its capacity was not measured"
+        )
     gaps = np.concatenate([np.diff(series.times) for _, series in usable])
     step = float(np.round(np.median(gaps))) if len(gaps) and len(usable) > 1 else 0.0
     pods: dict[str, dict[object, list[Samples]]] = {}
@@ -118,21 +124,24 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
             if target.resource == "storage"
             else tuple(map(series.labels.get, ("container", "cpu", "mode")))
         )
-        pods.setdefault(match.pod, {}).setdefault(summand, []).append(_used(match, series, capacity))
+        pods.setdefault(match.pod, {}).setdefault(summand, []).append(
+            _convert_to_used(match, series, capacity)
+        )
     if len(pods) > 1:
         pods.pop("", None)
     per_pod = [
-        _combined([_combined(s, np.maximum, step) for s in pod.values()], np.add) for pod in pods.values()
+        _reduce_by_time([_reduce_by_time(s, np.maximum, step) for s in pod.values()], np.add)
+        for pod in pods.values()
     ]
-    times, values = _total(per_pod)
+    times, values = _sum_pods(per_pod)
     if not len(times):
-        raise Unmatched("a counter needs at least two samples")
-    peak = max(float(v[t >= times[-1] - _WEEK].max(initial=0.0)) for t, v in per_pod)
-    component = component_of(topology, target.subject)
+        raise UnusableSeriesError("a counter needs at least two samples")
+    peak = max(float(v[t >= times[-1] - _WEEK_S].max(initial=0.0)) for t, v in per_pod)
+    component = find_component(topology, target.subject)
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)
     if target.claim and capacity[1][-1] > 2 * stated > 0:
-        target = target._replace(part=SHARED)
+        target = target._replace(part=SHARED_FILE_SYSTEM)
         stated = 0.0
     file = usable[0][1].file
     is_server = "://" in file or ServiceAddress.parse(file)
@@ -150,18 +159,18 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
     )
 
 
-def _total(pods: Sequence[Samples]) -> Samples:
+def _sum_pods(pods: Sequence[Samples]) -> Samples:
     """Add up pods, without counting both the old and the new ones during a rollout."""
     if len(pods) == 1:
         return pods[0]
     from scipy.ndimage import median_filter
 
-    times, total = _combined(pods, np.add)
-    _, count = _combined([(t, np.ones(len(t))) for t, _ in pods], np.add)
+    times, total = _reduce_by_time(pods, np.add)
+    _, count = _reduce_by_time([(t, np.ones(len(t))) for t, _ in pods], np.add)
     return times, total * np.minimum(median_filter(count, 5, mode="mirror") / count, 1.0)
 
 
-def _used(match: Match, series: Series, capacity: Samples) -> Samples:
+def _convert_to_used(match: SeriesMatch, series: Series, capacity: Samples) -> Samples:
     """Convert a counter, a share or a free amount to the amount used, against the capacity at each time."""
     times = series.times
     values = series.values
@@ -171,10 +180,14 @@ def _used(match: Match, series: Series, capacity: Samples) -> Samples:
         return times[1:][rate >= 0], rate[rate >= 0]
     limit = capacity[1][np.maximum(np.searchsorted(capacity[0], times, side="right") - 1, 0)]
     if (series.unit == "share" or match.role == "free") and not limit.all():
-        raise Unmatched("a percentage or a free amount needs a capacity, in the spec or as a series")
+        raise UnusableSeriesError(
+            "a percentage or a free amount needs a capacity, in the spec or as a series"
+        )
     if not series.unit and series.name.count("_bytes") == 0:
         too_small = resource != "cores" and values.max() < 1e5
         if too_small or (resource == "cores" and values.max() > 1.5 * limit.max() > 0):
-            raise Unmatched("the unit is unclear; put it in the column name, as in `disk (GiB)` or `cpu (%)`")
+            raise UnusableSeriesError(
+                "the unit is unclear; put it in the column name, as in `disk (GiB)` or `cpu (%)`"
+            )
     values = values * limit if series.unit == "share" else values
     return times, np.maximum(limit - values, 0.0) if match.role == "free" else values

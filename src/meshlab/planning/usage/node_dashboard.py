@@ -22,7 +22,7 @@ _MEMORY = {"used": "node memory used", "total": "node memory total"}
 _MOUNT = re.compile(r"(/\S*)(?: - (Available|Free|Size))?")
 _SYSTEM_MOUNT = re.compile(r"/(boot|dev|etc|proc|run|snap|sys|system|var/run)(/.*)?|/var/lib/kubelet/.+")
 _GAUGES = {"cpu busy": "node cpu used", "ram used": "node memory used", "root fs used": "node disk used"}
-_EXPORT_ALL = 'in Grafana, choose Inspect > Data > Data options > "Series joined by time" before downloading'
+_EXPORT_HINT = 'in Grafana, choose Inspect > Data > Data options > "Series joined by time" before downloading'
 
 
 def from_node_dashboard(series: Sequence[Series]) -> list[Series]:
@@ -37,16 +37,16 @@ def from_node_dashboard(series: Sequence[Series]) -> list[Series]:
     for column in series:
         labels = frozenset(item for item in column.labels.items() if item[0] != "mountpoint")
         nodes.setdefault(labels, []).append(column)
-    return [column for columns in nodes.values() for column in _panel(columns)]
+    return [column for columns in nodes.values() for column in _convert_panel(columns)]
 
 
-def _panel(series: list[Series]) -> list[Series]:
+def _convert_panel(series: list[Series]) -> list[Series]:
     first = series[0]
     title = re.sub(r"[\W_]+", " ", Path(first.file).stem.lower())
     columns = {item.name.lower(): item for item in series}
     modes = {match[1]: item for name, item in columns.items() if (match := _CPU_MODE.fullmatch(name))}
     if any(item.name.lower().startswith(("busy ", "system - processes")) for item in modes.values()):
-        return [_cpu(modes)]
+        return [_convert_cpu_panel(modes)]
     if any(name.startswith("apps - memory used") for name in columns):
         message = "the detailed memory panel does not show how much memory is reclaimable"
         raise InputError.single(first.file, message, 'export "Memory Basic" instead', first.line)
@@ -54,14 +54,14 @@ def _panel(series: list[Series]) -> list[Series]:
     if "cache + buffer" in memory or ("memory basic" in title and memory.keys() & {"total", "used", "free"}):
         if "used" not in memory:
             raise InputError.single(
-                first.file, "the column for used memory is missing", _EXPORT_ALL, first.line
+                first.file, "the column for used memory is missing", _EXPORT_HINT, first.line
             )
         return [replace(memory[column], name=name) for column, name in _MEMORY.items() if column in memory]
     if all(_MOUNT.fullmatch(item.name) for item in series):
-        filesystems = list(_filesystems(series, title))
+        filesystems = list(_convert_filesystem_panel(series, title))
         if not filesystems:
             message = f"it has only boot or virtual file systems, such as {first.name}"
-            raise InputError.single(first.file, message, _EXPORT_ALL, first.line)
+            raise InputError.single(first.file, message, _EXPORT_HINT, first.line)
         return filesystems
     for gauge, name in _GAUGES.items():
         if f"{gauge} data" in title and len(series) == 1 and _is_unnamed_percentage(first):
@@ -70,24 +70,24 @@ def _panel(series: list[Series]) -> list[Series]:
     return series
 
 
-def _cpu(modes: Mapping[str, Series]) -> Series:
+def _convert_cpu_panel(modes: Mapping[str, Series]) -> Series:
     """Return the busy share. The modes add up to 1, or to 100 per core in older revisions."""
     first = next(iter(modes.values()))
     if missing := [mode for mode in ("system", "user", "idle") if mode not in modes]:
         message = f"total CPU use is unknown without the columns for {' and '.join(missing)} time"
-        raise InputError.single(first.file, message, _EXPORT_ALL, first.line)
+        raise InputError.single(first.file, message, _EXPORT_HINT, first.line)
     times = reduce(np.intersect1d, (modes[mode].times for mode in ("system", "user", "idle")))
     values = {mode: np.interp(times, item.times, item.values) for mode, item in modes.items()}
     total = np.sum(list(values.values()), axis=0)
     busy = np.sum([column for mode, column in values.items() if mode not in _NOT_BUSY], axis=0)
     valid = total > 0
     if not valid.any():
-        raise InputError.single(first.file, "no row has all CPU modes", _EXPORT_ALL, first.line)
+        raise InputError.single(first.file, "no row has all CPU modes", _EXPORT_HINT, first.line)
     share = busy[valid] / total[valid]
     return replace(first, name="node cpu used", times=times[valid], values=share, unit="share")
 
 
-def _filesystems(series: Sequence[Series], title: str) -> Iterator[Series]:
+def _convert_filesystem_panel(series: Sequence[Series], title: str) -> Iterator[Series]:
     names = {raw_column.name for raw_column in series}
     has_var = any(name.partition(" - ")[0] == "/var" for name in names)
     default = "available" if re.search(r"\b(available|avail|free)\b", title) else "used"

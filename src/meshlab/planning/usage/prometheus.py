@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.usage.selection import require_one_cluster
 from meshlab.planning.usage.series import Series, Usage, from_result
 from meshlab.prometheus.client import TIMEOUT_S, Prometheus, QueryResult
@@ -72,10 +72,10 @@ def query_usage(
     LiveError
         The server cannot be reached or refuses a query.
     """
-    client = Prometheus.of(server)
+    client = Prometheus.coerce(server)
     step = 3_600 * max(min_step_hours, round(history / 3_600 / _POINTS))
     points = range(int(end) - int(history // step) * step, int(end) + 1, step)
-    steps = Steps(len(QUERIES), progress)
+    steps = StepCounter(len(QUERIES), progress)
     collected: list[Series] = []
     notes: list[str] = []
     failures: dict[str, list[str]] = {}
@@ -83,7 +83,7 @@ def query_usage(
         steps.begin(name)
         series: list[Series] = []
         try:
-            for result in _results(client, query.replace("STEP", f"{step}s"), points, deadline):
+            for result in _query_in_chunks(client, query.replace("STEP", f"{step}s"), points, deadline):
                 series += from_result(result.series, client.address, name)
                 notes += [f"warning from {client.address}: {warning}" for warning in result.warnings]
         except MeshlabError as error:
@@ -105,7 +105,7 @@ def query_usage(
     return usage
 
 
-def _results(client: Prometheus, query: str, points: range, deadline: float) -> Iterator[QueryResult]:
+def _query_in_chunks(client: Prometheus, query: str, points: range, deadline: float) -> Iterator[QueryResult]:
     """Query the period in parts, newest first, so that an incomplete history still ends at the present."""
     size = math.ceil(len(points) / _REQUESTS_PER_QUERY)
     for stop in range(len(points), 0, -size):

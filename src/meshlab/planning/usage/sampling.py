@@ -12,32 +12,34 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.sampling import Worlds
+    from meshlab.planning.sampling import GrowthSampler
 
 _Z95 = NormalDist().inv_cdf(0.95)
 
 
-def last_day(trend: Trend) -> date:
+def get_last_sample_date(trend: Trend) -> date:
     """Return the date of the last sample."""
     return datetime.fromtimestamp(trend.end, UTC).date()
 
 
-def score(quantile: float) -> float:
+def quantile_to_score(quantile: float) -> float:
     """Return a quantile as a multiple of a trend's margins: -1 for 0.05 and 1 for 0.95."""
     return NormalDist().inv_cdf(quantile) / _Z95
 
 
-def line_at(trend: Trend, day: date, scores: Any = 0.0) -> tuple[Any, Any]:
+def evaluate_trend(trend: Trend, day: date, scores: Any = 0.0) -> tuple[Any, Any]:
     """Return the level on `day` and the daily growth, for one or many scores (see `quantile_to_score`)."""
     daily = trend.slope + scores * trend.slope_margin
-    return trend.level + scores * trend.level_margin + daily * (day - last_day(trend)).days, daily
+    return trend.level + scores * trend.level_margin + daily * (day - get_last_sample_date(trend)).days, daily
 
 
-def sampled(found: Measurement, worlds: Worlds) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+def sample_measurement(
+    measurement: Measurement, sampler: GrowthSampler
+) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return Monte Carlo samples of a measurement's level and daily growth."""
     import numpy as np
 
-    stream = f"{found.subject}/{found.resource}/{found.part}/{found.claim}".encode()
-    scores = np.random.default_rng([worlds.seed, *stream]).standard_normal(worlds.count) / _Z95
-    used, daily = line_at(found.trend, worlds.day, scores)
+    stream = f"{measurement.subject}/{measurement.resource}/{measurement.part}/{measurement.claim}".encode()
+    scores = np.random.default_rng([sampler.seed, *stream]).standard_normal(sampler.count) / _Z95
+    used, daily = evaluate_trend(measurement.trend, sampler.day, scores)
     return used.clip(min=0.0), daily

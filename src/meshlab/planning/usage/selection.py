@@ -9,10 +9,16 @@ import numpy as np
 
 from meshlab.model.errors import InputError
 from meshlab.planning.usage.series import Series
-from meshlab.prometheus.clusters import REPLICA_LABELS, MixedClusters, Sampled, label_key, mixed_clusters
+from meshlab.prometheus.clusters import (
+    REPLICA_LABELS,
+    MixedClusters,
+    SampledSeries,
+    label_key,
+    mixed_clusters,
+)
 from meshlab.prometheus.selector import Selector
 
-_IDENTITY = {
+_IDENTITY_LABELS = {
     "kubelet_volume_stats_": ("persistentvolumeclaim", "namespace"),
     "container_memory_": ("pod", "namespace", "container"),
     "node_memory_": ("instance",),
@@ -31,7 +37,7 @@ _TARGET_LABELS = (
     "name",
     "image",
 )
-_SAME_CLUSTER = {label_key(label) for label in (*_TARGET_LABELS, *REPLICA_LABELS)}
+_INTRA_CLUSTER_LABELS = {label_key(label) for label in (*_TARGET_LABELS, *REPLICA_LABELS)}
 _TOLERANCE = 0.05
 _MAX_COMPARED = 60
 
@@ -46,7 +52,7 @@ def select(series: Sequence[Series], selector: Selector) -> list[Series]:
     """
     selected = list(series)
     for matcher in selector:
-        pairs = [(candidate, _value(candidate, matcher.label)) for candidate in selected]
+        pairs = [(candidate, _get_label(candidate, matcher.label)) for candidate in selected]
         files = {candidate.file for candidate, value in pairs if value}
         if files and not any(matcher.matches(value) for _, value in pairs):
             values = ", ".join(sorted({f'"{value}"' for _, value in pairs if value})[:12])
@@ -58,24 +64,24 @@ def select(series: Sequence[Series], selector: Selector) -> list[Series]:
     return selected
 
 
-def _value(series: Series, label: str) -> str:
+def _get_label(series: Series, label: str) -> str:
     return next((value for name, value in series.labels.items() if label_key(name) == label_key(label)), "")
 
 
 def require_one_cluster(series: Sequence[Series]) -> None:
     """Raise an `InputError` that names the distinguishing label if the series come from several clusters."""
     mixed = mixed_clusters(
-        [Sampled(candidate.name, candidate.labels, candidate.times) for candidate in series]
+        [SampledSeries(candidate.name, candidate.labels, candidate.times) for candidate in series]
     )
     if mixed:
         files = {candidate.file for candidate in series}
         raise mixed.error(files.pop() if len(files) == 1 else "usage")
     # Within one cluster, an object cannot have two sizes at once. This finds cluster labels of any name.
-    for first, second in _pairs_of_one_object(series):
+    for first, second in _pair_by_object(series):
         differing = {label for label, _ in first.labels.items() ^ second.labels.items()}
         # Some scrape configurations copy all node labels, such as kubernetes_io_hostname.
         labels = sorted(
-            name for name in differing if label_key(name) not in _SAME_CLUSTER and "_io_" not in name
+            name for name in differing if label_key(name) not in _INTRA_CLUSTER_LABELS and "_io_" not in name
         )
         if first.file != second.file:  # one query may have dropped labels that the other kept
             labels = [name for name in labels if name in first.labels and name in second.labels]
@@ -90,10 +96,10 @@ def require_one_cluster(series: Sequence[Series]) -> None:
             raise InputError.single(second.file, message, "pass the measurements of only one cluster")
 
 
-def _pairs_of_one_object(series: Sequence[Series]) -> Iterator[tuple[Series, Series]]:
+def _pair_by_object(series: Sequence[Series]) -> Iterator[tuple[Series, Series]]:
     objects: dict[tuple[str | None, ...], list[Series]] = {}
     for candidate in series:
-        for prefix, identity in _IDENTITY.items():
+        for prefix, identity in _IDENTITY_LABELS.items():
             if candidate.name.startswith(prefix) and identity[0] in candidate.labels:
                 objects.setdefault((candidate.name, *map(candidate.labels.get, identity)), []).append(
                     candidate

@@ -44,7 +44,7 @@ _LABELS = {
     "name",
     "namespace",
 }
-_LABEL = re.compile(r'(\w+)\s*[=:]\s*"([^"]*)"')
+_LABEL_PATTERN = re.compile(r'(\w+)\s*[=:]\s*"([^"]*)"')
 _UNITS = {"%": (0.01, "share"), "m": (1e-3, "cores"), "": (1.0, "")}
 _UNITS |= {"percent": _UNITS["%"], "pct": _UNITS["%"], "ratio": (1.0, "share"), "millicores": _UNITS["m"]}
 _UNITS |= dict.fromkeys(("core", "cores", "vcpu"), (1.0, "cores"))
@@ -150,7 +150,7 @@ def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
         try:
             labels = {str(key): str(value) for key, value in entry["metric"].items()}
             pairs = entry["values"] if "values" in entry else [entry["value"]]
-            times, values = _ordered([(float(time), float(value)) for time, value in pairs])
+            times, values = _sort_finite_samples([(float(time), float(value)) for time, value in pairs])
             if not np.all((times >= 0) & (times < 1e11)):
                 raise ValueError
         except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
@@ -161,7 +161,7 @@ def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
             yield Series(name or metric_name, labels, times, values, file)
 
 
-def _ordered(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:
+def _sort_finite_samples(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:
     pairs = np.array(samples, dtype=float).reshape(-1, 2)
     pairs = pairs[np.isfinite(pairs[:, 1])]
     pairs = pairs[np.argsort(pairs[:, 0], kind="stable")]
@@ -170,7 +170,7 @@ def _ordered(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:
 
 def _from_table(table: CsvTable) -> list[Series]:
     """Return one series per numeric column and combination of text columns, which covers wide and long tables."""
-    timestamps = _times(table)
+    timestamps = _parse_times(table)
     data_columns = [
         c
         for c in table.columns
@@ -189,21 +189,21 @@ def _from_table(table: CsvTable) -> list[Series]:
             labels = {name: value for name, value in zip(label_columns, key, strict=True) if value}
             title = f"{labels.pop('metric', '')} {re.sub(r'(?i)^value( #.)?$', '', headers[column])}"
             for text in (title, *key):
-                labels |= dict(_LABEL.findall(text))
+                labels |= dict(_LABEL_PATTERN.findall(text))
             name = labels.pop("__name__", re.sub(r"\{.*\}", "", title).strip())
             if mount := re.search(r"(?:^|[\s:])(/[\w/.-]+|/$)", name):
                 labels.setdefault("mountpoint", mount[1])
             bracketed = table.units.get(column, "")
             unsupported = bracketed if _UNSUPPORTED_UNIT.fullmatch(bracketed) else ""
             name = _SPLIT_SIZE.sub(r"\1", name)
-            default = _header_unit(name, bracketed)
+            default = _find_header_unit(name, bracketed)
             samples = []
             units = set()
             for row in rows:
                 if row[column].lower() in cells.MISSING:
                     continue
                 try:
-                    value, unit = _value(row[column], row["unit"] or default, table.decimal)
+                    value, unit = _parse_value(row[column], row["unit"] or default, table.decimal)
                     units |= {unit} - {""}
                     if len(units) > 1 and unit:
                         units.remove(unit)
@@ -214,7 +214,7 @@ def _from_table(table: CsvTable) -> list[Series]:
             if samples:
                 line = rows[0].line if label_columns else table.header_line
                 unit = unsupported or max(units, default="")
-                series.append(Series(name, labels, *_ordered(samples), table.file, line, unit))
+                series.append(Series(name, labels, *_sort_finite_samples(samples), table.file, line, unit))
     raise_problems(sorted(problems))
     return series
 
@@ -226,15 +226,15 @@ def _is_label(column: str) -> bool:
     )
 
 
-def _header_unit(name: str, bracketed: str) -> str:
+def _find_header_unit(name: str, bracketed: str) -> str:
     """Return the unit that a header states in brackets or as its last word, if any."""
-    if bracketed and _unit(bracketed):
+    if bracketed and _parse_unit(bracketed):
         return bracketed
     last = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
-    return last if (len(last) > 1 or last == "%" or bracketed) and _unit(last) else ""
+    return last if (len(last) > 1 or last == "%" or bracketed) and _parse_unit(last) else ""
 
 
-def _times(table: CsvTable) -> dict[int, float]:
+def _parse_times(table: CsvTable) -> dict[int, float]:
     """Return the Unix time of each row, by line."""
     if not {"time", "date"} & set(table.columns):
         raise InputError.single(table.file, "no time column", "name it `time` or `date`", table.header_line)
@@ -242,13 +242,13 @@ def _times(table: CsvTable) -> dict[int, float]:
         r["time"] if re.search(r"\d{4}", r["time"]) else f"{r['date']} {r['time']}".strip()
         for r in table.rows
     ]
-    dayfirst = cells.day_first(texts)
+    dayfirst = cells.detect_day_first(texts)
     problems = []
     parsed: dict[str, float] = {}
     for row, text in zip(table.rows, texts, strict=True):
         try:
             if text not in parsed:
-                parsed[text] = cells.timestamp(text, dayfirst).timestamp()
+                parsed[text] = cells.parse_date_cell(text, dayfirst).timestamp()
         except ValueError as error:
             problems.append(table.problem(row, str(error)))
     raise_problems(problems)
@@ -261,14 +261,14 @@ def _is_numeric(table: CsvTable, column: str) -> bool:
     return 2 * sum(bool(number.fullmatch(cell[:80])) for cell in filled) >= len(filled)
 
 
-def _unit(text: str) -> tuple[float, str] | None:
-    size = cells.size_unit(text)
+def _parse_unit(text: str) -> tuple[float, str] | None:
+    size = cells.parse_size_unit(text)
     return _UNITS.get(text) or ((size, "bytes") if size else _UNITS.get(text.lower()))
 
 
-def _value(text: str, default: str, decimal: str) -> tuple[float, str]:
-    value, cell_unit = cells.amount(text, decimal)
-    unit = _unit(cell_unit or default)
+def _parse_value(text: str, default: str, decimal: str) -> tuple[float, str]:
+    value, cell_unit = cells.parse_amount(text, decimal)
+    unit = _parse_unit(cell_unit or default)
     if unit is None:
         raise ValueError(f"unknown unit {cell_unit or default!r}; use bytes (such as GiB), cores or %")
     if value < 0 or not math.isfinite(value * unit[0]):

@@ -11,8 +11,14 @@ from meshlab.model import Machine, Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import first_few
-from meshlab.planning.usage.limits import SHARED, component_of, limit_of, measurements, resource_name
-from meshlab.planning.usage.sampling import last_day
+from meshlab.planning.usage.limits import (
+    SHARED_FILE_SYSTEM,
+    find_component,
+    format_resource_name,
+    get_effective_limit,
+    list_measurements,
+)
+from meshlab.planning.usage.sampling import get_last_sample_date
 from meshlab.planning.usage.trend import MIN_DAYS, MIN_PEAKS
 
 NEARLY_FULL = 0.85
@@ -45,7 +51,7 @@ class UsageRow:
             "limit": self.limit,
             "growth_per_day": measurement.trend.slope if measurement.trend.fitted else None,
             **{key: trend[key] for key in ("history_days", "pattern", "steps")},
-            "last_sample": str(last_day(measurement.trend)),
+            "last_sample": str(get_last_sample_date(measurement.trend)),
             "source": measurement.source.removesuffix(" [M]"),
         }
 
@@ -53,8 +59,8 @@ class UsageRow:
 def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
     """Return one row per measurement."""
     rows = []
-    for measurement in measurements(topology):
-        component = component_of(topology, measurement.subject)
+    for measurement in list_measurements(topology):
+        component = find_component(topology, measurement.subject)
         requested = None
         if isinstance(component, Workload):
             sizes = {volume.name: volume.size for volume in component.claims}
@@ -66,9 +72,9 @@ def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
         rows.append(
             UsageRow(
                 measurement,
-                resource_name(topology, measurement),
+                format_resource_name(topology, measurement),
                 requested,
-                limit_of(topology, measurement) or None,
+                get_effective_limit(topology, measurement) or None,
             )
         )
     return tuple(rows)
@@ -105,10 +111,13 @@ def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Ite
                 "no forecast because the capacity is unknown",
             ),
             (
-                abs(day - last_day(trend)).days > 7,
-                f"the last sample is from {last_day(trend)}, not near {day}",
+                abs(day - get_last_sample_date(trend)).days > 7,
+                f"the last sample is from {get_last_sample_date(trend)}, not near {day}",
             ),
-            (row.measurement.part == SHARED, "far larger than its claim, so treated as a shared file system"),
+            (
+                row.measurement.part == SHARED_FILE_SYSTEM,
+                "far larger than its claim, so treated as a shared file system",
+            ),
             (trend.steps > 0, "a one-off jump was not counted as growth and is assumed not to recur"),
             (trend.pattern == "sawtooth", "regular pruning is assumed to continue"),
         ):

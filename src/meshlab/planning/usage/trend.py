@@ -14,8 +14,8 @@ Values = NDArray[np.float64]
 MIN_DAYS = 7
 MIN_PEAKS = 4
 MAX_PEAKS = 120
-_DAY = 86_400.0
-_OUTLIER = 6.0
+_DAY_S = 86_400.0
+_OUTLIER_SIGMAS = 6.0
 """Robust standard deviations beyond which a change is an event rather than noise."""
 _MODELS = np.array(list(product((0.0, 30.0, 1e3), (0.0, 1e4), (0.1, 1e2, 1e4, 1e6, 1e9))))
 """Variances over the whole history, relative to the noise: of level drift, of slope drift and of the slope."""
@@ -38,18 +38,18 @@ def fit_trend(times: Values, values: Values) -> Trend:
     (158, 2.0)
     """
     end = float(times[-1])
-    days = (times - times[-1]) / _DAY
+    days = (times - times[-1]) / _DAY_S
     if len(times) == 1:
         return Trend(end, 0.0, float(values[0]), pattern="current")
     span = -float(days[0])
-    peak_days, peaks = _peaks(days, values, 1.0)
+    peak_days, peaks = _find_peaks(days, values, 1.0)
     if len(peaks) < MIN_PEAKS or span + np.median(np.diff(days)) < MIN_DAYS - 0.01:
         return Trend(end, span, float(values[days > -1].max()), pattern="too-short")
     pattern = "steady"
     window = 1.0
     steps = 0
     noise = 0.0
-    drops = _prunings(days, values)
+    drops = _find_pruning_drops(days, values)
     if len(drops):
         cycles = np.diff(days[drops])
         if -days[drops[-1]] > 1.5 * cycles.max() + 1:  # pruning has stopped
@@ -57,45 +57,47 @@ def fit_trend(times: Values, values: Values) -> Trend:
         pattern = "sawtooth"
         window = max(1.0, float(np.median(cycles)))
     if window > 1.05:
-        peak_days, peaks, noise = _cycle_peaks(days, values, drops)
-    elif noise := _weekly_noise(peak_days, peaks):
+        peak_days, peaks, noise = _find_cycle_peaks(days, values, drops)
+    elif noise := _estimate_weekly_noise(peak_days, peaks):
         pattern = "weekly"
         window = 7.0
-        peak_days, peaks = _peaks(peak_days, peaks, window, least=1.0)
+        peak_days, peaks = _find_peaks(peak_days, peaks, window, min_coverage=1.0)
     peak_days = peak_days[-MAX_PEAKS:]
     peaks = peaks[-MAX_PEAKS:]
     spikes = np.zeros(len(peaks))
     if len(peaks) >= MIN_DAYS:
-        spikes = _spikes(peak_days, peaks, float(values[-1]))
-        peaks, steps = _without_steps(peak_days, peaks - spikes)
-    level, slope, level_margin, slope_margin = _local_trend(peak_days, peaks, noise)
+        spikes = _find_spikes(peak_days, peaks, float(values[-1]))
+        peaks, steps = _remove_steps(peak_days, peaks - spikes)
+    level, slope, level_margin, slope_margin = _fit_local_trend(peak_days, peaks, noise)
     inflation = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
     level_margin = inflation * level_margin + float(np.quantile(spikes, 0.95))
     slope_margin = inflation * slope_margin
     return Trend(end, span, max(level, 0.0), slope, level_margin, slope_margin, pattern, window, steps)
 
 
-def _peaks(days: Values, values: Values, window: float, least: float = 0.7) -> tuple[Values, Values]:
+def _find_peaks(
+    days: Values, values: Values, window: float, min_coverage: float = 0.7
+) -> tuple[Values, Values]:
     """Return the time and value of each window's peak, skipping windows in which a gap may hide the peak."""
     windows = np.floor(-days / window + 1e-9) if window == 1 else np.floor(-days + 1e-9) // window
     starts = np.flatnonzero(np.diff(windows, prepend=np.inf))
     ends = np.append(starts[1:], len(days))
     highest = np.lexsort((values, -windows))[ends - 1]
-    keep = ends - starts >= np.floor(least * np.median(ends - starts))
+    keep = ends - starts >= np.floor(min_coverage * np.median(ends - starts))
     keep[-1] |= values[highest[-1]] >= values[highest[keep][-1]]
     return days[highest[keep]], values[highest[keep]]
 
 
-def _deviation(values: Values) -> float:
+def _estimate_robust_sigma(values: Values) -> float:
     """Estimate the standard deviation from the median absolute deviation."""
     return 1.4826 * float(np.median(np.abs(values - np.median(values))))
 
 
-def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
+def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     """Return the index before each drop of a sawtooth: repeated sudden falls with a steady rise between them."""
     no_drops = np.array([], dtype=np.intp)
     change = np.diff(values)
-    falling = change < min(np.median(change) - _OUTLIER * _deviation(change), 0.0)
+    falling = change < min(np.median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
     first = np.flatnonzero(falling & ~np.append(False, falling[:-1]))
     last = np.flatnonzero(falling & ~np.append(falling[1:], False)) + 1
     if len(first) < 2:
@@ -123,7 +125,7 @@ def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
     return first if np.mean(ramps) > 0.6 else no_drops
 
 
-def _cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> tuple[Values, Values, float]:
+def _find_cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> tuple[Values, Values, float]:
     """Return the peak of each pruning cycle, and a prior for the noise of these peaks."""
     bounds = list(pairwise([0, *(drops + 1)]))
     highest = np.array([a + values[a:b].argmax() for a, b in bounds])
@@ -134,40 +136,42 @@ def _cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> tuple
     return days[highest], values[highest], 0.01 * height
 
 
-def _weekly_noise(at: Values, peaks: Values) -> float:
+def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     """Return the noise around a weekly cycle, or 0 if an F test finds no such cycle."""
     from scipy.special import fdtrc
 
-    day = np.floor(-at + 1e-9)
-    if len(at) < 14 or np.median(np.diff(day)) != -1:
+    day = np.floor(-peak_days + 1e-9)
+    if len(peak_days) < 14 or np.median(np.diff(day)) != -1:
         return 0.0
-    curve = np.vander(at / at[0], 3)
+    curve = np.vander(peak_days / peak_days[0], 3)
     weekdays = day[:, None] % 7 == np.arange(6)
     plain, weekly = (
         float(np.sum((peaks - x @ np.linalg.lstsq(x, peaks, rcond=None)[0]) ** 2))
         for x in (curve, np.hstack([curve, weekdays]))
     )
-    variance = weekly / (len(at) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
-    is_significant = plain > 2 * weekly and fdtrc(6, len(at) - 9, (plain - weekly) / 6 / variance) < 0.002
+    variance = weekly / (len(peak_days) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
+    is_significant = (
+        plain > 2 * weekly and fdtrc(6, len(peak_days) - 9, (plain - weekly) / 6 / variance) < 0.002
+    )
     return float(np.sqrt(variance)) if is_significant else 0.0
 
 
-def _spikes(at: Values, peaks: Values, last: float) -> Values:
+def _find_spikes(peak_days: Values, peaks: Values, last: float) -> Values:
     """Return the heights of transient spikes (Hampel filter), which must not tilt the trend."""
     from scipy.ndimage import median_filter
 
-    level = peaks - np.median(np.diff(peaks) / np.diff(at)) * at
+    level = peaks - np.median(np.diff(peaks) / np.diff(peak_days)) * peak_days
     excess = level - median_filter(level, 5, mode="mirror")
-    spike = excess > max(2 * _deviation(np.diff(level)), 0.1 * float(np.median(peaks)))
+    spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * float(np.median(peaks)))
     spike[-2:] &= last < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
     return np.where(spike, excess, 0.0)
 
 
-def _without_steps(at: Values, peaks: Values) -> tuple[Values, int]:
+def _remove_steps(peak_days: Values, peaks: Values) -> tuple[Values, int]:
     """Shift the history across one or two lasting jumps, such as a migration. More jumps count as growth."""
-    elapsed = np.diff(at)
+    elapsed = np.diff(peak_days)
     surprise = np.diff(peaks) - np.median(np.diff(peaks) / elapsed) * elapsed
-    threshold = max(_OUTLIER * _deviation(surprise), 0.01 * float(np.abs(peaks).max()))
+    threshold = max(_OUTLIER_SIGMAS * _estimate_robust_sigma(surprise), 0.01 * float(np.abs(peaks).max()))
     large = np.abs(surprise) > threshold * np.maximum(elapsed / np.median(elapsed) / 2, 1.0)
     runs = np.split(np.flatnonzero(large), np.flatnonzero(np.diff(np.flatnonzero(large)) > 1) + 1)
     if not large.any() or len(runs) > 2 or large.sum() > 4 or max(map(len, runs)) > 2:
@@ -183,7 +187,7 @@ def _without_steps(at: Values, peaks: Values) -> tuple[Values, int]:
     return shifted, steps
 
 
-def _local_trend(at: Values, peaks: Values, noise: float) -> tuple[float, float, float, float]:
+def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[float, float, float, float]:
     """Return level, slope and their 90 % margins, matched to the forecast now and one history length ahead.
 
     Each model is a Gaussian process (Rasmussen and Williams 2006, chapter 2) on the differences from the last
@@ -192,12 +196,12 @@ def _local_trend(at: Values, peaks: Values, noise: float) -> tuple[float, float,
     from scipy.special import softmax, stdtr
 
     scale = float(np.ptp(peaks))
-    span = -float(at[0])
+    span = -float(peak_days[0])
     if scale <= 1e-12 * abs(peaks[-1]):
         return float(peaks[-1]), 0.0, 0.0, 0.0
     y = (peaks[:-1] - peaks[-1]) / scale
     n = len(peaks) - 1
-    t = (np.append(at[:-1], [0.0, span]) - at[-1]) / span
+    t = (np.append(peak_days[:-1], [0.0, span]) - peak_days[-1]) / span
     near = np.minimum.outer(abs(t), abs(t))
     far = np.maximum.outer(abs(t), abs(t))
     near = near * (np.outer(t, t) > 0)

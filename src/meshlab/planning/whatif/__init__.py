@@ -2,8 +2,21 @@
 
 from __future__ import annotations
 
-from meshlab.planning.whatif.change import Change, changed, crossing, farthest
-from meshlab.planning.whatif.growth import grown
-from meshlab.planning.whatif.quick import Quick, QuickAnswer
+from meshlab.planning.whatif.change import (
+    Change,
+    apply_change,
+    get_max_inter_site_latency,
+    list_inter_site_links,
+)
+from meshlab.planning.whatif.growth import forecast_with_growth
+from meshlab.planning.whatif.quick import WhatIfEvaluator, WhatIfResult
 
-__all__ = ["Change", "Quick", "QuickAnswer", "changed", "crossing", "farthest", "grown"]
+__all__ = [
+    "Change",
+    "WhatIfEvaluator",
+    "WhatIfResult",
+    "apply_change",
+    "forecast_with_growth",
+    "get_max_inter_site_latency",
+    "list_inter_site_links",
+]

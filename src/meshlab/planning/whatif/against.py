@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from meshlab.planning.latency import Latency, Quantile
 
 
-def held_against(plan: Latency, before: Latency, now: Latency) -> Latency:
+def scale_latency(precise: Latency, before: Latency, after: Latency) -> Latency:
     """Scale the precise latency by the relative effect of a change.
 
     Parameters
@@ -29,23 +29,23 @@ def held_against(plan: Latency, before: Latency, now: Latency) -> Latency:
     A ratio is used because path latency scales with distance and must not become negative. If the ratio is
     undefined (no route, or a saturated stage), `after` is returned unchanged.
     """
-    if replace(now, load=plan.load) == replace(before, load=plan.load):
-        return replace(plan, load=now.load)
-    if now.saturated or not all(
-        math.isfinite(latency.p99.value) and latency.p50.value for latency in (plan, before, now)
+    if replace(after, load=precise.load) == replace(before, load=precise.load):
+        return replace(precise, load=after.load)
+    if after.saturated or not all(
+        math.isfinite(latency.p99.value) and latency.p50.value for latency in (precise, before, after)
     ):
-        return now
-    dominant = plan.dominant if now.dominant == before.dominant else now.dominant
+        return after
+    dominant = precise.dominant if after.dominant == before.dominant else after.dominant
     return replace(
-        now,
-        p50=_times(plan.p50, before.p50, now.p50),
-        p95=_times(plan.p95, before.p95, now.p95),
-        p99=_times(plan.p99, before.p99, now.p99),
+        after,
+        p50=_scale_quantile(precise.p50, before.p50, after.p50),
+        p95=_scale_quantile(precise.p95, before.p95, after.p95),
+        p99=_scale_quantile(precise.p99, before.p99, after.p99),
         dominant=dominant,
-        method=f"{plan.method}, scaled by the relative change over {now.method}",
+        method=f"{precise.method}, scaled by the relative change over {after.method}",
     )
 
 
-def _times(plan: Quantile, before: Quantile, now: Quantile) -> Quantile:
-    factor = plan.value / before.value
-    return replace(now, value=factor * now.value, low=factor * now.low, high=factor * now.high)
+def _scale_quantile(precise: Quantile, before: Quantile, after: Quantile) -> Quantile:
+    factor = precise.value / before.value
+    return replace(after, value=factor * after.value, low=factor * after.low, high=factor * after.high)

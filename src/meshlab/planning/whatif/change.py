@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from meshlab.model import Link, Machine, Topology
-from meshlab.planning.explore.workers import another_worker
+from meshlab.planning.explore.workers import add_worker
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class Change:
         return Change(distance=self.distance, workers=self.workers)
 
 
-def crossing(topology: Topology) -> tuple[Link, ...]:
+def list_inter_site_links(topology: Topology) -> tuple[Link, ...]:
 
     def site(place: str) -> str:
         return str(getattr(topology[place], "site", place))
@@ -36,34 +36,34 @@ def crossing(topology: Topology) -> tuple[Link, ...]:
     return tuple(link for link in topology.links if site(link.a) != site(link.b))
 
 
-def farthest(topology: Topology) -> float:
+def get_max_inter_site_latency(topology: Topology) -> float:
     """Return the highest median one-way latency between sites in seconds, or 0 for a single site."""
-    return max((link.latency.quantile(0.5) for link in crossing(topology)), default=0.0)
+    return max((link.latency.quantile(0.5) for link in list_inter_site_links(topology)), default=0.0)
 
 
-def changed(topology: Topology, change: Change) -> Topology:
+def apply_change(topology: Topology, change: Change) -> Topology:
     """Return the topology after a change. Growth and load do not affect it.
 
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> one_more = changed(reference(), Change(workers=1))
+    >>> one_more = apply_change(reference(), Change(workers=1))
     >>> one_more.workload("tron").machines, one_more.machine("worker-4").cores
     (('worker-3', 'worker-4'), 16)
     """
     updated = topology
     if change.distance != 1:
-        for link in crossing(topology):
+        for link in list_inter_site_links(topology):
             updated = updated.with_component(replace(link, latency=link.latency.scaled(change.distance)))
     templates = topology.workers[::-1]
     for k in range(change.workers if templates else 0):
-        updated = _with_twin(updated, templates[k % len(templates)])
+        updated = _clone_worker(updated, templates[k % len(templates)])
     return updated
 
 
-def _with_twin(topology: Topology, worker: Machine) -> Topology:
+def _clone_worker(topology: Topology, worker: Machine) -> Topology:
     """Add a copy of `worker`, with one more replica of each chain node that runs on it."""
-    updated, name = another_worker(topology, worker)
+    updated, name = add_worker(topology, worker)
     for workload in topology.workloads:
         active = workload.machines[: workload.replicas]
         if worker.name in active and not workload.group:

@@ -7,12 +7,17 @@ from dataclasses import replace
 
 from meshlab.model import Topology
 from meshlab.planning.capacity import Resource
-from meshlab.planning.capacity.forecast import Prospect, prospects
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.capacity.forecast import SampledForecast, sample_forecasts
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 
-def grown(
-    topology: Topology, *, horizon: float, growth: float = 1.0, samples: int = WORLDS, seed: int = 0
+def forecast_with_growth(
+    topology: Topology,
+    *,
+    horizon: float,
+    growth: float = 1.0,
+    samples: int = DEFAULT_SAMPLE_COUNT,
+    seed: int = 0,
 ) -> tuple[Resource, ...]:
     """Return the forecast for `horizon` seconds with all growth rates multiplied by `growth`.
 
@@ -21,21 +26,21 @@ def grown(
     Growth is linear in each sample, so a factor g is equivalent to a longer horizon H: (limit - used) / (g x
     rate) <= H exactly when (limit - used) / rate <= g x H. Disk wear counts as growth.
     """
-    forecasts = prospects(topology, samples=samples, seed=seed)
-    return tuple(grown_from(forecast, horizon=horizon, growth=growth) for forecast in forecasts)
+    forecasts = sample_forecasts(topology, samples=samples, seed=seed)
+    return tuple(scale_forecast(forecast, horizon=horizon, growth=growth) for forecast in forecasts)
 
 
-def grown_from(one: Prospect, *, horizon: float, growth: float) -> Resource:
+def scale_forecast(forecast: SampledForecast, *, horizon: float, growth: float) -> Resource:
     """Return one resource's forecast with its growth rate multiplied by `growth`."""
-    resource = one.resource(growth * horizon)
+    resource = forecast.summarise(growth * horizon)
     if growth == 1:
         return resource
     days = resource.days_left
-    low, mid, high = (sooner(value, growth) for value in (days.low, days.mid, days.high))
+    low, mid, high = (scale_days_left(value, growth) for value in (days.low, days.mid, days.high))
     return replace(resource, days_left=replace(days, low=low, mid=mid, high=high))
 
 
-def sooner(days: float, growth: float) -> float:
+def scale_days_left(days: float, growth: float) -> float:
     """Return the days until a resource runs out if its growth rate is multiplied by `growth`."""
     if growth == 1:
         return days

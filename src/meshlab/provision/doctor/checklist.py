@@ -11,27 +11,27 @@ from typing import Any
 from meshlab.live.checks import CheckResult, Status, check_version
 from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError, Topology
-from meshlab.provision.adopt import adopted
+from meshlab.provision.adopt import is_adopted
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.doctor.machines import rack_checks, volume_checks
-from meshlab.provision.observed_state import situation_of
-from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
+from meshlab.provision.doctor.machines import check_bare_metal_machine, check_user_volumes
+from meshlab.provision.observed_state import observe_cluster
+from meshlab.provision.plan.draft import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG
-from meshlab.provision.systems.aws.preflight import aws_checks
-from meshlab.provision.systems.aws.reaching import insist_on_a_way
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.images import image_checks
-from meshlab.provision.systems.omni.checks import omni_checks
+from meshlab.provision.systems.aws.preflight import run_aws_checks
+from meshlab.provision.systems.aws.reaching import require_reachable_machines
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.images import check_images
+from meshlab.provision.systems.omni.checks import check_omni
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 from meshlab.provision.systems.talos.layout import check_volume_sizes
-from meshlab.provision.systems.talos.sizes import assumed_sizes
-from meshlab.provision.systems.vault.seal import seal_checks
-from meshlab.provision.unapplied import unencrypted_volumes
-from meshlab.review.versions.compatibility import image, written
+from meshlab.provision.systems.talos.sizes import check_assumed_sizes
+from meshlab.provision.systems.vault.seal import run_seal_checks
+from meshlab.provision.unapplied import describe_unencrypted_volumes
+from meshlab.review.versions.compatibility import format_version, parse_image
 
-Checks = Callable[[Context, Draft], Iterable[CheckResult]]
-_ORDER = ("fail", "unknown", "pass")
+CheckGroup = Callable[[OperationContext, PlanBuilder], Iterable[CheckResult]]
+_STATUS_ORDER = ("fail", "unknown", "pass")
 _THREADS = 32
 
 
@@ -42,11 +42,11 @@ class Checklist:
     results: tuple[CheckResult, ...] = ()
 
     @classmethod
-    def of(cls, results: Iterable[CheckResult]) -> Checklist:
+    def from_results(cls, results: Iterable[CheckResult]) -> Checklist:
         """Order results by status."""
-        return cls(tuple(sorted(results, key=lambda result: _ORDER.index(result.status))))
+        return cls(tuple(sorted(results, key=lambda result: _STATUS_ORDER.index(result.status))))
 
-    def having(self, *statuses: Status) -> list[CheckResult]:
+    def filter_by_status(self, *statuses: Status) -> list[CheckResult]:
         """Return the results with one of these statuses."""
         return [result for result in self.results if result.status in statuses]
 
@@ -58,8 +58,8 @@ class Checklist:
     @property
     def summary(self) -> str:
         """The verdict in one line."""
-        failed = len(self.having("fail"))
-        unknown = len(self.having("unknown"))
+        failed = len(self.filter_by_status("fail"))
+        unknown = len(self.filter_by_status("unknown"))
         total = len(self.results)
         if failed:
             return f"Not ready: {failed} of {total} checks failed" + (
@@ -76,7 +76,7 @@ class Checklist:
             for result in self.results
         ]
         return {
-            "ok": not self.having("fail"),
+            "ok": not self.filter_by_status("fail"),
             "summary": self.summary,
             "checks": rows,
             "wipes": list(self.wipes),
@@ -91,52 +91,56 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
     CannotPlan
         The cluster was not created by meshlab, or was created in the other mode.
     """
-    if adopted(topology, target):
+    if is_adopted(topology, target):
         raise CannotPlan(
             f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
         )
-    with situation_of(topology, target) as observed:
-        draft = Draft(topology, target, mode=observed.mode(mode))
+    with observe_cluster(topology, target) as observed:
+        draft = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
         context = observed.context
         try:
-            plan = plan_bringup(topology, target, draft.mode, fresh=True, looked=False)
+            plan = plan_bringup(topology, target, draft.mode, fresh=True, compare_live=False)
         except (CannotPlan, InputError) as error:
             skipped = "AWS, Omni and the machines were not checked"
             refused = [
                 CheckResult("spec.plan", "fail", str(error), "correct the spec or the target file"),
                 CheckResult("live.unchecked", "unknown", skipped, "fix spec.plan first"),
             ]
-            return Checklist.of([*refused, *_run(_OF_SPEC, context, draft)])
+            return Checklist.from_results([*refused, *_run_check_groups(_SPEC_CHECKS, context, draft)])
         return check_plan(plan, topology, context)
 
 
-def check_plan(plan: Plan, topology: Topology, context: Context) -> Checklist:
+def check_plan(plan: Plan, topology: Topology, context: OperationContext) -> Checklist:
     """Run the checks for a bring-up plan."""
-    draft = Draft(topology, context.target, list(plan), mode="omni" if plan.mode == "omni" else "direct")
-    groups: dict[str, Checks] = {"aws.unchecked": aws_checks, "omni.unchecked": omni_checks}
+    draft = PlanBuilder(
+        topology, context.target, list(plan), mode="omni" if plan.mode == "omni" else "direct"
+    )
+    groups: dict[str, CheckGroup] = {"aws.unchecked": run_aws_checks, "omni.unchecked": check_omni}
     exists = cluster_exists(context)
-    if draft.mode == "direct" and draft.cloud and context.target.real and not exists:
-        groups["aws.reachable"] = partial(_path_to_instances, plan=plan)
+    if draft.mode == "direct" and draft.cloud_machines and context.target.real and not exists:
+        groups["aws.reachable"] = partial(_check_instance_reachability, plan=plan)
     for machine in topology.machines:
-        if draft.mode == "direct" and machine not in draft.cloud:
-            groups[f"disk.install/{machine.name}"] = partial(rack_checks, machine=machine)
+        if draft.mode == "direct" and machine not in draft.cloud_machines:
+            groups[f"disk.install/{machine.name}"] = partial(check_bare_metal_machine, machine=machine)
         if exists:
-            groups[f"volume.ready/{machine.name}"] = partial(volume_checks, machine=machine)
+            groups[f"volume.ready/{machine.name}"] = partial(check_user_volumes, machine=machine)
     planned = CheckResult("spec.plan", "pass", f"{len(plan)} steps in {plan.mode} mode")
-    results = _run(groups | _OF_SPEC, context, draft)
+    results = _run_check_groups(groups | _SPEC_CHECKS, context, draft)
     # Only unconfigured machines have their disks inspected, and those have no volumes yet.
     pending = {
         f"volume.ready/{result.subject}" for result in results if result.id.startswith("disk.install/")
     }
-    return Checklist.of([planned, *(result for result in results if result.id not in pending)])
+    return Checklist.from_results([planned, *(result for result in results if result.id not in pending)])
 
 
-def cluster_exists(context: Context) -> bool:
+def cluster_exists(context: OperationContext) -> bool:
     """Return whether an earlier run has created the cluster."""
     return KUBECONFIG in context.strongbox
 
 
-def _run(groups: dict[str, Checks], context: Context, draft: Draft) -> list[CheckResult]:
+def _run_check_groups(
+    groups: dict[str, CheckGroup], context: OperationContext, draft: PlanBuilder
+) -> list[CheckResult]:
     """Run groups of checks. One that cannot finish ends with an unknown result that has the group's id."""
 
     def run(check: str) -> list[CheckResult]:
@@ -155,9 +159,13 @@ def _run(groups: dict[str, Checks], context: Context, draft: Draft) -> list[Chec
             raise
 
 
-def _path_to_instances(context: Context, draft: Draft, plan: Plan) -> Iterator[CheckResult]:
+def _check_instance_reachability(
+    context: OperationContext, draft: PlanBuilder, plan: Plan
+) -> Iterator[CheckResult]:
     try:
-        insist_on_a_way(draft, plan if plan.actions else replace(plan, actions={"aws/vpc": Action.CREATE}))
+        require_reachable_machines(
+            draft, plan if plan.actions else replace(plan, actions={"aws/vpc": Action.CREATE})
+        )
     except CannotPlan as error:
         yield CheckResult("aws.reachable", "fail", str(error), "correct `reach` or the firewall")
     else:
@@ -167,26 +175,26 @@ def _path_to_instances(context: Context, draft: Draft, plan: Plan) -> Iterator[C
         )
 
 
-def _spec_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
+def _check_spec(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckResult]:
     topology = draft.topology
     yield check_version("talos", topology.versions.talos)
     yield check_version("kubernetes", topology.versions.kubernetes)
-    if (vault := draft.vault()) and vault.image:
-        name, version = image(vault.image)
+    if (vault := draft.find_vault()) and vault.image:
+        name, version = parse_image(vault.image)
         yield check_version(
-            name if name in ("vault", "openbao") else topology.versions.vault, written(version)
+            name if name in ("vault", "openbao") else topology.versions.vault, format_version(version)
         )
     yield from filter(None, (check_volume_sizes(draft, machine) for machine in topology.machines))
-    for assumed in assumed_sizes(topology):
+    for assumed in check_assumed_sizes(topology):
         creates_volumes = context.target.real and not cluster_exists(context)
         yield assumed if creates_volumes else replace(assumed, status="unknown")
-    if notice := unencrypted_volumes(topology):
+    if notice := describe_unencrypted_volumes(topology):
         yield CheckResult("volume.encryption", "unknown", notice, "use disks that are encrypted below Talos")
 
 
-_OF_SPEC: dict[str, Checks] = {
-    "spec.unchecked": _spec_checks,
-    "vault.seal": seal_checks,
-    "image.unchecked": image_checks,
+_SPEC_CHECKS: dict[str, CheckGroup] = {
+    "spec.unchecked": _check_spec,
+    "vault.seal": run_seal_checks,
+    "image.unchecked": check_images,
 }
 """The checks that need no plan."""

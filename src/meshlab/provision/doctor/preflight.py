@@ -8,16 +8,16 @@ from dataclasses import dataclass
 from meshlab.live.checks import CheckResult
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, Topology
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.approval import approve, consume, split_phrase
-from meshlab.provision.state.bound import missing_clients
+from meshlab.provision.state.bound import find_missing_clients
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 
-_INSTALLS = ("talos.config", "omni.cluster")
+_INSTALL_OPERATIONS = ("talos.config", "omni.cluster")
 
 
 class PreflightFailed(CheckFailed):
@@ -39,7 +39,7 @@ class Preflight:
     @property
     def warnings(self) -> list[str]:
         """One line for each check that did not pass but does not block."""
-        results = self.checklist.having("fail", "unknown")
+        results = self.checklist.filter_by_status("fail", "unknown")
         return [f"warning: {result.id}: {result}" for result in results if result not in self.blocking]
 
     def require(self, wipes: Collection[str]) -> None:
@@ -69,32 +69,40 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
         `skip` names no check of this plan.
     """
     creates = bool({Action.CREATE, Action.WAIT} & set(plan.actions.values())) or not plan.actions
-    if plan.purpose != "bring-up" or not creates or not any(step.operation in _INSTALLS for step in plan):
+    if (
+        plan.purpose != "bring-up"
+        or not creates
+        or not any(step.operation in _INSTALL_OPERATIONS for step in plan)
+    ):
         return Preflight(Checklist())
-    with opened(target, plan.cluster) as context:
+    with open_context(target, plan.cluster) as context:
         if context.journal and context.journal.run(plan.run):
             return Preflight(Checklist())
         checklist = check_plan(plan, topology, context)
         if cluster_exists(context):
             return Preflight(checklist)
     skip = [skip] if isinstance(skip, str) else list(map(str, skip))
-    known = sorted({name for result in checklist.results for name in _names(result)})
+    known = sorted({name for result in checklist.results for name in _get_skip_names(result)})
     for name in sorted(set(skip) - set(known)):
         hint = (
             f"did you mean {near[0]}?"
-            if (near := near_names(name, known))
+            if (near := suggest_names(name, known))
             else "`meshlab doctor` lists the ids"
         )
         raise InputError.single("skipped checks", f"there is no check {name[:80]!r}", hint)
-    unbound = missing_clients(plan, target)  # the run refuses the steps that need these systems
-    failed = [result for result in checklist.having("fail") if result.id.partition(".")[0] not in unbound]
+    unbound = find_missing_clients(plan, target)  # the run refuses the steps that need these systems
+    failed = [
+        result for result in checklist.filter_by_status("fail") if result.id.partition(".")[0] not in unbound
+    ]
     blocking = (
-        result for result in failed if isinstance(result, OccupiedDisk) or _names(result).isdisjoint(skip)
+        result
+        for result in failed
+        if isinstance(result, OccupiedDisk) or _get_skip_names(result).isdisjoint(skip)
     )
     return Preflight(checklist, tuple(blocking))
 
 
-def _names(result: CheckResult) -> set[str]:
+def _get_skip_names(result: CheckResult) -> set[str]:
     return {result.id, result.id.partition("/")[0]}
 
 

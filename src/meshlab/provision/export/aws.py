@@ -15,27 +15,27 @@ from ipaddress import ip_network
 from typing import Any
 
 from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_OWNER, launch_tags
-from meshlab.live.aws.keys import POLICY, TRUST, unseal_policy
+from meshlab.live.aws.keys import EC2_TRUST_POLICY, UNSEAL_POLICY_NAME, unseal_policy
 from meshlab.live.aws.names import TTL_S
-from meshlab.live.aws.network import rule_description
+from meshlab.live.aws.network import sanitize_description
 from meshlab.live.aws.scaling import SUSPENDED
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.access.keys import DiskKey, SealKey
-from meshlab.provision.systems.aws.addresses import zone_comment
-from meshlab.provision.systems.aws.calls import MACHINE, PART, TAG
-from meshlab.provision.systems.aws.firewall import EVERYTHING
-from meshlab.provision.systems.aws.volume import volume_of
+from meshlab.provision.systems.aws.addresses import format_zone_comment
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG, MACHINE_TAG, PART_TAG
+from meshlab.provision.systems.aws.firewall import ALLOW_ALL_EGRESS
+from meshlab.provision.systems.aws.volume import parse_volume_settings
 
-_NO_REASON = ("ami", "instance_type", "user_data", "root_block_device[0].kms_key_id")
+_IGNORED_INSTANCE_CHANGES = ("ami", "instance_type", "user_data", "root_block_device[0].kms_key_id")
 Attributes = dict[str, Any]
 Resources = dict[str, dict[str, Attributes]]
 """Attributes by resource type and name."""
-_IMAGE = "${data.aws_ami.talos.id}"
+_AMI_REFERENCE = "${data.aws_ami.talos.id}"
 
 
-def terraform(plan: Plan, region: str) -> dict[str, Any]:
+def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
     """Return the Terraform configuration; empty if the plan creates nothing on AWS.
 
     Raises
@@ -43,12 +43,12 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
     CannotPlan
         Two resources would have the same Terraform name.
     """
-    steps = (replace(step, settings=_literal({**step.settings, "region": region})) for step in plan)
+    steps = (replace(step, settings=_escape_templates({**step.settings, "region": region})) for step in plan)
     plan = replace(plan, steps=tuple(steps))
-    region = _literal(region)
+    region = _escape_templates(region)
     resources: Resources = {}
     for step in plan:
-        if step.intent != "remove" and (write := _WRITERS.get(step.operation)):
+        if step.intent != "remove" and (write := _EXPORTERS.get(step.operation)):
             for type_name, name, attributes in write(step, plan):
                 if resources.setdefault(type_name, {}).setdefault(name, attributes) != attributes:
                     raise CannotPlan(
@@ -79,81 +79,88 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
     }
 
 
-Written = list[tuple[str, str, Attributes]]
+ResourceBlocks = list[tuple[str, str, Attributes]]
 
 
-def _literal(value: Any) -> Any:
+def _escape_templates(value: Any) -> Any:
     """Escape interpolation sequences recursively, because Terraform treats every string as a template."""
     if isinstance(value, Mapping):
-        return {key: _literal(item) for key, item in value.items()}
+        return {key: _escape_templates(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [_literal(item) for item in value]
+        return [_escape_templates(item) for item in value]
     return re.sub(r"([$%])\{", r"\1\1{", value) if isinstance(value, str) else value
 
 
-def _tags(step: Step, plan: Plan) -> dict[str, str]:
+def _build_tags(step: Step, plan: Plan) -> dict[str, str]:
     part = str(step.settings["part"])
-    return {"Name": f"{plan.cluster}-{part}", TAG: plan.cluster, PART: part}
+    return {"Name": f"{plan.cluster}-{part}", CLUSTER_TAG: plan.cluster, PART_TAG: part}
 
 
-def _id(kind: str, name: str, attribute: str = "id") -> str:
+def _format_reference(kind: str, name: str, attribute: str = "id") -> str:
     return f"${{{kind}.{name}.{attribute}}}"
 
 
-def _vpc(step: Step, plan: Plan) -> Written:
+def _export_vpc(step: Step, plan: Plan) -> ResourceBlocks:
     dns = {"enable_dns_support": True, "enable_dns_hostnames": True}
-    return [("aws_vpc", "vpc", {"cidr_block": step.settings["cidr"], **dns, "tags": _tags(step, plan)})]
+    return [("aws_vpc", "vpc", {"cidr_block": step.settings["cidr"], **dns, "tags": _build_tags(step, plan)})]
 
 
-def _subnet(step: Step, plan: Plan) -> Written:
+def _export_subnet(step: Step, plan: Plan) -> ResourceBlocks:
     attributes = {
-        "vpc_id": _id("aws_vpc", "vpc"),
+        "vpc_id": _format_reference("aws_vpc", "vpc"),
         "cidr_block": step.settings["cidr"],
         "availability_zone": step.settings["zone"],
         "map_public_ip_on_launch": bool(step.settings["public"]),
-        "tags": _tags(step, plan),
+        "tags": _build_tags(step, plan),
     }
-    return [("aws_subnet", _called(step.id), attributes)]
+    return [("aws_subnet", _to_resource_name(step.id), attributes)]
 
 
-def _called(step: str) -> str:
+def _to_resource_name(step: str) -> str:
     """Convert a step id to a Terraform name, which cannot contain a dot or start with a digit."""
     return re.sub(r"\.|^(?=\d)", "_", step.removeprefix("aws/"))
 
 
-def _gateway(step: Step, plan: Plan) -> Written:
-    attributes = {"vpc_id": _id("aws_vpc", "vpc"), "tags": _tags(step, plan)}
+def _export_gateway(step: Step, plan: Plan) -> ResourceBlocks:
+    attributes = {"vpc_id": _format_reference("aws_vpc", "vpc"), "tags": _build_tags(step, plan)}
     return [("aws_internet_gateway", "gateway", attributes)]
 
 
-def _routes(step: Step, plan: Plan) -> Written:
-    table = _id("aws_route_table", "routes")
+def _export_routes(step: Step, plan: Plan) -> ResourceBlocks:
+    table = _format_reference("aws_route_table", "routes")
     default = {
         "route_table_id": table,
         "destination_cidr_block": "0.0.0.0/0",
-        "gateway_id": _id("aws_internet_gateway", "gateway"),
+        "gateway_id": _format_reference("aws_internet_gateway", "gateway"),
     }
     return [
-        ("aws_route_table", "routes", {"vpc_id": _id("aws_vpc", "vpc"), "tags": _tags(step, plan)}),
+        (
+            "aws_route_table",
+            "routes",
+            {"vpc_id": _format_reference("aws_vpc", "vpc"), "tags": _build_tags(step, plan)},
+        ),
         ("aws_route", "default", default),
         *(
             (
                 "aws_route_table_association",
-                _called(subnet),
-                {"route_table_id": table, "subnet_id": _id("aws_subnet", _called(subnet))},
+                _to_resource_name(subnet),
+                {
+                    "route_table_id": table,
+                    "subnet_id": _format_reference("aws_subnet", _to_resource_name(subnet)),
+                },
             )
             for subnet in step.settings["subnets"]
         ),
     ]
 
 
-def _security_group(step: Step, plan: Plan) -> Written:
-    tags = _tags(step, plan)
-    group = _id("aws_security_group", "control-plane")
+def _export_security_group(step: Step, plan: Plan) -> ResourceBlocks:
+    tags = _build_tags(step, plan)
+    group = _format_reference("aws_security_group", "control-plane")
     attributes = {
         "name": tags["Name"],
         "description": step.settings["description"],
-        "vpc_id": _id("aws_vpc", "vpc"),
+        "vpc_id": _format_reference("aws_vpc", "vpc"),
         "tags": tags,
     }
     blocks = [("aws_security_group", "control-plane", attributes)]
@@ -165,9 +172,10 @@ def _security_group(step: Step, plan: Plan) -> Written:
         rules_by_name: dict[str, Attributes] = {}
         for rule in rules:
             for peer in rule["peers"]:
-                name, rule_attributes = _rule(rule, f"{preposition}-{_word(peer)}")
+                name, rule_attributes = _convert_rule(rule, f"{preposition}-{_slugify(peer)}")
                 rules_by_name.setdefault(
-                    name, {"security_group_id": group, **rule_attributes, **_source(peer, group)}
+                    name,
+                    {"security_group_id": group, **rule_attributes, **_build_peer_attributes(peer, group)},
                 )
         blocks += [
             (f"aws_vpc_security_group_{direction}_rule", name, rule) for name, rule in rules_by_name.items()
@@ -175,44 +183,44 @@ def _security_group(step: Step, plan: Plan) -> Written:
     return blocks
 
 
-def _rule(rule: Mapping[str, Any], peer: str) -> tuple[str, Attributes]:
+def _convert_rule(rule: Mapping[str, Any], peer: str) -> tuple[str, Attributes]:
     """Return the resource name of a rule for one peer, and its attributes other than group and peer."""
-    if rule == EVERYTHING:
+    if rule == ALLOW_ALL_EGRESS:
         return "everywhere", {"ip_protocol": "-1"}
     first = rule["first"]
     last = rule["last"]
-    description = rule_description(rule["why"])
+    description = sanitize_description(rule["why"])
     ports = {"ip_protocol": rule["protocol"], "from_port": first, "to_port": last}
     port_range = first if first == last else f"{first}-{last}"
     name = f"{rule['protocol']}-{port_range}-{peer}"
     return name, ports | ({"description": description} if description else {})
 
 
-def _source(peer: str, group: str) -> Attributes:
+def _build_peer_attributes(peer: str, group: str) -> Attributes:
     if peer == "self":
         return {"referenced_security_group_id": group}
     return {f"cidr_ipv{ip_network(peer).version}": peer}
 
 
-def _word(peer: str) -> str:
+def _slugify(peer: str) -> str:
     return "".join(char if char.isalnum() else "-" for char in peer)
 
 
-def _disk(step: Step) -> Attributes:
-    volume = volume_of(step.settings)
+def _build_volume_attributes(step: Step) -> Attributes:
+    volume = parse_volume_settings(step.settings)
     fixed = {
         "encrypted": True,
-        "kms_key_id": _id("aws_kms_key", "disks", "arn"),
+        "kms_key_id": _format_reference("aws_kms_key", "disks", "arn"),
         "delete_on_termination": True,
     }
-    return {"volume_size": volume.gib, "volume_type": volume.type, **fixed, **volume.bought}
+    return {"volume_size": volume.gib, "volume_type": volume.type, **fixed, **volume.provisioned}
 
 
-def _of_every_master(template: Step) -> Attributes:
+def _build_shared_attributes(template: Step) -> Attributes:
     """Return the attributes that the launch template and the instances have in common."""
     return {
         "instance_type": template.settings["instance_type"],
-        "vpc_security_group_ids": [_id("aws_security_group", "control-plane")],
+        "vpc_security_group_ids": [_format_reference("aws_security_group", "control-plane")],
         "metadata_options": {
             "http_endpoint": "enabled",
             "http_tokens": "required",
@@ -223,17 +231,19 @@ def _of_every_master(template: Step) -> Attributes:
     }
 
 
-def _template(step: Step, plan: Plan) -> Written:
+def _export_launch_template(step: Step, plan: Plan) -> ResourceBlocks:
     """Export the template. Only meshlab uses it, to replace a lost instance from its default version."""
-    profile = {"iam_instance_profile": {"name": _id("aws_iam_instance_profile", "vault", "name")}}
+    profile = {
+        "iam_instance_profile": {"name": _format_reference("aws_iam_instance_profile", "vault", "name")}
+    }
     attributes = {
-        "name": _tags(step, plan)["Name"],
-        "image_id": _IMAGE,
-        **_of_every_master(step),
-        "block_device_mappings": {"device_name": ROOT_DEVICE, "ebs": _disk(step)},
+        "name": _build_tags(step, plan)["Name"],
+        "image_id": _AMI_REFERENCE,
+        **_build_shared_attributes(step),
+        "block_device_mappings": {"device_name": ROOT_DEVICE, "ebs": _build_volume_attributes(step)},
         **(profile if step.settings["profile"] else {}),
         "update_default_version": True,
-        "tags": _tags(step, plan),
+        "tags": _build_tags(step, plan),
     }
     if tags := step.settings.get("tags"):
         attributes["tag_specifications"] = [
@@ -243,7 +253,7 @@ def _template(step: Step, plan: Plan) -> Written:
     return [("aws_launch_template", "template", attributes)]
 
 
-def _instance(step: Step, plan: Plan) -> Written:
+def _export_instance(step: Step, plan: Plan) -> ResourceBlocks:
     """Export an instance with all of its settings instead of referring to the launch template.
 
     The provider would override the template's termination protection with false. EC2 would also reject the
@@ -251,60 +261,63 @@ def _instance(step: Step, plan: Plan) -> Written:
     security groups.
     """
     template = next(candidate for candidate in plan if candidate.operation == "aws.launch-template")
-    profile = {"iam_instance_profile": _id("aws_iam_instance_profile", "vault", "name")}
-    tags = _tags(step, plan) | {MACHINE: step.settings["machine"]}
-    subnet = _called(step.settings["subnet"])
+    profile = {"iam_instance_profile": _format_reference("aws_iam_instance_profile", "vault", "name")}
+    tags = _build_tags(step, plan) | {MACHINE_TAG: step.settings["machine"]}
+    subnet = _to_resource_name(step.settings["subnet"])
     attributes = {
-        "ami": _IMAGE,
-        **_of_every_master(template),
-        "subnet_id": _id("aws_subnet", subnet),
+        "ami": _AMI_REFERENCE,
+        **_build_shared_attributes(template),
+        "subnet_id": _format_reference("aws_subnet", subnet),
         "private_ip": step.settings["address"],
-        "root_block_device": _disk(step),
+        "root_block_device": _build_volume_attributes(step),
         **(profile if template.settings["profile"] else {}),
         **({"user_data": "${var.join_config}"} if step.settings.get("joins") else {}),
         "tags": tags,
         "volume_tags": tags,
         # Otherwise a new AMI, type, token or key would make Terraform replace or stop all etcd voters at once.
-        "lifecycle": {"prevent_destroy": True, "ignore_changes": [*_NO_REASON]},
+        "lifecycle": {"prevent_destroy": True, "ignore_changes": [*_IGNORED_INSTANCE_CHANGES]},
         "depends_on": ["aws_route.default", f"aws_route_table_association.{subnet}"],
     }
-    return [("aws_instance", _called(step.id), attributes)]
+    return [("aws_instance", _to_resource_name(step.id), attributes)]
 
 
-def _scaling_group(step: Step, plan: Plan) -> Written:
+def _export_scaling_group(step: Step, plan: Plan) -> ResourceBlocks:
     """The group starts empty: the provider cannot attach an instance, so `meshlab apply` does."""
-    tags = _tags(step, plan).items()
+    tags = _build_tags(step, plan).items()
     group = {
         "name": step.settings["name"],
         "min_size": 0,
         "max_size": 1,
-        "vpc_zone_identifier": [_id("aws_subnet", _called(step.settings["subnet"]))],
-        "launch_template": {"id": _id("aws_launch_template", "template"), "version": "$Default"},
+        "vpc_zone_identifier": [_format_reference("aws_subnet", _to_resource_name(step.settings["subnet"]))],
+        "launch_template": {
+            "id": _format_reference("aws_launch_template", "template"),
+            "version": "$Default",
+        },
         "protect_from_scale_in": True,
         "suspended_processes": list(SUSPENDED),
         "tag": [{"key": key, "value": value, "propagate_at_launch": False} for key, value in tags],
         "lifecycle": {"prevent_destroy": True},
     }
-    return [("aws_autoscaling_group", _called(step.settings["machine"]), group)]
+    return [("aws_autoscaling_group", _to_resource_name(step.settings["machine"]), group)]
 
 
-def _address(step: Step, plan: Plan) -> Written:
-    name = _called(step.settings["machine"])
+def _export_elastic_ip(step: Step, plan: Plan) -> ResourceBlocks:
+    name = _to_resource_name(step.settings["machine"])
     attributes = {
         "domain": "vpc",
-        "instance": _id("aws_instance", name),
-        "tags": _tags(step, plan),
+        "instance": _format_reference("aws_instance", name),
+        "tags": _build_tags(step, plan),
         "depends_on": ["aws_internet_gateway.gateway"],
     }
     return [("aws_eip", name, attributes)]
 
 
-def _endpoint(step: Step, plan: Plan) -> Written:
+def _export_endpoint(step: Step, plan: Plan) -> ResourceBlocks:
     name = step.settings["name"]
-    comment = zone_comment(plan.cluster, step.settings["region"])
-    zone = {"name": name, "comment": comment, "vpc": {"vpc_id": _id("aws_vpc", "vpc")}}
+    comment = format_zone_comment(plan.cluster, step.settings["region"])
+    zone = {"name": name, "comment": comment, "vpc": {"vpc_id": _format_reference("aws_vpc", "vpc")}}
     record = {
-        "zone_id": _id("aws_route53_zone", "endpoint", "zone_id"),
+        "zone_id": _format_reference("aws_route53_zone", "endpoint", "zone_id"),
         "name": name,
         "type": "A",
         "ttl": TTL_S,
@@ -313,41 +326,45 @@ def _endpoint(step: Step, plan: Plan) -> Written:
     return [("aws_route53_zone", "endpoint", zone), ("aws_route53_record", "endpoint", record)]
 
 
-def _key(name: str, describes: str, step: Step, plan: Plan) -> Written:
+def _export_key(name: str, description_template: str, step: Step, plan: Plan) -> ResourceBlocks:
     key = {
-        "description": describes.format(plan.cluster),
+        "description": description_template.format(plan.cluster),
         "enable_key_rotation": True,
-        "tags": _tags(step, plan),
+        "tags": _build_tags(step, plan),
         "lifecycle": {"prevent_destroy": True},
     }
-    alias = {"name": step.settings["alias"], "target_key_id": _id("aws_kms_key", name)}
+    alias = {"name": step.settings["alias"], "target_key_id": _format_reference("aws_kms_key", name)}
     return [("aws_kms_key", name, key), ("aws_kms_alias", name, alias)]
 
 
-def _seal_role(step: Step, plan: Plan) -> Written:
+def _export_seal_role(step: Step, plan: Plan) -> ResourceBlocks:
     name = step.settings["name"]
-    tags = _tags(step, plan)
-    role = _id("aws_iam_role", "vault", "name")
-    policy = json.dumps(unseal_policy(_id("aws_kms_key", "vault", "arn")))
+    tags = _build_tags(step, plan)
+    role = _format_reference("aws_iam_role", "vault", "name")
+    policy = json.dumps(unseal_policy(_format_reference("aws_kms_key", "vault", "arn")))
     return [
-        ("aws_iam_role", "vault", {"name": name, "assume_role_policy": json.dumps(TRUST), "tags": tags}),
-        ("aws_iam_role_policy", "vault", {"name": POLICY, "role": role, "policy": policy}),
+        (
+            "aws_iam_role",
+            "vault",
+            {"name": name, "assume_role_policy": json.dumps(EC2_TRUST_POLICY), "tags": tags},
+        ),
+        ("aws_iam_role_policy", "vault", {"name": UNSEAL_POLICY_NAME, "role": role, "policy": policy}),
         ("aws_iam_instance_profile", "vault", {"name": name, "role": role, "tags": tags}),
     ]
 
 
-_WRITERS: Mapping[str, Callable[[Step, Plan], Written]] = {
-    "aws.vpc": _vpc,
-    "aws.subnet": _subnet,
-    "aws.gateway": _gateway,
-    "aws.route-table": _routes,
-    "aws.security-group": _security_group,
-    "aws.launch-template": _template,
-    "aws.instance": _instance,
-    "aws.scaling-group": _scaling_group,
-    "aws.address": _address,
-    "aws.endpoint": _endpoint,
-    "aws.disk-key": partial(_key, "disks", DiskKey.describes),
-    "aws.seal-key": partial(_key, "vault", SealKey.describes),
-    "aws.seal-role": _seal_role,
+_EXPORTERS: Mapping[str, Callable[[Step, Plan], ResourceBlocks]] = {
+    "aws.vpc": _export_vpc,
+    "aws.subnet": _export_subnet,
+    "aws.gateway": _export_gateway,
+    "aws.route-table": _export_routes,
+    "aws.security-group": _export_security_group,
+    "aws.launch-template": _export_launch_template,
+    "aws.instance": _export_instance,
+    "aws.scaling-group": _export_scaling_group,
+    "aws.address": _export_elastic_ip,
+    "aws.endpoint": _export_endpoint,
+    "aws.disk-key": partial(_export_key, "disks", DiskKey.describes),
+    "aws.seal-key": partial(_export_key, "vault", SealKey.describes),
+    "aws.seal-role": _export_seal_role,
 }

@@ -10,21 +10,23 @@ from meshlab.live.omni import install_disks, labelled
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.aws import terraform
+from meshlab.provision.export.aws import build_terraform_config
 from meshlab.provision.plan.draft import Mode
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.omni import rendering
-from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
-from meshlab.review.versions.compatibility import numbers
+from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
+from meshlab.review.versions.compatibility import parse_version
 
-AWS = "aws.tf.json"
-OMNI = "omni-template.yaml"
-KUBERNETES = "kubernetes.yaml"
-_APPLY = "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"
-_UUIDS = "# Omni knows machines by their UUIDs: put each in place of its name (omnictl get machines).\n"
+TERRAFORM_FILE = "aws.tf.json"
+OMNI_TEMPLATE_FILE = "omni-template.yaml"
+KUBERNETES_FILE = "kubernetes.yaml"
+_APPLY_FIRST_HEADER = (
+    "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"
+)
+_UUID_HEADER = "# Omni knows machines by their UUIDs: put each in place of its name (omnictl get machines).\n"
 
 
-def exported(topology: Topology, target: Target, mode: Mode | None = None) -> dict[str, str]:
+def export_files(topology: Topology, target: Target, mode: Mode | None = None) -> dict[str, str]:
     """Return file contents by name. No live system is contacted, and the files contain no secrets.
 
     `aws.tf.json` is for Terraform or OpenTofu, and `kubernetes.yaml` for ``kubectl apply``.
@@ -37,37 +39,37 @@ def exported(topology: Topology, target: Target, mode: Mode | None = None) -> di
     CannotPlan
         The design cannot be provisioned.
     """
-    plan = plan_bringup(topology, target, mode, looked=False, for_export=True)
+    plan = plan_bringup(topology, target, mode, compare_live=False, for_export=True)
     files = {}
     region = next((site.region for site in topology.sites if site.region), "")
-    if configuration := terraform(plan, region):
-        files[AWS] = json.dumps(configuration, indent=2) + "\n"
-    files |= _machines(plan, topology.versions.omni)
+    if configuration := build_terraform_config(plan, region):
+        files[TERRAFORM_FILE] = json.dumps(configuration, indent=2) + "\n"
+    files |= _export_machine_configs(plan, topology.versions.omni)
     manifests = [step.settings["manifest"] for step in plan if "manifest" in step.settings]
-    return files | {KUBERNETES: yaml_text.dump_all(manifests)}
+    return files | {KUBERNETES_FILE: yaml_text.dump_all(manifests)}
 
 
-def _machines(plan: Plan, omni_version: str) -> dict[str, str]:
+def _export_machine_configs(plan: Plan, omni_version: str) -> dict[str, str]:
     """Return the Omni cluster template, or the configuration patches for talosctl."""
     files = {}
     for step in plan:
         if step.operation == "omni.cluster":
             names = {name: name for name in step.settings["nodes"]}
-            files[OMNI] = _UUIDS + rendering.template(step.settings, names)
+            files[OMNI_TEMPLATE_FILE] = _UUID_HEADER + rendering.render_template(step.settings, names)
             if "classes" in step.settings:
                 class_members = {name: name for name in step.settings["classes"]}
-                resources = rendering.beside(step.settings, class_members)
-                if not omni_version or numbers(omni_version) >= (1, 11):
+                resources = rendering.build_extra_resources(step.settings, class_members)
+                if not omni_version or parse_version(omni_version) >= (1, 11):
                     resources = list(install_disks.as_resources(resources))
-                files[CLASSES] = _UUIDS + _APPLY + labelled.as_yaml(resources)
+                files[CLASSES] = _UUID_HEADER + _APPLY_FIRST_HEADER + labelled.as_yaml(resources)
         elif step.operation == "talos.config":
-            cluster = cluster_settings(step.settings)
-            node = node_settings(step.settings)
-            node_patches = rendering.of_machine(node)
+            cluster = parse_cluster_settings(step.settings)
+            node = parse_node_settings(step.settings)
+            node_patches = rendering.build_machine_patch(node)
             node_patches[0]["machine"]["install"] = {"disk": node.install_disk}
             files |= {
-                "talos/all.yaml": yaml_text.dump_all(rendering.of_all(cluster)),
-                "talos/controlplane.yaml": yaml_text.dump_all(rendering.of_masters(cluster)),
+                "talos/all.yaml": yaml_text.dump_all(rendering.build_cluster_patch(cluster)),
+                "talos/controlplane.yaml": yaml_text.dump_all(rendering.build_control_plane_patch(cluster)),
                 f"talos/{node.hostname}.yaml": yaml_text.dump_all(node_patches),
             }
     return {name: text for name, text in files.items() if text}

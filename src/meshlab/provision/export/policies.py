@@ -11,65 +11,79 @@ from meshlab.model import Topology
 from meshlab.provision.guard import observed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run import lease_backends
-from meshlab.provision.systems.aws.access.policy import lease_statement, split_policy
-from meshlab.provision.systems.aws.steps import policy as iam
-from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.permissions import Right, on_kubernetes
+from meshlab.provision.systems.aws.access.policy import build_lease_statement, split_policy
+from meshlab.provision.systems.aws.steps import build_plan_policy
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
-IAM = "iam.json"
-RBAC = "rbac.yaml"
-VAULT = "vault.hcl"
-NAME = "meshlab"
+IAM_FILE = "iam.json"
+RBAC_FILE = "rbac.yaml"
+VAULT_POLICY_FILE = "vault.hcl"
+RBAC_NAME = "meshlab"
 """The name of the roles, the bindings and their subjects: a service account in kube-system and a group."""
-_GROUP = "rbac.authorization.k8s.io"
-_PLANNING = on_kubernetes("list", "nodes") | on_kubernetes("list", "persistentvolumes")
+_RBAC_API_GROUP = "rbac.authorization.k8s.io"
+_PLANNING_PERMISSIONS = allow_kubernetes("list", "nodes") | allow_kubernetes("list", "persistentvolumes")
 """Planning reports nodes missing from the spec, running versions, and the volumes that a wipe would lose."""
 
 
-def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
+def export_policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     """Return the policies that a plan needs, by file name. A long IAM policy continues in ``iam-2.json``."""
-    needed = rights(plan, topology)
-    document = iam(plan, region)
-    if lease_backends.asks_the_account(plan, topology):
-        document["Statement"].append(lease_statement(plan.cluster, region).to_dict())
-    objects = rbac(needed)
+    needed = collect_permissions(plan, topology)
+    document = build_plan_policy(plan, region)
+    if lease_backends.needs_aws_lease(plan, topology):
+        document["Statement"].append(build_lease_statement(plan.cluster, region).to_dict())
+    objects = build_rbac_objects(needed)
     # Namespaces are not exported: `kubectl delete -f` on this file would delete everything in them.
     namespaces = {manifest["metadata"].get("namespace", "kube-system") for manifest in objects}
     # The field manager hands the namespace to meshlab, which would otherwise refuse to label it.
     header = "".join(
-        f"# If the namespace does not exist: kubectl create namespace {namespace} --field-manager={NAME}\n"
+        f"# If the namespace does not exist: kubectl create namespace {namespace} --field-manager={RBAC_NAME}\n"
         for namespace in sorted(namespaces - {"kube-system"})
     )
     files = {
-        IAM if number == 1 else f"iam-{number}.json": json.dumps(part, indent=2) + "\n"
+        IAM_FILE if number == 1 else f"iam-{number}.json": json.dumps(part, indent=2) + "\n"
         for number, part in enumerate(split_policy(document), 1)
     }
     files |= {
-        RBAC: header + yaml_text.dump_all(objects),
-        VAULT: "\n".join(vault_paths(needed)),
+        RBAC_FILE: header + yaml_text.dump_all(objects),
+        VAULT_POLICY_FILE: "\n".join(render_vault_rules(needed)),
     }
     return {name: text for name, text in files.items() if text}
 
 
-def rights(plan: Plan, topology: Topology) -> set[Right]:
+def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:
     """Return the permissions for planning, the plan's steps, the quorum guard and the run lease."""
-    step_permissions = {permission for step in plan for permission in operation_for(step).rights()}
-    return step_permissions | observed.rights(plan, topology) | lease_backends.RIGHTS | _PLANNING
+    step_permissions = {permission for step in plan for permission in create_operation(step).permissions()}
+    return (
+        step_permissions
+        | observed.get_guard_permissions(plan, topology)
+        | lease_backends.LEASE_PERMISSIONS
+        | _PLANNING_PERMISSIONS
+    )
 
 
-def rbac(needed: Collection[Right]) -> list[dict[str, Any]]:
+def build_rbac_objects(needed: Collection[Permission]) -> list[dict[str, Any]]:
     """Return a service account, with roles and bindings that grant exactly the needed Kubernetes permissions."""
     kubernetes = {permission for permission in needed if permission.system == "kubernetes"}
-    minimal = [permission for permission in sorted(kubernetes) if kubernetes.isdisjoint(_wider(permission))]
-    account = {"name": NAME, "namespace": "kube-system"}
-    subjects = [{"kind": "ServiceAccount", **account}, {"kind": "Group", "apiGroup": _GROUP, "name": NAME}]
+    minimal = [
+        permission
+        for permission in sorted(kubernetes)
+        if kubernetes.isdisjoint(_list_broader_permissions(permission))
+    ]
+    account = {"name": RBAC_NAME, "namespace": "kube-system"}
+    subjects = [
+        {"kind": "ServiceAccount", **account},
+        {"kind": "Group", "apiGroup": _RBAC_API_GROUP, "name": RBAC_NAME},
+    ]
     objects: list[dict[str, Any]] = [{"apiVersion": "v1", "kind": "ServiceAccount", "metadata": account}]
     for namespace in sorted({permission.namespace for permission in minimal}):
         kind = "Role" if namespace else "ClusterRole"
-        head = {"apiVersion": f"{_GROUP}/v1", "kind": kind}
-        metadata = {"name": NAME} | ({"namespace": namespace} if namespace else {})
-        rules = list(_rules([permission for permission in minimal if permission.namespace == namespace]))
-        role = {"apiGroup": _GROUP, "kind": kind, "name": NAME}
+        head = {"apiVersion": f"{_RBAC_API_GROUP}/v1", "kind": kind}
+        metadata = {"name": RBAC_NAME} | ({"namespace": namespace} if namespace else {})
+        rules = list(
+            _build_role_rules([permission for permission in minimal if permission.namespace == namespace])
+        )
+        role = {"apiGroup": _RBAC_API_GROUP, "kind": kind, "name": RBAC_NAME}
         objects += [
             head | {"metadata": metadata, "rules": rules},
             head | {"kind": f"{kind}Binding", "metadata": metadata, "roleRef": role, "subjects": subjects},
@@ -79,15 +93,17 @@ def rbac(needed: Collection[Right]) -> list[dict[str, Any]]:
     return plain
 
 
-def _wider(one: Right) -> set[Right]:
+def _list_broader_permissions(permission: Permission) -> set[Permission]:
     """Return the permissions that imply this one: the same verb on any name or in any namespace."""
-    scopes = {(one.namespace, ""), ("", one.name), ("", "")}
-    return {Right(one.system, one.verb, one.on, *scope) for scope in scopes} - {one}
+    scopes = {(permission.namespace, ""), ("", permission.name), ("", "")}
+    return {Permission(permission.system, permission.verb, permission.on, *scope) for scope in scopes} - {
+        permission
+    }
 
 
-def _rules(of_one_namespace: list[Right]) -> Iterator[dict[str, list[str]]]:
+def _build_role_rules(permissions: list[Permission]) -> Iterator[dict[str, list[str]]]:
     verbs: dict[tuple[str, str], list[str]] = {}
-    for permission in of_one_namespace:
+    for permission in permissions:
         verbs.setdefault((permission.on, permission.name), []).append(permission.verb)
     names: dict[tuple[str, bool, tuple[str, ...]], list[str]] = {}
     for (qualified_resource, name), object_verbs in sorted(verbs.items()):
@@ -98,7 +114,7 @@ def _rules(of_one_namespace: list[Right]) -> Iterator[dict[str, list[str]]]:
         yield rule | ({"resourceNames": object_names} if by_name else {})
 
 
-def vault_paths(needed: Collection[Right]) -> list[str]:
+def render_vault_rules(needed: Collection[Permission]) -> list[str]:
     """Return one HCL rule per path, granting exactly the needed Vault capabilities."""
     paths: dict[str, list[str]] = {}
     for permission in sorted(needed):

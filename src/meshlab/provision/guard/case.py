@@ -6,12 +6,17 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from meshlab.model import RaftGroup
-from meshlab.provision.guard.membership import Members, Membership, disturbed, ended
+from meshlab.provision.guard.membership import (
+    RaftMembers,
+    VoterPlacement,
+    get_disrupted_components,
+    get_removed_components,
+)
 from meshlab.provision.plan.step import Step
 
 
 @dataclass(frozen=True)
-class Case:
+class QuorumImpact:
     """The voters of a Raft group that serve before and during a step.
 
     Parameters
@@ -20,28 +25,30 @@ class Case:
         The machines, zones and sites that are already down or that other steps take down.
     """
 
-    membership: Membership
+    membership: VoterPlacement
     group: RaftGroup
-    members: Members
+    members: RaftMembers
     step: Step
     down: Collection[str]
 
     @property
-    def holders(self) -> frozenset[str]:
+    def data_holders(self) -> frozenset[str]:
         """The voters on running machines, which therefore have an accessible copy of the data."""
-        return self.membership.up(self.members.voters, self.down)
+        return self.membership.filter_up(self.members.voters, self.down)
 
     @property
-    def before(self) -> frozenset[str]:
+    def serving_before(self) -> frozenset[str]:
         """The voters that serve before the step."""
-        return self.holders - self.members.idle
+        return self.data_holders - self.members.idle
 
     @property
-    def left(self) -> frozenset[str]:
+    def serving_during(self) -> frozenset[str]:
         """The voters that keep serving during the step."""
-        return self.membership.up(self.before, disturbed(self.step))
+        return self.membership.filter_up(self.serving_before, get_disrupted_components(self.step))
 
     @property
     def wiped(self) -> frozenset[str]:
         """The voters that lose their data in the step."""
-        return self.members.voters - self.membership.up(self.members.voters, ended(self.step))
+        return self.members.voters - self.membership.filter_up(
+            self.members.voters, get_removed_components(self.step)
+        )

@@ -6,55 +6,64 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
-from meshlab.provision.guard.case import Case
-from meshlab.provision.guard.membership import Members, Membership, after, disturbed, raft_groups, resealed
-from meshlab.provision.guard.risk import margin
-from meshlab.provision.guard.rule import Ruling, Verdict, joined, refusal, ruling_label
+from meshlab.provision.guard.case import QuorumImpact
+from meshlab.provision.guard.membership import (
+    RaftMembers,
+    VoterPlacement,
+    apply_effects,
+    get_disrupted_components,
+    get_unsealed_machines,
+    list_guarded_groups,
+)
+from meshlab.provision.guard.risk import compute_margin
+from meshlab.provision.guard.rule import GuardVerdict, Ruling, find_refusal, format_ruling, join_names
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import OPERATIONS
 
-Cases = Callable[[Step, Collection[str], RaftGroup], Case]
+ImpactFactory = Callable[[Step, Collection[str], RaftGroup], QuorumImpact]
 """Returns a step's impact on a Raft group, given the components that are down."""
 
 
-def founders(plan: Plan, topology: Topology) -> dict[str, str]:
+def find_bootstrap_steps(plan: Plan, topology: Topology) -> dict[str, str]:
     """Return the id of the step that bootstraps each Raft group. Groups without one already exist."""
     if plan.purpose != "bring-up":
         return {}
-    by_engine = {_founds(step): step.id for step in plan if _founds(step)}
+    by_engine = {_get_bootstrapped_engine(step): step.id for step in plan if _get_bootstrapped_engine(step)}
     return {
-        group.name: by_engine[group.engine] for group in raft_groups(topology) if group.engine in by_engine
+        group.name: by_engine[group.engine]
+        for group in list_guarded_groups(topology)
+        if group.engine in by_engine
     }
 
 
-def _founds(step: Step) -> str:
+def _get_bootstrapped_engine(step: Step) -> str:
     """Return the engine of the Raft group that a step bootstraps, or ""."""
     operation = OPERATIONS.get(step.operation)
-    return operation.founds if operation else ""
+    return operation.bootstraps_engine if operation else ""
 
 
-def founded(plan: Plan, topology: Topology, done: Collection[str] = ()) -> frozenset[str]:
+def find_bootstrapped_groups(plan: Plan, topology: Topology, done: Collection[str] = ()) -> frozenset[str]:
     """Return the Raft groups that exist after the `done` steps. Only these can lose quorum."""
-    by_group = founders(plan, topology)
+    by_group = find_bootstrap_steps(plan, topology)
     return frozenset(
         group.name
-        for group in raft_groups(topology)
+        for group in list_guarded_groups(topology)
         if group.name not in by_group
         or by_group[group.name] in done
         or plan.actions.get(by_group[group.name], Action.CREATE) is not Action.CREATE
     )
 
 
-def given_up(plan: Plan, topology: Topology) -> frozenset[str]:
+def find_teardown_groups(plan: Plan, topology: Topology) -> frozenset[str]:
     """Return the Raft groups for which losing quorum is part of the approved plan.
 
     For a destroy, these are the groups that lose all their voters; partly removed groups stay guarded. For a
     recovery, they are all affected groups, since a recovery is planned only after quorum loss.
     """
     if plan.purpose == "recovery":
-        membership = Membership(topology)
-        return frozenset(group.name for step in plan for group in membership.touched(step))
+        membership = VoterPlacement(topology)
+        return frozenset(group.name for step in plan for group in membership.find_affected_groups(step))
     if plan.purpose != "destroy":
         return frozenset()
     removed = {
@@ -68,10 +77,12 @@ def given_up(plan: Plan, topology: Topology) -> frozenset[str]:
         machine = topology.machine(name)
         return bool({machine.name, machine.zone, machine.site} & removed)
 
-    return frozenset(group.name for group in raft_groups(topology) if all(map(is_removed, group.voters)))
+    return frozenset(
+        group.name for group in list_guarded_groups(topology) if all(map(is_removed, group.voters))
+    )
 
 
-def not_there_yet(plan: Plan) -> frozenset[str]:
+def find_uncreated_components(plan: Plan) -> frozenset[str]:
     """Return the components that a bring-up has yet to create. They count as down at its start."""
     if plan.purpose != "bring-up":
         return frozenset()
@@ -83,12 +94,12 @@ def not_there_yet(plan: Plan) -> frozenset[str]:
     return frozenset(effect.component for step in creations for effect in step.effects)
 
 
-def acting(plan: Plan) -> tuple[Step, ...]:
+def list_effective_changes(plan: Plan) -> tuple[Step, ...]:
     """Return the plan's changes with their actual effects. Changing only a live setting takes nothing down."""
-    return tuple(map(plan.effective, plan.changes))
+    return tuple(map(plan.resolve_effects, plan.changes))
 
 
-class Course:
+class PlanEvaluator:
     """Compute the guard's verdict on every step of a plan.
 
     Parameters
@@ -98,36 +109,42 @@ class Course:
     """
 
     def __init__(
-        self, plan: Plan, case: Cases, membership: Membership, down: Callable[[], Iterable[str]]
+        self,
+        plan: Plan,
+        make_impact: ImpactFactory,
+        membership: VoterPlacement,
+        down: Callable[[], Iterable[str]],
     ) -> None:
         self._plan = plan
         self._membership = membership
-        self._case = case
+        self._make_impact = make_impact
         topology = membership.topology
-        self._founders = founders(plan, topology)
-        self._founded = founded(plan, topology)
-        self._declared = given_up(plan, topology)
-        self._acting = acting(plan)
-        self._disturbing = {step.id: step for step in self._acting if membership.touched(step)}
-        self._at_first = set(not_there_yet(plan))
-        guarded = (self._there(step) for step in self._disturbing.values())
-        if any(group.name not in self._declared for groups in guarded for group in groups):
-            self._at_first |= set(down())
+        self._bootstrap_steps = find_bootstrap_steps(plan, topology)
+        self._bootstrapped_groups = find_bootstrapped_groups(plan, topology)
+        self._teardown_groups = find_teardown_groups(plan, topology)
+        self._changes = list_effective_changes(plan)
+        self._disruptive_steps = {
+            step.id: step for step in self._changes if membership.find_affected_groups(step)
+        }
+        self._initially_down = set(find_uncreated_components(plan))
+        guarded = (self._find_existing_groups(step) for step in self._disruptive_steps.values())
+        if any(group.name not in self._teardown_groups for groups in guarded for group in groups):
+            self._initially_down |= set(down())
 
-    def verdicts(self) -> tuple[Verdict, ...]:
+    def verdicts(self) -> tuple[GuardVerdict, ...]:
         """Return each step's verdict, in plan order."""
-        return tuple(self._verdict(self._disturbing.get(step.id, step)) for step in self._plan)
+        return tuple(self._evaluate_step(self._disruptive_steps.get(step.id, step)) for step in self._plan)
 
-    def _there(self, step: Step) -> tuple[RaftGroup, ...]:
+    def _find_existing_groups(self, step: Step) -> tuple[RaftGroup, ...]:
         """Return the groups that a step affects, except those that are certain to be bootstrapped after it."""
         later = self._plan.descendants(step.id)
         return tuple(
             group
-            for group in self._membership.touched(step)
-            if group.name in self._founded or self._founders[group.name] not in later
+            for group in self._membership.find_affected_groups(step)
+            if group.name in self._bootstrapped_groups or self._bootstrap_steps[group.name] not in later
         )
 
-    def _down(self, step: Step) -> set[str]:
+    def _compute_worst_case_down(self, step: Step) -> set[str]:
         """Return the components that may be down before a step, in the worst order that the plan allows.
 
         Any step that is not a descendant may have taken components down. Only ancestors are sure to have
@@ -135,74 +152,78 @@ class Course:
         """
         before = self._plan.ancestors(step.id)
         later = self._plan.descendants(step.id)
-        down = set(self._at_first)
-        for other in self._acting:
+        down = set(self._initially_down)
+        for other in self._changes:
             if other.id != step.id and other.id not in later:
-                changed = after(other, down)
+                changed = apply_effects(other, down)
                 down = changed if other.id in before else down | changed
         return down
 
-    def _verdict(self, step: Step) -> Verdict:
-        groups = self._membership.touched(step) if step.id in self._disturbing else ()
+    def _evaluate_step(self, step: Step) -> GuardVerdict:
+        groups = self._membership.find_affected_groups(step) if step.id in self._disruptive_steps else ()
         if not groups:
-            return Verdict(step.id, "untouched", "untouched: no voter goes down")
-        existing = self._there(step)
+            return GuardVerdict(step.id, "untouched", "untouched: no voter goes down")
+        existing = self._find_existing_groups(step)
         if not existing:
-            names = joined(sorted(group.name for group in groups))
-            return Verdict(step.id, "not-founded", f"not bootstrapped yet: {names} cannot lose quorum")
-        down = self._down(step).union(*(disturbed(other) for other in self._beside(step)))
-        substeps = self._turns(step)
+            names = join_names(sorted(group.name for group in groups))
+            return GuardVerdict(step.id, "not-founded", f"not bootstrapped yet: {names} cannot lose quorum")
+        down = self._compute_worst_case_down(step).union(
+            *(get_disrupted_components(other) for other in self._find_concurrent_steps(step))
+        )
+        substeps = self._split_rollout(step)
         impacts = [
-            self._by_then(step, self._case_of(substep, down, group))
+            self._apply_earlier_unseals(step, self._compute_impact(substep, down, group))
             for group in existing
             for substep in substeps
         ]
-        guarded = [impact for impact in impacts if impact.group.name not in self._declared]
-        refused = next(filter(None, map(refusal, guarded)), None)
+        guarded = [impact for impact in impacts if impact.group.name not in self._teardown_groups]
+        refused = next(filter(None, map(find_refusal, guarded)), None)
         worst_impacts = []
         for group in existing:
             group_impacts = [impact for impact in impacts if impact.group == group]
-            worst_impacts.append(min(group_impacts, key=lambda impact: len(impact.left)))
-        margins = tuple(map(margin, worst_impacts))
+            worst_impacts.append(min(group_impacts, key=lambda impact: len(impact.serving_during)))
+        margins = tuple(map(compute_margin, worst_impacts))
         if refused:
-            return Verdict(step.id, "refused", f"refused: {refused.reason}", refused.group, margins)
-        summaries = [_count(impact) for impact in worst_impacts]
+            return GuardVerdict(step.id, "refused", f"refused: {refused.reason}", refused.group, margins)
+        summaries = [_describe_voter_count(impact) for impact in worst_impacts]
         ruling: Ruling = "safe" if guarded else "declared"
-        return Verdict(
-            step.id, ruling, f"{ruling_label(ruling)}: {'; '.join(summaries)}", existing[0].name, margins
+        return GuardVerdict(
+            step.id, ruling, f"{format_ruling(ruling)}: {'; '.join(summaries)}", existing[0].name, margins
         )
 
-    def _case_of(self, step: Step, down: Collection[str], group: RaftGroup) -> Case:
+    def _compute_impact(self, step: Step, down: Collection[str], group: RaftGroup) -> QuorumImpact:
         """A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing."""
-        if self._plan.purpose == "destroy" and group.name in self._declared:
-            return Case(self._membership, group, Members.as_planned(group), step, down)
-        return self._case(step, down, group)
+        if self._plan.purpose == "destroy" and group.name in self._teardown_groups:
+            return QuorumImpact(self._membership, group, RaftMembers.from_spec(group), step, down)
+        return self._make_impact(step, down, group)
 
-    def _by_then(self, step: Step, case: Case) -> Case:
+    def _apply_earlier_unseals(self, step: Step, impact: QuorumImpact) -> QuorumImpact:
         """Count sealed voters as serving if an earlier step unseals them."""
         unsealed = {
-            name for ancestor in self._plan.ancestors(step.id) for name in resealed(self._plan[ancestor])
+            name
+            for ancestor in self._plan.ancestors(step.id)
+            for name in get_unsealed_machines(self._plan[ancestor])
         }
-        return replace(case, members=replace(case.members, idle=case.members.idle - unsealed))
+        return replace(impact, members=replace(impact.members, idle=impact.members.idle - unsealed))
 
-    def _turns(self, step: Step) -> tuple[Step, ...]:
+    def _split_rollout(self, step: Step) -> tuple[Step, ...]:
         """Split a rollout into substeps that last as long as the whole rollout, not just the call that starts it."""
         if not step.until:
             return (step,)
-        return replace(step, duration=self._plan[step.until].duration).turns
+        return replace(step, duration=self._plan[step.until].duration).substeps
 
-    def _beside(self, step: Step) -> Iterable[Step]:
+    def _find_concurrent_steps(self, step: Step) -> Iterable[Step]:
         """Return the steps that may overlap with this one. Outside maintenance, the gate serializes conflicts."""
         if self._plan.purpose != "maintenance":
             return ()
-        return self._membership.beside(step, self._disturbing.values(), self._plan)
+        return self._membership.find_concurrent_steps(step, self._disruptive_steps.values(), self._plan)
 
 
-def _count(case: Case) -> str:
-    remaining = len(case.left)
-    members = case.members
+def _describe_voter_count(impact: QuorumImpact) -> str:
+    remaining = len(impact.serving_during)
+    members = impact.members
     lost = ", loses quorum" if remaining < members.quorum else ""
     alarm = f", active alarms: {', '.join(members.alarms)}" if members.alarms else ""
     return (
-        f"{case.group.name} keeps {remaining} of {members.size} voters, needs {members.quorum}{lost}{alarm}"
+        f"{impact.group.name} keeps {remaining} of {members.size} voters, needs {members.quorum}{lost}{alarm}"
     )

@@ -9,15 +9,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from meshlab.model import Topology
-from meshlab.provision.guard.course import founded, given_up
+from meshlab.provision.guard.course import find_bootstrapped_groups, find_teardown_groups
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.outcome import StepFailed
 
-TURN_S = 0.2
-WHOLE_AGAIN_S = 900.0
+POLL_S = 0.2
+RECOVERY_TIMEOUT_S = 900.0
 """How long a group may take to recover after this run took one of its voters down."""
 
 
@@ -25,7 +25,7 @@ class StepRefused(StepFailed):
     """The guard refused a step before it made any change."""
 
 
-class Gate:
+class QuorumGate:
     """Admit, delay or refuse each step that is about to make a change.
 
     A step waits if it is unsafe only because other steps are in flight, or because a group is still recovering
@@ -46,14 +46,18 @@ class Gate:
         self._guard = guard
         self._done = done
         self._overridden = overridden
-        self._declared = given_up(plan, topology)
-        self._turn = threading.Condition()
-        self._acting: dict[str, Step] = {}
-        self._touched: dict[str, float] = {}
+        self._teardown_groups = find_teardown_groups(plan, topology)
+        self._condition = threading.Condition()
+        self._in_flight: dict[str, Step] = {}
+        self._last_disrupted_at: dict[str, float] = {}
 
     @contextmanager
-    def act(
-        self, step: Step, stop: threading.Event, say: Callable[[str], None], edits: Sequence[Edit] = ()
+    def admit(
+        self,
+        step: Step,
+        stop: threading.Event,
+        report: Callable[[str], None],
+        edits: Sequence[FieldDiff] = (),
     ) -> Iterator[None]:
         """Wait until a step is safe, and count it as in flight during the block. `edits` are its pending changes.
 
@@ -62,41 +66,49 @@ class Gate:
         StepRefused
             The step would endanger a quorum.
         """
-        step = self._plan.effective(step, edits)
-        with self._turn:
+        step = self._plan.resolve_effects(step, edits)
+        with self._condition:
             reported = False
-            while self._in_danger(step):
+            while self._must_wait(step):
                 if not reported:
-                    say("waiting for other steps to settle: running now would break quorum")
+                    report("waiting for other steps to settle: running now would break quorum")
                     reported = True
-                self._turn.wait(TURN_S)
+                self._condition.wait(POLL_S)
                 if stop.is_set():
                     raise StepFailed("the run was stopped", "stop")
-            self._acting[step.id] = step
+            self._in_flight[step.id] = step
         try:
             yield
         finally:
-            with self._turn:
-                self._acting.pop(step.id, None)
+            with self._condition:
+                self._in_flight.pop(step.id, None)
                 finished_at = time.monotonic()
-                self._touched |= {group.name: finished_at for group in self._guard.membership.touched(step)}
-                self._turn.notify_all()
+                self._last_disrupted_at |= {
+                    group.name: finished_at for group in self._guard.membership.find_affected_groups(step)
+                }
+                self._condition.notify_all()
 
-    def _in_danger(self, step: Step) -> bool:
+    def _must_wait(self, step: Step) -> bool:
         """Return whether a step must wait. Raise `StepRefused` if waiting would not help."""
         membership = self._guard.membership
-        if not membership.touched(step):
+        if not membership.find_affected_groups(step):
             return False
-        bootstrapped = founded(self._plan, self._topology, set(self._done()))
-        if not bootstrapped - self._declared or self._overridden():
+        bootstrapped = find_bootstrapped_groups(self._plan, self._topology, set(self._done()))
+        if not bootstrapped - self._teardown_groups or self._overridden():
             return False
-        concurrent = membership.beside(step, self._acting.values(), self._plan)
+        concurrent = membership.find_concurrent_steps(step, self._in_flight.values(), self._plan)
         if concurrent:
             return (
-                self._guard.judge(step, concurrent, exist=bootstrapped, declared=self._declared) is not None
+                self._guard.check_step(
+                    step, concurrent, bootstrapped=bootstrapped, teardown=self._teardown_groups
+                )
+                is not None
             )
-        refusal = self._guard.judge(step, exist=bootstrapped, declared=self._declared)
-        if refusal and time.monotonic() - self._touched.get(refusal.group, -math.inf) < WHOLE_AGAIN_S:
+        refusal = self._guard.check_step(step, bootstrapped=bootstrapped, teardown=self._teardown_groups)
+        if (
+            refusal
+            and time.monotonic() - self._last_disrupted_at.get(refusal.group, -math.inf) < RECOVERY_TIMEOUT_S
+        ):
             return True
         if refusal:
             raise StepRefused(f"{step.title}: refused: {refusal.reason}")

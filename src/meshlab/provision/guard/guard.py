@@ -6,16 +6,16 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
-from meshlab.provision.guard.case import Case
-from meshlab.provision.guard.course import Course
-from meshlab.provision.guard.membership import Members, Membership, disturbed
-from meshlab.provision.guard.rule import Refusal, Refused, Verdict, refusal
+from meshlab.provision.guard.case import QuorumImpact
+from meshlab.provision.guard.course import PlanEvaluator
+from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
+from meshlab.provision.guard.rule import GuardVerdict, QuorumRefusal, Refused, find_refusal
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.outcome import StepFailed
 
 
-def _nobody() -> Iterable[str]:
+def _assume_no_outages() -> Iterable[str]:
     return ()
 
 
@@ -35,21 +35,21 @@ class Guard:
     def __init__(
         self,
         topology: Topology,
-        down: Callable[[], Iterable[str]] = _nobody,
-        members: Callable[[RaftGroup], Members] = Members.as_planned,
+        down: Callable[[], Iterable[str]] = _assume_no_outages,
+        members: Callable[[RaftGroup], RaftMembers] = RaftMembers.from_spec,
     ) -> None:
-        self.membership = Membership(topology)
+        self.membership = VoterPlacement(topology)
         self._down = down
         self._members = members
 
-    def judge(
+    def check_step(
         self,
         step: Step,
-        beside: Iterable[Step] = (),
+        concurrent: Iterable[Step] = (),
         *,
-        exist: Collection[str] | None = None,
-        declared: Collection[str] = (),
-    ) -> Refusal | None:
+        bootstrapped: Collection[str] | None = None,
+        teardown: Collection[str] = (),
+    ) -> QuorumRefusal | None:
         """Check a step against the current state just before it runs. Return None if it is safe.
 
         Parameters
@@ -63,21 +63,23 @@ class Guard:
         """
         groups = [
             group
-            for group in self.membership.touched(step)
-            if (exist is None or group.name in exist) and group.name not in declared
+            for group in self.membership.find_affected_groups(step)
+            if (bootstrapped is None or group.name in bootstrapped) and group.name not in teardown
         ]
         if not groups:
             return None
-        return self._refusal(step, set(self._down()).union(*(disturbed(other) for other in beside)), groups)
+        return self._find_first_refusal(
+            step, set(self._down()).union(*(get_disrupted_components(other) for other in concurrent)), groups
+        )
 
-    def verdicts(self, plan: Plan) -> tuple[Verdict, ...]:
+    def verdicts(self, plan: Plan) -> tuple[GuardVerdict, ...]:
         """Evaluate each step of a plan before it starts, considering outages and the effects of earlier steps.
 
         Maintenance steps are evaluated together with all steps that may overlap with them. In other plans, the
         runner serializes conflicting steps.
         """
         try:
-            return Course(plan, self._case, self.membership, self._down).verdicts()
+            return PlanEvaluator(plan, self._compute_impact, self.membership, self._down).verdicts()
         except StepFailed as error:
             if not (plan.aws_only and error.silent):
                 raise
@@ -89,24 +91,30 @@ class Guard:
                 for verdict in Guard(self.membership.topology).verdicts(plan)
             )
 
-    def refusals(self, plan: Plan) -> tuple[Refusal, ...]:
+    def refusals(self, plan: Plan) -> tuple[QuorumRefusal, ...]:
         """Return a refusal for each step that must not run."""
         return tuple(
-            Refusal(verdict.step, verdict.group, verdict.text.removeprefix("refused: "))
+            QuorumRefusal(verdict.step, verdict.group, verdict.text.removeprefix("refused: "))
             for verdict in self.verdicts(plan)
             if verdict.ruling == "refused"
         )
 
-    def insist(self, plan: Plan) -> None:
+    def require_safe(self, plan: Plan) -> None:
         """Raise `Refused` if any step of the plan is refused."""
         refusals = self.refusals(plan)
         if refusals:
             reasons = "\n".join(f"  {refusal.step}: {refusal.reason}" for refusal in refusals)
             raise Refused(f"refused:\n{reasons}\nto proceed despite the risk, type: override {plan.short}")
 
-    def _refusal(self, step: Step, down: Collection[str], groups: Iterable[RaftGroup]) -> Refusal | None:
-        refusals = (refusal(self._case(substep, down, group)) for group in groups for substep in step.turns)
+    def _find_first_refusal(
+        self, step: Step, down: Collection[str], groups: Iterable[RaftGroup]
+    ) -> QuorumRefusal | None:
+        refusals = (
+            find_refusal(self._compute_impact(substep, down, group))
+            for group in groups
+            for substep in step.substeps
+        )
         return next((refused for refused in refusals if refused), None)
 
-    def _case(self, step: Step, down: Collection[str], group: RaftGroup) -> Case:
-        return Case(self.membership, group, self._members(group), step, down)
+    def _compute_impact(self, step: Step, down: Collection[str], group: RaftGroup) -> QuorumImpact:
+        return QuorumImpact(self.membership, group, self._members(group), step, down)

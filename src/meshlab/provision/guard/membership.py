@@ -11,7 +11,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 
 
-def raft_groups(topology: Topology) -> tuple[RaftGroup, ...]:
+def list_guarded_groups(topology: Topology) -> tuple[RaftGroup, ...]:
     """Return the groups to guard. Talos runs etcd on every control-plane node, whatever the spec declares."""
     nodes = tuple(machine.name for machine in topology.control_plane)
     groups = topology.raft_groups
@@ -25,7 +25,7 @@ def raft_groups(topology: Topology) -> tuple[RaftGroup, ...]:
 
 
 @dataclass(frozen=True)
-class Members:
+class RaftMembers:
     """The current members of a Raft group, as the group reports them.
 
     Parameters
@@ -43,17 +43,17 @@ class Members:
 
     voters: frozenset[str]
     idle: frozenset[str] = frozenset()
-    strangers: frozenset[str] = frozenset()
+    unknown_voters: frozenset[str] = frozenset()
     alarms: tuple[str, ...] = ()
 
     @classmethod
-    def as_planned(cls, group: RaftGroup) -> Members:
+    def from_spec(cls, group: RaftGroup) -> RaftMembers:
         """Return the members in the spec, as a fallback for a group that cannot be queried."""
         return cls(frozenset(group.voters))
 
     @property
     def size(self) -> int:
-        return len(self.voters) + len(self.strangers)
+        return len(self.voters) + len(self.unknown_voters)
 
     @property
     def quorum(self) -> int:
@@ -61,57 +61,59 @@ class Members:
         return self.size // 2 + 1
 
     @property
-    def enough(self) -> int:
+    def min_serving(self) -> int:
         """The voters that must keep serving during a step: a quorum, plus one if the group tolerates two failures."""
         return max(self.quorum, min(self.size - 1, self.quorum + 1))
 
 
 @dataclass(frozen=True)
-class Membership:
+class VoterPlacement:
     """The machines, hosts, zones and sites that a cluster's voters depend on."""
 
     topology: Topology
 
-    def touched(self, step: Step) -> tuple[RaftGroup, ...]:
+    def find_affected_groups(self, step: Step) -> tuple[RaftGroup, ...]:
         """Return the Raft groups in which a step takes a voter out of service."""
-        disrupted = disturbed(step)
+        disrupted = get_disrupted_components(step)
         if not disrupted:
             return ()
-        groups = (group for group in raft_groups(self.topology) if step.only in ("", group.engine))
-        return tuple(group for group in groups if self.up(group.voters, disrupted) != set(group.voters))
+        groups = (group for group in list_guarded_groups(self.topology) if step.only in ("", group.engine))
+        return tuple(
+            group for group in groups if self.filter_up(group.voters, disrupted) != set(group.voters)
+        )
 
-    def up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:
+    def filter_up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:
         """Return the machines that stay up while the `down` components are down."""
         dead = set(down)
-        return frozenset(name for name in machines if not self._places[name] & dead)
+        return frozenset(name for name in machines if not self._failure_domains[name] & dead)
 
-    def beside(self, step: Step, among: Iterable[Step], plan: Plan) -> tuple[Step, ...]:
+    def find_concurrent_steps(self, step: Step, candidates: Iterable[Step], plan: Plan) -> tuple[Step, ...]:
         """Return the candidates that affect one of this step's groups and are ordered neither before nor after it."""
-        groups = set(self.touched(step))
+        groups = set(self.find_affected_groups(step))
         later = plan.descendants(step.id)
         return tuple(
             other
-            for other in among
+            for other in candidates
             if other.id != step.id
             and other.id not in later
             and step.id not in plan.descendants(other.id)
-            and groups & set(self.touched(other))
+            and groups & set(self.find_affected_groups(other))
         )
 
     @cached_property
-    def _places(self) -> dict[str, frozenset[str]]:
+    def _failure_domains(self) -> dict[str, frozenset[str]]:
         return {
             machine.name: frozenset((machine.name, machine.host, machine.zone, machine.site))
             for machine in self.topology.machines
         }
 
 
-def disturbed(step: Step) -> set[str]:
+def get_disrupted_components(step: Step) -> set[str]:
     """Return the components that a step takes out of service, temporarily or permanently."""
     return {effect.component for effect in step.effects if effect.disturbs}
 
 
-def resealed(step: Step) -> set[str]:
+def get_unsealed_machines(step: Step) -> set[str]:
     """Return the machines on which a step restarts and unseals Vault."""
     return {
         effect.component
@@ -120,12 +122,12 @@ def resealed(step: Step) -> set[str]:
     }
 
 
-def ended(step: Step) -> set[str]:
+def get_removed_components(step: Step) -> set[str]:
     """Return the components that a step removes permanently, with their data."""
     return {effect.component for effect in step.effects if effect.after is State.DOWN}
 
 
-def after(step: Step, down: set[str]) -> set[str]:
+def apply_effects(step: Step, down: set[str]) -> set[str]:
     """Return the components that are down after a step."""
     stopped = {
         effect.component for effect in step.effects if effect.after is not None and not effect.after.serving

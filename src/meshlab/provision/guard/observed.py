@@ -9,39 +9,39 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from meshlab.live.errors import NoWay
+from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
 from meshlab.model import RaftGroup, Topology
 from meshlab.model.snapshot import Outcome, Record
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.guard.membership import Members, Membership, raft_groups
-from meshlab.provision.guard.rule import Verdict
+from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, list_guarded_groups
+from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.permissions import Right, on_kubernetes
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.calls import peer_hosts
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.calls import get_peer_hosts
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot
 
-FRESH_S = 1.0
+CACHE_TTL_S = 1.0
 """Steps that are checked at about the same time share one reading."""
-LOOK_S = 3.0
-TRIES = 4
+PROBE_TIMEOUT_S = 3.0
+MAX_ATTEMPTS = 4
 """A running member that fails to respond this many times counts as idle."""
 
 T = TypeVar("T")
 
 
-class Observed:
+class MembershipObserver:
     """The live state of machines and Raft groups, cached for `CACHE_TTL_S`."""
 
     def __init__(self, topology: Topology, connections: Connections) -> None:
         self._topology = topology
         self._connections = connections
-        self._seen: dict[str, tuple[float, Any]] = {}
+        self._cache: dict[str, tuple[float, Any]] = {}
 
     def down(self) -> frozenset[str]:
         """Return the machines that do not respond on the Talos API with the cluster's credentials.
@@ -52,29 +52,33 @@ class Observed:
             There is no route to the machines, so their state is unknown. The error is retryable.
         """
         try:
-            return self._fresh("machines", lambda: frozenset(self._connections.machines_down(self._topology)))
-        except NoWay as error:
+            return self._read_cached(
+                "machines", lambda: frozenset(self._connections.find_unreachable_machines(self._topology))
+            )
+        except NoRouteError as error:
             raise StepFailed(
                 f"the quorum guard cannot tell which machines are up: {error}", "retry", silent=True
             ) from None
 
-    def members(self, group: RaftGroup) -> Members:
+    def members(self, group: RaftGroup) -> RaftMembers:
         """Return a Raft group's reported members, falling back to the spec if it cannot be queried."""
-        read = self._etcd if group.engine == "etcd" else self._vault
-        return self._fresh(group.name, lambda: read(group))
+        read = self._read_etcd_members if group.engine == "etcd" else self._read_vault_members
+        return self._read_cached(group.name, lambda: read(group))
 
-    def _fresh(self, name: str, look: Callable[[], T]) -> T:
-        read_at, value = self._seen.get(name, (float("-inf"), None))
-        if time.monotonic() - read_at > FRESH_S:
-            value = look()
-            self._seen[name] = (time.monotonic(), value)
+    def _read_cached(self, name: str, read: Callable[[], T]) -> T:
+        read_at, value = self._cache.get(name, (float("-inf"), None))
+        if time.monotonic() - read_at > CACHE_TTL_S:
+            value = read()
+            self._cache[name] = (time.monotonic(), value)
         result: T = value
         return result
 
-    def _etcd(self, group: RaftGroup) -> Members:
+    def _read_etcd_members(self, group: RaftGroup) -> RaftMembers:
         """Merge the member lists of all reachable nodes. A voter on any list counts."""
         reachable = sorted(set(group.voters) - self.down())
-        reports = _all(lambda name: _answered(self._asked, name) or _Etcd(), reachable)
+        reports = _query_concurrently(
+            lambda name: _query_with_retries(self._query_etcd_node, name) or _EtcdReport(), reachable
+        )
         responses = dict(zip(reachable, reports, strict=True))
         listed = {
             member.id: member
@@ -83,23 +87,23 @@ class Observed:
             if not member.is_learner
         }
         if not listed:
-            return Members(frozenset(group.voters), frozenset(reachable))
+            return RaftMembers(frozenset(group.voters), frozenset(reachable))
         by_address = {self._topology.machine(name).address: name for name in group.voters}
-        name_by_id = {member_id: _machine(member, by_address) for member_id, member in listed.items()}
+        name_by_id = {member_id: _identify_member(member, by_address) for member_id, member in listed.items()}
         alarms = {
             (alarm.alarm, alarm.member_id) for response in responses.values() for alarm in response.alarms
         }
         corrupt = {name_by_id.get(member, "") for kind, member in alarms if kind == _CORRUPT}
         voters = frozenset(name for name in name_by_id.values() if name in group.voters)
         idle = {name for name, response in responses.items() if not response.serves} | corrupt
-        return Members(
+        return RaftMembers(
             voters,
             voters & idle,
             frozenset(name_by_id.values()) - voters,
             tuple(sorted({_ALARMS.get(kind, str(kind)) for kind, _ in alarms})),
         )
 
-    def _asked(self, name: str) -> _Etcd | None:
+    def _query_etcd_node(self, name: str) -> _EtcdReport | None:
         """Query one control-plane node, or return None if it does not respond.
 
         A node with a stalled disk may answer local queries, but cannot list alarms, which go through Raft.
@@ -108,74 +112,78 @@ class Observed:
 
         address = self._topology.machine(name).address
         try:
-            with self._connections.talos(address, timeout_s=LOOK_S) as client:
+            with self._connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
                 service = client.service_list().get("etcd")
                 if service is None or service.state != "Running":
-                    return _Etcd()
+                    return _EtcdReport()
                 members = client.etcd_member_list(query_local=True)
                 serves = bool(service.health.healthy)
-                return _Etcd(serves, members, client.etcd_alarms() if serves else [])
+                return _EtcdReport(serves, members, client.etcd_alarms() if serves else [])
         except TalosError:
             return None
 
-    def _vault(self, group: RaftGroup) -> Members:
+    def _read_vault_members(self, group: RaftGroup) -> RaftMembers:
         """Read Vault's voters. If its pods cannot be listed, assume that every running machine's voter serves."""
-        from meshlab.provision.manifests.vault import SET
+        from meshlab.provision.manifests.vault import STATEFUL_SET
 
-        planned = Members.as_planned(group)
-        listed = self._pods()
+        planned = RaftMembers.from_spec(group)
+        listed = self._list_vault_pods()
         if listed is None:
             return planned
-        pods = {pod.name: pod.node for pod in listed if pod.name.startswith(f"{SET}-")}
+        pods = {pod.name: pod.node for pod in listed if pod.name.startswith(f"{STATEFUL_SET}-")}
         up = sorted(pod for pod, machine in pods.items() if machine in set(group.voters) - self.down())
-        state = self._autopilot(up)
+        state = self._read_autopilot(up)
         healthy = {server.node for server in state.servers if server.healthy} if state else set()
-        responses = _all(lambda pod: _answered(lambda name: self._unsealed(name, name in healthy), pod), up)
+        responses = _query_concurrently(
+            lambda pod: _query_with_retries(lambda name: self._is_unsealed(name, name in healthy), pod), up
+        )
         serving = {pods[pod] for pod, serves in zip(up, responses, strict=True) if serves}
         idle = frozenset(group.voters) - self.down() - serving
         if state is None or not state.voters:
-            return Members(planned.voters, idle)
+            return RaftMembers(planned.voters, idle)
         voters = frozenset(pods.get(pod, pod) for pod in state.voters)
-        return Members(voters & planned.voters, idle & voters, voters - planned.voters)
+        return RaftMembers(voters & planned.voters, idle & voters, voters - planned.voters)
 
-    def _pods(self) -> list[Record] | None:
+    def _list_vault_pods(self) -> list[Record] | None:
         """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.kubernetes_snapshot import list_kind
         from meshlab.provision.manifests.vault import NAMESPACE
-        from meshlab.provision.state.secret_store import StrongboxError
+        from meshlab.provision.state.secret_store import SecretStoreError
 
         denied = "the quorum guard was denied access to Vault"
         try:
             api = self._connections.kubernetes
-        except StrongboxError:
+        except SecretStoreError:
             return None
         except KubernetesError as error:  # the kubeconfig cannot be used
             raise StepFailed(f"{denied}: {error}", "needs-you") from None
-        deadline = time.monotonic() + LOOK_S
-        for _ in range(TRIES):
+        deadline = time.monotonic() + PROBE_TIMEOUT_S
+        for _ in range(MAX_ATTEMPTS):
             # Without etcd, a list hangs until it times out on every API server; /readyz fails at once.
-            if self._etcd_lost() and not api.ready():
+            if self._has_etcd_lost_quorum() and not api.ready():
                 break
             snapshot = list_kind(api, "Pod", NAMESPACE)
             if snapshot.covers("Pod", NAMESPACE):
-                return snapshot.of("Pod")
+                return snapshot.get_records("Pod")
             if any(read.outcome is Outcome.DENIED for read in snapshot.reads):
                 raise StepFailed(f"{denied}: {snapshot.why_unread('Pod', NAMESPACE)}", "needs-you")
             if time.monotonic() > deadline:
                 break
         return None
 
-    def _etcd_lost(self) -> bool:
+    def _has_etcd_lost_quorum(self) -> bool:
         """Return whether etcd had no quorum when it was last checked. Makes no call."""
-        cached = {name: value for name, (_, value) in self._seen.copy().items()}
-        etcd = (cached.get(group.name) for group in raft_groups(self._topology) if group.engine == "etcd")
+        cached = {name: value for name, (_, value) in self._cache.copy().items()}
+        etcd = (
+            cached.get(group.name) for group in list_guarded_groups(self._topology) if group.engine == "etcd"
+        )
         return any(
             members and len(members.voters - members.idle - cached["machines"]) < members.quorum
             for members in etcd
         )
 
-    def _unsealed(self, pod: str, healthy: bool) -> bool | None:
+    def _is_unsealed(self, pod: str, healthy: bool) -> bool | None:
         """Return whether a pod is unsealed, or None if it does not respond.
 
         If it returns an internal error, as an OpenBao standby does during seal migration, use `healthy`: the
@@ -193,7 +201,7 @@ class Observed:
             return None
         return health.initialized and not health.sealed
 
-    def _autopilot(self, pods: Iterable[str]) -> Autopilot | None:
+    def _read_autopilot(self, pods: Iterable[str]) -> Autopilot | None:
         """Return the autopilot state, or None if no pod can be queried with a token."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.vault import VaultError
@@ -201,9 +209,9 @@ class Observed:
 
         clients = self._connections.target.clients
         bound = clients is not None and clients.vault is not None
-        if not bound and keys.INIT_REPLY not in self._connections.strongbox:
+        if not bound and keys.INIT_REPLY not in self._connections.secret_store:
             return None
-        token = keys.token(self._connections.target, self._connections.strongbox)
+        token = keys.get_token(self._connections.target, self._connections.secret_store)
         for pod in pods:
             try:
                 with self._connections.vault(pod, token) as client:
@@ -215,7 +223,7 @@ class Observed:
 
 
 @dataclass(frozen=True)
-class _Etcd:
+class _EtcdReport:
     """The etcd health, members and alarms that one control-plane node reports."""
 
     serves: bool = False
@@ -227,54 +235,58 @@ _ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 _CORRUPT = 2
 
 
-def _machine(member: Any, by_address: dict[str, str]) -> str:
+def _identify_member(member: Any, by_address: dict[str, str]) -> str:
     """Return an etcd member's machine by its peer address, else its hostname or peer URLs."""
-    known = (by_address[host] for host in sorted(peer_hosts(member)) if host in by_address)
+    known = (by_address[host] for host in sorted(get_peer_hosts(member)) if host in by_address)
     return next(known, "") or str(member.hostname or " ".join(member.peer_urls))
 
 
-def _answered(ask: Callable[[str], T | None], name: str) -> T | None:
+def _query_with_retries(query: Callable[[str], T | None], name: str) -> T | None:
     """Return the first response, retrying so that a lost request does not mark a member as idle."""
-    for _ in range(TRIES):
-        response = ask(name)
+    for _ in range(MAX_ATTEMPTS):
+        response = query(name)
         if response is not None:
             return response
     return None
 
 
-def _all(ask: Callable[[str], T], names: list[str]) -> list[T]:
+def _query_concurrently(query: Callable[[str], T], names: list[str]) -> list[T]:
     with ThreadPoolExecutor(len(names) or 1) as pool:
-        return list(pool.map(ask, names))
+        return list(pool.map(query, names))
 
 
-def rights(plan: Plan, topology: Topology) -> set[Right]:
+def get_guard_permissions(plan: Plan, topology: Topology) -> set[Permission]:
     """Return the permissions that the guard needs to inspect Vault, if the plan affects a Vault voter."""
-    from meshlab.provision.manifests.vault import NAMESPACE, pods
-    from meshlab.provision.systems.vault.operations import SEEING_VOTERS, asking
+    from meshlab.provision.manifests.vault import NAMESPACE, list_pod_names
+    from meshlab.provision.systems.vault.operations import READ_AUTOPILOT_PERMISSIONS, allow_port_forward
 
-    find_groups = Membership(topology).touched
+    find_groups = VoterPlacement(topology).find_affected_groups
     voter_counts = [
         len(group.voters) for step in plan for group in find_groups(step) if group.engine != "etcd"
     ]
     if not voter_counts:
         return set()
-    return on_kubernetes("list", "pods", NAMESPACE) | asking(pods(max(voter_counts))) | SEEING_VOTERS
+    return (
+        allow_kubernetes("list", "pods", NAMESPACE)
+        | allow_port_forward(list_pod_names(max(voter_counts)))
+        | READ_AUTOPILOT_PERMISSIONS
+    )
 
 
-def guard_of(topology: Topology, connections: Connections) -> Guard:
+def create_guard(topology: Topology, connections: Connections) -> Guard:
     """Return a guard that queries the live systems whenever a step affects a voter."""
-    observer = Observed(topology, connections)
+    observer = MembershipObserver(topology, connections)
     return Guard(topology, observer.down, observer.members)
 
 
 @contextmanager
-def live_guard(topology: Topology, target: Target) -> Iterator[Guard]:
+def open_live_guard(topology: Topology, target: Target) -> Iterator[Guard]:
     """Yield a live guard with its own connections."""
-    with opened(target, topology.name) as context:
-        yield guard_of(topology, context.connections)
+    with open_context(target, topology.name) as context:
+        yield create_guard(topology, context.connections)
 
 
-def verdicts(plan: Plan, topology: Topology, target: Target) -> dict[str, Verdict]:
+def evaluate_plan(plan: Plan, topology: Topology, target: Target) -> dict[str, GuardVerdict]:
     """Return the guard's verdict on each step, given the current outages."""
-    with live_guard(topology, target) as guard:
+    with open_live_guard(topology, target) as guard:
         return {verdict.step: verdict for verdict in guard.verdicts(plan)}

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from itertools import product
 
 from meshlab.model import Component, Topology
-from meshlab.provision.guard.case import Case
+from meshlab.provision.guard.case import QuorumImpact
 
-_POINTS = 9
+_QUANTILE_COUNT = 9
 """The number of equally likely durations that approximate a step's duration distribution."""
 
 
 @dataclass(frozen=True)
-class Margin:
+class QuorumMargin:
     """A Raft group's failure tolerance around a step.
 
     Parameters
@@ -46,35 +46,49 @@ class Margin:
         return {"group": self.group, "before": self.before, "meanwhile": self.meanwhile, "risk": self.risk}
 
 
-def margin(case: Case) -> Margin:
-    quorum = case.members.quorum
-    return Margin(case.group.name, len(case.before) - quorum, len(case.left) - quorum, _risk(case))
+def compute_margin(impact: QuorumImpact) -> QuorumMargin:
+    quorum = impact.members.quorum
+    return QuorumMargin(
+        impact.group.name,
+        len(impact.serving_before) - quorum,
+        len(impact.serving_during) - quorum,
+        _compute_risk(impact),
+    )
 
 
-def _risk(case: Case) -> float:
-    if len(case.left) < case.members.quorum:
+def _compute_risk(impact: QuorumImpact) -> float:
+    if len(impact.serving_during) < impact.members.quorum:
         return 1.0
-    durations = [case.step.duration.quantile((index + 0.5) / _POINTS) for index in range(_POINTS)]
-    topology = case.membership.topology
-    risks = [lost_within(topology, case.left, case.members.quorum, duration) for duration in durations]
-    return sum(risks) / _POINTS
+    durations = [
+        impact.step.duration.quantile((index + 0.5) / _QUANTILE_COUNT) for index in range(_QUANTILE_COUNT)
+    ]
+    topology = impact.membership.topology
+    risks = [
+        compute_quorum_loss_probability(topology, impact.serving_during, impact.members.quorum, duration)
+        for duration in durations
+    ]
+    return sum(risks) / _QUANTILE_COUNT
 
 
-def lost_within(topology: Topology, voters: frozenset[str], quorum: int, seconds: float) -> float:
+def compute_quorum_loss_probability(
+    topology: Topology, voters: frozenset[str], quorum: int, duration_s: float
+) -> float:
     """Return the probability that fewer than `quorum` voters survive for `duration_s`, without repairs."""
     machines = [topology.machine(name) for name in sorted(voters)]
     domains = sorted(
         {domain for machine in machines for domain in (machine.host, machine.zone, machine.site) if domain}
     )
     total = 0.0
-    for failed, probability in _outcomes([_fails(topology[domain], seconds) for domain in domains]):
+    for failed, probability in _enumerate_outcomes(
+        [_compute_failure_probability(topology[domain], duration_s) for domain in domains]
+    ):
         failed_domains = {domain for domain, lost in zip(domains, failed, strict=True) if lost}
         up = [1.0]  # up[n] is the probability that exactly n voters are up
         for machine in machines:
             survival = (
                 0.0
                 if {machine.host, machine.zone, machine.site} & failed_domains
-                else 1.0 - _fails(machine, seconds)
+                else 1.0 - _compute_failure_probability(machine, duration_s)
             )
             up = [
                 (up[n] if n < len(up) else 0.0) * (1 - survival) + (up[n - 1] if n else 0.0) * survival
@@ -84,14 +98,14 @@ def lost_within(topology: Topology, voters: frozenset[str], quorum: int, seconds
     return total
 
 
-def _outcomes(chances: list[float]) -> Iterator[tuple[tuple[bool, ...], float]]:
-    for failed in product((False, True), repeat=len(chances)):
-        yield failed, math.prod(p if lost else 1 - p for p, lost in zip(chances, failed, strict=True))
+def _enumerate_outcomes(probabilities: list[float]) -> Iterator[tuple[tuple[bool, ...], float]]:
+    for failed in product((False, True), repeat=len(probabilities)):
+        yield failed, math.prod(p if lost else 1 - p for p, lost in zip(probabilities, failed, strict=True))
 
 
-def _fails(component: Component, seconds: float) -> float:
+def _compute_failure_probability(component: Component, duration_s: float) -> float:
     rate = component.reliability.rate if component.reliability else 0.0
-    return -math.expm1(-rate * seconds)
+    return -math.expm1(-rate * duration_s)
 
 
 def _round(value: float) -> int:

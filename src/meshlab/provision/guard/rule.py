@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from meshlab.model import MeshlabError
-from meshlab.provision.guard.case import Case
-from meshlab.provision.guard.membership import Membership, disturbed
-from meshlab.provision.guard.risk import Margin
+from meshlab.provision.guard.case import QuorumImpact
+from meshlab.provision.guard.membership import VoterPlacement, get_disrupted_components
+from meshlab.provision.guard.risk import QuorumMargin
 
 Ruling = Literal["untouched", "not-founded", "safe", "declared", "refused"]
 
 
-def ruling_label(ruling: str) -> str:
+def format_ruling(ruling: str) -> str:
     """Return the display name of a ruling. JSON and data frames keep the released values."""
     return {"not-founded": "pre-bootstrap", "declared": "teardown"}.get(ruling, ruling)
 
@@ -24,7 +24,7 @@ class Refused(MeshlabError):
 
 
 @dataclass(frozen=True)
-class Refusal:
+class QuorumRefusal:
     """A step that must not run now, the Raft group that it endangers, and the reason."""
 
     step: str
@@ -33,7 +33,7 @@ class Refusal:
 
 
 @dataclass(frozen=True)
-class Verdict:
+class GuardVerdict:
     """The guard's ruling on one step. `margins` covers each existing group that the step affects.
 
     - ``untouched``: no voter goes down.
@@ -47,94 +47,102 @@ class Verdict:
     ruling: Ruling
     text: str
     group: str = ""
-    margins: tuple[Margin, ...] = ()
+    margins: tuple[QuorumMargin, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
         document: dict[str, Any] = {"ruling": self.ruling, "text": self.text, "group": self.group}
         return document | ({"margins": [margin.to_dict() for margin in self.margins]} if self.margins else {})
 
 
-def refusal(case: Case) -> Refusal | None:
+def find_refusal(impact: QuorumImpact) -> QuorumRefusal | None:
     """Apply the safety rule to one step and one group. Return None if the step is safe.
 
     A serving voter may go down only while `RaftMembers.min_serving` others keep serving. An idle voter has no
     such limit. A voter may be wiped only while the others form a quorum. The last running machine with the
     group's data is never taken down.
     """
-    reason = _danger(case)
-    return Refusal(case.step.id, case.group.name, reason) if reason else None
+    reason = _describe_violation(impact)
+    return QuorumRefusal(impact.step.id, impact.group.name, reason) if reason else None
 
 
-def _danger(case: Case) -> str:
-    members = case.members
-    remaining = len(case.left)
-    lost = case.before - case.left
-    if lost and remaining < members.enough:
+def _describe_violation(impact: QuorumImpact) -> str:
+    members = impact.members
+    remaining = len(impact.serving_during)
+    lost = impact.serving_before - impact.serving_during
+    if lost and remaining < members.min_serving:
         if remaining >= members.quorum:
-            return _narrow(case, lost)
-        return _no_quorum(case, lost)
-    if case.wiped and remaining < members.quorum:
+            return _describe_thin_margin(impact, lost)
+        return _describe_quorum_loss(impact, lost)
+    if impact.wiped and remaining < members.quorum:
         return (
-            f"the step wipes {joined(sorted(case.wiped))} while {case.group.name} has no quorum ({remaining} of"
+            f"the step wipes {join_names(sorted(impact.wiped))} while {impact.group.name} has no quorum ({remaining} of"
             f" {members.size} voters, needs {members.quorum}): recovery may need that data"
         )
-    stopped_holders = case.holders - case.membership.up(case.holders, disturbed(case.step))
-    if stopped_holders and stopped_holders == case.holders:
-        return f"{joined(sorted(stopped_holders))} is the last running machine with the data of {case.group.name}"
+    stopped_holders = impact.data_holders - impact.membership.filter_up(
+        impact.data_holders, get_disrupted_components(impact.step)
+    )
+    if stopped_holders and stopped_holders == impact.data_holders:
+        return f"{join_names(sorted(stopped_holders))} is the last running machine with the data of {impact.group.name}"
     return ""
 
 
-def _no_quorum(case: Case, lost: Collection[str]) -> str:
-    members = case.members
-    remaining = len(case.left)
-    already_lost = "" if len(case.before) >= members.quorum else " has already lost quorum and"
+def _describe_quorum_loss(impact: QuorumImpact, lost: Collection[str]) -> str:
+    members = impact.members
+    remaining = len(impact.serving_during)
+    already_lost = "" if len(impact.serving_before) >= members.quorum else " has already lost quorum and"
     return (
-        f"{_said(case, lost)}: {case.group.name}{already_lost} would have {remaining} of {members.size} voters"
-        f" and needs {members.quorum}: no quorum{_consequences(case.membership, {*case.down, *lost})}"
+        f"{_describe_outages(impact, lost)}: {impact.group.name}{already_lost} would have {remaining} of {members.size} voters"
+        f" and needs {members.quorum}: no quorum{_describe_consequences(impact.membership, {*impact.down, *lost})}"
     )
 
 
-def _narrow(case: Case, lost: Collection[str]) -> str:
-    unavailable = sorted(case.members.voters - case.before)
+def _describe_thin_margin(impact: QuorumImpact, lost: Collection[str]) -> str:
+    unavailable = sorted(impact.members.voters - impact.serving_before)
     remedy = (
-        f"bring back {joined(unavailable)} first" if unavailable else "take the voters down one at a time"
+        f"bring back {join_names(unavailable)} first" if unavailable else "take the voters down one at a time"
     )
-    return f"{_said(case, lost)}: {case.group.name} would be one failure away from losing quorum; {remedy}"
+    return f"{_describe_outages(impact, lost)}: {impact.group.name} would be one failure away from losing quorum; {remedy}"
 
 
-def _said(case: Case, lost: Collection[str]) -> str:
+def _describe_outages(impact: QuorumImpact, lost: Collection[str]) -> str:
     """Describe the voters that the step takes down and those that are already unavailable."""
-    group = case.group.name
-    members = case.members
-    down = sorted(members.voters - case.holders)
-    idle = sorted(case.holders & members.idle)
-    non_voters = sorted(set(case.group.voters) - members.voters)
-    clauses = [f"{joined(down)} {_is(down)} already down"] if down else []
-    clauses += [f"{joined(idle)} {_is(idle)} up but not participating in {group}"] if idle else []
-    clauses += [f"{joined(non_voters)} {_is(non_voters)} not voting in {group}"] if non_voters else []
-    if members.strangers:
-        unknown = sorted(members.strangers)
-        clauses.append(f"{group} includes {joined(unknown)}, which {_is(unknown)} not in the spec")
-    return f"the step takes {joined(sorted(lost))} down" + (
+    group = impact.group.name
+    members = impact.members
+    down = sorted(members.voters - impact.data_holders)
+    idle = sorted(impact.data_holders & members.idle)
+    non_voters = sorted(set(impact.group.voters) - members.voters)
+    clauses = [f"{join_names(down)} {_choose_verb(down)} already down"] if down else []
+    clauses += (
+        [f"{join_names(idle)} {_choose_verb(idle)} up but not participating in {group}"] if idle else []
+    )
+    clauses += (
+        [f"{join_names(non_voters)} {_choose_verb(non_voters)} not voting in {group}"] if non_voters else []
+    )
+    if members.unknown_voters:
+        unknown = sorted(members.unknown_voters)
+        clauses.append(
+            f"{group} includes {join_names(unknown)}, which {_choose_verb(unknown)} not in the spec"
+        )
+    return f"the step takes {join_names(sorted(lost))} down" + (
         f" while {' and '.join(clauses)}" if clauses else ""
     )
 
 
-def _consequences(membership: Membership, down: set[str]) -> str:
-    from meshlab.model.sanitize import listed
-    from meshlab.simulate import standing
+def _describe_consequences(membership: VoterPlacement, down: set[str]) -> str:
+    from meshlab.model.sanitize import join_truncated
+    from meshlab.simulate import compute_steady_state
 
     topology = membership.topology
-    states = standing(topology, {name for name in down if name in topology})
+    states = compute_steady_state(topology, {name for name in down if name in topology})
     unavailable = sorted(name for name, state in states.items() if not state.serving and name not in down)
-    return f"; would be unavailable: {listed(unavailable)}" if unavailable else ""
+    return f"; would be unavailable: {join_truncated(unavailable)}" if unavailable else ""
 
 
-def _is(names: Collection[str]) -> str:
+def _choose_verb(names: Collection[str]) -> str:
     return "is" if len(names) == 1 else "are"
 
 
-def joined(names: Iterable[str]) -> str:
+def join_names(names: Iterable[str]) -> str:
     """Join names as in "a, b and c"."""
     listed = list(names)
     return " and ".join(listed) if len(listed) < 3 else ", ".join(listed[:-1]) + " and " + listed[-1]

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 
 from meshlab.live.talos.extensions import read_extensions
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.sanitize import listed
-from meshlab.provision.observed_state import of_each
+from meshlab.model.sanitize import join_truncated
+from meshlab.provision.observed_state import query_each
 from meshlab.provision.plan.draft import CannotPlan, Mode
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.upgrading import NOT_FROM_FACTORY
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.installer import Installation
 
 OPTION = "--installer-image"
@@ -21,7 +21,7 @@ _REFERENCE = re.compile(
 )
 
 
-def explicit_images(topology: Topology, values: Sequence[str]) -> dict[str, str]:
+def parse_installer_images(topology: Topology, values: Sequence[str]) -> dict[str, str]:
     """Return the image by machine for values of the form ``[MACHINE=]IMAGE``. A named machine takes precedence."""
     images: dict[str, str] = {}
     for value in values:
@@ -31,13 +31,13 @@ def explicit_images(topology: Topology, values: Sequence[str]) -> dict[str, str]
             raise InputError.single(OPTION, problem, "use MACHINE=IMAGE once for each machine that differs")
         if name:
             topology.machine(name)
-        images[name] = _tagged(image, topology.versions.talos)
+        images[name] = _ensure_version_tag(image, topology.versions.talos)
     if default := images.pop("", ""):
         return {machine.name: images.get(machine.name, default) for machine in topology.machines}
     return images
 
 
-def _tagged(image: str, version: str) -> str:
+def _ensure_version_tag(image: str, version: str) -> str:
     reference = _REFERENCE.fullmatch(image)
     if reference is None:
         raise InputError.single(OPTION, "is not an image reference", "use REGISTRY/REPOSITORY[:TAG]")
@@ -50,24 +50,26 @@ def _tagged(image: str, version: str) -> str:
     return image
 
 
-def read_installations(context: Context, machines: Sequence[Machine], mode: Mode) -> dict[str, Installation]:
+def read_installations(
+    context: OperationContext, machines: Sequence[Machine], mode: Mode
+) -> dict[str, Installation]:
     """Read what each machine has installed. Raises `CannotPlan` if one does not respond."""
 
     def read(machine: Machine) -> Installation:
         with (
-            talos_errors(f"reading the system extensions of {machine.name}"),
-            context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
+            translate_talos_errors(f"reading the system extensions of {machine.name}"),
+            context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
         ):
             # Omni selects the installer itself and denies access to the machine config.
             return Installation(read_extensions(client)) if mode == "omni" else Installation.read(client)
 
-    responses = zip(machines, of_each(read, machines), strict=True)
+    responses = zip(machines, query_each(read, machines), strict=True)
     installations = {
         machine.name: installation for machine, installation in responses if installation is not None
     }
     if unread := [machine.name for machine in machines if machine.name not in installations]:
         raise CannotPlan(
-            f"{listed(unread)}: the system extensions could not be read, so an upgrade could remove them;"
+            f"{join_truncated(unread)}: the system extensions could not be read, so an upgrade could remove them;"
             " check `meshlab status`"
         )
     return installations
@@ -82,18 +84,18 @@ def refuse_lost_extensions(
         extensions = installation.extensions
         if mode == "omni" and extensions.names and not extensions.schematic:
             refusals.setdefault(f"the upgrade would remove {extensions}. {NOT_FROM_FACTORY}", []).append(name)
-        elif mode == "direct" and name not in explicit and installation.image(version) is None:
+        elif mode == "direct" and name not in explicit and installation.select_image(version) is None:
             refusals.setdefault(installation.refusal, []).append(name)
     if not refusals:
         return
-    lines = [f"{listed(names)}: {refusal}" for refusal, names in refusals.items()]
+    lines = [f"{join_truncated(names)}: {refusal}" for refusal, names in refusals.items()]
     if mode == "direct" and len({installation.extensions for installation in installations.values()}) > 1:
         lines.append("The machines run different extensions: give each image as MACHINE=IMAGE")
     raise CannotPlan("\n".join(lines))
 
 
-def extension_caution(name: str, installation: Installation | None, explicit: str) -> str:
+def format_extension_warning(name: str, installation: Installation | None, explicit: str) -> str:
     """Return a warning if an explicit image is not known to keep a machine's extensions."""
-    if not explicit or installation is None or installation.kept_by(explicit):
+    if not explicit or installation is None or installation.is_preserved_by(explicit):
         return ""
     return f"{name} loses {installation.extensions} unless {explicit} contains the same."

@@ -8,19 +8,19 @@ from dataclasses import replace
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
 from meshlab.provision.maintenance.rejoin_waits import (
-    control_plane_back,
-    machine_ready,
-    machine_recovered,
-    pods_back,
-    record_workloads,
-    workloads_recovered,
+    add_control_plane_waits,
+    add_machine_wait,
+    add_recovery_waits,
+    add_vault_and_chain_recovery,
+    add_workload_baseline,
+    add_workload_wait,
 )
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.planner import planned
-from meshlab.provision.systems.talos.steps import REBOOT
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.talos.steps import REBOOT_DURATION
 
 
 def plan_reboot(
@@ -51,24 +51,24 @@ def plan_reboot(
     selected = [topology.machine(name) for name in machines]
     alone = len(selected) == 1
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
-        if alone and _only_talos_is_bound(situation):
-            _without_kubernetes(draft, selected[0])
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+        if alone and _only_talos_is_bound(observed):
+            _add_talos_only_reboot(draft, selected[0])
         elif at_once and not alone:
-            _together(draft, selected)
+            _add_parallel_reboots(draft, selected)
         else:
             before: list[str] = []
             for machine in selected:
-                recorded = record_workloads(draft, [machine], *before, repair=alone)
-                reboot = reboot_step(draft, machine, [recorded])
-                before = [machine_recovered(draft, machine, reboot, alone=alone)]
+                recorded = add_workload_baseline(draft, [machine], *before, repair=alone)
+                reboot = add_reboot_step(draft, machine, [recorded])
+                before = [add_recovery_waits(draft, machine, reboot, alone=alone)]
 
     def matches_request(plan: Plan) -> bool:
         """Compare only the reboots, because plans of earlier releases have fewer waits."""
         reboots = [step for step in plan if step.operation == "talos.reboot"]
-        expected = Draft(topology, target)
+        expected = PlanBuilder(topology, target)
         for machine in selected:
-            reboot_step(expected, machine, ())
+            add_reboot_step(expected, machine, ())
         together = len({step.needs for step in reboots}) == 1
         return (
             [replace(step, needs=()).work for step in reboots] == [step.work for step in expected.steps]
@@ -76,45 +76,47 @@ def plan_reboot(
             and not any(step.operation == "talos.clock" for step in plan)
         )
 
-    return planned(
-        topology, target, f"Reboot {', '.join(machines)}", add_steps, same=matches_request, fresh=fresh
+    return build_plan(
+        topology, target, f"Reboot {', '.join(machines)}", add_steps, matches=matches_request, fresh=fresh
     )
 
 
-def _only_talos_is_bound(situation: Situation) -> bool:
-    if situation.context.target.clients is None:
+def _only_talos_is_bound(observed: ObservedState) -> bool:
+    if observed.context.target.clients is None:
         return False
-    systems = situation.context.connections.systems
+    systems = observed.context.connections.systems
     return "talos" in systems and "kubernetes" not in systems
 
 
-def _without_kubernetes(draft: Draft, machine: Machine) -> None:
-    last = control_plane_back(draft, machine, reboot_step(draft, machine, ()))
-    pods_back(draft, machine, machine_ready(draft, machine, last, alone=True, kubernetes=False))
+def _add_talos_only_reboot(draft: PlanBuilder, machine: Machine) -> None:
+    last = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, ()))
+    add_vault_and_chain_recovery(
+        draft, machine, add_machine_wait(draft, machine, last, alone=True, kubernetes=False)
+    )
 
 
-def _together(draft: Draft, machines: Sequence[Machine]) -> None:
-    recorded = record_workloads(draft, machines, repair=True)
+def _add_parallel_reboots(draft: PlanBuilder, machines: Sequence[Machine]) -> None:
+    recorded = add_workload_baseline(draft, machines, repair=True)
     last_steps: list[str] = []
     for machine in machines:
-        last = control_plane_back(draft, machine, reboot_step(draft, machine, [recorded]))
-        last_steps += pods_back(draft, machine, machine_ready(draft, machine, last))
-    workloads_recovered(draft, machines, *last_steps)
+        last = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, [recorded]))
+        last_steps += add_vault_and_chain_recovery(draft, machine, add_machine_wait(draft, machine, last))
+    add_workload_wait(draft, machines, *last_steps)
 
 
-def rebooted(plan: Plan) -> list[str]:
+def get_rebooted_machines(plan: Plan) -> list[str]:
     """Return the machines that a plan reboots, in the requested order."""
     return [effect.component for step in plan if step.operation == "talos.reboot" for effect in step.effects]
 
 
-def reboot_step(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
+def add_reboot_step(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
     name = machine.name
     return draft.add(
         f"talos/reboot-{name}",
         "talos.reboot",
         f"Reboot {name}",
         "The node's pods are down during the reboot; a Vault pod with Shamir keys restarts sealed.",
-        REBOOT,
+        REBOOT_DURATION,
         *before,
         settings={"address": machine.address},
         natural_key=f"boot ID of {machine.address}",

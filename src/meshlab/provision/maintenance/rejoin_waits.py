@@ -6,36 +6,37 @@ from collections.abc import Sequence
 
 from meshlab.model import Machine
 from meshlab.provision.manifests import vault
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.durations import Takes
-from meshlab.provision.systems.chains.pods import names
-from meshlab.provision.systems.chains.steps import SERVES
-from meshlab.provision.systems.kubernetes.steps import API
-from meshlab.provision.systems.talos.steps import VOTERS as ETCD_VOTERS
-from meshlab.provision.systems.vault.steps import VOTERS as VAULT_VOTERS
-from meshlab.provision.systems.vault.steps import unseal_again
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
+from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS
+from meshlab.provision.systems.kubernetes.steps import API_DURATION
+from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
+from meshlab.provision.systems.vault.steps import VOTERS_DURATION, add_unseal_steps
 
-READ = Takes(2.0, 0.5, 0.3)
-NODE_READY = Takes(30.0, 0.5, 2.0)
-WORKLOADS_READY = Takes(30.0, 0.8, 2.0)
+BASELINE_DURATION = StepDuration(2.0, 0.5, 0.3)
+NODE_READY_DURATION = StepDuration(30.0, 0.5, 2.0)
+WORKLOADS_READY_DURATION = StepDuration(30.0, 0.8, 2.0)
 
 
-def record_workloads(draft: Draft, machines: Sequence[Machine], *needs: str, repair: bool = False) -> str:
+def add_workload_baseline(
+    draft: PlanBuilder, machines: Sequence[Machine], *needs: str, repair: bool = False
+) -> str:
     """Add the step that `add_workload_wait` compares with. A `repair` proceeds even if Kubernetes is unreachable."""
     return draft.add(
-        _baseline_step(machines),
+        _get_baseline_step_id(machines),
         "kubernetes.baseline",
-        f"Record the workloads on {_subject(machines)}",
+        f"Record the workloads on {_describe_machines(machines)}",
         "The run later waits for the workloads that are Ready now, and not for those that are already failing.",
-        READ,
+        BASELINE_DURATION,
         *needs,
         intent="check",
         settings={"machines": {machine.name: machine.address for machine in machines}, "repair": repair},
     )
 
 
-def machine_ready(
-    draft: Draft, machine: Machine, last: str, *, alone: bool = False, kubernetes: bool = True
+def add_machine_wait(
+    draft: PlanBuilder, machine: Machine, last: str, *, alone: bool = False, kubernetes: bool = True
 ) -> str:
     """Add the wait for a rebooted machine and, with `kubernetes`, its Node. Set `alone` if no other is rebooted."""
     settings = {"address": machine.address, "control_plane": machine.role == "control-plane", "alone": alone}
@@ -46,40 +47,44 @@ def machine_ready(
         "talos.machine-ready",
         f"Wait for {machine.name} to be Ready",
         "The Talos API responds before the node can run pods, and the Ready condition may predate the reboot.",
-        NODE_READY,
+        NODE_READY_DURATION,
         last,
         intent="check",
         settings=settings,
     )
 
 
-def workloads_recovered(draft: Draft, machines: Sequence[Machine], *needs: str, ready: str = "") -> str:
+def add_workload_wait(draft: PlanBuilder, machines: Sequence[Machine], *needs: str, ready: str = "") -> str:
     """Add the wait for the workloads in the baseline. `ready` is the step from `add_machine_wait`."""
     addresses = {machine.name: machine.address for machine in machines}
     return draft.add(
-        f"kubernetes/workloads-after{_suffix(machines)}",
+        f"kubernetes/workloads-after{_get_step_suffix(machines)}",
         "kubernetes.recovered",
-        f"Wait for the workloads of {_subject(machines)}",
+        f"Wait for the workloads of {_describe_machines(machines)}",
         "Each needs as many Ready pods as before, or taking another node down could stop its remaining replicas.",
-        WORKLOADS_READY,
+        WORKLOADS_READY_DURATION,
         *needs,
         intent="check",
         settings={
             "machines": addresses,
-            "baseline": _baseline_step(machines),
+            "baseline": _get_baseline_step_id(machines),
             "ready": ready,
-            "chains": any(name in addresses for chain in draft.chains() for name in chain.machines),
+            "chains": any(
+                name in addresses for chain in draft.list_chain_workloads() for name in chain.machines
+            ),
         },
     )
 
 
-def machine_recovered(draft: Draft, machine: Machine, last: str, *, alone: bool = False) -> str:
+def add_recovery_waits(draft: PlanBuilder, machine: Machine, last: str, *, alone: bool = False) -> str:
     """Add all the waits that follow a reboot, and return the step after which the next machine may go down."""
-    ready = machine_ready(draft, machine, control_plane_back(draft, machine, last), alone=alone)
-    return workloads_recovered(draft, [machine], *pods_back(draft, machine, ready), ready=ready)
+    ready = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, last), alone=alone)
+    return add_workload_wait(
+        draft, [machine], *add_vault_and_chain_recovery(draft, machine, ready), ready=ready
+    )
 
 
-def chain_settings(draft: Draft, chain_node: str, machine: str) -> dict[str, object]:
+def build_chain_wait_settings(draft: PlanBuilder, chain_node: str, machine: str) -> dict[str, object]:
     """Return the settings of the wait for a chain node, with the step that recorded whether it was Ready before."""
     settings: dict[str, object] = {"pods": {f"{chain_node}-0": machine}}
     for step in draft.steps:
@@ -88,19 +93,19 @@ def chain_settings(draft: Draft, chain_node: str, machine: str) -> dict[str, obj
     return settings
 
 
-def _baseline_step(machines: Sequence[Machine]) -> str:
-    return f"kubernetes/workloads-before{_suffix(machines)}"
+def _get_baseline_step_id(machines: Sequence[Machine]) -> str:
+    return f"kubernetes/workloads-before{_get_step_suffix(machines)}"
 
 
-def _suffix(machines: Sequence[Machine]) -> str:
+def _get_step_suffix(machines: Sequence[Machine]) -> str:
     return f"-{machines[0].name}" if len(machines) == 1 else ""
 
 
-def _subject(machines: Sequence[Machine]) -> str:
+def _describe_machines(machines: Sequence[Machine]) -> str:
     return machines[0].name if len(machines) == 1 else f"{len(machines)} nodes"
 
 
-def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
+def add_control_plane_waits(draft: PlanBuilder, machine: Machine, last: str) -> str:
     """Add the waits for etcd and the API servers if this is a control-plane node. Return the last step's ID."""
     name = machine.name
     if machine not in draft.topology.control_plane:
@@ -110,7 +115,7 @@ def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
         "talos.etcd-voters",
         f"Wait for etcd on {name} to rejoin",
         "etcd starts after the Talos API and must be healthy before the next control-plane node goes down.",
-        ETCD_VOTERS,
+        ETCD_VOTERS_DURATION,
         last,
         settings={"control_plane": draft.control_plane},
     )
@@ -119,45 +124,45 @@ def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
         "kubernetes.api",
         "Wait for all Kubernetes API servers",
         "Later steps need the Kubernetes API.",
-        API,
+        API_DURATION,
         last,
         settings={"control_plane": draft.control_plane},
     )
 
 
-def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
+def add_vault_and_chain_recovery(draft: PlanBuilder, machine: Machine, last: str) -> list[str]:
     """Add the steps that restore Vault and the chain nodes on a machine, and return the last ones."""
     name = machine.name
     last_steps = [last]
-    workload = draft.vault()
+    workload = draft.find_vault()
     if workload and name in workload.machines:
-        pods = vault.pods(workload.replicas)
+        pods = vault.list_pod_names(workload.replicas)
         reason = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
-        unsealed = unseal_again(draft, pods, reason, last, after=f"-after-{name}")
+        unsealed = add_unseal_steps(draft, pods, reason, last, id_suffix=f"-after-{name}")
         last_steps = [
             draft.add(
                 f"vault/voters-after-{name}",
                 "vault.voters",
                 f"Wait for {workload.replicas} Vault voters",
                 "Taking the next node down before all Vault voters are healthy could lose quorum.",
-                VAULT_VOTERS,
+                VOTERS_DURATION,
                 *unsealed,
                 settings={"pods": pods},
             )
         ]
-    for chain in draft.chains():
+    for chain in draft.list_chain_workloads():
         last_steps += [
             draft.add(
                 f"chains/{chain_node}-after-{name}",
                 "chains.serves",
                 f"Wait for {chain_node} to serve RPC again",
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
-                SERVES[chain.role],
+                STARTUP_DURATIONS[chain.role],
                 last,
                 intent="check",
-                settings=chain_settings(draft, chain_node, name),
+                settings=build_chain_wait_settings(draft, chain_node, name),
             )
-            for chain_node, machine in names(chain).items()
+            for chain_node, machine in get_machines_by_stateful_set(chain).items()
             if machine == name
         ]
     return last_steps

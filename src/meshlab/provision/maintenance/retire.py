@@ -6,19 +6,19 @@ from collections.abc import Collection, Iterable, Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.rejoin_waits import record_workloads, workloads_recovered
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.maintenance.rejoin_waits import add_workload_baseline, add_workload_wait
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.planner import planned
-from meshlab.provision.systems.aws.addresses import leaves_name_step, own_name
-from meshlab.provision.systems.aws.steps import remove_instance
-from meshlab.provision.systems.talos.steps import RESET, VOTERS
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.aws.addresses import add_dns_removal_step, get_managed_dns_name
+from meshlab.provision.systems.aws.steps import add_instance_removal_steps
+from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, RESET_DURATION
 
-DRAIN = Takes(60.0, 0.7, 6.0)
-CALL = Takes(1.0, 0.5, 0.3)
+DRAIN_DURATION = StepDuration(60.0, 0.7, 6.0)
+CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 
 
 def plan_retirement(
@@ -43,26 +43,30 @@ def plan_retirement(
     request = tuple(machines), frozenset(lost)
 
     def matches_request(plan: Plan) -> bool:
-        return (retired(plan), frozenset(lost_ones(plan))) == request and bool(machines)
+        return (get_retired_machines(plan), frozenset(get_lost_machines(plan))) == request and bool(machines)
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         leaving = [topology.machine(name) for name in machines]
-        _check(topology, leaving, lost)
-        _look(situation.silent, machines, lost)
+        _validate_request(topology, leaving, lost)
+        _check_reachability(observed.unreachable_machines, machines, lost)
         etcd_addresses = (
-            _members(situation) if any(machine.role == "control-plane" for machine in leaving) else ()
+            _require_etcd_members(observed)
+            if any(machine.role == "control-plane" for machine in leaving)
+            else ()
         )
         before: Sequence[str] = ()
         for machine in leaving:
             rolling = machine is not leaving[-1]
-            before = [_leave(draft, machine, machine.name in lost, etcd_addresses, before, rolling=rolling)]
+            before = [
+                _add_retirement(draft, machine, machine.name in lost, etcd_addresses, before, rolling=rolling)
+            ]
 
-    return planned(topology, target, f"Retire {', '.join(machines)}", add_steps, same=matches_request)
+    return build_plan(topology, target, f"Retire {', '.join(machines)}", add_steps, matches=matches_request)
 
 
-def _look(silent: Iterable[str], leaving: Sequence[str], lost: Collection[str]) -> None:
+def _check_reachability(unreachable: Iterable[str], leaving: Sequence[str], lost: Collection[str]) -> None:
     """Raise `CannotPlan` unless exactly the unreachable machines are declared lost."""
-    down = set(silent)
+    down = set(unreachable)
     for name in leaving:
         if name in down and name not in lost:
             raise CannotPlan(
@@ -73,19 +77,21 @@ def _look(silent: Iterable[str], leaving: Sequence[str], lost: Collection[str]) 
             raise CannotPlan(f"{name} is still reachable, so not lost; remove --lost {name}")
 
 
-def retired(plan: Plan) -> tuple[str, ...]:
+def get_retired_machines(plan: Plan) -> tuple[str, ...]:
     """Return the machines that a plan retires, in order."""
     return tuple(str(step.settings["node"]) for step in plan if step.operation == "kubernetes.node")
 
 
-def lost_ones(plan: Plan) -> tuple[str, ...]:
+def get_lost_machines(plan: Plan) -> tuple[str, ...]:
     """Return the machines that a plan retires without draining them."""
     return tuple(
-        name for name in retired(plan) if f"kubernetes/drain-{name}" not in {step.id for step in plan}
+        name
+        for name in get_retired_machines(plan)
+        if f"kubernetes/drain-{name}" not in {step.id for step in plan}
     )
 
 
-def _check(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]) -> None:
+def _validate_request(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]) -> None:
     names = [machine.name for machine in leaving]
     for name in lost:
         if name not in names:
@@ -106,17 +112,17 @@ def _check(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]
         )
 
 
-def _members(situation: Situation) -> tuple[str, ...]:
-    if situation.etcd is None:
+def _require_etcd_members(observed: ObservedState) -> tuple[str, ...]:
+    if observed.etcd is None:
         raise CannotPlan("cannot retire a control-plane node while etcd has no quorum")
-    return situation.etcd.members
+    return observed.etcd.members
 
 
-def _leave(
-    draft: Draft,
+def _add_retirement(
+    draft: PlanBuilder,
     machine: Machine,
     lost: bool,
-    masters: Sequence[str],
+    etcd_addresses: Sequence[str],
     before: Sequence[str],
     *,
     rolling: bool = False,
@@ -124,28 +130,28 @@ def _leave(
     """Add one machine's steps and return the last ID. With `rolling`, wait for its workloads after the drain."""
     name = machine.name
     last = list(before)
-    others = [address for address in masters if address != machine.address]
-    if machine.role == "control-plane" and draft.cloud and own_name(draft):
-        last = [leaves_name_step(draft, machine, others, *last)]
+    others = [address for address in etcd_addresses if address != machine.address]
+    if machine.role == "control-plane" and draft.cloud_machines and get_managed_dns_name(draft):
+        last = [add_dns_removal_step(draft, machine, others, *last)]
     if rolling and not lost:
-        drained = _drained(draft, machine, [record_workloads(draft, [machine], *last)])
-        last = [workloads_recovered(draft, [machine], drained)]
+        drained = _add_drain(draft, machine, [add_workload_baseline(draft, [machine], *last)])
+        last = [add_workload_wait(draft, [machine], drained)]
     elif not lost:
-        last = [_drained(draft, machine, last)]
+        last = [_add_drain(draft, machine, last)]
     if draft.mode == "omni":
-        last = [_released(draft, machine, lost, last)]
+        last = [_add_omni_release(draft, machine, lost, last)]
     elif not lost:
-        last = [_wiped(draft, machine, last)]
+        last = [_add_wipe(draft, machine, last)]
     if machine.role == "control-plane":
         if draft.mode == "direct":
-            last = [_no_member(draft, machine, others, last)]
+            last = [_add_etcd_member_removal(draft, machine, others, last)]
         last = [
             draft.add(
                 f"talos/etcd-without-{name}",
                 "talos.etcd-voters",
                 f"Wait for {len(others)} etcd voters",
                 "The remaining etcd members must be healthy before the run continues.",
-                VOTERS,
+                ETCD_VOTERS_DURATION,
                 *last,
                 settings={"control_plane": others, "without": [machine.name, machine.address]},
             )
@@ -156,20 +162,20 @@ def _leave(
             "kubernetes.node",
             f"Delete the Node object {name}",
             "Until the Node is deleted, Kubernetes keeps its pods, waiting for the kubelet to return.",
-            CALL,
+            CALL_DURATION,
             *last,
             intent="remove",
             settings={"node": name},
             natural_key=f"Node {name}",
         )
     ]
-    if machine not in draft.cloud:
+    if machine not in draft.cloud_machines:
         return last[0]
-    terminated = remove_instance(draft, machine, *last)
-    return _forgotten(draft, machine, terminated) if draft.mode == "omni" else terminated
+    terminated = add_instance_removal_steps(draft, machine, *last)
+    return _add_omni_unlink(draft, machine, terminated) if draft.mode == "omni" else terminated
 
 
-def _released(draft: Draft, machine: Machine, lost: bool, before: Sequence[str]) -> str:
+def _add_omni_release(draft: PlanBuilder, machine: Machine, lost: bool, before: Sequence[str]) -> str:
     return draft.add(
         f"omni/member-{machine.name}",
         "omni.member",
@@ -177,7 +183,7 @@ def _released(draft: Draft, machine: Machine, lost: bool, before: Sequence[str])
         "Deletes the lost machine from Omni. The cluster's keys remain on its disk."
         if lost
         else "Omni removes any etcd membership, then destroys the cluster's keys and data on the node's disk.",
-        RESET,
+        RESET_DURATION,
         *before,
         intent="remove",
         settings={"address": machine.address, "lost": lost},
@@ -186,27 +192,29 @@ def _released(draft: Draft, machine: Machine, lost: bool, before: Sequence[str])
     )
 
 
-def _forgotten(draft: Draft, machine: Machine, before: str) -> str:
+def _add_omni_unlink(draft: PlanBuilder, machine: Machine, before: str) -> str:
     return draft.add(
         f"omni/forgotten-{machine.name}",
         "omni.forgotten",
         f"Remove {machine.name} from Omni",
         "Omni would otherwise list the terminated instance as disconnected.",
-        CALL,
+        CALL_DURATION,
         before,
         intent="remove",
         settings={"addresses": [machine.address]},
     )
 
 
-def _no_member(draft: Draft, machine: Machine, others: Sequence[str], before: Sequence[str]) -> str:
+def _add_etcd_member_removal(
+    draft: PlanBuilder, machine: Machine, others: Sequence[str], before: Sequence[str]
+) -> str:
     name = machine.name
     return draft.add(
         f"talos/member-{name}",
         "talos.member",
         f"Remove etcd member {name}",
         "A departed etcd member counts towards quorum until it is removed.",
-        CALL,
+        CALL_DURATION,
         *before,
         intent="remove",
         settings={"machine": name, "address": machine.address, "control_plane": others},
@@ -214,21 +222,21 @@ def _no_member(draft: Draft, machine: Machine, others: Sequence[str], before: Se
     )
 
 
-def _drained(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
+def _add_drain(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
     name = machine.name
     return draft.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
         f"Drain {name}",
         "Evicts pods gracefully so that they are rescheduled on other nodes.",
-        DRAIN,
+        DRAIN_DURATION,
         *before,
         settings={"node": name},
         effects=(Effect(name, during=State.DOWN),),
     )
 
 
-def _wiped(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
+def _add_wipe(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
     name = machine.name
     last = list(before)
     if machine.role == "control-plane":
@@ -238,7 +246,7 @@ def _wiped(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
                 "talos.forfeit",
                 f"Move etcd leadership off {name}",
                 "A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
-                CALL,
+                CALL_DURATION,
                 *last,
                 settings={"address": machine.address},
             )
@@ -248,7 +256,7 @@ def _wiped(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
         "talos.config",
         f"Wipe {name}",
         "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes are kept.",
-        RESET,
+        RESET_DURATION,
         *last,
         intent="remove",
         settings={"address": machine.address},

@@ -8,23 +8,23 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.rejoin_waits import machine_recovered, record_workloads
-from meshlab.provision.maintenance.snapshots import save_etcd
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.maintenance.rejoin_waits import add_recovery_waits, add_workload_baseline
+from meshlab.provision.maintenance.snapshots import add_etcd_snapshot
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.planner import planned
-from meshlab.provision.systems.talos.maintenance.node_health import FULL, OF_THE_SYSTEM
-from meshlab.provision.systems.talos.steps import REBOOT
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.talos.maintenance.node_health import EPHEMERAL_MOUNT, VOLUME_FULL_THRESHOLD
+from meshlab.provision.systems.talos.steps import REBOOT_DURATION
 
-OF_A_WORKLOAD = (
+USER_VOLUME_FULL_HINT = (
     "the workload will crash when it cannot write. Prune its data with its own tools or use a larger disk; never"
     " delete database files manually"
 )
 
 
-def plan_room(topology: Topology, target: Target, name: str) -> Plan:
+def plan_ephemeral_wipe(topology: Topology, target: Target, name: str) -> Plan:
     """Plan wiping a machine's images, logs and any etcd data, or return the unfinished plan for this.
 
     Raises
@@ -35,28 +35,30 @@ def plan_room(topology: Topology, target: Target, name: str) -> Plan:
         A wipe would not help, or would destroy data that has no replica.
     """
     machine = topology.machine(name)
-    return planned(
+    return build_plan(
         topology,
         target,
         f"Wipe EPHEMERAL on {name}",
-        lambda draft, observed: _write(draft, observed, machine),
-        same=lambda plan: emptied(plan) == name,
+        lambda draft, observed: _add_steps(draft, observed, machine),
+        matches=lambda plan: get_wiped_machine(plan) == name,
     )
 
 
-def emptied(plan: Plan) -> str:
+def get_wiped_machine(plan: Plan) -> str:
     """Return the machine whose EPHEMERAL volume a plan wipes; empty for other plans."""
     return next((step.effects[0].component for step in plan if step.operation == "talos.empty"), "")
 
 
-def insist_on_nothing_to_lose(situation: Situation, name: str) -> None:
+def require_safe_to_wipe(observed: ObservedState, name: str) -> None:
     """Raise `CannotPlan` if a node is unreachable or has PersistentVolumes on EPHEMERAL, as imported clusters may."""
-    if name not in situation.troubles:
+    if name not in observed.node_health:
         raise CannotPlan(f"{name} is unreachable; check `meshlab status`")
-    user_mounts = tuple(f"{mount}/" for mount in situation.troubles[name].used if mount != OF_THE_SYSTEM)
+    user_mounts = tuple(
+        f"{mount}/" for mount in observed.node_health[name].volume_usage if mount != EPHEMERAL_MOUNT
+    )
     lost = [
         volume
-        for volume, path in situation.volumes_on(name).items()
+        for volume, path in observed.list_local_volumes(name).items()
         if not f"{path}/".startswith(user_mounts)
     ]
     if lost:
@@ -66,14 +68,14 @@ def insist_on_nothing_to_lose(situation: Situation, name: str) -> None:
         )
 
 
-def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
+def _add_steps(draft: PlanBuilder, observed: ObservedState, machine: Machine) -> None:
     name = machine.name
-    insist_on_nothing_to_lose(situation, name)
-    used = situation.troubles[name].used
-    if used.get(OF_THE_SYSTEM, 0.0) < FULL:
-        full = [mount for mount, fraction in used.items() if fraction >= FULL]
+    require_safe_to_wipe(observed, name)
+    used = observed.node_health[name].volume_usage
+    if used.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
+        full = [mount for mount, fraction in used.items() if fraction >= VOLUME_FULL_THRESHOLD]
         raise CannotPlan(
-            f"{', '.join(full)} is full on {name}, not EPHEMERAL: {OF_A_WORKLOAD}"
+            f"{', '.join(full)} is full on {name}, not EPHEMERAL: {USER_VOLUME_FULL_HINT}"
             if full
             else f"no wipe is needed: the fullest volume on {name} is at {max(used.values(), default=0.0):.0%}"
         )
@@ -84,26 +86,26 @@ def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
     settings: dict[str, object] = {"address": machine.address}
     before = []
     if machine.role == "control-plane":
-        voters = situation.etcd.voters if situation.etcd else ()
+        voters = observed.etcd.voters if observed.etcd else ()
         others = [address for address in voters if address != machine.address]
         if len(others) < 2:
             raise CannotPlan(
                 f"cannot wipe etcd data on {name}: fewer than two other voters would remain in etcd"
             )
         settings |= {"machine": name, "control_plane": others}
-        before = [save_etcd(draft, others[0])]
+        before = [add_etcd_snapshot(draft, others[0])]
     last = draft.add(
         f"talos/empty-{name}",
         "talos.empty",
         f"Wipe EPHEMERAL{', including etcd data,' if before else ''} on {name} and reboot",
-        f"The volume is {used[OF_THE_SYSTEM]:.0%} full. Images are pulled again and any etcd data is resynced from"
+        f"The volume is {used[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
         " peers. User volumes are kept.",
-        REBOOT,
-        record_workloads(draft, [machine], *before, repair=True),
+        REBOOT_DURATION,
+        add_workload_baseline(draft, [machine], *before, repair=True),
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
         caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
     )
-    machine_recovered(draft, machine, last, alone=True)
+    add_recovery_waits(draft, machine, last, alone=True)

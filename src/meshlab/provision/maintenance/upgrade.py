@@ -8,46 +8,46 @@ from typing import Literal, get_args
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.maintenance.installers import (
-    explicit_images,
-    extension_caution,
+    format_extension_warning,
+    parse_installer_images,
     read_installations,
     refuse_lost_extensions,
 )
 from meshlab.provision.maintenance.rejoin_waits import (
-    control_plane_back,
-    machine_ready,
-    pods_back,
-    record_workloads,
-    workloads_recovered,
+    add_control_plane_waits,
+    add_machine_wait,
+    add_vault_and_chain_recovery,
+    add_workload_baseline,
+    add_workload_wait,
 )
-from meshlab.provision.maintenance.running import Running, running
-from meshlab.provision.maintenance.through_omni import upgrade_kubernetes, upgrade_talos
+from meshlab.provision.maintenance.running import RunningVersions, read_running_versions
+from meshlab.provision.maintenance.through_omni import add_omni_kubernetes_upgrade, add_omni_talos_upgrade
 from meshlab.provision.maintenance.upgrade_path import (
     refuse_newer_talos,
-    refuse_pair,
-    refuse_path,
     refuse_unmanaged,
+    require_compatible_versions,
+    require_supported_path,
 )
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.planner import planned
-from meshlab.provision.systems.kubernetes.upgrading import PLACES
-from meshlab.provision.systems.talos.images import INSTALLER
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.kubernetes.upgrading import IMAGE_CONFIG_PATHS
+from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH
 from meshlab.provision.systems.talos.installer import Installation
-from meshlab.provision.systems.talos.steps import REBOOT
+from meshlab.provision.systems.talos.steps import REBOOT_DURATION
 
 Software = Literal["talos", "kubernetes"]
 SOFTWARE: tuple[Software, ...] = get_args(Software)
-OPERATIONS: dict[str, Software] = {"talos.upgrade": "talos", "kubernetes.version": "kubernetes"}
+SOFTWARE_BY_OPERATION: dict[str, Software] = {"talos.upgrade": "talos", "kubernetes.version": "kubernetes"}
 """The operations that identify an upgrade plan. Omni steps have a `software` setting instead."""
 
-PULL = Takes(60.0, 0.4, 2.0)
-DRAIN = Takes(60.0, 0.7, 6.0)
-CALL = Takes(1.0, 0.5, 0.3)
-PROGRAM = Takes(30.0, 0.5, 4.0)
+PULL_DURATION = StepDuration(60.0, 0.4, 2.0)
+DRAIN_DURATION = StepDuration(60.0, 0.7, 6.0)
+CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
+COMPONENT_DURATION = StepDuration(30.0, 0.5, 4.0)
 
 
 def plan_upgrade(
@@ -56,7 +56,7 @@ def plan_upgrade(
     software: Software,
     *,
     fresh: bool = False,
-    looked: bool = True,
+    compare_live: bool = True,
     installer_images: Sequence[str] = (),
 ) -> Plan:
     """Plan upgrading every machine that is not on the spec's version, or return the unfinished plan for this.
@@ -65,7 +65,7 @@ def plan_upgrade(
     ----------
     fresh
         Create a new plan even if an unfinished one exists.
-    looked
+    compare_live
         Query the running versions and the etcd leader. If false, all machines are upgraded in spec order.
     installer_images
         Talos installers as ``[MACHINE=]IMAGE``. They are used even if their extensions differ from the running ones.
@@ -78,74 +78,88 @@ def plan_upgrade(
         A machine is unreachable.
     """
     desired = topology.versions.talos if software == "talos" else topology.versions.kubernetes
-    images = explicit_images(topology, installer_images)
+    images = parse_installer_images(topology, installer_images)
 
-    def build_steps(draft: Draft, situation: Situation) -> None:
+    def build_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         refuse_unmanaged(software, desired)
         if images and draft.mode == "omni":
             raise CannotPlan("Omni selects the installer image: omit --installer-image")
-        if not looked:
+        if not compare_live:
             refuse_newer_talos(topology.versions.talos)
-            refuse_pair(topology.versions.talos, topology.versions.kubernetes)
-        versions = running(situation.context, topology) if looked else Running({}, {})
-        machines = _behind(topology, versions, software, desired) if looked else topology.machines
+            require_compatible_versions(topology.versions.talos, topology.versions.kubernetes)
+        versions = (
+            read_running_versions(observed.context, topology) if compare_live else RunningVersions({}, {})
+        )
+        machines = (
+            _select_outdated_machines(topology, versions, software, desired)
+            if compare_live
+            else topology.machines
+        )
         if software == "kubernetes":
-            add_upgrade = upgrade_kubernetes if draft.mode == "omni" else _kubernetes
+            add_upgrade = add_omni_kubernetes_upgrade if draft.mode == "omni" else _add_kubernetes_upgrade
             add_upgrade(draft, machines, desired)
             return
-        installations = read_installations(situation.context, machines, draft.mode) if looked else {}
+        installations = read_installations(observed.context, machines, draft.mode) if compare_live else {}
         refuse_lost_extensions(installations, images, desired, draft.mode)
         if draft.mode == "omni":
-            upgrade_talos(draft, machines, versions.talos, desired)
+            add_omni_talos_upgrade(draft, machines, versions.talos, desired)
             return
         last: list[str] = []
         for machine in machines:
-            last = _talos(draft, machine, installations.get(machine.name), images.get(machine.name, ""), last)
+            last = _add_talos_upgrade(
+                draft, machine, installations.get(machine.name), images.get(machine.name, ""), last
+            )
 
     def matches_request(plan: Plan) -> bool:
         # Without the option, an unfinished run resumes with the images that were approved.
-        return upgraded(plan) == (software, desired) and (not images or _installs(plan, images))
+        return get_upgrade_target(plan) == (software, desired) and (not images or _uses_images(plan, images))
 
-    return planned(
+    return build_plan(
         topology,
         target,
         f"Upgrade {software.capitalize()} to {desired}",
         build_steps,
-        same=matches_request,
+        matches=matches_request,
         fresh=fresh,
     )
 
 
-def _installs(plan: Plan, images: Mapping[str, str]) -> bool:
+def _uses_images(plan: Plan, images: Mapping[str, str]) -> bool:
     """Return whether a plan has these explicit images for the machines that it upgrades."""
     upgrades = (step for step in plan if step.operation == "talos.upgrade")
     return all(step.settings.get("image") == images.get(step.effects[0].component) for step in upgrades)
 
 
-def upgraded(plan: Plan) -> tuple[Software, str] | None:
+def get_upgrade_target(plan: Plan) -> tuple[Software, str] | None:
     """Return the software and version that a plan upgrades to; None for other plans."""
     for step in plan:
-        software = OPERATIONS.get(step.operation) or step.settings.get("software")
+        software = SOFTWARE_BY_OPERATION.get(step.operation) or step.settings.get("software")
         if software in SOFTWARE:
             return software, str(step.settings["version"])
     return None
 
 
-def _behind(topology: Topology, runs: Running, software: Software, wanted: str) -> list[Machine]:
+def _select_outdated_machines(
+    topology: Topology, versions: RunningVersions, software: Software, desired: str
+) -> list[Machine]:
     """Validate the upgrade path, and return the outdated machines in upgrade order."""
-    current = runs.talos if software == "talos" else runs.kubernetes
-    refuse_path(software.capitalize(), current, wanted)
+    current = versions.talos if software == "talos" else versions.kubernetes
+    require_supported_path(software.capitalize(), current, desired)
     for machine in topology.machines:
         if software == "talos":
-            refuse_pair(wanted, runs.kubernetes[machine.name])
+            require_compatible_versions(desired, versions.kubernetes[machine.name])
         else:
-            refuse_newer_talos(runs.talos[machine.name])
-            refuse_pair(runs.talos[machine.name], wanted)
-    return [machine for machine in runs.in_turn(topology) if current[machine.name] != wanted]
+            refuse_newer_talos(versions.talos[machine.name])
+            require_compatible_versions(versions.talos[machine.name], desired)
+    return [machine for machine in versions.get_upgrade_order(topology) if current[machine.name] != desired]
 
 
-def _talos(
-    draft: Draft, machine: Machine, installation: Installation | None, explicit: str, before: Sequence[str]
+def _add_talos_upgrade(
+    draft: PlanBuilder,
+    machine: Machine,
+    installation: Installation | None,
+    explicit: str,
+    before: Sequence[str],
 ) -> list[str]:
     """Add one machine's steps, and return the IDs that the next machine must wait for."""
     name = machine.name
@@ -153,24 +167,26 @@ def _talos(
     settings = {"address": machine.address, "version": desired}
     if explicit:
         settings["image"] = explicit
-    image = explicit or (installation.image(desired) if installation else "an image with the same extensions")
+    image = explicit or (
+        installation.select_image(desired) if installation else "an image with the same extensions"
+    )
     installed = draft.add(
         f"talos/install-{name}",
         "talos.install",
         f"Install Talos {desired} on {name} for the next boot",
         f"Installs {image} while the node keeps running. The current version is kept for rollback.",
-        PULL,
+        PULL_DURATION,
         *before,
         settings=settings,
-        caution=extension_caution(name, installation, explicit),
+        caution=format_extension_warning(name, installation, explicit),
     )
     last = draft.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
         f"Drain {name}",
         "Stops pods gracefully: a chain node that is killed loses unflushed data and must replay it.",
-        DRAIN,
-        record_workloads(draft, [machine], installed),
+        DRAIN_DURATION,
+        add_workload_baseline(draft, [machine], installed),
         settings={"node": name},
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.DOWN),),
@@ -181,7 +197,7 @@ def _talos(
             "talos.forfeit",
             f"Move etcd leadership off {name}",
             "A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
-            CALL,
+            CALL_DURATION,
             last,
             settings={"address": machine.address},
         )
@@ -190,7 +206,7 @@ def _talos(
         "talos.upgrade",
         f"Reboot {name} into Talos {desired}",
         "If the new version fails to boot, the node rolls back and the run stops.",
-        REBOOT,
+        REBOOT_DURATION,
         last,
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
@@ -201,46 +217,46 @@ def _talos(
         "talos.image",
         f"Update the installer image in the machine config of {name}",
         "With the old image, the config would differ from the spec and a reinstall would use the old Talos version.",
-        CALL,
+        CALL_DURATION,
         last,
-        settings={"address": machine.address, "place": INSTALLER, "version": desired},
+        settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": desired},
     )
-    last = machine_ready(draft, machine, control_plane_back(draft, machine, config_updated))
+    last = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, config_updated))
     last = draft.add(
         f"kubernetes/uncordon-{name}",
         "kubernetes.uncordon",
         f"Uncordon {name}",
         "Pods with local volumes on this node stay Pending until it is uncordoned.",
-        CALL,
+        CALL_DURATION,
         last,
         settings={"node": name},
     )
-    return [workloads_recovered(draft, [machine], *pods_back(draft, machine, last))]
+    return [add_workload_wait(draft, [machine], *add_vault_and_chain_recovery(draft, machine, last))]
 
 
-def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
+def _add_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], desired: str) -> None:
     """Add a step per component and machine. API servers go first, because no component may be newer than they are."""
     control_plane = [machine for machine in machines if machine.role == "control-plane"]
     before: list[str] = []
-    for component, config_path in PLACES.items():
+    for component, config_path in IMAGE_CONFIG_PATHS.items():
         for machine in machines if component == "kubelet" else control_plane:
             is_api_server = component == "kube-apiserver"
             last = draft.add(
                 f"kubernetes/{component}-{machine.name}",
                 "kubernetes.version",
-                f"Upgrade {component} on {machine.name} to {wanted}",
-                _WHY.get(
+                f"Upgrade {component} on {machine.name} to {desired}",
+                _COMPONENT_EXPLANATIONS.get(
                     component,
                     "This component is upgraded one node at a time; another replica takes over as leader.",
                 ),
-                PROGRAM,
+                COMPONENT_DURATION,
                 *before,
                 settings={
                     "address": machine.address,
                     "node": machine.name,
                     "program": component,
                     "place": config_path,
-                    "version": wanted,
+                    "version": desired,
                 },
             )
             if is_api_server:
@@ -249,14 +265,14 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
                     "kubernetes.api",
                     "Wait for all Kubernetes API servers",
                     "This API server must be ready before the next one is upgraded.",
-                    PROGRAM,
+                    COMPONENT_DURATION,
                     last,
                     settings={"control_plane": draft.control_plane},
                 )
             before = [last]
 
 
-_WHY = {
+_COMPONENT_EXPLANATIONS = {
     "kube-apiserver": "API servers go first, as no component may be newer. Clients use another API server"
     " for a few seconds.",
     "kube-proxy": "Updates the DaemonSet image, which restarts kube-proxy on each node.",

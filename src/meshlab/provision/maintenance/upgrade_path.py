@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.live.talos.config_schema.minors import MINORS, mismatch, unmanaged
+from meshlab.live.talos.config_schema.minors import (
+    MINORS,
+    explain_unmanaged_version,
+    explain_version_mismatch,
+)
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.review.versions.compatibility import numbers
+from meshlab.review.versions.compatibility import parse_version
 
 
-def refuse_path(software: str, runs: Mapping[str, str], wanted: str) -> None:
+def require_supported_path(software: str, running_versions: Mapping[str, str], desired: str) -> None:
     """Raise `CannotPlan` for a downgrade, or an upgrade that skips a minor release.
 
     Parameters
@@ -19,36 +23,36 @@ def refuse_path(software: str, runs: Mapping[str, str], wanted: str) -> None:
     running_versions
         The current version of each machine, by name.
     """
-    for machine, version in runs.items():
-        current = numbers(version)
-        goal = numbers(wanted)
+    for machine, version in running_versions.items():
+        current = parse_version(version)
+        goal = parse_version(desired)
         if current > goal:
             raise CannotPlan(
-                f"{machine} runs {software} {version}, but the spec has {wanted}: downgrades are not supported, as"
+                f"{machine} runs {software} {version}, but the spec has {desired}: downgrades are not supported, as"
                 f" older releases may not read newer data. Set {version} in the spec"
             )
         if current[0] != goal[0] or goal[1] > current[1] + 1:
             raise CannotPlan(
-                f"{machine} runs {software} {version}, but the spec has {wanted}: upgrades cannot skip a minor"
+                f"{machine} runs {software} {version}, but the spec has {desired}: upgrades cannot skip a minor"
                 f" release. Upgrade to the latest {current[0]}.{current[1] + 1} patch first"
             )
 
 
-def refuse_pair(talos: str, kubernetes: str) -> None:
+def require_compatible_versions(talos: str, kubernetes: str) -> None:
     """Raise `CannotPlan` if `data/versions.csv` shows the versions as incompatible. Unlisted Talos versions pass."""
-    if reason := mismatch(talos, kubernetes):
+    if reason := explain_version_mismatch(talos, kubernetes):
         raise CannotPlan(f"{reason}: order the Talos and Kubernetes upgrades so that they stay compatible")
 
 
-def refuse_unmanaged(software: str, wanted: str) -> None:
+def refuse_unmanaged(software: str, desired: str) -> None:
     """Raise `CannotPlan` unless `apply` can manage this version of ``talos`` or ``kubernetes``."""
-    if problem := unmanaged(software, wanted):
+    if problem := explain_unmanaged_version(software, desired):
         raise CannotPlan(f"cannot upgrade: {problem}. Set `versions.{software}` to a supported version")
 
 
 def refuse_newer_talos(version: str) -> None:
     """Raise `CannotPlan` for a Kubernetes upgrade on a Talos whose configuration format meshlab does not know."""
-    if numbers(version)[:2] > max(MINORS):
+    if parse_version(version)[:2] > max(MINORS):
         raise CannotPlan(
             f"meshlab cannot upgrade Kubernetes on Talos {version} yet: use `talosctl upgrade-k8s` or Omni"
         )

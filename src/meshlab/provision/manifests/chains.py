@@ -12,14 +12,14 @@ from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 NAMESPACE = "chains"
 JWT_SECRET = "ethereum-jwt"
 CONSENSUS_IMAGE = "sigp/lighthouse:v8.2.0"
-FRESH_S = 120
+MAX_HEAD_AGE_S = 120
 """A node with an older head is out of sync. Its own status is unreliable: an isolated node reports being synced."""
-_STARTUP_S = 7 * 86400
+_STARTUP_TIMEOUT_S = 7 * 86400
 """A first start may download a snapshot for hours, and restarting it would not help."""
 
 
 @dataclass(frozen=True)
-class Program:
+class ChainContainer:
     """One container of a chain node.
 
     Parameters
@@ -43,8 +43,8 @@ class Program:
     name: str
     args: tuple[str, ...]
     port: int
-    serves: str
-    follows: str = ""
+    startup_path: str
+    readiness_command: str = ""
     command: tuple[str, ...] = ()
     peers: tuple[tuple[str, int], ...] = ()
     share: float = 1.0
@@ -54,12 +54,12 @@ class Program:
 
 
 @dataclass(frozen=True)
-class Chain:
+class ChainDeployment:
     """How a chain's node is run. `images` and `mode` are the supported image names and node mode."""
 
     images: tuple[str, ...]
     mode: str
-    programs: tuple[Program, ...]
+    programs: tuple[ChainContainer, ...]
     grace_s: int
     host_network: bool = False
 
@@ -69,17 +69,19 @@ class Chain:
         return self.programs[0].port
 
 
-def _each(option: str, *values: str) -> tuple[str, ...]:
+def _repeat_option(option: str, *values: str) -> tuple[str, ...]:
     return tuple(word for value in values for word in (option, value))
 
 
 # github.com/anza-xyz/agave docs/src/clusters/available.md and docs/src/operations/setup-an-rpc-node.md
-_SOLANA = Program(
+_SOLANA = ChainContainer(
     "solana",
     (
-        *_each("--identity", "/identity/identity.json"),
-        *_each("--entrypoint", *(f"entrypoint{n}.mainnet-beta.solana.com:8001" for n in ("", 2, 3, 4, 5))),
-        *_each(
+        *_repeat_option("--identity", "/identity/identity.json"),
+        *_repeat_option(
+            "--entrypoint", *(f"entrypoint{n}.mainnet-beta.solana.com:8001" for n in ("", 2, 3, 4, 5))
+        ),
+        *_repeat_option(
             "--known-validator",  # all four are Anza's
             "7Np41oeYqPefeNQEHSv1UDhYrehxin3NStELsSKCT4K2",
             "GdnSyH3YtwcxFvQrVVJMm1JhTS4QVX7MFsX56uJLUfiZ",
@@ -87,17 +89,17 @@ _SOLANA = Program(
             "CakcnaRDHka2gXyfbEd2d3xsvkJkqsLw2akB3zsN1D2S",
         ),
         "--only-known-rpc",
-        *_each("--expected-genesis-hash", "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d"),
+        *_repeat_option("--expected-genesis-hash", "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d"),
         "--no-voting",
-        *_each("--ledger", "/data"),
-        *_each("--log", "-"),
-        *_each("--rpc-port", "8899"),
-        *_each("--rpc-bind-address", "$(POD_IP)"),  # --private-rpc alone would bind 127.0.0.1
+        *_repeat_option("--ledger", "/data"),
+        *_repeat_option("--log", "-"),
+        *_repeat_option("--rpc-port", "8899"),
+        *_repeat_option("--rpc-bind-address", "$(POD_IP)"),  # --private-rpc alone would bind 127.0.0.1
         "--private-rpc",
         "--full-rpc-api",
-        *_each("--dynamic-port-range", "8000-8030"),  # at least 26 ports since 4.1
+        *_repeat_option("--dynamic-port-range", "8000-8030"),  # at least 26 ports since 4.1
         "--no-xdp",  # XDP, the default since 4.2, needs network capabilities on the host
-        *_each("--wal-recovery-mode", "skip_any_corrupted_record"),
+        *_repeat_option("--wal-recovery-mode", "skip_any_corrupted_record"),
         "--limit-ledger-size",
     ),
     8899,
@@ -107,40 +109,40 @@ _SOLANA = Program(
     '{"jsonrpc":"2.0","id":1,"method":"getAccountInfo","params":'
     '["SysvarC1ock11111111111111111111111111111111",{"encoding":"jsonParsed"}]}'
     "' http://$POD_IP:8899 | "
-    f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {FRESH_S}'",
+    f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {MAX_HEAD_AGE_S}'",
     command=("agave-validator",),
     stop=("agave-validator", "--ledger", "/data", "exit", "--force"),
     io_uring=True,
 )
-_GETH = Program(
+_GETH = ChainContainer(
     "ethereum",
     (
-        *_each("--datadir", "/data/geth"),
-        *_each("--authrpc.jwtsecret", "/jwt/jwt.hex"),
+        *_repeat_option("--datadir", "/data/geth"),
+        *_repeat_option("--authrpc.jwtsecret", "/jwt/jwt.hex"),
         "--http",
-        *_each("--http.addr", "0.0.0.0"),
+        *_repeat_option("--http.addr", "0.0.0.0"),
         "--http.vhosts=*",
     ),
     8545,
     "/",
     # eth.syncing is also false if no consensus client has ever connected.
-    f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {FRESH_S}' /data/geth/geth.ipc"
+    f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {MAX_HEAD_AGE_S}' /data/geth/geth.ipc"
     " | grep -qx true",
     peers=(("TCP", 30303), ("UDP", 30303)),
     share=0.75,
 )
 # github.com/sigp/lighthouse book/src/run_a_node.md
-_LIGHTHOUSE = Program(
+_LIGHTHOUSE = ChainContainer(
     "consensus",
     (
         "beacon_node",
-        *_each("--network", "mainnet"),
-        *_each("--datadir", "/data/lighthouse"),
-        *_each("--execution-endpoint", "http://127.0.0.1:8551"),
-        *_each("--execution-jwt", "/jwt/jwt.hex"),
-        *_each("--checkpoint-sync-url", "https://mainnet.checkpoint.sigp.io"),
+        *_repeat_option("--network", "mainnet"),
+        *_repeat_option("--datadir", "/data/lighthouse"),
+        *_repeat_option("--execution-endpoint", "http://127.0.0.1:8551"),
+        *_repeat_option("--execution-jwt", "/jwt/jwt.hex"),
+        *_repeat_option("--checkpoint-sync-url", "https://mainnet.checkpoint.sigp.io"),
         "--http",
-        *_each("--http-address", "0.0.0.0"),
+        *_repeat_option("--http-address", "0.0.0.0"),
         "--disable-upnp",
     ),
     5052,
@@ -151,49 +153,49 @@ _LIGHTHOUSE = Program(
     image=CONSENSUS_IMAGE,
 )
 # github.com/tronprotocol/tron-docker single_node/README.md; uses the image's entrypoint and mainnet config
-_TRON = Program(
+_TRON = ChainContainer(
     "tron",
-    _each("-d", "/data"),
+    _repeat_option("-d", "/data"),
     8090,
     "/wallet/getnowblock",
     "curl -sf http://127.0.0.1:8090/wallet/getnowblock | "
-    f"jq -e '.block_header.raw_data.timestamp / 1000 > now - {FRESH_S}'",
+    f"jq -e '.block_header.raw_data.timestamp / 1000 > now - {MAX_HEAD_AGE_S}'",
     peers=(("TCP", 18888), ("UDP", 18888)),
 )
 CHAINS = {
     # Solana uses the host network: it advertises the address and ports that it binds, and reads net.core.*.
-    "solana": Chain(("agave", "jito-solana"), "rpc", (_SOLANA,), 300, host_network=True),
-    "ethereum": Chain(("client-go", "geth"), "full", (_GETH, _LIGHTHOUSE), 300),
-    "tron": Chain(("java-tron",), "full", (_TRON,), 120),
+    "solana": ChainDeployment(("agave", "jito-solana"), "rpc", (_SOLANA,), 300, host_network=True),
+    "ethereum": ChainDeployment(("client-go", "geth"), "full", (_GETH, _LIGHTHOUSE), 300),
+    "tron": ChainDeployment(("java-tron",), "full", (_TRON,), 120),
 }
 
 
-def namespace() -> Manifest:
+def build_namespace() -> Manifest:
     """Return the namespace. It is privileged because peers connect to host ports, which `baseline` forbids."""
     labels = {"pod-security.kubernetes.io/enforce": "privileged"}
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}}
 
 
-def service(role: str) -> Manifest:
+def build_service(role: str) -> Manifest:
     port = CHAINS[role].port
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": _meta(role),
+        "metadata": _build_metadata(role),
         "spec": {
             "clusterIP": "None",
-            "selector": labels(role),
+            "selector": build_labels(role),
             "ports": [{"name": "rpc", "port": port, "targetPort": port}],
         },
     }
 
 
-def identity(name: str) -> str:
+def get_identity_secret_name(name: str) -> str:
     """Return the name of the Secret with a Solana node's identity."""
     return f"{name}-identity"
 
 
-def stateful_set(
+def build_stateful_set(
     role: str,
     *,
     name: str,
@@ -216,7 +218,7 @@ def stateful_set(
         The termination grace period; 0 selects the vendor's recommendation.
     """
     chain = CHAINS[role]
-    secrets = {"solana": ("identity", identity(name)), "ethereum": ("jwt", JWT_SECRET)}
+    secrets = {"solana": ("identity", get_identity_secret_name(name)), "ethereum": ("jwt", JWT_SECRET)}
     mounts: list[Manifest] = [{"name": "data", "mountPath": "/data"}]
     volumes: list[Manifest] = []
     if role in secrets:
@@ -240,7 +242,7 @@ def stateful_set(
             "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity},
         },
         "containers": [
-            _container(program, program.image or image, cores, memory) | {"volumeMounts": mounts}
+            _build_container(program, program.image or image, cores, memory) | {"volumeMounts": mounts}
             for program in chain.programs
         ],
         "volumes": volumes,
@@ -258,18 +260,18 @@ def stateful_set(
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": _meta(role) | {"name": name},
+        "metadata": _build_metadata(role) | {"name": name},
         "spec": {
             "replicas": 1,
             "serviceName": role,
-            "selector": {"matchLabels": labels(role)},
-            "template": {"metadata": {"labels": labels(role)}, "spec": pod},
+            "selector": {"matchLabels": build_labels(role)},
+            "template": {"metadata": {"labels": build_labels(role)}, "spec": pod},
             "volumeClaimTemplates": [claim],
         },
     }
 
 
-def _container(program: Program, image: str, cores: float, memory: int) -> Manifest:
+def _build_container(program: ChainContainer, image: str, cores: float, memory: int) -> Manifest:
     """Return a container that is Ready while its head is recent. It has no liveness probe: a sync can take days."""
     memory_mib = int(memory * program.share)
     resources = {"cpu": f"{int(cores * program.share * 1000)}m", "memory": f"{memory_mib}Mi"}
@@ -294,19 +296,19 @@ def _container(program: Program, image: str, cores: float, memory: int) -> Manif
         "ports": [{"name": "rpc", "containerPort": program.port, "protocol": "TCP"}, *peers],
         "resources": {"requests": resources, "limits": dict(resources)},
         "startupProbe": {
-            "httpGet": {"path": program.serves, "port": program.port},
+            "httpGet": {"path": program.startup_path, "port": program.port},
             "periodSeconds": 5,
             "timeoutSeconds": 5,
-            "failureThreshold": _STARTUP_S // 5,
+            "failureThreshold": _STARTUP_TIMEOUT_S // 5,
         },
     }
     if program.command:
         container["command"] = list(program.command)
     if program.io_uring:
         container["securityContext"] = {"seccompProfile": {"type": "Unconfined"}}
-    if program.follows:
+    if program.readiness_command:
         container["readinessProbe"] = {
-            "exec": {"command": ["sh", "-c", program.follows]},
+            "exec": {"command": ["sh", "-c", program.readiness_command]},
             "periodSeconds": 10,
             "timeoutSeconds": 10,
             "failureThreshold": 3,
@@ -316,10 +318,10 @@ def _container(program: Program, image: str, cores: float, memory: int) -> Manif
     return container
 
 
-def labels(role: str) -> dict[str, str]:
+def build_labels(role: str) -> dict[str, str]:
     """Return the labels that select a chain's pods."""
     return {"app.kubernetes.io/name": role, "meshlab/kind": "chain"}
 
 
-def _meta(role: str) -> Manifest:
-    return {"name": role, "namespace": NAMESPACE, "labels": labels(role)}
+def _build_metadata(role: str) -> Manifest:
+    return {"name": role, "namespace": NAMESPACE, "labels": build_labels(role)}

@@ -14,7 +14,7 @@ _MIB = 2**20
 
 
 @dataclass(frozen=True)
-class Keeper:
+class VaultMaintenance:
     """The sizes of the audit and snapshot volumes in MiB (0 for no volume), and the snapshot interval."""
 
     audit: int = 0
@@ -22,7 +22,7 @@ class Keeper:
     every_s: int = 0
 
     @classmethod
-    def of(cls, workload: Workload) -> Keeper:
+    def from_workload(cls, workload: Workload) -> VaultMaintenance:
         """Read a workload's settings, rounding sizes up."""
         audit, snapshots = (
             -int(-size // _MIB) for size in (workload.audit_storage, workload.snapshot_storage)
@@ -39,7 +39,7 @@ class Keeper:
         """The extra files for the server's ConfigMap."""
         return {SCRIPT: data_file("vault-keeper.sh").read_text()} if self.volumes else {}
 
-    def beside(self, server: list[str]) -> list[str]:
+    def wrap_command(self, server: list[str]) -> list[str]:
         """Return a command that runs the script in the background and the server as PID 1.
 
         A sidecar container could not send signals to the server.

@@ -15,35 +15,41 @@ from meshlab.provision.manifests import chains, vault
 from meshlab.provision.manifests.vault import Manifest
 
 
-def of_vault() -> Manifest:
+def build_vault_policy() -> Manifest:
     """Open Vault's API port to all, and its Raft port only to Vault pods."""
     vault_pods = {"podSelector": {"matchLabels": dict(vault.LABELS)}}
-    raft_rule = {"from": [vault_pods], "ports": _ports([("TCP", vault.CLUSTER_PORT)])}
-    return _policy(
-        vault.SET, vault.NAMESPACE, vault.LABELS, {"ports": _ports([("TCP", vault.PORT)])}, raft_rule
+    raft_rule = {"from": [vault_pods], "ports": _build_ports([("TCP", vault.CLUSTER_PORT)])}
+    return _build_policy(
+        vault.STATEFUL_SET,
+        vault.NAMESPACE,
+        vault.LABELS,
+        {"ports": _build_ports([("TCP", vault.PORT)])},
+        raft_rule,
     )
 
 
-def of_chain(role: str) -> Manifest | None:
+def build_chain_policy(role: str) -> Manifest | None:
     """Open only a node's RPC and peer ports. Return None if it uses the host network."""
     chain = chains.CHAINS[role]
     if chain.host_network:
         return None
     open_to_all = [("TCP", chain.port), *(peer for program in chain.programs for peer in program.peers)]
-    return _policy(role, chains.NAMESPACE, chains.labels(role), {"ports": _ports(open_to_all)})
+    return _build_policy(
+        role, chains.NAMESPACE, chains.build_labels(role), {"ports": _build_ports(open_to_all)}
+    )
 
 
-def _ports(given: Iterable[tuple[str, int]]) -> list[Manifest]:
-    return [{"protocol": protocol, "port": port} for protocol, port in given]
+def _build_ports(ports: Iterable[tuple[str, int]]) -> list[Manifest]:
+    return [{"protocol": protocol, "port": port} for protocol, port in ports]
 
 
-def _policy(name: str, namespace: str, of: dict[str, str], *ingress: dict[str, Any]) -> Manifest:
+def _build_policy(name: str, namespace: str, labels: dict[str, str], *ingress: dict[str, Any]) -> Manifest:
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
-        "metadata": {"name": name, "namespace": namespace, "labels": dict(of)},
+        "metadata": {"name": name, "namespace": namespace, "labels": dict(labels)},
         "spec": {
-            "podSelector": {"matchLabels": dict(of)},
+            "podSelector": {"matchLabels": dict(labels)},
             "policyTypes": ["Ingress"],
             "ingress": list(ingress),
         },

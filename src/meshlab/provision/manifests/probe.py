@@ -11,19 +11,19 @@ NAMESPACE = "default"
 CONTAINER = "probe"
 LABEL = "meshlab/probe"
 DNS_NAME = "kubernetes.default.svc.cluster.local"
-RESOLVE = ("nslookup", "-type=a", DNS_NAME)
+RESOLVE_COMMAND = ("nslookup", "-type=a", DNS_NAME)
 _PORT = 8080
 _LIFETIME_S = 1800
 
 
-def download(address: str) -> tuple[str, ...]:
+def build_download_command(address: str) -> tuple[str, ...]:
     """Return the command that fetches a file from another probe pod. It is large enough to expose a wrong MTU."""
     host = f"[{address}]" if ":" in address else address
     # `wget -T` crashes in BusyBox builds without that feature.
     return ("timeout", "20", "wget", "-q", "-O", "/dev/null", f"http://{host}:{_PORT}/sh")
 
 
-def pod(name: str, nodes: Sequence[str]) -> Manifest:
+def build_pod(name: str, nodes: Sequence[str]) -> Manifest:
     """Return a probe pod for the scheduler to place on one of `nodes`. It meets Pod Security ``restricted``."""
     node_term = {
         "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": list(nodes)}]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
 
-def storage_class(name: str = STORAGE_CLASS) -> Manifest:
+def build_storage_class(name: str = STORAGE_CLASS) -> Manifest:
     """Return a class that delays binding until the pod is scheduled, and keeps data when a claim is deleted."""
     return {
         "apiVersion": "storage.k8s.io/v1",
@@ -17,14 +17,14 @@ def storage_class(name: str = STORAGE_CLASS) -> Manifest:
     }
 
 
-def volume(
+def build_local_volume(
     name: str,
     *,
     machine: str,
     path: str,
     storage: int,
     claim: tuple[str, str] | None = None,
-    of: str = STORAGE_CLASS,
+    class_name: str = STORAGE_CLASS,
 ) -> Manifest:
     """Return a local PersistentVolume on a machine.
 
@@ -41,7 +41,7 @@ def volume(
         "accessModes": ["ReadWriteOnce"],
         "volumeMode": "Filesystem",
         "persistentVolumeReclaimPolicy": "Retain",
-        "storageClassName": of,
+        "storageClassName": class_name,
         "local": {"path": path},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}},
     }

@@ -6,48 +6,50 @@ import copy
 import json
 from typing import Any
 
-from meshlab.provision.manifests.keeper import AUDIT_FILE, Keeper
+from meshlab.provision.manifests.keeper import AUDIT_FILE, VaultMaintenance
 
 Manifest = dict[str, Any]
 
 NAMESPACE = "vault"
-SET = "vault"
-HEADLESS = "vault-internal"
+STATEFUL_SET = "vault"
+HEADLESS_SERVICE = "vault-internal"
 TLS_SECRET = "vault-tls"
-RECOVERY = "vault-recovery"
+RECOVERY_CONFIG_MAP = "vault-recovery"
 STORAGE_CLASS = "local"
 PORT = 8200
 CLUSTER_PORT = 8201
 """The port for Raft and for requests that standbys forward to the active pod."""
-MULTIPLIER = 5
+DEFAULT_MULTIPLIER = 5
 """Vault's default `performance_multiplier`: heartbeat and election timeouts of 5 s, and a lease of 2.5 s."""
 GRACE_S = 30
-MIGRATES = "meshlab/migrates-to"
+MIGRATION_ANNOTATION = "meshlab/migrates-to"
 """The pod annotation that names the target seal during a seal migration."""
 LABELS = {"app.kubernetes.io/name": "vault", "app.kubernetes.io/part-of": "meshlab"}
 
 
-def pods(replicas: int) -> list[str]:
+def list_pod_names(replicas: int) -> list[str]:
     """Return the pod names in ordinal order."""
-    return [f"{SET}-{ordinal}" for ordinal in range(replicas)]
+    return [f"{STATEFUL_SET}-{ordinal}" for ordinal in range(replicas)]
 
 
-def host(pod: str) -> str:
+def get_pod_hostname(pod: str) -> str:
     """Return a pod's stable DNS name."""
-    return f"{pod}.{HEADLESS}.{NAMESPACE}.svc.cluster.local"
+    return f"{pod}.{HEADLESS_SERVICE}.{NAMESPACE}.svc.cluster.local"
 
 
-def certificate_names(replicas: int) -> list[str]:
+def list_certificate_names(replicas: int) -> list[str]:
     """Return the DNS names that Vault's certificate must cover, including wildcards for the pods."""
-    services = [SET, f"{SET}-active", HEADLESS]
+    services = [STATEFUL_SET, f"{STATEFUL_SET}-active", HEADLESS_SERVICE]
     suffixes = ("", f".{NAMESPACE}", f".{NAMESPACE}.svc", f".{NAMESPACE}.svc.cluster.local")
     names = [service + suffix for service in services for suffix in suffixes]
-    names += [f"*.{HEADLESS}", f"*.{HEADLESS}.{NAMESPACE}.svc.cluster.local"]
-    names += [host(pod) for pod in pods(replicas)] + [f"{pod}.{HEADLESS}" for pod in pods(replicas)]
+    names += [f"*.{HEADLESS_SERVICE}", f"*.{HEADLESS_SERVICE}.{NAMESPACE}.svc.cluster.local"]
+    names += [get_pod_hostname(pod) for pod in list_pod_names(replicas)] + [
+        f"{pod}.{HEADLESS_SERVICE}" for pod in list_pod_names(replicas)
+    ]
     return [*names, "localhost"]
 
 
-def configuration(
+def render_server_config(
     replicas: int,
     *,
     seal: str,
@@ -55,7 +57,7 @@ def configuration(
     audit_file: bool = False,
     region: str = "",
     key: str = "",
-    multiplier: int = MULTIPLIER,
+    multiplier: int = DEFAULT_MULTIPLIER,
     leaves_kms: bool = False,
 ) -> str:
     """Return the server configuration in HCL. Each pod gets its own name from its environment.
@@ -65,15 +67,15 @@ def configuration(
     """
     joins = "\n".join(
         f"""  retry_join {{
-    leader_api_addr         = "https://{host(pod)}:{PORT}"
+    leader_api_addr         = "https://{get_pod_hostname(pod)}:{PORT}"
     leader_ca_cert_file     = "/vault/tls/ca.crt"
     leader_client_cert_file = "/vault/tls/tls.crt"
     leader_client_key_file  = "/vault/tls/tls.key"
-    leader_tls_servername   = "{host(pod)}"
+    leader_tls_servername   = "{get_pod_hostname(pod)}"
   }}"""
-        for pod in pods(replicas)
+        for pod in list_pod_names(replicas)
     )
-    multiplier_line = f"\n  performance_multiplier = {multiplier}" if multiplier != MULTIPLIER else ""
+    multiplier_line = f"\n  performance_multiplier = {multiplier}" if multiplier != DEFAULT_MULTIPLIER else ""
     # OpenBao has no mlock and warns about this setting. HashiCorp Vault requires it with Raft storage.
     mlock = "" if openbao else "disable_mlock = true\n"
     text = f"""ui = false
@@ -95,18 +97,20 @@ service_registration "kubernetes" {{}}
 """
     if openbao:
         # OpenBao refuses audit devices made over the API; Vault has no stanza for them.
-        text += _audit("stdout", "stdout") + (_audit("file", AUDIT_FILE) if audit_file else "")
+        text += _render_audit_stanza("stdout", "stdout") + (
+            _render_audit_stanza("file", AUDIT_FILE) if audit_file else ""
+        )
     if seal == "awskms" or leaves_kms:
         disabled = '  disabled   = "true"\n' if leaves_kms else ""
         text += f'\nseal "awskms" {{\n  region     = "{region}"\n  kms_key_id = "{key}"\n{disabled}}}\n'
     return text
 
 
-def _audit(name: str, path: str) -> str:
+def _render_audit_stanza(name: str, path: str) -> str:
     return f'\naudit "file" "{name}" {{\n  options {{\n    file_path = "{path}"\n  }}\n}}\n'
 
 
-def namespace() -> Manifest:
+def build_namespace() -> Manifest:
     """Return the namespace. It sets Pod Security `baseline` explicitly instead of relying on the Talos default."""
     labels = {
         "pod-security.kubernetes.io/enforce": "baseline",
@@ -115,12 +119,12 @@ def namespace() -> Manifest:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}}
 
 
-def accounts() -> list[Manifest]:
+def build_rbac() -> list[Manifest]:
     """Return the service account, and the RBAC objects that let Vault review tokens and label its pods."""
-    subject = {"kind": "ServiceAccount", "name": SET, "namespace": NAMESPACE}
+    subject = {"kind": "ServiceAccount", "name": STATEFUL_SET, "namespace": NAMESPACE}
     group = "rbac.authorization.k8s.io"
     return [
-        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": _meta(SET)},
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": _build_metadata(STATEFUL_SET)},
         {
             "apiVersion": f"{group}/v1",
             "kind": "ClusterRoleBinding",
@@ -131,53 +135,53 @@ def accounts() -> list[Manifest]:
         {
             "apiVersion": f"{group}/v1",
             "kind": "Role",
-            "metadata": _meta("vault-registration"),
+            "metadata": _build_metadata("vault-registration"),
             "rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "update", "patch"]}],
         },
         {
             "apiVersion": f"{group}/v1",
             "kind": "RoleBinding",
-            "metadata": _meta("vault-registration"),
+            "metadata": _build_metadata("vault-registration"),
             "roleRef": {"apiGroup": group, "kind": "Role", "name": "vault-registration"},
             "subjects": [subject],
         },
     ]
 
 
-def storage(number: int = 1) -> Manifest:
+def build_data_directory_config(number: int = 1) -> Manifest:
     """Return the ConfigMap that names Vault's data directory within each pod's volume."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": _meta("vault-storage"),
+        "metadata": _build_metadata("vault-storage"),
         "data": {"folder": f"vault-{number}"},
     }
 
 
-def recovery(survivors: list[str]) -> Manifest:
+def build_recovery_config(survivors: list[str]) -> Manifest:
     """Return the ConfigMap that makes `survivors` the only Raft members at their next start.
 
     Source: hashicorp/vault and openbao, "Lost quorum recovery" with ``peers.json``.
     """
-    peers = [{"id": pod, "address": f"{host(pod)}:8201", "non_voter": False} for pod in survivors]
+    peers = [{"id": pod, "address": f"{get_pod_hostname(pod)}:8201", "non_voter": False} for pod in survivors]
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": _meta(RECOVERY),
+        "metadata": _build_metadata(RECOVERY_CONFIG_MAP),
         "data": {f"{pod}.json": json.dumps(peers) for pod in survivors},
     }
 
 
-def config_map(text: str, keeper: Keeper) -> Manifest:
+def build_config_map(text: str, maintenance: VaultMaintenance) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": _meta("vault-config"),
-        "data": {"vault.hcl": text, **keeper.files},
+        "metadata": _build_metadata("vault-config"),
+        "data": {"vault.hcl": text, **maintenance.files},
     }
 
 
-def services(*, openbao: bool) -> list[Manifest]:
+def build_services(*, openbao: bool) -> list[Manifest]:
     """Return the headless Service (which includes unready pods, for Raft), the client Service and the leader's."""
     leader_label = "openbao-active" if openbao else "vault-active"  # set by the active server
     ports = [{"name": "https", "port": PORT, "targetPort": PORT}]
@@ -187,28 +191,30 @@ def services(*, openbao: bool) -> list[Manifest]:
         return {
             "apiVersion": "v1",
             "kind": "Service",
-            "metadata": _meta(name),
+            "metadata": _build_metadata(name),
             "spec": {"selector": dict(LABELS), "ports": ports, **spec},
         }
 
     return [
-        build_service(HEADLESS, clusterIP="None", publishNotReadyAddresses=True, ports=[*ports, cluster]),
+        build_service(
+            HEADLESS_SERVICE, clusterIP="None", publishNotReadyAddresses=True, ports=[*ports, cluster]
+        ),
         # The Helm chart publishes unready pods here too, which sends clients to sealed pods.
-        build_service(SET, publishNotReadyAddresses=False),
-        build_service(f"{SET}-active", selector={**LABELS, leader_label: "true"}),
+        build_service(STATEFUL_SET, publishNotReadyAddresses=False),
+        build_service(f"{STATEFUL_SET}-active", selector={**LABELS, leader_label: "true"}),
     ]
 
 
-def disruption_budget() -> Manifest:
+def build_disruption_budget() -> Manifest:
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
-        "metadata": _meta(SET),
+        "metadata": _build_metadata(STATEFUL_SET),
         "spec": {"maxUnavailable": 1, "selector": {"matchLabels": dict(LABELS)}},
     }
 
 
-def stateful_set(
+def build_stateful_set(
     replicas: int,
     *,
     image: str,
@@ -217,7 +223,7 @@ def stateful_set(
     cores: float,
     memory: int,
     grace_s: int = GRACE_S,
-    keeper: Keeper = Keeper(),
+    keeper: VaultMaintenance = VaultMaintenance(),
 ) -> Manifest:
     """Return the StatefulSet: one pod per machine, updated only on deletion, and Ready only when it can serve.
 
@@ -230,13 +236,13 @@ def stateful_set(
     container = {
         "name": "vault",
         "image": image,
-        "command": keeper.beside([command, "server", "-config=/vault/config/vault.hcl"]),
+        "command": keeper.wrap_command([command, "server", "-config=/vault/config/vault.hcl"]),
         **({"workingDir": "/vault"} if keeper.volumes else {}),
         "ports": [
             {"name": "https", "containerPort": PORT},
             {"name": "cluster", "containerPort": CLUSTER_PORT},
         ],
-        "env": _environment(),
+        "env": _build_environment(),
         "resources": {
             "requests": {"cpu": f"{int(cores * 1000)}m", "memory": f"{memory}Mi"},
             "limits": {"memory": f"{memory}Mi"},
@@ -248,9 +254,11 @@ def stateful_set(
             {"name": "tmp", "mountPath": "/tmp"},
             *({"name": name, "mountPath": f"/vault/{name}"} for name in keeper.volumes),
         ],
-        "readinessProbe": _probe("standbyok=true&perfstandbyok=true", periodSeconds=2, failureThreshold=2),
+        "readinessProbe": _build_health_probe(
+            "standbyok=true&perfstandbyok=true", periodSeconds=2, failureThreshold=2
+        ),
         # Sealed and uninitialised pods count as alive: they need an operator, and a restart would not help.
-        "livenessProbe": _probe(
+        "livenessProbe": _build_health_probe(
             "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=204",
             initialDelaySeconds=60,
             periodSeconds=10,
@@ -285,7 +293,7 @@ def stateful_set(
         "labelSelector": {"matchLabels": dict(LABELS)},
     }
     pod = {
-        "serviceAccountName": SET,
+        "serviceAccountName": STATEFUL_SET,
         "terminationGracePeriodSeconds": grace_s,
         "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity}},
         "topologySpreadConstraints": [spread],
@@ -305,56 +313,56 @@ def stateful_set(
         "volumes": [
             {"name": "config", "configMap": {"name": "vault-config"}},
             {"name": "tls", "secret": {"secretName": TLS_SECRET, "defaultMode": 0o440}},
-            {"name": "recovery", "configMap": {"name": RECOVERY, "optional": True}},
+            {"name": "recovery", "configMap": {"name": RECOVERY_CONFIG_MAP, "optional": True}},
             {"name": "tmp", "emptyDir": {}},
         ],
     }
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": _meta(SET),
+        "metadata": _build_metadata(STATEFUL_SET),
         "spec": {
             "replicas": replicas,
-            "serviceName": HEADLESS,
+            "serviceName": HEADLESS_SERVICE,
             "podManagementPolicy": "Parallel",
             "updateStrategy": {"type": "OnDelete"},
             "selector": {"matchLabels": dict(LABELS)},
             "template": {"metadata": {"labels": dict(LABELS)}, "spec": pod},
             "volumeClaimTemplates": [
-                _claim(*volume) for volume in {"data": storage, **keeper.volumes}.items()
+                _build_claim_template(*volume) for volume in {"data": storage, **keeper.volumes}.items()
             ],
         },
     }
 
 
-def class_of(volume: str) -> str:
+def get_storage_class_name(volume: str) -> str:
     """Return a volume's storage class. Each kind has its own, or a claim could bind the wrong volume."""
     return STORAGE_CLASS if volume == "data" else f"{STORAGE_CLASS}-vault-{volume}"
 
 
-def _claim(volume: str, size: int) -> Manifest:
+def _build_claim_template(volume: str, size_mib: int) -> Manifest:
     spec = {
         "accessModes": ["ReadWriteOnce"],
-        "storageClassName": class_of(volume),
-        "resources": {"requests": {"storage": f"{size}Mi"}},
+        "storageClassName": get_storage_class_name(volume),
+        "resources": {"requests": {"storage": f"{size_mib}Mi"}},
     }
     return {"metadata": {"name": volume}, "spec": spec}
 
 
-def migrating(usual: Manifest, seal: str) -> Manifest:
+def adapt_for_seal_migration(original: Manifest, seal: str) -> Manifest:
     """Return a copy of the StatefulSet with the migration annotation and with liveness checks postponed.
 
     A migrated OpenBao standby fails `sys/health` until a migrated pod becomes the leader.
     """
-    changed = copy.deepcopy(usual)
+    changed = copy.deepcopy(original)
     template = changed["spec"]["template"]
-    template["metadata"]["annotations"] = {MIGRATES: seal}
+    template["metadata"]["annotations"] = {MIGRATION_ANNOTATION: seal}
     # Delay the probe instead of omitting it: server-side apply keeps fields that another manager also owns.
     template["spec"]["containers"][0]["livenessProbe"]["initialDelaySeconds"] = 30 * 86400
     return changed
 
 
-def _environment() -> list[Manifest]:
+def _build_environment() -> list[Manifest]:
     def field(name: str, path: str) -> Manifest:
         return {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
 
@@ -371,11 +379,11 @@ def _environment() -> list[Manifest]:
         },
         {
             "name": "VAULT_API_ADDR",
-            "value": f"https://$(HOSTNAME).{HEADLESS}.{NAMESPACE}.svc.cluster.local:{PORT}",
+            "value": f"https://$(HOSTNAME).{HEADLESS_SERVICE}.{NAMESPACE}.svc.cluster.local:{PORT}",
         },
         {
             "name": "VAULT_CLUSTER_ADDR",
-            "value": f"https://$(HOSTNAME).{HEADLESS}.{NAMESPACE}.svc.cluster.local:8201",
+            "value": f"https://$(HOSTNAME).{HEADLESS_SERVICE}.{NAMESPACE}.svc.cluster.local:8201",
         },
         {"name": "VAULT_CACERT", "value": "/vault/tls/ca.crt"},  # for `kubectl exec vault-0 -- bao status`
         {"name": "SKIP_SETCAP", "value": "true"},
@@ -383,10 +391,10 @@ def _environment() -> list[Manifest]:
     ]
 
 
-def _probe(query: str, **timing: int) -> Manifest:
+def _build_health_probe(query: str, **timing: int) -> Manifest:
     get = {"path": f"/v1/sys/health?{query}", "port": PORT, "scheme": "HTTPS"}
     return {"httpGet": get, "timeoutSeconds": 3, **timing}
 
 
-def _meta(name: str) -> Manifest:
+def _build_metadata(name: str) -> Manifest:
     return {"name": name, "namespace": NAMESPACE, "labels": dict(LABELS)}

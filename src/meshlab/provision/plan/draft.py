@@ -8,8 +8,8 @@ from typing import Any, Literal
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
 from meshlab.model.observed import without_observed_hardware
-from meshlab.provision.plan.durations import Takes
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Step
 
 MIB = 2**20
@@ -22,7 +22,7 @@ class CannotPlan(MeshlabError):
 
 
 @dataclass
-class Draft:
+class PlanBuilder:
     """The steps of a plan under construction, with the topology, target and options that they share."""
 
     topology: Topology
@@ -35,17 +35,24 @@ class Draft:
     copies: tuple[str, ...] = ()
     """The stored Vault snapshots. A destroy keeps the seal key that is needed to restore them."""
     mode: Mode = "direct"
-    edits: dict[str, tuple[Edit, ...]] = field(default_factory=dict)
+    edits: dict[str, tuple[FieldDiff, ...]] = field(default_factory=dict)
     """The changes that maintenance steps will make, by step id, if they are known in advance."""
 
     def __post_init__(self) -> None:
         self.topology = without_observed_hardware(self.topology)
 
     def add(
-        self, id: str, operation: str, title: str, why: str, takes: Takes, *needs: str, **more: Any
+        self,
+        id: str,
+        operation: str,
+        title: str,
+        why: str,
+        duration: StepDuration,
+        *needs: str,
+        **step_fields: Any,
     ) -> str:
         """Add a step and return its id. Its system defaults to the first segment of the id."""
-        system = more.pop("system", None) or id.split("/")[0]
+        system = step_fields.pop("system", None) or id.split("/")[0]
         self.steps.append(
             Step(
                 id=id,
@@ -54,27 +61,27 @@ class Draft:
                 why=why,
                 operation=operation,
                 needs=tuple(dict.fromkeys(needs)),
-                duration=takes.on(self.target),
-                **more,
+                duration=duration.for_target(self.target),
+                **step_fields,
             )
         )
         return id
 
     @property
-    def ends(self) -> list[str]:
+    def leaf_steps(self) -> list[str]:
         """The steps that have no dependents yet."""
         needed = {need for step in self.steps for need in step.needs}
         return [step.id for step in self.steps if step.id not in needed]
 
     @property
-    def cloud(self) -> tuple[Machine, ...]:
+    def cloud_machines(self) -> tuple[Machine, ...]:
         """The machines that are EC2 instances."""
         regions = {site.name for site in self.topology.sites if site.place == "aws-region"}
         return tuple(machine for machine in self.topology.machines if machine.site in regions)
 
-    def started(self, machine: Machine) -> tuple[str, ...]:
+    def get_launch_steps(self, machine: Machine) -> tuple[str, ...]:
         """Return the steps that start an EC2 machine and assign its addresses. Other machines have none."""
-        if machine not in self.cloud:
+        if machine not in self.cloud_machines:
             return ()
         return ("aws/running", *([f"aws/address-{machine.name}"] if machine.elastic_ip else []))
 
@@ -83,8 +90,8 @@ class Draft:
         """The addresses of the control-plane machines, in the order of the spec."""
         return [machine.address for machine in self.topology.control_plane]
 
-    def vault(self) -> Workload | None:
+    def find_vault(self) -> Workload | None:
         return next((workload for workload in self.topology.workloads if workload.role == "vault"), None)
 
-    def chains(self) -> tuple[Workload, ...]:
+    def list_chain_workloads(self) -> tuple[Workload, ...]:
         return tuple(workload for workload in self.topology.workloads if workload.is_blockchain)

@@ -9,7 +9,7 @@ from meshlab.model import Distribution
 
 
 @dataclass(frozen=True)
-class Takes:
+class StepDuration:
     """A log-normal duration in seconds: `median` and `sigma` on real systems, and the `embedded` median when
     emulated.
 
@@ -21,7 +21,7 @@ class Takes:
     sigma: float
     embedded: float
 
-    def on(self, target: Target) -> Distribution:
+    def for_target(self, target: Target) -> Distribution:
         """Return the duration's distribution on a target."""
         if target.real:
             return Distribution.lognormal(self.median, self.sigma, "meshlab estimate [E]")

@@ -9,13 +9,13 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 
-LONGEST = 160
+MAX_LINE_CHARS = 160
 """Longer diff lines are truncated."""
-_SAID = 60
+_MAX_VALUE_CHARS = 60
 
 
 @dataclass(frozen=True)
-class Edit:
+class FieldDiff:
     """A field that differs from a step's desired state.
 
     Parameters
@@ -30,57 +30,57 @@ class Edit:
         The machines that the change can reboot or disconnect. None means that the step's own effects apply.
     """
 
-    place: str
-    there: Any = None
-    wanted: Any = None
-    words: str = ""
+    path: str
+    current: Any = None
+    desired: Any = None
+    description: str = ""
     interrupts: tuple[str, ...] | None = None
 
     def __str__(self) -> str:
-        if self.words:
-            return self.words
-        if self.wanted is None:
-            return f"{self.place} is set, but is not in the plan"
-        if self.there is None:
-            return f"{self.place} is not set"
-        if isinstance(self.wanted, Secret):
-            return f"{self.place} differs (value hidden)"
-        return f"{self.place} is {_cut(_text(self.there), _SAID)}, not {_cut(_text(self.wanted), _SAID)}"
+        if self.description:
+            return self.description
+        if self.desired is None:
+            return f"{self.path} is set, but is not in the plan"
+        if self.current is None:
+            return f"{self.path} is not set"
+        if isinstance(self.desired, Secret):
+            return f"{self.path} differs (value hidden)"
+        return f"{self.path} is {_truncate(_format_value(self.current), _MAX_VALUE_CHARS)}, not {_truncate(_format_value(self.desired), _MAX_VALUE_CHARS)}"
 
     def lines(self) -> list[str]:
         """Return unified diff lines, removals first."""
-        width = max(LONGEST, len(self.place) + _SAID)  # a long path must not hide the value
+        width = max(MAX_LINE_CHARS, len(self.path) + _MAX_VALUE_CHARS)  # a long path must not hide the value
         return [
-            _cut(f"{sign} {self.place}: {line}", width)
-            for sign, value in (("-", self.there), ("+", self.wanted))
+            _truncate(f"{sign} {self.path}: {line}", width)
+            for sign, value in (("-", self.current), ("+", self.desired))
             if value is not None
-            for line in _text(value).splitlines()
+            for line in _format_value(value).splitlines()
         ]
 
     def to_dict(self) -> dict[str, Any]:
         """Return plain JSON values, with secrets masked."""
-        values = {"there": self.there, "wanted": self.wanted}
+        values = {"there": self.current, "wanted": self.desired}
         plain: dict[str, Any] = json.loads(json.dumps(values, default=Secret.mask))
         if self.interrupts is not None:
             plain["interrupts"] = list(self.interrupts)
-        return {"place": self.place, **plain, "words": str(self)}
+        return {"place": self.path, **plain, "words": str(self)}
 
     @classmethod
-    def from_dict(cls, data: Mapping[str, Any]) -> Edit:
+    def from_dict(cls, data: Mapping[str, Any]) -> FieldDiff:
         """Load the output of `to_dict`. Secrets stay masked."""
         interrupts = tuple(data["interrupts"]) if "interrupts" in data else None
         return cls(data["place"], data["there"], data["wanted"], data["words"], interrupts)
 
-    def masked(self) -> Edit:
+    def masked(self) -> FieldDiff:
         """Return a copy with secrets masked, which is safe to store and display."""
-        return Edit.from_dict(self.to_dict())
+        return FieldDiff.from_dict(self.to_dict())
 
 
-def _text(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, (str, Secret)):
         return str(value)
     return json.dumps(value, default=Secret.mask, sort_keys=True)
 
 
-def _cut(text: str, room: int) -> str:
-    return text if len(text) <= room else text[: room - 1] + "…"
+def _truncate(text: str, max_chars: int) -> str:
+    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"

@@ -6,7 +6,7 @@ from meshlab.model import Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 
-_SYSTEMS = {
+_PHASE_BY_SYSTEM = {
     "aws": "AWS infrastructure",
     "omni": "Omni",
     "strongbox": "Secret store",
@@ -50,33 +50,33 @@ def phases(plan: Plan, topology: Topology) -> dict[str, str]:
     if plan.purpose == "bring-up":
         accounts = ("aws.preflight", "omni.account") if plan.mode == "omni" else ()
         return {
-            step.id: "Account checks" if step.operation in accounts else _layer(step, topology)
+            step.id: "Account checks" if step.operation in accounts else _get_layer_phase(step, topology)
             for step in plan
         }
     if plan.purpose == "destroy":
-        return {step.id: _system(step) for step in plan}
-    return {step.id: _machine(step, topology) or _system(step) for step in plan}
+        return {step.id: _get_system_phase(step) for step in plan}
+    return {step.id: _get_machine_phase(step, topology) or _get_system_phase(step) for step in plan}
 
 
-def _system(step: Step) -> str:
-    return _SYSTEMS.get(step.id.partition("/")[0]) or _SYSTEMS.get(step.system, step.system)
+def _get_system_phase(step: Step) -> str:
+    return _PHASE_BY_SYSTEM.get(step.id.partition("/")[0]) or _PHASE_BY_SYSTEM.get(step.system, step.system)
 
 
-def _layer(step: Step, topology: Topology) -> str:
+def _get_layer_phase(step: Step, topology: Topology) -> str:
     launches = step.system == "aws" and step.operation not in AWS_NETWORK
     if launches or prepares_machines(step) or step.operation == "omni.joined":
         return "Machines"
     if step.system in ("omni", "strongbox"):
-        return _SYSTEMS["talos"]
+        return _PHASE_BY_SYSTEM["talos"]
     if step.id.startswith("kubernetes/vault-"):
-        return _SYSTEMS["vault"]
+        return _PHASE_BY_SYSTEM["vault"]
     owners = ("chains", *(workload.name for workload in topology.workloads))
     if step.id.startswith(tuple(f"kubernetes/{owner}-" for owner in owners)):
-        return _SYSTEMS["chains"]
-    return _system(step)
+        return _PHASE_BY_SYSTEM["chains"]
+    return _get_system_phase(step)
 
 
-def _machine(step: Step, topology: Topology) -> str:
+def _get_machine_phase(step: Step, topology: Topology) -> str:
     # The longest match wins: a step for "big-node-1" also ends in "-node-1".
     names = [machine.name for machine in topology.machines if step.id.endswith(f"-{machine.name}")]
     return f"Machine {max(names, key=len)}" if names else ""

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, Literal
 
 from meshlab.model import InputError, MeshlabError, State, Topology
-from meshlab.model.formats import VERSIONS, check_document, marker
+from meshlab.model.formats import VERSIONS, check_document, make_format_marker
 from meshlab.model.parsing import read_json
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Effect, Step
 
 Purpose = Literal["bring-up", "destroy", "maintenance", "recovery"]
@@ -37,10 +37,10 @@ class Action(StrEnum):
     """The step's system did not respond, so its action is decided when it runs."""
 
 
-CHANGING = frozenset({Action.CREATE, Action.CHANGE, Action.DELETE, Action.WAIT})
+PENDING_ACTIONS = frozenset({Action.CREATE, Action.CHANGE, Action.DELETE, Action.WAIT})
 """The actions of steps that have work to do."""
 
-_RUN_NAME = re.compile(r"[a-z-]+-\d+-\d+-[0-9a-f]{12}")
+_RUN_ID_PATTERN = re.compile(r"[a-z-]+-\d+-\d+-[0-9a-f]{12}")
 
 
 class BadPlan(MeshlabError):
@@ -82,7 +82,7 @@ class Plan:
     serial: int = 0
     actions: Mapping[str, Action] = field(default_factory=dict)
     reasons: Mapping[str, str] = field(default_factory=dict)
-    edits: Mapping[str, tuple[Edit, ...]] = field(default_factory=dict)
+    edits: Mapping[str, tuple[FieldDiff, ...]] = field(default_factory=dict)
     unlooked: tuple[str, ...] = ()
     below: Mapping[str, str] = field(default_factory=dict, compare=False)
     format: int = VERSIONS["plan"]
@@ -147,11 +147,11 @@ class Plan:
         """The steps that will or may change something. Before comparison, all steps except checks."""
         if not self.actions:
             return tuple(step for step in self.steps if step.intent != "check")
-        possible_changes = CHANGING | {Action.UNREACHABLE}
+        possible_changes = PENDING_ACTIONS | {Action.UNREACHABLE}
         return tuple(step for step in self.steps if self.actions[step.id] in possible_changes)
 
     @property
-    def unseen(self) -> tuple[Step, ...]:
+    def unreachable_steps(self) -> tuple[Step, ...]:
         """The steps that could not be probed because their system did not respond."""
         return tuple(step for step in self.steps if self.actions.get(step.id) is Action.UNREACHABLE)
 
@@ -163,18 +163,18 @@ class Plan:
     @property
     def monthly_cost(self) -> float:
         """The net change in USD per month. Removals count as negative."""
-        confirmed = (step for step in self.changes if step not in self.unseen)
+        confirmed = (step for step in self.changes if step not in self.unreachable_steps)
         return sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in confirmed)
 
     @property
-    def unseen_cost(self) -> float:
+    def unreachable_cost(self) -> float:
         """The USD per month of the unreachable steps, if all of their resources must be created."""
-        return sum(step.cost.monthly for step in self.unseen if step.intent != "remove")
+        return sum(step.cost.monthly for step in self.unreachable_steps if step.intent != "remove")
 
     @property
     def unpriced(self) -> tuple[str, ...]:
         """Notes on the changed resources that have no known price, and how to supply one."""
-        confirmed = (step for step in self.changes if step not in self.unseen)
+        confirmed = (step for step in self.changes if step not in self.unreachable_steps)
         return tuple(dict.fromkeys(step.cost.missing for step in confirmed if step.cost.missing))
 
     @property
@@ -190,7 +190,7 @@ class Plan:
                 " executed; plan again and approve the new plan, which starts from the current state of the cluster"
             )
 
-    def effective(self, step: Step, edits: Sequence[Edit] | None = None) -> Step:
+    def resolve_effects(self, step: Step, edits: Sequence[FieldDiff] | None = None) -> Step:
         """Return a step with the effects of its edits, by default the planned ones, if all of these are known.
 
         Several machines are interrupted one at a time, until the step that waits for this one ends.
@@ -206,14 +206,14 @@ class Plan:
 
     def descendants(self, step: str) -> frozenset[str]:
         """Return the steps that depend on this one, directly or transitively."""
-        return frozenset(later for later, before in self._before.items() if step in before)
+        return frozenset(later for later, before in self._ancestors_by_id.items() if step in before)
 
     def ancestors(self, step: str) -> frozenset[str]:
         """Return the steps that this one depends on, directly or transitively."""
-        return self._before[step]
+        return self._ancestors_by_id[step]
 
     @cached_property
-    def _before(self) -> dict[str, frozenset[str]]:
+    def _ancestors_by_id(self) -> dict[str, frozenset[str]]:
         ancestors: dict[str, frozenset[str]] = {}
         for step in self.steps:
             ancestors[step.id] = frozenset(step.needs).union(*(ancestors[need] for need in step.needs))
@@ -229,7 +229,7 @@ class Plan:
             "mode": self.mode,
             "life": self.life,
             "serial": self.serial,
-            "steps": [_stored(step, self.format) for step in self.steps],
+            "steps": [_serialize_step(step, self.format) for step in self.steps],
             "actions": {name: str(action) for name, action in self.actions.items()},
             "reasons": dict(self.reasons),
         }
@@ -253,16 +253,18 @@ class Plan:
             steps=tuple(Step.from_dict(step) for step in data["steps"]),
             actions={name: Action(action) for name, action in data["actions"].items()},
             reasons=dict(data["reasons"]),
-            edits={name: tuple(map(Edit.from_dict, edits)) for name, edits in data.get("edits", {}).items()},
+            edits={
+                name: tuple(map(FieldDiff.from_dict, edits)) for name, edits in data.get("edits", {}).items()
+            },
             unlooked=tuple(data.get("unlooked", ())),
-            format=_format_of(data),
+            format=_detect_format(data),
         )
 
     def save(self, path: str | Path) -> None:
         """Write the plan as JSON, atomically."""
         path = Path(path)
         temporary = path.with_suffix(".new")
-        header = {"hash": self.hash, "format": marker("plan", self.format)}
+        header = {"hash": self.hash, "format": make_format_marker("plan", self.format)}
         temporary.write_text(json.dumps(header | self.to_dict(), indent=1))
         temporary.replace(path)
 
@@ -284,14 +286,14 @@ class Plan:
             plan = cls.from_dict(data)
         except (AttributeError, ValueError, KeyError, TypeError, BadPlan) as error:
             raise InputError.single(path, f"not a plan: {error}", hint) from None
-        if data.get("hash") != plan.hash or _in_another_run(plan, Path(path)):
+        if data.get("hash") != plan.hash or _is_in_another_run(plan, Path(path)):
             raise InputError.single(
                 path, "the plan was altered after it was made", "create it again with `meshlab plan`"
             )
         return plan
 
 
-def _format_of(data: Mapping[str, Any]) -> int:
+def _detect_format(data: Mapping[str, Any]) -> int:
     """Return a stored plan's format. Plans without a marker differ in ``reads``, which format 2 added to every step."""
     if "format" not in data:
         return 2 if all("reads" in step for step in data["steps"]) else 1
@@ -301,7 +303,7 @@ def _format_of(data: Mapping[str, Any]) -> int:
     return version
 
 
-def _stored(step: Step, version: int) -> dict[str, Any]:
+def _serialize_step(step: Step, version: int) -> dict[str, Any]:
     """Return a step as a format stores and hashes it.
 
     A field that the format lacks is omitted only when it is empty. Relabelling a plan with an older format therefore
@@ -313,16 +315,20 @@ def _stored(step: Step, version: int) -> dict[str, Any]:
     return data
 
 
-def _in_another_run(plan: Plan, path: Path) -> bool:
+def _is_in_another_run(plan: Plan, path: Path) -> bool:
     """Whether the file is in the directory of another plan's run.
 
     Anyone can recompute the hash in a file they edited, but a run is named after the hash that was approved.
     """
     folder = path.absolute().parent
-    return folder.parent.name == "runs" and bool(_RUN_NAME.fullmatch(folder.name)) and folder.name != plan.run
+    return (
+        folder.parent.name == "runs"
+        and bool(_RUN_ID_PATTERN.fullmatch(folder.name))
+        and folder.name != plan.run
+    )
 
 
-def in_order(steps: tuple[Step, ...]) -> tuple[Step, ...]:
+def sort_topologically(steps: tuple[Step, ...]) -> tuple[Step, ...]:
     """Sort steps after their dependencies, otherwise keeping their order.
 
     Raises

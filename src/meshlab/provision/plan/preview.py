@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     import pandas as pd
 
-IRREVERSIBLE = "This step cannot be undone."
+IRREVERSIBLE_WARNING = "This step cannot be undone."
 
 
 def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
@@ -27,37 +27,37 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
     if action:
         reason = plan.reasons.get(selected.id, "")
         lines.append(f"Action: {action}" + (f" ({reason})" if reason else ""))
-    lines += diff(plan, selected)
+    lines += format_diff(plan, selected)
     if irreversible or selected.irreversible:
-        lines.append(f"Irreversible: {IRREVERSIBLE}")
+        lines.append(f"Irreversible: {IRREVERSIBLE_WARNING}")
     if selected.natural_key:
         lines.append(f"Identified by: {selected.natural_key}")
     if selected.needs:
         lines.append("Depends on: " + ", ".join(selected.needs))
     lines += [f"Precondition: {text}" for text in selected.preconditions]
-    lines += [f"Effect: {text}" for text in effects(plan.effective(selected))]
+    lines += [f"Effect: {text}" for text in describe_effects(plan.resolve_effects(selected))]
     if selected.caution:
         lines.append(f"Caution: {selected.caution}")
-    lines.append(f"Duration: {duration(selected)}")
+    lines.append(f"Duration: {format_step_duration(selected)}")
     if selected.cost.monthly or selected.cost.missing:
-        lines.append(f"Cost: {cost(selected)}")
+        lines.append(f"Cost: {format_step_cost(selected)}")
     return "\n".join(lines)
 
 
-def diff(plan: Plan, step: Step) -> list[str]:
+def format_diff(plan: Plan, step: Step) -> list[str]:
     """Return a step's changes to an existing resource as unified diff lines."""
     lines = [line for edit in plan.edits.get(step.id, ()) for line in edit.lines()]
     return [f"--- {step.id} (current)", f"+++ {step.id} (planned)", *lines] if lines else []
 
 
-def cost(step: Step) -> str:
+def format_step_cost(step: Step) -> str:
     """Describe a step's monthly cost with its source, or the reason that it is unknown."""
     if step.cost.missing:
-        return money(step.cost.monthly, (step.cost.missing,), sign="")
+        return format_monthly_cost(step.cost.monthly, (step.cost.missing,), sign="")
     return f"{step.cost.monthly:.2f} USD per month ({step.cost.source})" if step.cost.monthly else "none"
 
 
-def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+") -> str:
+def format_monthly_cost(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+") -> str:
     """Format a monthly amount. With `unpriced` items, present it as a bound and list them."""
     missing = "; ".join(unpriced)
     amount = f"{monthly:{sign},.2f} USD per month"
@@ -66,7 +66,7 @@ def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+")
     return f"{'at least ' if monthly >= 0 else 'more than '}{amount}; price unknown: {missing}"
 
 
-def effects(step: Step) -> list[str]:
+def describe_effects(step: Step) -> list[str]:
     """Describe a step's effect on each component."""
     lines = ["one at a time, in an order that meshlab does not control:"] if step.until else []
     prefix = {"": "", "etcd": "etcd on ", "hashicorp": "Vault on "}[step.only]
@@ -82,23 +82,27 @@ def effects(step: Step) -> list[str]:
     return lines
 
 
-def duration(step: Step) -> str:
+def format_step_duration(step: Step) -> str:
     """Format a step's p5 to p95 duration, or its median if that range is narrow."""
     median, low, high = (step.duration.quantile(p) for p in (0.5, 0.05, 0.95))
-    return f"about {seconds(median)}" if high - low < 0.2 * median else f"{seconds(low)} to {seconds(high)}"
+    return (
+        f"about {format_seconds(median)}"
+        if high - low < 0.2 * median
+        else f"{format_seconds(low)} to {format_seconds(high)}"
+    )
 
 
-def seconds(value: float) -> str:
+def format_seconds(value: float) -> str:
     """Format a duration, such as ``0.4 s``, ``70 s`` or ``4 min``."""
     if value < 10:
         return f"{value:.1f} s"
     return f"{value:.0f} s" if value < 120 else f"{value / 60:.0f} min"
 
 
-def rows(
+def build_step_rows(
     plan: Plan,
     verdicts: Mapping[str, Mapping[str, str]] | None = None,
-    stands: Mapping[str, str] | None = None,
+    states: Mapping[str, str] | None = None,
 ) -> list[dict[str, Any]]:
     """Return one row per step for tables, panels and ``--json``, with its verdict and run state if supplied."""
     verdict_by_step = verdicts or {}
@@ -116,20 +120,20 @@ def rows(
             "needs": list(step.needs),
         }
         | ({"edits": [edit.to_dict() for edit in plan.edits[step.id]]} if step.id in plan.edits else {})
-        | ({"stands": stands[step.id]} if stands else {})
+        | ({"stands": states[step.id]} if states else {})
         | ({"guard": dict(verdict_by_step[step.id])} if step.id in verdict_by_step else {})
         for step in plan
     ]
 
 
-def table(plan: Plan) -> pd.DataFrame:
+def build_step_frame(plan: Plan) -> pd.DataFrame:
     """Return the plan as a data frame indexed by step id."""
     import pandas as pd
 
-    return pd.DataFrame(rows(plan)).set_index("step")
+    return pd.DataFrame(build_step_rows(plan)).set_index("step")
 
 
-def summary(plan: Plan) -> str:
+def summarize_plan(plan: Plan) -> str:
     """Summarize a plan's changes and cost in one sentence."""
     if not plan.actions:
         return f"{len(plan)} steps, not compared with the live systems yet."
@@ -141,8 +145,8 @@ def summary(plan: Plan) -> str:
         counts[label] = counts.get(label, 0) + 1
     breakdown = ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
     unchecked_note = (
-        f", and up to {plan.unseen_cost:,.2f} for resources that could not be checked"
-        if plan.unseen_cost
+        f", and up to {plan.unreachable_cost:,.2f} for resources that could not be checked"
+        if plan.unreachable_cost
         else ""
     )
-    return f"{len(plan)} steps: {breakdown}; {money(plan.monthly_cost, plan.unpriced)}{unchecked_note}."
+    return f"{len(plan)} steps: {breakdown}; {format_monthly_cost(plan.monthly_cost, plan.unpriced)}{unchecked_note}."

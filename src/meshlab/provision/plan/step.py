@@ -102,7 +102,7 @@ class Step:
     only: Literal["", "etcd", "hashicorp"] = ""
 
     @property
-    def turns(self) -> tuple[Step, ...]:
+    def substeps(self) -> tuple[Step, ...]:
         """One single-effect copy per component for a rollout; otherwise the step itself."""
         if not self.until:
             return (self,)
@@ -129,7 +129,11 @@ class Step:
             "reads": list(self.reads),
             "preconditions": list(self.preconditions),
             "effects": [
-                {"component": effect.component, "during": _text(effect.during), "after": _text(effect.after)}
+                {
+                    "component": effect.component,
+                    "during": _format_state(effect.during),
+                    "after": _format_state(effect.after),
+                }
                 for effect in self.effects
             ],
             "duration": asdict(self.duration),
@@ -149,7 +153,7 @@ class Step:
                 "reads": tuple(data.get("reads", ())),
                 "preconditions": tuple(data["preconditions"]),
                 "effects": tuple(
-                    Effect(effect["component"], _state(effect["during"]), _state(effect["after"]))
+                    Effect(effect["component"], _parse_state(effect["during"]), _parse_state(effect["after"]))
                     for effect in data["effects"]
                 ),
                 "duration": Distribution(**data["duration"]),
@@ -158,9 +162,9 @@ class Step:
         )
 
 
-def _text(state: State | None) -> str | None:
+def _format_state(state: State | None) -> str | None:
     return None if state is None else str(state)
 
 
-def _state(text: str | None) -> State | None:
+def _parse_state(text: str | None) -> State | None:
     return None if text is None else State(text)

@@ -17,42 +17,42 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.provision.guard.observed import live_guard
+from meshlab.provision.guard.observed import open_live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.run.histories import executed
-from meshlab.provision.run.status import Standing, stands
-from meshlab.provision.run.stops import Stops, check_stop, next_steps, update_stops
+from meshlab.provision.run.histories import build_executed_timeline
+from meshlab.provision.run.status import RunStatus, compute_step_states
+from meshlab.provision.run.stops import StopPoints, check_stop, next_steps, update_stops
 from meshlab.provision.run.threaded import RunnerThread, mark_in_process
-from meshlab.provision.state.approval import Approval, NotApproved, consume, phrase
+from meshlab.provision.state.approval import Approval, NotApproved, consume, format_approval_phrase
 from meshlab.provision.state.bound import require_clients
 from meshlab.provision.state.durable import make_folder, sync
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.lease import Busy, runner_alive, runner_hangs
-from meshlab.provision.state.records import Kind, Outcome, Record
+from meshlab.provision.state.lease import Busy, is_runner_alive, is_runner_hung
+from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.seal import seal, verify
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.stuck import protect_this_process
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
 
 RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
-START_S = 300.0
+START_TIMEOUT_S = 300.0
 """Generous, because a busy machine starts processes slowly. A runner that exits is noticed immediately."""
 
 
 @dataclass(frozen=True)
-class Progress:
+class ProgressEvent:
     """An event in a run, such as a step starting, waiting, completing or failing."""
 
     seq: int
     time: float
     step: str
-    kind: Kind
+    kind: RecordKind
     text: str
 
     @classmethod
-    def of(cls, record: Record) -> Progress:
+    def from_record(cls, record: Record) -> ProgressEvent:
         return cls(record.seq, record.time, record.step, record.kind, record.text)
 
 
@@ -71,7 +71,7 @@ def start_or_attach(
     until: str | None = None,
     step: bool = False,
     pause_before_irreversible: bool = False,
-) -> Attached:
+) -> RunHandle:
     """Start a plan's run, or attach to it if it exists. A plan is never applied twice.
 
     An interrupted run resumes under its original approval, and a finished run is left unchanged. Repeating a
@@ -101,41 +101,41 @@ def start_or_attach(
         The journal was modified or does not match its seal.
     """
     check_stop(plan, until, step)
-    stops = Stops(until, pause_before_irreversible, requested=(until,) if until else ())
+    stops = StopPoints(until, pause_before_irreversible, requested=(until,) if until else ())
     if step and (first := next_steps(plan, ())):
         stops = replace(stops, until=first[-1].id, confirmed=(first[0].id,))
-    handle = Attached(plan, topology, target, runner)
+    handle = RunHandle(plan, topology, target, runner)
     workspace = Workspace.locate(target, plan.cluster)
     with workspace.open_journal() as journal:
         existing = journal.run(plan.run)
         if existing is None:
             plan.check_executable()
-            require_clients(plan, target, Stops(stops.until).allowed(plan, ()))
-            store = Strongbox.of(workspace)
+            require_clients(plan, target, StopPoints(stops.until).allowed_steps(plan, ()))
+            store = SecretStore.for_workspace(workspace)
             # Verify before any write: updating a tampered row would give it a valid link.
             verify(journal, store)
-            _check_no_other(journal, workspace, plan.run)
+            _supersede_other_runs(journal, workspace, plan.run)
             if override is None:
-                with live_guard(topology, target) as guard:
-                    guard.insist(plan)
+                with open_live_guard(topology, target) as guard:
+                    guard.require_safe(plan)
             if plan.changes or approval is not None:
                 consume(approval, plan, journal, plan.run)
                 seal(journal, store)
-            _lay_out(workspace.run(plan.run), plan, topology, target)
+            _write_run_directory(workspace.run(plan.run), plan, topology, target)
             update_stops(workspace.run(plan.run), plan, lambda _: stops)
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:
             consume(override, plan, journal, plan.run)
     if existing is not None and existing.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
         return handle
-    if existing is None or stops == Stops():
-        handle.go_on()
+    if existing is None or stops == StopPoints():
+        handle.release_hold()
     else:
         handle.reattach(until, pause_before_irreversible, step=step)
     return handle
 
 
-class Attached:
+class RunHandle:
     """A handle for watching and controlling a run. All state is on disk, so a handle can be recreated at any time."""
 
     def __init__(
@@ -150,19 +150,19 @@ class Attached:
         if target.clients is not None:
             protect_this_process(self._workspace.journal)
 
-    def standing(self) -> Standing:
+    def read_status(self) -> RunStatus:
         """Return a snapshot of the run: its state, steps, stop point and next step."""
-        return Standing.read(self._workspace, self.plan)
+        return RunStatus.read(self._workspace, self.plan)
 
     @property
     def paused(self) -> bool:
         """Whether no step is in flight and none will start until the run is continued."""
-        return self.outcome is Outcome.HELD and self.standing().paused
+        return self.outcome is Outcome.HELD and self.read_status().paused
 
     @property
     def next_step(self) -> Step | None:
         """The first unfinished step in plan order; None once the run is closed."""
-        return self.standing().next_step
+        return self.read_status().next_step
 
     @property
     def next_steps(self) -> tuple[Step, ...]:
@@ -172,7 +172,7 @@ class Attached:
     @property
     def started(self) -> bool:
         """Whether the plan has been approved and its run is in the journal."""
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             return journal.run(self.plan.run) is not None
 
     @property
@@ -183,19 +183,19 @@ class Attached:
     @property
     def pause_before_irreversible(self) -> bool:
         """Whether the run pauses before each irreversible step. Changing it never ends a pause."""
-        return Stops.load(self._directory, self.plan).before_irreversible
+        return StopPoints.load(self._directory, self.plan).before_irreversible
 
     @pause_before_irreversible.setter
     def pause_before_irreversible(self, enabled: bool) -> None:
         self._check_clients()
-        if not enabled and self.standing().pause_reason == "irreversible":
+        if not enabled and self.read_status().pause_reason == "irreversible":
             self.hold()
         update_stops(self._directory, self.plan, lambda stops: replace(stops, before_irreversible=enabled))
 
     @property
     def alive(self) -> bool:
         """Whether a runner is active on this cluster."""
-        return runner_alive(self._workspace)
+        return is_runner_alive(self._workspace)
 
     @property
     def runner_pid(self) -> int | None:
@@ -207,14 +207,14 @@ class Attached:
 
     @property
     def outcome(self) -> Outcome:
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             run = journal.run(self.plan.run)
         return run.outcome if run else Outcome.PENDING
 
     @property
     def text(self) -> str:
         """The reason for the run's state, if it is not done."""
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             run = journal.run(self.plan.run)
         return run.text if run else ""
 
@@ -243,7 +243,7 @@ class Attached:
     ) -> None:
         """Restart a stopped run up to its stop point, or this call's if earlier. Only a new `until` ends a pause."""
         check_stop(self.plan, until)
-        status = self.standing()
+        status = self.read_status()
         if pause_before_irreversible:
             self.pause_before_irreversible = True
         if until is not None and until not in status.stops.requested:
@@ -254,16 +254,16 @@ class Attached:
         elif status.open and not (status.held or status.paused):
             upcoming = self.next_steps if step else ()
             limit = upcoming[-1].id if upcoming else until
-            wanted = Stops(limit).allowed(self.plan, status.settled)
-            allowed = status.stops.allowed(self.plan, status.settled)
+            wanted = StopPoints(limit).allowed_steps(self.plan, status.completed_steps)
+            allowed = status.stops.allowed_steps(self.plan, status.completed_steps)
             self._check_clients()
             require_clients(self.plan, self.target, allowed & wanted)
-            if allowed - wanted and not self._working():
+            if allowed - wanted and not self._is_working():
                 update_stops(self._directory, self.plan, lambda stops: replace(stops, until=limit))
-            self._carry()
+            self._ensure_runner()
 
     def _advance(self, until: str | None, *, single: bool = False) -> None:
-        status = self.standing()
+        status = self.read_status()
         if status.outcome is Outcome.DONE:
             return
         if status.outcome is Outcome.SUPERSEDED:
@@ -271,56 +271,62 @@ class Attached:
                 f"run {self.plan.run} was superseded ({status.text}): create and approve a new plan"
             )
         if not self.started:
-            raise NotApproved(f"the plan has not been applied: approve it with `{phrase(self.plan)}`")
-        with self._journal() as journal:
-            verify(journal, Strongbox.of(self._workspace))
+            raise NotApproved(
+                f"the plan has not been applied: approve it with `{format_approval_phrase(self.plan)}`"
+            )
+        with self._open_journal() as journal:
+            verify(journal, SecretStore.for_workspace(self._workspace))
         self._check_clients()
-        steps = Stops(until).allowed(self.plan, status.settled)
+        steps = StopPoints(until).allowed_steps(self.plan, status.completed_steps)
         require_clients(self.plan, self.target, steps)
-        if status.paused and self.target.clients and not RunnerThread.running(self._directory, self.target):
+        if (
+            status.paused
+            and self.target.clients
+            and not RunnerThread.is_running(self._directory, self.target)
+        ):
             self.end()  # the waiting runner has other credentials than the ones bound now
         # Continuing confirms only the step that the run has stopped in front of.
         confirmed: set[str] = set()
         if status.next_step and (status.paused or (single and not status.alive)):
-            confirmed = {status.next_step.id} & status.stops.unconfirmed(self.plan) & steps
+            confirmed = {status.next_step.id} & status.stops.unconfirmed_steps(self.plan) & steps
         update_stops(
             self._directory,
             self.plan,
             lambda stops: replace(stops, until=until, confirmed=(*stops.confirmed, *confirmed)),
         )
-        self.go_on()
+        self.release_hold()
 
-    def go_on(self) -> None:
+    def release_hold(self) -> None:
         """Clear the hold flag and start a runner unless one is active. The stop point is kept."""
         self._check_clients()
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             journal.hold(False)
             run = journal.run(self.plan.run)
         if run is None or run.outcome is not Outcome.DONE:
-            self._carry()
+            self._ensure_runner()
 
     def _check_clients(self) -> None:
         if self.in_process and self.target.clients is None:
             raise ClientsRequired(self.plan.run)
 
-    def _carry(self) -> None:
+    def _ensure_runner(self) -> None:
         """Start a runner unless one is active. A hung runner is replaced."""
         self._check_clients()
-        deadline = time.monotonic() + START_S
+        deadline = time.monotonic() + START_TIMEOUT_S
         # A runner that has just recorded a failure still holds the lease, but will start nothing more.
-        while self._failed() and self.alive and time.monotonic() < deadline:
+        while self._has_failed() and self.alive and time.monotonic() < deadline:
             time.sleep(POLL_S / 5)
         if self.alive:
             return
         self.plan.check_executable()
         runner = self._start_process() if self.target.clients is None else self._start_thread()
-        while not self._working() and runner.is_alive() and time.monotonic() < deadline:
+        while not self._is_working() and runner.is_alive() and time.monotonic() < deadline:
             time.sleep(POLL_S / 5)
 
-    def _working(self) -> bool:
-        return self.alive and not self._failed()
+    def _is_working(self) -> bool:
+        return self.alive and not self._has_failed()
 
-    def _failed(self) -> bool:
+    def _has_failed(self) -> bool:
         outcome = self.outcome
         return outcome.final and outcome not in (Outcome.DONE, Outcome.SUPERSEDED)
 
@@ -348,7 +354,7 @@ class Attached:
 
     def hold(self) -> None:
         """Start no more steps; those in flight finish, as does a time-critical sequence. The flag is durable."""
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             journal.hold(True, by=getpass.getuser())
 
     def pause(self) -> None:
@@ -361,7 +367,7 @@ class Attached:
 
         Waits are cancelled and in-flight calls finish. The run can be resumed.
         """
-        deadline = time.monotonic() + START_S
+        deadline = time.monotonic() + START_TIMEOUT_S
         while self.alive and time.monotonic() < deadline:
             if self.in_process:
                 self._directory.end_request.touch()
@@ -373,7 +379,7 @@ class Attached:
 
     def follow(
         self, after: int = 0, *, stop_on_hold: bool = False, timeout_s: float | None = None
-    ) -> Iterator[Progress]:
+    ) -> Iterator[ProgressEvent]:
         """Yield the run's events from row `after` on, until it ends, reaches a stop point or has no runner.
 
         A runner that hangs is replaced once, when its lease has run out.
@@ -391,15 +397,15 @@ class Attached:
             # Check for the end before reading records, so that none is missed. A lease that expires after this
             # check is noticed in the next iteration.
             finished = not self.alive
-            if finished and not replaced and runner_hangs(self._workspace) and not self.outcome.final:
+            if finished and not replaced and is_runner_hung(self._workspace) and not self.outcome.final:
                 replaced = True
-                self._carry()
+                self._ensure_runner()
                 continue
-            finished = finished or self._at_rest(stop_on_hold)
+            finished = finished or self._is_idle(stop_on_hold)
             records = self.records(after)
             for record in records:
                 after = record.seq
-                yield Progress.of(record)
+                yield ProgressEvent.from_record(record)
             if finished and not records:
                 return
             if not finished and timeout_s is not None and time.monotonic() - started >= timeout_s:
@@ -407,9 +413,9 @@ class Attached:
             if not records:
                 time.sleep(POLL_S)
 
-    def _at_rest(self, stop_on_hold: bool) -> bool:
+    def _is_idle(self, stop_on_hold: bool) -> bool:
         """Return whether nothing more will happen in this run although the cluster has a runner."""
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             runs = journal.runs()
             on_hold = journal.held
         closed = {run.run for run in runs if run.outcome in (Outcome.DONE, Outcome.SUPERSEDED)}
@@ -426,30 +432,30 @@ class Attached:
 
     def records(self, after: int = 0) -> list[Record]:
         """Return the run's journal records."""
-        with self._journal() as journal:
+        with self._open_journal() as journal:
             return journal.records(self.plan.run, after=after)
 
     def steps(self) -> dict[str, str]:
         """Return each step's state: waiting, working, done, adopted, failed, needs-you or refused."""
-        return stands(self.plan, self.records())
+        return compute_step_states(self.plan, self.records())
 
     def results(self) -> dict[str, dict[str, object]]:
         """Return the results of the completed steps."""
-        with self._journal() as journal:
-            return {step: dict(data) for step, data in journal.settled(self.plan.run).items()}
+        with self._open_journal() as journal:
+            return {step: dict(data) for step, data in journal.read_results(self.plan.run).items()}
 
     def timeline(self) -> Timeline:
         """Return the timeline of the steps executed so far."""
-        return executed(self.plan, self.topology, self.records())
+        return build_executed_timeline(self.plan, self.topology, self.records())
 
-    def _journal(self) -> Journal:
+    def _open_journal(self) -> Journal:
         if self._workspace.journal.exists():
             # From now on, a deleted directory is an error and must not read as a new cluster.
             self._workspace = Workspace(self._workspace.directory)
         return self._workspace.open_journal()
 
 
-def open_runs(target: Target, cluster: str) -> list[str]:
+def list_open_runs(target: Target, cluster: str) -> list[str]:
     """Return the ids of a cluster's unfinished runs, oldest first."""
     path = Workspace(target.cluster_directory(cluster)).journal
     if not path.exists():
@@ -459,21 +465,21 @@ def open_runs(target: Target, cluster: str) -> list[str]:
         return [run.run for run in journal.runs() if run.outcome not in closed]
 
 
-def begun(target: Target, cluster: str, wanted: Callable[[Plan], bool]) -> Plan | None:
+def find_open_plan(target: Target, cluster: str, matches: Callable[[Plan], bool]) -> Plan | None:
     """Return the plan of the latest unfinished run that `matches`, or None."""
-    for run in reversed(open_runs(target, cluster)):
+    for run in reversed(list_open_runs(target, cluster)):
         plan = Plan.load(Workspace(target.cluster_directory(cluster)).run(run).plan)
-        if plan.executable and wanted(plan):
+        if plan.executable and matches(plan):
             return plan
     return None
 
 
-def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER) -> Attached:
+def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER) -> RunHandle:
     """Attach to a run by id, using its saved plan and topology."""
     from meshlab.model.spec import load
 
     directory = Workspace(target.cluster_directory(cluster)).run(run)
-    return Attached(Plan.load(directory.plan), load(directory.topology), target, runner)
+    return RunHandle(Plan.load(directory.plan), load(directory.topology), target, runner)
 
 
 def abandon(target: Target, cluster: str, run: str) -> None:
@@ -485,18 +491,18 @@ def abandon(target: Target, cluster: str, run: str) -> None:
         Its runner is active.
     """
     workspace = Workspace(target.cluster_directory(cluster))
-    if runner_alive(workspace):
+    if is_runner_alive(workspace):
         raise Busy(f"run {run} is still active; stop it first with `meshlab pause SPEC --stop`")
     with Journal(workspace.journal) as journal:
         journal.supersede(run, "abandoned by the operator")
 
 
-def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
+def _supersede_other_runs(journal: Journal, workspace: Workspace, current_run: str) -> None:
     """Supersede all other unfinished runs, or raise `RunStillOpen` if a runner is active."""
     for run in journal.runs():
-        if run.run == own or run.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
+        if run.run == current_run or run.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
             continue
-        if runner_alive(workspace):
+        if is_runner_alive(workspace):
             if run.outcome is Outcome.HELD:
                 raise RunStillOpen(
                     f"run {run.run} is paused and holds this cluster's lease: resume it, or stop it with `meshlab pause"
@@ -509,7 +515,7 @@ def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
         journal.supersede(run.run, "another plan was approved")
 
 
-def _lay_out(directory: RunDirectory, plan: Plan, topology: Topology, target: Target) -> None:
+def _write_run_directory(directory: RunDirectory, plan: Plan, topology: Topology, target: Target) -> None:
     """Write the runner's input files atomically and durably. A concurrent command may do the same."""
     from meshlab.model.spec import dump
 

@@ -11,21 +11,21 @@ from pathlib import Path
 from typing import TypeVar
 
 from meshlab.model.errors import LiveError
-from meshlab.provision.guard.gate import Gate, StepRefused
+from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.resolve import resolve
 from meshlab.provision.run.tokens import client_token
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
-from meshlab.provision.state.records import SETTLED, Kind, Record, open_intent
-from meshlab.provision.state.secret_store import StrongboxError
-from meshlab.provision.systems.context import Context
+from meshlab.provision.state.records import SETTLED, Record, RecordKind, find_open_intent
+from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear, Unreachable
 
 T = TypeVar("T")
-Boundary = Callable[[str, str], None]
+BoundaryHook = Callable[[str, str], None]
 """Called with (boundary name, step id) around each journal write and side effect. Crash tests kill the process
 there.
 """
@@ -34,17 +34,17 @@ BACKOFF_S = 0.2
 BACKOFF_CEILING_S = 15.0
 
 
-class Attempt:
+class StepAttempt:
     """Run one step to completion or failure, with retries, journaling each stage."""
 
     def __init__(
         self,
         run: str,
         step: Step,
-        context: Context,
+        context: OperationContext,
         journal: Journal,
-        boundary: Boundary,
-        gate: Gate | None = None,
+        boundary: BoundaryHook,
+        gate: QuorumGate | None = None,
     ) -> None:
         self._gate = gate
         self._run = run
@@ -52,33 +52,33 @@ class Attempt:
         self._journal = journal
         self._boundary = boundary
         self._context = context
-        self._operation: Operation = operation_for(step)
+        self._operation: Operation = create_operation(step)
         self._attempts = 0
-        self._generation = 0
+        self._token_generation = 0
 
-    def settle(self) -> Result:
+    def execute(self) -> Result:
         """Complete the step and return its result. A failure is journaled and raised as `StepFailed`."""
         try:
-            return self._settle()
+            return self._execute()
         except (StepFailed, Fenced, JournalError) as error:
-            self._note_failure(error)
+            self._record_failure(error)
             raise
-        except (StrongboxError, LiveError) as error:  # meshlab's own errors already mask secrets
+        except (SecretStoreError, LiveError) as error:  # meshlab's own errors already mask secrets
             failed = StepFailed(f"{self._step.title}: {error}")
-            self._note_failure(failed)
+            self._record_failure(failed)
             raise failed from None
         except Exception as error:
             # A third-party message may quote secrets, so only the exception's type and location are recorded.
-            failed = StepFailed(f"{self._step.title}: {_foreign(error)}")
-            self._note_failure(failed)
+            failed = StepFailed(f"{self._step.title}: {_describe_unexpected_error(error)}")
+            self._record_failure(failed)
             raise failed from None
 
-    def take_up(self) -> Result | None:
+    def try_adopt_early(self) -> Result | None:
         """Adopt a resource that already matches, before the step's dependencies finish. Otherwise return None."""
-        if open_intent(self._history()) is not None:
+        if find_open_intent(self._read_history()) is not None:
             return None
         try:
-            probe = self._operation.probe(self._ready())
+            probe = self._operation.probe(self._make_context())
             if isinstance(probe, Found) and not probe.differs:
                 return self._adopt("already in place", probe.result)
         except (Fenced, JournalError):
@@ -87,31 +87,31 @@ class Attempt:
             return None
         return None
 
-    def _settle(self) -> Result:
-        history = self._history()
+    def _execute(self) -> Result:
+        history = self._read_history()
         run_records = [record for record in history if record.run == self._run]
-        self._attempts = sum(record.kind is Kind.INTENT for record in run_records)
-        self._generation = sum(bool(record.data.get("spent")) for record in run_records)
-        intent = open_intent(history)
+        self._attempts = sum(record.kind is RecordKind.INTENT for record in run_records)
+        self._token_generation = sum(bool(record.data.get("spent")) for record in run_records)
+        intent = find_open_intent(history)
         if intent is not None:
             result = self._resolve(intent)
             if result is not None:
                 return result
         elif self._step.intent != "check":
-            result = self._look()
+            result = self._adopt_if_satisfied()
             if result is not None:
                 return result
         self._refuse_repetition(history)
         return self._perform()
 
-    def _history(self) -> list[Record]:
+    def _read_history(self) -> list[Record]:
         return [
             record
             for record in self._journal.records()
-            if record.step == self._step.id and record.life == self._journal.life()
+            if record.step == self._step.id and record.life == self._journal.read_generation()
         ]
 
-    def _read(self, call: Callable[[], T]) -> T:
+    def _read_with_retries(self, call: Callable[[], T]) -> T:
         """Make a read-only call, retrying transient failures."""
         deadline = time.monotonic() + self._context.target.patience.retries
         backoff_s = BACKOFF_S
@@ -121,14 +121,14 @@ class Attempt:
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
                     raise
-                backoff_s = self._pause(backoff_s, f"cannot check the current state yet: {error}")
+                backoff_s = self._back_off(backoff_s, f"cannot check the current state yet: {error}")
 
     def _check_ownership(self, *, writing: bool) -> None:
-        self._read(lambda: check_step(self._operation, self._ready(), writing=writing))
+        self._read_with_retries(lambda: check_step(self._operation, self._make_context(), writing=writing))
 
-    def _look(self) -> Result | None:
+    def _adopt_if_satisfied(self) -> Result | None:
         """Probe before acting, and complete the step if an owned resource already matches."""
-        probe = self._read(lambda: self._operation.probe(self._ready()))
+        probe = self._read_with_retries(lambda: self._operation.probe(self._make_context()))
         if isinstance(probe, Unclear):
             if self._step.intent == "remove":
                 return None  # attempting the removal is harmless if the resource does not exist
@@ -150,7 +150,7 @@ class Attempt:
         repeatable = self._operation.repeatable or self._step.intent in ("remove", "check")
         if repeatable and not self._step.irreversible and intent.run == self._run:
             return None
-        resolution = resolve(self._operation, self._ready(), intent.time)
+        resolution = resolve(self._operation, self._make_context(), intent.time)
         if resolution.verdict == "adopted":
             self._boundary("before-result", self._step.id)
             adopted = self._adopt(resolution.reason, resolution.result or {})
@@ -159,7 +159,7 @@ class Attempt:
         if resolution.verdict == "needs-you":
             raise StepFailed(resolution.reason, "needs-you")
         self._journal.add(
-            self._run, self._step.id, Kind.NEVER_HAPPENED, resolution.reason, attempt=self._attempts
+            self._run, self._step.id, RecordKind.NEVER_HAPPENED, resolution.reason, attempt=self._attempts
         )
         return None
 
@@ -182,36 +182,38 @@ class Attempt:
         while True:
             try:
                 self._check_preconditions()
-                with self._admitted():
+                with self._enter_gate():
                     self._check_ownership(writing=True)
-                    return self._once()
+                    return self._perform_once()
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
                     raise
-                self._note_failure(error)
+                self._record_failure(error)
                 if error.reaction == "unknown":
                     self._boundary("after-effect", self._step.id)
-                    intent = open_intent([record for record in self._history() if record.run == self._run])
+                    intent = find_open_intent(
+                        [record for record in self._read_history() if record.run == self._run]
+                    )
                     result = self._resolve(intent) if intent else None
                     if result is not None:
                         return result
-                backoff_s = self._pause(backoff_s, str(error))
+                backoff_s = self._back_off(backoff_s, str(error))
 
-    def _admitted(self) -> AbstractContextManager[None]:
+    def _enter_gate(self) -> AbstractContextManager[None]:
         if self._gate is None:
             return nullcontext()
-        edits = self._operation.pending_edits(self._ready())
-        return self._gate.act(self._step, self._context.stop, self._context.say, edits)
+        edits = self._operation.pending_edits(self._make_context())
+        return self._gate.admit(self._step, self._context.stop, self._context.say, edits)
 
-    def _once(self) -> Result:
+    def _perform_once(self) -> Result:
         self._attempts += 1
-        context = self._ready()
+        context = self._make_context()
         marks = self._operation.marks_resources and self._step.intent == "ensure"
         self._boundary("before-intent", self._step.id)
         self._journal.add(
             self._run,
             self._step.id,
-            Kind.INTENT,
+            RecordKind.INTENT,
             self._step.title,
             attempt=self._attempts,
             token=context.token,
@@ -225,12 +227,14 @@ class Attempt:
             result = self._operation.perform(context)
         self._boundary("after-effect", self._step.id)
         if self._step.intent == "check" and not result.get("holds", True):
-            raise ClaimsFailed(f"{self._step.title}: {result.get('said', 'a claim does not hold')}", result)
+            raise VerificationFailed(
+                f"{self._step.title}: {result.get('said', 'a claim does not hold')}", result
+            )
         self._boundary("before-result", self._step.id)
         self._journal.add(
             self._run,
             self._step.id,
-            Kind.RESULT,
+            RecordKind.RESULT,
             str(result.get("said", "")),
             attempt=self._attempts,
             token=context.token,
@@ -240,12 +244,12 @@ class Attempt:
         self._boundary("after-result", self._step.id)
         return result
 
-    def _ready(self) -> Context:
-        token = client_token(self._run, self._step.id, self._generation)
-        return self._context.within(token=token)
+    def _make_context(self) -> OperationContext:
+        token = client_token(self._run, self._step.id, self._token_generation)
+        return self._context.with_changes(token=token)
 
     def _check_preconditions(self) -> None:
-        unmet = self._operation.unmet(self._ready())
+        unmet = self._operation.find_unmet_preconditions(self._make_context())
         if unmet:
             raise StepFailed(f"{self._step.title} cannot start: {'; '.join(unmet)}")
 
@@ -253,22 +257,22 @@ class Attempt:
         if self._step.intent != "remove":
             self._check_ownership(writing=False)
         self._journal.add(
-            self._run, self._step.id, Kind.ADOPTED, reason, attempt=self._attempts, data=result,
+            self._run, self._step.id, RecordKind.ADOPTED, reason, attempt=self._attempts, data=result,
             natural_key=self._step.natural_key,
         )  # fmt: skip
         return result
 
-    def _note_failure(self, error: BaseException) -> None:
+    def _record_failure(self, error: BaseException) -> None:
         if isinstance(error, (Fenced, JournalError)):
             return
         assert isinstance(error, StepFailed)
         if error.spent:
-            self._generation += 1
-        kind = Kind.NEEDS_YOU if error.reaction == "needs-you" else Kind.FAILED
+            self._token_generation += 1
+        kind = RecordKind.NEEDS_YOU if error.reaction == "needs-you" else RecordKind.FAILED
         if isinstance(error, StepRefused):
-            kind = Kind.REFUSED
+            kind = RecordKind.REFUSED
         data: Result = {"reaction": error.reaction, "spent": error.spent}
-        if isinstance(error, ClaimsFailed):
+        if isinstance(error, VerificationFailed):
             data |= error.result
         self._journal.add(
             self._run,
@@ -280,15 +284,15 @@ class Attempt:
             data=data,
         )
 
-    def _pause(self, pause: float, reason: str) -> float:
+    def _back_off(self, backoff_s: float, reason: str) -> float:
         """Wait with jitter, and return the next backoff in seconds."""
         self._context.say(reason)
-        if self._context.stop.wait(pause * random.uniform(0.5, 1.0)):
+        if self._context.stop.wait(backoff_s * random.uniform(0.5, 1.0)):
             raise StepFailed("the run was stopped", "stop")
-        return min(pause * 2, BACKOFF_CEILING_S)
+        return min(backoff_s * 2, BACKOFF_CEILING_S)
 
 
-class ClaimsFailed(StepFailed):
+class VerificationFailed(StepFailed):
     """At least one verification check failed. `result` contains every check."""
 
     def __init__(self, message: str, result: Result) -> None:
@@ -296,7 +300,7 @@ class ClaimsFailed(StepFailed):
         self.result = result
 
 
-def _foreign(error: BaseException) -> str:
+def _describe_unexpected_error(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__)
     location = f" at {Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else ""
     return f"unexpected {type(error).__name__}{location}"

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from meshlab.planning.tables import prices
+from meshlab.planning.tables import load_prices
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.plan.preview import money
+from meshlab.provision.plan.preview import format_monthly_cost
 from meshlab.provision.plan.step import Cost, Step
-from meshlab.provision.state.records import SETTLED, Kind, Record, open_intent
+from meshlab.provision.state.records import SETTLED, Record, RecordKind, find_open_intent
 
 _HOURS_PER_MONTH = Cost(per_hour=1.0).monthly
 DESTROY_POLICY_HINT = "A destroy needs its own IAM policy, which `meshlab plan --destroy --policy` prints."
@@ -55,7 +55,7 @@ class Billing:
         """Return the rate, the resources and how to stop the charges."""
         if not self.charges:
             return ["No billed AWS resources are recorded for this cluster."]
-        monthly = money(
+        monthly = format_monthly_cost(
             self.usd_per_month,
             dict.fromkeys(charge.unpriced for charge in self.charges if charge.unpriced),
             "",
@@ -80,28 +80,28 @@ class Billing:
         }
 
 
-def billing_of(
-    plan: Plan, records: Iterable[Record], plan_of: Callable[[str], Plan], *, runner_alive: bool
+def compute_billing(
+    plan: Plan, records: Iterable[Record], load_plan: Callable[[str], Plan], *, runner_alive: bool
 ) -> Billing:
     """Return the billed resources according to the `records` of all runs. `load_plan` loads a run's plan."""
-    history = _history(records)
+    history = _group_by_resource(records)
     steps = {step.id.removeprefix("remove/"): step for step in plan}
     charges = {}
-    failed_launch = _failed_launch(history.get("aws/running", []))
+    failed_launch = _find_failed_launch(history.get("aws/running", []))
     for name in dict.fromkeys([*steps, *history]):
         rows = history.get(name, [])
         last = next((row for row in reversed(rows) if row.kind in SETTLED), None)
-        pending = open_intent(rows)
+        pending = find_open_intent(rows)
         exists = last is not None and last.step == name and "of_others" not in last.data
         if name in steps and steps[name].id not in plan.unlooked and (last is None or last.run != plan.run):
-            exists = _seen_by(plan, steps[name], exists)
+            exists = _existed_at_plan_time(plan, steps[name], exists)
         if not (exists or pending):
             continue
         # Price a resource from the plan that created it: this plan may change or omit it.
-        source_plan = plan_of(last.run) if last else plan
+        source_plan = load_plan(last.run) if last else plan
         step = next((candidate for candidate in source_plan if candidate.id == name), steps.get(name))
         if step is not None and step.operation in _RESOURCES:
-            cost = Cost(prices()["public-ipv4"].mid) if step.operation == "aws.address" else step.cost
+            cost = Cost(load_prices()["public-ipv4"].mid) if step.operation == "aws.address" else step.cost
             resource = _RESOURCES[step.operation].format(**step.settings)
             resource_id = str(last.data.get("id", "")) if last and exists else ""
             confirmed = exists and (pending is None or pending.step == name)
@@ -112,11 +112,13 @@ def billing_of(
     billed = tuple(charge for name, charge in charges.items() if name not in included)
     emulated = plan.target == "embedded"
     return Billing(
-        billed, emulated, _how_to_stop(plan, runner_alive) + ("" if emulated else f" {DESTROY_POLICY_HINT}")
+        billed,
+        emulated,
+        _describe_how_to_stop(plan, runner_alive) + ("" if emulated else f" {DESTROY_POLICY_HINT}"),
     )
 
 
-def _failed_launch(waits: list[Record]) -> int:
+def _find_failed_launch(waits: list[Record]) -> int:
     """Return the sequence number at which the wait for the instances last found one terminated, or 0.
 
     The wait reports only the first such instance, so the state of the others is unknown too.
@@ -124,31 +126,31 @@ def _failed_launch(waits: list[Record]) -> int:
     for row in reversed(waits):
         if row.kind in SETTLED:
             break
-        if row.kind is Kind.FAILED and ("is terminated" in row.text or "is shutting-down" in row.text):
+        if row.kind is RecordKind.FAILED and ("is terminated" in row.text or "is shutting-down" in row.text):
             return row.seq
     return 0
 
 
-def _history(records: Iterable[Record]) -> dict[str, list[Record]]:
+def _group_by_resource(records: Iterable[Record]) -> dict[str, list[Record]]:
     """Group the creations and removals since the last verified destroy by the creating step."""
     history: dict[str, list[Record]] = {}
     for row in records:
-        if row.step == "verify/nothing-left" and row.kind is Kind.RESULT:
+        if row.step == "verify/nothing-left" and row.kind is RecordKind.RESULT:
             history = {name: rows for name, rows in history.items() if name == "aws/vault-key"}  # may be kept
         elif (name := row.step.removeprefix("remove/")).startswith("aws/"):
             history.setdefault(name, []).append(row)
     return history
 
 
-def _seen_by(plan: Plan, step: Step, otherwise: bool) -> bool:
+def _existed_at_plan_time(plan: Plan, step: Step, default: bool) -> bool:
     """Return whether a resource existed when the plan was compared with AWS."""
     action = plan.actions.get(step.id, Action.UNREACHABLE)
     if action is Action.UNREACHABLE:
-        return otherwise
+        return default
     return action is Action.DELETE if step.intent == "remove" else action is not Action.CREATE
 
 
-def _how_to_stop(plan: Plan, runner_alive: bool) -> str:
+def _describe_how_to_stop(plan: Plan, runner_alive: bool) -> str:
     if plan.aws_only:
         return "To stop the charges, continue this destroy."
     first = "`meshlab pause --stop`, then " if runner_alive else ""

@@ -8,23 +8,23 @@ from dataclasses import dataclass
 
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, LiveError, MeshlabError, Topology
-from meshlab.provision.guard.observed import live_guard
-from meshlab.provision.guard.rule import Refused, Verdict
+from meshlab.provision.guard.observed import open_live_guard
+from meshlab.provision.guard.rule import GuardVerdict, Refused
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import Attached, attach, open_runs, start_or_attach
-from meshlab.provision.run.progress import PhaseTelling, Telling
-from meshlab.provision.run.status import SETTLED_WORDS, Standing, stands
+from meshlab.provision.run.attach import RunHandle, attach, list_open_runs, start_or_attach
+from meshlab.provision.run.progress import PhaseReporter, ProgressReporter
+from meshlab.provision.run.status import COMPLETED_STATES, RunStatus, compute_step_states
 from meshlab.provision.run.stops import check_stop
-from meshlab.provision.state.approval import approve, consume, phrase
+from meshlab.provision.state.approval import approve, consume, format_approval_phrase
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 
-Say = Callable[[str], None]
+LineReporter = Callable[[str], None]
 
 
 @dataclass(frozen=True)
-class Pace:
+class PauseOptions:
     """How far one command or call takes a run; see `start_or_attach`. The default is the whole plan."""
 
     until: str | None = None
@@ -32,19 +32,19 @@ class Pace:
     pause_before_irreversible: bool = False
 
 
-def drive(
+def run_interactively(
     plan: Plan,
     topology: Topology,
     target: Target,
-    words: Callable[[str], str],
-    say: Say,
+    prompt: Callable[[str], str],
+    report: LineReporter,
     *,
     override: str | None = None,
-    show: Callable[[Mapping[str, Verdict]], None] | None = None,
-    pace: Pace | None = None,
-    status: Say | None = None,
+    show_verdicts: Callable[[Mapping[str, GuardVerdict]], None] | None = None,
+    pace: PauseOptions | None = None,
+    status: LineReporter | None = None,
     offered: str | None = None,
-) -> Attached:
+) -> RunHandle:
     """Start or resume a plan's run, and follow it until it ends or reaches a stop point.
 
     Parameters
@@ -76,18 +76,20 @@ def drive(
     LiveError
         A live system failed. Repeating the call resumes the run.
     """
-    pace = pace or Pace()
+    pace = pace or PauseOptions()
     check_stop(plan, pace.until, pace.step, "--until")
-    handle = Attached(plan, topology, target)
+    handle = RunHandle(plan, topology, target)
 
     def advance() -> None:
-        if start_if_new(handle, words, pace, override=override, show=show, offered=offered):
+        if start_if_new(
+            handle, prompt, pace, override=override, show_verdicts=show_verdicts, offered=offered
+        ):
             return
-        run_status = handle.standing()
+        run_status = handle.read_status()
         if not run_status.open:
             return
         handle.pause_before_irreversible = pace.pause_before_irreversible
-        say(f"resuming run {plan.run}: {run_status.place} steps done")
+        report(f"resuming run {plan.run}: {run_status.progress_label} steps done")
         if pace.step:
             handle.step()
         elif pace.until is not None:
@@ -95,17 +97,17 @@ def drive(
         else:
             handle.resume()
 
-    watch(handle, say, advance, "run the same command to continue", status=status)
+    watch(handle, report, advance, "run the same command to continue", status=status)
     return handle
 
 
 def start_if_new(
-    attached: Attached,
-    words: Callable[[str], str],
-    pace: Pace,
+    handle: RunHandle,
+    prompt: Callable[[str], str],
+    pace: PauseOptions,
     *,
     override: str | None = None,
-    show: Callable[[Mapping[str, Verdict]], None] | None = None,
+    show_verdicts: Callable[[Mapping[str, GuardVerdict]], None] | None = None,
     replace_paused: bool = False,
     offered: str | None = None,
 ) -> bool:
@@ -114,9 +116,9 @@ def start_if_new(
     With `replace_paused`, a paused run of another plan is stopped once this one has passed the guard and is
     approved. The other parameters are those of `run_interactively`.
     """
-    plan = attached.plan
-    topology = attached.topology
-    target = attached.target
+    plan = handle.plan
+    topology = handle.topology
+    target = handle.target
     approval = override_approval = None
     with Workspace.locate(target, plan.cluster).open_journal() as journal:
         if override is not None:
@@ -126,15 +128,15 @@ def start_if_new(
                 consume(override_approval, plan, journal, plan.run)
             return False
         if plan.changes:
-            with live_guard(topology, target) as guard:
-                if show is not None:
-                    show({verdict.step: verdict for verdict in guard.verdicts(plan)})
+            with open_live_guard(topology, target) as guard:
+                if show_verdicts is not None:
+                    show_verdicts({verdict.step: verdict for verdict in guard.verdicts(plan)})
                 if override_approval is None:
-                    guard.insist(plan)
-            approval = approve(plan, words(phrase(plan)), journal)
-        elif offered == phrase(plan):
-            approval = approve(plan, phrase(plan), journal)
-    for run in open_runs(target, plan.cluster) if replace_paused else ():
+                    guard.require_safe(plan)
+            approval = approve(plan, prompt(format_approval_phrase(plan)), journal)
+        elif offered == format_approval_phrase(plan):
+            approval = approve(plan, format_approval_phrase(plan), journal)
+    for run in list_open_runs(target, plan.cluster) if replace_paused else ():
         other = attach(target, plan.cluster, run)
         if other.paused:
             other.end()
@@ -152,14 +154,14 @@ def start_if_new(
 
 
 def watch(
-    attached: Attached,
-    say: Say,
+    handle: RunHandle,
+    report: LineReporter,
     advance: Callable[[], object],
     how_to_continue: str,
     *,
     stop_on_hold: bool = False,
     timeout_s: float | None = None,
-    status: Say | None = None,
+    status: LineReporter | None = None,
 ) -> None:
     """Call `advance`, then report progress until the run ends or pauses. Ctrl-C pauses the run.
 
@@ -170,43 +172,53 @@ def watch(
     TimeoutError
         It is still running after `timeout_s` seconds.
     """
-    plan = attached.plan
-    records = attached.records()
-    completed = [step_id for step_id, state in stands(plan, records).items() if state in SETTLED_WORDS]
+    plan = handle.plan
+    records = handle.records()
+    completed = [
+        step_id for step_id, state in compute_step_states(plan, records).items() if state in COMPLETED_STATES
+    ]
     phase_reporter = (
-        PhaseTelling(plan, completed, say, status, phases(plan, attached.topology)) if status else None
+        PhaseReporter(plan, completed, report, status, phases(plan, handle.topology)) if status else None
     )
-    reporter = phase_reporter or Telling(plan, completed, say)
+    reporter = phase_reporter or ProgressReporter(plan, completed, report)
     try:
         advance()
         after = max((record.seq for record in records), default=0)
-        with phase_reporter.refreshing() if phase_reporter else nullcontext():
-            for event in attached.follow(after, stop_on_hold=stop_on_hold, timeout_s=timeout_s):
-                reporter.tell(event)
+        with phase_reporter.auto_refresh() if phase_reporter else nullcontext():
+            for event in handle.follow(after, stop_on_hold=stop_on_hold, timeout_s=timeout_s):
+                reporter.handle_event(event)
     except KeyboardInterrupt:
-        if attached.started:
-            attached.pause()
+        if handle.started:
+            handle.pause()
             reporter.flush()
-            say(f"pausing at {reporter.place.strip()}: steps in progress finish first; {how_to_continue}")
-            for line in attached.standing().billing_notes():
-                say(line)
+            report(
+                f"pausing at {reporter.progress_label.strip()}: steps in progress finish first; {how_to_continue}"
+            )
+            for line in handle.read_status().format_billing_notes():
+                report(line)
         raise
     reporter.flush()
-    run_status = attached.standing()
-    if error := _failure(run_status, attached.target, how_to_continue):
+    run_status = handle.read_status()
+    if error := _make_run_error(run_status, handle.target, how_to_continue):
         if run_status.billing:
             error.details = {"billing": run_status.billing.to_dict()}
             error.add_note("\n".join(run_status.billing.lines()))
         raise error
 
 
-def _failure(now: Standing, target: Target, how_to_continue: str) -> MeshlabError | None:
-    plan = now.plan
-    if now.outcome is Outcome.CHECK_FAILED:
-        return CheckFailed(now.text or "verification failed")
-    if now.outcome is Outcome.REFUSED:
-        return Refused(f"{now.text}\nphrase to override the safety check: {phrase(plan, 'override')}")
-    if now.state == "interrupted":
+def _make_run_error(run_status: RunStatus, target: Target, how_to_continue: str) -> MeshlabError | None:
+    plan = run_status.plan
+    if run_status.outcome is Outcome.CHECK_FAILED:
+        return CheckFailed(run_status.text or "verification failed")
+    if run_status.outcome is Outcome.REFUSED:
+        return Refused(
+            f"{run_status.text}\nphrase to override the safety check: {format_approval_phrase(plan, 'override')}"
+        )
+    if run_status.state == "interrupted":
         log = Workspace.locate(target, plan.cluster).run(plan.run).log
         return LiveError(f"the run was interrupted (see {log}); {how_to_continue}")
-    return LiveError(now.text) if now.outcome.final and now.outcome is not Outcome.DONE else None
+    return (
+        LiveError(run_status.text)
+        if run_status.outcome.final and run_status.outcome is not Outcome.DONE
+        else None
+    )

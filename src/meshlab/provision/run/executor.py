@@ -11,17 +11,17 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
-from meshlab.provision.guard.gate import Gate, StepRefused
+from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.run.attempt import Attempt, Boundary, ClaimsFailed
-from meshlab.provision.run.stops import Stops
+from meshlab.provision.run.attempt import BoundaryHook, StepAttempt, VerificationFailed
+from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
-from meshlab.provision.state.records import Kind, Outcome
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Result, StepFailed
 
 HOLD_POLL_S = 0.2
@@ -29,7 +29,7 @@ STOPS_POLL_S = 1.0
 """How soon a moved stop point is noticed while a long step is running."""
 
 
-def nowhere(boundary: str, step: str) -> None:
+def ignore_boundary(boundary: str, step: str) -> None:
     """Do nothing. This is the `BoundaryHook` outside crash tests."""
 
 
@@ -55,16 +55,16 @@ class Executor:
     def __init__(
         self,
         plan: Plan,
-        context: Context,
+        context: OperationContext,
         journal: Journal,
         *,
         workers: int = 6,
         topology: Topology | None = None,
         guard: Guard | None = None,
-        boundary: Boundary = nowhere,
+        boundary: BoundaryHook = ignore_boundary,
         waits_on_hold: bool = False,
         permit: Callable[[], None] = lambda: None,
-        stops: Callable[[], Stops] = Stops,
+        stops: Callable[[], StopPoints] = StopPoints,
         on_pause: Callable[[], None] = lambda: None,
     ) -> None:
         self._plan = plan
@@ -80,8 +80,8 @@ class Executor:
         self._waits_on_hold = waits_on_hold
         self._permit = permit
         self._results: dict[str, Result] = {}
-        self._flying: dict[Future[Result | None], Step] = {}
-        self._in_order = {step.id for step in plan if not _in_place(plan, step)}
+        self._in_flight: dict[Future[Result | None], Step] = {}
+        self._in_order = {step.id for step in plan if not _is_in_place(plan, step)}
         self._failed: list[str] = []
         self._halted = False
         self._outcome = Outcome.DONE
@@ -96,33 +96,33 @@ class Executor:
             This runner may no longer act.
         """
         run = self._plan.run
-        self._results = {step: dict(data) for step, data in self._journal.settled(run).items()}
+        self._results = {step: dict(data) for step, data in self._journal.read_results(run).items()}
         self._journal.set_outcome(run, Outcome.RUNNING)
         with ThreadPoolExecutor(self._workers, thread_name_prefix="step") as pool:
             try:
-                while self._feed(pool) or self._flying:
+                while self._submit_ready_steps(pool) or self._in_flight:
                     self._collect()
             except BaseException:
                 self._context.stop.set()
                 raise
         if self._outcome is Outcome.DONE and self._plan.purpose == "destroy" and not self._plan.aws_only:
-            self._journal.end_life()
+            self._journal.end_generation()
         if len(self._failed) > 1:
             self._text += f"; also failed: {', '.join(self._failed[1:])}"
         self._journal.set_outcome(run, self._outcome, self._text)
         return self._outcome
 
-    def _feed(self, pool: ThreadPoolExecutor) -> bool:
+    def _submit_ready_steps(self, pool: ThreadPoolExecutor) -> bool:
         """Start as many steps as possible, and return whether any is in flight."""
-        while not self._halted and len(self._flying) < self._workers:
-            step = self._next()
+        while not self._halted and len(self._in_flight) < self._workers:
+            step = self._pick_next_step()
             if step is not None:
-                self._flying[pool.submit(self._work, step)] = step
-            elif self._flying or self._failed or not self._ready():
+                self._in_flight[pool.submit(self._execute_step, step)] = step
+            elif self._in_flight or self._failed or not self._list_ready_steps():
                 break
             else:
                 self._pause()
-        return bool(self._flying)
+        return bool(self._in_flight)
 
     def _pause(self) -> None:
         """Wait, keeping the lease, until a step may start; halt if the runner is stopped first."""
@@ -133,11 +133,11 @@ class Executor:
         text = (
             "paused by the operator; no step is running"
             if on_hold
-            else f"paused before {self._ready()[0].id}"
+            else f"paused before {self._list_ready_steps()[0].id}"
         )
         self._on_pause()
         self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
-        while self._next() is None:
+        while self._pick_next_step() is None:
             self._permit()
             if self._context.stop.wait(HOLD_POLL_S):
                 if on_hold:
@@ -151,57 +151,61 @@ class Executor:
             self._gate = self._new_gate()
         self._journal.set_outcome(self._plan.run, Outcome.RUNNING)
 
-    def _new_gate(self) -> Gate | None:
+    def _new_gate(self) -> QuorumGate | None:
         if self._guard is None or self._topology is None:
             return None
-        return Gate(
+        return QuorumGate(
             self._plan,
             self._topology,
             self._guard,
             done=lambda: list(self._results),
-            overridden=lambda: self._journal.overrides(self._plan.hash, self._plan.run),
+            overridden=lambda: self._journal.has_override(self._plan.hash, self._plan.run),
         )
 
-    def _next(self) -> Step | None:
+    def _pick_next_step(self) -> Step | None:
         # The flag is read first: viewers move the stop point before they clear it.
         on_hold = self._journal.held
         if on_hold and self._context.stop.is_set():
             return None
-        allowed = self._stops().allowed(self._plan, self._results, held=on_hold)
-        return next((step for step in self._ready() if step.id in allowed), None)
+        allowed = self._stops().allowed_steps(self._plan, self._results, on_hold=on_hold)
+        return next((step for step in self._list_ready_steps() if step.id in allowed), None)
 
-    def _ready(self) -> list[Step]:
-        started = {*self._results, *self._failed, *(step.id for step in self._flying.values())}
+    def _list_ready_steps(self) -> list[Step]:
+        started = {*self._results, *self._failed, *(step.id for step in self._in_flight.values())}
         return [
             step
             for step in self._plan
-            if step.id not in started and (self._its_turn(step) or self._early(step))
+            if step.id not in started and (self._are_dependencies_done(step) or self._can_adopt_early(step))
         ]
 
-    def _its_turn(self, step: Step) -> bool:
+    def _are_dependencies_done(self, step: Step) -> bool:
         return all(need in self._results for need in step.needs)
 
-    def _early(self, step: Step) -> bool:
+    def _can_adopt_early(self, step: Step) -> bool:
         return step.id not in self._in_order and all(name in self._results for name in step.reads)
 
-    def _work(self, step: Step) -> Result | None:
+    def _execute_step(self, step: Step) -> Result | None:
         """Execute a step. Return None if an early adoption failed, so that it must run in order."""
 
         def report_progress(text: str) -> None:
-            self._journal.add(self._plan.run, step.id, Kind.PROGRESS, text)
+            self._journal.add(self._plan.run, step.id, RecordKind.PROGRESS, text)
 
         results = dict(self._results)
-        context = self._context.within(results=results, say=report_progress, journal=self._journal)
-        attempt = Attempt(self._plan.run, step, context, self._journal, self._boundary, self._gate)
-        with permission.given_by(self._permit):
-            return attempt.settle() if all(need in results for need in step.needs) else attempt.take_up()
+        context = self._context.with_changes(results=results, say=report_progress, journal=self._journal)
+        attempt = StepAttempt(self._plan.run, step, context, self._journal, self._boundary, self._gate)
+        with permission.guard_requests(self._permit):
+            return (
+                attempt.execute()
+                if all(need in results for need in step.needs)
+                else attempt.try_adopt_early()
+            )
 
     def _collect(self) -> None:
-        if not self._flying:
+        if not self._in_flight:
             return
-        done, _ = wait(self._flying, STOPS_POLL_S, return_when=FIRST_COMPLETED)
+        done, _ = wait(self._in_flight, STOPS_POLL_S, return_when=FIRST_COMPLETED)
         for future in done:
-            step = self._flying.pop(future)
+            step = self._in_flight.pop(future)
             try:
                 result = future.result()
                 if result is None:
@@ -211,7 +215,7 @@ class Executor:
             except (Fenced, JournalError):
                 self._context.stop.set()
                 raise
-            except ClaimsFailed as error:
+            except VerificationFailed as error:
                 self._fail(step, Outcome.CHECK_FAILED, error)
             except StepRefused as error:
                 self._fail(step, Outcome.REFUSED, error)
@@ -237,7 +241,7 @@ class Executor:
             self._text = text
 
 
-def _in_place(plan: Plan, step: Step) -> bool:
+def _is_in_place(plan: Plan, step: Step) -> bool:
     """Return whether a step may be adopted early. A wait may not, since it confirms that earlier steps succeeded."""
     exists = plan.actions.get(step.id) in (Action.UNCHANGED, Action.ADOPT)
-    return exists and step.intent == "ensure" and not isinstance(operation_for(step), Waiting)
+    return exists and step.intent == "ensure" and not isinstance(create_operation(step), WaitOperation)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from meshlab.model import Event, Interval, Lane, State, Timeline, Topology
-from meshlab.model.timeline import NOT_THERE_YET
+from meshlab.model import Event, Interval, IntervalBuilder, State, Timeline, Topology
+from meshlab.model.timeline import NOT_CREATED_YET
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.records import SETTLED, Kind, Record
-from meshlab.provision.systems.effects import effects_on
+from meshlab.provision.state.records import SETTLED, Record, RecordKind
+from meshlab.provision.systems.effects import resolve_effects
 
 Span = tuple[Step, float, float]
 """A step, with the start and end time of its effects."""
-AWAY = "away"
+DOWNTIME_KEY = "away"
 """The result key under which a step that monitors a rollout stores each component's downtime, in Unix time."""
 
 
@@ -36,21 +36,21 @@ def schedule(plan: Plan, quantile: float = 0.5, done: Collection[str] = ()) -> d
     return times
 
 
-def left(plan: Plan, settled: Collection[str]) -> float:
+def estimate_remaining_s(plan: Plan, completed: Collection[str]) -> float:
     """Estimate a run's remaining time from the median durations on its critical path."""
-    return max((end for _, end in schedule(plan, done=settled).values()), default=0.0)
+    return max((end for _, end in schedule(plan, done=completed).values()), default=0.0)
 
 
-def planned(plan: Plan, topology: Topology) -> Timeline:
+def build_planned_timeline(plan: Plan, topology: Topology) -> Timeline:
     """Return the expected timeline of every component that a plan affects."""
     times = schedule(plan)
     horizon = max((end for _, end in times.values()), default=0.0)
-    spans = list(_in_turn([(step, *times[step.id]) for step in plan]))
+    spans = list(_split_rolling_spans([(step, *times[step.id]) for step in plan]))
     events = tuple(Event(start, step.id, step.title, "step") for step, start, _ in spans)
-    return Timeline("planned", horizon, tuple(_lanes(plan, topology, spans, horizon)), events)
+    return Timeline("planned", horizon, tuple(_build_state_intervals(plan, topology, spans, horizon)), events)
 
 
-def executed(plan: Plan, topology: Topology, records: Iterable[Record]) -> Timeline:
+def build_executed_timeline(plan: Plan, topology: Topology, records: Iterable[Record]) -> Timeline:
     """Return a run's actual timeline. Time zero is its first journal record."""
     rows = [record for record in records if record.run == plan.run]
     if not rows:
@@ -65,22 +65,26 @@ def executed(plan: Plan, topology: Topology, records: Iterable[Record]) -> Timel
     for row in rows:
         time = row.time - epoch
         if row.step in step_ids:
-            if row.kind is Kind.INTENT:
+            if row.kind is RecordKind.INTENT:
                 starts.setdefault(row.step, time)
             if row.kind in SETTLED:
                 spans.append((plan[row.step], starts.get(row.step, time), time))
-                observed = row.data.get(AWAY, {})
+                observed = row.data.get(DOWNTIME_KEY, {})
                 downtime |= {
                     name: (since - epoch, until - epoch) for name, (since, until) in observed.items()
                 }
         events.append(
             Event(time, row.step, row.text or str(row.kind), str(row.kind), (f"journal:{row.seq}",))
         )
-    lanes = tuple(_lanes(plan, topology, list(_in_turn(spans, downtime)), horizon))
+    lanes = tuple(
+        _build_state_intervals(plan, topology, list(_split_rolling_spans(spans, downtime)), horizon)
+    )
     return Timeline("executed", horizon, lanes, tuple(events), epoch=epoch)
 
 
-def _in_turn(spans: Iterable[Span], away: Mapping[str, tuple[float, float]] | None = None) -> Iterator[Span]:
+def _split_rolling_spans(
+    spans: Iterable[Span], downtime: Mapping[str, tuple[float, float]] | None = None
+) -> Iterator[Span]:
     """Split each rolling step into one span per component.
 
     Parameters
@@ -95,21 +99,23 @@ def _in_turn(spans: Iterable[Span], away: Mapping[str, tuple[float, float]] | No
         if not step.until:
             yield step, start, end
             continue
-        share = (ends.get(step.until, end) - start) / len(step.turns)
-        for number, substep in enumerate(step.turns):
+        share = (ends.get(step.until, end) - start) / len(step.substeps)
+        for number, substep in enumerate(step.substeps):
             name = substep.effects[0].component
-            if away is None:
+            if downtime is None:
                 yield substep, start + number * share, start + (number + 1) * share
-            elif name in away:
-                yield substep, *away[name]
+            elif name in downtime:
+                yield substep, *downtime[name]
 
 
-def _lanes(plan: Plan, topology: Topology, spans: list[Span], horizon: float) -> list[Interval]:
+def _build_state_intervals(
+    plan: Plan, topology: Topology, spans: list[Span], horizon: float
+) -> list[Interval]:
     initial = State.DOWN if plan.purpose == "bring-up" else State.UP
-    cause = NOT_THERE_YET if plan.purpose == "bring-up" else ""
+    cause = NOT_CREATED_YET if plan.purpose == "bring-up" else ""
     changes: dict[str, list[tuple[float, State | None, str]]] = {}
     for step, start, end in spans:
-        for effect in effects_on(step, topology):
+        for effect in resolve_effects(step, topology):
             if step.only:
                 continue
             transitions = changes.setdefault(effect.component, [])
@@ -121,11 +127,11 @@ def _lanes(plan: Plan, topology: Topology, spans: list[Span], horizon: float) ->
                 transitions.append((end, effect.after, step.title))
     intervals: list[Interval] = []
     for component in sorted(changes):
-        series = Lane(component, initial, cause)
+        series = IntervalBuilder(component, initial, cause)
         previous = initial
         for time, state, text in sorted(changes[component], key=lambda change: change[0]):
             current = series.state
-            series.at(time, previous if state is None else state, text)
+            series.set_state(time, previous if state is None else state, text)
             previous = current
-        intervals += series.until(horizon)
+        intervals += series.build(horizon)
     return intervals

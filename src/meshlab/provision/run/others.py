@@ -6,19 +6,21 @@ from collections.abc import Iterator
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.run.lease_backends import to_ask
-from meshlab.provision.run.turn import followed, other_at_work
+from meshlab.provision.run.lease_backends import list_lease_backends
+from meshlab.provision.run.turn import describe_other_holder, follow_lease
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 
 
-def at_work(topology: Topology, target: Target) -> str:
+def describe_remote_run(topology: Topology, target: Target) -> str:
     """Describe the run of another workspace, or return "" if none is known."""
-    with opened(target, topology.name) as context:
-        return other_at_work(to_ask(topology, context.connections), Workspace.locate(target, topology.name))
+    with open_context(target, topology.name) as context:
+        return describe_other_holder(
+            list_lease_backends(topology, context.connections), Workspace.locate(target, topology.name)
+        )
 
 
-def following(topology: Topology, target: Target) -> Iterator[str]:
+def follow_remote_run(topology: Topology, target: Target) -> Iterator[str]:
     """Yield the run's status on each change until it ends. See `follow_lease` for errors."""
-    with opened(target, topology.name) as context:
-        yield from followed(to_ask(topology, context.connections))
+    with open_context(target, topology.name) as context:
+        yield from follow_lease(list_lease_backends(topology, context.connections))

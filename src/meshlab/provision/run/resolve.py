@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear, Unreachable
 
@@ -23,7 +23,7 @@ class Resolution:
 
 def resolve(
     operation: Operation,
-    context: Context,
+    context: OperationContext,
     intended_at: float,
     *,
     clock: Callable[[], float] = time.monotonic,
@@ -44,7 +44,7 @@ def resolve(
     """
     remove = operation.step.intent == "remove"
     timeouts = context.target.patience
-    lag_s = timeouts.read_lag if operation.lags else 0.0
+    lag_s = timeouts.read_lag if operation.eventually_consistent else 0.0
     lag_deadline = clock() + lag_s
     retry_deadline = clock() + timeouts.retries
     while True:
@@ -76,22 +76,22 @@ def resolve(
         return Resolution("adopted", "the resource was removed", {})
     if isinstance(probe, Unclear):
         return Resolution("needs-you", probe.reason)
-    if operation.never_happened(context):
+    if operation.absence_proves_no_effect(context):
         return Resolution(
             "never-happened", probe.reason or "not found, even after waiting for eventual consistency"
         )
     return Resolution(
         "needs-you",
-        f"{operation.step.title} started at {_clock(intended_at)}, but its outcome is unknown"
+        f"{operation.step.title} started at {_format_timestamp(intended_at)}, but its outcome is unknown"
         + (f" ({probe.reason})" if probe.reason else "")
         + "; the step is irreversible, so it is not retried automatically",
     )
 
 
-def _pause(context: Context) -> None:
+def _pause(context: OperationContext) -> None:
     if context.stop.wait(context.target.patience.poll):
         raise StepFailed("the run was stopped while checking an interrupted step", "stop")
 
 
-def _clock(unix: float) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix))
+def _format_timestamp(unix_time: float) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix_time))

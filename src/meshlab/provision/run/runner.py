@@ -13,48 +13,48 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import FrameType
 
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
-from meshlab.provision.compare import only_checks
-from meshlab.provision.guard.observed import guard_of
+from meshlab.provision.compare import has_only_checks
+from meshlab.provision.guard.observed import create_guard
 from meshlab.provision.ownership import check_plan
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attempt import Attempt, Boundary
-from meshlab.provision.run.executor import Executor, nowhere
+from meshlab.provision.run.attempt import BoundaryHook, StepAttempt
+from meshlab.provision.run.executor import Executor, ignore_boundary
 from meshlab.provision.run.lease_backends import (
-    InAccount,
-    InCluster,
-    Keeper,
-    asks_the_account,
-    reaches_a_cloud,
-    works_on_aws,
+    AwsLeaseBackend,
+    KubernetesLeaseBackend,
+    LeaseBackend,
+    can_reach_aws,
+    has_aws_steps,
+    needs_aws_lease,
 )
-from meshlab.provision.run.status import for_others
-from meshlab.provision.run.stops import Stops
-from meshlab.provision.run.turn import Turn
+from meshlab.provision.run.status import format_lease_status
+from meshlab.provision.run.stops import StopPoints
+from meshlab.provision.run.turn import DistributedLease
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.journal import Fenced, Journal, JournalDamaged
 from meshlab.provision.state.lease import Busy, Lease
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.seal import seal
-from meshlab.provision.state.secret_store import Strongbox, StrongboxError
+from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.systems.aws.account import (
-    PREFLIGHT,
-    Location,
-    recorded_locations,
+    PREFLIGHT_STEP_ID,
+    AwsLocation,
+    read_recorded_locations,
     require_same_account,
 )
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import StepFailed
 
-EXIT = {Outcome.DONE: 0, Outcome.CHECK_FAILED: CheckFailed.exit_code, Outcome.REFUSED: 2}
+EXIT_CODES = {Outcome.DONE: 0, Outcome.CHECK_FAILED: CheckFailed.exit_code, Outcome.REFUSED: 2}
 """Every other outcome exits with 3: a live system failed, and the run can be resumed."""
 
 
-def main(arguments: list[str], boundary: Boundary = nowhere) -> int:
+def main(arguments: list[str], boundary: BoundaryHook = ignore_boundary) -> int:
     """Execute the run in the given directory and return the exit code."""
     if len(arguments) != 1:
         print("usage: python -m meshlab.provision.run.runner RUN_DIR", file=sys.stderr)
@@ -67,16 +67,16 @@ def main(arguments: list[str], boundary: Boundary = nowhere) -> int:
 
     signal.signal(signal.SIGTERM, request_stop)
     try:
-        return EXIT.get(carry(directory, stop, boundary), 3)
+        return EXIT_CODES.get(execute_run(directory, stop, boundary), 3)
     except MeshlabError as error:
         print(error, file=sys.stderr)
         return error.exit_code
 
 
-def carry(
+def execute_run(
     directory: RunDirectory,
     stop: threading.Event,
-    boundary: Boundary = nowhere,
+    boundary: BoundaryHook = ignore_boundary,
     *,
     target: Target | None = None,
 ) -> Outcome:
@@ -103,7 +103,7 @@ def carry(
             raise ClientsRequired(plan.run)
         target = Target.load(directory.target)
     has_stops = directory.stops.exists()
-    topology = _topology(directory)
+    topology = _load_topology(directory)
     workspace = directory.workspace
     lease = Lease(workspace)
     with lease as journal:
@@ -113,19 +113,19 @@ def carry(
             return existing.outcome
         if target.clients is None:
             directory.pid.write_text(str(os.getpid()))
-        store = Strongbox.of(workspace)
+        store = SecretStore.for_workspace(workspace)
         with Connections(target, plan.cluster, store) as connections:
-            context = Context(target, plan.cluster, store, connections, journal, stop=stop)
-            distributed_leases = _turns(plan, topology, connections, workspace, journal)
+            context = OperationContext(target, plan.cluster, store, connections, journal, stop=stop)
+            distributed_leases = _create_distributed_leases(plan, topology, connections, workspace, journal)
 
             def ensure_leases_held() -> None:
-                lease.insist()
+                lease.ensure_held()
                 for distributed_lease in distributed_leases:
-                    distributed_lease.insist()
+                    distributed_lease.ensure_held()
 
             def seal_journal() -> None:
                 # On failure the previous seal remains, and the next approval is verified against it.
-                with suppress(StrongboxError, JournalDamaged):
+                with suppress(SecretStoreError, JournalDamaged):
                     seal(journal, store)
 
             executor = Executor(
@@ -133,15 +133,17 @@ def carry(
                 context,
                 journal,
                 topology=topology,
-                guard=guard_of(topology, connections),
+                guard=create_guard(topology, connections),
                 boundary=boundary,
                 waits_on_hold=True,
                 permit=ensure_leases_held,
-                stops=lambda: Stops.load(directory, plan, required=has_stops),
+                stops=lambda: StopPoints.load(directory, plan, required=has_stops),
                 on_pause=seal_journal,
             )
             try:
-                if problem := _account_problem(plan, context, journal) or _destroy_problem(plan, context):
+                if problem := _find_account_problem(plan, context, journal) or _find_destroy_problem(
+                    plan, context
+                ):
                     journal.set_outcome(plan.run, Outcome.FAILED, problem)
                     seal_journal()
                     return Outcome.FAILED
@@ -161,21 +163,23 @@ def carry(
                 raise
 
 
-def _account_problem(plan: Plan, context: Context, journal: Journal) -> str:
+def _find_account_problem(plan: Plan, context: OperationContext, journal: Journal) -> str:
     """Return why the run must not use these AWS credentials, or "".
 
     A run that has created nothing may continue in another account, after repeating its preflight there.
     """
-    if not (works_on_aws(plan) and reaches_a_cloud(context.target)):
+    if not (has_aws_steps(plan) and can_reach_aws(context.target)):
         return ""
-    preflight = journal.settled(plan.run).get(PREFLIGHT, {})
+    preflight = journal.read_results(plan.run).get(PREFLIGHT_STEP_ID, {})
     account_changed = False
     try:
         require_same_account(context)
-        if "account" in preflight and not recorded_locations(journal):
-            account_changed = not Location.of_preflight(preflight).matches(Location.of_caller(context))
+        if "account" in preflight and not read_recorded_locations(journal):
+            account_changed = not AwsLocation.from_preflight(preflight).matches(
+                AwsLocation.from_caller(context)
+            )
         if account_changed:
-            Attempt(plan.run, plan[PREFLIGHT], context, journal, nowhere).settle()
+            StepAttempt(plan.run, plan[PREFLIGHT_STEP_ID], context, journal, ignore_boundary).execute()
     except CannotPlan as error:
         return str(error)
     except StepFailed as error:
@@ -185,7 +189,7 @@ def _account_problem(plan: Plan, context: Context, journal: Journal) -> str:
     return ""
 
 
-def _destroy_problem(plan: Plan, context: Context) -> str:
+def _find_destroy_problem(plan: Plan, context: OperationContext) -> str:
     """Return why a destroy must not start, or "". Its first steps would delete data before a later one refuses."""
     if plan.purpose == "destroy":
         try:
@@ -197,32 +201,34 @@ def _destroy_problem(plan: Plan, context: Context) -> str:
     return ""
 
 
-def _turns(
+def _create_distributed_leases(
     plan: Plan, topology: Topology, connections: Connections, workspace: Workspace, journal: Journal
-) -> list[Turn]:
+) -> list[DistributedLease]:
     def describe_progress() -> str:
-        return for_others(plan, journal)
+        return format_lease_status(plan, journal)
 
-    if connections.foreign and only_checks(plan):
+    if connections.foreign and has_only_checks(plan):
         return []  # taking the Lease would be this plan's only write
     # Without etcd quorum, every API server would time out and delay the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)
     no_api |= plan.aws_only and plan.mode == "omni"  # the Kubernetes API is behind Omni
-    backends: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
-    if asks_the_account(plan, topology) and reaches_a_cloud(connections.target):
-        required = works_on_aws(plan)
+    backends: list[LeaseBackend] = [] if no_api else [KubernetesLeaseBackend(lambda: connections.kubernetes)]
+    if needs_aws_lease(plan, topology) and can_reach_aws(connections.target):
+        required = has_aws_steps(plan)
         delete_on_release = plan.purpose == "destroy"
-        backends.insert(0, InAccount(lambda: connections.aws, plan.cluster, required, delete_on_release))
-    return [Turn(backend, workspace, describe_progress) for backend in backends]
+        backends.insert(
+            0, AwsLeaseBackend(lambda: connections.aws, plan.cluster, required, delete_on_release)
+        )
+    return [DistributedLease(backend, workspace, describe_progress) for backend in backends]
 
 
-def _topology(directory: RunDirectory) -> Topology:
+def _load_topology(directory: RunDirectory) -> Topology:
     from meshlab.model.spec import load
 
     return load(directory.topology)
 
 
 if __name__ == "__main__":
-    look_seldom()
+    reduce_gc_frequency()
     os.umask(0o077)
     raise SystemExit(main(sys.argv[1:]))

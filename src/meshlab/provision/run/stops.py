@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 
 from meshlab.model import InputError
 from meshlab.model.parsing import read_json
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.durable import replace_durably
@@ -34,7 +34,7 @@ _DESTRUCTIVE = frozenset(
 
 
 @dataclass(frozen=True)
-class Stops:
+class StopPoints:
     """The points at which a run pauses.
 
     Parameters
@@ -54,22 +54,22 @@ class Stops:
     confirmed: tuple[str, ...] = ()
     requested: tuple[str, ...] = ()
 
-    def allowed(self, plan: Plan, settled: Collection[str], *, held: bool = False) -> set[str]:
+    def allowed_steps(self, plan: Plan, completed: Collection[str], *, on_hold: bool = False) -> set[str]:
         """Return the unfinished steps that may run before the next pause."""
         allowed: set[str] = set()
-        for sequence in critical_sequences(plan):
-            if sequence.steps[0] in settled:
+        for sequence in find_critical_sequences(plan):
+            if sequence.steps[0] in completed:
                 allowed.update(sequence.steps)
-        unconfirmed = self.unconfirmed(plan).difference(settled)
+        unconfirmed = self.unconfirmed_steps(plan).difference(completed)
         for step in plan:
-            if held or step.id in unconfirmed:
+            if on_hold or step.id in unconfirmed:
                 break
             allowed.add(step.id)
             if step.id == self.until:
                 break
-        return allowed.difference(settled)
+        return allowed.difference(completed)
 
-    def unconfirmed(self, plan: Plan) -> frozenset[str]:
+    def unconfirmed_steps(self, plan: Plan) -> frozenset[str]:
         """Return the irreversible steps that the run has to pause before."""
         if not self.before_irreversible:
             return frozenset()
@@ -80,7 +80,7 @@ class Stops:
         replace_durably(directory.stops, json.dumps({"format": FORMAT, **asdict(self)}).encode())
 
     @classmethod
-    def load(cls, directory: RunDirectory, plan: Plan, *, required: bool = False) -> Stops:
+    def load(cls, directory: RunDirectory, plan: Plan, *, required: bool = False) -> StopPoints:
         """Read a run's stop points. Runs from earlier releases have no file, and therefore no stop points.
 
         Raises
@@ -108,11 +108,11 @@ class Stops:
         raise InputError.single(directory.stops, "the run's stop points are damaged", hint)
 
 
-def update_stops(directory: RunDirectory, plan: Plan, change: Callable[[Stops], Stops]) -> None:
+def update_stops(directory: RunDirectory, plan: Plan, change: Callable[[StopPoints], StopPoints]) -> None:
     """Change a run's stop points under a lock: a terminal and a notebook may control the same run."""
     with directory.stops.with_suffix(".lock").open("ab") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        change(Stops.load(directory, plan)).save(directory)
+        change(StopPoints.load(directory, plan)).save(directory)
 
 
 @dataclass(frozen=True)
@@ -143,7 +143,7 @@ _CRITICAL = (
 """First step, last step (None: the end of the plan) and reason. A field of `Step` would change plan hashes."""
 
 
-def critical_sequences(plan: Plan) -> list[CriticalSequence]:
+def find_critical_sequences(plan: Plan) -> list[CriticalSequence]:
     """Return the parts of a plan that run without a pause once their first step is done."""
     ids = tuple(step.id for step in plan)
     return [
@@ -169,10 +169,10 @@ def is_irreversible(plan: Plan, step: Step) -> bool:
     return step.irreversible or (step.intent, step.operation) in _DESTRUCTIVE
 
 
-def next_steps(plan: Plan, settled: Collection[str]) -> tuple[Step, ...]:
+def next_steps(plan: Plan, completed: Collection[str]) -> tuple[Step, ...]:
     """Return the first unfinished step, with the rest of its time-critical sequence if it is part of one."""
-    remaining = [step for step in plan if step.id not in settled]
-    for sequence in critical_sequences(plan):
+    remaining = [step for step in plan if step.id not in completed]
+    for sequence in find_critical_sequences(plan):
         if remaining and remaining[0].id in sequence.steps:
             return tuple(step for step in remaining if step.id in sequence.steps)
     return tuple(remaining[:1])
@@ -185,7 +185,7 @@ def find_step(plan: Plan, name: str, where: str = "step") -> Step:
         return plan[name]
     text = str(name)
     exact = [step_id for step_id in ids if step_id.endswith(f"/{text}") or plan[step_id].title == text]
-    near = exact or near_names(text, ids)
+    near = exact or suggest_names(text, ids)
     hint = (
         f"did you mean {near[0]!r}?" if near else "`meshlab plan --all` and plan.to_frame() list the step ids"
     )
@@ -201,7 +201,7 @@ def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "
             where, "cannot be combined with running a single step", "use either --until or --step"
         )
     find_step(plan, until, where)
-    for sequence in critical_sequences(plan):
+    for sequence in find_critical_sequences(plan):
         if until in sequence.steps[:-1]:
             raise InputError.single(
                 where,
@@ -210,15 +210,16 @@ def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "
             )
 
 
-def pause_warnings(plan: Plan, settled: Collection[str]) -> list[str]:
+def format_pause_warnings(plan: Plan, completed: Collection[str]) -> list[str]:
     """Warn about anything that stays degraded or exposed while the run is paused here."""
-    pending = [step for step in plan if step.id not in settled]
+    pending = [step for step in plan if step.id not in completed]
     warnings = [
         f"{step.settings['node']} stays cordoned until {step.id} has run"
         for step in pending
-        if step.operation == "kubernetes.uncordon" and f"kubernetes/drain-{step.settings['node']}" in settled
+        if step.operation == "kubernetes.uncordon"
+        and f"kubernetes/drain-{step.settings['node']}" in completed
     ]
-    effects = [effect for step in plan if step.id in settled for effect in step.effects]
+    effects = [effect for step in plan if step.id in completed for effect in step.effects]
     for machine in dict.fromkeys(effect.component for effect in effects if effect.disturbs):
         unseal = [
             step.id
@@ -227,6 +228,6 @@ def pause_warnings(plan: Plan, settled: Collection[str]) -> list[str]:
         ]
         if unseal:
             warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")
-    if "omni/join-token" in settled and any(step.id == "omni/token-revoked" for step in pending):
+    if "omni/join-token" in completed and any(step.id == "omni/token-revoked" for step in pending):
         warnings.append("the Omni join token stays valid until omni/token-revoked has run")
     return warnings

@@ -30,7 +30,7 @@ class RunnerThread(threading.Thread):
         self._stopping = threading.Event()
 
     @classmethod
-    def running(cls, directory: RunDirectory, target: Target) -> bool:
+    def is_running(cls, directory: RunDirectory, target: Target) -> bool:
         """Return whether this process is executing the run with exactly these clients."""
         return any(
             isinstance(thread, cls)
@@ -40,14 +40,14 @@ class RunnerThread(threading.Thread):
         )
 
     def run(self) -> None:
-        from meshlab.provision.run.runner import carry
+        from meshlab.provision.run.runner import execute_run
 
         try:
             # Python joins executor threads before `atexit` handlers run: a waiting step would block shutdown.
             threading._register_atexit(self._stopping.set)  # type: ignore[attr-defined]
             self.directory.end_request.unlink(missing_ok=True)
             threading.Thread(target=self._watch, name=f"{self.name}-watch", daemon=True).start()
-            carry(self.directory, self._stopping, target=self.target)
+            execute_run(self.directory, self._stopping, target=self.target)
         except Exception as error:
             # A client library's message may quote credentials.
             text = str(error) if isinstance(error, MeshlabError) else f"unexpected {type(error).__name__}"

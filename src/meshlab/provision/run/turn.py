@@ -19,32 +19,32 @@ from datetime import UTC, datetime
 from typing import Any, Literal
 
 from meshlab.model import LiveError, MeshlabError
-from meshlab.provision.run.lease_backends import PLAN, Forbidden, Keeper
+from meshlab.provision.run.lease_backends import PLAN_ANNOTATION, LeaseBackend, LeaseForbidden
 from meshlab.provision.state.journal import Fenced
 from meshlab.provision.state.lease import Busy
 from meshlab.provision.state.workspace import Workspace
 
 LEASE_S = 15.0
-Found = Literal["ours", "another's", "unknown"]
+LeaseOwnership = Literal["ours", "another's", "unknown"]
 
 
-def told(lease: dict[str, Any]) -> str:
+def describe_lease(lease: dict[str, Any]) -> str:
     """Describe the lease's holder and plan, or return "" if it is free."""
-    if not _holder(lease):
+    if not _get_holder(lease):
         return ""
-    return f"{_at_work(lease)}; lease last renewed at {lease['spec']['renewTime'][:19]}Z"
+    return f"{_describe_activity(lease)}; lease last renewed at {lease['spec']['renewTime'][:19]}Z"
 
 
-def other_at_work(keepers: Sequence[Keeper], workspace: Workspace) -> str:
+def describe_other_holder(backends: Sequence[LeaseBackend], workspace: Workspace) -> str:
     """Describe the first lease that another workspace holds, or return "" if there is none."""
-    for lease in _answers(keepers):
-        if _holder(lease) not in ("", _identity(workspace)):
-            return told(lease)
+    for lease in _read_leases(backends):
+        if _get_holder(lease) not in ("", _make_identity(workspace)):
+            return describe_lease(lease)
     return ""
 
 
-def followed(
-    keepers: Sequence[Keeper],
+def follow_lease(
+    backends: Sequence[LeaseBackend],
     *,
     clock: Callable[[], float] = time.monotonic,
     pause: Callable[[float], object] = time.sleep,
@@ -60,18 +60,18 @@ def followed(
     last_renewal = None
     renewal_seen_at = clock()
     while True:
-        leases = list(_answers(keepers))
-        active = next(filter(_holder, leases), None)
+        leases = list(_read_leases(backends))
+        active = next(filter(_get_holder, leases), None)
         if active is None and leases:
             if last_status:
                 last = max(leases, key=lambda lease: str((lease.get("spec") or {}).get("renewTime", "")))
-                yield f"no run is active; last status: {_doing(last) or 'none'}"
+                yield f"no run is active; last status: {_get_plan_status(last) or 'none'}"
             return
         if active is not None and active["spec"]["renewTime"] != last_renewal:
             last_renewal = active["spec"]["renewTime"]
             renewal_seen_at = clock()
-            if _at_work(active) != last_status:
-                last_status = _at_work(active)
+            if _describe_activity(active) != last_status:
+                last_status = _describe_activity(active)
                 yield last_status
         elif clock() - renewal_seen_at > LEASE_S:
             problem = (
@@ -86,31 +86,31 @@ def followed(
         pause(1.0)
 
 
-def _answers(keepers: Sequence[Keeper]) -> Iterator[dict[str, Any]]:
-    for backend in keepers:
+def _read_leases(backends: Sequence[LeaseBackend]) -> Iterator[dict[str, Any]]:
+    for backend in backends:
         with suppress(MeshlabError):
             yield backend.read()
 
 
-def _doing(lease: dict[str, Any]) -> str:
-    return str(lease["metadata"].get("annotations", {}).get(PLAN, ""))
+def _get_plan_status(lease: dict[str, Any]) -> str:
+    return str(lease["metadata"].get("annotations", {}).get(PLAN_ANNOTATION, ""))
 
 
-def _at_work(lease: dict[str, Any]) -> str:
-    return f"{_holder(lease).rpartition('/')[0]} is running a plan on this cluster: {_doing(lease)}"
+def _describe_activity(lease: dict[str, Any]) -> str:
+    return f"{_get_holder(lease).rpartition('/')[0]} is running a plan on this cluster: {_get_plan_status(lease)}"
 
 
-def _holder(lease: dict[str, Any]) -> str:
+def _get_holder(lease: dict[str, Any]) -> str:
     return str((lease.get("spec") or {}).get("holderIdentity") or "")
 
 
-def _identity(workspace: Workspace) -> str:
+def _make_identity(workspace: Workspace) -> str:
     """Return a workspace's holder identity. It is stable, so a restarted runner keeps the lease."""
     digest = hashlib.sha256(f"{platform.node()}:{workspace.directory.resolve()}".encode()).hexdigest()[:8]
     return f"{getpass.getuser()}@{platform.node()}/{digest}"
 
 
-class Turn:
+class DistributedLease:
     """This workspace's exclusive permission to change a cluster during a `with` block.
 
     Parameters
@@ -121,27 +121,27 @@ class Turn:
 
     def __init__(
         self,
-        keeper: Keeper,
+        backend: LeaseBackend,
         workspace: Workspace,
-        doing: Callable[[], str],
+        describe_progress: Callable[[], str],
         *,
         lease_s: float = LEASE_S,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._keeper = keeper
-        self._doing = doing
+        self._backend = backend
+        self._describe_progress = describe_progress
         self._lease_s = lease_s
         self._clock = clock
-        self._identity = _identity(workspace)
-        self._seen: tuple[Any, float] = (None, 0.0)
-        self._held = False
+        self._identity = _make_identity(workspace)
+        self._last_observed: tuple[Any, float] = (None, 0.0)
+        self._acquired = False
         self._forbidden = ""
         self._quit = threading.Event()
-        self._renewing: threading.Thread | None = None
-        self.taken = ""
+        self._renewal_thread: threading.Thread | None = None
+        self.other_holder = ""
         """A description of the other active holder, or "" if there is none."""
 
-    def __enter__(self) -> Turn:
+    def __enter__(self) -> DistributedLease:
         """Acquire the lease. If it has a holder, wait until that holder renews it or it expires.
 
         Raises
@@ -149,56 +149,56 @@ class Turn:
         Busy
             Another run is active, or access to the lease is denied.
         """
-        while self.look() == "another's":
-            if self.taken:
-                raise Busy(f"{self.taken}. Follow its progress with `meshlab status --follow`")
+        while self.try_acquire_or_renew() == "another's":
+            if self.other_holder:
+                raise Busy(f"{self.other_holder}. Follow its progress with `meshlab status --follow`")
             self._quit.wait(self._lease_s / 10)
         if self._forbidden:
             raise Busy(f"cannot check whether another run is active on this cluster: {self._forbidden}")
-        self._renewing = threading.Thread(target=self._renew, name="turn", daemon=True)
-        self._renewing.start()
+        self._renewal_thread = threading.Thread(target=self._renew, name="turn", daemon=True)
+        self._renewal_thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._quit.set()
-        if self._renewing is not None:
-            self._renewing.join()
-        lease = self._there()
-        if lease is not None and _holder(lease) == self._identity:
+        if self._renewal_thread is not None:
+            self._renewal_thread.join()
+        lease = self._read()
+        if lease is not None and _get_holder(lease) == self._identity:
             self._write(lease, "")
 
-    def insist(self) -> None:
+    def ensure_held(self) -> None:
         """Raise `Fenced` if another workspace has taken over."""
-        if self.taken:
-            raise Fenced(f"{self.taken}: this runner is stopping")
+        if self.other_holder:
+            raise Fenced(f"{self.other_holder}: this runner is stopping")
 
-    def look(self) -> Found:
+    def try_acquire_or_renew(self) -> LeaseOwnership:
         """Write the lease if it is ours, free or expired, and return who holds it."""
-        lease = self._there()
+        lease = self._read()
         if lease is None:
             return "unknown"
-        if _holder(lease) not in ("", self._identity):
+        if _get_holder(lease) not in ("", self._identity):
             version = lease["metadata"]["resourceVersion"]
-            if version != self._seen[0]:
-                if self._held or self._seen[0]:  # the other holder has taken over or renewed
-                    self.taken = told(lease)
-                self._seen = (version, self._clock())
+            if version != self._last_observed[0]:
+                if self._acquired or self._last_observed[0]:  # the other holder has taken over or renewed
+                    self.other_holder = describe_lease(lease)
+                self._last_observed = (version, self._clock())
                 return "another's"
-            if self._clock() - self._seen[1] < self._lease_s:
+            if self._clock() - self._last_observed[1] < self._lease_s:
                 return "another's"
         ownership = self._write(lease, self._identity)
-        self._held = self._held or ownership == "ours"
+        self._acquired = self._acquired or ownership == "ours"
         return ownership
 
-    def _there(self) -> dict[str, Any] | None:
+    def _read(self) -> dict[str, Any] | None:
         """Return the lease, or None if it cannot be read."""
         try:
-            return self._keeper.read()
+            return self._backend.read()
         except MeshlabError as error:
-            self._heard(error)
+            self._record_denial(error)
             return None
 
-    def _write(self, lease: dict[str, Any], holder: str) -> Found:
+    def _write(self, lease: dict[str, Any], holder: str) -> LeaseOwnership:
         """Write the lease unless it has changed since it was read."""
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         previous = lease.get("spec") or {}
@@ -210,18 +210,18 @@ class Turn:
             "renewTime": now,
             "leaseTransitions": int(previous.get("leaseTransitions", 0)) + holder_changed,
         }
-        metadata = lease["metadata"] | {"annotations": {PLAN: self._doing()}}
+        metadata = lease["metadata"] | {"annotations": {PLAN_ANNOTATION: self._describe_progress()}}
         try:
-            written = self._keeper.write({**lease, "metadata": metadata, "spec": spec})
+            written = self._backend.write({**lease, "metadata": metadata, "spec": spec})
         except MeshlabError as error:
-            self._heard(error)
+            self._record_denial(error)
             return "unknown"
         return "ours" if written else "another's"
 
-    def _heard(self, error: Exception) -> None:
-        if isinstance(error, Forbidden):
+    def _record_denial(self, error: Exception) -> None:
+        if isinstance(error, LeaseForbidden):
             self._forbidden = str(error)
 
     def _renew(self) -> None:
-        while not self._quit.wait(self._lease_s / 3) and not self.taken:
-            self.look()
+        while not self._quit.wait(self._lease_s / 3) and not self.other_holder:
+            self.try_acquire_or_renew()

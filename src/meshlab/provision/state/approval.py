@@ -31,7 +31,7 @@ class Approval:
     """The occupied disks that the run may wipe, each as ``machine:device:serial``."""
 
 
-def phrase(plan: Plan, purpose: Literal["apply", "override"] = "apply") -> str:
+def format_approval_phrase(plan: Plan, purpose: Literal["apply", "override"] = "apply") -> str:
     """Return the phrase that approves a plan or overrides the guard's refusal of it."""
     verbs = {"bring-up": "apply", "destroy": "destroy", "maintenance": "apply", "recovery": "recover"}
     verb = verbs[plan.purpose]
@@ -61,12 +61,12 @@ def approve(
     lifetime_s: float = LIFETIME_S,
 ) -> Approval:
     """Record an approval in the journal. Raises `NotApproved` if `typed` is not the plan's phrase."""
-    expected = phrase(plan, purpose)
+    expected = format_approval_phrase(plan, purpose)
     actual, wipes = split_phrase(typed)
     if actual != expected or (wipes and purpose != "apply"):
         raise NotApproved(f"to {purpose} this plan, type exactly: {expected}")
     approval = Approval(secrets.token_hex(8), plan.hash, purpose, time.time() + lifetime_s, wipes)
-    journal.enter_approval(approval.nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
+    journal.add_approval(approval.nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
     return approval
 
 
@@ -79,17 +79,19 @@ def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -
         The approval is missing, for another plan, already used or expired.
     """
     if approval is None:
-        raise NotApproved(f"this plan makes {len(plan.changes)} changes: type `{phrase(plan)}` to approve it")
+        raise NotApproved(
+            f"this plan makes {len(plan.changes)} changes: type `{format_approval_phrase(plan)}` to approve it"
+        )
     if approval.plan_hash != plan.hash:
         raise NotApproved(
             f"the approval is for another plan ({approval.plan_hash[:8]}), not for {plan.short}: approve again"
         )
     if not journal.use_approval(approval.nonce, plan.hash, approval.purpose, run):
         raise NotApproved(
-            f"the approval has expired or was already used: type `{phrase(plan, approval.purpose)}` again"
+            f"the approval has expired or was already used: type `{format_approval_phrase(plan, approval.purpose)}` again"
         )
     for number, disk in enumerate(approval.wipes):
         nonce = f"{approval.nonce}-{number}"
         purpose = f"wipe {disk}"
-        journal.enter_approval(nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
+        journal.add_approval(nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
         journal.use_approval(nonce, plan.hash, purpose, run)

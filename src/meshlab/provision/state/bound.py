@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from meshlab.live.clients import not_bound
+from meshlab.live.clients import describe_unbound
 from meshlab.live.target import Target
 from meshlab.model import LiveError
 from meshlab.provision.plan.draft import CannotPlan
@@ -12,7 +12,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import Connections
 
-_NEEDS = {
+_REQUIRED_CLIENTS = {
     "aws": ("aws",),
     "omni": ("omni",),
     "talos": ("talos",),
@@ -21,7 +21,7 @@ _NEEDS = {
     "vault": ("kubernetes", "vault"),
 }
 """The clients that the operations of each system use. Individual Vault pods are reached through Kubernetes."""
-_ISSUES = {
+_CREDENTIAL_ISSUERS = {
     "strongbox.talosconfig": "talos",
     "omni.talosconfig": "talos",
     "talos.kubeconfig": "kubernetes",
@@ -31,12 +31,14 @@ _ISSUES = {
 """Operations that issue the credentials of a system for the steps after them."""
 
 
-def systems_of(step: Step) -> tuple[str, ...]:
+def get_required_systems(step: Step) -> tuple[str, ...]:
     """Return the systems that a step calls."""
-    return _NEEDS.get(step.operation.partition(".")[0], ())
+    return _REQUIRED_CLIENTS.get(step.operation.partition(".")[0], ())
 
 
-def missing_clients(plan: Plan, target: Target, steps: Collection[str] | None = None) -> dict[str, list[str]]:
+def find_missing_clients(
+    plan: Plan, target: Target, steps: Collection[str] | None = None
+) -> dict[str, list[str]]:
     """Return the ids of the steps that cannot run, by the unbound system they need. Makes no call.
 
     Parameters
@@ -47,14 +49,14 @@ def missing_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
     if target.clients is None:
         return {}
     with Connections.read_only(target, plan.cluster) as connections:
-        available = {*connections.systems, *(_ISSUES.get(step.operation) for step in plan)}
+        available = {*connections.systems, *(_CREDENTIAL_ISSUERS.get(step.operation) for step in plan)}
         proxied = connections.through_omni
     if plan.purpose == "destroy":  # what a partial bring-up never created needs no credentials to remove
         available |= {"talos", "kubernetes", "vault"}
     missing: dict[str, list[str]] = {}
     for step in plan:
         if steps is None or step.id in steps:
-            needed = systems_of(step)
+            needed = get_required_systems(step)
             if proxied and "talos" in needed:
                 needed = (*needed, "omni")
             for system in needed:
@@ -71,10 +73,10 @@ def require_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
     CannotPlan
         A system is not bound, the Omni role is too weak, or a machine to drain has no Node of its name.
     """
-    if missing := missing_clients(plan, target, steps):
+    if missing := find_missing_clients(plan, target, steps):
         raise CannotPlan(
             "; ".join(
-                f"{not_bound(system)} (needed by {ids[0]}{f' and {len(ids) - 1} more' if ids[1:] else ''})"
+                f"{describe_unbound(system)} (needed by {ids[0]}{f' and {len(ids) - 1} more' if ids[1:] else ''})"
                 for system, ids in missing.items()
             )
         )
@@ -88,7 +90,7 @@ def _require_omni_role(plan: Plan, target: Target) -> None:
     """Refuse a read-only account before a node is drained or a workload deleted, instead of halfway through."""
     from meshlab.live.omni.roles import check_role
 
-    if not any({"omni", "talos"} & set(systems_of(step)) for step in plan.changes):
+    if not any({"omni", "talos"} & set(get_required_systems(step)) for step in plan.changes):
         return
     try:
         with Connections.read_only(target, plan.cluster) as connections, connections.omni() as omni:

@@ -16,37 +16,37 @@ CREATE TABLE IF NOT EXISTS chain (
     seq INTEGER PRIMARY KEY AUTOINCREMENT, part TEXT NOT NULL, name TEXT NOT NULL, digest TEXT NOT NULL,
     link TEXT NOT NULL);
 """
-_KEYS = {"records": "seq", "runs": "run", "approvals": "nonce", "state": "name"}
-_NAMES = {"records": "row", "runs": "run", "approvals": "approval"}
-_PASSING = "('lease', 'hold', 'held-by')"
+_PRIMARY_KEYS = {"records": "seq", "runs": "run", "approvals": "nonce", "state": "name"}
+_ROW_LABELS = {"records": "row", "runs": "run", "approvals": "approval"}
+_TRANSIENT_STATE = "('lease', 'hold', 'held-by')"
 """State entries that are excluded from the chain."""
 
 
-def enter(db: sqlite3.Connection, part: str, name: object) -> None:
+def append_link(db: sqlite3.Connection, table: str, name: object) -> None:
     """Append a link for a row's current content. Call this in the transaction that wrote the row."""
-    row = db.execute(f"SELECT * FROM {part} WHERE {_KEYS[part]} = ?", (name,)).fetchone()
+    row = db.execute(f"SELECT * FROM {table} WHERE {_PRIMARY_KEYS[table]} = ?", (name,)).fetchone()
     last = db.execute("SELECT link FROM chain ORDER BY seq DESC LIMIT 1").fetchone()
     digest = _hash(*row)
-    link = _hash(last[0] if last else "", part, name, digest)
+    link = _hash(last[0] if last else "", table, name, digest)
     db.execute(
-        "INSERT INTO chain (part, name, digest, link) VALUES (?,?,?,?)", (part, str(name), digest, link)
+        "INSERT INTO chain (part, name, digest, link) VALUES (?,?,?,?)", (table, str(name), digest, link)
     )
 
 
-def enter_all(db: sqlite3.Connection) -> None:
+def initialize_chain(db: sqlite3.Connection) -> None:
     """Link every existing row if the journal has no chain yet."""
     if db.execute("SELECT 1 FROM chain LIMIT 1").fetchone() is None:
-        for table, name, _ in _rows(db):
-            enter(db, table, name)
+        for table, name, _ in _iter_row_digests(db):
+            append_link(db, table, name)
 
 
-def head(db: sqlite3.Connection) -> str:
+def read_head(db: sqlite3.Connection) -> str:
     """Return the sequence number and hash of the last link."""
     row = db.execute("SELECT seq, link FROM chain ORDER BY seq DESC LIMIT 1").fetchone()
     return f"{row[0]} {row[1]}" if row else "0 "
 
 
-def first_break(db: sqlite3.Connection, sealed: str = "") -> str:
+def find_first_break(db: sqlite3.Connection, sealed_head: str = "") -> str:
     """Describe the first inconsistency in the journal, or return "" if it is intact.
 
     Parameters
@@ -54,10 +54,10 @@ def first_break(db: sqlite3.Connection, sealed: str = "") -> str:
     sealed_head
         An earlier result of `read_head`, which the chain must contain.
     """
-    return min(_breaks(db, sealed), default=(0, ""))[1]
+    return min(_iter_breaks(db, sealed_head), default=(0, ""))[1]
 
 
-def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
+def _iter_breaks(db: sqlite3.Connection, sealed_head: str) -> Iterator[tuple[int, str]]:
     """Yield the link number and description of each inconsistency."""
     latest: dict[tuple[str, str], tuple[int, str]] = {}
     links = {0: ""}
@@ -67,7 +67,7 @@ def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
         if seq != expected:
             yield expected, f"entry {expected} is missing"
         elif link != _hash(previous, table, name, digest):
-            yield seq, f"entry {seq} ({_called(table, name)}) was modified or reordered"
+            yield seq, f"entry {seq} ({_label_row(table, name)}) was modified or reordered"
         previous = link
         expected = int(seq) + 1
         links[int(seq)] = str(link)
@@ -75,37 +75,37 @@ def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
     last_issued = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'chain'").fetchone()
     if last_issued and last_issued[0] != expected - 1:
         yield expected, f"entry {expected} and all later entries are missing"
-    number, _, link = sealed.partition(" ")
-    if sealed and links.get(int(number)) != link:
+    number, _, link = sealed_head.partition(" ")
+    if sealed_head and links.get(int(number)) != link:
         yield (
             int(number),
             f"entry {number} does not match the hash saved at the last approval or end of a run",
         )
-    for table, name, digest in _rows(db):
+    for table, name, digest in _iter_row_digests(db):
         seq, linked_digest = latest.pop((table, str(name)), (expected, ""))
         if not linked_digest:
-            yield seq, f"{_called(table, name)} was added outside meshlab"
+            yield seq, f"{_label_row(table, name)} was added outside meshlab"
         elif linked_digest != digest:
-            yield seq, f"entry {seq} ({_called(table, name)}) was altered"
+            yield seq, f"entry {seq} ({_label_row(table, name)}) was altered"
     for (table, name), (seq, _) in latest.items():
-        yield seq, f"entry {seq} ({_called(table, name)}) was removed"
+        yield seq, f"entry {seq} ({_label_row(table, name)}) was removed"
 
 
-def _rows(db: sqlite3.Connection) -> Iterator[tuple[str, object, str]]:
-    for table, key in _KEYS.items():
-        where = f"WHERE name NOT IN {_PASSING}" if table == "state" else ""
+def _iter_row_digests(db: sqlite3.Connection) -> Iterator[tuple[str, object, str]]:
+    for table, key in _PRIMARY_KEYS.items():
+        where = f"WHERE name NOT IN {_TRANSIENT_STATE}" if table == "state" else ""
         for name, *row in db.execute(f"SELECT {key}, * FROM {table} {where} ORDER BY rowid"):
             yield table, name, _hash(*row)
 
 
-def _called(part: str, name: object) -> str:
-    return f"{_NAMES.get(part, part)} {name}"
+def _label_row(table: str, name: object) -> str:
+    return f"{_ROW_LABELS.get(table, table)} {name}"
 
 
 def _hash(*parts: object) -> str:
-    return hashlib.sha256("\0".join(map(repr, map(_plain, parts))).encode()).hexdigest()
+    return hashlib.sha256("\0".join(map(repr, map(_normalize, parts))).encode()).hexdigest()
 
 
-def _plain(value: object) -> object:
+def _normalize(value: object) -> object:
     """Convert integers to text, because the chain stores row keys as text."""
     return str(value) if isinstance(value, int) else value

@@ -8,19 +8,19 @@ from contextlib import ExitStack, contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from meshlab.live.access.ways import Ways
-from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, not_bound
-from meshlab.live.errors import NoWay
+from meshlab.live.access.ways import AccessRouter
+from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, describe_unbound
+from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
-from meshlab.once import Once
-from meshlab.provision.state.secret_store import Strongbox, StrongboxError
-from meshlab.provision.state.silence import Silence
+from meshlab.once import SingleFlightCache
+from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
+from meshlab.provision.state.silence import CircuitBreaker
 from meshlab.provision.state.workspace import Workspace
 
 if TYPE_CHECKING:
     import ssl
 
-    from meshlab.live.aws.session import AwsSession, Exchange
+    from meshlab.live.aws.session import AwsCallRecord, AwsSession
     from meshlab.live.kubernetes import KubernetesApi, Timeouts
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.secret import Secret
@@ -37,10 +37,10 @@ JOIN_TOKEN = "omni join token"
 JOIN_CONFIG = "omni join configuration"
 VAULT_AUTHORITY = "vault authority"
 """Entry names in the secret store."""
-_ASKING = ("describe", "get", "list", "simulate")
+_READ_ONLY_PREFIXES = ("describe", "get", "list", "simulate")
 
 
-def _named(kubeconfig: str) -> Secret[bytes]:
+def _read_kubeconfig_file(kubeconfig: str) -> Secret[bytes]:
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.secret import Secret
     from meshlab.model.errors import InputError
@@ -56,35 +56,35 @@ def _named(kubeconfig: str) -> Secret[bytes]:
 class Connections:
     """The AWS, Omni, Talos, Kubernetes and Vault clients for one cluster on one target."""
 
-    def __init__(self, target: Target, cluster: str, strongbox: Strongbox) -> None:
+    def __init__(self, target: Target, cluster: str, secret_store: SecretStore) -> None:
         self.target = target
         self.cluster = cluster
-        self.strongbox = strongbox
-        self.reach = Ways(target, cluster)
+        self.secret_store = secret_store
+        self.reach = AccessRouter(target, cluster)
         self._bound = target.clients or Clients()
         self._lock = threading.RLock()
-        self._open = ExitStack()
-        self._looking = ExitStack()
+        self._exit_stack = ExitStack()
+        self._probe_exit_stack = ExitStack()
         self._aws: AwsSession | None = None
         self._kubernetes: KubernetesApi | None = None
-        self._asked_with: Secret[bytes] | None = None
-        self._heard = threading.local()
-        self._silence: Silence | None = None
-        self._kept = Once()
-        self._bundle: tuple[Secret[bytes], SecretsBundle] | None = None
-        self._access: tuple[Secret[bytes], Talosconfig] | None = None
+        self._active_kubeconfig: Secret[bytes] | None = None
+        self._aws_requests = threading.local()
+        self._breaker: CircuitBreaker | None = None
+        self._talos_clients = SingleFlightCache()
+        self._secrets_cache: tuple[Secret[bytes], SecretsBundle] | None = None
+        self._talosconfig_cache: tuple[Secret[bytes], Talosconfig] | None = None
 
     @classmethod
     def read_only(cls, target: Target, cluster: str) -> Connections:
         """Return connections that use the stored credentials, if there are any, without creating any file."""
         workspace = Workspace(target.cluster_directory(cluster))
-        return cls(target, cluster, Strongbox(workspace.strongbox, workspace.strongbox_key))
+        return cls(target, cluster, SecretStore(workspace.secret_store, workspace.secret_store_key))
 
     @property
     def systems(self) -> tuple[str, ...]:
         """The systems that there are credentials for: from the user, the target, or this cluster's secret store."""
         target = self.target
-        stored = self.strongbox.names()
+        stored = self.secret_store.names()
         available = {
             "aws": target.clients is None and (target.real or bool(target.aws_endpoint)),
             "omni": target.clients is None and bool(target.omni_endpoint),
@@ -105,7 +105,9 @@ class Connections:
             # During a CA rotation, one of the two trusts both CAs.
             if stored.ca not in bound.talos.ca and bound.talos.ca not in stored.ca:
                 return True
-        return (bound.kubernetes is not None or bound.vault is not None) and KUBECONFIG not in self.strongbox
+        return (
+            bound.kubernetes is not None or bound.vault is not None
+        ) and KUBECONFIG not in self.secret_store
 
     def __enter__(self) -> Connections:
         return self
@@ -116,26 +118,26 @@ class Connections:
         self.close()
 
     def close(self) -> None:
-        self._open.close()
+        self._exit_stack.close()
         self.reach.close()
 
     @contextmanager
-    def one_look(self) -> Iterator[None]:
+    def probe_session(self) -> Iterator[None]:
         """Share responses and connections among the read-only probes in a `with` block.
 
         A host that fails to respond twice is not contacted again. AWS responses are cached, and each Talos
         connection is reused until it fails.
         """
-        outer_breaker = self._silence
-        self._silence = Silence()
+        outer_breaker = self._breaker
+        self._breaker = CircuitBreaker()
         try:
-            with self._looking:
+            with self._probe_exit_stack:
                 if self._aws is not None:
-                    self._looking.enter_context(self._aws.one_look())
+                    self._probe_exit_stack.enter_context(self._aws.cache_reads())
                 yield
         finally:
-            self._silence = outer_breaker
-            self._kept = Once()
+            self._breaker = outer_breaker
+            self._talos_clients = SingleFlightCache()
 
     # -- AWS
 
@@ -146,20 +148,20 @@ class Connections:
 
         with self._lock:
             if self._aws is None:
-                self._aws = AwsSession.to(self.target, self._hear)
-                if self._silence is not None:
-                    self._looking.enter_context(self._aws.one_look())
+                self._aws = AwsSession.for_target(self.target, self._record_request_id)
+                if self._breaker is not None:
+                    self._probe_exit_stack.enter_context(self._aws.cache_reads())
             return self._aws
 
-    def _hear(self, exchange: Exchange) -> None:
-        if exchange.request_id and not exchange.operation.partition(".")[2].startswith(_ASKING):
-            previous_ids = getattr(self._heard, "ids", [])
-            self._heard.ids = [*previous_ids, exchange.request_id][-20:]
+    def _record_request_id(self, exchange: AwsCallRecord) -> None:
+        if exchange.request_id and not exchange.operation.partition(".")[2].startswith(_READ_ONLY_PREFIXES):
+            previous_ids = getattr(self._aws_requests, "ids", [])
+            self._aws_requests.ids = [*previous_ids, exchange.request_id][-20:]
 
-    def request_ids(self) -> str:
+    def pop_request_ids(self) -> str:
         """Return and clear the ids of this thread's mutating AWS requests, which identify them in CloudTrail."""
-        ids = getattr(self._heard, "ids", [])
-        self._heard.ids = []
+        ids = getattr(self._aws_requests, "ids", [])
+        self._aws_requests.ids = []
         return " ".join(ids)
 
     # -- Omni
@@ -168,16 +170,16 @@ class Connections:
     def omni(self, *, timeout_s: float | None = None) -> Iterator[OmniClient]:
         """Yield an Omni client. Raises `NoRouteError` if the endpoint or key is missing."""
         from meshlab.live.omni.client import OmniClient
-        from meshlab.live.omni.reach import account_for
+        from meshlab.live.omni.reach import require_account
 
         if isinstance(self._bound.omni, OmniClient):
             yield self._bound.omni
             return
         if self.target.clients is not None and self._bound.omni is None:
-            raise NoWay(not_bound("omni"))
+            raise NoRouteError(describe_unbound("omni"))
         if not self.target.omni_endpoint:
-            raise NoWay("the target has no Omni URL: set omni_endpoint")
-        account = account_for(self.target)
+            raise NoRouteError("the target has no Omni URL: set omni_endpoint")
+        account = require_account(self.target)
         timeout = self.target.patience.call if timeout_s is None else timeout_s
         with OmniClient(self.target.omni_endpoint, account, timeout_s=timeout) as client:
             yield client
@@ -196,14 +198,17 @@ class Connections:
         from meshlab.live.secret import Secret
         from meshlab.live.talos.talosconfig import Talosconfig
 
-        stored = self.strongbox.get(TALOSCONFIG)
+        stored = self.secret_store.get(TALOSCONFIG)
         if stored is None:
             bound: Talosconfig | None = self._bound.talos
             return bound
         with self._lock:
-            if self._access is None or self._access[0] != stored:
-                self._access = stored, Talosconfig.from_yaml(Secret(stored.reveal_text(), name="talosconfig"))
-            return self._access[1]
+            if self._talosconfig_cache is None or self._talosconfig_cache[0] != stored:
+                self._talosconfig_cache = (
+                    stored,
+                    Talosconfig.from_yaml(Secret(stored.reveal_text(), name="talosconfig")),
+                )
+            return self._talosconfig_cache[1]
 
     @property
     def talos_secrets(self) -> SecretsBundle:
@@ -212,16 +217,16 @@ class Connections:
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
         if self.foreign:
-            raise StrongboxError(
+            raise SecretStoreError(
                 f"the Talos secrets of the bound cluster are not in {self.target.directory}: import the cluster with"
                 " `meshlab import --live TALOSCONFIG` and bind its target file"
             )
-        stored = self.strongbox.need(TALOS_SECRETS)
+        stored = self.secret_store.require(TALOS_SECRETS)
         with self._lock:
-            if self._bundle is None or self._bundle[0] != stored:
+            if self._secrets_cache is None or self._secrets_cache[0] != stored:
                 text = Secret(stored.reveal_text(), name=TALOS_SECRETS)
-                self._bundle = stored, SecretsBundle.from_yaml(text)
-            return self._bundle[1]
+                self._secrets_cache = stored, SecretsBundle.from_yaml(text)
+            return self._secrets_cache[1]
 
     @contextmanager
     def talos(
@@ -252,15 +257,15 @@ class Connections:
 
         config = None if maintenance else self._bound.talos or self.talosconfig
         if config is None and not maintenance and self.foreign:
-            raise NoWay(not_bound("talos"))
+            raise NoRouteError(describe_unbound("talos"))
         timeout = self.target.patience.call if timeout_s is None else timeout_s
-        breaker = self._silence
+        breaker = self._breaker
         if breaker is not None:
-            breaker.broken_by(address)
+            breaker.raise_if_open(address)
         cache_key = address, maintenance, timeout, fingerprint
 
-        def open_client(until: ExitStack) -> TalosClient:
-            return until.enter_context(
+        def open_client(owner: ExitStack) -> TalosClient:
+            return owner.enter_context(
                 self.reach.talos(address, config, timeout_s=timeout, fingerprint=fingerprint)
             )
 
@@ -269,12 +274,14 @@ class Connections:
                 yield (
                     open_client(stack)
                     if breaker is None
-                    else self._kept.asked(cache_key, lambda: open_client(self._looking))
+                    else self._talos_clients.get_or_compute(
+                        cache_key, lambda: open_client(self._probe_exit_stack)
+                    )
                 )
         except TalosError as error:
-            self._kept.forget(cache_key)
+            self._talos_clients.invalidate(cache_key)
             if breaker is not None and error.silent:
-                breaker.heard_nothing(address, error)
+                breaker.record_failure(address, error)
             raise
 
     # -- Kubernetes, and Vault through it
@@ -298,36 +305,38 @@ class Connections:
                     self._bound.kubernetes, self._timeouts
                 )
                 return self._kubernetes
-        if self.target.clients is not None and KUBECONFIG not in self.strongbox:
-            raise StrongboxError(not_bound("kubernetes"))
-        stored = self.strongbox.need(
+        if self.target.clients is not None and KUBECONFIG not in self.secret_store:
+            raise SecretStoreError(describe_unbound("kubernetes"))
+        stored = self.secret_store.require(
             KUBECONFIG
         )  # without a stored kubeconfig, the cluster does not exist yet
         if self.target.kubeconfig:
-            stored = _named(self.target.kubeconfig)
+            stored = _read_kubeconfig_file(self.target.kubeconfig)
         with self._lock:
-            if self._kubernetes is None or self._asked_with != stored:
-                self._asked_with = stored
-                self._kubernetes = self._open.enter_context(self._connect(stored))
+            if self._kubernetes is None or self._active_kubeconfig != stored:
+                self._active_kubeconfig = stored
+                self._kubernetes = self._exit_stack.enter_context(self._connect(stored))
             return self._kubernetes
 
-    def stored_kubernetes(self) -> KubernetesApi:
+    def connect_with_stored_kubeconfig(self) -> KubernetesApi:
         """Return a new client with the stored kubeconfig, even if the user supplied other credentials."""
-        return self._connect(self.strongbox.need(KUBECONFIG))
+        return self._connect(self.secret_store.require(KUBECONFIG))
 
     @property
     def named_kubeconfig_has_our_ca(self) -> bool:
         """Whether the target's kubeconfig trusts only this cluster's CAs. Omni's CA is shared by all clusters."""
         from meshlab.live.kubeconfig import Kubeconfig
         from meshlab.live.kubernetes import KubernetesError
-        from meshlab.live.talos.pki import prints
+        from meshlab.live.talos.pki import compute_fingerprints
 
         try:
-            stored = Kubeconfig.read(self.strongbox.need(KUBECONFIG))
-            named = set(prints(Kubeconfig.read(_named(self.target.kubeconfig)).authority))
+            stored = Kubeconfig.read(self.secret_store.require(KUBECONFIG))
+            named = set(
+                compute_fingerprints(Kubeconfig.read(_read_kubeconfig_file(self.target.kubeconfig)).authority)
+            )
         except (KubernetesError, ValueError):  # connecting reports an unusable file
             return False
-        return not stored.token and bool(named) and named <= set(prints(stored.authority))
+        return not stored.token and bool(named) and named <= set(compute_fingerprints(stored.authority))
 
     @property
     def _timeouts(self) -> Timeouts:
@@ -344,20 +353,20 @@ class Connections:
         endpoints = self.reach.api_servers(control_plane)
         return connect(kubeconfig, dial=self.reach.dial, timeouts=self._timeouts, endpoints=endpoints)
 
-    def api_ready(self, master: str) -> bool:
+    def is_api_ready(self, address: str) -> bool:
         """Return whether a control-plane node's API server is ready. Through Omni, any ready server counts."""
         api = self.kubernetes
         if self._bound.kubernetes is not None:  # the user's client has one URL
             return api.ready()
         # Among stored kubeconfigs, only Omni's have a token.
-        through_omni = self.through_omni if self.target.kubeconfig else bool(api.proof)
-        if through_omni or self.target.way_to(master).by == "endpoint":
+        through_omni = self.through_omni if self.target.kubeconfig else bool(api.auth_headers)
+        if through_omni or self.target.get_reach_rule(address).by == "endpoint":
             return api.ready()
-        if master not in api.hosts:
+        if address not in api.hosts:
             with self._lock:
                 self._kubernetes = None  # a control-plane node may have joined since the client was created
             api = self.kubernetes
-        return master in api.hosts and api.ready(master)
+        return address in api.hosts and api.ready(address)
 
     @contextmanager
     def vault(self, pod: str, token: Secret[str] | None = None) -> Iterator[VaultClient]:
@@ -373,10 +382,10 @@ class Connections:
         VaultError
             The pod was already unreachable in this `probe_session`.
         """
-        from meshlab.live.kubernetes_streams import secured
+        from meshlab.live.kubernetes_streams import open_pod_tls
         from meshlab.live.vault import VaultClient, VaultError
-        from meshlab.live.vault.transport import NotTrusted
-        from meshlab.provision.manifests.vault import NAMESPACE, PORT, host
+        from meshlab.live.vault.transport import UntrustedServerError
+        from meshlab.provision.manifests.vault import NAMESPACE, PORT, get_pod_hostname
 
         if token is BOUND_VAULT_TOKEN:
             from meshlab.live.vault.bound import BoundVaultClient
@@ -392,34 +401,36 @@ class Connections:
                     raise VaultError("invalid", f"this is not the Vault cluster of {pod}", bound.name)
                 yield bound
             return
-        breaker = self._silence
+        breaker = self._breaker
         if breaker is not None:
-            breaker.broken_by(pod)
+            breaker.raise_if_open(pod)
         api = self.kubernetes
         # Fail over to a responsive API server before forwarding the port.
         api.text("GET", "/version")
 
         def dial(proven: bool) -> ssl.SSLSocket:
             if not proven:
-                return secured(api, NAMESPACE, pod, PORT, None)
-            stored = self.strongbox.get(VAULT_AUTHORITY)
+                return open_pod_tls(api, NAMESPACE, pod, PORT, None)
+            stored = self.secret_store.get(VAULT_AUTHORITY)
             if stored is None:
-                raise NotTrusted(
+                raise UntrustedServerError(
                     "the Vault CA certificate is not in the secret store, so Vault's TLS cannot be verified"
                 )
-            return secured(api, NAMESPACE, pod, PORT, (stored.reveal_text().partition("\0")[0], host(pod)))
+            return open_pod_tls(
+                api, NAMESPACE, pod, PORT, (stored.reveal_text().partition("\0")[0], get_pod_hostname(pod))
+            )
 
-        url = f"https://{host(pod)}:{PORT}"
+        url = f"https://{get_pod_hostname(pod)}:{PORT}"
         timeout_s = self.target.patience.call
         try:
             with VaultClient(url, name=pod, token=token, timeout_s=timeout_s, dial=dial) as client:
                 yield client
         except VaultError as error:
             if breaker is not None and error.kind == "unreachable":
-                breaker.heard_nothing(pod, error)
+                breaker.record_failure(pod, error)
             raise
 
-    def machines_down(self, topology: Topology) -> Iterable[str]:
+    def find_unreachable_machines(self, topology: Topology) -> Iterable[str]:
         """Return the machines that do not respond on the Talos API."""
         from concurrent.futures import ThreadPoolExecutor
 

@@ -20,10 +20,10 @@ from typing import Any
 from meshlab.model import LiveError
 from meshlab.model.formats import VERSIONS, check_format
 from meshlab.provision.state import chain
-from meshlab.provision.state.records import SETTLED, Kind, Outcome, Record, checksum, dumps
-from meshlab.provision.state.stuck import end_who_blocks, mark_if_protected
+from meshlab.provision.state.records import SETTLED, Outcome, Record, RecordKind, checksum, dumps
+from meshlab.provision.state.stuck import kill_hung_writer, mark_if_protected
 
-PATIENCE_S = 10.0
+BUSY_TIMEOUT_S = 10.0
 """How long to wait for another writer. A healthy write takes less than a hundredth of this."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS records (
@@ -48,7 +48,7 @@ COLUMNS = (
 """The columns of the records table, in the order that `read_record` expects."""
 
 
-_SERIAL = re.compile(r"-(\d+)-[0-9a-f]{12}$")
+_SERIAL_PATTERN = re.compile(r"-(\d+)-[0-9a-f]{12}$")
 """Extracts the serial number from a run id (`Plan.run`)."""
 
 
@@ -68,7 +68,7 @@ class Fenced(LiveError):
 
 
 @dataclass(frozen=True)
-class Run:
+class JournalRun:
     """A row of the runs table."""
 
     run: str
@@ -136,21 +136,21 @@ class Journal:
                 raise JournalError(f"the journal {path.name} is not a regular file")
             mark_if_protected(path)
             self._db = sqlite3.connect(
-                path, timeout=PATIENCE_S, isolation_level=None, check_same_thread=False
+                path, timeout=BUSY_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
             on_failure.callback(self._db.close)
             # A newer format is refused before any write.
             version = check_format("journal", self._db.execute("PRAGMA user_version").fetchone()[0], path)
-            _write_ahead(self._db)
+            _enable_wal(self._db)
             self._db.execute("PRAGMA synchronous=FULL")
             self._db.execute("PRAGMA fullfsync=ON")  # needed on macOS, ignored elsewhere
-            self._db.execute(f"PRAGMA busy_timeout={PATIENCE_S * 1000:.0f}")
+            self._db.execute(f"PRAGMA busy_timeout={BUSY_TIMEOUT_S * 1000:.0f}")
             if not read_only:
                 path.chmod(0o600)
                 self._db.executescript(_SCHEMA + chain.SCHEMA)
                 if not self._db.execute("SELECT 1 FROM chain LIMIT 1").fetchone():
                     with self._transaction() as db:
-                        chain.enter_all(db)
+                        chain.initialize_chain(db)
                 if version != VERSIONS["journal"]:
                     with self._transaction() as db:
                         db.execute(f"PRAGMA user_version={VERSIONS['journal']}")
@@ -178,7 +178,7 @@ class Journal:
         self,
         run: str,
         step: str,
-        kind: Kind,
+        kind: RecordKind,
         text: str = "",
         *,
         attempt: int = 0,
@@ -197,7 +197,7 @@ class Journal:
             The write failed, for example on a full or read-only disk. The caller must not proceed.
         """
         record = Record(
-            0, run, step, kind, attempt, self.life(), token, natural_key, request_id, self._clock(),
+            0, run, step, kind, attempt, self.read_generation(), token, natural_key, request_id, self._clock(),
             self.fence, text, dict(data or {}),
         )  # fmt: skip
         with self._transaction() as db:
@@ -205,17 +205,17 @@ class Journal:
             seq = _insert(db, record)
         return Record(**{**record.__dict__, "seq": seq})
 
-    def begin_with(self, records: Iterable[Record], life: int) -> None:
+    def import_records(self, records: Iterable[Record], generation: int) -> None:
         """Fill a new journal with the records salvaged from a damaged one."""
         with self._transaction() as db:
             for record in records:
                 _insert(db, record)
-            self._write(db, "life", str(life))
+            self._write_state(db, "life", str(generation))
 
     def next_serial(self) -> int:
         """Return the next run's serial number. Numbers are not reused, even if only a run's records survive."""
-        names = [str(row[0]) for row in self._rows("SELECT DISTINCT run FROM records", ())]
-        used = [int(match[1]) + 1 for match in map(_SERIAL.search, names) if match]
+        names = [str(row[0]) for row in self._query("SELECT DISTINCT run FROM records", ())]
+        used = [int(match[1]) + 1 for match in map(_SERIAL_PATTERN.search, names) if match]
         return max([len(self.runs()), *used])
 
     def records(self, run: str | None = None, *, after: int = 0) -> list[Record]:
@@ -223,26 +223,30 @@ class Journal:
         checksum.
         """
         where, values = ("seq > ?", (after,)) if run is None else ("seq > ? AND run = ?", (after, run))
-        rows = self._rows(
+        rows = self._query(
             f"SELECT {COLUMNS} FROM records WHERE {where} ORDER BY seq",
             values,
         )
         return [read_record(row) for row in rows]
 
-    def of_step(self, step: str) -> list[Record]:
+    def read_step_records(self, step: str) -> list[Record]:
         """Return a step's records from all runs and generations."""
-        rows = self._rows(f"SELECT {COLUMNS} FROM records WHERE step = ? ORDER BY seq", (step,))
+        rows = self._query(f"SELECT {COLUMNS} FROM records WHERE step = ? ORDER BY seq", (step,))
         return [read_record(row) for row in rows]
 
-    def settled(self, run: str) -> dict[str, Mapping[str, Any]]:
+    def read_results(self, run: str) -> dict[str, Mapping[str, Any]]:
         """Return the results of a run's completed steps, by step id."""
         return {record.step: record.data for record in self.records(run) if record.kind in SETTLED}
 
-    def ever(self, step: str) -> list[Record]:
+    def read_step_history(self, step: str) -> list[Record]:
         """Return a step's intents and their resolutions from all runs of the current generation."""
-        generation = self.life()
-        kinds = {Kind.INTENT, Kind.RESULT, Kind.ADOPTED, Kind.NEVER_HAPPENED}
-        return [record for record in self.of_step(step) if record.life == generation and record.kind in kinds]
+        generation = self.read_generation()
+        kinds = {RecordKind.INTENT, RecordKind.RESULT, RecordKind.ADOPTED, RecordKind.NEVER_HAPPENED}
+        return [
+            record
+            for record in self.read_step_records(step)
+            if record.life == generation and record.kind in kinds
+        ]
 
     # -- runs
 
@@ -255,7 +259,7 @@ class Journal:
                 (run, plan_hash, purpose, serial, str(Outcome.PENDING), self._clock()),
             )
             if cursor.rowcount == 1:
-                chain.enter(db, "runs", run)
+                chain.append_link(db, "runs", run)
 
     def set_outcome(self, run: str, outcome: Outcome, text: str = "") -> None:
         with self._transaction() as db:
@@ -264,43 +268,43 @@ class Journal:
                 "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
                 (str(outcome), text, self._clock() if outcome.final else None, run),
             )
-            chain.enter(db, "runs", run)
+            chain.append_link(db, "runs", run)
 
     def supersede(self, run: str, text: str) -> None:
         """Close an unfinished run permanently at the operator's request, and fence off its runner."""
         with self._transaction() as db:
-            self._write(db, "fence", str(self._number("fence") + 1))
+            self._write_state(db, "fence", str(self._read_counter("fence") + 1))
             db.execute(
                 "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
                 (str(Outcome.SUPERSEDED), text, self._clock(), run),
             )
-            chain.enter(db, "runs", run)
+            chain.append_link(db, "runs", run)
 
-    def runs(self) -> list[Run]:
+    def runs(self) -> list[JournalRun]:
         """Return all runs, oldest first."""
-        rows = self._rows(
+        rows = self._query(
             "SELECT run, plan_hash, purpose, serial, outcome, started, finished, text FROM runs"
             " ORDER BY serial, started",
             (),
         )
         try:
-            return [Run(r[0], r[1], r[2], r[3], Outcome(r[4]), r[5], r[6], r[7]) for r in rows]
+            return [JournalRun(r[0], r[1], r[2], r[3], Outcome(r[4]), r[5], r[6], r[7]) for r in rows]
         except ValueError as error:
             raise JournalDamaged(f"the journal {self.path.name} has an invalid run record: {error}") from None
 
-    def run(self, run: str) -> Run | None:
+    def run(self, run: str) -> JournalRun | None:
         """Return the run with this id, or None."""
         return next((entry for entry in self.runs() if entry.run == run), None)
 
     # -- approvals
 
-    def enter_approval(self, nonce: str, plan_hash: str, purpose: str, person: str, expires: float) -> None:
+    def add_approval(self, nonce: str, plan_hash: str, purpose: str, person: str, expires: float) -> None:
         with self._transaction() as db:
             db.execute(
                 "INSERT INTO approvals (nonce, plan_hash, purpose, person, given, expires) VALUES (?,?,?,?,?,?)",
                 (nonce, plan_hash, purpose, person, self._clock(), expires),
             )
-            chain.enter(db, "approvals", nonce)
+            chain.append_link(db, "approvals", nonce)
 
     def use_approval(self, nonce: str, plan_hash: str, purpose: str, run: str) -> bool:
         """Consume an approval. Return False if it is for another plan, already used or expired."""
@@ -311,16 +315,16 @@ class Journal:
                 (run, nonce, plan_hash, purpose, self._clock()),
             )
             if cursor.rowcount == 1:
-                chain.enter(db, "approvals", nonce)
+                chain.append_link(db, "approvals", nonce)
             return cursor.rowcount == 1
 
-    def approved(self, run: str) -> bool:
+    def is_approved(self, run: str) -> bool:
         """Return whether a run was approved. A plan without changes runs without approval."""
-        return bool(self._rows("SELECT 1 FROM approvals WHERE purpose = 'apply' AND used_by = ?", (run,)))
+        return bool(self._query("SELECT 1 FROM approvals WHERE purpose = 'apply' AND used_by = ?", (run,)))
 
-    def overrides(self, plan_hash: str, run: str) -> bool:
+    def has_override(self, plan_hash: str, run: str) -> bool:
         """Return whether the guard's refusals were overridden for this run of the plan."""
-        rows = self._rows(
+        rows = self._query(
             "SELECT 1 FROM approvals WHERE plan_hash = ? AND purpose = 'override' AND used_by = ?",
             (plan_hash, run),
         )
@@ -328,7 +332,7 @@ class Journal:
 
     def approved_wipes(self) -> frozenset[str]:
         """Return the disks that the unfinished run is approved to wipe."""
-        rows = self._rows(
+        rows = self._query(
             "SELECT approvals.purpose FROM approvals JOIN runs ON used_by = run"
             " WHERE approvals.purpose LIKE 'wipe %' AND outcome NOT IN (?, ?)",
             (str(Outcome.DONE), str(Outcome.SUPERSEDED)),
@@ -340,29 +344,29 @@ class Journal:
     def hold(self, on: bool, by: str = "") -> None:
         """Durably set or clear the hold flag, which pauses the runner between changes. `by` is the user's name."""
         with self._transaction() as db:
-            self._write(db, "hold", "1" if on else "0")
-            self._write(db, "held-by", by if on else "")
+            self._write_state(db, "hold", "1" if on else "0")
+            self._write_state(db, "held-by", by if on else "")
 
     @property
     def held(self) -> bool:
-        return self._get("hold", "0") == "1"
+        return self._read_state("hold", "0") == "1"
 
     @property
     def held_by(self) -> str:
         """The user who set the hold flag, or "" if it is unset or the user is unknown."""
-        return self._get("held-by", "")
+        return self._read_state("held-by", "")
 
-    def life(self) -> int:
+    def read_generation(self) -> int:
         """Return the cluster's generation: the number of times it has been completely destroyed."""
-        return self._number("life")
+        return self._read_counter("life")
 
-    def end_life(self) -> None:
+    def end_generation(self) -> None:
         """Record a complete destroy, after which irreversible steps may run again."""
         with self._transaction() as db:
             self._check_fence(db)
-            self._write(db, "life", str(self.life() + 1))
+            self._write_state(db, "life", str(self.read_generation() + 1))
 
-    def seize(self, take: Callable[[float], float]) -> None:
+    def acquire_lease(self, acquire: Callable[[float], float]) -> None:
         """Atomically become the only writer by incrementing the fencing token.
 
         Parameters
@@ -371,21 +375,21 @@ class Journal:
             Receives the current lease's expiry and returns the new one. Raises if the lease cannot be taken.
         """
         with self._transaction() as db:
-            until = take(self.lease_until)
-            fence = self._number("fence") + 1
-            self._write(db, "fence", str(fence))
-            self._write(db, "lease", json.dumps({"fence": fence, "until": until}))
+            until = acquire(self.lease_until)
+            fence = self._read_counter("fence") + 1
+            self._write_state(db, "fence", str(fence))
+            self._write_state(db, "lease", json.dumps({"fence": fence, "until": until}))
         self.fence = fence
 
-    def beat(self, until: float) -> None:
+    def renew_lease(self, until: float) -> None:
         """Extend this writer's lease to `until`, measured on the lease clock."""
         with self._transaction() as db:
             self._check_fence(db)
-            self._write(db, "lease", json.dumps({"fence": self.fence, "until": until}))
+            self._write_state(db, "lease", json.dumps({"fence": self.fence, "until": until}))
 
     @property
     def lease_until(self) -> float:
-        text = self._get("lease", '{"until": 0}')
+        text = self._read_state("lease", '{"until": 0}')
         try:
             return float(json.loads(text)["until"])
         except (ValueError, KeyError, TypeError, RecursionError):
@@ -396,15 +400,15 @@ class Journal:
     def drop_lease(self) -> None:
         """Release the lease if this writer still holds it."""
         with suppress(Fenced):
-            self.beat(0.0)
+            self.renew_lease(0.0)
 
     def head(self) -> str:
         """Return the head of the hash chain."""
         with self._lock:
             self._open_deferred()
-            return chain.head(self._db)
+            return chain.read_head(self._db)
 
-    def check(self, sealed: str = "") -> str:
+    def check(self, sealed_head: str = "") -> str:
         """Verify SQLite's integrity, every checksum and the hash chain. Return the head that was verified.
 
         Parameters
@@ -417,12 +421,12 @@ class Journal:
         JournalDamaged
             Verification failed. The message names the first bad entry.
         """
-        verdict = self._rows("PRAGMA integrity_check", ())
+        verdict = self._query("PRAGMA integrity_check", ())
         if verdict != [("ok",)]:
             raise JournalDamaged(f"the journal {self.path.name} is damaged: {verdict[0][0]}")
         with self._transaction() as db:  # blocks other writers
-            broken = chain.first_break(db, sealed)
-            head = chain.head(db)
+            broken = chain.find_first_break(db, sealed_head)
+            head = chain.read_head(db)
         if broken:
             raise JournalDamaged(f"the journal {self.path.name}: {broken}")
         self.records()
@@ -434,7 +438,7 @@ class Journal:
     def snapshot(self) -> Iterator[None]:
         """Let all reads in a `with` block see the same state. Writers are not blocked."""
         with self._lock:
-            self._rows("BEGIN", ())
+            self._query("BEGIN", ())
             try:
                 yield
             finally:
@@ -462,19 +466,19 @@ class Journal:
         try:
             self._db.execute("BEGIN IMMEDIATE")
         except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode != sqlite3.SQLITE_BUSY or not end_who_blocks(self.path):
+            if error.sqlite_errorcode != sqlite3.SQLITE_BUSY or not kill_hung_writer(self.path):
                 raise
             self._db.execute("BEGIN IMMEDIATE")
 
     def _check_fence(self, db: sqlite3.Connection) -> None:
-        current = self._number("fence")
+        current = self._read_counter("fence")
         if self.fence != current:
             raise Fenced(
                 f"another runner has taken over (fencing token {current}; this runner has {self.fence}),"
                 " so this one stops"
             )
 
-    def _rows(self, sql: str, values: tuple[Any, ...]) -> list[tuple[Any, ...]]:
+    def _query(self, sql: str, values: tuple[Any, ...]) -> list[tuple[Any, ...]]:
         with self._lock:
             self._open_deferred()
             try:
@@ -482,24 +486,24 @@ class Journal:
             except sqlite3.DatabaseError as error:
                 raise JournalDamaged(f"the journal {self.path.name} cannot be read: {error}") from error
 
-    def _number(self, name: str) -> int:
-        text = self._get(name, "0")
+    def _read_counter(self, name: str) -> int:
+        text = self._read_state(name, "0")
         if not (text.isascii() and text.isdigit() and len(text) < 19):
             raise JournalDamaged(f"the journal {self.path.name} has an invalid {name} value: {text[:60]!r}")
         return int(text)
 
-    def _get(self, name: str, default: str) -> str:
-        rows = self._rows("SELECT value FROM state WHERE name = ?", (name,))
+    def _read_state(self, name: str, default: str) -> str:
+        rows = self._query("SELECT value FROM state WHERE name = ?", (name,))
         return str(rows[0][0]) if rows else default
 
     @staticmethod
-    def _write(db: sqlite3.Connection, name: str, value: str) -> None:
+    def _write_state(db: sqlite3.Connection, name: str, value: str) -> None:
         db.execute(
             "INSERT INTO state (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
             (name, value),
         )
         if name in ("life", "fence"):
-            chain.enter(db, "state", name)
+            chain.append_link(db, "state", name)
 
 
 def _insert(db: sqlite3.Connection, record: Record) -> int:
@@ -521,7 +525,7 @@ def _insert(db: sqlite3.Connection, record: Record) -> int:
     columns = COLUMNS.removeprefix("seq, ")
     cursor = db.execute(f"INSERT INTO records ({columns}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", values)
     seq = cursor.lastrowid or 0
-    chain.enter(db, "records", seq)
+    chain.append_link(db, "records", seq)
     return seq
 
 
@@ -532,16 +536,16 @@ def read_record(row: tuple[Any, ...]) -> Record:
         raise JournalDamaged(f"row {row[0]} of the journal does not match its checksum")
     try:
         return Record(
-            row[0], row[1], row[2], Kind(row[3]), row[4], row[5], row[6], row[7], row[8], row[9], row[10], row[11],
+            row[0], row[1], row[2], RecordKind(row[3]), row[4], row[5], row[6], row[7], row[8], row[9], row[10], row[11],
             json.loads(row[12]),
         )  # fmt: skip
     except (ValueError, TypeError, RecursionError) as error:
         raise JournalDamaged(f"row {row[0]} of the journal is invalid: {error}") from None
 
 
-def _write_ahead(db: sqlite3.Connection) -> None:
+def _enable_wal(db: sqlite3.Connection) -> None:
     """Switch to WAL mode. Retry, because SQLite fails immediately while another process is switching."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + BUSY_TIMEOUT_S
     while True:
         try:
             db.execute("PRAGMA journal_mode=WAL")

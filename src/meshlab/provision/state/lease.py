@@ -19,7 +19,7 @@ from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.workspace import Workspace
 
 LEASE_S = 10.0
-GRACE_S = 0.3
+LOCK_RETRY_S = 0.3
 """How long to retry the lock. A viewer holds it for microseconds when it checks for a runner."""
 
 
@@ -48,31 +48,31 @@ class Lease:
         self._workspace = workspace
         self._lease_s = lease_s
         self._clock = clock
-        self._until = 0.0
+        self._expires_at = 0.0
         self._lock: int | None = None
         self._quit = threading.Event()
-        self._beating: threading.Thread | None = None
+        self._heartbeat_thread: threading.Thread | None = None
         self.lost = threading.Event()
         self.journal: Journal
 
     def __enter__(self) -> Journal:
         self.journal = Journal(self._workspace.journal)
         try:
-            self.journal.seize(self._take)
+            self.journal.acquire_lease(self._acquire_lock)
         except BaseException:
             self._close()
             raise
-        self._beating = threading.Thread(target=self._beat, name="lease", daemon=True)
-        self._beating.start()
+        self._heartbeat_thread = threading.Thread(target=self._run_heartbeat, name="lease", daemon=True)
+        self._heartbeat_thread.start()
         return self.journal
 
-    def _take(self, stands_until: float) -> float:
+    def _acquire_lock(self, current_expiry: float) -> float:
         path = self._workspace.lock
         self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        if not _try_lock(self._lock, GRACE_S):
+        if not _try_lock(self._lock, LOCK_RETRY_S):
             os.close(self._lock)
             self._lock = None
-            remaining_s = stands_until - self._clock()
+            remaining_s = current_expiry - self._clock()
             if remaining_s > 0:
                 raise Busy(
                     f"another runner is active on this cluster (its lease has {remaining_s:.0f} s left):"
@@ -82,20 +82,20 @@ class Lease:
             self._lock = os.open(replacement, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             replacement.replace(path)
-        self._until = self._clock() + self._lease_s
-        return self._until
+        self._expires_at = self._clock() + self._lease_s
+        return self._expires_at
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._quit.set()
-        if self._beating:
-            self._beating.join()
+        if self._heartbeat_thread:
+            self._heartbeat_thread.join()
         if not self.lost.is_set():
             self.journal.drop_lease()
         self._close()
 
-    def insist(self) -> None:
+    def ensure_held(self) -> None:
         """Ensure that at least half of the lease remains, renewing it if necessary.
 
         Raises
@@ -106,7 +106,7 @@ class Lease:
             The lease cannot be renewed.
         """
         while not self.lost.is_set():
-            if self._until - self._clock() >= self._lease_s / 2:
+            if self._expires_at - self._clock() >= self._lease_s / 2:
                 return
             self._renew()
         raise Fenced("another runner has taken over the lease; this runner is stopping")
@@ -114,13 +114,13 @@ class Lease:
     def _renew(self) -> None:
         until = self._clock() + self._lease_s
         try:
-            self.journal.beat(until)
+            self.journal.renew_lease(until)
         except Fenced:
             self.lost.set()
             return
-        self._until = until
+        self._expires_at = until
 
-    def _beat(self) -> None:
+    def _run_heartbeat(self) -> None:
         while not self._quit.wait(self._lease_s / 4) and not self.lost.is_set():
             try:
                 self._renew()
@@ -133,13 +133,13 @@ class Lease:
             os.close(self._lock)
 
 
-def runner_alive(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
+def is_runner_alive(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
     """Return whether a runner holds the cluster's lock and an unexpired lease."""
-    return lock_held(workspace) and _lease_until(workspace) > clock()
+    return is_lock_held(workspace) and _read_lease_expiry(workspace) > clock()
 
 
 @contextmanager
-def no_runner(workspace: Workspace) -> Iterator[None]:
+def exclude_runners(workspace: Workspace) -> Iterator[None]:
     """Hold the cluster's lock without opening the journal. Raises `Busy` if a runner is active."""
     descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -150,18 +150,18 @@ def no_runner(workspace: Workspace) -> Iterator[None]:
         os.close(descriptor)
 
 
-def runner_hangs(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
+def is_runner_hung(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
     """Return whether a runner holds the lock with an expired lease, so that another may take over."""
-    return lock_held(workspace) and _lease_until(workspace) <= clock()
+    return is_lock_held(workspace) and _read_lease_expiry(workspace) <= clock()
 
 
-def _lease_until(workspace: Workspace) -> float:
+def _read_lease_expiry(workspace: Workspace) -> float:
     with Journal(workspace.journal) as journal:
         return journal.lease_until
 
 
-def _try_lock(descriptor: int, seconds: float) -> bool:
-    deadline = time.monotonic() + seconds
+def _try_lock(descriptor: int, timeout_s: float) -> bool:
+    deadline = time.monotonic() + timeout_s
     while True:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -173,7 +173,7 @@ def _try_lock(descriptor: int, seconds: float) -> bool:
             return True
 
 
-def lock_held(workspace: Workspace) -> bool:
+def is_lock_held(workspace: Workspace) -> bool:
     """Return whether a runner holds the cluster's lock, even if its lease has expired."""
     try:
         descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CLOEXEC)

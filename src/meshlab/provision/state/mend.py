@@ -11,22 +11,22 @@ from pathlib import Path
 
 from meshlab.model.formats import check_format
 from meshlab.provision.state.journal import COLUMNS, Journal, JournalDamaged, read_record
-from meshlab.provision.state.lease import no_runner
+from meshlab.provision.state.lease import exclude_runners
 from meshlab.provision.state.records import Record
 from meshlab.provision.state.workspace import Workspace
 
-_RETIRED = re.compile(r"retired/(\d+)/")
+_RETIRED_PATTERN = re.compile(r"retired/(\d+)/")
 
 
 @dataclass(frozen=True)
-class Mended:
+class JournalRepair:
     """The location of the archived journal and the number of records recovered."""
 
-    aside: Path
+    archive: Path
     rows: int
 
 
-def mend(workspace: Workspace, secrets: Iterable[str]) -> Mended:
+def repair_journal(workspace: Workspace, secret_names: Iterable[str]) -> JournalRepair:
     """Archive the journal and start a new one with every readable record that passes its checksum.
 
     Resources whose records were lost are rediscovered by the next plan, which probes before it acts.
@@ -41,13 +41,13 @@ def mend(workspace: Workspace, secrets: Iterable[str]) -> Mended:
     Busy
         A runner is active on the cluster.
     """
-    with no_runner(workspace):
-        return _begun_anew(workspace.journal, secrets)
+    with exclude_runners(workspace):
+        return _rebuild_journal(workspace.journal, secret_names)
 
 
-def _begun_anew(path: Path, secrets: Iterable[str]) -> Mended:
-    rows, generation = _whole(path)
-    destroy_counts = [int(match[1]) + 1 for match in map(_RETIRED.match, secrets) if match]
+def _rebuild_journal(path: Path, secret_names: Iterable[str]) -> JournalRepair:
+    rows, generation = _salvage_records(path)
+    destroy_counts = [int(match[1]) + 1 for match in map(_RETIRED_PATTERN.match, secret_names) if match]
     generation = max([generation, *destroy_counts, *(row.life for row in rows)])
     number = sum(1 for _ in path.parent.glob(f"{path.name}.damaged-*")) + 1
     archive = path.with_name(f"{path.name}.damaged-{number}")
@@ -55,11 +55,11 @@ def _begun_anew(path: Path, secrets: Iterable[str]) -> Mended:
         with suppress(FileNotFoundError):
             path.with_name(path.name + suffix).rename(archive.with_name(archive.name + suffix))
     with Journal(path) as journal:
-        journal.begin_with(rows, generation)
-    return Mended(archive, len(rows))
+        journal.import_records(rows, generation)
+    return JournalRepair(archive, len(rows))
 
 
-def _whole(path: Path) -> tuple[list[Record], int]:
+def _salvage_records(path: Path) -> tuple[list[Record], int]:
     """Scan the table from both ends. Return the intact records in order, and the cluster's generation."""
     records: dict[int, Record] = {}
     generation = 0

@@ -19,8 +19,8 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import SETTLED, Kind, Record
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.records import SETTLED, Record, RecordKind
+from meshlab.provision.state.secret_store import SecretStore
 
 ENTRY = "ownership"
 """Name in the secret store."""
@@ -28,7 +28,7 @@ OWNER_ANNOTATION = "meshlab/owner"
 """Holds the owner id in Omni and Kubernetes."""
 CLOCK_TOLERANCE_S = 600.0
 """Allowed difference between a server's creation timestamp and the journal row of the call."""
-_WRITING = threading.Lock()
+_WRITE_LOCK = threading.Lock()
 
 
 @dataclass(frozen=True)
@@ -61,8 +61,8 @@ class LiveResource:
 class Ownership:
     """The ownership records of one cluster. An instance caches what it reads, so use a new one for each check."""
 
-    def __init__(self, strongbox: Strongbox, journal: Journal | None) -> None:
-        self._strongbox = strongbox
+    def __init__(self, secret_store: SecretStore, journal: Journal | None) -> None:
+        self._secret_store = secret_store
         self._journal = journal
 
     def owner_id(self) -> str:
@@ -71,12 +71,12 @@ class Ownership:
 
     def record(self, uids: Iterable[str]) -> str:
         """Durably record resources as owned, and return the owner id."""
-        with _WRITING:
+        with _WRITE_LOCK:
             before = self._read()
             owner = str(before["owner"] or secrets.token_hex(8))
             after = {"owner": owner, "uids": sorted({*before["uids"], *uids})}
             if after != before:
-                self._strongbox.put(ENTRY, Secret(json.dumps(after), name=ENTRY), replace=True)
+                self._secret_store.put(ENTRY, Secret(json.dumps(after), name=ENTRY), replace=True)
         return owner
 
     def classify(self, description: str, uid: str, owner: str = "", *, legacy: bool = False) -> LiveResource:
@@ -87,7 +87,7 @@ class Ownership:
     @cached_property
     def owner_ids(self) -> set[str]:
         """The current owner id, and those of this state's destroyed clusters, whose KMS keys may remain."""
-        journaled = (row.data.get("owner", "") for row in self.rows if row.kind is Kind.INTENT)
+        journaled = (row.data.get("owner", "") for row in self.rows if row.kind is RecordKind.INTENT)
         return {self._read()["owner"], *journaled} - {""}
 
     @cached_property
@@ -104,12 +104,14 @@ class Ownership:
     @cached_property
     def current_rows(self) -> list[Record]:
         """The journal since the last complete destroy."""
-        generation = self._journal.life() if self._journal else 0
+        generation = self._journal.read_generation() if self._journal else 0
         return [row for row in self.rows if row.life == generation]
 
     def legacy_rows(self, step: str) -> list[Record]:
         """Return a step's rows from before this state marked its first resource."""
-        unmarked = takewhile(lambda row: row.kind is not Kind.INTENT or "owner" not in row.data, self.rows)
+        unmarked = takewhile(
+            lambda row: row.kind is not RecordKind.INTENT or "owner" not in row.data, self.rows
+        )
         return [row for row in unmarked if row.step == step]
 
     def created_by_legacy_step(self, step: str, created: datetime | None) -> bool:
@@ -120,10 +122,10 @@ class Ownership:
             delay = created.timestamp() - row.time
             if row.kind in SETTLED and delay <= CLOCK_TOLERANCE_S:
                 return True
-            if row.kind is Kind.INTENT and abs(delay) <= CLOCK_TOLERANCE_S:
+            if row.kind is RecordKind.INTENT and abs(delay) <= CLOCK_TOLERANCE_S:
                 return True
         return False
 
     def _read(self) -> dict[str, Any]:
-        stored = self._strongbox.get(ENTRY)
+        stored = self._secret_store.get(ENTRY)
         return {"owner": "", "uids": []} if stored is None else dict(json.loads(stored.reveal_text()))

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any
 
 
-class Kind(StrEnum):
+class RecordKind(StrEnum):
     """The type of a journal record."""
 
     INTENT = "intent"
@@ -43,7 +43,7 @@ class Outcome(StrEnum):
         return self not in (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)
 
 
-SETTLED = frozenset({Kind.RESULT, Kind.ADOPTED})
+SETTLED = frozenset({RecordKind.RESULT, RecordKind.ADOPTED})
 """The record kinds that complete a step."""
 
 
@@ -57,7 +57,7 @@ class Record:
     seq: int
     run: str
     step: str
-    kind: Kind
+    kind: RecordKind
     attempt: int
     life: int
     token: str
@@ -86,22 +86,22 @@ class Record:
         )
 
 
-def open_intent(history: list[Record]) -> Record | None:
+def find_open_intent(history: list[Record]) -> Record | None:
     """Return the last intent if its outcome is unknown, else None.
 
     A failure closes an intent only if its reaction is ``retry``, which means that the call had no effect.
     """
     intent: Record | None = None
     for record in history:
-        if record.kind is Kind.INTENT:
+        if record.kind is RecordKind.INTENT:
             intent = record
-        elif record.kind in SETTLED or record.kind is Kind.NEVER_HAPPENED or _nothing_done(record):
+        elif record.kind in SETTLED or record.kind is RecordKind.NEVER_HAPPENED or _had_no_effect(record):
             intent = None
     return intent
 
 
-def _nothing_done(record: Record) -> bool:
-    return record.kind is Kind.FAILED and record.data.get("reaction") == "retry"
+def _had_no_effect(record: Record) -> bool:
+    return record.kind is RecordKind.FAILED and record.data.get("reaction") == "retry"
 
 
 def dumps(data: Mapping[str, Any]) -> str:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from meshlab.live.secret import Secret
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 
-HEAD = ".journal"
+HEAD_ENTRY = ".journal"
 
 
-def seal(journal: Journal, strongbox: Strongbox) -> None:
+def seal(journal: Journal, secret_store: SecretStore) -> None:
     """Verify the journal and save its current head, which only the holder of the store's key can change.
 
     Raises
@@ -20,15 +20,15 @@ def seal(journal: Journal, strongbox: Strongbox) -> None:
     JournalDamaged
         The journal does not extend the previous seal, which is kept. The message names the first bad entry.
     """
-    _put(journal.check(_sealed(strongbox)), strongbox)
+    _write_seal(journal.check(_read_seal(secret_store)), secret_store)
 
 
-def seal_anew(journal: Journal, strongbox: Strongbox) -> None:
+def reset_seal(journal: Journal, secret_store: SecretStore) -> None:
     """Seal a journal regardless of the previous seal, at the operator's request."""
-    _put(journal.check(), strongbox)
+    _write_seal(journal.check(), secret_store)
 
 
-def verify(journal: Journal, strongbox: Strongbox) -> bool:
+def verify(journal: Journal, secret_store: SecretStore) -> bool:
     """Verify the journal against its seal, and return whether it has one.
 
     Raises
@@ -36,15 +36,15 @@ def verify(journal: Journal, strongbox: Strongbox) -> bool:
     JournalDamaged
         The journal was modified. The message names the first bad entry.
     """
-    sealed = _sealed(strongbox)
+    sealed = _read_seal(secret_store)
     journal.check(sealed)
     return bool(sealed)
 
 
-def _sealed(strongbox: Strongbox) -> str:
-    stored = strongbox.get(HEAD)
+def _read_seal(secret_store: SecretStore) -> str:
+    stored = secret_store.get(HEAD_ENTRY)
     return stored.reveal_text() if stored else ""
 
 
-def _put(head: str, strongbox: Strongbox) -> None:
-    strongbox.put(HEAD, Secret(head, name="head of the journal"), replace=True)
+def _write_seal(head: str, secret_store: SecretStore) -> None:
+    secret_store.put(HEAD_ENTRY, Secret(head, name="head of the journal"), replace=True)

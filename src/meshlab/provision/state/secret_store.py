@@ -22,16 +22,16 @@ from meshlab.provision.state.temporary_key import KEY_BYTES, KeyUnavailable, is_
 from meshlab.provision.state.workspace import Workspace
 
 _MAGIC = b"meshlab strongbox 1\n"
-_NONCE = 12
-_TAG = 16
+_NONCE_BYTES = 12
+_TAG_BYTES = 16
 """The size of the GCM authentication tag. A shorter ciphertext is truncated."""
 
 
-class StrongboxError(LiveError):
+class SecretStoreError(LiveError):
     """The secret store cannot be opened or written. The message never contains a secret."""
 
 
-class Strongbox:
+class SecretStore:
     """The named secrets of one cluster, encrypted with AES-256-GCM.
 
     The key is 32 random bytes in a file of mode 0600, or is derived from a passphrase with scrypt. Writes are
@@ -59,7 +59,7 @@ class Strongbox:
         self._lock = threading.Lock()
 
     @classmethod
-    def of(cls, workspace: Workspace) -> Strongbox:
+    def for_workspace(cls, workspace: Workspace) -> SecretStore:
         """Return a cluster's secret store. A new one is allowed only if the cluster has no secrets yet.
 
         Raises
@@ -67,21 +67,21 @@ class Strongbox:
         SecretStoreError
             The store is missing but the journal shows an existing cluster, whose machines would reject new keys.
         """
-        if not workspace.strongbox.exists() and workspace.journal.exists():
+        if not workspace.secret_store.exists() and workspace.journal.exists():
             with Journal(workspace.journal) as journal:
-                generation = journal.life()
+                generation = journal.read_generation()
                 secret_records = [
                     record
                     for record in journal.records()
                     if record.life == generation and record.data.get("kept") and record.kind in SETTLED
                 ]
             if secret_records:
-                raise StrongboxError(
-                    f"the secret store {workspace.strongbox} is missing, but its cluster was created (run"
+                raise SecretStoreError(
+                    f"the secret store {workspace.secret_store} is missing, but its cluster was created (run"
                     f" {secret_records[-1].run}): put it back with its key file, or `meshlab restore` a backup;"
                     " without a backup, `meshlab restore --lost` lists your options"
                 )
-        store = cls(workspace.strongbox, workspace.strongbox_key)
+        store = cls(workspace.secret_store, workspace.secret_store_key)
         store._workspace = workspace
         return store
 
@@ -98,28 +98,28 @@ class Strongbox:
             value = self._read().get(name)
         return None if value is None else Secret(value, name=name)
 
-    def need(self, name: str) -> Secret[bytes]:
+    def require(self, name: str) -> Secret[bytes]:
         """Return a secret, or raise `SecretStoreError` if it is missing."""
         secret = self.get(name)
         if secret is None:
-            raise StrongboxError(
+            raise SecretStoreError(
                 f"the secret store {self._path.name} has no {name!r}: the step that creates it has not run"
             )
         return secret
 
     def put(self, name: str, secret: Secret[str] | Secret[bytes], *, replace: bool = False) -> None:
         """Durably store a secret. Overwriting a different value requires `replace`."""
-        with self._alone():
+        with self._lock_for_writing():
             content = self._read()
             value = secret.reveal_bytes()
             if name in content and not replace and content[name] != value:
-                raise StrongboxError(f"the secret store already holds {name!r}; refusing to overwrite it")
+                raise SecretStoreError(f"the secret store already holds {name!r}; refusing to overwrite it")
             content[name] = value
             self._write(content)
 
-    def change(self, secrets: Mapping[str, Secret[str] | Secret[bytes] | None]) -> None:
+    def update(self, secrets: Mapping[str, Secret[str] | Secret[bytes] | None]) -> None:
         """Atomically set several secrets, and delete those whose value is None."""
-        with self._alone():
+        with self._lock_for_writing():
             content = self._read()
             for name, secret in secrets.items():
                 if secret is None:
@@ -128,18 +128,18 @@ class Strongbox:
                     content[name] = secret.reveal_bytes()
             self._write(content)
 
-    def retire(self, names: tuple[str, ...], life: int) -> None:
+    def retire(self, names: tuple[str, ...], generation: int) -> None:
         """Archive a destroyed cluster's secrets under ``retired/<generation>/``, or the next unused number."""
-        with self._alone():
+        with self._lock_for_writing():
             content = self._read()
-            while any(name.startswith(f"retired/{life}/") for name in content):
-                life += 1
+            while any(name.startswith(f"retired/{generation}/") for name in content):
+                generation += 1
             for name in names:
                 if name in content:
-                    content[f"retired/{life}/{name}"] = content.pop(name)
+                    content[f"retired/{generation}/{name}"] = content.pop(name)
             self._write(content)
 
-    def prove_writable(self) -> None:
+    def verify_writable(self) -> None:
         """Write, sync and read back a marker. Call this before a request whose response is the only copy of a key.
 
         Raises
@@ -148,34 +148,34 @@ class Strongbox:
             The store cannot be written.
         """
         mark = os.urandom(16)
-        with self._alone():
+        with self._lock_for_writing():
             content = self._read()
             content[".proof"] = mark
             self._write(content)
             if self._read().get(".proof") != mark:
-                raise StrongboxError(
+                raise SecretStoreError(
                     f"the secret store {self._path.name} failed verification after a write: check the disk"
                 )
             del content[".proof"]
             self._write(content)
 
-    def fill(self, other: Strongbox) -> None:
+    def copy_to(self, other: SecretStore) -> None:
         """Replace another store's content with these secrets, for a backup or restore.
 
         Internal entries, such as the journal's seal, are specific to this machine and are not copied.
         """
         with self._lock:
             content = {name: value for name, value in self._read().items() if not name.startswith(".")}
-        with other._alone():
+        with other._lock_for_writing():
             other._write(content)
 
-    def empty(self) -> None:
+    def clear(self) -> None:
         """Write an empty store."""
-        with self._alone():
+        with self._lock_for_writing():
             self._write({})
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _lock_for_writing(self) -> Iterator[None]:
         """Serialize read-modify-write cycles across threads and processes."""
         with self._lock:
             if self._workspace is not None:
@@ -183,7 +183,7 @@ class Strongbox:
             try:
                 descriptor = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             except OSError as error:
-                raise StrongboxError(
+                raise SecretStoreError(
                     f"the secret store {self._path.name} cannot be written: {error}"
                 ) from error
             try:
@@ -201,25 +201,27 @@ class Strongbox:
         try:
             raw = read_bytes(self._path)
         except InputError as error:
-            raise StrongboxError(f"the secret store cannot be read: {error}") from error
+            raise SecretStoreError(f"the secret store cannot be read: {error}") from error
         check_format("strongbox", raw[:40].partition(b"\n")[0], self._path)
         if not raw.startswith(_MAGIC):
-            raise StrongboxError(f"{self._path.name} is not a secret store in a supported format")
+            raise SecretStoreError(f"{self._path.name} is not a secret store in a supported format")
         header_bytes = len(_MAGIC) + 16
         salt = raw[len(_MAGIC) : header_bytes]
-        nonce = raw[header_bytes : header_bytes + _NONCE]
-        encrypted = raw[header_bytes + _NONCE :]
-        if len(encrypted) < _TAG:
-            raise StrongboxError(f"the secret store {self._path.name} is truncated: restore it from a backup")
+        nonce = raw[header_bytes : header_bytes + _NONCE_BYTES]
+        encrypted = raw[header_bytes + _NONCE_BYTES :]
+        if len(encrypted) < _TAG_BYTES:
+            raise SecretStoreError(
+                f"the secret store {self._path.name} is truncated: restore it from a backup"
+            )
         try:
-            content = json.loads(AESGCM(key or self._key(salt)).decrypt(nonce, encrypted, _MAGIC))
+            content = json.loads(AESGCM(key or self._load_key(salt)).decrypt(nonce, encrypted, _MAGIC))
             return {name: base64.b64decode(value, validate=True) for name, value in content.items()}
         except InvalidTag:
-            raise StrongboxError(
+            raise SecretStoreError(
                 f"cannot decrypt the secret store {self._path.name}: wrong key or damaged file"
             ) from None
         except (ValueError, AttributeError, TypeError):
-            raise StrongboxError(
+            raise SecretStoreError(
                 f"the secret store {self._path.name} was decrypted, but its content is invalid: restore it"
                 " from a backup"
             ) from None
@@ -228,17 +230,19 @@ class Strongbox:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
         salt = os.urandom(16)
-        nonce = os.urandom(_NONCE)
+        nonce = os.urandom(_NONCE_BYTES)
         text = json.dumps(
             {name: base64.b64encode(value).decode() for name, value in content.items()}
         ).encode()
-        encrypted = _MAGIC + salt + nonce + AESGCM(self._key(salt)).encrypt(nonce, text, _MAGIC)
+        encrypted = _MAGIC + salt + nonce + AESGCM(self._load_key(salt)).encrypt(nonce, text, _MAGIC)
         try:
             replace_durably(self._path, encrypted)
         except OSError as error:
-            raise StrongboxError(f"the secret store {self._path.name} cannot be written: {error}") from error
+            raise SecretStoreError(
+                f"the secret store {self._path.name} cannot be written: {error}"
+            ) from error
 
-    def _key(self, salt: bytes) -> bytes:
+    def _load_key(self, salt: bytes) -> bytes:
         if self._passphrase is not None:
             from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
@@ -246,39 +250,39 @@ class Strongbox:
         key_file = self._locate_key()
         if not key_file.exists():
             if self._path.exists():
-                raise StrongboxError(
+                raise SecretStoreError(
                     f"the key file {key_file} is missing; the secret store cannot be decrypted without it"
                 )
             replace_durably(key_file, os.urandom(KEY_BYTES))
         if not key_file.is_file():
-            raise StrongboxError(f"the key file {key_file.name} is not a regular file")
+            raise SecretStoreError(f"the key file {key_file.name} is not a regular file")
         mode = key_file.stat().st_mode & 0o077
         if mode:
-            raise StrongboxError(f"the key file {key_file.name} can be read by others: chmod 600 it")
+            raise SecretStoreError(f"the key file {key_file.name} can be read by others: chmod 600 it")
         try:
             key = read_bytes(key_file)
         except InputError as error:
-            raise StrongboxError(f"the secret store key cannot be read: {error}") from error
+            raise SecretStoreError(f"the secret store key cannot be read: {error}") from error
         if len(key) != KEY_BYTES:
-            raise StrongboxError(
+            raise SecretStoreError(
                 f"the key file {key_file.name} does not hold a key of 32 bytes: restore the original"
             )
         return key
 
     def _locate_key(self) -> Path:
-        key_file = self._workspace.strongbox_key if self._workspace else self._key_file
+        key_file = self._workspace.secret_store_key if self._workspace else self._key_file
         assert key_file is not None
         workspace = Workspace(self._path.parent)
-        if not is_temporary(key_file) or self._path != workspace.strongbox:
+        if not is_temporary(key_file) or self._path != workspace.secret_store:
             return key_file
         try:
-            return relocate_key(workspace, self._decrypts)
+            return relocate_key(workspace, self._can_decrypt)
         except KeyUnavailable as error:
-            raise StrongboxError(str(error)) from None
+            raise SecretStoreError(str(error)) from None
 
-    def _decrypts(self, key: bytes) -> bool:
+    def _can_decrypt(self, key: bytes) -> bool:
         try:
             self._read(key)
-        except StrongboxError:
+        except SecretStoreError:
             return False
         return True

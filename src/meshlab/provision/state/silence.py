@@ -7,26 +7,26 @@ from collections import Counter
 
 from meshlab.model.errors import LiveError
 
-TRIES = 2
+MAX_FAILURES = 2
 """A busy machine or network may drop one request, so only the second failure opens the breaker."""
 
 
-class Silence:
+class CircuitBreaker:
     """Count failures per host and remember the last error. An open breaker never resets."""
 
-    def __init__(self, tries: int = TRIES) -> None:
-        self._tries = tries
+    def __init__(self, max_failures: int = MAX_FAILURES) -> None:
+        self._max_failures = max_failures
         self._lock = threading.Lock()
         self._counts: Counter[str] = Counter()
         self._errors: dict[str, LiveError] = {}
 
-    def heard_nothing(self, who: str, error: LiveError) -> None:
+    def record_failure(self, host: str, error: LiveError) -> None:
         with self._lock:
-            self._counts[who] += 1
-            self._errors[who] = error
+            self._counts[host] += 1
+            self._errors[host] = error
 
-    def broken_by(self, who: str) -> None:
+    def raise_if_open(self, host: str) -> None:
         """Re-raise the host's last error if it has reached the failure limit."""
         with self._lock:
-            if self._counts[who] >= self._tries:
-                raise self._errors[who].with_traceback(None)
+            if self._counts[host] >= self._max_failures:
+                raise self._errors[host].with_traceback(None)

@@ -16,8 +16,8 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.provision.state.durable import create_durably, make_folder, sync
-from meshlab.provision.state.lease import lock_held
-from meshlab.provision.state.workspace import Workspace, keys_root
+from meshlab.provision.state.lease import is_lock_held
+from meshlab.provision.state.workspace import Workspace, get_keys_root
 
 TEMPORARY_FOLDER = "meshlab-test-keys"
 KEY_BYTES = 32
@@ -31,7 +31,7 @@ class KeyUnavailable(Exception):
 def is_temporary(key_file: Path) -> bool:
     """Return whether a key file is in that folder, unless the user has chosen it as ``$MESHLAB_KEYS``."""
     folder = key_file.parent
-    return folder.name == TEMPORARY_FOLDER and os.path.realpath(folder) != os.path.realpath(keys_root())
+    return folder.name == TEMPORARY_FOLDER and os.path.realpath(folder) != os.path.realpath(get_keys_root())
 
 
 def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Path:
@@ -47,11 +47,11 @@ def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Pat
     KeyUnavailable
         The store exists, but no trusted file decrypts it. Nothing was changed.
     """
-    source = workspace.strongbox_key
+    source = workspace.secret_store_key
     if not is_temporary(source):
         return source
-    destination = keys_root() / source.name
-    if not os.path.lexists(workspace.strongbox):
+    destination = get_keys_root() / source.name
+    if not os.path.lexists(workspace.secret_store):
         make_folder(destination.parent)
         workspace.set_key_location(destination)
         return destination
@@ -66,7 +66,7 @@ def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Pat
         raise KeyUnavailable(_explain(workspace, source, destination, trusted=original is not None))
     try:
         _copy(key, destination)
-        if lock_held(workspace):  # a runner of an earlier release keeps reading the source
+        if is_lock_held(workspace):  # a runner of an earlier release keeps reading the source
             return destination
         workspace.set_key_location(destination)
     except OSError as error:
@@ -114,16 +114,16 @@ def _read_trusted(path: Path) -> bytes | None:
     with suppress(OSError), ExitStack() as stack:
         folder = os.open(path.parent, flags | os.O_DIRECTORY)
         stack.callback(os.close, folder)
-        if not _is_ours(folder):
+        if not _is_writable_only_by_user(folder):
             return None
         file = os.open(path.name, flags, dir_fd=folder)
         stack.callback(os.close, file)
-        if _is_ours(file):
+        if _is_writable_only_by_user(file):
             return os.read(file, KEY_BYTES + 1)
     return None
 
 
-def _is_ours(descriptor: int) -> bool:
+def _is_writable_only_by_user(descriptor: int) -> bool:
     status = os.fstat(descriptor)
     return status.st_uid == os.geteuid() and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
@@ -136,7 +136,7 @@ def _explain(workspace: Workspace, source: Path, destination: Path, *, trusted: 
     else:
         problem = "is missing"
     return (
-        f"cannot open the secret store {workspace.strongbox}: its key {source} {problem}. The tests of an earlier"
+        f"cannot open the secret store {workspace.secret_store}: its key {source} {problem}. The tests of an earlier"
         " meshlab release selected that temporary folder. If you have the key, copy it to"
         f" {shlex.quote(str(destination))} with mode 600. Otherwise, rename the store and run `meshlab restore` with"
         " a backup; without a backup, `meshlab restore --lost` lists your options"

@@ -24,7 +24,7 @@ class ClientsRequired(MeshlabError):
         )
 
 
-def keys_root() -> Path:
+def get_keys_root() -> Path:
     """Return the directory of real clusters' secret store keys: ``$MESHLAB_KEYS`` or ``~/.config/meshlab/keys``."""
     chosen = os.environ.get("MESHLAB_KEYS")
     return Path(chosen).expanduser().absolute() if chosen else Path.home() / ".config" / "meshlab" / "keys"
@@ -47,7 +47,7 @@ class Workspace:
         return cls(target.cluster_directory(cluster), target)
 
     @classmethod
-    def of(cls, target: Target, cluster: str) -> Workspace:
+    def ensure(cls, target: Target, cluster: str) -> Workspace:
         """Return a cluster's workspace, and `create` it if it is new."""
         workspace = cls.locate(target, cluster)
         workspace.create()
@@ -65,10 +65,12 @@ class Workspace:
             return
         try:
             make_folder(self.directory)
-            if self.target.real and not (self.strongbox.exists() or os.path.lexists(self.strongbox_key)):
-                key_file = keys_root() / f"{self.directory.name}-{secrets.token_hex(4)}.key"
+            if self.target.real and not (
+                self.secret_store.exists() or os.path.lexists(self.secret_store_key)
+            ):
+                key_file = get_keys_root() / f"{self.directory.name}-{secrets.token_hex(4)}.key"
                 make_folder(key_file.parent)
-                create_durably(self._key_place, os.fsencode(key_file))
+                create_durably(self._key_pointer, os.fsencode(key_file))
         except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or str(error)
             raise InputError.single(
@@ -83,7 +85,7 @@ class Workspace:
 
     def set_key_location(self, key_file: Path) -> None:
         """Point `secret_store_key` at another file, atomically and durably."""
-        create_durably(self._key_place, os.fsencode(key_file), replace=True)
+        create_durably(self._key_pointer, os.fsencode(key_file), replace=True)
 
     @property
     def journal(self) -> Path:
@@ -94,25 +96,25 @@ class Workspace:
         return self.directory / "runner.lock"
 
     @property
-    def strongbox(self) -> Path:
+    def secret_store(self) -> Path:
         return self.directory / "strongbox.bin"
 
     @property
-    def strongbox_key(self) -> Path:
+    def secret_store_key(self) -> Path:
         """The secret store's key file: the path in ``strongbox.key-at``, or else a file next to the store."""
-        if not self._key_place.exists():
+        if not self._key_pointer.exists():
             return self.directory / "strongbox.key"
-        location = os.fsdecode(read_bytes(self._key_place)).removeprefix("\ufeff").strip()
+        location = os.fsdecode(read_bytes(self._key_pointer)).removeprefix("\ufeff").strip()
         if not location or any(character < " " for character in location):
             raise InputError.single(
-                self._key_place,
+                self._key_pointer,
                 "does not contain the path of a key file",
-                f"write the path of this cluster's key into it; keys are in {keys_root()}",
+                f"write the path of this cluster's key into it; keys are in {get_keys_root()}",
             )
         return Path(location)
 
     @property
-    def _key_place(self) -> Path:
+    def _key_pointer(self) -> Path:
         return self.directory / "strongbox.key-at"
 
     def run(self, run: str) -> RunDirectory:

@@ -9,11 +9,18 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.live.target import Target
-from meshlab.once import Once
+from meshlab.once import SingleFlightCache
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import Ownership
-from meshlab.provision.state.secret_store import Strongbox
-from meshlab.provision.systems.outcome import Absent, Found, NothingToAsk, Probe, Result, StepFailed
+from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.systems.outcome import (
+    Absent,
+    Found,
+    MissingPrerequisiteError,
+    Probe,
+    Result,
+    StepFailed,
+)
 
 if TYPE_CHECKING:
     from meshlab.provision.state.connections import Connections
@@ -21,12 +28,12 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-def _silent(text: str) -> None:
+def _discard_progress(text: str) -> None:
     """Ignore a progress message."""
 
 
 @dataclass(frozen=True)
-class Context:
+class OperationContext:
     """Everything an operation needs at run time.
 
     Parameters
@@ -45,49 +52,49 @@ class Context:
 
     target: Target
     cluster: str
-    strongbox: Strongbox
+    strongbox: SecretStore
     connections: Connections
     journal: Journal | None = None
     results: Mapping[str, Result] = field(default_factory=dict)
     absent: frozenset[str] = frozenset()
     token: str = ""
-    say: Callable[[str], None] = _silent
+    say: Callable[[str], None] = _discard_progress
     stop: threading.Event = field(default_factory=threading.Event)
-    look: Once | None = None
+    look: SingleFlightCache | None = None
 
     @property
     def ownership(self) -> Ownership:
         """The records of what this state created or adopted."""
-        return self.shared("ownership", lambda: Ownership(self.strongbox, self.journal))
+        return self.get_cached("ownership", lambda: Ownership(self.strongbox, self.journal))
 
-    def shared(self, question: str, ask: Callable[[], T]) -> T:
+    def get_cached(self, key: str, compute: Callable[[], T]) -> T:
         """Return `compute()`, cached under `key` while a plan is compared with live state."""
-        return ask() if self.look is None else self.look.asked(question, ask)
+        return compute() if self.look is None else self.look.get_or_compute(key, compute)
 
-    def result(self, step: str) -> Result:
+    def require_result(self, step: str) -> Result:
         """Return the result of an earlier step, or raise `MissingPrerequisite` if it has none yet."""
         if step not in self.results:
-            raise NothingToAsk(step)
+            raise MissingPrerequisiteError(step)
         return self.results[step]
 
-    def insist(self, *steps: str) -> None:
+    def require_present(self, *steps: str) -> None:
         """Raise `MissingPrerequisite` if the resource of any of these steps is known to be absent.
 
         This saves a probe from waiting for a reply that cannot come.
         """
         for step in steps:
             if step in self.absent:
-                raise NothingToAsk(step)
+                raise MissingPrerequisiteError(step)
 
-    def known(self, step: str, key: str) -> Any:
+    def get_result_value(self, step: str, key: str) -> Any:
         """Return one value of an earlier step's result, or None if the step or the key is missing."""
         return self.results.get(step, {}).get(key)
 
-    def within(self, **changes: Any) -> Context:
+    def with_changes(self, **changes: Any) -> OperationContext:
         """Return a copy with the given fields replaced."""
         return replace(self, **changes)
 
-    def wait_until(self, look: Callable[[], Probe], deadline_s: float, what: str) -> Result:
+    def wait_until(self, check: Callable[[], Probe], deadline_s: float, description: str) -> Result:
         """Poll `check` until it returns `Found` without differences, reporting each change of status.
 
         Raises
@@ -98,7 +105,7 @@ class Context:
         deadline = time.monotonic() + deadline_s
         last_reason = ""
         while True:
-            probe = look()
+            probe = check()
             if isinstance(probe, Found) and not probe.differs:
                 return probe.result
             if probe.reason and probe.reason != last_reason:
@@ -107,7 +114,7 @@ class Context:
             if time.monotonic() >= deadline:
                 hint = f". {probe.hint}" if isinstance(probe, Absent) and probe.hint else ""
                 raise StepFailed(
-                    f"{what}: timed out after {deadline_s:.0f} s; last status: {probe.reason or 'none'}{hint}"
+                    f"{description}: timed out after {deadline_s:.0f} s; last status: {probe.reason or 'none'}{hint}"
                 )
             if self.stop.wait(self.target.patience.poll):
-                raise StepFailed(f"{what}: the run was stopped while waiting", "retry")
+                raise StepFailed(f"{description}: the run was stopped while waiting", "retry")

@@ -15,21 +15,25 @@ _ENGINES = {"etcd": "etcd", "vault": "hashicorp"}
 _SERVICE_ROLES = {"kubernetes-api": "api", "mesh": "mesh"}
 
 
-def components(name: str, topology: Topology) -> list[str]:
+def resolve_components(name: str, topology: Topology) -> list[str]:
     """Return the names of the components that an effect's `name` refers to; empty if the cluster has none."""
     if name in topology:
         return [name]
     if name in _ENGINES:
         return [group.name for group in topology.raft_groups if group.engine == _ENGINES[name]]
     if name in _SERVICE_ROLES:
-        return [service.name for service in topology.of(Service) if service.role == _SERVICE_ROLES[name]]
+        return [
+            service.name
+            for service in topology.get_components(Service)
+            if service.role == _SERVICE_ROLES[name]
+        ]
     return [workload.name for workload in topology.workloads if workload.role == name]
 
 
-def effects_on(step: Step, topology: Topology) -> list[Effect]:
+def resolve_effects(step: Step, topology: Topology) -> list[Effect]:
     """Return a step's effects with the component names used in the spec."""
     return [
         replace(effect, component=name)
         for effect in step.effects
-        for name in components(effect.component, topology)
+        for name in resolve_components(effect.component, topology)
     ]

@@ -7,23 +7,23 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
-from meshlab.provision.systems.permissions import Right
+from meshlab.provision.systems.permissions import Permission
 
-_MAX_NAMED = 8
+_MAX_LISTED_RESOURCES = 8
 
 
-def unowned_message(resources: Iterable[LiveResource]) -> str:
+def format_unowned_message(resources: Iterable[LiveResource]) -> str:
     """Return the error message for resources that are not owned, including how to proceed."""
     names = list(dict.fromkeys(map(str, resources)))
-    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+    more = f" and {len(names) - _MAX_LISTED_RESOURCES} more" if len(names) > _MAX_LISTED_RESOURCES else ""
     return (
-        f"refusing to touch what this meshlab state did not create or adopt: {', '.join(names[:_MAX_NAMED])}{more}."
+        f"refusing to touch what this meshlab state did not create or adopt: {', '.join(names[:_MAX_LISTED_RESOURCES])}{more}."
         " If meshlab created it, use that state's target or restore its backup. To take it over, run"
         " `meshlab apply SPEC --adopt` (Python: plan(adopt=True)). Otherwise check the credentials, or rename the"
         " cluster or the resource"
@@ -33,7 +33,7 @@ def unowned_message(resources: Iterable[LiveResource]) -> str:
 def require_owned(resources: Iterable[LiveResource]) -> None:
     """Raise `StepFailed` unless this state created or adopted all of these resources."""
     if unowned := [resource for resource in resources if not resource.owned]:
-        raise StepFailed(unowned_message(unowned), "needs-you")
+        raise StepFailed(format_unowned_message(unowned), "needs-you")
 
 
 class Operation(ABC):
@@ -45,9 +45,9 @@ class Operation(ABC):
 
     name: ClassVar[str]
     repeatable: ClassVar[bool] = False
-    lags: ClassVar[bool] = False
+    eventually_consistent: ClassVar[bool] = False
     """Whether a probe right after a change may still see the old state, as AWS reads do."""
-    founds: ClassVar[str] = ""
+    bootstraps_engine: ClassVar[str] = ""
     """The engine of the Raft group that this operation bootstraps; empty if there is none."""
     marks_resources: ClassVar[bool] = False
     """Whether it creates resources with the owner id, which is then journaled with its intent."""
@@ -57,43 +57,43 @@ class Operation(ABC):
         self.settings: Mapping[str, Any] = step.settings
 
     @abstractmethod
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         """Check whether the resource exists and matches the step, without changing anything."""
 
     @abstractmethod
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         """Apply the step, with a single side effect where possible, and return the values that later steps need."""
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         """Delete the resource. Succeed if it is already deleted."""
         raise StepFailed(f"{self.step.title}: this step cannot be undone")
 
-    def rights(self) -> set[Right]:
+    def permissions(self) -> set[Permission]:
         """Return every AWS, Kubernetes and Vault permission that the step may need, whatever the live state."""
         return set()
 
-    def resources(self, context: Context) -> list[LiveResource]:
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
         """Return the existing resources that the step finds by name or tag. It runs only if all are owned."""
         return []
 
-    def affected_machines(self, context: Context, machines: Mapping[str, Sequence[str]]) -> set[str]:
+    def affected_machines(self, context: OperationContext, machines: Mapping[str, Sequence[str]]) -> set[str]:
         """Return which of these machines the step may change. `machines` has their addresses by UUID."""
         address = self.settings.get("address")
         return {uuid for uuid, addresses in machines.items() if address is None or address in addresses}
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         """Return an explanation of each precondition that does not hold."""
         return ()
 
-    def pending_edits(self, context: Context) -> tuple[Edit, ...]:
+    def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
         """Return what the step would change now, if that decides which effects the quorum guard must admit."""
         return ()
 
-    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+    def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         """Wait for a state. Subclasses override this to stop early when it can no longer be reached."""
-        return context.wait_until(look, deadline_s, self.step.title)
+        return context.wait_until(check, deadline_s, self.step.title)
 
-    def never_happened(self, context: Context) -> bool:
+    def absence_proves_no_effect(self, context: OperationContext) -> bool:
         """Return whether an `Absent` probe proves that an earlier attempt had no effect.
 
         Called for irreversible steps after an unknown outcome. False is the safe answer.
@@ -101,7 +101,7 @@ class Operation(ABC):
         return not self.step.irreversible
 
 
-class Waiting(Operation):
+class WaitOperation(Operation):
     """An operation that changes nothing and waits for a condition, reporting its status meanwhile.
 
     ``patience`` names the target's timeout that limits the wait.
@@ -110,28 +110,28 @@ class Waiting(Operation):
     repeatable = True
     patience: ClassVar[str] = "kubernetes_api"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         try:
-            return self.look(context)
+            return self.check(context)
         except StepFailed as error:
             if error.reaction in ("stop", "needs-you"):
                 raise
             return Unreachable(str(error)) if error.silent else Absent(str(error))
 
     @abstractmethod
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         """Check the condition once."""
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         deadline = getattr(context.target.patience, self.patience)
         return self.wait_until(context, lambda: self.probe(context), deadline)
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         return {}
 
 
 @dataclass(frozen=True)
-class Claim:
+class VerificationResult:
     """One verification check: what the spec requires, what was measured, and whether it holds.
 
     A check that never `ran` does not hold. It fails the verification only if it is `required`.
@@ -144,7 +144,7 @@ class Claim:
     required: bool = True
 
     @classmethod
-    def skipped(cls, claim: str, reason: str) -> Claim:
+    def skipped(cls, claim: str, reason: str) -> VerificationResult:
         """Return a check that cannot run on this target or with these credentials."""
         return cls(claim, reason, False, ran=False, required=False)
 
@@ -164,16 +164,22 @@ class Claim:
         return {"claim": self.claim, "measured": self.measured, "holds": self.holds, "status": self.status}
 
 
-def versions_claim(what: str, software: str, wanted: str, running: Mapping[str, str]) -> Claim:
+def verify_versions(
+    component_kind: str, software: str, expected: str, running: Mapping[str, str]
+) -> VerificationResult:
     """Check that every component in `running` has the expected version, and list those that do not."""
-    mismatches = [f"{name} {version or 'unknown'}" for name, version in running.items() if version != wanted]
+    mismatches = [
+        f"{name} {version or 'unknown'}" for name, version in running.items() if version != expected
+    ]
     matching_count = len(running) - len(mismatches)
     measured = f"{matching_count} of {len(running)}" + (f"; {', '.join(mismatches)}" if mismatches else "")
-    return Claim(f"every {what} runs {software} {wanted}", measured, bool(running) and not mismatches)
+    return VerificationResult(
+        f"every {component_kind} runs {software} {expected}", measured, bool(running) and not mismatches
+    )
 
 
 @dataclass(frozen=True)
-class Subject:
+class VerificationSubject:
     """The expected cluster, as recorded in the settings of the verification step."""
 
     machines: list[dict[str, str]]
@@ -181,28 +187,28 @@ class Subject:
     """The expectations of each system, by system name (see `System.build_expectations`)."""
 
     @property
-    def masters(self) -> list[dict[str, str]]:
+    def control_plane_nodes(self) -> list[dict[str, str]]:
         return [machine for machine in self.machines if machine["role"] == "control-plane"]
 
-    def places(self, names: Iterable[str]) -> list[str]:
+    def get_locations(self, names: Iterable[str]) -> list[str]:
         """Return the specified zone of each machine, or its site if it has no zone. Sorted, with duplicates."""
         places = {machine["name"]: machine["place"] for machine in self.machines}
         return sorted(places.get(name, "?") for name in names)
 
 
-Check = Callable[[Context, Subject], Iterator[Claim]]
+VerificationCheck = Callable[[OperationContext, VerificationSubject], Iterator[VerificationResult]]
 """A function that yields verification results. Its docstring is shown to the user if it cannot run."""
 
 
-def _nothing(draft: Draft) -> None:
+def _add_no_steps(draft: PlanBuilder) -> None:
     """Leave the plan unchanged."""
 
 
-def _no_part(draft: Draft) -> Any:
+def _expect_nothing(draft: PlanBuilder) -> Any:
     return []
 
 
-def _no_rights(part: Any) -> set[Right]:
+def _require_no_permissions(part: Any) -> set[Permission]:
     return set()
 
 
@@ -228,9 +234,9 @@ class System:
 
     name: str
     operations: tuple[type[Operation], ...]
-    bring_up: Callable[[Draft], None] = _nothing
-    removal: Callable[[Draft], None] = _nothing
-    gone: Callable[[Draft], None] = _nothing
-    claims: tuple[Check, ...] = ()
-    claimed: Callable[[Draft], Any] = _no_part
-    claims_take: Callable[[Any], set[Right]] = _no_rights
+    bring_up: Callable[[PlanBuilder], None] = _add_no_steps
+    removal: Callable[[PlanBuilder], None] = _add_no_steps
+    after_removal: Callable[[PlanBuilder], None] = _add_no_steps
+    checks: tuple[VerificationCheck, ...] = ()
+    build_expectations: Callable[[PlanBuilder], Any] = _expect_nothing
+    check_permissions: Callable[[Any], set[Permission]] = _require_no_permissions

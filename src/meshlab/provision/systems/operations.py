@@ -14,7 +14,7 @@ OPERATIONS: dict[str, type[Operation]] = {
 """Operation classes by the name that plan steps use."""
 
 
-def operation_for(step: Step) -> Operation:
+def create_operation(step: Step) -> Operation:
     """Instantiate a step's operation, or raise `StepFailed` if this version of meshlab does not have it."""
     try:
         return OPERATIONS[step.operation](step)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from meshlab.model import LiveError
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 
 Result = dict[str, Any]
 """The output of an operation for later steps: ids and addresses as plain JSON, never secrets."""
@@ -17,7 +17,7 @@ class Found:
     """The resource exists. `differs` lists the fields that do not match the step."""
 
     result: Result = field(default_factory=dict)
-    differs: tuple[Edit, ...] = ()
+    differs: tuple[FieldDiff, ...] = ()
 
     @property
     def reason(self) -> str:
@@ -88,7 +88,7 @@ class StepFailed(LiveError):
         self.spent = spent
 
 
-class NothingToAsk(StepFailed):
+class MissingPrerequisiteError(StepFailed):
     """A probe cannot run because the resource it inspects, or a credential it needs, does not exist.
 
     ``missing`` is the id of the step that creates it, or the name of the missing secret.

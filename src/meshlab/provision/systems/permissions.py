@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 
 @dataclass(frozen=True, order=True)
-class Right:
+class Permission:
     """One permission in AWS, Kubernetes or Vault.
 
     Parameters
@@ -28,23 +28,23 @@ class Right:
     name: str = ""
 
 
-def on_kubernetes(verbs: str, resource: str, namespace: str = "", *names: str) -> set[Right]:
+def allow_kubernetes(verbs: str, resource: str, namespace: str = "", *names: str) -> set[Permission]:
     """Return permissions for space-separated `verbs` on the named objects, or on all objects if none is named."""
     return {
-        Right("kubernetes", verb, resource, namespace, name)
+        Permission("kubernetes", verb, resource, namespace, name)
         for verb in verbs.split()
         for name in names or ("",)
     }
 
 
-def on_object(verbs: str, manifest: Mapping[str, Any]) -> set[Right]:
+def allow_manifest(verbs: str, manifest: Mapping[str, Any]) -> set[Permission]:
     """Return permissions for `verbs` on a manifest's object, which must be of a built-in kind."""
     metadata = manifest["metadata"]
-    resource = resource_of(manifest["kind"], manifest["apiVersion"].rpartition("/")[0])
-    return on_kubernetes(verbs, resource, metadata.get("namespace", ""), metadata["name"])
+    resource = get_resource_name(manifest["kind"], manifest["apiVersion"].rpartition("/")[0])
+    return allow_kubernetes(verbs, resource, metadata.get("namespace", ""), metadata["name"])
 
 
-def resource_of(kind: str, group: str) -> str:
+def get_resource_name(kind: str, group: str) -> str:
     """Return the resource name of a kind, such as ``networkpolicies.networking.k8s.io`` for ``NetworkPolicy``."""
     singular = kind.lower()
     if singular.endswith("y"):
@@ -56,24 +56,26 @@ def resource_of(kind: str, group: str) -> str:
     return f"{plural}.{group}" if group else plural
 
 
-def into_pods(how: Literal["exec", "portforward"], namespace: str, pods: Iterable[str]) -> set[Right]:
+def allow_pod_streams(
+    subresource: Literal["exec", "portforward"], namespace: str, pods: Iterable[str]
+) -> set[Permission]:
     """Return the permissions for a WebSocket to these pods: `get`, and since Kubernetes 1.35 also `create`."""
     return {
         permission
         for pod in pods
-        for permission in on_kubernetes("get create", f"pods/{how}", namespace, pod)
+        for permission in allow_kubernetes("get create", f"pods/{subresource}", namespace, pod)
     }
 
 
-def on_vault(capabilities: str, *paths: str) -> set[Right]:
+def allow_vault(capabilities: str, *paths: str) -> set[Permission]:
     """Return permissions for space-separated `capabilities` (``"read sudo"``) on each path."""
-    return {Right("vault", capability, path) for capability in capabilities.split() for path in paths}
+    return {Permission("vault", capability, path) for capability in capabilities.split() for path in paths}
 
 
-def told(rights: Iterable[Right]) -> list[str]:
+def format_permissions(permissions: Iterable[Permission]) -> list[str]:
     """Format permissions as grouped lines, such as ``kubernetes: get, patch on nodes worker-1``."""
     verbs: dict[tuple[str, str, str, str], list[str]] = {}
-    for permission in sorted(set(rights)):
+    for permission in sorted(set(permissions)):
         verbs.setdefault(
             (permission.system, permission.on, permission.namespace, permission.name), []
         ).append(permission.verb)

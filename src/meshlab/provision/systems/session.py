@@ -7,16 +7,18 @@ from contextlib import contextmanager
 
 from meshlab.live.target import Target
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 
 
 @contextmanager
-def opened(target: Target, cluster: str, say: Callable[[str], None] | None = None) -> Iterator[Context]:
+def open_context(
+    target: Target, cluster: str, say: Callable[[str], None] | None = None
+) -> Iterator[OperationContext]:
     """Yield a context for a cluster. Local state is created only if its journal or secret store is written."""
     workspace = Workspace.locate(target, cluster)
-    strongbox = Strongbox.of(workspace)
+    strongbox = SecretStore.for_workspace(workspace)
     with workspace.open_journal() as journal, Connections(target, cluster, strongbox) as connections:
-        context = Context(target, cluster, strongbox, connections, journal)
-        yield context.within(say=say) if say else context
+        context = OperationContext(target, cluster, strongbox, connections, journal)
+        yield context.with_changes(say=say) if say else context

@@ -8,50 +8,56 @@ from typing import Any
 
 from meshlab.model import LiveError
 from meshlab.provision.manifests import probe
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.durations import Takes
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Check, Claim, Operation, Subject, System
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import (
+    Operation,
+    System,
+    VerificationCheck,
+    VerificationResult,
+    VerificationSubject,
+)
 from meshlab.provision.systems.kubernetes import probing
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Right
+from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.table import SYSTEMS
 
-STEP = "verify/claims"
-HOLDS = "passed"
+VERIFY_STEP_ID = "verify/claims"
+PASSED_PREFIX = "passed"
 """The prefix of the progress message for a check that passed."""
-CLAIMS = Takes(10.0, 0.3, 3.0)
+VERIFY_DURATION = StepDuration(10.0, 0.3, 3.0)
 
 
-class VerifyClaims(Operation):
+class VerifyCluster(Operation):
     """Runs the read-only checks, then the probe pods. Settings: `machines`, `parts` and, on real targets, `probe`."""
 
     name = "verify.claims"
     repeatable = True
 
-    def rights(self) -> set[Right]:
+    def permissions(self) -> set[Permission]:
         parts = self.settings["parts"]
         read_permissions = {
-            permission for system in SYSTEMS for permission in system.claims_take(parts[system.name])
+            permission for system in SYSTEMS for permission in system.check_permissions(parts[system.name])
         }
         return (
-            read_permissions | probing.rights(self.settings["probe"])
+            read_permissions | probing.get_permissions(self.settings["probe"])
             if "probe" in self.settings
             else read_permissions
         )
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent("verification checks run every time")
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         pods = self.settings.get("probe", {})
-        skip_reason = self._why_no_probes(context)
+        skip_reason = self._get_probe_skip_reason(context)
         if not skip_reason:
             probing.remove_probes(context, pods)
-        outcomes = verify(context, Subject(self.settings["machines"], self.settings["parts"]))
+        outcomes = verify(context, VerificationSubject(self.settings["machines"], self.settings["parts"]))
         if not skip_reason and any(outcome.blocks for outcome in outcomes):
             skip_reason = "other checks must pass first"
-        outcomes += probing.not_run(skip_reason) if skip_reason else probing.run_probes(context, pods)
+        outcomes += probing.skip_checks(skip_reason) if skip_reason else probing.run_probes(context, pods)
         for outcome in outcomes:
             label = outcome.status.upper() if outcome.blocks else outcome.status
             context.say(f"{label}: {outcome.claim} ({outcome.measured})")
@@ -60,27 +66,31 @@ class VerifyClaims(Operation):
             "claims": [outcome.to_dict() for outcome in outcomes if outcome.required],
             "skipped": [outcome.to_dict() for outcome in outcomes if not outcome.required],
         }
-        return result | {"said": summary(result)}
+        return result | {"said": summarize_checks(result)}
 
-    def _why_no_probes(self, context: Context) -> str:
+    def _get_probe_skip_reason(self, context: OperationContext) -> str:
         """Return why this run must not create probe pods; empty if it may."""
         if "probe" not in self.settings:
             return "the plan has no probe pods" if context.target.real else "needs a real cluster"
         journal = context.journal
-        if journal and (records := journal.of_step(self.step.id)) and journal.approved(records[-1].run):
+        if (
+            journal
+            and (records := journal.read_step_records(self.step.id))
+            and journal.is_approved(records[-1].run)
+        ):
             return ""
         return "probe pods need approval, also in a plan without changes; `meshlab plan` shows the phrase"
 
 
-def checks(result: Mapping[str, Any]) -> list[dict[str, Any]]:
+def list_checks(result: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return every check of a verification result, including skipped ones, each with its ``status``."""
     rows = (*result.get("claims", ()), *result.get("skipped", ()))
     return [{"status": "passed" if row["holds"] else "failed", **row} for row in rows]
 
 
-def summary(result: Mapping[str, Any]) -> str:
+def summarize_checks(result: Mapping[str, Any]) -> str:
     """Count the checks of a verification result, and name those that failed or did not run."""
-    rows = checks(result)
+    rows = list_checks(result)
     ran = [row for row in rows if row["status"] != "not run"]
     text = f"{sum(row['holds'] for row in ran)} of {len(ran)} checks passed"
     for status in ("failed", "not run"):
@@ -89,22 +99,22 @@ def summary(result: Mapping[str, Any]) -> str:
     return text
 
 
-def verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
+def format_verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
     """Return ``verified``, with the number of checks not run, from a run's results; empty if it is not verified."""
-    result = results.get(STEP, {})
+    result = results.get(VERIFY_STEP_ID, {})
     if not result.get("holds"):
         return ""
     skipped = len(result.get("skipped", ()))
     return f"verified except for {skipped} check{'s' * (skipped > 1)} not run" if skipped else "verified"
 
 
-def verify(context: Context, subject: Subject) -> list[Claim]:
+def verify(context: OperationContext, subject: VerificationSubject) -> list[VerificationResult]:
     """Run the checks of every system and return their results.
 
     A failure may be transient, so failing checks are repeated until the retry timeout expires.
     """
     results_by_check = {
-        check: _measured(context, subject, check) for system in SYSTEMS for check in system.claims
+        check: _run_check(context, subject, check) for system in SYSTEMS for check in system.checks
     }
     # A slow first pass must not use up the time for retries.
     deadline = time.monotonic() + context.target.patience.retries
@@ -114,32 +124,34 @@ def verify(context: Context, subject: Subject) -> list[Claim]:
         ]
         if not failing or context.stop.wait(context.target.patience.poll):
             break
-        results_by_check |= {check: _measured(context, subject, check) for check in failing}
+        results_by_check |= {check: _run_check(context, subject, check) for check in failing}
     return [result for results in results_by_check.values() for result in results]
 
 
-def _measured(context: Context, subject: Subject, check: Check) -> list[Claim]:
+def _run_check(
+    context: OperationContext, subject: VerificationSubject, check: VerificationCheck
+) -> list[VerificationResult]:
     try:
         return list(check(context, subject))
     except (StepFailed, LiveError) as error:
         description = (check.__doc__ or check.__name__).strip().rstrip(".")
-        return [Claim(description, f"could not be checked: {error}", False, ran=False)]
+        return [VerificationResult(description, f"could not be checked: {error}", False, ran=False)]
 
 
-def verify_steps(draft: Draft) -> None:
+def add_verification_step(draft: PlanBuilder) -> None:
     """Add the verification step after all other steps."""
-    pods = probing.placement(draft.topology) if draft.target.real else {}
+    pods = probing.plan_placement(draft.topology) if draft.target.real else {}
     caution = (
         f"verification creates {', '.join(pods)} ({probe.IMAGE}) in namespace {probe.NAMESPACE} and deletes these pods"
         " again, if the plan is approved"
     )
     draft.add(
-        STEP,
+        VERIFY_STEP_ID,
         "verify.claims",
         "Verify the cluster against the spec",
         "Runs every verification check on the live cluster.",
-        CLAIMS,
-        *draft.ends,
+        VERIFY_DURATION,
+        *draft.leaf_steps,
         intent="check",
         settings={
             "machines": [
@@ -151,11 +163,11 @@ def verify_steps(draft: Draft) -> None:
                 }
                 for machine in draft.topology.machines
             ],
-            "parts": {system.name: system.claimed(draft) for system in SYSTEMS},
+            "parts": {system.name: system.build_expectations(draft) for system in SYSTEMS},
             **({"probe": pods} if pods else {}),
         },
         caution=caution if pods else "",
     )
 
 
-SYSTEM = System("verify", operations=(VerifyClaims,), bring_up=verify_steps)
+SYSTEM = System("verify", operations=(VerifyCluster,), bring_up=add_verification_step)

@@ -8,32 +8,32 @@ from urllib.parse import urlsplit
 
 from meshlab.model.components import LoadBalancer, Machine
 from meshlab.model.topology import Topology
-from meshlab.review.interface import stated
+from meshlab.review.interface import is_specified
 
-Address = ipaddress.IPv4Address | ipaddress.IPv6Address
+IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
-_AWS_NAME = re.compile(r"ip-(\d+)-(\d+)-(\d+)-(\d+)")
+_EC2_HOSTNAME_PATTERN = re.compile(r"ip-(\d+)-(\d+)-(\d+)-(\d+)")
 
 
-def host(topology: Topology) -> str:
+def get_endpoint_host(topology: Topology) -> str:
     """Return the host name or address in `networks.endpoint`, or "" if there is none."""
     return urlsplit(topology.networks.endpoint).hostname or ""
 
 
-def address(text: str) -> Address | None:
+def parse_host_address(text: str) -> IpAddress | None:
     """Parse an IP address or an EC2 host name (``ip-10-0-0-4.ec2.internal``). Return None for other names."""
-    match = _AWS_NAME.match(text)
+    match = _EC2_HOSTNAME_PATTERN.match(text)
     try:
         return ipaddress.ip_address(".".join(match.groups()) if match else text)
     except ValueError:
         return None
 
 
-def machine_at(topology: Topology, text: str) -> Machine | None:
+def find_machine_by_host(topology: Topology, text: str) -> Machine | None:
     """Return the machine with this address or host name."""
-    host_address = address(text)
+    host_address = parse_host_address(text)
     for machine in topology.machines:
-        specified = (machine.address, *machine.other_addresses) if stated(machine, "address") else ()
+        specified = (machine.address, *machine.other_addresses) if is_specified(machine, "address") else ()
         addresses = [ipaddress.ip_address(text) for text in specified if text]
         if host_address in addresses or machine.name.lower() in (
             text.lower(),
@@ -43,10 +43,10 @@ def machine_at(topology: Topology, text: str) -> Machine | None:
     return None
 
 
-def balancer_at(topology: Topology, text: str) -> LoadBalancer | None:
+def find_balancer_by_host(topology: Topology, text: str) -> LoadBalancer | None:
     """Return the load balancer with this address or host name."""
-    host_address = address(text)
-    for balancer in topology.of(LoadBalancer):
+    host_address = parse_host_address(text)
+    for balancer in topology.get_components(LoadBalancer):
         balancer_address = ipaddress.ip_address(balancer.address) if balancer.address else None
         if (
             balancer_address is not None and balancer_address == host_address

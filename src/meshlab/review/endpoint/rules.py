@@ -8,8 +8,21 @@ from urllib.parse import urlsplit
 
 from meshlab.model.components import LoadBalancer, Machine
 from meshlab.model.topology import Topology
-from meshlab.review.endpoint.host import Address, address, balancer_at, host, machine_at
-from meshlab.review.interface import Finding, Severity, names, review_rule, stated, whereabouts
+from meshlab.review.endpoint.host import (
+    IpAddress,
+    find_balancer_by_host,
+    find_machine_by_host,
+    get_endpoint_host,
+    parse_host_address,
+)
+from meshlab.review.interface import (
+    Finding,
+    Severity,
+    is_specified,
+    join_names,
+    list_location_fields,
+    review_rule,
+)
 
 
 @review_rule(
@@ -22,9 +35,9 @@ from meshlab.review.interface import Finding, Severity, names, review_rule, stat
 def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
     """Flag an API endpoint that depends on one machine although there are several control-plane nodes."""
     control_plane = topology.control_plane
-    hostname = host(topology)
-    balancer = balancer_at(topology, hostname)
-    machine = machine_at(topology, hostname)
+    hostname = get_endpoint_host(topology)
+    balancer = find_balancer_by_host(topology, hostname)
+    machine = find_machine_by_host(topology, hostname)
     if balancer is not None:
         targets = [m for m in control_plane if m.name in balancer.targets]
         machine = targets[0] if len(targets) == 1 and len(balancer.targets) == 1 else None
@@ -50,14 +63,14 @@ def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
 def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
     """Flag an API endpoint that does not lead to any API server."""
     endpoint = topology.networks.endpoint
-    hostname = host(topology)
-    if not endpoint or machine_at(topology, hostname) or balancer_at(topology, hostname):
+    hostname = get_endpoint_host(topology)
+    if not endpoint or find_machine_by_host(topology, hostname) or find_balancer_by_host(topology, hostname):
         problem = None
     elif hostname == "localhost":
-        problem = _at(topology, ipaddress.ip_address("127.0.0.1"))
+        problem = _diagnose_unowned_address(topology, ipaddress.ip_address("127.0.0.1"))
     else:
-        host_address = address(hostname)
-        problem = _at(topology, host_address) if host_address else None
+        host_address = parse_host_address(hostname)
+        problem = _diagnose_unowned_address(topology, host_address) if host_address else None
     if endpoint and urlsplit(endpoint).scheme != "https":
         problem = ("error", "is not an https URL, which the API server requires")
     if problem is None:
@@ -76,16 +89,23 @@ def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
     )
 
 
-def _at(topology: Topology, found: Address) -> tuple[Severity, str] | None:
+def _diagnose_unowned_address(topology: Topology, host_address: IpAddress) -> tuple[Severity, str] | None:
     """Return the severity and description of the problem with an address that belongs to no component."""
     networks = topology.networks
-    if found.is_loopback or found.is_link_local or found.is_multicast or found.is_unspecified:
+    if (
+        host_address.is_loopback
+        or host_address.is_link_local
+        or host_address.is_multicast
+        or host_address.is_unspecified
+    ):
         return "error", "is not a routable host address"
     for purpose, cidr in (("pods", networks.pods), ("services", networks.services)):
-        if found in ipaddress.ip_network(cidr):
+        if host_address in ipaddress.ip_network(cidr):
             return "error", f"is in the {purpose} network, which is unreachable from outside the cluster"
-    site_networks = [site.network if stated(site, "network") else "" for site in topology.sites]
-    if found.is_global or any(found in ipaddress.ip_network(cidr) for cidr in site_networks if cidr):
+    site_networks = [site.network if is_specified(site, "network") else "" for site in topology.sites]
+    if host_address.is_global or any(
+        host_address in ipaddress.ip_network(cidr) for cidr in site_networks if cidr
+    ):
         return "info", "matches no component; is a load balancer missing from the spec?"
     if all(site_networks):
         return "warning", "is a private address that matches no site or component"
@@ -102,7 +122,7 @@ def _at(topology: Topology, found: Address) -> tuple[Severity, str] | None:
 )
 def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
     """Flag client IP preservation, which breaks a node's requests to itself through the load balancer."""
-    for balancer in topology.of(LoadBalancer):
+    for balancer in topology.get_components(LoadBalancer):
         # An NLB preserves client IPs unless that is disabled or its targets are registered by IP.
         by_default = balancer.keeps_client_address is None and balancer.technology == "aws-nlb"
         preserves_ip = balancer.keeps_client_address or by_default
@@ -113,12 +133,12 @@ def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
             "load-balancer-hairpin",
             "warning",
             (balancer.name, *balancer.targets),
-            f"{names(balancer.targets)} {'may get' if by_default else 'get'} no response when {balancer.name} routes "
+            f"{join_names(balancer.targets)} {'may get' if by_default else 'get'} no response when {balancer.name} routes "
             "their requests back to themselves (hairpinning)",
             "With client IP preservation, a node drops the packet because it comes from its own address. With three "
             "control-plane nodes, about one request in three fails, affecting joins, first boots and webhooks. "
             "KubeSpan workers also fail to join, because replies take a different route.",
-            f"load-balancers {balancer.name}: keeps-client-address {setting}, targets {names(balancer.targets)}",
+            f"load-balancers {balancer.name}: keeps-client-address {setting}, targets {join_names(balancer.targets)}",
             "Disable client IP preservation (AWS: preserve_client_ip.enabled=false on an IP target group) and set "
             "`keeps-client-address: false`. Use KubePrism on nodes to bypass the load balancer.",
         )
@@ -129,14 +149,14 @@ def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
 )
 def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
     """Flag a virtual IP that spans layer-2 networks. Failover relies on ARP, which does not cross routers."""
-    subnets = {site.name: site.network for site in topology.sites if stated(site, "network")}
-    subnets |= {zone.name: zone.subnet for zone in topology.zones if stated(zone, "subnet")}
-    for balancer in topology.of(LoadBalancer):
+    subnets = {site.name: site.network for site in topology.sites if is_specified(site, "network")}
+    subnets |= {zone.name: zone.subnet for zone in topology.zones if is_specified(zone, "subnet")}
+    for balancer in topology.get_components(LoadBalancer):
         targets = [topology.machine(name) for name in balancer.targets if name in topology]
         if balancer.technology != "vip":
             continue
         locations_known = all(
-            stated(*field) for machine in targets for field in whereabouts(topology, machine)
+            is_specified(*field) for machine in targets for field in list_location_fields(topology, machine)
         )
         places = sorted({machine.place for machine in targets}) if locations_known else []
         subnet = subnets.get(places[0], "") if len(places) == 1 else ""
@@ -145,20 +165,20 @@ def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
             and balancer.address
             and ipaddress.ip_address(balancer.address) not in ipaddress.ip_network(subnet)
         )
-        off_subnet = [] if subnet else [m.name for m in targets if _is_far(balancer.address, m)]
+        off_subnet = [] if subnet else [m.name for m in targets if _is_off_subnet(balancer.address, m)]
         if len(places) < 2 and not outside and not off_subnet:
             continue
         if len(places) > 1:
             message = (
-                f"virtual IP {balancer.address or balancer.name} spans {names(places)}, "
+                f"virtual IP {balancer.address or balancer.name} spans {join_names(places)}, "
                 "which share no layer-2 network"
             )
         elif off_subnet:
-            message = (
-                f"virtual IP {balancer.address} cannot fail over to {names(off_subnet)}: different subnet"
-            )
+            message = f"virtual IP {balancer.address} cannot fail over to {join_names(off_subnet)}: different subnet"
         else:
-            message = f"virtual IP {balancer.address} is outside {subnet}, the network of {names(places)}"
+            message = (
+                f"virtual IP {balancer.address} is outside {subnet}, the network of {join_names(places)}"
+            )
         yield Finding(
             "vip-across-networks",
             "error",
@@ -167,15 +187,15 @@ def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
             "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. The IP works in at most "
             "one of them and is lost on failover.",
             f"load-balancers {balancer.name}: technology vip, address {balancer.address or 'not given'}, targets "
-            f"{names(balancer.targets)}",
+            f"{join_names(balancer.targets)}",
             "Keep the control plane and its virtual IP on one layer-2 network, or use a load balancer or a DNS name "
             "for all control-plane nodes. For a BGP address, set `technology: other`.",
         )
 
 
-def _is_far(address: str, machine: Machine) -> bool:
+def _is_off_subnet(address: str, machine: Machine) -> bool:
     """Return whether a machine is outside an IPv4 address's /16, the largest plausible layer-2 network."""
-    if not address or not machine.address or not stated(machine, "address"):
+    if not address or not machine.address or not is_specified(machine, "address"):
         return False
     virtual_ip = ipaddress.ip_address(address)
     machine_ip = ipaddress.ip_address(machine.address)
@@ -194,11 +214,11 @@ def check_vip_conflict(topology: Topology) -> Iterator[Finding]:
     owners = {
         address: machine
         for machine in topology.machines
-        if stated(machine, "address")
+        if is_specified(machine, "address")
         for address in (machine.address, *machine.other_addresses)
         if address
     }
-    for balancer in topology.of(LoadBalancer):
+    for balancer in topology.get_components(LoadBalancer):
         if balancer.technology == "vip" and (owner := owners.get(balancer.address)):
             yield Finding(
                 "vip-is-taken",

@@ -5,6 +5,6 @@ from __future__ import annotations
 from meshlab.model.components import Disk, Machine
 
 
-def data_disks(machine: Machine) -> list[Disk]:
+def find_data_disks(machine: Machine) -> list[Disk]:
     """Return the non-system disks, or the system disk if there are no others."""
     return [disk for disk in machine.disks if not disk.system] or list(machine.disks)

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.profiles import PROFILES
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration, size
-from meshlab.review.interface import Finding, Severity, names, review_rule, stated
-from meshlab.review.storage.disks import data_disks
-from meshlab.review.voting import etcd_groups
+from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
+from meshlab.review.storage.disks import find_data_disks
+from meshlab.review.voting import find_etcd_groups
 
-ETCD = 500
+ETCD_IOPS = 500
 """Sequential IOPS that the etcd documentation recommends for a heavily loaded cluster."""
-VAULT = 3000
+VAULT_IOPS = 3000
 """IOPS for a small Vault with integrated storage, from HashiCorp's validated design."""
 GIB = 2.0**30
-MOST = 8 * GIB
+MAX_ETCD_QUOTA_BYTES = 8 * GIB
 """The maximum that the etcd documentation suggests. etcd warns at startup about a larger quota."""
-STANDS_S = 3.5
+DEFRAG_S_PER_GIB = 3.5
 """How long defragmentation blocks a member. Users report 2 s for 0.95 GB, and 30 to 40 s for 8 GB."""
 
 
@@ -31,15 +31,15 @@ def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
             continue
         for name in (m for m in workload.machines if m in topology):
             machine = topology.machine(name)
-            unrated = [d.name for d in data_disks(machine) if d.medium != "gp3" and not d.endurance]
-            if unrated or not stated(machine, "disks"):
+            unrated = [d.name for d in find_data_disks(machine) if d.medium != "gp3" and not d.endurance]
+            if unrated or not is_specified(machine, "disks"):
                 yield Finding(
                     "disk-endurance-unknown",
                     "warning",
                     (workload.name, name),
                     f"disk write endurance is not specified for {name}, where {workload.name} writes continuously",
                     "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
-                    f"machines {name}: disks {names(unrated) or 'are assumed'}: endurance",
+                    f"machines {name}: disks {join_names(unrated) or 'are assumed'}: endurance",
                     "Set the disk's `endurance` to the terabytes written (TBW) in its data sheet, "
                     "and monitor the NVMe wear level.",
                 )
@@ -55,7 +55,7 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
     for machine in topology.machines:
         pods = place(topology).pods_on(machine.name)
         workloads = [w for w in map(topology.workload, pods) if w.local_storage()]
-        disks = data_disks(machine)
+        disks = find_data_disks(machine)
         required_bytes = sum(w.local_storage(pods[w.name]) for w in workloads)
         capacity_bytes = sum(disk.size for disk in disks)
         if capacity_bytes and required_bytes > 0.85 * capacity_bytes:
@@ -63,9 +63,9 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
                 "disk-too-small",
                 "error" if required_bytes > capacity_bytes else "warning",
                 (machine.name, *(w.name for w in workloads)),
-                f"the volumes of {names([w.name for w in workloads])} need {size(required_bytes)} "
+                f"the volumes of {join_names([w.name for w in workloads])} need {humanize_bytes(required_bytes)} "
                 f"on {machine.name}, which has only "
-                f"{size(capacity_bytes)} for data",
+                f"{humanize_bytes(capacity_bytes)} for data",
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
                 "Use a larger disk, or prune the data.",
@@ -82,9 +82,9 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
     A volume cannot be shrunk, and a StatefulSet's claim template cannot be changed.
     """
     for workload in topology.workloads:
-        if workload.storage and stated(workload, "storage"):
+        if workload.storage and is_specified(workload, "storage"):
             continue
-        assumed = f"; {size(workload.storage)} was assumed" if workload.storage else ""
+        assumed = f"; {humanize_bytes(workload.storage)} was assumed" if workload.storage else ""
         yield Finding(
             "volume-size-unstated",
             "info" if assumed else "warning",
@@ -103,7 +103,7 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
             "volume-size-unstated",
             "info",
             unsized,
-            f"no root volume size is stated for {listed(unsized)}",
+            f"no root volume size is stated for {join_truncated(unsized)}",
             "A bring-up on AWS needs the size, and cost estimates omit these volumes.",
             "machines: disks",
             "List a disk with `system: true` and its `size` for each instance.",
@@ -122,13 +122,18 @@ def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
     vault_voters = {
         name for group in topology.raft_groups if group.engine == "hashicorp" for name in group.voters
     }
-    for group in etcd_groups(topology):
+    for group in find_etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):
             machine = topology.machine(voter)
             disk = next((disk for disk in machine.disks if disk.system or len(machine.disks) == 1), None)
             shared_with_vault = voter in vault_voters and len(machine.disks) == 1
-            required_iops = VAULT + ETCD if shared_with_vault else ETCD
-            if disk is None or not disk.iops or disk.iops >= required_iops or not stated(machine, "disks"):
+            required_iops = VAULT_IOPS + ETCD_IOPS if shared_with_vault else ETCD_IOPS
+            if (
+                disk is None
+                or not disk.iops
+                or disk.iops >= required_iops
+                or not is_specified(machine, "disks")
+            ):
                 continue
             yield Finding(
                 "etcd-disk-too-few-iops",
@@ -156,7 +161,7 @@ def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
     """Flag etcd disks whose p99 fsync latency exceeds the recommended 10 ms."""
-    for group in etcd_groups(topology):
+    for group in find_etcd_groups(topology):
         for voter in (v for v in group.voters if v in topology):
             machine = topology.machine(voter)
             p99_s = machine.fsync.quantile(0.99)
@@ -183,24 +188,26 @@ def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
     """Compare the etcd quota with the disk size and the recommended maximum."""
-    for group in etcd_groups(topology):
+    for group in find_etcd_groups(topology):
         if not group.quota:
             continue
         machines = [topology.machine(name) for name in group.voters if name in topology]
         undersized = [
             m.name for m in machines if m.disks and group.quota > max(disk.size for disk in m.disks)
         ]
-        defrag_time = f"{group.quota / GIB * STANDS_S:.0f} s"
+        defrag_time = f"{group.quota / GIB * DEFRAG_S_PER_GIB:.0f} s"
         severity: Severity
         if undersized:
             severity = "error"
-            message = f"the {group.name} quota of {size(group.quota)} exceeds the disk size"
-        elif group.quota > MOST:
+            message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the disk size"
+        elif group.quota > MAX_ETCD_QUOTA_BYTES:
             severity = "warning"
-            message = f"the {group.name} quota of {size(group.quota)} exceeds the recommended {size(MOST)}"
+            message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the recommended {humanize_bytes(MAX_ETCD_QUOTA_BYTES)}"
         else:
             severity = "info"
-            message = f"checked: the {group.name} quota of {size(group.quota)} is within etcd's limits"
+            message = (
+                f"checked: the {group.name} quota of {humanize_bytes(group.quota)} is within etcd's limits"
+            )
         yield Finding(
             "etcd-quota",
             severity,
@@ -208,7 +215,7 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
             message,
             "At the quota, etcd rejects writes until you compact, defragment and disarm the alarm. Only "
             f"defragmentation frees space, and it blocks the member for about {defrag_time} with a full database.",
-            f"raft-groups {group.name}: quota {size(group.quota)}",
+            f"raft-groups {group.name}: quota {humanize_bytes(group.quota)}",
             "Keep the quota at 8 GiB or less and alert at 80 %. Defragment one member at a time, leader last "
             "(talosctl etcd defrag). Move events to a separate etcd before the database grows too large.",
         )
@@ -225,17 +232,17 @@ def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
     """Flag workloads that write to etcd's disk and so delay its fsync calls."""
     writers = [(w.name, w.machines) for w in topology.workloads if w.is_blockchain and w.volume == "local"]
     writers += [(a.name, a.machines) for a in topology.applications if a.local_storage()]
-    for group in etcd_groups(topology):
+    for group in find_etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):
             machine = topology.machine(voter)
             colocated = [name for name, machines in writers if voter in machines]
-            if not colocated or len(machine.disks) != 1 or not stated(machine, "disks"):
+            if not colocated or len(machine.disks) != 1 or not is_specified(machine, "disks"):
                 continue
             yield Finding(
                 "etcd-shares-its-disk",
                 "warning",
                 (group.name, voter, *colocated),
-                f"etcd shares disk {machine.disks[0].name} on {voter} with {names(colocated)}",
+                f"etcd shares disk {machine.disks[0].name} on {voter} with {join_names(colocated)}",
                 "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
                 f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
                 "Move these workloads to a separate disk or a worker, so that no pod writes to etcd's disk.",
@@ -257,18 +264,18 @@ def check_grace_period(topology: Topology) -> Iterator[Finding]:
         if (
             not workload.grace_period
             or workload.grace_period >= shutdown_s
-            or not stated(workload, "grace-period")
+            or not is_specified(workload, "grace-period")
         ):
             continue
         yield Finding(
             "grace-too-short",
             "warning",
             (workload.name,),
-            f"{workload.name} has a termination grace period of {duration(workload.grace_period)}, but may need "
-            f"{duration(shutdown_s)} to stop",
+            f"{workload.name} has a termination grace period of {humanize_duration(workload.grace_period)}, but may need "
+            f"{humanize_duration(shutdown_s)} to stop",
             "Blockchain clients flush gigabytes of state on SIGTERM. If killed first, they restart with a corrupt "
             "database that takes hours to repair.",
-            f"workloads {workload.name}: grace-period {duration(workload.grace_period)}",
+            f"workloads {workload.name}: grace-period {humanize_duration(workload.grace_period)}",
             f"Set terminationGracePeriodSeconds and the drain timeout to at least {shutdown_s:.0f} s.",
         )
 

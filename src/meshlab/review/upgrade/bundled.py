@@ -3,29 +3,31 @@
 from __future__ import annotations
 
 from meshlab.model.topology import Topology
-from meshlab.review.versions.compatibility import Version, numbers, spans
+from meshlab.review.versions.compatibility import Version, load_compatibility_ranges, parse_version
 
 
-def _rows(minor: Version) -> list[tuple[Version, Version]]:
+def _list_etcd_updates(minor: Version) -> list[tuple[Version, Version]]:
     """Return (Talos version, etcd version) for each patch of a Talos minor release that changes etcd."""
     return sorted(
         (row.version, row.lowest)
-        for row in spans()
-        if (row.what, row.needs) == ("talos", "own etcd") and row.version[:2] == minor
+        for row in load_compatibility_ranges()
+        if (row.subject, row.dependency) == ("talos", "own etcd") and row.version[:2] == minor
     )
 
 
-def own_etcd(talos: Version) -> Version:
+def find_bundled_etcd(talos: Version) -> Version:
     """Return the etcd version bundled with a Talos version, or () if it is unknown."""
-    candidates = [etcd for since, etcd in _rows(talos[:2]) if since[: len(talos)] <= talos]
+    candidates = [etcd for since, etcd in _list_etcd_updates(talos[:2]) if since[: len(talos)] <= talos]
     return candidates[-1] if candidates else ()
 
 
-def etcd_of(topology: Topology) -> Version:
+def resolve_etcd_version(topology: Topology) -> Version:
     """Return the design's pinned etcd version, or else the one bundled with Talos."""
-    return numbers(topology.versions.etcd) or own_etcd(numbers(topology.versions.talos))
+    return parse_version(topology.versions.etcd) or find_bundled_etcd(parse_version(topology.versions.talos))
 
 
-def patch_with(talos: Version, etcd: Version) -> Version:
+def find_talos_patch_with_etcd(talos: Version, etcd: Version) -> Version:
     """Return the first later patch of this Talos minor release that bundles at least `etcd`, or ()."""
-    return next((since for since, bundled in _rows(talos[:2]) if bundled >= etcd and since > talos), ())
+    return next(
+        (since for since, bundled in _list_etcd_updates(talos[:2]) if bundled >= etcd and since > talos), ()
+    )

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 
 from meshlab.model.topology import Topology
-from meshlab.review.interface import names
-from meshlab.review.upgrade.interface import Concern
+from meshlab.review.interface import join_names
+from meshlab.review.upgrade.interface import ChangeImpact
 
-_KEPT = re.compile(r"(?P<place>\S.*?:\d+): (?P<path>[\w.-]+)")
+_LEFT_OUT_PATTERN = re.compile(r"(?P<place>\S.*?:\d+): (?P<path>[\w.-]+)")
 """Matches importer entries such as ``controlplane.yaml:12: cluster.etcd.extraArgs.quota-backend-bytes``."""
 
 
-def configured(topology: Topology, *paths: str) -> Concern | None:
+def find_settings(topology: Topology, *paths: str) -> ChangeImpact | None:
     """Return the machines that use any of these settings, with file and line as evidence.
 
     A path may end in ``*``. Settings under `machine` may affect every machine; the rest affect the control plane.
@@ -20,11 +20,11 @@ def configured(topology: Topology, *paths: str) -> Concern | None:
     path_pattern = re.compile("|".join(re.escape(path).replace(r"\*", r"[\w-]+") for path in paths))
     settings = {
         f"{match['path']} at {match['place']}": match["path"]
-        for match in map(_KEPT.match, topology.left_out)
+        for match in map(_LEFT_OUT_PATTERN.match, topology.left_out)
         if match and path_pattern.fullmatch(match["path"])
     }
     if not settings:
         return None
     affects_all = any(path.startswith("machine.") for path in settings.values())
     machines = topology.machines if affects_all else topology.control_plane
-    return Concern(tuple(machine.name for machine in machines), names(list(settings)))
+    return ChangeImpact(tuple(machine.name for machine in machines), join_names(list(settings)))

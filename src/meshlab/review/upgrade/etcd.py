@@ -5,48 +5,56 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.bundled import etcd_of, patch_with
-from meshlab.review.upgrade.configured import configured
-from meshlab.review.upgrade.interface import Change, Concern
-from meshlab.review.versions.compatibility import Version, numbers, written
-from meshlab.review.voting import etcd_groups
+from meshlab.review.upgrade.bundled import find_talos_patch_with_etcd, resolve_etcd_version
+from meshlab.review.upgrade.configured import find_settings
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.versions.compatibility import Version, format_version, parse_version
+from meshlab.review.voting import find_etcd_groups
 
-_ARGUMENTS = "cluster.etcd.extraArgs."
-_ENDS_IT = "etcd exits on unknown flags, so each control-plane node that you upgrade loses its etcd member."
-_NOT_AT_ONCE = (
+_EXTRA_ARGS_PREFIX = "cluster.etcd.extraArgs."
+_UNKNOWN_FLAG_REASON = (
+    "etcd exits on unknown flags, so each control-plane node that you upgrade loses its etcd member."
+)
+_WAIT_FOR_SNAPSHOT_ADVICE = (
     " If you just upgraded from 3.5, wait until each member has saved a Raft snapshot (10,000 entries): 3.7.1 panics "
     "on log entries written by 3.5."
 )
 """Observed with 3.5.36, 3.6.16 and 3.7.1; see docs/operations.md."""
 
 
-def _before(least: Version) -> Callable[[Topology], Concern | None]:
+def _match_etcd_older_than(minimum: Version) -> Callable[[Topology], ChangeImpact | None]:
     """Return a check for an etcd that needs a patch upgrade before it can move to the next minor release."""
 
-    def check(topology: Topology) -> Concern | None:
-        current = etcd_of(topology)
-        talos = numbers(topology.versions.talos)
-        if not current or current >= least[: len(current)]:
+    def check(topology: Topology) -> ChangeImpact | None:
+        current = resolve_etcd_version(topology)
+        talos = parse_version(topology.versions.talos)
+        if not current or current >= minimum[: len(current)]:
             return None
         pinned = bool(topology.versions.etcd)
-        evidence = f"etcd {written(current)}" + ("" if pinned else f", bundled with Talos {written(talos)}")
-        members = tuple(voter for group in etcd_groups(topology) for voter in group.voters)
-        return Concern(members, f"versions: {evidence}", first=least if pinned else patch_with(talos, least))
+        evidence = f"etcd {format_version(current)}" + (
+            "" if pinned else f", bundled with Talos {format_version(talos)}"
+        )
+        members = tuple(voter for group in find_etcd_groups(topology) for voter in group.voters)
+        return ChangeImpact(
+            members,
+            f"versions: {evidence}",
+            prerequisite=minimum if pinned else find_talos_patch_with_etcd(talos, minimum),
+        )
 
     return check
 
 
-def _with_etcd(topology: Topology) -> Concern | None:
-    groups = etcd_groups(topology)
+def _find_etcd(topology: Topology) -> ChangeImpact | None:
+    groups = find_etcd_groups(topology)
     return (
-        Concern(tuple(g.name for g in groups), f"raft-groups {groups[0].name}: engine etcd")
+        ChangeImpact(tuple(g.name for g in groups), f"raft-groups {groups[0].name}: engine etcd")
         if groups
         else None
     )
 
 
 CHANGES = (
-    Change(
+    VendorChange(
         "etcd-members-that-come-back",
         "etcd",
         (3, 6),
@@ -55,24 +63,27 @@ CHANGES = (
         "https://etcd.io/blog/2025/zombie_members_upgrade/",
         "etcd 3.6 reads membership from a different store than 3.5, and they can disagree. 3.5.26 fixes this.",
         "First upgrade all members to etcd 3.5.26 or later (Talos 1.10.9) and wait until they are healthy.",
-        _before((3, 5, 26)),
+        _match_etcd_older_than((3, 5, 26)),
     ),
-    Change(
+    VendorChange(
         "etcd-arguments-of-v2-gone",
         "etcd",
         (3, 6),
         "error",
         "etcd will not start on {parts}: the configured v2 and proxy flags were removed",
         "https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/#flags-removed",
-        _ENDS_IT,
+        _UNKNOWN_FLAG_REASON,
         "First check for v2 data with `etcdutl check v2store` (etcd 3.5.32), then remove the flags from "
         "`cluster.etcd.extraArgs`.",
-        lambda topology: configured(
+        lambda topology: find_settings(
             topology,
-            *(_ARGUMENTS + name for name in ("enable-v2", "experimental-enable-v2v3", "proxy", "proxy-*")),
+            *(
+                _EXTRA_ARGS_PREFIX + name
+                for name in ("enable-v2", "experimental-enable-v2v3", "proxy", "proxy-*")
+            ),
         ),
     ),
-    Change(
+    VendorChange(
         "etcd-too-old-for-a-rolling-upgrade",
         "etcd",
         (3, 7),
@@ -81,31 +92,31 @@ CHANGES = (
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#update-36",
         "Members older than 3.6.11 may be incompatible with 3.7 members during the upgrade.",
         "First upgrade all members to etcd 3.6.11 or later (Talos 1.12.8 or 1.13.1).",
-        _before((3, 6, 11)),
+        _match_etcd_older_than((3, 6, 11)),
     ),
-    Change(
+    VendorChange(
         "etcd-experimental-arguments-gone",
         "etcd",
         (3, 7),
         "error",
         "etcd will not start on {parts}: all --experimental-* flags were removed",
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#flags-removed",
-        _ENDS_IT,
+        _UNKNOWN_FLAG_REASON,
         "While still on etcd 3.6, drop the `experimental-` prefix from each flag or use the equivalent feature gate.",
-        lambda topology: configured(topology, f"{_ARGUMENTS}experimental-*"),
+        lambda topology: find_settings(topology, f"{_EXTRA_ARGS_PREFIX}experimental-*"),
     ),
     *(
-        Change(
+        VendorChange(
             f"etcd-{minor.replace('.', '-')}-for-good",
             "etcd",
-            numbers(minor),
+            parse_version(minor),
             "info",
             f"once all members of {{parts}} run etcd {minor}, reinstalling the old version cannot roll back",
             f"https://etcd.io/docs/v{minor}/upgrades/upgrade_{minor.replace('.', '_')}/#rollback",
             "etcd's storage format changes when the last member is upgraded. Until then you can roll back.",
             "First run `talosctl etcd snapshot`, and keep the snapshot until the upgrade is verified."
-            + (_NOT_AT_ONCE if minor == "3.7" else ""),
-            _with_etcd,
+            + (_WAIT_FOR_SNAPSHOT_ADVICE if minor == "3.7" else ""),
+            _find_etcd,
         )
         for minor in ("3.6", "3.7")
     ),

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, Ground, Severity
-from meshlab.review.versions.compatibility import Version, written
+from meshlab.review.interface import FieldReference, Finding, Severity
+from meshlab.review.versions.compatibility import Version, format_version
 
 
 @dataclass(frozen=True)
-class Concern:
+class ChangeImpact:
     """The components of a design that a vendor change affects, with evidence.
 
     `prerequisite` is a version of the same software that must be installed first, or () if there is none.
@@ -19,12 +19,12 @@ class Concern:
 
     components: tuple[str, ...]
     evidence: str
-    grounds: tuple[Ground, ...] = ()
-    first: Version = ()
+    based_on: tuple[FieldReference, ...] = ()
+    prerequisite: Version = ()
 
 
 @dataclass(frozen=True)
-class Change:
+class VendorChange:
     """A published change that takes effect in version `since`.
 
     `message` may refer to the affected components as ``{parts}``. `concerns` returns the impact on a design, or
@@ -40,11 +40,11 @@ class Change:
     source: str
     why: str = ""
     fix: str = ""
-    concerns: Callable[[Topology], Concern | None] | None = None
+    concerns: Callable[[Topology], ChangeImpact | None] | None = None
 
 
 @dataclass(frozen=True)
-class Step:
+class UpgradeStep:
     """An upgrade of one product. A two-part version stands for its latest patch.
 
     `brings` holds the upgrades of bundled software, such as the etcd in Talos.
@@ -53,7 +53,7 @@ class Step:
     software: str
     before: Version
     after: Version
-    brings: tuple[Step, ...] = ()
+    brings: tuple[UpgradeStep, ...] = ()
 
     def passes(self, version: Version) -> bool:
         """Return whether this step starts below `version` and reaches it."""
@@ -61,12 +61,12 @@ class Step:
 
     def __str__(self) -> str:
         """Format the step as ``talos 1.13.9 to 1.14, with etcd 3.7.1``."""
-        bundled = "".join(f", with {step.software} {written(step.after)}" for step in self.brings)
-        return f"{self.software} {written(self.before)} to {written(self.after)}{bundled}"
+        bundled = "".join(f", with {step.software} {format_version(step.after)}" for step in self.brings)
+        return f"{self.software} {format_version(self.before)} to {format_version(self.after)}{bundled}"
 
 
 @dataclass(frozen=True)
-class Foreseen(Finding):
+class UpgradeFinding(Finding):
     """A finding about an upgrade step. `step` counts from 1, and `source` links to the vendor's documentation."""
 
     source: str = ""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.configured import configured
-from meshlab.review.upgrade.interface import Change, Concern
+from meshlab.review.upgrade.configured import find_settings
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
 
 _CHANGELOG = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"
-_PUBLIC = (
+_PUBLIC_REGISTRIES = (
     "docker.io",
     "gcr.io",
     "ghcr.io",
@@ -17,7 +17,7 @@ _PUBLIC = (
     "registry.k8s.io",
     "registry.gitlab.com",
 )
-_OF_CADVISOR = (
+_CADVISOR_FLAGS = (
     "application-metrics-count-limit",
     "boot-id-file",
     "container-hints",
@@ -31,32 +31,32 @@ _OF_CADVISOR = (
     "machine-id-file",
     "storage-driver-*",
 )
-_ENDS_IT = "The kubelet exits on unknown flags, so the node cannot run pods."
+_UNKNOWN_FLAG_REASON = "The kubelet exits on unknown flags, so the node cannot run pods."
 
 
-def _from_own_registry(topology: Topology) -> Concern | None:
+def _find_private_images(topology: Topology) -> ChangeImpact | None:
     """Find workloads whose image is not from a well-known public registry."""
     evidence = {}
     for workload in topology.all_workloads:
         registry, slash, _ = workload.image.partition("/")
-        if slash and ("." in registry or ":" in registry) and registry not in _PUBLIC:
+        if slash and ("." in registry or ":" in registry) and registry not in _PUBLIC_REGISTRIES:
             evidence[workload.name] = f"{workload.name}: image {workload.image}"
-    return Concern(tuple(evidence), "; ".join(evidence.values())) if evidence else None
+    return ChangeImpact(tuple(evidence), "; ".join(evidence.values())) if evidence else None
 
 
 CHANGES = (
-    Change(
+    VendorChange(
         "kubelet-without-cloud-config",
         "kubernetes",
         (1, 34),
         "error",
         "the kubelet will not start on {parts}: --cloud-config was removed",
         _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
-        _ENDS_IT,
+        _UNKNOWN_FLAG_REASON,
         "First remove the flag from `machine.kubelet.extraArgs`; the cloud controller reads that file.",
-        lambda topology: configured(topology, "machine.kubelet.extraArgs.cloud-config"),
+        lambda topology: find_settings(topology, "machine.kubelet.extraArgs.cloud-config"),
     ),
-    Change(
+    VendorChange(
         "static-pods-alone",
         "kubernetes",
         (1, 34),
@@ -65,9 +65,9 @@ CHANGES = (
         _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
         "The kubelet now rejects such pods. They used to run without those objects, invisible to the API server.",
         "First check `machine.pods`, and move pods that need API objects to a DaemonSet.",
-        lambda topology: configured(topology, "machine.pods"),
+        lambda topology: find_settings(topology, "machine.pods"),
     ),
-    Change(
+    VendorChange(
         "metrics-with-other-labels",
         "kubernetes",
         (1, 34),
@@ -75,18 +75,18 @@ CHANGES = (
         "alerts that use the old labels of the API server's cache and etcd metrics stop matching",
         _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
     ),
-    Change(
+    VendorChange(
         "kubelet-without-pause-image",
         "kubernetes",
         (1, 35),
         "error",
         "the kubelet will not start on {parts}: --pod-infra-container-image was removed",
         _CHANGELOG.format("1.35") + "#urgent-upgrade-notes",
-        _ENDS_IT,
+        _UNKNOWN_FLAG_REASON,
         "First remove the flag from `machine.kubelet.extraArgs`; containerd sets the pause image.",
-        lambda topology: configured(topology, "machine.kubelet.extraArgs.pod-infra-container-image"),
+        lambda topology: find_settings(topology, "machine.kubelet.extraArgs.pod-infra-container-image"),
     ),
-    Change(
+    VendorChange(
         "feature-gates-depend-on-each-other",
         "kubernetes",
         (1, 35),
@@ -95,11 +95,11 @@ CHANGES = (
         _CHANGELOG.format("1.35") + "#api-change",
         "Since 1.35, feature gate dependencies are checked at startup; AllAlpha=true alone now fails.",
         "First compare your feature gates with the new release, and remove those now enabled by default.",
-        lambda topology: configured(
+        lambda topology: find_settings(
             topology, "cluster.apiServer.extraArgs.feature-gates", "machine.kubelet.extraArgs.feature-gates"
         ),
     ),
-    Change(
+    VendorChange(
         "ipvs-is-on-its-way-out",
         "kubernetes",
         (1, 35),
@@ -108,9 +108,9 @@ CHANGES = (
         _CHANGELOG.format("1.35") + "#deprecation",
         "kube-proxy only warns for now, but will fail to start once ipvs mode is removed.",
         "Change `cluster.proxy.mode` to nftables while both modes are supported.",
-        lambda topology: configured(topology, "cluster.proxy.mode"),
+        lambda topology: find_settings(topology, "cluster.proxy.mode"),
     ),
-    Change(
+    VendorChange(
         "cached-images-need-credentials",
         "kubernetes",
         (1, 35),
@@ -120,9 +120,9 @@ CHANGES = (
         "Pods that relied on an image pulled by another pod now fail with ErrImagePull. Public registries are "
         "unaffected.",
         "First set imagePullSecrets on every pod that uses a private image.",
-        _from_own_registry,
+        _find_private_images,
     ),
-    Change(
+    VendorChange(
         "no-git-repo-volumes",
         "kubernetes",
         (1, 36),
@@ -130,20 +130,20 @@ CHANGES = (
         "pods with a gitRepo volume do not start",
         _CHANGELOG.format("1.36") + "#deprecation",
     ),
-    Change(
+    VendorChange(
         "kubelet-without-cadvisor-arguments",
         "kubernetes",
         (1, 37),
         "error",
         "the kubelet will not start on {parts}: the configured cAdvisor flags were removed",
         _CHANGELOG.format("1.37") + "#dependency",
-        _ENDS_IT,
+        _UNKNOWN_FLAG_REASON,
         "First remove all cAdvisor flags except housekeeping-interval from `machine.kubelet.extraArgs`.",
-        lambda topology: configured(
-            topology, *(f"machine.kubelet.extraArgs.{argument}" for argument in _OF_CADVISOR)
+        lambda topology: find_settings(
+            topology, *(f"machine.kubelet.extraArgs.{argument}" for argument in _CADVISOR_FLAGS)
         ),
     ),
-    Change(
+    VendorChange(
         "selinux-labels-of-whole-volumes",
         "kubernetes",
         (1, 37),
@@ -151,7 +151,7 @@ CHANGES = (
         "pods with different SELinux labels cannot share a volume on one machine",
         "https://kubernetes.io/blog/2026/04/22/breaking-changes-in-selinux-volume-labeling/",
     ),
-    Change(
+    VendorChange(
         "no-scheduling-v1alpha2",
         "kubernetes",
         (1, 37),

@@ -5,60 +5,60 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.interface import Change, Concern
-from meshlab.review.versions.compatibility import Version, numbers, written
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.versions.compatibility import Version, format_version, parse_version
 
-_RELEASE = "https://github.com/siderolabs/omni/releases/tag/v{}"
+_RELEASE_URL = "https://github.com/siderolabs/omni/releases/tag/v{}"
 
 
-def _own(topology: Topology) -> Concern | None:
+def _find_self_hosted_omni(topology: Topology) -> ChangeImpact | None:
     omni = topology.orchestrator
     return (
-        Concern((omni.name,), f"orchestrator {omni.name}: hosted self")
+        ChangeImpact((omni.name,), f"orchestrator {omni.name}: hosted self")
         if omni and omni.hosted == "self"
         else None
     )
 
 
-def _with_talos_before(least: Version) -> Callable[[Topology], Concern | None]:
+def _match_talos_older_than(minimum: Version) -> Callable[[Topology], ChangeImpact | None]:
     """Return a check for machines whose Talos version a newer Omni rejects."""
 
-    def check(topology: Topology) -> Concern | None:
-        talos = numbers(topology.versions.talos)
-        if talos >= least:
+    def check(topology: Topology) -> ChangeImpact | None:
+        talos = parse_version(topology.versions.talos)
+        if talos >= minimum:
             return None
-        return Concern(
-            tuple(machine.name for machine in topology.machines), f"versions: talos {written(talos)}"
+        return ChangeImpact(
+            tuple(machine.name for machine in topology.machines), f"versions: talos {format_version(talos)}"
         )
 
     return check
 
 
 CHANGES = (
-    Change(
+    VendorChange(
         "omni-needs-sqlite",
         "omni",
         (1, 4),
         "error",
         "{parts} does not start without --sqlite-storage-path, which has no default",
-        _RELEASE.format("1.4.0"),
+        _RELEASE_URL.format("1.4.0"),
         "Since Omni 1.4, logs, audit and discovery data share one SQLite file. The first start migrates old data.",
         "Point --sqlite-storage-path to a persistent volume first, and keep the old storage flags for the first start.",
-        _own,
+        _find_self_hosted_omni,
     ),
-    Change(
+    VendorChange(
         "omni-old-storage-flags-gone",
         "omni",
         (1, 6),
         "warning",
         "{parts} will not start with storage flags from before 1.4",
-        _RELEASE.format("1.6.5"),
+        _RELEASE_URL.format("1.6.5"),
         "The SQLite migration was removed along with its flags: --audit-log-dir, --secondary-storage-path, "
         "--log-storage-path, --machine-log-…, --embedded-discovery-service-snapshot-path.",
         "First run Omni 1.4 once to migrate its data, then remove the old storage flags.",
-        _own,
+        _find_self_hosted_omni,
     ),
-    Change(
+    VendorChange(
         "omni-wants-its-agreement-accepted",
         "omni",
         (1, 7),
@@ -67,20 +67,20 @@ CHANGES = (
         "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
         "The Omni API is blocked for both users and automation until the agreement is accepted.",
         "Pass --eula-accept-name and --eula-accept-email, or accept in the web UI after startup.",
-        _own,
+        _find_self_hosted_omni,
     ),
-    Change(
+    VendorChange(
         "omni-refuses-join-tokens-of-old-talos",
         "omni",
         (1, 8),
         "error",
         "Omni does not start while {parts} are connected: their Talos is older than 1.6",
-        _RELEASE.format("1.8.0"),
+        _RELEASE_URL.format("1.8.0"),
         "Machines authenticate with unique tokens, which need Talos 1.6 or later.",
         "Upgrade Talos first, or run Omni with --join-tokens-mode=legacy until Talos is upgraded.",
-        _with_talos_before((1, 6)),
+        _match_talos_older_than((1, 6)),
     ),
-    Change(
+    VendorChange(
         "omni-wants-newer-talos",
         "omni",
         (1, 11),
@@ -89,9 +89,9 @@ CHANGES = (
         "https://docs.siderolabs.com/omni/getting-started/talos-version-support-policy",
         "Since 1.11, Omni enforces its minimum Talos version instead of warning.",
         "First upgrade every machine in this Omni, including other clusters, to Talos 1.9 or later.",
-        _with_talos_before((1, 9)),
+        _match_talos_older_than((1, 9)),
     ),
-    Change(
+    VendorChange(
         "omni-flags-renamed",
         "omni",
         (1, 14),
@@ -101,17 +101,17 @@ CHANGES = (
         "Removed: --siderolink-api-…, --embedded-discovery-service-endpoint, --debug and the Image Factory settings "
         "under `registries`.",
         "First switch to --machine-api-…, --embedded-discovery-service-port and --log-level; see the release notes.",
-        _own,
+        _find_self_hosted_omni,
     ),
-    Change(
+    VendorChange(
         "omni-templates-stay-in-their-folder",
         "omni",
         (1, 8),
         "info",
         "cluster templates that include files outside their directory need --allowed-dir",
-        _RELEASE.format("1.8.0"),
+        _RELEASE_URL.format("1.8.0"),
     ),
-    Change(
+    VendorChange(
         "omni-data-inside-its-container",
         "omni",
         (1, 8),
@@ -120,12 +120,12 @@ CHANGES = (
         "lose it all when the container is replaced",
         "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
     ),
-    Change(
+    VendorChange(
         "omni-owns-the-certificate-authority",
         "omni",
         (1, 10),
         "info",
         "Omni config patches that set the Kubernetes CA or service account key can no longer be edited",
-        _RELEASE.format("1.10.0"),
+        _RELEASE_URL.format("1.10.0"),
     ),
 )

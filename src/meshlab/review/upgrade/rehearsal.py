@@ -7,23 +7,23 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from meshlab.model.topology import Topology
-from meshlab.review.interface import ORDER, names, stated
-from meshlab.review.upgrade.interface import Change, Concern, Foreseen, Step
-from meshlab.review.upgrade.software import SOFTWARE
+from meshlab.review.interface import SEVERITY_ORDER, is_specified, join_names
+from meshlab.review.upgrade.interface import ChangeImpact, UpgradeFinding, UpgradeStep, VendorChange
+from meshlab.review.upgrade.software import UPGRADE_POLICIES
 from meshlab.review.upgrade.table import CHANGES
-from meshlab.review.upgrade.way import asked, moved, way
-from meshlab.review.versions.compatibility import span, written
+from meshlab.review.upgrade.way import apply_upgrade_step, parse_targets, plan_upgrade_steps
+from meshlab.review.versions.compatibility import find_compatibility_range, format_version
 from meshlab.review.versions.rules import check_kubernetes_talos_mismatch
 
-CLASH = "kubernetes-talos-mismatch"
+VERSION_MISMATCH_RULE = "kubernetes-talos-mismatch"
 
 
 @dataclass(frozen=True)
 class Rehearsal:
     """The steps of an upgrade and their findings, in execution order."""
 
-    steps: tuple[Step, ...]
-    findings: tuple[Foreseen, ...]
+    steps: tuple[UpgradeStep, ...]
+    findings: tuple[UpgradeFinding, ...]
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as ``meshlab review --to … --json`` prints it."""
@@ -31,9 +31,9 @@ class Rehearsal:
             "steps": [
                 {
                     "software": step.software,
-                    "from": written(step.before),
-                    "to": written(step.after),
-                    "brings": {upgrade.software: written(upgrade.after) for upgrade in step.brings},
+                    "from": format_version(step.before),
+                    "to": format_version(step.after),
+                    "brings": {upgrade.software: format_version(upgrade.after) for upgrade in step.brings},
                 }
                 for step in self.steps
             ],
@@ -55,19 +55,19 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
     >>> [(step.software, step.after) for step in rehearse(reference(), "kubernetes=1.37,talos=1.14").steps]
     [('talos', (1, 14)), ('kubernetes', (1, 37))]
     """
-    targets = asked(topology, to)
-    steps: list[Step] = []
-    findings: list[Foreseen] = []
-    unchecked: list[Change] = []
-    for step, design in way(topology, targets):
+    targets = parse_targets(topology, to)
+    steps: list[UpgradeStep] = []
+    findings: list[UpgradeFinding] = []
+    unchecked: list[VendorChange] = []
+    for step, design in plan_upgrade_steps(topology, targets):
         changes = [
             change
             for change in CHANGES
-            if any(upgrade.passes(change.since) for upgrade in _moves(step, change))
+            if any(upgrade.passes(change.since) for upgrade in _select_upgrades(step, change))
         ]
         unchecked += [change for change in changes if change.concerns is None]
         impacts = [(change, change.concerns(design)) for change in changes if change.concerns]
-        prerequisites = [impact.first for _, impact in impacts if impact and impact.first]
+        prerequisites = [impact.prerequisite for _, impact in impacts if impact and impact.prerequisite]
         number = len(steps) + 1
         if prerequisites:
             steps.append(replace(step, after=max(prerequisites), brings=()))
@@ -75,85 +75,87 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
         steps.append(step)
         for change, impact in impacts:
             if impact:
-                findings.append(_finding(change, impact, number if impact.first else len(steps)))
-        if not any(finding.rule == CLASH for finding in findings):
-            findings += _clashes(moved(design, step), len(steps))
-        findings += _beyond_meshlab(design, step, len(steps))
-    findings.sort(key=lambda finding: (finding.step, ORDER.index(finding.severity), finding.rule))
-    return Rehearsal(tuple(steps), (*findings, *_not_judged(topology, steps, unchecked)))
+                findings.append(_build_finding(change, impact, number if impact.prerequisite else len(steps)))
+        if not any(finding.rule == VERSION_MISMATCH_RULE for finding in findings):
+            findings += _check_version_mismatch(apply_upgrade_step(design, step), len(steps))
+        findings += _check_meshlab_support(design, step, len(steps))
+    findings.sort(key=lambda finding: (finding.step, SEVERITY_ORDER.index(finding.severity), finding.rule))
+    return Rehearsal(tuple(steps), (*findings, *_report_unchecked(topology, steps, unchecked)))
 
 
-def _moves(step: Step, change: Change) -> Iterator[Step]:
+def _select_upgrades(step: UpgradeStep, change: VendorChange) -> Iterator[UpgradeStep]:
     """Yield the step or its bundled upgrades, whichever upgrade the product that `change` belongs to."""
     return (upgrade for upgrade in (step, *step.brings) if upgrade.software == change.software)
 
 
-def _finding(change: Change, concern: Concern, step: int) -> Foreseen:
-    return Foreseen(
+def _build_finding(change: VendorChange, impact: ChangeImpact, step: int) -> UpgradeFinding:
+    return UpgradeFinding(
         change.id,
         change.severity,
-        concern.components,
-        change.message.format(parts=names(concern.components)),
+        impact.components,
+        change.message.format(parts=join_names(impact.components)),
         change.why,
-        concern.evidence,
+        impact.evidence,
         change.fix,
         change.source,
         step,
-    ).on(*concern.grounds)
+    ).on(*impact.based_on)
 
 
-def _clashes(design: Topology, step: int) -> Iterator[Foreseen]:
+def _check_version_mismatch(design: Topology, step: int) -> Iterator[UpgradeFinding]:
     """Check that Talos and Kubernetes are compatible after a step."""
     for finding in check_kubernetes_talos_mismatch(design):
-        yield Foreseen(**asdict(finding), source=check_kubernetes_talos_mismatch.sources[0], step=step)
+        yield UpgradeFinding(**asdict(finding), source=check_kubernetes_talos_mismatch.sources[0], step=step)
 
 
-def _beyond_meshlab(design: Topology, step: Step, number: int) -> Iterator[Foreseen]:
+def _check_meshlab_support(design: Topology, step: UpgradeStep, number: int) -> Iterator[UpgradeFinding]:
     """Report a step to a Talos version that meshlab can review but cannot configure."""
-    row = span("meshlab", "talos")
-    if step.software != "talos" or row is None or not row.has(step.before) or row.has(step.after):
+    row = find_compatibility_range("meshlab", "talos")
+    if step.software != "talos" or row is None or not row.includes(step.before) or row.includes(step.after):
         return
-    yield Foreseen(
+    yield UpgradeFinding(
         "meshlab-does-not-configure-it",
         "info",
         tuple(machine.name for machine in design.machines),
-        f"meshlab cannot configure Talos {written(step.after)}, so `plan` and `apply` will reject the cluster",
+        f"meshlab cannot configure Talos {format_version(step.after)}, so `plan` and `apply` will reject the cluster",
         "Talos configuration changes with each minor release; meshlab generates it only for known releases.",
-        f"meshlab supports Talos {written(row.lowest)} to {written(row.highest)}",
+        f"meshlab supports Talos {format_version(row.lowest)} to {format_version(row.highest)}",
         "If meshlab manages this cluster, wait for a meshlab release that supports this Talos version.",
         row.source.partition(" ")[2],
         number,
     )
 
 
-def _not_judged(topology: Topology, steps: list[Step], passed: list[Change]) -> Iterator[Foreseen]:
+def _report_unchecked(
+    topology: Topology, steps: list[UpgradeStep], unchecked: list[VendorChange]
+) -> Iterator[UpgradeFinding]:
     """Summarize everything that could not be checked in one final finding."""
     uncovered = [
-        f"{SOFTWARE[upgrade.software].title} {upgrade.after[0]}.{minor}"
+        f"{UPGRADE_POLICIES[upgrade.software].title} {upgrade.after[0]}.{minor}"
         for step in steps
         for upgrade in (step, *step.brings)
         for minor in range(upgrade.before[1] + 1, upgrade.after[1] + 1)
-        if (upgrade.after[0], minor) not in SOFTWARE[upgrade.software].read
+        if (upgrade.after[0], minor) not in UPGRADE_POLICIES[upgrade.software].covered_minors
     ]
     assumed = [
-        SOFTWARE[name].title
+        UPGRADE_POLICIES[name].title
         for name in dict.fromkeys(step.software for step in steps)
-        if any(not stated(component, key) for component in topology for key in (name, "versions"))
+        if any(not is_specified(component, key) for component in topology for key in (name, "versions"))
     ]
     notes = [
-        f"meshlab has no release notes for {names(uncovered)}" if uncovered else "",
-        f"the current version of {names(assumed)} is assumed" if assumed else "",
-        *(change.message for change in passed),
+        f"meshlab has no release notes for {join_names(uncovered)}" if uncovered else "",
+        f"the current version of {join_names(assumed)} is assumed" if assumed else "",
+        *(change.message for change in unchecked),
     ]
     if any(notes):
-        yield Foreseen(
+        yield UpgradeFinding(
             "not-judged",
             "info",
             tuple(site.name for site in topology.sites),
             f"not checked: {'; '.join(filter(None, notes))}",
             "The spec does not show whether these changes affect you. Extra flags for etcd, the kubelet and the API "
             "server are known only if the machine configuration was imported.",
-            "; ".join(dict.fromkeys(change.source for change in passed)) or "versions",
+            "; ".join(dict.fromkeys(change.source for change in unchecked)) or "versions",
             "Check the listed changes by hand before upgrading; `meshlab import` reads Talos "
             "configurations and Omni templates.",
             step=len(steps),

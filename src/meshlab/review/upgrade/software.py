@@ -6,16 +6,16 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from meshlab.model.topology import Topology
-from meshlab.review.versions.compatibility import Version, image, numbers
+from meshlab.review.versions.compatibility import Version, parse_image, parse_version
 
 
-def _minors(first: Version, last: Version) -> frozenset[Version]:
+def _list_minors(first: Version, last: Version) -> frozenset[Version]:
     """Return the minor releases from `first` to `last`, inclusive."""
     return frozenset((first[0], minor) for minor in range(first[1], last[1] + 1))
 
 
 @dataclass(frozen=True)
-class Software:
+class UpgradePolicy:
     """The known releases and upgrade constraints of one product.
 
     Attributes
@@ -36,90 +36,90 @@ class Software:
 
     title: str
     newest: Version
-    read: frozenset[Version]
-    one_by_one: bool
-    no_way_back: str
+    covered_minors: frozenset[Version]
+    sequential_minors: bool
+    no_downgrade_reason: str
     source: str
-    now: Callable[[Topology], Version]
-    unsaid: str
+    get_version: Callable[[Topology], Version]
+    missing_version_hint: str
 
 
-def _omni(topology: Topology) -> Version:
+def _get_omni_version(topology: Topology) -> Version:
     """Return the version of a self-hosted Omni. Sidero Labs controls the version of the SaaS."""
     omni = topology.orchestrator
-    return numbers(topology.versions.omni) if omni and omni.hosted == "self" else ()
+    return parse_version(topology.versions.omni) if omni and omni.hosted == "self" else ()
 
 
-def _in_pods(name: str) -> Callable[[Topology], Version]:
+def _make_image_version_getter(name: str) -> Callable[[Topology], Version]:
     """Return a function that finds the oldest version of the image `name` among the Vault workloads."""
 
     def get_version(topology: Topology) -> Version:
-        images = [image(workload.image) for workload in topology.workloads if workload.role == "vault"]
+        images = [parse_image(workload.image) for workload in topology.workloads if workload.role == "vault"]
         return min((version for image_name, version in images if image_name == name and version), default=())
 
     return get_version
 
 
-SOFTWARE: Mapping[str, Software] = {
-    "omni": Software(
+UPGRADE_POLICIES: Mapping[str, UpgradePolicy] = {
+    "omni": UpgradePolicy(
         "Omni",
         (1, 14),
-        _minors((1, 1), (1, 10)) | {(1, 14)},
+        _list_minors((1, 1), (1, 10)) | {(1, 14)},
         True,
         "Omni's database migrations cannot be undone",
         "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
-        _omni,
+        _get_omni_version,
         "for self-hosted Omni, set `versions: {omni: v1.9.3}` and `hosted: self` under `orchestrator`; Sidero Labs "
         "upgrades the SaaS",
     ),
-    "talos": Software(
+    "talos": UpgradePolicy(
         "Talos",
         (1, 14),
-        _minors((1, 11), (1, 14)),
+        _list_minors((1, 11), (1, 14)),
         True,
         "an older Talos may reject the newer configuration; after a failed upgrade, use `talosctl rollback`",
         "https://docs.siderolabs.com/talos/v1.14/configure-your-talos-cluster/lifecycle-management/upgrading-talos",
-        lambda topology: numbers(topology.versions.talos),
+        lambda topology: parse_version(topology.versions.talos),
         "set `versions: {talos: v1.13.9}`",
     ),
-    "kubernetes": Software(
+    "kubernetes": UpgradePolicy(
         "Kubernetes",
         (1, 37),
-        _minors((1, 34), (1, 37)),
+        _list_minors((1, 34), (1, 37)),
         True,
         "release notes cover only upgrades, and `talosctl upgrade-k8s` cannot downgrade a minor version",
         "https://github.com/siderolabs/go-kubernetes/blob/main/kubernetes/upgrade/path.go",
-        lambda topology: numbers(topology.versions.kubernetes),
+        lambda topology: parse_version(topology.versions.kubernetes),
         "set `versions: {kubernetes: v1.36.3}`",
     ),
-    "etcd": Software(
+    "etcd": UpgradePolicy(
         "etcd",
         (3, 7),
-        _minors((3, 6), (3, 7)),
+        _list_minors((3, 6), (3, 7)),
         True,
         "once all members are upgraded, use etcd's downgrade procedure or restore an earlier snapshot",
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/",
-        lambda topology: numbers(topology.versions.etcd),
+        lambda topology: parse_version(topology.versions.etcd),
         "etcd is bundled with Talos; specify only `talos=`",
     ),
-    "openbao": Software(
+    "openbao": UpgradePolicy(
         "OpenBao",
         (2, 7),
-        _minors((2, 3), (2, 7)),
+        _list_minors((2, 3), (2, 7)),
         False,
         "an older OpenBao may not read data written by a newer one",
         "https://openbao.org/docs/guides/upgrade/",
-        _in_pods("openbao"),
+        _make_image_version_getter("openbao"),
         "give the `vault` workload a versioned OpenBao image, such as openbao/openbao:2.6.2",
     ),
-    "vault": Software(
+    "vault": UpgradePolicy(
         "Vault",
         (1, 20),
-        _minors((1, 20), (1, 20)),
+        _list_minors((1, 20), (1, 20)),
         False,
         "an older Vault may not read data written by a newer one",
         "https://developer.hashicorp.com/vault/docs/upgrading",
-        _in_pods("vault"),
+        _make_image_version_getter("vault"),
         "give the `vault` workload a versioned Vault image, such as hashicorp/vault:1.19.5",
     ),
 }

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from meshlab.review.upgrade import etcd, kubernetes, omni, talos, vaults
-from meshlab.review.upgrade.interface import Change
+from meshlab.review.upgrade.interface import VendorChange
 
-CHANGES: tuple[Change, ...] = (
+CHANGES: tuple[VendorChange, ...] = (
     *omni.CHANGES,
     *talos.CHANGES,
     *kubernetes.CHANGES,

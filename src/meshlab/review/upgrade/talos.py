@@ -5,22 +5,22 @@ from __future__ import annotations
 import re
 
 from meshlab.model.topology import Topology
-from meshlab.model.units import size
-from meshlab.review.ingress import opens, port_range, walls_around
-from meshlab.review.interface import names
-from meshlab.review.upgrade.configured import configured
-from meshlab.review.upgrade.interface import Change, Concern
-from meshlab.review.versions.compatibility import numbers
+from meshlab.model.units import humanize_bytes
+from meshlab.review.ingress import find_firewalls, format_port_range, opens_port
+from meshlab.review.interface import join_names
+from meshlab.review.upgrade.configured import find_settings
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.versions.compatibility import parse_version
 
 _DOCS = "https://docs.siderolabs.com/talos/v1.14/"
 _NOTES = f"{_DOCS}getting-started/what's-new-in-talos"
 _UPGRADING = f"{_DOCS}configure-your-talos-cluster/lifecycle-management/upgrading-talos"
 _SOURCE = "https://github.com/siderolabs/talos/blob/v1.14.0-rc.1/internal/"
-_NVIDIA = re.compile(r"(p\d|gr?\d)(?!ad)[\w-]*\.")
+_NVIDIA_INSTANCE_PATTERN = re.compile(r"(p\d|gr?\d)(?!ad)[\w-]*\.")
 """EC2 instance families with NVIDIA GPUs, which excludes g4ad."""
 
 
-def _first_to_be_killed(topology: Topology) -> Concern | None:
+def _find_oom_candidates(topology: Topology) -> ChangeImpact | None:
     """Find workloads that request over half of a machine's memory, and so are its largest pod."""
     candidates = [
         (machine, workload)
@@ -30,93 +30,100 @@ def _first_to_be_killed(topology: Topology) -> Concern | None:
     ]
     if not candidates:
         return None
-    return Concern(
+    return ChangeImpact(
         tuple(dict.fromkeys(workload.name for _, workload in candidates)),
         "; ".join(
-            f"{w.name} requests {size(w.memory)} of {m.name}'s {size(m.memory)}" for m, w in candidates
+            f"{w.name} requests {humanize_bytes(w.memory)} of {m.name}'s {humanize_bytes(m.memory)}"
+            for m, w in candidates
         ),
         tuple((component, "memory") for pair in candidates for component in pair),
     )
 
 
-def _with_nvidia(topology: Topology) -> Concern | None:
-    machines = [machine for machine in topology.machines if _NVIDIA.match(machine.instance_type)]
+def _find_nvidia_machines(topology: Topology) -> ChangeImpact | None:
+    machines = [
+        machine for machine in topology.machines if _NVIDIA_INSTANCE_PATTERN.match(machine.instance_type)
+    ]
     evidence = "; ".join(
         f"machines {machine.name}: instance-type {machine.instance_type}" for machine in machines
     )
-    return Concern(tuple(machine.name for machine in machines), evidence) if machines else None
+    return ChangeImpact(tuple(machine.name for machine in machines), evidence) if machines else None
 
 
-def _etcd_too_old(topology: Topology) -> Concern | None:
-    pinned = numbers(topology.versions.etcd)
+def _find_outdated_etcd(topology: Topology) -> ChangeImpact | None:
+    pinned = parse_version(topology.versions.etcd)
     if not pinned or pinned >= (3, 6):
         return None
-    return Concern(tuple(m.name for m in topology.control_plane), f"versions: etcd {topology.versions.etcd}")
+    return ChangeImpact(
+        tuple(m.name for m in topology.control_plane), f"versions: etcd {topology.versions.etcd}"
+    )
 
 
-def _metrics_from_outside(topology: Topology) -> Concern | None:
+def _find_blocked_etcd_metrics(topology: Topology) -> ChangeImpact | None:
     """Find firewalls that allow outside sources on etcd's client port but not on its new metrics port."""
-    if configured(topology, "cluster.etcd.extraArgs.listen-metrics-urls"):
+    if find_settings(topology, "cluster.etcd.extraArgs.listen-metrics-urls"):
         return None
     firewalls = dict.fromkeys(
-        firewall for machine in topology.control_plane for firewall in walls_around(topology, machine)
+        firewall for machine in topology.control_plane for firewall in find_firewalls(topology, machine)
     )
     blocking = []
     for firewall in firewalls:
         metrics_sources = {
-            source for rule in firewall.rules if opens(rule, "tcp", 2383) for source in rule.sources
+            source for rule in firewall.rules if opens_port(rule, "tcp", 2383) for source in rule.sources
         }
         for rule in firewall.rules:
             blocked_sources = sorted({*rule.sources} - {firewall.name} - metrics_sources)
-            if opens(rule, "tcp", 2379) and blocked_sources:
+            if opens_port(rule, "tcp", 2379) and blocked_sources:
                 blocking.append(
                     (
                         firewall.name,
-                        f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(blocked_sources)}",
+                        f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(blocked_sources)}",
                     )
                 )
     if not blocking:
         return None
-    return Concern(
+    return ChangeImpact(
         tuple(dict.fromkeys(name for name, _ in blocking)), "; ".join(text for _, text in blocking)
     )
 
 
-def _without_omni(topology: Topology) -> Concern | None:
+def _find_machines_without_omni(topology: Topology) -> ChangeImpact | None:
     if topology.orchestrator:
         return None
-    return Concern(tuple(machine.name for machine in topology.machines), "orchestrator: none")
+    return ChangeImpact(tuple(machine.name for machine in topology.machines), "orchestrator: none")
 
 
-def _time_from_the_default(topology: Topology) -> Concern | None:
+def _find_default_time_sync(topology: Topology) -> ChangeImpact | None:
     """Find on-premises machines that use the default time server. EC2 provides its own."""
-    custom_servers = topology.networks.time_servers or configured(topology, "machine.time", "TimeSyncConfig")
+    custom_servers = topology.networks.time_servers or find_settings(
+        topology, "machine.time", "TimeSyncConfig"
+    )
     sites = [
         site for site in topology.sites if site.place == "datacentre" and topology.machines_in(site.name)
     ]
     if custom_servers or not sites:
         return None
     machines = tuple(machine.name for site in sites for machine in topology.machines_in(site.name))
-    return Concern(machines, "networks: no time-servers", tuple((site, "place") for site in sites))
+    return ChangeImpact(machines, "networks: no time-servers", tuple((site, "place") for site in sites))
 
 
-def _old_omni(topology: Topology) -> Concern | None:
+def _find_outdated_omni(topology: Topology) -> ChangeImpact | None:
     omni = topology.orchestrator
-    version = numbers(topology.versions.omni)
+    version = parse_version(topology.versions.omni)
     if omni is None or omni.hosted != "self" or not version or version >= (1, 11):
         return None
-    return Concern((omni.name,), f"versions: omni {topology.versions.omni}")
+    return ChangeImpact((omni.name,), f"versions: omni {topology.versions.omni}")
 
 
-def _some_omni(topology: Topology) -> Concern | None:
+def _find_unversioned_omni(topology: Topology) -> ChangeImpact | None:
     omni = topology.orchestrator
     if omni is None or omni.hosted != "self" or topology.versions.omni:
         return None
-    return Concern((omni.name,), "versions: no omni")
+    return ChangeImpact((omni.name,), "versions: no omni")
 
 
 CHANGES = (
-    Change(
+    VendorChange(
         "talos-ends-pods-when-memory-is-short",
         "talos",
         (1, 12),
@@ -126,9 +133,9 @@ CHANGES = (
         "The Talos OOM handler acts before the kernel's and kills the largest pod without a memory limit. A killed "
         "blockchain node may have to repair or resync its database.",
         "First set memory limits equal to requests, as meshlab's manifests do, or add an OOMConfig.",
-        _first_to_be_killed,
+        _find_oom_candidates,
     ),
-    Change(
+    VendorChange(
         "nvidia-device-plugin-first-out",
         "talos",
         (1, 13),
@@ -138,9 +145,9 @@ CHANGES = (
         "Talos now exposes devices through CDI, which conflicts with the old RuntimeClass and device plugin.",
         "First uninstall the nvidia-device-plugin Helm release and delete the nvidia RuntimeClass. After the upgrade, "
         "install the GPU Operator.",
-        _with_nvidia,
+        _find_nvidia_machines,
     ),
-    Change(
+    VendorChange(
         "kernel-arguments-are-dropped",
         "talos",
         (1, 14),
@@ -151,9 +158,9 @@ CHANGES = (
         "with a configuration from before 1.12.",
         "Add the kernel arguments to the Image Factory schematic and set grubUseUKICmdline, or use "
         "`talosctl upgrade --legacy`.",
-        lambda topology: configured(topology, "machine.install.extraKernelArgs"),
+        lambda topology: find_settings(topology, "machine.install.extraKernelArgs"),
     ),
-    Change(
+    VendorChange(
         "etcd-too-old-for-talos",
         "talos",
         (1, 14),
@@ -162,9 +169,9 @@ CHANGES = (
         f"{_NOTES}#etcd",
         "Talos 1.14 starts etcd with flags that 3.5 does not support.",
         "First upgrade to etcd 3.6, or unpin etcd to use the version bundled with Talos.",
-        _etcd_too_old,
+        _find_outdated_etcd,
     ),
-    Change(
+    VendorChange(
         "etcd-metrics-moved",
         "talos",
         (1, 14),
@@ -174,9 +181,9 @@ CHANGES = (
         "Scrapes from outside the control plane will fail, and alerts on etcd metrics will not fire.",
         "First open TCP 2383 to the sources allowed on 2379. After the upgrade, scrape 2383 with the "
         "same client certificate.",
-        _metrics_from_outside,
+        _find_blocked_etcd_metrics,
     ),
-    Change(
+    VendorChange(
         "etcd-arguments-refused",
         "talos",
         (1, 14),
@@ -186,7 +193,7 @@ CHANGES = (
         "Talos now sets these flags itself, and TLS 1.3 ciphers are not configurable. Any such flag stops etcd, so "
         "each control-plane node that you upgrade loses its etcd member.",
         "First remove these flags from `cluster.etcd.extraArgs`.",
-        lambda topology: configured(
+        lambda topology: find_settings(
             topology,
             *(
                 f"cluster.etcd.extraArgs.{name}"
@@ -200,7 +207,7 @@ CHANGES = (
             ),
         ),
     ),
-    Change(
+    VendorChange(
         "api-server-argument-refused",
         "talos",
         (1, 14),
@@ -209,9 +216,9 @@ CHANGES = (
         f"{_SOURCE}app/machined/pkg/controllers/k8s/control_plane_final.go",
         "Talos now enforces TLS 1.3 and does not create the API server pod if this is overridden.",
         "First remove `tls-min-version` from `cluster.apiServer.extraArgs`.",
-        lambda topology: configured(topology, "cluster.apiServer.extraArgs.tls-min-version"),
+        lambda topology: find_settings(topology, "cluster.apiServer.extraArgs.tls-min-version"),
     ),
-    Change(
+    VendorChange(
         "installer-not-on-ghcr",
         "talos",
         (1, 14),
@@ -221,9 +228,9 @@ CHANGES = (
         "Installer images now come only from Image Factory, with the extensions in their schematic.",
         "Run `talosctl upgrade --image factory.talos.dev/metal-installer/SCHEMATIC:VERSION` with the machine's "
         "original schematic.",
-        _without_omni,
+        _find_machines_without_omni,
     ),
-    Change(
+    VendorChange(
         "time-needs-tcp-4460",
         "talos",
         (1, 14),
@@ -233,9 +240,9 @@ CHANGES = (
         "Unless the configuration or DHCP sets a time server, Talos uses time.cloudflare.com with NTS, so UDP 123 "
         "alone is not enough. Without time sync, etcd and the kubelet do not start.",
         "First allow outbound TCP 4460, or set your own `time-servers`.",
-        _time_from_the_default,
+        _find_default_time_sync,
     ),
-    Change(
+    VendorChange(
         "omni-does-not-offer-talos",
         "talos",
         (1, 14),
@@ -244,9 +251,9 @@ CHANGES = (
         "https://github.com/siderolabs/omni/blob/v1.10.4/client/pkg/constants/constants.go",
         "Omni 1.10 and earlier support Talos only up to 1.13.",
         "Upgrade Omni first: `--to omni=1.11,…`.",
-        _old_omni,
+        _find_outdated_omni,
     ),
-    Change(
+    VendorChange(
         "omni-may-not-offer-talos",
         "talos",
         (1, 14),
@@ -255,9 +262,9 @@ CHANGES = (
         "https://github.com/siderolabs/omni/blob/v1.10.4/client/pkg/constants/constants.go",
         "Omni 1.10 and earlier support Talos only up to 1.13.",
         "Check your Omni version and set `versions: {omni: …}`.",
-        _some_omni,
+        _find_unversioned_omni,
     ),
-    Change(
+    VendorChange(
         "tls-1-3-only",
         "talos",
         (1, 14),
@@ -265,7 +272,7 @@ CHANGES = (
         "the API server and etcd reject clients without TLS 1.3",
         f"{_NOTES}#tls-1-3-minimum-version",
     ),
-    Change(
+    VendorChange(
         "no-flexvolume",
         "talos",
         (1, 14),

@@ -6,71 +6,77 @@ from collections.abc import Callable
 
 from meshlab.model.components import Workload
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.interface import Change, Concern
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
 
-_OPENBAO = "https://openbao.org/community/release-notes/2-{}-0/"
+_OPENBAO_NOTES_URL = "https://openbao.org/community/release-notes/2-{}-0/"
 
 
-def _pods(said: Callable[[Workload], str]) -> Callable[[Topology], Concern | None]:
+def _match_vault_workloads(
+    get_evidence: Callable[[Workload], str],
+) -> Callable[[Topology], ChangeImpact | None]:
     """Return a check for the Vault workloads for which `get_evidence` returns a non-empty string."""
 
-    def check(topology: Topology) -> Concern | None:
+    def check(topology: Topology) -> ChangeImpact | None:
         affected = [
-            workload for workload in topology.workloads if workload.role == "vault" and said(workload)
+            workload for workload in topology.workloads if workload.role == "vault" and get_evidence(workload)
         ]
-        evidence = "; ".join(f"workloads {workload.name}: {said(workload)}" for workload in affected)
-        return Concern(tuple(workload.name for workload in affected), evidence) if affected else None
+        evidence = "; ".join(f"workloads {workload.name}: {get_evidence(workload)}" for workload in affected)
+        return ChangeImpact(tuple(workload.name for workload in affected), evidence) if affected else None
 
     return check
 
 
 CHANGES = (
-    Change(
+    VendorChange(
         "openbao-audit-devices-by-configuration",
         "openbao",
         (2, 3, 2),
         "warning",
         "{parts} accepts new audit devices only from its configuration, no longer through the API",
-        _OPENBAO.format(3),
+        _OPENBAO_NOTES_URL.format(3),
         "The audit API was restricted because it let callers write files on the server. Scripts that "
         "enable an audit device after init will fail.",
         "First declare the audit devices in the server configuration.",
-        _pods(lambda pods: f"audit-devices {', '.join(pods.audit_devices)}" if pods.audit_devices else ""),
+        _match_vault_workloads(
+            lambda pods: f"audit-devices {', '.join(pods.audit_devices)}" if pods.audit_devices else ""
+        ),
     ),
-    Change(
+    VendorChange(
         "openbao-rekey-needs-a-login",
         "openbao",
         (2, 5),
         "warning",
         "rekeying {parts} now needs a token: unauthenticated sys/rekey is disabled",
-        _OPENBAO.format(5),
+        _OPENBAO_NOTES_URL.format(5),
         "Key shares alone are no longer enough to rekey, and a token may not be available in an emergency.",
         "Use `sys/rotate/root` with an authorised token, and update the runbook.",
-        _pods(lambda pods: "seal shamir" if pods.seal == "shamir" else ""),
+        _match_vault_workloads(lambda pods: "seal shamir" if pods.seal == "shamir" else ""),
     ),
-    Change(
+    VendorChange(
         "openbao-images-for-all-architectures",
         "openbao",
         (2, 6),
         "error",
         "the image for {parts} will not exist: architecture-specific tags are no longer published",
-        _OPENBAO.format(6),
+        _OPENBAO_NOTES_URL.format(6),
         "The pod will be stuck in ImagePullBackOff.",
         "Use the multi-architecture image tag, without the architecture suffix.",
-        _pods(lambda pods: f"image {pods.image}" if pods.image.endswith(("-amd64", "-arm64")) else ""),
+        _match_vault_workloads(
+            lambda pods: f"image {pods.image}" if pods.image.endswith(("-amd64", "-arm64")) else ""
+        ),
     ),
-    Change(
+    VendorChange(
         "openbao-kms-seal-is-a-plugin",
         "openbao",
         (2, 7),
         "error",
         "{parts} stays sealed: the awskms seal is no longer built in",
-        _OPENBAO.format(7),
+        _OPENBAO_NOTES_URL.format(7),
         "Without the KMS plugin, OpenBao cannot unseal its data and does not start.",
         'While still on OpenBao 2.6, install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
-        _pods(lambda pods: "seal awskms" if pods.seal == "awskms" else ""),
+        _match_vault_workloads(lambda pods: "seal awskms" if pods.seal == "awskms" else ""),
     ),
-    Change(
+    VendorChange(
         "vault-wants-disable-mlock-said",
         "vault",
         (1, 20),
@@ -80,6 +86,6 @@ CHANGES = (
         "important-changes.mdx",
         "With integrated storage, disable_mlock no longer has a default.",
         "First set disable_mlock in the server configuration; use `true` on machines without swap.",
-        _pods(lambda pods: f"group {pods.group}" if pods.group else ""),
+        _match_vault_workloads(lambda pods: f"group {pods.group}" if pods.group else ""),
     ),
 )

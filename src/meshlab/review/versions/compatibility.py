@@ -13,22 +13,22 @@ Version = tuple[int, ...]
 
 
 @dataclass(frozen=True)
-class Span:
+class CompatibilityRange:
     """The versions of `dependency` that work with `subject` (at `version`, if given).
 
     `lowest` and `highest` are inclusive. A two-part bound includes all its patches, and () means unbounded.
     `since` is the date from which the range applies.
     """
 
-    what: str
+    subject: str
     version: Version
-    needs: str
+    dependency: str
     lowest: Version
     highest: Version
     since: str
     source: str
 
-    def has(self, version: Version) -> bool:
+    def includes(self, version: Version) -> bool:
         """Return whether a version is in the range. A partial version stands for its latest patch."""
         return self.lowest[: len(version)] <= version and (
             not self.highest or version[: len(self.highest)] <= self.highest
@@ -36,14 +36,14 @@ class Span:
 
 
 @cache
-def spans() -> tuple[Span, ...]:
+def load_compatibility_ranges() -> tuple[CompatibilityRange, ...]:
     return tuple(
-        Span(
+        CompatibilityRange(
             row["what"],
-            numbers(row["version"]),
+            parse_version(row["version"]),
             row["needs"],
-            numbers(row["lowest"]),
-            numbers(row["highest"]),
+            parse_version(row["lowest"]),
+            parse_version(row["highest"]),
             row["since"],
             row["source"],
         )
@@ -51,22 +51,29 @@ def spans() -> tuple[Span, ...]:
     )
 
 
-def span(what: str, needs: str) -> Span | None:
+def find_compatibility_range(subject: str, dependency: str) -> CompatibilityRange | None:
     """Return the first range for a subject and dependency, regardless of the subject's version."""
-    return next((row for row in spans() if (row.what, row.needs) == (what, needs)), None)
+    return next(
+        (
+            row
+            for row in load_compatibility_ranges()
+            if (row.subject, row.dependency) == (subject, dependency)
+        ),
+        None,
+    )
 
 
-def numbers(text: str) -> Version:
+def parse_version(text: str) -> Version:
     """Extract a version, such as ``(4, 8, 1)`` from ``GreatVoyage-v4.8.1``. Return () if there is none."""
     match = re.search(r"\d+(?:\.\d+)+|(?<=v)\d+$", text)
     return tuple(int(part) for part in match[0].split(".")) if match else ()
 
 
-def written(version: Version) -> str:
+def format_version(version: Version) -> str:
     return ".".join(map(str, version))
 
 
-def image(text: str) -> tuple[str, Version]:
+def parse_image(text: str) -> tuple[str, Version]:
     """Return an image's base name and version: ``("agave", (3, 0, 0))`` for ``anzaxyz/agave:v3.0.0``."""
     name, _, tag = text.partition("@")[0].rpartition("/")[2].partition(":")
-    return name, numbers(tag)
+    return name, parse_version(tag)

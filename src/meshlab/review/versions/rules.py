@@ -6,11 +6,17 @@ from collections.abc import Iterator
 
 from meshlab.model.components import RaftGroup
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, review_rule, stated
-from meshlab.review.versions.compatibility import image, numbers, span, spans, written
-from meshlab.review.voting import etcd_groups
+from meshlab.review.interface import Finding, is_specified, review_rule
+from meshlab.review.versions.compatibility import (
+    find_compatibility_range,
+    format_version,
+    load_compatibility_ranges,
+    parse_image,
+    parse_version,
+)
+from meshlab.review.voting import find_etcd_groups
 
-ITSELF = (1, 7)
+OMNI_DIRECT_ACCESS_VERSION = (1, 7)
 
 
 @review_rule(
@@ -24,20 +30,20 @@ ITSELF = (1, 7)
 def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
     """Flag blockchain clients that predate the latest hard fork and so stop syncing at it."""
     for workload in topology.workloads:
-        name, version = image(workload.image)
-        row = span(workload.role, name)
-        if row is None or not version or row.has(version) or not stated(workload, "image"):
+        name, version = parse_image(workload.image)
+        row = find_compatibility_range(workload.role, name)
+        if row is None or not version or row.includes(version) or not is_specified(workload, "image"):
             continue
         yield Finding(
             "chain-client-too-old",
             "error",
             (workload.name,),
-            f"{workload.name} runs {name} {written(version)}, but mainnet has required {written(row.lowest)} since "
+            f"{workload.name} runs {name} {format_version(version)}, but mainnet has required {format_version(row.lowest)} since "
             f"{row.since}",
             "An outdated client rejects the first block after a hard fork: it keeps responding but stops syncing, and "
             "may need a full resync.",
             f"workloads {workload.name}: image {workload.image}; source: {row.source}",
-            f"Upgrade to {name} {written(row.lowest)} or later, and watch its releases for fork dates.",
+            f"Upgrade to {name} {format_version(row.lowest)} or later, and watch its releases for fork dates.",
         )
 
 
@@ -46,15 +52,15 @@ def check_image_not_published(topology: Topology) -> Iterator[Finding]:
     """Flag image versions that the vendor does not publish."""
     for workload in topology.workloads:
         repository = workload.image.partition("@")[0].rpartition(":")[0].removeprefix("docker.io/")
-        version = image(workload.image)[1]
-        row = span("image", repository)
-        if row is None or not version or row.has(version) or not stated(workload, "image"):
+        version = parse_image(workload.image)[1]
+        row = find_compatibility_range("image", repository)
+        if row is None or not version or row.includes(version) or not is_specified(workload, "image"):
             continue
         yield Finding(
             "image-not-published",
             "error",
             (workload.name,),
-            f"{workload.name} uses {workload.image}, but {repository} has no images after {written(row.highest)}",
+            f"{workload.name} uses {workload.image}, but {repository} has no images after {format_version(row.highest)}",
             "The pod will be stuck in ImagePullBackOff, which blocks bring-up.",
             f"workloads {workload.name}: image {workload.image}; source: {row.source}",
             "Build the image, push it to your registry and update `image`; see docs/bring-up.md.",
@@ -71,19 +77,23 @@ def check_image_not_published(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
     """Flag a pinned etcd version that Kubernetes or Talos no longer supports."""
-    pinned = numbers(topology.versions.etcd)
-    talos = numbers(topology.versions.talos)
-    rows = [row for row in spans() if row.needs == "etcd" and row.version <= talos and not row.has(pinned)]
+    pinned = parse_version(topology.versions.etcd)
+    talos = parse_version(topology.versions.talos)
+    rows = [
+        row
+        for row in load_compatibility_ranges()
+        if row.dependency == "etcd" and row.version <= talos and not row.includes(pinned)
+    ]
     if not pinned or not rows:
         return
     row = max(rows, key=lambda row: row.lowest)
-    required_by = f"Talos {written(row.version)}" if row.what == "talos" else "Kubernetes"
-    for group in etcd_groups(topology):
+    required_by = f"Talos {format_version(row.version)}" if row.subject == "talos" else "Kubernetes"
+    for group in find_etcd_groups(topology):
         yield Finding(
             "etcd-too-old",
             "warning",
             (group.name,),
-            f"etcd {topology.versions.etcd} is older than {written(row.lowest)}, the minimum for {required_by}",
+            f"etcd {topology.versions.etcd} is older than {format_version(row.lowest)}, the minimum for {required_by}",
             "Older etcd releases lack features that Talos and the API server need; some lose or corrupt data.",
             f"versions: etcd {topology.versions.etcd}; source: {row.source}",
             "Remove `versions.etcd` to use the version bundled with Talos.",
@@ -101,9 +111,13 @@ def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
 def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
     """Flag a Kubernetes version outside the six minor releases that the Talos version supports."""
     versions = topology.versions
-    talos = numbers(versions.talos)[:2]
-    kubernetes = numbers(versions.kubernetes)[:2]
-    rows = {row.version: row for row in spans() if (row.what, row.needs) == ("talos", "kubernetes")}
+    talos = parse_version(versions.talos)[:2]
+    kubernetes = parse_version(versions.kubernetes)[:2]
+    rows = {
+        row.version: row
+        for row in load_compatibility_ranges()
+        if (row.subject, row.dependency) == ("talos", "kubernetes")
+    }
     machines = tuple(machine.name for machine in topology.machines)
     reason = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
     evidence = f"versions: talos {versions.talos}, kubernetes {versions.kubernetes}; "
@@ -115,26 +129,29 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
             machines,
             f"meshlab has no Kubernetes compatibility data for Talos {versions.talos}",
             reason,
-            evidence + f"meshlab has data for Talos {written(min(rows))} to {written(max(rows))}",
+            evidence
+            + f"meshlab has data for Talos {format_version(min(rows))} to {format_version(max(rows))}",
             "Check the support matrix in the documentation of that Talos release.",
         )
-    elif not row.has(kubernetes):
+    elif not row.includes(kubernetes):
         # An importer records an assumed version in the `gaps` of an arbitrary component.
         assumed = any(
-            not stated(component, key)
+            not is_specified(component, key)
             for component in topology
             for key in ("talos", "kubernetes", "versions")
         )
-        compatible = [written(version) for version, other in sorted(rows.items()) if other.has(kubernetes)]
+        compatible = [
+            format_version(version) for version, other in sorted(rows.items()) if other.includes(kubernetes)
+        ]
         yield Finding(
             "kubernetes-talos-mismatch",
             "info" if assumed else "error",
             machines,
-            f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, only {written(row.lowest)} to "
-            f"{written(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
+            f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, only {format_version(row.lowest)} to "
+            f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
             reason,
             evidence + f"data/versions.csv: {row.source}",
-            f"Use Kubernetes {written(row.highest)}"
+            f"Use Kubernetes {format_version(row.highest)}"
             + (f", or Talos {compatible[0]} to {compatible[-1]}." if compatible else "."),
         )
 
@@ -150,8 +167,8 @@ def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
     """Flag Omni versions that reach machines through control-plane nodes instead of directly."""
     omni = topology.orchestrator
     version = topology.versions.omni
-    parsed_version = numbers(version)
-    if omni is None or not parsed_version or parsed_version >= ITSELF:
+    parsed_version = parse_version(version)
+    if omni is None or not parsed_version or parsed_version >= OMNI_DIRECT_ACCESS_VERSION:
         return
     yield Finding(
         "omni-asks-through-masters",
@@ -176,7 +193,7 @@ def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
     """Flag Raft groups without pre-vote, in which a reconnecting member forces a healthy leader to step down."""
     for group in topology.raft_groups:
         reason = "" if group.prevote else "prevote false"
-        reason = reason or _old_vault(topology, group)
+        reason = reason or _describe_outdated_vault(topology, group)
         if not reason or len(group.voters) < 2:
             continue
         yield Finding(
@@ -192,17 +209,17 @@ def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _old_vault(topology: Topology, group: RaftGroup) -> str:
+def _describe_outdated_vault(topology: Topology, group: RaftGroup) -> str:
     """Describe a Vault image in the group that predates pre-vote, or return "" if there is none."""
     for workload in topology.workloads:
-        name, version = image(workload.image)
-        row = span("pre-vote", name)
+        name, version = parse_image(workload.image)
+        row = find_compatibility_range("pre-vote", name)
         if (
             workload.group == group.name
             and row
             and version
-            and not row.has(version)
-            and stated(workload, "image")
+            and not row.includes(version)
+            and is_specified(workload, "image")
         ):
-            return f"{workload.image} is older than {name} {written(row.lowest)}"
+            return f"{workload.image} is older than {name} {format_version(row.lowest)}"
     return ""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.simulate.kernels.compiling import compiled, inlined, part
+from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -26,10 +26,10 @@ COUNT, HOLE, FULL, LEAVES = 0, 1, 2, 3
 
 _ONE = np.uint64(1)
 _NEVER = np.iinfo(np.int64).max
-_FEWEST = 4
+_MIN_LEAVES = 4
 
 
-class Agenda(NamedTuple):
+class TournamentQueue(NamedTuple):
     """A tournament tree in arrays. Node 1 is the root and leaf k is node ``size[LEAVES] + k``.
 
     ``when[i]`` is the time in seconds of the earliest event below node i, and ``leaf[i]`` is its leaf. ``bits``
@@ -45,37 +45,37 @@ class Agenda(NamedTuple):
     size: NDArray[np.int64]
 
 
-def agenda(capacity: int) -> Agenda:
+def create_queue(capacity: int) -> TournamentQueue:
     """Return an empty queue that can hold at least `capacity` events."""
-    max_leaves = _FEWEST
+    max_leaves = _MIN_LEAVES
     while max_leaves < capacity:
         max_leaves *= 2
     bits = np.full(2 * max_leaves, _NEVER)
     leaf = np.zeros(2 * max_leaves, np.int64)
-    leaf[_FEWEST : 2 * _FEWEST] = np.arange(_FEWEST)
-    size = np.array([0, 0, 0, _FEWEST])
-    return Agenda(
+    leaf[_MIN_LEAVES : 2 * _MIN_LEAVES] = np.arange(_MIN_LEAVES)
+    size = np.array([0, 0, 0, _MIN_LEAVES])
+    return TournamentQueue(
         bits.view(np.float64), bits, leaf, np.zeros(max_leaves, np.int64), np.arange(max_leaves), size
     )
 
 
-@part
-def clear(queue: Agenda) -> None:
+@subroutine
+def clear(queue: TournamentQueue) -> None:
     """Remove all events."""
     queue.size[:] = 0
-    queue.size[LEAVES] = _FEWEST
-    for leaf in range(_FEWEST):
-        _empty(queue, leaf)
-    play_all(queue)
+    queue.size[LEAVES] = _MIN_LEAVES
+    for leaf in range(_MIN_LEAVES):
+        _clear_leaf(queue, leaf)
+    rebuild_tree(queue)
 
 
 @inlined
-def push(queue: Agenda, time: float, key: int) -> None:
+def push(queue: TournamentQueue, time: float, key: int) -> None:
     """Add an event at a non-negative time. If the queue is full, set the overflow flag instead."""
     size = queue.size
     if size[HOLE]:
         size[HOLE] = 0
-        _play(queue, _seated(queue, queue.leaf[_ONE], time, key))
+        _update_ancestors(queue, _store_event(queue, queue.leaf[_ONE], time, key))
         return
     if size[COUNT] == size[LEAVES]:
         _grow(queue)
@@ -83,11 +83,11 @@ def push(queue: Agenda, time: float, key: int) -> None:
             return
     leaf = queue.free[np.uint64(size[COUNT])]
     size[COUNT] += 1
-    _rise(queue, _seated(queue, leaf, time, key))
+    _sift_up(queue, _store_event(queue, leaf, time, key))
 
 
 @inlined
-def settle(queue: Agenda) -> int:
+def close_hole(queue: TournamentQueue) -> int:
     """Close the hole left by `pop`, if any, and return the number of pending events."""
     size = queue.size
     if size[HOLE]:
@@ -97,36 +97,36 @@ def settle(queue: Agenda) -> int:
         queue.free[np.uint64(size[COUNT])] = leaf
         node = np.uint64(size[LEAVES] + leaf)
         queue.bits[node] = _NEVER
-        _play(queue, node)
+        _update_ancestors(queue, node)
     return int(size[COUNT])
 
 
 @inlined
-def soonest(queue: Agenda) -> float:
+def peek_time(queue: TournamentQueue) -> float:
     """Return the earliest event's time. Call `close_hole` first."""
     return float(queue.when[_ONE])
 
 
 @inlined
-def soonest_key(queue: Agenda) -> int:
+def peek_key(queue: TournamentQueue) -> int:
     """Return the earliest event's key. Call `close_hole` first."""
     return int(queue.keys[np.uint64(queue.leaf[_ONE])])
 
 
 @inlined
-def leave(queue: Agenda) -> None:
+def pop(queue: TournamentQueue) -> None:
     """Remove the earliest event. Read its time and key first."""
     queue.size[HOLE] = 1
 
 
 @inlined
-def waits(queue: Agenda, leaf: int) -> bool:
+def is_occupied(queue: TournamentQueue, leaf: int) -> bool:
     """Return whether a leaf holds an event. Call `close_hole` first."""
     return bool(queue.bits[queue.size[LEAVES] + leaf] != _NEVER)
 
 
 @inlined
-def _play(queue: Agenda, node: np.uint64) -> None:
+def _update_ancestors(queue: TournamentQueue, node: np.uint64) -> None:
     """Recompute the winners from a leaf to the root, using the sign of the time difference as a selection mask."""
     bits = queue.bits
     leaves = queue.leaf
@@ -149,7 +149,7 @@ def _play(queue: Agenda, node: np.uint64) -> None:
 
 
 @inlined
-def _seated(queue: Agenda, leaf: int, time: float, key: int) -> np.uint64:
+def _store_event(queue: TournamentQueue, leaf: int, time: float, key: int) -> np.uint64:
     """Store an event in a leaf and return the leaf's node index."""
     queue.keys[np.uint64(leaf)] = key
     node = np.uint64(queue.size[LEAVES] + leaf)
@@ -158,7 +158,7 @@ def _seated(queue: Agenda, leaf: int, time: float, key: int) -> np.uint64:
 
 
 @inlined
-def _rise(queue: Agenda, node: np.uint64) -> None:
+def _sift_up(queue: TournamentQueue, node: np.uint64) -> None:
     """Propagate a newly filled leaf upwards until it loses. Most new events are late, so this stops early."""
     bits = queue.bits
     leaves = queue.leaf
@@ -178,8 +178,8 @@ def _rise(queue: Agenda, node: np.uint64) -> None:
         node >>= _ONE
 
 
-@part
-def play_all(queue: Agenda) -> None:
+@subroutine
+def rebuild_tree(queue: TournamentQueue) -> None:
     """Recompute all inner nodes after leaf times have changed."""
     bits = queue.bits
     leaves = queue.leaf
@@ -195,16 +195,16 @@ def play_all(queue: Agenda) -> None:
         leaves[node] = leaves[winner]
 
 
-@part
-def _empty(queue: Agenda, leaf: int) -> None:
+@subroutine
+def _clear_leaf(queue: TournamentQueue, leaf: int) -> None:
     node = queue.size[LEAVES] + leaf
     queue.bits[node] = _NEVER
     queue.leaf[node] = leaf
     queue.free[leaf] = leaf
 
 
-@part
-def _grow(queue: Agenda) -> None:
+@subroutine
+def _grow(queue: TournamentQueue) -> None:
     """Double the number of leaves of a full tree, or set the overflow flag if it is at capacity."""
     size = queue.size
     leaves = size[LEAVES]
@@ -215,13 +215,13 @@ def _grow(queue: Agenda) -> None:
     for leaf in range(leaves):
         queue.bits[2 * leaves + leaf] = queue.bits[leaves + leaf]
         queue.leaf[2 * leaves + leaf] = leaf
-        _empty(queue, leaves + leaf)
-    play_all(queue)
+        _clear_leaf(queue, leaves + leaf)
+    rebuild_tree(queue)
 
 
 @compiled
-def timers(
-    queue: Agenda, gaps: NDArray[np.float64], turn: NDArray[np.int64], until: float
+def run_timers(
+    queue: TournamentQueue, gaps: NDArray[np.float64], turn: NDArray[np.int64], until: float
 ) -> tuple[int, float]:
     """Benchmark model: run repeating timers, where timer i cycles through the intervals ``gaps[i]``.
 
@@ -234,10 +234,10 @@ def timers(
         turn[timer] = (turn[timer] + 1) % rounds
     expiries = 0
     total = 0.0
-    while settle(queue) > 0 and soonest(queue) < until:
-        now = soonest(queue)
-        timer = soonest_key(queue)
-        leave(queue)
+    while close_hole(queue) > 0 and peek_time(queue) < until:
+        now = peek_time(queue)
+        timer = peek_key(queue)
+        pop(queue)
         expiries += 1
         total += now
         k = turn[timer]
@@ -251,36 +251,36 @@ DEPARTURE = 1
 
 
 @compiled
-def queue_of_one_server(
-    queue: Agenda,
-    between: NDArray[np.float64],
+def run_single_server(
+    queue: TournamentQueue,
+    interarrivals: NDArray[np.float64],
     service: NDArray[np.float64],
-    came: NDArray[np.float64],
+    arrivals: NDArray[np.float64],
     waits: NDArray[np.float64],
 ) -> float:
     """Benchmark model: simulate a single-server FIFO queue and return the time of the last departure.
 
     `interarrivals` and `service` are inputs and `arrivals` and `waits` are outputs, all in seconds per customer.
     """
-    customers = between.shape[0]
+    customers = interarrivals.shape[0]
     arrived = served = 0
     busy = False
     now = 0.0
-    push(queue, between[0], ARRIVAL)
-    while settle(queue) > 0:
-        now = soonest(queue)
-        kind = soonest_key(queue)
-        leave(queue)
+    push(queue, interarrivals[0], ARRIVAL)
+    while close_hole(queue) > 0:
+        now = peek_time(queue)
+        kind = peek_key(queue)
+        pop(queue)
         if kind == ARRIVAL:
-            came[arrived] = now
+            arrivals[arrived] = now
             arrived += 1
             if arrived < customers:
-                push(queue, now + between[arrived], ARRIVAL)
+                push(queue, now + interarrivals[arrived], ARRIVAL)
         else:
             busy = False
         if not busy and served < arrived:
             busy = True
-            waits[served] = now - came[served]
+            waits[served] = now - arrivals[served]
             push(queue, now + service[served], DEPARTURE)
             served += 1
     return now

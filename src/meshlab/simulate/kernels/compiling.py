@@ -12,16 +12,16 @@ from pathlib import Path
 from types import FunctionType
 from typing import Any, ParamSpec, TypeVar, cast
 
-from meshlab.model.user_cache import user_cache
+from meshlab.model.user_cache import get_user_cache_dir
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
-HERE = Path(__file__).parent
+KERNELS_DIR = Path(__file__).parent
 
 
 @cache
-def cache_folder(kernels: Path = HERE) -> Path:
+def get_cache_dir(kernels: Path = KERNELS_DIR) -> Path:
     """Return the machine code cache for the kernels in a source directory.
 
     numba only checks the file of the function it loads, not those of its callees. The directory name therefore
@@ -30,12 +30,12 @@ def cache_folder(kernels: Path = HERE) -> Path:
     ``__pycache__``.
     """
     digest = blake2b(digest_size=6)
-    for source in sorted({*HERE.glob("*.py"), *kernels.glob("*.py")}):
+    for source in sorted({*KERNELS_DIR.glob("*.py"), *kernels.glob("*.py")}):
         digest.update(source.read_bytes())
     name = f"kernels-{sys.implementation.cache_tag}-{digest.hexdigest()}"
     if configured := os.environ.get("NUMBA_CACHE_DIR"):
         return Path(configured) / name
-    for parent in (user_cache(), kernels / "__pycache__"):
+    for parent in (get_user_cache_dir(), kernels / "__pycache__"):
         try:
             (parent / name).mkdir(mode=0o700, parents=True, exist_ok=True)  # private: holds executable code
         except OSError:
@@ -50,15 +50,15 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
 
     settings: Any = numba.config
     original_dir = settings.CACHE_DIR
-    folder = cache_folder(Path(function.__code__.co_filename).parent)
+    folder = get_cache_dir(Path(function.__code__.co_filename).parent)
     settings.CACHE_DIR = str(folder)
     try:
-        return _loaded_quickly(_njit(_filed_in(folder, function), cache=True, nogil=True))
+        return _enable_fast_loading(_njit(_relocate_source(folder, function), cache=True, nogil=True))
     finally:
         settings.CACHE_DIR = original_dir
 
 
-def _loaded_quickly(kernel: Callable[P, R]) -> Callable[P, R]:
+def _enable_fast_loading(kernel: Callable[P, R]) -> Callable[P, R]:
     """Make a kernel load cached machine code without initialising numba's compiler.
 
     That initialisation takes as long as all other imports of a command, including scipy. Cached code needs only
@@ -78,7 +78,7 @@ def _loaded_quickly(kernel: Callable[P, R]) -> Callable[P, R]:
     return kernel
 
 
-def _filed_in(folder: Path, function: Callable[P, R]) -> Callable[P, R]:
+def _relocate_source(folder: Path, function: Callable[P, R]) -> Callable[P, R]:
     """Return a copy of `function` whose source file is in the cache directory.
 
     numba keys its cache by source path. A common path lets all installations share one compilation.
@@ -98,7 +98,7 @@ def _filed_in(folder: Path, function: Callable[P, R]) -> Callable[P, R]:
     return cast("Callable[P, R]", update_wrapper(relocated, function))
 
 
-def part(function: Callable[P, R]) -> Callable[P, R]:
+def subroutine(function: Callable[P, R]) -> Callable[P, R]:
     """Declare a rarely executed kernel helper, which is called instead of inlined."""
     return _njit(function, no_cpython_wrapper=True)
 
@@ -108,18 +108,18 @@ def inlined(function: Callable[P, R]) -> Callable[P, R]:
     return _njit(function, no_cpython_wrapper=True, forceinline=True)
 
 
-def _njit(function: Callable[P, R], **more: bool) -> Callable[P, R]:
+def _njit(function: Callable[P, R], **options: bool) -> Callable[P, R]:
     """Compile without reference counting. Kernels allocate nothing; this halves compile time and runs faster."""
     import numba
 
     jit: Any = numba.njit
     return cast(
-        "Callable[P, R]", jit(_nrt=False, error_model="numpy", no_cfunc_wrapper=True, **more)(function)
+        "Callable[P, R]", jit(_nrt=False, error_model="numpy", no_cfunc_wrapper=True, **options)(function)
     )
 
 
-def seconds_to(ready: Callable[[], object]) -> float:
+def time_call(function: Callable[[], object]) -> float:
     """Return the duration of a call in seconds."""
     start = time.perf_counter()
-    ready()
+    function()
     return time.perf_counter() - start

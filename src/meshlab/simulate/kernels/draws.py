@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 GOLDEN = np.uint64(0x9E3779B97F4A7C15)
-FIRST = np.uint64(0xBF58476D1CE4E5B9)
-SECOND = np.uint64(0x94D049BB133111EB)
+MIX_MULTIPLIER_1 = np.uint64(0xBF58476D1CE4E5B9)
+MIX_MULTIPLIER_2 = np.uint64(0x94D049BB133111EB)
 S27 = np.uint64(27)
 S30 = np.uint64(30)
 S31 = np.uint64(31)
@@ -22,19 +22,19 @@ UNIT = 2.0**-53
 
 
 @inlined
-def mixed(z: np.uint64) -> np.uint64:
+def mix64(z: np.uint64) -> np.uint64:
     """SplitMix64's finaliser: every bit of the result depends on every bit of `z` (Steele, Lea, Flood 2014)."""
-    z = (z ^ (z >> S30)) * FIRST
-    z = (z ^ (z >> S27)) * SECOND
+    z = (z ^ (z >> S30)) * MIX_MULTIPLIER_1
+    z = (z ^ (z >> S27)) * MIX_MULTIPLIER_2
     return z ^ (z >> S31)
 
 
 @inlined
-def uniform(streams: NDArray[np.uint64], which: int) -> float:
+def uniform(streams: NDArray[np.uint64], index: int) -> float:
     """Draw from [0, 1). A stream is a counter, so adding ``k * GOLDEN`` skips k draws."""
-    state = streams[which] + GOLDEN
-    streams[which] = state
-    return np.float64(mixed(state) >> S11) * UNIT
+    state = streams[index] + GOLDEN
+    streams[index] = state
+    return np.float64(mix64(state) >> S11) * UNIT
 
 
 @inlined

@@ -20,41 +20,41 @@ from meshlab.simulate.kernels import raft_state as x
 from meshlab.simulate.kernels.agenda import (
     LEAVES,
     clear,
-    leave,
-    play_all,
+    close_hole,
+    is_occupied,
+    peek_key,
+    peek_time,
+    pop,
     push,
-    settle,
-    soonest,
-    soonest_key,
-    waits,
+    rebuild_tree,
 )
-from meshlab.simulate.kernels.compiling import compiled, inlined, part
-from meshlab.simulate.kernels.draws import GOLDEN, mixed, quantile, uniform
+from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
+from meshlab.simulate.kernels.draws import GOLDEN, mix64, quantile, uniform
 from meshlab.simulate.kernels.raft_rules import (
-    abandon,
-    append_to_all,
-    beat,
-    beat_at,
-    committed,
-    new_timeout,
-    put,
+    abandon_requests,
+    apply_committed,
+    arm_election_timer,
+    broadcast_append,
+    count_ticks,
+    draw_timeout,
+    handle_election_timeout,
+    maybe_commit,
     receive,
-    released,
-    tick_of,
-    timed_out,
-    watch,
+    schedule_event,
+    schedule_heartbeat,
+    tick_leader,
 )
-from meshlab.simulate.kernels.raft_state import Group, Settings
+from meshlab.simulate.kernels.raft_state import GroupArrays, KernelSettings
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-APART = np.uint64(0xD1B54A32D192ED03)
+STREAM_SPACING = np.uint64(0xD1B54A32D192ED03)
 ONE = np.uint64(1)
 
 
-@part
-def begin(g: Group, s: Settings, key: np.uint64) -> None:
+@subroutine
+def reset_group(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
     """Reset the group to a steady state: an established leader in term 1 and random clock phases."""
     n = g.phase.shape[0]
     slots = g.slots.shape[0]
@@ -65,13 +65,13 @@ def begin(g: Group, s: Settings, key: np.uint64) -> None:
     g.opened[:] = True
     g.tally[:] = 0
     g.outcome[:] = math.inf
-    g.outcome[x.RESTLESS] = 0.0
+    g.outcome[x.LAST_ACTIVITY] = 0.0
     g.tally[x.PIVOT] = g.tally[x.NEW_LEADER] = -1
     for slot in range(slots):
         g.free[slot] = slots - 1 - slot
     g.tally[x.FREE] = slots
     for q in range(g.stream.shape[0]):
-        g.stream[q] = mixed(key + (np.uint64(q) + ONE) * APART)
+        g.stream[q] = mix64(key + (np.uint64(q) + ONE) * STREAM_SPACING)
     first = s.first
     if first < 0:
         first = int(uniform(g.stream, n * n + 2 * n) * n)
@@ -79,31 +79,31 @@ def begin(g: Group, s: Settings, key: np.uint64) -> None:
     g.leaderships[0, x.LEAD_START] = g.leaderships[0, x.LEAD_BEFORE] = 0
     g.tally[x.LEADERSHIPS] = 1
     for i in range(g.fault_at.shape[0]):
-        put(g, g.fault_at[i], i, x.FAULT, 0, i, 0)
+        schedule_event(g, g.fault_at[i], i, x.FAULT, 0, i, 0)
     for i in range(n):
         m = g.member[i]
         g.phase[i] = uniform(g.stream, n * n + i) * s.tick
         m[x.ALIVE] = m[x.TERM] = m[x.ON_DISK] = 1
         m[x.VOTE] = m[x.LEAD] = m[x.ON_DISK + 1] = first
         m[x.PAUSED] = m[x.TIMER] = m[x.TICK] = -1
-        m[x.BASE] = tick_of(g.phase[i], s.tick, 0.0)
-        m[x.TIMEOUT] = new_timeout(g, s, i)
+        m[x.BASE] = count_ticks(g.phase[i], s.tick, 0.0)
+        m[x.TIMEOUT] = draw_timeout(g, s, i)
         if i == first:
             m[x.ROLE] = x.LEADER
             m[x.ELAPSED] = int(uniform(g.stream, n * n + 2 * n) * s.ticks)
             for j in range(n):
                 g.progress[i, j, x.NEXT] = g.progress[i, j, x.REPLICATING] = g.progress[i, j, x.ACTIVE] = 1
-            beat_at(g, s, i, m[x.BASE] + 1)
+            schedule_heartbeat(g, s, i, m[x.BASE] + 1)
         else:
-            watch(g, s, i)
+            arm_election_timer(g, s, i)
     for c in range(g.waiting.shape[0]):
         g.waiting[c] = -1
-        g.asked[c] = uniform(g.stream, n * n + 2 * n + 1 + c) * s.tick
-        put(g, g.asked[c], 256 + c, x.REQUEST, 0, c, 0)
+        g.requested_at[c] = uniform(g.stream, n * n + 2 * n + 1 + c) * s.tick
+        schedule_event(g, g.requested_at[c], 256 + c, x.REQUEST, 0, c, 0)
 
 
-@part
-def leader_now(g: Group) -> int:
+@subroutine
+def find_leader(g: GroupArrays) -> int:
     """Return the running leader with the highest term, or -1."""
     best = -1
     for i in range(g.phase.shape[0]):
@@ -114,14 +114,14 @@ def leader_now(g: Group) -> int:
     return best
 
 
-@part
-def strike(g: Group, s: Settings, number: int, now: float) -> None:
+@subroutine
+def inject_fault(g: GroupArrays, s: KernelSettings, number: int, now: float) -> None:
     """Apply a fault to a member or to one direction of a link."""
     n = g.phase.shape[0]
     if g.tally[x.PIVOT] < 0:
-        g.tally[x.PIVOT] = max(leader_now(g), 0)
+        g.tally[x.PIVOT] = max(find_leader(g), 0)
     g.tally[x.NEXT_FAULT] = number + 1
-    g.outcome[x.RESTLESS] = now
+    g.outcome[x.LAST_ACTIVITY] = now
     action = g.fault[number, 0]
     i = g.fault[number, 1]
     j = g.fault[number, 2]
@@ -134,7 +134,7 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
         g.opened[i, j] = action == x.HEAL
     elif action == x.KILL and m[x.ALIVE]:
         if m[x.ROLE] == x.LEADER:
-            abandon(g, s, now)
+            abandon_requests(g, s, now)
         m[x.ALIVE] = m[x.BUSY] = m[x.DIRTY] = m[x.OUT] = m[x.CAPTURED] = m[x.HELD] = 0
         m[x.LIFE] += 1
         m[x.ROLE] = x.FOLLOWER
@@ -144,35 +144,35 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
         m[x.COMMIT] = min(m[x.COMMIT], m[x.LAST])
     elif action == x.RESTART and not m[x.ALIVE]:
         m[x.ALIVE] = 1
-        m[x.BASE] = tick_of(g.phase[i], s.tick, now)
+        m[x.BASE] = count_ticks(g.phase[i], s.tick, now)
         for k in range(n):
             if k != i and g.member[k, x.ALIVE] and g.opened[i, k] and g.opened[k, i]:
-                m[x.BASE] = tick_of(g.phase[i], s.tick, now) - s.fast_forward
-        m[x.TIMEOUT] = new_timeout(g, s, i)
-        watch(g, s, i)
+                m[x.BASE] = count_ticks(g.phase[i], s.tick, now) - s.fast_forward
+        m[x.TIMEOUT] = draw_timeout(g, s, i)
+        arm_election_timer(g, s, i)
     elif action == x.PAUSE and m[x.ALIVE] and m[x.PAUSED] < 0:
         if m[x.ROLE] == x.LEADER:
-            abandon(g, s, now)
-        m[x.PAUSED] = tick_of(g.phase[i], s.tick, now)
+            abandon_requests(g, s, now)
+        m[x.PAUSED] = count_ticks(g.phase[i], s.tick, now)
     elif action == x.RESUME and m[x.PAUSED] >= 0:
-        tick = tick_of(g.phase[i], s.tick, now)
+        tick = count_ticks(g.phase[i], s.tick, now)
         m[x.BASE] += tick - m[x.PAUSED]
         m[x.PAUSED] = -1
         if m[x.HELD]:
             m[x.HELD] = 0
-            put(g, now, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
+            schedule_event(g, now, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
         if m[x.ROLE] != x.LEADER:
-            watch(g, s, i)
+            arm_election_timer(g, s, i)
         elif m[x.TICK] <= tick:
-            beat_at(g, s, i, tick + 1)
+            schedule_heartbeat(g, s, i, tick + 1)
 
 
-@part
-def propose(g: Group, s: Settings, c: int, now: float) -> int:
+@subroutine
+def propose(g: GroupArrays, s: KernelSettings, c: int, now: float) -> int:
     """Append a client's write and return the leader. If there is no leader, schedule a retry and return -1."""
-    i = leader_now(g)
+    i = find_leader(g)
     if i < 0:
-        put(g, now + s.backoff, 256 + c, x.REQUEST, 0, c, 0)
+        schedule_event(g, now + s.backoff, 256 + c, x.REQUEST, 0, c, 0)
         return -1
     m = g.member[i]
     m[x.LAST] += 1
@@ -180,27 +180,27 @@ def propose(g: Group, s: Settings, c: int, now: float) -> int:
     g.progress[i, i, x.MATCH] = m[x.LAST]
     g.owner[m[x.LAST] & (g.owner.shape[0] - 1)] = c
     g.waiting[c] = m[x.LAST]
-    committed(g, i)
-    append_to_all(g, i)
+    maybe_commit(g, i)
+    broadcast_append(g, i)
     return i
 
 
-@part
-def replied(g: Group, s: Settings, c: int, now: float) -> None:
+@subroutine
+def handle_client_reply(g: GroupArrays, s: KernelSettings, c: int, now: float) -> None:
     """Record a request's latency and send the client's next request."""
     n = g.phase.shape[0]
     count = g.tally[x.SAMPLES]
-    if g.asked[c] >= s.warm:
+    if g.requested_at[c] >= s.warm_up:
         if count < g.samples.shape[0]:
-            g.samples[count] = now - g.asked[c]
+            g.samples[count] = now - g.requested_at[c]
         g.tally[x.SAMPLES] = count + 1
-    g.asked[c] = now
+    g.requested_at[c] = now
     delay_s = quantile(g.tables[g.tables.shape[0] - 1], uniform(g.stream, n * n + 2 * n + 1 + c))
-    put(g, now + delay_s, 256 + c, x.REQUEST, 0, c, 0)
+    schedule_event(g, now + delay_s, 256 + c, x.REQUEST, 0, c, 0)
 
 
 @inlined
-def flush(g: Group, s: Settings, i: int, now: float) -> None:
+def flush(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
     """Process a Ready as etcd does: leaders send before writing, others after. Writes do not overlap."""
     m = g.member[i]
     if m[x.BUSY]:
@@ -208,7 +208,7 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
     dirty = m[x.DIRTY]
     leads = m[x.ROLE] == x.LEADER
     if leads and m[x.COMMIT] > m[x.APPLIED]:
-        released(g, s, i, now)
+        apply_committed(g, s, i, now)
     waiting = m[x.OUT]
     leaving = m[x.CAPTURED] if dirty and not leads else waiting
     n = g.phase.shape[0]
@@ -219,7 +219,7 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
             continue
         free_slots = g.tally[x.FREE]
         if free_slots == 0:
-            g.tally[x.TROUBLE] = 1
+            g.tally[x.OVERFLOW] = 1
             return
         g.tally[x.FREE] = free_slots - 1
         slot = g.free[free_slots - 1]
@@ -231,7 +231,7 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
         g.arrived[i, j] = time
         g.tally[x.MESSAGES] += 1
         g.tally[x.SEQUENCE] += 1
-        g.tally[x.LIVELY] += message[x.KIND] > x.HEARTBEAT_REPLY
+        g.tally[x.NON_HEARTBEATS] += message[x.KIND] > x.HEARTBEAT_REPLY
         push(g.queue, time, (((1 << 20) + g.tally[x.SEQUENCE]) << x.KEY_BITS) | slot)
     for at in range(leaving, waiting):
         for column in range(9):
@@ -245,15 +245,15 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
         m[x.IN_FLIGHT], m[x.IN_FLIGHT + 1] = m[x.TERM], m[x.VOTE]
         m[x.IN_FLIGHT + 2], m[x.IN_FLIGHT + 3] = m[x.LAST], m[x.LOG]
         fsync_s = quantile(g.tables[g.fsync_of[i]], uniform(g.stream, n * n + n + i))
-        put(g, now + fsync_s, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
+        schedule_event(g, now + fsync_s, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
 
 
-@part
-def calm(g: Group, s: Settings, i: int) -> bool:
+@subroutine
+def is_idle(g: GroupArrays, s: KernelSettings, i: int) -> bool:
     """Return whether all running members are in sync with leader i and only heartbeats are in flight."""
     n = g.phase.shape[0]
     m = g.member[i]
-    if g.tally[x.LIVELY] or m[x.BUSY] or m[x.DIRTY] or m[x.COMMIT] != m[x.LAST]:
+    if g.tally[x.NON_HEARTBEATS] or m[x.BUSY] or m[x.DIRTY] or m[x.COMMIT] != m[x.LAST]:
         return False
     active = 1
     for j in range(n):
@@ -281,19 +281,19 @@ def calm(g: Group, s: Settings, i: int) -> bool:
     return bool(active > n // 2)
 
 
-@part
-def leap(g: Group, s: Settings, i: int, now: float, tick: int) -> int:
+@subroutine
+def skip_idle_period(g: GroupArrays, s: KernelSettings, i: int, now: float, tick: int) -> int:
     """Advance an idle group by whole election timeouts and return the number of ticks skipped, possibly 0.
 
     Pending events are shifted, and the streams advance past the omitted heartbeats. The skip stops well before
     the next fault, so every message in flight at that time is simulated normally.
     """
     n = g.phase.shape[0]
-    settling = 2 * s.bound + 4 * s.tick
-    if not calm(g, s, i):
-        g.outcome[x.RESTLESS] = now
+    settling = 2 * s.max_delay + 4 * s.tick
+    if not is_idle(g, s, i):
+        g.outcome[x.LAST_ACTIVITY] = now
         return 0
-    if now < g.outcome[x.RESTLESS] + settling:
+    if now < g.outcome[x.LAST_ACTIVITY] + settling:
         return 0
     fault = g.tally[x.NEXT_FAULT]
     end = min(g.fault_at[fault], s.horizon) if fault < g.fault_at.shape[0] else s.horizon
@@ -318,10 +318,10 @@ def leap(g: Group, s: Settings, i: int, now: float, tick: int) -> int:
                 g.stream[j * n + i] += draws
                 g.arrived[j, i] += ticks * s.tick
                 g.tally[x.MESSAGES] += ticks
-    settle(g.queue)
+    close_hole(g.queue)
     leaves = g.queue.size[LEAVES]
     for leaf in range(leaves):
-        if not waits(g.queue, leaf):
+        if not is_occupied(g.queue, leaf):
             continue
         key = g.queue.keys[leaf]
         time = g.queue.when[leaves + leaf]
@@ -332,19 +332,19 @@ def leap(g: Group, s: Settings, i: int, now: float, tick: int) -> int:
         elif row[x.KIND] != x.FAULT:
             time += ticks * s.tick
         g.queue.when[leaves + leaf] = time
-    play_all(g.queue)
+    rebuild_tree(g.queue)
     g.tally[x.SKIPPED] += ticks
     return ticks
 
 
 @inlined
-def play(g: Group, s: Settings, key: np.uint64) -> None:
+def run_replicate(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
     """Run one replicate until the horizon or, if ``s.early``, until the new leader's first commit."""
-    begin(g, s, key)
-    while settle(g.queue) > 0 and soonest(g.queue) < s.horizon and g.tally[x.TROUBLE] == 0:
-        now = soonest(g.queue)
-        slot = soonest_key(g.queue) & ((1 << x.KEY_BITS) - 1)
-        leave(g.queue)
+    reset_group(g, s, key)
+    while close_hole(g.queue) > 0 and peek_time(g.queue) < s.horizon and g.tally[x.OVERFLOW] == 0:
+        now = peek_time(g.queue)
+        slot = peek_key(g.queue) & ((1 << x.KEY_BITS) - 1)
+        pop(g.queue)
         row = g.slots[slot]
         kind = row[x.KIND]
         i = row[x.AT]
@@ -361,7 +361,7 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
         m = g.member[i]
         is_active = m[x.ALIVE] and m[x.PAUSED] < 0
         if kind >= x.HEARTBEAT:
-            g.tally[x.LIVELY] -= kind > x.HEARTBEAT_REPLY
+            g.tally[x.NON_HEARTBEATS] -= kind > x.HEARTBEAT_REPLY
             if not is_active:
                 continue
             receive(g, s, i, source, kind, term, a, b, c, d, e, now)
@@ -369,11 +369,11 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
             if not is_active or m[x.ROLE] != x.LEADER or a != m[x.TICK]:
                 continue
             if s.skip:
-                ticks = leap(g, s, i, now, a)
+                ticks = skip_idle_period(g, s, i, now, a)
                 if ticks:
-                    beat_at(g, s, i, a + ticks)
+                    schedule_heartbeat(g, s, i, a + ticks)
                     continue
-            beat(g, s, i, now, a)
+            tick_leader(g, s, i, now, a)
         elif kind == x.TIMER_DUE:
             if a != m[x.TIMER]:
                 continue
@@ -381,9 +381,9 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
             if not is_active or m[x.ROLE] == x.LEADER:
                 continue
             if a < m[x.BASE] + m[x.TIMEOUT]:
-                watch(g, s, i)
+                arm_election_timer(g, s, i)
                 continue
-            timed_out(g, s, i, now, a)
+            handle_election_timeout(g, s, i, now, a)
         elif kind == x.DISK_DONE:
             if a != m[x.LIFE]:
                 continue
@@ -394,23 +394,27 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
             for column in range(4):
                 m[x.ON_DISK + column] = m[x.IN_FLIGHT + column]
         elif kind == x.FAULT:
-            strike(g, s, a, now)
+            inject_fault(g, s, a, now)
             continue
         elif kind == x.REQUEST:
             i = propose(g, s, a, now)
             if i < 0:
                 continue
         else:
-            replied(g, s, a, now)
+            handle_client_reply(g, s, a, now)
             continue
         flush(g, s, i, now)
-        if s.early and g.outcome[x.SERVING] < math.inf:
+        if s.stop_early and g.outcome[x.SERVING] < math.inf:
             break
 
 
 @compiled
-def replicates(
-    g: Group, s: Settings, keys: NDArray[np.uint64], times: NDArray[np.float64], counts: NDArray[np.int64]
+def run_replicates(
+    g: GroupArrays,
+    s: KernelSettings,
+    keys: NDArray[np.uint64],
+    times: NDArray[np.float64],
+    counts: NDArray[np.int64],
 ) -> int:
     """Run one replicate per key.
 
@@ -421,8 +425,8 @@ def replicates(
     resume at r.
     """
     for r in range(keys.shape[0]):
-        play(g, s, keys[r])
-        if g.tally[x.TROUBLE]:
+        run_replicate(g, s, keys[r])
+        if g.tally[x.OVERFLOW]:
             return r + 1
         times[r, 0], times[r, 1] = g.outcome[x.ELECTED], g.outcome[x.SERVING]
         counts[r, 0], counts[r, 1] = g.tally[x.NEW_LEADER], g.tally[x.NEW_TERM]

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.simulate.kernels import raft_state as x
 from meshlab.simulate.kernels.agenda import push
-from meshlab.simulate.kernels.compiling import inlined, part
+from meshlab.simulate.kernels.compiling import inlined, subroutine
 from meshlab.simulate.kernels.draws import quantile, uniform
-from meshlab.simulate.kernels.raft_state import Group, Settings
+from meshlab.simulate.kernels.raft_state import GroupArrays, KernelSettings
 
 if TYPE_CHECKING:
     import numpy as np
@@ -27,18 +27,18 @@ if TYPE_CHECKING:
 
 
 @inlined
-def tick_of(phase: float, tick: float, now: float) -> int:
+def count_ticks(phase: float, tick: float, now: float) -> int:
     """Return the number of ticks of a member's clock up to `now`."""
     ticks: int = math.floor((now - phase) / tick + 1e-9)
     return ticks
 
 
-@part
-def put(g: Group, time: float, key: int, kind: int, i: int, a: int, b: int) -> None:
+@subroutine
+def schedule_event(g: GroupArrays, time: float, key: int, kind: int, i: int, a: int, b: int) -> None:
     """Schedule an event for member i. `key` breaks ties between simultaneous events."""
     free_slots = g.tally[x.FREE]
     if free_slots == 0:
-        g.tally[x.TROUBLE] = 1
+        g.tally[x.OVERFLOW] = 1
         return
     g.tally[x.FREE] = free_slots - 1
     slot = g.free[free_slots - 1]
@@ -51,23 +51,23 @@ def put(g: Group, time: float, key: int, kind: int, i: int, a: int, b: int) -> N
 
 
 @inlined
-def watch(g: Group, s: Settings, i: int) -> None:
+def arm_election_timer(g: GroupArrays, s: KernelSettings, i: int) -> None:
     """Ensure that a timer event is scheduled no later than member i's election deadline."""
     m = g.member[i]
     due = m[x.BASE] + m[x.TIMEOUT]
     if m[x.TIMER] < 0 or due < m[x.TIMER]:
         m[x.TIMER] = due
-        put(g, g.phase[i] + due * s.tick, 64 + i, x.TIMER_DUE, i, due, 0)
+        schedule_event(g, g.phase[i] + due * s.tick, 64 + i, x.TIMER_DUE, i, due, 0)
 
 
 @inlined
-def beat_at(g: Group, s: Settings, i: int, tick: int) -> None:
+def schedule_heartbeat(g: GroupArrays, s: KernelSettings, i: int, tick: int) -> None:
     g.member[i, x.TICK] = tick
-    put(g, g.phase[i] + tick * s.tick, 128 + i, x.TICK_DUE, i, tick, 0)
+    schedule_event(g, g.phase[i] + tick * s.tick, 128 + i, x.TICK_DUE, i, tick, 0)
 
 
 @inlined
-def new_timeout(g: Group, s: Settings, i: int) -> int:
+def draw_timeout(g: GroupArrays, s: KernelSettings, i: int) -> int:
     n = g.phase.shape[0]
     return s.ticks + int(uniform(g.stream, n * n + i) * s.ticks)
 
@@ -76,7 +76,7 @@ def new_timeout(g: Group, s: Settings, i: int) -> int:
 
 
 @inlined
-def wrote(leaderships: NDArray[np.int64], log: int, index: int) -> int:
+def find_leadership(leaderships: NDArray[np.int64], log: int, index: int) -> int:
     """Return the leadership that wrote the entry at `index`."""
     while index < leaderships[log, x.LEAD_START]:
         log = leaderships[log, x.LEAD_BEFORE]
@@ -84,9 +84,9 @@ def wrote(leaderships: NDArray[np.int64], log: int, index: int) -> int:
 
 
 @inlined
-def last_not_after(leaderships: NDArray[np.int64], log: int, index: int, term: int) -> int:
+def find_conflict_by_term(leaderships: NDArray[np.int64], log: int, index: int, term: int) -> int:
     """Return the last index up to `index` whose term is at most `term` (findConflictByTerm)."""
-    log = wrote(leaderships, log, index)
+    log = find_leadership(leaderships, log, index)
     while leaderships[log, x.LEAD_TERM] > term:
         index = leaderships[log, x.LEAD_START] - 1
         log = leaderships[log, x.LEAD_BEFORE]
@@ -97,14 +97,14 @@ def last_not_after(leaderships: NDArray[np.int64], log: int, index: int, term: i
 
 
 @inlined
-def say(
+def send(
     out: NDArray[np.int64], member: NDArray[np.int64], tally: NDArray[np.int64], i: int, kind: int, to: int,
     term: int, a: int, b: int, c: int, d: int, e: int,
 ) -> None:  # fmt: skip
     """Queue a message in member i's outbox."""
     at = member[i, x.OUT]
     if at >= out.shape[1]:
-        tally[x.TROUBLE] = 2
+        tally[x.OVERFLOW] = 2
         return
     member[i, x.OUT] = at + 1
     row = out[i, at]
@@ -119,8 +119,8 @@ def say(
     row[x.E] = e
 
 
-@part
-def append(g: Group, i: int, j: int, even_if_empty: bool) -> bool:
+@subroutine
+def send_append(g: GroupArrays, i: int, j: int, even_if_empty: bool) -> bool:
     """Send follower j its missing entries and return whether a message was sent (maybeSendAppend)."""
     m = g.member[i]
     p = g.progress[i, j]
@@ -131,8 +131,8 @@ def append(g: Group, i: int, j: int, even_if_empty: bool) -> bool:
     has_entries = prev_index < last
     if not has_entries and not even_if_empty:
         return False
-    log = wrote(g.leaderships, m[x.LOG], prev_index)
-    say(g.out, g.member, g.tally, i, x.APPEND, j, m[x.TERM], prev_index, log, last, m[x.LOG], m[x.COMMIT])
+    log = find_leadership(g.leaderships, m[x.LOG], prev_index)
+    send(g.out, g.member, g.tally, i, x.APPEND, j, m[x.TERM], prev_index, log, last, m[x.LOG], m[x.COMMIT])
     if has_entries:
         if p[x.REPLICATING]:
             p[x.NEXT] = last + 1
@@ -141,62 +141,62 @@ def append(g: Group, i: int, j: int, even_if_empty: bool) -> bool:
     return True
 
 
-@part
-def append_to_all(g: Group, i: int) -> None:
+@subroutine
+def broadcast_append(g: GroupArrays, i: int) -> None:
     for j in range(g.phase.shape[0]):
         if j != i:
-            append(g, i, j, True)
+            send_append(g, i, j, True)
 
 
 @inlined
-def tell(
-    told: NDArray[np.float64],
+def record_event(
+    history: NDArray[np.float64],
     tally: NDArray[np.int64],
     member: NDArray[np.int64],
     now: float,
     i: int,
-    what: int,
+    kind: int,
 ) -> None:
     """Append a row to the history if there is space."""
-    at = tally[x.TOLD]
-    if at < told.shape[0]:
-        told[at, 0], told[at, 1], told[at, 2], told[at, 3] = now, i, member[i, x.TERM], what
-        tally[x.TOLD] = at + 1
+    at = tally[x.HISTORY_ROWS]
+    if at < history.shape[0]:
+        history[at, 0], history[at, 1], history[at, 2], history[at, 3] = now, i, member[i, x.TERM], kind
+        tally[x.HISTORY_ROWS] = at + 1
 
 
 # --- roles
 
 
-@part
-def abandon(g: Group, s: Settings, now: float) -> None:
+@subroutine
+def abandon_requests(g: GroupArrays, s: KernelSettings, now: float) -> None:
     """Make the clients of a lost leader retry when their requests time out."""
     clients = g.waiting.shape[0]
     for c in range(clients):
         if g.waiting[c] >= 0:
             g.waiting[c] = -1
-            put(g, max(now, g.asked[c] + s.patience), 256 + c, x.REQUEST, 0, c, 0)
+            schedule_event(g, max(now, g.requested_at[c] + s.client_timeout), 256 + c, x.REQUEST, 0, c, 0)
 
 
-@part
-def follow(g: Group, s: Settings, i: int, term: int, lead: int, now: float) -> None:
+@subroutine
+def become_follower(g: GroupArrays, s: KernelSettings, i: int, term: int, lead: int, now: float) -> None:
     """Follow `lead` in `term`. A `lead` of -1 means that the leader is unknown."""
     m = g.member[i]
     if m[x.ROLE] == x.LEADER:
-        tell(g.told, g.tally, g.member, now, i, x.STEPPED_DOWN)
-        abandon(g, s, now)
+        record_event(g.history, g.tally, g.member, now, i, x.STEPPED_DOWN)
+        abandon_requests(g, s, now)
     if term != m[x.TERM]:
         m[x.TERM] = term
         m[x.VOTE] = -1
         m[x.DIRTY] = 1
     m[x.ROLE] = x.FOLLOWER
     m[x.LEAD] = lead
-    m[x.BASE] = tick_of(g.phase[i], s.tick, now)
-    m[x.TIMEOUT] = new_timeout(g, s, i)
-    watch(g, s, i)
+    m[x.BASE] = count_ticks(g.phase[i], s.tick, now)
+    m[x.TIMEOUT] = draw_timeout(g, s, i)
+    arm_election_timer(g, s, i)
 
 
-@part
-def committed(g: Group, i: int) -> bool:
+@subroutine
+def maybe_commit(g: GroupArrays, i: int) -> bool:
     """Advance the leader's commit index to the majority's match index and return whether it changed.
 
     As in etcd 3.5, the leader counts itself immediately. `apply_committed` waits for its disk write.
@@ -218,8 +218,8 @@ def committed(g: Group, i: int) -> bool:
     return True
 
 
-@part
-def released(g: Group, s: Settings, i: int, now: float) -> None:
+@subroutine
+def apply_committed(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
     """Apply the committed entries that the leader has persisted, and reply to their clients."""
     n = g.phase.shape[0]
     m = g.member[i]
@@ -228,9 +228,9 @@ def released(g: Group, s: Settings, i: int, now: float) -> None:
         return
     start = g.leaderships[m[x.LOG], x.LEAD_START]
     if m[x.APPLIED] < start <= upto:
-        tell(g.told, g.tally, g.member, now, i, x.COMMITTED)
+        record_event(g.history, g.tally, g.member, now, i, x.COMMITTED)
         if g.tally[x.NEW_LEADER] == i and g.tally[x.NEW_TERM] == m[x.TERM]:
-            g.outcome[x.SERVING] = now - s.mark
+            g.outcome[x.SERVING] = now - s.measure_from
     if g.waiting.shape[0]:
         clients = g.tables.shape[0] - 1
         for index in range(m[x.APPLIED] + 1, upto + 1):
@@ -238,18 +238,18 @@ def released(g: Group, s: Settings, i: int, now: float) -> None:
             if g.waiting[c] == index:
                 g.waiting[c] = -1
                 reply_delay = quantile(g.tables[clients], uniform(g.stream, n * n + 2 * n + 1 + c))
-                put(g, now + s.apply + reply_delay, 256 + c, x.REPLY, 0, c, 0)
+                schedule_event(g, now + s.apply + reply_delay, 256 + c, x.REPLY, 0, c, 0)
     m[x.APPLIED] = upto
 
 
-@part
-def lead(g: Group, s: Settings, i: int, now: float) -> None:
+@subroutine
+def become_leader(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
     """Take over as leader and broadcast an empty entry for the new term."""
     n = g.phase.shape[0]
     m = g.member[i]
     number = g.tally[x.LEADERSHIPS]
     if number >= g.leaderships.shape[0]:
-        g.tally[x.TROUBLE] = 3
+        g.tally[x.OVERFLOW] = 3
         return
     g.tally[x.LEADERSHIPS] = number + 1
     row = g.leaderships[number]
@@ -268,18 +268,18 @@ def lead(g: Group, s: Settings, i: int, now: float) -> None:
     m[x.ELAPSED] = 0
     m[x.DIRTY] = 1
     g.progress[i, i, x.MATCH] = m[x.LAST]
-    tell(g.told, g.tally, g.member, now, i, x.BECAME_LEADER)
-    if now >= s.mark and g.tally[x.NEW_LEADER] < 0:
+    record_event(g.history, g.tally, g.member, now, i, x.BECAME_LEADER)
+    if now >= s.measure_from and g.tally[x.NEW_LEADER] < 0:
         g.tally[x.NEW_LEADER] = i
         g.tally[x.NEW_TERM] = m[x.TERM]
-        g.outcome[x.ELECTED] = now - s.mark
-    committed(g, i)
-    append_to_all(g, i)
-    beat_at(g, s, i, tick_of(g.phase[i], s.tick, now) + 1)
+        g.outcome[x.ELECTED] = now - s.measure_from
+    maybe_commit(g, i)
+    broadcast_append(g, i)
+    schedule_heartbeat(g, s, i, count_ticks(g.phase[i], s.tick, now) + 1)
 
 
-@part
-def stand(g: Group, s: Settings, i: int, now: float) -> None:
+@subroutine
+def become_candidate(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
     """Increment the term and request votes."""
     n = g.phase.shape[0]
     m = g.member[i]
@@ -288,48 +288,48 @@ def stand(g: Group, s: Settings, i: int, now: float) -> None:
     m[x.VOTE] = i
     m[x.LEAD] = -1
     m[x.DIRTY] = 1
-    m[x.BASE] = tick_of(g.phase[i], s.tick, now)
-    m[x.TIMEOUT] = new_timeout(g, s, i)
+    m[x.BASE] = count_ticks(g.phase[i], s.tick, now)
+    m[x.TIMEOUT] = draw_timeout(g, s, i)
     m[x.GRANTED] = 1 << i
     m[x.REFUSED] = 0
-    tell(g.told, g.tally, g.member, now, i, x.STOOD)
-    if now >= s.mark:
+    record_event(g.history, g.tally, g.member, now, i, x.BECAME_CANDIDATE)
+    if now >= s.measure_from:
         g.tally[x.CAMPAIGNS] += 1
     if n == 1:
-        lead(g, s, i, now)
+        become_leader(g, s, i, now)
         return
     for j in range(n):
         if j != i:
-            say(g.out, g.member, g.tally, i, x.ASK_VOTE, j, m[x.TERM], m[x.LAST], m[x.LOG], 0, 0, 0)
-    watch(g, s, i)
+            send(g.out, g.member, g.tally, i, x.ASK_VOTE, j, m[x.TERM], m[x.LAST], m[x.LOG], 0, 0, 0)
+    arm_election_timer(g, s, i)
 
 
-@part
-def timed_out(g: Group, s: Settings, i: int, now: float, tick: int) -> None:
+@subroutine
+def handle_election_timeout(g: GroupArrays, s: KernelSettings, i: int, now: float, tick: int) -> None:
     """Start a pre-vote if enabled, or else an election."""
     n = g.phase.shape[0]
     m = g.member[i]
     if m[x.ROLE] == x.CANDIDATE:
-        tell(g.told, g.tally, g.member, now, i, x.SPLIT)
-        if now >= s.mark:
+        record_event(g.history, g.tally, g.member, now, i, x.SPLIT)
+        if now >= s.measure_from:
             g.tally[x.SPLITS] += 1
     m[x.BASE] = tick
     if not s.prevote or n == 1:
-        stand(g, s, i, now)
+        become_candidate(g, s, i, now)
         return
     m[x.ROLE] = x.PRECANDIDATE
     m[x.LEAD] = -1
     m[x.GRANTED] = 1 << i
     m[x.REFUSED] = 0
-    tell(g.told, g.tally, g.member, now, i, x.ASKED)
+    record_event(g.history, g.tally, g.member, now, i, x.BECAME_PRECANDIDATE)
     for j in range(n):
         if j != i:
-            say(g.out, g.member, g.tally, i, x.PREVOTE, j, m[x.TERM] + 1, m[x.LAST], m[x.LOG], 0, 0, 0)
-    watch(g, s, i)
+            send(g.out, g.member, g.tally, i, x.PREVOTE, j, m[x.TERM] + 1, m[x.LAST], m[x.LOG], 0, 0, 0)
+    arm_election_timer(g, s, i)
 
 
 @inlined
-def members_in(bits: int) -> int:
+def count_bits(bits: int) -> int:
     count = 0
     while bits:
         bits &= bits - 1
@@ -340,9 +340,9 @@ def members_in(bits: int) -> int:
 # --- messages received
 
 
-@part
-def answer(
-    g: Group, s: Settings, i: int, j: int, pre: bool, term: int, last: int, log: int, now: float
+@subroutine
+def handle_vote_request(
+    g: GroupArrays, s: KernelSettings, i: int, j: int, pre: bool, term: int, last: int, log: int, now: float
 ) -> None:
     """Grant or reject j's vote or pre-vote request. The caller has already handled the term."""
     m = g.member[i]
@@ -352,17 +352,19 @@ def answer(
     our_term = g.leaderships[m[x.LOG], x.LEAD_TERM]
     if can_vote and (their_term > our_term or (their_term == our_term and last >= m[x.LAST])):
         if not pre:
-            m[x.BASE] = tick_of(g.phase[i], s.tick, now)
+            m[x.BASE] = count_ticks(g.phase[i], s.tick, now)
             m[x.VOTE] = j
             m[x.DIRTY] = 1
-            watch(g, s, i)
-        say(g.out, g.member, g.tally, i, kind, j, term, 0, 0, 0, 0, 0)
+            arm_election_timer(g, s, i)
+        send(g.out, g.member, g.tally, i, kind, j, term, 0, 0, 0, 0, 0)
     else:
-        say(g.out, g.member, g.tally, i, kind, j, m[x.TERM], 1, 0, 0, 0, 0)
+        send(g.out, g.member, g.tally, i, kind, j, m[x.TERM], 1, 0, 0, 0, 0)
 
 
-@part
-def counted(g: Group, s: Settings, i: int, j: int, pre: bool, refused: bool, now: float) -> None:
+@subroutine
+def handle_vote_reply(
+    g: GroupArrays, s: KernelSettings, i: int, j: int, pre: bool, refused: bool, now: float
+) -> None:
     """Count a vote or pre-vote and change role once a majority has agreed."""
     n = g.phase.shape[0]
     m = g.member[i]
@@ -372,40 +374,42 @@ def counted(g: Group, s: Settings, i: int, j: int, pre: bool, refused: bool, now
         m[x.REFUSED] |= 1 << j
     else:
         m[x.GRANTED] |= 1 << j
-    if members_in(m[x.GRANTED]) > n // 2:
+    if count_bits(m[x.GRANTED]) > n // 2:
         if pre:
-            stand(g, s, i, now)
+            become_candidate(g, s, i, now)
         else:
-            lead(g, s, i, now)
-    elif members_in(m[x.REFUSED]) > n // 2:
+            become_leader(g, s, i, now)
+    elif count_bits(m[x.REFUSED]) > n // 2:
         if not pre:
-            tell(g.told, g.tally, g.member, now, i, x.SPLIT)
-            if now >= s.mark:
+            record_event(g.history, g.tally, g.member, now, i, x.SPLIT)
+            if now >= s.measure_from:
                 g.tally[x.SPLITS] += 1
-        follow(g, s, i, m[x.TERM], -1, now)
+        become_follower(g, s, i, m[x.TERM], -1, now)
 
 
-@part
-def appended(
-    g: Group, i: int, j: int, before: int, log_before: int, last: int, log: int, commit: int
+@subroutine
+def handle_append(
+    g: GroupArrays, i: int, j: int, prev_index: int, log_before: int, last: int, log: int, commit: int
 ) -> None:
     """Accept the leader's entries, or reject them with a hint (handleAppendEntries)."""
     m = g.member[i]
-    if before < m[x.COMMIT]:
-        say(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], m[x.COMMIT], 0, 0, 0, 0)
+    if prev_index < m[x.COMMIT]:
+        send(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], m[x.COMMIT], 0, 0, 0, 0)
         return
-    if before <= m[x.LAST] and wrote(g.leaderships, m[x.LOG], before) == log_before:
-        if last > m[x.LAST] or wrote(g.leaderships, m[x.LOG], last) != wrote(g.leaderships, log, last):
+    if prev_index <= m[x.LAST] and find_leadership(g.leaderships, m[x.LOG], prev_index) == log_before:
+        if last > m[x.LAST] or find_leadership(g.leaderships, m[x.LOG], last) != find_leadership(
+            g.leaderships, log, last
+        ):
             m[x.LAST] = last
             m[x.LOG] = log
             m[x.DIRTY] = 1
         m[x.COMMIT] = max(m[x.COMMIT], min(commit, last))
-        say(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], last, 0, 0, 0, 0)
+        send(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], last, 0, 0, 0, 0)
         return
-    hint = last_not_after(
-        g.leaderships, m[x.LOG], min(before, m[x.LAST]), g.leaderships[log_before, x.LEAD_TERM]
+    hint = find_conflict_by_term(
+        g.leaderships, m[x.LOG], min(prev_index, m[x.LAST]), g.leaderships[log_before, x.LEAD_TERM]
     )
-    say(
+    send(
         g.out,
         g.member,
         g.tally,
@@ -413,35 +417,43 @@ def appended(
         x.APPEND_REPLY,
         j,
         m[x.TERM],
-        before,
+        prev_index,
         1,
         hint,
-        wrote(g.leaderships, m[x.LOG], hint),
+        find_leadership(g.leaderships, m[x.LOG], hint),
         0,
     )
 
 
-@part
-def append_replied(
-    g: Group, s: Settings, i: int, j: int, index: int, refused: bool, hint: int, hint_log: int, now: float
+@subroutine
+def handle_append_reply(
+    g: GroupArrays,
+    s: KernelSettings,
+    i: int,
+    j: int,
+    index: int,
+    refused: bool,
+    hint: int,
+    hint_log: int,
+    now: float,
 ) -> None:
     """Update a follower's progress from its reply (stepLeader, MsgAppResp)."""
     m = g.member[i]
     p = g.progress[i, j]
     p[x.ACTIVE] = 1
     if refused:
-        best = last_not_after(
+        best = find_conflict_by_term(
             g.leaderships, m[x.LOG], min(hint, m[x.LAST]), g.leaderships[hint_log, x.LEAD_TERM]
         )
         if p[x.REPLICATING]:
             if index > p[x.MATCH]:
                 p[x.NEXT] = p[x.MATCH] + 1
                 p[x.REPLICATING] = p[x.PROBED] = 0
-                append(g, i, j, True)
+                send_append(g, i, j, True)
         elif p[x.NEXT] - 1 == index:
             p[x.NEXT] = max(min(index, best + 1), 1)
             p[x.PROBED] = 0
-            append(g, i, j, True)
+            send_append(g, i, j, True)
         return
     paused = not p[x.REPLICATING] and p[x.PROBED]
     p[x.NEXT] = max(p[x.NEXT], index + 1)
@@ -451,16 +463,16 @@ def append_replied(
         if not p[x.REPLICATING]:
             p[x.REPLICATING] = 1
             p[x.NEXT] = index + 1
-        if committed(g, i):
-            append_to_all(g, i)
+        if maybe_commit(g, i):
+            broadcast_append(g, i)
         elif paused:
-            append(g, i, j, True)
-        append(g, i, j, False)
+            send_append(g, i, j, True)
+        send_append(g, i, j, False)
 
 
-@part
-def other_term(
-    g: Group, s: Settings, i: int, j: int, kind: int, term: int, refused: bool, now: float
+@subroutine
+def handle_term_mismatch(
+    g: GroupArrays, s: KernelSettings, i: int, j: int, kind: int, term: int, refused: bool, now: float
 ) -> bool:
     """Handle a message from a different term and return whether to continue processing it.
 
@@ -469,64 +481,64 @@ def other_term(
     m = g.member[i]
     if term > m[x.TERM]:
         is_vote_request = kind == x.PREVOTE or kind == x.ASK_VOTE
-        in_lease = m[x.ROLE] == x.LEADER or tick_of(g.phase[i], s.tick, now) - m[x.BASE] < s.ticks
+        in_lease = m[x.ROLE] == x.LEADER or count_ticks(g.phase[i], s.tick, now) - m[x.BASE] < s.ticks
         if is_vote_request and s.check_quorum and m[x.LEAD] >= 0 and in_lease:
             return False
         if kind == x.PREVOTE or (kind == x.PREVOTE_REPLY and not refused):
             return True
-        follow(g, s, i, term, j if kind == x.APPEND or kind == x.HEARTBEAT else -1, now)
+        become_follower(g, s, i, term, j if kind == x.APPEND or kind == x.HEARTBEAT else -1, now)
         return True
     if kind == x.APPEND or kind == x.HEARTBEAT:
         if s.check_quorum or s.prevote:
-            say(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], 0, 0, 0, 0, 0)
+            send(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], 0, 0, 0, 0, 0)
     elif kind == x.PREVOTE:
-        say(g.out, g.member, g.tally, i, x.PREVOTE_REPLY, j, m[x.TERM], 1, 0, 0, 0, 0)
+        send(g.out, g.member, g.tally, i, x.PREVOTE_REPLY, j, m[x.TERM], 1, 0, 0, 0, 0)
     return False
 
 
 @inlined
 def receive(
-    g: Group, s: Settings, i: int, j: int, kind: int, term: int,
+    g: GroupArrays, s: KernelSettings, i: int, j: int, kind: int, term: int,
     a: int, b: int, c: int, d: int, e: int, now: float,
 ) -> None:  # fmt: skip
     """Handle a message from member j at member i (raft.Step)."""
     m = g.member[i]
-    if term != m[x.TERM] and not other_term(g, s, i, j, kind, term, a != 0, now):
+    if term != m[x.TERM] and not handle_term_mismatch(g, s, i, j, kind, term, a != 0, now):
         return
     role = m[x.ROLE]
     if kind == x.HEARTBEAT or kind == x.APPEND:
         if role == x.LEADER:
             return
         if role != x.FOLLOWER:
-            follow(g, s, i, term, j, now)
+            become_follower(g, s, i, term, j, now)
         m[x.LEAD] = j
-        m[x.BASE] = tick_of(g.phase[i], s.tick, now)
+        m[x.BASE] = count_ticks(g.phase[i], s.tick, now)
         if kind == x.HEARTBEAT:
             m[x.COMMIT] = max(m[x.COMMIT], a)
-            say(g.out, g.member, g.tally, i, x.HEARTBEAT_REPLY, j, term, 0, 0, 0, 0, 0)
+            send(g.out, g.member, g.tally, i, x.HEARTBEAT_REPLY, j, term, 0, 0, 0, 0, 0)
         else:
-            appended(g, i, j, a, b, c, d, e)
+            handle_append(g, i, j, a, b, c, d, e)
     elif kind == x.HEARTBEAT_REPLY:
         if role == x.LEADER:
             p = g.progress[i, j]
             p[x.ACTIVE] = 1
             p[x.PROBED] = 0
             if p[x.MATCH] < m[x.LAST]:
-                append(g, i, j, True)
+                send_append(g, i, j, True)
     elif kind == x.APPEND_REPLY:
         if role == x.LEADER:
-            append_replied(g, s, i, j, a, b != 0, c, d, now)
+            handle_append_reply(g, s, i, j, a, b != 0, c, d, now)
     elif kind == x.PREVOTE or kind == x.ASK_VOTE:
-        answer(g, s, i, j, kind == x.PREVOTE, term, a, b, now)
+        handle_vote_request(g, s, i, j, kind == x.PREVOTE, term, a, b, now)
     elif kind == x.PREVOTE_REPLY:
         if role == x.PRECANDIDATE:
-            counted(g, s, i, j, True, a != 0, now)
+            handle_vote_reply(g, s, i, j, True, a != 0, now)
     elif kind == x.VOTE_REPLY and role == x.CANDIDATE:
-        counted(g, s, i, j, False, a != 0, now)
+        handle_vote_reply(g, s, i, j, False, a != 0, now)
 
 
 @inlined
-def beat(g: Group, s: Settings, i: int, now: float, tick: int) -> None:
+def tick_leader(g: GroupArrays, s: KernelSettings, i: int, now: float, tick: int) -> None:
     """Send heartbeats, and check the quorum once per election timeout."""
     n = g.phase.shape[0]
     m = g.member[i]
@@ -540,10 +552,10 @@ def beat(g: Group, s: Settings, i: int, now: float, tick: int) -> None:
                     active += g.progress[i, j, x.ACTIVE]
                     g.progress[i, j, x.ACTIVE] = 0
             if active <= n // 2:
-                follow(g, s, i, m[x.TERM], -1, now)
+                become_follower(g, s, i, m[x.TERM], -1, now)
                 return
-    beat_at(g, s, i, tick + 1)
+    schedule_heartbeat(g, s, i, tick + 1)
     for j in range(n):
         if j != i:
             safe = min(g.progress[i, j, x.MATCH], m[x.COMMIT])
-            say(g.out, g.member, g.tally, i, x.HEARTBEAT, j, m[x.TERM], safe, 0, 0, 0, 0)
+            send(g.out, g.member, g.tally, i, x.HEARTBEAT, j, m[x.TERM], safe, 0, 0, 0, 0)

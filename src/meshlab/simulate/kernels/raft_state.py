@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.simulate.kernels.agenda import Agenda, agenda
+from meshlab.simulate.kernels.agenda import TournamentQueue, create_queue
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -100,10 +100,10 @@ SPLITS = 6
 CAMPAIGNS = 7
 NEW_LEADER = 8
 NEW_TERM = 9
-TROUBLE = 10
+OVERFLOW = 10
 SAMPLES = 11
-TOLD = 12
-LIVELY = 13
+HISTORY_ROWS = 12
+NON_HEARTBEATS = 13
 SKIPPED, NEXT_FAULT = 14, 15
 """Indices into `GroupArrays.tally`.
 
@@ -111,10 +111,10 @@ PIVOT is the leader at the first fault. OVERFLOW is set if an array was too smal
 messages in flight other than heartbeats.
 """
 
-ELECTED, SERVING, RESTLESS = 0, 1, 2
+ELECTED, SERVING, LAST_ACTIVITY = 0, 1, 2
 """Indices into `GroupArrays.outcome`: seconds to a new leader and to its first commit, and the last non-idle time."""
 
-BECAME_LEADER, STEPPED_DOWN, STOOD, ASKED, SPLIT, COMMITTED = 0, 1, 2, 3, 4, 5
+BECAME_LEADER, STEPPED_DOWN, BECAME_CANDIDATE, BECAME_PRECANDIDATE, SPLIT, COMMITTED = 0, 1, 2, 3, 4, 5
 """Event kinds in `GroupArrays.history`, whose rows are (time, member, term, kind)."""
 
 CELLS = 512
@@ -123,17 +123,17 @@ CELLS = 512
 KEY_BITS = 16
 
 
-class Settings(NamedTuple):
+class KernelSettings(NamedTuple):
     """Scalar settings of the Raft kernel. Times are in seconds.
 
     - `tick`, `ticks`: the heartbeat interval, and the election timeout in heartbeats.
-    - `mark`: only leaders elected from this time on count as outcomes.
-    - `early`: stop at the first commit of such a leader.
+    - `measure_from`: only leaders elected from this time on count as outcomes.
+    - `stop_early`: stop at the first commit of such a leader.
     - `skip`: skip idle periods.
-    - `bound`: the longest possible message delay.
+    - `max_delay`: the longest possible message delay.
     - `first`: the leader at time 0, or -1 for a random one.
-    - `patience`, `backoff`: a client's request timeout, and its retry delay while there is no leader.
-    - `warm`: the warm-up period, in which latencies are not recorded.
+    - `client_timeout`, `backoff`: a client's request timeout, and its retry delay while there is no leader.
+    - `warm_up`: the warm-up period, in which latencies are not recorded.
     """
 
     tick: float
@@ -142,21 +142,21 @@ class Settings(NamedTuple):
     check_quorum: bool
     fast_forward: int
     horizon: float
-    mark: float
-    early: bool
+    measure_from: float
+    stop_early: bool
     skip: bool
-    bound: float
+    max_delay: float
     first: int
-    patience: float
+    client_timeout: float
     backoff: float
-    warm: float
+    warm_up: float
     apply: float
 
 
-class Group(NamedTuple):
+class GroupArrays(NamedTuple):
     """The state of one Raft group. The arrays are reused across replicates."""
 
-    queue: Agenda
+    queue: TournamentQueue
     slots: NDArray[np.int64]
     free: NDArray[np.int64]
     member: NDArray[np.int64]
@@ -173,15 +173,15 @@ class Group(NamedTuple):
     fault_at: NDArray[np.float64]
     fault: NDArray[np.int64]
     owner: NDArray[np.int64]
-    asked: NDArray[np.float64]
+    requested_at: NDArray[np.float64]
     waiting: NDArray[np.int64]
     tally: NDArray[np.int64]
     outcome: NDArray[np.float64]
     samples: NDArray[np.float64]
-    told: NDArray[np.float64]
+    history: NDArray[np.float64]
 
 
-def group(
+def allocate_group(
     delay_of: NDArray[np.int64],
     fsync_of: NDArray[np.int64],
     tables: NDArray[np.float64],
@@ -190,9 +190,9 @@ def group(
     *,
     clients: int = 0,
     samples: int = 0,
-    told: int = 0,
-    room: int = 1,
-) -> Group:
+    history_rows: int = 0,
+    capacity_factor: int = 1,
+) -> GroupArrays:
     """Allocate the arrays of a group.
 
     Parameters
@@ -209,17 +209,17 @@ def group(
     """
     n = len(fsync_of)
     slots = 64 * n * n + 16 * clients * n + len(fault_at)
-    slots = min(slots * room, 1 << KEY_BITS)
+    slots = min(slots * capacity_factor, 1 << KEY_BITS)
     window = 1
     while window < 4 * clients + 64:
         window *= 2
-    return Group(
-        queue=agenda(slots),
+    return GroupArrays(
+        queue=create_queue(slots),
         slots=np.zeros((slots, SLOT_COLUMNS), np.int64),
         free=np.zeros(slots, np.int64),
         member=np.zeros((n, MEMBER_COLUMNS), np.int64),
         progress=np.zeros((n, n, 5), np.int64),
-        out=np.zeros((n, (64 + 16 * clients) * n * room, SLOT_COLUMNS), np.int64),
+        out=np.zeros((n, (64 + 16 * clients) * n * capacity_factor, SLOT_COLUMNS), np.int64),
         opened=np.ones((n, n), np.bool_),
         arrived=np.zeros((n, n)),
         phase=np.zeros(n),
@@ -227,14 +227,14 @@ def group(
         delay_of=delay_of,
         fsync_of=fsync_of,
         tables=tables,
-        leaderships=np.zeros((1024 * room, 3), np.int64),
+        leaderships=np.zeros((1024 * capacity_factor, 3), np.int64),
         fault_at=fault_at,
         fault=fault,
         owner=np.zeros(window, np.int64),
-        asked=np.zeros(clients),
+        requested_at=np.zeros(clients),
         waiting=np.zeros(clients, np.int64),
         tally=np.zeros(16, np.int64),
         outcome=np.zeros(3),
         samples=np.zeros(samples),
-        told=np.zeros((told, 4)),
+        history=np.zeros((history_rows, 4)),
     )

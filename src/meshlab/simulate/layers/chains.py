@@ -17,27 +17,27 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Health:
+class ChainHealthCheck:
     """A chain's health check: the RPC call, what it compares and its result during a network halt."""
 
     call: str
     compares: str
-    in_a_halt: str
+    during_halt: str
     restart_safe: bool = False
 
 
-HEALTH = {
-    "solana": Health(
+HEALTH_CHECKS = {
+    "solana": ChainHealthCheck(
         "getHealth",
         "the node's slot with the cluster's highest known slot; unhealthy 128 slots behind",
         "healthy: no peer is ahead of the node",
     ),
-    "ethereum": Health(
+    "ethereum": ChainHealthCheck(
         "eth_syncing, and the head block number of the node and its peers",
         "the node's head with its peers' heads; unhealthy three slots behind",
         "not syncing; a probe that checks only the age of the head block would fail",
     ),
-    "tron": Health(
+    "tron": ChainHealthCheck(
         "wallet/getnodeinfo: head block, solidified block and peers' heads",
         "the node's head with its peers' heads; unhealthy 20 blocks behind (the solidification distance)",
         "in sync; a probe that checks only the age of the head block would fail",
@@ -45,11 +45,11 @@ HEALTH = {
 }
 """Health checks by chain. During a halt the pod is healthy and must not be restarted."""
 
-_RUNNING: Track[bool] = Track(False)
+_NEVER_HALTED: Track[bool] = Track(False)
 
 
-def made(
-    start: float, end: float, role: str, parameters: Parameters, halted: Track[bool] = _RUNNING
+def count_blocks(
+    start: float, end: float, role: str, parameters: Parameters, halted: Track[bool] = _NEVER_HALTED
 ) -> float:
     """Return the number of blocks that the network produces between two times, allowing for halts."""
     if end <= start:
@@ -62,13 +62,13 @@ def made(
     return (end - start - halted_s) / parameters.value(f"{role}.block-time")
 
 
-def caught_up(
-    behind: float,
+def compute_catch_up_time(
+    lag_blocks: float,
     now: float,
     role: str,
     parameters: Parameters,
     rate: float,
-    halted: Track[bool] = _RUNNING,
+    halted: Track[bool] = _NEVER_HALTED,
 ) -> float:
     """Return the seconds from `now` until a lagging node is within its health limit.
 
@@ -76,7 +76,7 @@ def caught_up(
     The lag shrinks by the difference; the result is infinite if the node never catches up.
     """
     production_rate = 1 / parameters.value(f"{role}.block-time")
-    remaining_blocks = behind - parameters.value(f"{role}.health-limit")
+    remaining_blocks = lag_blocks - parameters.value(f"{role}.health-limit")
     if remaining_blocks <= 0:
         return 0.0
     for since, until, is_halted, _ in halted.spans(FOREVER):

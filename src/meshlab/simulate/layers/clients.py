@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Series, Timeline
-from meshlab.simulate.layers.processes import away, listens_in_vain
+from meshlab.simulate.layers.processes import is_listening_but_failing, is_process_down
 from meshlab.simulate.scenario.scenario import FOREVER
 
 if TYPE_CHECKING:
@@ -37,22 +37,22 @@ if TYPE_CHECKING:
 
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.layers.control_plane import ControlPlane
-    from meshlab.simulate.layers.faults import Faults
-    from meshlab.simulate.layers.quorums import Group
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.layers.control_plane import ControlPlaneHistory
+    from meshlab.simulate.layers.faults import FaultTracks
+    from meshlab.simulate.layers.quorums import RaftHistory
+    from meshlab.simulate.streams import RandomStreams
 
-REQUESTS: Mapping[str, tuple[str, ...]] = {
+REQUEST_TYPES: Mapping[str, tuple[str, ...]] = {
     "etcd": ("write", "linearizable read", "serializable read"),
     "kubernetes-api": ("write", "open connection", "new connection"),
     "vault": ("request", "request under way"),
 }
 """The simulated request types of each service."""
-_QUANTITY = "no answer to: "
+_SERIES_PREFIX = "no answer to: "
 
 
 @dataclass(frozen=True)
-class NoAnswer:
+class ClientOutage:
     """A period in which one type of request gets no response, in seconds from the start of the scenario."""
 
     service: str
@@ -62,35 +62,37 @@ class NoAnswer:
     cause: str
 
 
-def client_outages(
+def simulate_clients(
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    groups: Iterable[Group],
-    streams: Streams,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    groups: Iterable[RaftHistory],
+    streams: RandomStreams,
     horizon: float,
-) -> list[NoAnswer]:
+) -> list[ClientOutage]:
     """Return the client outages of one replicate."""
-    outages: list[NoAnswer] = []
+    outages: list[ClientOutage] = []
     api = next((s for s in topology.services if s.role == "api"), None)
     for group in groups:
-        rng = streams.of(f"{group.spec.name}/client")
+        rng = streams.get(f"{group.spec.name}/client")
         if group.spec.engine == "etcd":
-            outages += _etcd(group, group.spec.name, None, parameters, faults, rng, horizon)
+            outages += _simulate_etcd_client(group, group.spec.name, None, parameters, faults, rng, horizon)
             if api is not None:
-                rng = streams.of(f"{api.name}/client")
-                outages += _etcd(group, api.name, api.members, parameters, faults, rng, horizon)
+                rng = streams.get(f"{api.name}/client")
+                outages += _simulate_etcd_client(
+                    group, api.name, api.members, parameters, faults, rng, horizon
+                )
         else:
-            outages += _vault(group, parameters, faults, horizon)
+            outages += _simulate_vault_client(group, parameters, faults, horizon)
     if api is not None:
-        rng = streams.of(f"{api.name}/connections")
+        rng = streams.get(f"{api.name}/connections")
         etcd = next((group.spec.name for group in groups if group.spec.engine == "etcd"), "")
-        outages += _connections(api.name, etcd, control, parameters, faults, rng, horizon)
+        outages += _simulate_connections(api.name, etcd, control, parameters, faults, rng, horizon)
     return [outage for outage in outages if outage.start < min(outage.end, horizon)]
 
 
-def _losses(group: Group) -> Iterator[tuple[float, float, str]]:
+def _iter_group_outages(group: RaftHistory) -> Iterator[tuple[float, float, str]]:
     """Yield (start, end, cause) for each outage of a Raft group that starts after time 0."""
     outage: Interval | None = None
     for interval in group.intervals:
@@ -104,29 +106,32 @@ def _losses(group: Group) -> Iterator[tuple[float, float, str]]:
         yield outage.start, FOREVER, outage.cause
 
 
-def _etcd(
-    group: Group,
+def _simulate_etcd_client(
+    group: RaftHistory,
     service: str,
-    doors: tuple[str, ...] | None,
+    api_servers: tuple[str, ...] | None,
     parameters: Parameters,
-    faults: Faults,
+    faults: FaultTracks,
     rng: np.random.Generator,
     horizon: float,
-) -> Iterator[NoAnswer]:
+) -> Iterator[ClientOutage]:
     """Yield the outages of an etcd client, or of a Kubernetes client if `api_servers` is given."""
     timeout_s = parameters.value("etcd.request-timeout")
-    for lost_at, restored_at, cause in _losses(group):
+    for lost_at, restored_at, cause in _iter_group_outages(group):
         if group.full.at(lost_at):
-            yield NoAnswer(service, "write", lost_at, min(restored_at, horizon), cause)
+            yield ClientOutage(service, "write", lost_at, min(restored_at, horizon), cause)
             continue
         survivors = [
             machine
-            for machine in (doors or group.spec.voters)
-            if not _silent(faults, machine, lost_at)
-            and not any(away(component, machine, faults, lost_at) for component in (group.spec.name, service))
+            for machine in (api_servers or group.spec.voters)
+            if not _is_unresponsive(faults, machine, lost_at)
+            and not any(
+                is_process_down(component, machine, faults, lost_at)
+                for component in (group.spec.name, service)
+            )
         ]
         if not survivors:
-            yield NoAnswer(service, "write", lost_at, min(restored_at, horizon), cause)
+            yield ClientOutage(service, "write", lost_at, min(restored_at, horizon), cause)
             continue
         entry_point = survivors[int(rng.integers(len(survivors)))]
         member = entry_point if entry_point in group.spec.voters else ""
@@ -137,7 +142,9 @@ def _etcd(
         end = (
             restored_at
             if same_leader
-            else _written(lost_at, restored_at, _aware(group, member, lost_at, restored_at), timeout_s)
+            else _find_next_write_time(
+                lost_at, restored_at, _find_detection_time(group, member, lost_at, restored_at), timeout_s
+            )
         )
         reason = (
             cause
@@ -149,109 +156,126 @@ def _etcd(
             detected_at = lost_at + float(
                 parameters.distribution("apiserver.etcd-dead-connection").sample(rng)
             )
-            if _silent(faults, endpoint, lost_at) and detected_at > end:
+            if _is_unresponsive(faults, endpoint, lost_at) and detected_at > end:
                 end = detected_at
                 reason = f"{entry_point} still uses the unresponsive etcd on {endpoint} ({cause})"
-        yield NoAnswer(service, "write", lost_at, min(end, horizon), reason)
-        if doors is None:
-            yield NoAnswer(service, "linearizable read", lost_at, min(restored_at, horizon), cause)
+        yield ClientOutage(service, "write", lost_at, min(end, horizon), reason)
+        if api_servers is None:
+            yield ClientOutage(service, "linearizable read", lost_at, min(restored_at, horizon), cause)
 
 
-def _written(lost: float, back: float, aware: float, patience: float) -> float:
+def _find_next_write_time(lost_at: float, restored_at: float, detected_at: float, timeout_s: float) -> float:
     """Return when a client that always has one write in flight next succeeds.
 
     Writes sent before the member detects the leader's loss time out. Later writes wait for the new leader, up
     to the same timeout.
     """
-    if back == FOREVER:
+    if restored_at == FOREVER:
         return FOREVER
-    start = lost
-    while start < back:
-        if start >= aware and back <= start + patience:
-            return back
-        start += patience
+    start = lost_at
+    while start < restored_at:
+        if start >= detected_at and restored_at <= start + timeout_s:
+            return restored_at
+        start += timeout_s
     return start
 
 
-def _aware(group: Group, member: str, lost: float, back: float) -> float:
+def _find_detection_time(group: RaftHistory, member: str, lost_at: float, restored_at: float) -> float:
     """Return when a member stops forwarding to a lost leader: at its own pre-vote or a peer's vote request."""
     pre_votes = (
         e.time
         for e in group.log
-        if e.member == member and lost < e.time <= back and e.kind == "pre-candidate"
+        if e.member == member and lost_at < e.time <= restored_at and e.kind == "pre-candidate"
     )
     vote_requests = (
-        e.time for e in group.log if e.member != member and lost < e.time <= back and e.kind == "candidate"
+        e.time
+        for e in group.log
+        if e.member != member and lost_at < e.time <= restored_at and e.kind == "candidate"
     )
-    return min([*pre_votes, *vote_requests], default=back)
+    return min([*pre_votes, *vote_requests], default=restored_at)
 
 
-def _silent(faults: Faults, machine: str, time: float) -> bool:
-    return faults.power_of(machine).at(time) is not State.UP or faults.frozen_of(machine).at(time)
+def _is_unresponsive(faults: FaultTracks, machine: str, time: float) -> bool:
+    return faults.get_power(machine).at(time) is not State.UP or faults.get_frozen(machine).at(time)
 
 
-def _connections(
+def _simulate_connections(
     service: str,
     etcd: str,
-    control: ControlPlane,
+    control: ControlPlaneHistory,
     parameters: Parameters,
-    faults: Faults,
+    faults: FaultTracks,
     rng: np.random.Generator,
     horizon: float,
-) -> Iterator[NoAnswer]:
+) -> Iterator[ClientOutage]:
     """Yield the outages of connections to unresponsive API servers."""
     server_count = len(control.servers)
     for machine, server in control.servers.items():
         for start, end, serving, cause in server.spans(horizon):
             if serving or start <= 0:
                 continue
-            if not _silent(faults, machine, start):
-                if listens_in_vain(service, etcd, machine, faults, start):
-                    closed_at = start + _held_on(service, machine, start, parameters, faults, rng)
+            if not _is_unresponsive(faults, machine, start):
+                if is_listening_but_failing(service, etcd, machine, faults, start):
+                    closed_at = start + _draw_connection_hang(
+                        service, machine, start, parameters, faults, rng
+                    )
                     reason = f"the API server on {machine} accepts connections but does not respond ({cause})"
-                    yield NoAnswer(service, "open connection", start, min(closed_at, end, horizon), reason)
+                    yield ClientOutage(
+                        service, "open connection", start, min(closed_at, end, horizon), reason
+                    )
                 continue
             until_next_send = float(rng.uniform(0, 10))
             since_last_frame = float(rng.uniform(0, 10))
             tcp_deadline = start + parameters.value("kubeprism.user-timeout") + until_next_send
             ping_deadline = start - since_last_frame + parameters.value("client-go.dead-connection")
-            booted_at = faults.power_of(machine).next_at(start, State.UP)
-            recovered_at = max(booted_at, faults.frozen_of(machine).next_at(start, False))
+            booted_at = faults.get_power(machine).next_at(start, State.UP)
+            recovered_at = max(booted_at, faults.get_frozen(machine).next_at(start, False))
             closed_at = min(tcp_deadline, ping_deadline, max(recovered_at, start))
             reason = f"dead connections to {machine} have not timed out yet ({cause})"
-            yield NoAnswer(service, "open connection", start, min(closed_at, horizon), reason)
+            yield ClientOutage(service, "open connection", start, min(closed_at, horizon), reason)
             delisted_at = control.listed[machine].next_at(start, False)
             outage_end = min(delisted_at, end, horizon)
             reason = f"KubePrism still sends one in {server_count} new connections to {machine} ({cause})"
-            yield NoAnswer(service, "new connection", start, outage_end, reason)
+            yield ClientOutage(service, "new connection", start, outage_end, reason)
 
 
-def _held_on(
-    service: str, machine: str, start: float, parameters: Parameters, faults: Faults, rng: np.random.Generator
+def _draw_connection_hang(
+    service: str,
+    machine: str,
+    start: float,
+    parameters: Parameters,
+    faults: FaultTracks,
+    rng: np.random.Generator,
 ) -> float:
     """Draw the seconds for which a client stays connected to an API server that listens but does not serve."""
-    if faults.held_of(service, machine).at(start):
+    if faults.get_paused(service, machine).at(start):
         return parameters.value("client-go.dead-connection") - float(rng.uniform(0, 10))
     return float(parameters.distribution("apiserver.liveness").sample(rng))
 
 
-def _vault(group: Group, parameters: Parameters, faults: Faults, horizon: float) -> Iterator[NoAnswer]:
+def _simulate_vault_client(
+    group: RaftHistory, parameters: Parameters, faults: FaultTracks, horizon: float
+) -> Iterator[ClientOutage]:
     """Yield the outages of a Vault client. Requests wait until the standbys know the active pod's address."""
     name = group.spec.name
-    for lost_at, restored_at, cause in _losses(group):
-        yield NoAnswer(name, "request", lost_at, min(restored_at, horizon), cause)
-        leader = next((r.leader for r in reversed(group.reigns) if r.serving <= lost_at <= r.end + 1e-6), "")
-        if leader and (_silent(faults, leader, lost_at) or faults.held_of(name, leader).at(lost_at)):
+    for lost_at, restored_at, cause in _iter_group_outages(group):
+        yield ClientOutage(name, "request", lost_at, min(restored_at, horizon), cause)
+        leader = next(
+            (r.leader for r in reversed(group.leaderships) if r.serving <= lost_at <= r.end + 1e-6), ""
+        )
+        if leader and (
+            _is_unresponsive(faults, leader, lost_at) or faults.get_paused(name, leader).at(lost_at)
+        ):
             wait = parameters.value("vault.client-timeout")
             reason = f"requests to unresponsive {leader} hit the {wait:g} s client timeout ({cause})"
-            yield NoAnswer(
+            yield ClientOutage(
                 name, "request under way", lost_at, min(max(lost_at + wait, restored_at), horizon), reason
             )
 
 
-def as_series(outages: Iterable[NoAnswer]) -> tuple[Series, ...]:
+def outages_to_series(outages: Iterable[ClientOutage]) -> tuple[Series, ...]:
     """Return one series per service and request type, with the value 1 during outages and 0 otherwise."""
-    by_kind: dict[tuple[str, str], list[NoAnswer]] = {}
+    by_kind: dict[tuple[str, str], list[ClientOutage]] = {}
     for outage in outages:
         by_kind.setdefault((outage.service, outage.kind), []).append(outage)
     series = []
@@ -266,14 +290,14 @@ def as_series(outages: Iterable[NoAnswer]) -> tuple[Series, ...]:
             elif outage.end > until:
                 times[-1] = outage.end
             until = max(until, outage.end)
-        series.append(Series(service, f"{_QUANTITY}{kind}", "", tuple(times), tuple(values)))
+        series.append(Series(service, f"{_SERIES_PREFIX}{kind}", "", tuple(times), tuple(values)))
     return tuple(series)
 
 
-def client_intervals(timeline: Timeline, service: str, kind: str) -> tuple[Interval, ...]:
+def get_client_intervals(timeline: Timeline, service: str, kind: str) -> tuple[Interval, ...]:
     """Return the outages of one request type in a predicted timeline, as `down` intervals."""
     for series in timeline.series:
-        if series.component == service and series.quantity == f"{_QUANTITY}{kind}":
+        if series.component == service and series.quantity == f"{_SERIES_PREFIX}{kind}":
             edges = series.times[1:]
             spans = zip(edges[::2], edges[1::2], strict=True)
             return tuple(Interval(service, State.DOWN, start, end, kind) for start, end in spans)

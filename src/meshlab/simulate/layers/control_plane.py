@@ -11,25 +11,30 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
-from meshlab.model.timeline import Event, Interval, Lane
-from meshlab.model.units import duration
-from meshlab.simulate.layers.faults import Faults
-from meshlab.simulate.layers.nodes import Spell, give_up_nodes, orphaned, unregistered
-from meshlab.simulate.layers.overlay import Overlay
-from meshlab.simulate.layers.processes import api_server_away, listens_in_vain
-from meshlab.simulate.layers.quorums import Group
+from meshlab.model.timeline import Event, Interval, IntervalBuilder
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.faults import FaultTracks
+from meshlab.simulate.layers.nodes import (
+    NodeOutage,
+    build_missing_node_track,
+    iter_orphan_deletions,
+    simulate_node_lifecycle,
+)
+from meshlab.simulate.layers.overlay import OverlayHistory
+from meshlab.simulate.layers.processes import build_api_server_outages, is_listening_but_failing
+from meshlab.simulate.layers.quorums import RaftHistory
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import Track, either, moments, unless
+from meshlab.simulate.tracks import Track, collect_change_times, subtract_track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.components import Service
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.streams import RandomStreams
 
 
 @dataclass
-class ControlPlane:
+class ControlPlaneHistory:
     """The history of the control plane in one replicate.
 
     - ``intervals``, ``responding``: the state of the API, and whether any server responds.
@@ -43,27 +48,27 @@ class ControlPlane:
     """
 
     intervals: list[Interval] = field(default_factory=list)
-    answers: Track[bool] = field(default_factory=lambda: Track(True))
+    responding: Track[bool] = field(default_factory=lambda: Track(True))
     evictions: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     contact: dict[str, Track[bool]] = field(default_factory=dict)
     events: list[Event] = field(default_factory=list)
     servers: dict[str, Track[bool]] = field(default_factory=dict)
-    runs: dict[str, Track[bool]] = field(default_factory=dict)
+    running: dict[str, Track[bool]] = field(default_factory=dict)
     listed: dict[str, Track[bool]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: Track(False))
     no_node: dict[str, Track[bool]] = field(default_factory=dict)
     controller: Track[bool] = field(default_factory=lambda: Track(True))
-    spells: list[Spell] = field(default_factory=list)
+    node_outages: list[NodeOutage] = field(default_factory=list)
     orphaned: list[tuple[float, str]] = field(default_factory=list)
 
-    def without_pod(self, machine: str, deleted: float) -> tuple[float, str]:
+    def get_replacement_delay(self, machine: str, deleted: float) -> tuple[float, str]:
         """Return the seconds, possibly infinite, until a deleted pod can be recreated, and the cause."""
-        blocked = either(self.no_pods, self.no_node.get(machine, self.no_pods))
+        blocked = union_tracks(self.no_pods, self.no_node.get(machine, self.no_pods))
         if deleted == FOREVER or not blocked.at(deleted):
             return 0.0, ""
         return blocked.next_at(deleted, False) - deleted, blocked.cause_at(deleted)
 
-    def pods_known(self, machine: str, time: float) -> float:
+    def find_pod_sync_time(self, machine: str, time: float) -> float:
         """Return when a kubelet that starts at `time` receives its pods from the API, or infinity.
 
         After a reboot, a kubelet without API access starts only static pods.
@@ -71,7 +76,7 @@ class ControlPlane:
         contact = self.contact.get(machine)
         while time < FOREVER:
             connected_at = contact.next_at(time, True) if contact else time
-            served_at = self.answers.next_at(connected_at, True)
+            served_at = self.responding.next_at(connected_at, True)
             if served_at == connected_at:
                 return connected_at
             time = served_at
@@ -81,97 +86,111 @@ class ControlPlane:
 def run_control_plane(
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    overlay: Overlay,
-    etcd: Group | None,
-    streams: Streams,
+    faults: FaultTracks,
+    overlay: OverlayHistory,
+    etcd: RaftHistory | None,
+    streams: RandomStreams,
     horizon: float,
-) -> ControlPlane:
+) -> ControlPlaneHistory:
     """Derive the control plane's history from that of etcd."""
-    control = ControlPlane()
+    control = ControlPlaneHistory()
     api = next((s for s in topology.services if s.role == "api"), None)
     if api is None:
         if topology.applications:
             _watch_nodes(control, (), topology, parameters, faults, overlay, streams, horizon)
         return control
-    process_down = {m: api_server_away(api.name, m, faults, parameters, streams) for m in api.members}
-    servers = {
-        m: _server(m, api, process_down[m], parameters, faults, etcd, streams, horizon) for m in api.members
+    process_down = {
+        m: build_api_server_outages(api.name, m, faults, parameters, streams) for m in api.members
     }
-    control.runs = {
-        m: unless(Track(True), either(process_down[m], faults.broken_of(api.name))) for m in api.members
+    servers = {
+        m: _simulate_api_server(m, api, process_down[m], parameters, faults, etcd, streams, horizon)
+        for m in api.members
+    }
+    control.running = {
+        m: subtract_track(Track(True), union_tracks(process_down[m], faults.get_broken(api.name)))
+        for m in api.members
     }
     etcd_name = etcd.spec.name if etcd else ""
     listed = {
-        m: _listed(m, api.name, etcd_name, servers[m], faults, parameters, streams) for m in api.members
+        m: _simulate_kubeprism(m, api.name, etcd_name, servers[m], faults, parameters, streams)
+        for m in api.members
     }
     control.servers = servers
     control.listed = listed
-    _states(api, control, servers, listed, parameters, faults, etcd, horizon)
-    full = faults.full_of(etcd_name)
-    writers = {m: unless(server, full) for m, server in servers.items()}
-    control.controller = _controller(topology, parameters, writers, control, streams, horizon)
+    _record_api_states(api, control, servers, listed, parameters, faults, etcd, horizon)
+    full = faults.get_full(etcd_name)
+    writers = {m: subtract_track(server, full) for m, server in servers.items()}
+    control.controller = _simulate_controller(topology, parameters, writers, control, streams, horizon)
     _watch_nodes(control, api.members, topology, parameters, faults, overlay, streams, horizon)
     return control
 
 
 def _watch_nodes(
-    found: ControlPlane,
+    control: ControlPlaneHistory,
     servers: tuple[str, ...],
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    overlay: Overlay,
-    streams: Streams,
+    faults: FaultTracks,
+    overlay: OverlayHistory,
+    streams: RandomStreams,
     horizon: float,
 ) -> None:
     """Record lost nodes and evictions. Without `servers`, the control plane is external and reaches every node."""
-    controller = found.controller
+    controller = control.controller
     for machine in topology.machines:
-        contact = reached(machine.name, servers, faults, overlay)
-        contact = unless(contact, faults.kubelet_away(machine.name))
+        contact = build_contact_track(machine.name, servers, faults, overlay)
+        contact = subtract_track(contact, faults.get_kubelet_down(machine.name))
         if not all(contact.values):
-            found.contact[machine.name] = contact
-    lifecycle = give_up_nodes(
-        topology, parameters, found.contact, controller, found.answers, streams, horizon
+            control.contact[machine.name] = contact
+    lifecycle = simulate_node_lifecycle(
+        topology, parameters, control.contact, controller, control.responding, streams, horizon
     )
-    found.evictions, found.spells = lifecycle.evictions, lifecycle.spells
-    found.events += lifecycle.events
-    found.no_pods, found.no_node = faults.no_pods, {m: unregistered(m, faults) for m in faults.no_node}
-    for name, gone in found.no_node.items():
-        for deleted_at in orphaned(name, gone, controller, found.answers, parameters, streams):
-            found.orphaned.append((deleted_at, name))
-            found.evictions.setdefault(name, []).append((deleted_at, found.pods_known(name, deleted_at)))
-            found.events.append(
+    control.evictions, control.node_outages = lifecycle.evictions, lifecycle.node_outages
+    control.events += lifecycle.events
+    control.no_pods, control.no_node = (
+        faults.no_pods,
+        {m: build_missing_node_track(m, faults) for m in faults.no_node},
+    )
+    for name, gone in control.no_node.items():
+        for deleted_at in iter_orphan_deletions(
+            name, gone, controller, control.responding, parameters, streams
+        ):
+            control.orphaned.append((deleted_at, name))
+            control.evictions.setdefault(name, []).append(
+                (deleted_at, control.find_pod_sync_time(name, deleted_at))
+            )
+            control.events.append(
                 Event(deleted_at, name, f"pods on {name} are deleted: their Node is gone", "eviction")
             )
 
 
-def secondary_api_lane(
+def simulate_secondary_api(
     api: Service,
     parameters: Parameters,
-    faults: Faults,
-    store: Group | None,
-    streams: Streams,
+    faults: FaultTracks,
+    store: RaftHistory | None,
+    streams: RandomStreams,
     horizon: float,
 ) -> list[Interval]:
     """Return the states of an API service other than the Kubernetes API, assuming the same start-up times."""
     servers = []
     for member in api.members:
-        stopped = api_server_away(api.name, member, faults, parameters, streams)
-        servers.append(_server(member, api, stopped, parameters, faults, store, streams, horizon))
-    lane = Lane(api.name)
-    for start, _, serving, cause in either(*servers, Track(False)).spans(horizon):
-        lane.at(start, State.UP if serving else State.DOWN, cause)
-    return lane.until(horizon)
+        stopped = build_api_server_outages(api.name, member, faults, parameters, streams)
+        servers.append(
+            _simulate_api_server(member, api, stopped, parameters, faults, store, streams, horizon)
+        )
+    lane = IntervalBuilder(api.name)
+    for start, _, serving, cause in union_tracks(*servers, Track(False)).spans(horizon):
+        lane.set_state(start, State.UP if serving else State.DOWN, cause)
+    return lane.build(horizon)
 
 
-def _controller(
+def _simulate_controller(
     topology: Topology,
     parameters: Parameters,
     servers: dict[str, Track[bool]],
-    found: ControlPlane,
-    streams: Streams,
+    control: ControlPlaneHistory,
+    streams: RandomStreams,
     horizon: float,
 ) -> Track[bool]:
     """Return when a controller-manager is leader. Its 15 s lease outlasts short API outages.
@@ -184,7 +203,7 @@ def _controller(
     has_leader: Track[bool] = Track(True)
     if service is None or not members:
         return has_leader
-    rng = streams.of(f"{service.name}/leader")
+    rng = streams.get(f"{service.name}/leader")
     leader = members[int(rng.integers(len(members)))]
     failover = parameters.distribution("controller.failover")
     now = 0.0
@@ -202,30 +221,34 @@ def _controller(
             now = available_at[leader]
             if now < horizon:
                 has_leader.set(now, True, f"the {service.name} on {leader} is leader")
-                text = f"the {service.name} on {leader} is leader after {duration(now - lost_at)}"
-                found.events.append(Event(now, service.name, text, "controller"))
+                text = f"the {service.name} on {leader} is leader after {humanize_duration(now - lost_at)}"
+                control.events.append(Event(now, service.name, text, "controller"))
     return has_leader
 
 
-def _server(
+def _simulate_api_server(
     machine: str,
     api: Service,
-    away: Track[bool],
+    process_down: Track[bool],
     parameters: Parameters,
-    faults: Faults,
-    etcd: Group | None,
-    streams: Streams,
+    faults: FaultTracks,
+    etcd: RaftHistory | None,
+    streams: RandomStreams,
     horizon: float,
 ) -> Track[bool]:
     """Return when one API server is serving."""
     stream = f"{machine}/apiserver"
     start = parameters.distribution("apiserver.start")
     resume = parameters.distribution("apiserver.etcd-return")
-    power = faults.power_of(machine)
-    broken = faults.broken_of(api.name)
-    frozen = either(faults.frozen_of(machine), away)
+    power = faults.get_power(machine)
+    broken = faults.get_broken(api.name)
+    frozen = union_tracks(faults.get_frozen(machine), process_down)
     track: Track[bool] = Track(True)
-    times = {*moments([power]), *moments([frozen, broken]), *(etcd.times() if etcd else ())}
+    times = {
+        *collect_change_times([power]),
+        *collect_change_times([frozen, broken]),
+        *(etcd.list_change_times() if etcd else ()),
+    }
     transfers = {event.time for event in etcd.log if event.kind == "transfer"} if etcd else set()
     started_at = 0.0
     was_working = True
@@ -238,11 +261,11 @@ def _server(
             was_working = transferring = False
             continue
         if started_at < 0:
-            started_at = faults.with_kubelet(machine, now) + float(start.sample(streams.of(stream)))
+            started_at = faults.find_kubelet_up_time(machine, now) + float(start.sample(streams.get(stream)))
         follows, reason = follows_leader(etcd, machine, now)
         works = follows and not frozen.at(now)
         if works and not was_working:
-            reconnect_s = float(resume.sample(streams.of(stream)))
+            reconnect_s = float(resume.sample(streams.get(stream)))
             restored_at = now if transferring else now + reconnect_s
             track.set(max(started_at, restored_at), True, f"the API server on {machine} is serving")
         elif not works:
@@ -253,26 +276,28 @@ def _server(
     return track
 
 
-def follows_leader(etcd: Group | None, machine: str, now: float) -> tuple[bool, str]:
+def follows_leader(etcd: RaftHistory | None, machine: str, now: float) -> tuple[bool, str]:
     """Whether the etcd member that a machine's API server uses follows a leader that can commit."""
     if etcd is None:
         return True, ""
     reign = etcd.leader_at(now)
     if reign is None:
         return False, "etcd has no leader that can commit"
-    if machine in etcd.world.members and machine not in etcd.world.around(reign.leader, now):
+    if machine in etcd.environment.members and machine not in etcd.environment.list_connected_voters(
+        reign.leader, now
+    ):
         return False, f"the etcd member on {machine} does not follow {reign.leader}"
     return True, ""
 
 
-def _listed(
+def _simulate_kubeprism(
     machine: str,
     api: str,
     etcd: str,
     server: Track[bool],
-    faults: Faults,
+    faults: FaultTracks,
     parameters: Parameters,
-    streams: Streams,
+    streams: RandomStreams,
 ) -> Track[bool]:
     """Return when KubePrism lists an API server. An unresponsive one is removed after 15-35 s."""
     removal = parameters.distribution("kubeprism.removal")
@@ -282,35 +307,38 @@ def _listed(
         if serving:
             track.set(start, True, cause)
         else:
-            removed_at = start + float(removal.sample(streams.of(f"{machine}/kubeprism")))
-            if removed_at < end and not listens_in_vain(api, etcd, machine, faults, start):
+            removed_at = start + float(removal.sample(streams.get(f"{machine}/kubeprism")))
+            if removed_at < end and not is_listening_but_failing(api, etcd, machine, faults, start):
                 track.set(removed_at, False, f"KubePrism dropped {machine}")
     return track
 
 
-def _states(
+def _record_api_states(
     api: Service,
-    found: ControlPlane,
+    control: ControlPlaneHistory,
     servers: dict[str, Track[bool]],
     listed: dict[str, Track[bool]],
     parameters: Parameters,
-    faults: Faults,
-    etcd: Group | None,
+    faults: FaultTracks,
+    etcd: RaftHistory | None,
     horizon: float,
 ) -> None:
     timeout_s = parameters.value("etcd.request-timeout")
-    leader_losses = [r.end for r in (etcd.reigns if etcd else ()) if r.end < horizon]
-    full = faults.full_of(etcd.spec.name if etcd else "")
-    changes = {*moments(servers.values(), listed.values(), [full, faults.no_pods]), *leader_losses}
+    leader_losses = [r.end for r in (etcd.leaderships if etcd else ()) if r.end < horizon]
+    full = faults.get_full(etcd.spec.name if etcd else "")
+    changes = {
+        *collect_change_times(servers.values(), listed.values(), [full, faults.no_pods]),
+        *leader_losses,
+    }
     changes |= {end + timeout_s for end in leader_losses}
-    lane: Lane | None = None
+    lane: IntervalBuilder | None = None
     for now in sorted(t for t in changes if t < horizon):
         working = [m for m, server in servers.items() if server.at(now)]
         unresponsive = [m for m in servers if m not in working and listed[m].at(now)]
         if not working:
             state = State.DOWN
             reason = next(iter(server.cause_at(now) for server in servers.values() if not server.at(now)), "")
-            reason = _because_of_etcd(etcd, now) or reason
+            reason = _describe_etcd_outage(etcd, now) or reason
         elif full.at(now):
             state = State.DOWN
             reason = f"reads succeed, writes are rejected: {full.cause_at(now)}"
@@ -328,28 +356,30 @@ def _states(
             state = State.UP
             reason = f"served by {', '.join(working)}"
         if lane is None:
-            lane = Lane(api.name, state, reason if state is not State.UP else "")
+            lane = IntervalBuilder(api.name, state, reason if state is not State.UP else "")
         else:
-            lane.at(now, state, reason)
-        found.answers.set(now, bool(working), reason)
-    found.intervals = (lane or Lane(api.name)).until(horizon)
+            lane.set_state(now, state, reason)
+        control.responding.set(now, bool(working), reason)
+    control.intervals = (lane or IntervalBuilder(api.name)).build(horizon)
 
 
-def _because_of_etcd(etcd: Group | None, now: float) -> str:
+def _describe_etcd_outage(etcd: RaftHistory | None, now: float) -> str:
     if etcd is None:
         return ""
     interval = next((i for i in etcd.intervals if i.start <= now < i.end), None)
     return "" if interval is None or interval.state.serving else f"etcd is {interval.state}: {interval.cause}"
 
 
-def reached(machine: str, members: tuple[str, ...], faults: Faults, overlay: Overlay) -> Track[bool]:
+def build_contact_track(
+    machine: str, members: tuple[str, ...], faults: FaultTracks, overlay: OverlayHistory
+) -> Track[bool]:
     """Return when a node has two-way connectivity with at least one control-plane node."""
     others = [m for m in members if m != machine]
-    power = faults.power_of(machine)
-    frozen = faults.frozen_of(machine)
-    flows = [(overlay.flow(machine, m), overlay.flow(m, machine)) for m in others]
+    power = faults.get_power(machine)
+    frozen = faults.get_frozen(machine)
+    flows = [(overlay.get_flow(machine, m), overlay.get_flow(m, machine)) for m in others]
     if machine in members or not others:
-        times = sorted({*moments([power]), *moments([frozen])})
+        times = sorted({*collect_change_times([power]), *collect_change_times([frozen])})
         track: Track[bool] = Track(True)
         for now in times:
             healthy = power.at(now) is State.UP and not frozen.at(now)
@@ -358,7 +388,7 @@ def reached(machine: str, members: tuple[str, ...], faults: Faults, overlay: Ove
             )
         return track
     track = Track(True)
-    for now in sorted({*moments([power]), *moments([frozen], *flows)}):
+    for now in sorted({*collect_change_times([power]), *collect_change_times([frozen], *flows)}):
         connected = [to.at(now) and back.at(now) for to, back in flows]
         healthy = power.at(now) is State.UP and not frozen.at(now) and any(connected)
         cause = power.cause_at(now) if power.at(now) is not State.UP else frozen.cause_at(now)

@@ -8,22 +8,22 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
-from meshlab.model.serving import BooleanConditions, dependencies, reaches, serving_machines
+from meshlab.model.serving import BooleanConditions, list_dependency_edges, reaches, serving_machines
 from meshlab.model.states import State
-from meshlab.model.timeline import Interval, Lane
-from meshlab.simulate.tracks import Track, either, moments
+from meshlab.model.timeline import Interval, IntervalBuilder
+from meshlab.simulate.tracks import Track, collect_change_times, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.simulate.layers.overlay import Overlay
+    from meshlab.simulate.layers.overlay import OverlayHistory
 
 
 @dataclass
-class _Network(BooleanConditions):
+class _NetworkInstant(BooleanConditions):
     """The network at one instant, regardless of which machines are running."""
 
     topology: Topology
-    overlay: Overlay
+    overlay: OverlayHistory
     now: float
 
     def works(self, component: Component) -> bool:
@@ -34,20 +34,26 @@ class _Network(BooleanConditions):
 
     def path(self, a: str, b: str) -> bool:
         underlay = self.overlay.underlay
-        return super().path(a, b) and underlay.path(a, b).at(self.now) and underlay.path(b, a).at(self.now)
+        return (
+            super().path(a, b)
+            and underlay.get_path(a, b).at(self.now)
+            and underlay.get_path(b, a).at(self.now)
+        )
 
 
-def with_dependencies(
+def apply_dependencies(
     intervals: Sequence[Interval],
     topology: Topology,
-    overlay: Overlay,
+    overlay: OverlayHistory,
     pod_nodes: Callable[[Workload], Track[tuple[str, ...]]] | None,
     horizon: float,
 ) -> list[Interval]:
     """Return all intervals, with the outages of each workload's dependencies added to its own."""
     services = set(topology.service_names)
     dependents = {
-        w.name: dependencies(topology, w) for w in topology.all_workloads if w.needs and w.name in services
+        w.name: list_dependency_edges(topology, w)
+        for w in topology.all_workloads
+        if w.needs and w.name in services
     }
     states: dict[str, Track[State]] = {}
     for interval in intervals if dependents else ():
@@ -71,7 +77,7 @@ def with_dependencies(
         for now in sorted(
             {
                 *state.times,
-                *moments([client_nodes, server_nodes]),
+                *collect_change_times([client_nodes, server_nodes]),
                 *overlay.underlay.times,
                 *overlay.closed.times,
             }
@@ -80,7 +86,7 @@ def with_dependencies(
                 track.set(now, True, f"needs {server}, which is unavailable: {state.cause_at(now)}")
             else:
                 connected = reaches(
-                    _Network(topology, overlay, now), client_nodes.at(now), server_nodes.at(now)
+                    _NetworkInstant(topology, overlay, now), client_nodes.at(now), server_nodes.at(now)
                 )
                 track.set(now, not connected, f"{client} has no network path to {server}")
         return track
@@ -88,16 +94,16 @@ def with_dependencies(
     result = [interval for interval in intervals if interval.component not in dependents]
     for name, edges in dependents.items():
         own_state = states[name]
-        blocked = either(Track(False), *(build_unmet_track(*edge) for edge in edges))
-        lane = Lane(name)
+        blocked = union_tracks(Track(False), *(build_unmet_track(*edge) for edge in edges))
+        lane = IntervalBuilder(name)
         for now in sorted({*own_state.times, *blocked.times}):
             if own_state.at(now).serving and blocked.at(now):
-                lane.at(now, State.DOWN, blocked.cause_at(now))
+                lane.set_state(now, State.DOWN, blocked.cause_at(now))
             else:
-                lane.at(
+                lane.set_state(
                     now,
                     own_state.at(now),
                     own_state.cause_at(now) if now in own_state.times else "its dependencies recovered",
                 )
-        result += lane.until(horizon)
+        result += lane.build(horizon)
     return result

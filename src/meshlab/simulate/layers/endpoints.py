@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.model.serving import fronted_api
+from meshlab.model.serving import find_backend_api
 from meshlab.model.states import State
-from meshlab.model.timeline import Interval, Lane
-from meshlab.simulate.layers.control_plane import ControlPlane, follows_leader
-from meshlab.simulate.layers.faults import Faults, windows_track
+from meshlab.model.timeline import Interval, IntervalBuilder
+from meshlab.simulate.layers.control_plane import ControlPlaneHistory, follows_leader
+from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import Track, either, moments, unless
+from meshlab.simulate.tracks import Track, collect_change_times, subtract_track, union_tracks
 
 if TYPE_CHECKING:
     from numpy.random import Generator
@@ -25,65 +25,69 @@ if TYPE_CHECKING:
     from meshlab.model.components import LoadBalancer
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.layers.quorums import Group
+    from meshlab.simulate.layers.quorums import RaftHistory
 
 
-def endpoint_lane(
+def simulate_endpoint(
     endpoint: LoadBalancer,
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    etcd: Group | None,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    etcd: RaftHistory | None,
     rng: Generator,
     horizon: float,
 ) -> list[Interval]:
     """Return the states of one endpoint."""
-    broken = faults.broken_of(endpoint.name)
-    if fronted_api(topology, endpoint):
+    broken = faults.get_broken(endpoint.name)
+    if find_backend_api(topology, endpoint):
         targets = {name: control.servers[name] for name in endpoint.targets if name in control.servers}
-        broken = either(broken, faults.full_of(etcd.spec.name if etcd else ""))
+        broken = union_tracks(broken, faults.get_full(etcd.spec.name if etcd else ""))
     else:
         etcd = None
-        targets = {name: _eligible(name, faults, None) for name in endpoint.targets}
+        targets = {name: _build_eligibility_track(name, faults, None) for name in endpoint.targets}
     if endpoint.technology == "vip":
-        routed = _holders(list(targets), parameters, faults, etcd, rng)
+        routed = _elect_vip_holders(list(targets), parameters, faults, etcd, rng)
     elif endpoint.technology == "dns":
         routed = {name: Track(True) for name in targets}
     else:
-        routed = {name: _health_checked(target, parameters, rng) for name, target in targets.items()}
-    lane = Lane(endpoint.name)
-    for now in moments([broken], targets.values(), routed.values()):
+        routed = {name: _apply_health_check(target, parameters, rng) for name, target in targets.items()}
+    lane = IntervalBuilder(endpoint.name)
+    for now in collect_change_times([broken], targets.values(), routed.values()):
         used = [name for name in targets if routed[name].at(now)]
         failed = [name for name in used or targets if not targets[name].at(now)]
         if broken.at(now):
-            lane.at(now, State.DOWN, broken.cause_at(now))
+            lane.set_state(now, State.DOWN, broken.cause_at(now))
         elif not used:
-            lane.at(now, State.DOWN, "no target is healthy")
+            lane.set_state(now, State.DOWN, "no target is healthy")
         elif failed:
             cause = f"connections to {failed[0]} fail: {targets[failed[0]].cause_at(now)}"
-            lane.at(now, State.DOWN if failed == used else State.DEGRADED, cause)
+            lane.set_state(now, State.DOWN if failed == used else State.DEGRADED, cause)
         else:
-            lane.at(now, State.UP, f"served by {used[0] if len(used) == 1 else f'{len(used)} targets'}")
-    return lane.until(horizon)
+            lane.set_state(
+                now, State.UP, f"served by {used[0] if len(used) == 1 else f'{len(used)} targets'}"
+            )
+    return lane.build(horizon)
 
 
-def _health_checked(target: Track[bool], parameters: Parameters, rng: Generator) -> Track[bool]:
+def _apply_health_check(target: Track[bool], parameters: Parameters, rng: Generator) -> Track[bool]:
     detection = parameters.distribution("endpoint.health-check")
     removals = [
         (start + float(detection.sample(rng)), end, cause)
         for start, end, healthy, cause in target.spans(FOREVER)
         if not healthy
     ]
-    return unless(Track(True), windows_track([window for window in removals if window[0] < window[1]]))
+    return subtract_track(
+        Track(True), windows_to_track([window for window in removals if window[0] < window[1]])
+    )
 
 
-def _eligible(machine: str, faults: Faults, etcd: Group | None) -> Track[bool]:
+def _build_eligibility_track(machine: str, faults: FaultTracks, etcd: RaftHistory | None) -> Track[bool]:
     """Return when a machine is running and, if `etcd` is given, can renew a lease there."""
-    power = faults.power_of(machine)
-    frozen = faults.frozen_of(machine)
+    power = faults.get_power(machine)
+    frozen = faults.get_frozen(machine)
     track = Track(True)
-    for now in sorted({*power.times, *frozen.times, *(etcd.times() if etcd else ())}):
+    for now in sorted({*power.times, *frozen.times, *(etcd.list_change_times() if etcd else ())}):
         if power.at(now) is not State.UP:
             track.set(now, False, power.cause_at(now))
         elif frozen.at(now):
@@ -93,17 +97,20 @@ def _eligible(machine: str, faults: Faults, etcd: Group | None) -> Track[bool]:
     return track
 
 
-def _holders(
-    machines: list[str], parameters: Parameters, faults: Faults, etcd: Group | None, rng: Generator
+def _elect_vip_holders(
+    machines: list[str], parameters: Parameters, faults: FaultTracks, etcd: RaftHistory | None, rng: Generator
 ) -> dict[str, Track[bool]]:
     """Return when each machine holds the virtual IP. The order of succession is random."""
-    eligible = {machines[i]: _eligible(machines[i], faults, etcd) for i in rng.permutation(len(machines))}
+    eligible = {
+        machines[i]: _build_eligibility_track(machines[i], faults, etcd)
+        for i in rng.permutation(len(machines))
+    }
     holder = max(eligible, key=lambda name: eligible[name].at(0.0))
     now = 0.0
     holds = {name: Track(name == holder) for name in machines}
     while now < FOREVER and (lost := eligible[holder].next_at(now, False)) < FOREVER:
         graceful = lost in faults.clean_stops.get(holder, ())
-        released = lost if graceful else _lease_expiry(lost, parameters, etcd, rng)
+        released = lost if graceful else _draw_lease_expiry(lost, parameters, etcd, rng)
         now = eligible[holder].next_at(lost, True)
         if now > released:
             holds[holder].set(released, False)
@@ -114,13 +121,15 @@ def _holders(
     return holds
 
 
-def _lease_expiry(lost: float, parameters: Parameters, etcd: Group | None, rng: Generator) -> float:
+def _draw_lease_expiry(
+    lost: float, parameters: Parameters, etcd: RaftHistory | None, rng: Generator
+) -> float:
     if etcd is None:
         return lost + float(parameters.distribution("endpoint.health-check").sample(rng))
     # The client renews after a third of the TTL, and a new etcd leader restarts every lease.
     ttl = parameters.value("endpoint.vip-lease")
     expiry = lost + ttl * (1 - rng.random() / 3)
-    for reign in etcd.reigns:
+    for reign in etcd.leaderships:
         if reign.elected > lost:
             expiry = reign.elected + ttl
         if reign.end > expiry:

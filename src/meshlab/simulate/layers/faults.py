@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Effects, Process, Window
-from meshlab.simulate.scenario.scenario import FOREVER, Scenario, effects
+from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.streams import RandomStreams
 
 
 @dataclass
-class Faults:
+class FaultTracks:
     """The direct effects of a scenario in one replicate. Unaffected components have no entries.
 
     - ``power``: whether a machine is up, down or booting.
@@ -43,14 +43,14 @@ class Faults:
     halted: dict[str, Track[bool]] = field(default_factory=dict)
     disks: list[tuple[str, float, float]] = field(default_factory=list)
     clean_stops: dict[str, set[float]] = field(default_factory=dict)
-    ended: dict[Process, list[Window]] = field(default_factory=dict)
-    held: dict[Process, Track[bool]] = field(default_factory=dict)
+    crashed: dict[Process, list[Window]] = field(default_factory=dict)
+    paused: dict[Process, Track[bool]] = field(default_factory=dict)
     stalled: dict[str, Track[bool]] = field(default_factory=dict)
     full: dict[str, Track[bool]] = field(default_factory=dict)
     kubelets: dict[str, Track[bool]] = field(default_factory=dict)
     removed: dict[Process, list[Window]] = field(default_factory=dict)
     sealed: dict[Process, list[Window]] = field(default_factory=dict)
-    mute: dict[Process, Track[bool]] = field(default_factory=dict)
+    audit_blocked: dict[Process, Track[bool]] = field(default_factory=dict)
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     no_node: dict[str, list[Window]] = field(default_factory=dict)
     dead_voters: dict[str, list[Window]] = field(default_factory=dict)
@@ -59,57 +59,59 @@ class Faults:
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
     events: list[Event] = field(default_factory=list)
 
-    def power_of(self, machine: str) -> Track[State]:
+    def get_power(self, machine: str) -> Track[State]:
         return self.power.get(machine) or _ALWAYS_UP
 
-    def frozen_of(self, machine: str) -> Track[bool]:
+    def get_frozen(self, machine: str) -> Track[bool]:
         return self.frozen.get(machine) or _NEVER
 
-    def halted_of(self, chain: str) -> Track[bool]:
+    def get_halted(self, chain: str) -> Track[bool]:
         return self.halted.get(chain) or _NEVER
 
-    def broken_of(self, component: str) -> Track[bool]:
+    def get_broken(self, component: str) -> Track[bool]:
         return self.broken.get(component) or _NEVER
 
-    def ended_of(self, component: str, machine: str) -> list[Window]:
+    def get_crashes(self, component: str, machine: str) -> list[Window]:
         """Return the windows in which a process cannot run. A single crash is a window of zero length."""
-        return self.ended.get((component, machine), [])
+        return self.crashed.get((component, machine), [])
 
-    def held_of(self, component: str, machine: str) -> Track[bool]:
-        return self.held.get((component, machine)) or _NEVER
+    def get_paused(self, component: str, machine: str) -> Track[bool]:
+        return self.paused.get((component, machine)) or _NEVER
 
-    def stalled_of(self, machine: str) -> Track[bool]:
+    def get_stalled(self, machine: str) -> Track[bool]:
         return self.stalled.get(machine) or _NEVER
 
-    def full_of(self, group: str) -> Track[bool]:
+    def get_full(self, group: str) -> Track[bool]:
         return self.full.get(group) or _NEVER
 
-    def kubelet_away(self, machine: str) -> Track[bool]:
+    def get_kubelet_down(self, machine: str) -> Track[bool]:
         return self.kubelets.get(machine) or _NEVER
 
-    def with_kubelet(self, machine: str, time: float) -> float:
+    def find_kubelet_up_time(self, machine: str, time: float) -> float:
         """Return the first time at or after `time` when the kubelet is running and can start containers."""
-        return self.kubelet_away(machine).next_at(time, False)
+        return self.get_kubelet_down(machine).next_at(time, False)
 
 
 _ALWAYS_UP: Track[State] = Track(State.UP)
 _NEVER: Track[bool] = Track(False)
 
 
-def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters, streams: Streams) -> Faults:
+def apply_faults(
+    topology: Topology, scenario: Scenario, parameters: Parameters, streams: RandomStreams
+) -> FaultTracks:
     """Build the fault tracks. Each boot draws its duration from ``machine.<name>.boot``."""
     ordered = sorted(scenario.faults, key=lambda f: f.at)
-    fault_effects = effects(ordered, topology)
-    faults = Faults(
+    fault_effects = collect_effects(ordered, topology)
+    faults = FaultTracks(
         disks=fault_effects.disks,
         clean_stops=fault_effects.clean_stops,
         removed=fault_effects.removed,
         sealed=fault_effects.sealed,
-        mute={process: windows_track(periods) for process, periods in fault_effects.mute.items()},
+        audit_blocked={process: windows_to_track(periods) for process, periods in fault_effects.mute.items()},
         rewound=fault_effects.rewound,
         no_node=fault_effects.no_node,
         dead_voters=fault_effects.dead_voters,
-        no_pods=windows_track(fault_effects.no_pods),
+        no_pods=windows_to_track(fault_effects.no_pods),
     )
     faults.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in ordered]
     for tracks, windows in (
@@ -120,11 +122,11 @@ def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters,
         (faults.full, fault_effects.full),
         (faults.narrow, fault_effects.narrow),
     ):
-        tracks.update({name: windows_track(periods) for name, periods in windows.items()})
-    faults.ended = {process: merged(periods) for process, periods in fault_effects.ended.items()}
-    faults.held = {process: windows_track(periods) for process, periods in fault_effects.held.items()}
-    faults.kubelets = _kubelets(fault_effects, parameters, streams)
-    faults.no_disk = _without_disks(fault_effects, topology, parameters, streams)
+        tracks.update({name: windows_to_track(periods) for name, periods in windows.items()})
+    faults.crashed = {process: merge_windows(periods) for process, periods in fault_effects.ended.items()}
+    faults.paused = {process: windows_to_track(periods) for process, periods in fault_effects.held.items()}
+    faults.kubelets = _build_kubelet_tracks(fault_effects, parameters, streams)
+    faults.no_disk = _build_disk_outages(fault_effects, topology, parameters, streams)
     discovery = topology.discovery
     orchestrator = topology.orchestrator
     if discovery and discovery.within and discovery.within in faults.broken:
@@ -133,8 +135,8 @@ def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters,
     for machine in topology.machines:
         if machine.name in fault_effects.off:
             boot = parameters.distribution(f"machine.{machine.name}.boot")
-            rng = streams.of(f"{machine.name}/boot")
-            faults.power[machine.name] = _power_track(
+            rng = streams.get(f"{machine.name}/boot")
+            faults.power[machine.name] = _build_power_track(
                 sorted(fault_effects.off[machine.name]),
                 lambda boot=boot, rng=rng: float(boot.sample(rng)),
                 locked,
@@ -142,66 +144,69 @@ def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters,
     return faults
 
 
-def tried_anew(ended: float, mended: float, parameters: Parameters) -> float:
+def compute_service_restart(crashed_at: float, fixed_at: float, parameters: Parameters) -> float:
     """Return when Talos successfully restarts a service that crashes until `fixed_at`. It retries every 5 s."""
-    if mended == FOREVER:
+    if fixed_at == FOREVER:
         return FOREVER
     wait = parameters.value("etcd.service-restart")
-    return ended + wait * max(1, math.ceil((mended - ended) / wait))
+    return crashed_at + wait * max(1, math.ceil((fixed_at - crashed_at) / wait))
 
 
-def _kubelets(done: Effects, parameters: Parameters, streams: Streams) -> dict[str, Track[bool]]:
+def _build_kubelet_tracks(
+    fault_effects: Effects, parameters: Parameters, streams: RandomStreams
+) -> dict[str, Track[bool]]:
     """Return when each kubelet is down. Talos restarts a kubelet that exits, but not one that hangs."""
     outages: dict[str, list[Window]] = {}
-    for (component, machine), windows in done.ended.items():
+    for (component, machine), windows in fault_effects.ended.items():
         if component == KUBELET:
             outages[machine] = [
-                (at, tried_anew(at, until, parameters), reason) for at, until, reason in merged(windows)
+                (at, compute_service_restart(at, until, parameters), reason)
+                for at, until, reason in merge_windows(windows)
             ]
-    for (component, machine), windows in done.held.items():
+    for (component, machine), windows in fault_effects.held.items():
         if component == KUBELET:
             outages.setdefault(machine, []).extend(windows)
-    for machine, windows in done.narrow.items():
-        for at, until, reason in merged(windows):
+    for machine, windows in fault_effects.narrow.items():
+        for at, until, reason in merge_windows(windows):
             due = at + float(
-                parameters.distribution("node.status-phase").sample(streams.of(f"{machine}/status"))
+                parameters.distribution("node.status-phase").sample(streams.get(f"{machine}/status"))
             )
             if due < until:
                 outages.setdefault(machine, []).append((due, until, f"{reason}: node status updates hang"))
-    return {machine: windows_track(windows) for machine, windows in outages.items()}
+    return {machine: windows_to_track(windows) for machine, windows in outages.items()}
 
 
-def _without_disks(
-    done: Effects, topology: Topology, parameters: Parameters, streams: Streams
+def _build_disk_outages(
+    fault_effects: Effects, topology: Topology, parameters: Parameters, streams: RandomStreams
 ) -> dict[str, list[Window]]:
     """Return when machines lack their data disk. The replacement time is random unless the fault specifies it."""
     outages: dict[str, list[Window]] = {}
-    for machine, at, duration_s in done.disks:
+    for machine, at, duration_s in fault_effects.disks:
         if duration_s == FOREVER:
             chains = (
                 workload.name
                 for workload in topology.workloads
                 if workload.is_blockchain and machine in workload.machines
             )
-            stream = streams.of(f"{next(chains, machine)}/disk")
+            stream = streams.get(f"{next(chains, machine)}/disk")
             duration_s = float(parameters.distribution("disk.replace").sample(stream))
         outages.setdefault(machine, []).append(
-            (at, at + duration_s, f"{machine} lost its data disk at {duration(at)}")
+            (at, at + duration_s, f"{machine} lost its data disk at {humanize_duration(at)}")
         )
     return outages
 
 
-def windows_track(windows: list[Window]) -> Track[bool]:
+def windows_to_track(windows: list[Window]) -> Track[bool]:
     """Return a track that is true during the windows."""
     track: Track[bool] = Track(False)
-    for start, end, cause in merged(windows):
+    for start, end, cause in merge_windows(windows):
         track.set(start, True, cause)
         if end < FOREVER:
-            track.set(end, False, f"repaired at {duration(end)} ({cause})")
+            track.set(end, False, f"repaired at {humanize_duration(end)} ({cause})")
     return track
 
 
-def merged(windows: list[Window]) -> list[Window]:
+def merge_windows(windows: list[Window]) -> list[Window]:
     """Sort and merge overlapping windows. A merged window keeps its earliest cause."""
     union: list[Window] = []
     for start, end, cause in sorted(windows):
@@ -212,18 +217,18 @@ def merged(windows: list[Window]) -> list[Window]:
     return union
 
 
-def _power_track(windows: list[Window], boot: object, locked: Track[bool] | None) -> Track[State]:
+def _build_power_track(windows: list[Window], boot: object, locked: Track[bool] | None) -> Track[State]:
     track: Track[State] = Track(State.UP)
-    outages = merged(windows)
+    outages = merge_windows(windows)
     for index, (start, end, cause) in enumerate(outages):
         if end > start:
             track.set(start, State.DOWN, cause)
         if end == FOREVER:
             break
         boot_s = boot() if callable(boot) else 0.0
-        track.set(end, State.BOOTING, f"power is back at {duration(end)}" if end > start else cause)
+        track.set(end, State.BOOTING, f"power is back at {humanize_duration(end)}" if end > start else cause)
         ready = end + boot_s
-        reason = f"booted in {duration(boot_s)}"
+        reason = f"booted in {humanize_duration(boot_s)}"
         if locked is not None:
             unlocked = locked.next_at(ready, False)
             if unlocked > ready:

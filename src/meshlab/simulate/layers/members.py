@@ -5,21 +5,23 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.layers.faults import Faults, windows_track
+from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import Window
-from meshlab.simulate.tracks import Track, unless
+from meshlab.simulate.tracks import Track, subtract_track
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
-    from meshlab.simulate.raft.timed.environment import World
+    from meshlab.simulate.raft.timed.environment import RaftEnvironment
 
 
-def unless_removed(votes: Track[bool], group: str, machine: str, faults: Faults) -> Track[bool]:
+def exclude_removals(votes: Track[bool], group: str, machine: str, faults: FaultTracks) -> Track[bool]:
     """Return a member's voting track without the periods in which it is removed from the group."""
-    return unless(votes, windows_track(faults.removed.get((group, machine), [])))
+    return subtract_track(votes, windows_to_track(faults.removed.get((group, machine), [])))
 
 
-def ended_by_removal(group: str, machine: str, faults: Faults, parameters: Parameters) -> list[Window]:
+def get_removal_outages(
+    group: str, machine: str, faults: FaultTracks, parameters: Parameters
+) -> list[Window]:
     """Return when a removed member's process is down. It takes part in its own removal and then exits."""
     exit_delay = parameters.value("raft.removed-ends")
     return [
@@ -28,19 +30,19 @@ def ended_by_removal(group: str, machine: str, faults: Faults, parameters: Param
     ]
 
 
-def with_dead_voters(world: World, group: str, faults: Faults) -> World:
+def add_dead_voters(environment: RaftEnvironment, group: str, faults: FaultTracks) -> RaftEnvironment:
     """Return the environment extended by the voters that have no machine."""
     dead = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
     if not dead:
-        return world
-    members = (*world.members, *dead)
+        return environment
+    members = (*environment.members, *dead)
     never = Track(False)
     return replace(
-        world,
+        environment,
         members=members,
         without_machine=tuple(dead),
-        running=world.running | {name: Track(False, cause) for name, (_, _, cause) in dead.items()},
-        frozen=world.frozen | dict.fromkeys(dead, never),
-        flows={(a, b): world.flows.get((a, b), never) for a in members for b in members if a != b},
-        voting=world.voting | {name: windows_track([window]) for name, window in dead.items()},
+        running=environment.running | {name: Track(False, cause) for name, (_, _, cause) in dead.items()},
+        frozen=environment.frozen | dict.fromkeys(dead, never),
+        flows={(a, b): environment.flows.get((a, b), never) for a in members for b in members if a != b},
+        voting=environment.voting | {name: windows_to_track([window]) for name, window in dead.items()},
     )

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.simulate.layers.faults import Faults, windows_track
+from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track
@@ -32,11 +32,11 @@ from meshlab.simulate.tracks import Track
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.streams import RandomStreams
 
 
 @dataclass
-class Spell:
+class NodeOutage:
     """A period in which a node is unreachable.
 
     ``unknown`` is when it is marked Unknown. ``tainted`` is when it is tainted, or infinity if the taint is
@@ -49,27 +49,27 @@ class Spell:
     end: float
     unknown: float
     tainted: float = FOREVER
-    said: bool = False
+    suspension_reported: bool = False
 
 
 @dataclass
-class GivenUp:
+class NodeLifecycle:
     """The controller's actions. ``evictions`` lists (eviction time, reconnection time) by machine."""
 
     evictions: dict[str, list[tuple[float, float]]]
     events: list[Event]
-    spells: list[Spell] = field(default_factory=list)
+    node_outages: list[NodeOutage] = field(default_factory=list)
 
 
-def give_up_nodes(
+def simulate_node_lifecycle(
     topology: Topology,
     parameters: Parameters,
     contact: dict[str, Track[bool]],
     controller: Track[bool],
-    answers: Track[bool],
-    streams: Streams,
+    api_up: Track[bool],
+    streams: RandomStreams,
     horizon: float,
-) -> GivenUp:
+) -> NodeLifecycle:
     """Determine when nodes become Unknown and when their pods are evicted.
 
     Parameters
@@ -79,14 +79,16 @@ def give_up_nodes(
     controller, api_up
         Whether a controller-manager is leader, and whether any API server responds.
     """
-    lifecycle = GivenUp({}, [])
-    outages = lifecycle.spells
+    lifecycle = NodeLifecycle({}, [])
+    outages = lifecycle.node_outages
     for machine in topology.machines:
         if machine.name in contact:
             zone = machine.zone or machine.site
             track = contact[machine.name]
             outages.extend(
-                _spells(machine.name, zone, track, parameters, controller, answers, streams, horizon)
+                _iter_node_outages(
+                    machine.name, zone, track, parameters, controller, api_up, streams, horizon
+                )
             )
     for outage in outages:
         text = f"node {outage.machine} is Unknown: lease expired"
@@ -95,11 +97,13 @@ def give_up_nodes(
     for machine in topology.machines:
         zone = machine.zone or machine.site
         sizes[zone] = sizes.get(zone, 0) + 1
-    _taint(outages, sizes, parameters, lifecycle.events)
+    _apply_taints(outages, sizes, parameters, lifecycle.events)
     for outage in outages:
         if outage.tainted == FOREVER:
             continue
-        deleted_at = first_common(outage.tainted + parameters.value("node.toleration"), controller, answers)
+        deleted_at = find_all_true_time(
+            outage.tainted + parameters.value("node.toleration"), controller, api_up
+        )
         if deleted_at < min(outage.end, horizon):
             text = f"pods on {outage.machine} are evicted; those with local volumes cannot move"
             lifecycle.events.append(Event(deleted_at, outage.machine, text, "eviction"))
@@ -107,57 +111,59 @@ def give_up_nodes(
     return lifecycle
 
 
-def unregistered(machine: str, faults: Faults) -> Track[bool]:
+def build_missing_node_track(machine: str, faults: FaultTracks) -> Track[bool]:
     """Return when a machine has no Node object. A restarted kubelet registers again, even during the fault."""
     windows = []
     for at, until, cause in faults.no_node.get(machine, ()):
-        booted = (time for time, state, _ in faults.power_of(machine).changes() if state is State.UP)
-        restarted = (faults.with_kubelet(machine, time) for time, _, _ in faults.ended_of(KUBELET, machine))
+        booted = (time for time, state, _ in faults.get_power(machine).changes() if state is State.UP)
+        restarted = (
+            faults.find_kubelet_up_time(machine, time) for time, _, _ in faults.get_crashes(KUBELET, machine)
+        )
         registrations = [time for time in (*booted, *restarted) if time > at]
         windows.append((at, min([until, *registrations]), cause))
-    return windows_track(windows)
+    return windows_to_track(windows)
 
 
-def orphaned(
+def iter_orphan_deletions(
     machine: str,
-    gone: Track[bool],
+    node_missing: Track[bool],
     controller: Track[bool],
-    answers: Track[bool],
+    api_up: Track[bool],
     parameters: Parameters,
-    streams: Streams,
+    streams: RandomStreams,
 ) -> Iterator[float]:
     """Yield the times at which a machine's pods are deleted because its Node object is missing."""
-    for start, end, missing, _ in gone.spans(FOREVER):
+    for start, end, missing, _ in node_missing.spans(FOREVER):
         if missing:
-            wait = parameters.distribution("node.orphans").sample(streams.of(f"{machine}/orphans"))
-            deleted_at = first_common(start + float(wait), controller, answers)
+            wait = parameters.distribution("node.orphans").sample(streams.get(f"{machine}/orphans"))
+            deleted_at = find_all_true_time(start + float(wait), controller, api_up)
             if deleted_at < end:
                 yield deleted_at
 
 
-def _spells(
+def _iter_node_outages(
     machine: str,
     zone: str,
     contact: Track[bool],
     parameters: Parameters,
     controller: Track[bool],
-    answers: Track[bool],
-    streams: Streams,
+    api_up: Track[bool],
+    streams: RandomStreams,
     horizon: float,
-) -> Iterable[Spell]:
+) -> Iterable[NodeOutage]:
     """Yield the outages that last long enough for the node to become Unknown."""
-    rng = streams.of(f"{machine}/lease")
+    rng = streams.get(f"{machine}/lease")
     phase, monitor = (parameters.distribution(f"node.{name}") for name in ("lease-phase", "monitor"))
     for start, end, in_contact, _ in contact.spans(FOREVER):
         if in_contact or start >= horizon:
             continue
         due = start + parameters.value("node.grace") - float(phase.sample(rng)) + float(monitor.sample(rng))
-        unknown = first_common(due, controller, answers)
+        unknown = find_all_true_time(due, controller, api_up)
         if unknown < min(end, horizon):
-            yield Spell(machine, zone, start, end, unknown)
+            yield NodeOutage(machine, zone, start, end, unknown)
 
 
-def first_common(time: float, *tracks: Track[bool]) -> float:
+def find_all_true_time(time: float, *tracks: Track[bool]) -> float:
     """Return the first time at or after `time` when all tracks are true."""
     while time < FOREVER:
         latest = max(track.next_at(time, True) for track in tracks)
@@ -167,18 +173,20 @@ def first_common(time: float, *tracks: Track[bool]) -> float:
     return FOREVER
 
 
-def _taint(spells: list[Spell], sizes: dict[str, int], parameters: Parameters, events: list[Event]) -> None:
+def _apply_taints(
+    outages: list[NodeOutage], sizes: dict[str, int], parameters: Parameters, events: list[Event]
+) -> None:
     """Set each outage's taint time, subject to the rate limit of its zone."""
     large_zone_size = parameters.value("node.large-cluster")
     normal_rate = parameters.value("node.eviction-rate")
     secondary_rate = parameters.value("node.secondary-eviction-rate")
     threshold = parameters.value("node.unhealthy-zone")
-    scheduled = {t for s in spells for t in (s.unknown, s.end) if t < FOREVER}
+    scheduled = {t for s in outages for t in (s.unknown, s.end) if t < FOREVER}
     times = sorted(scheduled)
     next_taint_at: dict[str, float] = {}  # when a zone may taint its next node
     while times:
         now = heapq.heappop(times)
-        unreachable = [s for s in spells if s.unknown <= now < s.end]
+        unreachable = [s for s in outages if s.unknown <= now < s.end]
         lost: dict[str, int] = {}
         for outage in unreachable:
             lost[outage.zone] = lost.get(outage.zone, 0) + 1
@@ -196,13 +204,13 @@ def _taint(spells: list[Spell], sizes: dict[str, int], parameters: Parameters, e
             if partial:
                 rate = secondary_rate if size > large_zone_size else 0.0
             if rate <= 0:
-                if not outage.said:
+                if not outage.suspension_reported:
                     text = (
                         f"evictions from {outage.machine} are suspended: "
                         f"{unhealthy} of {size} nodes in its zone are down"
                     )
                     events.append(Event(now, outage.machine, text, "eviction"))
-                    outage.said = True
+                    outage.suspension_reported = True
                 continue
             at = next_taint_at.get(outage.zone, 0.0)
             if at > now:

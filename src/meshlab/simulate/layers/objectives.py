@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 from meshlab.model.components import Component, Service
 from meshlab.model.serving import BooleanConditions, management_available, mesh_available, workers_by_site
 from meshlab.model.states import State
-from meshlab.model.timeline import Interval, Lane, Timeline
-from meshlab.simulate.layers.clients import REQUESTS, client_intervals
-from meshlab.simulate.layers.control_plane import reached
-from meshlab.simulate.layers.faults import Faults
-from meshlab.simulate.layers.overlay import Overlay
+from meshlab.model.timeline import Interval, IntervalBuilder, Timeline
+from meshlab.simulate.layers.clients import REQUEST_TYPES, get_client_intervals
+from meshlab.simulate.layers.control_plane import build_contact_track
+from meshlab.simulate.layers.faults import FaultTracks
+from meshlab.simulate.layers.overlay import OverlayHistory
 from meshlab.simulate.layers.underlay import Underlay
-from meshlab.simulate.scenario.kinds.interface import KUBELET, Process, process_name
-from meshlab.simulate.tracks import Track, moments
+from meshlab.simulate.scenario.kinds.interface import KUBELET, Process, format_process_name
+from meshlab.simulate.tracks import Track, collect_change_times
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
@@ -57,32 +57,36 @@ class ServiceOutlook:
         }
 
 
-def outlooks(
+def summarize_services(
     timelines: Sequence[Timeline], horizon: float, services: Iterable[str]
 ) -> dict[str, ServiceOutlook]:
     """Return the downtime statistics of each given service that appears in the timelines."""
     by_service: dict[str, ServiceOutlook] = {}
     for service in services:
-        if not any(timeline.of(service) for timeline in timelines):
+        if not any(timeline.get_intervals(service) for timeline in timelines):
             continue
-        by_service[service] = _outlook([timeline.of(service) for timeline in timelines], horizon)
+        by_service[service] = _summarize_histories(
+            [timeline.get_intervals(service) for timeline in timelines], horizon
+        )
     return by_service
 
 
-def client_outlooks(timelines: Sequence[Timeline], horizon: float) -> dict[str, dict[str, ServiceOutlook]]:
+def summarize_clients(timelines: Sequence[Timeline], horizon: float) -> dict[str, dict[str, ServiceOutlook]]:
     """Return client downtime statistics by service and request type, for the services in the timelines."""
     by_service: dict[str, dict[str, ServiceOutlook]] = {}
-    for service, kinds in REQUESTS.items():
+    for service, kinds in REQUEST_TYPES.items():
         if not any(service in timeline.components for timeline in timelines):
             continue
         by_service[service] = {
-            kind: _outlook([client_intervals(timeline, service, kind) for timeline in timelines], horizon)
+            kind: _summarize_histories(
+                [get_client_intervals(timeline, service, kind) for timeline in timelines], horizon
+            )
             for kind in kinds
         }
     return by_service
 
 
-def _outlook(histories: Sequence[Sequence[Interval]], horizon: float) -> ServiceOutlook:
+def _summarize_histories(histories: Sequence[Sequence[Interval]], horizon: float) -> ServiceOutlook:
     import numpy as np
 
     downtimes = [sum(i.length for i in history if not i.state.serving) for history in histories]
@@ -102,15 +106,17 @@ def _outlook(histories: Sequence[Sequence[Interval]], horizon: float) -> Service
     )
 
 
-def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon: float) -> list[Interval]:
+def build_machine_intervals(
+    topology: Topology, faults: FaultTracks, overlay: OverlayHistory, horizon: float
+) -> list[Interval]:
     """Return the machines' states. A running machine with no path to the control plane is `unreachable`."""
     intervals: list[Interval] = []
     control_plane = tuple(machine.name for machine in topology.control_plane)
     for machine in topology.machines:
-        power = faults.power_of(machine.name)
-        contact = reached(machine.name, control_plane, faults, overlay)
-        lane: Lane | None = None
-        for now in sorted({*moments([power]), *moments([contact])}):
+        power = faults.get_power(machine.name)
+        contact = build_contact_track(machine.name, control_plane, faults, overlay)
+        lane: IntervalBuilder | None = None
+        for now in sorted({*collect_change_times([power]), *collect_change_times([contact])}):
             if now >= horizon:
                 break
             state = power.at(now)
@@ -119,29 +125,31 @@ def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon:
                 state = State.UNREACHABLE
                 reason = contact.cause_at(now)
             if lane is None:
-                lane = Lane(machine.name, state, reason)
+                lane = IntervalBuilder(machine.name, state, reason)
             else:
                 if state is State.UP and lane.state is State.UNREACHABLE:
                     reason = "reachable from the control plane again"
-                lane.at(now, state, reason)
-        intervals += (lane or Lane(machine.name)).until(horizon)
+                lane.set_state(now, state, reason)
+        intervals += (lane or IntervalBuilder(machine.name)).build(horizon)
     return intervals
 
 
-def broken_lanes(topology: Topology, faults: Faults, horizon: float, always: Iterable[str]) -> list[Interval]:
+def build_failure_intervals(
+    topology: Topology, faults: FaultTracks, horizon: float, always: Iterable[str]
+) -> list[Interval]:
     """Return the states of failed sites, zones and hosts, and of the components in `always`."""
     intervals: list[Interval] = []
     shown = {*always, *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host"))}
     for name in sorted(shown):
-        lane = Lane(name)
-        for time, _, broken, cause in faults.broken_of(name).spans(horizon):
-            lane.at(time, State.DOWN if broken else State.UP, cause)
-        intervals += lane.until(horizon)
+        lane = IntervalBuilder(name)
+        for time, _, broken, cause in faults.get_broken(name).spans(horizon):
+            lane.set_state(time, State.DOWN if broken else State.UP, cause)
+        intervals += lane.build(horizon)
     return intervals
 
 
-def process_lanes(
-    faults: Faults,
+def build_process_intervals(
+    faults: FaultTracks,
     running: Mapping[Process, Track[bool]],
     sealed: Mapping[Process, Track[bool]],
     horizon: float,
@@ -149,28 +157,28 @@ def process_lanes(
     """Return the states of the processes in `running` that a fault targets."""
     intervals: list[Interval] = []
     stuck_kubelets = ((KUBELET, machine) for machine in faults.narrow)
-    targeted = {*faults.ended, *faults.held, *faults.removed, *faults.sealed, *stuck_kubelets}
+    targeted = {*faults.crashed, *faults.paused, *faults.removed, *faults.sealed, *stuck_kubelets}
     for process in sorted(running.keys() & targeted):
         runs = running[process]
-        paused = faults.held_of(*process)
+        paused = faults.get_paused(*process)
         seal = sealed.get(process, Track(False))
-        lane = Lane(process_name(*process))
-        for now in moments([runs, paused, seal]):
+        lane = IntervalBuilder(format_process_name(*process))
+        for now in collect_change_times([runs, paused, seal]):
             if now < horizon:
                 if runs.at(now) and not paused.at(now):
                     state = State.UP
                 else:
                     state = State.SEALED if seal.at(now) else State.DOWN
                 reason = paused.cause_at(now) if paused.at(now) else runs.cause_at(now)
-                lane.at(now, state, reason or "the process resumed")
-        intervals += lane.until(horizon)
+                lane.set_state(now, state, reason or "the process resumed")
+        intervals += lane.build(horizon)
     return intervals
 
 
-def link_lanes(topology: Topology, underlay: Underlay, horizon: float) -> list[Interval]:
+def build_link_intervals(topology: Topology, underlay: Underlay, horizon: float) -> list[Interval]:
     """Return the states of the links that a scenario affects. A link is down when it passes no traffic."""
     intervals: list[Interval] = []
-    if underlay.calm:
+    if underlay.fault_free:
         return intervals
     for index, link in enumerate(topology.links):
         pairs = underlay.link == index
@@ -188,7 +196,7 @@ def link_lanes(topology: Topology, underlay: Underlay, horizon: float) -> list[I
         ]
         if all(all_open) and not any(slow):
             continue
-        lane: Lane | None = None
+        lane: IntervalBuilder | None = None
         for epoch, time in enumerate(underlay.times):
             if time >= horizon:
                 break
@@ -197,39 +205,43 @@ def link_lanes(topology: Topology, underlay: Underlay, horizon: float) -> list[I
             else:
                 state = State.DEGRADED if slow[epoch] or not all_open[epoch] else State.UP
             if lane is None:
-                lane = Lane(link.name, state, underlay.causes[epoch])
+                lane = IntervalBuilder(link.name, state, underlay.causes[epoch])
             else:
-                lane.at(time, state, underlay.causes[epoch])
-        intervals += lane.until(horizon) if lane else []
+                lane.set_state(time, state, underlay.causes[epoch])
+        intervals += lane.build(horizon) if lane else []
     return intervals
 
 
 @dataclass
-class _Instant(BooleanConditions):
+class _ClusterInstant(BooleanConditions):
     """The cluster at one instant of a replicate."""
 
     topology: Topology
-    faults: Faults
+    faults: FaultTracks
     now: float
 
     def works(self, component: Component) -> bool:
-        return not self.faults.broken_of(component.name).at(self.now)
+        return not self.faults.get_broken(component.name).at(self.now)
 
     def running(self, machine: str) -> bool:
-        return _on(self.faults, machine, self.now)
+        return _is_up(self.faults, machine, self.now)
 
 
 @dataclass
-class _MeshInstant(_Instant):
+class _MeshInstant(_ClusterInstant):
     """An instant at which a path between running machines also needs its WireGuard session."""
 
-    overlay: Overlay
+    overlay: OverlayHistory
 
     def path(self, a: str, b: str) -> bool:
         if self.running(a) and self.running(b):
-            return self.overlay.flow(a, b).at(self.now) and self.overlay.flow(b, a).at(self.now)
+            return self.overlay.get_flow(a, b).at(self.now) and self.overlay.get_flow(b, a).at(self.now)
         underlay = self.overlay.underlay
-        return super().path(a, b) and underlay.path(a, b).at(self.now) and underlay.path(b, a).at(self.now)
+        return (
+            super().path(a, b)
+            and underlay.get_path(a, b).at(self.now)
+            and underlay.get_path(b, a).at(self.now)
+        )
 
     def works(self, component: Component) -> bool:
         if component is self.topology.overlay:
@@ -237,35 +249,46 @@ class _MeshInstant(_Instant):
         return super().works(component)
 
 
-def mesh_lane(
-    name: str, topology: Topology, underlay: Underlay, faults: Faults, overlay: Overlay, horizon: float
+def build_mesh_intervals(
+    name: str,
+    topology: Topology,
+    underlay: Underlay,
+    faults: FaultTracks,
+    overlay: OverlayHistory,
+    horizon: float,
 ) -> list[Interval]:
     """Return the mesh's states: down by `mesh_available`, degraded while any two running machines cannot talk."""
     service = next((s for s in topology.services if s.name == name), Service(name=name, role="mesh"))
     sites = workers_by_site(topology, underlay.class_of.get)
     key_machines = [*(m.name for m in topology.control_plane), *(worker for site in sites for worker in site)]
-    pairs = _pairs(key_machines, underlay, faults, overlay)
-    flows = [overlay.flow(*ends) for a, b in pairs for ends in ((a, b), (b, a))]
-    broken = faults.broken_of(name)
+    pairs = _select_pairs(key_machines, underlay, faults, overlay)
+    flows = [overlay.get_flow(*ends) for a, b in pairs for ends in ((a, b), (b, a))]
+    broken = faults.get_broken(name)
     times = sorted(
-        {*underlay.times, *moments(flows, [broken, overlay.closed]), *moments(faults.power.values())}
+        {
+            *underlay.times,
+            *collect_change_times(flows, [broken, overlay.closed]),
+            *collect_change_times(faults.power.values()),
+        }
     )
     changing: dict[float, list[tuple[str, str]]] = {}
     for a, b in pairs:
-        tracks = (overlay.flow(a, b), overlay.flow(b, a), faults.power_of(a), faults.power_of(b))
+        tracks = (overlay.get_flow(a, b), overlay.get_flow(b, a), faults.get_power(a), faults.get_power(b))
         for time in {time for track in tracks for time in track.times}:
             changing.setdefault(time, []).append((a, b))
     disconnected: dict[tuple[str, str], Track[bool]] = {}
-    lane: Lane | None = None
+    lane: IntervalBuilder | None = None
     for now in [t for t in times if t < horizon]:
         for a, b in changing.get(now, ()):
-            lost = [flow for flow in (overlay.flow(a, b), overlay.flow(b, a)) if not flow.at(now)]
-            if lost and _on(faults, a, now) and _on(faults, b, now):
+            lost = [flow for flow in (overlay.get_flow(a, b), overlay.get_flow(b, a)) if not flow.at(now)]
+            if lost and _is_up(faults, a, now) and _is_up(faults, b, now):
                 disconnected[a, b] = lost[0]
             else:
                 disconnected.pop((a, b), None)
         broken_pairs = sorted(disconnected)
-        reasons = (_why_apart(overlay, underlay, a, b, disconnected[a, b], now) for a, b in broken_pairs)
+        reasons = (
+            _explain_disconnection(overlay, underlay, a, b, disconnected[a, b], now) for a, b in broken_pairs
+        )
         reason = next(filter(None, reasons), "")
         if mesh_available(_MeshInstant(topology, faults, now, overlay), service, sites):
             state = State.DEGRADED if broken_pairs else State.UP
@@ -273,7 +296,7 @@ def mesh_lane(
             state = State.DOWN
             if broken.at(now):
                 reason = broken.cause_at(now)
-            elif not any(_on(faults, machine.name, now) for machine in topology.control_plane):
+            elif not any(_is_up(faults, machine.name, now) for machine in topology.control_plane):
                 reason = "no control-plane node is running"
             reason = reason or "a site has no network path to a majority of the control plane"
         if state is State.DEGRADED:
@@ -283,58 +306,62 @@ def mesh_lane(
             )
         reason = reason or ("all running machines can reach each other" if lane else "")
         if lane is None:
-            lane = Lane(name, state, reason)
+            lane = IntervalBuilder(name, state, reason)
         else:
-            lane.at(now, state, reason)
-    return (lane or Lane(name)).until(horizon)
+            lane.set_state(now, state, reason)
+    return (lane or IntervalBuilder(name)).build(horizon)
 
 
-def _why_apart(overlay: Overlay, underlay: Underlay, a: str, b: str, flow: Track[bool], now: float) -> str:
+def _explain_disconnection(
+    overlay: OverlayHistory, underlay: Underlay, a: str, b: str, flow: Track[bool], now: float
+) -> str:
     for name in (a, b):
         if name in overlay.joined and not overlay.joined[name].at(now):
             return f"{name} has booted but has not discovered its KubeSpan peers yet"
-    if underlay.path(a, b).at(now) and underlay.path(b, a).at(now):
+    if underlay.get_path(a, b).at(now) and underlay.get_path(b, a).at(now):
         return f"no WireGuard handshake since {flow.cause_at(now)}"
     return flow.cause_at(now)
 
 
-def _on(faults: Faults, machine: str, now: float) -> bool:
-    return faults.power_of(machine).at(now) is State.UP
+def _is_up(faults: FaultTracks, machine: str, now: float) -> bool:
+    return faults.get_power(machine).at(now) is State.UP
 
 
-def _pairs(
-    deciding: list[str], underlay: Underlay, faults: Faults, overlay: Overlay
+def _select_pairs(
+    key_machines: list[str], underlay: Underlay, faults: FaultTracks, overlay: OverlayHistory
 ) -> list[tuple[str, str]]:
     """Return the machine pairs to check: class representatives with each other and with every faulted machine."""
     faulted = sorted(faults.power.keys() | faults.frozen.keys())
     first_members = [members[0] for members in underlay.members]
     second_members = [members[1] for members in underlay.members if len(members) > 1]
-    representatives = {*first_members, *second_members, *deciding}
+    representatives = {*first_members, *second_members, *key_machines}
     names = sorted({*faulted, *representatives})
     pairs = []
     for i, a in enumerate(names):
         for b in names[i + 1 :]:
-            if (a in representatives or b in representatives) and not overlay.untouched(a, b):
+            if (a in representatives or b in representatives) and not overlay.is_always_up(a, b):
                 pairs.append((a, b))
     return pairs
 
 
-def service_lanes(topology: Topology, faults: Faults, horizon: float) -> list[Interval]:
+def build_management_intervals(topology: Topology, faults: FaultTracks, horizon: float) -> list[Interval]:
     """Return the states of the management services, which follow those of their orchestrator."""
     intervals: list[Interval] = []
     for service in topology.services:
         if service.role != "management":
             continue
-        lane = Lane(service.name)
+        lane = IntervalBuilder(service.name)
         names = [service.name, *(m for m in service.members if m in topology)]
-        tracks = [faults.broken_of(n) for n in names]
-        powers = [faults.power_of(n) for n in names]
-        for now in sorted(t for t in {*moments(tracks), *moments(powers)} if t < horizon):
-            if not management_available(_Instant(topology, faults, now), service):
+        tracks = [faults.get_broken(n) for n in names]
+        powers = [faults.get_power(n) for n in names]
+        for now in sorted(
+            t for t in {*collect_change_times(tracks), *collect_change_times(powers)} if t < horizon
+        ):
+            if not management_available(_ClusterInstant(topology, faults, now), service):
                 causes = [t.cause_at(now) for t in powers if t.at(now) is not State.UP]
                 causes += [t.cause_at(now) for t in tracks if t.at(now)]
-                lane.at(now, State.DOWN, causes[-1])
+                lane.set_state(now, State.DOWN, causes[-1])
             elif now > 0:
-                lane.at(now, State.UP, "responding again")
-        intervals += lane.until(horizon)
+                lane.set_state(now, State.UP, "responding again")
+        intervals += lane.build(horizon)
     return intervals

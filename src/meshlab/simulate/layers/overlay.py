@@ -25,15 +25,15 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from meshlab.model.reachability import never_meet
+from meshlab.model.reachability import can_never_connect
 from meshlab.model.serving import WIREGUARD_OVERHEAD, exceeds_mtu
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.model.units import duration
-from meshlab.simulate.layers.faults import Faults
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.faults import FaultTracks
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import Track, moments
+from meshlab.simulate.tracks import Track, collect_change_times
 
 if TYPE_CHECKING:
     import numpy as np
@@ -41,11 +41,11 @@ if TYPE_CHECKING:
     from meshlab.model.components import Link, Machine
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.streams import RandomStreams
 
 
 @dataclass
-class Constants:
+class OverlayTimers:
     """WireGuard and KubeSpan timers in seconds. `stuck` is the probability that a pair stays down."""
 
     rekey: float
@@ -57,7 +57,7 @@ class Constants:
     stuck: float = 0.0
 
     @classmethod
-    def of(cls, parameters: Parameters) -> Constants:
+    def from_parameters(cls, parameters: Parameters) -> OverlayTimers:
         value = parameters.value
         return cls(
             value("wireguard.rekey-after"),
@@ -71,54 +71,54 @@ class Constants:
 
 
 @dataclass
-class Overlay:
+class OverlayHistory:
     """The mesh of one replicate. Tunnels are simulated on demand and cached."""
 
     topology: Topology
     underlay: Underlay
-    faults: Faults
-    streams: Streams
-    constants: Constants
+    faults: FaultTracks
+    streams: RandomStreams
+    timers: OverlayTimers
     joined: dict[str, Track[bool]]
     closed: Track[bool]
     events: list[Event] = field(default_factory=list)
     _flows: dict[tuple[str, str], tuple[Track[bool], Track[bool]]] = field(default_factory=dict)
 
-    def flow(self, a: str, b: str) -> Track[bool]:
+    def get_flow(self, a: str, b: str) -> Track[bool]:
         """Return when packets from machine a reach machine b."""
         first, second = (a, b) if a <= b else (b, a)
         flows = self._flows.get((first, second))
         if flows is None:
-            flows = self._flows[first, second] = self._pair(first, second)
+            flows = self._flows[first, second] = self._simulate_pair(first, second)
         return flows[0] if a == first else flows[1]
 
-    def untouched(self, a: str, b: str) -> bool:
+    def is_always_up(self, a: str, b: str) -> bool:
         """Return whether nothing affects the tunnel in this replicate."""
         faults = self.faults
         if {a, b} & (faults.power.keys() | faults.frozen.keys()) or any(self.closed.values):
             return False
-        if self._holes and self._hole(a, b):
+        if self._has_black_holes and self._find_black_hole(a, b):
             return False
         x = self.underlay.class_of[a]
         y = self.underlay.class_of[b]
-        return self.underlay.always_open[x][y] and not self._never(a, b)
+        return self.underlay.always_open[x][y] and not self._cannot_connect(a, b)
 
-    def _never(self, a: str, b: str) -> bool:
-        return never_meet(self.topology, self.topology.machine(a), self.topology.machine(b))
+    def _cannot_connect(self, a: str, b: str) -> bool:
+        return can_never_connect(self.topology, self.topology.machine(a), self.topology.machine(b))
 
     @cached_property
-    def _holes(self) -> bool:
+    def _has_black_holes(self) -> bool:
         """Whether any link's MTU is too small for the tunnel's packets."""
-        return any(black_hole(self.topology, link) for link in self.topology.links)
+        return any(describe_black_hole(self.topology, link) for link in self.topology.links)
 
-    def _hole(self, a: str, b: str) -> str:
+    def _find_black_hole(self, a: str, b: str) -> str:
         link = self.topology.link_between(a, b)
-        return black_hole(self.topology, link) if link is not None else ""
+        return describe_black_hole(self.topology, link) if link is not None else ""
 
-    def _pair(self, a: str, b: str) -> tuple[Track[bool], Track[bool]]:
-        if self.untouched(a, b):
+    def _simulate_pair(self, a: str, b: str) -> tuple[Track[bool], Track[bool]]:
+        if self.is_always_up(a, b):
             return _OPEN, _OPEN
-        if self._never(a, b):
+        if self._cannot_connect(a, b):
             reason = (
                 "are both behind NAT at different sites"
                 if self.topology.overlay
@@ -126,18 +126,18 @@ class Overlay:
             )
             closed: Track[bool] = Track(False, f"{a} and {b} {reason}")
             return closed, closed
-        hole = self._hole(a, b) if self._holes else ""
+        hole = self._find_black_hole(a, b) if self._has_black_holes else ""
         if hole:
             dropped: Track[bool] = Track(False, hole)
             return dropped, dropped
-        return _Tunnel(self, a, b).run()
+        return _TunnelSimulation(self, a, b).run()
 
 
 _OPEN: Track[bool] = Track(True)
-AROUND = WIREGUARD_OVERHEAD
+OVERHEAD_BYTES = WIREGUARD_OVERHEAD
 
 
-def black_hole(topology: Topology, link: Link) -> str:
+def describe_black_hole(topology: Topology, link: Link) -> str:
     """Explain why a link drops full-size tunnel packets, or return an empty string if they fit.
 
     This assumes that a firewall drops fragments or path MTU discovery messages. Otherwise the link is only slower.
@@ -145,20 +145,24 @@ def black_hole(topology: Topology, link: Link) -> str:
     mesh = topology.overlay
     if mesh is None or not exceeds_mtu(topology, link):
         return ""
-    max_mtu = link.mtu - AROUND
+    max_mtu = link.mtu - OVERHEAD_BYTES
     return (
-        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {AROUND} bytes of overhead exceeds "
+        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {OVERHEAD_BYTES} bytes of overhead exceeds "
         f"the link MTU {link.mtu} (set the mesh's mtu to {max_mtu}); KubeSpan peers are up, but TLS connections hang"
     )
 
 
 def build_overlay(
-    topology: Topology, parameters: Parameters, underlay: Underlay, faults: Faults, streams: Streams
-) -> Overlay:
+    topology: Topology,
+    parameters: Parameters,
+    underlay: Underlay,
+    faults: FaultTracks,
+    streams: RandomStreams,
+) -> OverlayHistory:
     """Build the overlay of one replicate, determining when each rebooted machine rediscovers its peers."""
     joined: dict[str, Track[bool]] = {}
     discovery = topology.discovery
-    discovery_down = faults.broken_of(discovery.name) if discovery else None
+    discovery_down = faults.get_broken(discovery.name) if discovery else None
     fetch = parameters.distribution("discovery.fetch")
     for name, power in faults.power.items():
         track: Track[bool] = Track(power.at(0.0) is State.UP, power.cause_at(0.0))
@@ -170,66 +174,70 @@ def build_overlay(
                 queried_at = discovery_down.next_at(time, False) if discovery_down else time
                 if queried_at < FOREVER:
                     suffix = " (the discovery service was down)" if queried_at > time else ""
-                    ready = queried_at + float(fetch.sample(streams.of(f"{name}/discovery")))
+                    ready = queried_at + float(fetch.sample(streams.get(f"{name}/discovery")))
                     track.set(ready, True, f"{name} discovered its KubeSpan peers{suffix}")
             else:
                 track.set(time, False, cause)
         joined[name] = track
-    closed = _closures(topology, parameters, faults, streams)
-    return Overlay(topology, underlay, faults, streams, Constants.of(parameters), joined, closed)
+    closed = _build_mesh_outages(topology, parameters, faults, streams)
+    return OverlayHistory(
+        topology, underlay, faults, streams, OverlayTimers.from_parameters(parameters), joined, closed
+    )
 
 
-def _closures(topology: Topology, parameters: Parameters, faults: Faults, streams: Streams) -> Track[bool]:
+def _build_mesh_outages(
+    topology: Topology, parameters: Parameters, faults: FaultTracks, streams: RandomStreams
+) -> Track[bool]:
     """Return when the whole mesh is down because the overlay failed or all peers were dropped."""
     track: Track[bool] = Track(False)
     windows: list[tuple[float, float, str]] = []
     if topology.overlay is None:
         return track
-    for start, end, value, cause in faults.broken_of(topology.overlay.name).spans(FOREVER):
+    for start, end, value, cause in faults.get_broken(topology.overlay.name).spans(FOREVER):
         if value:
             windows.append((start, end, cause))
     if topology.discovery is not None:
         ttl = parameters.value("discovery.ttl")
-        for start, end, value, _ in faults.broken_of(topology.discovery.name).spans(FOREVER):
+        for start, end, value, _ in faults.get_broken(topology.discovery.name).spans(FOREVER):
             if value and end < FOREVER and end - start > ttl:
-                drop = parameters.distribution("discovery.empty-drop").sample(streams.of("discovery/drop"))
-                cause = (
-                    f"{topology.discovery.name} restarted with no peer records after {duration(end - start)}"
-                )
+                drop = parameters.distribution("discovery.empty-drop").sample(streams.get("discovery/drop"))
+                cause = f"{topology.discovery.name} restarted with no peer records after {humanize_duration(end - start)}"
                 windows.append((end, end + float(drop), cause))
-    from meshlab.simulate.layers.faults import merged
+    from meshlab.simulate.layers.faults import merge_windows
 
-    for start, end, cause in merged(windows):
+    for start, end, cause in merge_windows(windows):
         track.set(start, True, cause)
         if end < FOREVER:
             track.set(end, False, "peers have re-registered")
     return track
 
 
-class _Tunnel:
+class _TunnelSimulation:
     """The WireGuard session between two machines, evaluated at every change that affects them."""
 
-    def __init__(self, overlay: Overlay, a: str, b: str) -> None:
+    def __init__(self, overlay: OverlayHistory, a: str, b: str) -> None:
         self.overlay = overlay
-        self.constants = overlay.constants
+        self.constants = overlay.timers
         self.names = (a, b)
         self.machines: tuple[Machine, Machine] = (overlay.topology.machine(a), overlay.topology.machine(b))
-        self.rng: np.random.Generator = overlay.streams.of(f"tunnel/{a}/{b}")
+        self.rng: np.random.Generator = overlay.streams.get(f"tunnel/{a}/{b}")
         self.same_site = self.machines[0].site == self.machines[1].site
         mesh = overlay.topology.overlay
         self.bypass = mesh is not None and mesh.allow_down_peer_bypass and self.same_site
-        self.marks: dict[float, float] = {}
-        self.plain = overlay.topology.overlay is None
+        self.peer_down_times: dict[float, float] = {}
+        self.without_overlay = overlay.topology.overlay is None
 
     def run(self) -> tuple[Track[bool], Track[bool]]:
         """Return the tracks from a to b and from b to a."""
         overlay = self.overlay
         a, b = self.names
-        power = [overlay.faults.power_of(n) for n in self.names]
-        frozen = [overlay.faults.frozen_of(n) for n in self.names]
+        power = [overlay.faults.get_power(n) for n in self.names]
+        frozen = [overlay.faults.get_frozen(n) for n in self.names]
         joined = [overlay.joined.get(n, _OPEN) for n in self.names]
-        paths = (overlay.underlay.path(a, b), overlay.underlay.path(b, a))
-        times = sorted({*moments(power), *moments(frozen, joined, paths, [overlay.closed])})
+        paths = (overlay.underlay.get_path(a, b), overlay.underlay.get_path(b, a))
+        times = sorted(
+            {*collect_change_times(power), *collect_change_times(frozen, joined, paths, [overlay.closed])}
+        )
         flows: tuple[Track[bool], Track[bool]] = (Track(True), Track(True))
         keyed_at = -float(self.rng.random()) * self.constants.rekey
         has_session = bidirectional = True
@@ -238,7 +246,7 @@ class _Tunnel:
         established = FOREVER
         lost_at = 0.0
         for now, until in zip(times, [*times[1:], FOREVER], strict=True):
-            cause = self._cause(now, power, frozen, joined, paths)
+            cause = self._find_cause(now, power, frozen, joined, paths)
             down_machine = next(
                 (n for n, p in zip(self.names, power, strict=True) if p.at(now) is not State.UP), ""
             )
@@ -246,30 +254,35 @@ class _Tunnel:
             directions = tuple(p.at(now) and not any(f.at(now) for f in frozen) for p in paths)
             if down_machine:
                 booted = down_machine
-            if self.plain:
+            if self.without_overlay:
                 for track, is_open in zip(flows, directions, strict=True):
                     track.set(now, is_open and not down_machine, cause)
                 continue
             if not ready:
                 if has_session:
-                    keyed_at = self._last_key(keyed_at, now) if bidirectional else keyed_at
+                    keyed_at = self._compute_last_rekey(keyed_at, now) if bidirectional else keyed_at
                     lost_at = now
                 has_session = False
                 bidirectional = False
                 established = FOREVER
-                _both(flows, now, False, cause)
-                self._mark_down(keyed_at, now, until)
-                if self.bypass and not down_machine and all(directions) and self._marked(keyed_at) < until:
-                    _both(
+                _set_both(flows, now, False, cause)
+                self._record_peer_down(keyed_at, now, until)
+                if (
+                    self.bypass
+                    and not down_machine
+                    and all(directions)
+                    and self._get_peer_down_time(keyed_at) < until
+                ):
+                    _set_both(
                         flows,
-                        max(now, self._marked(keyed_at)),
+                        max(now, self._get_peer_down_time(keyed_at)),
                         True,
                         "KubeSpan peers are down: traffic bypasses the tunnel",
                     )
                 continue
             if has_session and not all(directions):
                 if bidirectional:
-                    keyed_at = self._last_key(keyed_at, now)
+                    keyed_at = self._compute_last_rekey(keyed_at, now)
                     lost_at = now
                     bidirectional = False
                 for track, is_open in zip(flows, directions, strict=True):
@@ -277,33 +290,37 @@ class _Tunnel:
                 expires_at = keyed_at + self.constants.reject
                 if expires_at < until:
                     has_session = False
-                    _both(flows, max(expires_at, now), False, f"WireGuard session keys expired ({cause})")
+                    _set_both(flows, max(expires_at, now), False, f"WireGuard session keys expired ({cause})")
             elif has_session:
                 if not bidirectional:
                     keyed_at = now
                     bidirectional = True
-                _both(flows, now, True, cause)
+                _set_both(flows, now, True, cause)
             elif all(directions):
                 if established == FOREVER:
                     rotated = now > keyed_at + self.constants.peer_down + self.constants.tick
                     just_discovered = bool(booted) and any(now in j.times for j in joined)
-                    established = now + self._meeting(booted, rotated, just_discovered, both_blocked)
+                    established = now + self._draw_handshake_delay(
+                        booted, rotated, just_discovered, both_blocked
+                    )
                     booted = "" if established < FOREVER else booted
                 if established < until:
-                    _both(flows, established, True, self._met(established, lost_at))
+                    _set_both(flows, established, True, self._record_handshake(established, lost_at))
                     has_session, bidirectional, keyed_at, established = True, True, established, FOREVER
             else:
                 established = FOREVER
-                _both(flows, now, False, cause)
+                _set_both(flows, now, False, cause)
             if not bidirectional:
-                self._mark_down(keyed_at, now, until)
+                self._record_peer_down(keyed_at, now, until)
             both_blocked = not any(directions)
         return flows
 
-    def _last_key(self, key: float, now: float) -> float:
-        return key + self.constants.rekey * ((now - key) // self.constants.rekey)
+    def _compute_last_rekey(self, keyed_at: float, now: float) -> float:
+        return keyed_at + self.constants.rekey * ((now - keyed_at) // self.constants.rekey)
 
-    def _meeting(self, booted: str, rotated: bool, begins: bool, deaf: bool) -> float:
+    def _draw_handshake_delay(
+        self, booted: str, rotated: bool, just_discovered: bool, both_blocked: bool
+    ) -> float:
         """Draw the seconds until the handshake that reconnects the pair.
 
         If ``just_discovered``, a rebooted machine has just fetched its peers and does not wait for a retry. If
@@ -311,8 +328,8 @@ class _Tunnel:
         """
         timers = self.constants
         rng = self.rng
-        attempts = [float(rng.random()) for _ in range(2 if deaf else 1)]
-        retry = min(attempts) * timers.retry * (not begins)
+        attempts = [float(rng.random()) for _ in range(2 if both_blocked else 1)]
+        retry = min(attempts) * timers.retry * (not just_discovered)
         wrong_endpoint_s = timers.endpoint + float(rng.random()) * timers.tick
         if self.same_site:
             return retry
@@ -323,32 +340,34 @@ class _Tunnel:
             return wrong_endpoint_s  # the peer's unreachable private address is tried first
         return wrong_endpoint_s if rotated and not booted and rng.random() < 0.5 else retry
 
-    def _marked(self, key: float) -> float:
-        if key not in self.marks:
-            self.marks[key] = key + self.constants.peer_down + float(self.rng.random()) * self.constants.tick
-        return self.marks[key]
+    def _get_peer_down_time(self, keyed_at: float) -> float:
+        if keyed_at not in self.peer_down_times:
+            self.peer_down_times[keyed_at] = (
+                keyed_at + self.constants.peer_down + float(self.rng.random()) * self.constants.tick
+            )
+        return self.peer_down_times[keyed_at]
 
-    def _mark_down(self, key: float, now: float, until: float) -> None:
+    def _record_peer_down(self, keyed_at: float, now: float, until: float) -> None:
         """Record an event if Talos marks the peer down between `now` and `until`."""
-        marked = self._marked(key)
+        marked = self._get_peer_down_time(keyed_at)
         if now <= marked < until:
             a, b = self.names
-            text = f"peers {a} and {b} marked down: no handshake for {duration(marked - key)}"
+            text = f"peers {a} and {b} marked down: no handshake for {humanize_duration(marked - keyed_at)}"
             self.overlay.events.append(Event(marked, a, text, "peer-down"))
 
-    def _met(self, now: float, lost_at: float) -> str:
+    def _record_handshake(self, now: float, lost_at: float) -> str:
         a, b = self.names
         self.overlay.events.append(
             Event(
                 now,
                 a,
-                f"handshake of {a} and {b}, {duration(now - lost_at)} after they lost contact",
+                f"handshake of {a} and {b}, {humanize_duration(now - lost_at)} after they lost contact",
                 "handshake",
             )
         )
         return f"handshake of {a} and {b}"
 
-    def _cause(
+    def _find_cause(
         self,
         now: float,
         power: list[Track[State]],
@@ -373,6 +392,6 @@ class _Tunnel:
         return next((p.cause_at(now) for p in (*paths, *frozen) if p.cause_at(now)), "")
 
 
-def _both(out: tuple[Track[bool], Track[bool]], time: float, value: bool, cause: str) -> None:
-    for track in out:
+def _set_both(flows: tuple[Track[bool], Track[bool]], time: float, value: bool, cause: str) -> None:
+    for track in flows:
         track.set(time, value, cause)

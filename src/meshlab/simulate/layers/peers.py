@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Literal
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:
-    from meshlab.simulate.layers.overlay import Overlay
+    from meshlab.simulate.layers.overlay import OverlayHistory
 
 PeerState = Literal["up", "unknown", "down"]
 
 
-def stated(
+def classify_peer(
     since_endpoint: float, since_handshake: float, peer_down: float = 275.0, endpoint_timeout: float = 15.0
 ) -> PeerState:
     """Return a peer's state, given the seconds since its endpoint was set and since its last handshake.
@@ -34,9 +34,9 @@ def stated(
     return "unknown" if since_endpoint < endpoint_timeout else "down"
 
 
-def peer_state(overlay: Overlay, a: str, b: str) -> Track[PeerState]:
+def build_peer_state_track(overlay: OverlayHistory, a: str, b: str) -> Track[PeerState]:
     """Return the state that machine a reports for peer b. A powered-off machine keeps its last reported state."""
-    overlay.flow(a, b)
+    overlay.get_flow(a, b)
     first, second = (a, b) if a <= b else (b, a)
     changes: list[tuple[float, PeerState, str]] = []
     for event in overlay.events:
@@ -57,7 +57,7 @@ def peer_state(overlay: Overlay, a: str, b: str) -> Track[PeerState]:
         for time, discovered, cause in joined.changes():
             if discovered:
                 changes.append((time, "unknown", cause))
-                changes.append((time + overlay.constants.endpoint, "down", f"no handshake with {b} yet"))
+                changes.append((time + overlay.timers.endpoint, "down", f"no handshake with {b} yet"))
     track: Track[PeerState] = Track("up")
     latest = 0.0
     for time, state, cause in sorted(changes, key=lambda change: (change[0], change[1] == "up")):

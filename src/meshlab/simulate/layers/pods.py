@@ -17,22 +17,22 @@ from itertools import count, groupby
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Workload
-from meshlab.model.failover import REASONS, initial_placement, obstacle, required_pods
+from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
 from meshlab.model.states import State
-from meshlab.model.timeline import Event, Interval, Lane
-from meshlab.simulate.layers.faults import Faults, merged
-from meshlab.simulate.layers.nodes import Spell, first_common
-from meshlab.simulate.layers.processes import next_attempt, paused
+from meshlab.model.timeline import Event, Interval, IntervalBuilder
+from meshlab.simulate.layers.faults import FaultTracks, merge_windows
+from meshlab.simulate.layers.nodes import NodeOutage, find_all_true_time
+from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import Track, either, unless
+from meshlab.simulate.tracks import Track, subtract_track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.scheduling.scheduler import Pod
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.layers.control_plane import ControlPlane
+    from meshlab.simulate.layers.control_plane import ControlPlaneHistory
     from meshlab.simulate.scenario.kinds.interface import Window
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.streams import RandomStreams
 
 
 @dataclass
@@ -45,16 +45,16 @@ class _Binding:
     cause: str = ""
 
 
-class Pods:
+class PodSimulation:
     """The history of every ordinary pod in one replicate, computed on construction."""
 
     def __init__(
         self,
         topology: Topology,
         parameters: Parameters,
-        faults: Faults,
-        control: ControlPlane,
-        streams: Streams,
+        faults: FaultTracks,
+        control: ControlPlaneHistory,
+        streams: RandomStreams,
         horizon: float,
     ) -> None:
         self._parameters = parameters
@@ -65,77 +65,81 @@ class Pods:
         self._initial = initial_placement(topology)
         self._state = self._initial.scheduler()
         self._cluster, self._joined = self._state.cluster, self._state.open.copy()
-        failed = (faults.broken_of(s.name) for s in topology.services if s.role == "controller")
-        self._controllers = unless(control.controller, either(Track(False), *failed))
+        failed = (faults.get_broken(s.name) for s in topology.services if s.role == "controller")
+        self._controllers = subtract_track(control.controller, union_tracks(Track(False), *failed))
         self._bindings: dict[Pod, list[_Binding]] = {}
         self._pending: set[Pod] = set()
         self._reported: set[Pod] = set()
         self._detached: dict[Pod, float] = {}
-        self._closed: list[tuple[float, float, str]] = []
-        self._agenda: list[tuple[float, int, Callable[[float], None]]] = []
+        self._unschedulable: list[tuple[float, float, str]] = []
+        self._queue: list[tuple[float, int, Callable[[float], None]]] = []
         self._cycles: set[float] = set()
         self._sequence = count()
         self._disturbed = {*faults.power, *faults.frozen, *faults.stalled, *faults.no_disk}
-        self._disturbed |= {machine for _, machine in (*faults.ended, *faults.held)}
+        self._disturbed |= {machine for _, machine in (*faults.crashed, *faults.paused)}
         self.events: list[Event] = []
-        self._plan()
-        while self._agenda:
-            now, _, action = heapq.heappop(self._agenda)
+        self._enqueue_faults()
+        while self._queue:
+            now, _, action = heapq.heappop(self._queue)
             action(now)
         self._moved = {workload_id for workload_id, _ in self._bindings}
 
-    def _at(self, time: float, action: Callable[[float], None]) -> None:
+    def _enqueue(self, time: float, action: Callable[[float], None]) -> None:
         if time < self._horizon:
-            heapq.heappush(self._agenda, (time, next(self._sequence), action))
+            heapq.heappush(self._queue, (time, next(self._sequence), action))
 
-    def _plan(self) -> None:
+    def _enqueue_faults(self) -> None:
         control = self._control
         delays = sorted({workload.eviction_delay for workload in self._cluster.workloads})
-        for outage in control.spells:
-            self._closed.append((outage.unknown, outage.end, outage.machine))
+        for outage in control.node_outages:
+            self._unschedulable.append((outage.unknown, outage.end, outage.machine))
             for delay in delays:
                 toleration_s = (
                     self._parameters.value("node.toleration") if delay == Workload.eviction_delay else delay
                 )
-                due = first_common(outage.tainted + toleration_s, self._controllers, control.answers)
+                due = find_all_true_time(outage.tainted + toleration_s, self._controllers, control.responding)
                 if due < outage.end:
-                    self._at(due, partial(self._evict, outage, delay))
+                    self._enqueue(due, partial(self._evict, outage, delay))
         for machine, missing in control.no_node.items():
-            self._closed += [(start, end, machine) for start, end, gone, _ in missing.spans(FOREVER) if gone]
+            self._unschedulable += [
+                (start, end, machine) for start, end, gone, _ in missing.spans(FOREVER) if gone
+            ]
         for time, machine in control.orphaned:
-            self._at(time, partial(self._collect_orphans, machine))
+            self._enqueue(time, partial(self._collect_orphans, machine))
         for machine, times in self._faults.clean_stops.items():
             for time in sorted(times):
-                self._closed.append((time, self._faults.power_of(machine).next_at(time, State.UP), machine))
+                self._unschedulable.append(
+                    (time, self._faults.get_power(machine).next_at(time, State.UP), machine)
+                )
                 before = max(0.0, time - 1e-6)
-                if not time or control.pods_known(machine, before) == before:
-                    self._at(time, partial(self._shut_down, machine))
-        for end in sorted({end for _, end, _ in self._closed}):
+                if not time or control.find_pod_sync_time(machine, before) == before:
+                    self._enqueue(time, partial(self._shut_down, machine))
+        for end in sorted({end for _, end, _ in self._unschedulable}):
             self._schedule_from(end)
 
-    def _on(self, machine: str) -> Iterator[tuple[Pod, Workload]]:
+    def _iter_node_pods(self, machine: str) -> Iterator[tuple[Pod, Workload]]:
         for pod in self._state.pods[self._cluster.node_index[machine]]:
             workload = self._cluster.workloads[pod[0]]
             if not workload.role and workload.controller != "static":
                 yield pod, workload
 
-    def _evict(self, spell: Spell, delay: float, now: float) -> None:
-        machine = spell.machine
-        confirmed = self._control.pods_known(machine, spell.end)
-        for pod, workload in self._on(machine):
+    def _evict(self, outage: NodeOutage, delay: float, now: float) -> None:
+        machine = outage.machine
+        confirmed = self._control.find_pod_sync_time(machine, outage.end)
+        for pod, workload in self._iter_node_pods(machine):
             if workload.eviction_delay == delay and workload.evictable and workload.controller != "daemonset":
                 delete = partial(self._delete, pod, machine, confirmed, f"evicted from {machine}")
-                self._at(confirmed if obstacle(workload) else now, delete)
+                self._enqueue(confirmed if find_failover_blocker(workload) else now, delete)
 
     def _collect_orphans(self, machine: str, now: float) -> None:
-        stopped = self._control.pods_known(machine, now)
-        for pod, workload in self._on(machine):
+        stopped = self._control.find_pod_sync_time(machine, now)
+        for pod, workload in self._iter_node_pods(machine):
             if workload.mobility == "zone":
                 self._detached[pod] = min(stopped, now + self._parameters.value("volume.force-detach"))
             self._delete(pod, machine, stopped, f"deleted with the Node {machine}", now)
 
     def _shut_down(self, machine: str, now: float) -> None:
-        for pod, workload in self._on(machine):
+        for pod, workload in self._iter_node_pods(machine):
             if workload.mobility != "none":
                 self._delete(pod, machine, now, f"terminated for the reboot of {machine}", now)
 
@@ -148,16 +152,16 @@ class Pods:
                 self._schedule_from(now)
 
     def _stop(self, pod: Pod, time: float, cause: str) -> None:
-        last = self._bindings.setdefault(pod, self._history(pod))[-1]
+        last = self._bindings.setdefault(pod, self._get_bindings(pod))[-1]
         last.stopped = time
         last.cause = f"a pod was {cause}"
 
     def _schedule_from(self, time: float) -> None:
-        creating = unless(self._control.answers, self._control.no_pods)
-        due = first_common(time, self._controllers, creating)
+        creating = subtract_track(self._control.responding, self._control.no_pods)
+        due = find_all_true_time(time, self._controllers, creating)
         if due not in self._cycles:
             self._cycles.add(due)
-            self._at(due, self._schedule)
+            self._enqueue(due, self._schedule)
 
     def _schedule(self, now: float) -> None:
         from meshlab.model.scheduling import Placement
@@ -168,7 +172,9 @@ class Pods:
         state = self._state
         cluster = self._cluster
         state.open[:] = self._joined
-        state.open[[cluster.node_index[m] for start, end, m in self._closed if start <= now < end]] = False
+        state.open[[cluster.node_index[m] for start, end, m in self._unschedulable if start <= now < end]] = (
+            False
+        )
         tried = state.run(sorted(self._pending))
         for pod in tried:
             if pod not in self._pending:
@@ -176,8 +182,8 @@ class Pods:
             if pod not in state.homes:
                 workload = cluster.workloads[pod[0]]
                 machine = cluster.names[state.where[pod[0]][pod[1]]]
-                starts = self._control.pods_known(machine, max(now, self._detached.pop(pod, now)))
-                self._bindings[pod].append(_Binding(machine, starts + self._startup(workload)))
+                starts = self._control.find_pod_sync_time(machine, max(now, self._detached.pop(pod, now)))
+                self._bindings[pod].append(_Binding(machine, starts + self._draw_startup(workload)))
         self._pending = tried.keys() & state.homes.keys()
         new = {pod: tried[pod] for pod in self._pending - self._reported}
         self.events += [
@@ -185,15 +191,15 @@ class Pods:
         ]
         self._reported = set(self._pending)
 
-    def _startup(self, workload: Workload) -> float:
+    def _draw_startup(self, workload: Workload) -> float:
         default = self._parameters.distribution("pod.start")
-        return workload.startup or float(default.sample(self._streams.of(f"{workload.name}/start")))
+        return workload.startup or float(default.sample(self._streams.get(f"{workload.name}/start")))
 
-    def _history(self, pod: Pod) -> list[_Binding]:
+    def _get_bindings(self, pod: Pod) -> list[_Binding]:
         home = self._initial.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
         return self._bindings.get(pod) or ([_Binding(home)] if home else [])
 
-    def nodes(self, workload: Workload) -> Track[tuple[str, ...]]:
+    def build_node_track(self, workload: Workload) -> Track[tuple[str, ...]]:
         """Return the machines on which a workload's pods were last ready."""
         workload_id = self._cluster.workload_index[workload.name]
         nodes = list(self._initial.nodes[workload.name])
@@ -208,21 +214,21 @@ class Pods:
             track.set(time, tuple(nodes))
         return track
 
-    def intervals(self, workload: Workload) -> list[Interval]:
+    def build_intervals(self, workload: Workload) -> list[Interval]:
         """Return a workload's states, without regard to its dependencies."""
         workload_id = self._cluster.workload_index[workload.name]
         homes = self._initial.nodes[workload.name]
         failed = workload.name in self._faults.broken
         complete = all(homes) and len(homes) >= workload.min_ready
         if complete and not failed and workload_id not in self._moved and self._disturbed.isdisjoint(homes):
-            return Lane(workload.name).until(self._horizon)
+            return IntervalBuilder(workload.name).build(self._horizon)
         changes = [(0.0, 0, 0, "")]
         for replica in range(len(homes)):
-            for binding in self._history((workload_id, replica)):
-                for start, end, cause in self._ready_periods(workload, binding):
+            for binding in self._get_bindings((workload_id, replica)):
+                for start, end, cause in self._iter_ready_periods(workload, binding):
                     started = f"a pod is ready on {binding.machine}" if start else ""
                     changes += [(start, 1, replica, started), (end, -1, replica, cause)]
-        lane = Lane(workload.name)
+        lane = IntervalBuilder(workload.name)
         needed = required_pods(workload, len(homes))
         ready: Counter[int] = Counter()
         for now, group in groupby(sorted(changes), key=lambda change: change[0]):
@@ -235,40 +241,50 @@ class Pods:
                 state = State.DOWN
             else:
                 state = State.DEGRADED if pods < len(homes) else State.UP
-            lane.at(now, state, f"{pods} of {len(homes)} pods ready: {first or 'pods are Pending'}")
-        return lane.until(self._horizon)
+            lane.set_state(now, state, f"{pods} of {len(homes)} pods ready: {first or 'pods are Pending'}")
+        return lane.build(self._horizon)
 
-    def _ready_periods(self, workload: Workload, binding: _Binding) -> Iterator[Window]:
+    def _iter_ready_periods(self, workload: Workload, binding: _Binding) -> Iterator[Window]:
         """Yield the periods in which a pod is ready, each with the cause of its end."""
         since = binding.ready
-        outages = [*self._outages(workload, binding.machine), (binding.stopped, FOREVER, binding.cause)]
-        for start, end, cause in merged(outages):
+        outages = [*self._iter_outages(workload, binding.machine), (binding.stopped, FOREVER, binding.cause)]
+        for start, end, cause in merge_windows(outages):
             if since <= start and since < FOREVER:
                 yield since, start, cause
             since = max(since, end)
 
-    def _outages(self, workload: Workload, machine: str) -> Iterator[Window]:
+    def _iter_outages(self, workload: Workload, machine: str) -> Iterator[Window]:
         faults = self._faults
         name = workload.name
-        crashes = [(s, e, cause) for s, e, broken, cause in faults.broken_of(name).spans(FOREVER) if broken]
-        for start, end, cause in (*crashes, *faults.ended_of(name, machine)):
-            attempt = faults.with_kubelet(machine, next_attempt(start, end, self._parameters))
-            yield start, attempt + self._startup(workload), cause
+        crashes = [(s, e, cause) for s, e, broken, cause in faults.get_broken(name).spans(FOREVER) if broken]
+        for start, end, cause in (*crashes, *faults.get_crashes(name, machine)):
+            attempt = faults.find_kubelet_up_time(
+                machine, compute_container_restart(start, end, self._parameters)
+            )
+            yield start, attempt + self._draw_startup(workload), cause
         if machine not in self._disturbed:
             return
-        power = faults.power_of(machine)
-        blocker = obstacle(workload)
+        power = faults.get_power(machine)
+        blocker = find_failover_blocker(workload)
         for start, end, state, cause in power.spans(FOREVER):
             if state is not State.UP:
                 if power.at(end) is State.UP:
-                    known = end if workload.controller == "static" else self._control.pods_known(machine, end)
-                    end = known + self._startup(workload)
+                    known = (
+                        end
+                        if workload.controller == "static"
+                        else self._control.find_pod_sync_time(machine, end)
+                    )
+                    end = known + self._draw_startup(workload)
                 yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
-        stalled = paused(name, machine, faults)
+        stalled = build_pause_track(name, machine, faults)
         if any(claim.type == "local" for claim in workload.claims):
-            stalled = either(stalled, faults.stalled_of(machine))
+            stalled = union_tracks(stalled, faults.get_stalled(machine))
             for start, end, cause in faults.no_disk.get(machine, ()):
-                yield start, end + self._startup(workload), f"{cause}; restoring the data is not simulated"
+                yield (
+                    start,
+                    end + self._draw_startup(workload),
+                    f"{cause}; restoring the data is not simulated",
+                )
         yield from (
             (start, end, cause) for start, end, is_stalled, cause in stalled.spans(FOREVER) if is_stalled
         )

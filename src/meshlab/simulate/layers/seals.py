@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.model.units import duration
-from meshlab.simulate.layers.control_plane import ControlPlane
-from meshlab.simulate.layers.faults import Faults, merged, windows_track
-from meshlab.simulate.layers.members import ended_by_removal, unless_removed
-from meshlab.simulate.layers.processes import next_attempt
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.control_plane import ControlPlaneHistory
+from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track
+from meshlab.simulate.layers.members import exclude_removals, get_removal_outages
+from meshlab.simulate.layers.processes import compute_container_restart
 from meshlab.simulate.scenario.kinds.interface import Window
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.streams import Streams
-from meshlab.simulate.tracks import Track, either, unless
+from meshlab.simulate.streams import RandomStreams
+from meshlab.simulate.tracks import Track, subtract_track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.components import RaftGroup
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 @dataclass
-class Pods:
+class VaultPods:
     """For each Vault pod: when it runs unsealed, when it runs sealed and when it is a voter."""
 
     unsealed: dict[str, Track[bool]] = field(default_factory=dict)
@@ -33,15 +33,15 @@ class Pods:
     events: list[Event] = field(default_factory=list)
 
 
-def vault_pods(
+def simulate_vault_pods(
     group: RaftGroup,
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    streams: Streams,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    streams: RandomStreams,
     horizon: float,
-) -> Pods:
+) -> VaultPods:
     """Return the history of a Vault cluster's pods.
 
     A pod starts once its machine is up and the kubelet has synced with the API. Crashed and evicted pods
@@ -49,15 +49,16 @@ def vault_pods(
     With ``awskms``, pods unseal automatically. A member that lost its disk or was removed is replaced manually,
     and is a non-voter for autopilot's stabilisation time.
     """
-    pods = Pods()
+    pods = VaultPods()
     workload = next((w for w in topology.workloads if w.group == group.name), None)
     by_kms = workload is not None and workload.seal == "awskms"
     outages: dict[str, list[tuple[float, float, str]]] = {
-        m: _process_down(m, group, topology, faults, workload.name if workload else "") for m in group.voters
+        m: _list_pod_outages(m, group, topology, faults, workload.name if workload else "")
+        for m in group.voters
     }
-    wiped = _wiped(group.voters, faults, parameters, streams)
+    wiped = _build_disk_outages(group.voters, faults, parameters, streams)
     for member in group.voters:
-        if removed := ended_by_removal(group.name, member, faults, parameters):
+        if removed := get_removal_outages(group.name, member, faults, parameters):
             wiped[member] = sorted([*wiped.get(member, ()), *removed])
     for member, windows in wiped.items():
         outages[member] += windows
@@ -68,13 +69,15 @@ def vault_pods(
             for _, evicted_at in control.evictions.get(member, ())
             if evicted_at < FOREVER
         ]
-        for start, end, cause in merged([*outages[member], *faults.ended_of(group.name, member), *evictions]):
+        for start, end, cause in merge_windows(
+            [*outages[member], *faults.get_crashes(group.name, member), *evictions]
+        ):
             machine_up = not any(since <= end and start <= until for since, until, _ in outages[member])
-            started_at = _begins(member, start, end, machine_up, faults, control, parameters, streams)
+            started_at = _draw_pod_start(member, start, end, machine_up, faults, control, parameters, streams)
             if any(start <= evicted_at <= end for evicted_at, _, _ in evictions):
-                started_at += control.without_pod(member, end)[0]
+                started_at += control.get_replacement_delay(member, end)[0]
             restarts.append((started_at, member, start, cause))
-    unsealed = _unsealed(restarts, by_kms, parameters, streams, pods, horizon)
+    unsealed = _schedule_unseals(restarts, by_kms, parameters, streams, pods, horizon)
     for member in group.voters:
         running: Track[bool] = Track(True)
         sealed: Track[bool] = Track(False)
@@ -93,18 +96,21 @@ def vault_pods(
             if unsealed_at < next_outage:
                 sealed.set(unsealed_at, False, reason)
                 running.set(unsealed_at, True, reason)
-        manual_seal = _sealed_by_somebody(
+        manual_seal = _build_manual_seal_track(
             faults.sealed.get((group.name, member), []), running, parameters, streams
         )
-        pods.unsealed[member], pods.sealed[member] = unless(running, manual_seal), either(sealed, manual_seal)
+        pods.unsealed[member], pods.sealed[member] = (
+            subtract_track(running, manual_seal),
+            union_tracks(sealed, manual_seal),
+        )
         if member in wiped:
-            promoted = _promotion(member, wiped[member], running, parameters, streams)
-            pods.voting[member] = unless_removed(promoted, group.name, member, faults)
+            promoted = _build_voting_track(member, wiped[member], running, parameters, streams)
+            pods.voting[member] = exclude_removals(promoted, group.name, member, faults)
     return pods
 
 
-def _sealed_by_somebody(
-    windows: list[Window], unsealed: Track[bool], parameters: Parameters, streams: Streams
+def _build_manual_seal_track(
+    windows: list[Window], unsealed: Track[bool], parameters: Parameters, streams: RandomStreams
 ) -> Track[bool]:
     """Return when a running pod is sealed by a fault.
 
@@ -114,41 +120,43 @@ def _sealed_by_somebody(
     for at, until, cause in windows:
         if unsealed.at(at):
             # A fresh stream repeats the same draw, so pods that were sealed together are unsealed together.
-            rng = Streams(streams.seed, streams.replicate).of(f"vault/people/{at!r}")
+            rng = RandomStreams(streams.seed, streams.replicate).get(f"vault/people/{at!r}")
             operators_arrive = at + float(parameters.distribution("vault.unseal-by-people").sample(rng))
             sealed.append(
                 (at, min(until if until < FOREVER else operators_arrive, unsealed.next_at(at, False)), cause)
             )
-    return windows_track(sealed)
+    return windows_to_track(sealed)
 
 
-def _begins(
+def _draw_pod_start(
     member: str,
-    ended: float,
-    mended: float,
-    lives: bool,
-    faults: Faults,
-    control: ControlPlane,
+    stopped_at: float,
+    fixed_at: float,
+    machine_up: bool,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
     parameters: Parameters,
-    streams: Streams,
+    streams: RandomStreams,
 ) -> float:
     """Return when a pod runs again. If the machine stayed up, the kubelet restarts it without the API."""
-    if mended == FOREVER:
+    if fixed_at == FOREVER:
         return FOREVER
-    rng = streams.of(f"{member}/vault-pod")
-    if lives:
+    rng = streams.get(f"{member}/vault-pod")
+    if machine_up:
         draw = parameters.distribution("container.start").sample(rng)
-        return faults.with_kubelet(member, next_attempt(ended, mended, parameters)) + float(draw)
-    synced_at = control.pods_known(member, mended)
+        return faults.find_kubelet_up_time(
+            member, compute_container_restart(stopped_at, fixed_at, parameters)
+        ) + float(draw)
+    synced_at = control.find_pod_sync_time(member, fixed_at)
     return synced_at + float(parameters.distribution("vault.pod-start").sample(rng))
 
 
-def _promotion(
+def _build_voting_track(
     member: str,
     windows: list[tuple[float, float, str]],
     running: Track[bool],
     parameters: Parameters,
-    streams: Streams,
+    streams: RandomStreams,
 ) -> Track[bool]:
     """Return when a wiped member is a voter. It has no vote between its replacement and its promotion by autopilot."""
     track: Track[bool] = Track(True)
@@ -156,7 +164,7 @@ def _promotion(
         if replaced_at == FOREVER:
             continue
         wait = parameters.value("vault.stabilization") + float(
-            parameters.distribution("vault.reconcile").sample(streams.of(f"{member}/autopilot"))
+            parameters.distribution("vault.reconcile").sample(streams.get(f"{member}/autopilot"))
         )
         track.set(replaced_at, False, f"{member} rejoined and is not a voter yet")
         joined = running.next_at(replaced_at, True)
@@ -165,66 +173,64 @@ def _promotion(
     return track
 
 
-def _process_down(
-    member: str, group: RaftGroup, topology: Topology, faults: Faults, workload: str
+def _list_pod_outages(
+    member: str, group: RaftGroup, topology: Topology, faults: FaultTracks, workload: str
 ) -> list[tuple[float, float, str]]:
     spans = [
         (start, end, cause)
-        for start, end, state, cause in faults.power_of(member).spans(FOREVER)
+        for start, end, state, cause in faults.get_power(member).spans(FOREVER)
         if state is not State.UP
     ]
     for name in (workload, group.name):
         if name:
-            spans += [(s, e, c) for s, e, broken, c in faults.broken_of(name).spans(FOREVER) if broken]
-    return [(s, e, next(c for a, _, c in spans if a == s)) for s, e, _ in merged(spans)]
+            spans += [(s, e, c) for s, e, broken, c in faults.get_broken(name).spans(FOREVER) if broken]
+    return [(s, e, next(c for a, _, c in spans if a == s)) for s, e, _ in merge_windows(spans)]
 
 
-def _unsealed(
-    ready: list[tuple[float, str, float, str]],
+def _schedule_unseals(
+    restarts: list[tuple[float, str, float, str]],
     by_kms: bool,
     parameters: Parameters,
-    streams: Streams,
-    found: Pods,
+    streams: RandomStreams,
+    pods: VaultPods,
     horizon: float,
 ) -> dict[tuple[float, str], tuple[float, str]]:
     """Map each (pod start, member) to its (unseal time, reason), and record the events in `pods`."""
     unseals: dict[tuple[float, str], tuple[float, str]] = {}
     arrival = -1.0
-    for started_at, member, _, _ in sorted(ready):
+    for started_at, member, _, _ in sorted(restarts):
         if started_at == FOREVER:
             unseals[started_at, member] = (FOREVER, "")
             continue
         if by_kms:
-            draw = parameters.distribution("vault.unseal-by-kms").sample(streams.of(f"{member}/kms"))
+            draw = parameters.distribution("vault.unseal-by-kms").sample(streams.get(f"{member}/kms"))
             at = started_at + float(draw)
             reason = f"the KMS unsealed the pod on {member}"
         else:
             if started_at > arrival:
-                wait = parameters.distribution("vault.unseal-by-people").sample(streams.of("vault/people"))
+                wait = parameters.distribution("vault.unseal-by-people").sample(streams.get("vault/people"))
                 arrival = started_at + float(wait)
             at = arrival
-            reason = (
-                f"operators unsealed the pod on {member} {duration(arrival - started_at)} after it started"
-            )
+            reason = f"operators unsealed the pod on {member} {humanize_duration(arrival - started_at)} after it started"
         unseals[started_at, member] = (at, reason)
         if at < horizon:
-            found.events.append(Event(at, "vault", reason, "unseal"))
+            pods.events.append(Event(at, "vault", reason, "unseal"))
     return unseals
 
 
-def _wiped(
-    voters: tuple[str, ...], faults: Faults, parameters: Parameters, streams: Streams
+def _build_disk_outages(
+    voters: tuple[str, ...], faults: FaultTracks, parameters: Parameters, streams: RandomStreams
 ) -> dict[str, list[tuple[float, float, str]]]:
     windows: dict[str, list[tuple[float, float, str]]] = {}
     for machine, at, duration_s in faults.disks:
         if machine not in voters:
             continue
-        rng = streams.of(f"{machine}/vault-member")
+        rng = streams.get(f"{machine}/vault-member")
         replaced_at = at + (
             duration_s
             if duration_s < FOREVER
             else float(parameters.distribution("vault.member-replace").sample(rng))
         )
-        cause = f"{machine} lost its disk at {duration(at)}"
+        cause = f"{machine} lost its disk at {humanize_duration(at)}"
         windows.setdefault(machine, []).append((at, replaced_at, cause))
     return windows

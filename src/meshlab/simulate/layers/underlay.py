@@ -11,9 +11,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Host, Machine, MachineGroup
-from meshlab.model.units import duration
-from meshlab.simulate.layers.faults import merged
-from meshlab.simulate.scenario.scenario import FOREVER, Scenario, effects
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.faults import merge_windows
+from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from meshlab.model.components import Link
     from meshlab.model.topology import Topology
 
-SMALL = 64
+MAX_UNGROUPED_MACHINES = 64
 """In clusters up to this size, every machine has its own class."""
 
 
@@ -45,7 +45,7 @@ class Underlay:
     link: NDArray[np.int64]
     links: tuple[Link, ...]
     causes: list[str]
-    calm: bool
+    fault_free: bool
     """Whether the scenario has no network faults."""
 
     @cached_property
@@ -54,27 +54,27 @@ class Underlay:
         both: list[list[bool]] = (self.open & self.open.transpose(0, 2, 1)).min(axis=0).tolist()
         return both
 
-    def path(self, a: str, b: str) -> Track[bool]:
+    def get_path(self, a: str, b: str) -> Track[bool]:
         """Return when packets from machine a can reach machine b, assuming that both are up."""
         x = self.class_of[a]
         y = self.class_of[b]
-        return self.class_path(x, y)
+        return self.get_class_path(x, y)
 
-    def class_path(self, x: int, y: int) -> Track[bool]:
+    def get_class_path(self, x: int, y: int) -> Track[bool]:
         column = self.open[:, x, y].tolist()
         track: Track[bool] = Track(column[0], self.causes[0])
         for time, value, cause in zip(self.times[1:], column[1:], self.causes[1:], strict=True):
             track.set(time, value, cause)
         return track
 
-    def epoch(self, time: float) -> int:
+    def epoch_at(self, time: float) -> int:
         from bisect import bisect_right
 
         return bisect_right(self.times, time) - 1
 
-    def quality(self, a: str, b: str, time: float) -> tuple[int, float, float]:
+    def quality_at(self, a: str, b: str, time: float) -> tuple[int, float, float]:
         """Return (link index, added latency, loss) for the path from a to b."""
-        epoch = self.epoch(time)
+        epoch = self.epoch_at(time)
         x = self.class_of[a]
         y = self.class_of[b]
         return int(self.link[x, y]), float(self.latency[epoch, x, y]), float(self.loss[epoch, x, y])
@@ -84,7 +84,7 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
     """Build the network state for each epoch between two changes."""
     import numpy as np
 
-    class_of, members = _classes(topology, scenario)
+    class_of, members = _classify_machines(topology, scenario)
     n = len(members)
     link = np.full((n, n), -1, dtype=np.int64)
     index = {name: i for i, name in enumerate(declared.name for declared in topology.links)}
@@ -100,7 +100,7 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
                 link[x, y] = index[between.name]
             elif sites[a] != sites[b]:
                 link[x, y] = -2
-    changes = _changes(topology, scenario, class_of)
+    changes = _list_changes(topology, scenario, class_of)
     times = sorted({0.0, *(t for start, end, *_ in changes for t in (start, end) if t < FOREVER)})
     opened = np.repeat((link != -2)[None], len(times), axis=0)
     latency = np.zeros((len(times), n, n))
@@ -112,7 +112,7 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
             if time == start:
                 causes[epoch] = cause
             if time == end:
-                causes[epoch] = causes[epoch] or f"path restored at {duration(end)}"
+                causes[epoch] = causes[epoch] or f"path restored at {humanize_duration(end)}"
             if start <= time < end:
                 affected = mask if mask.dtype == bool else (link == int(mask[0]))
                 if cut:
@@ -127,7 +127,7 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
     )
 
 
-def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], list[list[str]]]:
+def _classify_machines(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], list[list[str]]]:
     endpoints = {end for link in topology.links for end in (link.a, link.b)}
     faulty: dict[str, set[str]] = {}
     for fault in scenario.faults:
@@ -139,7 +139,7 @@ def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], li
                 for member in topology.machines_in(name):
                     faulty.setdefault(member.name, set()).add(component.name)
     voters = {voter for group in topology.raft_groups for voter in group.voters}
-    small = len(topology.machines) <= SMALL
+    small = len(topology.machines) <= MAX_UNGROUPED_MACHINES
     class_of: dict[str, int] = {}
     members: list[list[str]] = []
     class_by_key: dict[object, int] = {}
@@ -163,17 +163,17 @@ def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], li
     return class_of, members
 
 
-Change = tuple[float, float, "NDArray[np.bool_] | NDArray[np.int64]", float, float, str]
+NetworkChange = tuple[float, float, "NDArray[np.bool_] | NDArray[np.int64]", float, float, str]
 
 
-def _changes(topology: Topology, scenario: Scenario, class_of: dict[str, int]) -> list[Change]:
+def _list_changes(topology: Topology, scenario: Scenario, class_of: dict[str, int]) -> list[NetworkChange]:
     """Return (start, end, mask of class pairs or link index, added latency, loss, cause) for each network fault."""
     import numpy as np
 
     n = max(class_of.values()) + 1
-    changes: list[Change] = []
+    changes: list[NetworkChange] = []
     index = {link.name: i for i, link in enumerate(topology.links)}
-    fault_effects = effects(scenario.faults, topology)
+    fault_effects = collect_effects(scenario.faults, topology)
     for path in fault_effects.paths:
         mask = np.zeros((n, n), dtype=bool)
         sides = [
@@ -188,6 +188,6 @@ def _changes(topology: Topology, scenario: Scenario, class_of: dict[str, int]) -
         start, end, cause = path.window
         changes.append((start, end, mask, path.latency, path.loss, cause))
     for name in (name for name in fault_effects.broken if name in index):
-        for start, end, cause in merged(fault_effects.broken[name]):
+        for start, end, cause in merge_windows(fault_effects.broken[name]):
             changes.append((start, end, np.array([index[name]]), 0.0, 1.0, cause))
     return changes

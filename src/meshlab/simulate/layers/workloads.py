@@ -15,50 +15,52 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.model.reachability import stranded
+from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.states import State
-from meshlab.model.timeline import Interval, Lane
-from meshlab.model.units import duration
-from meshlab.simulate.layers.chains import caught_up, made
-from meshlab.simulate.layers.control_plane import ControlPlane
-from meshlab.simulate.layers.faults import Faults, merged
-from meshlab.simulate.layers.processes import next_attempt, paused
+from meshlab.model.timeline import Interval, IntervalBuilder
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
+from meshlab.simulate.layers.control_plane import ControlPlaneHistory
+from meshlab.simulate.layers.faults import FaultTracks, merge_windows
+from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import either
+from meshlab.simulate.tracks import union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.components import Workload
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
-    from meshlab.simulate.streams import Streams
+    from meshlab.simulate.streams import RandomStreams
 
-Outage = tuple[float, float, str, str]
+ChainOutage = tuple[float, float, str, str]
 """(start, end, cause, recovery). Recovery is warm, resume (after a pause), restart (new pod) or empty (new disk)."""
 
 
 def run_chains(
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    streams: Streams,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    streams: RandomStreams,
     horizon: float,
 ) -> list[Interval]:
     """Return the state intervals of all blockchain workloads."""
     intervals: list[Interval] = []
     for workload in topology.workloads:
         if workload.is_blockchain:
-            states = _chain(workload, topology, parameters, faults, control, streams, horizon)
-            intervals += _halted(workload, states, faults, horizon)
+            states = _simulate_chain(workload, topology, parameters, faults, control, streams, horizon)
+            intervals += _apply_halts(workload, states, faults, horizon)
     return intervals
 
 
-def _halted(workload: Workload, intervals: list[Interval], faults: Faults, horizon: float) -> list[Interval]:
+def _apply_halts(
+    workload: Workload, intervals: list[Interval], faults: FaultTracks, horizon: float
+) -> list[Interval]:
     """Mark the periods in which the node is up but its network is halted as `degraded`."""
-    halted = faults.halted_of(workload.name)
+    halted = faults.get_halted(workload.name)
     if halted.constant or not intervals:
         return intervals
-    lane: Lane | None = None
+    lane: IntervalBuilder | None = None
     change_times = sorted({0.0, *(i.start for i in intervals), *(t for t in halted.times if t < horizon)})
     for now in change_times:
         interval = next(i for i in intervals if i.start <= now < i.end)
@@ -72,32 +74,34 @@ def _halted(workload: Workload, intervals: list[Interval], faults: Faults, horiz
         ):
             reason = "the blockchain produces blocks again"
         if lane is None:
-            lane = Lane(workload.name, state, reason)
+            lane = IntervalBuilder(workload.name, state, reason)
         else:
-            lane.at(now, state, reason)
-    return lane.until(horizon) if lane else intervals
+            lane.set_state(now, state, reason)
+    return lane.build(horizon) if lane else intervals
 
 
-def _chain(
+def _simulate_chain(
     workload: Workload,
     topology: Topology,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    streams: Streams,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    streams: RandomStreams,
     horizon: float,
 ) -> list[Interval]:
     """Combine the replicas' states. A workload is degraded if some are down but `min_ready` are serving."""
     lanes = [
-        Lane(workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods")
-        if stranded(topology, topology.machine(machine))
-        else _replica(workload, machine, parameters, faults, control, streams, horizon)
+        IntervalBuilder(
+            workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods"
+        )
+        if cannot_join_cluster(topology, topology.machine(machine))
+        else _simulate_replica(workload, machine, parameters, faults, control, streams, horizon)
         for machine in workload.machines[: workload.replicas]
     ]
     if len(lanes) == 1:
-        return lanes[0].until(horizon)
-    histories = [lane.until(horizon) for lane in lanes]
-    combined: Lane | None = None
+        return lanes[0].build(horizon)
+    histories = [lane.build(horizon) for lane in lanes]
+    combined: IntervalBuilder | None = None
     for now in sorted({i.start for history in histories for i in history}):
         current = [next(i for i in history if i.start <= now < i.end) for history in histories]
         serving = [i for i in current if i.state.serving]
@@ -106,31 +110,31 @@ def _chain(
         if serving and len(serving) < len(current):
             state = State.DEGRADED if len(serving) >= workload.min_ready else worst.state
         if combined is None:
-            combined = Lane(workload.name, state, worst.cause)
+            combined = IntervalBuilder(workload.name, state, worst.cause)
         else:
-            combined.at(now, state, worst.cause)
-    return combined.until(horizon) if combined else []
+            combined.set_state(now, state, worst.cause)
+    return combined.build(horizon) if combined else []
 
 
-def _replica(
+def _simulate_replica(
     workload: Workload,
     machine: str,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    streams: Streams,
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    streams: RandomStreams,
     horizon: float,
-) -> Lane:
+) -> IntervalBuilder:
     role = workload.role
-    lane = Lane(workload.name)
-    outages = _outages(workload, machine, parameters, faults, control, streams)
+    lane = IntervalBuilder(workload.name)
+    outages = _list_outages(workload, machine, parameters, faults, control, streams)
     for index, (start, end, cause, recovery) in enumerate(outages):
         if start >= horizon:
             break
-        lane.at(start, State.DOWN, cause)
+        lane.set_state(start, State.DOWN, cause)
         if end == FOREVER:
             break
-        rng = streams.of(f"{workload.name}/{machine}")
+        rng = streams.get(f"{workload.name}/{machine}")
         next_outage = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
         if recovery == "empty":
             sync_s = float(parameters.distribution(f"{role}.resync").sample(rng))
@@ -144,73 +148,77 @@ def _replica(
             )
             lag = end - start + warm_up_s + rewind_s
             rate = float(parameters.distribution(f"{role}.catch-up").sample(rng))
-            halted = faults.halted_of(workload.name)
+            halted = faults.get_halted(workload.name)
             if halted.constant:
-                catch_up_s = _catch_up(role, lag, parameters, rate)
+                catch_up_s = _compute_unhalted_catch_up(role, lag, parameters, rate)
             else:
-                lag_blocks = made(start, end + warm_up_s, role, parameters, halted) + made(
+                lag_blocks = count_blocks(start, end + warm_up_s, role, parameters, halted) + count_blocks(
                     0.0, rewind_s, role, parameters
                 )
-                catch_up_s = caught_up(lag_blocks, end + warm_up_s, role, parameters, rate, halted)
+                catch_up_s = compute_catch_up_time(
+                    lag_blocks, end + warm_up_s, role, parameters, rate, halted
+                )
             resync_s = float(parameters.distribution(f"{role}.resync").sample(rng))
             sync_s = warm_up_s + min(catch_up_s, resync_s)
-            text = f"{workload.name} restarts {duration(lag)} behind the chain" + (
+            text = f"{workload.name} restarts {humanize_duration(lag)} behind the chain" + (
                 ", restoring a snapshot to catch up faster" if resync_s < catch_up_s else ""
             )
         if end < next_outage:
-            lane.at(end, State.SYNCING, text)
+            lane.set_state(end, State.SYNCING, text)
         if end + sync_s < next_outage:
-            lane.at(end + sync_s, State.UP, f"{workload.name} has caught up and is healthy")
+            lane.set_state(end + sync_s, State.UP, f"{workload.name} has caught up and is healthy")
     return lane
 
 
-def _catch_up(role: str, lag: float, parameters: Parameters, rate: float) -> float:
+def _compute_unhalted_catch_up(role: str, lag: float, parameters: Parameters, rate: float) -> float:
     """Return the seconds until a node that is `lag` seconds behind a running chain is within its health limit."""
-    return caught_up(lag / parameters.value(f"{role}.block-time"), 0.0, role, parameters, rate)
+    return compute_catch_up_time(lag / parameters.value(f"{role}.block-time"), 0.0, role, parameters, rate)
 
 
-def _outages(
+def _list_outages(
     workload: Workload,
     machine: str,
     parameters: Parameters,
-    faults: Faults,
-    control: ControlPlane,
-    streams: Streams,
-) -> list[Outage]:
+    faults: FaultTracks,
+    control: ControlPlaneHistory,
+    streams: RandomStreams,
+) -> list[ChainOutage]:
     spans: list[tuple[float, float, str, str]] = []
-    for start, end, state, cause in faults.power_of(machine).spans(FOREVER):
+    for start, end, state, cause in faults.get_power(machine).spans(FOREVER):
         if state is not State.UP:
-            if end < FOREVER and faults.power_of(machine).at(end) is State.UP:
-                end = control.pods_known(machine, end)
+            if end < FOREVER and faults.get_power(machine).at(end) is State.UP:
+                end = control.find_pod_sync_time(machine, end)
             spans.append((start, end, cause, "warm"))
-    blocked = either(paused(workload.name, machine, faults), faults.stalled_of(machine))
+    blocked = union_tracks(build_pause_track(workload.name, machine, faults), faults.get_stalled(machine))
     for start, end, value, cause in blocked.spans(FOREVER):
         if value:
             spans.append((start, end, cause, "resume"))
-    for start, end, value, cause in faults.broken_of(workload.name).spans(FOREVER):
+    for start, end, value, cause in faults.get_broken(workload.name).spans(FOREVER):
         if value:
-            restarted_at = faults.with_kubelet(machine, next_attempt(start, end, parameters))
+            restarted_at = faults.find_kubelet_up_time(
+                machine, compute_container_restart(start, end, parameters)
+            )
             spans.append((start, restarted_at, cause, "warm"))
-    for start, end, cause in faults.ended_of(workload.name, machine):
-        restarted_at = faults.with_kubelet(machine, next_attempt(start, end, parameters))
+    for start, end, cause in faults.get_crashes(workload.name, machine):
+        restarted_at = faults.find_kubelet_up_time(machine, compute_container_restart(start, end, parameters))
         spans.append((start, restarted_at, cause, "warm"))
     stream = f"{workload.name}/disk"
     if workload.volume == "local":
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
     for _, evicted_at in control.evictions.get(machine, ()):
-        if evicted_at < FOREVER and faults.power_of(machine).at(evicted_at) is State.UP:
-            restart = float(parameters.distribution("pod.restart").sample(streams.of(stream)))
+        if evicted_at < FOREVER and faults.get_power(machine).at(evicted_at) is State.UP:
+            restart = float(parameters.distribution("pod.restart").sample(streams.get(stream)))
             reason = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
-            replacement_delay, blocker = control.without_pod(machine, evicted_at)
+            replacement_delay, blocker = control.get_replacement_delay(machine, evicted_at)
             if replacement_delay:
                 reason = f"the pod on {machine} was deleted and cannot be recreated: {blocker}"
             if replacement_delay or not any(s <= evicted_at < e for s, e, *_ in spans):
                 spans.append((evicted_at, evicted_at + replacement_delay + restart, reason, "restart"))
-    outages: list[Outage] = []
-    for start, end, cause in merged([(s, e, c) for s, e, c, _ in spans]):
+    outages: list[ChainOutage] = []
+    for start, end, cause in merge_windows([(s, e, c) for s, e, c, _ in spans]):
         recoveries = [recovery for s, e, _, recovery in spans if start <= s and e <= end]
-        outages.append((start, end, cause, min(recoveries, key=_HARDEST.index)))
+        outages.append((start, end, cause, min(recoveries, key=_RECOVERIES_WORST_FIRST.index)))
     return outages
 
 
-_HARDEST = ("empty", "warm", "restart", "resume")
+_RECOVERIES_WORST_FIRST = ("empty", "warm", "restart", "resume")

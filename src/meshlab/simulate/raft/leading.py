@@ -8,20 +8,20 @@ from meshlab.simulate.raft.messages import (
     NOBODY,
     ChangeKind,
     ConfChange,
-    Entry,
-    Kind,
-    Message,
-    Snapshot,
-    Transition,
-    payload,
+    ConfChangeTransition,
+    MessageType,
+    RaftEntry,
+    RaftMessage,
+    RaftSnapshot,
+    count_payload_bytes,
 )
-from meshlab.simulate.raft.progress import Flow, Progress
-from meshlab.simulate.raft.quorum import Verdict
+from meshlab.simulate.raft.progress import FollowerProgress, ReplicationMode
+from meshlab.simulate.raft.quorum import VoteResult
 from meshlab.simulate.raft.reads import ReadRule, ReadState
-from meshlab.simulate.raft.state import MemberState, ProposalDropped
-from meshlab.simulate.raft.storage import Compacted, Unavailable
+from meshlab.simulate.raft.state import ProposalDropped, RaftMemberState
+from meshlab.simulate.raft.storage import CompactedError, EntryUnavailableError
 
-CHANGE_TEXT = {
+CHANGE_NAMES = {
     ChangeKind.ADD: "ConfChangeAddNode",
     ChangeKind.REMOVE: "ConfChangeRemoveNode",
     ChangeKind.UPDATE: "ConfChangeUpdateNode",
@@ -29,121 +29,123 @@ CHANGE_TEXT = {
 }
 
 
-def step(leader: MemberState, message: Message) -> None:
+def step(leader: RaftMemberState, message: RaftMessage) -> None:
     """Handle a message as the leader."""
-    general_handler = _ALONE.get(message.kind)
+    general_handler = _GENERAL_HANDLERS.get(message.kind)
     if general_handler is not None:
         general_handler(leader, message)
         return
     progress = leader.followers.get(message.sender)
     if progress is None:
-        leader.say(f"{leader.id:x} no progress available for {message.sender:x}", "DEBUG")
+        leader.emit(f"{leader.id:x} no progress available for {message.sender:x}", "DEBUG")
         return
-    follower_handler = _ABOUT_A_FOLLOWER.get(message.kind)
+    follower_handler = _FOLLOWER_HANDLERS.get(message.kind)
     if follower_handler is not None:
         follower_handler(leader, message, progress)
 
 
-def reconfigured(leader: MemberState) -> None:
+def handle_reconfiguration(leader: RaftMemberState) -> None:
     """Recompute the commit index under a new configuration and replicate to its members."""
     if leader.try_commit():
-        broadcast(leader)
+        broadcast_append(leader)
     else:
-        for member in leader.others:
+        for member in leader.peers:
             try_append(leader, member, empty=False)
-    if leader.transferee and leader.transferee not in leader.configuration.voters.everyone:
+    if leader.transferee and leader.transferee not in leader.configuration.voters.ids:
         leader.transferee = NOBODY
 
 
 # --- replication
 
 
-def broadcast(leader: MemberState) -> None:
+def broadcast_append(leader: RaftMemberState) -> None:
     """Send every follower its missing entries and the commit index."""
-    for member in leader.others:
+    for member in leader.peers:
         try_append(leader, member)
 
 
-def heartbeat(leader: MemberState) -> None:
+def broadcast_heartbeat(leader: RaftMemberState) -> None:
     """Send every follower a heartbeat, capping the commit index at its match index."""
     context = leader.reads.context
-    for member in leader.others:
+    for member in leader.peers:
         progress = leader.followers[member]
         commit = min(progress.match, leader.log.committed)
-        leader.send(Message(Kind.HEARTBEAT, to=member, commit=commit, context=context))
+        leader.send(RaftMessage(MessageType.HEARTBEAT, to=member, commit=commit, context=context))
         progress.sent_commit = commit
 
 
-def try_append(leader: MemberState, to: int, *, empty: bool = True) -> bool:
+def try_append(leader: RaftMemberState, to: int, *, empty: bool = True) -> bool:
     """Send a follower its next entries, or a snapshot if they are compacted. Return whether a message was sent.
 
     `empty` allows a message that carries only the commit index.
     """
     progress = leader.followers[to]
-    if progress.held:
+    if progress.is_blocked:
         return False
     log = leader.log
     prev_index = progress.next - 1
     try:
         term = log.term(prev_index)
-    except (Compacted, Unavailable):
+    except (CompactedError, EntryUnavailableError):
         return _send_snapshot(leader, to, progress)
-    entries: tuple[Entry, ...] = ()
-    if progress.flow is not Flow.REPLICATE or not progress.inflights.full:
+    entries: tuple[RaftEntry, ...] = ()
+    if progress.flow is not ReplicationMode.REPLICATE or not progress.inflights.full:
         try:
             entries = log.entries_from(progress.next, leader.settings.max_message)
-        except Compacted:
+        except CompactedError:
             return empty and _send_snapshot(leader, to, progress)
     if not entries and not empty:
         return False
     leader.send(
-        Message(Kind.APP, to=to, index=prev_index, log_term=term, entries=entries, commit=log.committed)
+        RaftMessage(
+            MessageType.APP, to=to, index=prev_index, log_term=term, entries=entries, commit=log.committed
+        )
     )
-    progress.sent(len(entries), payload(entries))
+    progress.record_sent(len(entries), count_payload_bytes(entries))
     progress.sent_commit = log.committed
     return True
 
 
-def _send_snapshot(leader: MemberState, to: int, progress: Progress) -> bool:
+def _send_snapshot(leader: RaftMemberState, to: int, progress: FollowerProgress) -> bool:
     if not progress.active:
-        leader.say(f"ignore sending snapshot to {to:x} since it is not recently active", "DEBUG")
+        leader.emit(f"ignore sending snapshot to {to:x} since it is not recently active", "DEBUG")
         return False
-    snapshot: Snapshot = leader.log.snapshot()
+    snapshot: RaftSnapshot = leader.log.snapshot()
     if not snapshot.index:
         raise AssertionError("a snapshot that is sent cannot be empty")
-    leader.say(
+    leader.emit(
         f"{leader.id:x} [firstindex: {leader.log.first_index}, commit: {leader.log.committed}] sent "
         f"snapshot[index: {snapshot.index}, term: {snapshot.term}] to {to:x} [{progress}]",
         "DEBUG",
     )
-    progress.await_snapshot(snapshot.index)
-    leader.say(f"{leader.id:x} paused sending replication messages to {to:x} [{progress}]", "DEBUG")
-    leader.send(Message(Kind.SNAP, to=to, snapshot=snapshot))
+    progress.become_snapshot(snapshot.index)
+    leader.emit(f"{leader.id:x} paused sending replication messages to {to:x} [{progress}]", "DEBUG")
+    leader.send(RaftMessage(MessageType.SNAP, to=to, snapshot=snapshot))
     return True
 
 
 # --- handlers that need no follower progress
 
 
-def _beat(leader: MemberState, _: Message) -> None:
-    heartbeat(leader)
+def _handle_beat(leader: RaftMemberState, _: RaftMessage) -> None:
+    broadcast_heartbeat(leader)
 
 
-def _check_quorum(leader: MemberState, _: Message) -> None:
+def _check_quorum(leader: RaftMemberState, _: RaftMessage) -> None:
     """Step down unless a quorum has responded since the last check."""
     active = {member: p.active for member, p in leader.followers.items() if not p.learner}
-    if leader.configuration.voters.verdict(active) is not Verdict.WON:
-        leader.say(f"{leader.id:x} stepped down to follower since quorum is not active", "WARN")
+    if leader.configuration.voters.tally(active) is not VoteResult.WON:
+        leader.emit(f"{leader.id:x} stepped down to follower since quorum is not active", "WARN")
         leader.become_follower(leader.term, NOBODY)
-    for member in leader.others:
+    for member in leader.peers:
         leader.followers[member].active = False
 
 
-def _propose(leader: MemberState, message: Message) -> None:
+def _propose(leader: RaftMemberState, message: RaftMessage) -> None:
     if leader.id not in leader.followers:  # removed from the group but still leader
         raise ProposalDropped
     if leader.transferee:
-        leader.say(
+        leader.emit(
             f"{leader.id:x} [term {leader.term}] transfer leadership to {leader.transferee:x} is in progress; "
             "dropping proposal",
             "DEBUG",
@@ -153,21 +155,21 @@ def _propose(leader: MemberState, message: Message) -> None:
     for offset, entry in enumerate(entries):
         if entry.change is None:
             continue
-        problem = _objection(leader, entry.change)
+        problem = _check_conf_change(leader, entry.change)
         if problem and leader.settings.checks_changes:
-            leader.say(
-                f"{leader.id:x} ignoring conf change {_described(entry.change)} at config "
+            leader.emit(
+                f"{leader.id:x} ignoring conf change {_format_conf_change(entry.change)} at config "
                 f"{leader.configuration}: {problem}"
             )
-            entries[offset] = Entry(0, 0)
+            entries[offset] = RaftEntry(0, 0)
         else:
             leader.pending_change = leader.log.last_index + offset + 1
     if not leader.append(tuple(entries)):
         raise ProposalDropped
-    broadcast(leader)
+    broadcast_append(leader)
 
 
-def _objection(leader: MemberState, change: ConfChange) -> str:
+def _check_conf_change(leader: RaftMemberState, change: ConfChange) -> str:
     """Return why a configuration change is not allowed now, or an empty string."""
     if leader.pending_change > leader.log.applied:
         return (
@@ -182,185 +184,195 @@ def _objection(leader: MemberState, change: ConfChange) -> str:
     return ""
 
 
-def _described(change: ConfChange) -> str:
-    transition = Transition.AUTO if change.simple else change.transition
+def _format_conf_change(change: ConfChange) -> str:
+    transition = ConfChangeTransition.AUTO if change.simple else change.transition
     parts = [f"transition:{transition.value}"]
-    parts += [f"changes:{{type:{CHANGE_TEXT[kind]} node_id:{member}}}" for kind, member in change.changes]
+    parts += [f"changes:{{type:{CHANGE_NAMES[kind]} node_id:{member}}}" for kind, member in change.changes]
     return " ".join(parts)
 
 
-def _read(leader: MemberState, message: Message) -> None:
+def _handle_read_index(leader: RaftMemberState, message: RaftMessage) -> None:
     """Serve a read once leadership is certain: as the only voter, by lease, or after a round of heartbeats."""
     voters = leader.configuration.voters
     if len(voters.incoming) == 1 and not voters.outgoing:
-        answer_read(leader, message, leader.log.committed)
+        respond_to_read(leader, message, leader.log.committed)
     elif leader.log.term_or_zero(leader.log.committed) != leader.term:
         leader.early_reads.append(message)  # wait for the first commit of this term
     else:
         _confirm_read(leader, message)
 
 
-def _confirm_read(leader: MemberState, message: Message) -> None:
+def _confirm_read(leader: RaftMemberState, message: RaftMessage) -> None:
     if leader.settings.reads is ReadRule.LEASE:
-        answer_read(leader, message, leader.log.committed)
+        respond_to_read(leader, message, leader.log.committed)
         return
     leader.reads.add(message, leader.log.committed)
-    leader.reads.acknowledged(leader.id, leader.reads.context)
-    heartbeat(leader)
+    leader.reads.record_ack(leader.id, leader.reads.context)
+    broadcast_heartbeat(leader)
 
 
-def answer_read(leader: MemberState, request: Message, index: int) -> None:
+def respond_to_read(leader: RaftMemberState, request: RaftMessage, index: int) -> None:
     """Notify the requester that its read can be served once `index` is applied."""
     if request.sender in (NOBODY, leader.id):
         leader.read_states.append(ReadState(index, request.entries[0].data))
     else:
-        leader.send(Message(Kind.READ_INDEX_RESP, to=request.sender, index=index, entries=request.entries))
+        leader.send(
+            RaftMessage(MessageType.READ_INDEX_RESP, to=request.sender, index=index, entries=request.entries)
+        )
 
 
-def _ignore(_: MemberState, __: Message) -> None:
+def _ignore(_: RaftMemberState, __: RaftMessage) -> None:
     pass
 
 
-_ALONE: dict[Kind, Callable[[MemberState, Message], None]] = {
-    Kind.BEAT: _beat,
-    Kind.CHECK_QUORUM: _check_quorum,
-    Kind.PROP: _propose,
-    Kind.READ_INDEX: _read,
-    Kind.FORGET_LEADER: _ignore,
+_GENERAL_HANDLERS: dict[MessageType, Callable[[RaftMemberState, RaftMessage], None]] = {
+    MessageType.BEAT: _handle_beat,
+    MessageType.CHECK_QUORUM: _check_quorum,
+    MessageType.PROP: _propose,
+    MessageType.READ_INDEX: _handle_read_index,
+    MessageType.FORGET_LEADER: _ignore,
 }
 
 
 # --- handlers that use a follower's progress
 
 
-def _append_answered(leader: MemberState, message: Message, progress: Progress) -> None:
+def _handle_append_response(
+    leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress
+) -> None:
     progress.active = True
     if message.reject:
-        _append_refused(leader, message, progress)
+        _handle_append_rejection(leader, message, progress)
         return
     index = message.index
     log = leader.log
-    probed = progress.match == index and progress.flow is Flow.PROBE
-    if not progress.acknowledged(index) and not probed:
+    probed = progress.match == index and progress.flow is ReplicationMode.PROBE
+    if not progress.record_ack(index) and not probed:
         return
-    if progress.flow is Flow.PROBE:
-        progress.replicate()
-    elif progress.flow is Flow.REPLICATE:
+    if progress.flow is ReplicationMode.PROBE:
+        progress.become_replicate()
+    elif progress.flow is ReplicationMode.REPLICATE:
         progress.inflights.free_to(index)
     elif progress.match + 1 >= log.first_index:
-        leader.say(
+        leader.emit(
             f"{leader.id:x} recovered from needing snapshot, resumed sending replication messages to "
             f"{message.sender:x} [{progress}]",
             "DEBUG",
         )
-        progress.probe()
-        progress.replicate()
+        progress.become_probe()
+        progress.become_replicate()
     from_self = message.sender == leader.id
     if leader.try_commit():
         _release_early_reads(leader)
-        broadcast(leader)
+        broadcast_append(leader)
     elif not from_self and progress.lacks_commit(log.committed):
         try_append(leader, message.sender)
     if not from_self:
         while try_append(leader, message.sender, empty=False):
             pass
     if message.sender == leader.transferee and progress.match == log.last_index:
-        leader.say(f"{leader.id:x} sent MsgTimeoutNow to {message.sender:x} after received MsgAppResp")
-        leader.send(Message(Kind.TIMEOUT_NOW, to=message.sender))
+        leader.emit(f"{leader.id:x} sent MsgTimeoutNow to {message.sender:x} after received MsgAppResp")
+        leader.send(RaftMessage(MessageType.TIMEOUT_NOW, to=message.sender))
 
 
-def _append_refused(leader: MemberState, message: Message, progress: Progress) -> None:
+def _handle_append_rejection(
+    leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress
+) -> None:
     """Move back to where the logs may match, with at most one probe per term (Raft thesis 5.3)."""
-    leader.say(
+    leader.emit(
         f"{leader.id:x} received MsgAppResp(rejected, hint: (index {message.hint}, term {message.log_term})) "
         f"from {message.sender:x} for index {message.index}",
         "DEBUG",
     )
     start = message.hint
     if message.log_term > 0:
-        start, _ = leader.log.conflict_by_term(start, message.log_term)
-    if progress.refused(message.index, start):
-        leader.say(f"{leader.id:x} decreased progress of {message.sender:x} to [{progress}]", "DEBUG")
-        if progress.flow is Flow.REPLICATE:
-            progress.probe()
+        start, _ = leader.log.find_conflict_by_term(start, message.log_term)
+    if progress.record_rejection(message.index, start):
+        leader.emit(f"{leader.id:x} decreased progress of {message.sender:x} to [{progress}]", "DEBUG")
+        if progress.flow is ReplicationMode.REPLICATE:
+            progress.become_probe()
         try_append(leader, message.sender)
 
 
-def _release_early_reads(leader: MemberState) -> None:
+def _release_early_reads(leader: RaftMemberState) -> None:
     waiting, leader.early_reads = leader.early_reads, []
     for message in waiting:
         _confirm_read(leader, message)
 
 
-def _heartbeat_answered(leader: MemberState, message: Message, progress: Progress) -> None:
+def _handle_heartbeat_response(
+    leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress
+) -> None:
     progress.active = True
     progress.paused = False
-    if progress.match < leader.log.last_index or progress.flow is Flow.PROBE:
+    if progress.match < leader.log.last_index or progress.flow is ReplicationMode.PROBE:
         try_append(leader, message.sender)
     if leader.settings.reads is ReadRule.SAFE and message.context:
-        leader.reads.acknowledged(message.sender, message.context)
+        leader.reads.record_ack(message.sender, message.context)
         for request, index in leader.reads.release(leader.configuration.voters):
-            answer_read(leader, request, index)
+            respond_to_read(leader, request, index)
 
 
-def _snapshot_reported(leader: MemberState, message: Message, progress: Progress) -> None:
+def _handle_snapshot_status(
+    leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress
+) -> None:
     """Handle the result of a snapshot transfer. Replication stays paused until the follower's next response."""
-    if progress.flow is not Flow.SNAPSHOT:
+    if progress.flow is not ReplicationMode.SNAPSHOT:
         return
     if message.reject:
         progress.pending_snapshot = 0
-    progress.probe()
+    progress.become_probe()
     outcome = "failed" if message.reject else "succeeded"
-    leader.say(
+    leader.emit(
         f"{leader.id:x} snapshot {outcome}, resumed sending replication messages to {message.sender:x} [{progress}]",
         "DEBUG",
     )
     progress.paused = True
 
 
-def _unreachable(leader: MemberState, message: Message, progress: Progress) -> None:
-    if progress.flow is Flow.REPLICATE:
-        progress.probe()
-    leader.say(
+def _handle_unreachable(leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress) -> None:
+    if progress.flow is ReplicationMode.REPLICATE:
+        progress.become_probe()
+    leader.emit(
         f"{leader.id:x} failed to send message to {message.sender:x} because it is unreachable [{progress}]",
         "DEBUG",
     )
 
 
-def _transfer(leader: MemberState, message: Message, progress: Progress) -> None:
+def _transfer_leadership(leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress) -> None:
     """Transfer leadership to the sender as soon as its log is up to date."""
     target = message.sender
     prefix = f"{leader.id:x} [term {leader.term}]"
     if progress.learner:
-        leader.say(f"{leader.id:x} is learner. Ignored transferring leadership", "DEBUG")
+        leader.emit(f"{leader.id:x} is learner. Ignored transferring leadership", "DEBUG")
         return
     if leader.transferee == target:
-        leader.say(
+        leader.emit(
             f"{prefix} transfer leadership to {target:x} is in progress, ignores request to same node {target:x}"
         )
         return
     if leader.transferee:
-        leader.say(f"{prefix} abort previous transferring leadership to {leader.transferee:x}")
+        leader.emit(f"{prefix} abort previous transferring leadership to {leader.transferee:x}")
         leader.transferee = NOBODY
     if target == leader.id:
-        leader.say(f"{leader.id:x} is already leader. Ignored transferring leadership to self", "DEBUG")
+        leader.emit(f"{leader.id:x} is already leader. Ignored transferring leadership to self", "DEBUG")
         return
-    leader.say(f"{prefix} starts to transfer leadership to {target:x}")
+    leader.emit(f"{prefix} starts to transfer leadership to {target:x}")
     leader.election_elapsed = 0
     leader.transferee = target
     if progress.match == leader.log.last_index:
-        leader.send(Message(Kind.TIMEOUT_NOW, to=target))
-        leader.say(
+        leader.send(RaftMessage(MessageType.TIMEOUT_NOW, to=target))
+        leader.emit(
             f"{leader.id:x} sends MsgTimeoutNow to {target:x} immediately as {target:x} already has up-to-date log"
         )
     else:
         try_append(leader, target)
 
 
-_ABOUT_A_FOLLOWER: dict[Kind, Callable[[MemberState, Message, Progress], None]] = {
-    Kind.APP_RESP: _append_answered,
-    Kind.HEARTBEAT_RESP: _heartbeat_answered,
-    Kind.SNAP_STATUS: _snapshot_reported,
-    Kind.UNREACHABLE: _unreachable,
-    Kind.TRANSFER_LEADER: _transfer,
+_FOLLOWER_HANDLERS: dict[MessageType, Callable[[RaftMemberState, RaftMessage, FollowerProgress], None]] = {
+    MessageType.APP_RESP: _handle_append_response,
+    MessageType.HEARTBEAT_RESP: _handle_heartbeat_response,
+    MessageType.SNAP_STATUS: _handle_snapshot_status,
+    MessageType.UNREACHABLE: _handle_unreachable,
+    MessageType.TRANSFER_LEADER: _transfer_leadership,
 }

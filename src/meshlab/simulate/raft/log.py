@@ -4,25 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from meshlab.simulate.raft.messages import INFINITE_BYTES, Entry, Snapshot, encoded, limited
-from meshlab.simulate.raft.storage import Compacted, Storage, Unavailable
+from meshlab.simulate.raft.messages import (
+    INFINITE_BYTES,
+    RaftEntry,
+    RaftSnapshot,
+    count_encoded_bytes,
+    limit_size,
+)
+from meshlab.simulate.raft.storage import CompactedError, EntryUnavailableError, RaftStorage
 
-Tell = Callable[[str, str], None]
+RaftLogger = Callable[[str, str], None]
 """A callback that receives a level (DEBUG, INFO, WARN or ERROR) and a message."""
 
 
-class Unstable:
+class UnstableLog:
     """The unpersisted tail of a log. It starts at `offset`, and entries before `in_progress` are being written."""
 
     __slots__ = ("entries", "in_progress", "logger", "offset", "snapshot", "snapshot_in_progress")
 
-    def __init__(self, offset: int, tell: Tell | None) -> None:
-        self.snapshot: Snapshot | None = None
-        self.entries: tuple[Entry, ...] = ()
+    def __init__(self, offset: int, logger: RaftLogger | None) -> None:
+        self.snapshot: RaftSnapshot | None = None
+        self.entries: tuple[RaftEntry, ...] = ()
         self.offset = offset
         self.snapshot_in_progress = False
         self.in_progress = offset
-        self.logger = tell
+        self.logger = logger
 
     def term(self, index: int) -> int | None:
         if index < self.offset:
@@ -30,13 +36,13 @@ class Unstable:
         position = index - self.offset
         return self.entries[position].term if position < len(self.entries) else None
 
-    def next_entries(self) -> tuple[Entry, ...]:
+    def next_entries(self) -> tuple[RaftEntry, ...]:
         return self.entries[self.in_progress - self.offset :]
 
-    def next_snapshot(self) -> Snapshot | None:
+    def next_snapshot(self) -> RaftSnapshot | None:
         return None if self.snapshot_in_progress else self.snapshot
 
-    def accept(self) -> None:
+    def accept_in_progress(self) -> None:
         """Mark all entries and the snapshot as being written."""
         if self.entries:
             self.in_progress = self.entries[-1].index + 1
@@ -47,11 +53,11 @@ class Unstable:
         """Drop the entries that have been persisted, unless they were overwritten in the meantime."""
         stored_term = self.term(index)
         if stored_term is None:
-            self._say(f"entry at index {index} missing from unstable log; ignoring")
+            self._log_info(f"entry at index {index} missing from unstable log; ignoring")
         elif index < self.offset:
-            self._say(f"entry at index {index} matched unstable snapshot; ignoring")
+            self._log_info(f"entry at index {index} matched unstable snapshot; ignoring")
         elif stored_term != term:
-            self._say(
+            self._log_info(
                 f"entry at (index,term)=({index},{term}) mismatched with "
                 f"entry at ({index},{stored_term}) in unstable log; ignoring"
             )
@@ -65,41 +71,43 @@ class Unstable:
             self.snapshot = None
             self.snapshot_in_progress = False
 
-    def restore(self, snapshot: Snapshot) -> None:
+    def restore(self, snapshot: RaftSnapshot) -> None:
         self.offset = self.in_progress = snapshot.index + 1
         self.entries = ()
         self.snapshot = snapshot
         self.snapshot_in_progress = False
 
-    def append(self, entries: tuple[Entry, ...]) -> None:
+    def append(self, entries: tuple[RaftEntry, ...]) -> None:
         """Append entries, replacing any existing ones from their first index onwards."""
         first = entries[0].index
         if first == self.offset + len(self.entries):
             self.entries += entries
         elif first <= self.offset:
-            self._say(f"replace the unstable entries from index {first}")
+            self._log_info(f"replace the unstable entries from index {first}")
             self.entries = entries
             self.offset = self.in_progress = first
         else:
-            self._say(f"truncate the unstable entries before index {first}")
+            self._log_info(f"truncate the unstable entries before index {first}")
             self.entries = self.entries[: first - self.offset] + entries
             self.in_progress = min(self.in_progress, first)
 
-    def slice(self, low: int, high: int) -> tuple[Entry, ...]:
+    def slice(self, low: int, high: int) -> tuple[RaftEntry, ...]:
         return self.entries[low - self.offset : high - self.offset]
 
-    def _say(self, text: str) -> None:
+    def _log_info(self, text: str) -> None:
         if self.logger:
             self.logger("INFO", text)
 
 
-class Log:
+class RaftLog:
     """A member's complete log. `limit` caps the encoded bytes of entries that are being applied at once."""
 
-    def __init__(self, storage: Storage, tell: Tell | None = None, limit: int = INFINITE_BYTES) -> None:
+    def __init__(
+        self, storage: RaftStorage, logger: RaftLogger | None = None, limit: int = INFINITE_BYTES
+    ) -> None:
         self.storage = storage
-        self.unstable = Unstable(storage.last_index + 1, tell)
-        self.tell = tell
+        self.unstable = UnstableLog(storage.last_index + 1, logger)
+        self.logger = logger
         self.committed = self.applying = self.applied = storage.first_index - 1
         self.limit = limit
         self._applying_size = 0
@@ -114,7 +122,7 @@ class Log:
         )
 
     @property
-    def limited(self) -> bool:
+    def has_apply_limit(self) -> bool:
         return self.limit < INFINITE_BYTES
 
     # --- indices and terms
@@ -129,7 +137,7 @@ class Log:
         unstable = self.unstable  # it starts after the storage or its own snapshot
         return unstable.offset + len(unstable.entries) - 1
 
-    def last(self) -> tuple[int, int]:
+    def get_last_entry_id(self) -> tuple[int, int]:
         """Return (term, index) of the last entry."""
         index = self.last_index
         return self.term(index), index
@@ -142,37 +150,37 @@ class Log:
             if unstable_term is not None:
                 return unstable_term
             if index + 1 < self.first_index:
-                raise Compacted
+                raise CompactedError
             if index > self.last_index:
-                raise Unavailable
+                raise EntryUnavailableError
         return self.storage.term(index)
 
     def term_or_zero(self, index: int) -> int:
         try:
             return self.term(index)
-        except (Compacted, Unavailable):
+        except (CompactedError, EntryUnavailableError):
             return 0
 
     def matches(self, term: int, index: int) -> bool:
         try:
             return self.term(index) == term
-        except (Compacted, Unavailable):
+        except (CompactedError, EntryUnavailableError):
             return False
 
-    def up_to_date(self, term: int, index: int) -> bool:
+    def is_up_to_date(self, term: int, index: int) -> bool:
         """Return whether a log ending at (term, index) is at least as recent as this one (Raft paper 5.4.1)."""
-        return (term, index) >= self.last()
+        return (term, index) >= self.get_last_entry_id()
 
     # --- appending
 
     def try_append(
-        self, prev_term: int, prev_index: int, entries: tuple[Entry, ...], committed: int
+        self, prev_term: int, prev_index: int, entries: tuple[RaftEntry, ...], committed: int
     ) -> int | None:
         """Append a leader's entries and return the last new index, or None if the preceding entry differs."""
         if not self.matches(prev_term, prev_index):
             return None
         last = prev_index + len(entries)
-        conflict = self._conflict(entries)
+        conflict = self._find_conflict(entries)
         if conflict:
             if conflict <= self.committed:
                 raise AssertionError(f"entry {conflict} conflicts with the committed one")
@@ -180,7 +188,7 @@ class Log:
         self.commit_to(min(committed, last))
         return last
 
-    def append(self, entries: tuple[Entry, ...]) -> int:
+    def append(self, entries: tuple[RaftEntry, ...]) -> int:
         """Append entries without a consistency check and return the last index."""
         if entries:
             if entries[0].index - 1 < self.committed:
@@ -188,11 +196,11 @@ class Log:
             self.unstable.append(entries)
         return self.last_index
 
-    def _conflict(self, entries: tuple[Entry, ...]) -> int:
+    def _find_conflict(self, entries: tuple[RaftEntry, ...]) -> int:
         for entry in entries:
             if not self.matches(entry.term, entry.index):
-                if self.tell and entry.index <= self.last_index:
-                    self.tell(
+                if self.logger and entry.index <= self.last_index:
+                    self.logger(
                         "INFO",
                         f"found conflict at index {entry.index} [existing term: "
                         f"{self.term_or_zero(entry.index)}, conflicting term: {entry.term}]",
@@ -200,7 +208,7 @@ class Log:
                 return entry.index
         return 0
 
-    def conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
+    def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
         """Return the last (index, term) up to `index` that could match a log with `term` at that index.
 
         Terms never decrease along a log, so entries with a higher term cannot match (Raft thesis 5.3).
@@ -208,16 +216,16 @@ class Log:
         while index > 0:
             try:
                 our_term = self.term(index)
-            except (Compacted, Unavailable):
+            except (CompactedError, EntryUnavailableError):
                 return index, 0
             if our_term <= term:
                 return index, our_term
             index -= 1
         return 0, 0
 
-    def restore(self, snapshot: Snapshot) -> None:
-        if self.tell:
-            self.tell(
+    def restore(self, snapshot: RaftSnapshot) -> None:
+        if self.logger:
+            self.logger(
                 "INFO",
                 f"log [{self}] starts to restore snapshot [index: {snapshot.index}, term: {snapshot.term}]",
             )
@@ -239,28 +247,28 @@ class Log:
             return True
         return False
 
-    def _appliable(self, unstable: bool) -> int:
+    def _get_apply_bound(self, unstable: bool) -> int:
         return self.committed if unstable else min(self.committed, self.unstable.offset - 1)
 
-    def next_committed(self, unstable: bool) -> tuple[Entry, ...]:
+    def next_committed(self, unstable: bool) -> tuple[RaftEntry, ...]:
         """Return the next entries to apply. Unpersisted entries are included only if `unstable` is true."""
         if not self.has_committed(unstable):
             return ()
         budget_bytes = self.limit - self._applying_size
         if budget_bytes <= 0:
             raise AssertionError(f"no room to apply entries: {self._applying_size} of {self.limit} bytes")
-        return self.slice(self.applying + 1, self._appliable(unstable) + 1, budget_bytes)
+        return self.slice(self.applying + 1, self._get_apply_bound(unstable) + 1, budget_bytes)
 
     def has_committed(self, unstable: bool) -> bool:
         if self._paused or self.unstable.snapshot is not None:
             return False
-        return self.applying < self._appliable(unstable)
+        return self.applying < self._get_apply_bound(unstable)
 
     def accept_applying(self, index: int, size: int, unstable: bool) -> None:
         """Mark entries up to `index` as being applied, and pause further ones if the limit is reached."""
         self.applying = index
         self._applying_size += size
-        self._paused = self._applying_size >= self.limit or index < self._appliable(unstable)
+        self._paused = self._applying_size >= self.limit or index < self._get_apply_bound(unstable)
 
     def applied_to(self, index: int, size: int) -> None:
         if not self.applied <= index <= self.committed:
@@ -272,33 +280,33 @@ class Log:
 
     # --- reading
 
-    def snapshot(self) -> Snapshot:
+    def snapshot(self) -> RaftSnapshot:
         return self.unstable.snapshot or self.storage.snapshot()
 
-    def entries_from(self, index: int, limit: int) -> tuple[Entry, ...]:
+    def entries_from(self, index: int, limit: int) -> tuple[RaftEntry, ...]:
         """Return the entries from `index` onwards, up to `limit` bytes. Raises CompactedError."""
         last = self.last_index
         return () if index > last else self.slice(index, last + 1, limit)
 
-    def slice(self, low: int, high: int, limit: int = INFINITE_BYTES) -> tuple[Entry, ...]:
+    def slice(self, low: int, high: int, limit: int = INFINITE_BYTES) -> tuple[RaftEntry, ...]:
         """Return the entries in [low, high), up to `limit` bytes. Raises CompactedError."""
         if low < self.first_index:
-            raise Compacted
+            raise CompactedError
         if high > self.last_index + 1:
             raise AssertionError(f"slice [{low},{high}) is out of [{self.first_index},{self.last_index}]")
         if low >= high:
             return ()
         offset = self.unstable.offset
         if low >= offset:
-            return limited(self.unstable.slice(low, high), limit)
+            return limit_size(self.unstable.slice(low, high), limit)
         stable_end = min(high, offset)
         stable = self.storage.entries(low, stable_end, limit)
         if high <= offset or len(stable) < stable_end - low:
             return stable
-        size = encoded(stable) if limit < INFINITE_BYTES else 0
+        size = count_encoded_bytes(stable) if limit < INFINITE_BYTES else 0
         if size >= limit:
             return stable
-        rest = limited(self.unstable.slice(offset, high), limit - size)
+        rest = limit_size(self.unstable.slice(offset, high), limit - size)
         if len(rest) == 1 and limit < INFINITE_BYTES and size + rest[0].size > limit:
             return stable
         return stable + rest

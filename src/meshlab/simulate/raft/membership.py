@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from meshlab.simulate.raft.messages import Change, ChangeKind, ConfChange, Membership
-from meshlab.simulate.raft.progress import Inflights, Progress
-from meshlab.simulate.raft.quorum import Joint
+from meshlab.simulate.raft.messages import ChangeKind, ConfChange, MemberChange, Membership
+from meshlab.simulate.raft.progress import FollowerProgress, Inflights
+from meshlab.simulate.raft.quorum import JointConfig
 
-NO_ONE: frozenset[int] = frozenset()
+NO_MEMBERS: frozenset[int] = frozenset()
 
 
 class MembershipError(Exception):
@@ -17,84 +17,84 @@ class MembershipError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Configuration:
+class RaftConfiguration:
     """Voters and learners. `learners_next` are outgoing voters that become learners after the joint phase."""
 
-    voters: Joint = Joint()
-    learners: frozenset[int] = NO_ONE
-    learners_next: frozenset[int] = NO_ONE
+    voters: JointConfig = JointConfig()
+    learners: frozenset[int] = NO_MEMBERS
+    learners_next: frozenset[int] = NO_MEMBERS
     auto_leave: bool = False
 
-    def state(self) -> Membership:
+    def to_membership(self) -> Membership:
         """Return the configuration in the form stored in snapshots."""
         sets = (self.voters.incoming, self.voters.outgoing, self.learners, self.learners_next)
         incoming, outgoing, learners, learners_next = (tuple(sorted(ids)) for ids in sets)
         return Membership(incoming, outgoing, learners, learners_next, self.auto_leave)
 
     def __str__(self) -> str:
-        text = f"voters={_shown(self.voters.incoming)}"
+        text = f"voters={_format_ids(self.voters.incoming)}"
         if self.voters.outgoing:
-            text += f"&&{_shown(self.voters.outgoing)}"
+            text += f"&&{_format_ids(self.voters.outgoing)}"
         if self.learners:
-            text += f" learners={_shown(self.learners)}"
+            text += f" learners={_format_ids(self.learners)}"
         if self.learners_next:
-            text += f" learners_next={_shown(self.learners_next)}"
+            text += f" learners_next={_format_ids(self.learners_next)}"
         return text + (" autoleave" if self.auto_leave else "")
 
 
-def _shown(ids: Iterable[int]) -> str:
+def _format_ids(ids: Iterable[int]) -> str:
     return f"({' '.join(f'{member:x}' for member in sorted(ids))})"
 
 
-Followers = dict[int, Progress]
+Followers = dict[int, FollowerProgress]
 
 
 @dataclass(frozen=True, slots=True)
-class Changer:
+class ConfigChanger:
     """Computes a new configuration and progress map without modifying the current ones.
 
     New members are probed from `last_index`, the end of the log.
     """
 
-    configuration: Configuration
+    configuration: RaftConfiguration
     followers: Followers
     last_index: int
     max_inflight: int
     max_inflight_bytes: int = 0
 
-    def apply(self, change: ConfChange) -> tuple[Configuration, Followers]:
+    def apply(self, change: ConfChange) -> tuple[RaftConfiguration, Followers]:
         """Return the result of a committed change. Raises MembershipError if it is invalid."""
         if change.leaves_joint:
             return self.leave_joint()
         if change.enters_joint:
             return self.enter_joint(change.auto_leave, *change.changes)
-        return self.simple(*change.changes)
+        return self.apply_simple(*change.changes)
 
-    def simple(self, *changes: Change) -> tuple[Configuration, Followers]:
+    def apply_simple(self, *changes: MemberChange) -> tuple[RaftConfiguration, Followers]:
         """Change at most one voter and any number of learners."""
-        draft = self._draft()
+        draft = self._create_draft()
         if draft.outgoing:
             raise MembershipError("can't apply simple config change in joint config")
-        draft.take(changes)
+        draft.apply_changes(changes)
         if len(self.configuration.voters.incoming ^ draft.incoming) > 1:
             raise MembershipError("more than one voter changed without entering joint config")
-        return draft.checked()
+        return draft.build()
 
-    def enter_joint(self, auto_leave: bool, *changes: Change) -> tuple[Configuration, Followers]:
+    def enter_joint(self, auto_leave: bool, *changes: MemberChange) -> tuple[RaftConfiguration, Followers]:
         """Apply arbitrary changes. Decisions then need both the old and the new majority until `leave_joint`."""
-        draft = self._draft()
+        draft = self._create_draft()
         if draft.outgoing:
             raise MembershipError("config is already joint")
         if not draft.incoming:
             raise MembershipError("can't make a zero-voter config joint")
         draft.outgoing = set(draft.incoming)
-        draft.take(changes)
+        draft.apply_changes(changes)
         draft.auto_leave = auto_leave
-        return draft.checked()
+        return draft.build()
 
-    def leave_joint(self) -> tuple[Configuration, Followers]:
+    def leave_joint(self) -> tuple[RaftConfiguration, Followers]:
         """Drop the outgoing voters, keeping those in `learners_next` as learners."""
-        draft = self._draft()
+        draft = self._create_draft()
         if not draft.outgoing:
             raise MembershipError("can't leave a non-joint config")
         for member in draft.learners_next:
@@ -105,26 +105,26 @@ class Changer:
             draft.followers.pop(member, None)
         draft.outgoing.clear()
         draft.auto_leave = False
-        return draft.checked()
+        return draft.build()
 
-    def newcomer(self, *, learner: bool) -> Progress:
+    def create_progress(self, *, learner: bool) -> FollowerProgress:
         """Return the initial progress of a new member.
 
         It starts as active. Otherwise the quorum check could depose the leader before the member can respond.
         """
         inflights = Inflights(self.max_inflight, self.max_inflight_bytes)
-        return Progress(0, max(self.last_index, 1), inflights, learner=learner, active=True)
+        return FollowerProgress(0, max(self.last_index, 1), inflights, learner=learner, active=True)
 
-    def _draft(self) -> _Draft:
-        draft = _Draft(self)
+    def _create_draft(self) -> _ConfigDraft:
+        draft = _ConfigDraft(self)
         draft.check()
         return draft
 
 
-class _Draft:
+class _ConfigDraft:
     """A mutable copy of a configuration."""
 
-    def __init__(self, changer: Changer) -> None:
+    def __init__(self, changer: ConfigChanger) -> None:
         old = changer.configuration
         self.changer = changer
         self.incoming = set(old.voters.incoming)
@@ -134,7 +134,7 @@ class _Draft:
         self.auto_leave = old.auto_leave
         self.followers = {member: progress.copy() for member, progress in changer.followers.items()}
 
-    def take(self, changes: Iterable[Change]) -> None:
+    def apply_changes(self, changes: Iterable[MemberChange]) -> None:
         for kind, member in changes:
             if member == 0 or kind is ChangeKind.UPDATE:
                 continue
@@ -151,7 +151,7 @@ class _Draft:
         progress = self.followers.get(member)
         self.incoming.add(member)
         if progress is None:
-            self._welcome(member, learner=False)
+            self._init_progress(member, learner=False)
             return
         progress.learner = False
         self.learners.discard(member)
@@ -161,7 +161,7 @@ class _Draft:
         progress = self.followers.get(member)
         if progress is None:
             self.learners.add(member)
-            self._welcome(member, learner=True)
+            self._init_progress(member, learner=True)
             return
         if progress.learner:
             return
@@ -181,8 +181,8 @@ class _Draft:
         if member not in self.outgoing:
             del self.followers[member]
 
-    def _welcome(self, member: int, *, learner: bool) -> None:
-        self.followers[member] = self.changer.newcomer(learner=learner)
+    def _init_progress(self, member: int, *, learner: bool) -> None:
+        self.followers[member] = self.changer.create_progress(learner=learner)
 
     def check(self) -> None:
         for member in self.incoming | self.outgoing | self.learners | self.learners_next:
@@ -201,10 +201,10 @@ class _Draft:
         if not self.outgoing and (self.learners_next or self.auto_leave):
             raise MembershipError("LearnersNext and AutoLeave are of joint configurations only")
 
-    def checked(self) -> tuple[Configuration, Followers]:
+    def build(self) -> tuple[RaftConfiguration, Followers]:
         self.check()
-        configuration = Configuration(
-            Joint(frozenset(self.incoming), frozenset(self.outgoing)),
+        configuration = RaftConfiguration(
+            JointConfig(frozenset(self.incoming), frozenset(self.outgoing)),
             frozenset(self.learners),
             frozenset(self.learners_next),
             self.auto_leave,
@@ -212,16 +212,16 @@ class _Draft:
         return configuration, self.followers
 
 
-def restore(changer: Changer, state: Membership) -> tuple[Configuration, Followers]:
+def restore(changer: ConfigChanger, state: Membership) -> tuple[RaftConfiguration, Followers]:
     """Return the configuration that a snapshot describes, with fresh progress for each member."""
-    configuration = Configuration(
-        Joint(frozenset(state.voters), frozenset(state.outgoing)),
+    configuration = RaftConfiguration(
+        JointConfig(frozenset(state.voters), frozenset(state.outgoing)),
         frozenset(state.learners),
         frozenset(state.learners_next),
         state.auto_leave,
     )
     followers = {
-        member: changer.newcomer(learner=member in configuration.learners)
-        for member in sorted(configuration.voters.everyone | configuration.learners)
+        member: changer.create_progress(learner=member in configuration.learners)
+        for member in sorted(configuration.voters.ids | configuration.learners)
     }
     return configuration, followers

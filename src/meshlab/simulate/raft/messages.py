@@ -14,7 +14,7 @@ APPLY_THREAD = 2**64 - 2
 """The recipient of entries to apply when storage is asynchronous."""
 
 
-class Kind(IntEnum):
+class MessageType(IntEnum):
     """Raft message types. Those up to STORAGE_APPLY_RESP are local to a member."""
 
     HUP = 0
@@ -48,18 +48,18 @@ class Kind(IntEnum):
         return "Msg" + "".join(part.capitalize() for part in self.name.split("_"))
 
 
-TEXT = {kind: kind.text for kind in Kind}
-LOCAL = frozenset(kind for kind in Kind if kind <= Kind.STORAGE_APPLY_RESP)
+MESSAGE_NAMES = {kind: kind.text for kind in MessageType}
+LOCAL_TYPES = frozenset(kind for kind in MessageType if kind <= MessageType.STORAGE_APPLY_RESP)
 RESPONSES = frozenset(
     {
-        Kind.APP_RESP,
-        Kind.VOTE_RESP,
-        Kind.HEARTBEAT_RESP,
-        Kind.UNREACHABLE,
-        Kind.READ_INDEX_RESP,
-        Kind.PRE_VOTE_RESP,
-        Kind.STORAGE_APPEND_RESP,
-        Kind.STORAGE_APPLY_RESP,
+        MessageType.APP_RESP,
+        MessageType.VOTE_RESP,
+        MessageType.HEARTBEAT_RESP,
+        MessageType.UNREACHABLE,
+        MessageType.READ_INDEX_RESP,
+        MessageType.PRE_VOTE_RESP,
+        MessageType.STORAGE_APPEND_RESP,
+        MessageType.STORAGE_APPLY_RESP,
     }
 )
 
@@ -73,7 +73,7 @@ class ChangeKind(Enum):
     LEARNER = "l"
 
 
-class Transition(Enum):
+class ConfChangeTransition(Enum):
     """Use of joint consensus: only if needed, always with an automatic exit, or always with an explicit exit."""
 
     AUTO = "ConfChangeTransitionAuto"
@@ -81,7 +81,7 @@ class Transition(Enum):
     EXPLICIT = "ConfChangeTransitionJointExplicit"
 
 
-class Change(NamedTuple):
+class MemberChange(NamedTuple):
     kind: ChangeKind
     member: int
 
@@ -89,33 +89,35 @@ class Change(NamedTuple):
 class ConfChange(NamedTuple):
     """A membership change; an empty one leaves the joint configuration. `simple` marks the legacy V1 format."""
 
-    changes: tuple[Change, ...] = ()
-    transition: Transition = Transition.AUTO
+    changes: tuple[MemberChange, ...] = ()
+    transition: ConfChangeTransition = ConfChangeTransition.AUTO
     simple: bool = False
 
     @property
     def leaves_joint(self) -> bool:
-        return self.transition is Transition.AUTO and not self.changes
+        return self.transition is ConfChangeTransition.AUTO and not self.changes
 
     @property
     def enters_joint(self) -> bool:
-        return self.transition is not Transition.AUTO or len(self.changes) > 1
+        return self.transition is not ConfChangeTransition.AUTO or len(self.changes) > 1
 
     @property
     def auto_leave(self) -> bool:
-        return self.transition is not Transition.EXPLICIT
+        return self.transition is not ConfChangeTransition.EXPLICIT
 
     @property
     def size(self) -> int:
         """The protobuf size in bytes (raftpb.ConfChange or ConfChangeV2)."""
-        parts = [3 + _varint(change.member) for change in self.changes]
+        parts = [3 + _count_varint_bytes(change.member) for change in self.changes]
         if self.simple:
             return sum(parts)
-        return sum(part + 2 for part in parts) + 2 * (self.transition is not Transition.AUTO or bool(parts))
+        return sum(part + 2 for part in parts) + 2 * (
+            self.transition is not ConfChangeTransition.AUTO or bool(parts)
+        )
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class RaftEntry:
     """One log entry. `change` is set if it changes the membership."""
 
     term: int
@@ -124,20 +126,20 @@ class Entry:
     change: ConfChange | None = None
 
     @property
-    def payload(self) -> int:
+    def payload_bytes(self) -> int:
         return len(self.data) if self.change is None else self.change.size
 
     @property
     def size(self) -> int:
         """The protobuf size in bytes (raftpb.Entry)."""
-        payload = self.payload
-        size = 2 + _varint(self.term) + _varint(self.index)
+        payload = self.payload_bytes
+        size = 2 + _count_varint_bytes(self.term) + _count_varint_bytes(self.index)
         if self.change is not None:
             size += 2
-        return size + (1 + _varint(payload) + payload if payload else 0)
+        return size + (1 + _count_varint_bytes(payload) + payload if payload else 0)
 
 
-def _varint(value: int) -> int:
+def _count_varint_bytes(value: int) -> int:
     return max(1, -(-value.bit_length() // 7))
 
 
@@ -152,7 +154,7 @@ class Membership(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class RaftSnapshot:
     index: int = 0
     term: int = 0
     members: Membership = Membership()
@@ -168,36 +170,36 @@ class HardState(NamedTuple):
 
 
 @dataclass(slots=True)
-class Message:
+class RaftMessage:
     """One message; the meaning of the fields depends on its kind as in etcd-io/raft.
 
     ``context`` counts the reads that a heartbeat confirms; ``transfer`` marks votes of a leadership transfer.
     """
 
-    kind: Kind
+    kind: MessageType
     to: int = NOBODY
     sender: int = NOBODY
     term: int = 0
     log_term: int = 0
     index: int = 0
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[RaftEntry, ...] = ()
     commit: int = 0
     vote: int = NOBODY
-    snapshot: Snapshot | None = None
+    snapshot: RaftSnapshot | None = None
     reject: bool = False
     hint: int = 0
     context: int = 0
     transfer: bool = False
-    responses: tuple[Message, ...] = ()
+    responses: tuple[RaftMessage, ...] = ()
 
     @property
-    def stays(self) -> bool:
+    def is_local(self) -> bool:
         """Whether the message stays within the member and its storage threads."""
         threads = (APPEND_THREAD, APPLY_THREAD)
         return self.sender == self.to or self.sender in threads or self.to in threads
 
 
-def limited(entries: tuple[Entry, ...], limit: int) -> tuple[Entry, ...]:
+def limit_size(entries: tuple[RaftEntry, ...], limit: int) -> tuple[RaftEntry, ...]:
     """Return the longest prefix that fits in `limit` encoded bytes, but at least one entry."""
     if limit >= INFINITE_BYTES or len(entries) < 2:
         return entries
@@ -212,9 +214,9 @@ def limited(entries: tuple[Entry, ...], limit: int) -> tuple[Entry, ...]:
 INFINITE_BYTES = 2**64 - 1
 
 
-def encoded(entries: tuple[Entry, ...]) -> int:
+def count_encoded_bytes(entries: tuple[RaftEntry, ...]) -> int:
     return sum(entry.size for entry in entries)
 
 
-def payload(entries: tuple[Entry, ...]) -> int:
-    return sum(entry.payload for entry in entries)
+def count_payload_bytes(entries: tuple[RaftEntry, ...]) -> int:
+    return sum(entry.payload_bytes for entry in entries)

@@ -6,7 +6,7 @@ from collections import deque
 from enum import Enum
 
 
-class Flow(Enum):
+class ReplicationMode(Enum):
     """PROBE sends one append at a time, REPLICATE pipelines appends, and SNAPSHOT waits for a snapshot."""
 
     PROBE = "StateProbe"
@@ -49,7 +49,7 @@ class Inflights:
         self._bytes = 0
 
 
-class Progress:
+class FollowerProgress:
     """The leader's view of a follower. `match` and `next` are log indices, with `match` < `next`."""
 
     __slots__ = (
@@ -70,58 +70,60 @@ class Progress:
         self.match = match
         self.next = next_
         self.sent_commit = 0
-        self.flow = Flow.PROBE
+        self.flow = ReplicationMode.PROBE
         self.pending_snapshot = 0
         self.active = active
         self.paused = False
         self.inflights = inflights
         self.learner = learner
 
-    def copy(self) -> Progress:
+    def copy(self) -> FollowerProgress:
         """Return a copy that shares `inflights`."""
-        clone = Progress(self.match, self.next, self.inflights, learner=self.learner, active=self.active)
+        clone = FollowerProgress(
+            self.match, self.next, self.inflights, learner=self.learner, active=self.active
+        )
         clone.sent_commit, clone.flow = self.sent_commit, self.flow
         clone.pending_snapshot, clone.paused = self.pending_snapshot, self.paused
         return clone
 
-    def _become(self, flow: Flow) -> None:
+    def _reset_mode(self, flow: ReplicationMode) -> None:
         self.paused = False
         self.pending_snapshot = 0
         self.flow = flow
         self.inflights.clear()
 
-    def probe(self) -> None:
+    def become_probe(self) -> None:
         """Switch to one append at a time, starting after the pending snapshot if there is one."""
         start = self.match + 1
-        if self.flow is Flow.SNAPSHOT:
+        if self.flow is ReplicationMode.SNAPSHOT:
             start = max(start, self.pending_snapshot + 1)
-        self._become(Flow.PROBE)
+        self._reset_mode(ReplicationMode.PROBE)
         self.next = start
         self.sent_commit = min(self.sent_commit, start - 1)
 
-    def replicate(self) -> None:
-        self._become(Flow.REPLICATE)
+    def become_replicate(self) -> None:
+        self._reset_mode(ReplicationMode.REPLICATE)
         self.next = self.match + 1
 
-    def await_snapshot(self, index: int) -> None:
-        self._become(Flow.SNAPSHOT)
+    def become_snapshot(self, index: int) -> None:
+        self._reset_mode(ReplicationMode.SNAPSHOT)
         self.pending_snapshot = index
         self.next = index + 1
         self.sent_commit = index
 
     @property
-    def held(self) -> bool:
+    def is_blocked(self) -> bool:
         """Whether appends to this follower are suspended."""
-        return self.paused or self.flow is Flow.SNAPSHOT
+        return self.paused or self.flow is ReplicationMode.SNAPSHOT
 
-    def sent(self, entries: int, size: int) -> None:
+    def record_sent(self, entries: int, size: int) -> None:
         """Record an append of `entries` entries totalling `size` bytes."""
-        if self.flow is Flow.REPLICATE:
+        if self.flow is ReplicationMode.REPLICATE:
             if entries:
                 self.next += entries
                 self.inflights.add(self.next - 1, size)
             self.paused = self.inflights.full
-        elif self.flow is Flow.PROBE:
+        elif self.flow is ReplicationMode.PROBE:
             if entries:
                 self.paused = True
         else:
@@ -131,7 +133,7 @@ class Progress:
         """Return whether sending `index` could advance the follower's commit index."""
         return index > self.sent_commit and self.sent_commit < self.next - 1
 
-    def acknowledged(self, index: int) -> bool:
+    def record_ack(self, index: int) -> bool:
         """Record an acknowledgement. Return False if it is stale."""
         if index <= self.match:
             return False
@@ -140,9 +142,9 @@ class Progress:
         self.paused = False
         return True
 
-    def refused(self, index: int, hint: int) -> bool:
+    def record_rejection(self, index: int, hint: int) -> bool:
         """Record the rejection of the append after `index`. Return False if it is stale."""
-        if self.flow is Flow.REPLICATE:
+        if self.flow is ReplicationMode.REPLICATE:
             if index <= self.match:
                 return False
             self.next = self.match + 1
@@ -159,7 +161,7 @@ class Progress:
         parts = [f"{self.flow.value} match={self.match} next={self.next}"]
         if self.learner:
             parts.append("learner")
-        if self.held:
+        if self.is_blocked:
             parts.append("paused")
         if self.pending_snapshot > 0:
             parts.append(f"pendingSnap={self.pending_snapshot}")

@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping
 from enum import Enum
 from typing import NamedTuple
 
-INFINITE = 2**64 - 1
+MAX_INDEX = 2**64 - 1
 """The commit index of an empty voter set, which agrees to everything."""
 
 
-class Verdict(Enum):
+class VoteResult(Enum):
     """The result of the votes received so far."""
 
     PENDING = "VotePending"
@@ -27,15 +27,15 @@ def committed_index(voters: Collection[int], acknowledged: Mapping[int, int]) ->
     5
     """
     if not voters:
-        return INFINITE
+        return MAX_INDEX
     indexes = sorted([acknowledged.get(voter, 0) for voter in voters])
     return indexes[(len(indexes) - 1) // 2]
 
 
-def verdict(voters: Collection[int], votes: Mapping[int, bool]) -> Verdict:
+def tally_votes(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
     """Return the result of a vote among one set of voters. An empty set always agrees."""
     if not voters:
-        return Verdict.WON
+        return VoteResult.WON
     majority = len(voters) // 2 + 1
     granted = missing = 0
     for voter in voters:
@@ -45,35 +45,35 @@ def verdict(voters: Collection[int], votes: Mapping[int, bool]) -> Verdict:
         elif vote:
             granted += 1
     if granted >= majority:
-        return Verdict.WON
-    return Verdict.PENDING if granted + missing >= majority else Verdict.LOST
+        return VoteResult.WON
+    return VoteResult.PENDING if granted + missing >= majority else VoteResult.LOST
 
 
-class Joint(NamedTuple):
+class JointConfig(NamedTuple):
     """The voters of a configuration. During a change, a majority of the `outgoing` voters must also agree."""
 
     incoming: frozenset[int] = frozenset()
     outgoing: frozenset[int] = frozenset()
 
     @property
-    def everyone(self) -> frozenset[int]:
+    def ids(self) -> frozenset[int]:
         return self.incoming | self.outgoing if self.outgoing else self.incoming
 
     @property
     def joint(self) -> bool:
         return bool(self.outgoing)
 
-    def committed(self, acknowledged: Mapping[int, int]) -> int:
+    def find_committed_index(self, acknowledged: Mapping[int, int]) -> int:
         """Return the highest index that both majorities have acknowledged."""
         first = committed_index(self.incoming, acknowledged)
         return min(first, committed_index(self.outgoing, acknowledged)) if self.outgoing else first
 
-    def verdict(self, votes: Mapping[int, bool]) -> Verdict:
+    def tally(self, votes: Mapping[int, bool]) -> VoteResult:
         """Return WON if both majorities agree, and LOST as soon as either rejects."""
-        first = verdict(self.incoming, votes)
+        first = tally_votes(self.incoming, votes)
         if not self.outgoing:
             return first
-        second = verdict(self.outgoing, votes)
+        second = tally_votes(self.outgoing, votes)
         if first is second:
             return first
-        return Verdict.LOST if Verdict.LOST in (first, second) else Verdict.PENDING
+        return VoteResult.LOST if VoteResult.LOST in (first, second) else VoteResult.PENDING

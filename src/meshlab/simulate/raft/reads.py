@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from meshlab.simulate.raft.messages import Message
-from meshlab.simulate.raft.quorum import Joint
+from meshlab.simulate.raft.messages import RaftMessage
+from meshlab.simulate.raft.quorum import JointConfig
 
 
 class ReadRule(Enum):
@@ -31,10 +31,10 @@ class PendingReads:
 
     def __init__(self) -> None:
         self._acks: dict[int, int] = {}
-        self._waiting: list[tuple[Message, int]] = []
+        self._waiting: list[tuple[RaftMessage, int]] = []
         self._confirmed = 0
 
-    def add(self, request: Message, committed: int) -> None:
+    def add(self, request: RaftMessage, committed: int) -> None:
         self._waiting.append((request, committed))
 
     @property
@@ -42,13 +42,13 @@ class PendingReads:
         """The heartbeat context that confirms all pending reads, or 0 if there are none."""
         return self._confirmed + len(self._waiting) if self._waiting else 0
 
-    def acknowledged(self, member: int, context: int) -> None:
+    def record_ack(self, member: int, context: int) -> None:
         if context:
             self._acks[member] = max(self._acks.get(member, 0), context)
 
-    def release(self, voters: Joint) -> list[tuple[Message, int]]:
+    def release(self, voters: JointConfig) -> list[tuple[RaftMessage, int]]:
         """Remove and return the reads that a quorum has confirmed, each with its commit index."""
-        confirmed = voters.committed(self._acks)
+        confirmed = voters.find_committed_index(self._acks)
         count = confirmed - self._confirmed
         if count <= 0:
             return []

@@ -5,28 +5,28 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from meshlab.simulate.raft.member import Member
+from meshlab.simulate.raft.member import RaftMember
 from meshlab.simulate.raft.messages import (
     APPEND_THREAD,
     APPLY_THREAD,
-    LOCAL,
+    LOCAL_TYPES,
     RESPONSES,
-    Entry,
     HardState,
-    Kind,
-    Message,
-    Snapshot,
-    encoded,
+    MessageType,
+    RaftEntry,
+    RaftMessage,
+    RaftSnapshot,
+    count_encoded_bytes,
 )
 from meshlab.simulate.raft.reads import ReadState
-from meshlab.simulate.raft.state import Role
+from meshlab.simulate.raft.state import RaftRole
 
 
 class SoftState(NamedTuple):
     """The state that is not persisted."""
 
     lead: int
-    role: Role
+    role: RaftRole
 
 
 @dataclass(slots=True)
@@ -36,10 +36,10 @@ class Ready:
     soft: SoftState | None
     hard: HardState | None
     reads: tuple[ReadState, ...]
-    entries: tuple[Entry, ...]
-    snapshot: Snapshot | None
-    committed: tuple[Entry, ...]
-    messages: tuple[Message, ...]
+    entries: tuple[RaftEntry, ...]
+    snapshot: RaftSnapshot | None
+    committed: tuple[RaftEntry, ...]
+    messages: tuple[RaftMessage, ...]
     must_sync: bool
 
 
@@ -47,7 +47,7 @@ class UnknownPeer(Exception):
     """A message came from a non-member, or a local message arrived over the network."""
 
 
-class Node:
+class RawNode:
     """Collects `Ready` batches from a member.
 
     For synchronous storage, call `ready`, process the batch and call `advance`. With
@@ -55,20 +55,20 @@ class Node:
     thread, and writes may overlap.
     """
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: RaftMember) -> None:
         self.member = member
         self._asynchronous = member.settings.asynchronous
-        self._soft = self._soft_now()
+        self._soft = self._get_soft_state()
         self._hard = member.hard_state
-        self._on_advance: list[Message] = []
+        self._on_advance: list[RaftMessage] = []
 
-    def _soft_now(self) -> SoftState:
+    def _get_soft_state(self) -> SoftState:
         return SoftState(self.member.lead, self.member.role)
 
-    def step(self, message: Message) -> None:
+    def step(self, message: RaftMessage) -> None:
         """Handle a message from the network or a storage thread. Raises UnknownPeer or ProposalDropped."""
         if message.sender not in (APPEND_THREAD, APPLY_THREAD):
-            if message.kind in LOCAL:
+            if message.kind in LOCAL_TYPES:
                 raise UnknownPeer("raft: cannot step raft local message")
             if message.kind in RESPONSES and message.sender not in self.member.followers:
                 raise UnknownPeer("raft: cannot step as peer not found")
@@ -100,19 +100,19 @@ class Node:
         log = self.member.log
         entries = log.unstable.next_entries()
         committed = log.next_committed(not self._asynchronous)
-        soft = self._soft_now()
+        soft = self._get_soft_state()
         hard = member.hard_state
         snapshot = log.unstable.next_snapshot()
         must_sync = bool(entries) or hard[:2] != self._hard[:2]
         changed_hard = hard if hard not in (self._hard, HardState()) else None
         messages = list(member.outbox)
         responses = member.outbox_after_write
-        append_ack = self._written(snapshot)
+        append_ack = self._build_append_ack(snapshot)
         if self._asynchronous:
             if entries or changed_hard or snapshot or responses:
-                messages.append(self._append_message(entries, changed_hard, snapshot, append_ack))
+                messages.append(self._build_append_message(entries, changed_hard, snapshot, append_ack))
             if committed:
-                messages.append(self._apply_message(committed))
+                messages.append(self._build_apply_message(committed))
         else:
             if self._on_advance:
                 raise AssertionError("the previous Raft Ready batch has not been acknowledged")
@@ -121,7 +121,7 @@ class Node:
             if append_ack is not None:
                 self._on_advance.append(append_ack)
             if committed:
-                self._on_advance.append(self._applied(committed))
+                self._on_advance.append(self._build_apply_ack(committed))
         batch = Ready(
             soft if soft != self._soft else None,
             changed_hard,
@@ -143,15 +143,15 @@ class Node:
         member.read_states = []
         member.outbox = []
         member.outbox_after_write = []
-        member.log.unstable.accept()
+        member.log.unstable.accept_in_progress()
         if batch.committed:
             last = batch.committed[-1].index
-            size = encoded(batch.committed) if member.log.limited else 0
+            size = count_encoded_bytes(batch.committed) if member.log.has_apply_limit else 0
             member.log.accept_applying(last, size, not self._asynchronous)
 
-    def resume(self) -> None:
+    def sync_state(self) -> None:
         """Treat the member's current state as reported and persisted, after it was changed outside a batch."""
-        self._soft, self._hard = self._soft_now(), self.member.hard_state
+        self._soft, self._hard = self._get_soft_state(), self.member.hard_state
 
     def advance(self) -> None:
         """Acknowledge that the last batch has been persisted and applied."""
@@ -159,50 +159,52 @@ class Node:
         for message in steps:
             self.member.step(message)
 
-    def _written(self, snapshot: Snapshot | None) -> Message | None:
+    def _build_append_ack(self, snapshot: RaftSnapshot | None) -> RaftMessage | None:
         """Return the acknowledgement for all unstable entries, including those of earlier pending writes."""
         log = self.member.log
         if not log.unstable.entries and snapshot is None:
             return None
-        ack = Message(
-            Kind.STORAGE_APPEND_RESP,
+        ack = RaftMessage(
+            MessageType.STORAGE_APPEND_RESP,
             to=self.member.id,
             sender=APPEND_THREAD,
             term=self.member.term,
             snapshot=snapshot,
         )
         if log.unstable.entries:
-            ack.log_term, ack.index = log.last()
+            ack.log_term, ack.index = log.get_last_entry_id()
         return ack
 
-    def _applied(self, entries: tuple[Entry, ...]) -> Message:
-        return Message(Kind.STORAGE_APPLY_RESP, to=self.member.id, sender=APPLY_THREAD, entries=entries)
+    def _build_apply_ack(self, entries: tuple[RaftEntry, ...]) -> RaftMessage:
+        return RaftMessage(
+            MessageType.STORAGE_APPLY_RESP, to=self.member.id, sender=APPLY_THREAD, entries=entries
+        )
 
-    def _append_message(
+    def _build_append_message(
         self,
-        entries: tuple[Entry, ...],
+        entries: tuple[RaftEntry, ...],
         hard: HardState | None,
-        snapshot: Snapshot | None,
-        written: Message | None,
-    ) -> Message:
+        snapshot: RaftSnapshot | None,
+        append_ack: RaftMessage | None,
+    ) -> RaftMessage:
         responses = tuple(self.member.outbox_after_write)
-        message = Message(
-            Kind.STORAGE_APPEND,
+        message = RaftMessage(
+            MessageType.STORAGE_APPEND,
             to=APPEND_THREAD,
             sender=self.member.id,
             entries=entries,
             snapshot=snapshot,
-            responses=responses if written is None else (*responses, written),
+            responses=responses if append_ack is None else (*responses, append_ack),
         )
         return (
             message if hard is None else replace(message, term=hard.term, vote=hard.vote, commit=hard.commit)
         )
 
-    def _apply_message(self, entries: tuple[Entry, ...]) -> Message:
-        return Message(
-            Kind.STORAGE_APPLY,
+    def _build_apply_message(self, entries: tuple[RaftEntry, ...]) -> RaftMessage:
+        return RaftMessage(
+            MessageType.STORAGE_APPLY,
             to=APPLY_THREAD,
             sender=self.member.id,
             entries=entries,
-            responses=(self._applied(entries),),
+            responses=(self._build_apply_ack(entries),),
         )

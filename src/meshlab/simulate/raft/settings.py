@@ -9,7 +9,7 @@ from meshlab.simulate.raft.reads import ReadRule
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class RaftSettings:
     """A member's settings. Times are in ticks and sizes in bytes.
 
     Parameters

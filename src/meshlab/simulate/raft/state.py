@@ -5,33 +5,33 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum
 
-from meshlab.simulate.raft.log import Log, Tell
-from meshlab.simulate.raft.membership import Changer, Configuration, Followers, restore
+from meshlab.simulate.raft.log import RaftLog, RaftLogger
+from meshlab.simulate.raft.membership import ConfigChanger, Followers, RaftConfiguration, restore
 from meshlab.simulate.raft.messages import (
+    MESSAGE_NAMES,
     NOBODY,
-    TEXT,
-    Entry,
     HardState,
-    Kind,
     Membership,
-    Message,
-    payload,
+    MessageType,
+    RaftEntry,
+    RaftMessage,
+    count_payload_bytes,
 )
-from meshlab.simulate.raft.progress import Inflights, Progress
-from meshlab.simulate.raft.quorum import Verdict
+from meshlab.simulate.raft.progress import FollowerProgress, Inflights
+from meshlab.simulate.raft.quorum import VoteResult
 from meshlab.simulate.raft.reads import PendingReads, ReadState
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.storage import Storage
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.storage import RaftStorage
 
 
-class Role(Enum):
+class RaftRole(Enum):
     FOLLOWER = "StateFollower"
     CANDIDATE = "StateCandidate"
     LEADER = "StateLeader"
     PRE_CANDIDATE = "StatePreCandidate"
 
 
-class Campaign(Enum):
+class CampaignType(Enum):
     """A pre-vote, a normal election, or an election requested by a leadership transfer."""
 
     PRE_ELECTION = "pre-election"
@@ -46,15 +46,20 @@ class ProposalDropped(Exception):
         return "raft proposal dropped"
 
 
-Draw = Callable[[], int]
+TimeoutSampler = Callable[[], int]
 """Returns a new random election timeout in ticks."""
 
-_PERSISTED_FIRST = frozenset({Kind.APP_RESP, Kind.VOTE_RESP, Kind.PRE_VOTE_RESP})
-_VOTING = frozenset({Kind.VOTE, Kind.VOTE_RESP, Kind.PRE_VOTE, Kind.PRE_VOTE_RESP})
-ANSWER = {Kind.VOTE: Kind.VOTE_RESP, Kind.PRE_VOTE: Kind.PRE_VOTE_RESP}
+_PERSISTED_FIRST = frozenset({MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP})
+_VOTE_TYPES = frozenset(
+    {MessageType.VOTE, MessageType.VOTE_RESP, MessageType.PRE_VOTE, MessageType.PRE_VOTE_RESP}
+)
+VOTE_RESPONSE_TYPES = {
+    MessageType.VOTE: MessageType.VOTE_RESP,
+    MessageType.PRE_VOTE: MessageType.PRE_VOTE_RESP,
+}
 
 
-class MemberState:
+class RaftMemberState:
     """A member's state and transitions. `member.RaftMember` adds message dispatch.
 
     Parameters
@@ -71,26 +76,26 @@ class MemberState:
 
     def __init__(
         self,
-        ident: int,
-        settings: Settings,
-        storage: Storage,
-        draw: Draw,
-        tell: Tell | None = None,
+        member_id: int,
+        settings: RaftSettings,
+        storage: RaftStorage,
+        draw_timeout: TimeoutSampler,
+        logger: RaftLogger | None = None,
         applied: int = 0,
     ) -> None:
-        self.id = ident
+        self.id = member_id
         self.settings = settings
-        self.draw = draw
-        self.tell = tell
-        self.log = Log(storage, tell, settings.max_committed or settings.max_message)
+        self.draw_timeout = draw_timeout
+        self.logger = logger
+        self.log = RaftLog(storage, logger, settings.max_committed or settings.max_message)
         self.term = 0
         self.vote = NOBODY
         self.lead = NOBODY
-        self.role = Role.FOLLOWER
+        self.role = RaftRole.FOLLOWER
         self.timeout = 0
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
-        self.configuration = Configuration()
+        self.configuration = RaftConfiguration()
         self.followers: Followers = {}
         self.votes: dict[int, bool] = {}
         self.learner = False
@@ -98,11 +103,11 @@ class MemberState:
         self.pending_change = 0
         self.uncommitted = 0
         self.reads = PendingReads()
-        self.early_reads: list[Message] = []
+        self.early_reads: list[RaftMessage] = []
         self.read_states: list[ReadState] = []
-        self.outbox: list[Message] = []
-        self.outbox_after_write: list[Message] = []
-        self.switch(*restore(self.changer(), storage.snapshot().members))
+        self.outbox: list[RaftMessage] = []
+        self.outbox_after_write: list[RaftMessage] = []
+        self.switch_configuration(*restore(self.create_changer(), storage.snapshot().members))
         hard = storage.hard
         if hard != HardState():
             if not self.log.committed <= hard.commit <= self.log.last_index:
@@ -113,11 +118,11 @@ class MemberState:
         if applied:
             self.log.applied_to(applied, 0)
         self.become_follower(self.term, NOBODY)
-        if self.tell:
-            term, index = self.log.last()
-            peers = ",".join(f"{member:x}" for member in sorted(self.configuration.voters.everyone))
-            self.say(
-                f"newRaft {ident:x} [peers: [{peers}], term: {self.term}, commit: {self.log.committed}, "
+        if self.logger:
+            term, index = self.log.get_last_entry_id()
+            peers = ",".join(f"{member:x}" for member in sorted(self.configuration.voters.ids))
+            self.emit(
+                f"newRaft {member_id:x} [peers: [{peers}], term: {self.term}, commit: {self.log.committed}, "
                 f"applied: {self.log.applied}, lastindex: {index}, lastterm: {term}]"
             )
 
@@ -134,7 +139,7 @@ class MemberState:
         return progress is not None and not progress.learner and self.log.unstable.snapshot is None
 
     @property
-    def others(self) -> list[int]:
+    def peers(self) -> list[int]:
         """The sorted ids of the other members."""
         return [member for member in sorted(self.followers) if member != self.id]
 
@@ -147,19 +152,19 @@ class MemberState:
             and self.election_elapsed < self.settings.election
         )
 
-    def say(self, text: str, level: str = "INFO") -> None:
+    def emit(self, text: str, level: str = "INFO") -> None:
         """Write a line to the logger, if there is one."""
-        if self.tell:
-            self.tell(level, text)
+        if self.logger:
+            self.logger(level, text)
 
     # --- sending
 
-    def send(self, message: Message) -> None:
+    def send(self, message: RaftMessage) -> None:
         """Queue a message. Append and vote responses wait until the state they promise is persisted."""
         if not message.sender:
             message.sender = self.id
         kind = message.kind
-        if kind not in _VOTING and kind is not Kind.PROP and kind is not Kind.READ_INDEX:
+        if kind not in _VOTE_TYPES and kind is not MessageType.PROP and kind is not MessageType.READ_INDEX:
             message.term = self.term
         (self.outbox_after_write if kind in _PERSISTED_FIRST else self.outbox).append(message)
 
@@ -171,7 +176,7 @@ class MemberState:
             self.vote = NOBODY
         self.lead = NOBODY
         self.election_elapsed = self.heartbeat_elapsed = 0
-        self.timeout = self.draw()
+        self.timeout = self.draw_timeout()
         self.transferee = NOBODY
         self.votes = {}
         self.pending_change = 0
@@ -181,157 +186,157 @@ class MemberState:
     def become_follower(self, term: int, lead: int) -> None:
         self._reset(term)
         self.lead = lead
-        self.role = Role.FOLLOWER
-        if self.tell:
-            self.say(f"{self.id:x} became follower at term {self.term}")
+        self.role = RaftRole.FOLLOWER
+        if self.logger:
+            self.emit(f"{self.id:x} became follower at term {self.term}")
 
     def become_candidate(self) -> None:
         self._reset(self.term + 1)
         self.vote = self.id
-        self.role = Role.CANDIDATE
-        if self.tell:
-            self.say(f"{self.id:x} became candidate at term {self.term}")
+        self.role = RaftRole.CANDIDATE
+        if self.logger:
+            self.emit(f"{self.id:x} became candidate at term {self.term}")
 
     def become_pre_candidate(self) -> None:
         """Enter the pre-vote phase, keeping the current term and vote."""
         self.votes = {}
         self.lead = NOBODY
-        self.role = Role.PRE_CANDIDATE
-        if self.tell:
-            self.say(f"{self.id:x} became pre-candidate at term {self.term}")
+        self.role = RaftRole.PRE_CANDIDATE
+        if self.logger:
+            self.emit(f"{self.id:x} became pre-candidate at term {self.term}")
 
     def become_leader(self) -> None:
         """Become leader and append an empty entry for the new term."""
         self._reset(self.term)
         self.lead = self.id
-        self.role = Role.LEADER
+        self.role = RaftRole.LEADER
         last = self.log.last_index
         for member, old in self.followers.items():
             inflights = Inflights(self.settings.max_inflight, self.settings.max_inflight_bytes)
-            self.followers[member] = Progress(
+            self.followers[member] = FollowerProgress(
                 last if member == self.id else 0, last + 1, inflights, learner=old.learner
             )
         progress = self.followers[self.id]
-        progress.replicate()
+        progress.become_replicate()
         progress.active = True
         self.pending_change = self.log.last_index  # an unapplied entry may be a conf change
-        self.append((Entry(0, 0),))
-        if self.tell:
-            self.say(f"{self.id:x} became leader at term {self.term}")
+        self.append((RaftEntry(0, 0),))
+        if self.logger:
+            self.emit(f"{self.id:x} became leader at term {self.term}")
 
-    def append(self, entries: tuple[Entry, ...]) -> bool:
+    def append(self, entries: tuple[RaftEntry, ...]) -> bool:
         """Append entries as the leader. Return False if they would exceed the uncommitted size limit."""
         last = self.log.last_index
         numbered = tuple(
-            Entry(self.term, last + offset, entry.data, entry.change)
+            RaftEntry(self.term, last + offset, entry.data, entry.change)
             for offset, entry in enumerate(entries, 1)
         )
-        size = payload(numbered)
+        size = count_payload_bytes(numbered)
         if self.uncommitted > 0 and size > 0 and self.uncommitted + size > self.settings.max_uncommitted:
-            self.say(
+            self.emit(
                 f"{self.id:x} appending new entries to log would exceed uncommitted entry size limit; "
                 "dropping proposal",
                 "WARN",
             )
             return False
         self.uncommitted += size
-        self.send(Message(Kind.APP_RESP, to=self.id, index=self.log.append(numbered)))
+        self.send(RaftMessage(MessageType.APP_RESP, to=self.id, index=self.log.append(numbered)))
         return True
 
     def try_commit(self) -> bool:
         """Commit the entries that a quorum has, and return whether the commit index advanced."""
         matches = {member: progress.match for member, progress in self.followers.items()}
-        return self.log.try_commit(self.term, self.configuration.voters.committed(matches))
+        return self.log.try_commit(self.term, self.configuration.voters.find_committed_index(matches))
 
     # --- elections
 
-    def stand(self, why: Campaign) -> None:
-        if self.role is Role.LEADER:
-            self.say(f"{self.id:x} ignoring MsgHup because already leader", "DEBUG")
+    def try_campaign(self, campaign_type: CampaignType) -> None:
+        if self.role is RaftRole.LEADER:
+            self.emit(f"{self.id:x} ignoring MsgHup because already leader", "DEBUG")
         elif not self.promotable:
-            self.say(f"{self.id:x} is unpromotable and can not campaign", "WARN")
-        elif self._unapplied_change():
-            self.say(
+            self.emit(f"{self.id:x} is unpromotable and can not campaign", "WARN")
+        elif self._has_unapplied_change():
+            self.emit(
                 f"{self.id:x} cannot campaign at term {self.term} since there are still pending "
                 "configuration changes to apply",
                 "WARN",
             )
         else:
-            if self.tell:
-                self.say(f"{self.id:x} is starting a new election at term {self.term}")
-            self.campaign(why)
+            if self.logger:
+                self.emit(f"{self.id:x} is starting a new election at term {self.term}")
+            self.campaign(campaign_type)
 
-    def _unapplied_change(self) -> bool:
+    def _has_unapplied_change(self) -> bool:
         if self.log.applied >= self.log.committed:
             return False
         unapplied = self.log.slice(self.log.applied + 1, self.log.committed + 1)
         return any(entry.change is not None for entry in unapplied)
 
-    def campaign(self, why: Campaign) -> None:
+    def campaign(self, campaign_type: CampaignType) -> None:
         """Request votes from all voters. The member's own vote counts once it is persisted."""
-        if why is Campaign.PRE_ELECTION:
+        if campaign_type is CampaignType.PRE_ELECTION:
             self.become_pre_candidate()
-            kind = Kind.PRE_VOTE
+            kind = MessageType.PRE_VOTE
             term = self.term + 1
         else:
             self.become_candidate()
-            kind = Kind.VOTE
+            kind = MessageType.VOTE
             term = self.term
-        last_term, last = self.log.last()
-        for voter in sorted(self.configuration.voters.everyone):
+        last_term, last = self.log.get_last_entry_id()
+        for voter in sorted(self.configuration.voters.ids):
             if voter == self.id:
-                self.send(Message(ANSWER[kind], to=voter, term=term))
+                self.send(RaftMessage(VOTE_RESPONSE_TYPES[kind], to=voter, term=term))
                 continue
-            if self.tell:
-                self.say(
-                    f"{self.id:x} [logterm: {last_term}, index: {last}] sent {TEXT[kind]} request to {voter:x} "
+            if self.logger:
+                self.emit(
+                    f"{self.id:x} [logterm: {last_term}, index: {last}] sent {MESSAGE_NAMES[kind]} request to {voter:x} "
                     f"at term {self.term}"
                 )
             self.send(
-                Message(
+                RaftMessage(
                     kind, to=voter, term=term, index=last, log_term=last_term,
-                    transfer=why is Campaign.TRANSFER,
+                    transfer=campaign_type is CampaignType.TRANSFER,
                 )
             )  # fmt: skip
 
-    def hand_over_received(self) -> None:
+    def handle_timeout_now(self) -> None:
         """Start the election for a leadership transfer, skipping the pre-vote."""
-        self.stand(Campaign.TRANSFER)
+        self.try_campaign(CampaignType.TRANSFER)
 
-    def count(self, message: Message) -> Verdict:
+    def record_vote(self, message: RaftMessage) -> VoteResult:
         """Record a vote and return the result so far."""
         granted = not message.reject
-        if self.tell:
+        if self.logger:
             refusal = "" if granted else " rejection"
-            self.say(
-                f"{self.id:x} received {TEXT[message.kind]}{refusal} from {message.sender:x} at term {self.term}"
+            self.emit(
+                f"{self.id:x} received {MESSAGE_NAMES[message.kind]}{refusal} from {message.sender:x} at term {self.term}"
             )
         self.votes.setdefault(message.sender, granted)
-        if self.tell:
+        if self.logger:
             ballots = [
                 self.votes[member]
                 for member, progress in self.followers.items()
                 if member in self.votes and not progress.learner
             ]
-            self.say(
-                f"{self.id:x} has received {sum(ballots)} {TEXT[message.kind]} votes and "
+            self.emit(
+                f"{self.id:x} has received {sum(ballots)} {MESSAGE_NAMES[message.kind]} votes and "
                 f"{len(ballots) - sum(ballots)} vote rejections"
             )
-        return self.configuration.voters.verdict(self.votes)
+        return self.configuration.voters.tally(self.votes)
 
     # --- membership
 
     def restore_members(self, members: Membership) -> None:
         """Replace the configuration with that of a snapshot."""
-        self.configuration = Configuration()
+        self.configuration = RaftConfiguration()
         self.followers = {}
         self.votes = {}
-        self.switch(*restore(self.changer(), members))
+        self.switch_configuration(*restore(self.create_changer(), members))
 
-    def changer(self) -> Changer:
+    def create_changer(self) -> ConfigChanger:
         """Return a changer for the current configuration. Using it does not modify the member."""
         settings = self.settings
-        return Changer(
+        return ConfigChanger(
             self.configuration,
             self.followers,
             self.log.last_index,
@@ -339,15 +344,15 @@ class MemberState:
             settings.max_inflight_bytes,
         )
 
-    def switch(self, configuration: Configuration, followers: Followers) -> Membership:
+    def switch_configuration(self, configuration: RaftConfiguration, followers: Followers) -> Membership:
         self.configuration = configuration
         self.followers = followers
-        if self.tell:
-            self.say(f"{self.id:x} switched to configuration {configuration}")
-        state = configuration.state()
+        if self.logger:
+            self.emit(f"{self.id:x} switched to configuration {configuration}")
+        state = configuration.to_membership()
         progress = followers.get(self.id)
         self.learner = progress is not None and progress.learner
-        removed = (progress is None or self.learner) and self.role is Role.LEADER
+        removed = (progress is None or self.learner) and self.role is RaftRole.LEADER
         if removed and self.settings.step_down_on_removal:
             self.become_follower(self.term, NOBODY)
         return state

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from meshlab.simulate.raft.messages import Entry, HardState, Snapshot, limited
+from meshlab.simulate.raft.messages import HardState, RaftEntry, RaftSnapshot, limit_size
 
 
-class Compacted(Exception):
+class CompactedError(Exception):
     """The requested entry was removed by compaction."""
 
 
-class Unavailable(Exception):
+class EntryUnavailableError(Exception):
     """The requested entry is beyond the end of the log."""
 
 
@@ -17,14 +17,14 @@ class SnapshotOutOfDate(Exception):
     """The snapshot is no newer than the stored one."""
 
 
-class Storage:
+class RaftStorage:
     """Entries after the last snapshot, the snapshot, and the hard state."""
 
     def __init__(self) -> None:
         self.hard = HardState()
-        self._snapshot = Snapshot()
+        self._snapshot = RaftSnapshot()
         self._base = (0, 0)
-        self._entries: list[Entry] = []
+        self._entries: list[RaftEntry] = []
 
     @property
     def first_index(self) -> int:
@@ -34,7 +34,7 @@ class Storage:
     def last_index(self) -> int:
         return self._base[1] + len(self._entries)
 
-    def snapshot(self) -> Snapshot:
+    def snapshot(self) -> RaftSnapshot:
         """Return the snapshot to send to followers that need compacted entries."""
         return self._snapshot
 
@@ -42,21 +42,21 @@ class Storage:
         """Return an entry's term. Raises CompactedError or EntryUnavailableError."""
         offset = index - self._base[1]
         if offset < 0:
-            raise Compacted
+            raise CompactedError
         if offset > len(self._entries):
-            raise Unavailable
+            raise EntryUnavailableError
         return self._entries[offset - 1].term if offset else self._base[0]
 
-    def entries(self, low: int, high: int, limit: int) -> tuple[Entry, ...]:
+    def entries(self, low: int, high: int, limit: int) -> tuple[RaftEntry, ...]:
         """Return the entries in [low, high), up to `limit` bytes."""
         if low <= self._base[1]:
-            raise Compacted
+            raise CompactedError
         if high > self.last_index + 1:
-            raise Unavailable
+            raise EntryUnavailableError
         first = self.first_index
-        return limited(tuple(self._entries[low - first : high - first]), limit)
+        return limit_size(tuple(self._entries[low - first : high - first]), limit)
 
-    def append(self, entries: tuple[Entry, ...]) -> None:
+    def append(self, entries: tuple[RaftEntry, ...]) -> None:
         """Store entries, replacing any existing ones from their first index onwards."""
         if not entries:
             return
@@ -73,7 +73,7 @@ class Storage:
             raise AssertionError(f"missing entries between {self.last_index} and {new_entries[0].index}")
         self._entries[offset:] = new_entries
 
-    def apply_snapshot(self, snapshot: Snapshot) -> None:
+    def apply_snapshot(self, snapshot: RaftSnapshot) -> None:
         """Replace the log with a snapshot. Raises SnapshotOutOfDate unless it is newer than the stored one."""
         if self._snapshot.index and self._snapshot.index >= snapshot.index:
             raise SnapshotOutOfDate
@@ -84,13 +84,13 @@ class Storage:
     def compact(self, index: int) -> None:
         """Discard entries up to `index`. Raises CompactedError if they are already gone."""
         if index <= self._base[1]:
-            raise Compacted
+            raise CompactedError
         if index > self.last_index:
-            raise Unavailable
+            raise EntryUnavailableError
         base = (self.term(index), index)
         del self._entries[: index - self._base[1]]
         self._base = base
 
-    def keep(self, snapshot: Snapshot) -> None:
+    def save_snapshot(self, snapshot: RaftSnapshot) -> None:
         """Store the snapshot for lagging followers without discarding entries."""
         self._snapshot = snapshot

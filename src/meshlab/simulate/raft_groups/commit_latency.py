@@ -16,13 +16,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft_groups.processors import Loop, Processors, Then, nothing
+from meshlab.simulate.raft_groups.processors import BatchingLoop, CpuPool, TimedCallback, do_nothing
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-Draw = Callable[[], float]
+DurationSampler = Callable[[], float]
 
 
 @dataclass(frozen=True)
@@ -53,24 +53,24 @@ class SharedMachine:
 
 
 @dataclass(frozen=True)
-class Costs:
+class CommitCosts:
     """Samplers for the duration of each step, in seconds.
 
     ``overhead`` is a client's round trip without disk time, ``fsync`` a synchronous write, and ``hop`` the
     one-way delay between members. If ``shared`` is None, there is no CPU contention.
     """
 
-    overhead: Draw
-    fsync: Draw
-    hop: Draw
+    overhead: DurationSampler
+    fsync: DurationSampler
+    hop: DurationSampler
     shared: SharedMachine | None = None
 
 
 @dataclass
-class _Log:
+class _LogProgress:
     """The last index that a member has received and persisted, and whether it is writing."""
 
-    known: int = 0
+    received: int = 0
     written: int = 0
     busy: bool = False
 
@@ -78,212 +78,212 @@ class _Log:
 class CommitPath:
     """A simulation of one Raft group and its writing clients."""
 
-    def __init__(self, members: int, clients: int, costs: Costs, *, pause: float = 0.0) -> None:
+    def __init__(self, members: int, clients: int, costs: CommitCosts, *, pause: float = 0.0) -> None:
         if members < 1 or clients < 1:
             raise ValueError("a Raft group needs at least one member and one writer")
         self.quorum = members // 2 + 1
         self.costs = costs
         self.pause = pause
-        self.logs = [_Log() for _ in range(members)]  # index 0 is the leader
+        self.logs = [_LogProgress() for _ in range(members)]  # index 0 is the leader
         self.match = [0] * members
         self.delivered = 0
-        self.sent = 0
+        self.pruned = 0
         self.waiting: list[tuple[int, float, float]] = []  # (client, start time, return delay)
-        self._use = _Use(costs.shared, self._at) if costs.shared is not None else _NoUse()
-        self._agenda: list[tuple[float, int, Then]] = []
+        self._cpu = _SharedCpu(costs.shared, self._schedule) if costs.shared is not None else _UnlimitedCpu()
+        self._queue: list[tuple[float, int, TimedCallback]] = []
         self._count = 0
         self._latencies: list[float] = []
         for client in range(clients):
-            self._at(client * 1e-5, self._put(client))
+            self._schedule(client * 1e-5, self._make_put(client))
 
     def run(self, puts: int) -> NDArray[np.float64]:
         """Return the latencies of ``puts`` puts in seconds, in order of completion."""
         import numpy as np
 
         while len(self._latencies) < puts:
-            time, _, action = heapq.heappop(self._agenda)
+            time, _, action = heapq.heappop(self._queue)
             action(time)
         return np.asarray(self._latencies[:puts])
 
-    def _at(self, time: float, action: Then) -> None:
+    def _schedule(self, time: float, action: TimedCallback) -> None:
         self._count += 1
-        heapq.heappush(self._agenda, (time, self._count, action))
+        heapq.heappush(self._queue, (time, self._count, action))
 
-    def _put(self, client: int) -> Then:
+    def _make_put(self, client: int) -> TimedCallback:
         def begin(now: float) -> None:
             one_way_s = self.costs.overhead() / 2
 
             def propose(time: float) -> None:
                 self.waiting.append((client, now, one_way_s))
-                self.logs[0].known += 1
-                self._leader_batch(time)
+                self.logs[0].received += 1
+                self._start_leader_batch(time)
 
             def arrive(time: float) -> None:
-                self._use.intake(time, propose)
+                self._cpu.intake(time, propose)
 
-            self._use.client(now, lambda time: self._at(time + one_way_s, arrive))
+            self._cpu.client(now, lambda time: self._schedule(time + one_way_s, arrive))
 
         return begin
 
-    def _leader_batch(self, now: float) -> None:
+    def _start_leader_batch(self, now: float) -> None:
         leader = self.logs[0]
         if leader.busy:
             return
-        self._deliver(now)
-        if leader.known == leader.written:
+        self._reply_to_committed(now)
+        if leader.received == leader.written:
             return
-        size = leader.known - leader.written
-        batch = leader.known
+        size = leader.received - leader.written
+        batch = leader.received
         leader.busy = True
 
         def on_start(time: float) -> None:
             for i in range(1, len(self.logs)):
-                self._send(time, (0, i), self._append(i, batch))
-            self._at(time + self.costs.fsync(), on_written)
+                self._send(time, (0, i), self._make_append(i, batch))
+            self._schedule(time + self.costs.fsync(), on_written)
 
         def on_written(time: float) -> None:
             leader.busy = False
             leader.written = batch
             self.match[0] = batch
-            self._leader_batch(time)
+            self._start_leader_batch(time)
 
-        self._use.log(now, size, len(self.logs) - 1, 0, on_start)
+        self._cpu.log(now, size, len(self.logs) - 1, 0, on_start)
 
-    def _send(self, now: float, ends: tuple[int, int], arrive: Then) -> None:
+    def _send(self, now: float, endpoints: tuple[int, int], arrive: TimedCallback) -> None:
         """Send a message to another member."""
-        self._use.relay(now, ends, lambda time: self._at(time + self.costs.hop(), arrive))
+        self._cpu.relay(now, endpoints, lambda time: self._schedule(time + self.costs.hop(), arrive))
 
-    def _append(self, i: int, batch: int) -> Then:
+    def _make_append(self, i: int, batch: int) -> TimedCallback:
         def arrive(now: float) -> None:
-            self.logs[i].known = max(self.logs[i].known, batch)
-            self._follower_batch(i, now)
+            self.logs[i].received = max(self.logs[i].received, batch)
+            self._start_follower_batch(i, now)
 
         return arrive
 
-    def _follower_batch(self, i: int, now: float) -> None:
+    def _start_follower_batch(self, i: int, now: float) -> None:
         log = self.logs[i]
-        if log.busy or log.known == log.written:
+        if log.busy or log.received == log.written:
             return
-        size = log.known - log.written
-        batch = log.known
+        size = log.received - log.written
+        batch = log.received
         log.busy = True
 
         def on_written(time: float) -> None:
             log.busy = False
             log.written = batch
-            self._use.state(time, size)
+            self._cpu.state(time, size)
             self._send(time, (i, 0), on_response)
-            self._follower_batch(i, time)
+            self._start_follower_batch(i, time)
 
         def on_response(time: float) -> None:
-            self._use.message(time, lambda free: self._acknowledged(i, batch, free))
+            self._cpu.message(time, lambda free: self._record_ack(i, batch, free))
 
-        self._use.log(now, size, 2, size, lambda time: self._at(time + self.costs.fsync(), on_written))
+        self._cpu.log(now, size, 2, size, lambda time: self._schedule(time + self.costs.fsync(), on_written))
 
-    def _acknowledged(self, i: int, batch: int, now: float) -> None:
+    def _record_ack(self, i: int, batch: int, now: float) -> None:
         self.match[i] = max(self.match[i], batch)
-        self._leader_batch(now)
+        self._start_leader_batch(now)
 
-    def _deliver(self, now: float) -> None:
+    def _reply_to_committed(self, now: float) -> None:
         """Reply to the clients whose entries a quorum has persisted."""
         committed = sorted(self.match, reverse=True)[self.quorum - 1]
         while self.delivered < committed:
-            client, started_at, return_delay = self.waiting[self.delivered - self.sent]
+            client, started_at, return_delay = self.waiting[self.delivered - self.pruned]
             self.delivered += 1
-            self._use.answer(now, self._on_its_way(client, started_at, return_delay))
-        done = self.delivered - self.sent
+            self._cpu.answer(now, self._make_reply(client, started_at, return_delay))
+        done = self.delivered - self.pruned
         if done > 1000:  # prune completed requests
             del self.waiting[:done]
-            self.sent = self.delivered
+            self.pruned = self.delivered
 
-    def _on_its_way(self, client: int, began: float, back: float) -> Then:
+    def _make_reply(self, client: int, started_at: float, return_delay: float) -> TimedCallback:
         def send(now: float) -> None:
-            self._at(now + back, self._answered(client, began))
+            self._schedule(now + return_delay, self._make_completion(client, started_at))
 
         return send
 
-    def _answered(self, client: int, began: float) -> Then:
+    def _make_completion(self, client: int, started_at: float) -> TimedCallback:
         def complete(now: float) -> None:
-            self._latencies.append(now - began)
-            self._at(now + self.pause, self._put(client))
+            self._latencies.append(now - started_at)
+            self._schedule(now + self.pause, self._make_put(client))
 
         return complete
 
 
-class _NoUse:
+class _UnlimitedCpu:
     """The counterpart of `_SharedCpu` without contention: every step proceeds immediately."""
 
-    def client(self, now: float, then: Then) -> None:
-        then(now)
+    def client(self, now: float, callback: TimedCallback) -> None:
+        callback(now)
 
     intake = answer = message = client
 
-    def relay(self, now: float, ends: tuple[int, int], then: Then) -> None:
-        then(now)
+    def relay(self, now: float, endpoints: tuple[int, int], callback: TimedCallback) -> None:
+        callback(now)
 
-    def log(self, now: float, size: int, messages: int, arrived: int, then: Then) -> None:
-        then(now)
+    def log(self, now: float, size: int, messages: int, arrived: int, callback: TimedCallback) -> None:
+        callback(now)
 
     def state(self, now: float, size: int) -> None:
         pass
 
 
-class _Use:
+class _SharedCpu:
     """Charges each step of the commit path to the shared CPUs, with one method per step.
 
     An entry's cost is split evenly between logging and applying. A request's cost is split evenly between
     receiving and replying.
     """
 
-    def __init__(self, shared: SharedMachine, at: Callable[[float, Then], None]) -> None:
+    def __init__(self, shared: SharedMachine, at: Callable[[float, TimedCallback], None]) -> None:
         self._shared = shared
-        self._processors = Processors(shared.processors, shared.turn, at, shared.choose, shared.pace)
-        self._clients = Loop(self._processors, shared.client)
-        self._intake = Loop(self._processors, shared.serve / 2)
-        self._answers = Loop(self._processors, shared.serve / 2 + shared.store / 2)
-        self._relays = Loop(self._processors, shared.relay)
+        self._processors = CpuPool(shared.processors, shared.turn, at, shared.choose, shared.pace)
+        self._clients = BatchingLoop(self._processors, shared.client)
+        self._intake = BatchingLoop(self._processors, shared.serve / 2)
+        self._answers = BatchingLoop(self._processors, shared.serve / 2 + shared.store / 2)
+        self._relays = BatchingLoop(self._processors, shared.relay)
 
-    def client(self, now: float, then: Then) -> None:
+    def client(self, now: float, callback: TimedCallback) -> None:
         """Charge the client process for reading a reply and starting the next put."""
-        self._clients.take(now, then)
+        self._clients.submit(now, callback)
 
-    def intake(self, now: float, then: Then) -> None:
+    def intake(self, now: float, callback: TimedCallback) -> None:
         """Charge the leader for receiving a put."""
-        self._intake.take(now, then)
+        self._intake.submit(now, callback)
 
-    def answer(self, now: float, then: Then) -> None:
+    def answer(self, now: float, callback: TimedCallback) -> None:
         """Charge the leader for applying an entry and replying to its client."""
-        self._answers.take(now, then)
+        self._answers.submit(now, callback)
 
-    def relay(self, now: float, ends: tuple[int, int], then: Then) -> None:
+    def relay(self, now: float, endpoints: tuple[int, int], callback: TimedCallback) -> None:
         """Charge the relay for forwarding a message."""
         if self._shared.relay:
-            self._relays.take(now, then, ends)
+            self._relays.submit(now, callback, endpoints)
         else:
-            then(now)
+            callback(now)
 
-    def message(self, now: float, then: Then) -> None:
+    def message(self, now: float, callback: TimedCallback) -> None:
         """Charge the leader for receiving an acknowledgement."""
-        self._processors.take(now, self._shared.message + self._shared.kernel, then)
+        self._processors.submit(now, self._shared.message + self._shared.kernel, callback)
 
-    def log(self, now: float, size: int, messages: int, arrived: int, then: Then) -> None:
+    def log(self, now: float, size: int, messages: int, arrived: int, callback: TimedCallback) -> None:
         """Charge a member for logging a batch and for the related messages.
 
         ``arrived`` is the number of messages that carried the entries; the leader sends one per proposal.
         """
         batch_cost = (size - 1) * self._shared.store / 2 + arrived * self._shared.kernel
         entry_cost = self._shared.store / 2 + messages * self._shared.message
-        self._processors.take(
-            now, batch_cost, nothing, lambda time: self._processors.take(time, entry_cost, then)
+        self._processors.submit(
+            now, batch_cost, do_nothing, lambda time: self._processors.submit(time, entry_cost, callback)
         )
 
     def state(self, now: float, size: int) -> None:
         """Charge a follower for applying a batch. No request waits for this."""
-        self._processors.take(now, size * self._shared.store / 2, nothing)
+        self._processors.submit(now, size * self._shared.store / 2, do_nothing)
 
 
-def put_latencies(
-    members: int, clients: int, costs: Costs, puts: int, *, pause: float = 0.0
+def sample_put_latencies(
+    members: int, clients: int, costs: CommitCosts, puts: int, *, pause: float = 0.0
 ) -> NDArray[np.float64]:
     """Return the latencies of ``puts`` puts in seconds, after a 10 % warm-up.
 

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.timed import TimedGroup
-from meshlab.simulate.tracks import Track, either
+from meshlab.simulate.tracks import Track, union_tracks
 
 if TYPE_CHECKING:
     import numpy as np
 
 
-def stands_still(paused: Track[bool], stalled: Track[bool]) -> Track[bool]:
+def build_stall_track(paused: Track[bool], stalled: Track[bool]) -> Track[bool]:
     """Return when an etcd member is inactive because it is paused or its disk is stalled.
 
     etcd writes in the same loop that ticks and sends (server/etcdserver/raft.go), so a leader with a stalled
     disk is replaced. This was validated against real etcd (docs/validation.md, disk-stall).
     """
-    return either(paused, stalled)
+    return union_tracks(paused, stalled)
 
 
 class EtcdGroup(TimedGroup):
@@ -31,7 +31,7 @@ class EtcdGroup(TimedGroup):
 
     def __init__(
         self,
-        world: World,
+        environment: RaftEnvironment,
         *,
         heartbeat: float,
         election: float,
@@ -42,7 +42,7 @@ class EtcdGroup(TimedGroup):
         fast_forward: int = 8,
         phases: dict[str, float] | None = None,
     ) -> None:
-        settings = Settings(
+        settings = RaftSettings(
             election=max(2, round(election / heartbeat)),
             prevote=prevote,
             check_quorum=check_quorum,
@@ -51,5 +51,5 @@ class EtcdGroup(TimedGroup):
             step_down_on_removal=True,
         )
         super().__init__(
-            world, settings, heartbeat, rng, leader=leader, fast_forward=fast_forward, phases=phases
+            environment, settings, heartbeat, rng, leader=leader, fast_forward=fast_forward, phases=phases
         )

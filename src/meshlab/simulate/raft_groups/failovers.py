@@ -19,13 +19,19 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.simulate.kernels.raft_state import Group, Settings
+    from meshlab.simulate.kernels.raft_state import GroupArrays, KernelSettings
 
-BLOCK = 500
+BLOCK_SIZE = 500
 """The number of replicates that share a seed sequence and run as one task."""
 
-FaultKind = Literal["kill", "pause", "isolate", "nothing-arrives", "nothing-leaves"]
-FAULTS: tuple[FaultKind, ...] = ("kill", "pause", "isolate", "nothing-arrives", "nothing-leaves")
+GroupFaultKind = Literal["kill", "pause", "isolate", "nothing-arrives", "nothing-leaves"]
+GROUP_FAULT_KINDS: tuple[GroupFaultKind, ...] = (
+    "kill",
+    "pause",
+    "isolate",
+    "nothing-arrives",
+    "nothing-leaves",
+)
 
 
 @dataclass(frozen=True)
@@ -49,15 +55,15 @@ class GroupSettings:
 
     def __post_init__(self) -> None:
         if not 1 <= self.members <= 9:
-            raise _wrong(f"a Raft group must have 1 to 9 members, got {self.members}")
+            raise _make_error(f"a Raft group must have 1 to 9 members, got {self.members}")
         if not 0 < self.heartbeat < math.inf or not self.heartbeat * 2 <= self.election < math.inf:
-            raise _wrong(
+            raise _make_error(
                 f"the heartbeat ({self.heartbeat} s) must be positive, and the election timeout ({self.election} s) "
                 "at least twice as long"
             )
         for i in (*self.fsyncs, *(i for pair in self.delays for i in pair)):
             if not 0 <= i < self.members:
-                raise _wrong(f"unknown member {i}: members are numbered 0 to {self.members - 1}")
+                raise _make_error(f"unknown member {i}: members are numbered 0 to {self.members - 1}")
 
 
 @dataclass(frozen=True)
@@ -68,21 +74,21 @@ class GroupFault:
     traffic.
     """
 
-    kind: FaultKind = "kill"
+    kind: GroupFaultKind = "kill"
     target: Literal["leader", "follower"] = "leader"
     lasts: float = math.inf
 
     def __post_init__(self) -> None:
-        if self.kind not in FAULTS:
-            raise _wrong(f"unknown fault {self.kind!r}; available: {', '.join(FAULTS)}")
+        if self.kind not in GROUP_FAULT_KINDS:
+            raise _make_error(f"unknown fault {self.kind!r}; available: {', '.join(GROUP_FAULT_KINDS)}")
         if self.target not in ("leader", "follower"):
-            raise _wrong(f"the fault target must be leader or follower, got {self.target!r}")
+            raise _make_error(f"the fault target must be leader or follower, got {self.target!r}")
         if not self.lasts > 0:
-            raise _wrong(f"the fault duration must be positive, got {self.lasts} s")
+            raise _make_error(f"the fault duration must be positive, got {self.lasts} s")
 
 
 @dataclass(frozen=True)
-class Failovers:
+class FailoverSamples:
     """Failover results, with one array element per replicate.
 
     - `elected`, `serving`: seconds from the fault to a new leader and to its first commit; infinite on timeout.
@@ -109,7 +115,7 @@ class Failovers:
         return float((self.split_votes > 0).mean())
 
 
-def failovers(
+def sample_failovers(
     group: GroupSettings,
     fault: GroupFault | None = None,
     n: int = 10_000,
@@ -118,7 +124,7 @@ def failovers(
     workers: int = 1,
     within: float = 60.0,
     progress: Callable[[int, int], None] | None = None,
-) -> Failovers:
+) -> FailoverSamples:
     """Simulate `n` failovers. The default fault kills the leader.
 
     Parameters
@@ -139,34 +145,36 @@ def failovers(
     import numpy as np
 
     if n < 1 or workers < 1 or not within > 0:
-        raise _wrong(f"n ({n}), workers ({workers}) and within ({within} s) must be positive")
+        raise _make_error(f"n ({n}), workers ({workers}) and within ({within} s) must be positive")
     fault = fault or GroupFault()
-    max_delay, arrays = _arrays(group)
+    max_delay, arrays = _build_delay_tables(group)
     at = 3 * group.election + 4 * max_delay
-    plan = _plan(fault, group.members, at)
-    settings = _settings(group, max_delay, horizon=at + within, mark=at, early=True)
+    plan = _build_fault_rows(fault, group.members, at)
+    settings = _build_kernel_settings(group, max_delay, horizon=at + within, mark=at, early=True)
 
-    def allocate(room: int) -> Group:
-        return _group(arrays, plan, room=room)
+    def allocate(capacity_factor: int) -> GroupArrays:
+        return _allocate_group(arrays, plan, capacity_factor=capacity_factor)
 
     times = np.empty((n, 2))
     counts = np.empty((n, 8), np.int64)
-    for start, block_times, block_counts in _blocks(allocate, settings, n, seed, workers):
+    for start, block_times, block_counts in _run_blocks(allocate, settings, n, seed, workers):
         times[start : start + len(block_times)] = block_times
         counts[start : start + len(block_times)] = block_counts
         if progress:
             progress(start + len(block_times), n)
     terms = np.where(counts[:, 1] > 0, counts[:, 1] - 1, 0)
-    return Failovers(times[:, 0], times[:, 1], counts[:, 0], terms, counts[:, 2], counts[:, 3], counts[:, 4])
+    return FailoverSamples(
+        times[:, 0], times[:, 1], counts[:, 0], terms, counts[:, 2], counts[:, 3], counts[:, 4]
+    )
 
 
-def commit_latencies(
+def sample_commit_latencies(
     group: GroupSettings,
     clients: int = 1,
     *,
     seconds: float = 60.0,
     seed: int = 0,
-    way: Distribution | NDArray[np.float64] = Distribution.constant(0.00005),
+    client_delay: Distribution | NDArray[np.float64] = Distribution.constant(0.00005),
     apply: float = 0.0,
 ) -> NDArray[np.float64]:
     """Return the write latencies, in seconds, of closed-loop clients connected to the leader.
@@ -175,58 +183,62 @@ def commit_latencies(
     The first second is discarded.
     """
     if not 1 <= clients <= 1000 or not seconds > 0:
-        raise _wrong(f"clients ({clients}) are 1 to 1000, seconds ({seconds}) positive")
-    max_delay, arrays = _arrays(group, way)
-    settings = _settings(group, max_delay, horizon=seconds + 1.0, mark=math.inf, early=False, apply=apply)
+        raise _make_error(f"clients ({clients}) are 1 to 1000, seconds ({seconds}) positive")
+    max_delay, arrays = _build_delay_tables(group, client_delay)
+    settings = _build_kernel_settings(
+        group, max_delay, horizon=seconds + 1.0, mark=math.inf, early=False, apply=apply
+    )
     samples = 100_000
     while True:
-        state = _group(arrays, [], clients=clients, samples=samples, room=4)
-        _, counts = _play(lambda capacity_factor, state=state: state, settings, _keys(seed, 0, 1))  # type: ignore[misc]
+        state = _allocate_group(arrays, [], clients=clients, samples=samples, capacity_factor=4)
+        _, counts = _run_kernel(
+            lambda capacity_factor, state=state: state, settings, _generate_keys(seed, 0, 1)
+        )  # type: ignore[misc]
         count = int(counts[0, 7])
         if count <= samples:
             return state.samples[:count].copy()
         samples = count
 
 
-def prepare() -> float:
+def warm_up_kernel() -> float:
     """Compile or load the kernel and return the elapsed seconds."""
-    from meshlab.simulate.kernels.compiling import seconds_to
+    from meshlab.simulate.kernels.compiling import time_call
 
-    return seconds_to(lambda: failovers(GroupSettings(), n=1))
+    return time_call(lambda: sample_failovers(GroupSettings(), n=1))
 
 
 # --- from settings to arrays
 
 
-def _wrong(text: str) -> InputError:
+def _make_error(text: str) -> InputError:
     return InputError.single("failovers", text)
 
 
-Arrays = tuple["NDArray[np.int64]", "NDArray[np.int64]", "NDArray[np.float64]"]
+DelayTables = tuple["NDArray[np.int64]", "NDArray[np.int64]", "NDArray[np.float64]"]
 
 
-def _arrays(
-    group: GroupSettings, way: Distribution | NDArray[np.float64] = Distribution.constant(0.0)
-) -> tuple[float, Arrays]:
+def _build_delay_tables(
+    group: GroupSettings, client_delay: Distribution | NDArray[np.float64] = Distribution.constant(0.0)
+) -> tuple[float, DelayTables]:
     """Return the longest message delay and (link table indices, disk table indices, tables). Clients use the last."""
     import numpy as np
 
     n = group.members
-    tables = [_table(group.delay), _table(group.fsync)]
+    tables = [_build_quantile_table(group.delay), _build_quantile_table(group.fsync)]
     delay_of = np.zeros((n, n), np.int64)
     fsync_of = np.ones(n, np.int64)
     for pair, durations in group.delays.items():
         delay_of[pair] = len(tables)
-        tables.append(_table(durations))
+        tables.append(_build_quantile_table(durations))
     for member, durations in group.fsyncs.items():
         fsync_of[member] = len(tables)
-        tables.append(_table(durations))
+        tables.append(_build_quantile_table(durations))
     max_delay = max(float(tables[t].max()) for t in delay_of.flat)
-    tables.append(_table(way))
+    tables.append(_build_quantile_table(client_delay))
     return max_delay, (delay_of, fsync_of, np.array(tables))
 
 
-def _table(spread: Distribution | NDArray[np.float64]) -> NDArray[np.float64]:
+def _build_quantile_table(durations: Distribution | NDArray[np.float64]) -> NDArray[np.float64]:
     """Return evenly spaced quantiles and a finer row for the last step. Both tails are clipped at 1 in 2 million."""
     import numpy as np
 
@@ -235,18 +247,18 @@ def _table(spread: Distribution | NDArray[np.float64]) -> NDArray[np.float64]:
     u = np.arange(CELLS + 1) / CELLS
     min_level = 1 / (8 * CELLS * CELLS)
     levels = np.clip(np.array([u, (CELLS - 1 + u) / CELLS]), min_level, 1 - min_level)
-    if isinstance(spread, Distribution):
-        table = np.array([[spread.quantile(float(p)) for p in row] for row in levels])
+    if isinstance(durations, Distribution):
+        table = np.array([[durations.quantile(float(p)) for p in row] for row in levels])
     else:
-        observed = np.asarray(spread, dtype=float)
+        observed = np.asarray(durations, dtype=float)
         if observed.ndim != 1 or not len(observed) or not np.isfinite(observed).all() or observed.min() < 0:
-            raise _wrong("observed durations must be a list of finite, non-negative seconds")
+            raise _make_error("observed durations must be a list of finite, non-negative seconds")
         table = np.quantile(observed, levels)
     table[0, -1] = table[1, -1]
     return table
 
 
-def _plan(fault: GroupFault, members: int, at: float) -> list[tuple[float, int, int, int]]:
+def _build_fault_rows(fault: GroupFault, members: int, at: float) -> list[tuple[float, int, int, int]]:
     """Return rows of (time, action, member, peer). Member -1 is the leader and -2 the next member."""
     from meshlab.simulate.kernels import raft_state as x
 
@@ -265,64 +277,71 @@ def _plan(fault: GroupFault, members: int, at: float) -> list[tuple[float, int, 
     return [row for row in rows if row[0] < math.inf]
 
 
-def _group(
-    arrays: Arrays, plan: list[tuple[float, int, int, int]], *, room: int, clients: int = 0, samples: int = 0
-) -> Group:
+def _allocate_group(
+    arrays: DelayTables,
+    plan: list[tuple[float, int, int, int]],
+    *,
+    capacity_factor: int,
+    clients: int = 0,
+    samples: int = 0,
+) -> GroupArrays:
     import numpy as np
 
     from meshlab.simulate.kernels import raft_state
 
     at = np.array([row[0] for row in plan], dtype=float)
     rows = np.array([row[1:] for row in plan], dtype=np.int64).reshape(-1, 3)
-    return raft_state.group(*arrays, at, rows, clients=clients, samples=samples, room=room)
+    return raft_state.allocate_group(
+        *arrays, at, rows, clients=clients, samples=samples, capacity_factor=capacity_factor
+    )
 
 
-def _settings(
-    group: GroupSettings, bound: float, *, horizon: float, mark: float, early: bool, apply: float = 0.0
-) -> Settings:
-    from meshlab.simulate.kernels.raft_state import Settings
+def _build_kernel_settings(
+    group: GroupSettings, max_delay: float, *, horizon: float, mark: float, early: bool, apply: float = 0.0
+) -> KernelSettings:
+    from meshlab.simulate.kernels.raft_state import KernelSettings
 
     ticks = max(2, round(group.election / group.heartbeat))
-    steady = 2 * bound + 3 * group.heartbeat < ticks * group.heartbeat
-    return Settings(
+    steady = 2 * max_delay + 3 * group.heartbeat < ticks * group.heartbeat
+    return KernelSettings(
         tick=float(group.heartbeat), ticks=ticks, prevote=group.prevote, check_quorum=group.check_quorum,
-        fast_forward=min(group.fast_forward, ticks - 1), horizon=float(horizon), mark=float(mark), early=early,
-        skip=steady and not apply and math.isfinite(mark), bound=float(bound), first=-1, patience=7.0, backoff=0.1,
-        warm=1.0, apply=float(apply),
+        fast_forward=min(group.fast_forward, ticks - 1), horizon=float(horizon), measure_from=float(mark), stop_early=early,
+        skip=steady and not apply and math.isfinite(mark), max_delay=float(max_delay), first=-1, client_timeout=7.0, backoff=0.1,
+        warm_up=1.0, apply=float(apply),
     )  # fmt: skip
 
 
 # --- execution
 
 
-def _keys(seed: int, block: int, count: int) -> NDArray[np.uint64]:
+def _generate_keys(seed: int, block: int, count: int) -> NDArray[np.uint64]:
     import numpy as np
 
     return np.random.SeedSequence(seed, spawn_key=(block,)).generate_state(count, np.uint64).astype(np.uint64)
 
 
-Block = tuple[int, "NDArray[np.float64]", "NDArray[np.int64]"]
+BlockResult = tuple[int, "NDArray[np.float64]", "NDArray[np.int64]"]
 
 
-def _blocks(
-    fresh: Callable[[int], Group], settings: Settings, n: int, seed: int, workers: int
-) -> Iterator[Block]:
+def _run_blocks(
+    allocate: Callable[[int], GroupArrays], settings: KernelSettings, n: int, seed: int, workers: int
+) -> Iterator[BlockResult]:
     """Yield block results in order. On an interrupt, running blocks finish within milliseconds and no more start."""
     from collections import deque
     from concurrent.futures import Future, ThreadPoolExecutor
 
-    def run_block(start: int) -> Block:
-        keys = _keys(seed, start // BLOCK, min(BLOCK, n - start))
-        return (start, *_play(fresh, settings, keys))
+    def run_block(start: int) -> BlockResult:
+        keys = _generate_keys(seed, start // BLOCK_SIZE, min(BLOCK_SIZE, n - start))
+        return (start, *_run_kernel(allocate, settings, keys))
 
     if workers == 1:
-        for start in range(0, n, BLOCK):
+        for start in range(0, n, BLOCK_SIZE):
             yield run_block(start)
         return
-    pending: deque[Future[Block]] = deque()
+    pending: deque[Future[BlockResult]] = deque()
     pool = ThreadPoolExecutor(workers)
     try:
-        for start in range(0, n, BLOCK):
+        for start in range(0, n, BLOCK_SIZE):
             pending.append(pool.submit(run_block, start))
             if len(pending) > 2 * workers:
                 yield pending.popleft().result()
@@ -332,26 +351,28 @@ def _blocks(
         pool.shutdown(wait=True, cancel_futures=True)
 
 
-def _play(
-    fresh: Callable[[int], Group], settings: Settings, keys: NDArray[np.uint64]
+def _run_kernel(
+    allocate: Callable[[int], GroupArrays], settings: KernelSettings, keys: NDArray[np.uint64]
 ) -> tuple[NDArray[np.float64], NDArray[np.int64]]:
     """Run one replicate per key, retrying with larger arrays after an overflow."""
     import numpy as np
 
-    from meshlab.simulate.kernels.raft import replicates
+    from meshlab.simulate.kernels.raft import run_replicates
 
     times = np.empty((len(keys), 2))
     counts = np.empty((len(keys), 8), np.int64)
     done = 0
     capacity_factor = 1
     while done < len(keys):
-        overflow_at = replicates(fresh(capacity_factor), settings, keys[done:], times[done:], counts[done:])
+        overflow_at = run_replicates(
+            allocate(capacity_factor), settings, keys[done:], times[done:], counts[done:]
+        )
         if not overflow_at:
             break
         done += overflow_at - 1
         capacity_factor *= 4
         if capacity_factor > 4**4:
-            raise _wrong(
+            raise _make_error(
                 "the Raft group is overloaded: messages arrive faster than its disks and links handle them"
             )
     return times, counts

@@ -9,18 +9,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-Then = Callable[[float], None]
-At = Callable[[float, Then], None]
+TimedCallback = Callable[[float], None]
+ScheduleCallback = Callable[[float, TimedCallback], None]
 
 
 @dataclass(slots=True)
-class _Work:
-    left: float
-    begun: Then | None
-    done: Then | None
+class _CpuTask:
+    remaining_s: float
+    on_start: TimedCallback | None
+    on_done: TimedCallback | None
 
 
-class Processors:
+class CpuPool:
     """A set of identical CPUs.
 
     Parameters
@@ -41,69 +41,76 @@ class Processors:
     """
 
     def __init__(
-        self, count: int, turn: float, at: At, choose: Callable[[int], int], pace: Callable[[float], float]
+        self,
+        count: int,
+        time_slice: float,
+        schedule: ScheduleCallback,
+        choose: Callable[[int], int],
+        pace: Callable[[float], float],
     ) -> None:
-        if count < 1 or turn <= 0:
+        if count < 1 or time_slice <= 0:
             raise ValueError("a machine needs at least one CPU and a positive time slice")
         self._idle = count
-        self._turn = turn
-        self._at = at
+        self._time_slice = time_slice
+        self._schedule = schedule
         self._choose = choose
         self._pace = pace
-        self._woken: list[_Work] = []
-        self._had_a_turn: list[_Work] = []
+        self._woken: list[_CpuTask] = []
+        self._preempted: list[_CpuTask] = []
 
-    def take(self, now: float, seconds: float, begun: Then, done: Then | None = None) -> None:
+    def submit(
+        self, now: float, seconds: float, on_start: TimedCallback, on_done: TimedCallback | None = None
+    ) -> None:
         """Request CPU time. `on_start` is called before the first time slice and `on_done` after the last."""
-        self._woken.append(_Work(seconds, begun, done))
+        self._woken.append(_CpuTask(seconds, on_start, on_done))
         if self._idle:
             self._idle -= 1
-            self._next(now)
+            self._dispatch(now)
 
-    def _next(self, now: float) -> None:
+    def _dispatch(self, now: float) -> None:
         """Assign a free CPU to a waiting task."""
-        waiting = self._woken or self._had_a_turn
+        waiting = self._woken or self._preempted
         if not waiting:
             self._idle += 1
             return
         i = self._choose(len(waiting)) if len(waiting) > 1 else 0
         waiting[i], waiting[-1] = waiting[-1], waiting[i]
         task = waiting.pop()
-        time_slice = min(task.left, self._turn)
-        task.left -= time_slice
+        time_slice = min(task.remaining_s, self._time_slice)
+        task.remaining_s -= time_slice
 
         def end_slice(time: float) -> None:
-            if task.left > 0:
-                self._had_a_turn.append(task)
-            elif task.done is not None:
-                task.done(time)
-            self._next(time)
+            if task.remaining_s > 0:
+                self._preempted.append(task)
+            elif task.on_done is not None:
+                task.on_done(time)
+            self._dispatch(time)
 
-        self._at(now + time_slice / self._pace(now), end_slice)
-        if task.begun is not None:
-            on_start, task.begun = task.begun, None
+        self._schedule(now + time_slice / self._pace(now), end_slice)
+        if task.on_start is not None:
+            on_start, task.on_start = task.on_start, None
             on_start(now)
 
 
-class Loop:
+class BatchingLoop:
     """An event loop that processes all queued items as one batch and releases them together.
 
     One item's cost occupies a CPU without delaying the batch, because the caller's step cost already includes it.
     """
 
-    def __init__(self, processors: Processors, each: float) -> None:
-        self._processors = processors
-        self._each = each
-        self._waiting: list[tuple[object, Then]] = []
+    def __init__(self, cpus: CpuPool, item_cost: float) -> None:
+        self._cpus = cpus
+        self._item_cost = item_cost
+        self._waiting: list[tuple[object, TimedCallback]] = []
         self._busy = False
 
-    def take(self, now: float, then: Then, key: object = None) -> None:
+    def submit(self, now: float, callback: TimedCallback, key: object = None) -> None:
         """Queue an item and call `callback` on its release. Queued items with the same `key` cost as much as one."""
-        self._waiting.append((key or object(), then))
+        self._waiting.append((key or object(), callback))
         if not self._busy:
-            self._next(now)
+            self._start_batch(now)
 
-    def _next(self, now: float) -> None:
+    def _start_batch(self, now: float) -> None:
         batch, self._waiting = self._waiting, []
         self._busy = bool(batch)
         if not batch:
@@ -114,14 +121,14 @@ class Loop:
                 callback(time)
 
         def finish_batch(time: float) -> None:
-            self._processors.take(time, self._each, release, self._next)
+            self._cpus.submit(time, self._item_cost, release, self._start_batch)
 
         extra_items = len({key for key, _ in batch}) - 1
         if extra_items:
-            self._processors.take(now, extra_items * self._each, nothing, finish_batch)
+            self._cpus.submit(now, extra_items * self._item_cost, do_nothing, finish_batch)
         else:
             finish_batch(now)
 
 
-def nothing(_: float) -> None:
+def do_nothing(_: float) -> None:
     """Serve as the callback for work that has no waiter."""

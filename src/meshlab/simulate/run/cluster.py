@@ -8,15 +8,15 @@ from importlib import import_module
 from typing import Any, TypeVar
 
 from meshlab.model.errors import InputError
-from meshlab.model.extras import require
+from meshlab.model.extras import require_modules
 
 J = TypeVar("J")
 R = TypeVar("R")
-_PATIENCE = 10.0
-_AHEAD = 4
+_CONNECT_TIMEOUT_S = 10.0
+_JOBS_PER_THREAD = 4
 
 
-def spread(work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[R]:
+def map_on_dask(work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[R]:
     """Yield ``work(job)`` for each job in order, submitting a bounded number of jobs ahead.
 
     The workers must have the same meshlab version. Closing the iterator cancels pending jobs.
@@ -31,25 +31,25 @@ def spread(work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[
     InputError
         Dask is not installed, the scheduler is unreachable or has no workers, or the workers cannot run the jobs.
     """
-    client = _client(address)
+    client = _connect(address)
     try:
-        max_pending = _AHEAD * sum(_threads(client, address))
+        max_pending = _JOBS_PER_THREAD * sum(_check_workers(client, address))
         pending: deque[Any] = deque()
         for job in jobs:
             pending.append(client.submit(work, job, pure=False))
             if len(pending) >= max_pending:
-                yield _result(pending.popleft(), address)
+                yield _wait_for_result(pending.popleft(), address)
         while pending:
-            yield _result(pending.popleft(), address)
+            yield _wait_for_result(pending.popleft(), address)
     finally:
         client.close()
 
 
-def _client(address: str) -> Any:
-    require("distributed")
+def _connect(address: str) -> Any:
+    require_modules("distributed")
     distributed: Any = import_module("distributed")
     try:
-        return distributed.Client(address, timeout=_PATIENCE, set_as_default=False)
+        return distributed.Client(address, timeout=_CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError, TimeoutError) as error:
         raise InputError.single(
             "--scheduler",
@@ -58,18 +58,18 @@ def _client(address: str) -> Any:
         ) from None
 
 
-def _threads(client: Any, address: str) -> list[int]:
+def _check_workers(client: Any, address: str) -> list[int]:
     """Verify that the workers run this meshlab version, and return their thread counts."""
     from meshlab.version import __version__
 
     try:
-        client.wait_for_workers(1, timeout=_PATIENCE)
+        client.wait_for_workers(1, timeout=_CONNECT_TIMEOUT_S)
     except TimeoutError:
         raise InputError.single(
             "--scheduler", f"the Dask scheduler at {address} has no workers", "run `dask worker ADDRESS`"
         ) from None
     try:
-        versions = client.run(_version)
+        versions = client.run(_get_worker_version)
     except Exception as error:  # a worker without meshlab raises no specific exception type
         raise InputError.single(
             "--scheduler",
@@ -86,13 +86,13 @@ def _threads(client: Any, address: str) -> list[int]:
     return list(client.nthreads().values())
 
 
-def _version() -> str:
+def _get_worker_version() -> str:
     from meshlab.version import __version__
 
     return __version__
 
 
-def _result(future: Any, address: str) -> Any:
+def _wait_for_result(future: Any, address: str) -> Any:
     from distributed.client import FutureCancelledError
     from distributed.scheduler import KilledWorker
 

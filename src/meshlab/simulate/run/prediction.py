@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import Scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.model.timeline import Timeline
-from meshlab.simulate.layers.objectives import ServiceOutlook, client_outlooks
+from meshlab.simulate.layers.objectives import ServiceOutlook, summarize_clients
 
 
 @dataclass(frozen=True)
@@ -38,19 +38,19 @@ class Prediction:
         ]
         if down:
             notes.append(
-                f"Still down when the simulation ends at {self.horizon:g} s: {listed(down)}. That downtime is a "
+                f"Still down when the simulation ends at {self.horizon:g} s: {join_truncated(down)}. That downtime is a "
                 "lower bound. To see the recovery, use a longer horizon and give every fault a duration."
             )
         if degraded := [name for name, outlook in self.services.items() if outlook.still_degraded]:
             notes.append(
-                f"Still degraded at the end of at least one replicate: {listed(degraded)}. "
+                f"Still degraded at the end of at least one replicate: {join_truncated(degraded)}. "
                 "That time degraded is a lower bound."
             )
         events = (event for timeline in self.timelines for event in timeline.events)
         pending = {event.component: event.text for event in events if event.kind == "pending"}
         if pending:
             notes.append(
-                f"Pods of {listed(pending)} could not be rescheduled at once. {next(iter(pending.values()))}."
+                f"Pods of {join_truncated(pending)} could not be rescheduled at once. {next(iter(pending.values()))}."
             )
         return (*notes, *self.assumptions)
 
@@ -71,7 +71,7 @@ class Prediction:
     @cached_property
     def clients(self) -> dict[str, dict[str, ServiceOutlook]]:
         """Client-visible downtime across the replicates, by service and request type."""
-        return client_outlooks(self.timelines, self.horizon)
+        return summarize_clients(self.timelines, self.horizon)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab simulate --json``."""

@@ -6,16 +6,16 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from meshlab.gc_tuning import look_seldom
+from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.model.errors import InputError
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.scope import scope_of
+from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
-from meshlab.simulate.layers.objectives import outlooks
+from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
-from meshlab.simulate.run.cluster import spread
+from meshlab.simulate.run.cluster import map_on_dask
 from meshlab.simulate.run.prediction import Prediction
-from meshlab.simulate.run.replicate import replicate
+from meshlab.simulate.run.replicate import simulate_replicate
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.not_ready import with_not_ready_nodes
 from meshlab.simulate.scenario.scenario import Scenario
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from meshlab.model.timeline import Timeline
     from meshlab.model.topology import Topology
 
-Job = tuple["Topology", Scenario, Parameters, int, tuple[int, ...]]
+ReplicateJob = tuple["Topology", Scenario, Parameters, int, tuple[int, ...]]
 
 
 def simulate(
@@ -80,14 +80,14 @@ def simulate(
             "simulate", f"replicates ({replicates}) and worker processes ({workers}) must be >= 1"
         )
     check_scenario(scenario, topology)
-    scope = scope_of(topology)
+    scope = compute_scope(topology)
     assumptions = failover_assumptions(topology)
     if fail_not_ready:
         scenario = with_not_ready_nodes(scenario, topology)
         assumptions = (*scope.not_ready_notes(), *assumptions)
     merged_parameters = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []
-    for batch in _parts(topology, scenario, merged_parameters, replicates, seed, workers, scheduler):
+    for batch in _run_batches(topology, scenario, merged_parameters, replicates, seed, workers, scheduler):
         timelines += batch
         if progress:
             progress(len(timelines), replicates)
@@ -96,13 +96,13 @@ def simulate(
         scenario.horizon,
         replicates,
         tuple(timelines),
-        outlooks(timelines, scenario.horizon, topology.service_names),
+        summarize_services(timelines, scenario.horizon, topology.service_names),
         assumptions,
         scope,
     )
 
 
-def histories(
+def simulate_with_parts(
     topology: Topology, scenario: Scenario, parameters: Parameters, *, replicates: int, seed: int
 ) -> list[Timeline]:
     """Return the same replicates as `simulate`, with `Timeline.parts` filled in.
@@ -110,13 +110,15 @@ def histories(
     The scenario must already be validated, and the parameters merged with the topology.
     """
     underlay = build_underlay(topology, scenario)
-    return [replicate(topology, scenario, parameters, underlay, seed, n, True) for n in range(replicates)]
+    return [
+        simulate_replicate(topology, scenario, parameters, underlay, seed, n, True) for n in range(replicates)
+    ]
 
 
-def _parts(
+def _run_batches(
     topology: Topology,
     scenario: Scenario,
-    table: Parameters,
+    parameters: Parameters,
     replicates: int,
     seed: int,
     workers: int,
@@ -125,16 +127,16 @@ def _parts(
     if not scheduler and (workers == 1 or replicates == 1):
         underlay = build_underlay(topology, scenario)
         for number in range(replicates):
-            yield [replicate(topology, scenario, table, underlay, seed, number)]
+            yield [simulate_replicate(topology, scenario, parameters, underlay, seed, number)]
         return
     target_chunks = 4 * (8 if scheduler else workers)
     size = max(1, min(25, -(-replicates // target_chunks)))
     chunks = [tuple(range(start, min(start + size, replicates))) for start in range(0, replicates, size)]
-    jobs = ((topology, scenario, table, seed, chunk) for chunk in chunks)
-    yield from spread(_job, jobs, scheduler) if scheduler else _spread(jobs, workers)
+    jobs = ((topology, scenario, parameters, seed, chunk) for chunk in chunks)
+    yield from map_on_dask(_run_job, jobs, scheduler) if scheduler else _map_on_processes(jobs, workers)
 
 
-def _spread(jobs: Iterable[Job], workers: int) -> Iterator[list[Timeline]]:
+def _map_on_processes(jobs: Iterable[ReplicateJob], workers: int) -> Iterator[list[Timeline]]:
     """Yield the jobs' results in order. On an interrupt, running replicates finish and no more start.
 
     Workers are never killed, because a partly written result would hang the pool. Ctrl-C reaches the whole
@@ -147,12 +149,12 @@ def _spread(jobs: Iterable[Job], workers: int) -> Iterator[list[Timeline]]:
 
     context = get_context("spawn")
     stop = context.Event()
-    pool = ProcessPoolExecutor(workers, mp_context=context, initializer=_begin, initargs=(stop,))
+    pool = ProcessPoolExecutor(workers, mp_context=context, initializer=_init_worker, initargs=(stop,))
     pending: deque[Future[list[Timeline]]] = deque()
     try:
         for job in jobs:
-            with _interrupts_held():
-                pending.append(pool.submit(_job, job))
+            with _defer_interrupts():
+                pending.append(pool.submit(_run_job, job))
             if len(pending) > 2 * workers:
                 yield pending.popleft().result()
         while pending:
@@ -165,7 +167,7 @@ def _spread(jobs: Iterable[Job], workers: int) -> Iterator[list[Timeline]]:
 
 
 @contextmanager
-def _interrupts_held() -> Iterator[None]:
+def _defer_interrupts() -> Iterator[None]:
     """Defer SIGINT until the block ends, and block it in child processes. This only works in the main thread.
 
     Children inherit the signal mask. The mask is not enough for this process: another thread may receive the
@@ -194,22 +196,22 @@ def _interrupts_held() -> Iterator[None]:
 _stop: Event | None = None
 
 
-def _begin(stop: Event) -> None:
+def _init_worker(stop: Event) -> None:
     """Make a worker ignore SIGINT and stop when `stop` is set."""
     import signal
 
     global _stop
     _stop = stop
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    look_seldom()
+    reduce_gc_frequency()
 
 
-def _job(job: Job) -> list[Timeline]:
+def _run_job(job: ReplicateJob) -> list[Timeline]:
     topology, scenario, parameters, seed, numbers = job
     underlay = build_underlay(topology, scenario)
     timelines: list[Timeline] = []
     for number in numbers:
         if _stop is not None and _stop.is_set():
             break
-        timelines.append(replicate(topology, scenario, parameters, underlay, seed, number))
+        timelines.append(simulate_replicate(topology, scenario, parameters, underlay, seed, number))
     return timelines

@@ -13,12 +13,12 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
-from meshlab.model.failover import REASONS, Failover, obstacle, required_pods
-from meshlab.model.scope import NODE_STATES, NODES, scope_of
+from meshlab.model.failover import REASONS, Failover, find_failover_blocker, required_pods
+from meshlab.model.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.serving import (
     BooleanConditions,
     control_plane_available,
-    dependencies,
+    list_dependency_edges,
     network_classes,
     node_ready,
     raft_available,
@@ -70,7 +70,9 @@ class WorkloadState:
         return "; ".join(filter(None, parts))
 
 
-def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] = ()) -> dict[str, State]:
+def compute_steady_state(
+    topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] = ()
+) -> dict[str, State]:
     """Return the steady state of every service and Raft group after the given failures.
 
     Parameters
@@ -92,45 +94,51 @@ def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] =
     >>> str(compute_steady_state(reference(), {"master-1", "master-2"})["etcd"])
     'no-quorum'
     """
-    return _states(_Failures(topology, down, list(links_cut)))
+    return _evaluate_services(_Failures(topology, down, list(links_cut)))
 
 
-def standing_with_stopped(topology: Topology, down: Collection[str], stopped: Stopped) -> dict[str, State]:
+def compute_state_with_stopped(
+    topology: Topology, down: Collection[str], stopped: Stopped
+) -> dict[str, State]:
     """Return the steady state when some services are also stopped on running machines."""
-    states = _states(_Failures(topology, down, [], stopped))
+    states = _evaluate_services(_Failures(topology, down, [], stopped))
     applications = {workload.name for workload in topology.applications}
     for name, machines in stopped.items():
         if name not in applications:
-            states[name] = standing(topology, (*down, *machines))[name]
+            states[name] = compute_steady_state(topology, (*down, *machines))[name]
     return states
 
 
-def _states(given: _Failures) -> dict[str, State]:
-    topology = given.topology
-    available = services_available(given, given.sides_of)
+def _evaluate_services(failures: _Failures) -> dict[str, State]:
+    topology = failures.topology
+    available = services_available(failures, failures.get_partition_sides)
     states: dict[str, State] = {}
     for group in topology.raft_groups:
-        states[group.name] = _raft_state(given, group) if available[group.name] else State.NO_QUORUM
+        states[group.name] = (
+            _evaluate_raft_group(failures, group) if available[group.name] else State.NO_QUORUM
+        )
     for service in topology.services:
         if service.name in available:
-            degraded = service.role == "mesh" and not _fully_connected(given)
-            states[service.name] = _state(available[service.name], degraded)
-    for endpoint in topology.of(LoadBalancer):
+            degraded = service.role == "mesh" and not _is_fully_connected(failures)
+            states[service.name] = _to_state(available[service.name], degraded)
+    for endpoint in topology.get_components(LoadBalancer):
         if endpoint.name in available:
-            stale = endpoint.technology == "dns" and not all(map(given.running, endpoint.targets))
-            states[endpoint.name] = _state(available[endpoint.name], stale)
-    for workload in _workloads(topology):
-        states[workload.name] = _state(available[workload.name], not all(given.ready(workload)))
+            stale = endpoint.technology == "dns" and not all(map(failures.running, endpoint.targets))
+            states[endpoint.name] = _to_state(available[endpoint.name], stale)
+    for workload in _list_service_workloads(topology):
+        states[workload.name] = _to_state(
+            available[workload.name], not all(failures.get_ready_nodes(workload))
+        )
     return states
 
 
-def raft_standing(topology: Topology, group: RaftGroup, down: Iterable[str]) -> State:
+def compute_raft_state(topology: Topology, group: RaftGroup, down: Iterable[str]) -> State:
     """Return the steady state of one Raft group, without evaluating the other services."""
     failures = _Failures(topology, down, [])
-    return _raft_state(failures, group) if raft_available(failures, group) else State.NO_QUORUM
+    return _evaluate_raft_group(failures, group) if raft_available(failures, group) else State.NO_QUORUM
 
 
-def workload_states(
+def compute_workload_states(
     topology: Topology, down: Iterable[str], stopped: Stopped | None = None
 ) -> tuple[WorkloadState, ...]:
     """Return the steady state of each workload, with its pods and the cause.
@@ -144,10 +152,10 @@ def workload_states(
     """
     failures = _Failures(topology, down, [], stopped)
     available = services_available(failures)
-    workloads = _workloads(topology)
+    workloads = _list_service_workloads(topology)
     interrupted = set()
     for workload in workloads:
-        homes = failures.homes(workload)
+        homes = failures.get_initial_nodes(workload)
         unready = failures.unready_pods.get(workload.name, ())
         surviving = sum(failures.runs_on(home) and home not in unready for home in homes)
         if surviving < required_pods(workload, len(homes)):
@@ -155,29 +163,30 @@ def workload_states(
     states = []
     for workload in workloads:
         name = workload.name
-        ready = failures.ready(workload)
-        needs = [need for _, need in dependencies(topology, workload)]
+        ready = failures.get_ready_nodes(workload)
+        needs = [need for _, need in list_dependency_edges(topology, workload)]
         states.append(
             WorkloadState(
                 name,
-                _state(available[name], not all(ready)),
+                _to_state(available[name], not all(ready)),
                 len(ready),
                 tuple(filter(None, ready)) if failures.works(workload) else (),
                 sum(
-                    node not in ("", home) for node, home in zip(ready, failures.homes(workload), strict=True)
+                    node not in ("", home)
+                    for node, home in zip(ready, failures.get_initial_nodes(workload), strict=True)
                 ),
                 available[name] and not interrupted.isdisjoint([name, *needs]),
-                *_cause(failures, workload, available),
+                *_explain_workload(failures, workload, available),
             )
         )
     return tuple(states)
 
 
-def unknown_services(
+def find_unknown_services(
     topology: Topology, states: Mapping[str, State], workloads: Iterable[WorkloadState]
 ) -> tuple[str, ...]:
     """Return the services whose state could be changed by a part of the cluster that was not imported."""
-    scope = scope_of(topology)
+    scope = compute_scope(topology)
     if scope.reasons(NODES):
         return tuple(states)
     if scope.reasons(NODE_STATES):
@@ -192,30 +201,32 @@ def unknown_services(
     )
 
 
-def _workloads(topology: Topology) -> list[Workload]:
+def _list_service_workloads(topology: Topology) -> list[Workload]:
     components = (topology[name] for name in topology.service_names)
     return [component for component in components if isinstance(component, Workload)]
 
 
-def _cause(given: _Failures, workload: Workload, available: dict[str, bool]) -> tuple[str, str]:
-    topology = given.topology
-    if not given.works(workload):
+def _explain_workload(failures: _Failures, workload: Workload, available: dict[str, bool]) -> tuple[str, str]:
+    topology = failures.topology
+    if not failures.works(workload):
         return "failed", "the workload itself has failed"
-    if not available[workload.name] and given.pods_ready(workload):
-        for client, need in reversed(dependencies(topology, workload)):
+    if not available[workload.name] and failures.pods_ready(workload):
+        for client, need in reversed(list_dependency_edges(topology, workload)):
             if not available.get(need):
                 return "dependency", f"needs {need}, which is unavailable"
-            if not reaches(given, given.nodes_of(topology[client]), given.nodes_of(topology[need])):
+            if not reaches(failures, failures.nodes_of(topology[client]), failures.nodes_of(topology[need])):
                 return "dependency", f"{client} has no network path to {need}"
-    if all(given.ready(workload)):
+    if all(failures.get_ready_nodes(workload)):
         return "", ""
-    bound = given.homes(workload) if workload.role else given.placement.nodes[workload.name]
-    if lost := next((node for node in bound if node and not given.running(node)), ""):
-        cause = obstacle(workload) or ("evictions-suspended" if given.scheduling else "control-plane")
+    bound = failures.get_initial_nodes(workload) if workload.role else failures.placement.nodes[workload.name]
+    if lost := next((node for node in bound if node and not failures.running(node)), ""):
+        cause = find_failover_blocker(workload) or (
+            "evictions-suspended" if failures.scheduling else "control-plane"
+        )
         return cause, f"{lost} is down and {REASONS[cause]}"
-    if unready := given.unready_pods.get(workload.name):
+    if unready := failures.unready_pods.get(workload.name):
         return "not-ready", f"its pod on {min(unready)} is not Ready"
-    return "pending", f"Pending: {given.pending.get(workload.name, 'its node cannot join the cluster')}"
+    return "pending", f"Pending: {failures.pending.get(workload.name, 'its node cannot join the cluster')}"
 
 
 class _Failures(BooleanConditions):
@@ -262,7 +273,7 @@ class _Failures(BooleanConditions):
 
     @cached_property
     def placement(self) -> Placement:
-        return self._failover.after(self._unreachable) if self.scheduling else self._failover.initial
+        return self._failover.reschedule(self._unreachable) if self.scheduling else self._failover.initial
 
     @cached_property
     def pending(self) -> dict[str, str]:
@@ -271,7 +282,7 @@ class _Failures(BooleanConditions):
     def runs_on(self, node: str) -> bool:
         return bool(node) and self.running(node)
 
-    def homes(self, workload: Workload) -> Sequence[str]:
+    def get_initial_nodes(self, workload: Workload) -> Sequence[str]:
         """Return the machine of each pod before the failures."""
         if not workload.role:
             return self._failover.initial.nodes[workload.name]
@@ -282,9 +293,9 @@ class _Failures(BooleanConditions):
         if not isinstance(component, Workload):
             return super().nodes_of(component)
         if component.role:
-            return self.homes(component)
+            return self.get_initial_nodes(component)
         # A node that is only cut off does not learn of the eviction, so its pod keeps running.
-        pods = zip(self.placement.nodes[component.name], self.homes(component), strict=True)
+        pods = zip(self.placement.nodes[component.name], self.get_initial_nodes(component), strict=True)
         unready = self.unready_pods.get(component.name, ())
         nodes = []
         for node, home in pods:
@@ -294,33 +305,33 @@ class _Failures(BooleanConditions):
                 nodes.append(node or (home if home in self._unreachable else ""))
         return nodes
 
-    def ready(self, workload: Workload) -> list[str]:
+    def get_ready_nodes(self, workload: Workload) -> list[str]:
         """Return the machine of each pod, or an empty string if the pod is not ready."""
         return [node if self.runs_on(node) else "" for node in self.nodes_of(workload)]
 
     def pods_ready(self, workload: Workload) -> bool:
-        ready = self.ready(workload)
+        ready = self.get_ready_nodes(workload)
         return sum(map(bool, ready)) >= required_pods(workload, len(ready))
 
-    def sides_of(self, machine: str) -> tuple[bool, ...]:
+    def get_partition_sides(self, machine: str) -> tuple[bool, ...]:
         return tuple(machine in side for partition in self._partitions for side in partition)
 
 
-def _state(available: bool, degraded: bool) -> State:
+def _to_state(available: bool, degraded: bool) -> State:
     if not available:
         return State.DOWN
     return State.DEGRADED if degraded else State.UP
 
 
-def _raft_state(given: _Failures, group: RaftGroup) -> State:
+def _evaluate_raft_group(failures: _Failures, group: RaftGroup) -> State:
     """Return the state of a group that has a quorum, under the possible leader that reaches the fewest voters."""
-    alive = [voter for voter in group.voters if given.running(voter)]
-    reached = (sum(voter == leader or given.path(leader, voter) for voter in alive) for leader in alive)
+    alive = [voter for voter in group.voters if failures.running(voter)]
+    reached = (sum(voter == leader or failures.path(leader, voter) for voter in alive) for leader in alive)
     return State.DEGRADED if any(group.quorum <= n < len(group.voters) for n in reached) else State.UP
 
 
-def _fully_connected(given: _Failures) -> bool:
-    running = (machine for machine in given.topology.machines if given.running(machine.name))
-    classes = network_classes(given.topology, running, given.sides_of)
+def _is_fully_connected(failures: _Failures) -> bool:
+    running = (machine for machine in failures.topology.machines if failures.running(machine.name))
+    classes = network_classes(failures.topology, running, failures.get_partition_sides)
     sample = [machine.name for members in classes for machine in members[:2]]
-    return all(given.path(a, b) for a, b in combinations(sample, 2))
+    return all(failures.path(a, b) for a, b in combinations(sample, 2))

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
-from meshlab.model.parsing import YAML, parse_yaml, read_text
+from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
 from meshlab.model.spec.bundled import data_file, file_or_bundled
-from meshlab.model.suggestions import near_names
-from meshlab.model.units import UnitError, duration, parse
-from meshlab.simulate.scenario.checks import Finding, faults_findings, initial_findings
+from meshlab.model.suggestions import suggest_names
+from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
+from meshlab.simulate.scenario.checks import ScenarioIssue, check_faults, check_initial_leaders
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.scenario.selectors import InvalidSelector, NoMatch, is_selector, select
 
 if TYPE_CHECKING:
-    from meshlab.model.spec.source_map import Places
+    from meshlab.model.spec.source_map import YamlSourceMap
     from meshlab.model.topology import Topology
 
 _KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
@@ -64,82 +64,84 @@ def load_scenario(path: str | Path, topology: Topology) -> Scenario:
     ('master-1',)
     """
     file = file_or_bundled(path, bundled_files(), "scenario")
-    return parse_scenario(read_text(file, YAML), topology, str(path))
+    return parse_scenario(read_text(file, YAML_LIMITS), topology, str(path))
 
 
 def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> Scenario:
     """Parse a scenario from YAML text. `file` is the name used in error messages."""
-    from meshlab.model.spec.source_map import Places
+    from meshlab.model.spec.source_map import YamlSourceMap
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):
         raise InputError.single(
             file, "a scenario must be a mapping", "start it with `name:` and `horizon:`", line=1
         )
-    return _Reader(Places(file, root), file, topology).scenario(root)
+    return _ScenarioParser(YamlSourceMap(file, root), file, topology).parse_document(root)
 
 
-class _Reader:
+class _ScenarioParser:
     """Parses one document and collects its problems."""
 
-    def __init__(self, places: Places, file: str, topology: Topology) -> None:
+    def __init__(self, places: YamlSourceMap, file: str, topology: Topology) -> None:
         self.places = places
         self.file = file
         self.topology = topology
         self.problems: list[Problem] = []
         self.unmatched: dict[str, Problem] = {}
 
-    def scenario(self, root: dict[str, Any]) -> Scenario:
-        line, _ = self.places.of(("meshlab",))
+    def parse_document(self, root: dict[str, Any]) -> Scenario:
+        line, _ = self.places.locate(("meshlab",))
         if "meshlab" in root and check_format("scenario", root["meshlab"], self.file, line) is None:
-            self.problem(("meshlab",), "unknown scenario format", "write `meshlab: v1`")
-        self._unknown_keys(root, _KEYS, ())
-        horizon = self.duration(root, "horizon", ()) if "horizon" in root else 0.0
+            self.add_problem(("meshlab",), "unknown scenario format", "write `meshlab: v1`")
+        self._check_keys(root, _KEYS, ())
+        horizon = self.parse_duration(root, "horizon", ()) if "horizon" in root else 0.0
         if "horizon" not in root:
-            self.problem(
+            self.add_problem(
                 (), "'horizon' is missing in the scenario", "add the time to simulate, as in horizon: 30m"
             )
         elif horizon == 0.0 and not self.problems:
-            self.problem(
+            self.add_problem(
                 ("horizon",), "the horizon (simulated time) must be positive", "for example horizon: 30m"
             )
         faults: list[Fault] = []
         places: list[tuple[str | int, ...]] = []
         entries = root.get("faults") or []
         if not isinstance(entries, list):
-            self.problem(
+            self.add_problem(
                 ("faults",), "'faults' must be a list", "write each fault as - {at: 5m, fail: master-1}"
             )
             entries = []
         for index, item in enumerate(entries):
-            for fault in self._faults(item, ("faults", index)):
+            for fault in self._parse_faults(item, ("faults", index)):
                 faults.append(fault)
                 places.append(("faults", index))
-        leaders = self._leaders(root.get("leaders") or {})
+        leaders = self._parse_leaders(root.get("leaders") or {})
         scenario = Scenario(str(root.get("name") or Path(self.file).stem), horizon, tuple(faults), leaders)
         if horizon > 0:
-            for finding in faults_findings(scenario, self.topology):
-                self._found(finding, places[finding.index] if finding.index >= 0 else ())
-        for finding in initial_findings(scenario, self.topology):
-            self._found(finding, ("leaders",))
+            for finding in check_faults(scenario, self.topology):
+                self._add_issue(finding, places[finding.index] if finding.index >= 0 else ())
+        for finding in check_initial_leaders(scenario, self.topology):
+            self._add_issue(finding, ("leaders",))
         if self.problems:
             raise InputError({*self.problems, *self.unmatched.values()})
         if self.unmatched:
             raise NotApplicable(self.unmatched.values(), "; ".join(self.unmatched))
         return scenario
 
-    def _leaders(self, given: Any) -> dict[str, str]:
-        if not isinstance(given, dict):
-            self.problem(("leaders",), "'leaders' must be a mapping", "for example leaders: {etcd: master-1}")
+    def _parse_leaders(self, mapping: Any) -> dict[str, str]:
+        if not isinstance(mapping, dict):
+            self.add_problem(
+                ("leaders",), "'leaders' must be a mapping", "for example leaders: {etcd: master-1}"
+            )
             return {}
         leaders = {}
-        for key, value in given.items():
+        for key, value in mapping.items():
             path = ("leaders", key)
             # A leader is an initial condition: a cluster without that group can still run the scenario.
             for group in self._select(key, path, required=False):
                 machines = self._select(value, path)
                 if len(machines) > 1:
-                    self.problem(path, f"{group} can have only one leader", "replace .all with .first")
+                    self.add_problem(path, f"{group} can have only one leader", "replace .all with .first")
                 elif machines:
                     leaders[str(group)] = str(machines[0])
         return leaders
@@ -154,39 +156,41 @@ class _Reader:
         try:
             return list(select(value, self.topology))
         except InvalidSelector as error:
-            self.problem(path, str(error), "")
+            self.add_problem(path, str(error), "")
         except NoMatch as error:
             if required:
                 message = f"the scenario does not apply to {self.topology.name}: {error}"
-                problem = Problem(self.file, *self.places.of(path), message, f"nothing matches {value}")
+                problem = Problem(self.file, *self.places.locate(path), message, f"nothing matches {value}")
                 self.unmatched.setdefault(str(error), problem)
         return []
 
-    def _faults(self, item: Any, path: tuple[str | int, ...]) -> list[Fault]:
+    def _parse_faults(self, item: Any, path: tuple[str | int, ...]) -> list[Fault]:
         """Return the faults of one list entry: one per selected target, `stagger` apart."""
         if not isinstance(item, dict):
-            self.problem(path, "a fault must be a mapping", "for example {at: 5m, fail: master-1, for: 10m}")
+            self.add_problem(
+                path, "a fault must be a mapping", "for example {at: 5m, fail: master-1, for: 10m}"
+            )
             return []
         problem_count = len(self.problems)
         kinds = [kind for kind in _FAULT_KEYS if kind in item]
         if len(kinds) != 1:
-            self._unknown_keys(item, _ALL_FAULT_KEYS, path)
+            self._check_keys(item, _ALL_FAULT_KEYS, path)
             known = ", ".join(_FAULT_KEYS)
             present = " and ".join(kinds) if kinds else "none"
-            self.problem(path, f"a fault needs exactly one kind, got {present}", f"one of: {known}")
+            self.add_problem(path, f"a fault needs exactly one kind, got {present}", f"one of: {known}")
             return []
         kind = kinds[0]
-        self._unknown_keys(item, _FAULT_KEYS[kind], path)
+        self._check_keys(item, _FAULT_KEYS[kind], path)
         if "at" not in item:
-            self.problem(path, "'at' is missing in the fault", "add a start time such as at: 5m")
-        at = self.duration(item, "at", path) if "at" in item else 0.0
-        lasts = self.duration(item, "for", path) if "for" in item else FOREVER
+            self.add_problem(path, "'at' is missing in the fault", "add a start time such as at: 5m")
+        at = self.parse_duration(item, "at", path) if "at" in item else 0.0
+        lasts = self.parse_duration(item, "for", path) if "for" in item else FOREVER
         if "for" in item and lasts == 0 and len(self.problems) == problem_count:
-            self.problem((*path, "for"), "the fault's duration is zero", "increase `for` or omit it")
-        stagger = self.duration(item, "stagger", path) if "stagger" in item else 0.0
+            self.add_problem((*path, "for"), "the fault's duration is zero", "increase `for` or omit it")
+        stagger = self.parse_duration(item, "stagger", path) if "stagger" in item else 0.0
         keys = [key for key in (kind, "machine") if key in item]
         if "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
-            self.problem(
+            self.add_problem(
                 (*path, "stagger"),
                 "'stagger' is the delay between machines, but this fault has only one target",
                 "select all machines of a role, as in `restart: $worker.all`",
@@ -194,71 +198,75 @@ class _Reader:
         faults: list[Fault] = []
         for values in product(*(self._select(item[key], (*path, key)) for key in keys)):
             resolved = {**item, **dict(zip(keys, values, strict=True))}
-            fields = KINDS[kind].read(_Item(resolved, path, self))
+            fields = KINDS[kind].read(_YamlFaultEntry(resolved, path, self))
             if fields is None or len(self.problems) > problem_count:
                 return []
             faults.append(Fault(**{"kind": kind, "at": at + len(faults) * stagger, "lasts": lasts, **fields}))
         return faults
 
-    def duration(self, item: dict[str, Any], key: str, path: tuple[str | int, ...]) -> float:
+    def parse_duration(self, item: dict[str, Any], key: str, path: tuple[str | int, ...]) -> float:
         value = item[key]
         try:
-            seconds = parse(value if isinstance(value, (int, float)) else str(value).lstrip("+ "), "duration")
+            seconds = parse_with_unit(
+                value if isinstance(value, (int, float)) else str(value).lstrip("+ "), "duration"
+            )
         except UnitError as error:
-            self.problem((*path, key), f"{key}: {error}", "")
+            self.add_problem((*path, key), f"{key}: {error}", "")
             return 0.0
         if seconds < 0:
-            self.problem(
-                (*path, key), f"{key} is negative: {value!r}", f"write for example {duration(-seconds)}"
+            self.add_problem(
+                (*path, key),
+                f"{key} is negative: {value!r}",
+                f"write for example {humanize_duration(-seconds)}",
             )
             return 0.0
         return seconds
 
-    def share(self, item: dict[str, Any], key: str, path: tuple[str | int, ...]) -> float:
+    def parse_fraction(self, item: dict[str, Any], key: str, path: tuple[str | int, ...]) -> float:
         value = item[key]
         try:
-            share = parse(value if isinstance(value, (int, float)) else str(value), "share")
+            share = parse_with_unit(value if isinstance(value, (int, float)) else str(value), "share")
         except UnitError as error:
-            self.problem((*path, key), f"{key}: {error}", "")
+            self.add_problem((*path, key), f"{key}: {error}", "")
             return 0.0
         if not 0 <= share <= 1:
-            self.problem(
+            self.add_problem(
                 (*path, key), f"{key} must be between 0 and 1, got {value!r}", "write for example 2%"
             )
             return 0.0
         return share
 
-    def _unknown_keys(self, item: dict[str, Any], known: Any, path: tuple[str | int, ...]) -> None:
+    def _check_keys(self, item: dict[str, Any], known: Any, path: tuple[str | int, ...]) -> None:
         for key in item:
             if key not in known:
-                suggestions = near_names(str(key), known)
+                suggestions = suggest_names(str(key), known)
                 hint = (
                     f"did you mean {suggestions[0]!r}?" if suggestions else f"valid keys: {', '.join(known)}"
                 )
-                self.problem((*path, key), f"unknown key {str(key)[:60]!r}", hint)
+                self.add_problem((*path, key), f"unknown key {str(key)[:60]!r}", hint)
 
-    def problem(self, path: tuple[str | int, ...], message: str, hint: str) -> None:
-        line, column = self.places.of(path)
+    def add_problem(self, path: tuple[str | int, ...], message: str, hint: str) -> None:
+        line, column = self.places.locate(path)
         self.problems.append(Problem(self.file, line, column, message, hint))
 
-    def _found(self, finding: Finding, path: tuple[str | int, ...]) -> None:
+    def _add_issue(self, finding: ScenarioIssue, path: tuple[str | int, ...]) -> None:
         key: Iterator[str] = iter((finding.key,)) if finding.key else iter(())
-        self.problem((*path, *key), finding.message, finding.hint)
+        self.add_problem((*path, *key), finding.message, finding.hint)
 
 
-class _Item:
+class _YamlFaultEntry:
     """The `FaultEntry` implementation that the parser passes to `FaultKind.read`."""
 
-    def __init__(self, values: dict[str, Any], path: tuple[str | int, ...], reader: _Reader) -> None:
+    def __init__(self, values: dict[str, Any], path: tuple[str | int, ...], reader: _ScenarioParser) -> None:
         self.values = values
         self._path = path
         self._reader = reader
 
     def duration(self, key: str) -> float:
-        return self._reader.duration(self.values, key, self._path)
+        return self._reader.parse_duration(self.values, key, self._path)
 
     def share(self, key: str) -> float:
-        return self._reader.share(self.values, key, self._path)
+        return self._reader.parse_fraction(self.values, key, self._path)
 
     def problem(self, key: str, message: str, hint: str = "") -> None:
-        self._reader.problem((*self._path, key) if key else self._path, message, hint)
+        self._reader.add_problem((*self._path, key) if key else self._path, message, hint)

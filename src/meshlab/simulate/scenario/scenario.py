@@ -9,7 +9,7 @@ from types import MappingProxyType
 from typing import Any, Literal
 
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Effects
 from meshlab.simulate.scenario.kinds.table import KINDS
 
@@ -131,8 +131,8 @@ class Fault:
         return (*self.targets, *(name for group in self.groups for name in group))
 
     def __str__(self) -> str:
-        lasting = "" if self.lasts in (FOREVER, 0.0) else f" for {duration(self.lasts)}"
-        return f"{KINDS[self.kind].says(self)} at {duration(self.at)}{lasting}"
+        lasting = "" if self.lasts in (FOREVER, 0.0) else f" for {humanize_duration(self.lasts)}"
+        return f"{KINDS[self.kind].describe(self)} at {humanize_duration(self.at)}{lasting}"
 
 
 @dataclass(frozen=True)
@@ -162,9 +162,9 @@ class Scenario:
             object.__setattr__(self, name, value)
 
 
-def effects(faults: Iterable[Fault], topology: Topology) -> Effects:
+def collect_effects(faults: Iterable[Fault], topology: Topology) -> Effects:
     """Return the combined effects of the faults, applied in the given order."""
     combined = Effects()
     for fault in faults:
-        KINDS[fault.kind].strike(fault, topology, combined)
+        KINDS[fault.kind].inject(fault, topology, combined)
     return combined

@@ -22,7 +22,7 @@ from meshlab.model.components import (
 )
 from meshlab.model.errors import MeshlabError
 from meshlab.model.profiles import CHAINS
-from meshlab.model.suggestions import near_names
+from meshlab.model.suggestions import suggest_names
 from meshlab.model.topology import Topology
 
 
@@ -34,20 +34,20 @@ class NoMatch(MeshlabError):
     """A valid selector matches nothing in this cluster. The message names the missing component."""
 
 
-class _Role(NamedTuple):
+class _SelectorRole(NamedTuple):
     noun: str
     find: Callable[[Topology], Sequence[Component]]
     has_machines: bool = True
 
 
-def _remote_sites(topology: Topology) -> list[Component]:
+def _list_remote_sites(topology: Topology) -> list[Component]:
     """Sites other than that of the first control-plane node, those with workers first."""
     home = {machine.site for machine in topology.control_plane[:1]}
     sites = dict.fromkeys(machine.site for machine in (*topology.workers, *topology.control_plane))
     return [topology[site] for site in sites if site not in home]
 
 
-def _wan_links(topology: Topology) -> list[Link]:
+def _list_wan_links(topology: Topology) -> list[Link]:
     def get_site(name: str) -> str:
         end = topology[name]
         return end.site if isinstance(end, Machine | Zone) else name
@@ -55,34 +55,38 @@ def _wan_links(topology: Topology) -> list[Link]:
     return [link for link in topology.links if get_site(link.a) != get_site(link.b)]
 
 
-def _raft_group(noun: str, engine: str) -> _Role:
-    return _Role(noun, lambda t: [group for group in t.raft_groups if group.engine == engine])
+def _make_raft_role(noun: str, engine: str) -> _SelectorRole:
+    return _SelectorRole(noun, lambda t: [group for group in t.raft_groups if group.engine == engine])
 
 
-def _workload(role: str) -> _Role:
-    return _Role(
+def _make_workload_role(role: str) -> _SelectorRole:
+    return _SelectorRole(
         f"{role} workload",
         lambda topology: [workload for workload in topology.workloads if workload.role == role],
     )
 
 
 ROLES = {
-    "control-plane": _Role("control-plane node", lambda t: t.control_plane),
-    "worker": _Role("worker", lambda t: t.workers),
-    "etcd": _raft_group("etcd group", "etcd"),
-    "vault": _raft_group("Vault group", "hashicorp"),
-    "api": _Role(
+    "control-plane": _SelectorRole("control-plane node", lambda t: t.control_plane),
+    "worker": _SelectorRole("worker", lambda t: t.workers),
+    "etcd": _make_raft_role("etcd group", "etcd"),
+    "vault": _make_raft_role("Vault group", "hashicorp"),
+    "api": _SelectorRole(
         "Kubernetes API service", lambda t: [service for service in t.services if service.role == "api"]
     ),
-    **{role: _workload(role) for role in CHAINS},
-    "remote-site": _Role("second site with machines", _remote_sites),
-    "endpoint": _Role("load balancer or virtual IP", lambda t: t.of(LoadBalancer), False),
-    "wan": _Role("link between sites", _wan_links, False),
-    "overlay": _Role("KubeSpan overlay", lambda t: [t.overlay] if t.overlay else [], False),
-    "discovery": _Role("discovery service", lambda t: [t.discovery] if t.discovery else [], False),
-    "orchestrator": _Role("orchestrator (Omni)", lambda t: [t.orchestrator] if t.orchestrator else [], False),
+    **{role: _make_workload_role(role) for role in CHAINS},
+    "remote-site": _SelectorRole("second site with machines", _list_remote_sites),
+    "endpoint": _SelectorRole("load balancer or virtual IP", lambda t: t.get_components(LoadBalancer), False),
+    "wan": _SelectorRole("link between sites", _list_wan_links, False),
+    "overlay": _SelectorRole("KubeSpan overlay", lambda t: [t.overlay] if t.overlay else [], False),
+    "discovery": _SelectorRole("discovery service", lambda t: [t.discovery] if t.discovery else [], False),
+    "orchestrator": _SelectorRole(
+        "orchestrator (Omni)", lambda t: [t.orchestrator] if t.orchestrator else [], False
+    ),
 }
-_SYNTAX = re.compile(r"\$([\w-]+)(?:\.(first|middle|last|all|[1-9][0-9]{0,5}))?(?:\.(host|zone|site))?")
+_SELECTOR_PATTERN = re.compile(
+    r"\$([\w-]+)(?:\.(first|middle|last|all|[1-9][0-9]{0,5}))?(?:\.(host|zone|site))?"
+)
 
 
 def is_selector(value: object) -> bool:
@@ -125,8 +129,8 @@ def select(selector: str, topology: Topology) -> tuple[str, ...]:
     raise NoMatch(" and ".join(dict.fromkeys(reasons)))
 
 
-def _parse(selector: str) -> tuple[_Role, str, str]:
-    match = _SYNTAX.fullmatch(selector)
+def _parse(selector: str) -> tuple[_SelectorRole, str, str]:
+    match = _SELECTOR_PATTERN.fullmatch(selector)
     if match is None:
         raise InvalidSelector(
             f"invalid selector {selector[:60]!r}; write $ROLE[.POSITION][.host|.zone|.site],"
@@ -134,7 +138,7 @@ def _parse(selector: str) -> tuple[_Role, str, str]:
         )
     name, position, location = match.groups("")
     if name not in ROLES:
-        near = near_names(name, ROLES)
+        near = suggest_names(name, ROLES)
         hint = f"did you mean ${near[0]}?" if near else f"the roles are {', '.join(ROLES)}"
         raise InvalidSelector(f"unknown role ${name[:60]}; {hint}")
     if (position or location) and not ROLES[name].has_machines:
@@ -142,13 +146,13 @@ def _parse(selector: str) -> tuple[_Role, str, str]:
     return ROLES[name], position, location
 
 
-def _match(role: _Role, position: str, location: str, topology: Topology) -> tuple[str, ...]:
+def _match(role: _SelectorRole, position: str, location: str, topology: Topology) -> tuple[str, ...]:
     components = role.find(topology)
     if not components:
         raise NoMatch(f"the cluster has no {role.noun}")
     if not position and not location:
         return (components[0].name,)
-    machines = _machines(components, topology)
+    machines = _list_machines(components, topology)
     count = len(machines)
     named = {"": 1, "all": 1, "first": 1, "middle": count // 2 + 1, "last": count}
     number = named[position] if position in named else int(position)
@@ -168,8 +172,8 @@ def _match(role: _Role, position: str, location: str, topology: Topology) -> tup
     return tuple(dict.fromkeys(getattr(machine, location or "name") for machine in picked))
 
 
-def _machines(found: Sequence[Component], topology: Topology) -> list[Machine]:
-    match first := found[0]:
+def _list_machines(components: Sequence[Component], topology: Topology) -> list[Machine]:
+    match first := components[0]:
         case RaftGroup():
             names = first.voters
         case Service():
@@ -179,5 +183,5 @@ def _machines(found: Sequence[Component], topology: Topology) -> list[Machine]:
         case Site():
             return list(topology.machines_in(first.name))
         case _:
-            names = tuple(component.name for component in found)
+            names = tuple(component.name for component in components)
     return [member for name in names if isinstance(member := topology[name], Machine)]

@@ -12,31 +12,31 @@ def dump_scenario(scenario: Scenario) -> str:
     import yaml
 
     leaders = {"leaders": dict(scenario.initial)} if scenario.initial else {}
-    header = {"meshlab": "v1", "name": scenario.name, "horizon": _seconds(scenario.horizon), **leaders}
-    faults = [_fault(fault) for fault in scenario.faults]
+    header = {"meshlab": "v1", "name": scenario.name, "horizon": _format_seconds(scenario.horizon), **leaders}
+    faults = [_dump_fault(fault) for fault in scenario.faults]
     text: str = yaml.safe_dump(
         {**header, "faults": faults}, sort_keys=False, default_flow_style=None, allow_unicode=True
     )
     return text
 
 
-def _fault(fault: Fault) -> dict[str, Any]:
+def _dump_fault(fault: Fault) -> dict[str, Any]:
     target: Any = [list(group) for group in fault.groups] if fault.groups else fault.targets[0]
     options = {
         "machine": fault.machine,
-        "for": fault.lasts not in (0.0, FOREVER) and _seconds(fault.lasts),
+        "for": fault.lasts not in (0.0, FOREVER) and _format_seconds(fault.lasts),
         "direction": fault.direction != "both" and fault.direction,
-        "latency": fault.latency and _seconds(fault.latency),
+        "latency": fault.latency and _format_seconds(fault.latency),
         "loss": fault.loss,
-        "by": fault.back and _seconds(fault.back),
+        "by": fault.back and _format_seconds(fault.back),
     }
     target = [group[0] for group in target] if fault.kind in ("degrade", "narrow") else target
     return {
-        "at": _seconds(fault.at),
+        "at": _format_seconds(fault.at),
         fault.kind: target,
         **{key: value for key, value in options.items() if value},
     }
 
 
-def _seconds(seconds: float) -> str:
+def _format_seconds(seconds: float) -> str:
     return f"{seconds:.6f}".rstrip("0").rstrip(".") + "s"

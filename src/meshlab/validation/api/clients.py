@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     import aiohttp
 
 PAUSE_S = 0.02
-MAPS = "/api/v1/namespaces/default/configmaps"
-PROBE = "probe"
+CONFIGMAPS_PATH = "/api/v1/namespaces/default/configmaps"
+PROBE_CONFIGMAP = "probe"
 
 
 @dataclass(frozen=True)
-class Orders:
+class ApiClientsConfig:
     """The servers' ports on 127.0.0.1, the certificate folder, the request log, and the clients' timing."""
 
     ports: list[int]
@@ -37,42 +37,42 @@ class Orders:
     pause_s: float = PAUSE_S
 
 
-def command(orders: Orders) -> list[str]:
-    return [sys.executable, "-P", "-m", "meshlab.validation.api.clients", json.dumps(asdict(orders))]
+def build_command(config: ApiClientsConfig) -> list[str]:
+    return [sys.executable, "-P", "-m", "meshlab.validation.api.clients", json.dumps(asdict(config))]
 
 
-def _session(orders: Orders) -> aiohttp.ClientSession:
+def _create_session(config: ApiClientsConfig) -> aiohttp.ClientSession:
     import aiohttp
 
-    folder = Path(orders.folder)
+    folder = Path(config.folder)
     context = ssl.create_default_context(cafile=str(folder / "clients.crt"))
     context.load_cert_chain(folder / "admin.pem")
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(ssl=context),
-        timeout=aiohttp.ClientTimeout(total=orders.timeout_s),
+        timeout=aiohttp.ClientTimeout(total=config.timeout_s),
         trust_env=False,
     )
 
 
-async def _write(session: aiohttp.ClientSession, base: str, name: str) -> bool:
+async def _write(session: aiohttp.ClientSession, base_url: str, name: str) -> bool:
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-    async with session.post(base + MAPS, json=body) as response:
+    async with session.post(base_url + CONFIGMAPS_PATH, json=body) as response:
         await response.read()
         return response.status == 201
 
 
-async def _read(session: aiohttp.ClientSession, base: str) -> bool:
-    async with session.get(f"{base}{MAPS}/{PROBE}") as response:
+async def _read(session: aiohttp.ClientSession, base_url: str) -> bool:
+    async with session.get(f"{base_url}{CONFIGMAPS_PATH}/{PROBE_CONFIGMAP}") as response:
         await response.read()
         return response.status == 200
 
 
-async def _ask(number: int, orders: Orders, out: TextIO) -> None:
+async def _run_client(number: int, config: ApiClientsConfig, out: TextIO) -> None:
     import aiohttp
 
-    base_url = f"https://127.0.0.1:{orders.ports[number // 2]}"
+    base_url = f"https://127.0.0.1:{config.ports[number // 2]}"
     count = 0
-    async with _session(orders) as session:
+    async with _create_session(config) as session:
         while True:
             count += 1
             start = time.monotonic()
@@ -84,32 +84,32 @@ async def _ask(number: int, orders: Orders, out: TextIO) -> None:
             except (aiohttp.ClientError, TimeoutError, OSError):
                 succeeded = False
             out.write(f"{number} {start:.6f} {time.monotonic():.6f} {int(succeeded)}\n")
-            await asyncio.sleep(orders.pause_s)
+            await asyncio.sleep(config.pause_s)
 
 
-async def _probe(orders: Orders) -> None:
+async def _create_probe_configmap(config: ApiClientsConfig) -> None:
     import aiohttp
 
-    base_url = f"https://127.0.0.1:{orders.ports[0]}"
-    async with _session(orders) as session:
+    base_url = f"https://127.0.0.1:{config.ports[0]}"
+    async with _create_session(config) as session:
         while True:
             try:
-                if await _read(session, base_url) or await _write(session, base_url, PROBE):
+                if await _read(session, base_url) or await _write(session, base_url, PROBE_CONFIGMAP):
                     return
             except (aiohttp.ClientError, TimeoutError, OSError):
                 pass
             await asyncio.sleep(0.2)
 
 
-async def _all(orders: Orders) -> None:
-    with Path(orders.output).open("w", buffering=1) as out:
-        await _probe(orders)
-        await asyncio.gather(*(_ask(k, orders, out) for k in range(2 * len(orders.ports))))
+async def _run_clients(config: ApiClientsConfig) -> None:
+    with Path(config.output).open("w", buffering=1) as out:
+        await _create_probe_configmap(config)
+        await asyncio.gather(*(_run_client(k, config, out) for k in range(2 * len(config.ports))))
 
 
 def main() -> None:
     """Run the clients with the JSON configuration in the first argument."""
-    asyncio.run(_all(Orders(**json.loads(sys.argv[1]))))
+    asyncio.run(_run_clients(ApiClientsConfig(**json.loads(sys.argv[1]))))
 
 
 if __name__ == "__main__":

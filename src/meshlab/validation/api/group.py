@@ -13,33 +13,35 @@ from meshlab.live.talos import pki
 from meshlab.validation.api import clients as api_clients
 from meshlab.validation.api import server as api_server
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.experiment import Setting
+from meshlab.validation.experiment import Experiment
 
 
 class ApiProcesses:
     """An etcd cluster, its API servers (indexed by member) and their clients."""
 
-    def __init__(self, setting: Setting, folder: Path) -> None:
-        self.setting = setting
+    def __init__(self, experiment: Experiment, folder: Path) -> None:
+        self.experiment = experiment
         self.folder = folder
-        self.etcd = EtcdProcesses(setting, folder)
-        self.ports = [free_port() for _ in range(setting.members)]
+        self.etcd = EtcdProcesses(experiment, folder)
+        self.ports = [free_port() for _ in range(experiment.members)]
         self.keys = folder / "keys"
-        self._tls = _certificates(self.keys)
-        self._real = setting.server == "kube-apiserver"
+        self._tls = _create_certificates(self.keys)
+        self._real = experiment.server == "kube-apiserver"
         self._servers: dict[int, ApiServerProcess] = {}
 
     async def start(self) -> None:
         """Start etcd, the servers and the clients, without waiting for requests to succeed."""
         await self.etcd.start()
-        await asyncio.gather(*(self.start_server(i) for i in range(self.setting.members)))
-        config = api_clients.Orders(
-            self.ports, str(self.keys), str(self.requests), self.setting.client_timeout
+        await asyncio.gather(*(self.start_server(i) for i in range(self.experiment.members)))
+        config = api_clients.ApiClientsConfig(
+            self.ports, str(self.keys), str(self.request_log), self.experiment.client_timeout
         )
-        await self.etcd.table.spawn("clients", api_clients.command(config), log=self.folder / "clients.log")
+        await self.etcd.table.spawn(
+            "clients", api_clients.build_command(config), log=self.folder / "clients.log"
+        )
 
     @property
-    def requests(self) -> Path:
+    def request_log(self) -> Path:
         return self.folder / "requests"
 
     async def start_server(self, i: int) -> None:
@@ -51,8 +53,10 @@ class ApiProcesses:
             self._servers[i] = server
             await server.start()
             return
-        config = api_server.Orders(url, self.ports[i], str(self.keys))
-        await self.etcd.table.spawn(f"api-{i}", api_server.command(config), log=self.folder / f"api-{i}.log")
+        config = api_server.ServerProcessConfig(url, self.ports[i], str(self.keys))
+        await self.etcd.table.spawn(
+            f"api-{i}", api_server.build_command(config), log=self.folder / f"api-{i}.log"
+        )
 
     async def kill_server(self, i: int) -> None:
         """Kill a server abruptly, as a power failure would."""
@@ -68,9 +72,9 @@ class ApiProcesses:
         await self.etcd.close()
 
 
-def _certificates(folder: Path) -> ServingTls:
+def _create_certificates(folder: Path) -> ServingTls:
     """Create a CA with server and admin certificates, and write them for the subprocesses."""
-    ca = pki.new_authority("ecdsa", common_name="validation")
+    ca = pki.create_ca("ecdsa", common_name="validation")
     serving = pki.issue(
         ca, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"], names=["localhost"]
     )
@@ -81,7 +85,7 @@ def _certificates(folder: Path) -> ServingTls:
         ca.certificate.encode(),
         pki.standard_key_pem(ca.key).reveal().encode(),
     )
-    api_server.keep(tls, folder)
+    api_server.write_tls_files(tls, folder)
     admin_pem = folder / "admin.pem"
     admin_pem.touch(mode=0o600)
     admin_pem.write_text(admin.certificate + admin.key.reveal())

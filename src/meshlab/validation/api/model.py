@@ -14,24 +14,24 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.spec import reference
 from meshlab.parameters import Parameters
-from meshlab.simulate.layers.clients import client_outages
+from meshlab.simulate.layers.clients import simulate_clients
 from meshlab.simulate.layers.control_plane import run_control_plane
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.overlay import build_overlay
 from meshlab.simulate.layers.quorums import run_group
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.scenario.scenario import Fault, Scenario
-from meshlab.simulate.streams import Streams
+from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track
 from meshlab.validation.api.trials import ApiTrial
-from meshlab.validation.etcd.machine import Machine
-from meshlab.validation.experiment import Setting
+from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
     import numpy as np
 
 LEADER = "master-1"
-AT = 30.0
+FAULT_TIME_S = 30.0
 ETCD = "etcd"
 API = "kubernetes-api"
 
@@ -39,16 +39,16 @@ API = "kubernetes-api"
 class ApiModel:
     """Simulates the trials of one API experiment, given the host's measurements."""
 
-    def __init__(self, setting: Setting, machine: Machine) -> None:
-        self.setting = setting
-        self.machine = machine
+    def __init__(self, experiment: Experiment, host: HostMeasurements) -> None:
+        self.experiment = experiment
+        self.host = host
         self.topology = reference()
 
     @cached_property
     def parameters(self) -> Parameters:
-        experiment = self.setting
+        experiment = self.experiment
         table = Parameters.defaults().joined(self.topology)
-        hop_s = statistics.median(self.machine.ask) / 2
+        hop_s = statistics.median(self.host.ask) / 2
         overrides = {
             f"raft.{ETCD}.heartbeat": experiment.heartbeat,
             f"raft.{ETCD}.election": experiment.election,
@@ -58,21 +58,21 @@ class ApiModel:
         }
         overrides |= {f"link.{link.name}.latency": hop_s for link in self.topology.links}
         overrides |= {
-            f"machine.{m}.fsync": statistics.median(self.machine.fsync)
+            f"machine.{m}.fsync": statistics.median(self.host.fsync)
             for m in self.topology.raft_group(ETCD).voters
         }
         for name, value in overrides.items():
             table = table.with_value(name, value, "validation: set, or measured beforehand")
         return table
 
-    def draws(self, count: int) -> Iterator[ApiTrial]:
+    def simulate_trials(self, count: int) -> Iterator[ApiTrial]:
         """Yield ``count`` independent trials."""
         for replicate in range(count):
-            yield self._draw(Streams(self.setting.seed, replicate))
+            yield self._simulate_trial(RandomStreams(self.experiment.seed, replicate))
 
-    def _draw(self, streams: Streams) -> ApiTrial:
-        rng = streams.of("validation")
-        fault_time = AT + float(rng.random())  # Randomize the phase relative to Raft ticks.
+    def _simulate_trial(self, streams: RandomStreams) -> ApiTrial:
+        rng = streams.get("validation")
+        fault_time = FAULT_TIME_S + float(rng.random())  # Randomize the phase relative to Raft ticks.
         scenario = Scenario("x", fault_time + 90.0, (Fault.fail(LEADER, at=fault_time),), {ETCD: LEADER})
         topology = self.topology
         parameters = self.parameters
@@ -87,25 +87,27 @@ class ApiModel:
             spec, topology, parameters, underlay, overlay, faults, streams, horizon, running=running, leader=LEADER
         )  # fmt: skip
         control = run_control_plane(topology, parameters, faults, overlay, group, streams, horizon)
-        outages = client_outages(topology, parameters, faults, control, [group], streams, horizon)
-        new_leader = next((r for r in group.reigns if r.elected > fault_time), None)
+        outages = simulate_clients(topology, parameters, faults, control, [group], streams, horizon)
+        new_leader = next((r for r in group.leaderships if r.elected > fault_time), None)
         ends = {(o.service, o.kind): o.end - fault_time for o in outages if o.start <= fault_time + 1e-6}
         return ApiTrial(
-            None if new_leader is None else new_leader.elected - fault_time + self._poll(rng),
+            None if new_leader is None else new_leader.elected - fault_time + self._sample_poll_delay(rng),
             0 if new_leader is None else new_leader.term - 1,
-            [ends[self._api, "write"] + self._answer(rng)] if (self._api, "write") in ends else [],
-            [ends[ETCD, "linearizable read"] + self._answer(rng)]
+            [ends[self._api_service_name, "write"] + self._sample_response_time(rng)]
+            if (self._api_service_name, "write") in ends
+            else [],
+            [ends[ETCD, "linearizable read"] + self._sample_response_time(rng)]
             if (ETCD, "linearizable read") in ends
             else [],
         )
 
     @property
-    def _api(self) -> str:
+    def _api_service_name(self) -> str:
         return next(service.name for service in self.topology.services if service.role == "api")
 
-    def _poll(self, rng: np.random.Generator) -> float:
-        return float(rng.random()) * self.setting.poll + float(rng.choice(self.machine.ask))
+    def _sample_poll_delay(self, rng: np.random.Generator) -> float:
+        return float(rng.random()) * self.experiment.poll + float(rng.choice(self.host.ask))
 
-    def _answer(self, rng: np.random.Generator) -> float:
+    def _sample_response_time(self, rng: np.random.Generator) -> float:
         """Sample the latency of the first request that succeeds."""
-        return float(rng.choice(self.machine.put))
+        return float(rng.choice(self.host.put))

@@ -17,7 +17,7 @@ from meshlab.emulate.kubernetes.server.apiserver import ApiServer, ServingTls
 
 
 @dataclass(frozen=True)
-class Orders:
+class ServerProcessConfig:
     """The etcd member's URL, the port to serve on 127.0.0.1, and the certificate folder."""
 
     etcd: str
@@ -25,11 +25,11 @@ class Orders:
     folder: str
 
 
-def command(orders: Orders) -> list[str]:
-    return [sys.executable, "-P", "-m", "meshlab.validation.api.server", json.dumps(asdict(orders))]
+def build_command(config: ServerProcessConfig) -> list[str]:
+    return [sys.executable, "-P", "-m", "meshlab.validation.api.server", json.dumps(asdict(config))]
 
 
-def keep(tls: ServingTls, folder: Path) -> None:
+def write_tls_files(tls: ServingTls, folder: Path) -> None:
     """Write the certificates and keys, readable only by the current user."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     parts = {
@@ -44,23 +44,25 @@ def keep(tls: ServingTls, folder: Path) -> None:
         path.write_bytes(content)
 
 
-def _read(folder: Path) -> ServingTls:
+def _read_tls_files(folder: Path) -> ServingTls:
     names = ("serving.crt", "serving.key", "clients.crt", "accounts.key")
     return ServingTls(*((folder / name).read_bytes() for name in names))
 
 
-async def _serve(orders: Orders) -> None:
+async def _serve(config: ServerProcessConfig) -> None:
     from meshlab.emulate.etcd.client import EtcdClient
     from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 
-    server = ApiServer(EtcdStorage(EtcdClient(orders.etcd)), _read(Path(orders.folder)), port=orders.port)
+    server = ApiServer(
+        EtcdStorage(EtcdClient(config.etcd)), _read_tls_files(Path(config.folder)), port=config.port
+    )
     await server.start()
     await asyncio.Event().wait()
 
 
 def main() -> None:
     """Serve until killed, with the JSON configuration in the first argument."""
-    asyncio.run(_serve(Orders(**json.loads(sys.argv[1]))))
+    asyncio.run(_serve(ServerProcessConfig(**json.loads(sys.argv[1]))))
 
 
 if __name__ == "__main__":

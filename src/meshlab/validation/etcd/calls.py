@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import grpc.aio
 
 _OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
-_HASTE = [
+_FAST_RECONNECT_OPTIONS = [
     ("grpc.initial_reconnect_backoff_ms", 20),
     ("grpc.min_reconnect_backoff_ms", 20),
     ("grpc.max_reconnect_backoff_ms", 100),
@@ -23,7 +23,7 @@ _HASTE = [
 
 
 @dataclass(frozen=True)
-class Standing:
+class EtcdProbeStatus:
     """A member's ID, its leader's ID (0 without a leader), its term and its applied index."""
 
     member: int
@@ -32,12 +32,12 @@ class Standing:
     applied: int
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return self.leader == self.member != 0
 
 
 @cache
-def _messages() -> dict[str, Any]:
+def _build_message_classes() -> dict[str, Any]:
     """Build protobuf classes with only the fields in use. Parsing ignores the others."""
     from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
@@ -73,18 +73,18 @@ def _messages() -> dict[str, Any]:
     }
 
 
-class EtcdCaller:
+class EtcdProbeClient:
     """An async connection to one member's client port. Set ``relayed`` if the link adds delay."""
 
-    def __init__(self, host: str, port: int, *, far: bool = False) -> None:
+    def __init__(self, host: str, port: int, *, relayed: bool = False) -> None:
         # Child processes exec immediately, so gRPC's fork handlers are unnecessary.
         os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
         import grpc.aio
 
         self._channel: grpc.aio.Channel = grpc.aio.insecure_channel(
-            f"{host}:{port}", options=_OPTIONS if far else _OPTIONS + _HASTE
+            f"{host}:{port}", options=_OPTIONS if relayed else _OPTIONS + _FAST_RECONNECT_OPTIONS
         )
-        messages = _messages()
+        messages = _build_message_classes()
         self._put = self._channel.unary_unary(
             "/etcdserverpb.KV/Put",
             request_serializer=messages["Put"].SerializeToString,
@@ -101,20 +101,20 @@ class EtcdCaller:
         import grpc
 
         try:
-            await self._put(_messages()["Put"](key=key, value=value), timeout=timeout_s)
+            await self._put(_build_message_classes()["Put"](key=key, value=value), timeout=timeout_s)
         except grpc.RpcError:
             return False
         return True
 
-    async def standing(self, timeout_s: float = 0.25) -> Standing | None:
+    async def fetch_status(self, timeout_s: float = 0.25) -> EtcdProbeStatus | None:
         """Return the member's status, or None if the call fails or times out."""
         import grpc
 
         try:
-            response = await self._status(_messages()["Ask"](), timeout=timeout_s)
+            response = await self._status(_build_message_classes()["Ask"](), timeout=timeout_s)
         except grpc.RpcError:
             return None
-        return Standing(
+        return EtcdProbeStatus(
             response.header.member_id, response.leader, response.raft_term, response.raft_applied_index
         )
 

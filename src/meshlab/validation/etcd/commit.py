@@ -13,100 +13,116 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft_groups.commit_latency import Costs, SharedMachine, put_latencies
+from meshlab.simulate.raft_groups.commit_latency import CommitCosts, SharedMachine, sample_put_latencies
 from meshlab.validation.etcd import machine as probes
 from meshlab.validation.etcd import processor_use
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.etcd.machine import PACE_S, Machine, ProcessorUse
-from meshlab.validation.experiment import Setting
+from meshlab.validation.etcd.machine import PACE_S, EtcdCpuUsage, HostMeasurements
+from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
     import numpy as np
 
 ROUNDS = 5
 """Inputs are measured again before each round, because load on a shared host changes quickly."""
-ALONE_PUTS = 120
-KEPT_PUTS = 4000
+BASELINE_SAMPLES = 120
+STORED_PUTS = 4000
 """Longer runs are thinned evenly to about this many puts; consecutive latencies are correlated."""
 
 
 @dataclass(frozen=True)
-class Latencies:
+class CommitLatencies:
     """The latencies of all puts of one run, in seconds."""
 
     latencies: list[float]
 
 
-async def real(setting: Setting, folder: Path) -> tuple[Machine, Latencies]:
+async def measure_commit_latency(
+    experiment: Experiment, folder: Path
+) -> tuple[HostMeasurements, CommitLatencies]:
     """Measure the single-member baseline and the full cluster alternately, leaving the other idle."""
-    standalone = EtcdProcesses(probes.one_member(setting), folder / "alone")
-    group = EtcdProcesses(setting, folder / "group")
-    inputs = Machine([], [], [])
+    standalone = EtcdProcesses(probes.derive_baseline_experiment(experiment), folder / "alone")
+    group = EtcdProcesses(experiment, folder / "group")
+    inputs = HostMeasurements([], [], [])
     cpu_samples = []
-    result = Latencies([])
+    result = CommitLatencies([])
     try:
         await standalone.start()
         await group.start()
         for _ in range(ROUNDS):
-            await _measure(standalone, inputs, setting, folder / "alone")
-            cpu_samples.append(await processor_use.measured(standalone, setting, folder / "alone"))
-            leader, _ = await group.settled()
+            await _measure_baseline(standalone, inputs, experiment, folder / "alone")
+            cpu_samples.append(
+                await processor_use.measure_cpu_usage(standalone, experiment, folder / "alone")
+            )
+            leader, _ = await group.wait_until_settled()
             result.latencies.extend(
-                await probes.put_latencies(
-                    group, leader, setting.clients, -(-setting.repeats // ROUNDS), folder / "group"
+                await probes.measure_put_latency(
+                    group, leader, experiment.clients, -(-experiment.repeats // ROUNDS), folder / "group"
                 )
             )
     finally:
         await asyncio.gather(standalone.close(), group.close())
-    stride = max(1, len(result.latencies) // KEPT_PUTS)
-    return replace(inputs, use=processor_use.typical(cpu_samples)), Latencies(result.latencies[::stride])
-
-
-async def _measure(alone: EtcdProcesses, inputs: Machine, setting: Setting, folder: Path) -> None:
-    """Append fsync, status call and single-client put latencies to `inputs`."""
-    inputs.fsync.extend(probes.fsync_times(folder, ALONE_PUTS))
-    inputs.together.extend(await probes.fsync_times_together(folder, setting.members, ALONE_PUTS))
-    inputs.ask.extend(await probes.ask_times(alone, ALONE_PUTS))
-    inputs.put.extend(await probes.put_latencies(alone, 0, 1, ALONE_PUTS, folder))
-
-
-ALONE_WAITS_FOR_DISK = (3, 5, 5)
-"""Before this version, a single member acknowledged a put without waiting for fsync (etcd#14370)."""
-MATCHED_PUTS = 2000
-MATCHING_STEPS = 7
-
-
-def simulated(setting: Setting, machine: Machine, count: int, etcd: str) -> Latencies:
-    """Simulate ``count`` puts by the experiment's clients."""
-    version = tuple(map(int, etcd.split(".")))
-    pace = _matched(setting, machine, version) if machine.use and setting.clients > 1 else 1.0
-    latencies = put_latencies(
-        setting.members, setting.clients, _costs(setting, machine, version, pace), count
+    stride = max(1, len(result.latencies) // STORED_PUTS)
+    return replace(inputs, use=processor_use.aggregate_cpu_usage(cpu_samples)), CommitLatencies(
+        result.latencies[::stride]
     )
-    return Latencies([float(v) for v in latencies])
 
 
-def _matched(setting: Setting, machine: Machine, etcd: tuple[int, ...]) -> float:
+async def _measure_baseline(
+    standalone: EtcdProcesses, inputs: HostMeasurements, experiment: Experiment, folder: Path
+) -> None:
+    """Append fsync, status call and single-client put latencies to `inputs`."""
+    inputs.fsync.extend(probes.measure_fsync(folder, BASELINE_SAMPLES))
+    inputs.together.extend(
+        await probes.measure_concurrent_fsync(folder, experiment.members, BASELINE_SAMPLES)
+    )
+    inputs.ask.extend(await probes.measure_status_latency(standalone, BASELINE_SAMPLES))
+    inputs.put.extend(await probes.measure_put_latency(standalone, 0, 1, BASELINE_SAMPLES, folder))
+
+
+SINGLE_MEMBER_FSYNC_VERSION = (3, 5, 5)
+"""Before this version, a single member acknowledged a put without waiting for fsync (etcd#14370)."""
+BISECTION_PUTS = 2000
+BISECTION_STEPS = 7
+
+
+def simulate_commit_latency(
+    experiment: Experiment, host: HostMeasurements, count: int, etcd_version: str
+) -> CommitLatencies:
+    """Simulate ``count`` puts by the experiment's clients."""
+    version = tuple(map(int, etcd_version.split(".")))
+    pace = _calibrate_pace(experiment, host, version) if host.use and experiment.clients > 1 else 1.0
+    latencies = sample_put_latencies(
+        experiment.members, experiment.clients, _build_costs(experiment, host, version, pace), count
+    )
+    return CommitLatencies([float(v) for v in latencies])
+
+
+def _calibrate_pace(experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...]) -> float:
     """Find the CPU speed factor at which a simulated single member matches the measured throughput.
 
     CPUs sometimes idle while work is waiting. That lowers real throughput but does not appear in CPU time.
     """
-    assert machine.use is not None
-    standalone = replace(setting, members=1)
-    clients = setting.clients
+    assert host.use is not None
+    standalone = replace(experiment, members=1)
+    clients = experiment.clients
     low = 0.25
     high = 2.0
-    for _ in range(MATCHING_STEPS):
+    for _ in range(BISECTION_STEPS):
         pace = math.sqrt(low * high)
-        latencies = put_latencies(1, clients, _costs(standalone, machine, etcd, pace), MATCHED_PUTS)
-        if float(clients / latencies.mean()) > machine.use.rate:
+        latencies = sample_put_latencies(
+            1, clients, _build_costs(standalone, host, etcd_version, pace), BISECTION_PUTS
+        )
+        if float(clients / latencies.mean()) > host.use.rate:
             high = pace
         else:
             low = pace
     return math.sqrt(low * high)
 
 
-def _costs(setting: Setting, machine: Machine, etcd: tuple[int, ...], pace: float) -> Costs:
+def _build_costs(
+    experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...], pace: float
+) -> CommitCosts:
     """Derive the simulator's costs from the host measurements.
 
     Overhead is single-member put latency minus fsync latency, quantile by quantile. Before etcd 3.5.5 it is the
@@ -117,44 +133,44 @@ def _costs(setting: Setting, machine: Machine, etcd: tuple[int, ...], pace: floa
     """
     import numpy as np
 
-    rng = np.random.default_rng(setting.seed)
-    fsync = sorted(machine.fsync)
-    put = sorted(machine.put)
-    waits_for_fsync = etcd >= ALONE_WAITS_FOR_DISK
+    rng = np.random.default_rng(experiment.seed)
+    fsync = sorted(host.fsync)
+    put = sorted(host.put)
+    waits_for_fsync = etcd_version >= SINGLE_MEMBER_FSYNC_VERSION
     overhead = [max(0.0, p - f) for p, f in zip(put, fsync, strict=True)] if waits_for_fsync else put
 
     def draw(sample: list[float]) -> float:
         return sample[int(rng.integers(len(sample)))]
 
     def draw_hop_latency() -> float:
-        jitter = setting.jitter * (2 * float(rng.random()) - 1) if setting.jitter else 0.0
-        return setting.link_delay + jitter + 0.5 * draw(machine.ask)
+        jitter = experiment.jitter * (2 * float(rng.random()) - 1) if experiment.jitter else 0.0
+        return experiment.link_delay + jitter + 0.5 * draw(host.ask)
 
-    if setting.members > 1:
-        disk = machine.together
+    if experiment.members > 1:
+        disk = host.together
     else:
         disk = fsync if waits_for_fsync else [0.0]
-    shared = _shared(machine.use, rng, pace) if machine.use else None
-    return Costs(lambda: draw(overhead), lambda: draw(disk), draw_hop_latency, shared)
+    shared = _build_shared_machine(host.use, rng, pace) if host.use else None
+    return CommitCosts(lambda: draw(overhead), lambda: draw(disk), draw_hop_latency, shared)
 
 
-def _shared(use: ProcessorUse, rng: np.random.Generator, pace: float) -> SharedMachine:
+def _build_shared_machine(usage: EtcdCpuUsage, rng: np.random.Generator, pace: float) -> SharedMachine:
     """Derive the costs of CPU contention.
 
     A put costs one call plus storing an entry. A call costs two messages plus kernel time. The measured speed
     factors repeat cyclically from a random offset.
     """
-    paces = use.paces or [1.0]
+    paces = usage.paces or [1.0]
     first = int(rng.integers(len(paces)))
     return SharedMachine(
-        processors=use.processors,
-        turn=use.turn,
+        processors=usage.processors,
+        turn=usage.turn,
         choose=lambda n: int(rng.integers(n)),
         pace=lambda time: pace * paces[(first + int(time / PACE_S)) % len(paces)],
-        client=use.client,
-        serve=use.ask + use.kernel,
-        store=max(0.0, use.put - use.ask),
-        message=use.ask / 2,
-        kernel=use.kernel / 2,
-        relay=use.relay,
+        client=usage.client,
+        serve=usage.ask + usage.kernel,
+        store=max(0.0, usage.put - usage.ask),
+        message=usage.ask / 2,
+        kernel=usage.kernel / 2,
+        relay=usage.relay,
     )

@@ -18,18 +18,18 @@ from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.model.errors import LiveError
 from meshlab.validation.etcd import disk_stall
-from meshlab.validation.etcd.calls import EtcdCaller, Standing
-from meshlab.validation.experiment import Setting
+from meshlab.validation.etcd.calls import EtcdProbeClient, EtcdProbeStatus
+from meshlab.validation.experiment import Experiment
 
 NETWORK = "10.154"
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 
 
-_given: set[int] = set()
+_allocated_blocks: set[int] = set()
 
 
-def free_block(port: int = PEER_PORT) -> int:
+def allocate_address_block(port: int = PEER_PORT) -> int:
     """Return the third octet of a loopback /24 that no other validation cluster on this host is using.
 
     Raises
@@ -39,7 +39,7 @@ def free_block(port: int = PEER_PORT) -> int:
     """
     for step in range(250):
         block = 1 + (7 * os.getpid() + step) % 250
-        if block in _given:
+        if block in _allocated_blocks:
             continue
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -47,7 +47,7 @@ def free_block(port: int = PEER_PORT) -> int:
                 probe.bind((loopback(f"{NETWORK}.{block}.1"), port))
             except OSError:
                 continue
-        _given.add(block)
+        _allocated_blocks.add(block)
         return block
     raise LiveError(f"every address in {loopback(NETWORK + '.0.0')}/16 is in use: stop other validation runs")
 
@@ -59,25 +59,25 @@ class EtcdProcesses:
     measuring adds no delay.
     """
 
-    def __init__(self, setting: Setting, folder: Path) -> None:
-        self.setting = setting
+    def __init__(self, experiment: Experiment, folder: Path) -> None:
+        self.experiment = experiment
         self.folder = folder
-        block = free_block()
-        self.names = [f"e{i}" for i in range(setting.members)]
-        self.addresses = [f"{NETWORK}.{block}.{i + 1}" for i in range(setting.members)]
+        block = allocate_address_block()
+        self.names = [f"e{i}" for i in range(experiment.members)]
+        self.addresses = [f"{NETWORK}.{block}.{i + 1}" for i in range(experiment.members)]
         places = dict(zip(self.names, self.addresses, strict=True))
-        self.fabric = Fabric(places, seed=setting.seed) if setting.relayed else None
+        self.fabric = Fabric(places, seed=experiment.seed) if experiment.needs_relays else None
         self.table = ProcessTable(folder, self.fabric)
         self.program = binaries.find("etcd")
         self.version = ".".join(map(str, binaries.version(self.program)))
         self._client_ports = [free_port() for _ in self.names]
         self._peer_ports = [free_port() for _ in self.names]
-        self._callers: dict[int, EtcdCaller] = {}
+        self._clients: dict[int, EtcdProbeClient] = {}
         self.ids: dict[int, int] = {}
 
     # Processes
 
-    async def start(self, after: Sequence[float] = ()) -> None:
+    async def start(self, delays_s: Sequence[float] = ()) -> None:
         """Start the links and members, each member after its delay, and wait for a leader."""
         if self.fabric is not None:
             self.restore_links()
@@ -86,11 +86,11 @@ class EtcdProcesses:
                 await self.fabric.expose(name, CLIENT_PORT, self.client_address(i))
 
         async def start_after_delay(i: int) -> None:
-            await asyncio.sleep(after[i] if after else 0.0)
+            await asyncio.sleep(delays_s[i] if delays_s else 0.0)
             await self.start_member(i)
 
         await asyncio.gather(*(start_after_delay(i) for i in range(len(self.names))))
-        await self.settled()
+        await self.wait_until_settled()
 
     async def start_member(self, i: int) -> None:
         host = loopback(self.addresses[i])
@@ -108,8 +108,8 @@ class EtcdProcesses:
             "initial-advertise-peer-urls": f"http://{host}:{PEER_PORT}",
             "initial-cluster": cluster,
             "initial-cluster-token": f"validation-{self.folder.name}",
-            "heartbeat-interval": round(self.setting.heartbeat * 1000),
-            "election-timeout": round(self.setting.election * 1000),
+            "heartbeat-interval": round(self.experiment.heartbeat * 1000),
+            "election-timeout": round(self.experiment.election * 1000),
             "logger": "zap",
             "log-outputs": "stderr",
         }
@@ -118,13 +118,13 @@ class EtcdProcesses:
         command = [str(self.program), *(f"--{flag}={value}" for flag, value in flags.items())]
         await self.table.spawn(
             self.names[i],
-            disk_stall.command(command) if self.setting.fault == "disk-stall" else command,
+            disk_stall.build_command(command) if self.experiment.fault == "disk-stall" else command,
             env={"GOMAXPROCS": "2"},
-            log=self.log(i),
+            log=self.get_log_path(i),
             machine=self.names[i],
         )
 
-    def log(self, i: int) -> Path:
+    def get_log_path(self, i: int) -> Path:
         return self.folder / f"{self.names[i]}.log"
 
     async def kill(self, i: int) -> None:
@@ -157,8 +157,8 @@ class EtcdProcesses:
 
     async def close(self) -> None:
         """Terminate all processes and close all connections."""
-        for i in list(self._callers):
-            await self._forget(i)
+        for i in list(self._clients):
+            await self._close_client(i)
         await self.table.close(0.0)
         if self.fabric is not None:
             await self.fabric.close()
@@ -174,7 +174,7 @@ class EtcdProcesses:
     def restore_links(self) -> None:
         """Reset every link to the experiment's delay and jitter."""
         assert self.fabric is not None
-        policy = LinkPolicy(delay_s=self.setting.link_delay, jitter_s=self.setting.jitter)
+        policy = LinkPolicy(delay_s=self.experiment.link_delay, jitter_s=self.experiment.jitter)
         for a in (OUTSIDE, *self.names):
             for b in (OUTSIDE, *self.names):
                 if a != b:
@@ -185,29 +185,29 @@ class EtcdProcesses:
     def client_address(self, i: int) -> tuple[str, int]:
         return "127.0.0.1", self._client_ports[i]
 
-    def far_caller(self, i: int) -> EtcdCaller:
+    def open_relayed_client(self, i: int) -> EtcdProbeClient:
         """Connect to a member through the same kind of link as its peers. The caller must close the client."""
         if self.fabric is None:
-            return EtcdCaller(*self.client_address(i))
-        return EtcdCaller(loopback(self.addresses[i]), CLIENT_PORT, far=True)
+            return EtcdProbeClient(*self.client_address(i))
+        return EtcdProbeClient(loopback(self.addresses[i]), CLIENT_PORT, relayed=True)
 
-    def caller(self, i: int) -> EtcdCaller:
-        if i not in self._callers:
-            self._callers[i] = EtcdCaller(*self.client_address(i))
-        return self._callers[i]
+    def get_client(self, i: int) -> EtcdProbeClient:
+        if i not in self._clients:
+            self._clients[i] = EtcdProbeClient(*self.client_address(i))
+        return self._clients[i]
 
-    async def _forget(self, i: int) -> None:
-        client = self._callers.pop(i, None)
+    async def _close_client(self, i: int) -> None:
+        client = self._clients.pop(i, None)
         if client is not None:
             await client.close()
 
-    async def standings(self, members: Iterable[int]) -> dict[int, Standing]:
+    async def fetch_statuses(self, members: Iterable[int]) -> dict[int, EtcdProbeStatus]:
         """Return the status of each member that responds."""
         indices = list(members)
-        statuses = await asyncio.gather(*(self.caller(i).standing() for i in indices))
+        statuses = await asyncio.gather(*(self.get_client(i).fetch_status() for i in indices))
         return {i: status for i, status in zip(indices, statuses, strict=True) if status is not None}
 
-    async def settled(self, deadline_s: float = 60.0) -> tuple[int, int]:
+    async def wait_until_settled(self, deadline_s: float = 60.0) -> tuple[int, int]:
         """Wait until all members agree on leader, term and applied index. Return (leader, term).
 
         Raises
@@ -217,36 +217,38 @@ class EtcdProcesses:
         """
         deadline = time.monotonic() + deadline_s
         members = range(len(self.names))
-        statuses: dict[int, Standing] = {}
+        statuses: dict[int, EtcdProbeStatus] = {}
         while time.monotonic() < deadline and len(self.table.running()) >= len(self.names):
-            statuses = await self.standings(members)
+            statuses = await self.fetch_statuses(members)
             if len(statuses) == len(self.names):
                 in_agreement = len({(s.leader, s.term, s.applied) for s in statuses.values()}) == 1
-                leader = next((i for i, s in statuses.items() if s.leads), None)
+                leader = next((i for i, s in statuses.items() if s.is_leader), None)
                 if in_agreement and leader is not None:
                     return leader, statuses[leader].term
             await asyncio.sleep(0.05)
         unresponsive = [i for i in members if i not in statuses]
-        lines = [self._last_line(i) for i in unresponsive or members][:1]
+        lines = [self._read_last_log_line(i) for i in unresponsive or members][:1]
         raise LiveError(
             f"etcd did not become healthy: {statuses}; last log lines of an unresponsive member: {lines}"
         )
 
-    def _last_line(self, i: int) -> str:
-        log = self.log(i)
+    def _read_last_log_line(self, i: int) -> str:
+        log = self.get_log_path(i)
         lines = log.read_text(errors="replace").splitlines() if log.exists() else []
         return f"{self.names[i]}: {lines[-1] if lines else '(nothing)'}"
 
-    async def first_leader(self, among: Iterable[int], deadline: float) -> tuple[int, Standing, float] | None:
+    async def wait_for_leader(
+        self, candidates: Iterable[int], deadline: float
+    ) -> tuple[int, EtcdProbeStatus, float] | None:
         """Poll until a member reports that it is the leader. Return (member, status, time), or None on timeout."""
-        members = list(among)
+        members = list(candidates)
         next_poll = time.monotonic()
         while next_poll < deadline:
-            statuses = await self.standings(members)
+            statuses = await self.fetch_statuses(members)
             now = time.monotonic()
             for i, status in statuses.items():
-                if status.leads:
+                if status.is_leader:
                     return i, status, now
-            next_poll = max(next_poll + self.setting.poll, now)
+            next_poll = max(next_poll + self.experiment.poll, now)
             await asyncio.sleep(max(0.0, next_poll - time.monotonic()))
         return None

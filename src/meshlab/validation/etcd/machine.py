@@ -15,20 +15,20 @@ from typing import Any
 
 from meshlab.validation.etcd import writers
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.experiment import CannotValidate, Setting
+from meshlab.validation.experiment import CannotValidate, Experiment
 
 RECORD_BYTES = 256
 WRITES = 300
 ROUND_TRIPS = 200
-ASK_FEWER_ABOVE_S = 0.02
-WRITTEN = "latency-puts"
+SLOW_LINK_DELAY_S = 0.02
+PUT_LOG_NAME = "latency-puts"
 PACE_S = 0.01
 WARM_PUTS, WARM_S = 4000, 0.5
 """With several clients, warm-up lasts this many puts, or as many as the link delay allows in this time."""
 
 
 @dataclass(frozen=True)
-class ProcessorUse:
+class EtcdCpuUsage:
     """CPU usage of a single-member etcd under the experiment's client count. Times are CPU seconds.
 
     Attributes
@@ -63,7 +63,7 @@ class ProcessorUse:
 
 
 @dataclass(frozen=True)
-class Machine:
+class HostMeasurements:
     """Raw latency samples from the host, in seconds.
 
     Attributes
@@ -84,14 +84,14 @@ class Machine:
     ask: list[float]
     put: list[float]
     together: list[float] = field(default_factory=list)
-    use: ProcessorUse | None = None
+    use: EtcdCpuUsage | None = None
 
     def samples(self) -> dict[str, list[float]]:
         """Return the latency samples by field name."""
         return {f.name: getattr(self, f.name) for f in fields(self) if f.name != "use"}
 
 
-def description() -> dict[str, Any]:
+def describe_host() -> dict[str, Any]:
     """Return the hardware and library versions to record with a result."""
     import grpc
     import numpy as np
@@ -111,7 +111,7 @@ def description() -> dict[str, Any]:
     }
 
 
-def fsync_times(folder: Path, count: int = WRITES) -> list[float]:
+def measure_fsync(folder: Path, count: int = WRITES) -> list[float]:
     """Append and sync records as a write-ahead log does. Return each latency in seconds."""
     sync = getattr(os, "fdatasync", os.fsync)
     record = b"r" * RECORD_BYTES
@@ -132,53 +132,55 @@ def fsync_times(folder: Path, count: int = WRITES) -> list[float]:
     return times
 
 
-async def measured(setting: Setting, folder: Path) -> Machine:
+async def measure_host(experiment: Experiment, folder: Path) -> HostMeasurements:
     """Measure this host with a single-member etcd."""
-    fsync = fsync_times(folder)
+    fsync = measure_fsync(folder)
     work_dir = folder / "alone"
     work_dir.mkdir()
-    standalone = EtcdProcesses(one_member(setting), work_dir)
+    standalone = EtcdProcesses(derive_baseline_experiment(experiment), work_dir)
     try:
         await standalone.start()
-        status = await ask_times(standalone, ROUND_TRIPS)
-        put = await put_latencies(standalone, 0, 1, ROUND_TRIPS, work_dir)
+        status = await measure_status_latency(standalone, ROUND_TRIPS)
+        put = await measure_put_latency(standalone, 0, 1, ROUND_TRIPS, work_dir)
     finally:
         await standalone.close()
-    return Machine(fsync, status, put)
+    return HostMeasurements(fsync, status, put)
 
 
-async def fsync_times_together(folder: Path, members: int, count: int) -> list[float]:
+async def measure_concurrent_fsync(folder: Path, members: int, count: int) -> list[float]:
     """Measure fsync latency with several concurrent writers, each on a separate file."""
     directories = [folder / f"disk-{i}" for i in range(members)]
     for directory in directories:
         directory.mkdir(exist_ok=True)
     latencies = await asyncio.gather(
-        *(asyncio.to_thread(fsync_times, directory, count) for directory in directories)
+        *(asyncio.to_thread(measure_fsync, directory, count) for directory in directories)
     )
     return [latency for times in latencies for latency in times]
 
 
-def one_member(setting: Setting) -> Setting:
+def derive_baseline_experiment(experiment: Experiment) -> Experiment:
     """Return a single-member experiment with the same link settings."""
-    if setting.system == "vault":
-        return Setting(members=1, measure="commit")
-    if setting.system == "api":
-        return Setting(members=1, measure="commit", heartbeat=setting.heartbeat, election=setting.election)
-    return replace(setting, members=1, measure="commit")
+    if experiment.system == "vault":
+        return Experiment(members=1, measure="commit")
+    if experiment.system == "api":
+        return Experiment(
+            members=1, measure="commit", heartbeat=experiment.heartbeat, election=experiment.election
+        )
+    return replace(experiment, members=1, measure="commit")
 
 
-async def ask_times(alone: EtcdProcesses, count: int) -> list[float]:
+async def measure_status_latency(standalone: EtcdProcesses, count: int) -> list[float]:
     """Measure status call round trips through the relay, minus the configured link delay."""
     latencies: list[float] = []
-    client = alone.far_caller(0)
-    if alone.setting.link_delay > ASK_FEWER_ABOVE_S:
+    client = standalone.open_relayed_client(0)
+    if standalone.experiment.link_delay > SLOW_LINK_DELAY_S:
         count = max(20, count // 4)
     try:
         for k in range(count + 5):
             start = time.perf_counter()
-            status = await client.standing(5.0)
+            status = await client.fetch_status(5.0)
             if status is not None and k >= 5:  # The first calls include connection setup.
-                latencies.append(max(0.0, time.perf_counter() - start - 2 * alone.setting.link_delay))
+                latencies.append(max(0.0, time.perf_counter() - start - 2 * standalone.experiment.link_delay))
             await asyncio.sleep(0.002)
     finally:
         await client.close()
@@ -187,33 +189,35 @@ async def ask_times(alone: EtcdProcesses, count: int) -> list[float]:
     return latencies
 
 
-async def puts(
+async def run_puts(
     group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
-) -> list[writers.Put]:
+) -> list[writers.PutRecord]:
     """Run closed-loop writers against one member. Return the successful puts after warm-up."""
     puts_per_client = -(-count // clients)
-    warmup_per_client = -(-max(count // 10, _warm_puts(group.setting, clients)) // clients)
-    path = folder / WRITTEN
+    warmup_per_client = -(-max(count // 10, _count_warmup_puts(group.experiment, clients)) // clients)
+    path = folder / PUT_LOG_NAME
     targets = [group.client_address(member)] * clients
-    config = writers.Orders(targets, str(path), 30.0, 0.0, warmup_per_client + puts_per_client)
-    child = await group.table.spawn("writers", writers.command(config), log=folder / "writers.log")
+    config = writers.WritersConfig(targets, str(path), 30.0, 0.0, warmup_per_client + puts_per_client)
+    child = await group.table.spawn("writers", writers.build_command(config), log=folder / "writers.log")
     await child.wait()
-    successful = sorted((put for put in writers.read(path) if put.done), key=lambda put: put.start)
+    successful = sorted(
+        (put for put in writers.read_put_log(path) if put.succeeded), key=lambda put: put.start
+    )
     if len(successful) <= warmup_per_client * clients:
         raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
     return successful[warmup_per_client * clients :]
 
 
-def _warm_puts(setting: Setting, clients: int) -> int:
+def _count_warmup_puts(experiment: Experiment, clients: int) -> int:
     if clients == 1:
         return 0
-    if setting.members == 1 or not setting.link_delay:
+    if experiment.members == 1 or not experiment.link_delay:
         return WARM_PUTS
-    return min(WARM_PUTS, round(WARM_S / (2 * setting.link_delay) * clients))
+    return min(WARM_PUTS, round(WARM_S / (2 * experiment.link_delay) * clients))
 
 
-async def put_latencies(
+async def measure_put_latency(
     group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
 ) -> list[float]:
     """Return the latencies of `run_puts`, in seconds."""
-    return [put.end - put.start for put in await puts(group, member, clients, count, folder)]
+    return [put.end - put.start for put in await run_puts(group, member, clients, count, folder)]

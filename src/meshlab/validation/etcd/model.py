@@ -12,25 +12,25 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft.timed.environment import Election, World
-from meshlab.simulate.raft_groups.etcd import EtcdGroup, stands_still
+from meshlab.simulate.raft.timed.environment import ElectionEvent, RaftEnvironment
+from meshlab.simulate.raft_groups.etcd import EtcdGroup, build_stall_track
 from meshlab.simulate.tracks import Track
-from meshlab.validation.etcd.machine import Machine
+from meshlab.validation.etcd.machine import HostMeasurements
 from meshlab.validation.etcd.writers import PAUSE_S
-from meshlab.validation.experiment import Setting
+from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
     import numpy as np
 
-SIMULATED = 4000
+DEFAULT_REPLICATES = 4000
 """Enough that the simulation's sampling noise (KS 0.02) is small compared with that of the real trials."""
-GIVE_UP_ELECTIONS = 15
-WARM_ELECTIONS = 3.0
+MAX_ELECTION_TIMEOUTS = 15
+WARMUP_ELECTION_TIMEOUTS = 3.0
 LEADER = "m0"
 
 
 @dataclass(frozen=True)
-class Predicted:
+class SimulatedEtcdTrial:
     """The effect of one simulated fault. The fields match :class:`~meshlab.validation.etcd.trials.EtcdTrial`."""
 
     leader_after: float | None
@@ -42,26 +42,28 @@ class Predicted:
 class EtcdModel:
     """Simulates the trials of one etcd experiment, given the host's measurements."""
 
-    def __init__(self, setting: Setting, machine: Machine) -> None:
-        self.setting = setting
-        self.machine = machine
-        self.names = tuple(f"m{i}" for i in range(setting.members))
+    def __init__(self, experiment: Experiment, host: HostMeasurements) -> None:
+        self.experiment = experiment
+        self.host = host
+        self.names = tuple(f"m{i}" for i in range(experiment.members))
 
-    def draws(self, count: int = SIMULATED) -> Iterator[Predicted]:
+    def simulate_trials(self, count: int = DEFAULT_REPLICATES) -> Iterator[SimulatedEtcdTrial]:
         """Yield ``count`` independent trials."""
         import numpy as np
 
         for replicate in range(count):
-            yield self._draw(np.random.default_rng([self.setting.seed, replicate]))
+            yield self._simulate_trial(np.random.default_rng([self.experiment.seed, replicate]))
 
-    def _draw(self, rng: np.random.Generator) -> Predicted:
-        experiment = self.setting
+    def _simulate_trial(self, rng: np.random.Generator) -> SimulatedEtcdTrial:
+        experiment = self.experiment
         # Randomize the phase relative to ticks and quorum checks.
-        fault_time = (WARM_ELECTIONS + float(rng.random())) * experiment.election
-        environment = self._world(rng)
-        self._strike(environment, fault_time, rng)
+        fault_time = (WARMUP_ELECTION_TIMEOUTS + float(rng.random())) * experiment.election
+        environment = self._build_environment(rng)
+        self._inject_fault(environment, fault_time, rng)
         phases = (
-            {LEADER: self._last_contact(fault_time, rng) % experiment.heartbeat} if self._speaks else None
+            {LEADER: self._sample_last_contact(fault_time, rng) % experiment.heartbeat}
+            if self._sends_appends
+            else None
         )
         group = EtcdGroup(
             environment,
@@ -71,36 +73,36 @@ class EtcdModel:
             leader=LEADER,
             phases=phases,
         )
-        _, log = group.run(fault_time + GIVE_UP_ELECTIONS * experiment.election)
-        return self._seen(log, fault_time, rng)
+        _, log = group.run(fault_time + MAX_ELECTION_TIMEOUTS * experiment.election)
+        return self._observe_trial(log, fault_time, rng)
 
     @property
-    def _loaded(self) -> bool:
-        return self.setting.measure == "outage"
+    def _has_writers(self) -> bool:
+        return self.experiment.measure == "outage"
 
     @property
-    def _speaks(self) -> bool:
+    def _sends_appends(self) -> bool:
         """Whether the leader sends entries between its heartbeats."""
-        return self._loaded or self.setting.fault == "disk-stall"
+        return self._has_writers or self.experiment.fault == "disk-stall"
 
-    def _last_contact(self, at: float, rng: np.random.Generator) -> float:
+    def _sample_last_contact(self, fault_time: float, rng: np.random.Generator) -> float:
         """Sample when the leader last contacted its followers. Under load, every append resets their timers."""
-        if self.setting.fault == "disk-stall":
-            return at  # A leader sends an entry to its followers before writing it to disk.
-        cycle = PAUSE_S + float(rng.choice(self.machine.put)) + 2 * self.setting.link_delay
-        return at - float(rng.random()) * cycle / self.setting.members
+        if self.experiment.fault == "disk-stall":
+            return fault_time  # A leader sends an entry to its followers before writing it to disk.
+        cycle = PAUSE_S + float(rng.choice(self.host.put)) + 2 * self.experiment.link_delay
+        return fault_time - float(rng.random()) * cycle / self.experiment.members
 
-    def _world(self, rng: np.random.Generator) -> World:
+    def _build_environment(self, rng: np.random.Generator) -> RaftEnvironment:
         names = self.names
-        experiment = self.setting
-        fsync = self.machine.fsync
-        round_trips = self.machine.ask
+        experiment = self.experiment
+        fsync = self.host.fsync
+        round_trips = self.host.ask
 
         def delay(a: str, b: str, time: float) -> float:
             jitter = experiment.jitter * (2 * float(rng.random()) - 1) if experiment.jitter else 0.0
             return experiment.link_delay + jitter + 0.5 * round_trips[int(rng.integers(len(round_trips)))]
 
-        return World(
+        return RaftEnvironment(
             members=names,
             running={m: Track(True) for m in names},
             frozen={m: Track(False) for m in names},
@@ -109,90 +111,123 @@ class EtcdModel:
             fsync=lambda member: fsync[int(rng.integers(len(fsync)))],
         )
 
-    def _strike(self, world: World, at: float, rng: np.random.Generator) -> None:
-        fault = self.setting.fault
+    def _inject_fault(
+        self, environment: RaftEnvironment, fault_time: float, rng: np.random.Generator
+    ) -> None:
+        fault = self.experiment.fault
         if fault == "kill":
-            world.running[LEADER].set(at, False, "killed")
+            environment.running[LEADER].set(fault_time, False, "killed")
         elif fault == "kill-follower":
             victim = self.names[1 + int(rng.integers(len(self.names) - 1))]
-            world.running[victim].set(at, False, "killed")
-            world.running[victim].set(at + 2 * self.setting.election, True, "restarted")
+            environment.running[victim].set(fault_time, False, "killed")
+            environment.running[victim].set(fault_time + 2 * self.experiment.election, True, "restarted")
         elif fault == "pause":
-            world.frozen[LEADER].set(at, True, "paused")
+            environment.frozen[LEADER].set(fault_time, True, "paused")
         elif fault == "disk-stall":
             stalled = Track(False)
-            stalled.set(at + 1e-4, True, "disk stalled")
-            world.frozen[LEADER] = stands_still(world.frozen[LEADER], stalled)
+            stalled.set(fault_time + 1e-4, True, "disk stalled")
+            environment.frozen[LEADER] = build_stall_track(environment.frozen[LEADER], stalled)
         else:
             for other in self.names[1:]:
-                world.flows[LEADER, other].set(at, False, "cut")
+                environment.flows[LEADER, other].set(fault_time, False, "cut")
                 if fault == "partition":
-                    world.flows[other, LEADER].set(at, False, "cut")
+                    environment.flows[other, LEADER].set(fault_time, False, "cut")
 
-    def _seen(self, log: list[Election], at: float, rng: np.random.Generator) -> Predicted:
+    def _observe_trial(
+        self, log: list[ElectionEvent], fault_time: float, rng: np.random.Generator
+    ) -> SimulatedEtcdTrial:
         """Derive from the election log what the poller and the writers would measure."""
-        elected = next((e for e in log if e.kind == "leader" and e.time > at and e.member != LEADER), None)
+        elected = next(
+            (e for e in log if e.kind == "leader" and e.time > fault_time and e.member != LEADER), None
+        )
         if elected is None:
-            terms = max((e.term for e in log if e.time > at), default=1) - 1
-            return Predicted(None, terms, self._stepped(log, at, rng), self._outages(log, None, at, rng))
+            terms = max((e.term for e in log if e.time > fault_time), default=1) - 1
+            return SimulatedEtcdTrial(
+                None,
+                terms,
+                self._sample_step_down_time(log, fault_time, rng),
+                self._sample_outages(log, None, fault_time, rng),
+            )
         terms = elected.term - 1
-        leader_after = elected.time - at + self._poll(rng)
-        return Predicted(
-            leader_after, terms, self._stepped(log, at, rng), self._outages(log, elected, at, rng)
+        leader_after = elected.time - fault_time + self._sample_poll_delay(rng)
+        return SimulatedEtcdTrial(
+            leader_after,
+            terms,
+            self._sample_step_down_time(log, fault_time, rng),
+            self._sample_outages(log, elected, fault_time, rng),
         )
 
-    def _poll(self, rng: np.random.Generator) -> float:
+    def _sample_poll_delay(self, rng: np.random.Generator) -> float:
         """Sample the time from an event until the next poll returns."""
-        return float(rng.random()) * self.setting.poll + float(rng.choice(self.machine.ask))
+        return float(rng.random()) * self.experiment.poll + float(rng.choice(self.host.ask))
 
-    def _stepped(self, log: list[Election], at: float, rng: np.random.Generator) -> float | None:
-        if not self.setting.fault.startswith("partition"):
+    def _sample_step_down_time(
+        self, log: list[ElectionEvent], fault_time: float, rng: np.random.Generator
+    ) -> float | None:
+        if not self.experiment.fault.startswith("partition"):
             return None
-        down = next((e for e in log if e.kind == "step-down" and e.time > at and e.member == LEADER), None)
-        return None if down is None else down.time - at + self._poll(rng)
+        down = next(
+            (e for e in log if e.kind == "step-down" and e.time > fault_time and e.member == LEADER), None
+        )
+        return None if down is None else down.time - fault_time + self._sample_poll_delay(rng)
 
     # Client outages
 
-    def _outages(
-        self, log: list[Election], won: Election | None, at: float, rng: np.random.Generator
+    def _sample_outages(
+        self,
+        log: list[ElectionEvent],
+        elected: ElectionEvent | None,
+        fault_time: float,
+        rng: np.random.Generator,
     ) -> list[float]:
-        if not self._loaded:
+        if not self._has_writers:
             return []
-        return [self._outage(m, log, won, at, rng) for m in self.names[1:]]
+        return [self._sample_outage(m, log, elected, fault_time, rng) for m in self.names[1:]]
 
-    def _outage(
-        self, member: str, log: list[Election], won: Election | None, at: float, rng: np.random.Generator
+    def _sample_outage(
+        self,
+        member: str,
+        log: list[ElectionEvent],
+        elected: ElectionEvent | None,
+        fault_time: float,
+        rng: np.random.Generator,
     ) -> float:
         """Sample the time from the fault until a put started after it succeeds at one surviving member."""
-        timeout = self.setting.client_timeout
-        hop = self.setting.link_delay
-        latency = float(rng.choice(self.machine.put)) + 2 * hop + (2 * hop if member != LEADER else 0.0)
-        if self.setting.fault == "kill-follower" or won is None:
+        timeout = self.experiment.client_timeout
+        hop = self.experiment.link_delay
+        latency = float(rng.choice(self.host.put)) + 2 * hop + (2 * hop if member != LEADER else 0.0)
+        if self.experiment.fault == "kill-follower" or elected is None:
             return (
-                float(rng.random()) * PAUSE_S + latency if won is None and self._quiet(log, at) else math.inf
+                float(rng.random()) * PAUSE_S + latency
+                if elected is None and self._is_leader_stable(log, fault_time)
+                else math.inf
             )
-        detected_at = self._knows_it_is_gone(member, log, won, at)
-        recovered_at = won.time + (0.0 if member == won.member else hop)
-        request_timeout = min(timeout, 5.0 + 2 * self.setting.election)  # etcd's server-side limit
-        start = at + float(rng.random()) * PAUSE_S
+        detected_at = self._find_detection_time(member, log, elected, fault_time)
+        recovered_at = elected.time + (0.0 if member == elected.member else hop)
+        request_timeout = min(timeout, 5.0 + 2 * self.experiment.election)  # etcd's server-side limit
+        start = fault_time + float(rng.random()) * PAUSE_S
         if float(rng.random()) < latency / (latency + PAUSE_S):  # A put was in flight.
-            start = at + request_timeout - float(rng.random()) * latency + PAUSE_S
+            start = fault_time + request_timeout - float(rng.random()) * latency + PAUSE_S
         while True:
             if start >= recovered_at:
-                return start + latency - at
+                return start + latency - fault_time
             if start >= detected_at and recovered_at + latency <= start + request_timeout:
-                return recovered_at + latency - at
+                return recovered_at + latency - fault_time
             start += request_timeout + PAUSE_S
 
-    def _quiet(self, log: list[Election], at: float) -> bool:
-        return not any(e.kind == "step-down" and e.time > at for e in log)
+    def _is_leader_stable(self, log: list[ElectionEvent], fault_time: float) -> bool:
+        return not any(e.kind == "step-down" and e.time > fault_time for e in log)
 
-    def _knows_it_is_gone(self, member: str, log: list[Election], won: Election, at: float) -> float:
+    def _find_detection_time(
+        self, member: str, log: list[ElectionEvent], elected: ElectionEvent, fault_time: float
+    ) -> float:
         """Return when a member stops forwarding to the lost leader: on its own pre-vote, or on a vote request."""
-        campaigns = (e.time for e in log if e.member == member and e.time > at and e.kind == "pre-candidate")
-        vote_requests = (
-            e.time + self.setting.link_delay
-            for e in log
-            if e.member != member and e.time > at and e.kind == "candidate"
+        campaigns = (
+            e.time for e in log if e.member == member and e.time > fault_time and e.kind == "pre-candidate"
         )
-        return min([*campaigns, *vote_requests], default=won.time)
+        vote_requests = (
+            e.time + self.experiment.link_delay
+            for e in log
+            if e.member != member and e.time > fault_time and e.kind == "candidate"
+        )
+        return min([*campaigns, *vote_requests], default=elected.time)

@@ -11,29 +11,29 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.validation.etcd import machine as probes
 from meshlab.validation.etcd import writers
-from meshlab.validation.etcd.calls import EtcdCaller
-from meshlab.validation.etcd.machine import PACE_S, ProcessorUse
+from meshlab.validation.etcd.calls import EtcdProbeClient
+from meshlab.validation.etcd.machine import PACE_S, EtcdCpuUsage
 
 if TYPE_CHECKING:
     from meshlab.validation.etcd.group import EtcdProcesses
-    from meshlab.validation.experiment import Setting
+    from meshlab.validation.experiment import Experiment
 
 CALLS = 640
 MANY_CALLS = 4000
 RELAYED_CALLS = 160
 
 
-class _Ran(NamedTuple):
+class _CpuTime(NamedTuple):
     """CPU seconds used, and the number of scheduler time slices."""
 
     seconds: float
-    turns: int
+    slices: int
 
-    def __sub__(self, other: _Ran) -> _Ran:
-        return _Ran(self.seconds - other.seconds, self.turns - other.turns)
+    def __sub__(self, other: _CpuTime) -> _CpuTime:
+        return _CpuTime(self.seconds - other.seconds, self.slices - other.slices)
 
 
-def typical(found: list[ProcessorUse]) -> ProcessorUse:
+def aggregate_cpu_usage(samples: list[EtcdCpuUsage]) -> EtcdCpuUsage:
     """Take the median of each field and concatenate the paces.
 
     Kernel time uses the mean, because it is counted in coarse 10 ms ticks.
@@ -41,91 +41,93 @@ def typical(found: list[ProcessorUse]) -> ProcessorUse:
     from statistics import mean, median
 
     scalar_fields = ("put", "ask", "client", "relay", "turn", "rate")
-    medians = {name: median(getattr(usage, name) for usage in found) for name in scalar_fields}
-    paces = [pace for usage in found for pace in usage.paces]
-    kernel = mean(usage.kernel for usage in found)
-    return ProcessorUse(**medians, kernel=kernel, processors=found[0].processors, paces=paces)
+    medians = {name: median(getattr(usage, name) for usage in samples) for name in scalar_fields}
+    paces = [pace for usage in samples for pace in usage.paces]
+    kernel = mean(usage.kernel for usage in samples)
+    return EtcdCpuUsage(**medians, kernel=kernel, processors=samples[0].processors, paces=paces)
 
 
-async def measured(alone: EtcdProcesses, setting: Setting, folder: Path) -> ProcessorUse:
+async def measure_cpu_usage(standalone: EtcdProcesses, experiment: Experiment, folder: Path) -> EtcdCpuUsage:
     """Measure a running single-member cluster."""
-    before = _ran(alone)
-    kernel = _softirq()
-    concurrent = setting.clients > 1
-    completed = await probes.puts(alone, 0, setting.clients, MANY_CALLS if concurrent else CALLS, folder)
-    member = _ran(alone) - before
-    kernel = _softirq() - kernel
-    client, puts = writers.processor_time(folder / probes.WRITTEN)
-    return ProcessorUse(
+    before = _read_cpu_time(standalone)
+    kernel = _read_softirq_s()
+    concurrent = experiment.clients > 1
+    completed = await probes.run_puts(
+        standalone, 0, experiment.clients, MANY_CALLS if concurrent else CALLS, folder
+    )
+    member = _read_cpu_time(standalone) - before
+    kernel = _read_softirq_s() - kernel
+    client, puts = writers.read_cpu_time(folder / probes.PUT_LOG_NAME)
+    return EtcdCpuUsage(
         put=member.seconds / puts,
-        ask=await _asks(alone, setting.clients),
+        ask=await _measure_status_cpu(standalone, experiment.clients),
         client=client / puts,
-        relay=await _relayed(alone, setting),
+        relay=await _measure_relay_cpu(standalone, experiment),
         kernel=kernel / puts,
-        turn=member.seconds / max(1, member.turns),
+        turn=member.seconds / max(1, member.slices),
         rate=(len(completed) - 1) / (max(put.end for put in completed) - min(put.end for put in completed)),
         processors=os.cpu_count() or 1,
-        paces=_paces([put.end for put in completed]) if concurrent else [],
+        paces=_compute_paces([put.end for put in completed]) if concurrent else [],
     )
 
 
-def _paces(ends: list[float]) -> list[float]:
+def _compute_paces(end_times: list[float]) -> list[float]:
     """Return the puts completed per 10 ms, relative to the median.
 
     An empty window counts as half a put, so that simulated work always progresses.
     """
     import numpy as np
 
-    edges = np.arange(min(ends), max(ends), PACE_S)
+    edges = np.arange(min(end_times), max(end_times), PACE_S)
     if len(edges) < 3:
         return []
-    counts, _ = np.histogram(ends, edges)
+    counts, _ = np.histogram(end_times, edges)
     median = float(np.median(counts))
     return [round(max(0.5, float(count)) / max(0.5, median), 3) for count in counts]
 
 
-async def _asks(alone: EtcdProcesses, clients: int) -> float:
-    callers = [alone.caller(0)] * clients
-    await _calls(callers, CALLS)  # Warm-up.
-    before = _ran(alone)
-    call_count = await _calls(callers, MANY_CALLS if clients > 1 else CALLS)
-    return (_ran(alone) - before).seconds / call_count
+async def _measure_status_cpu(standalone: EtcdProcesses, clients: int) -> float:
+    callers = [standalone.get_client(0)] * clients
+    await _run_status_calls(callers, CALLS)  # Warm-up.
+    before = _read_cpu_time(standalone)
+    call_count = await _run_status_calls(callers, MANY_CALLS if clients > 1 else CALLS)
+    return (_read_cpu_time(standalone) - before).seconds / call_count
 
 
-async def _calls(callers: list[EtcdCaller], count: int) -> int:
+async def _run_status_calls(callers: list[EtcdProbeClient], count: int) -> int:
     """Spread at least ``count`` status calls over concurrent clients. Return the number made."""
     calls_per_client = -(-count // len(callers))
 
-    async def call_repeatedly(caller: EtcdCaller) -> None:
+    async def call_repeatedly(caller: EtcdProbeClient) -> None:
         for _ in range(calls_per_client):
-            await caller.standing(5.0)
+            await caller.fetch_status(5.0)
 
     await asyncio.gather(*(call_repeatedly(caller) for caller in callers))
     return calls_per_client * len(callers)
 
 
-async def _relayed(alone: EtcdProcesses, setting: Setting) -> float:
+async def _measure_relay_cpu(standalone: EtcdProcesses, experiment: Experiment) -> float:
     """Return the extra CPU time per message in this process, which runs the relays."""
-    if alone.fabric is None:
+    if standalone.fabric is None:
         return 0.0
-    connections = max(1, 2 * (setting.members - 1))
+    connections = max(1, 2 * (experiment.members - 1))
     cpu_per_call = []
     for relayed in (False, True):
         callers = [
-            alone.far_caller(0) if relayed else EtcdCaller(*alone.client_address(0))
+            standalone.open_relayed_client(0) if relayed else EtcdProbeClient(*standalone.client_address(0))
             for _ in range(connections)
         ]
-        await _calls(callers, connections)  # opens the connections
+        await _run_status_calls(callers, connections)  # opens the connections
         before = time.process_time()
-        call_count = await _calls(callers, RELAYED_CALLS)
+        call_count = await _run_status_calls(callers, RELAYED_CALLS)
         cpu_per_call.append((time.process_time() - before) / call_count)
         await asyncio.gather(*(caller.close() for caller in callers))
     return max(0.0, cpu_per_call[1] - cpu_per_call[0]) / 2
 
 
-def _ran(alone: EtcdProcesses) -> _Ran:
+def _read_cpu_time(standalone: EtcdProcesses) -> _CpuTime:
     """Return the member's cumulative CPU time."""
-    pid = next(child.pid for child in alone.table.running() if child.name == alone.names[0])
+    pid = next(child.pid for child in standalone.table.running() if child.name == standalone.names[0])
     threads = Path(f"/proc/{pid}/task")
     if not threads.exists():
         import psutil
@@ -133,17 +135,17 @@ def _ran(alone: EtcdProcesses) -> _Ran:
         process = psutil.Process(pid)
         times = process.cpu_times()
         switches = process.num_ctx_switches()
-        return _Ran(times.user + times.system, switches.voluntary + switches.involuntary)
-    total = _Ran(0.0, 0)
+        return _CpuTime(times.user + times.system, switches.voluntary + switches.involuntary)
+    total = _CpuTime(0.0, 0)
     for thread in threads.iterdir():
         with contextlib.suppress(OSError):  # The thread has just exited.
             # Run time (ns), wait time (ns) and number of time slices; see sched-stats.rst.
             run_ns, _, slices = (thread / "schedstat").read_text().split()
-            total = _Ran(total.seconds + int(run_ns) / 1e9, total.turns + int(slices))
+            total = _CpuTime(total.seconds + int(run_ns) / 1e9, total.slices + int(slices))
     return total
 
 
-def _softirq() -> float:
+def _read_softirq_s() -> float:
     """Return the cumulative softirq time of all CPUs, or 0 if it is unavailable."""
     stat_file = Path("/proc/stat")
     if not stat_file.exists():

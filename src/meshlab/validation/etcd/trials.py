@@ -12,18 +12,18 @@ from pathlib import Path
 
 from meshlab.validation.etcd import disk_stall, writers
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.experiment import CannotValidate, Setting
+from meshlab.validation.experiment import CannotValidate, Experiment
 
 STALL_S = 0.01
 """The wait between signalling a disk stall and sending the put that triggers it."""
-UNANSWERED = 0.3
+STALLED_PUT_TIMEOUTS = 0.3
 """A put that takes this fraction of an election timeout has hit the stall. No election finishes that fast."""
-GIVE_UP_ELECTIONS = 15
+MAX_ELECTION_TIMEOUTS = 15
 """A cluster without a leader after this many election timeouts counts as unrecovered."""
 
 
 @dataclass(frozen=True)
-class Trial:
+class EtcdTrial:
     """The effect of one fault. Times are seconds since the fault.
 
     Attributes
@@ -47,9 +47,9 @@ class Trial:
     in_flight: list[bool] = field(default_factory=list)
 
 
-def refuse_what_cannot_be(setting: Setting) -> None:
+def check_fault_supported(experiment: Experiment) -> None:
     """Raise `CannotValidate` if the experiment's fault cannot be injected on this host."""
-    if setting.fault == "disk-stall" and not disk_stall.possible():
+    if experiment.fault == "disk-stall" and not disk_stall.is_supported():
         raise CannotValidate(
             "disk-stall uses seccomp user notification, which needs Linux 5.5 or later on x86_64 or aarch64; this is "
             f"{platform.system()} {platform.release()} on {platform.machine()}. Use --fault pause to freeze the whole "
@@ -57,74 +57,80 @@ def refuse_what_cannot_be(setting: Setting) -> None:
         )
 
 
-async def trials(setting: Setting, folder: Path) -> AsyncIterator[Trial]:
+async def run_trials(experiment: Experiment, folder: Path) -> AsyncIterator[EtcdTrial]:
     """Start the cluster and yield one trial per repeat. The cluster is always stopped afterwards."""
-    refuse_what_cannot_be(setting)
-    rng = random.Random(setting.seed)
-    group = EtcdProcesses(setting, folder)
+    check_fault_supported(experiment)
+    rng = random.Random(experiment.seed)
+    group = EtcdProcesses(experiment, folder)
     try:
-        await group.start([rng.random() * setting.heartbeat for _ in range(setting.members)])
-        if setting.measure == "outage":
-            await _start_writers(group, setting, folder)
-        for _ in range(setting.repeats):
-            yield await _trial(group, setting, rng, folder)
+        await group.start([rng.random() * experiment.heartbeat for _ in range(experiment.members)])
+        if experiment.measure == "outage":
+            await _start_writers(group, experiment, folder)
+        for _ in range(experiment.repeats):
+            yield await _run_trial(group, experiment, rng, folder)
     finally:
         await group.close()
 
 
-async def _start_writers(group: EtcdProcesses, setting: Setting, folder: Path) -> None:
-    targets = [group.client_address(i) for i in range(setting.members)]
-    config = writers.Orders(targets, str(folder / "puts"), setting.client_timeout)
-    await group.table.spawn("writers", writers.command(config), log=folder / "writers.log")
+async def _start_writers(group: EtcdProcesses, experiment: Experiment, folder: Path) -> None:
+    targets = [group.client_address(i) for i in range(experiment.members)]
+    config = writers.WritersConfig(targets, str(folder / "puts"), experiment.client_timeout)
+    await group.table.spawn("writers", writers.build_command(config), log=folder / "writers.log")
     deadline = time.monotonic() + 30
-    while {put.writer for put in writers.read(folder / "puts") if put.done} != set(range(setting.members)):
+    while {put.writer for put in writers.read_put_log(folder / "puts") if put.succeeded} != set(
+        range(experiment.members)
+    ):
         if time.monotonic() > deadline:
             raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
         await asyncio.sleep(0.1)
 
 
-async def _settled(group: EtcdProcesses, setting: Setting) -> tuple[int, int]:
+async def _wait_until_stable(group: EtcdProcesses, experiment: Experiment) -> tuple[int, int]:
     """Wait until the cluster has been stable for a few heartbeats. Return (leader, term)."""
-    if setting.measure == "outage":  # Indices keep changing under load, so compare only leaders and terms.
-        return await agreed(group, setting)
-    leader = await group.settled()
-    await asyncio.sleep(3 * setting.heartbeat)
+    if experiment.measure == "outage":  # Indices keep changing under load, so compare only leaders and terms.
+        return await wait_for_leader_agreement(group, experiment)
+    leader = await group.wait_until_settled()
+    await asyncio.sleep(3 * experiment.heartbeat)
     return leader
 
 
-async def agreed(group: EtcdProcesses, setting: Setting, deadline_s: float = 60.0) -> tuple[int, int]:
+async def wait_for_leader_agreement(
+    group: EtcdProcesses, experiment: Experiment, deadline_s: float = 60.0
+) -> tuple[int, int]:
     deadline = time.monotonic() + deadline_s
     while time.monotonic() < deadline:
-        statuses = await group.standings(range(setting.members))
-        if len(statuses) == setting.members and len({(s.leader, s.term) for s in statuses.values()}) == 1:
-            leader = next((i for i, s in statuses.items() if s.leads), None)
+        statuses = await group.fetch_statuses(range(experiment.members))
+        if len(statuses) == experiment.members and len({(s.leader, s.term) for s in statuses.values()}) == 1:
+            leader = next((i for i, s in statuses.items() if s.is_leader), None)
             if leader is not None:
-                await asyncio.sleep(max(1.0, 3 * setting.heartbeat))
+                await asyncio.sleep(max(1.0, 3 * experiment.heartbeat))
                 return leader, statuses[leader].term
         await asyncio.sleep(0.05)
     raise CannotValidate(f"etcd did not agree on a leader within {deadline_s:g} s")
 
 
-async def _trial(group: EtcdProcesses, setting: Setting, rng: random.Random, folder: Path) -> Trial:
-    leader, term = await _settled(group, setting)
-    await asyncio.sleep(rng.random() * setting.election)  # Randomize the phase of quorum checks.
-    followers = [i for i in range(setting.members) if i != leader]
-    if setting.fault == "kill-follower":
-        return await _follower_killed(group, setting, rng.choice(followers), term, folder)
-    log_offset = _on_file(folder)
-    fault_time = await _strike(group, setting, leader, followers)
-    deadline = fault_time + GIVE_UP_ELECTIONS * setting.election
-    step_down_task = asyncio.create_task(_stepped_down(group, setting, leader, deadline))
+async def _run_trial(
+    group: EtcdProcesses, experiment: Experiment, rng: random.Random, folder: Path
+) -> EtcdTrial:
+    leader, term = await _wait_until_stable(group, experiment)
+    await asyncio.sleep(rng.random() * experiment.election)  # Randomize the phase of quorum checks.
+    followers = [i for i in range(experiment.members) if i != leader]
+    if experiment.fault == "kill-follower":
+        return await _run_follower_trial(group, experiment, rng.choice(followers), term, folder)
+    log_offset = _get_log_offset(folder)
+    fault_time = await _inject_fault(group, experiment, leader, followers)
+    deadline = fault_time + MAX_ELECTION_TIMEOUTS * experiment.election
+    step_down_task = asyncio.create_task(_wait_for_step_down(group, experiment, leader, deadline))
     try:
-        elected = await group.first_leader(followers, deadline)
-        stepped_down_at = await step_down_task if setting.fault.startswith("partition") else None
-        term_increase = await new_term(group, elected[0], term) - term if elected is not None else 0
-        outages, in_flight = await _outages(setting, folder, log_offset, fault_time, followers)
+        elected = await group.wait_for_leader(followers, deadline)
+        stepped_down_at = await step_down_task if experiment.fault.startswith("partition") else None
+        term_increase = await wait_for_new_term(group, elected[0], term) - term if elected is not None else 0
+        outages, in_flight = await _measure_outages(experiment, folder, log_offset, fault_time, followers)
     finally:
         step_down_task.cancel()
-        await _mend(group, setting, leader, rng)
+        await _revert_fault(group, experiment, leader, rng)
     leader_after = elected[2] - fault_time if elected is not None else None
-    return Trial(
+    return EtcdTrial(
         leader_after,
         term_increase,
         None if stepped_down_at is None else stepped_down_at - fault_time,
@@ -133,34 +139,36 @@ async def _trial(group: EtcdProcesses, setting: Setting, rng: random.Random, fol
     )
 
 
-async def new_term(group: EtcdProcesses, leader: int, old: int, deadline_s: float = 5.0) -> int:
+async def wait_for_new_term(group: EtcdProcesses, leader: int, old_term: int, deadline_s: float = 5.0) -> int:
     """Return a new leader's term. etcd reports it only after applying that term's first entry."""
     deadline = time.monotonic() + deadline_s
     while time.monotonic() < deadline:
-        status = (await group.standings([leader])).get(leader)
-        if status is not None and status.term > old:
+        status = (await group.fetch_statuses([leader])).get(leader)
+        if status is not None and status.term > old_term:
             return status.term
         await asyncio.sleep(0.02)
-    return old
+    return old_term
 
 
-async def _strike(group: EtcdProcesses, setting: Setting, leader: int, others: Iterable[int]) -> float:
-    if setting.fault == "kill":
+async def _inject_fault(
+    group: EtcdProcesses, experiment: Experiment, leader: int, followers: Iterable[int]
+) -> float:
+    if experiment.fault == "kill":
         return group.signal_kill(leader)
-    if setting.fault == "disk-stall":
-        return await _disk_stalled(group, leader)
+    if experiment.fault == "disk-stall":
+        return await _stall_leader_disk(group, leader)
     fault_time = time.monotonic()
-    if setting.fault == "pause":
+    if experiment.fault == "pause":
         await group.pause(leader)
     else:
-        directions = [(leader, other) for other in others]
-        if setting.fault == "partition":
+        directions = [(leader, other) for other in followers]
+        if experiment.fault == "partition":
             directions += [(b, a) for a, b in directions]
         group.cut(directions)
     return fault_time
 
 
-async def _disk_stalled(group: EtcdProcesses, leader: int) -> float:
+async def _stall_leader_disk(group: EtcdProcesses, leader: int) -> float:
     """Stall the leader's disk and write to it, since an idle leader does not notice a stall.
 
     Return the start time of the first put that times out. Earlier puts preceded the stall.
@@ -169,43 +177,49 @@ async def _disk_stalled(group: EtcdProcesses, leader: int) -> float:
     await asyncio.sleep(STALL_S)
     while True:
         fault_time = time.monotonic()
-        if not await group.caller(leader).put(b"stall", b"v", UNANSWERED * group.setting.election):
+        if not await group.get_client(leader).put(
+            b"stall", b"v", STALLED_PUT_TIMEOUTS * group.experiment.election
+        ):
             return fault_time
 
 
-async def _mend(group: EtcdProcesses, setting: Setting, leader: int, rng: random.Random) -> None:
-    if setting.fault == "kill":
+async def _revert_fault(
+    group: EtcdProcesses, experiment: Experiment, leader: int, rng: random.Random
+) -> None:
+    if experiment.fault == "kill":
         await group.kill(leader)  # Waits for the process to exit.
         # A member's ticks are aligned to its start. A fixed restart delay would synchronize the members' ticks,
         # and they would campaign simultaneously more often than in a real cluster.
-        await asyncio.sleep(rng.random() * setting.heartbeat)
+        await asyncio.sleep(rng.random() * experiment.heartbeat)
         await group.start_member(leader)
-    elif setting.fault == "pause":
+    elif experiment.fault == "pause":
         await group.resume(leader)
-    elif setting.fault == "disk-stall":
+    elif experiment.fault == "disk-stall":
         group.release_disk(leader)
     elif group.fabric is not None:
         group.restore_links()
 
 
-async def _stepped_down(group: EtcdProcesses, setting: Setting, leader: int, deadline: float) -> float | None:
-    if not setting.fault.startswith("partition"):
+async def _wait_for_step_down(
+    group: EtcdProcesses, experiment: Experiment, leader: int, deadline: float
+) -> float | None:
+    if not experiment.fault.startswith("partition"):
         return None
     while time.monotonic() < deadline:
-        statuses = await group.standings([leader])
-        if leader in statuses and not statuses[leader].leads:
+        statuses = await group.fetch_statuses([leader])
+        if leader in statuses and not statuses[leader].is_leader:
             return time.monotonic()
-        await asyncio.sleep(setting.poll)
+        await asyncio.sleep(experiment.poll)
     return None
 
 
-async def _outages(
-    setting: Setting, folder: Path, on_file: int, at: float, survivors: list[int]
+async def _measure_outages(
+    experiment: Experiment, folder: Path, log_offset: int, fault_time: float, survivors: list[int]
 ) -> tuple[list[float], list[bool]]:
     """Wait for every surviving writer to recover. Return their outages, and whether each had a put in flight."""
-    if setting.measure != "outage":
+    if experiment.measure != "outage":
         return [], []
-    max_wait_s = setting.election * GIVE_UP_ELECTIONS + 2 * setting.client_timeout
+    max_wait_s = experiment.election * MAX_ELECTION_TIMEOUTS + 2 * experiment.client_timeout
     deadline = time.monotonic() + max_wait_s
     outages: dict[int, float] = {}
     in_flight: dict[int, bool] = {}
@@ -213,32 +227,36 @@ async def _outages(
         await asyncio.sleep(0.1)
         outages = {}
         in_flight = dict.fromkeys(survivors, False)
-        for put in writers.read(folder / "puts", on_file):
-            if put.writer in survivors and put.start < at < put.end:
+        for put in writers.read_put_log(folder / "puts", log_offset):
+            if put.writer in survivors and put.start < fault_time < put.end:
                 in_flight[put.writer] = True
-            if put.writer in survivors and put.done and put.start >= at:
-                outages.setdefault(put.writer, put.end - at)
+            if put.writer in survivors and put.succeeded and put.start >= fault_time:
+                outages.setdefault(put.writer, put.end - fault_time)
     return [outages.get(i, max_wait_s) for i in survivors], [in_flight.get(i, False) for i in survivors]
 
 
-def _on_file(folder: Path) -> int:
+def _get_log_offset(folder: Path) -> int:
     """Return the size of the put log. Puts now in flight will be logged after this offset."""
     path = folder / "puts"
     return path.stat().st_size if path.exists() else 0
 
 
-async def _follower_killed(
-    group: EtcdProcesses, setting: Setting, victim: int, term: int, folder: Path
-) -> Trial:
+async def _run_follower_trial(
+    group: EtcdProcesses, experiment: Experiment, victim: int, term: int, folder: Path
+) -> EtcdTrial:
     """Kill and restart a follower, and record whether either event changed the term."""
-    log_offset = _on_file(folder)
+    log_offset = _get_log_offset(folder)
     fault_time = group.signal_kill(victim)
-    survivors = [i for i in range(setting.members) if i != victim]
-    outages, in_flight = await _outages(setting, folder, log_offset, fault_time, survivors)
-    await asyncio.sleep(max(0.0, fault_time + 2 * setting.election - time.monotonic()))
-    statuses = await group.standings(survivors)
+    survivors = [i for i in range(experiment.members) if i != victim]
+    outages, in_flight = await _measure_outages(experiment, folder, log_offset, fault_time, survivors)
+    await asyncio.sleep(max(0.0, fault_time + 2 * experiment.election - time.monotonic()))
+    statuses = await group.fetch_statuses(survivors)
     term_increase = max((s.term for s in statuses.values()), default=term) - term
     await group.kill(victim)
     await group.start_member(victim)
-    _, final_term = await (agreed(group, setting) if setting.measure == "outage" else group.settled())
-    return Trial(None, max(term_increase, final_term - term), None, outages, in_flight)
+    _, final_term = await (
+        wait_for_leader_agreement(group, experiment)
+        if experiment.measure == "outage"
+        else group.wait_until_settled()
+    )
+    return EtcdTrial(None, max(term_increase, final_term - term), None, outages, in_flight)

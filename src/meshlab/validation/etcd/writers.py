@@ -17,14 +17,14 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TextIO
 
-from meshlab.validation.etcd.calls import EtcdCaller
+from meshlab.validation.etcd.calls import EtcdProbeClient
 
 PAUSE_S = 0.01
 """The pause between puts, which keeps the writers from saturating the host."""
 
 
 @dataclass(frozen=True)
-class Orders:
+class WritersConfig:
     """Writer k puts ``size`` bytes to ``targets[k]``, ``puts`` times (0 means until terminated)."""
 
     targets: list[tuple[str, int]]
@@ -36,31 +36,31 @@ class Orders:
 
 
 @dataclass(frozen=True, slots=True)
-class Put:
+class PutRecord:
     """One line of the put log."""
 
     writer: int
     start: float
     end: float
-    done: bool
+    succeeded: bool
 
 
-def read(path: Path, since: int = 0) -> list[Put]:
+def read_put_log(path: Path, offset: int = 0) -> list[PutRecord]:
     """Read the log from a byte offset, ignoring an incomplete last line."""
     if not path.exists():
         return []
     with path.open("rb") as file:
-        file.seek(since)
+        file.seek(offset)
         text = file.read().decode()
     records = []
     for line in text.rpartition("\n")[0].splitlines():
         parts = line.split()
         if len(parts) == 4:
-            records.append(Put(int(parts[0]), float(parts[1]), float(parts[2]), parts[3] == "1"))
+            records.append(PutRecord(int(parts[0]), float(parts[1]), float(parts[2]), parts[3] == "1"))
     return records
 
 
-def processor_time(path: Path) -> tuple[float, int]:
+def read_cpu_time(path: Path) -> tuple[float, int]:
     """Return the CPU seconds and put count from the log, or (0, 0) if the writers have not finished."""
     for line in reversed(path.read_text().splitlines()):
         word, *numbers = line.split()
@@ -69,35 +69,35 @@ def processor_time(path: Path) -> tuple[float, int]:
     return 0.0, 0
 
 
-def command(orders: Orders) -> list[str]:
-    return [sys.executable, "-P", "-m", "meshlab.validation.etcd.writers", json.dumps(asdict(orders))]
+def build_command(config: WritersConfig) -> list[str]:
+    return [sys.executable, "-P", "-m", "meshlab.validation.etcd.writers", json.dumps(asdict(config))]
 
 
-async def _write(writer: int, caller: EtcdCaller, orders: Orders, out: TextIO) -> None:
-    value = b"v" * orders.size
+async def _run_writer(writer: int, client: EtcdProbeClient, config: WritersConfig, out: TextIO) -> None:
+    value = b"v" * config.size
     count = 0
-    while not orders.puts or count < orders.puts:
+    while not config.puts or count < config.puts:
         count += 1
         start = time.monotonic()
-        succeeded = await caller.put(b"w%d" % writer, value, orders.timeout_s)
+        succeeded = await client.put(b"w%d" % writer, value, config.timeout_s)
         end = time.monotonic()
         out.write(f"{writer} {start:.6f} {end:.6f} {int(succeeded)}\n")
-        if not succeeded and end - start < orders.pause_s:  # Back off after an immediate rejection.
-            await asyncio.sleep(orders.pause_s)
-        if orders.pause_s:
-            await asyncio.sleep(orders.pause_s)
+        if not succeeded and end - start < config.pause_s:  # Back off after an immediate rejection.
+            await asyncio.sleep(config.pause_s)
+        if config.pause_s:
+            await asyncio.sleep(config.pause_s)
 
 
-async def _all(orders: Orders) -> None:
-    endpoints = [(host, port) for host, port in orders.targets]
-    clients = {endpoint: EtcdCaller(*endpoint) for endpoint in dict.fromkeys(endpoints)}
-    with Path(orders.output).open("w", buffering=1) as out:
+async def _run_writers(config: WritersConfig) -> None:
+    endpoints = [(host, port) for host, port in config.targets]
+    clients = {endpoint: EtcdProbeClient(*endpoint) for endpoint in dict.fromkeys(endpoints)}
+    with Path(config.output).open("w", buffering=1) as out:
         try:
             before = time.process_time()
             await asyncio.gather(
-                *(_write(k, clients[endpoint], orders, out) for k, endpoint in enumerate(endpoints))
+                *(_run_writer(k, clients[endpoint], config, out) for k, endpoint in enumerate(endpoints))
             )
-            out.write(f"took {time.process_time() - before:.6f} {orders.puts * len(endpoints)}\n")
+            out.write(f"took {time.process_time() - before:.6f} {config.puts * len(endpoints)}\n")
         finally:
             for client in clients.values():
                 await client.close()
@@ -106,7 +106,7 @@ async def _all(orders: Orders) -> None:
 def main() -> None:
     """Run the writers with the JSON configuration in the first argument."""
     options = json.loads(sys.argv[1])
-    asyncio.run(_all(Orders(**options)))
+    asyncio.run(_run_writers(WritersConfig(**options)))
 
 
 if __name__ == "__main__":

@@ -14,104 +14,118 @@ from typing import TYPE_CHECKING, Literal
 from meshlab.model.spec import reference
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.faults import apply_faults
-from meshlab.simulate.layers.overlay import Overlay, build_overlay
+from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
-from meshlab.simulate.streams import Streams
-from meshlab.validation.experiment import Setting
-from meshlab.validation.mesh.trials import LAST_S, SPREAD_S, MeshTrial
+from meshlab.simulate.streams import RandomStreams
+from meshlab.validation.experiment import Experiment
+from meshlab.validation.mesh.trials import HEAL_SPREAD_S, RECOVERY_TIMEOUT_S, MeshTrial
 
 if TYPE_CHECKING:
     import numpy as np
 
     from meshlab.simulate.tracks import Track
 
-A = "worker-1"
-B = "worker-2"
-AT = 1000.0
+PEER_A = "worker-1"
+PEER_B = "worker-2"
+FAULT_TIME_S = 1000.0
 """Late enough that the age of the session keys is arbitrary."""
 
 
 class MeshModel:
     """Simulates the trials of one mesh experiment."""
 
-    def __init__(self, setting: Setting) -> None:
-        self.setting = setting
+    def __init__(self, experiment: Experiment) -> None:
+        self.experiment = experiment
         self.topology = reference()
         self.parameters = Parameters.defaults().joined(self.topology)
 
-    def _scenario(self, lasts: float) -> Scenario:
-        if self.setting.fault == "restart":
-            fault = Fault.fail(B, at=AT, lasts=lasts)
+    def _build_scenario(self, duration_s: float) -> Scenario:
+        if self.experiment.fault == "restart":
+            fault = Fault.fail(PEER_B, at=FAULT_TIME_S, lasts=duration_s)
         else:  # A one-way partition drops packets from PEER_B, as in the real trials.
-            direction: Literal["both", "forward"] = "both" if self.setting.fault == "partition" else "forward"
-            fault = Fault.partition((B,), (A,), at=AT, lasts=lasts, direction=direction)
-        return Scenario("pair", AT + lasts + 600.0, (fault,))
+            direction: Literal["both", "forward"] = (
+                "both" if self.experiment.fault == "partition" else "forward"
+            )
+            fault = Fault.partition(
+                (PEER_B,), (PEER_A,), at=FAULT_TIME_S, lasts=duration_s, direction=direction
+            )
+        return Scenario("pair", FAULT_TIME_S + duration_s + 600.0, (fault,))
 
-    def draws(self, count: int) -> Iterator[MeshTrial]:
+    def simulate_trials(self, count: int) -> Iterator[MeshTrial]:
         """Yield ``count`` independent trials."""
         for replicate in range(count):
-            streams = Streams(self.setting.seed, replicate)
-            rng = streams.of("packets")
-            scenario = self._scenario(self.setting.cut + float(rng.random()) * SPREAD_S)
+            streams = RandomStreams(self.experiment.seed, replicate)
+            rng = streams.get("packets")
+            scenario = self._build_scenario(self.experiment.cut + float(rng.random()) * HEAL_SPREAD_S)
             faults = apply_faults(self.topology, scenario, self.parameters, streams)
             underlay = build_underlay(self.topology, scenario)
             overlay = build_overlay(self.topology, self.parameters, underlay, faults, streams)
-            yield _Seen(self.setting, overlay, scenario.faults[0].until).trial(rng)
+            yield _OverlayObserver(self.experiment, overlay, scenario.faults[0].until).observe_trial(rng)
 
 
 @dataclass(frozen=True)
-class _Seen:
+class _OverlayObserver:
     """Derives from a simulated overlay what the real probe packets would measure."""
 
-    setting: Setting
-    overlay: Overlay
-    heal: float
+    experiment: Experiment
+    overlay: OverlayHistory
+    heal_time: float
 
-    def trial(self, rng: np.random.Generator) -> MeshTrial:
+    def observe_trial(self, rng: np.random.Generator) -> MeshTrial:
         overlay = self.overlay
-        flows = (overlay.flow(A, B), overlay.flow(B, A))
-        start = self._knows()
-        handshakes = [e.time for e in overlay.events if e.kind == "handshake" and e.time > AT]
-        recovered_at = max(flow.next_at(start, True) for flow in flows) + self._packets(handshakes, rng)
-        back_after = (
-            recovered_at - start if recovered_at < FOREVER and recovered_at - start < LAST_S else None
+        flows = (overlay.get_flow(PEER_A, PEER_B), overlay.get_flow(PEER_B, PEER_A))
+        start = self._find_recovery_start()
+        handshakes = [e.time for e in overlay.events if e.kind == "handshake" and e.time > FAULT_TIME_S]
+        recovered_at = max(flow.next_at(start, True) for flow in flows) + self._sample_probe_delay(
+            handshakes, rng
         )
-        outage_s = self.heal - AT + back_after if back_after is not None else None
-        down = [e.time - AT for e in overlay.events if e.kind == "peer-down" and AT < e.time < self.heal]
-        one_way = self.setting.fault == "partition-one-way"
-        restart = self.setting.fault == "restart"
+        back_after = (
+            recovered_at - start
+            if recovered_at < FOREVER and recovered_at - start < RECOVERY_TIMEOUT_S
+            else None
+        )
+        outage_s = self.heal_time - FAULT_TIME_S + back_after if back_after is not None else None
+        down = [
+            e.time - FAULT_TIME_S
+            for e in overlay.events
+            if e.kind == "peer-down" and FAULT_TIME_S < e.time < self.heal_time
+        ]
+        one_way = self.experiment.fault == "partition-one-way"
+        restart = self.experiment.fault == "restart"
         return MeshTrial(
             key_age=None,
             back_after=back_after,
             black_hole=outage_s,
-            carried_on=self._carried_on(flows[0], rng) if one_way else None,
+            carried_on=self._sample_one_way_survival(flows[0], rng) if one_way else None,
             marked_down=None if restart else next(iter(down), None),
         )
 
-    def _knows(self) -> float:
+    def _find_recovery_start(self) -> float:
         """Return when the link is repaired, or when the restarted machine has discovered its peer."""
-        if self.setting.fault != "restart":
-            return self.heal
-        return self.overlay.joined[B].next_at(AT + 1e-6, True)
+        if self.experiment.fault != "restart":
+            return self.heal_time
+        return self.overlay.joined[PEER_B].next_at(FAULT_TIME_S + 1e-6, True)
 
-    def _packets(self, shaken: list[float], rng: np.random.Generator) -> float:
+    def _sample_probe_delay(self, handshakes: list[float], rng: np.random.Generator) -> float:
         """Sample the delay until probe packets have arrived in both directions.
 
         A handshake takes two hops, and the packets queued behind it one or two more. Without a handshake, the
         next packet is up to ``poll`` later. After a restart, the other peer still has stale keys, so its
         packets are lost and not queued.
         """
-        hop = self.setting.link_delay
-        poll = self.setting.poll
-        if self.setting.fault == "restart":
+        hop = self.experiment.link_delay
+        poll = self.experiment.poll
+        if self.experiment.fault == "restart":
             return float(rng.random()) * poll + 4 * hop
-        if shaken:
+        if handshakes:
             return 4 * hop
         return float(max(rng.random(2))) * poll + hop
 
-    def _carried_on(self, way: Track[bool], rng: np.random.Generator) -> float:
-        lost = min(way.next_at(AT, False), self.heal)
+    def _sample_one_way_survival(self, flow: Track[bool], rng: np.random.Generator) -> float:
+        lost = min(flow.next_at(FAULT_TIME_S, False), self.heal_time)
         return (
-            max(0.0, lost - AT - float(rng.random()) * self.setting.poll) if lost < self.heal else lost - AT
+            max(0.0, lost - FAULT_TIME_S - float(rng.random()) * self.experiment.poll)
+            if lost < self.heal_time
+            else lost - FAULT_TIME_S
         )

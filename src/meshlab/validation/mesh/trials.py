@@ -15,26 +15,26 @@ from dataclasses import asdict, dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from meshlab.emulate.processes.processes import Child, ProcessTable
+from meshlab.emulate.processes.processes import ChildProcess, ProcessTable
 from meshlab.parameters import Parameters
-from meshlab.simulate.layers.peers import stated
-from meshlab.validation.experiment import CannotValidate, Setting
-from meshlab.validation.mesh.wireguard_binary import wireguard_pairs
+from meshlab.simulate.layers.peers import classify_peer
+from meshlab.validation.experiment import CannotValidate, Experiment
+from meshlab.validation.mesh.wireguard_binary import ensure_wireguard_binary
 
-PAIRS = 60
+PAIRS_PER_BATCH = 60
 """This many concurrent pairs use about a tenth of a CPU."""
-WARM_S = 250.0
+WARMUP_S = 250.0
 """Pairs start spread over one rekey interval (120 s), and each rekeys at least once before the fault."""
-SHORT_WARM_S = 10.0
+RESTART_WARMUP_S = 10.0
 """A restart discards all session keys, so their age does not matter."""
-LAST_S = 15.0
-SPREAD_S = 10.0
+RECOVERY_TIMEOUT_S = 15.0
+HEAL_SPREAD_S = 10.0
 """The maximum random extension of a fault. It spans two handshake retries, so every phase is sampled."""
 KEEPALIVE_S = 25
 
 
 @dataclass(frozen=True)
-class Plan:
+class PairSchedule:
     """The times in seconds at which the first peer starts, the second joins, the fault begins and heals, and
     both stop.
     """
@@ -78,7 +78,7 @@ class MeshTrial:
 
 
 @dataclass(frozen=True)
-class Happening:
+class PairEvent:
     """One event reported by ``wireguard/pairs.go``."""
 
     pair: int
@@ -88,41 +88,45 @@ class Happening:
     since: float = -1.0
 
 
-async def trials(setting: Setting, folder: Path, *, progress: bool = True) -> AsyncIterator[MeshTrial]:
+async def run_trials(
+    experiment: Experiment, folder: Path, *, progress: bool = True
+) -> AsyncIterator[MeshTrial]:
     """Yield one trial per pair, running the pairs in batches."""
-    rng = random.Random(setting.seed)
-    remaining = setting.repeats
+    rng = random.Random(experiment.seed)
+    remaining = experiment.repeats
     batch = 0
     while remaining > 0:
-        plans = planned(setting, min(remaining, PAIRS), rng)
-        for trial in await _batch(setting, plans, folder / f"batch-{batch}", rng, progress):
+        plans = schedule_pairs(experiment, min(remaining, PAIRS_PER_BATCH), rng)
+        for trial in await _run_batch(experiment, plans, folder / f"batch-{batch}", rng, progress):
             yield trial
         remaining = remaining - len(plans)
         batch = batch + 1
 
 
-def planned(setting: Setting, pairs: int, rng: random.Random) -> list[Plan]:
+def schedule_pairs(experiment: Experiment, pairs: int, rng: random.Random) -> list[PairSchedule]:
     """Return a randomized schedule for each pair."""
-    warmup, spread = (SHORT_WARM_S, 1.0) if setting.fault == "restart" else (WARM_S, 120.0)
+    warmup, spread = (RESTART_WARMUP_S, 1.0) if experiment.fault == "restart" else (WARMUP_S, 120.0)
     schedules = []
     for _ in range(pairs):
         start = rng.random() * spread
         cut = warmup + rng.random()
-        heal = cut + setting.cut + rng.random() * SPREAD_S
-        schedules.append(Plan(start, start + 0.2 + rng.random(), cut, heal, heal + LAST_S))
+        heal = cut + experiment.cut + rng.random() * HEAL_SPREAD_S
+        schedules.append(
+            PairSchedule(start, start + 0.2 + rng.random(), cut, heal, heal + RECOVERY_TIMEOUT_S)
+        )
     return schedules
 
 
-async def _batch(
-    setting: Setting, plans: list[Plan], folder: Path, rng: random.Random, progress: bool
+async def _run_batch(
+    experiment: Experiment, plans: list[PairSchedule], folder: Path, rng: random.Random, progress: bool
 ) -> list[MeshTrial]:
-    program = await asyncio.to_thread(wireguard_pairs)
+    program = await asyncio.to_thread(ensure_wireguard_binary)
     folder.mkdir(parents=True)
     config = {
-        "fault": setting.fault,
-        "interval_s": setting.poll,
-        "delay_s": setting.link_delay,
-        "jitter_s": setting.jitter,
+        "fault": experiment.fault,
+        "interval_s": experiment.poll,
+        "delay_s": experiment.link_delay,
+        "jitter_s": experiment.jitter,
         "keepalive_s": KEEPALIVE_S,
         "pairs": [asdict(plan) for plan in plans],
     }
@@ -132,27 +136,27 @@ async def _batch(
         child = await table.spawn(
             "pairs", [str(program), str(folder / "orders.json")], log=folder / "events.jsonl"
         )
-        await _awaited(child, max(plan.end for plan in plans), f"{len(plans)} pairs", progress)
+        await _wait_with_progress(child, max(plan.end for plan in plans), f"{len(plans)} pairs", progress)
     finally:
         await table.close(0.0)
-    events = happenings((folder / "events.jsonl").read_text())
+    events = parse_events((folder / "events.jsonl").read_text())
     tick = Parameters.defaults().value("kubespan.reconcile-tick")
     return [
-        seen([event for event in events if event.pair == k], setting, rng.random() * tick, tick)
+        summarize_trial([event for event in events if event.pair == k], experiment, rng.random() * tick, tick)
         for k in range(len(plans))
     ]
 
 
-async def _awaited(child: Child, seconds: float, what: str, progress: bool) -> None:
+async def _wait_with_progress(child: ChildProcess, seconds: float, label: str, progress: bool) -> None:
     from tqdm import tqdm
 
-    with tqdm(total=round(seconds), desc=what, unit="s", disable=not progress) as bar:
+    with tqdm(total=round(seconds), desc=label, unit="s", disable=not progress) as bar:
         waiting = asyncio.create_task(child.wait())
         while not (await asyncio.wait([waiting], timeout=1.0))[0]:
             bar.update(min(1, bar.total - bar.n))
 
 
-def happenings(text: str) -> list[Happening]:
+def parse_events(text: str) -> list[PairEvent]:
     """Parse the program's output into events sorted by time.
 
     Raises
@@ -166,58 +170,68 @@ def happenings(text: str) -> list[Happening]:
             raise CannotValidate(f"mesh: the WireGuard process exited: {line}")
         record = json.loads(line)
         events.append(
-            Happening(record["pair"], record["side"], record["kind"], record["t"], record.get("from", -1.0))
+            PairEvent(record["pair"], record["side"], record["kind"], record["t"], record.get("from", -1.0))
         )
     return sorted(events, key=lambda event: event.t)
 
 
-def seen(told: list[Happening], setting: Setting, phase: float, tick: float) -> MeshTrial:
+def summarize_trial(events: list[PairEvent], experiment: Experiment, phase: float, tick: float) -> MeshTrial:
     """Summarize one pair's events. Talos checks its peers every ``tick`` seconds, starting at ``phase``."""
-    cut = next(event.t for event in told if event.kind == "cut")
-    heal = next(event.t for event in told if event.kind == "heal")
-    handshakes = [event.t for event in told if event.kind == "handshake"]
+    cut = next(event.t for event in events if event.kind == "cut")
+    heal = next(event.t for event in events if event.kind == "heal")
+    handshakes = [event.t for event in events if event.kind == "handshake"]
     before = [t for t in handshakes if t < cut]
-    recovery_times = [_first_after(told, side, heal) for side in (0, 1)]
+    recovery_times = [_find_recovery_time(events, side, heal) for side in (0, 1)]
     recovered_at = max(t for t in recovery_times if t is not None) if None not in recovery_times else None
-    noticed = [event.t - cut for event in told if event.kind == "noticed" and cut < event.t < heal]
+    noticed = [event.t - cut for event in events if event.kind == "noticed" and cut < event.t < heal]
     return MeshTrial(
         key_age=cut - before[-1] if before else None,
         back_after=None if recovered_at is None else recovered_at - heal,
         black_hole=None if recovered_at is None else recovered_at - cut,
-        carried_on=_carried_on(told, cut, heal) if setting.fault == "partition-one-way" else None,
-        marked_down=None if setting.fault == "restart" else _marked_down(handshakes, cut, heal, phase, tick),
+        carried_on=_measure_one_way_survival(events, cut, heal)
+        if experiment.fault == "partition-one-way"
+        else None,
+        marked_down=None
+        if experiment.fault == "restart"
+        else _find_marked_down_time(handshakes, cut, heal, phase, tick),
         noticed=min(noticed, default=None),
         renewals=[b - a for a, b in pairwise(before)],
     )
 
 
-def _gap(told: Iterable[Happening], side: int, heal: float) -> Happening | None:
+def _find_traffic_gap(events: Iterable[PairEvent], side: int, heal: float) -> PairEvent | None:
     """Return the gap in one side's traffic that spans the repair. Earlier gaps are caused by host load."""
-    resumed = (event for event in told if event.side == side and event.kind == "resumed")
+    resumed = (event for event in events if event.side == side and event.kind == "resumed")
     return next((event for event in resumed if event.since < heal < event.t), None)
 
 
-def _first_after(told: list[Happening], side: int, heal: float) -> float | None:
+def _find_recovery_time(events: list[PairEvent], side: int, heal: float) -> float | None:
     """Return when one side received packets again, or the repair time if they never stopped."""
-    gap = _gap(told, side, heal)
+    gap = _find_traffic_gap(events, side, heal)
     if gap is not None:
         return gap.t
-    last = max((event.t for event in told if event.side == side and event.kind == "last"), default=-1.0)
+    last = max((event.t for event in events if event.side == side and event.kind == "last"), default=-1.0)
     return heal if last > heal + 1.0 else None
 
 
-def _carried_on(told: list[Happening], cut: float, heal: float) -> float:
+def _measure_one_way_survival(events: list[PairEvent], cut: float, heal: float) -> float:
     """Return how long side 1 kept receiving from side 0 after the cut, at most until the repair."""
-    gap = _gap(told, 1, heal)
+    gap = _find_traffic_gap(events, 1, heal)
     return heal - cut if gap is None else max(0.0, gap.since - cut)
 
 
-def _marked_down(shaken: list[float], cut: float, heal: float, phase: float, tick: float) -> float | None:
+def _find_marked_down_time(
+    handshakes: list[float], cut: float, heal: float, phase: float, tick: float
+) -> float | None:
     """Return the time from the cut until Talos would mark the peer down, assuming a long-unchanged endpoint."""
     check_time = phase
     while check_time < heal:
-        completed = [t for t in shaken if t <= check_time]
-        if check_time > cut and completed and stated(float("inf"), check_time - completed[-1]) == "down":
+        completed = [t for t in handshakes if t <= check_time]
+        if (
+            check_time > cut
+            and completed
+            and classify_peer(float("inf"), check_time - completed[-1]) == "down"
+        ):
             return check_time - cut
         check_time += tick
     return None

@@ -8,14 +8,14 @@ import subprocess
 from hashlib import blake2b
 from pathlib import Path
 
-from meshlab.model.user_cache import user_cache
+from meshlab.model.user_cache import get_user_cache_dir
 from meshlab.validation.experiment import CannotValidate
 
-SOURCE = Path(__file__).parent / "wireguard"
+SOURCE_DIR = Path(__file__).parent / "wireguard"
 NAME = "meshlab-wireguard-pairs"
 MODULE = "golang.zx2c4.com/wireguard"
 
-MISSING = (
+MISSING_GO_MESSAGE = (
     f"mesh validation needs WireGuard, but neither go nor {NAME} is on PATH. Install Go 1.23 or later (conda install "
     "-c conda-forge go; apt install golang-go; brew install go) and rerun to build the userspace wireguard-go once. "
     f"Or build it elsewhere (go build -o {NAME} . in meshlab/validation/wireguard) and put it on PATH. No root access "
@@ -23,14 +23,14 @@ MISSING = (
 )
 
 
-def _stamp() -> str:
+def _hash_sources() -> str:
     digest = blake2b(digest_size=6)
     for name in sorted(("go.mod", "go.sum", "link.go", "pairs.go")):
-        digest.update((SOURCE / name).read_bytes())
+        digest.update((SOURCE_DIR / name).read_bytes())
     return digest.hexdigest()
 
 
-def wireguard_pairs() -> Path:
+def ensure_wireguard_binary() -> Path:
     """Return the program's path. Building it takes about 30 s, once per version of the source.
 
     Raises
@@ -41,16 +41,16 @@ def wireguard_pairs() -> Path:
     installed = shutil.which(NAME)
     if installed is not None:
         return Path(installed)
-    cached = user_cache() / f"wireguard-pairs-{_stamp()}"
+    cached = get_user_cache_dir() / f"wireguard-pairs-{_hash_sources()}"
     if cached.is_file():
         return cached
     go = shutil.which("go")
     if go is None:
-        raise CannotValidate(MISSING)
+        raise CannotValidate(MISSING_GO_MESSAGE)
     cached.parent.mkdir(parents=True, exist_ok=True)
     temporary = cached.with_suffix(f".{os.getpid()}")
     result = subprocess.run(
-        [go, "build", "-o", str(temporary), "."], cwd=SOURCE, capture_output=True, text=True, check=False
+        [go, "build", "-o", str(temporary), "."], cwd=SOURCE_DIR, capture_output=True, text=True, check=False
     )
     if result.returncode != 0:
         raise CannotValidate(
@@ -61,10 +61,10 @@ def wireguard_pairs() -> Path:
     return cached
 
 
-def wireguard_version() -> str:
+def read_wireguard_version() -> str:
     """Return the wireguard-go version in ``go.mod``."""
-    for line in (SOURCE / "go.mod").read_text().splitlines():
+    for line in (SOURCE_DIR / "go.mod").read_text().splitlines():
         words = line.split()
         if MODULE in words:
             return words[words.index(MODULE) + 1].lstrip("v")
-    raise CannotValidate(f"mesh: {SOURCE / 'go.mod'} does not name {MODULE}")
+    raise CannotValidate(f"mesh: {SOURCE_DIR / 'go.mod'} does not name {MODULE}")

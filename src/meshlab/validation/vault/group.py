@@ -17,17 +17,17 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.model.errors import LiveError
-from meshlab.validation.etcd.group import NETWORK, free_block
-from meshlab.validation.experiment import Setting
+from meshlab.validation.etcd.group import NETWORK, allocate_address_block
+from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
     import aiohttp
 
-API = 8200
-CLUSTER = 8201
+API_PORT = 8200
+CLUSTER_PORT = 8201
 ACTIVE = 200
 STANDBY = 429
-_LED = re.compile(r"^(\S+) .*entering leader state")
+_LEADER_LOG_PATTERN = re.compile(r"^(\S+) .*entering leader state")
 
 _CONFIG = """
 disable_mlock = true
@@ -46,7 +46,7 @@ storage "raft" {{
 }}
 {stanzas}
 """
-_TRANSIT = """seal "transit" {{
+_TRANSIT_SEAL_CONFIG = """seal "transit" {{
   address = "http://{address}"
   mount_path = "transit/"
   key_name = "pods"
@@ -63,22 +63,22 @@ class VaultProcesses:
     """
 
     def __init__(
-        self, setting: Setting, folder: Path, *, auto_unseal: bool = True, stanzas: str = ""
+        self, experiment: Experiment, folder: Path, *, auto_unseal: bool = True, stanzas: str = ""
     ) -> None:
-        self.setting = setting
+        self.experiment = experiment
         self.folder = folder
         self.auto_unseal = auto_unseal
         self.stanzas = stanzas
         folder.mkdir(parents=True, exist_ok=True)
-        block = free_block(API)
-        self.names = [f"v{i}" for i in range(setting.members)]
-        self.hosts = [loopback(f"{NETWORK}.{block}.{i + 1}") for i in range(setting.members)]
+        block = allocate_address_block(API_PORT)
+        self.names = [f"v{i}" for i in range(experiment.members)]
+        self.hosts = [loopback(f"{NETWORK}.{block}.{i + 1}") for i in range(experiment.members)]
         self.table = ProcessTable(folder)
-        self.program = binaries.find(setting.server or "bao")
+        self.program = binaries.find(experiment.server or "bao")
         self.token = ""
         self.keys: list[str] = []
-        self._keeper = (
-            f"{loopback(f'{NETWORK}.{block}.{setting.members + 1}')}:{API}",
+        self._transit_server = (
+            f"{loopback(f'{NETWORK}.{block}.{experiment.members + 1}')}:{API_PORT}",
             secrets.token_hex(16),
         )
         self._session: aiohttp.ClientSession | None = None
@@ -89,13 +89,15 @@ class VaultProcesses:
 
     async def start(self, *, promoted: bool = True) -> None:
         """Start and initialise the cluster. Wait until all servers are unsealed and, if `promoted`, are voters."""
-        if self.auto_unseal and self.setting.server == "vault":
-            await self._start_keeper()
+        if self.auto_unseal and self.experiment.server == "vault":
+            await self._start_transit_server()
         await asyncio.gather(*(self.start_member(i) for i in range(len(self.names))))
-        await self._until(self._initialised, 30, "the first Vault pod was not initialised")
-        await self._until(self._joined, 60, "the other Vault pods did not join")
+        await self._wait_until(self._try_initialise, 30, "the first Vault pod was not initialised")
+        await self._wait_until(self._try_join, 60, "the other Vault pods did not join")
         if promoted:
-            await self._until(self._all_vote, 90, "the other Vault pods were not promoted to voters")
+            await self._wait_until(
+                self._are_all_voters, 90, "the other Vault pods were not promoted to voters"
+            )
 
     async def start_member(self, i: int) -> None:
         host = self.hosts[i]
@@ -103,7 +105,7 @@ class VaultProcesses:
         data = self.folder / name
         data.mkdir(exist_ok=True)
         joins = "\n".join(
-            f'  retry_join {{ leader_api_addr = "http://{other}:{API}" }}'
+            f'  retry_join {{ leader_api_addr = "http://{other}:{API_PORT}" }}'
             for other in self.hosts
             if other != host
         )
@@ -111,43 +113,43 @@ class VaultProcesses:
         config.write_text(
             _CONFIG.format(
                 host=host,
-                api=API,
-                cluster=CLUSTER,
+                api=API_PORT,
+                cluster=CLUSTER_PORT,
                 data=data,
                 name=name,
-                multiplier=round(self.setting.heartbeat),
+                multiplier=round(self.experiment.heartbeat),
                 joins=joins,
-                stanzas=self._seal() + self.stanzas,
+                stanzas=self._render_seal_stanza() + self.stanzas,
             )
         )
         argv = [str(self.program), "server", f"-config={config}", "-log-level=info"]
-        environment = {"GOMAXPROCS": "2", "HOME": str(self.folder), "VAULT_TOKEN": self._keeper[1]}
-        await self.table.spawn(name, argv, env=environment, log=self.log(i))
+        environment = {"GOMAXPROCS": "2", "HOME": str(self.folder), "VAULT_TOKEN": self._transit_server[1]}
+        await self.table.spawn(name, argv, env=environment, log=self.get_log_path(i))
 
-    def _seal(self) -> str:
+    def _render_seal_stanza(self) -> str:
         if not self.auto_unseal:
             return ""
-        if self.setting.server == "vault":
-            return _TRANSIT.format(address=self._keeper[0])
+        if self.experiment.server == "vault":
+            return _TRANSIT_SEAL_CONFIG.format(address=self._transit_server[0])
         return f'seal "static" {{\n  current_key_id = "k1"\n  current_key = "file://{self.folder}/seal.key"\n}}\n'
 
-    async def _start_keeper(self) -> None:
-        address, token = self._keeper
+    async def _start_transit_server(self) -> None:
+        address, token = self._transit_server
         argv = [str(self.program), "server", "-dev", "-dev-no-store-token", f"-dev-listen-address={address}"]
         environment = {"HOME": str(self.folder), "VAULT_DEV_ROOT_TOKEN_ID": token}
         await self.table.spawn("keeper", argv, env=environment, log=self.folder / "keeper.log")
 
         async def try_mount() -> bool:
             url = f"http://{address}/v1/sys/mounts/transit"
-            await self._ask("POST", url, token, {"type": "transit"}, 5)
-            return (await self._ask("GET", url, token, None, 5))[0] == ACTIVE
+            await self._request("POST", url, token, {"type": "transit"}, 5)
+            return (await self._request("GET", url, token, None, 5))[0] == ACTIVE
 
-        await self._until(try_mount, 60, "the Vault that provides transit auto-unseal did not start")
+        await self._wait_until(try_mount, 60, "the Vault that provides transit auto-unseal did not start")
 
-    def log(self, i: int) -> Path:
+    def get_log_path(self, i: int) -> Path:
         return self.folder / f"{self.names[i]}.log"
 
-    def strike(self, members: Iterable[int]) -> float:
+    def kill_members(self, members: Iterable[int]) -> float:
         """Send SIGKILL to members and return the monotonic time."""
         names = {self.names[i] for i in members}
         pids = [child.pid for child in self.table.running() if child.name in names]
@@ -168,9 +170,13 @@ class VaultProcesses:
         self, i: int, method: str, path: str, body: Any = None, timeout_s: float = 1.0
     ) -> tuple[int, Any]:
         """Call a server's HTTP API. Return the status (0 without a response) and the JSON body."""
-        return await self._ask(method, f"http://{self.hosts[i]}:{API}/v1/{path}", self.token, body, timeout_s)
+        return await self._request(
+            method, f"http://{self.hosts[i]}:{API_PORT}/v1/{path}", self.token, body, timeout_s
+        )
 
-    async def _ask(self, method: str, url: str, token: str, body: Any, timeout_s: float) -> tuple[int, Any]:
+    async def _request(
+        self, method: str, url: str, token: str, body: Any, timeout_s: float
+    ) -> tuple[int, Any]:
         import aiohttp
 
         if self._session is None:
@@ -182,52 +188,52 @@ class VaultProcesses:
         try:
             async with self._session.request(method, url, json=body, headers=headers, timeout=limit) as reply:
                 text = await reply.text()
-                return reply.status, _document(text)
+                return reply.status, _parse_json_or_none(text)
         except (aiohttp.ClientError, OSError, TimeoutError):
             return 0, None
 
-    async def health(self, i: int) -> int:
+    async def fetch_health(self, i: int) -> int:
         """Return the health status: 200 active, 429 standby, 503 sealed, 0 unresponsive."""
         return (await self.call(i, "GET", "sys/health", timeout_s=0.5))[0]
 
-    async def healthy(self) -> int | None:
+    async def find_active(self) -> int | None:
         """Return the active server's index if all the others are standbys, otherwise None."""
-        statuses = await asyncio.gather(*(self.health(i) for i in range(len(self.names))))
+        statuses = await asyncio.gather(*(self.fetch_health(i) for i in range(len(self.names))))
         if sorted(statuses) == [ACTIVE] + [STANDBY] * (len(statuses) - 1):
             return statuses.index(ACTIVE)
         return None
 
-    async def settled(self, deadline_s: float = 90.0) -> int:
+    async def wait_until_settled(self, deadline_s: float = 90.0) -> int:
         """Wait for one active server with all the others on standby, and return its index."""
         deadline = time.monotonic() + deadline_s
         while time.monotonic() < deadline:
-            active = await self.healthy()
+            active = await self.find_active()
             if active is not None:
                 return active
             await asyncio.sleep(0.2)
-        raise LiveError(f"Vault was not healthy within {deadline_s:g} s; {self._last_line(0)}")
+        raise LiveError(f"Vault was not healthy within {deadline_s:g} s; {self._read_last_log_line(0)}")
 
-    async def first_active(self, among: Iterable[int], deadline: float) -> tuple[int, float] | None:
+    async def wait_for_active(self, candidates: Iterable[int], deadline: float) -> tuple[int, float] | None:
         """Poll until a server reports being active. Return (index, time), or None on timeout."""
-        members = list(among)
+        members = list(candidates)
         while time.monotonic() < deadline:
             start = time.monotonic()
-            statuses = await asyncio.gather(*(self.health(i) for i in members))
+            statuses = await asyncio.gather(*(self.fetch_health(i) for i in members))
             now = time.monotonic()
             if ACTIVE in statuses:
                 return members[statuses.index(ACTIVE)], now
-            await asyncio.sleep(max(0.0, start + self.setting.poll - now))
+            await asyncio.sleep(max(0.0, start + self.experiment.poll - now))
         return None
 
-    def led_since(self, among: Iterable[int], wall: float) -> float | None:
+    def find_election_time(self, candidates: Iterable[int], since: float) -> float | None:
         """Return the first Unix time after `since` at which a candidate logged becoming the Raft leader."""
         times = []
-        for i in among:
-            for line in self.log(i).read_text(errors="replace").splitlines():
-                match = _LED.match(line)
+        for i in candidates:
+            for line in self.get_log_path(i).read_text(errors="replace").splitlines():
+                match = _LEADER_LOG_PATTERN.match(line)
                 if match is not None:
                     timestamp = datetime.fromisoformat(match[1]).timestamp()
-                    if timestamp > wall:
+                    if timestamp > since:
                         times.append(timestamp)
         return min(times, default=None)
 
@@ -236,12 +242,12 @@ class VaultProcesses:
         status, response = await self.call(i, "PUT", "sys/unseal", {"key": self.keys[0]}, 5)
         return status == ACTIVE and response is not None and not response["sealed"]
 
-    async def unsealed(self, i: int) -> None:
-        await self._until(lambda: self.unseal(i), 30, f"{self.names[i]} did not accept its unseal key")
+    async def unseal_with_retry(self, i: int) -> None:
+        await self._wait_until(lambda: self.unseal(i), 30, f"{self.names[i]} did not accept its unseal key")
 
     # Startup
 
-    async def _initialised(self) -> bool:
+    async def _try_initialise(self) -> bool:
         if self.token:
             return True
         shares = "recovery" if self.auto_unseal else "secret"
@@ -253,34 +259,42 @@ class VaultProcesses:
         self.token, self.keys = response["root_token"], response["keys"] or response.get("recovery_keys", [])
         return True
 
-    async def _joined(self) -> bool:
+    async def _try_join(self) -> bool:
         if not self.auto_unseal:
             for i in range(len(self.names)):
                 await self.unseal(i)
-        return await self.healthy() is not None and len(await self._servers()) == len(self.names)
+        return await self.find_active() is not None and len(await self._list_raft_servers()) == len(
+            self.names
+        )
 
-    async def _servers(self) -> list[dict[str, Any]]:
+    async def _list_raft_servers(self) -> list[dict[str, Any]]:
         status, response = await self.call(0, "GET", "sys/storage/raft/configuration", timeout_s=3)
         return list(response["data"]["config"]["servers"]) if status == ACTIVE else []
 
-    async def _all_vote(self) -> bool:
-        servers = await self._servers()
+    async def _are_all_voters(self) -> bool:
+        servers = await self._list_raft_servers()
         return len(servers) == len(self.names) and all(server["voter"] for server in servers)
 
-    async def _until(self, asked: Callable[[], Awaitable[bool]], deadline_s: float, otherwise: str) -> None:
+    async def _wait_until(
+        self, condition: Callable[[], Awaitable[bool]], deadline_s: float, failure_message: str
+    ) -> None:
         deadline = time.monotonic() + deadline_s
         while time.monotonic() < deadline:
-            if await asked():
+            if await condition():
                 return
             await asyncio.sleep(0.1)
-        raise LiveError(f"{otherwise} within {deadline_s:g} s; {self._last_line(0)}")
+        raise LiveError(f"{failure_message} within {deadline_s:g} s; {self._read_last_log_line(0)}")
 
-    def _last_line(self, i: int) -> str:
-        lines = self.log(i).read_text(errors="replace").splitlines() if self.log(i).exists() else []
+    def _read_last_log_line(self, i: int) -> str:
+        lines = (
+            self.get_log_path(i).read_text(errors="replace").splitlines()
+            if self.get_log_path(i).exists()
+            else []
+        )
         return f"{self.names[i]}: {lines[-1] if lines else '(nothing)'}"
 
 
-def _document(text: str) -> Any:
+def _parse_json_or_none(text: str) -> Any:
     import json
 
     try:

@@ -6,18 +6,18 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.parameters import Parameters
-from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from meshlab.simulate.tracks import Track
-from meshlab.validation.etcd.machine import Machine
-from meshlab.validation.experiment import Setting
-from meshlab.validation.vault.trials import LOST_AFTER_S, VaultTrial
+from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.experiment import Experiment
+from meshlab.validation.vault.trials import FAILOVER_TIMEOUT_S, VaultTrial
 
 if TYPE_CHECKING:
     import numpy as np
 
 LEADER = "m0"
-WARM_TIMEOUTS = 8.0
+WARMUP_TIMEOUTS = 8.0
 LEASE_SHARE = 0.5
 """The leader lease as a fraction of the heartbeat timeout: 500 ms to 1 s in hashicorp/raft, scaled together."""
 
@@ -25,26 +25,26 @@ LEASE_SHARE = 0.5
 class VaultModel:
     """Simulates the trials of one Vault experiment, given the host's measurements."""
 
-    def __init__(self, setting: Setting, machine: Machine) -> None:
-        self.setting = setting
-        self.machine = machine
-        self.names = tuple(f"m{i}" for i in range(setting.members))
+    def __init__(self, experiment: Experiment, host: HostMeasurements) -> None:
+        self.experiment = experiment
+        self.host = host
+        self.names = tuple(f"m{i}" for i in range(experiment.members))
         self.parameters = Parameters.defaults()
 
-    def draws(self, count: int) -> Iterator[VaultTrial]:
+    def simulate_trials(self, count: int) -> Iterator[VaultTrial]:
         """Yield ``count`` independent trials."""
         import numpy as np
 
         for replicate in range(count):
-            yield self._draw(np.random.default_rng([self.setting.seed, replicate]))
+            yield self._simulate_trial(np.random.default_rng([self.experiment.seed, replicate]))
 
-    def _draw(self, rng: np.random.Generator) -> VaultTrial:
-        if self.setting.fault == "seal-after-restart":
+    def _simulate_trial(self, rng: np.random.Generator) -> VaultTrial:
+        if self.experiment.fault == "seal-after-restart":
             # Without auto-unseal, a restarted server stays sealed until an operator acts.
             return VaultTrial(None, None)
-        experiment = self.setting
-        fault_time = (WARM_TIMEOUTS + float(rng.random())) * experiment.heartbeat
-        environment = self._world(rng)
+        experiment = self.experiment
+        fault_time = (WARMUP_TIMEOUTS + float(rng.random())) * experiment.heartbeat
+        environment = self._build_environment(rng)
         for member in self.names if experiment.fault == "full-restart" else (LEADER,):
             environment.running[member].set(fault_time, False, "killed")
             if experiment.fault == "full-restart":
@@ -63,7 +63,7 @@ class VaultModel:
             reconnect=self.parameters.distribution("vault.reconnect"),
             commit_interval=self.parameters.distribution("vault.commit-interval"),
         )
-        _, log = group.run(fault_time + LOST_AFTER_S)
+        _, log = group.run(fault_time + FAILOVER_TIMEOUT_S)
         elected = next((e for e in log if e.kind == "leader" and e.time > fault_time), None)
         if elected is None:
             return VaultTrial(None, None)
@@ -71,11 +71,11 @@ class VaultModel:
         poll_delay = float(rng.random()) * experiment.poll
         return VaultTrial(elected.time - fault_time, elected.time - fault_time + mount + poll_delay)
 
-    def _world(self, rng: np.random.Generator) -> World:
+    def _build_environment(self, rng: np.random.Generator) -> RaftEnvironment:
         names = self.names
-        fsync = self.machine.fsync
-        round_trips = self.machine.ask
-        return World(
+        fsync = self.host.fsync
+        round_trips = self.host.ask
+        return RaftEnvironment(
             members=names,
             running={m: Track(True) for m in names},
             frozen={m: Track(False) for m in names},

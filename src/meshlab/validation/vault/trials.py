@@ -12,13 +12,13 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshlab.validation.experiment import Setting
+from meshlab.validation.experiment import Experiment
 from meshlab.validation.vault.group import ACTIVE, VaultProcesses
 
-GROUPS = 4
+CONCURRENT_GROUPS = 4
 SETTLING_TIMEOUTS = 6.5
 """Wait out a new server's first timer: up to six heartbeat timeouts (tripled at startup, randomized up to double)."""
-LOST_AFTER_S = 60.0
+FAILOVER_TIMEOUT_S = 60.0
 """A cluster without an active server after this time counts as unrecovered."""
 
 
@@ -33,19 +33,19 @@ class VaultTrial:
     serving_after: float | None
 
 
-async def trials(setting: Setting, folder: Path) -> AsyncIterator[VaultTrial]:
+async def run_trials(experiment: Experiment, folder: Path) -> AsyncIterator[VaultTrial]:
     """Yield the trials of all clusters as they finish. The processes are always stopped afterwards."""
     results: asyncio.Queue[VaultTrial | BaseException] = asyncio.Queue()
-    groups = min(GROUPS, setting.repeats)
-    counts = [setting.repeats // groups + (k < setting.repeats % groups) for k in range(groups)]
+    groups = min(CONCURRENT_GROUPS, experiment.repeats)
+    counts = [experiment.repeats // groups + (k < experiment.repeats % groups) for k in range(groups)]
     tasks = [
         asyncio.create_task(
-            _group(setting, folder / f"group-{k}", count, random.Random(setting.seed + k), results)
+            _run_group(experiment, folder / f"group-{k}", count, random.Random(experiment.seed + k), results)
         )
         for k, count in enumerate(counts)
     ]
     try:
-        for _ in range(setting.repeats):
+        for _ in range(experiment.repeats):
             result = await results.get()
             if isinstance(result, BaseException):
                 raise result
@@ -56,86 +56,93 @@ async def trials(setting: Setting, folder: Path) -> AsyncIterator[VaultTrial]:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _group(
-    setting: Setting,
+async def _run_group(
+    experiment: Experiment,
     folder: Path,
     count: int,
     rng: random.Random,
     results: asyncio.Queue[VaultTrial | BaseException],
 ) -> None:
     try:
-        if setting.fault == "kill-before-promotion":
+        if experiment.fault == "kill-before-promotion":
             for k in range(count):
-                results.put_nowait(await _before_promotion(setting, folder / str(k)))
+                results.put_nowait(await _run_pre_promotion_trial(experiment, folder / str(k)))
             return
-        group = VaultProcesses(setting, folder, auto_unseal=setting.fault != "seal-after-restart")
+        group = VaultProcesses(experiment, folder, auto_unseal=experiment.fault != "seal-after-restart")
         try:
             await group.start()
             for _ in range(count):
-                results.put_nowait(await _trial(group, setting, rng))
+                results.put_nowait(await _run_trial(group, experiment, rng))
         finally:
             await group.close()
     except Exception as error:
         results.put_nowait(error)
 
 
-async def _trial(group: VaultProcesses, setting: Setting, rng: random.Random) -> VaultTrial:
-    active = await group.settled()
-    await asyncio.sleep((SETTLING_TIMEOUTS + rng.random()) * setting.heartbeat)
-    members = range(setting.members)
-    if setting.fault == "full-restart":
-        group.strike(members)
+async def _run_trial(group: VaultProcesses, experiment: Experiment, rng: random.Random) -> VaultTrial:
+    active = await group.wait_until_settled()
+    await asyncio.sleep((SETTLING_TIMEOUTS + rng.random()) * experiment.heartbeat)
+    members = range(experiment.members)
+    if experiment.fault == "full-restart":
+        group.kill_members(members)
         await asyncio.gather(*(group.table.kill(name) for name in group.names))
         fault_time = time.monotonic()
         wall_time = time.time()
         await asyncio.gather(*(group.start_member(i) for i in members))
-        return await _seen(group, list(members), fault_time, wall_time)
-    if setting.fault == "seal-after-restart":
-        return await _sealed(group, setting, active, rng)
+        return await _observe_failover(group, list(members), fault_time, wall_time)
+    if experiment.fault == "seal-after-restart":
+        return await _run_sealed_restart_trial(group, experiment, active, rng)
     wall_time = time.time()
-    fault_time = group.strike([active])
+    fault_time = group.kill_members([active])
     try:
-        return await _seen(group, [i for i in members if i != active], fault_time, wall_time)
+        return await _observe_failover(group, [i for i in members if i != active], fault_time, wall_time)
     finally:
         await group.table.kill(group.names[active])
         await group.start_member(active)
 
 
-async def _seen(group: VaultProcesses, among: list[int], at: float, wall: float) -> VaultTrial:
-    active = await group.first_active(among, at + LOST_AFTER_S)
-    elected_at = group.led_since(among, wall)
+async def _observe_failover(
+    group: VaultProcesses, candidates: list[int], fault_time: float, wall_time: float
+) -> VaultTrial:
+    active = await group.wait_for_active(candidates, fault_time + FAILOVER_TIMEOUT_S)
+    elected_at = group.find_election_time(candidates, wall_time)
     return VaultTrial(
-        None if elected_at is None else elected_at - wall, None if active is None else active[1] - at
+        None if elected_at is None else elected_at - wall_time,
+        None if active is None else active[1] - fault_time,
     )
 
 
-async def _before_promotion(setting: Setting, folder: Path) -> VaultTrial:
+async def _run_pre_promotion_trial(experiment: Experiment, folder: Path) -> VaultTrial:
     """Kill the active server after the others have joined but before they become voters."""
-    group = VaultProcesses(setting, folder)
+    group = VaultProcesses(experiment, folder)
     try:
         await group.start(promoted=False)
-        active = await group.settled()
+        active = await group.wait_until_settled()
         wall_time = time.time()
-        fault_time = group.strike([active])
-        return await _seen(group, [i for i in range(setting.members) if i != active], fault_time, wall_time)
+        fault_time = group.kill_members([active])
+        return await _observe_failover(
+            group, [i for i in range(experiment.members) if i != active], fault_time, wall_time
+        )
     finally:
         await group.close()
 
 
-async def _sealed(group: VaultProcesses, setting: Setting, active: int, rng: random.Random) -> VaultTrial:
+async def _run_sealed_restart_trial(
+    group: VaultProcesses, experiment: Experiment, active: int, rng: random.Random
+) -> VaultTrial:
     """Restart a standby without auto-unseal, and check whether it serves before it is unsealed.
 
     ``serving_after`` is None if it does not. It is then unsealed for the next trial.
     """
-    standby = rng.choice([i for i in range(setting.members) if i != active])
-    group.strike([standby])
+    standby = rng.choice([i for i in range(experiment.members) if i != active])
+    group.kill_members([standby])
     await group.table.kill(group.names[standby])
     fault_time = time.monotonic()
     await group.start_member(standby)
     serving_after = None
-    while serving_after is None and time.monotonic() < fault_time + 4 * setting.heartbeat:
-        if await group.health(standby) in (ACTIVE, 429):
+    while serving_after is None and time.monotonic() < fault_time + 4 * experiment.heartbeat:
+        if await group.fetch_health(standby) in (ACTIVE, 429):
             serving_after = time.monotonic() - fault_time
-        await asyncio.sleep(setting.poll)
-    await group.unsealed(standby)
+        await asyncio.sleep(experiment.poll)
+    await group.unseal_with_retry(standby)
     return VaultTrial(None, serving_after)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.availability.exact.structure import structure
-from meshlab.availability.trees.formula import AllOf, AnyOf, AtLeast, Formula, Works, events
+from meshlab.availability.trees.formula import AllOf, AnyOf, AtLeast, Formula, Works, list_events
 from meshlab.model import Machine, Topology
-from meshlab.model.units import size
+from meshlab.model.units import humanize_bytes
 
 
-def breaking(topology: Topology) -> dict[str, Any]:
+def export_failure_model(topology: Topology) -> dict[str, Any]:
     """Return the components that can fail and each service's availability formula, as JSON data.
 
     A formula is either a component name, true if that component is up, or ``[k, formula, …]``, true if at least
@@ -18,28 +18,28 @@ def breaking(topology: Topology) -> dict[str, Any]:
     """
     formulas = structure(topology)
     services = {name: formulas[name] for name in topology.service_names}
-    used = dict.fromkeys(event for formula in services.values() for event in events(formula))
+    used = dict.fromkeys(event for formula in services.values() for event in list_events(formula))
     places = {site.name for site in topology.sites} | {zone.name for zone in topology.zones}
     machines = {machine.name for machine in topology.machines}
     return {
-        "services": {name: _plain(formula) for name, formula in services.items()},
+        "services": {name: _encode_formula(formula) for name, formula in services.items()},
         "sites": [
             {
                 "name": site.name,
-                "about": " ".join(filter(None, (_KINDS[site.place], site.provider))),
+                "about": " ".join(filter(None, (_SITE_LABELS[site.place], site.provider))),
                 "zones": [zone.name for zone in topology.zones if zone.site == site.name],
             }
             for site in topology.sites
         ],
-        "machines": [_machine(topology, machine) for machine in topology.machines],
+        "machines": [_describe_machine(topology, machine) for machine in topology.machines],
         "others": [name for name in used if name in topology and name not in places | machines],
     }
 
 
-_KINDS = {"aws-region": "AWS region", "cloud": "cloud region", "datacentre": "data centre"}
+_SITE_LABELS = {"aws-region": "AWS region", "cloud": "cloud region", "datacentre": "data centre"}
 
 
-def _machine(topology: Topology, machine: Machine) -> dict[str, Any]:
+def _describe_machine(topology: Topology, machine: Machine) -> dict[str, Any]:
     services = [group.name for group in topology.raft_groups if machine.name in group.voters]
     services += [
         workload.name
@@ -47,7 +47,7 @@ def _machine(topology: Topology, machine: Machine) -> dict[str, Any]:
         if machine.name in workload.machines and not workload.group
     ]
     cores = f"{machine.cores} cores" if machine.cores else ""
-    hardware = (machine.instance_type or cores, size(machine.memory) if machine.memory else "")
+    hardware = (machine.instance_type or cores, humanize_bytes(machine.memory) if machine.memory else "")
     return {
         "name": machine.name,
         "site": machine.site,
@@ -57,13 +57,13 @@ def _machine(topology: Topology, machine: Machine) -> dict[str, Any]:
     }
 
 
-def _plain(formula: Formula) -> Any:
+def _encode_formula(formula: Formula) -> Any:
     match formula:
         case Works(name):
             return name
         case AllOf(parts):
-            return [len(parts), *map(_plain, parts)]
+            return [len(parts), *map(_encode_formula, parts)]
         case AnyOf(parts):
-            return [1, *map(_plain, parts)]
+            return [1, *map(_encode_formula, parts)]
         case AtLeast(k, parts):
-            return [k, *map(_plain, parts)]
+            return [k, *map(_encode_formula, parts)]

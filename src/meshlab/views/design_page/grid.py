@@ -8,11 +8,11 @@ from typing import Any
 
 from meshlab.model import Topology
 from meshlab.planning.progress import Progress
-from meshlab.planning.sampling import WORLDS
-from meshlab.planning.whatif import Change, Quick
-from meshlab.views.whatif_tables import sections
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.planning.whatif import Change, WhatIfEvaluator
+from meshlab.views.whatif_tables import render_sections
 
-MONTH = 31_557_600.0 / 12
+SECONDS_PER_MONTH = 31_557_600.0 / 12
 AXES: dict[str, tuple[float, ...]] = {
     "growth": (0.5, 1, 1.5, 2, 3, 5),
     "months": (12, 24, 36, 60),
@@ -21,8 +21,8 @@ AXES: dict[str, tuple[float, ...]] = {
     "workers": (0, 1, 2),
 }
 """The values of each slider, including the baseline value."""
-AS_IT_IS = {"growth": 1, "months": 24, "load": 0, "distance": 1, "workers": 0}
-DEPENDS: dict[str, tuple[str, ...]] = {
+BASELINE = {"growth": 1, "months": 24, "load": 0, "distance": 1, "workers": 0}
+SECTION_AXES: dict[str, tuple[str, ...]] = {
     "room": ("workers", "growth", "months"),
     "requests": ("workers", "distance", "load"),
     "downtime": ("workers",),
@@ -31,8 +31,12 @@ DEPENDS: dict[str, tuple[str, ...]] = {
 """The sliders that affect each section. Only their combinations are computed."""
 
 
-def grid(
-    topology: Topology, *, seed: int = 0, worlds: int = WORLDS, progress: Progress | None = None
+def compute_grid(
+    topology: Topology,
+    *,
+    seed: int = 0,
+    samples: int = DEFAULT_SAMPLE_COUNT,
+    progress: Progress | None = None,
 ) -> dict[str, Any]:
     """Return each section's HTML keyed by slider indices: ``{"room": {"0,1,1": "<table…"}}``.
 
@@ -43,23 +47,25 @@ def grid(
     progress
         Called before each grid point with the completed count, the total and the section name.
     """
-    evaluate = Quick(topology, seed=seed, worlds=worlds)
-    base = evaluate(Change(), AS_IT_IS["months"] * MONTH)
-    points = list(_points())
-    tables: dict[str, dict[str, str]] = {name: {} for name in DEPENDS}
+    evaluate = WhatIfEvaluator(topology, seed=seed, samples=samples)
+    base = evaluate(Change(), BASELINE["months"] * SECONDS_PER_MONTH)
+    points = list(_iter_grid_points())
+    tables: dict[str, dict[str, str]] = {name: {} for name in SECTION_AXES}
     for done, (name, indices) in enumerate(points):
         if progress:
             progress(done, len(points), "capacity" if name == "room" else name)
-        values = AS_IT_IS | {axis: AXES[axis][index] for axis, index in indices.items()}
+        values = BASELINE | {axis: AXES[axis][index] for axis, index in indices.items()}
         change = Change(values["growth"], values["load"], values["distance"], int(values["workers"]))
-        answer = evaluate(change, values["months"] * MONTH)
-        tables[name][",".join(str(indices[axis]) for axis in DEPENDS[name])] = sections(answer, base)[name]
+        answer = evaluate(change, values["months"] * SECONDS_PER_MONTH)
+        tables[name][",".join(str(indices[axis]) for axis in SECTION_AXES[name])] = render_sections(
+            answer, base
+        )[name]
     if progress:
         progress(len(points), len(points), "")
     return tables
 
 
-def _points() -> Iterator[tuple[str, dict[str, int]]]:
-    for name, axes in DEPENDS.items():
+def _iter_grid_points() -> Iterator[tuple[str, dict[str, int]]]:
+    for name, axes in SECTION_AXES.items():
         for indices in product(*(range(len(AXES[axis])) for axis in axes)):
             yield name, dict(zip(axes, indices, strict=True))

@@ -4,34 +4,39 @@ from __future__ import annotations
 
 from meshlab.model import Topology
 from meshlab.planning.progress import Progress
-from meshlab.planning.sampling import WORLDS
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.reporting.html import render
-from meshlab.views.design_page.breaking import breaking
-from meshlab.views.design_page.grid import AS_IT_IS, AXES, DEPENDS, grid
+from meshlab.views.design_page.breaking import export_failure_model
+from meshlab.views.design_page.grid import AXES, BASELINE, SECTION_AXES, compute_grid
 
-_TURNED = {
+_SLIDER_LABELS = {
     "growth": "data growth multiplier",
     "months": "planning horizon (months)",
     "workers": "extra workers",
     "load": "load (requests/s per request type)",
     "distance": "inter-site latency multiplier",
 }
-_ANSWERS = {"downtime": "Availability", "room": "Capacity", "requests": "Latency", "cost": "Cost"}
+_SECTION_HEADINGS = {"downtime": "Availability", "room": "Capacity", "requests": "Latency", "cost": "Cost"}
 
 
 def site_page(
-    topology: Topology, design: str, *, seed: int = 0, worlds: int = WORLDS, progress: Progress | None = None
+    topology: Topology,
+    design: str,
+    *,
+    seed: int = 0,
+    samples: int = DEFAULT_SAMPLE_COUNT,
+    progress: Progress | None = None,
 ) -> str:
     """Return a self-contained design page that makes no network requests.
 
     `design` is the file name to display. The keyword arguments are passed to `compute_grid`.
     """
     data = {
-        "breaking": breaking(topology),
+        "breaking": export_failure_model(topology),
         "axes": AXES,
-        "asItIs": {name: AXES[name].index(value) for name, value in AS_IT_IS.items()},
-        "depends": DEPENDS,
-        "grid": grid(topology, seed=seed, worlds=worlds, progress=progress),
+        "asItIs": {name: AXES[name].index(value) for name, value in BASELINE.items()},
+        "depends": SECTION_AXES,
+        "grid": compute_grid(topology, seed=seed, samples=samples, progress=progress),
     }
     title = f"{topology.name}: {len(topology.machines)} machines"
     return render(
@@ -39,6 +44,6 @@ def site_page(
         title=title,
         design=design,
         data=data,
-        sliders=_TURNED,
-        answers=_ANSWERS,
+        sliders=_SLIDER_LABELS,
+        answers=_SECTION_HEADINGS,
     )

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.reporting.html import asset, render
+from meshlab.reporting.html import read_asset, render
 
 
-def closer(lines: Mapping[str, Any]) -> str:
+def render_log_viewer(lines: Mapping[str, Any]) -> str:
     """Return the viewer's HTML. `lines` is the incident report's log data and must not be empty."""
     return render("views/log_viewer/viewer.html", lines=lines)
 
 
-def script() -> str:
+def load_viewer_script() -> str:
     """Return the viewer's JavaScript, which is the same for every page."""
-    return asset("views/log_viewer/viewer.js")
+    return read_asset("views/log_viewer/viewer.js")

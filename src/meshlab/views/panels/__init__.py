@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from meshlab.model.extras import require
+from meshlab.model.extras import require_modules
 
-require("ipywidgets", "anywidget")
+require_modules("ipywidgets", "anywidget")

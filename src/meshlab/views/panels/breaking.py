@@ -10,19 +10,19 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.record import ABOUT, TIMELINE
+from meshlab.incident.record import HEADER_FILE, TIMELINE_FILE
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.views.panels.components.blows import Blow, blows
-from meshlab.views.panels.components.gate import NotYet, approved_beforehand
-from meshlab.views.panels.components.panel import Panel, in_turn, put
-from meshlab.views.state_badges import picture_html, png, status_html
+from meshlab.views.panels.components.blows import FaultOption, list_fault_options
+from meshlab.views.panels.components.gate import NotYet, is_preapproved
+from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
+from meshlab.views.state_badges import render_image, render_png, render_status
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
     from meshlab.live.target import Target
 
-CALM_S, WATCHED_S = 10.0, 75.0
+BASELINE_S, RECORDING_S = 10.0, 75.0
 """Recording time before the fault, and in total."""
 
 
@@ -48,8 +48,8 @@ class BreakPanel(Panel):
         folder: Path,
         victim: str = "master-1",
         *,
-        seconds: float = WATCHED_S,
-        calm: float = CALM_S,
+        seconds: float = RECORDING_S,
+        calm: float = BASELINE_S,
     ) -> None:
         if target.real:
             raise MeshlabError(
@@ -59,14 +59,14 @@ class BreakPanel(Panel):
         self.topology = topology
         self.target = target
         self.victim = victim
-        self.blows: tuple[Blow, ...] = blows(topology, victim)
-        self.blow = self.blows[0]
+        self.blows: tuple[FaultOption, ...] = list_fault_options(topology, victim)
+        self.fault = self.blows[0]
         self.seconds = seconds
         self.calm = calm
-        self._first = Path(folder)
-        self._now = 0.0
-        self._dealt = False
-        self._silent = self._said = self._error = ""
+        self._first_folder = Path(folder)
+        self._elapsed_s = 0.0
+        self._injected = False
+        self._unresponsive = self._message = self._error = ""
         self._worker: threading.Thread | None = None
 
     @property
@@ -77,36 +77,46 @@ class BreakPanel(Panel):
     @property
     def folder(self) -> Path:
         """The directory of the latest recording, or where the first will be written."""
-        return next((path for path in reversed(self._folders()) if (path / ABOUT).exists()), self._first)
+        return next(
+            (path for path in reversed(self._list_folders()) if (path / HEADER_FILE).exists()),
+            self._first_folder,
+        )
 
     @property
     def recorded(self) -> bool:
         """Whether a finished recording exists."""
-        return not self.watching and (self.folder / ABOUT).exists()
+        return not self.watching and (self.folder / HEADER_FILE).exists()
 
-    def _folders(self) -> list[Path]:
+    def _list_folders(self) -> list[Path]:
         """Return the recording directories, including unfinished ones, oldest first."""
         folders = []
-        path = self._first
+        path = self._first_folder
         while path.exists():
             folders.append(path)
-            path = self._first.with_name(f"{self._first.name}-{len(folders) + 1}")
+            path = self._first_folder.with_name(f"{self._first_folder.name}-{len(folders) + 1}")
         return folders
 
-    def _next(self) -> Path:
-        count = len(self._folders())
-        return self._first.with_name(f"{self._first.name}-{count + 1}") if count else self._first
+    def _get_next_folder(self) -> Path:
+        count = len(self._list_folders())
+        return (
+            self._first_folder.with_name(f"{self._first_folder.name}-{count + 1}")
+            if count
+            else self._first_folder
+        )
 
-    @in_turn
+    @synchronized
     def start(self) -> None:
         """Start recording in the background and inject the selected fault after `calm` seconds."""
         if self.watching:
             return
-        self._error = self._said = ""
-        self._now = 0.0
-        self._dealt = False
+        self._error = self._message = ""
+        self._elapsed_s = 0.0
+        self._injected = False
         worker = threading.Thread(
-            target=self._watch, args=(self._next(), self.blow), name="meshlab-break-panel", daemon=True
+            target=self._run_recording,
+            args=(self._get_next_folder(), self.fault),
+            name="meshlab-break-panel",
+            daemon=True,
         )
         self._worker = worker
         worker.start()
@@ -116,34 +126,34 @@ class BreakPanel(Panel):
 
         `progress` receives the elapsed and the total seconds.
         """
-        with self._turn:
+        with self._lock:
             if self.watching:
                 raise MeshlabError("a recording is already in progress: wait for it to finish")
-            self._error = self._said = ""
-            self._now = 0.0
-            self._dealt = False
-            self._worker, folder = threading.current_thread(), self._next()
+            self._error = self._message = ""
+            self._elapsed_s = 0.0
+            self._injected = False
+            self._worker, folder = threading.current_thread(), self._get_next_folder()
         try:
-            self._watch(folder, self.blow, progress)
+            self._run_recording(folder, self.fault, progress)
         finally:
             self._worker = None
         if self._error:
             raise MeshlabError(self._error)
         return folder
 
-    @in_turn
+    @synchronized
     def heal(self) -> None:
         """Remove all injected faults and power the machine back on."""
         self._error = ""
-        self._said = f"● {self._fault({'fault': 'heal'})}"
-        if self._seals:
-            self._said += (
+        self._message = f"● {self._post_fault({'fault': 'heal'})}"
+        if self._victim_needs_unseal:
+            self._message += (
                 ". A Vault pod that lost power is now sealed and needs its unseal keys: "
                 "`meshlab drift` shows it, and `meshlab apply` unseals it."
             )
 
     @property
-    def _seals(self) -> bool:
+    def _victim_needs_unseal(self) -> bool:
         vaults = [workload for workload in self.topology.workloads if workload.role == "vault"]
         return any(workload.seal == "shamir" and self.victim in workload.machines for workload in vaults)
 
@@ -155,77 +165,86 @@ class BreakPanel(Panel):
         NotYet
             No incident has been recorded yet.
         """
-        if not self.recorded and not self.watching and approved_beforehand(self.target):
+        if not self.recorded and not self.watching and is_preapproved(self.target):
             self.start()
-        if self._worker is not None and approved_beforehand(self.target):
+        if self._worker is not None and is_preapproved(self.target):
             self._worker.join()
         if self._error:
             raise MeshlabError(self._error)
         if not self.recorded:
             instruction = (
-                "wait for the recording" if self.watching else f"press `{self._words()}` in the panel"
+                "wait for the recording"
+                if self.watching
+                else f"press `{self._get_button_label()}` in the panel"
             )
             raise NotYet(f"no incident recorded yet: {instruction}, then rerun from this cell")
         return self.folder
 
-    def _words(self) -> str:
-        return f"Record and {self.blow.words}"
+    def _get_button_label(self) -> str:
+        return f"Record and {self.fault.button_label}"
 
-    def _watch(self, folder: Path, blow: Blow, report: Callable[[int, int], None] | None = None) -> None:
+    def _run_recording(
+        self, folder: Path, fault: FaultOption, report: Callable[[int, int], None] | None = None
+    ) -> None:
         from meshlab.incident.watch import watch
 
-        def progress(now: float, end: float, silent: str) -> None:
-            self._now = now
-            self._silent = silent
-            if now >= self.calm and not self._dealt:
-                self._dealt = True
-                self._fault(dict(blow.body))
+        def progress(now: float, end: float, unresponsive: str) -> None:
+            self._elapsed_s = now
+            self._unresponsive = unresponsive
+            if now >= self.calm and not self._injected:
+                self._injected = True
+                self._post_fault(dict(fault.body))
             if report:
                 report(int(now), int(end))
             self._refresh()
 
         try:
             watch(
-                self.topology, self.target, folder, seconds=self.seconds, calm_s=self.calm, progress=progress
+                self.topology,
+                self.target,
+                folder,
+                seconds=self.seconds,
+                baseline_s=self.calm,
+                progress=progress,
             )
-            self._now = self.seconds
+            self._elapsed_s = self.seconds
         except (MeshlabError, OSError) as error:
             self._error = str(error)
         self._worker = None
         self._refresh()
 
-    def _fault(self, body: dict[str, Any]) -> str:
-        from meshlab.emulate.control import Control
+    def _post_fault(self, body: dict[str, Any]) -> str:
+        from meshlab.emulate.control import SupervisorClient
 
-        return str(Control.of(self.target.directory).call("/fault", body)["text"])
+        return str(SupervisorClient.load(self.target.directory).call("/fault", body)["text"])
 
     def status(self) -> str:
         """Return the recording's status in one line."""
         if self._error:
             return f"✖ {self._error}"
         if self.watching:
-            phase = self.blow.since if self._dealt else "no fault injected yet"
-            unresponsive = f"; unresponsive: {self._silent}" if self._silent else ""
-            return f"▶ recording, {self._now:.0f} of {self.seconds:.0f} s: {phase}{unresponsive}"
+            phase = self.fault.status_label if self._injected else "no fault injected yet"
+            unresponsive = f"; unresponsive: {self._unresponsive}" if self._unresponsive else ""
+            return f"▶ recording, {self._elapsed_s:.0f} of {self.seconds:.0f} s: {phase}{unresponsive}"
         if self.recorded:
-            when = time.strftime("%H:%M", time.localtime((self.folder / ABOUT).stat().st_mtime))
+            when = time.strftime("%H:%M", time.localtime((self.folder / HEADER_FILE).stat().st_mtime))
             return (
                 f"● incident recorded in {self.folder.name} ({when}): run the cells below, or press the button "
-                f"to record another in {self._next().name}"
+                f"to record another in {self._get_next_folder().name}"
             )
         return f"○ no incident recorded yet; recording takes {self.seconds:.0f} s"
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
         if not self.recorded:
-            return f"<p>○ {escape(self._words())}: no incident recorded yet</p>"
+            return f"<p>○ {escape(self._get_button_label())}: no incident recorded yet</p>"
         from meshlab.views.plots.timeline import plot_timeline
 
-        observed = Timeline.from_dict(json.loads((self.folder / TIMELINE).read_text(encoding="utf-8")))
+        observed = Timeline.from_dict(json.loads((self.folder / TIMELINE_FILE).read_text(encoding="utf-8")))
         title = "Component states observed by external probes"
         figure = plot_timeline(observed, topology=self.topology, title=title, zoom=True)
-        lanes = picture_html(png(figure, dpi=100), "Timeline of observed states", width=1100)
-        return f"<p>● {escape(self.blow.title)}: incident recorded</p>{lanes}"
+        lanes = render_image(render_png(figure, dpi=100), "Timeline of observed states", width=1100)
+        return f"<p>● {escape(self.fault.title)}: incident recorded</p>{lanes}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -233,19 +252,21 @@ class BreakPanel(Panel):
         auto_width = widgets.Layout(width="auto")
         self._choice = widgets.Dropdown(
             options=[(fault.title, fault) for fault in self.blows],
-            value=self.blow,
+            value=self.fault,
             description="fault",
             layout=auto_width,
         )
-        self._choice.observe(lambda change: self._try(lambda: self._choose(change["new"])), names="value")
+        self._choice.observe(
+            lambda change: self._run_action(lambda: self._select_fault(change["new"])), names="value"
+        )
         self._button = widgets.Button(
-            description=self._words(), icon="bolt", button_style="danger", layout=auto_width
+            description=self._get_button_label(), icon="bolt", button_style="danger", layout=auto_width
         )
         heal = widgets.Button(
             description="Heal", icon="medkit", tooltip="remove all injected faults", layout=auto_width
         )
-        self._button.on_click(lambda _: self._try(self.start))
-        heal.on_click(lambda _: self._try(self.heal))
+        self._button.on_click(lambda _: self._run_action(self.start))
+        heal.on_click(lambda _: self._run_action(self.heal))
         self._bar = widgets.FloatProgress(
             max=self.seconds, description="watched", layout=widgets.Layout(width="98%")
         )
@@ -255,29 +276,27 @@ class BreakPanel(Panel):
         )
         return [buttons, self._bar, self._status]
 
-    @in_turn
-    def _choose(self, blow: Blow) -> None:
-        self.blow = blow
+    @synchronized
+    def _select_fault(self, fault: FaultOption) -> None:
+        self.fault = fault
 
-    def _try(self, act: Callable[[], None]) -> None:
+    def _run_action(self, action: Callable[[], None]) -> None:
         try:
-            act()
+            action()
         except MeshlabError as error:
             self._error = str(error)
         self._refresh()
 
-    @in_turn
+    @synchronized
     def _refresh(self) -> None:
-        if self._whole is None:
+        if self._container is None:
             return
         self._choice.disabled = self._button.disabled = self.watching
-        self._button.description = self._words()
-        self._button.tooltip = (
-            f"record the emulated cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.blow.title}"
-        )
-        self._bar.value = self.seconds if self.recorded else self._now
-        markup = "<br>".join(escape(text) for text in (self.status(), self._said) if text)
-        put(self._status, status_html(markup, bad=bool(self._error)))
+        self._button.description = self._get_button_label()
+        self._button.tooltip = f"record the emulated cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.fault.title}"
+        self._bar.value = self.seconds if self.recorded else self._elapsed_s
+        markup = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
+        set_if_changed(self._status, render_status(markup, bad=bool(self._error)))
 
     def __repr__(self) -> str:
         return f"BreakPanel for {self.victim} of {self.topology.name}"

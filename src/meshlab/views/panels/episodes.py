@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.report.from_logs.content import episode_line
 from meshlab.incident.report.from_logs.summary import Summary
-from meshlab.views.diagnosis import diagnosis_html
-from meshlab.views.panels.components.panel import Panel, in_turn, put
+from meshlab.views.diagnosis import render_diagnosis
+from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -27,7 +27,7 @@ class EpisodePanel(Panel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        return diagnosis_html(self._summary)
+        return render_diagnosis(self._summary)
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -44,14 +44,14 @@ class EpisodePanel(Panel):
         self._diagnosis = widgets.HTML()
         return [picker, self._diagnosis]
 
-    @in_turn
+    @synchronized
     def _pick(self, index: int) -> None:
         self._summary = select(self._summary, index=index)
         self._on_select(self._summary)
         self._refresh()
 
     def _refresh(self) -> None:
-        put(self._diagnosis, self.html())
+        set_if_changed(self._diagnosis, self.html())
 
     def __repr__(self) -> str:
         return f"EpisodePanel: {self._summary['headline']}"

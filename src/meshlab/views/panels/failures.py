@@ -13,12 +13,16 @@ from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer
 from meshlab.model.failover import failover_assumptions
 from meshlab.reporting.html import html_table
-from meshlab.simulate.run.steady_state import standing_with_stopped, unknown_services, workload_states
-from meshlab.views.panels.components.background import Later
-from meshlab.views.panels.components.heap import set_aside
-from meshlab.views.panels.components.panel import STALE, Panel, in_turn
-from meshlab.views.shortlist import most_affected, omitted
-from meshlab.views.state_badges import MARKS, cell, png, sharp_html
+from meshlab.simulate.run.steady_state import (
+    compute_state_with_stopped,
+    compute_workload_states,
+    find_unknown_services,
+)
+from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.heap import freeze_heap
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, synchronized
+from meshlab.views.shortlist import describe_omitted, most_affected
+from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_png, render_svg_image
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -60,41 +64,47 @@ class FailurePanel(Panel):
             topology[name]
         self._stopped = stopped or {}
         self.states = self._evaluate()
-        self._pictures: Later[tuple[dict[str, State], str], str] = Later(self._draw, self._show, self._turn)
+        self._diagram_worker: LatestRequestWorker[tuple[dict[str, State], str], str] = LatestRequestWorker(
+            self._draw, self._show, self._lock
+        )
 
     @property
     def down(self) -> tuple[str, ...]:
         """The names of the failed components, sorted."""
         return tuple(sorted(self._down))
 
-    @in_turn
+    @synchronized
     def set(self, name: str, failed: bool) -> None:
         """Mark a component as failed or healthy, and update the display."""
         self.topology[name]
         (self._down.add if failed else self._down.discard)(name)
-        with set_aside():
+        with freeze_heap():
             self.states = self._evaluate()
             self._refresh()
 
     def _evaluate(self) -> dict[str, State]:
-        pods = workload_states(self.topology, self._down, self._stopped) if self.topology.applications else ()
+        pods = (
+            compute_workload_states(self.topology, self._down, self._stopped)
+            if self.topology.applications
+            else ()
+        )
         self._pods = {workload.name: workload for workload in pods}
-        return standing_with_stopped(self.topology, self._down, self._stopped)
+        return compute_state_with_stopped(self.topology, self._down, self._stopped)
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Return (service, state, quorum margin or pod counts) for each service."""
         return [
-            (name, self.states[name], self._margin(name))
+            (name, self.states[name], self._describe_margin(name))
             for name in self.topology.service_names
             if name in self.states
         ]
 
-    def _shortlist(self) -> list[tuple[str, State, str]]:
+    def _select_most_affected(self) -> list[tuple[str, State, str]]:
         rows = {row[0]: row for row in self.verdicts()}
         impact = {name: self._pods[name].harm if name in self._pods else () for name in rows}
         return [rows[name] for name in most_affected(self.topology, impact)]
 
-    def _margin(self, name: str) -> str:
+    def _describe_margin(self, name: str) -> str:
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
             return str(self._pods.get(name, ""))
@@ -123,31 +133,31 @@ class FailurePanel(Panel):
         """Return the topology diagram with current states as a PNG."""
         from meshlab.views.topology.plot import plot_topology
 
-        return png(plot_topology(self.topology, timeline_state=self._shown()))
+        return render_png(plot_topology(self.topology, timeline_state=self._get_diagram_states()))
 
     def settle(self) -> bool:
         """Wait for pending updates to be displayed."""
-        return self._pictures.settle()
+        return self._diagram_worker.wait_until_idle()
 
-    def _draw(self, asked: tuple[dict[str, State], str]) -> str:
+    def _draw(self, request: tuple[dict[str, State], str]) -> str:
         from meshlab.views.topology.plot import plot_topology
 
-        states, alt_text = asked
-        return sharp_html(plot_topology(self.topology, timeline_state=states, compact=True), alt_text)
+        states, alt_text = request
+        return render_svg_image(plot_topology(self.topology, timeline_state=states, compact=True), alt_text)
 
     def _show(self, picture: str) -> None:
         self._image.value = picture
-        self._image.remove_class(STALE)
+        self._image.remove_class(STALE_CSS_CLASS)
 
-    def words(self) -> str:
+    def describe(self) -> str:
         """Summarise the service states in one sentence."""
         failed = ", ".join(self.down) or "nothing"
         service_states = ", ".join(
-            f"{name} {MARKS[state]} {state.value}" for name, state, _ in self._shortlist()
+            f"{name} {STATE_SYMBOLS[state]} {state.value}" for name, state, _ in self._select_most_affected()
         )
         return f"With {failed} down: {service_states}"
 
-    def _shown(self) -> dict[str, State]:
+    def _get_diagram_states(self) -> dict[str, State]:
         states = dict(self.states)
         for name in self._down:
             states[name] = State.DOWN
@@ -157,14 +167,17 @@ class FailurePanel(Panel):
     def table(self) -> str:
         """Return the service states as an HTML table."""
         failed = ", ".join(self.down) or "nothing"
-        unknown = unknown_services(self.topology, self.states, self._pods.values())
+        unknown = find_unknown_services(self.topology, self.states, self._pods.values())
         rows = [
-            (name, "unknown" if name in unknown else cell(state), margin)
-            for name, state, margin in self._shortlist()
+            (name, "unknown" if name in unknown else make_state_cell(state), margin)
+            for name, state, margin in self._select_most_affected()
         ]
         caption = f"With {failed} down: steady state after failover"
         columns = ["service", "state", "quorum or pods" if self._pods else "quorum"]
-        notes = [*omitted(len(self.states) - len(rows), ".verdicts()"), *failover_assumptions(self.topology)]
+        notes = [
+            *describe_omitted(len(self.states) - len(rows), ".verdicts()"),
+            *failover_assumptions(self.topology),
+        ]
         return html_table("meshlab-verdicts", caption, columns, rows) + "".join(
             f"<p>{escape(note)}</p>" for note in notes
         )
@@ -178,14 +191,21 @@ class FailurePanel(Panel):
         topology = self.topology
         providers = [
             component.name
-            for component in (topology.orchestrator, topology.discovery, *topology.of(LoadBalancer))
+            for component in (
+                topology.orchestrator,
+                topology.discovery,
+                *topology.get_components(LoadBalancer),
+            )
             if component
         ]
-        links = [link.name for link in topology.of(Link)]
+        links = [link.name for link in topology.get_components(Link)]
         return {
-            "sites and zones": [component.name for component in (*topology.of(Site), *topology.of(Zone))],
+            "sites and zones": [
+                component.name
+                for component in (*topology.get_components(Site), *topology.get_components(Zone))
+            ],
             **({"hosts": [host.name for host in topology.hosts]} if topology.hosts else {}),
-            "machines": [component.name for component in topology.of(Machine)],
+            "machines": [component.name for component in topology.get_components(Machine)],
             "links and providers": [*links, *providers],
         }
 
@@ -194,7 +214,7 @@ class FailurePanel(Panel):
 
         box = widgets.Layout
         self._boxes: dict[str, Any] = {}
-        columns = [self._column(widgets, heading, names) for heading, names in self.toggles().items()]
+        columns = [self._build_column(widgets, heading, names) for heading, names in self.toggles().items()]
         reset_button = widgets.Button(
             description="Clear all failures", tooltip="uncheck every box", layout=box(width="auto")
         )
@@ -205,13 +225,13 @@ class FailurePanel(Panel):
         controls = widgets.VBox([toggles, reset_button, self._verdicts]).add_class("meshlab-controls")
         return [widgets.Box([controls, self._image]).add_class("meshlab-split")]
 
-    @in_turn
+    @synchronized
     def reset(self) -> None:
         """Clear all failures."""
         for name in self.down:
             self.set(name, False)
 
-    def _column(self, widgets: Any, heading: str, names: list[str]) -> Any:
+    def _build_column(self, widgets: Any, heading: str, names: list[str]) -> Any:
         boxes = [widgets.HTML(f'<p class="meshlab-heading">Failed {escape(heading)}</p>')]
         for name in names:
             box = widgets.Checkbox(
@@ -221,25 +241,25 @@ class FailurePanel(Panel):
                 tooltip=f"simulate a failure of {name}",
                 layout={"width": "auto", "flex": "0 0 auto"},
             )
-            box.observe(lambda change, name=name: self._toggled(name, change["new"]), names="value")
+            box.observe(lambda change, name=name: self._on_toggle(name, change["new"]), names="value")
             self._boxes[name] = box
             boxes.append(box)
         scrolling = {"max_height": "420px", "overflow": "hidden auto"} if len(names) > 15 else {}
         return widgets.VBox(boxes, layout=widgets.Layout(margin="0 24px 0 0", **scrolling))
 
-    @in_turn
-    def _toggled(self, name: str, failed: bool) -> None:
+    @synchronized
+    def _on_toggle(self, name: str, failed: bool) -> None:
         if failed != (name in self._down):
             self.set(name, failed)
 
     def _refresh(self) -> None:
-        if self._whole is None:
+        if self._container is None:
             return
         for name, box in self._boxes.items():
             box.value = name in self._down
         self._verdicts.value = self.table()
-        self._image.add_class(STALE)
-        self._pictures.ask((self._shown(), self.words()))
+        self._image.add_class(STALE_CSS_CLASS)
+        self._diagram_worker.submit((self._get_diagram_states(), self.describe()))
 
     def __repr__(self) -> str:
-        return f"FailurePanel of {self.topology.name}. {self.words()}"
+        return f"FailurePanel of {self.topology.name}. {self.describe()}"

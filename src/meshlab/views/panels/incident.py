@@ -8,12 +8,18 @@ from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.reporting.html import html_table
-from meshlab.views.panels.components.background import Later
-from meshlab.views.panels.components.lanes import Lanes
-from meshlab.views.panels.components.panel import STALE, Panel, in_turn, put
-from meshlab.views.state_badges import MARKS, cell, picture_html, png, sharp_html
+from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.lanes import TimelineImage
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, set_if_changed, synchronized
+from meshlab.views.state_badges import (
+    STATE_SYMBOLS,
+    make_state_cell,
+    render_image,
+    render_png,
+    render_svg_image,
+)
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -42,8 +48,10 @@ class IncidentPanel(Panel):
         self.observed = observed
         self.predicted = predicted
         self.time = 0.0
-        self._drawn: Lanes | None = None
-        self._pictures: Later[float, str] = Later(self._draw, self._show, self._turn)
+        self._timeline_image: TimelineImage | None = None
+        self._diagram_worker: LatestRequestWorker[float, str] = LatestRequestWorker(
+            self._draw, self._show, self._lock
+        )
 
     def at(self, time: float) -> dict[str, tuple[State | None, State | None]]:
         """Return (observed, predicted) states by component; None where there is no data."""
@@ -56,7 +64,7 @@ class IncidentPanel(Panel):
         }
         return {name: pair for name, pair in states.items() if pair != (None, None)}
 
-    @in_turn
+    @synchronized
     def move(self, time: float) -> None:
         """Move the slider to `time`, in seconds from the start of the recording."""
         self.time = min(max(0.0, time), self.observed.horizon)
@@ -64,13 +72,13 @@ class IncidentPanel(Panel):
 
     def settle(self) -> bool:
         """Wait for pending updates to be displayed."""
-        return self._pictures.settle()
+        return self._diagram_worker.wait_until_idle()
 
     def table(self, time: float | None = None) -> str:
         """Return the states and causes at `time` (default: the slider) as an HTML table."""
         now = self.time if time is None else time
         rows = [
-            (name, cell(observed), cell(expected), self._cause(name, now))
+            (name, make_state_cell(observed), make_state_cell(expected), self._find_cause(name, now))
             for name, (observed, expected) in self.at(now).items()
         ]
         events = [
@@ -79,36 +87,36 @@ class IncidentPanel(Panel):
             if abs(event.time - now) <= 1.0
         ]
         more = f"; {len(events) - 2} more" if len(events) > 2 else ""
-        caption = f"At {duration(now)}" + (f": {'; '.join(events[:2])}{more}" if events else "")
+        caption = f"At {humanize_duration(now)}" + (f": {'; '.join(events[:2])}{more}" if events else "")
         return html_table("meshlab-moment", caption, ["component", "observed", "predicted", "cause"], rows)
 
-    def _cause(self, name: str, time: float) -> str:
-        for interval in self.observed.of(name):
+    def _find_cause(self, name: str, time: float) -> str:
+        for interval in self.observed.get_intervals(name):
             if interval.start <= time < interval.end:
                 return interval.cause
         return ""
 
     def picture(self) -> bytes:
         """Return the topology at this moment as a PNG, as observed."""
-        return png(self.map(self.time))
+        return render_png(self.map(self.time))
 
     def map(self, time: float) -> Figure:
         """Return the topology at a moment, as observed."""
         from meshlab.views.topology.plot import plot_topology
 
-        return plot_topology(self.topology, timeline_state=self.seen(time))
+        return plot_topology(self.topology, timeline_state=self.get_observed_states(time))
 
     def lanes(self, ax: Axes | None = None) -> Figure:
         """Plot the timelines of the components that were unhealthy at any time."""
         from meshlab.incident.report.sections import AUTOMATIC
-        from meshlab.views.plots.timeline import default_lanes, plot_timeline
+        from meshlab.views.plots.timeline import plot_timeline, select_default_lanes
 
         # Log warnings are events too, and would be drawn with the marker for elections and boots.
         events = tuple(event for event in self.observed.events if event.kind in AUTOMATIC)
         timelines = [replace(self.observed, events=events)]
         if self.predicted is not None:
             timelines.insert(0, self.predicted.clipped(self.observed.horizon))
-        all_names = default_lanes(timelines, self.topology)
+        all_names = select_default_lanes(timelines, self.topology)
         unhealthy = {
             interval.component
             for timeline in timelines
@@ -131,24 +139,28 @@ class IncidentPanel(Panel):
             ax=ax,
         )
 
-    def seen(self, time: float) -> dict[str, State]:
+    def get_observed_states(self, time: float) -> dict[str, State]:
         """Return the states that were observed at a moment, by component."""
         return {name: observed for name, (observed, _) in self.at(time).items() if observed is not None}
 
-    def words(self, time: float | None = None) -> str:
+    def describe(self, time: float | None = None) -> str:
         """List the unhealthy components at `time` (default: the slider)."""
         now = self.time if time is None else time
         unhealthy = [
-            f"{name} {MARKS[state]} {state.value}"
-            for name, state in self.seen(now).items()
+            f"{name} {STATE_SYMBOLS[state]} {state.value}"
+            for name, state in self.get_observed_states(now).items()
             if state is not State.UP
         ]
-        return f"At {duration(now)}: " + (
+        return f"At {humanize_duration(now)}: " + (
             ", ".join(unhealthy)
-            or ("all observed components were up" if self.seen(now) else "no state was observed")
+            or (
+                "all observed components were up"
+                if self.get_observed_states(now)
+                else "no state was observed"
+            )
         )
 
-    def moments(self) -> list[tuple[str, float]]:
+    def list_state_changes(self) -> list[tuple[str, float]]:
         """Return (label, time) for each observed state change."""
         changes: dict[float, list[str]] = {}
         for interval in sorted(
@@ -156,20 +168,28 @@ class IncidentPanel(Panel):
         ):
             if interval.start > 0:
                 changes.setdefault(interval.start, []).append(f"{interval.component} {interval.state.value}")
-        return [(f"{duration(time)}: {', '.join(labels)}", time) for time, labels in sorted(changes.items())]
+        return [
+            (f"{humanize_duration(time)}: {', '.join(labels)}", time)
+            for time, labels in sorted(changes.items())
+        ]
 
-    def worst(self) -> float:
+    def find_worst_time(self) -> float:
         """Return the earliest time with the most unavailable components, or else the most degraded ones."""
-        times = [0.0, *(time for _, time in self.moments())]
-        counts = [sum(not state.serving for state in self.seen(time).values()) for time in times]
+        times = [0.0, *(time for _, time in self.list_state_changes())]
+        counts = [
+            sum(not state.serving for state in self.get_observed_states(time).values()) for time in times
+        ]
         if not any(counts):
-            counts = [sum(state is not State.UP for state in self.seen(time).values()) for time in times]
+            counts = [
+                sum(state is not State.UP for state in self.get_observed_states(time).values())
+                for time in times
+            ]
         return times[counts.index(max(counts))]
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        lanes = picture_html(png(self.lanes(), dpi=100), LANES, width=1100)
-        return f"{lanes}<p>{self.words(self.worst())}</p>{self.table(self.worst())}"
+        lanes = render_image(render_png(self.lanes(), dpi=100), TIMELINE_ALT_TEXT, width=1100)
+        return f"{lanes}<p>{self.describe(self.find_worst_time())}</p>{self.table(self.find_worst_time())}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -186,54 +206,58 @@ class IncidentPanel(Panel):
             layout=box(width="98%"),
         )
         self._jump = widgets.Dropdown(
-            options=[("jump to …", None), *self.moments()], description="event", layout=box(width="98%")
+            options=[("jump to …", None), *self.list_state_changes()],
+            description="event",
+            layout=box(width="98%"),
         )
-        self._placing = False
-        self._slider.observe(lambda change: self._moved(change["new"]), names="value")
-        self._jump.observe(lambda change: self._moved(change["new"]), names="value")
+        self._syncing_controls = False
+        self._slider.observe(lambda change: self._on_time_change(change["new"]), names="value")
+        self._jump.observe(lambda change: self._on_time_change(change["new"]), names="value")
         self._table = widgets.HTML(layout=box(flex="1 1 420px"))
         self._image = widgets.HTML(layout=box(flex="0 1 auto"))
-        self._drawn = Lanes(self.lanes(), LANES)
-        picture = widgets.HTML(self._drawn.picture)
-        self._now = widgets.HTML()
-        self._now.add_class("meshlab-now-layer")
-        lanes = widgets.Box([picture, self._now])
+        self._timeline_image = TimelineImage(self.lanes(), TIMELINE_ALT_TEXT)
+        picture = widgets.HTML(self._timeline_image.picture)
+        self._cursor = widgets.HTML()
+        self._cursor.add_class("meshlab-now-layer")
+        lanes = widgets.Box([picture, self._cursor])
         lanes.add_class("meshlab-lanes")
         shown = widgets.HBox([self._table, self._image], layout=box(flex_flow="row wrap"))
         return [self._slider, self._jump, lanes, shown]
 
-    @in_turn
-    def _moved(self, time: float | None) -> None:
-        if time is not None and not self._placing:
+    @synchronized
+    def _on_time_change(self, time: float | None) -> None:
+        if time is not None and not self._syncing_controls:
             self.move(time)
 
-    def _place(self) -> None:
+    def _sync_controls(self) -> None:
         """Set the slider and dropdown to the current time. Reset the dropdown if no event occurs then."""
-        self._placing = True
+        self._syncing_controls = True
         try:
             self._slider.value = self.time
-            self._jump.value = self.time if self.time in {time for _, time in self.moments()} else None
+            self._jump.value = (
+                self.time if self.time in {time for _, time in self.list_state_changes()} else None
+            )
         finally:
-            self._placing = False
+            self._syncing_controls = False
 
     def _refresh(self) -> None:
-        if self._drawn is None or self._whole is None:
+        if self._timeline_image is None or self._container is None:
             return
-        self._place()
-        put(self._table, self.table())
-        put(self._now, self._drawn.line(self.time))
-        self._image.add_class(STALE)
-        self._pictures.ask(self.time)
+        self._sync_controls()
+        set_if_changed(self._table, self.table())
+        set_if_changed(self._cursor, self._timeline_image.render_cursor(self.time))
+        self._image.add_class(STALE_CSS_CLASS)
+        self._diagram_worker.submit(self.time)
 
     def _draw(self, time: float) -> str:
-        return sharp_html(self.map(time), self.words(time))
+        return render_svg_image(self.map(time), self.describe(time))
 
     def _show(self, picture: str) -> None:
-        put(self._image, picture)
-        self._image.remove_class(STALE)
+        set_if_changed(self._image, picture)
+        self._image.remove_class(STALE_CSS_CLASS)
 
     def __repr__(self) -> str:
-        return f"IncidentPanel of {self.topology.name}. {self.words(self.worst())}"
+        return f"IncidentPanel of {self.topology.name}. {self.describe(self.find_worst_time())}"
 
 
-LANES = "Predicted and observed states of every component over time"
+TIMELINE_ALT_TEXT = "Predicted and observed states of every component over time"

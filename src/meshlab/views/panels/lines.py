@@ -11,7 +11,7 @@ from meshlab.incident.report.blocks import Page
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import EVERY_LINE, lines
 from meshlab.reporting.blocks import Section
-from meshlab.views.log_viewer.closer import closer, script
+from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
 from meshlab.views.panels.components.panel import Panel
 
 if TYPE_CHECKING:
@@ -31,22 +31,24 @@ class LinesPanel(Panel):
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
-        self._said = lines(folder)
+        self._log_data = lines(folder)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        if not self._said:
+        if not self._log_data:
             return "<p>No log record has a usable timestamp.</p>"
-        components = escape(", ".join(self._said["parts"]))
-        return f"<p>{self._said['total']:,} timestamped log records from {components}.</p>"
+        components = escape(", ".join(self._log_data["parts"]))
+        return f"<p>{self._log_data['total']:,} timestamped log records from {components}.</p>"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        if not self._said:
+        if not self._log_data:
             return [widgets.HTML(self.html())]
         page = Page("Log explorer", "", (Section("All logs on one timeline", (EVERY_LINE,)),))
-        document = escape(html(page, {"lines": closer(self._said)}, script()), quote=True)
+        document = escape(
+            html(page, {"lines": render_log_viewer(self._log_data)}, load_viewer_script()), quote=True
+        )
         style = 'style="width:100%;height:900px;border:0"'
         return [
             widgets.HTML(
@@ -58,4 +60,4 @@ class LinesPanel(Panel):
         """Do nothing: the iframe manages its state."""
 
     def __repr__(self) -> str:
-        return f"LinesPanel of {self._said.get('total', 0):,} lines"
+        return f"LinesPanel of {self._log_data.get('total', 0):,} lines"

@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.reporting.html import html_table
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
-from meshlab.views.panels.components.background import Later
-from meshlab.views.panels.components.panel import STALE, Panel, in_turn, put
-from meshlab.views.shortlist import most_affected, omitted, simulated_harm
-from meshlab.views.state_badges import png, sharp_html, status_html
+from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, set_if_changed, synchronized
+from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
+from meshlab.views.state_badges import render_png, render_status, render_svg_image
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
     from meshlab.parameters import Parameters
 
-REPLICATES = (5, 20, 50, 200)
+REPLICATE_CHOICES = (5, 20, 50, 200)
 
 
 @dataclass(frozen=True)
-class Question:
+class ScenarioRequest:
     """The selected scenario and number of replicates."""
 
     scenario: str
@@ -35,12 +35,12 @@ class Question:
 
 
 @dataclass(frozen=True)
-class Answer:
+class ScenarioPanelResult:
     """A prediction paired with its request, so that the two are always displayed together."""
 
-    question: Question
+    request: ScenarioRequest
     prediction: Prediction
-    lanes: str = ""
+    timeline_html: str = ""
 
 
 class ScenarioPanel(Panel):
@@ -77,19 +77,21 @@ class ScenarioPanel(Panel):
         self._parameters = parameters
         self._prepare = prepare
         self.seed = seed
-        self.asked = Question(chosen or next(iter(self.scenarios)), replicates)
-        self.answer = self._play(self.asked)
-        self._answers: Later[Question, Answer] = Later(self._play, self._show, self._turn, self._failed)
+        self.request = ScenarioRequest(chosen or next(iter(self.scenarios)), replicates)
+        self.answer = self._simulate(self.request)
+        self._worker: LatestRequestWorker[ScenarioRequest, ScenarioPanelResult] = LatestRequestWorker(
+            self._simulate, self._show, self._lock, self._show_error
+        )
 
     @property
     def chosen(self) -> str:
         """The scenario that is shown."""
-        return self.answer.question.scenario
+        return self.answer.request.scenario
 
     @property
     def replicates(self) -> int:
         """The number of replicates simulated."""
-        return self.answer.question.replicates
+        return self.answer.request.replicates
 
     @property
     def prediction(self) -> Prediction:
@@ -98,57 +100,71 @@ class ScenarioPanel(Panel):
 
     def choose(self, scenario: str, replicates: int | None = None) -> None:
         """Simulate a scenario and wait for the result to be displayed."""
-        self._ask(scenario=scenario, replicates=replicates or self.asked.replicates)
-        self._answers.settle(600.0)
+        self._update_request(scenario=scenario, replicates=replicates or self.request.replicates)
+        self._worker.wait_until_idle(600.0)
 
     def settle(self) -> bool:
         """Wait for pending updates to be displayed."""
-        return self._answers.settle()
+        return self._worker.wait_until_idle()
 
-    @in_turn
-    def _ask(self, **changed: str | int) -> None:
+    @synchronized
+    def _update_request(self, **changed: str | int) -> None:
         """Change fields of the current request and submit it for simulation."""
-        self.asked = replace(self.asked, **changed)  # type: ignore[arg-type]
-        if self._whole is not None:
-            self._say("▶", f"simulating {self.asked.scenario}, {self.asked.replicates} replicates …")
-            self._table.add_class(STALE)
-            self._lanes.add_class(STALE)
-        self._answers.ask(self.asked)
+        self.request = replace(self.request, **changed)  # type: ignore[arg-type]
+        if self._container is not None:
+            self._show_status(
+                "▶", f"simulating {self.request.scenario}, {self.request.replicates} replicates …"
+            )
+            self._table.add_class(STALE_CSS_CLASS)
+            self._lanes.add_class(STALE_CSS_CLASS)
+        self._worker.submit(self.request)
 
-    def _play(self, asked: Question) -> Answer:
-        chosen = self.scenarios[asked.scenario]
+    def _simulate(self, request: ScenarioRequest) -> ScenarioPanelResult:
+        chosen = self.scenarios[request.scenario]
         scenario = self._prepare(
             chosen if isinstance(chosen, Scenario) else load_scenario(chosen, self.topology)
         )
         prediction = simulate(
-            self.topology, scenario, replicates=asked.replicates, seed=self.seed, parameters=self._parameters
+            self.topology,
+            scenario,
+            replicates=request.replicates,
+            seed=self.seed,
+            parameters=self._parameters,
         )
-        answer = Answer(asked, prediction)
-        return answer if self._whole is None else self._drawn(answer)
+        answer = ScenarioPanelResult(request, prediction)
+        return answer if self._container is None else self._add_timeline(answer)
 
-    def _drawn(self, answer: Answer) -> Answer:
-        alt_text = f"Component states in a typical run of {answer.question.scenario}"
-        return replace(answer, lanes=sharp_html(self._figure(answer), alt_text))
+    def _add_timeline(self, answer: ScenarioPanelResult) -> ScenarioPanelResult:
+        alt_text = f"Component states in a typical run of {answer.request.scenario}"
+        return replace(answer, timeline_html=render_svg_image(self._plot(answer), alt_text))
 
-    def _show(self, answer: Answer) -> None:
+    def _show(self, answer: ScenarioPanelResult) -> None:
         self.answer = answer
         self._refresh()
 
-    def _failed(self, error: Exception) -> None:
-        if self._whole is not None:
-            self._say("✖", f"{self.asked.scenario} could not be simulated: {error}", bad=True)
+    def _show_error(self, error: Exception) -> None:
+        if self._container is not None:
+            self._show_status("✖", f"{self.request.scenario} could not be simulated: {error}", bad=True)
 
     def table(self) -> str:
         """Return the predicted downtime of each service as an HTML table."""
         rows = []
-        for name in most_affected(self.topology, simulated_harm(self.prediction)):
+        for name in most_affected(self.topology, get_simulated_impact(self.prediction)):
             outlook = self.prediction.services[name]
-            spread = f"{_seconds(outlook.p05)} to {_seconds(outlook.p95)}"
+            spread = f"{_format_duration(outlook.p05)} to {_format_duration(outlook.p95)}"
             recovered = "no: downtime is a lower bound" if outlook.truncated else "yes"
-            rows.append((name, _seconds(outlook.p50), spread, _seconds(outlook.degraded_p50), recovered))
-        caption = f"{self.chosen}: {self.replicates} replicates of {duration(self.prediction.horizon)} each"
+            rows.append(
+                (
+                    name,
+                    _format_duration(outlook.p50),
+                    spread,
+                    _format_duration(outlook.degraded_p50),
+                    recovered,
+                )
+            )
+        caption = f"{self.chosen}: {self.replicates} replicates of {humanize_duration(self.prediction.horizon)} each"
         notes = [
-            *omitted(len(self.prediction.services) - len(rows), ".prediction"),
+            *describe_omitted(len(self.prediction.services) - len(rows), ".prediction"),
             *self.prediction.assumptions,
         ]
         return html_table(
@@ -164,12 +180,12 @@ class ScenarioPanel(Panel):
 
     def lanes(self) -> bytes:
         """Return the timeline of a typical replicate as a PNG."""
-        return png(self._figure(self.answer), dpi=76)
+        return render_png(self._plot(self.answer), dpi=76)
 
-    def _figure(self, answer: Answer) -> Figure:
+    def _plot(self, answer: ScenarioPanelResult) -> Figure:
         from meshlab.views.plots.timeline import plot_timeline
 
-        title = f"{answer.question.scenario}: component states in a typical run"
+        title = f"{answer.request.scenario}: component states in a typical run"
         return plot_timeline(answer.prediction.typical(), topology=self.topology, title=title, zoom=True)
 
     def _build(self) -> Sequence[widgets.Widget]:
@@ -180,10 +196,12 @@ class ScenarioPanel(Panel):
             options=list(self.scenarios), value=self.chosen, description="scenario", layout=box(width="340px")
         )
         replicate_picker = widgets.Dropdown(
-            options=sorted({*REPLICATES, self.replicates}), value=self.replicates, description="replicates"
+            options=sorted({*REPLICATE_CHOICES, self.replicates}),
+            value=self.replicates,
+            description="replicates",
         )
-        scenario_picker.observe(lambda change: self._ask(scenario=change["new"]), names="value")
-        replicate_picker.observe(lambda change: self._ask(replicates=change["new"]), names="value")
+        scenario_picker.observe(lambda change: self._update_request(scenario=change["new"]), names="value")
+        replicate_picker.observe(lambda change: self._update_request(replicates=change["new"]), names="value")
         self._status, self._table, self._lanes = widgets.HTML(), widgets.HTML(), widgets.HTML()
         controls = widgets.HBox(
             [scenario_picker, replicate_picker, self._status], layout=box(flex_flow="row wrap")
@@ -191,23 +209,23 @@ class ScenarioPanel(Panel):
         return [controls, self._table, self._lanes]
 
     def _refresh(self) -> None:
-        if self._whole is None:
+        if self._container is None:
             return
-        if not self.answer.lanes:
-            self.answer = self._drawn(self.answer)
-        put(self._table, self.table())
-        put(self._lanes, self.answer.lanes)
-        if self.answer.question == self.asked:
-            self._table.remove_class(STALE)
-            self._lanes.remove_class(STALE)
-            self._say("●", f"{self.chosen} simulated")
+        if not self.answer.timeline_html:
+            self.answer = self._add_timeline(self.answer)
+        set_if_changed(self._table, self.table())
+        set_if_changed(self._lanes, self.answer.timeline_html)
+        if self.answer.request == self.request:
+            self._table.remove_class(STALE_CSS_CLASS)
+            self._lanes.remove_class(STALE_CSS_CLASS)
+            self._show_status("●", f"{self.chosen} simulated")
 
-    def _say(self, mark: str, text: str, *, bad: bool = False) -> None:
-        put(self._status, status_html(f"{mark} {escape(text)}", bad=bad))
+    def _show_status(self, symbol: str, text: str, *, bad: bool = False) -> None:
+        set_if_changed(self._status, render_status(f"{symbol} {escape(text)}", bad=bad))
 
     def __repr__(self) -> str:
         return f"ScenarioPanel: {self.chosen}, {self.replicates} replicates of {self.topology.name}"
 
 
-def _seconds(value: float) -> str:
-    return duration(round(value, 1) if value < 60 else round(value))
+def _format_duration(value: float) -> str:
+    return humanize_duration(round(value, 1) if value < 60 else round(value))

@@ -10,14 +10,20 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
 from meshlab.planning.report.formatting import span
-from meshlab.planning.sampling import WORLDS
-from meshlab.planning.whatif import Change, Quick, QuickAnswer, changed, farthest
-from meshlab.views.bar import bar_html
-from meshlab.views.links import link_html
-from meshlab.views.panels.components.heap import set_aside
-from meshlab.views.panels.components.panel import Panel, in_turn
-from meshlab.views.state_badges import status_html
-from meshlab.views.whatif_tables import answer_html, words
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.planning.whatif import (
+    Change,
+    WhatIfEvaluator,
+    WhatIfResult,
+    apply_change,
+    get_max_inter_site_latency,
+)
+from meshlab.views.bar import render_progress_bar
+from meshlab.views.links import render_link
+from meshlab.views.panels.components.heap import freeze_heap
+from meshlab.views.panels.components.panel import Panel, synchronized
+from meshlab.views.state_badges import render_status
+from meshlab.views.whatif_tables import render_answer, summarize_answer
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -25,9 +31,9 @@ if TYPE_CHECKING:
     from meshlab.planning.progress import Progress
     from meshlab.views.plots.plan_files import WrittenPlan
 
-MONTH = 31_557_600.0 / 12
-MOST_WORKERS = 3
-COMPUTED = f"computing {WORLDS:,} Monte Carlo samples"
+SECONDS_PER_MONTH = 31_557_600.0 / 12
+MAX_EXTRA_WORKERS = 3
+EXPORT_PROGRESS_LABEL = f"computing {DEFAULT_SAMPLE_COUNT:,} Monte Carlo samples"
 
 
 class WhatIfPanel(Panel):
@@ -61,20 +67,20 @@ class WhatIfPanel(Panel):
         self.topology = topology
         self.folder = Path(folder)
         self.design = design or topology.name
-        self.quick = Quick(topology, seed=seed)
+        self.quick = WhatIfEvaluator(topology, seed=seed)
         self.change = Change()
         self.months = 24
-        self.base: QuickAnswer = self.quick(self.change, self.horizon)
+        self.base: WhatIfResult = self.quick(self.change, self.horizon)
         self.answer = self.base
-        self._placing = False
+        self._syncing_controls = False
         self._writer: threading.Thread | None = None
 
     @property
     def horizon(self) -> float:
         """The planning horizon in seconds."""
-        return self.months * MONTH
+        return self.months * SECONDS_PER_MONTH
 
-    @in_turn
+    @synchronized
     def turn(
         self,
         *,
@@ -93,7 +99,7 @@ class WhatIfPanel(Panel):
             current.workers if workers is None else workers,
         )
         self.months = self.months if months is None else months
-        with set_aside():
+        with freeze_heap():
             self.answer = self.quick(self.change, self.horizon)
             self._refresh()
 
@@ -101,31 +107,37 @@ class WhatIfPanel(Panel):
         """Reset all sliders."""
         self.turn(growth=1.0, months=24, load=0.0, distance=1.0, workers=0)
 
-    def _place(self) -> None:
+    def _sync_controls(self) -> None:
         """Move any slider that differs from the current settings."""
         change = self.change
-        values = (change.growth, self.months, change.load, change.distance * self._near, change.workers)
-        self._placing = True
+        values = (
+            change.growth,
+            self.months,
+            change.load,
+            change.distance * self._baseline_delay_ms,
+            change.workers,
+        )
+        self._syncing_controls = True
         try:
             for slider, value in zip(self._sliders, values, strict=True):
                 slider.max = max(slider.max, value)
                 if abs(slider.value - value) > 1e-9:
                     slider.value = value
         finally:
-            self._placing = False
+            self._syncing_controls = False
 
-    @in_turn
-    def _moved(self, **by: Any) -> None:
-        if not self._placing:
-            self.turn(**by)
+    @synchronized
+    def _on_slider_change(self, **settings: Any) -> None:
+        if not self._syncing_controls:
+            self.turn(**settings)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        return answer_html(self.answer, self.base, bars=False)
+        return render_answer(self.answer, self.base, bars=False)
 
     def export(
         self,
-        samples: int = WORLDS,
+        samples: int = DEFAULT_SAMPLE_COUNT,
         progress: Progress | None = None,
         *,
         tick: Callable[[], None] | None = None,
@@ -148,11 +160,11 @@ class WhatIfPanel(Panel):
         from meshlab.views.plots.plan_files import write_plans
 
         self.folder.mkdir(parents=True, exist_ok=True)
-        with self._turn:
+        with self._lock:
             change = self.change
             horizon = self.horizon
         results = answers(
-            changed(self.topology, change),
+            apply_change(self.topology, change),
             horizon=horizon,
             growth=change.growth,
             load=change.load,
@@ -161,18 +173,18 @@ class WhatIfPanel(Panel):
             progress=progress,
             tick=tick,
         )
-        note = "" if change == Change() else turned(change)
+        note = "" if change == Change() else format_change(change)
         files = [self.folder / f"capacity-plan{suffix}" for suffix in (".html", ".md")]
         return write_plans(results, files, design=self.design, note=note, progress=progress)
 
-    def said(self) -> str:
+    def describe_changes(self) -> str:
         """Describe the current changes."""
-        return turned(self.change)
+        return format_change(self.change)
 
-    @in_turn
-    def said_in_full(self) -> str:
+    @synchronized
+    def describe(self) -> str:
         """Describe the current changes and their results."""
-        return f"{self.said()[0].upper()}{self.said()[1:]}: {words(self.answer)}"
+        return f"{self.describe_changes()[0].upper()}{self.describe_changes()[1:]}: {summarize_answer(self.answer)}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -181,7 +193,7 @@ class WhatIfPanel(Panel):
         style = {"description_width": "190px"}
         wide = box(width="460px")
         common: dict[str, Any] = {"style": style, "layout": wide, "continuous_update": True}
-        self._near = round(1000 * farthest(self.topology), 3)
+        self._baseline_delay_ms = round(1000 * get_max_inter_site_latency(self.topology), 3)
         growth = widgets.FloatSlider(
             value=1.0,
             min=0.0,
@@ -204,81 +216,86 @@ class WhatIfPanel(Panel):
             **common,
         )
         delay = widgets.FloatSlider(
-            value=self._near,
-            min=min(0.5, self._near),
-            max=max(100.0, 2 * self._near),
+            value=self._baseline_delay_ms,
+            min=min(0.5, self._baseline_delay_ms),
+            max=max(100.0, 2 * self._baseline_delay_ms),
             step=0.5,
             description="inter-site delay (ms, one way)",
             readout_format=".1f",
-            disabled=not self._near,
+            disabled=not self._baseline_delay_ms,
             **common,
         )
-        workers = widgets.IntSlider(value=0, min=0, max=MOST_WORKERS, description="extra workers", **common)
-        growth.observe(lambda change: self._moved(growth=change["new"]), names="value")
-        months.observe(lambda change: self._moved(months=change["new"]), names="value")
-        load.observe(lambda change: self._moved(load=change["new"]), names="value")
-        delay.observe(
-            lambda change: self._moved(distance=round(change["new"], 3) / self._near), names="value"
+        workers = widgets.IntSlider(
+            value=0, min=0, max=MAX_EXTRA_WORKERS, description="extra workers", **common
         )
-        workers.observe(lambda change: self._moved(workers=change["new"]), names="value")
+        growth.observe(lambda change: self._on_slider_change(growth=change["new"]), names="value")
+        months.observe(lambda change: self._on_slider_change(months=change["new"]), names="value")
+        load.observe(lambda change: self._on_slider_change(load=change["new"]), names="value")
+        delay.observe(
+            lambda change: self._on_slider_change(distance=round(change["new"], 3) / self._baseline_delay_ms),
+            names="value",
+        )
+        workers.observe(lambda change: self._on_slider_change(workers=change["new"]), names="value")
         self._sliders = (growth, months, load, delay, workers)
         reset_button = widgets.Button(
             description="Reset", tooltip="reset all sliders", layout=box(width="auto")
         )
         reset_button.on_click(lambda _: self.reset())
-        self._save = widgets.Button(
+        self._export_button = widgets.Button(
             description="Export the plan",
             tooltip="write capacity-plan.html and capacity-plan.md",
             layout=box(width="auto"),
         )
-        self._save.on_click(lambda _: self._export())
+        self._export_button.on_click(lambda _: self._start_export())
         self._status = widgets.HTML()
-        self._shown = widgets.HTML()
-        buttons = widgets.HBox([reset_button, self._save, self._status], layout=box(flex_flow="row wrap"))
-        return [widgets.VBox([*self._sliders, buttons]), self._shown]
+        self._results = widgets.HTML()
+        buttons = widgets.HBox(
+            [reset_button, self._export_button, self._status], layout=box(flex_flow="row wrap")
+        )
+        return [widgets.VBox([*self._sliders, buttons]), self._results]
 
     def _refresh(self) -> None:
-        if self._whole is not None:
-            self._place()
-            self._shown.value = answer_html(self.answer, self.base)
+        if self._container is not None:
+            self._sync_controls()
+            self._results.value = render_answer(self.answer, self.base)
 
-    @in_turn
-    def _export(self) -> None:
+    @synchronized
+    def _start_export(self) -> None:
         """Export the plan in a background thread so that the sliders stay responsive."""
         if self._writer is not None and self._writer.is_alive():
             return
-        self._save.disabled = True
-        self._writer = threading.Thread(target=self._write, name="meshlab-export", daemon=True)
+        self._export_button.disabled = True
+        self._writer = threading.Thread(target=self._run_export, name="meshlab-export", daemon=True)
         self._writer.start()
 
-    def _write(self) -> None:
+    def _run_export(self) -> None:
         from meshlab.model.errors import MeshlabError
 
-        changes = self.said()
-        self._say(bar_html(COMPUTED, 0, 0))
+        changes = self.describe_changes()
+        self._show_status(render_progress_bar(EXPORT_PROGRESS_LABEL, 0, 0))
         try:
-            written = self.export(progress=self._told)
+            written = self.export(progress=self._show_progress)
         except (MeshlabError, OSError) as error:
-            self._say(escape(f"✖ export failed: {error}"), bad=True)
+            self._show_status(escape(f"✖ export failed: {error}"), bad=True)
         else:
-            names = " and ".join(link_html(plan.files[0]) for plan in written)
+            names = " and ".join(render_link(plan.files[0]) for plan in written)
             numbers = f"{written[0].numbers} numbers with their sources ({changes})"
-            self._say(f"● exported {names}, {escape(numbers)}")
+            self._show_status(f"● exported {names}, {escape(numbers)}")
         finally:
-            self._save.disabled = False
+            self._export_button.disabled = False
 
-    def _told(self, done: int, count: int, what: str) -> None:
-        if what:
-            self._say(bar_html(f"{COMPUTED}: {what}", done, count))
+    def _show_progress(self, done: int, count: int, step_name: str) -> None:
+        if step_name:
+            self._show_status(render_progress_bar(f"{EXPORT_PROGRESS_LABEL}: {step_name}", done, count))
 
-    def _say(self, html: str, bad: bool = False) -> None:
-        self._status.value = status_html(html, bad=bad)
+    def _show_status(self, html: str, bad: bool = False) -> None:
+        self._status.value = render_status(html, bad=bad)
 
     def __repr__(self) -> str:
-        return f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.said()}. {words(self.answer)}"
+        return f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.describe_changes()}. {summarize_answer(self.answer)}"
 
 
-def turned(change: Change) -> str:
+def format_change(change: Change) -> str:
     """List the settings that differ from the current design."""
     parts = []
     if change.growth != 1:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 CONFIDENCE = 0.95
-LONG_MS = 5000.0
+SECONDS_THRESHOLD_MS = 5000.0
 """Times above this are displayed in seconds."""
 
 
@@ -30,16 +30,18 @@ def plot_curves(
 
     figure = Figure(figsize=(7.4, 4.2), layout="constrained")
     axes = ax or figure.subplots()
-    unit, scale = ("s", 1000.0) if max(*real, *simulated) > LONG_MS else ("ms", 1.0)
-    _band(axes, [value / scale for value in real])
-    _curve(
+    unit, scale = ("s", 1000.0) if max(*real, *simulated) > SECONDS_THRESHOLD_MS else ("ms", 1.0)
+    _draw_measured_with_band(axes, [value / scale for value in real])
+    _draw_ecdf(
         axes, [value / scale for value in simulated], "--", 1.8, MUTED, f"simulated (n = {len(simulated)})"
     )
     axes.set_title(title, loc="left", color=INK, fontsize=11)
     axes.set_xlabel(f"{quantity}, {unit}")
     axes.set_ylabel("cumulative fraction of samples")
     axes.set_ylim(0, 1)
-    low, high = _window([value / scale for value in real], [value / scale for value in simulated])
+    low, high = _compute_axis_limits(
+        [value / scale for value in real], [value / scale for value in simulated]
+    )
     axes.set_xlim(low, high)
     axes.grid(color=FAINT, linewidth=0.5)
     axes.spines[["top", "right"]].set_visible(False)
@@ -50,7 +52,7 @@ def plot_curves(
     return figure
 
 
-def _window(real: Sequence[float], simulated: Sequence[float]) -> tuple[float, float]:
+def _compute_axis_limits(real: Sequence[float], simulated: Sequence[float]) -> tuple[float, float]:
     """Return padded limits that cover both samples, even if all values are equal."""
     low = min(*real, *simulated)
     high = max(*real, *simulated)
@@ -58,24 +60,24 @@ def _window(real: Sequence[float], simulated: Sequence[float]) -> tuple[float, f
     return max(0.0, low - padding), high + padding
 
 
-def _steps(sample: Sequence[float]) -> tuple[list[float], list[float]]:
+def _compute_ecdf(sample: Sequence[float]) -> tuple[list[float], list[float]]:
     values = sorted(sample)
     return [values[0], *values], [k / len(values) for k in range(len(values) + 1)]
 
 
-def _curve(
+def _draw_ecdf(
     axes: Axes, sample: Sequence[float], line: str, width: float, colour: str, label: str
 ) -> tuple[list[float], list[float]]:
-    times, fractions = _steps(sample)
+    times, fractions = _compute_ecdf(sample)
     axes.plot(
         times, fractions, line, drawstyle="steps-post", linewidth=width, color=colour, label=label, zorder=3
     )
     return times, fractions
 
 
-def _band(axes: Axes, real: Sequence[float]) -> None:
+def _draw_measured_with_band(axes: Axes, real: Sequence[float]) -> None:
     half_width = math.sqrt(math.log(2 / (1 - CONFIDENCE)) / (2 * len(real)))
-    times, fractions = _steps(real)
+    times, fractions = _compute_ecdf(real)
     axes.fill_between(
         times,
         [max(0.0, fraction - half_width) for fraction in fractions],
@@ -86,4 +88,4 @@ def _band(axes: Axes, real: Sequence[float]) -> None:
         linewidth=0,
         label="95 % confidence band",
     )
-    _curve(axes, real, "-", 2.4, INK, f"measured (n = {len(real)})")
+    _draw_ecdf(axes, real, "-", 2.4, INK, f"measured (n = {len(real)})")

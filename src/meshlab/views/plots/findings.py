@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.report.from_logs.lanes import Axis
 from meshlab.incident.report.from_logs.summary import brief, seconds
 from meshlab.model import State
-from meshlab.model.sanitize import plain
-from meshlab.model.units import duration
-from meshlab.views.plots.lanes import STEPS
-from meshlab.views.plots.time_axis import canvas
-from meshlab.views.style import FAINT, INK, MUTED, look
+from meshlab.model.sanitize import sanitize_text
+from meshlab.model.units import humanize_duration
+from meshlab.views.plots.lanes import TICK_INTERVALS_S
+from meshlab.views.plots.time_axis import get_or_create_axes
+from meshlab.views.style import FAINT, INK, MUTED, get_state_style
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -55,7 +55,7 @@ def plot_findings(
     components = activity.get("parts", [])
     labels = [f"{number}. {brief(finding['text'])}" for number, finding in shown.items()]
     labels += [f"{name} logs" for name in components[:MAX_COMPONENTS]]
-    figure, axes = canvas(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
+    figure, axes = get_or_create_axes(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
     axes.set_title("What do the logs show, and when?", loc="left", fontweight="bold", color=INK, pad=38)
     if not activity:
         axes.text(0.5, 0.5, "No log record has a usable timestamp.", ha="center", transform=axes.transAxes)
@@ -104,7 +104,7 @@ def plot_findings(
 def _draw_finding(axes: Axes, row: int, finding: Mapping[str, Any], scale: Axis, last: float) -> None:
     start = scale(seconds(finding["began"]))
     end = max(start, scale(seconds(finding["ended"]) if finding["ended"] else last))
-    style = look(State(finding["state"]) if finding["state"] else None)
+    style = get_state_style(State(finding["state"]) if finding["state"] else None)
     axes.axhline(row, color=FAINT, lw=0.4, ls=":", zorder=0)
     axes.barh(
         row,
@@ -143,7 +143,7 @@ def _draw_time_axis(axes: Axes, scale: Axis) -> str:
     days = {datetime.fromtimestamp(time, UTC).date() for period in scale.stretches for time in period}
     pattern = "%H:%M:%S" if len(days) == 1 else "%H:%M:%S\n%Y-%m-%d"
     min_step = sum(end - start for start, end in scale.stretches) * _TICK_SPACING
-    step = next((step for step in STEPS if step >= min_step), math.ceil(min_step / 86400) * 86400)
+    step = next((step for step in TICK_INTERVALS_S if step >= min_step), math.ceil(min_step / 86400) * 86400)
     ticks: dict[float, str] = {}
     for number, (start, end) in enumerate(scale.stretches):
         times: list[float] = [*range(math.ceil(start / step) * step, int(end) + 1, step)]
@@ -152,7 +152,7 @@ def _draw_time_axis(axes: Axes, scale: Axis) -> str:
                 ticks[scale(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
         if number:
             left = scale(start) - scale.GAP
-            length = duration(start - scale.stretches[number - 1][1])
+            length = humanize_duration(start - scale.stretches[number - 1][1])
             axes.axvspan(left, left + scale.GAP, color="#eef1f4", zorder=0, label="time compressed")
             axes.text(
                 left + 0.003, 0.99, length, rotation=90, va="top", fontsize=7.5, transform=axes.transAxes
@@ -162,5 +162,5 @@ def _draw_time_axis(axes: Axes, scale: Axis) -> str:
 
 
 def _shorten(text: str) -> str:
-    text = plain(text, line=True)
+    text = sanitize_text(text, single_line=True)
     return text if len(text) <= MAX_LABEL else text[: MAX_LABEL - 1] + "…"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from meshlab.planning.explore import Exploration, Explored
+from meshlab.planning.explore import EvaluatedDesign, Exploration
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.views import style
 
@@ -12,13 +12,17 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "Pareto-optimal": ("o", "#4c7ba6")}
+_CATEGORY_STYLES = {
+    "rejected": ("x", "none"),
+    "dominated": ("o", style.FAINT),
+    "Pareto-optimal": ("o", "#4c7ba6"),
+}
 """Marker and fill colour for each category of design."""
-_BEST = "#f0b95a"
+_RECOMMENDED_COLOUR = "#f0b95a"
 _TODAY = "today"
 
 
-def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
+def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figure:
     """Plot the summed yearly downtime of the compared services against monthly cost, with its 90 % interval.
 
     A Pareto-optimal design may appear dominated, because latency and time to exhaustion also count but are not
@@ -28,14 +32,14 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
 
     ax = ax or Figure(figsize=(9.0, 5.0), layout="constrained").add_subplot()
     labelled: set[str] = set()
-    for candidate in found.designs:
+    for candidate in exploration.designs:
         if candidate.rejected:
             category = "rejected"
         else:
             category = "Pareto-optimal" if candidate.front else "dominated"
-        marker, fill = _LOOKS[category]
+        marker, fill = _CATEGORY_STYLES[category]
         low, mid, high = (candidate.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
-        downtime = _minutes(found, candidate)
+        downtime = _sum_downtime_minutes(exploration, candidate)
         ax.plot([low, high], [downtime, downtime], color=style.FAINT, lw=1.2, zorder=1)
         ax.scatter(
             [mid], [downtime], s=46, marker=marker, zorder=2, linewidths=1.2,
@@ -43,17 +47,17 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
             label="_" if category in labelled else category,
         )  # fmt: skip
         labelled.add(category)
-    best = found.recommendation.design
-    for name in _told(found):
-        candidate = found[name]
-        point = (candidate.measures.cost_mid, _minutes(found, candidate))
+    best = exploration.recommendation.design
+    for name in _select_labelled_designs(exploration):
+        candidate = exploration[name]
+        point = (candidate.measures.cost_mid, _sum_downtime_minutes(exploration, candidate))
         if name == best:
             ax.scatter(
                 [point[0]],
                 [point[1]],
                 s=260,
                 marker="*",
-                color=_BEST,
+                color=_RECOMMENDED_COLOUR,
                 edgecolors=style.INK,
                 zorder=4,
                 label="recommended",
@@ -66,7 +70,7 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
         )  # fmt: skip
     ax.set_ylim(0, 1.12 * ax.get_ylim()[1])
     ax.set_xlabel("USD per month (bars: 90 % interval)")
-    ax.set_ylabel(f"downtime (minutes per year), sum of {len(found.services)} services")
+    ax.set_ylabel(f"downtime (minutes per year), sum of {len(exploration.services)} services")
     ax.set_title(
         f"Recommended design: {best}" if best else "No design meets the constraints",
         loc="left", weight="bold", color=style.INK, fontsize=13,
@@ -79,20 +83,23 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
     return cast("Figure", ax.figure)
 
 
-def _told(found: Exploration) -> list[str]:
+def _select_labelled_designs(exploration: Exploration) -> list[str]:
     """Return the names of the current design, the recommended design and both extremes of the front."""
-    front = [candidate for candidate in found.designs if candidate.front and not candidate.rejected]
-    names = [found.today.design.name, found.recommendation.design]
+    front = [candidate for candidate in exploration.designs if candidate.front and not candidate.rejected]
+    names = [exploration.today.design.name, exploration.recommendation.design]
     if front:
         cheapest = min(
             front, key=lambda candidate: (float(candidate.measures.cost.mean()), candidate.design.name)
         )
-        most_available = min(front, key=lambda candidate: (_minutes(found, candidate), candidate.design.name))
+        most_available = min(
+            front,
+            key=lambda candidate: (_sum_downtime_minutes(exploration, candidate), candidate.design.name),
+        )
         names += [cheapest.design.name, most_available.design.name]
     return [name for name in dict.fromkeys(names) if name]
 
 
-def _minutes(found: Exploration, one: Explored) -> float:
+def _sum_downtime_minutes(exploration: Exploration, candidate: EvaluatedDesign) -> float:
     """Return total downtime in minutes per year. Services that the design lacks count as zero."""
-    downtimes = one.measures.downtime
-    return sum(downtimes[name].point for name in found.services if name in downtimes) * MINUTES_PER_YEAR
+    downtimes = candidate.measures.downtime
+    return sum(downtimes[name].point for name in exploration.services if name in downtimes) * MINUTES_PER_YEAR

@@ -12,30 +12,30 @@ from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
-from meshlab.views.log_viewer.closer import closer, script
-from meshlab.views.plots.lanes import lanes_drawn
+from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
+from meshlab.views.plots.lanes import render_swimlanes
 
 
 def render_log_report(
     folder: Path,
-    known: Summary,
+    summary: Summary,
     at: Path,
-    played: Simulated | NotSimulated | None = None,
+    simulation: Simulated | NotSimulated | None = None,
     *,
     links: bool = True,
 ) -> tuple[str, str]:
     """Return the report as self-contained HTML, and as Markdown with links relative to the folder `at`."""
     incident = Incident.load(folder)
     records = lines(folder)
-    page = log_report(incident, known, played)
+    page = log_report(incident, summary, simulation)
     figures: dict[str, bytes | str] = {
-        "lanes": lanes_drawn(page.lanes),
-        "lines": closer(records) if records else "",
+        "lanes": render_swimlanes(page.lanes),
+        "lines": render_log_viewer(records) if records else "",
     }
     if modelled(incident):
-        from meshlab.views.state_badges import png
+        from meshlab.views.state_badges import render_png
         from meshlab.views.topology.plot import plot_topology
 
-        states = worst_states(episode_of(incident, known))
-        figures["topology"] = png(plot_topology(incident.topology, timeline_state=states))
-    return html(page, figures, script() if records else ""), markdown(page, at=at, links=links)
+        states = worst_states(episode_of(incident, summary))
+        figures["topology"] = render_png(plot_topology(incident.topology, timeline_state=states))
+    return html(page, figures, load_viewer_script() if records else ""), markdown(page, at=at, links=links)

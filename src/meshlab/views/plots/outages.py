@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import SERVICES, Estimate
-from meshlab.model.units import duration
-from meshlab.views.plots.time_axis import canvas, time_axis
+from meshlab.model.units import humanize_duration
+from meshlab.views.plots.time_axis import format_time_axis, get_or_create_axes
 from meshlab.views.style import FAINT, INK
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ def plot_outages(
     whiskers.update(ranges or {})
     names = [n for n in SERVICES if n in predicted or n in observed]
     names += sorted((set(predicted) | set(observed)) - set(names))
-    figure, axes = canvas(ax, (8.5, 1.3 + 0.42 * max(1, len(names))))
+    figure, axes = get_or_create_axes(ax, (8.5, 1.3 + 0.42 * max(1, len(names))))
     longest_s = max(
         [*(interval.high for interval in predicted.values()), *(high for _, high in whiskers.values()), 1.0]
     )
@@ -76,14 +76,14 @@ def plot_outages(
                 capsize=3,
                 zorder=4,
             )
-        text = f"{duration(observed_s)}" if observed_s is not None else "not observed"
+        text = f"{humanize_duration(observed_s)}" if observed_s is not None else "not observed"
         axes.annotate(
             text, (1.01, y), xycoords=("axes fraction", "data"), va="center", fontsize=8.5, color=INK
         )
     axes.set_yticks(range(len(names)), names, fontsize=9, color=INK)
     axes.invert_yaxis()
     axes.set_xlim(0 - longest_s * 0.02, longest_s * 1.06)
-    time_axis(axes, 0.0, longest_s * 1.06, label="outage")
+    format_time_axis(axes, 0.0, longest_s * 1.06, label="outage")
     axes.grid(axis="x", color="#e3e8ee", lw=0.7, zorder=0)
     axes.set_axisbelow(True)
     for side in ("top", "right", "left"):
@@ -91,11 +91,11 @@ def plot_outages(
     axes.spines["bottom"].set_color(FAINT)
     axes.tick_params(axis="y", length=0)
     axes.set_title(title, loc="left", fontsize=11.5, color=INK, pad=26, fontweight="bold")
-    _outage_legend(axes)
+    _draw_legend(axes)
     return figure
 
 
-def _outage_legend(axes: Axes) -> None:
+def _draw_legend(axes: Axes) -> None:
     from matplotlib.lines import Line2D
     from matplotlib.patches import Patch
 

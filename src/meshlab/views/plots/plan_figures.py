@@ -21,7 +21,7 @@ from meshlab.planning.report.formatting import (
 )
 from meshlab.views import style
 from meshlab.views.shortlist import most_affected
-from meshlab.views.state_badges import png
+from meshlab.views.state_badges import render_png
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -34,14 +34,14 @@ if TYPE_CHECKING:
     from meshlab.planning.report.dates import Runout
 
 DPI = 150
-_BESIDE = "beside"
-_OURS = "meshlab-chart"
+_ANNOTATION_GID = "beside"
+_MANAGED_AXES_GID = "meshlab-chart"
 """Marks axes that were created here, whose figure may be laid out freely."""
-_GAP = 0.2
-WIDTH = 10.0
-_BAR = "#4c7ba6"
-_FILL = "#c5d6e6"
-KINDS = {
+_LABEL_PADDING_INCHES = 0.2
+WIDTH_INCHES = 10.0
+_BAR_COLOUR = "#4c7ba6"
+_FILL_COLOUR = "#c5d6e6"
+HOP_STYLES = {
     "network": ("#35618f", ""),
     "quorum": ("#8a6bb1", "xx"),
     "disk": ("#8a6bb1", "xx"),
@@ -52,44 +52,46 @@ KINDS = {
 _NINES = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
 
 
-def plan_figures(a: Answers, dpi: int = DPI) -> dict[str, bytes]:
+def render_plan_figures(answers: Answers, dpi: int = DPI) -> dict[str, bytes]:
     """Return the plan's figures as PNGs, by name."""
-    return {name: png(draw(), dpi) for name, draw in drawings(a).items()}
+    return {name: render_png(draw(), dpi) for name, draw in get_figure_factories(answers).items()}
 
 
-def drawings(a: Answers) -> dict[str, Callable[[], Figure]]:
+def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     """Return a drawing function for each figure that has data, by name."""
     from meshlab.views.topology.plot import plot_topology
 
     candidates: dict[str, tuple[bool, Callable[[], Figure]]] = {
-        "design": (True, lambda: plot_topology(a.topology)),
-        "availability": (bool(a.services), lambda: availability_figure(a)),
-        "latency": (bool(a.requests), lambda: latency_figure(a)),
-        "runout": (bool(a.runouts), lambda: runout_figure(a)),
-        "cost": (True, lambda: cost_figure(a)),
+        "design": (True, lambda: plot_topology(answers.topology)),
+        "availability": (bool(answers.services), lambda: availability_figure(answers)),
+        "latency": (bool(answers.requests), lambda: latency_figure(answers)),
+        "runout": (bool(answers.runouts), lambda: runout_figure(answers)),
+        "cost": (True, lambda: cost_figure(answers)),
     }
     return {name: draw for name, (has_data, draw) in candidates.items() if has_data}
 
 
-def availability_figure(a: Answers) -> Figure:
+def availability_figure(answers: Answers) -> Figure:
     """Draw `plot_availability` for a plan."""
-    shown = most_affected(a.topology, {name: result.unavailability for name, result in a.services.items()})
-    return plot_availability({name: a.services[name] for name in shown})
+    shown = most_affected(
+        answers.topology, {name: result.unavailability for name, result in answers.services.items()}
+    )
+    return plot_availability({name: answers.services[name] for name in shown})
 
 
-def latency_figure(a: Answers) -> Figure:
+def latency_figure(answers: Answers) -> Figure:
     """Draw `plot_latency` for a plan."""
-    return plot_latency(a.requests)
+    return plot_latency(answers.requests)
 
 
-def runout_figure(a: Answers) -> Figure:
+def runout_figure(answers: Answers) -> Figure:
     """Draw `plot_runouts` for a plan."""
-    return plot_runouts(a.runouts, a.horizon)
+    return plot_runouts(answers.runouts, answers.horizon)
 
 
-def cost_figure(a: Answers) -> Figure:
+def cost_figure(answers: Answers) -> Figure:
     """Draw `plot_cost` for a plan."""
-    return plot_cost(a.bill, a.total)
+    return plot_cost(answers.bill, answers.total)
 
 
 def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | None = None) -> Figure:
@@ -97,19 +99,19 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     known = (result for result in services.values() if not result.unknown)
     ranked = sorted(known, key=lambda result: (result.unavailability, result.service))
     if not ranked:
-        return _empty("Availability is unknown: the spec has no service with failure rates", ax)
+        return _plot_placeholder("Availability is unknown: the spec has no service with failure rates", ax)
     floor_minutes = 0.01
-    labels = [_clipped(service(result.service), 30) for result in ranked]
-    figure, ax = _canvas(ax, len(ranked), left=max(1.3, 0.08 * max(map(len, labels))), right=2.7)
+    labels = [_truncate(service(result.service), 30) for result in ranked]
+    figure, ax = _prepare_axes(ax, len(ranked), left=max(1.3, 0.08 * max(map(len, labels))), right=2.7)
     for y, result in enumerate(ranked):
         low, high = (max(floor_minutes, bound * 525_960) for bound in result.interval)
         mid = max(floor_minutes, result.downtime_minutes_per_year)
-        ax.plot([low, high], [y, y], color=_FILL, lw=7, solid_capstyle="butt", zorder=2)
+        ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=7, solid_capstyle="butt", zorder=2)
         ax.plot([mid], [y], "D", color=style.INK, ms=5.5, zorder=3)
         # An eviction delay is named after its component, which is in the same cut set.
         causes = dict.fromkeys(event.split()[0] for cut in result.cut_sets[:1] for event in cut.events)
-        cause = _clipped(" and ".join(causes) or "none", 26)
-        _beside(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
+        cause = _truncate(" and ".join(causes) or "none", 26)
+        _annotate_row(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
     ax.set_xscale("log")
     ax.set_xlim(floor_minutes, max(1000.0, 2 * max(result.interval[1] for result in ranked) * 525_960))
     for value, name in _NINES:
@@ -119,10 +121,10 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     ax.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
     worst = ranked[-1]
     title = f"{service(worst.service)} has the most downtime: {minutes(worst.downtime_minutes_per_year)} min per year"
-    return _finished(figure, ax, title, labels)
+    return _finish_figure(figure, ax, title, labels)
 
 
-def _clipped(text: str, width: int) -> str:
+def _truncate(text: str, width: int) -> str:
     return text if len(text) <= width else text[: width - 1] + "…"
 
 
@@ -133,7 +135,7 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
 
     usable = [latency for latency in requests if math.isfinite(latency.p99.value)]
     if not usable:
-        return _empty("No request succeeds, so there is no latency to show", ax)
+        return _plot_placeholder("No request succeeds, so there is no latency to show", ax)
     caller_axes = ax
     ranked = sorted(usable, key=lambda latency: (latency.p99.value, latency.request))
     split_slowest = (
@@ -141,7 +143,9 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     )
     groups = [ranked[:-1], ranked[-1:]] if split_slowest else [ranked]
     heights = [len(group) + 0.6 for group in groups]
-    figure = Figure(figsize=(WIDTH, 1.6 + 0.36 * sum(heights) + 0.4 * len(groups)), facecolor=style.PAPER)
+    figure = Figure(
+        figsize=(WIDTH_INCHES, 1.6 + 0.36 * sum(heights) + 0.4 * len(groups)), facecolor=style.PAPER
+    )
     axes = (
         [caller_axes]
         if caller_axes
@@ -151,7 +155,7 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
         for y, latency in enumerate(group):
             offset = 0.0
             for hop in latency.shares:
-                fill, hatch = KINDS.get(hop.kind, (_BAR, ""))
+                fill, hatch = HOP_STYLES.get(hop.kind, (_BAR_COLOUR, ""))
                 width = 1000 * hop.mean
                 ax.barh(
                     y,
@@ -166,36 +170,41 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
                 )
                 offset += width
             ax.plot([1000 * latency.p99.value], [y], "D", color=style.INK, ms=5.5, zorder=3)
-            _beside(ax, y, f"p99 {milliseconds(latency.p99.value)}, mostly {latency.dominant}")
-        _dress(ax, [latency.request for latency in group])
+            _annotate_row(ax, y, f"p99 {milliseconds(latency.p99.value)}, mostly {latency.dominant}")
+        _style_axes(ax, [latency.request for latency in group])
         ax.set_xlim(0, 1.08 * 1000 * max(latency.p99.value for latency in group))
     axes[-1].set_xlabel("latency in ms (bar: mean, split by hop type; diamond: p99)")
     kinds = dict.fromkeys(hop.kind for latency in ranked for hop in latency.shares)
     names = {"quorum": "quorum: disks and network", "queue": "queueing", "processor": "CPU"}
     patches = [
-        Patch(facecolor=KINDS[kind][0], hatch=KINDS[kind][1], edgecolor="white", label=names.get(kind, kind))
+        Patch(
+            facecolor=HOP_STYLES[kind][0],
+            hatch=HOP_STYLES[kind][1],
+            edgecolor="white",
+            label=names.get(kind, kind),
+        )
         for kind in kinds
     ]
     slowest = next((latency for latency in reversed(ranked) if latency.request != "kubectl-omni"), ranked[-1])
     title = f"Slowest in-cluster request: {slowest.request}, {milliseconds(slowest.p99.value)} at p99"
     if caller_axes:
         caller_axes.legend(handles=patches, fontsize=8.5, frameon=False)
-        return _finished(
+        return _finish_figure(
             cast("Figure", caller_axes.figure), caller_axes, title, [latency.request for latency in ranked]
         )
     figure.subplots_adjust(
-        left=1.3 / WIDTH,
-        right=1 - 3.5 / WIDTH,
+        left=1.3 / WIDTH_INCHES,
+        right=1 - 3.5 / WIDTH_INCHES,
         top=1 - 0.85 / figure.get_figheight(),
         bottom=0.55 / figure.get_figheight(),
         hspace=0.4,
     )
-    _fit(figure, list(axes))
-    _title(figure, title)
+    _fit_margins(figure, list(axes))
+    _draw_title(figure, title)
     figure.legend(
         handles=patches,
         loc="upper left",
-        bbox_to_anchor=(1.22 / WIDTH, 1 - 0.4 / figure.get_figheight()),
+        bbox_to_anchor=(1.22 / WIDTH_INCHES, 1 - 0.4 / figure.get_figheight()),
         ncols=4,
         fontsize=8.5,
         frameon=False,
@@ -203,27 +212,27 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     return figure
 
 
-def plot_runouts(runouts: Sequence[Runout], seconds: float, ax: Axes | None = None) -> Figure:
+def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = None) -> Figure:
     """Plot the time until each resource runs out (p10, median, p90) against the planning horizon."""
     max_years = MOST_YEARS
     ranked = [runout for runout in runouts if runout.p10 < max_years * DAYS][::-1]
     omitted_count = len(runouts) - len(ranked)
-    figure, ax = _canvas(ax, max(1, len(ranked)), left=2.0, right=2.4)
+    figure, ax = _prepare_axes(ax, max(1, len(ranked)), left=2.0, right=2.4)
     for y, runout in enumerate(ranked):
         low = runout.p10 / DAYS
         high = min(runout.p90 / DAYS, max_years)
-        ax.plot([low, high], [y, y], color=_FILL, lw=9, solid_capstyle="butt", zorder=2)
+        ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=9, solid_capstyle="butt", zorder=2)
         if runout.p90 / DAYS > max_years:
-            ax.plot([max_years], [y], ">", color=_BAR, ms=7, zorder=2, clip_on=False)
+            ax.plot([max_years], [y], ">", color=_BAR_COLOUR, ms=7, zorder=2, clip_on=False)
         if runout.p50 / DAYS <= max_years:
             ax.plot([runout.p50 / DAYS] * 2, [y - 0.25, y + 0.25], color=style.INK, lw=2.2, zorder=3)
-        _beside(ax, y, f"  {years_between(runout.p10, runout.p50, runout.p90)}")
-    horizon = seconds / 86_400 / DAYS
+        _annotate_row(ax, y, f"  {years_between(runout.p10, runout.p50, runout.p90)}")
+    horizon = horizon_s / 86_400 / DAYS
     ax.axvline(horizon, color="#b3261e", lw=1.4, ls=(0, (5, 3)), zorder=1)
     ax.text(
         horizon,
         len(ranked) - 0.35,
-        f"horizon, {span(seconds)}",
+        f"horizon, {span(horizon_s)}",
         color="#b3261e",
         fontsize=8,
         ha="center",
@@ -239,7 +248,7 @@ def plot_runouts(runouts: Sequence[Runout], seconds: float, ax: Axes | None = No
         title = f"{first.resource.subject}'s {first.resource.resource} runs out first, in {years(first.p50)}"
     else:
         title = f"No resource runs out within {max_years:.0f} years"
-    return _finished(
+    return _finish_figure(
         figure, ax, title, [f"{runout.resource.subject}: {runout.resource.resource}" for runout in ranked]
     )
 
@@ -257,67 +266,67 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     if small:
         subtotal = sum(item.monthly.mid for item in small)
         rows.insert(0, (counted(len(small), "smaller item"), subtotal, subtotal, subtotal))
-    figure, ax = _canvas(ax, max(1, len(rows)), left=2.7, right=1.6)
+    figure, ax = _prepare_axes(ax, max(1, len(rows)), left=2.7, right=1.6)
     for y, (_, low, mid, high) in enumerate(rows):
-        ax.barh(y, mid, height=0.6, color=_FILL, edgecolor=_BAR, lw=0.8, zorder=2)
+        ax.barh(y, mid, height=0.6, color=_FILL_COLOUR, edgecolor=_BAR_COLOUR, lw=0.8, zorder=2)
         if high > low:
             ax.plot([low, high], [y, y], color=style.INK, lw=1.4, zorder=3)
             ax.plot([low, high], [y, y], "|", color=style.INK, ms=7, zorder=3)
-        _beside(ax, y, f"{money(mid)}" + (f" ({money(low)} to {money(high)})" if high > low else ""))
+        _annotate_row(ax, y, f"{money(mid)}" + (f" ({money(low)} to {money(high)})" if high > low else ""))
     ax.set_xlim(0, 1.05 * max((row[3] for row in rows), default=1.0))
     ax.set_xlabel("USD per month (bar: median; line: p05 to p95)")
     total = overall.monthly
     bound = "at least " if overall.missing else ""
     title = f"Monthly cost: {bound}{money(total.mid)} USD ({money(total.low)} to {money(total.high)})"
-    return _finished(figure, ax, title, [row[0] for row in rows])
+    return _finish_figure(figure, ax, title, [row[0] for row in rows])
 
 
-def _empty(title: str, ax: Axes | None) -> Figure:
-    figure, ax = _canvas(ax, 0, left=1.0, right=1.0)
+def _plot_placeholder(title: str, ax: Axes | None) -> Figure:
+    figure, ax = _prepare_axes(ax, 0, left=1.0, right=1.0)
     ax.set_axis_off()
-    return _finished(figure, ax, title, [])
+    return _finish_figure(figure, ax, title, [])
 
 
-def _canvas(ax: Axes | None, rows: int, *, left: float, right: float) -> tuple[Figure, Axes]:
+def _prepare_axes(ax: Axes | None, rows: int, *, left: float, right: float) -> tuple[Figure, Axes]:
     from matplotlib.figure import Figure
 
     if ax is not None:
         return cast("Figure", ax.figure), ax
     height = 1.45 + 0.34 * rows
-    figure = Figure(figsize=(WIDTH, height), facecolor=style.PAPER)
-    box = (left / WIDTH, 0.6 / height, 1 - (left + right) / WIDTH, 1 - 1.25 / height)
-    return figure, figure.add_axes(box, gid=_OURS)
+    figure = Figure(figsize=(WIDTH_INCHES, height), facecolor=style.PAPER)
+    box = (left / WIDTH_INCHES, 0.6 / height, 1 - (left + right) / WIDTH_INCHES, 1 - 1.25 / height)
+    return figure, figure.add_axes(box, gid=_MANAGED_AXES_GID)
 
 
-def _finished(figure: Figure, ax: Axes, title: str, names: Sequence[str]) -> Figure:
-    _dress(ax, names)
-    if ax.get_gid() != _OURS:
+def _finish_figure(figure: Figure, ax: Axes, title: str, names: Sequence[str]) -> Figure:
+    _style_axes(ax, names)
+    if ax.get_gid() != _MANAGED_AXES_GID:
         ax.set_title(title, loc="left", weight="bold", pad=16)
         return figure
-    _fit(figure, [ax])
-    _title(figure, title)
+    _fit_margins(figure, [ax])
+    _draw_title(figure, title)
     return figure
 
 
-def _fit(figure: Figure, axes: Sequence[Axes]) -> None:
+def _fit_margins(figure: Figure, axes: Sequence[Axes]) -> None:
     """Resize the axes to leave just enough space for the row labels and annotations."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg
 
     renderer = FigureCanvasAgg(figure).get_renderer()  # type: ignore[no-untyped-call]
     names = [label for ax in axes for label in ax.get_yticklabels()]
-    annotations = [text for ax in axes for text in ax.texts if text.get_gid() == _BESIDE]
+    annotations = [text for ax in axes for text in ax.texts if text.get_gid() == _ANNOTATION_GID]
     width = figure.get_figwidth()
 
     def measure_widest(texts: Sequence[Text]) -> float:
         return max((text.get_window_extent(renderer).width / figure.dpi for text in texts), default=0.0)
 
-    left, right = (measure_widest(texts) + _GAP for texts in (names, annotations))
+    left, right = (measure_widest(texts) + _LABEL_PADDING_INCHES for texts in (names, annotations))
     for ax in axes:
         box = ax.get_position()
         ax.set_position((left / width, box.y0, max(0.1, 1 - (left + right) / width), box.height))
 
 
-def _dress(ax: Axes, names: Sequence[str]) -> None:
+def _style_axes(ax: Axes, names: Sequence[str]) -> None:
     ax.set_yticks(range(len(names)), names, fontsize=9.5, color=style.INK)
     ax.set_ylim(-0.6, len(names) - 0.4)
     ax.tick_params(axis="y", length=0)
@@ -331,7 +340,7 @@ def _dress(ax: Axes, names: Sequence[str]) -> None:
     ax.spines["bottom"].set_color(style.FAINT)
 
 
-def _title(figure: Figure, text: str) -> None:
+def _draw_title(figure: Figure, text: str) -> None:
     figure.text(
         0.002,
         1 - 0.12 / figure.get_figheight(),
@@ -343,7 +352,7 @@ def _title(figure: Figure, text: str) -> None:
     )
 
 
-def _beside(ax: Axes, y: float, text: str) -> None:
+def _annotate_row(ax: Axes, y: float, text: str) -> None:
     """Write a row's summary to the right of the axes."""
     ax.text(
         1.015,
@@ -353,5 +362,5 @@ def _beside(ax: Axes, y: float, text: str) -> None:
         fontsize=8.5,
         va="center",
         color=style.INK,
-        gid=_BESIDE,
+        gid=_ANNOTATION_GID,
     )

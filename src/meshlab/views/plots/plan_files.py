@@ -8,11 +8,11 @@ from pathlib import Path
 
 from meshlab.model.errors import InputError
 from meshlab.planning.explore import Exploration
-from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.report import Answers, Report, Signed, Table, capacity_plan, html, markdown
-from meshlab.reporting.blocks import Number, plain
+from meshlab.reporting.blocks import Number, to_plain_text
 
-_KINDS = (".html", ".md")
+_SUPPORTED_SUFFIXES = (".html", ".md")
 
 
 @dataclass(frozen=True)
@@ -31,19 +31,19 @@ class WrittenPlan:
     def answer(self) -> list[list[str]]:
         """The summary table as rows of question, verdict and answer."""
         tables = (block for block in self.report.sections[0].blocks if isinstance(block, Table))
-        return [[plain(cell) for cell in row] for table in tables for row in table.rows]
+        return [[to_plain_text(cell) for cell in row] for table in tables for row in table.rows]
 
 
 def check_output(path: Path) -> None:
     """Raise `InputError` unless `path` is a .html or .md file name in an existing directory."""
-    if path.suffix not in _KINDS:
+    if path.suffix not in _SUPPORTED_SUFFIXES:
         raise InputError.single(str(path), "the file name must end in .html or .md", "for example plan.html")
     if not path.parent.is_dir():
         raise InputError.single(str(path), f"directory {path.parent} does not exist", "create it first")
 
 
 def write_plan(
-    a: Answers,
+    answers: Answers,
     path: Path,
     *,
     design: str = "",
@@ -63,13 +63,13 @@ def write_plan(
         The file cannot be written.
     """
     [written] = write_plans(
-        a, [path], design=design, note=note, exploration=exploration, signed=signed, progress=progress
+        answers, [path], design=design, note=note, exploration=exploration, signed=signed, progress=progress
     )
     return written
 
 
 def write_plans(
-    a: Answers,
+    answers: Answers,
     paths: Sequence[Path],
     *,
     design: str = "",
@@ -79,27 +79,27 @@ def write_plans(
     progress: Progress | None = None,
 ) -> tuple[WrittenPlan, ...]:
     """Like `write_plan`, but write several files and draw the figures only once."""
-    from meshlab.views.plots.plan_figures import DPI, drawings
-    from meshlab.views.state_badges import png
+    from meshlab.views.plots.plan_figures import DPI, get_figure_factories
+    from meshlab.views.state_badges import render_png
 
     for path in paths:
         check_output(path)
-    report = capacity_plan(a, design=design, note=note, exploration=exploration, signed=signed)
-    factories = drawings(a)
+    report = capacity_plan(answers, design=design, note=note, exploration=exploration, signed=signed)
+    factories = get_figure_factories(answers)
     pictures = {}
-    steps = Steps(len(factories) + len(paths), progress)
+    steps = StepCounter(len(factories) + len(paths), progress)
     for name, draw in factories.items():
         steps.begin(f"drawing the {name} figure")
-        pictures[name] = png(draw(), DPI)
+        pictures[name] = render_png(draw(), DPI)
     written = []
     for path in paths:
         steps.begin(path.name)
-        written.append(WrittenPlan(_page(path, report, pictures), report))
+        written.append(WrittenPlan(_write_document(path, report, pictures), report))
     steps.end()
     return tuple(written)
 
 
-def _page(path: Path, report: Report, pictures: Mapping[str, bytes]) -> tuple[Path, ...]:
+def _write_document(path: Path, report: Report, pictures: Mapping[str, bytes]) -> tuple[Path, ...]:
     files = [path]
     try:
         if path.suffix == ".html":

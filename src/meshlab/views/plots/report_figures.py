@@ -13,18 +13,18 @@ from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.sections import AUTOMATIC
-from meshlab.incident.store.store import FILE
+from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.model import State, Timeline
-from meshlab.views.log_viewer.closer import closer, script
+from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.outages import plot_comparison
-from meshlab.views.plots.timeline import default_lanes, plot_timeline
+from meshlab.views.plots.timeline import plot_timeline, select_default_lanes
 
-ON_PAPER = 8.5
+PRINT_WIDTH_INCHES = 8.5
 """Text in wider figures is too small to read in print."""
 
 
 @dataclass(frozen=True)
-class Written:
+class ReportFiles:
     """The files of a written report."""
 
     html: Path
@@ -33,7 +33,7 @@ class Written:
     outages: Path
 
 
-def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
+def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
     end = report.observed.horizon
     predicted = report.predicted.clipped(end)
@@ -45,11 +45,11 @@ def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
             report.observed,
             events=tuple(event for event in report.observed.events if event.kind in AUTOMATIC),
         ),
-        components=_lanes(report, predicted),
+        components=_select_components(report, predicted),
         title="Predicted and observed component states",
         zoom=True,
         remarks=dict.fromkeys(indirect, "unreachable only\nvia the cluster"),
-        inches=ON_PAPER,
+        inches=PRINT_WIDTH_INCHES,
     )
     outages = plot_comparison(report.outages)
     pictures = {}
@@ -60,7 +60,7 @@ def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     return pictures
 
 
-def _lanes(report: Report, predicted: Timeline) -> list[str]:
+def _select_components(report: Report, predicted: Timeline) -> list[str]:
     """Return the services, plus observed components that are unhealthy in either timeline, to fit one page."""
     timelines = (predicted, report.observed)
     unhealthy = {
@@ -71,30 +71,33 @@ def _lanes(report: Report, predicted: Timeline) -> list[str]:
     }
     return [
         name
-        for name in default_lanes(timelines, report.topology)
-        if name in report.topology.service_names or (name in unhealthy and report.observed.of(name))
+        for name in select_default_lanes(timelines, report.topology)
+        if name in report.topology.service_names
+        or (name in unhealthy and report.observed.get_intervals(name))
     ]
 
 
-def report_page(report: Report, pictures: Mapping[str, bytes]) -> str:
+def render_report_page(report: Report, pictures: Mapping[str, bytes]) -> str:
     """Return the report as HTML, including the log viewer if the log store exists."""
     folder = report.evidence.parent if report.evidence else None
-    log_data = lines(folder) if folder and (folder / FILE).exists() else {}
+    log_data = lines(folder) if folder and (folder / ENTRIES_FILE).exists() else {}
     return html(
-        report, {**pictures, "lines": closer(log_data) if log_data else ""}, script() if log_data else ""
+        report,
+        {**pictures, "lines": render_log_viewer(log_data) if log_data else ""},
+        load_viewer_script() if log_data else "",
     )
 
 
-def write_report(report: Report, folder: Path) -> Written:
+def write_report(report: Report, folder: Path) -> ReportFiles:
     """Write a self-contained report.html, and report.md with its two figures."""
     folder.mkdir(parents=True, exist_ok=True)
-    pictures = report_figures(report)
-    written = Written(
+    pictures = render_report_figures(report)
+    written = ReportFiles(
         folder / "report.html", folder / "report.md", folder / "timeline.png", folder / "outages.png"
     )
     written.timeline.write_bytes(pictures["timeline"])
     written.outages.write_bytes(pictures["outages"])
-    written.html.write_text(report_page(report, pictures), encoding="utf-8")
+    written.html.write_text(render_report_page(report, pictures), encoding="utf-8")
     names = {"timeline": written.timeline.name, "outages": written.outages.name}
     written.markdown.write_text(markdown(report, names, folder), encoding="utf-8")
     return written

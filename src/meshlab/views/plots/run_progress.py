@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.views.plots.time_axis import canvas
+from meshlab.views.plots.time_axis import get_or_create_axes
 from meshlab.views.style import INK, MUTED
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def plot_run(steps: pd.DataFrame, title: str, ax: Axes | None = None) -> Figure:
     """Plot a bar per finished step and a row per phase, from the columns phase, started_s and duration_s."""
     phases = steps.groupby("phase", sort=False)
-    figure, axes = canvas(ax, (8.0, 1.3 + 0.35 * phases.ngroups))
+    figure, axes = get_or_create_axes(ax, (8.0, 1.3 + 0.35 * phases.ngroups))
     labels = []
     for row, (phase, phase_steps) in enumerate(phases):
         done = phase_steps.dropna(subset="duration_s")

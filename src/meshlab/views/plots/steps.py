@@ -5,10 +5,10 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.plan.preview import duration, seconds
+from meshlab.provision.plan.preview import format_seconds, format_step_duration
 from meshlab.provision.run.histories import schedule
 from meshlab.provision.run.stops import is_irreversible
-from meshlab.views.plots.time_axis import canvas
+from meshlab.views.plots.time_axis import get_or_create_axes
 from meshlab.views.style import FAINT, INK, MUTED
 
 if TYPE_CHECKING:
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
 
 ROW_INCHES = 0.15
-STEP_INCHES, WORDS_INCHES = 0.07, 4.2
+STEP_INCHES, LABEL_INCHES = 0.07, 4.2
 """The indent per step, and the width reserved for the last step's label."""
-_WAITS: dict[str, Any] = {"color": FAINT, "linewidth": 0.7, "markersize": 4, "zorder": 1}
-_DECIDES = _WAITS | {"color": INK, "linewidth": 1.3, "zorder": 1.5}
+_EDGE_STYLE: dict[str, Any] = {"color": FAINT, "linewidth": 0.7, "markersize": 4, "zorder": 1}
+_CRITICAL_EDGE_STYLE = _EDGE_STYLE | {"color": INK, "linewidth": 1.3, "zorder": 1.5}
 
 
 def critical_path(plan: Plan) -> list[str]:
@@ -44,8 +44,8 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     working = {*(step.id for step in plan.changes), *(step.id for step in plan if step.intent == "check")}
     positions = {step.id: number for number, step in enumerate(step for step in plan if step.id in working)}
     critical = [name for name in critical_path(plan) if name in positions]
-    width = max(8.0, STEP_INCHES * len(positions) + WORDS_INCHES)
-    figure, axes = canvas(ax, (width, 1.0 + ROW_INCHES * len(positions)))
+    width = max(8.0, STEP_INCHES * len(positions) + LABEL_INCHES)
+    figure, axes = get_or_create_axes(ax, (width, 1.0 + ROW_INCHES * len(positions)))
     for name, position in positions.items():
         step = plan[name]
         colour = INK if name in critical else MUTED
@@ -57,7 +57,7 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
             color=colour,
             markersize=6 if irreversible else 4,
         )
-        label = f"{step.title} · {duration(step)}"
+        label = f"{step.title} · {format_step_duration(step)}"
         weight = "bold" if name in critical else "normal"
         axes.text(
             position + 1.2,
@@ -69,8 +69,8 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
             weight=weight,
             parse_math=False,
         )
-        for need in _nearest(plan, name, working):
-            line = _DECIDES if (need, name) in pairwise(critical) else _WAITS
+        for need in _find_direct_dependencies(plan, name, working):
+            line = _CRITICAL_EDGE_STYLE if (need, name) in pairwise(critical) else _EDGE_STYLE
             axes.plot(
                 [positions[need], positions[need], position],
                 [positions[need], position, position],
@@ -81,7 +81,7 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(positions), -1))
     axes.set_axis_off()
     end = max((end for _, end in schedule(plan).values()), default=0.0)
-    title = f"{plan.name}: step dependencies, critical path about {seconds(end)}"
+    title = f"{plan.name}: step dependencies, critical path about {format_seconds(end)}"
     key = "bold: critical path · ▲ irreversible · durations are 90 % intervals"
     if ax is None:
         figure.suptitle(title, color=INK, fontsize=11, parse_math=False)
@@ -89,7 +89,7 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     return figure
 
 
-def _nearest(plan: Plan, step: str, shown: set[str]) -> list[str]:
+def _find_direct_dependencies(plan: Plan, step: str, shown: set[str]) -> list[str]:
     """Return the step's ancestors among `shown`, omitting those implied transitively."""
     before = plan.ancestors(step) & shown
     return sorted(before.difference(*(plan.ancestors(ancestor) for ancestor in before)))

@@ -7,20 +7,20 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import State, Timeline
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.views.style import MUTED, PAPER
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-MARGIN = 0.12
+ZOOM_MARGIN = 0.12
 """Padding before the first change and after the last, as a fraction of the time between them."""
-WORTH_IT = 0.6
+MAX_ZOOM_FRACTION = 0.6
 """Do not zoom if the result would cover more than this fraction of the timeline."""
-INSTANT, AROUND = 0.002, 0.05
+INSTANT_FRACTION, INSTANT_MARGIN = 0.002, 0.05
 """Changes within `INSTANT_FRACTION` of the timeline count as one instant and are padded by `INSTANT_MARGIN` of it."""
-_STEPS = (
+_TICK_INTERVALS_S = (
     0.1,
     0.2,
     0.5,
@@ -45,7 +45,7 @@ _STEPS = (
 )
 
 
-def busy_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[float, float]:
+def find_active_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[float, float]:
     """Return the time range that contains all changes in `lanes`, or the full range if zooming gains little."""
     end = max((t.horizon for t in timelines), default=0.0) or 1.0
     shown = set(lanes)
@@ -59,13 +59,13 @@ def busy_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[floa
         return 0.0, end
     first = min(inside)
     last = max(inside)
-    is_spread_out = last - first > INSTANT * end
-    padding = max(1.0, MARGIN * (last - first)) if is_spread_out else AROUND * end
+    is_spread_out = last - first > INSTANT_FRACTION * end
+    padding = max(1.0, ZOOM_MARGIN * (last - first)) if is_spread_out else INSTANT_MARGIN * end
     span = max(0.0, first - padding), min(end, last + padding)
-    return span if span[1] - span[0] <= WORTH_IT * end else (0.0, end)
+    return span if span[1] - span[0] <= MAX_ZOOM_FRACTION * end else (0.0, end)
 
 
-def canvas(ax: Axes | None, inches: tuple[float, float]) -> tuple[Figure, Axes]:
+def get_or_create_axes(ax: Axes | None, inches: tuple[float, float]) -> tuple[Figure, Axes]:
     """Return `ax` with its figure, or create both if `ax` is None."""
     if ax is not None:
         figure: Any = ax.figure
@@ -76,17 +76,17 @@ def canvas(ax: Axes | None, inches: tuple[float, float]) -> tuple[Figure, Axes]:
     return figure, figure.subplots()
 
 
-def time_axis(axes: Axes, start: float, end: float, label: str = "", *, of: float = 0.0) -> None:
+def format_time_axis(axes: Axes, start: float, end: float, label: str = "", *, total_s: float = 0.0) -> None:
     """Place ticks at round times in a suitable unit. If zoomed in, pass the full length as `total_s` for the label."""
     from matplotlib.ticker import FuncFormatter, MultipleLocator
 
     span_s = max(end - start, 1e-9)
     step = next(
-        (candidate for candidate in _STEPS if span_s / candidate <= 12),
+        (candidate for candidate in _TICK_INTERVALS_S if span_s / candidate <= 12),
         math.ceil(span_s / 12 / 86400) * 86400,
     )
     axes.xaxis.set_major_locator(MultipleLocator(step))
-    axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _tick(t, span_s)))
+    axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _format_tick(t, span_s)))
     if span_s < 120:
         unit = "seconds"
     elif span_s < 7200:
@@ -96,21 +96,21 @@ def time_axis(axes: Axes, start: float, end: float, label: str = "", *, of: floa
     else:
         unit = "days"
     zoom_note = (
-        f" - zoomed in: {duration(round(end - start))} of {duration(of)}, no changes outside this range"
-        if of
+        f" - zoomed in: {humanize_duration(round(end - start))} of {humanize_duration(total_s)}, no changes outside this range"
+        if total_s
         else ""
     )
     axes.set_xlabel(f"{label or 'time since the start'} [{unit}]{zoom_note}", fontsize=8.5, color=MUTED)
     axes.tick_params(axis="x", labelsize=8.5, colors=MUTED)
 
 
-def _tick(time: float, shown: float) -> str:
+def _format_tick(time: float, span_s: float) -> str:
     sign = "-" if time < -1e-9 else ""
     seconds = abs(time)
-    if shown < 120:
+    if span_s < 120:
         return f"{sign}{seconds:g}"
-    if shown < 7200:
+    if span_s < 7200:
         return f"{sign}{round(seconds) // 60}:{round(seconds) % 60:02d}"
-    if shown < 2 * 86400:
+    if span_s < 2 * 86400:
         return f"{sign}{round(seconds) // 3600}:{round(seconds) % 3600 // 60:02d}"
     return f"{sign}{seconds / 86400:g}"

@@ -6,17 +6,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import SERVICES, Interval, State, Timeline, Topology
-from meshlab.model.timeline import NOT_THERE_YET
-from meshlab.model.units import duration
-from meshlab.views.plots.time_axis import busy_span, canvas, time_axis
+from meshlab.model.timeline import NOT_CREATED_YET
+from meshlab.model.units import humanize_duration
+from meshlab.views.plots.time_axis import find_active_span, format_time_axis, get_or_create_axes
 from meshlab.views.shortlist import most_affected
-from meshlab.views.style import FAINT, INK, MUTED, STATES, look
+from meshlab.views.style import FAINT, INK, MUTED, STATE_STYLES, get_state_style
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-LETTERS: dict[State, str] = {
+STATE_LETTERS: dict[State, str] = {
     State.UP: "",
     State.DEGRADED: "d",
     State.DOWN: "D",
@@ -29,10 +29,10 @@ LETTERS: dict[State, str] = {
 }
 """The letter printed in each interval that is wide enough."""
 
-ROW = 0.36
+ROW_HEIGHT = 0.36
 """Height of a timeline's row, in y-axis units."""
-GAP = 0.34
-WIDE, NAMES = 11.0, 2.0
+LANE_GAP = 0.34
+WIDTH_INCHES, LABEL_INCHES = 11.0, 2.0
 """The default figure width, and the part reserved for lane labels."""
 
 
@@ -45,7 +45,7 @@ def plot_timeline(
     now: float | None = None,
     zoom: bool = False,
     remarks: Mapping[str, str] | None = None,
-    inches: float = WIDE,
+    inches: float = WIDTH_INCHES,
     ax: Axes | None = None,
 ) -> Figure:
     """Plot timelines on a shared axis, for example predicted above observed for each component.
@@ -74,44 +74,51 @@ def plot_timeline(
     """
     if not timelines:
         raise ValueError("plot_timeline needs at least one timeline")
-    lanes = list(components) if components is not None else default_lanes(timelines, topology)
+    lanes = list(components) if components is not None else select_default_lanes(timelines, topology)
     full_span = (0.0, max(t.horizon for t in timelines) or 1.0)
-    start, end = span or (busy_span(timelines, lanes) if zoom else full_span)
-    height = _height(len(lanes), len(timelines))
-    figure, axes = canvas(ax, (inches, height))
-    band = len(timelines) * ROW + GAP
+    start, end = span or (find_active_span(timelines, lanes) if zoom else full_span)
+    height = _compute_height_inches(len(lanes), len(timelines))
+    figure, axes = get_or_create_axes(ax, (inches, height))
+    band = len(timelines) * ROW_HEIGHT + LANE_GAP
     for index, component in enumerate(lanes):
         top = index * band
         if index % 2 == 0:
-            axes.axhspan(top - GAP / 2, top + band - GAP / 2, color="#f5f7f9", lw=0, zorder=0)
+            axes.axhspan(top - LANE_GAP / 2, top + band - LANE_GAP / 2, color="#f5f7f9", lw=0, zorder=0)
         for row, timeline in enumerate(timelines):
-            _lane(axes, timeline, component, top + row * ROW, (start, end))
+            _draw_row(axes, timeline, component, top + row * ROW_HEIGHT, (start, end))
             if len(timelines) > 1:
-                _row_name(axes, timeline, top + row * ROW)
+                _label_row(axes, timeline, top + row * ROW_HEIGHT)
         for row, timeline in enumerate(timelines):
-            _marks(axes, timeline, component, top + row * ROW, (start, end))
-    _faults(axes, timelines, (start, end), len(lanes) * band)
+            _draw_events(axes, timeline, component, top + row * ROW_HEIGHT, (start, end))
+    _draw_faults(axes, timelines, (start, end), len(lanes) * band)
     axes.set_yticks(
-        [index * band + (len(timelines) * ROW) / 2 for index in range(len(lanes))],
+        [index * band + (len(timelines) * ROW_HEIGHT) / 2 for index in range(len(lanes))],
         ["\n".join(filter(None, (*lane.split(" — "), (remarks or {}).get(lane)))) for lane in lanes],
         fontsize=9,
         color=INK,
     )
     axes.tick_params(axis="y", length=0, pad=66 if len(timelines) > 1 else 6)
-    axes.set_ylim(max(1, len(lanes)) * band - GAP / 2, -GAP / 2)
+    axes.set_ylim(max(1, len(lanes)) * band - LANE_GAP / 2, -LANE_GAP / 2)
     axes.set_xlim(start, end)
-    time_axis(axes, start, end, of=full_span[1] if (start, end) != full_span else 0.0)
+    format_time_axis(axes, start, end, total_s=full_span[1] if (start, end) != full_span else 0.0)
     if now is not None:
         axes.axvline(now, color=INK, lw=1.2, zorder=6)
     for side in ("top", "right", "left"):
         axes.spines[side].set_visible(False)
     axes.spines["bottom"].set_color(FAINT)
-    axes.set_title(title or _title(timelines), loc="left", fontsize=12, color=INK, pad=30, fontweight="bold")
-    _legend(axes, timelines, lanes, (start, end), height)
+    axes.set_title(
+        title or _build_default_title(timelines),
+        loc="left",
+        fontsize=12,
+        color=INK,
+        pad=30,
+        fontweight="bold",
+    )
+    _draw_legend(axes, timelines, lanes, (start, end), height)
     return figure
 
 
-def default_lanes(timelines: Sequence[Timeline], topology: Topology | None = None) -> list[str]:
+def select_default_lanes(timelines: Sequence[Timeline], topology: Topology | None = None) -> list[str]:
     """Return up to 40 components to plot: services, machines, then other unhealthy components."""
     all_names = {c for t in timelines for c in t.components}
     unhealthy = {
@@ -134,21 +141,21 @@ def default_lanes(timelines: Sequence[Timeline], topology: Topology | None = Non
     return lanes[:40]
 
 
-def _height(lanes: int, rows: int) -> float:
+def _compute_height_inches(lanes: int, rows: int) -> float:
     return max(2.75, 1.55 + max(1, lanes) * (0.2 + 0.2 * rows))
 
 
-def _lane(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
+def _draw_row(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
     from matplotlib.patches import Rectangle
 
     start, end = span
-    intervals = timeline.of(component)
+    intervals = timeline.get_intervals(component)
     last = min(end, timeline.horizon)
     axes.add_patch(
         Rectangle(
             (start, y),
             max(0.0, last - start),
-            ROW * 0.9,
+            ROW_HEIGHT * 0.9,
             fc="none",
             ec=FAINT,
             lw=0.5,
@@ -161,66 +168,68 @@ def _lane(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[
         right = min(interval.end, end)
         if right <= left:
             continue
-        if _absent(interval):
-            _write(axes, interval, left, right - left, y, end - start)
+        if _is_not_yet_created(interval):
+            _label_interval(axes, interval, left, right - left, y, end - start)
             continue
-        style = look(interval.state)
+        style = get_state_style(interval.state)
         unhealthy = interval.state is not State.UP
         width = max(right - left, (end - start) * 0.0022)  # keep brief outages visible
         axes.add_patch(
             Rectangle(
-                (left, y), width, ROW * 0.9, fc=style.colour, ec=style.text if unhealthy else "#8fc4ad",
+                (left, y), width, ROW_HEIGHT * 0.9, fc=style.colour, ec=style.text if unhealthy else "#8fc4ad",
                 hatch=style.hatch, lw=0.6, zorder=3 if unhealthy else 2,
             )
         )  # fmt: skip
-        _write(axes, interval, left, width, y, end - start)
+        _label_interval(axes, interval, left, width, y, end - start)
 
 
-def _write(axes: Axes, interval: Interval, left: float, width: float, y: float, shown: float) -> None:
+def _label_interval(
+    axes: Axes, interval: Interval, left: float, width: float, y: float, span_s: float
+) -> None:
     """Write as much as fits of the state's letter, the outage duration and the cause."""
-    fraction = width / shown
-    if _absent(interval):
+    fraction = width / span_s
+    if _is_not_yet_created(interval):
         if fraction > 0.12:
             axes.text(
-                left + shown * 0.004, y + ROW * 0.43, NOT_THERE_YET, va="center", fontsize=6.9, color=MUTED, zorder=5
+                left + span_s * 0.004, y + ROW_HEIGHT * 0.43, NOT_CREATED_YET, va="center", fontsize=6.9, color=MUTED, zorder=5
             )  # fmt: skip
         return
-    letter = LETTERS[interval.state]
+    letter = STATE_LETTERS[interval.state]
     if not letter or fraction < 0.010:
         return
-    max_chars = int(fraction * 125 * _narrower(axes)) - 2
+    max_chars = int(fraction * 125 * _get_width_ratio(axes)) - 2
     parts = [letter]
     if not interval.state.serving:
-        parts.append(duration(interval.length))
+        parts.append(humanize_duration(interval.length))
     text = " ".join(parts) if len(" ".join(parts)) <= max_chars else letter
     if interval.cause and max_chars > len(text) + 12:
-        text = _short(f"{text} · {interval.cause}", max_chars)
-    style = STATES[interval.state]
+        text = _truncate(f"{text} · {interval.cause}", max_chars)
+    style = STATE_STYLES[interval.state]
     axes.text(
-        left + shown * 0.004, y + ROW * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text, zorder=5,
+        left + span_s * 0.004, y + ROW_HEIGHT * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text, zorder=5,
         clip_on=True, bbox={"boxstyle": "square,pad=0.18", "fc": style.colour, "ec": "none"},
     )  # fmt: skip
 
 
-def _narrower(axes: Axes) -> float:
+def _get_width_ratio(axes: Axes) -> float:
     """Return the width of the lanes relative to the default, between 0.5 and 1."""
     inches = float(axes.figure.bbox.width / axes.figure.dpi)
-    return min(1.0, max(0.5, (inches - NAMES) / (WIDE - NAMES)))
+    return min(1.0, max(0.5, (inches - LABEL_INCHES) / (WIDTH_INCHES - LABEL_INCHES)))
 
 
-def _absent(interval: Interval) -> bool:
+def _is_not_yet_created(interval: Interval) -> bool:
     """Return whether the component does not exist yet. This is not a failure, so it is left blank."""
-    return interval.cause == NOT_THERE_YET
+    return interval.cause == NOT_CREATED_YET
 
 
-def _row_name(axes: Axes, timeline: Timeline, y: float) -> None:
+def _label_row(axes: Axes, timeline: Timeline, y: float) -> None:
     axes.annotate(
-        timeline.origin, (0, y + ROW * 0.45), xycoords=("axes fraction", "data"), xytext=(-5, 0),
+        timeline.origin, (0, y + ROW_HEIGHT * 0.45), xycoords=("axes fraction", "data"), xytext=(-5, 0),
         textcoords="offset points", ha="right", va="center", fontsize=7, color=MUTED,
     )  # fmt: skip
 
 
-def _marks(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
+def _draw_events(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
     """Mark elections and boots on the component's row."""
     points = [
         event for event in timeline.events
@@ -228,12 +237,12 @@ def _marks(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple
     ]  # fmt: skip
     if points:
         axes.plot(
-            [event.time for event in points], [y + ROW * 0.88] * len(points), ls="none", marker="^", ms=5,
+            [event.time for event in points], [y + ROW_HEIGHT * 0.88] * len(points), ls="none", marker="^", ms=5,
             color=INK, mec="white", mew=0.5, zorder=7, clip_on=False,
         )  # fmt: skip
 
 
-def _faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float], depth: float) -> None:
+def _draw_faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float], depth: float) -> None:
     """Draw a labelled line across all lanes for each fault, merging labels that would overlap."""
     faults = sorted(
         {
@@ -248,38 +257,45 @@ def _faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float]
     for time, text in faults:
         if not span[0] <= time <= span[1]:
             continue
-        if groups and time - groups[-1][0] < span_s * _room(groups[-1][1][0]) / _narrower(axes):
+        if groups and time - groups[-1][0] < span_s * _estimate_label_width(
+            groups[-1][1][0]
+        ) / _get_width_ratio(axes):
             groups[-1][1].append(text)
         else:
             groups.append((time, [text]))
         axes.plot(
-            [time, time], [-GAP / 2, depth - GAP / 2], color="#b00020", lw=1.1, ls=(0, (4, 2)), zorder=4
+            [time, time],
+            [-LANE_GAP / 2, depth - LANE_GAP / 2],
+            color="#b00020",
+            lw=1.1,
+            ls=(0, (4, 2)),
+            zorder=4,
         )
     for time, texts in groups:
         rest = f" (+{len(texts) - 1})" if len(texts) > 1 else ""
         align_right = time > span[0] + span_s * 0.7
         axes.annotate(
-            "▼ " + _short(texts[0], 46) + rest if not align_right else _short(texts[0], 46) + rest + " ▼",
+            "▼ " + _truncate(texts[0], 46) + rest if not align_right else _truncate(texts[0], 46) + rest + " ▼",
             (time, 1.0), xycoords=("data", "axes fraction"), xytext=(5 if align_right else -5, 3),
             textcoords="offset points", ha="right" if align_right else "left", va="bottom", fontsize=8, color="#b00020",
         )  # fmt: skip
 
 
-def _room(text: str) -> float:
+def _estimate_label_width(text: str) -> float:
     """Return the fraction of the axis needed for a fault label and its count suffix."""
     return (min(len(text), 46) + 8) / 150
 
 
-def _short(text: str, most: int) -> str:
-    return text if len(text) <= most else text[: most - 1].rstrip() + "…"
+def _truncate(text: str, max_chars: int) -> str:
+    return text if len(text) <= max_chars else text[: max_chars - 1].rstrip() + "…"
 
 
-def _title(timelines: Sequence[Timeline]) -> str:
+def _build_default_title(timelines: Sequence[Timeline]) -> str:
     origins = " and ".join(dict.fromkeys(t.origin for t in timelines))
     return f"{origins.capitalize()} component states"
 
 
-def _legend(
+def _draw_legend(
     axes: Axes, timelines: Sequence[Timeline], lanes: Sequence[str], span: tuple[float, float], height: float
 ) -> None:
     from matplotlib.lines import Line2D
@@ -292,31 +308,31 @@ def _legend(
         for interval in t.intervals
         if interval.component in shown and interval.start < span[1]
     ]
-    states = {interval.state for interval in intervals if not _absent(interval)}
+    states = {interval.state for interval in intervals if not _is_not_yet_created(interval)}
     handles: list[Any] = []
     for state in sorted(states, key=lambda s: s.severity):
-        style = look(state)
-        letter = f" ({LETTERS[state]})" if LETTERS[state] else ""
+        style = get_state_style(state)
+        letter = f" ({STATE_LETTERS[state]})" if STATE_LETTERS[state] else ""
         handles.append(
             Patch(fc=style.colour, ec=style.text, hatch=style.hatch, lw=0.5, label=f"{state}{letter}")
         )
-    blank_labels = ["no data"] if any(not t.of(lane) for t in timelines for lane in lanes) else []
-    blank_labels += [NOT_THERE_YET] if any(map(_absent, intervals)) else []
+    blank_labels = ["no data"] if any(not t.get_intervals(lane) for t in timelines for lane in lanes) else []
+    blank_labels += [NOT_CREATED_YET] if any(map(_is_not_yet_created, intervals)) else []
     if blank_labels:
         handles.append(Patch(fc="none", ec=MUTED, ls=(0, (2, 2)), lw=0.5, label=", ".join(blank_labels)))
-    if _has_marks(timelines, shown):
+    if _has_event_markers(timelines, shown):
         handles.append(Line2D([], [], ls="none", marker="^", color=INK, label="election, boot"))
     if any(event.kind == "fault" for t in timelines for event in t.events):
         handles.append(Line2D([], [], color="#b00020", ls=(0, (4, 2)), lw=1.1, label="fault"))
     if handles:
         axes.legend(
             handles=handles, loc="upper left", bbox_to_anchor=(0.0, -0.62 / (height - 1.3)),
-            ncols=min(round(6 * _narrower(axes)), len(handles)),
+            ncols=min(round(6 * _get_width_ratio(axes)), len(handles)),
             frameon=False, fontsize=8.5, handlelength=2.2, handleheight=1.1, borderaxespad=0.0,
         )  # fmt: skip
 
 
-def _has_marks(timelines: Sequence[Timeline], lanes: set[str]) -> bool:
+def _has_event_markers(timelines: Sequence[Timeline], lanes: set[str]) -> bool:
     return any(
         event.component in lanes and event.kind not in ("fault", "leader")
         for t in timelines

@@ -23,7 +23,9 @@ def plot_usage(
     """Draw the resources that reach their limits first, or only the first on `ax`. `horizon` is in seconds."""
     from matplotlib.figure import Figure
 
-    shown = sorted(rows, key=lambda row: (_days_left(row, growth), not row.limit))[: 1 if ax else MAX_PANELS]
+    shown = sorted(rows, key=lambda row: (_estimate_days_left(row, growth), not row.limit))[
+        : 1 if ax else MAX_PANELS
+    ]
     if ax is not None:
         figure = cast("Figure", ax.figure)
         axes = [ax]
@@ -35,12 +37,12 @@ def plot_usage(
         if len(rows) > len(shown):
             figure.suptitle(f"The {len(shown)} most urgent of {len(rows)} measured resources", fontsize=11)
     for row, panel in zip(shown, axes, strict=True):
-        _draw(panel, row, horizon / 86_400, growth)
+        _draw_resource(panel, row, horizon / 86_400, growth)
     axes[0].legend(fontsize=8, frameon=False, loc="lower right", ncols=2)
     return figure
 
 
-def _days_left(row: UsageRow, growth: float) -> float:
+def _estimate_days_left(row: UsageRow, growth: float) -> float:
     trend = row.measurement.trend
     if row.limit and trend.level >= row.limit:
         return 0.0
@@ -51,13 +53,13 @@ def _days_left(row: UsageRow, growth: float) -> float:
     )
 
 
-def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
+def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) -> None:
     import numpy as np
     from matplotlib import dates
 
     measurement = row.measurement
     trend = row.measurement.trend
-    days_left = _days_left(row, growth)
+    days_left = _estimate_days_left(row, growth)
     top = max(row.limit or 0.0, *measurement.values)
     if top >= 2**41:
         sizes = ("TiB", 2**40)
@@ -75,8 +77,8 @@ def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
     if trend.fitted:
         forecast_days = (
             max(1.2 * days_left, trend.history_days / 2)
-            if days_left <= horizon
-            else min(horizon, 3 * trend.history_days)
+            if days_left <= horizon_days
+            else min(horizon_days, 3 * trend.history_days)
         )
         days = np.linspace(0, min(forecast_days, 36_525), 50)
         low, mid, high = np.array([trend.interval(day * growth) for day in days]).T / scale
@@ -88,7 +90,7 @@ def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
             if row.limit
             else f"{trend.slope * growth * 30.4 / scale:+.2g} {unit} per month"
         )
-        if days_left <= min(horizon, 36_525):
+        if days_left <= min(horizon_days, 36_525):
             subtitle = f"full around {(datetime.fromtimestamp(trend.end, UTC) + timedelta(days_left)).date()}"
     if row.limit:
         ax.axhline(row.limit / scale, color="#b3261e", lw=1.4, label="limit")

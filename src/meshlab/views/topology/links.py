@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.model import Link, State
-from meshlab.model.units import rate
+from meshlab.model.units import humanize_bandwidth
 from meshlab.views import style
 from meshlab.views.topology.layout import GUTTER, SiteLayout
 from meshlab.views.topology.sheet import LineStyle, Sheet, text_width
@@ -116,7 +116,7 @@ def _link_look(sheet: Sheet, link: Link) -> tuple[str, LineStyle]:
     state = sheet.states.get(link.name)
     if state is None or state is State.UP:
         return style.INK, "-"
-    return style.look(state).colour, "-" if state.serving else ":"
+    return style.get_state_style(state).colour, "-" if state.serving else ":"
 
 
 def _link_text(link: Link) -> list[str]:
@@ -128,5 +128,5 @@ def _link_text(link: Link) -> list[str]:
             f"{link.loss:.3%} loss".replace("0%", "%", 1) if link.loss < 0.01 else f"{link.loss:.1%} loss"
         )
     if link.bandwidth:
-        texts.append(rate(link.bandwidth))
+        texts.append(humanize_bandwidth(link.bandwidth))
     return texts

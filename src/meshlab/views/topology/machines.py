@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.model import Machine, State, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.profiles import PROFILES
-from meshlab.model.units import size
+from meshlab.model.units import humanize_bytes
 from meshlab.views import style
 from meshlab.views.topology.layout import BADGE_HEIGHT, Box
 from meshlab.views.topology.sheet import Sheet, short, text_width, tint
@@ -43,7 +43,9 @@ def badge_rows(
     placement: Placement | None = None,
 ) -> list[list[Badge]]:
     """Gives a machine's badges, in rows that fit its card."""
-    labels = [f"via {one.name}" for one in topology.of(LoadBalancer) if machine.name in one.targets]
+    labels = [
+        f"via {one.name}" for one in topology.get_components(LoadBalancer) if machine.name in one.targets
+    ]
     labels += [f"on {machine.host}"] if machine.host else []
     pods = placement.pods_on(machine.name) if placement else {}
     names = [name for name in pods if not topology.workload(name).role]
@@ -55,21 +57,21 @@ def badge_rows(
 def _badges(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[Badge]:
     found = []
     if any(machine.name in g.voters for g in topology.raft_groups if g.engine == "etcd"):
-        found.append(Badge("etcd", *style.BADGES["etcd"]))
+        found.append(Badge("etcd", *style.BADGE_COLOURS["etcd"]))
     if any(machine.name in s.members for s in topology.services if s.role == "api"):
-        found.append(Badge("API", *style.BADGES["api"]))
+        found.append(Badge("API", *style.BADGE_COLOURS["api"]))
     for workload in topology.workloads:
         if machine.name not in workload.machines:
             continue
         if workload.role == "vault":
-            found.append(Badge("Vault", *style.BADGES["vault"]))
+            found.append(Badge("Vault", *style.BADGE_COLOURS["vault"]))
             continue
         state = states.get(workload.name)
         name = PROFILES[workload.role].title
         if state is None or state is State.UP:
-            found.append(Badge(name, *style.BADGES[workload.role]))
+            found.append(Badge(name, *style.BADGE_COLOURS[workload.role]))
         else:
-            look = style.look(state)
+            look = style.get_state_style(state)
             found.append(Badge(f"{name}: {state}", look.colour, look.text, look.hatch))
     return found
 
@@ -89,7 +91,7 @@ def _in_rows(badges: list[Badge], width: float) -> list[list[Badge]]:
 def draw_card(sheet: Sheet, machine: Machine, box: Box, rows: list[list[Badge]]) -> None:
     """A machine's card: name, state, size, address, and its badges."""
     state = sheet.states.get(machine.name)
-    look = style.look(state)
+    look = style.get_state_style(state)
     serving = state is None or state.serving
     fill = style.PAPER if state is None or state is State.UP else tint(look.colour, 0.25)
     edge = style.MUTED if serving else look.colour
@@ -113,7 +115,7 @@ def _full_head(sheet: Sheet, machine: Machine, box: Box, left: float, state: Sta
     sheet.text(left, box.y + 0.16, short(machine.name, begin - left - 0.05, 10), 8.5, bold=True)
     parts = [
         machine.instance_type or (f"{machine.cores} cores" if machine.cores else ""),
-        size(machine.memory) if machine.memory else "",
+        humanize_bytes(machine.memory) if machine.memory else "",
     ]
     where = " · ".join(filter(None, [machine.address, "behind NAT" if machine.nat else ""]))
     about = " · ".join(filter(None, parts))

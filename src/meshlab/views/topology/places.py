@@ -19,11 +19,11 @@ def draw_title(sheet: Sheet) -> None:
 def draw_site(sheet: Sheet, site: SiteLayout) -> None:
     """A site's frame with its head: name, state, kind and network, what is in it; and the zones within."""
     component = next(s for s in sheet.topology.sites if s.name == site.name)
-    fill, edge = style.PLACES[component.place]
+    fill, edge = style.SITE_COLOURS[component.place]
     state = sheet.states.get(site.name)
     sheet.box(site.box, fill=fill, edge=edge, line=1.6, radius=0.12)
     if state is not None and not state.serving:
-        look = style.look(state)
+        look = style.get_state_style(state)
         strip = Box(site.box.x + 0.02, site.box.y + 0.12, 0.10, site.box.height - 0.24)
         sheet.box(strip, fill=look.colour, edge=style.PAPER, hatch=look.hatch, line=0.3, radius=0.02, z=1.5)
     y = site.box.y + 0.21
@@ -48,7 +48,7 @@ def draw_site(sheet: Sheet, site: SiteLayout) -> None:
 def _site_note(sheet: Sheet, name: str) -> str:
     """The groups of a site and the latency inside it, in one line."""
     notes = []
-    for group in sheet.topology.of(MachineGroup):
+    for group in sheet.topology.get_components(MachineGroup):
         if group.machines and all(sheet.topology.machine(m).site == name for m in group.machines):
             kind = "ASG" if group.technology == "autoscaling-group" else "pool"
             notes.append(f"{kind} {group.name}")
@@ -66,7 +66,7 @@ def _site_note(sheet: Sheet, name: str) -> str:
 def _zone(sheet: Sheet, name: str, box: Box, edge: str) -> None:
     state = sheet.states.get(name)
     down = state is not None and not state.serving
-    look = style.look(state)
+    look = style.get_state_style(state)
     sheet.box(box, fill="#fffaf0" if not down else "#f1eeee", edge=edge, line=0.9, dashed=True, radius=0.07)
     if down:
         strip = Box(box.x + 0.03, box.y + 0.07, 0.09, box.height - 0.14)
@@ -105,7 +105,7 @@ def draw_above(sheet: Sheet) -> None:
             path = [(start, box.bottom), (start, middle), (target, middle), (target, site.box.y)]
             sheet.line(path, style.FAINT, 1.1, dash=":", z=0.5)
         state = sheet.states.get(name)
-        look = style.look(state)
+        look = style.get_state_style(state)
         serving = state is None or state.serving
         fill = "#f4f2fa" if state in (None, State.UP) else tint(look.colour, 0.25)
         sheet.box(

@@ -19,7 +19,7 @@ def draw_rails(sheet: Sheet) -> None:
         y = home.rails[group.name] if home else sheet.layout.rails[group.name]
         if not boxes:
             continue
-        colour = style.BADGES["etcd" if group.engine == "etcd" else "vault"][0]
+        colour = style.BADGE_COLOURS["etcd" if group.engine == "etcd" else "vault"][0]
         lanes = []
         for voter in group.voters:
             if voter not in sheet.layout.cards:

@@ -115,7 +115,7 @@ class Sheet:
         """A state's word on its colour, ending at `right`; gives where it begins."""
         if state is None:
             return right
-        look = style.look(state)
+        look = style.get_state_style(state)
         width = text_width(str(state), points) + 0.13
         self.box(
             Box(right - width, y - 0.085, width, 0.17),

@@ -8,33 +8,33 @@ from typing import NamedTuple
 
 import pytest
 
-from meshlab.incident.collect.files import EVIDENCE, Source, opened
+from meshlab.incident.collect.files import EVIDENCE_LIMITS, EvidenceFile, open_evidence
 from meshlab.model.parsing import Limits
 
 
-class Read(NamedTuple):
+class FileImportResult(NamedTuple):
     """The imported texts by name, the reasons for skipping other inputs (`why`), and the file records."""
 
     texts: dict[str, str]
     why: dict[str, str]
-    sources: list[Source]
+    sources: list[EvidenceFile]
 
 
 @pytest.fixture
-def read(tmp_path: Path) -> Callable[..., Read]:
+def read(tmp_path: Path) -> Callable[..., FileImportResult]:
     """A function that imports paths into ``tmp_path / "incident"``."""
 
-    def read(*paths: Path | str, limits: Limits = EVIDENCE) -> Read:
-        importer = opened(paths, tmp_path / "incident", limits)
+    def read(*paths: Path | str, limits: Limits = EVIDENCE_LIMITS) -> FileImportResult:
+        importer = open_evidence(paths, tmp_path / "incident", limits)
         sources = list(importer)
         texts = {source.name: source.path.read_bytes().decode(errors="surrogateescape") for source in sources}
-        return Read(texts, dict(importer.not_read), sources)
+        return FileImportResult(texts, dict(importer.not_read), sources)
 
     return read
 
 
 @pytest.fixture
-def case(tmp_path: Path) -> Path:
+def input_folder(tmp_path: Path) -> Path:
     folder = tmp_path / "case"
     folder.mkdir()
     return folder

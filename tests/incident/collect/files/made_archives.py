@@ -8,7 +8,7 @@ import zipfile
 from collections.abc import Mapping
 
 
-def tar_of(files: Mapping[str, bytes], *others: tarfile.TarInfo, mode: str = "w:gz") -> bytes:
+def make_tar(files: Mapping[str, bytes], *others: tarfile.TarInfo, mode: str = "w:gz") -> bytes:
     """Build a tar archive from regular files and special members."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode=mode) as tar:
@@ -21,7 +21,7 @@ def tar_of(files: Mapping[str, bytes], *others: tarfile.TarInfo, mode: str = "w:
     return out.getvalue()
 
 
-def zip_of(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> bytes:
+def make_zip(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> bytes:
     out = io.BytesIO()
     with zipfile.ZipFile(out, "w", method) as archive:
         for name, data in files.items():
@@ -29,9 +29,9 @@ def zip_of(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> by
     return out.getvalue()
 
 
-def other(name: str, kind: bytes, leads_to: str = "") -> tarfile.TarInfo:
+def make_special_member(name: str, kind: bytes, link_target: str = "") -> tarfile.TarInfo:
     """Build a tar entry for a link, device or pipe."""
     member = tarfile.TarInfo(name)
     member.type = kind
-    member.linkname = leads_to
+    member.linkname = link_target
     return member

@@ -12,20 +12,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshlab.incident.collect.files.masking import masked as module
-from meshlab.incident.collect.files.masking.masked import masked
+from meshlab.incident.collect.files.masking.masked import mask_secrets
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIBxTCCAWugAwIB\n-----END CERTIFICATE-----\n"
 SECRET = {"apiVersion": "v1", "data": {"pin": "MTIzNA=="}, "kind": "Secret", "metadata": {"name": "a"}}
 
 
-def base64_of(text: str) -> str:
+def encode_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def mask(text: str, found: Counter[str] | None = None) -> str:
+def mask(text: str, counts: Counter[str] | None = None) -> str:
     data = text.encode()
-    out = b"".join(masked([data], Counter() if found is None else found))
+    out = b"".join(mask_secrets([data], Counter() if counts is None else counts))
     assert len(out) == len(data)
     return out.decode()
 
@@ -35,8 +35,8 @@ SECRETS = {
     "PEM": f"{KEY[:31]}«{KEY[31:57]}»{KEY[57:]}",
     "PEM in a line of JSON": '{"key":"-----BEGIN PRIVATE KEY-----«\\nMC4CAQ\\n»-----END PRIVATE KEY-----\\n","id":7}',
     "PEM that is cut": f"-----BEGIN PRIVATE KEY-----\n«{'MC4CAQAw' * 8}\nMC4CAQ»",
-    "talosconfig": f"    crt: {base64_of(CERTIFICATE)}\n    key: «{base64_of(KEY)}»\n",
-    "a certificate and its key": f"tls.pem: «{base64_of(CERTIFICATE + KEY)}»\n",
+    "talosconfig": f"    crt: {encode_base64(CERTIFICATE)}\n    key: «{encode_base64(KEY)}»\n",
+    "a certificate and its key": f"tls.pem: «{encode_base64(CERTIFICATE + KEY)}»\n",
     "kubeconfig": "  user:\n    token: «k3s-abc»\n    client-certificate-data: abc\n",
     "machine configuration": "cluster:\n    id: abc\n    secret: «b0ZvaTFvbjJ4Z2RXcVpjRXZkQlNYbzVHZz09»\n",
     "encryption": "    secretboxEncryptionSecret: «Zm9vYmFyYmF6cXV4»\n",
@@ -70,7 +70,7 @@ SECRETS = {
 
 NO_SECRETS = (
     CERTIFICATE,
-    f"ca: {base64_of(CERTIFICATE)}\n",
+    f"ca: {encode_base64(CERTIFICATE)}\n",
     "tls: failed to find -----BEGIN PRIVATE KEY----- in /etc/vault/tls.key, giving up\n",
     'kubelet: MountVolume.SetUp failed for volume "tls" : secret "vault-tls" not found\n',
     'klog: "Unable to get secret" secret="kube-system/vault-tls" err="timeout"\n',
@@ -89,7 +89,7 @@ NO_SECRETS = (
 )
 
 
-def hidden(text: str) -> str:
+def build_expected(text: str) -> str:
     """Mask the text between « and », and remove the markers."""
     before, *rest = text.split("«")
     parts = [part.partition("»") for part in rest]
@@ -99,41 +99,41 @@ def hidden(text: str) -> str:
 
 
 @pytest.mark.parametrize("name", SECRETS)
-def test_a_secret_is_masked_and_nothing_beside_it(name: str) -> None:
+def test_only_the_secret_is_masked(name: str) -> None:
     counts: Counter[str] = Counter()
     text = SECRETS[name]
-    assert mask(text.replace("«", "").replace("»", ""), counts) == hidden(text)
+    assert mask(text.replace("«", "").replace("»", ""), counts) == build_expected(text)
     assert counts.total() >= 1
 
 
 @pytest.mark.parametrize("text", NO_SECRETS)
-def test_what_is_no_secret_stays(text: str) -> None:
+def test_non_secrets_are_unchanged(text: str) -> None:
     counts: Counter[str] = Counter()
     assert mask(text, counts) == text
     assert not counts
 
 
-def test_what_is_masked_already_is_not_counted_again() -> None:
+def test_masking_is_idempotent() -> None:
     plain = "".join(text.replace("«", "").replace("»", "") + "\n" for text in SECRETS.values())
     once = mask(plain)
     counts: Counter[str] = Counter()
     assert mask(once, counts) == once
 
 
-def test_masked_json_and_yaml_can_still_be_read() -> None:
+def test_masked_json_and_yaml_still_parse() -> None:
     from meshlab.model.parsing import parse_yaml
 
     assert json.loads(mask(json.dumps(SECRET)))["data"] == {"pin": "x" * 8}
     assert parse_yaml(mask("a:\n  password: '1: 2'\n  token: |\n    abc\n"), "f").get("a")
 
 
-def test_a_secret_far_larger_than_what_is_read_at_once_is_masked() -> None:
+def test_secret_spanning_chunks_is_masked() -> None:
     """A Helm release is a Secret of up to 1 MiB."""
     release = "A1b2" * 300_000
     text = f"apiVersion: v1\ndata:\n  release: {release}\nkind: Secret\n" + "after\n" * 300_000
     data = text.encode()
     parts = [data[offset : offset + 1_000_000] for offset in range(0, len(data), 1_000_000)]
-    out = b"".join(masked(parts, Counter())).decode()
+    out = b"".join(mask_secrets(parts, Counter())).decode()
     assert out == text.replace(release, "x" * len(release))
 
 
@@ -147,13 +147,13 @@ LINES += [*NO_SECRETS, "2026-01-12T16:40:33Z etcd: slow fdatasync\n", "x" * 700,
     st.lists(st.integers(30, 4_000), min_size=1, max_size=6),
     st.sampled_from([0, 1 << 15]),
 )
-def test_it_does_not_matter_how_a_stream_is_cut(
+def test_chunk_boundaries_do_not_affect_output(
     texts: list[str], sizes: list[int], prefilter_threshold: int
 ) -> None:
     data = "".join(texts).encode()
     expected_counts = Counter[str]()
     counts = Counter[str]()
-    expected = b"".join(masked([data], expected_counts))
+    expected = b"".join(mask_secrets([data], expected_counts))
     parts = []
     offset = 0
     while offset < len(data):
@@ -161,18 +161,18 @@ def test_it_does_not_matter_how_a_stream_is_cut(
         parts.append(data[offset : offset + size])
         offset += size
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(module, "_AT_ONCE", 1)
-        patch.setattr(module, "_NEAR", 1_500)
-        patch.setattr(module, "LONGEST", 6_000)
-        patch.setattr(module, "_SHORT", prefilter_threshold)
-        assert b"".join(masked(parts, counts)) == expected
+        patch.setattr(module, "_SCAN_BATCH_BYTES", 1)
+        patch.setattr(module, "_LOOKAHEAD_BYTES", 1_500)
+        patch.setattr(module, "MAX_SECRET_BYTES", 6_000)
+        patch.setattr(module, "_MIN_PREFILTER_BYTES", prefilter_threshold)
+        assert b"".join(mask_secrets(parts, counts)) == expected
     assert counts == expected_counts
 
 
 @settings(max_examples=100)
 @given(st.lists(st.one_of(st.binary(max_size=60), st.sampled_from([line[:90].encode() for line in LINES]))))
-def test_any_bytes_come_out_as_long_as_they_went_in(parts: list[bytes]) -> None:
-    assert len(b"".join(masked(parts, Counter()))) == sum(map(len, parts))
+def test_length_is_preserved(parts: list[bytes]) -> None:
+    assert len(b"".join(mask_secrets(parts, Counter()))) == sum(map(len, parts))
 
 
 @pytest.mark.parametrize(
@@ -187,12 +187,12 @@ def test_any_bytes_come_out_as_long_as_they_went_in(parts: list[bytes]) -> None:
         b'\\"',
     ],
 )
-def test_no_text_takes_more_than_its_length(piece: bytes) -> None:
+def test_masking_takes_linear_time(piece: bytes) -> None:
     """Eight times the input should take about 8 times as long. Quadratic time would take 64."""
 
     def measure_cpu_seconds(count: int) -> float:
         started_at = time.process_time()
-        b"".join(masked([piece * count], Counter()))
+        b"".join(mask_secrets([piece * count], Counter()))
         return time.process_time() - started_at
 
     measure_cpu_seconds(100)
@@ -200,9 +200,9 @@ def test_no_text_takes_more_than_its_length(piece: bytes) -> None:
     assert min(measure_cpu_seconds(16_000) for _ in range(3)) < 30 * small + 0.2
 
 
-def test_what_people_type_holds_secrets_too() -> None:
+def test_secrets_in_shell_commands_are_masked() -> None:
     typed = b"$ vault operator unseal abcDEF123xyz==\n$ vault login --token abc123\n$ vault operator unseal -status\n"
     counts: Counter[str] = Counter()
-    output = b"".join(masked([typed], counts))
+    output = b"".join(mask_secrets([typed], counts))
     assert len(output) == len(typed)
     assert b"abc" not in output and b"unseal -status" in output

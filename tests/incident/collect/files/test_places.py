@@ -6,11 +6,11 @@ import re
 
 import pytest
 
-from meshlab.incident.collect.files.places import LONGEST, PLACES, about
-from support.clock import PATIENCE_S
+from meshlab.incident.collect.files.places import LAYOUTS, MAX_NAME_LENGTH, infer_origin
+from support.clock import WAIT_TIMEOUT_S
 
 HASH = "0123456789abcdef" * 4
-TRIED = f"""
+CASES = f"""
 support.zip/10.20.1.11/dmesg.log
     machine=10.20.1.11, talosctl dmesg
 support-prod.zip/10.20.1.11/controller-runtime.log
@@ -94,42 +94,42 @@ kubelet-worker-3 (1).log.2
 kubespanpeerstatuses-master-1.yaml
     machine=master-1, talosctl get kubespanpeerstatuses
 """
-NAMES = TRIED.split("\n")[1:-1:2]
-SAYS = TRIED.split("\n")[2::2]
+NAMES = CASES.split("\n")[1:-1:2]
+EXPECTED_ORIGINS = CASES.split("\n")[2::2]
 
 
-@pytest.mark.parametrize(("name", "expected"), list(zip(NAMES, SAYS, strict=True)))
+@pytest.mark.parametrize(("name", "expected"), list(zip(NAMES, EXPECTED_ORIGINS, strict=True)))
 def test_origin_and_command_are_inferred(name: str, expected: str) -> None:
-    origin = dict(about(name)[0])
+    origin = dict(infer_origin(name)[0])
     command = origin.pop("command", "")
     parts = " ".join(f"{key}={value}" for key, value in origin.items())
     assert ", ".join(filter(None, (parts, command))) == expected.strip()
 
 
-NOTHING = """
+UNINFORMATIVE_NAMES = """
 paste.md  audit.log  ccm.txt  journal.export  logs/dmesg.log  member-list-before.txt
 etcd-members.txt  etcd-2026-01-13.log  etcd-v3.5.log  etcd-endpoint-status-2.txt
 """
 
 
-@pytest.mark.parametrize("name", NOTHING.split())
-def test_a_name_that_says_nothing_is_not_made_to(name: str) -> None:
-    assert about(name) == ({}, False)
+@pytest.mark.parametrize("name", UNINFORMATIVE_NAMES.split())
+def test_uninformative_name_has_no_origin(name: str) -> None:
+    assert infer_origin(name) == ({}, False)
 
 
-def test_every_layout_is_tried_here() -> None:
+def test_every_layout_has_a_case() -> None:
     """An unmatched layout is either untested or shadowed by an earlier one."""
 
     def find_pattern(name: str) -> str:
-        return next(layout.path for layout in PLACES if re.search(rf"(?:^|/){layout.path}$", name))
+        return next(layout.path for layout in LAYOUTS if re.search(rf"(?:^|/){layout.path}$", name))
 
-    assert {layout.path for layout in PLACES} == {find_pattern(name) for name in NAMES}
+    assert {layout.path for layout in LAYOUTS} == {find_pattern(name) for name in NAMES}
 
 
-@pytest.mark.timeout(PATIENCE_S)
+@pytest.mark.timeout(WAIT_TIMEOUT_S)
 @pytest.mark.parametrize("piece", ["a-", "a1.", "-1", "x/", "1"])
-def test_no_name_takes_long(piece: str) -> None:
+def test_long_names_match_quickly(piece: str) -> None:
     """Archive member names can be any length. Backtracking over a million characters would take days."""
     for start in ("", "etcd-", "vault-0"):
-        about((start + piece * LONGEST)[:LONGEST])
-        about(start + piece * 10**6)
+        infer_origin((start + piece * MAX_NAME_LENGTH)[:MAX_NAME_LENGTH])
+        infer_origin(start + piece * 10**6)

@@ -14,30 +14,30 @@ from pathlib import Path
 
 import pyarrow
 import pytest
-from made_archives import tar_of, zip_of
+from made_archives import make_tar, make_zip
 
-from meshlab.incident.collect.files import opened, opening
+from meshlab.incident.collect.files import open_evidence, opening
 from meshlab.model import InputError
 
 LINE = b'{"level":"warn","ts":"2026-03-04T10:26:22.623307Z","msg":"slow fdatasync","took":"2.1s"}\n'
 
 
-def zstd(data: bytes) -> bytes:
+def compress_zstd(data: bytes) -> bytes:
     return pyarrow.compress(data, codec="zstd", asbytes=True)
 
 
-def lz4(data: bytes) -> bytes:
+def compress_lz4(data: bytes) -> bytes:
     return pyarrow.compress(data, codec="lz4", asbytes=True)
 
 
-def test_files_folders_and_archives_are_named_from_there_on(case: Path, read: Callable) -> None:
-    (case / "deep" / "er").mkdir(parents=True)
-    (case / "deep" / "er" / "a.log").write_text("a")
-    (case / "support.zip").write_bytes(zip_of({"10.20.1.11/dmesg.log": b"z"}))
-    (case / "old.tgz").write_bytes(tar_of({"var/log/b.log": b"t"}))
-    single = case.parent / "single.txt"
+def test_names_are_relative_to_input(input_folder: Path, read: Callable) -> None:
+    (input_folder / "deep" / "er").mkdir(parents=True)
+    (input_folder / "deep" / "er" / "a.log").write_text("a")
+    (input_folder / "support.zip").write_bytes(make_zip({"10.20.1.11/dmesg.log": b"z"}))
+    (input_folder / "old.tgz").write_bytes(make_tar({"var/log/b.log": b"t"}))
+    single = input_folder.parent / "single.txt"
     single.write_text("s")
-    result = read(case, single)
+    result = read(input_folder, single)
     assert result.texts == {
         "deep/er/a.log": "a",
         "support.zip/10.20.1.11/dmesg.log": "z",
@@ -47,10 +47,10 @@ def test_files_folders_and_archives_are_named_from_there_on(case: Path, read: Ca
     assert not result.why
 
 
-def test_a_copy_is_where_its_name_says_and_has_the_digest_that_is_told(case: Path, read: Callable) -> None:
-    (case / "etcd-master-1.log").write_bytes(LINE)
-    [source] = read(case).sources
-    copy = case.parent / "incident" / "sources" / "etcd-master-1.log"
+def test_copy_has_expected_path_and_metadata(input_folder: Path, read: Callable) -> None:
+    (input_folder / "etcd-master-1.log").write_bytes(LINE)
+    [source] = read(input_folder).sources
+    copy = input_folder.parent / "incident" / "sources" / "etcd-master-1.log"
     assert source.path == copy
     assert copy.read_bytes() == LINE
     assert source.digest == hashlib.sha256(LINE).hexdigest()
@@ -58,28 +58,28 @@ def test_a_copy_is_where_its_name_says_and_has_the_digest_that_is_told(case: Pat
     assert source.about == {"machine": "master-1", "program": "etcd"}
 
 
-@pytest.mark.parametrize("pack", [gzip.compress, bz2.compress, lzma.compress, zstd, lz4])
-def test_a_packed_file_is_known_by_its_bytes_whatever_its_name(
-    pack: Callable[[bytes], bytes], case: Path, read: Callable
+@pytest.mark.parametrize("pack", [gzip.compress, bz2.compress, lzma.compress, compress_zstd, compress_lz4])
+def test_compression_is_detected_by_content(
+    pack: Callable[[bytes], bytes], input_folder: Path, read: Callable
 ) -> None:
-    (case / "audit.log").write_bytes(pack(LINE) + pack(LINE))  # log rotation can concatenate streams
-    (case / "logs.tar").write_bytes(pack(tar_of({"b.log": b"b"}, mode="w:")))
-    assert read(case).texts == {"audit.log": (2 * LINE).decode(), "logs.tar/b.log": "b"}
+    (input_folder / "audit.log").write_bytes(pack(LINE) + pack(LINE))  # log rotation can concatenate streams
+    (input_folder / "logs.tar").write_bytes(pack(make_tar({"b.log": b"b"}, mode="w:")))
+    assert read(input_folder).texts == {"audit.log": (2 * LINE).decode(), "logs.tar/b.log": "b"}
 
 
-def test_a_packed_file_has_the_name_of_what_is_in_it_unless_that_is_taken(case: Path, read: Callable) -> None:
-    (case / "0.log").write_text("new")
-    (case / "0.log.gz").write_bytes(gzip.compress(b"old"))
-    (case / "1.log.gz").write_bytes(gzip.compress(b"older"))
-    assert read(case).texts == {"0.log": "new", "0.log.gz": "old", "1.log": "older"}
+def test_compression_extension_is_dropped_unless_taken(input_folder: Path, read: Callable) -> None:
+    (input_folder / "0.log").write_text("new")
+    (input_folder / "0.log.gz").write_bytes(gzip.compress(b"old"))
+    (input_folder / "1.log.gz").write_bytes(gzip.compress(b"older"))
+    assert read(input_folder).texts == {"0.log": "new", "0.log.gz": "old", "1.log": "older"}
 
 
-def test_files_of_one_name_in_two_folders_are_told_apart(case: Path, read: Callable) -> None:
+def test_name_collisions_use_folder_prefix(input_folder: Path, read: Callable) -> None:
     for name in ("monday", "tuesday"):
-        (case / name).mkdir()
-        (case / name / "etcd.log").write_text(name)
-        (case / name / "s.zip").write_bytes(zip_of({"x": name.encode() + b" zip"}))
-    texts = read(case / "monday", case / "tuesday").texts
+        (input_folder / name).mkdir()
+        (input_folder / name / "etcd.log").write_text(name)
+        (input_folder / name / "s.zip").write_bytes(make_zip({"x": name.encode() + b" zip"}))
+    texts = read(input_folder / "monday", input_folder / "tuesday").texts
     assert texts == {
         "etcd.log": "monday",
         "s.zip/x": "monday zip",
@@ -111,30 +111,30 @@ def test_standard_input_is_read(read: Callable) -> None:
         "Zürich → Genève\r\n".encode(),
     ],
 )
-def test_text_of_any_encoding_is_copied_as_utf_8(data: bytes, case: Path, read: Callable) -> None:
-    (case / "pasted.txt").write_bytes(data)
-    assert read(case).sources[0].path.read_bytes().decode() == "Zürich → Genève\r\n"
+def test_text_is_converted_to_utf8(data: bytes, input_folder: Path, read: Callable) -> None:
+    (input_folder / "pasted.txt").write_bytes(data)
+    assert read(input_folder).sources[0].path.read_bytes().decode() == "Zürich → Genève\r\n"
 
 
-def test_latin_1_is_read_byte_by_byte_where_the_rest_is_utf_8(case: Path, read: Callable) -> None:
-    (case / "mixed.log").write_bytes("Zürich\n".encode("latin-1") + "Genève\n".encode())
-    assert read(case).texts == {"mixed.log": "Zürich\nGenève\n"}
+def test_mixed_latin1_and_utf8_is_decoded(input_folder: Path, read: Callable) -> None:
+    (input_folder / "mixed.log").write_bytes("Zürich\n".encode("latin-1") + "Genève\n".encode())
+    assert read(input_folder).texts == {"mixed.log": "Zürich\nGenève\n"}
 
 
-def test_a_journal_export_keeps_its_binary_lengths(case: Path, read: Callable) -> None:
+def test_journal_export_keeps_binary_lengths(input_folder: Path, read: Callable) -> None:
     entry = (
         b"__CURSOR=s=1\n__REALTIME_TIMESTAMP=1784016545654000\nMESSAGE\n\xc8"
         + b"\0" * 7
         + b"m" * 200
         + b"\n\n"
     )
-    (case / "journal.export").write_bytes(entry)
-    assert read(case).sources[0].path.read_bytes() == entry
+    (input_folder / "journal.export").write_bytes(entry)
+    assert read(input_folder).sources[0].path.read_bytes() == entry
 
 
-def test_zeros_that_a_log_has_where_it_was_emptied_are_left_behind(case: Path, read: Callable) -> None:
-    (case / "solana.log").write_bytes(b"\0" * 3_000_000 + LINE)
-    assert read(case).texts == {"solana.log": LINE.decode()}
+def test_leading_zeros_are_skipped(input_folder: Path, read: Callable) -> None:
+    (input_folder / "solana.log").write_bytes(b"\0" * 3_000_000 + LINE)
+    assert read(input_folder).texts == {"solana.log": LINE.decode()}
 
 
 @pytest.mark.parametrize(
@@ -153,24 +153,22 @@ def test_zeros_that_a_log_has_where_it_was_emptied_are_left_behind(case: Path, r
         (b'{\n "format": "meshlab-timeline-1"}', "metadata"),
     ],
 )
-def test_what_is_no_evidence_is_named_with_the_reason(
-    data: bytes, why: str, case: Path, read: Callable
-) -> None:
-    (case / "thing").write_bytes(data)
-    (case / "etcd.log").write_bytes(LINE)
-    result = read(case)
+def test_unsupported_files_are_reported(data: bytes, why: str, input_folder: Path, read: Callable) -> None:
+    (input_folder / "thing").write_bytes(data)
+    (input_folder / "etcd.log").write_bytes(LINE)
+    result = read(input_folder)
     assert list(result.texts) == ["etcd.log"]
     assert why in result.why["thing"]
 
 
-def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: Callable) -> None:
-    os.mkfifo(case / "pipe")
-    (case / "empty").mkdir()
-    (case / "here.log").write_text("here")
-    (case / "again.log").symlink_to("here.log")
-    (case / "out.log").symlink_to("/etc/hostname")
-    (case / "lost.log").symlink_to("nowhere")
-    result = read(case, case / "her.log", "/dev/zero")
+def test_unreadable_paths_are_reported(input_folder: Path, read: Callable) -> None:
+    os.mkfifo(input_folder / "pipe")
+    (input_folder / "empty").mkdir()
+    (input_folder / "here.log").write_text("here")
+    (input_folder / "again.log").symlink_to("here.log")
+    (input_folder / "out.log").symlink_to("/etc/hostname")
+    (input_folder / "lost.log").symlink_to("nowhere")
+    result = read(input_folder, input_folder / "her.log", "/dev/zero")
     assert list(result.texts) == ["here.log"]
     assert result.why == {
         "pipe": "is a named pipe, not a file",
@@ -178,139 +176,137 @@ def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: C
         "again.log": "is a link; its target is read separately",
         "out.log": "is a link out of the folder: pass its target instead",
         "lost.log": "is a broken link",
-        str(case / "her.log"): f"does not exist: did you mean {case / 'here.log'}?",
+        str(input_folder / "her.log"): f"does not exist: did you mean {input_folder / 'here.log'}?",
         "zero": "is a device, not a file",
     }
 
 
-def test_one_file_twice_is_read_once_and_said(case: Path, read: Callable) -> None:
-    (case / "etcd.log").write_bytes(LINE)
-    (case / "etcd copy.log").write_bytes(LINE)
-    result = read(case)
+def test_duplicate_file_is_skipped(input_folder: Path, read: Callable) -> None:
+    (input_folder / "etcd.log").write_bytes(LINE)
+    (input_folder / "etcd copy.log").write_bytes(LINE)
+    result = read(input_folder)
     assert list(result.texts) == ["etcd copy.log"]
     assert result.why == {"etcd.log": "is identical to etcd copy.log"}
 
 
-def test_two_machines_that_say_the_same_are_both_read(case: Path, read: Callable) -> None:
+def test_identical_files_from_two_machines_are_kept(input_folder: Path, read: Callable) -> None:
     same = {f"10.20.{n}.11/summary": b"Tag: v1.12.1\n" for n in (1, 2)}
-    (case / "support.zip").write_bytes(zip_of(same))
-    result = read(case)
+    (input_folder / "support.zip").write_bytes(make_zip(same))
+    result = read(input_folder)
     assert [source.about["machine"] for source in result.sources] == ["10.20.1.11", "10.20.2.11"]
 
 
-def test_an_incident_within_what_is_named_is_not_read_again(case: Path, read: Callable) -> None:
-    (case / "etcd.log").write_bytes(LINE)
-    earlier = opened([case / "etcd.log"], case / "earlier")
+def test_nested_incident_folder_is_skipped(input_folder: Path, read: Callable) -> None:
+    (input_folder / "etcd.log").write_bytes(LINE)
+    earlier = open_evidence([input_folder / "etcd.log"], input_folder / "earlier")
     assert len(list(earlier)) == 1
-    result = read(case)
+    result = read(input_folder)
     assert list(result.texts) == ["etcd.log"]
     assert "incident folder" in result.why["earlier"]
 
 
-def test_what_was_collected_for_an_incident_is_read_where_it_is_named_by_itself(
-    case: Path, read: Callable
-) -> None:
-    (case / "incident.json").write_text('{"format": "meshlab-incident-1"}')
-    (case / "samples.jsonl").write_text("{}\n")
-    (case / "logs").mkdir()
-    (case / "logs" / "etcd-master-1.log").write_bytes(LINE)
-    assert list(read(case).texts) == ["samples.jsonl", "logs/etcd-master-1.log"]
+def test_incident_folder_is_read_when_passed_directly(input_folder: Path, read: Callable) -> None:
+    (input_folder / "incident.json").write_text('{"format": "meshlab-incident-1"}')
+    (input_folder / "samples.jsonl").write_text("{}\n")
+    (input_folder / "logs").mkdir()
+    (input_folder / "logs" / "etcd-master-1.log").write_bytes(LINE)
+    assert list(read(input_folder).texts) == ["samples.jsonl", "logs/etcd-master-1.log"]
 
 
-def test_the_folder_may_lie_in_what_is_named(case: Path) -> None:
-    (case / "etcd.log").write_bytes(LINE)
+def test_output_folder_can_be_inside_input(input_folder: Path) -> None:
+    (input_folder / "etcd.log").write_bytes(LINE)
     for _ in range(2):
-        result = opened([case], case / "incident")
+        result = open_evidence([input_folder], input_folder / "incident")
         assert [source.name for source in result] == ["etcd.log"]
         assert not result.not_read
 
 
-def test_a_folder_with_files_of_others_is_never_written_to(case: Path) -> None:
-    (case / "etcd.log").write_bytes(LINE)
-    unrelated = case.parent / "theirs"
+def test_unrelated_output_folder_is_refused(input_folder: Path) -> None:
+    (input_folder / "etcd.log").write_bytes(LINE)
+    unrelated = input_folder.parent / "theirs"
     (unrelated / "sources").mkdir(parents=True)
     (unrelated / "sources" / "thesis.txt").write_text("dear")
     with pytest.raises(InputError, match="contains files that meshlab did not write"):
-        opened([case], unrelated)
+        open_evidence([input_folder], unrelated)
     (unrelated / "incident.json").write_text('{"format": "meshlab-incident-1"}')
     with pytest.raises(InputError, match="contains files that meshlab did not write"):
-        opened([case], unrelated)
+        open_evidence([input_folder], unrelated)
     assert (unrelated / "sources" / "thesis.txt").read_text() == "dear"
     assert not (unrelated / "sources.json").exists()
 
 
-def test_what_lies_in_the_folder_itself_is_refused_before_anything_is_lost(case: Path) -> None:
-    (case / "etcd.log").write_bytes(LINE)
-    folder = case.parent / "incident"
-    list(opened([case], folder))
+def test_input_inside_output_folder_is_refused(input_folder: Path) -> None:
+    (input_folder / "etcd.log").write_bytes(LINE)
+    folder = input_folder.parent / "incident"
+    list(open_evidence([input_folder], folder))
     with pytest.raises(InputError, match="inside the output folder"):
-        opened([folder / "sources"], folder)
+        open_evidence([folder / "sources"], folder)
     assert (folder / "sources" / "etcd.log").exists()
 
 
-def test_a_run_that_was_stopped_is_known_and_made_anew(case: Path, read: Callable) -> None:
+def test_interrupted_import_is_flagged_and_can_be_rerun(input_folder: Path, read: Callable) -> None:
     for name in ("a.log", "b.log", "c.log"):
-        (case / name).write_text(name)
-    folder = case.parent / "incident"
-    stopped = iter(opened([case], folder))
+        (input_folder / name).write_text(name)
+    folder = input_folder.parent / "incident"
+    stopped = iter(open_evidence([input_folder], folder))
     next(stopped)
     del stopped
     assert json.loads((folder / "sources.json").read_text())["unfinished"]
-    assert list(read(case).texts) == ["a.log", "b.log", "c.log"]
+    assert list(read(input_folder).texts) == ["a.log", "b.log", "c.log"]
     assert "unfinished" not in json.loads((folder / "sources.json").read_text())
 
 
-def test_ctrl_c_in_the_middle_of_a_file_leaves_no_half_of_it(
-    case: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
+def test_interrupt_leaves_no_partial_file(
+    input_folder: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (case / "a.log").write_text("a")
-    (case / "b.log").write_text("b")
+    (input_folder / "a.log").write_text("a")
+    (input_folder / "b.log").write_text("b")
 
-    def interrupt_masking(parts: Iterable[bytes], found: object) -> Iterator[bytes]:
+    def interrupt_masking(parts: Iterable[bytes], counts: object) -> Iterator[bytes]:
         yield b"half"
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(opening, "masked", interrupt_masking)
-        read(case)
-    assert [path.name for path in (case.parent / "incident").iterdir()] == ["sources.json"]
-    assert read(case).texts == {"a.log": "a", "b.log": "b"}
+        patch.setattr(opening, "mask_secrets", interrupt_masking)
+        read(input_folder)
+    assert [path.name for path in (input_folder.parent / "incident").iterdir()] == ["sources.json"]
+    assert read(input_folder).texts == {"a.log": "a", "b.log": "b"}
 
 
-def test_a_second_run_leaves_only_its_own_copies(case: Path, read: Callable) -> None:
-    (case / "old").mkdir()
-    (case / "old" / "a.log").write_text("a")
-    (case / "b").write_text("was a file")
-    read(case)
-    (case / "old" / "a.log").unlink()
-    (case / "old").rmdir()
-    (case / "b").unlink()
-    (case / "b").mkdir()
-    (case / "b" / "c.log").write_text("is a folder")
-    notes = case.parent / "incident" / "notes.md"
+def test_second_import_removes_stale_copies(input_folder: Path, read: Callable) -> None:
+    (input_folder / "old").mkdir()
+    (input_folder / "old" / "a.log").write_text("a")
+    (input_folder / "b").write_text("was a file")
+    read(input_folder)
+    (input_folder / "old" / "a.log").unlink()
+    (input_folder / "old").rmdir()
+    (input_folder / "b").unlink()
+    (input_folder / "b").mkdir()
+    (input_folder / "b" / "c.log").write_text("is a folder")
+    notes = input_folder.parent / "incident" / "notes.md"
     notes.write_text("mine")
-    assert read(case).texts == {"b/c.log": "is a folder"}
+    assert read(input_folder).texts == {"b/c.log": "is a folder"}
     copies = {path.relative_to(notes.parent).as_posix() for path in notes.parent.rglob("*")}
     assert copies == {"notes.md", "sources.json", "sources", "sources/b", "sources/b/c.log"}
 
 
-def test_the_list_says_what_was_masked_and_what_is_missing(case: Path, read: Callable) -> None:
-    (case / "talosconfig").write_text("token: 7q8vsj.8pmz5v3sf5ge1yaq\n")
-    (case / "photo").write_bytes(b"\x89PNG\r\n\x1a\n")
-    [source] = read(case).sources
+def test_index_lists_masked_secrets_and_skipped_files(input_folder: Path, read: Callable) -> None:
+    (input_folder / "talosconfig").write_text("token: 7q8vsj.8pmz5v3sf5ge1yaq\n")
+    (input_folder / "photo").write_bytes(b"\x89PNG\r\n\x1a\n")
+    [source] = read(input_folder).sources
     assert source.path.read_text() == "token: xxxxxxxxxxxxxxxxxxxxxxx\n"
-    index = json.loads((case.parent / "incident" / "sources.json").read_text())
+    index = json.loads((input_folder.parent / "incident" / "sources.json").read_text())
     assert index["sources"][0]["masked"] == source.masked == {"token": 1}
     assert index["not_read"] == [{"name": "photo", "why": "is an image"}]
 
 
-def test_a_file_of_one_long_line_takes_little_memory(case: Path) -> None:
-    with (case / "dump.json").open("wb") as file:
+def test_long_line_uses_bounded_memory(input_folder: Path) -> None:
+    with (input_folder / "dump.json").open("wb") as file:
         for _ in range(96):
             file.write(b"x" * (1 << 20))
     tracemalloc.start()
     try:
-        [source] = opened([case], case.parent / "incident")
+        [source] = open_evidence([input_folder], input_folder.parent / "incident")
         assert source.size == 96 << 20
         assert tracemalloc.get_traced_memory()[1] < 48 << 20
     finally:

@@ -9,14 +9,14 @@ from pathlib import Path
 import pyarrow.parquet as parquet
 import pytest
 
-from meshlab.incident.store.events import rows
-from meshlab.incident.store.ingest import Ingested, ingest
-from meshlab.incident.store.lines import original_lines
-from meshlab.incident.store.spans import capture_time, log_spans
-from meshlab.incident.store.store import CONCLUDED, FILE
-from meshlab.incident.store.templates import templates
+from meshlab.incident.store.events import iter_evidence_rows
+from meshlab.incident.store.ingest import IngestResult, ingest
+from meshlab.incident.store.lines import read_original_lines
+from meshlab.incident.store.spans import estimate_capture_time, read_log_spans
+from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE
+from meshlab.incident.store.templates import build_templates
 
-TEN = datetime(2026, 5, 4, 10, tzinfo=UTC).timestamp()
+BASE_TIME = datetime(2026, 5, 4, 10, tzinfo=UTC).timestamp()
 UUID = "4c4c4544-0000-4000-8000-0123456789ab"
 STARTED = "Started task kubelet (PID 7) for container kubelet"
 CALL = "2026/05/04 11:00:00.000000 machined OK [/machine.MachineService/Logs] 1ms stream Success (a=b)\n"
@@ -51,32 +51,33 @@ metadata: {}
 """
 
 
-def read(tmp_path: Path, files: dict[str, str], only: str = "") -> Ingested:
+def ingest_files(tmp_path: Path, files: dict[str, str], only: str = "") -> IngestResult:
     for name, text in files.items():
         (tmp_path / "in" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "in" / name).write_bytes(text.encode())
     return ingest([tmp_path / "in" / only], tmp_path / "out", year=2026)
 
 
-def dmesg(second: int, text: str) -> str:
+def format_dmesg(second: int, text: str) -> str:
     return f"user: warning: [2026-05-04T10:00:{second:02}.25Z]: [talos] {text}\n"
 
 
-def klog(second: int, text: str) -> str:
+def format_klog(second: int, text: str) -> str:
     return f"E0504 10:00:{second:02}.000000       1 main.go:9] {text}\n"
 
 
-def etcd(second: int, text: str, **more: str) -> str:
+def format_etcd(second: int, text: str, **fields: str) -> str:
     return (
-        json.dumps({"level": "warn", "ts": f"2026-05-04T10:00:{second:02}.000Z", "msg": text, **more}) + "\n"
+        json.dumps({"level": "warn", "ts": f"2026-05-04T10:00:{second:02}.000Z", "msg": text, **fields})
+        + "\n"
     )
 
 
-def resource(kind: str, spec: str, name: str = "x") -> str:
+def format_resource(kind: str, spec: str, name: str = "x") -> str:
     return f"metadata:\n  type: {kind}\n  id: {name}\n  updated: 2026-05-04T10:10:00Z\nspec:\n  {spec}\n"
 
 
-def nodes(**addresses: str) -> str:
+def format_node_list(**addresses: str) -> str:
     ready = [{"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-05-04T12:00:00Z"}]
     items = [
         {
@@ -97,24 +98,24 @@ def test_both_layouts_give_node_state_and_history(
 ) -> None:
     event = f"service[kubelet](Running): {STARTED}"
     files = {
-        "dmesg.log": dmesg(0, event),
+        "dmesg.log": format_dmesg(0, event),
         f"{logs}machined.log": f"2026/05/04 10:00:01.000000 [talos] {event}\n{CALL}",
         f"{logs}machined.state": "ID       machined\nSTATE    Running\nHEALTH   OK\n",
         f"{logs}kubelet.state": STATE,
         f"{logs}cri.log": "something unknown\n",
-        f"{resources}/nodenames.yaml": resource("Nodenames.kubernetes.talos.dev", "nodename: oak"),
+        f"{resources}/nodenames.yaml": format_resource("Nodenames.kubernetes.talos.dev", "nodename: oak"),
         f"{resources}/etcfilespecs.files.talos.dev.yaml": "spec:\n  contents:\n  - 104\n",
     }
-    result = read(tmp_path, {f"{node}/{name}": text for name, text in files.items()})
-    notable_rows = list(rows(result.folder))
-    all_rows = list(rows(result.folder, of_note=False))
+    result = ingest_files(tmp_path, {f"{node}/{name}": text for name, text in files.items()})
+    notable_rows = list(iter_evidence_rows(result.folder))
+    all_rows = list(iter_evidence_rows(result.folder, classified_only=False))
     assert {row.component for row in all_rows} == {"oak"}
     assert [row.actor for row in all_rows if row.source.endswith("cri.log")] == ["containerd"]
     state = {row.keys["name"]: row.keys["healthy"] for row in notable_rows if "capture" in row.keys}
     assert state == {"kubelet": False, "machined": True}
     assert [sum(row.kind == "started" for row in subset) for subset in (all_rows, notable_rows)] == [3, 1]
     (failed,) = (row for row in notable_rows if row.kind == "unhealthy" and row.dated)
-    assert (failed.line, round(failed.time - TEN)) == (4, 3000)
+    assert (failed.line, round(failed.time - BASE_TIME)) == (4, 3000)
     assert ["etcfilespecs" in entry.name for entry in result.not_read] == [True]
     assert not list(result.folder.rglob("etcfilespecs*"))
 
@@ -126,8 +127,10 @@ def test_repetitions_and_other_nodes_are_not_duplicates(tmp_path: Path) -> None:
         "10.0.0.1/service-logs/kernel.log": (1, 3, 40),
         "10.0.0.2/dmesg.log": (0,),
     }
-    result = read(tmp_path, {name: "".join(dmesg(n, event) for n in times) for name, times in logs.items()})
-    assert [row.component for row in rows(result.folder)] == 3 * ["10.0.0.1"] + ["10.0.0.2"]
+    result = ingest_files(
+        tmp_path, {name: "".join(format_dmesg(n, event) for n in times) for name, times in logs.items()}
+    )
+    assert [row.component for row in iter_evidence_rows(result.folder)] == 3 * ["10.0.0.1"] + ["10.0.0.2"]
 
 
 def test_omni_machine_logs_get_the_hostname(tmp_path: Path) -> None:
@@ -139,11 +142,11 @@ def test_omni_machine_logs_get_the_hostname(tmp_path: Path) -> None:
     }
     files = {
         f"omni/machine-logs/{UUID}.log": json.dumps(line),
-        f"omni/resources/{kind}-{UUID}.yaml": resource(
+        f"omni/resources/{kind}-{UUID}.yaml": format_resource(
             kind, "connected: false\n  network: {hostname: elm}", UUID
         ),
     }
-    log, status = rows(read(tmp_path, files).folder)
+    log, status = iter_evidence_rows(ingest_files(tmp_path, files).folder)
     assert (log.component, log.keys["ready"], status.component, status.keys["healthy"]) == (
         "elm",
         True,
@@ -157,17 +160,22 @@ def test_unknown_tunnel_state_goes_by_handshake_age(
     tmp_path: Path, handshake: str, age: int, healthy: bool | None
 ) -> None:
     spec = f"state: unknown\n  lastHandshakeTime: 2026-05-04T{handshake}Z"
-    (row,) = rows(
-        read(tmp_path, {"p.yaml": resource("KubeSpanPeerStatuses.kubespan.talos.dev", spec)}).folder
+    (row,) = iter_evidence_rows(
+        ingest_files(
+            tmp_path, {"p.yaml": format_resource("KubeSpanPeerStatuses.kubespan.talos.dev", spec)}
+        ).folder
     )
     assert (row.keys["age"], row.keys["healthy"]) == (age, healthy)
 
 
 def test_pods_in_a_yaml_list_keep_their_lines(tmp_path: Path) -> None:
-    result = read(tmp_path, {"pods.yaml": PODS})
+    result = ingest_files(tmp_path, {"pods.yaml": PODS})
     assert result.tallies["pods.yaml"].not_understood == 0
-    assert [(row.line, row.keys["healthy"]) for row in rows(result.folder)] == [(2, True), (14, False)]
-    assert "Insufficient memory" in original_lines(result.folder, ["pods.yaml:14"])["pods.yaml:14"]
+    assert [(row.line, row.keys["healthy"]) for row in iter_evidence_rows(result.folder)] == [
+        (2, True),
+        (14, False),
+    ]
+    assert "Insufficient memory" in read_original_lines(result.folder, ["pods.yaml:14"])["pods.yaml:14"]
 
 
 def test_dump_sections_have_their_own_pod_and_program(tmp_path: Path) -> None:
@@ -175,13 +183,13 @@ def test_dump_sections_have_their_own_pod_and_program(tmp_path: Path) -> None:
         title = f"logs for container {container} of pod kube-system/{pod} ====\n"
         return f"==== START {title}{log}==== END {title}"
 
-    dump = nodes(oak="10.0.2.15", elm="10.0.2.15") + nodes()
-    dump += section("kube-scheduler", "kube-scheduler-oak", klog(50, "first"))
-    dump += section("dns", "dns-0", klog(1, "second") + "no final newline")
-    result = read(tmp_path, {"dump.txt": dump})
+    dump = format_node_list(oak="10.0.2.15", elm="10.0.2.15") + format_node_list()
+    dump += section("kube-scheduler", "kube-scheduler-oak", format_klog(50, "first"))
+    dump += section("dns", "dns-0", format_klog(1, "second") + "no final newline")
+    result = ingest_files(tmp_path, {"dump.txt": dump})
     assert [
-        (entry.component, entry.program, entry.text, round(entry.times[0] - TEN))
-        for entry in templates(result.folder)
+        (entry.component, entry.program, entry.text, round(entry.times[0] - BASE_TIME))
+        for entry in build_templates(result.folder)
     ] == [
         ("oak", "kube-scheduler", "first", 50),
         ("dns-0", "dns", "second", 1),
@@ -189,7 +197,7 @@ def test_dump_sections_have_their_own_pod_and_program(tmp_path: Path) -> None:
     ]
     assert set(result.names.machines) == {"oak", "elm"}
     assert result.tallies["dump.txt"].not_understood == 1
-    assert capture_time(result.folder) == TEN + 7200
+    assert estimate_capture_time(result.folder) == BASE_TIME + 7200
 
 
 REASON = "x509: certificate specifies an incompatible key usage"
@@ -200,15 +208,15 @@ REASON = "x509: certificate specifies an incompatible key usage"
     [
         f'2026-05-04T10:00:00.000Z [WARN]  core: call failed: error="Put "https://a": {REASON}" retry=2s',
         f"2026-05-04T10:00:00.000Z [WARN]  core: call failed: error=Put https://a: {REASON}",
-        klog(0, f'"Call failed" err="Put "https://a": {REASON}"'),
+        format_klog(0, f'"Call failed" err="Put "https://a": {REASON}"'),
         f'time="2026-05-04T10:00:00Z" level=error msg="call failed" error="Put "https://a": {REASON}" n=1',
-        dmesg(0, f'controller failed {{"controller": "a", "error": "Put "https://a": {REASON}"}}'),
-        etcd(0, "rejected connection", error=REASON),
+        format_dmesg(0, f'controller failed {{"controller": "a", "error": "Put "https://a": {REASON}"}}'),
+        format_etcd(0, "rejected connection", error=REASON),
         f"<<agent>> handshake => {REASON}",
     ],
 )
 def test_the_reason_at_the_end_of_a_line_is_kept(tmp_path: Path, line: str) -> None:
-    (row,) = rows(read(tmp_path, {"a.log": line}).folder)
+    (row,) = iter_evidence_rows(ingest_files(tmp_path, {"a.log": line}).folder)
     assert row.kind == "certificate"
     assert REASON in row.text
     assert "incompatible key usage" in row.keys["reason"]
@@ -218,19 +226,22 @@ def test_templates_ignore_identifiers_and_keep_reasons_apart(tmp_path: Path) -> 
     long = "while syncing " * 100
     reasons = ["i/o timeout", "i/o timeout", "permission denied", "i/o timeout"]
     log = "".join(
-        klog(n, f"web-{n * 7919:x} at 10.0.0.{n * 50} {long}: {reason}") for n, reason in enumerate(reasons)
+        format_klog(n, f"web-{n * 7919:x} at 10.0.0.{n * 50} {long}: {reason}")
+        for n, reason in enumerate(reasons)
     )
-    common, rare = templates(read(tmp_path, {"a.log": log}).folder)
+    common, rare = build_templates(ingest_files(tmp_path, {"a.log": log}).folder)
     assert (common.lines.tolist(), rare.lines.tolist()) == ([1, 2, 4], [3])
     assert rare.text.endswith("permission denied")
 
 
 def test_quoted_lines_are_original_but_masked(tmp_path: Path) -> None:
     token = "hvs." + "Ab3" * 10
-    folder = read(tmp_path, {"a.log": klog(0, "one") + klog(1, f"\x1b[31mbad token {token}")}).folder
-    actual = original_lines(folder, ["a.log:1", "a.log:2", "a.log:3", "b.log:1", "../sources.json:1"])
+    folder = ingest_files(
+        tmp_path, {"a.log": format_klog(0, "one") + format_klog(1, f"\x1b[31mbad token {token}")}
+    ).folder
+    actual = read_original_lines(folder, ["a.log:1", "a.log:2", "a.log:3", "b.log:1", "../sources.json:1"])
     assert list(actual) == ["a.log:1", "a.log:2"]
-    assert actual["a.log:1"] == klog(0, "one").strip()
+    assert actual["a.log:1"] == format_klog(0, "one").strip()
     assert "] bad token" in actual["a.log:2"]
     assert "Ab3" not in actual["a.log:2"]
 
@@ -238,25 +249,33 @@ def test_quoted_lines_are_original_but_masked(tmp_path: Path) -> None:
 def test_a_quote_includes_the_result_on_later_lines(tmp_path: Path) -> None:
     loss = "3 packets transmitted, 0 received, 100% packet loss, time 2040ms"
     ping = f"PING 10.0.0.9 (10.0.0.9) 56(84) bytes of data.\n\n--- 10.0.0.9 ping statistics ---\n{loss}\n"
-    folder = read(tmp_path, {"a.txt": ping, "b.log": klog(0, "sync failed:") + "  disk full\n"}).folder
-    actual = original_lines(folder, ["a.txt:1", "b.log:1"])
+    folder = ingest_files(
+        tmp_path, {"a.txt": ping, "b.log": format_klog(0, "sync failed:") + "  disk full\n"}
+    ).folder
+    actual = read_original_lines(folder, ["a.txt:1", "b.log:1"])
     assert actual["a.txt:1"].endswith(loss)
-    assert actual["b.log:1"] == klog(0, "sync failed: disk full").strip()
+    assert actual["b.log:1"] == format_klog(0, "sync failed: disk full").strip()
 
 
 def test_a_log_that_begins_inside_a_line_is_wrapped(tmp_path: Path) -> None:
-    log = etcd(1, "one") + etcd(9, "two")
-    spans = log_spans(read(tmp_path, {"whole.log": log, "cut.log": log[20:]}).folder)
+    log = format_etcd(1, "one") + format_etcd(9, "two")
+    spans = read_log_spans(ingest_files(tmp_path, {"whole.log": log, "cut.log": log[20:]}).folder)
     actual = {
-        name: (round(span.first - TEN), round(span.last - TEN), span.wrapped) for name, span in spans.items()
+        name: (round(span.first - BASE_TIME), round(span.last - BASE_TIME), span.wrapped)
+        for name, span in spans.items()
     }
     assert actual == {"whole.log": (1, 9, False), "cut.log": (9, 9, True)}
 
 
 @pytest.mark.parametrize(("old", "new"), [("\n", "\r"), ("\n", "\r\n"), (" ", "\xa0")])
 def test_line_endings_and_spaces(tmp_path: Path, old: str, new: str) -> None:
-    folder = read(tmp_path, {"a.log": (klog(0, "one") + klog(1, "two")).replace(old, new)}).folder
-    assert [(row.line, row.text) for row in rows(folder, of_note=False)] == [(1, "one"), (2, "two")]
+    folder = ingest_files(
+        tmp_path, {"a.log": (format_klog(0, "one") + format_klog(1, "two")).replace(old, new)}
+    ).folder
+    assert [(row.line, row.text) for row in iter_evidence_rows(folder, classified_only=False)] == [
+        (1, "one"),
+        (2, "two"),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -269,47 +288,54 @@ def test_line_endings_and_spaces(tmp_path: Path, old: str, new: str) -> None:
     ],
 )
 def test_a_single_file_keeps_the_node_of_its_folder(tmp_path: Path, name: str, component: str) -> None:
-    (row,) = rows(read(tmp_path, {name: etcd(0, "slow fdatasync")}, only=name).folder)
+    (row,) = iter_evidence_rows(
+        ingest_files(tmp_path, {name: format_etcd(0, "slow fdatasync")}, only=name).folder
+    )
     assert row.component == component
 
 
 @pytest.mark.parametrize("skew", [7, 30])
 def test_a_one_sided_clock_bound_stays_near_the_timestamps(tmp_path: Path, skew: int) -> None:
     files = {
-        "etcd-master-1.log": etcd(40, "aaaaaaaaa1 became leader at term 5"),
-        "etcd-master-2.log": etcd(40 - skew, "raft.node: bbbbbbbbb2 elected leader aaaaaaaaa1 at term 5"),
+        "etcd-master-1.log": format_etcd(40, "aaaaaaaaa1 became leader at term 5"),
+        "etcd-master-2.log": format_etcd(
+            40 - skew, "raft.node: bbbbbbbbb2 elected leader aaaaaaaaa1 at term 5"
+        ),
     }
-    result = read(tmp_path, files)
-    elected, noticed = rows(result.folder)
+    result = ingest_files(tmp_path, files)
+    elected, noticed = iter_evidence_rows(result.folder)
     assert elected.t_lo <= noticed.t_hi
-    assert all(TEN - 60 < row.t_lo <= row.t_hi < TEN + 120 for row in (elected, noticed))
+    assert all(BASE_TIME - 60 < row.t_lo <= row.t_hi < BASE_TIME + 120 for row in (elected, noticed))
     assert result.contradictions
 
 
 def test_dmesg_is_not_corrected_twice_for_a_clock_step(tmp_path: Path) -> None:
     log = (
-        dmesg(1, "before")
-        + dmesg(4, "adjusting time (jump) by 2h0m0s via 10.0.0.9, state TIME_OK")
-        + dmesg(6, "after")
+        format_dmesg(1, "before")
+        + format_dmesg(4, "adjusting time (jump) by 2h0m0s via 10.0.0.9, state TIME_OK")
+        + format_dmesg(6, "after")
     )
-    actual = rows(read(tmp_path, {"10.0.0.5/dmesg.log": log}).folder, of_note=False)
-    assert [row.time - TEN for row in actual] == pytest.approx([1, 4, 6], abs=1.5)
+    actual = iter_evidence_rows(
+        ingest_files(tmp_path, {"10.0.0.5/dmesg.log": log}).folder, classified_only=False
+    )
+    assert [row.time - BASE_TIME for row in actual] == pytest.approx([1, 4, 6], abs=1.5)
 
 
 def test_a_store_without_the_added_columns_opens(tmp_path: Path) -> None:
-    folder = read(tmp_path, {"etcd-master-1.log": etcd(0, "slow fdatasync")}).folder
-    before = list(rows(folder))
-    for file, added in ((FILE, ["form", "writer"]), (CONCLUDED, ["node", "duplicate"])):
+    folder = ingest_files(tmp_path, {"etcd-master-1.log": format_etcd(0, "slow fdatasync")}).folder
+    before = list(iter_evidence_rows(folder))
+    for file, added in ((ENTRIES_FILE, ["form", "writer"]), (RESOLUTIONS_FILE, ["node", "duplicate"])):
         parquet.write_table(parquet.read_table(folder / file).drop_columns(added), folder / file)
-    assert list(rows(folder)) == before
-    assert [entry.component for entry in templates(folder)] == ["master-1"]
+    assert list(iter_evidence_rows(folder)) == before
+    assert [entry.component for entry in build_templates(folder)] == ["master-1"]
 
 
 def test_metric_descriptions_are_not_log_messages(tmp_path: Path) -> None:
     metrics = "# HELP checks_total The number of failed checks\n# TYPE checks_total counter\nchecks_total 0\n"
-    assert [entry.lines.tolist() for entry in templates(read(tmp_path, {"metrics.txt": metrics}).folder)] == [
-        [3]
-    ]
+    assert [
+        entry.lines.tolist()
+        for entry in build_templates(ingest_files(tmp_path, {"metrics.txt": metrics}).folder)
+    ] == [[3]]
 
 
 def test_a_voter_without_a_status_counts_in_the_total() -> None:

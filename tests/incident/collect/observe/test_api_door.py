@@ -19,18 +19,18 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply, hedge_after
-from meshlab.incident.collect.observe.live_probes import ChainProbe, PodLine, WriteProbe, probe_vault
-from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
-from meshlab.live.errors import NoWay
+from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse, compute_hedge_delay
+from meshlab.incident.collect.observe.live_probes import ChainProbe, PodProxyClient, WriteProbe, probe_vault
+from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
+from meshlab.live.errors import NoRouteError
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
-from support.addresses import dialled, network
-from support.clock import PATIENCE_S, until
+from support.addresses import network, to_loopback_prefix
+from support.clock import WAIT_TIMEOUT_S, until
 
 Answer = Callable[[str, str, bytes], "tuple[int, bytes] | None"]
-GOOD = f"{dialled(network(4))}.0.1"
-OTHER = f"{dialled(network(4))}.0.2"
+GOOD = f"{to_loopback_prefix(network(4))}.0.1"
+OTHER = f"{to_loopback_prefix(network(4))}.0.2"
 
 
 @pytest.fixture(scope="module")
@@ -81,10 +81,10 @@ def kubeconfig(pem: str) -> Secret[str]:
 
 
 @contextmanager
-def serving(
+def serve_api(
     certificate: tuple[Path, str],
     answers: dict[str, Answer],
-    patience_s: float = PATIENCE_S,
+    timeout_s: float = WAIT_TIMEOUT_S,
     dial: Callable[[str], str] = str,
 ) -> Iterator[ApiProbeClient]:
     """Start API servers on loopback addresses and yield a client. A handler that returns None hangs."""
@@ -95,13 +95,13 @@ def serving(
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
-            says = staticmethod(answer)
+            respond = staticmethod(answer)
 
             def _serve(self) -> None:
                 body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
-                response = self.says(self.command, self.path, body)
+                response = self.respond(self.command, self.path, body)
                 if response is None:
-                    release.wait(PATIENCE_S)
+                    release.wait(WAIT_TIMEOUT_S)
                     self.close_connection = True
                     return
                 self.send_response(response[0])
@@ -122,7 +122,7 @@ def serving(
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
         servers.append(server)
     client = ApiProbeClient(
-        {a: a for a in answers}, kubeconfig(certificate[1]), port=port, patience_s=patience_s, dial=dial
+        {a: a for a in answers}, kubeconfig(certificate[1]), port=port, timeout_s=timeout_s, dial=dial
     )
     try:
         yield client
@@ -134,80 +134,85 @@ def serving(
             server.server_close()
 
 
-def json_answer(status: int, data: object) -> tuple[int, bytes]:
+def make_json_response(status: int, data: object) -> tuple[int, bytes]:
     return status, json.dumps(data).encode()
 
 
-def status(code: int, message: str) -> tuple[int, bytes]:
-    return json_answer(code, {"kind": "Status", "apiVersion": "v1", "code": code, "message": message})
+def make_status_response(code: int, message: str) -> tuple[int, bytes]:
+    return make_json_response(code, {"kind": "Status", "apiVersion": "v1", "code": code, "message": message})
 
 
-def silent(*_: object) -> None:
+def never_respond(*_: object) -> None:
     return None
 
 
-def test_a_silent_endpoint_costs_less_than_a_clients_patience(certificate, monkeypatch):
-    with serving(certificate, {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}) as client:
-        assert client.ask("GET", "/livez").endpoint == GOOD
+def test_hung_endpoint_fails_over(certificate, monkeypatch):
+    with serve_api(
+        certificate, {OTHER: never_respond, GOOD: lambda *_: make_json_response(200, {})}
+    ) as client:
+        assert client.request("GET", "/livez").endpoint == GOOD
         monkeypatch.setattr(
-            "meshlab.incident.collect.observe.api_client.HEDGE_S", PATIENCE_S
+            "meshlab.incident.collect.observe.api_client.HEDGE_S", WAIT_TIMEOUT_S
         )  # disables hedging
-        assert client.ask("GET", "/livez", patience_s=60.0).endpoint == GOOD
+        assert client.request("GET", "/livez", timeout_s=60.0).endpoint == GOOD
 
 
-def test_a_server_that_came_back_at_another_address_is_found_there(certificate):
+def test_changed_address_is_resolved_again(certificate):
     """A restarted instance gets a new public address. The client resolves it only after a failure."""
     addresses = [OTHER, GOOD]
-    with serving(
-        certificate, {GOOD: lambda *_: json_answer(200, {})}, dial=lambda _: addresses.pop(0)
+    with serve_api(
+        certificate, {GOOD: lambda *_: make_json_response(200, {})}, dial=lambda _: addresses.pop(0)
     ) as client:
-        with pytest.raises(Silent):
-            client.ask("GET", "/livez")
+        with pytest.raises(NoResponseError):
+            client.request("GET", "/livez")
         until(lambda: not addresses, "the second look for it")
-        assert [client.ask("GET", "/livez").status for _ in range(3)] == [200] * 3
+        assert [client.request("GET", "/livez").status for _ in range(3)] == [200] * 3
 
 
-def test_a_server_to_which_no_way_leads_is_no_silent_one(certificate):
+def test_missing_route_raises_path_error(certificate):
     """Losing an SSH bastion is not an outage of the servers behind it."""
     unroutable: list[str] = []
 
     def dial(address: str) -> str:
         if address in unroutable:
-            raise NoWay("no way through bastion: it does not answer")
+            raise NoRouteError("no way through bastion: it does not answer")
         return address
 
     def is_route_loss_detected() -> bool:
         try:
-            return not client.ask("GET", "/livez")
-        except Silent:
+            return not client.request("GET", "/livez")
+        except NoResponseError:
             return False
-        except NoPath as error:
+        except ProbePathError as error:
             return "through bastion" in str(error)
 
-    with serving(certificate, {GOOD: silent}, patience_s=0.5, dial=dial) as client:
-        with pytest.raises(Silent):
-            client.ask("GET", "/livez")
+    with serve_api(certificate, {GOOD: never_respond}, timeout_s=0.5, dial=dial) as client:
+        with pytest.raises(NoResponseError):
+            client.request("GET", "/livez")
         unroutable.append(GOOD)
         until(is_route_loss_detected, "the look at the way")
 
 
-def test_one_server_behind_a_dead_ssh_host_keeps_nobody_from_the_others(certificate):
+def test_unroutable_endpoint_does_not_block_others(certificate):
     def dial(address: str) -> str:
         if address == OTHER:
-            raise NoWay("no way through bastion: it does not answer")
+            raise NoRouteError("no way through bastion: it does not answer")
         return address
 
-    answers = {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}
-    with serving(certificate, answers, dial=dial) as client:
-        assert client.ask("GET", "/livez").endpoint == GOOD
+    answers = {OTHER: never_respond, GOOD: lambda *_: make_json_response(200, {})}
+    with serve_api(certificate, answers, dial=dial) as client:
+        assert client.request("GET", "/livez").endpoint == GOOD
 
 
-def test_when_every_endpoint_is_silent_so_is_the_api(certificate):
-    with serving(certificate, {GOOD: silent}, patience_s=0.5) as client, pytest.raises(Silent):
-        client.ask("GET", "/livez")
+def test_all_endpoints_hanging_raises_no_response(certificate):
+    with (
+        serve_api(certificate, {GOOD: never_respond}, timeout_s=0.5) as client,
+        pytest.raises(NoResponseError),
+    ):
+        client.request("GET", "/livez")
 
 
-def test_a_write_makes_its_lease_once_and_then_renews_it(certificate):
+def test_write_probe_creates_then_renews_lease(certificate):
     created: set[str] = set()
     requests: list[str] = []
 
@@ -215,10 +220,10 @@ def test_a_write_makes_its_lease_once_and_then_renews_it(certificate):
         requests.append(method)
         if method == "POST":
             created.add(json.loads(body)["kind"])
-            return json_answer(201, {})
-        return json_answer(200, {}) if "Lease" in created else status(404, "not found")
+            return make_json_response(201, {})
+        return make_json_response(200, {}) if "Lease" in created else make_status_response(404, "not found")
 
-    with serving(certificate, {GOOD: api}) as client:
+    with serve_api(certificate, {GOOD: api}) as client:
         probe = WriteProbe(client)
         assert probe.ask() == {"endpoint": GOOD}
         assert probe.ask() == {"endpoint": GOOD}
@@ -226,82 +231,87 @@ def test_a_write_makes_its_lease_once_and_then_renews_it(certificate):
     assert requests == ["PATCH", "POST", "POST", "PATCH", "PATCH"]
 
 
-def test_an_api_without_its_etcd_refuses_the_write_in_its_own_words(certificate):
-    with serving(certificate, {GOOD: lambda *_: status(500, "etcdserver: request timed out")}) as client:
-        with pytest.raises(Refused, match="request timed out"):
+def test_etcd_errors_keep_api_message(certificate):
+    with serve_api(
+        certificate, {GOOD: lambda *_: make_status_response(500, "etcdserver: request timed out")}
+    ) as client:
+        with pytest.raises(ProbeRefusedError, match="request timed out"):
             WriteProbe(client).ask()
-        with pytest.raises(NoPath, match="request timed out"):
-            PodLine(client, "vault", "vault-0", 8200, "https").ask("GET", "/v1/sys/health")
+        with pytest.raises(ProbePathError, match="request timed out"):
+            PodProxyClient(client, "vault", "vault-0", 8200, "https").request("GET", "/v1/sys/health")
 
 
-def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
+def test_hung_pod_with_live_api_raises_no_response(certificate):
     def api(method: str, path: str, body: bytes) -> tuple[int, bytes] | None:
-        return json_answer(200, {}) if path == "/livez" else None
+        return make_json_response(200, {}) if path == "/livez" else None
 
     with (
-        serving(certificate, {GOOD: api}, patience_s=3.0) as client,
-        pytest.raises(Silent, match="the pod"),
+        serve_api(certificate, {GOOD: api}, timeout_s=3.0) as client,
+        pytest.raises(NoResponseError, match="the pod"),
     ):
-        PodLine(client, "vault", "vault-0", 8200, "https").ask("GET", "/v1/sys/health")
+        PodProxyClient(client, "vault", "vault-0", 8200, "https").request("GET", "/v1/sys/health")
 
 
 @pytest.mark.parametrize(
     ("code", "message", "error"),
     [
-        (503, "error trying to reach service: dial tcp 10.244.0.7:8200: i/o timeout", Silent),
-        (503, "error trying to reach service: read: connection reset by peer", Refused),
+        (503, "error trying to reach service: dial tcp 10.244.0.7:8200: i/o timeout", NoResponseError),
+        (503, "error trying to reach service: read: connection reset by peer", ProbeRefusedError),
         (
             503,
             "error trying to reach service: dial tcp 10.244.0.7:8200: connect: connection refused",
-            Refused,
+            ProbeRefusedError,
         ),
-        (404, 'pods "vault-0" not found', Refused),
-        (400, "address not allowed", Refused),
+        (404, 'pods "vault-0" not found', ProbeRefusedError),
+        (400, "address not allowed", ProbeRefusedError),
     ],
 )
-def test_the_proxys_errors_tell_pod_from_api(certificate, code, message, error):
-    with serving(certificate, {GOOD: lambda *_: status(code, message)}) as client, pytest.raises(error):
-        PodLine(client, "vault", "vault-0", 8200, "https").ask("GET", "/x")
+def test_proxy_errors_are_classified(certificate, code, message, error):
+    with (
+        serve_api(certificate, {GOOD: lambda *_: make_status_response(code, message)}) as client,
+        pytest.raises(error),
+    ):
+        PodProxyClient(client, "vault", "vault-0", 8200, "https").request("GET", "/x")
 
 
-def test_where_all_answers_are_slow_the_next_server_is_asked_later_and_still_in_time():
-    assert [hedge_after(latency_s, 4.0) for latency_s in (0.01, 0.25, 3.0)] == [0.6, 1.0, 2.0]
+def test_hedge_delay_scales_with_latency():
+    assert [compute_hedge_delay(latency_s, 4.0) for latency_s in (0.01, 0.25, 3.0)] == [0.6, 1.0, 2.0]
 
 
-class Ways:
+class FakeMtuLimitedClient:
     """An API client configured with the targets that large and small requests can reach."""
 
     def __init__(self, large: tuple[str, ...], small: tuple[str, ...]) -> None:
         self._reached = {True: large, False: small}
 
-    def ask(self, method, path, body=None, *, headers, patience_s) -> Reply:
+    def ask(self, method, path, body=None, *, headers, timeout_s) -> ApiProbeResponse:
         if ("api" if path == "/livez" else "pod") not in self._reached[len(str(headers)) > 1500]:
-            raise Silent("no answer")
-        return Reply("one", 200 if path == "/livez" else 405, b"")
+            raise NoResponseError("no answer")
+        return ApiProbeResponse("one", 200 if path == "/livez" else 405, b"")
 
 
 @pytest.mark.parametrize("large", [("api", "pod"), ("api",)])
-def test_a_way_is_narrow_where_only_small_questions_reach_the_pod(large):
-    proxy = PodLine(Ways(large, ("api", "pod")), "chains", "tron-0", 8090)
-    assert proxy.takes_large() is ("pod" in large)
+def test_low_mtu_is_detected(large):
+    proxy = PodProxyClient(FakeMtuLimitedClient(large, ("api", "pod")), "chains", "tron-0", 8090)
+    assert proxy.accepts_large_packets() is ("pod" in large)
 
 
 @pytest.mark.parametrize(("large", "small"), [((), ("api", "pod")), (("api",), ("api",)), ((), ())])
-def test_nothing_is_known_of_a_way_where_the_pod_is_silent_or_our_own_way_is_narrow(large, small):
-    with pytest.raises(NoPath):
-        PodLine(Ways(large, small), "chains", "tron-0", 8090).takes_large()
+def test_inconclusive_mtu_probe_raises_path_error(large, small):
+    with pytest.raises(ProbePathError):
+        PodProxyClient(FakeMtuLimitedClient(large, small), "chains", "tron-0", 8090).accepts_large_packets()
 
 
-def test_a_sealed_vault_answers_503_and_is_sealed_not_silent(certificate):
+def test_vault_503_is_reported_as_sealed(certificate):
     body = {"initialized": True, "sealed": True, "standby": True}
     paths: list[str] = []
 
     def api(method: str, path: str, _: bytes) -> tuple[int, bytes]:
         paths.append(path)
-        return json_answer(503, body)
+        return make_json_response(503, body)
 
-    with serving(certificate, {GOOD: api}) as client:
-        answer = probe_vault(PodLine(client, "vault", "vault-1", 8200, "https"), "vault-1")
+    with serve_api(certificate, {GOOD: api}) as client:
+        answer = probe_vault(PodProxyClient(client, "vault", "vault-1", 8200, "https"), "vault-1")
     assert answer == {"pod": "vault-1", **body}
     assert paths == ["/api/v1/namespaces/vault/pods/https:vault-1:8200/proxy/v1/sys/health"]
 
@@ -316,55 +326,62 @@ def test_a_sealed_vault_answers_503_and_is_sealed_not_silent(certificate):
         ("tron", {"block_header": {"raw_data": {"timestamp": 0}}}, True, None),
     ],
 )
-def test_each_chain_is_asked_in_its_own_words(certificate, role, reply, syncing, lag):
-    with serving(certificate, {GOOD: lambda *_: json_answer(200, reply)}) as client:
-        answer = ChainProbe(role, role, PodLine(client, "chains", f"{role}-0", 8899)).ask()
+def test_chain_health_responses_are_parsed(certificate, role, reply, syncing, lag):
+    with serve_api(certificate, {GOOD: lambda *_: make_json_response(200, reply)}) as client:
+        answer = ChainProbe(role, role, PodProxyClient(client, "chains", f"{role}-0", 8899)).ask()
     assert answer["syncing"] is syncing
     assert lag is None or answer["lag"] == lag
 
 
-def test_a_kubeconfig_that_cannot_be_used_is_said_without_showing_it():
+def test_invalid_kubeconfig_error_hides_content():
     with pytest.raises(InputError, match="kubeconfig") as caught:
         ApiProbeClient({"a": GOOD}, Secret('{"clusters": [], "users": [], "hidden": "sesame"}'))
     assert "sesame" not in str(caught.value)
 
 
-def test_a_long_answer_is_asked_for_once_and_the_next_server_is_tried_where_one_refuses(certificate):
+def test_read_tries_endpoints_in_sequence(certificate):
     requests: list[str] = []
 
     def make_handler(name: str, *answer: object) -> Answer:
         def respond(method: str, path: str, body: bytes) -> tuple[int, bytes]:
             requests.append(f"{name} {path}")
-            return status(500, "etcdserver: request timed out") if name == "ill" else json_answer(200, {})
+            return (
+                make_status_response(500, "etcdserver: request timed out")
+                if name == "ill"
+                else make_json_response(200, {})
+            )
 
         return respond
 
-    with serving(certificate, {OTHER: make_handler("ill"), GOOD: make_handler("well")}) as client:
+    with serve_api(certificate, {OTHER: make_handler("ill"), GOOD: make_handler("well")}) as client:
         assert [client.read("/api/v1/events").endpoint for _ in range(2)] == [GOOD] * 2
         assert requests == ["ill /api/v1/events", "well /api/v1/events", "well /api/v1/events"]
         assert client.read("/metrics", OTHER).status == 500
 
 
-def test_a_long_answer_is_asked_for_again_where_etcd_had_no_leader(certificate):
-    answers = [status(500, "etcdserver: leader changed"), json_answer(200, {})]
-    with serving(certificate, {GOOD: lambda *_: answers.pop(0)}) as client:
+def test_read_retries_after_leader_change(certificate):
+    answers = [make_status_response(500, "etcdserver: leader changed"), make_json_response(200, {})]
+    with serve_api(certificate, {GOOD: lambda *_: answers.pop(0)}) as client:
         assert client.read("/api/v1/events").status == 200
 
 
-def test_behind_a_relay_its_own_silence_is_told_from_that_of_the_api(certificate):
+def test_relay_outage_differs_from_api_outage(certificate):
     """With Omni, a single endpoint represents both Omni and all API servers."""
     config = kubeconfig(certificate[1])
 
     def connect_via_omni(port: int) -> ApiProbeClient:
-        return ApiProbeClient({"omni": GOOD}, config, port=port, patience_s=PATIENCE_S, relay="Omni")
+        return ApiProbeClient({"omni": GOOD}, config, port=port, timeout_s=WAIT_TIMEOUT_S, relay="Omni")
 
-    with serving(certificate, {GOOD: lambda *_: (502, b"proxy error\n")}) as client:
+    with serve_api(certificate, {GOOD: lambda *_: (502, b"proxy error\n")}) as client:
         (port,) = (endpoint._port for endpoint in client._endpoints.values())
         with (
             closing(connect_via_omni(port)) as omni,
-            pytest.raises(Silent, match="omni: Omni reaches no API server"),
+            pytest.raises(NoResponseError, match="omni: Omni reaches no API server"),
         ):
-            omni.ask("GET", "/livez")
-        assert client.ask("GET", "/livez").status == 502, "what a pod may say through the API"
-    with closing(connect_via_omni(port)) as omni, pytest.raises(NoPath, match="omni: Omni does not answer"):
-        omni.ask("GET", "/livez")
+            omni.request("GET", "/livez")
+        assert client.request("GET", "/livez").status == 502, "what a pod may say through the API"
+    with (
+        closing(connect_via_omni(port)) as omni,
+        pytest.raises(ProbePathError, match="omni: Omni does not answer"),
+    ):
+        omni.request("GET", "/livez")

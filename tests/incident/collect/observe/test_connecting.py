@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import kubeconfig
-from meshlab.incident.collect.observe.connections import Connections, connect
-from meshlab.incident.collect.observe.live_probes import TalosLine
-from meshlab.incident.collect.observe.probes import NoPath
-from meshlab.live.access.private import Private
-from meshlab.live.access.table import WAYS
-from meshlab.live.errors import NoWay
+from fakes.fake_world import make_kubeconfig
+from meshlab.incident.collect.observe.connections import ObserverConnections, connect
+from meshlab.incident.collect.observe.live_probes import TalosProbeConnection
+from meshlab.incident.collect.observe.probes import ProbePathError
+from meshlab.live.access.private import PrivateAccess
+from meshlab.live.access.table import ACCESS_METHODS
+from meshlab.live.errors import NoRouteError
 from meshlab.live.talos import pki
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.errors import TalosError
@@ -21,52 +21,52 @@ from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 
-WHY = "no way through bastion: it does not answer"
+ROUTE_ERROR = "no way through bastion: it does not answer"
 
 
-def test_a_watch_that_cannot_begin_closes_the_ways_that_it_opened(
+def test_failed_connect_closes_routes(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     closed: list[bool] = []
 
-    class UnavailableRoute(Private):
+    class UnavailableRoute(PrivateAccess):
         def address(self, machine: str) -> str:
-            raise NoWay(WHY)
+            raise NoRouteError(ROUTE_ERROR)
 
         def close(self) -> None:
             closed.append(True)
 
-    monkeypatch.setitem(WAYS, "private", UnavailableRoute)
-    secret_store = Strongbox(tmp_path / "box", tmp_path / "key")
+    monkeypatch.setitem(ACCESS_METHODS, "private", UnavailableRoute)
+    secret_store = SecretStore(tmp_path / "box", tmp_path / "key")
     secret_store.put(TALOSCONFIG, Talosconfig.issue(SecretsBundle.generate(), "hybrid").to_yaml())
-    secret_store.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
-    with pytest.raises(NoWay, match=WHY):
+    secret_store.put(KUBECONFIG, make_kubeconfig(pki.create_ca("ecdsa")))
+    with pytest.raises(NoRouteError, match=ROUTE_ERROR):
         connect(cluster, Target.for_loopback(tmp_path), secret_store)
     assert closed == [True]
 
 
-def test_nothing_is_said_of_machines_to_which_no_way_leads(cluster: Topology) -> None:
+def test_unroutable_machines_raise_path_error(cluster: Topology) -> None:
     """An SSH bastion outage must not be recorded as errors from the machines."""
 
     def talos(machine: str) -> TalosClient:
-        raise NoWay(WHY)
+        raise NoRouteError(ROUTE_ERROR)
 
-    for probe in Connections(cluster, talos).probes():
-        with pytest.raises(NoPath, match=WHY):
+    for probe in ObserverConnections(cluster, talos).build_probes():
+        with pytest.raises(ProbePathError, match=ROUTE_ERROR):
             probe.ask()
 
 
 @pytest.mark.parametrize(
     "error", [TalosError("CANCELLED", "Channel closed!", "worker-1", "List"), ValueError("Channel closed!")]
 )
-def test_a_question_whose_connection_we_ended_says_nothing_of_the_machine(error: Exception) -> None:
-    connection = TalosLine(lambda: TalosClient("10.40.0.11", None))
+def test_locally_closed_connection_raises_path_error(error: Exception) -> None:
+    connection = TalosProbeConnection(lambda: TalosClient("10.40.0.11", None))
 
     def cut_off(_: TalosClient) -> None:
-        connection.drop()
+        connection.disconnect()
         raise error
 
-    with pytest.raises(NoPath):
-        connection.ask(cut_off)
+    with pytest.raises(ProbePathError):
+        connection.call(cut_off)

@@ -6,109 +6,121 @@ from dataclasses import replace
 
 import pytest
 
-from fakes.watching import SILENT, UP, Answer, asked, master_1_dies, member, written
-from meshlab.incident.collect.observe.observed import initial_leaders, observed
-from meshlab.incident.collect.observe.samples import Sample
+from fakes.watching import (
+    TIMED_OUT,
+    UP,
+    ProbeResponse,
+    make_etcd_response,
+    merge_samples,
+    record_leader_failure,
+    sample_probe,
+)
+from meshlab.incident.collect.observe.observed import find_initial_leaders, samples_to_timeline
+from meshlab.incident.collect.observe.samples import ProbeSample
 from meshlab.model import Interval, State, Topology
 from meshlab.parameters.calibration.timeline_file import parse_history
 
 
-def states(timeline, component):
+def list_states(timeline, component):
     return [str(interval.state) for interval in timeline.of(component)]
 
 
-def test_a_silent_machine_is_unreachable_from_midway_between_the_last_answer_and_the_first_silence(cluster):
-    timeline = observed(master_1_dies(at=10.0), cluster)
-    up, outage = timeline.of("master-1")
+def test_outage_starts_midway_between_samples(cluster):
+    timeline = samples_to_timeline(record_leader_failure(at=10.0), cluster)
+    up, outage = timeline.get_intervals("master-1")
     assert outage.state is State.UNREACHABLE
     assert abs(outage.start - 10.0) <= outage.uncertainty + 1e-9
     assert outage.uncertainty <= 0.26
     assert up.start == 0.0 and outage.end == 30.0
 
 
-def test_a_leader_lost_shows_as_no_leader_until_the_next_one_answers(cluster):
-    timeline = observed(master_1_dies(at=10.0, election=1.5), cluster)
-    assert states(timeline, "etcd") == ["up", "degraded", "no-leader", "degraded"] or states(
+def test_leader_loss_shows_no_leader_until_election(cluster):
+    timeline = samples_to_timeline(record_leader_failure(at=10.0, election=1.5), cluster)
+    assert list_states(timeline, "etcd") == ["up", "degraded", "no-leader", "degraded"] or list_states(
         timeline, "etcd"
     ) == [
         "up",
         "no-leader",
         "degraded",
     ]
-    gap = next(interval for interval in timeline.of("etcd") if interval.state is State.NO_LEADER)
+    gap = next(interval for interval in timeline.get_intervals("etcd") if interval.state is State.NO_LEADER)
     assert 0.9 <= gap.length <= 2.1
 
 
 @pytest.mark.parametrize("at", [10.0, 10.04, 10.1, 10.2, 10.3, 10.4, 10.5, 10.59])
-def test_a_group_without_a_leader_is_dated_within_the_uncertainty_that_is_stated(cluster, at):
+def test_leaderless_period_is_within_stated_uncertainty(cluster, at):
     """A higher Raft index shows progress since the previous sample, not at the time of this one."""
-    timeline = observed(master_1_dies(at=at, election=0.9), cluster)
-    first, gap, *_ = timeline.of("etcd")
+    timeline = samples_to_timeline(record_leader_failure(at=at, election=0.9), cluster)
+    first, gap, *_ = timeline.get_intervals("etcd")
     assert (first.state, gap.state) == (State.UP, State.NO_LEADER)
-    after = next(interval for interval in timeline.of("etcd") if interval.start == gap.end)
+    after = next(interval for interval in timeline.get_intervals("etcd") if interval.start == gap.end)
     assert abs(gap.start - at) <= gap.uncertainty + 0.011  # the last answer took 10 ms
     assert abs(after.start - at - 0.9) <= after.uncertainty + 0.011
 
 
-def late(timeline) -> list[Interval]:
+def find_slow_writes(timeline) -> list[Interval]:
     return [interval for interval in timeline.of("kubernetes-api") if interval.state is State.DEGRADED]
 
 
-def test_a_write_that_outlasts_the_next_question_was_late_though_shorter_than_a_second(cluster):
-    (slow_period,) = late(observed(master_1_dies(at=10.0, election=0.9), cluster))
+def test_write_longer_than_probe_interval_is_slow(cluster):
+    (slow_period,) = find_slow_writes(
+        samples_to_timeline(record_leader_failure(at=10.0, election=0.9), cluster)
+    )
     assert slow_period.length == pytest.approx(0.9, abs=0.6)
 
 
-def test_the_first_leaders_and_the_election_are_events(cluster):
-    timeline = observed(master_1_dies(), cluster)
-    assert initial_leaders(timeline) == {"etcd": "master-1", "vault": "master-1"}
+def test_initial_leaders_and_elections_are_events(cluster):
+    timeline = samples_to_timeline(record_leader_failure(), cluster)
+    assert find_initial_leaders(timeline) == {"etcd": "master-1", "vault": "master-1"}
     elections = [event for event in timeline.events if event.kind == "election"]
     assert [event.text for event in elections if event.component == "etcd"] == ["master-2 leads in term 3"]
     assert [event.text for event in elections if event.component == "vault"] == ["master-3 is active"]
 
 
-def test_a_write_that_was_answered_late_is_no_outage(cluster):
-    timeline = observed(master_1_dies(at=10.0, election=1.5), cluster)
+def test_slow_write_is_not_an_outage(cluster):
+    timeline = samples_to_timeline(record_leader_failure(at=10.0, election=1.5), cluster)
     assert timeline.downtime("kubernetes-api") == 0
-    (slow_period,) = late(timeline)
+    (slow_period,) = find_slow_writes(timeline)
     assert slow_period.length == pytest.approx(1.5, abs=0.6)
     assert "a write waited" in slow_period.cause
 
 
-def test_a_write_that_fails_is_an_outage(cluster):
-    def write(t: float) -> Answer:
+def test_failed_write_is_an_outage(cluster):
+    def write(t: float) -> ProbeResponse:
         return ("refused", {"code": 500}, 0.02) if 10 <= t < 13 else ("answered", {}, 0.02)
 
-    timeline = observed(written(asked("kubernetes-api", "kubernetes-api", 30, write), end=30.0), cluster)
+    timeline = samples_to_timeline(
+        merge_samples(sample_probe("kubernetes-api", "kubernetes-api", 30, write), end=30.0), cluster
+    )
     assert timeline.downtime("kubernetes-api") == pytest.approx(3.0, abs=0.6)
 
 
-def test_what_the_observing_machine_was_late_itself_is_not_held_against_the_cluster(cluster):
-    def write(t: float) -> Answer:
+def test_observer_delay_is_discounted(cluster):
+    def write(t: float) -> ProbeResponse:
         return ("answered", {}, 0.7 if 10 <= t < 10.5 else 0.02)
 
-    writes = asked("kubernetes-api", "kubernetes-api", 30, write)
-    assert late(observed(written(writes, end=30.0), cluster))
+    writes = sample_probe("kubernetes-api", "kubernetes-api", 30, write)
+    assert find_slow_writes(samples_to_timeline(merge_samples(writes, end=30.0), cluster))
     overload = [
-        Sample("observer", "observer", 10.1, 10.5, "answered", {"late_s": 0.4, "load": 9.5, "cores": 2})
+        ProbeSample("observer", "observer", 10.1, 10.5, "answered", {"late_s": 0.4, "load": 9.5, "cores": 2})
     ]
-    timeline = observed(written(writes, overload, end=30.0), cluster)
-    assert not late(timeline)
+    timeline = samples_to_timeline(merge_samples(writes, overload, end=30.0), cluster)
+    assert not find_slow_writes(timeline)
     (note,) = [note for note in timeline.notes if "busy" in note]
     assert all(value in note for value in ("9.5", "2 CPUs", "0.4 s"))
 
 
 def test_no_interval_ends_after_the_watch(cluster):
     """`calibrate` rejects intervals that extend past the end of the watch."""
-    last = [Sample("machine", "master-1", 14.5, 15.2, "answered", {"stage": "running", "ready": True})]
-    timeline = observed(written(last, end=15.0), cluster)
+    last = [ProbeSample("machine", "master-1", 14.5, 15.2, "answered", {"stage": "running", "ready": True})]
+    timeline = samples_to_timeline(merge_samples(last, end=15.0), cluster)
     assert all(interval.end <= timeline.horizon for interval in timeline.intervals)
 
 
-def test_every_bad_interval_names_the_lines_that_show_it(cluster):
-    samples = master_1_dies()
+def test_unhealthy_intervals_cite_samples(cluster):
+    samples = record_leader_failure()
     lines = {s.line: s for s in samples.items}
-    for interval in observed(samples, cluster).intervals:
+    for interval in samples_to_timeline(samples, cluster).intervals:
         if interval.state is not State.UP:
             assert interval.evidence, interval
             for citation in interval.evidence:
@@ -118,57 +130,65 @@ def test_every_bad_interval_names_the_lines_that_show_it(cluster):
 
 
 def test_vault_without_an_active_pod_has_no_leader(cluster):
-    timeline = observed(master_1_dies(at=10.0), cluster)
-    assert states(timeline, "vault") == ["up", "no-leader", "degraded"]
+    timeline = samples_to_timeline(record_leader_failure(at=10.0), cluster)
+    assert list_states(timeline, "vault") == ["up", "no-leader", "degraded"]
 
 
-def test_vault_behind_an_api_that_is_away_is_not_known_rather_than_down(cluster):
-    no_path: Answer = ("no-path", {}, 0.01)
-    active: Answer = ("answered", {"initialized": True, "sealed": False, "standby": False}, 0.01)
-    standby: Answer = ("answered", {"initialized": True, "sealed": False, "standby": True}, 0.01)
+def test_vault_is_unknown_while_api_is_down(cluster):
+    no_path: ProbeResponse = ("no-path", {}, 0.01)
+    active: ProbeResponse = ("answered", {"initialized": True, "sealed": False, "standby": False}, 0.01)
+    standby: ProbeResponse = ("answered", {"initialized": True, "sealed": False, "standby": True}, 0.01)
     runs = [
-        asked("vault", name, 20.0, lambda t, a=a: no_path if 8 <= t < 14 else a)
+        sample_probe("vault", name, 20.0, lambda t, a=a: no_path if 8 <= t < 14 else a)
         for name, a in (("master-1", active), ("master-2", standby), ("master-3", standby))
     ]
-    timeline = observed(written(*runs, end=20.0), cluster)
-    assert states(timeline, "vault") == ["up", "up"]
+    timeline = samples_to_timeline(merge_samples(*runs, end=20.0), cluster)
+    assert list_states(timeline, "vault") == ["up", "up"]
     assert timeline.state_at("vault", 11.0) is None
     assert timeline.downtime("vault") == 0.0
 
 
-def test_two_members_silent_and_the_third_without_leader_is_no_quorum(cluster):
+def test_lone_leaderless_member_means_no_quorum(cluster):
     def make_responder(name):
         if name != "master-3":
-            return lambda t: SILENT if t >= 5 else member(name, "id-master-1", 2, int(t * 10))
-        return lambda t: member(name, "id-master-1" if t < 6.5 else "0", 2, int(min(t, 5) * 10))
+            return lambda t: TIMED_OUT if t >= 5 else make_etcd_response(name, "id-master-1", 2, int(t * 10))
+        return lambda t: make_etcd_response(name, "id-master-1" if t < 6.5 else "0", 2, int(min(t, 5) * 10))
 
-    runs = [asked("etcd", name, 20.0, make_responder(name)) for name in ("master-1", "master-2", "master-3")]
-    timeline = observed(written(*runs, end=20.0), cluster)
+    runs = [
+        sample_probe("etcd", name, 20.0, make_responder(name))
+        for name in ("master-1", "master-2", "master-3")
+    ]
+    timeline = samples_to_timeline(merge_samples(*runs, end=20.0), cluster)
     assert timeline.state_at("etcd", 12.0) is State.NO_QUORUM
     assert timeline.state_at("etcd", 3.0) is State.UP
 
 
-def test_a_leader_silent_to_us_alone_still_leads_when_its_followers_still_commit(cluster):
+def test_unreachable_leader_counts_if_followers_commit(cluster):
     def make_responder(name):
         if name == "master-1":
-            return lambda t: SILENT if t >= 5 else member(name, "id-master-1", 2, int(t * 10))
-        return lambda t: member(name, "id-master-1", 2, int(t * 10))
+            return lambda t: TIMED_OUT if t >= 5 else make_etcd_response(name, "id-master-1", 2, int(t * 10))
+        return lambda t: make_etcd_response(name, "id-master-1", 2, int(t * 10))
 
-    runs = [asked("etcd", name, 20.0, make_responder(name)) for name in ("master-1", "master-2", "master-3")]
-    timeline = observed(written(*runs, end=20.0), cluster)
-    assert states(timeline, "etcd") == ["up", "degraded"]
+    runs = [
+        sample_probe("etcd", name, 20.0, make_responder(name))
+        for name in ("master-1", "master-2", "master-3")
+    ]
+    timeline = samples_to_timeline(merge_samples(*runs, end=20.0), cluster)
+    assert list_states(timeline, "etcd") == ["up", "degraded"]
 
 
-def test_a_boot_between_two_answers_is_an_event_although_no_question_failed(cluster):
-    def respond(t: float) -> Answer:
+def test_reboot_between_samples_is_detected(cluster):
+    def respond(t: float) -> ProbeResponse:
         return UP if t < 5 else ("answered", {"stage": "running", "ready": True, "boot_id": "b2"}, 0.01)
 
-    timeline = observed(written(asked("machine", "master-2", 10.0, respond), end=10.0), cluster)
+    timeline = samples_to_timeline(
+        merge_samples(sample_probe("machine", "master-2", 10.0, respond), end=10.0), cluster
+    )
     assert [event.text for event in timeline.events] == ["master-2 rebooted"]
-    assert states(timeline, "master-2") == ["up"]
+    assert list_states(timeline, "master-2") == ["up"]
 
 
-def test_a_tunnel_to_a_dead_machine_does_not_degrade_the_mesh_but_one_between_living_ones_does(
+def test_mesh_ignores_tunnels_to_dead_machines(
     cluster: Topology,
 ):
     def make_responder(name: str, down: dict[str, float]):
@@ -181,27 +201,30 @@ def test_a_tunnel_to_a_dead_machine_does_not_degrade_the_mesh_but_one_between_li
 
     end = 20.0
     runs = [
-        asked(
+        sample_probe(
             "machine",
             machine.name,
             end,
-            lambda t, n=machine.name: SILENT if n == "master-1" and t >= 5 else UP,
+            lambda t, n=machine.name: TIMED_OUT if n == "master-1" and t >= 5 else UP,
         )
         for machine in cluster.machines
     ]
     dead = [
         *runs,
         *(
-            asked("mesh", machine.name, end, make_responder(machine.name, {"master-1": 8.0}))
+            sample_probe("mesh", machine.name, end, make_responder(machine.name, {"master-1": 8.0}))
             for machine in cluster.machines[1:]
         ),
     ]
-    assert states(observed(written(*dead, end=end), cluster), "mesh") == ["up"]
-    broken = [*runs, asked("mesh", "worker-1", end, make_responder("worker-1", {"worker-2": 8.0}))]
-    assert states(observed(written(*broken, end=end), cluster), "mesh") == ["up", "degraded"]
+    assert list_states(samples_to_timeline(merge_samples(*dead, end=end), cluster), "mesh") == ["up"]
+    broken = [*runs, sample_probe("mesh", "worker-1", end, make_responder("worker-1", {"worker-2": 8.0}))]
+    assert list_states(samples_to_timeline(merge_samples(*broken, end=end), cluster), "mesh") == [
+        "up",
+        "degraded",
+    ]
 
 
-def test_a_cut_between_two_sites_brings_the_mesh_down(cluster: Topology):
+def test_site_partition_marks_mesh_down(cluster: Topology):
     def make_responder(name: str):
         site = cluster.machine(name).site
         return lambda t: (
@@ -216,31 +239,34 @@ def test_a_cut_between_two_sites_brings_the_mesh_down(cluster: Topology):
             0.01,
         )
 
-    runs = [asked("machine", machine.name, 20.0, lambda _: UP) for machine in cluster.machines]
-    runs += [asked("mesh", machine.name, 20.0, make_responder(machine.name)) for machine in cluster.machines]
-    assert states(observed(written(*runs, end=20.0), cluster), "mesh") == ["up", "down"]
+    runs = [sample_probe("machine", machine.name, 20.0, lambda _: UP) for machine in cluster.machines]
+    runs += [
+        sample_probe("mesh", machine.name, 20.0, make_responder(machine.name)) for machine in cluster.machines
+    ]
+    assert list_states(samples_to_timeline(merge_samples(*runs, end=20.0), cluster), "mesh") == ["up", "down"]
 
 
-def test_nobody_looking_for_a_while_is_a_gap_not_a_state(cluster):
-    run = [s for s in asked("machine", "worker-1", 60.0, lambda _: UP) if not 20 < s.sent < 40]
-    timeline = observed(written(run, end=60.0), cluster)
-    assert states(timeline, "worker-1") == ["up", "up"]
+def test_gap_in_samples_has_no_state(cluster):
+    run = [s for s in sample_probe("machine", "worker-1", 60.0, lambda _: UP) if not 20 < s.sent < 40]
+    timeline = samples_to_timeline(merge_samples(run, end=60.0), cluster)
+    assert list_states(timeline, "worker-1") == ["up", "up"]
     assert timeline.state_at("worker-1", 30.0) is None
 
 
-def test_vault_whose_pods_do_not_exist_is_down_and_one_that_is_only_silent_is_unreachable(cluster):
+def test_vault_down_differs_from_unreachable(cluster):
     for outcome, state in (("refused", State.DOWN), ("silent", State.UNREACHABLE)):
-        answer: Answer = (outcome, {}, 0.1)
+        answer: ProbeResponse = (outcome, {}, 0.1)
         runs = [
-            asked("vault", name, 10.0, lambda _, a=answer: a) for name in ("master-1", "master-2", "master-3")
+            sample_probe("vault", name, 10.0, lambda _, a=answer: a)
+            for name in ("master-1", "master-2", "master-3")
         ]
-        assert observed(written(*runs, end=10.0), cluster).state_at("vault", 5.0) is state
+        assert samples_to_timeline(merge_samples(*runs, end=10.0), cluster).state_at("vault", 5.0) is state
 
 
-def test_answers_that_come_when_the_watch_is_over_do_not_make_it_longer(cluster):
+def test_late_responses_do_not_extend_timeline(cluster):
     """`calibrate` reads the output of `observe` and rejects states outside the watch."""
-    samples = master_1_dies(at=10.0)
-    timeline = observed(replace(samples, ended=samples.items[-1].got - 0.3), cluster)
+    samples = record_leader_failure(at=10.0)
+    timeline = samples_to_timeline(replace(samples, ended=samples.items[-1].got - 0.3), cluster)
     assert timeline.intervals
     assert all(0 <= interval.start < interval.end <= timeline.horizon for interval in timeline.intervals)
     assert all(event.time <= timeline.horizon for event in timeline.events)

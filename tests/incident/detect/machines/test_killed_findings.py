@@ -5,24 +5,24 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import evidence
+from found_in import build_evidence
 
-from meshlab.incident.detect.table import findings
+from meshlab.incident.detect.table import detect_findings
 
 KILLED = (
     "2026-05-02T03:00:10+0000 m-1 systemd[1]: etcd.service: Main process exited, code=killed, status=9/KILL\n"
 )
 
 
-def killed(files: dict[str, str]) -> list[tuple[str, str]]:
+def find_kills(files: dict[str, str]) -> list[tuple[str, str]]:
     return [
         (finding.component, finding.text)
-        for finding in findings(evidence(files))
+        for finding in detect_findings(build_evidence(files))
         if finding.fault == "killed"
     ]
 
 
-def pod(**ended: str) -> dict[str, str]:
+def make_pod_file(**ended: str) -> dict[str, str]:
     status = {"name": "geth", "lastState": {"terminated": {"exitCode": 137, "reason": "Error", **ended}}}
     manifest = {
         "metadata": {"name": "geth-0"},
@@ -32,14 +32,14 @@ def pod(**ended: str) -> dict[str, str]:
     return {"pod.json": json.dumps({"apiVersion": "v1", "kind": "Pod", **manifest})}
 
 
-def test_a_service_that_got_sigkill_was_killed() -> None:
+def test_systemd_sigkill_is_reported() -> None:
     text = "etcd on m-1 was killed with SIGKILL once; the logs show no OOM kill"
-    assert killed({"journal.log": KILLED}) == [("m-1", text)]
+    assert find_kills({"journal.log": KILLED}) == [("m-1", text)]
 
 
-def test_a_container_with_code_137_was_killed_where_it_is_known_when() -> None:
-    assert [name for name, _ in killed(pod(finishedAt="2026-05-02T03:00:10Z"))] == ["ethereum"]
-    assert not killed(pod())
+def test_exit_code_137_requires_timestamp() -> None:
+    assert [name for name, _ in find_kills(make_pod_file(finishedAt="2026-05-02T03:00:10Z"))] == ["ethereum"]
+    assert not find_kills(make_pod_file())
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,5 @@ def test_a_container_with_code_137_was_killed_where_it_is_known_when() -> None:
         ("03:02:00+0000 m-1 systemd[1]: systemd 255 running in system mode", 0),
     ],
 )
-def test_what_the_kernel_or_a_boot_of_the_same_machine_explains_is_not_told_again(
-    other: str, count: int
-) -> None:
-    assert len(killed({"journal.log": KILLED, "other.log": f"2026-05-02T{other}\n"})) == count
+def test_oom_or_boot_on_same_machine_explains_sigkill(other: str, count: int) -> None:
+    assert len(find_kills({"journal.log": KILLED, "other.log": f"2026-05-02T{other}\n"})) == count

@@ -5,21 +5,21 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import faults, found, mentions
+from found_in import make_detector, mentions, run_detectors
 
 from meshlab.model import Topology
 
 
-def event(reason: str, pod: str, message: str) -> str:
+def make_event_table(reason: str, pod: str, message: str) -> str:
     head = "LAST SEEN   TYPE      REASON   OBJECT   MESSAGE\n"
     return f"{head}11s         Warning   {reason}   pod/{pod}   {message}\n"
 
 
-def klog(second: int, text: str, file: str = "dispatcher.go:142") -> str:
+def make_klog_line(second: int, text: str, file: str = "dispatcher.go:142") -> str:
     return f"E0502 03:04:{second:02}.120301    2077 {file}] {text}\n"
 
 
-WAITING = faults(
+PENDING_DETECTOR = make_detector(
     "network-plugin",
     "addresses-used-up",
     "volume-held",
@@ -52,12 +52,12 @@ SANDBOX = "Failed to create pod sandbox: rpc error: failed to setup network for 
         ),
     ],
 )
-def test_what_a_pod_waits_for_is_told(reason: str, message: str, fault: str) -> None:
-    (finding,) = found(WAITING, {"events.txt": event(reason, "geth-0", message)})
+def test_pending_reason_determines_fault(reason: str, message: str, fault: str) -> None:
+    (finding,) = run_detectors(PENDING_DETECTOR, {"events.txt": make_event_table(reason, "geth-0", message)})
     assert (finding.component, finding.fault) == ("geth-0", fault)
 
 
-def told(second: int, reason: str, name: str, uid: str = "a") -> str:
+def make_event_json(second: int, reason: str, name: str, uid: str = "a") -> str:
     message = {"FailedScheduling": "0/3 nodes are available: 3 node(s) had untolerated taint(s)"}
     record = {
         "kind": "Event",
@@ -83,113 +83,126 @@ def told(second: int, reason: str, name: str, uid: str = "a") -> str:
         ([(70, "Scheduled", "geth-0", "its successor")], "no-place"),
     ],
 )
-def test_a_pod_that_is_placed_at_once_or_when_a_node_joins_met_no_fault(
-    others: list[tuple[int, str, str]], fault: str
-) -> None:
-    events = told(60, "FailedScheduling", "geth-0") + "".join(told(*arguments) for arguments in others)
-    (finding,) = found(WAITING, {"events.json": events})
+def test_normal_scheduling_delay_is_a_false_alarm(others: list[tuple[int, str, str]], fault: str) -> None:
+    events = make_event_json(60, "FailedScheduling", "geth-0") + "".join(
+        make_event_json(*arguments) for arguments in others
+    )
+    (finding,) = run_detectors(PENDING_DETECTOR, {"events.json": events})
     assert (finding.kind, finding.fault) == ("pending" if fault else "false-alarm", fault)
 
 
-def test_the_pods_of_a_workload_are_not_lost_among_others_that_wait(cluster: Topology) -> None:
+def test_pending_pods_are_grouped_by_workload(cluster: Topology) -> None:
     names = ("ethereum-0", "tron-0", "tron-1", "web-0", "web-1")
-    events = "".join(told(60, "FailedScheduling", name) for name in names)
-    waiting = found(WAITING, {"events.json": events}, cluster)
+    events = "".join(make_event_json(60, "FailedScheduling", name) for name in names)
+    waiting = run_detectors(PENDING_DETECTOR, {"events.json": events}, cluster)
     assert sorted(finding.component for finding in waiting) == ["ethereum-0", "pods", "tron"]
 
 
-def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:
-    low = event(
+def test_eviction_names_exhausted_resource() -> None:
+    low = make_event_table(
         "Evicted", "geth-0", "The node was low on resource: ephemeral-storage. Container geth used 9Ki"
     )
-    (finding,) = found(faults("evicted"), {"events.txt": low})
+    (finding,) = run_detectors(make_detector("evicted"), {"events.txt": low})
     assert mentions(finding, "geth-0", "ephemeral-storage")
-    assert not found(faults("evicted"), {"events.txt": event("Evicted", "geth-0", "drained by ada")})
-
-
-def test_a_pod_that_is_started_again_and_again_is_a_sign_and_no_cause() -> None:
-    back_off = event("BackOff", "geth-0", "Back-off restarting failed container geth in pod geth-0_chains")
-    (finding,) = found(faults("ends-again"), {"events.txt": back_off})
-    assert finding.fault == "ends-again"
-    assert not found(
-        faults("ends-again"), {"events.txt": event("BackOff", "geth-0", "Back-off pulling image")}
+    assert not run_detectors(
+        make_detector("evicted"), {"events.txt": make_event_table("Evicted", "geth-0", "drained by ada")}
     )
 
 
-def test_webhooks_without_an_answer_are_one_fact_with_their_names() -> None:
+def test_restart_back_off_is_a_crash_loop() -> None:
+    back_off = make_event_table(
+        "BackOff", "geth-0", "Back-off restarting failed container geth in pod geth-0_chains"
+    )
+    (finding,) = run_detectors(make_detector("ends-again"), {"events.txt": back_off})
+    assert finding.fault == "ends-again"
+    assert not run_detectors(
+        make_detector("ends-again"),
+        {"events.txt": make_event_table("BackOff", "geth-0", "Back-off pulling image")},
+    )
+
+
+def test_webhook_failures_are_one_finding() -> None:
     log = "".join(
-        klog(second, f'failed calling webhook "{name}": Post "https://hook.example/?timeout=3s": EOF')
+        make_klog_line(
+            second, f'failed calling webhook "{name}": Post "https://hook.example/?timeout=3s": EOF'
+        )
         for second, name in ((1, "b.example"), (2, "a.example"), (3, "a.example"))
     )
-    (finding,) = found(faults("webhook"), {"kube-apiserver.log": log})
+    (finding,) = run_detectors(make_detector("webhook"), {"kube-apiserver.log": log})
     assert mentions(finding, "3 times", "b.example", "EOF", "a.example")
 
 
-def test_a_controller_without_its_lease_is_told_from_a_kubelet() -> None:
-    lost = klog(1, "failed to renew lease kube-system/kube-scheduler: timed out", "leaderelection.go:283")
-    (finding,) = found(faults("leads-no-more"), {"kube-scheduler.log": lost})
+def test_leader_lease_differs_from_node_lease() -> None:
+    lost = make_klog_line(
+        1, "failed to renew lease kube-system/kube-scheduler: timed out", "leaderelection.go:283"
+    )
+    (finding,) = run_detectors(make_detector("leads-no-more"), {"kube-scheduler.log": lost})
     assert finding.fault == "leads-no-more"
-    kubelet = klog(1, "failed to update lease, error: timed out", "kubelet.go:187")
-    assert not found(faults("leads-no-more"), {"kubelet.log": kubelet})
+    kubelet = make_klog_line(1, "failed to update lease, error: timed out", "kubelet.go:187")
+    assert not run_detectors(make_detector("leads-no-more"), {"kubelet.log": kubelet})
 
 
-def renews(second: int, why: str) -> str:
-    return klog(
+def make_status_error(second: int, error: str) -> str:
+    return make_klog_line(
         second,
-        f'Error updating node status, will retry: Get "https://api": {why}',
+        f'Error updating node status, will retry: Get "https://api": {error}',
         "kubelet_node_status.go:4",
     )
 
 
-def test_a_kubelet_on_a_closed_connection_needs_no_forty_seconds_to_be_known() -> None:
+def test_stale_connection_is_reported_immediately() -> None:
     closed = "write tcp 192.0.2.7:39668->192.0.2.9:6443: use of closed network connection"
-    (finding,) = found(
-        faults("stale-connection", "lease"), {"kubelet.log": renews(1, closed) + renews(2, closed)}
+    (finding,) = run_detectors(
+        make_detector("stale-connection", "lease"),
+        {"kubelet.log": make_status_error(1, closed) + make_status_error(2, closed)},
     )
     assert finding.fault == "stale-connection"
     refused = "dial tcp 192.0.2.9:6443: connect: connection refused"
-    log = {"kubelet.log": renews(1, refused) + renews(2, refused)}
-    assert not found(faults("stale-connection", "lease"), log)
-    (unreachable,) = found(faults("api-away"), log)
+    log = {"kubelet.log": make_status_error(1, refused) + make_status_error(2, refused)}
+    assert not run_detectors(make_detector("stale-connection", "lease"), log)
+    (unreachable,) = run_detectors(make_detector("api-away"), log)
     assert mentions(unreachable, "192.0.2.9:6443", "refused")
 
 
-def test_a_runtime_that_was_never_heard_yet_is_just_starting() -> None:
+def test_pleg_at_startup_is_not_a_hang() -> None:
     skips = "skipping pod synchronization - [PLEG is not healthy: pleg "
-    hangs = klog(1, f"{skips}was last seen active 3m5.3s ago; threshold is 3m0s]", "kubelet.go:1778")
-    (finding,) = found(faults("runtime-hangs"), {"kubelet-m-1.log": hangs})
+    hangs = make_klog_line(
+        1, f"{skips}was last seen active 3m5.3s ago; threshold is 3m0s]", "kubelet.go:1778"
+    )
+    (finding,) = run_detectors(make_detector("runtime-hangs"), {"kubelet-m-1.log": hangs})
     assert mentions(finding, "3m5.3s")
-    starts = klog(1, f"{skips}has yet to be successful]", "kubelet.go:1778")
-    assert not found(faults("runtime-hangs"), {"kubelet-m-1.log": starts})
+    starts = make_klog_line(1, f"{skips}has yet to be successful]", "kubelet.go:1778")
+    assert not run_detectors(make_detector("runtime-hangs"), {"kubelet-m-1.log": starts})
 
 
-def test_a_node_without_a_network_plugin_is_told_as_such() -> None:
-    log = klog(
+def test_missing_cni_plugin_is_detected() -> None:
+    log = make_klog_line(
         1, '"Container runtime network not ready" networkReady="NetworkReady=false"', "kubelet.go:2855"
     )
-    (finding,) = found(faults("network-plugin"), {"kubelet.log": log})
+    (finding,) = run_detectors(make_detector("network-plugin"), {"kubelet.log": log})
     assert finding.fault == "network-plugin"
 
 
-def test_a_plugin_that_gets_no_range_of_addresses_says_so() -> None:
+def test_unassigned_pod_cidr_is_detected() -> None:
     refused = 'failed to register network: failed to acquire lease: node "m-1" pod cidr not assigned'
-    (finding,) = found(
-        faults("network-plugin"), {"flannel.log": f"E0502 03:04:05.000000 1 network.go:102] {refused}\n"}
+    (finding,) = run_detectors(
+        make_detector("network-plugin"),
+        {"flannel.log": f"E0502 03:04:05.000000 1 network.go:102] {refused}\n"},
     )
     assert (finding.component, finding.text.endswith(refused)) == ("m-1", True)
 
 
-def test_an_event_that_was_copied_without_its_pod_names_nobody() -> None:
+def test_event_without_pod_name_has_no_details() -> None:
     copied = (
         "Events:\n  Type     Reason              Age   From                     Message\n"
         "  ----     ------              ----  ----                     -------\n"
         '  Warning  FailedAttachVolume  15s   attachdetach-controller  Multi-Attach error for volume "pvc-1"\n'
     )
-    (finding,) = found(WAITING, {"describe.txt": copied})
+    (finding,) = run_detectors(PENDING_DETECTOR, {"describe.txt": copied})
     assert (finding.component, finding.details) == ("pods", {})
 
 
-def test_a_volume_that_came_a_little_later_was_no_fault() -> None:
+def test_volume_attached_later_is_a_false_alarm() -> None:
     failure = """\
 Events:
   Type     Reason                  Age   From                     Message
@@ -199,21 +212,21 @@ Events:
     success = (
         '  Normal   SuccessfulAttachVolume  55s   attachdetach-controller  succeeded for volume "pvc-{}"\n'
     )
-    assert [finding.kind for finding in found(WAITING, {"pod.txt": failure + success.format(1)})] == [
-        "false-alarm"
-    ]
-    assert [finding.fault for finding in found(WAITING, {"pod.txt": failure + success.format(2)})] == [
-        "volume-held"
-    ]
+    assert [
+        finding.kind for finding in run_detectors(PENDING_DETECTOR, {"pod.txt": failure + success.format(1)})
+    ] == ["false-alarm"]
+    assert [
+        finding.fault for finding in run_detectors(PENDING_DETECTOR, {"pod.txt": failure + success.format(2)})
+    ] == ["volume-held"]
 
 
-def test_a_reserved_name_tells_of_a_runtime_that_is_still_busy() -> None:
+def test_reserved_container_name_is_a_runtime_hang() -> None:
     event = '  Warning  Failed  12m (x2 over 12m)  kubelet  Error: failed to reserve container name "web_0"'
-    (finding,) = found(faults("runtime-hangs"), {"pod.txt": f"{event}\n"})
+    (finding,) = run_detectors(make_detector("runtime-hangs"), {"pod.txt": f"{event}\n"})
     assert (finding.component, finding.fault) == ("a machine", "runtime-hangs")
 
 
-def test_conditions_of_a_node_are_read_without_their_heading() -> None:
+def test_node_conditions_are_read_without_heading() -> None:
     node = """\
 Name:               m-1
 Roles:              worker
@@ -222,7 +235,7 @@ Roles:              worker
   Ready  False   Sat, 02 May 2026 13:54:18 +0000  Sat, 02 May 2026 03:04:05 +0000  KubeletNotReady  PLEG is not\
  healthy: pleg was last seen active 10h50m13s ago; threshold is 3m0s
 """
-    (finding,) = found(faults("runtime-hangs"), {"node.txt": node})
+    (finding,) = run_detectors(make_detector("runtime-hangs"), {"node.txt": node})
     assert finding.component == "m-1" and mentions(finding, "10h50m13s")
 
 
@@ -241,36 +254,39 @@ b604b8cc7f6b6   4d2edfd10d3e3   3 minutes ago    Running   web    0         71af
 """,
     ],
 )
-def test_tables_tell_who_ends_again_and_again(table: str) -> None:
-    (finding,) = found(faults("ends-again"), {"pods.txt": table})
+def test_crash_loop_is_detected_in_tables(table: str) -> None:
+    (finding,) = run_detectors(make_detector("ends-again"), {"pods.txt": table})
     assert (finding.component, finding.count) == ("web-1", 7)
 
 
-def test_a_runtime_that_does_not_say_how_its_containers_are_hangs() -> None:
+def test_container_status_timeout_is_a_runtime_hang() -> None:
     error = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
-    status_timeout = klog(
+    status_timeout = make_klog_line(
         5, f'ContainerStatus "0a1b" from runtime service failed: {error}', "remote_runtime.go:278"
     )
-    assert found(faults("runtime-hangs"), {"kubelet.log": status_timeout})[0].fault == "runtime-hangs"
+    assert (
+        run_detectors(make_detector("runtime-hangs"), {"kubelet.log": status_timeout})[0].fault
+        == "runtime-hangs"
+    )
     sandbox_timeout = status_timeout.replace("ContainerStatus", "RunPodSandbox")
-    assert not found(faults("runtime-hangs"), {"kubelet.log": sandbox_timeout}), (
+    assert not run_detectors(make_detector("runtime-hangs"), {"kubelet.log": sandbox_timeout}), (
         "RunPodSandbox also waits for CNI"
     )
 
 
-def test_probes_that_fail_many_times_are_told_and_a_few_are_not() -> None:
+def test_only_frequent_probe_failures_are_reported() -> None:
     failed = "  Warning  Unhealthy  6m (x{} over 2d)  kubelet  Readiness probe failed: connection refused\n"
-    (finding,) = found(faults("probes-fail"), {"pod.txt": failed.format(113)})
+    (finding,) = run_detectors(make_detector("probes-fail"), {"pod.txt": failed.format(113)})
     assert (finding.fault, "113 times" in finding.text) == ("probes-fail", True)
-    assert not found(faults("probes-fail"), {"pod.txt": failed.format(3)})
+    assert not run_detectors(make_detector("probes-fail"), {"pod.txt": failed.format(3)})
 
 
-def test_an_eviction_manager_needs_not_say_what_was_low() -> None:
+def test_eviction_without_resource_is_detected() -> None:
     evicted = 'I0502 03:04:05.120301    2077 eviction_manager.go:627] "Eviction manager: pod is evicted successfully"'
-    (finding,) = found(faults("evicted"), {"kubelet.log": f'{evicted} pod="chains/geth-0"\n'})
+    (finding,) = run_detectors(make_detector("evicted"), {"kubelet.log": f'{evicted} pod="chains/geth-0"\n'})
     assert finding.component == "geth-0"
-    refused = klog(
+    refused = make_klog_line(
         7, "Failed to admit pod geth-1_chains(b63b) - node has conditions: [DiskPressure]", "e.go:159"
     )
-    (finding,) = found(faults("evicted"), {"kubelet.log": refused})
+    (finding,) = run_detectors(make_detector("evicted"), {"kubelet.log": refused})
     assert finding.component == "geth-1" and mentions(finding, "Failed to admit", "DiskPressure")

@@ -8,14 +8,14 @@ import json
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
-from meshlab.incident.parse.parsers.aws import Aws
-from meshlab.incident.parse.parsers.etcd import Etcd
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.parsers.aws import AwsParser
+from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 INSTANCE = "i-0123456789abcdef0"
-ENDED = {
+TERMINATION = {
     "eventTime": "2026-03-05T07:01:09Z",
     "eventSource": "ec2.amazonaws.com",
     "eventName": "TerminateInstances",
@@ -33,29 +33,29 @@ ENDED = {
         }
     },
 }
-SEVEN = 1_772_694_069.0
+EVENT_TIME_S = 1_772_694_069.0
 
 
-def of(item: object) -> list[LogRecord]:
+def parse_item(item: object) -> list[LogRecord]:
     assert isinstance(item, dict)
-    return list(Aws().item(item) or ())
+    return list(AwsParser().item(item) or ())
 
 
-def read(text: str) -> list[Piece]:
-    return list(Pieces([Aws(), Etcd()]).read(io.BytesIO(text.encode())))
+def read(text: str) -> list[LocatedRecord]:
+    return list(FileParser([AwsParser(), EtcdParser()]).read(io.BytesIO(text.encode())))
 
 
 @pytest.mark.parametrize(
     "event",
     [
-        ENDED,
-        {"EventTime": 1.0, "Username": "AutoScaling", "CloudTrailEvent": json.dumps(ENDED)},
-        {"detail-type": "AWS API Call via CloudTrail", "time": "2026-03-05T07:01:20Z", "detail": ENDED},
+        TERMINATION,
+        {"EventTime": 1.0, "Username": "AutoScaling", "CloudTrailEvent": json.dumps(TERMINATION)},
+        {"detail-type": "AWS API Call via CloudTrail", "time": "2026-03-05T07:01:20Z", "detail": TERMINATION},
     ],
 )
-def test_a_service_that_acts_by_itself_is_named_as_the_actor(event):
-    (record,) = of(event)
-    assert (record.kind, record.of, record.stamp) == ("instance", INSTANCE, (SEVEN, 1.0, ""))
+def test_aws_service_is_identified_as_actor(event):
+    (record,) = parse_item(event)
+    assert (record.kind, record.of, record.stamp) == ("instance", INSTANCE, (EVENT_TIME_S, 1.0, ""))
     assert record.text == f"AutoScaling: TerminateInstances {INSTANCE} (running to shutting-down)"
     assert (record.fields["actor"], record.fields["service"]) == ("AutoScaling", True)
 
@@ -76,8 +76,8 @@ def test_a_service_that_acts_by_itself_is_named_as_the_actor(event):
         ),
     ],
 )
-def test_only_what_was_done_is_a_change(changed, kind, actor):
-    (record,) = of({**ENDED, **changed})
+def test_only_successful_writes_are_changes(changed, kind, actor):
+    (record,) = parse_item({**TERMINATION, **changed})
     assert (record.kind, record.fields["actor"]) == (kind, actor)
 
 
@@ -93,10 +93,10 @@ ACTIVITY = {
 }
 
 
-def test_a_group_says_when_it_decided_and_when_it_was_done():
-    balance, chosen, done = of(ACTIVITY)
-    assert (balance.kind, balance.of, balance.stamp) == ("change", "masters", (SEVEN - 60, 1.0, ""))
-    assert (chosen.kind, chosen.of, chosen.stamp) == ("change", INSTANCE, (SEVEN, 1.0, ""))
+def test_activity_yields_decisions_and_completion():
+    balance, chosen, done = parse_item(ACTIVITY)
+    assert (balance.kind, balance.of, balance.stamp) == ("change", "masters", (EVENT_TIME_S - 60, 1.0, ""))
+    assert (chosen.kind, chosen.of, chosen.stamp) == ("change", INSTANCE, (EVENT_TIME_S, 1.0, ""))
     assert (done.kind, done.of, done.took) == ("instance", INSTANCE, 59.5)
     assert "balance" in balance.text
 
@@ -127,23 +127,23 @@ def test_a_group_says_when_it_decided_and_when_it_was_done():
         ("an instance was started in response to a difference between desired and actual capacity.", None),
     ],
 )
-def test_a_group_says_what_made_it_act(cause, reason):
-    done = of({**ACTIVITY, "Cause": f"At 2026-03-05T07:00:09Z {cause}"})[-1]
+def test_scaling_cause_is_classified(cause, reason):
+    done = parse_item({**ACTIVITY, "Cause": f"At 2026-03-05T07:00:09Z {cause}"})[-1]
     assert (done.fields.get("why"), done.fields["became"]) == (reason, "ended")
 
 
-def test_what_a_group_did_is_the_same_on_the_event_bus():
+def test_eventbridge_activity_matches_cli_activity():
     detail = {**ACTIVITY, "EC2InstanceId": INSTANCE}
     event = {
         "detail-type": "EC2 Instance Terminate Successful",
         "source": "aws.autoscaling",
         "detail": detail,
     }
-    assert of({**event, "time": "2026-03-05T07:02:10Z"}) == of(ACTIVITY)
+    assert parse_item({**event, "time": "2026-03-05T07:02:10Z"}) == parse_item(ACTIVITY)
 
 
-def test_a_group_that_gets_no_instance_says_why():
-    *_, record = of(
+def test_insufficient_capacity_is_overload():
+    *_, record = parse_item(
         {**ACTIVITY, "StatusCode": "Failed", "StatusMessage": "We do not have sufficient capacity"}
     )
     assert (record.kind, record.level) == ("overload", "error")
@@ -168,7 +168,7 @@ RESERVATION = {
         }
     ],
 }
-CHECKED = {
+INSTANCE_STATUS = {
     "InstanceId": INSTANCE,
     "SystemStatus": {"Status": "impaired", "Details": [{"ImpairedSince": "2026-03-05T07:01:09+00:00"}]},
     "InstanceStatus": {"Status": "ok"},
@@ -176,18 +176,18 @@ CHECKED = {
 }
 
 
-def test_the_state_of_an_instance_changes_at_a_time():
-    (record,) = of(STATE)
+def test_state_change_event_has_timestamp():
+    (record,) = parse_item(STATE)
     assert (record.kind, record.of, record.fields["state"], record.stamp) == (
         "instance",
         INSTANCE,
         "terminated",
-        (SEVEN, 1.0, ""),
+        (EVENT_TIME_S, 1.0, ""),
     )
 
 
-def test_an_instance_says_which_machine_it_is_and_what_became_of_it():
-    identity, launched, stopped = of(RESERVATION)
+def test_reservation_yields_identity_and_lifecycle():
+    identity, launched, stopped = parse_item(RESERVATION)
     assert (identity.kind, identity.stamp) == ("state", None)
     assert identity.fields == {
         "instance": INSTANCE,
@@ -195,14 +195,14 @@ def test_an_instance_says_which_machine_it_is_and_what_became_of_it():
         "name": "master-7",
         "state": "stopped",
     }
-    assert launched.stamp == (SEVEN - 3600, 1.0, "")
-    assert (stopped.stamp, stopped.fields["reason"]) == ((SEVEN, 1.0, ""), "User initiated")
+    assert launched.stamp == (EVENT_TIME_S - 3600, 1.0, "")
+    assert (stopped.stamp, stopped.fields["reason"]) == ((EVENT_TIME_S, 1.0, ""), "User initiated")
     assert (stopped.fields["became"], stopped.fields["by"]) == ("stopped", "request")
 
 
-def test_a_failed_check_has_a_time_and_a_passed_one_has_none():
-    system, instance, planned = of(CHECKED)
-    assert (system.kind, system.stamp) == ("unhealthy", (SEVEN, 1.0, ""))
+def test_only_failed_status_check_has_timestamp():
+    system, instance, planned = parse_item(INSTANCE_STATUS)
+    assert (system.kind, system.stamp) == ("unhealthy", (EVENT_TIME_S, 1.0, ""))
     assert (instance.kind, instance.stamp) == ("healthy", None)
     assert (planned.kind, planned.fields["event"]) == ("instance", "system-reboot")
 
@@ -222,9 +222,9 @@ def test_a_failed_check_has_a_time_and_a_passed_one_has_none():
         "+----------------------+----------+-------+\n",
     ],
 )
-def test_a_table_says_which_machine_an_instance_is(table):
+def test_table_maps_instance_to_machine(table):
     (located,) = read(table)
-    assert {name: located.said.fields[name] for name in ("instance", "address", "name")} == {
+    assert {name: located.record.fields[name] for name in ("instance", "address", "name")} == {
         "instance": INSTANCE,
         "address": "10.7.0.9",
         "name": "master-7",
@@ -236,49 +236,57 @@ TEXTS = [
     f"INSTANCESTATUSES\tus-east-1a\t{INSTANCE}\nINSTANCESTATE\t16\trunning\nSYSTEMSTATUS\timpaired",
     f"ACTIVITIES\ta\tmasters\t{ACTIVITY['Cause']}\t{ACTIVITY['Description']}\t{{}}\t"
     f"{ACTIVITY['EndTime']}\t100\t{ACTIVITY['StartTime']}\tSuccessful",
-    f"EVENTS\tAKIA\t{json.dumps(ENDED)}\te\tTerminateInstances\nRESOURCES\t{INSTANCE}\tAWS::EC2::Instance",
+    f"EVENTS\tAKIA\t{json.dumps(TERMINATION)}\te\tTerminateInstances\nRESOURCES\t{INSTANCE}\tAWS::EC2::Instance",
 ]
 
 
 @pytest.mark.parametrize(
     ("index", "kind"), [(0, "state"), (1, "unhealthy"), (2, "instance"), (3, "instance")]
 )
-def test_output_as_text_has_no_names_and_is_known_by_its_looks(index, kind):
+def test_text_output_columns_are_inferred(index, kind):
     _, located = read("RESERVATIONS\t123456789012\tr-1\n" + TEXTS[index])
-    assert (located.said.kind, located.said.of, located.lines) == (
+    assert (located.record.kind, located.record.of, located.lines) == (
         kind,
         INSTANCE,
         TEXTS[index].count("\n") + 1,
     )
     if index == 0:
-        assert (located.said.fields["name"], located.said.fields["address"]) == ("master-7", "10.7.0.9")
+        assert (located.record.fields["name"], located.record.fields["address"]) == ("master-7", "10.7.0.9")
 
 
 FLOW = "2 123456789012 eni-0a1b 10.7.0.9 10.7.0.8 43210 2380 6 20 4249 1772694009 1772694069 REJECT OK"
 
 
-def test_a_flow_that_was_rejected_was_kept_out():
+def test_rejected_flow_is_blocked():
     (located,) = read(FLOW)
-    assert (located.said.kind, located.said.stamp, located.said.took) == ("blocked", (SEVEN, 1.0, ""), 60.0)
-    assert located.said.fields["port"] == 2380
-    assert read(FLOW.replace("REJECT", "ACCEPT"))[0].said.kind == ""
-    assert read(FLOW.replace("REJECT OK", "- SKIPDATA"))[0].said.kind == "gap"
+    assert (located.record.kind, located.record.stamp, located.record.took) == (
+        "blocked",
+        (EVENT_TIME_S, 1.0, ""),
+        60.0,
+    )
+    assert located.record.fields["port"] == 2380
+    assert read(FLOW.replace("REJECT", "ACCEPT"))[0].record.kind == ""
+    assert read(FLOW.replace("REJECT OK", "- SKIPDATA"))[0].record.kind == "gap"
 
 
-def test_lines_that_aws_carries_are_read_by_themselves():
+def test_console_and_cloudwatch_lines_are_unwrapped():
     line = "2026-03-05 07:01:09.250000 I | raft: ab12 became leader at term 9"
     console = {"InstanceId": INSTANCE, "Output": f"hm\r\n{line}\r\n", "Timestamp": "2026-03-05T08:00:00Z"}
     logged = {"logStreamName": "a", "timestamp": 1_772_694_069_250, "message": line, "ingestionTime": 1}
     for item in (console, logged):
         *_, located = read(json.dumps(item))
-        assert (located.said.kind, located.reader, len(located.outer)) == ("election", "etcd", 1)
+        assert (located.record.kind, located.reader, len(located.wrappers)) == ("election", "etcd", 1)
 
 
-@given(spoiled([*TEXTS, FLOW, f"{INSTANCE}\t10.7.0.9\tmaster-7", f"a  {INSTANCE}  b"]))
-def test_no_line_is_too_spoiled_to_be_read(line):
-    Aws().line(line)
+@given(corrupted_lines([*TEXTS, FLOW, f"{INSTANCE}\t10.7.0.9\tmaster-7", f"a  {INSTANCE}  b"]))
+def test_malformed_lines_do_not_raise(line):
+    AwsParser().line(line)
 
 
-@given(misfitting([ENDED, ACTIVITY, STATE, RESERVATION, CHECKED, {**STATE, "detail": ENDED}]))
-def test_no_object_is_too_spoiled_to_be_read(item):
-    list(Aws().item(item) or ())
+@given(
+    mistyped_objects(
+        [TERMINATION, ACTIVITY, STATE, RESERVATION, INSTANCE_STATUS, {**STATE, "detail": TERMINATION}]
+    )
+)
+def test_malformed_objects_do_not_raise(item):
+    list(AwsParser().item(item) or ())

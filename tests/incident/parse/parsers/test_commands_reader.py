@@ -7,9 +7,9 @@ import io
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
-from meshlab.incident.parse.parsers.commands.reader import Commands
-from meshlab.incident.parse.records import Piece, Pieces
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 PING = "PING 10.7.0.9 (10.7.0.9) {}({}) bytes of data.\n"
 REPLY = "{} bytes from 10.7.0.9: icmp_seq=1 ttl=60 time=4.31 ms\n"
@@ -20,23 +20,27 @@ TRACE = "traceroute to 10.7.0.9 (10.7.0.9), 3 hops max, 60 byte packets\n"
 REPORT = "HOST: m1  Loss%   Snt   Last   Avg  Best  Wrst StDev\n  1.|-- 10.7.0.9  {}%  10  0.1  0.2  0.1  0.9  0.1\n"
 
 
-def read(text: str) -> list[Piece]:
+def read(text: str) -> list[LocatedRecord]:
     """Parse a text and assert that no line is left unparsed."""
-    parser = Pieces([Commands()])
+    parser = FileParser([CommandOutputParser()])
     records = list(parser.read(io.BytesIO(text.encode())))
-    assert parser.tally.listed == []
+    assert parser.counts.listed == []
     return records
 
 
-def fields(piece: Piece, *names: str) -> dict[str, object]:
-    return {name: piece.said.fields.get(name) for name in names}
+def select_fields(located: LocatedRecord, *names: str) -> dict[str, object]:
+    return {name: located.record.fields.get(name) for name in names}
 
 
-def test_pings_of_two_sizes_say_what_passes():
+def test_sized_pings_are_mtu_tests():
     small, large = read(PING.format(1300, 1328) + REPLY.format(1308) + PING.format(1400, 1428) + LOST)
-    assert (small.said.kind, small.said.stamp) == ("mtu", None)
-    assert fields(small, "size", "passed", "rtt_ms") == {"size": 1300, "passed": True, "rtt_ms": 4.31}
-    assert fields(large, "size", "passed", "received") == {"size": 1400, "passed": False, "received": 0}
+    assert (small.record.kind, small.record.stamp) == ("mtu", None)
+    assert select_fields(small, "size", "passed", "rtt_ms") == {"size": 1300, "passed": True, "rtt_ms": 4.31}
+    assert select_fields(large, "size", "passed", "received") == {
+        "size": 1400,
+        "passed": False,
+        "received": 0,
+    }
 
 
 @pytest.mark.parametrize(
@@ -47,9 +51,9 @@ def test_pings_of_two_sizes_say_what_passes():
         "From fd00::1 icmp_seq=1 Packet too big: mtu=1355\n",
     ],
 )
-def test_a_ping_may_be_told_what_the_path_takes(error_line):
+def test_ping_error_reports_path_mtu(error_line):
     (located,) = read(PING.format(1400, 1428) + error_line + LOST)
-    assert (located.said.kind, located.said.fields["mtu"], located.said.fields["passed"]) == (
+    assert (located.record.kind, located.record.fields["mtu"], located.record.fields["passed"]) == (
         "mtu",
         1355,
         False,
@@ -77,15 +81,15 @@ def test_a_ping_may_be_told_what_the_path_takes(error_line):
         (REPORT.format(10.0), "timeout"),
     ],
 )  # fmt: skip
-def test_whether_something_is_reached(text, kind):
+def test_reachability_results_are_classified(text, kind):
     (located,) = read(text)
-    assert (located.said.kind, located.said.stamp) == (kind, None)
+    assert (located.record.kind, located.record.stamp) == (kind, None)
 
 
-def test_a_report_that_says_when_it_began_has_a_time():
+def test_mtr_start_line_sets_timestamp():
     for timestamp, lacks in (("2026-03-05T08:01:09+0100", ""), ("Thu Mar  5 07:01:09 2026", "zone")):
         (located,) = read(f"Start: {timestamp}\n{REPORT.format(0.0)}")
-        assert located.said.stamp == (1_772_694_069.0, 1.0, lacks)
+        assert located.record.stamp == (1_772_694_069.0, 1.0, lacks)
 
 
 @pytest.mark.parametrize(
@@ -105,10 +109,10 @@ def test_a_report_that_says_when_it_began_has_a_time():
         ("07:01:09.250000 IP 10.7.0.1.99 > 10.7.0.9.2380: Flags [R.], seq 0, length 0\n", "refused", {}),
     ],
 )  # fmt: skip
-def test_what_stands_between_a_machine_and_the_network(text, kind, expected):
+def test_interfaces_rules_and_packets_are_parsed(text, kind, expected):
     *_, located = read(text)
-    assert located.said.kind == kind
-    assert fields(located, *expected) == expected
+    assert located.record.kind == kind
+    assert select_fields(located, *expected) == expected
 
 
 @pytest.mark.parametrize(
@@ -124,9 +128,9 @@ def test_what_stands_between_a_machine_and_the_network(text, kind, expected):
         ("max locked memory       (kbytes, -l) unlimited\n", "", {"current": "unlimited"}),
     ],
 )
-def test_what_a_system_allows_its_processes(text, kind, expected):
+def test_sysctl_and_ulimit_are_parsed(text, kind, expected):
     (located,) = read(text)
-    assert (located.said.kind, fields(located, *expected)) == (kind, expected)
+    assert (located.record.kind, select_fields(located, *expected)) == (kind, expected)
 
 
 @pytest.mark.parametrize(
@@ -141,10 +145,10 @@ def test_what_a_system_allows_its_processes(text, kind, expected):
         "IP 10.7.0.1.40000 > 10.7.0.9.2380: Flags [S], seq 1, win 9, length 0",
     ],
 )
-def test_a_packet_that_wants_an_answer_says_so(packet):
+def test_request_packets_are_recognized(packet):
     (request,) = read(f"07:01:09.250000 {packet}\n")
-    assert request.said.kind == "packet"
-    assert fields(request, "source", "target", "asks") == {
+    assert request.record.kind == "packet"
+    assert select_fields(request, "source", "target", "asks") == {
         "source": "10.7.0.1",
         "target": "10.7.0.9",
         "asks": True,
@@ -177,10 +181,10 @@ def test_a_packet_that_wants_an_answer_says_so(packet):
          "state", {"critical_warning": 0, "used_percent": 3}),
     ],
 )  # fmt: skip
-def test_how_full_fast_and_sound_disks_and_memory_are(text, kind, expected):
+def test_disk_and_memory_reports_are_parsed(text, kind, expected):
     (located,) = read(text)
-    assert located.said.kind == kind
-    assert fields(located, *expected) == expected
+    assert located.record.kind == kind
+    assert select_fields(located, *expected) == expected
 
 
 @pytest.mark.parametrize(
@@ -193,11 +197,11 @@ def test_how_full_fast_and_sound_disks_and_memory_are(text, kind, expected):
         "--- a",
     ],
 )
-def test_what_people_write_is_no_output(line):
-    assert Commands().line(line) is None
+def test_unrelated_text_is_declined(line):
+    assert CommandOutputParser().line(line) is None
 
 
-SOME = [
+SAMPLE_OUTPUTS = [
     PING.format(56, 84) + REPLY.format(64) + LOST,
     REPORT.format(0.0),
     "wal: (groupid=0, jobs=1): err= 0: pid=7: Thu Mar  5 07:01:09 2026\n sync percentiles (usec):\n | 99.00th=[9]",
@@ -210,14 +214,16 @@ SOME = [
 ]
 
 
-@given(spoiled(SOME))
-def test_no_output_is_too_spoiled_to_be_read(text):
-    Commands().line(text)
-    list(Pieces([Commands()]).read(io.BytesIO(text.encode("utf-8", "replace"))))
+@given(corrupted_lines(SAMPLE_OUTPUTS))
+def test_malformed_output_does_not_raise(text):
+    CommandOutputParser().line(text)
+    list(FileParser([CommandOutputParser()]).read(io.BytesIO(text.encode("utf-8", "replace"))))
 
 
 @given(
-    misfitting([{"report": {"mtr": {}, "hubs": [{"host": "10.7.0.9", "Loss%": 0.0, "Snt": 1, "Avg": 0.1}]}}])
+    mistyped_objects(
+        [{"report": {"mtr": {}, "hubs": [{"host": "10.7.0.9", "Loss%": 0.0, "Snt": 1, "Avg": 0.1}]}}]
+    )
 )
-def test_no_object_is_too_spoiled_to_be_read(item):
-    list(Commands().item(item) or ())
+def test_malformed_objects_do_not_raise(item):
+    list(CommandOutputParser().item(item) or ())

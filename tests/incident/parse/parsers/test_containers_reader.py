@@ -10,21 +10,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.parsers.containers import Containers
-from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.containers import ContainerParser
+from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 LINE = "2026-03-05 07:01:09.250000 I | raft: ab12 became leader at term 9"
 NANO = "2026-03-05T08:01:09.250000001+01:00"
 
 
-def read(text: str) -> list[Piece]:
-    return list(Pieces([Etcd(), Containers()]).read(io.BytesIO(text.encode())))
+def read(text: str) -> list[LocatedRecord]:
+    return list(FileParser([EtcdParser(), ContainerParser()]).read(io.BytesIO(text.encode())))
 
 
-def when(said: LogRecord) -> tuple[str, str] | None:
-    stamp = said.stamp
+def format_timestamp(record: LogRecord) -> tuple[str, str] | None:
+    stamp = record.stamp
     return stamp and (f"{datetime.fromtimestamp(stamp.seconds, UTC):%Y-%m-%d %H:%M:%S}", stamp.lacks)
 
 
@@ -50,38 +50,38 @@ def when(said: LogRecord) -> tuple[str, str] | None:
         (f"3/5/2026, 12:01:09 AM {LINE}", "", "", ("2026-03-05 00:01:09", "zone")),
     ],
 )
-def test_the_line_within_counts_and_what_is_around_it_is_kept(line, program, subject, stamp):
+def test_inner_line_is_parsed_and_wrapper_kept(line, program, subject, stamp):
     (located,) = read(line)
-    assert (located.said.kind, located.reader, len(located.outer)) == ("election", "etcd", 1)
-    wrapper = located.outer[0]
-    assert (wrapper.program, wrapper.of, when(wrapper)) == (program, subject, stamp)
+    assert (located.record.kind, located.reader, len(located.wrappers)) == ("election", "etcd", 1)
+    wrapper = located.wrappers[0]
+    assert (wrapper.program, wrapper.of, format_timestamp(wrapper)) == (program, subject, stamp)
 
 
-def test_the_layers_of_layers_are_all_taken_off():
+def test_nested_wrappers_are_removed():
     (located,) = read(f"etcd-1  | {NANO} {json.dumps({'log': LINE, 'stream': 'stdout'})}")
-    assert (located.said.kind, [layer.of for layer in located.outer]) == (
+    assert (located.record.kind, [layer.of for layer in located.wrappers]) == (
         "election",
         ["container/etcd-1", "", ""],
     )
 
 
-def test_a_line_in_parts_is_put_together_per_stream():
+def test_cri_fragments_are_joined_per_stream():
     first = LINE[:30]
     last = LINE[30:]
     records = read(
         f"{NANO} stderr P {first}\n{NANO} stdout F {LINE}\n{NANO} stderr F {last}\n{NANO} stderr F"
     )
-    assert [(located.line, located.lines, located.said.kind) for located in records] == [
+    assert [(located.line, located.lines, located.record.kind) for located in records] == [
         (2, 1, "election"),
         (1, 3, "election"),
     ]
 
 
-def test_docker_cuts_a_long_line_without_ending_it():
+def test_docker_fragments_are_joined():
     line = json.dumps({"level": "warn", "ts": "2026-03-05T07:01:09Z", "msg": "slow fdatasync", "took": "2s"})
     parts = [{"log": line[:40], "stream": "stderr"}, {"log": line[40:] + "\n", "stream": "stderr"}]
     (located,) = read("\n".join(map(json.dumps, parts)))
-    assert (located.said.kind, located.said.took, located.lines) == ("slow-disk", 2.0, 2)
+    assert (located.record.kind, located.record.took, located.lines) == ("slow-disk", 2.0, 2)
 
 
 @pytest.mark.parametrize(
@@ -105,39 +105,39 @@ def test_docker_cuts_a_long_line_without_ending_it():
         ("reth-1 exited with code 0", "stopped", "notice", "reth-1 exited with code 0"),
     ],
 )
-def test_what_the_runtimes_say_has_a_kind(line, kind, level, text):
-    record = Containers().line(line)
+def test_runtime_messages_are_classified(line, kind, level, text):
+    record = ContainerParser().line(line)
     assert record is not None
     assert (record.kind, record.level, record.text) == (kind, level, text)
 
 
-def test_the_same_line_may_be_written_as_json():
+def test_json_runtime_log_is_classified():
     (record,) = (
-        Containers().item(
+        ContainerParser().item(
             {"time": NANO, "level": "error", "msg": "cannot write", "err": "no space left on device"}
         )
         or ()
     )
-    assert (record.kind, record.text, when(record)) == (
+    assert (record.kind, record.text, format_timestamp(record)) == (
         "nospace",
         "cannot write: no space left on device",
         ("2026-03-05 07:01:09", ""),
     )
 
 
-def test_an_error_names_who_did_not_answer():
-    record = Containers().line(
+def test_connection_error_names_peer():
+    record = ContainerParser().line(
         f'time="{NANO}" level=warning msg=pull error="dial tcp 192.0.2.1:443: connect: connection refused"'
     )
     assert record is not None
     assert (record.kind, record.fields["peer"]) == ("refused", "192.0.2.1:443")
 
 
-def test_a_table_of_containers_says_how_each_ended():
+def test_container_table_has_exit_code():
     (located,) = read(
         "CONTAINER ID   IMAGE   STATUS                       NAMES\n0a1b   reth:1   Exited (137) 5 minutes ago   reth"
     )
-    assert (located.said.of, located.said.kind, located.said.fields["code"], located.said.stamp) == (
+    assert (located.record.of, located.record.kind, located.record.fields["code"], located.record.stamp) == (
         "reth",
         "state",
         137,
@@ -158,16 +158,25 @@ def test_a_table_of_containers_says_how_each_ended():
         LINE,
     ],
 )
-def test_the_lines_of_others_are_left_to_them(line):
-    assert Containers().line(line) is None
+def test_other_formats_are_declined(line):
+    assert ContainerParser().line(line) is None
 
 
-SOME = ["time=", f"{NANO} ", f"{NANO} stderr P ", "a  | ", "[pod/a/b] ", "1/2/2026 3:04:05 AM ", "a-b c ", ""]
+LINE_PREFIXES = [
+    "time=",
+    f"{NANO} ",
+    f"{NANO} stderr P ",
+    "a  | ",
+    "[pod/a/b] ",
+    "1/2/2026 3:04:05 AM ",
+    "a-b c ",
+    "",
+]
 
 
-@given(st.sampled_from(SOME), st.text(max_size=200) | st.text('a="\\ |-', max_size=2_000))
-def test_no_line_is_too_spoiled_to_be_read(begin, rest):
-    Containers().line(begin + rest)
+@given(st.sampled_from(LINE_PREFIXES), st.text(max_size=200) | st.text('a="\\ |-', max_size=2_000))
+def test_malformed_lines_do_not_raise(begin, rest):
+    ContainerParser().line(begin + rest)
 
 
 @given(
@@ -175,5 +184,5 @@ def test_no_line_is_too_spoiled_to_be_read(begin, rest):
         st.sampled_from(["log", "stream", "time", "kubernetes"]), st.none() | st.text() | st.integers()
     )
 )
-def test_no_object_is_too_spoiled_to_be_read(item):
-    list(Containers().item(item) or ())
+def test_malformed_objects_do_not_raise(item):
+    list(ContainerParser().item(item) or ())

@@ -9,31 +9,31 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
-from meshlab.incident.parse.parsers.etcd import Etcd
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Pieces
+from meshlab.incident.parse.records import FileParser
 
-ONE = "5be1f0c2a7d94c31"
-OTHER = "c21d07e5a8439b6f"
-STORED = (
-    f"{{ID:{OTHER} RaftAttributes:{{PeerURLs:[https://192.0.2.7:2380] IsLearner:false}} "
+LOCAL_ID = "5be1f0c2a7d94c31"
+PEER_ID = "c21d07e5a8439b6f"
+STORED_MEMBER = (
+    f"{{ID:{PEER_ID} RaftAttributes:{{PeerURLs:[https://192.0.2.7:2380] IsLearner:false}} "
     "Attributes:{Name:gone ClientURLs:[]}}"
 )
 
 
 def read(text: str) -> LogRecord:
-    parser = Pieces(READERS)
+    parser = FileParser(READERS)
     (located,) = parser.read(io.BytesIO(text.encode()))
-    return located.said
+    return located.record
 
 
-def old(text: str, level: str = "W") -> LogRecord:
+def parse_text_log(text: str, level: str = "W") -> LogRecord:
     return read(f"2026-05-02 03:04:05.250001 {level} | {text}\n")
 
 
-def new(message: str, **fields: Any) -> LogRecord:
+def parse_json_log(message: str, **fields: Any) -> LogRecord:
     line = {"level": "warn", "ts": "2026-05-02T03:04:05.250001Z", "msg": message, **fields}
     return read(json.dumps(line) + "\n")
 
@@ -42,94 +42,120 @@ def new(message: str, **fields: Any) -> LogRecord:
     ("record", "change", "learner"),
     [
         (
-            old(f"etcdserver/membership: added member {OTHER} [https://192.0.2.7:2380] to cluster 1f"),
+            parse_text_log(
+                f"etcdserver/membership: added member {PEER_ID} [https://192.0.2.7:2380] to cluster 1f"
+            ),
             "added",
             False,
         ),
         (
-            new(
+            parse_json_log(
                 "added member",
-                **{"added-peer-id": OTHER, "added-peer-peer-urls": ["https://192.0.2.7:2380"]},
+                **{"added-peer-id": PEER_ID, "added-peer-peer-urls": ["https://192.0.2.7:2380"]},
                 **{"added-peer-is-learner": True},
             ),
             "added",
             True,
         ),
-        (old(f"etcdserver/membership: removed member {OTHER} from cluster 1f"), "removed", False),
-        (new("removed member", **{"removed-remote-peer-id": OTHER}), "removed", False),
-        (old(f"etcdserver/membership: promote member {OTHER} in cluster 1f"), "promoted", False),
-        (new("promote member", **{"promoted-member-id": OTHER}), "promoted", False),
-        (new("Detected member only in v3store but missing in v2store", member=STORED), "returned", False),
-        (new("Removing zombie member from v3store", member=STORED), "removed", False),
-        (old(f"rafthttp: rejected the stream from peer {OTHER} since it was removed"), "refused", False),
-        (new("rejected Raft message from removed member", **{"removed-member-id": OTHER}), "refused", False),
-        (new("recovered/added member from store", **{"recovered-remote-peer-id": OTHER}), "found", False),
+        (
+            parse_text_log(f"etcdserver/membership: removed member {PEER_ID} from cluster 1f"),
+            "removed",
+            False,
+        ),
+        (parse_json_log("removed member", **{"removed-remote-peer-id": PEER_ID}), "removed", False),
+        (parse_text_log(f"etcdserver/membership: promote member {PEER_ID} in cluster 1f"), "promoted", False),
+        (parse_json_log("promote member", **{"promoted-member-id": PEER_ID}), "promoted", False),
+        (
+            parse_json_log("Detected member only in v3store but missing in v2store", member=STORED_MEMBER),
+            "returned",
+            False,
+        ),
+        (parse_json_log("Removing zombie member from v3store", member=STORED_MEMBER), "removed", False),
+        (
+            parse_text_log(f"rafthttp: rejected the stream from peer {PEER_ID} since it was removed"),
+            "refused",
+            False,
+        ),
+        (
+            parse_json_log("rejected Raft message from removed member", **{"removed-member-id": PEER_ID}),
+            "refused",
+            False,
+        ),
+        (
+            parse_json_log("recovered/added member from store", **{"recovered-remote-peer-id": PEER_ID}),
+            "found",
+            False,
+        ),
     ],
     ids=lambda value: value.text[:40] if isinstance(value, LogRecord) else str(value),
 )
-def test_a_change_of_the_members_says_who_became_what(record: LogRecord, change: str, learner: bool) -> None:
+def test_membership_changes_are_normalized(record: LogRecord, change: str, learner: bool) -> None:
     assert record.kind == "membership"
     assert (record.fields["change"], record.fields["member"], record.fields["learner"]) == (
         change,
-        OTHER,
+        PEER_ID,
         learner,
     )
 
 
-def test_a_member_that_is_found_in_the_store_is_told_with_name_and_address() -> None:
-    fields = new("Detected member only in v3store but missing in v2store", member=STORED).fields
+def test_stored_member_has_name_and_peer_urls() -> None:
+    fields = parse_json_log(
+        "Detected member only in v3store but missing in v2store", member=STORED_MEMBER
+    ).fields
     assert (fields["name"], fields["peers"]) == ("gone", "https://192.0.2.7:2380")
 
 
 @pytest.mark.parametrize(
     ("record", "kind"),
     [
-        (old(f"etcdserver: alarm NOSPACE raised by peer {OTHER}"), "nospace"),
-        (new("alarm raised", alarm="NOSPACE", **{"from": OTHER}), "nospace"),
-        (old(f"etcdserver: alarm CORRUPT raised by peer {OTHER}"), "corrupt"),
-        (new("alarm raised", alarm="CORRUPT", **{"from": OTHER}), "corrupt"),
-        (new("alarm disarmed", alarm="NOSPACE", **{"from": OTHER}), "healthy"),
+        (parse_text_log(f"etcdserver: alarm NOSPACE raised by peer {PEER_ID}"), "nospace"),
+        (parse_json_log("alarm raised", alarm="NOSPACE", **{"from": PEER_ID}), "nospace"),
+        (parse_text_log(f"etcdserver: alarm CORRUPT raised by peer {PEER_ID}"), "corrupt"),
+        (parse_json_log("alarm raised", alarm="CORRUPT", **{"from": PEER_ID}), "corrupt"),
+        (parse_json_log("alarm disarmed", alarm="NOSPACE", **{"from": PEER_ID}), "healthy"),
     ],
     ids=lambda value: value.text[:40] if isinstance(value, LogRecord) else str(value),
 )
-def test_an_alarm_is_told_by_what_it_is_for_and_whose_it_is(record: LogRecord, kind: str) -> None:
+def test_alarm_has_kind_and_member(record: LogRecord, kind: str) -> None:
     assert record.kind == kind
-    assert record.fields["member"] == OTHER
+    assert record.fields["member"] == PEER_ID
 
 
-def test_a_slow_sync_lasted_and_a_late_heartbeat_says_by_how_much() -> None:
-    assert old("wal: sync duration of 2.5s, expected less than 1s").took == 2.5
-    assert new("slow fdatasync", took="2.5s", **{"expected-duration": "1s"}).took == 2.5
-    late = old(
-        f"etcdserver: failed to send out heartbeat on time (exceeded the 100ms timeout for 1.5s, to {OTHER})"
+def test_sync_duration_and_heartbeat_delay_are_parsed() -> None:
+    assert parse_text_log("wal: sync duration of 2.5s, expected less than 1s").took == 2.5
+    assert parse_json_log("slow fdatasync", took="2.5s", **{"expected-duration": "1s"}).took == 2.5
+    late = parse_text_log(
+        f"etcdserver: failed to send out heartbeat on time (exceeded the 100ms timeout for 1.5s, to {PEER_ID})"
     )
     assert (late.fields["late"], late.took) == (1.5, 0.0)
     message = "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
-    assert new(message, to=OTHER, **{"exceeded-duration": "1.5s"}).fields["late"] == 1.5
+    assert parse_json_log(message, to=PEER_ID, **{"exceeded-duration": "1.5s"}).fields["late"] == 1.5
 
 
 @pytest.mark.parametrize(
     "record",
     [
-        old(f"rafthttp: peer {OTHER} became inactive (message send to peer failed)"),
-        old(f"rafthttp: lost the TCP streaming connection with peer {OTHER} (stream Message reader)"),
-        new("lost TCP streaming connection with remote peer", **{"remote-peer-id": OTHER}),
-        new("peer became inactive (message send to peer failed)", **{"peer-id": OTHER}),
-        old(f"rafthttp: health check for peer {OTHER} could not connect: EOF"),
+        parse_text_log(f"rafthttp: peer {PEER_ID} became inactive (message send to peer failed)"),
+        parse_text_log(
+            f"rafthttp: lost the TCP streaming connection with peer {PEER_ID} (stream Message reader)"
+        ),
+        parse_json_log("lost TCP streaming connection with remote peer", **{"remote-peer-id": PEER_ID}),
+        parse_json_log("peer became inactive (message send to peer failed)", **{"peer-id": PEER_ID}),
+        parse_text_log(f"rafthttp: health check for peer {PEER_ID} could not connect: EOF"),
     ],
     ids=lambda record: record.text[:40],
 )
 def test_a_lost_peer_is_named(record: LogRecord) -> None:
-    assert (record.kind, record.fields["peer"]) == ("peer-lost", OTHER)
+    assert (record.kind, record.fields["peer"]) == ("peer-lost", PEER_ID)
 
 
-def test_a_refused_certificate_says_which_side_of_its_time_it_is_on() -> None:
+def test_certificate_error_has_validity_bounds() -> None:
     text = (
         'embed: rejected connection from "192.0.2.9:4" (error "tls: failed to verify certificate: x509: certificate '
         'has expired or is not yet valid: current time 2026-05-02T03:04:05Z is before 2026-05-02T03:09:05Z", '
         'ServerName "one")'
     )
-    fields = old(text, "I").fields
+    fields = parse_text_log(text, "I").fields
     assert (fields["way"], fields["now"], fields["limit"]) == (
         "before",
         "2026-05-02T03:04:05Z",
@@ -141,26 +167,26 @@ def test_a_refused_certificate_says_which_side_of_its_time_it_is_on() -> None:
 @pytest.mark.parametrize(
     "line",
     [
-        f"raft2026/05/02 03:04:05 INFO: {ONE} became leader at term 7",
-        f"May  2 03:04:05 north etcd[91]: {ONE} became leader at term 7",
-        f"2026-05-02 03:04:05.250001 I | raft: {ONE} became leader at term 7",
+        f"raft2026/05/02 03:04:05 INFO: {LOCAL_ID} became leader at term 7",
+        f"May  2 03:04:05 north etcd[91]: {LOCAL_ID} became leader at term 7",
+        f"2026-05-02 03:04:05.250001 I | raft: {LOCAL_ID} became leader at term 7",
     ],
 )
-def test_raft_says_the_same_in_every_log_that_etcd_ever_wrote(line: str) -> None:
+def test_election_is_parsed_in_all_text_formats(line: str) -> None:
     record = read(line + "\n")
     assert (record.program, record.kind, record.fields["term"]) == ("etcd", "election", 7)
 
 
 LINES = [
-    f'{{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"added member","added-peer-id":"{OTHER}"}}',
-    f"2026-05-02 03:04:05.250001 W | etcdserver: alarm NOSPACE raised by peer {OTHER}",
-    f"{ONE}, started, one, https://192.0.2.1:2380, https://192.0.2.1:2379, false",
+    f'{{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"added member","added-peer-id":"{PEER_ID}"}}',
+    f"2026-05-02 03:04:05.250001 W | etcdserver: alarm NOSPACE raised by peer {PEER_ID}",
+    f"{LOCAL_ID}, started, one, https://192.0.2.1:2380, https://192.0.2.1:2379, false",
 ]
 
 
-@given(spoiled(LINES))
-def test_spoiled_lines_are_read_or_not_but_never_raise(text: str) -> None:
-    Etcd().line(text)
+@given(corrupted_lines(LINES))
+def test_malformed_lines_do_not_raise(text: str) -> None:
+    EtcdParser().line(text)
 
 
 ITEMS = [
@@ -170,7 +196,7 @@ ITEMS = [
 ]
 
 
-@given(misfitting(ITEMS))
-def test_values_of_another_type_never_raise(item: dict[str, Any]) -> None:
-    records = Etcd().item(item)
+@given(mistyped_objects(ITEMS))
+def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
+    records = EtcdParser().item(item)
     assert records is None or all(isinstance(record.text, str) for record in records)

@@ -9,15 +9,15 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
-from meshlab.incident.parse.parsers.chains.ethereum import Ethereum
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.parsers.chains.ethereum import EthereumParser
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Pieces
+from meshlab.incident.parse.records import FileParser
 
 
-def said(line: str) -> LogRecord:
-    record = Ethereum().line(line)
+def parse_line(line: str) -> LogRecord:
+    record = EthereumParser().line(line)
     assert record is not None
     return record
 
@@ -64,8 +64,8 @@ def said(line: str) -> LogRecord:
         ("NTC 2026-03-05 08:01:09.250+01:00 hm", "nimbus", "2026-03-05 07:01:09.25", "", "notice"),
     ],
 )
-def test_each_client_has_its_own_way_to_write_a_time(line, program, timestamp, lacks, level):
-    record = said(line)
+def test_client_timestamp_formats(line, program, timestamp, lacks, level):
+    record = parse_line(line)
     assert (record.program, record.level, record.text) == (program, level, "hm")
     assert record.stamp is not None
     assert f"{datetime.fromtimestamp(record.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22] == timestamp
@@ -160,35 +160,35 @@ LINES = {
 
 
 @pytest.mark.parametrize(("line", "kind", "fields"), [(line, *expected) for line, expected in LINES.items()])
-def test_what_decides_has_a_kind_and_its_numbers(line, kind, fields):
-    record = said(line)
+def test_messages_have_kind_and_fields(line, kind, fields):
+    record = parse_line(line)
     assert record.kind == kind
     assert {name: record.fields.get(name) for name in fields} == fields
 
 
 @pytest.mark.parametrize("comma", ["  ", ", "])
-def test_a_file_of_lighthouse_has_a_comma_where_a_terminal_has_blanks(comma):
-    record = said(f"{LIGHTHOUSE}Syncing{comma}est_time: --, distance: 9 slots (1 min), peers: 3")
+def test_lighthouse_file_and_terminal_separators(comma):
+    record = parse_line(f"{LIGHTHOUSE}Syncing{comma}est_time: --, distance: 9 slots (1 min), peers: 3")
     assert (record.kind, record.fields["behind"], record.fields["peers"]) == ("chain-behind", 9, 3)
 
 
-def test_what_reth_was_at_stands_in_front_of_a_message():
-    record = said(
+def test_reth_tracing_spans_are_stripped():
+    record = parse_line(
         "2026-03-05T07:01:09.250000Z  WARN a{b=1 c=0x2}:d e{f=3}: engine::tree: Encountered invalid block number=7"
     )
     assert (record.program, record.kind, record.fields) == ("reth", "bad-block", {"block": 7})
 
 
-def test_an_imported_block_is_of_note_only_while_it_is_old():
+def test_only_old_imported_block_means_behind():
     line = (
         "INFO [03-05|07:01:09.250] Imported new chain segment               number=21,300,400 elapsed=2.500s"
     )
-    assert (said(line).kind, said(line).fields) == ("", {"block": 21_300_400})
-    old = said(line + " age=3m20s")
+    assert (parse_line(line).kind, parse_line(line).fields) == ("", {"block": 21_300_400})
+    old = parse_line(line + " age=3m20s")
     assert (old.kind, old.fields["behind_s"], old.took) == ("chain-behind", 200.0, 2.5)
 
 
-def test_a_block_that_geth_refuses_is_one_record_of_many_lines():
+def test_geth_bad_block_is_one_record():
     text = (
         "ERROR[03-05|07:01:09.250] \n"
         "########## BAD BLOCK #########\n"
@@ -197,9 +197,9 @@ def test_a_block_that_geth_refuses_is_one_record_of_many_lines():
         "##############################\n\n"
         "INFO [03-05|07:01:10.250] hm\n"
     )
-    bad, other = Pieces([Ethereum()]).read(io.BytesIO(text.encode()))
-    assert (bad.said.kind, bad.lines, other.said.text) == ("bad-block", 5, "hm")
-    assert bad.said.fields == {"block": 21_300_400, "error": "invalid gas used (remote: 1 local: 2)"}
+    bad, other = FileParser([EthereumParser()]).read(io.BytesIO(text.encode()))
+    assert (bad.record.kind, bad.lines, other.record.text) == ("bad-block", 5, "hm")
+    assert bad.record.fields == {"block": 21_300_400, "error": "invalid gas used (remote: 1 local: 2)"}
 
 
 JSON_LINES = [
@@ -230,50 +230,54 @@ JSON_LINES = [
         (4, "reth", "bad-block"),
     ],
 )
-def test_a_log_as_json_says_the_same(index, program, kind):
-    (record,) = Ethereum().item(JSON_LINES[index]) or ()
+def test_json_logs_are_classified(index, program, kind):
+    (record,) = EthereumParser().item(JSON_LINES[index]) or ()
     assert (record.program, record.kind) == (program, kind)
     assert record.stamp is not None
     assert int(record.stamp.seconds) == 1_772_694_069
 
 
-def test_the_json_of_lighthouse_is_not_taken_for_that_of_etcd():
-    (located,) = Pieces(READERS).read(io.BytesIO(json.dumps(JSON_LINES[2]).encode()))
-    assert located.said.program == "lighthouse"
+def test_lighthouse_json_is_not_parsed_as_etcd():
+    (located,) = FileParser(READERS).read(io.BytesIO(json.dumps(JSON_LINES[2]).encode()))
+    assert located.record.program == "lighthouse"
 
 
-def test_an_answer_of_the_api_says_where_the_node_is_and_has_no_time():
+def test_api_responses_report_sync_position():
     def parse_response(result: object) -> LogRecord:
-        (record,) = Ethereum().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
+        (record,) = EthereumParser().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
         assert record.stamp is None
         return record
 
     syncing = parse_response({"startingBlock": "0x0", "currentBlock": "0x10", "highestBlock": "0x30"})
     assert (syncing.kind, syncing.fields) == ("chain-behind", {"block": 16, "head": 48, "behind": 32})
     assert parse_response("0x30").fields == {"result": 48}
-    (beacon,) = Ethereum().item({"data": {"head_slot": "7", "sync_distance": "3", "is_syncing": True}}) or ()
+    (beacon,) = (
+        EthereumParser().item({"data": {"head_slot": "7", "sync_distance": "3", "is_syncing": True}}) or ()
+    )
     assert (beacon.kind, beacon.fields["slot"], beacon.fields["behind"]) == ("chain-behind", 7, 3)
 
 
 @given(
-    spoiled(
+    corrupted_lines(
         [*LINES, "2026-03-05T07:01:09.250000Z  WARN a::b: hm k=v", 'time="2026-03-05 07:01:09" level=x msg="']
     )
 )
-def test_no_line_is_too_spoiled_to_be_read(line):
-    Ethereum().line(line)
+def test_malformed_lines_do_not_raise(line):
+    EthereumParser().line(line)
 
 
 @given(
-    misfitting([*JSON_LINES, {"jsonrpc": "2.0", "result": {"currentBlock": "0x1", "highestBlock": "0x2"}}])
+    mistyped_objects(
+        [*JSON_LINES, {"jsonrpc": "2.0", "result": {"currentBlock": "0x1", "highestBlock": "0x2"}}]
+    )
 )
-def test_no_object_is_too_spoiled_to_be_read(item):
-    list(Ethereum().item(item) or ())
+def test_malformed_objects_do_not_raise(item):
+    list(EthereumParser().item(item) or ())
 
 
-def test_a_call_of_the_other_client_says_whom_it_asked() -> None:
+def test_engine_timeout_names_peer() -> None:
     url = 'Url { scheme: "http", host: Some(Ipv4(192.0.2.7)), port: Some(8551), path: "/" }'
-    record = said(
+    record = parse_line(
         f"Mar 05 07:01:09.250 ERRO Execution engine call failed  error: Error {{ url: {url}, source: TimedOut }}"
     )
     assert (record.kind, record.fields["peer"]) == ("timeout", "192.0.2.7:8551")

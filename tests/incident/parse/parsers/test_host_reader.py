@@ -10,26 +10,28 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.parsers.host import Host
+from meshlab.incident.parse.parsers.host import HostLogParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 OOM = "Out of memory: Killed process 812 (reth) total-vm:2048kB, anon-rss:1024kB, file-rss:0kB"
 
 
-def said(line: str) -> LogRecord:
-    record = Host().line(line)
+def parse_line(line: str) -> LogRecord:
+    record = HostLogParser().line(line)
     assert record is not None
     return record
 
 
-def read(data: bytes) -> list[Piece]:
-    return list(Pieces([Host()]).read(io.BytesIO(data)))
+def read(data: bytes) -> list[LocatedRecord]:
+    return list(FileParser([HostLogParser()]).read(io.BytesIO(data)))
 
 
-def when(found: LogRecord) -> tuple[str, str]:
-    assert found.stamp is not None
-    return f"{datetime.fromtimestamp(found.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22], found.stamp.lacks
+def format_timestamp(record: LogRecord) -> tuple[str, str]:
+    assert record.stamp is not None
+    return f"{datetime.fromtimestamp(record.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[
+        :22
+    ], record.stamp.lacks
 
 
 @pytest.mark.parametrize(
@@ -48,10 +50,10 @@ def when(found: LogRecord) -> tuple[str, str]:
         ("2026-03-05T07:01:09,250000+01:00 ", "2026-03-05 06:01:09.25", ""),
     ],
 )
-def test_a_kill_for_memory_is_the_same_however_it_is_printed(begin, stamp, lacks):
-    record = said(begin + OOM)
+def test_oom_kill_is_parsed_in_all_formats(begin, stamp, lacks):
+    record = parse_line(begin + OOM)
     assert (record.program, record.kind, record.level, record.text) == ("kernel", "oom-kill", "critical", OOM)
-    assert when(record) == (stamp, lacks)
+    assert format_timestamp(record) == (stamp, lacks)
     assert record.of == ("node-a" if "node-a" in begin else "")
     assert {name: record.fields[name] for name in ("pid", "process", "rss")} == {
         "pid": 812,
@@ -63,10 +65,10 @@ def test_a_kill_for_memory_is_the_same_however_it_is_printed(begin, stamp, lacks
 @pytest.mark.parametrize(
     "begin", ["[  812.000001] ", "kern  :crit  : [  812.000001] ", "<2>[  812.000001][ T9] "]
 )
-def test_an_uptime_is_no_time_of_day(begin):
-    record = said(begin + OOM)
+def test_uptime_is_not_a_timestamp(begin):
+    record = parse_line(begin + OOM)
     assert (record.kind, record.stamp, record.fields["uptime"]) == ("oom-kill", None, 812.000001)
-    assert said(OOM).kind == "oom-kill"
+    assert parse_line(OOM).kind == "oom-kill"
 
 
 @pytest.mark.parametrize(
@@ -133,20 +135,20 @@ def test_an_uptime_is_no_time_of_day(begin):
         ("sudo", "  eve : TTY=pts/0 ; PWD=/ ; USER=root ; COMMAND=/bin/kill 7", "command", {"actor": "eve"}),
     ],
 )
-def test_what_decides_has_a_kind_and_its_fields(program, text, kind, fields):
-    record = said(f"Mar  5 07:01:09 node-a {program}: {text}")
+def test_messages_have_kind_and_fields(program, text, kind, fields):
+    record = parse_line(f"Mar  5 07:01:09 node-a {program}: {text}")
     assert (record.program, record.kind) == (program, kind)
     assert {name: record.fields[name] for name in fields} == fields
 
 
-def test_what_lasted_says_how_long():
-    assert said("[812.000001] INFO: task etcd:7 blocked for more than 120 seconds.").took == 120.0
+def test_durations_are_extracted():
+    assert parse_line("[812.000001] INFO: task etcd:7 blocked for more than 120 seconds.").took == 120.0
     text = "Startup finished in 4.250s (kernel) + 1min 5.250s (userspace) = 1min 9.500s."
-    assert said(f"Mar  5 07:01:09 node-a systemd[1]: {text}").took == 69.5
+    assert parse_line(f"Mar  5 07:01:09 node-a systemd[1]: {text}").took == 69.5
 
 
-def test_the_line_of_another_program_is_left_to_that_program():
-    record = said('Mar  5 07:01:09 node-a etcd[7]: {"msg": "ready"}')
+def test_other_programs_lines_are_wrapped():
+    record = parse_line('Mar  5 07:01:09 node-a etcd[7]: {"msg": "ready"}')
     assert (record.program, record.of, record.inner, record.fields) == (
         "etcd",
         "node-a",
@@ -155,45 +157,55 @@ def test_the_line_of_another_program_is_left_to_that_program():
     )
 
 
-def test_the_journals_own_lines_say_its_zone_and_its_boots():
-    header = said("-- Logs begin at Thu 2026-03-05 07:01:09 UTC, end at Thu 2026-03-05 08:01:09 UTC. --")
+def test_journal_markers_give_zone_and_boots():
+    header = parse_line(
+        "-- Logs begin at Thu 2026-03-05 07:01:09 UTC, end at Thu 2026-03-05 08:01:09 UTC. --"
+    )
     assert header.fields == {"begin": 1772694069.0, "end": 1772697669.0, "zone": "UTC"}
     assert header.stamp is None
-    assert said(f"-- Boot {'0f' * 16} --").kind == said("-- Reboot --").kind == "booted"
+    assert parse_line(f"-- Boot {'0f' * 16} --").kind == parse_line("-- Reboot --").kind == "booted"
 
 
 @pytest.mark.parametrize("message", [OOM, list(OOM.encode())])
-def test_an_entry_in_json_may_hold_text_or_bytes(message):
+def test_json_message_may_be_text_or_bytes(message):
     entry = {"__REALTIME_TIMESTAMP": "1772694069250000", "_HOSTNAME": "node-a", "SYSLOG_IDENTIFIER": "kernel"}
-    (record,) = Host().item({**entry, "PRIORITY": "2", "MESSAGE": message}) or ()
-    assert (record.of, record.kind, when(record)) == ("node-a", "oom-kill", ("2026-03-05 07:01:09.25", ""))
+    (record,) = HostLogParser().item({**entry, "PRIORITY": "2", "MESSAGE": message}) or ()
+    assert (record.of, record.kind, format_timestamp(record)) == (
+        "node-a",
+        "oom-kill",
+        ("2026-03-05 07:01:09.25", ""),
+    )
 
 
-def test_an_exported_entry_may_hold_bytes_with_line_ends_of_their_own():
+def test_exported_message_may_contain_newlines():
     message = b"one\n\nPRIORITY=two\x1b[0m" + b"\xff"
     for payload in (message, b"x" * 10 + b"\n" + message):  # a length of 10 encodes as a newline
         entry = b"__REALTIME_TIMESTAMP=1772694069250000\nSYSLOG_IDENTIFIER=reth\n_HOSTNAME=node-a\n"
         entry += b"MESSAGE\n" + len(payload).to_bytes(8, "little") + payload + b"\nPRIORITY=3\n"
         first, second = read(entry + b"\n" + entry)
-        assert first.said.text == payload.decode("utf-8", "replace").replace("\x1b[0m", "")
-        assert (first.said.level, first.said.of, second.said.text) == ("error", "node-a", first.said.text)
+        assert first.record.text == payload.decode("utf-8", "replace").replace("\x1b[0m", "")
+        assert (first.record.level, first.record.of, second.record.text) == (
+            "error",
+            "node-a",
+            first.record.text,
+        )
         assert first.length == second.length == len(entry) - 1
 
 
-def test_an_entry_printed_in_full_is_one_record():
+def test_verbose_entry_is_one_record():
     lines = "Thu 2026-03-05 07:01:09.250000 UTC [s=a;i=1;b=2;m=3;t=4;x=5]\n    _HOSTNAME=node-a\n"
     (located,) = read(f"{lines}    SYSLOG_IDENTIFIER=kernel\n    MESSAGE={OOM}\n".encode())
-    assert (located.said.kind, located.said.of, located.lines) == ("oom-kill", "node-a", 4)
-    assert when(located.said) == ("2026-03-05 07:01:09.25", "")
+    assert (located.record.kind, located.record.of, located.lines) == ("oom-kill", "node-a", 4)
+    assert format_timestamp(located.record) == ("2026-03-05 07:01:09.25", "")
 
 
-def test_systemctl_says_since_when_a_unit_stands_so():
+def test_systemctl_status_has_state_and_time():
     status = "× reth.service - Reth\n     Loaded: loaded (/etc/reth.service)\n"
     (located,) = read(
         f"{status}     Active: failed (Result: oom-kill) since Thu 2026-03-05 07:01:09 UTC; 3min ago".encode()
     )
-    assert (located.said.text, located.said.level) == ("reth.service: failed (Result: oom-kill)", "error")
-    assert when(located.said) == ("2026-03-05 07:01:09.00", "")
+    assert (located.record.text, located.record.level) == ("reth.service: failed (Result: oom-kill)", "error")
+    assert format_timestamp(located.record) == ("2026-03-05 07:01:09.00", "")
 
 
 @pytest.mark.parametrize(
@@ -209,8 +221,8 @@ def test_systemctl_says_since_when_a_unit_stands_so():
         ("$ VAULT_TOKEN=s.secret vault status", "", None, "VAULT_TOKEN=… vault status"),
     ],
 )
-def test_what_somebody_typed_is_known_by_its_prompt(line, subject, actor, command):
-    record = said(line)
+def test_commands_are_recognized_and_redacted(line, subject, actor, command):
+    record = parse_line(line)
     assert (record.kind, record.of, record.fields.get("actor"), record.fields["command"]) == (
         "command",
         subject,
@@ -234,8 +246,8 @@ def test_what_somebody_typed_is_known_by_its_prompt(line, subject, actor, comman
         ("sysctl vm.max_map_count", False),
     ],
 )
-def test_a_command_changes_something_or_only_looks(command, changes):
-    assert said(f"$ {command}").fields["changes"] is changes
+def test_mutating_commands_are_detected(command, changes):
+    assert parse_line(f"$ {command}").fields["changes"] is changes
 
 
 @pytest.mark.parametrize(
@@ -252,11 +264,11 @@ def test_a_command_changes_something_or_only_looks(command, changes):
         "I0305 07:01:09.250000       1 a.go:1] ready",
     ],
 )
-def test_the_lines_of_others_are_left_to_them(line):
-    assert Host().line(line) is None
+def test_other_formats_are_declined(line):
+    assert HostLogParser().line(line) is None
 
 
-SOME = [
+LINE_PREFIXES = [
     "Mar  5 07:01:09 node-a systemd[1]: ",
     "[812.000001] ",
     "root@a:",
@@ -267,9 +279,9 @@ SOME = [
 ]
 
 
-@given(st.sampled_from(SOME), st.text(max_size=200) | st.text("0:[]=a@$# -", max_size=2_000))
-def test_no_line_is_too_spoiled_to_be_read(begin, rest):
-    Host().line(begin + rest)
+@given(st.sampled_from(LINE_PREFIXES), st.text(max_size=200) | st.text("0:[]=a@$# -", max_size=2_000))
+def test_malformed_lines_do_not_raise(begin, rest):
+    HostLogParser().line(begin + rest)
 
 
 @given(
@@ -278,17 +290,22 @@ def test_no_line_is_too_spoiled_to_be_read(begin, rest):
         st.none() | st.text() | st.integers() | st.lists(st.integers()) | st.floats(),
     )
 )
-def test_no_entry_is_too_spoiled_to_be_read(item):
-    for record in Host().item(item) or ():
+def test_malformed_entries_do_not_raise(item):
+    for record in HostLogParser().item(item) or ():
         json.dumps(record.text)
 
 
 @pytest.mark.parametrize("month", ["nov", "Nov", "11月"])
-def test_the_journal_speaks_the_language_of_who_asks(month: str) -> None:
-    record = said(f"{month} 07 11:28:34 m-1 web[7]: begins")
-    assert (record.of, record.text, *when(record)) == ("m-1", "begins", "2000-11-07 11:28:34.00", "year")
+def test_localized_months_are_parsed(month: str) -> None:
+    record = parse_line(f"{month} 07 11:28:34 m-1 web[7]: begins")
+    assert (record.of, record.text, *format_timestamp(record)) == (
+        "m-1",
+        "begins",
+        "2000-11-07 11:28:34.00",
+        "year",
+    )
 
 
-def test_a_line_that_was_copied_without_host_and_time_is_its_programs() -> None:
-    record = said("web[7]: begins")
+def test_program_prefix_without_host_or_time() -> None:
+    record = parse_line("web[7]: begins")
     assert (record.program, record.inner, record.stamp) == ("web", "begins", None)

@@ -11,30 +11,30 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.parsers.host import Host
+from meshlab.incident.parse.parsers.host import HostLogParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.kubernetes import Kubernetes
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.parsers.kubernetes import KubernetesParser
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 KLOG = "0305 07:01:09.250000       1 a.go:7] "
 
 
-def said(line: str) -> LogRecord:
-    record = Kubernetes().line(line)
+def parse_line(line: str) -> LogRecord:
+    record = KubernetesParser().line(line)
     assert record is not None
     return record
 
 
-def read(text: str) -> list[Piece]:
-    return list(Pieces([Kubernetes(), Host()]).read(io.BytesIO(text.encode())))
+def read(text: str) -> list[LocatedRecord]:
+    return list(FileParser([KubernetesParser(), HostLogParser()]).read(io.BytesIO(text.encode())))
 
 
-def items(item: dict[str, Any]) -> list[LogRecord]:
-    return list(Kubernetes().item(item) or ())
+def parse_item(item: dict[str, Any]) -> list[LogRecord]:
+    return list(KubernetesParser().item(item) or ())
 
 
-def when(found: LogRecord) -> tuple[str, str] | None:
-    stamp = found.stamp
+def format_timestamp(record: LogRecord) -> tuple[str, str] | None:
+    stamp = record.stamp
     return stamp and (f"{datetime.fromtimestamp(stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:23], stamp.lacks)
 
 
@@ -95,14 +95,18 @@ def when(found: LogRecord) -> tuple[str, str] | None:
         ('"Updated" count=3', "", "", {"count": "3"}),
     ],
 )
-def test_what_is_logged_has_a_kind_and_what_it_is_about(message, kind, subject, fields):
-    record = said("E" + KLOG + message)
-    assert (record.kind, record.of, when(record)) == (kind, subject, ("2000-03-05 07:01:09.250", "year"))
+def test_klog_messages_have_kind_and_subject(message, kind, subject, fields):
+    record = parse_line("E" + KLOG + message)
+    assert (record.kind, record.of, format_timestamp(record)) == (
+        kind,
+        subject,
+        ("2000-03-05 07:01:09.250", "year"),
+    )
     assert {name: record.fields[name] for name in fields} == fields
 
 
-def test_the_error_is_told_with_the_message_and_names_who_refused():
-    record = said(
+def test_error_is_appended_and_names_peer():
+    record = parse_line(
         "W"
         + KLOG
         + '"Watch failed" err="Get \\"https://a\\": dial tcp 192.0.2.1:1: connect: connection refused" n=1'
@@ -114,31 +118,31 @@ def test_the_error_is_told_with_the_message_and_names_who_refused():
 
 
 def test_a_fatal_line_is_a_crash_with_its_cause():
-    record = said("F" + KLOG + "cannot start: open /a: no space left on device")
+    record = parse_line("F" + KLOG + "cannot start: open /a: no space left on device")
     assert (record.kind, record.level, record.fields["cause"]) == ("crash", "critical", "nospace")
 
 
-def test_the_source_file_tells_the_program():
-    assert said("I0305 07:01:09.250000       1 kubelet.go:7] x").program == "kubelet"
-    assert said("I" + KLOG + "x").program == ""
+def test_source_file_identifies_program():
+    assert parse_line("I0305 07:01:09.250000       1 kubelet.go:7] x").program == "kubelet"
+    assert parse_line("I" + KLOG + "x").program == ""
 
 
-def test_a_trace_is_one_record_that_says_how_long_it_took():
+def test_trace_is_one_record_with_duration():
     text = 'Trace[77]: "Update" url:/api (05-Mar-2026 07:01:07.250) (total time: 2001ms):\nTrace[77]: ---"Written" 9ms'
     (located,) = read(f"I{KLOG}{text}\nTrace[77]: [2.001s] [2.001s] END")
-    assert (located.said.kind, located.said.took, located.lines) == ("slow", 2.001, 3)
+    assert (located.record.kind, located.record.took, located.lines) == ("slow", 2.001, 3)
 
 
-def test_a_value_over_several_lines_is_whole():
+def test_multiline_value_is_joined():
     (located,) = read(f'I{KLOG}"done" out=<\n\tfirst\n\tsecond\n > pod="x/a-0"')
-    assert (located.said.fields["out"], located.said.of) == ("first\nsecond", "pod/a-0")
+    assert (located.record.fields["out"], located.record.of) == ("first\nsecond", "pod/a-0")
 
 
 @pytest.mark.parametrize("ts", [1772694069250.5, 1772694069.2505, "2026-03-05T07:01:09.250Z"])
-def test_klog_as_json_has_no_level(ts):
+def test_klog_json_without_verbosity_is_error(ts):
     item = {"ts": ts, "caller": "kubelet/kubelet.go:7", "msg": "Failed to update lease", "err": "i/o timeout"}
-    (record,) = items(item)
-    assert (record.program, record.level, record.kind, when(record)) == (
+    (record,) = parse_item(item)
+    assert (record.program, record.level, record.kind, format_timestamp(record)) == (
         "kubelet",
         "error",
         "lease",
@@ -146,17 +150,17 @@ def test_klog_as_json_has_no_level(ts):
     )
 
 
-def test_lines_of_controllers_are_read_with_their_fields():
+def test_controller_runtime_fields_are_parsed():
     (located,) = read(
         '2026-03-05T07:01:09Z\tERROR\tReconciler error\t{"name": "a", "error": "x509: certificate has expired"}\n'
         "example.io/pkg/controller.(*Controller).Start\n\t/go/controller.go:7\n"
     )
-    assert (located.said.kind, located.said.level, located.said.fields["name"]) == (
+    assert (located.record.kind, located.record.level, located.record.fields["name"]) == (
         "certificate",
         "error",
         "a",
     )
-    assert located.said.text == "Reconciler error: x509: certificate has expired, name a"
+    assert located.record.text == "Reconciler error: x509: certificate has expired, name a"
     assert located.lines == 3
 
 
@@ -168,11 +172,11 @@ def test_lines_of_controllers_are_read_with_their_fields():
         ("2026-03-05 07:01:09.250000001 +0000 UTC m=+9.500000001 ready", ("2026-03-05 07:01:09.250", "")),
     ],
 )
-def test_gos_own_stamps_are_read(line, stamp):
-    assert (said(line).text, when(said(line))) == ("ready", stamp)
+def test_go_timestamps_are_parsed(line, stamp):
+    assert (parse_line(line).text, format_timestamp(parse_line(line))) == ("ready", stamp)
 
 
-ABOUT = {"kind": "Pod", "name": "a-0", "namespace": "x"}
+POD_REFERENCE = {"kind": "Pod", "name": "a-0", "namespace": "x"}
 
 
 @pytest.mark.parametrize(
@@ -196,24 +200,24 @@ ABOUT = {"kind": "Pod", "name": "a-0", "namespace": "x"}
     ],
 )
 @pytest.mark.parametrize("family", [("involvedObject", "message"), ("regarding", "note")])
-def test_an_event_is_dated_by_whichever_stamps_it_has(item, stamps, family):
-    records = items(
+def test_event_uses_available_timestamps(item, stamps, family):
+    records = parse_item(
         {
             **item,
-            family[0]: ABOUT,
+            family[0]: POD_REFERENCE,
             family[1]: "Readiness probe failed",
             "reason": "Unhealthy",
             "type": "Warning",
         }
     )
-    assert [str(when(record))[19:25] for record in records] == stamps
+    assert [str(format_timestamp(record))[19:25] for record in records] == stamps
     assert {(record.kind, record.of, record.level) for record in records} == {
         ("unhealthy", "pod/a-0", "warning")
     }
     assert records[-1].text.startswith("pod a-0: Unhealthy: Readiness probe failed")
 
 
-def test_an_event_is_the_same_wherever_it_is_written():
+def test_all_event_formats_give_same_record():
     message = "Deleting node node-a because it does not exist in the cloud provider"
     reference = 'Event(v1.ObjectReference{Kind:"Node", Namespace:"", Name:"node-a"})'
     logged = f"{reference}: type: 'Normal' reason: 'DeletingNode' {message}"
@@ -222,27 +226,27 @@ def test_an_event_is_the_same_wherever_it_is_written():
     headerless_row = f"3m2s   Normal   DeletingNode   node/node-a   {message}"
     for text in (logged, f"I{KLOG}{logged}", f"I{KLOG}{structured}", table, headerless_row):
         (located,) = read(text)
-        assert (located.said.kind, located.said.of, located.said.text) == (
+        assert (located.record.kind, located.record.of, located.record.text) == (
             "deleted",
             "node-a",
             f"node node-a: DeletingNode: {message}",
         )
 
 
-def test_a_table_of_events_has_ages_and_no_time():
+def test_event_table_has_ages_but_no_timestamp():
     (located,) = read(
         "LAST SEEN   TYPE   REASON   OBJECT   MESSAGE\n"
         "2m58s (x3 over 4m28s)   Warning   BackOff   pod/a-0   Back-off restarting"
     )
-    assert (located.said.kind, located.said.stamp) == ("crash", None)
-    assert {name: located.said.fields[name] for name in ("age", "count", "first_age")} == {
+    assert (located.record.kind, located.record.stamp) == ("crash", None)
+    assert {name: located.record.fields[name] for name in ("age", "count", "first_age")} == {
         "age": 178,
         "count": 3,
         "first_age": 268,
     }
 
 
-def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
+def parse_audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
     entry = {
         "apiVersion": "audit.k8s.io/v1",
         "auditID": "1",
@@ -254,7 +258,7 @@ def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
         "requestReceivedTimestamp": "2026-03-05T07:01:09.250000Z",
         "stageTimestamp": "2026-03-05T07:01:09.750000Z",
     }
-    (record,) = items(
+    (record,) = parse_item(
         {**entry, **times, "user": {"username": "eve"}, "responseStatus": {"code": code}, **more}
     )
     return record
@@ -263,28 +267,28 @@ def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
 @pytest.mark.parametrize(
     ("record", "kind", "subject", "text"),
     [
-        (audit("delete", "/api/v1/nodes/node-a"), "deleted", "node-a", "eve deleted node node-a"),
+        (parse_audit("delete", "/api/v1/nodes/node-a"), "deleted", "node-a", "eve deleted node node-a"),
         (
-            audit("patch", "/apis/apps/v1/namespaces/x/deployments/a"),
+            parse_audit("patch", "/apis/apps/v1/namespaces/x/deployments/a"),
             "change",
             "deployment/a",
             "eve patched deployment a in x",
         ),
-        (audit("get", "/api/v1/nodes/node-a"), "", "node-a", "eve read node node-a"),
+        (parse_audit("get", "/api/v1/nodes/node-a"), "", "node-a", "eve read node node-a"),
         (
-            audit("update", "/apis/coordination.k8s.io/v1/namespaces/x/leases/a"),
+            parse_audit("update", "/apis/coordination.k8s.io/v1/namespaces/x/leases/a"),
             "",
             "lease/a",
             "eve updated lease a in x",
         ),
         (
-            audit("delete", "/api/v1/nodes/node-a", 403),
+            parse_audit("delete", "/api/v1/nodes/node-a", 403),
             "",
             "node-a",
             "eve asked to delete node node-a: refused with 403",
         ),
         (
-            audit(
+            parse_audit(
                 "create", "/api/v1/pods", objectRef={"resource": "pods", "name": "a-0", "subresource": "exec"}
             ),
             "command",
@@ -293,7 +297,7 @@ def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
         ),
     ],
 )
-def test_the_audit_log_says_who_did_what(record, kind, subject, text):
+def test_audit_entry_has_actor_and_action(record, kind, subject, text):
     assert (record.kind, record.of, record.text, record.fields["actor"], record.took) == (
         kind,
         subject,
@@ -303,7 +307,7 @@ def test_the_audit_log_says_who_did_what(record, kind, subject, text):
     )
 
 
-def test_an_audit_entry_that_was_cut_says_what_is_whole():
+def test_truncated_audit_entry_is_salvaged():
     entry = {
         "kind": "Event",
         "apiVersion": "audit.k8s.io/v1",
@@ -313,7 +317,7 @@ def test_an_audit_entry_that_was_cut_says_what_is_whole():
     (located,) = read(
         json.dumps({**entry, "verb": "delete", "user": {"username": "eve", "groups": ["a"]}})[:-15]
     )
-    assert (located.said.text, located.said.stamp) == ("eve asked to delete node node-a", None)
+    assert (located.record.text, located.record.stamp) == ("eve asked to delete node node-a", None)
 
 
 POD = {
@@ -356,48 +360,48 @@ status:
 """
 
 
-def test_a_pod_says_how_it_stands_and_how_it_ended_before():
-    state, terminated = items(POD)
+def test_pod_yields_state_and_last_termination():
+    state, terminated = parse_item(POD)
     assert (state.kind, state.stamp, state.fields["restarts"]) == ("state", None, 4)
     assert state.text == "pod a-0 on node-a: Running, CrashLoopBackOff, 0 of 1 ready, 4 restarts"
-    assert (terminated.kind, terminated.of, when(terminated)) == (
+    assert (terminated.kind, terminated.of, format_timestamp(terminated)) == (
         "oom-kill",
         "pod/a-0",
         ("2026-03-05 07:01:09.000", ""),
     )
 
 
-def test_a_node_says_since_when_nobody_has_heard_of_it():
-    state, transition = [located.said for located in read(NODE)]
+def test_unknown_node_has_transition_time():
+    state, transition = [located.record for located in read(NODE)]
     assert (state.kind, state.fields["ready"], state.fields["cordoned"]) == ("state", "Unknown", True)
-    assert (transition.kind, transition.of, when(transition)) == (
+    assert (transition.kind, transition.of, format_timestamp(transition)) == (
         "unhealthy",
         "node-a",
         ("2026-03-05 07:01:09.000", ""),
     )
 
 
-def test_documents_that_three_dashes_part_are_read_one_by_one():
-    parser = Pieces([Kubernetes()])
+def test_yaml_documents_are_parsed_separately():
+    parser = FileParser([KubernetesParser()])
     records = list(parser.read(io.BytesIO(f"{NODE}---\n{NODE}".encode())))
     assert [located.line for located in records] == [1, 1, 15, 15]
-    assert parser.tally.not_understood == 0
+    assert parser.counts.not_understood == 0
 
 
-def test_a_lease_is_as_old_as_its_last_renewal():
+def test_lease_is_dated_by_last_renewal():
     spec = {"holderIdentity": "node-a", "renewTime": "2026-03-05T07:01:09.250000Z"}
     meta = {"name": "node-a", "namespace": "kube-node-lease"}
-    (record,) = items(
+    (record,) = parse_item(
         {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": meta, "spec": spec}
     )
-    assert (record.of, record.fields["holder"], when(record)) == (
+    assert (record.of, record.fields["holder"], format_timestamp(record)) == (
         "node-a",
         "node-a",
         ("2026-03-05 07:01:09.250", ""),
     )
 
 
-DESCRIBED = """Name:           a-0
+POD_DESCRIPTION = """Name:           a-0
 Namespace:      x
 Node:           node-a/192.0.2.1
 Status:         Running
@@ -418,12 +422,12 @@ Events:
 """
 
 
-def test_a_description_says_what_the_object_says():
-    state, terminated, event = read(DESCRIBED)
-    expected_texts = [items(POD)[0].text, items(POD)[1].text]
-    assert [state.said.text, terminated.said.text] == expected_texts
-    assert when(terminated.said) == ("2026-03-05 07:01:09.000", "")
-    assert (event.said.kind, event.said.of, event.said.fields["count"], event.line) == (
+def test_description_matches_api_object():
+    state, terminated, event = read(POD_DESCRIPTION)
+    expected_texts = [parse_item(POD)[0].text, parse_item(POD)[1].text]
+    assert [state.record.text, terminated.record.text] == expected_texts
+    assert format_timestamp(terminated.record) == ("2026-03-05 07:01:09.000", "")
+    assert (event.record.kind, event.record.of, event.record.fields["count"], event.line) == (
         "crash",
         "pod/a-0",
         12,
@@ -454,22 +458,22 @@ def test_a_description_says_what_the_object_says():
         ),
     ],
 )
-def test_a_table_says_how_things_stood_at_a_time_that_it_does_not_say(table, subject, level, fields):
+def test_table_rows_are_undated_state(table, subject, level, fields):
     (located,) = read(table)
-    assert (located.said.kind, located.said.of, located.said.level, located.said.stamp) == (
+    assert (located.record.kind, located.record.of, located.record.level, located.record.stamp) == (
         "state",
         subject,
         level,
         None,
     )
-    assert {name: located.said.fields[name] for name in fields} == fields
+    assert {name: located.record.fields[name] for name in fields} == fields
 
 
-def test_a_command_under_a_table_is_no_row_of_it():
+def test_shell_prompt_ends_table():
     records = read(
         "NAME          STATUS   ROLES   AGE   VERSION\nnode-a        Ready    <none>  6d    v1\n$ kubectl get svc -A"
     )
-    assert [located.said.kind for located in records] == ["state", "command"]
+    assert [located.record.kind for located in records] == ["state", "command"]
 
 
 @pytest.mark.parametrize(
@@ -499,8 +503,8 @@ def test_a_command_under_a_table_is_no_row_of_it():
         ),
     ],
 )
-def test_what_is_printed_says_what_was_done_or_why_not(line, kind, subject):
-    assert (said(line).kind, said(line).of) == (kind, subject)
+def test_kubectl_messages_are_classified(line, kind, subject):
+    assert (parse_line(line).kind, parse_line(line).of) == (kind, subject)
 
 
 @pytest.mark.parametrize(
@@ -515,11 +519,11 @@ def test_what_is_printed_says_what_was_done_or_why_not(line, kind, subject):
         "  goes on",
     ],
 )
-def test_the_lines_of_others_are_left_to_them(line):
-    assert Kubernetes().line(line) is None
+def test_other_formats_are_declined(line):
+    assert KubernetesParser().line(line) is None
 
 
-SOME = [
+LINE_PREFIXES = [
     f"I{KLOG}",
     f'E{KLOG}"a" b=',
     "2026-03-05T07:01:09Z\tINFO\t",
@@ -529,9 +533,9 @@ SOME = [
 ]
 
 
-@given(st.sampled_from(SOME), st.text(max_size=200) | st.text('a="\\{[<\n >:}', max_size=2_000))
-def test_no_line_is_too_spoiled_to_be_read(begin, rest):
-    Kubernetes().line(begin + rest)
+@given(st.sampled_from(LINE_PREFIXES), st.text(max_size=200) | st.text('a="\\{[<\n >:}', max_size=2_000))
+def test_malformed_lines_do_not_raise(begin, rest):
+    KubernetesParser().line(begin + rest)
 
 
 KEYS = [
@@ -561,29 +565,31 @@ TREES = st.recursive(
     st.dictionaries(st.sampled_from(KEYS), TREES),
     st.data(),
 )
-def test_no_object_is_too_spoiled_to_be_read(kind, item, data):
+def test_malformed_objects_do_not_raise(kind, item, data):
     key = data.draw(st.sampled_from(["apiVersion", "involvedObject", "auditID", "description", "ts"]))
     for record in (
-        Kubernetes().item({"kind": kind, "verb": "a", "msg": 1, "caller": 2, **item, key: data.draw(TREES)})
+        KubernetesParser().item(
+            {"kind": kind, "verb": "a", "msg": 1, "caller": 2, **item, key: data.draw(TREES)}
+        )
         or ()
     ):
         assert isinstance(record.text, str)
 
 
 @pytest.mark.parametrize(("word", "level"), [("ERROR", "error"), (" WARN", "warning"), ("INF", "info")])
-def test_the_level_may_stand_behind_the_time(word: str, level: str) -> None:
-    record = said(f"2026/05/02 03:04:05 {word} hm")
+def test_level_after_timestamp_is_parsed(word: str, level: str) -> None:
+    record = parse_line(f"2026/05/02 03:04:05 {word} hm")
     assert (record.text, record.level) == ("hm", level)
 
 
-def test_a_controller_may_log_json_with_a_level() -> None:
+def test_controller_json_with_level() -> None:
     line = {
         "level": "ERROR",
         "time": "2026-05-02T03:04:05.196Z",
         "logger": "controller",
         "message": "no machine",
     }
-    (record,) = Kubernetes().item({**line, "error": "none left"}) or ()
+    (record,) = KubernetesParser().item({**line, "error": "none left"}) or ()
     assert (record.text, record.level, record.program) == (
         "no machine: none left",
         "error",

@@ -9,25 +9,25 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.omni import Omni
+from meshlab.incident.parse.parsers.omni import OmniParser
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 
-def pieces(text: str) -> list[Piece]:
-    parser = Pieces(READERS)
+def read_located(text: str) -> list[LocatedRecord]:
+    parser = FileParser(READERS)
     records = list(parser.read(io.BytesIO(text.encode())))
-    assert parser.tally.listed == []
+    assert parser.counts.listed == []
     return records
 
 
 def read(text: str) -> list[LogRecord]:
-    return [located.said for located in pieces(text)]
+    return [located.record for located in read_located(text)]
 
 
-def logged(msg: str, **more: object) -> str:
+def make_log_line(msg: str, **more: object) -> str:
     item = {
         "level": "info",
         "ts": 1777691045.25,
@@ -38,35 +38,37 @@ def logged(msg: str, **more: object) -> str:
     return json.dumps(item | more)
 
 
-def test_a_member_that_omni_removes_is_the_gravest_thing_it_can_say() -> None:
-    (record,) = read(logged("etcd audit: removed orphan", cluster="prod", id="5d00ab"))
+def test_etcd_member_removal_is_critical() -> None:
+    (record,) = read(make_log_line("etcd audit: removed orphan", cluster="prod", id="5d00ab"))
     assert (record.kind, record.level, record.fields["member"]) == ("membership", "critical", "5d00ab")
     assert record.stamp is not None and record.stamp.seconds == 1777691045.25
 
 
-def test_omnis_own_etcd_is_not_the_clusters() -> None:
-    line = logged("5d became leader at term 4").replace('"component":', '"component": "server", "component":')
+def test_embedded_etcd_is_not_cluster_etcd() -> None:
+    line = make_log_line("5d became leader at term 4").replace(
+        '"component":', '"component": "server", "component":'
+    )
     (record,) = read(line.replace("omni_runtime", "embedded_etcd"))
     assert (record.program, record.kind) == ("omni", "")
 
 
-def test_a_line_behind_the_name_of_its_container_is_read() -> None:
-    (located,) = pieces(
-        "omni  | " + logged("peer(aB3x) - Failed to send handshake initiation: no known endpoint")
+def test_compose_prefix_is_unwrapped() -> None:
+    (located,) = read_located(
+        "omni  | " + make_log_line("peer(aB3x) - Failed to send handshake initiation: no known endpoint")
     )
-    assert (located.said.kind, located.outer[0].program) == ("peer-lost", "omni")
+    assert (located.record.kind, located.wrappers[0].program) == ("peer-lost", "omni")
 
 
-def test_an_object_that_a_terminal_broke_is_one() -> None:
-    line = logged("teardown cluster machine", machine="m-1")
-    (located,) = pieces(line[:70] + "\n" + line[70:] + "\n")
-    assert (located.said.kind, located.said.of, located.lines) == ("change", "m-1", 2)
+def test_wrapped_json_is_one_record() -> None:
+    line = make_log_line("teardown cluster machine", machine="m-1")
+    (located,) = read_located(line[:70] + "\n" + line[70:] + "\n")
+    assert (located.record.kind, located.record.of, located.lines) == ("change", "m-1", 2)
 
 
-def test_a_service_line_as_a_page_shows_it_is_that_services_own() -> None:
+def test_ui_line_is_attributed_to_its_service() -> None:
     gone = "the member has been permanently removed from the cluster"
-    (located,) = pieces(f"[warn] server error caller=etcdserver/server.go:9 error={gone}")
-    assert (located.said.program, located.said.kind, located.said.stamp) == ("etcd", "membership", None)
+    (located,) = read_located(f"[warn] server error caller=etcdserver/server.go:9 error={gone}")
+    assert (located.record.program, located.record.kind, located.record.stamp) == ("etcd", "membership", None)
     (record,) = read(
         "[error] controller failed controller=k8s.NodeApplyController error=dial tcp: i/o timeout"
     )
@@ -83,21 +85,19 @@ def test_a_service_line_as_a_page_shows_it_is_that_services_own() -> None:
     ],
 )
 @pytest.mark.parametrize("between", [" ", "\n"])
-def test_a_pages_date_counts_as_far_as_it_can_be_told(
-    date: str, seconds: float, lacks: str, between: str
-) -> None:
-    (located,) = pieces(f"{date}{between}[talos] service[etcd](Running): Health check successful\n")
-    assert located.said.kind == "healthy"
-    assert located.outer[0].stamp is not None
-    assert located.outer[0].stamp[::2] == (seconds, lacks)
+def test_ui_date_is_used_only_if_unambiguous(date: str, seconds: float, lacks: str, between: str) -> None:
+    (located,) = read_located(f"{date}{between}[talos] service[etcd](Running): Health check successful\n")
+    assert located.record.kind == "healthy"
+    assert located.wrappers[0].stamp is not None
+    assert located.wrappers[0].stamp[::2] == (seconds, lacks)
 
 
-def test_a_date_of_1970_is_none() -> None:
-    (located,) = pieces("01/01/1970 00:01:05\n[talos] setting hostname\n")
-    assert (located.said.stamp, located.outer[0].stamp) == (None, None)
+def test_1970_date_is_discarded() -> None:
+    (located,) = read_located("01/01/1970 00:01:05\n[talos] setting hostname\n")
+    assert (located.record.stamp, located.wrappers[0].stamp) == (None, None)
 
 
-def audited(kind: str, **more: object) -> str:
+def make_audit_line(kind: str, **more: object) -> str:
     session = {"email": "ann@example.org", "role": "Operator", "fingerprint": "f00d"}
     return json.dumps(
         {"event_type": kind, "event_ts": 1777691045250, "event_data": {"session": session}} | more
@@ -112,28 +112,28 @@ DELETE = {"full_method_name": "DELETE /api/v1/nodes/m1", "command": "kubectl del
     ("line", "kind", "text"),
     [
         (
-            audited("destroy", resource_type="MachineSetNodes.omni.sidero.dev", resource_id="m-1"),
+            make_audit_line("destroy", resource_type="MachineSetNodes.omni.sidero.dev", resource_id="m-1"),
             "deleted",
             "ann@example.org: destroy MachineSetNodes m-1",
         ),
         (
-            audited("create", resource_type="PublicKeys.omni.sidero.dev", resource_id="f00d"),
+            make_audit_line("create", resource_type="PublicKeys.omni.sidero.dev", resource_id="f00d"),
             "",
             "ann@example.org: create PublicKeys f00d",
         ),
         (
-            audited("talos_access", event_data={"talos_access": REBOOT}),
+            make_audit_line("talos_access", event_data={"talos_access": REBOOT}),
             "change",
             "Omni itself called /machine.MachineService/Reboot of 10.8.0.4",
         ),
         (
-            audited("k8s_access", event_data={"k8s_access": DELETE}),
+            make_audit_line("k8s_access", event_data={"k8s_access": DELETE}),
             "deleted",
             "Omni itself called kubectl delete DELETE /api/v1/nodes/m1 of prod",
         ),
     ],
 )
-def test_the_audit_log_says_who_did_what(line: str, kind: str, text: str) -> None:
+def test_audit_event_has_actor_and_action(line: str, kind: str, text: str) -> None:
     (record,) = read(line)
     assert (record.kind, record.text) == (kind, text)
     assert record.stamp is not None and record.stamp.seconds == 1777691045.25
@@ -156,7 +156,7 @@ spec:
 """
 
 
-def test_a_machines_status_is_told_in_words_where_omni_has_numbers() -> None:
+def test_numeric_stage_becomes_label() -> None:
     (record,) = read(STATUS)
     assert (record.of, record.fields["stage"], record.fields["cluster"], record.level) == (
         "master-2",
@@ -166,7 +166,7 @@ def test_a_machines_status_is_told_in_words_where_omni_has_numbers() -> None:
     )
 
 
-def test_the_tree_of_a_cluster_says_what_is_not_ready() -> None:
+def test_cluster_tree_flags_unready_entries() -> None:
     cluster, balancer, machine = read(
         'Cluster "prod" RUNNING Not Ready (5/6) (healthy/total)\n'
         "├── Load Balancer Ready\n"
@@ -184,9 +184,9 @@ LINES = (
     '│   └── Machine "m-1" "master-2" REBOOTING Not Ready',
 )
 ITEMS: tuple[dict[str, Any], ...] = (
-    json.loads(logged("etcd audit: removed orphan", id="5d", error="x")),
+    json.loads(make_log_line("etcd audit: removed orphan", id="5d", error="x")),
     json.loads(
-        audited(
+        make_audit_line(
             "talos_access", event_data={"talos_access": {"full_method_name": "a"}, "session": {"email": "b"}}
         )
     ),
@@ -201,11 +201,11 @@ ITEMS: tuple[dict[str, Any], ...] = (
 )
 
 
-@given(spoiled(LINES))
-def test_no_line_breaks_the_reader(line: str) -> None:
-    Omni().line(line)
+@given(corrupted_lines(LINES))
+def test_malformed_lines_do_not_raise(line: str) -> None:
+    OmniParser().line(line)
 
 
-@given(misfitting(ITEMS))
-def test_no_object_breaks_the_reader(item: dict[str, Any]) -> None:
-    list(Omni().item(item) or ())
+@given(mistyped_objects(ITEMS))
+def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
+    list(OmniParser().item(item) or ())

@@ -9,26 +9,26 @@ from typing import Any
 
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting
-from meshlab.incident.collect.observe.samples import Sample, SampleLog
-from meshlab.incident.parse.parsers.own import Own
+from fakes.spoiled_lines import mistyped_objects
+from meshlab.incident.collect.observe.samples import ProbeSample, SampleLog
+from meshlab.incident.parse.parsers.own import MeshlabFileParser
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 
-def pieces(data: bytes) -> list[Piece]:
-    parser = Pieces(READERS)
+def read_located(data: bytes) -> list[LocatedRecord]:
+    parser = FileParser(READERS)
     records = list(parser.read(io.BytesIO(data)))
-    assert parser.tally.listed == []
+    assert parser.counts.listed == []
     return records
 
 
-def test_samples_count_from_the_moment_that_their_file_names(tmp_path: Path) -> None:
+def test_sample_times_are_relative_to_file_epoch(tmp_path: Path) -> None:
     for epoch in (1_777_000_000.0, 1_778_000_000.0):
         with SampleLog(tmp_path / "s", epoch=epoch, interval=0.5, topology="hybrid") as log:
-            log.append(Sample("etcd", "master-1", 1.0, 3.5, "silent", error="no answer within 2 s"))
+            log.append(ProbeSample("etcd", "master-1", 1.0, 3.5, "silent", error="no answer within 2 s"))
             log.close(9.0)
-        started, sample, ended = (located.said for located in pieces((tmp_path / "s").read_bytes()))
+        started, sample, ended = (located.record for located in read_located((tmp_path / "s").read_bytes()))
         assert [record.stamp and record.stamp.seconds - epoch for record in (started, sample, ended)] == [
             0.0,
             3.5,
@@ -38,7 +38,7 @@ def test_samples_count_from_the_moment_that_their_file_names(tmp_path: Path) -> 
         assert sample.text == "etcd of master-1 silent: no answer within 2 s"
 
 
-def test_a_sample_without_its_files_first_line_has_no_time() -> None:
+def test_sample_without_header_has_no_timestamp() -> None:
     line = {
         "probe": "etcd",
         "component": "a",
@@ -47,11 +47,11 @@ def test_a_sample_without_its_files_first_line_has_no_time() -> None:
         "outcome": "answered",
         "answer": {"term": 4},
     }
-    (located,) = pieces(json.dumps(line).encode())
-    assert (located.said.stamp, located.said.text) == (None, "etcd of a answered: term 4")
+    (located,) = read_located(json.dumps(line).encode())
+    assert (located.record.stamp, located.record.text) == (None, "etcd of a answered: term 4")
 
 
-def record(kind: str, time: float, text: str = "") -> dict[str, Any]:
+def make_journal_entry(kind: str, time: float, text: str = "") -> dict[str, Any]:
     return {
         "run": "r1",
         "step": "reboot/master-1",
@@ -62,25 +62,35 @@ def record(kind: str, time: float, text: str = "") -> dict[str, Any]:
     }
 
 
-def test_steps_of_the_journal_stand_at_their_own_lines() -> None:
-    records = [record("intent", 5.25), record("progress", 6.0, "waiting"), record("failed", 7.0, "no quorum")]
-    started, waiting, failed = pieces(json.dumps(records, indent=0).encode())
-    assert (started.said.text, started.said.kind, started.line) == ("step reboot/master-1 begun", "step", 2)
-    assert (waiting.said.kind, waiting.line) == ("", 10)
-    assert (failed.said.level, failed.said.text) == ("error", "step reboot/master-1 failed: no quorum")
-    assert started.said.stamp is not None and started.said.stamp.seconds == 5.25
+def test_journal_steps_keep_line_numbers() -> None:
+    records = [
+        make_journal_entry("intent", 5.25),
+        make_journal_entry("progress", 6.0, "waiting"),
+        make_journal_entry("failed", 7.0, "no quorum"),
+    ]
+    started, waiting, failed = read_located(json.dumps(records, indent=0).encode())
+    assert (started.record.text, started.record.kind, started.line) == (
+        "step reboot/master-1 begun",
+        "step",
+        2,
+    )
+    assert (waiting.record.kind, waiting.line) == ("", 10)
+    assert (failed.record.level, failed.record.text) == ("error", "step reboot/master-1 failed: no quorum")
+    assert started.record.stamp is not None and started.record.stamp.seconds == 5.25
 
 
-def event(kind: str, data: object) -> dict[str, Any]:
+def make_event(kind: str, data: object) -> dict[str, Any]:
     return {"id": "9m4e2mr0ui3e8a215n4g", "actor_id": "0c1d", "type": kind, "data": data}
 
 
-def test_collected_events_of_a_machine_are_known_to_the_second_of_their_id() -> None:
+def test_talos_event_is_dated_by_its_id() -> None:
     conditions = [{"name": "services", "reason": "etcd not healthy"}, {"name": "time", "reason": ""}]
     status = {"stage": "RUNNING", "status": {"ready": False, "unmet_conditions": conditions}}
     service = {"service": "etcd", "action": "FAILED", "message": "exit code 2", "health": {}}
-    items = [event("MachineStatusEvent", status), event("ServiceStateEvent", service)]
-    state, failed = (located.said for located in pieces(json.dumps({"items": items}, indent=1).encode()))
+    items = [make_event("MachineStatusEvent", status), make_event("ServiceStateEvent", service)]
+    state, failed = (
+        located.record for located in read_located(json.dumps({"items": items}, indent=1).encode())
+    )
     assert state.stamp is not None
     assert (state.stamp.seconds, state.stamp.resolution) == (0x4D88E15B, 1.0)
     assert state.text == (
@@ -91,13 +101,13 @@ def test_collected_events_of_a_machine_are_known_to_the_second_of_their_id() -> 
 
 
 ITEMS: tuple[dict[str, Any], ...] = (
-    record("intent", 5.0),
-    event("SequenceEvent", {"sequence": "boot", "action": "START", "error": {"message": "x"}}),
-    event(
+    make_journal_entry("intent", 5.0),
+    make_event("SequenceEvent", {"sequence": "boot", "action": "START", "error": {"message": "x"}}),
+    make_event(
         "MachineStatusEvent",
         {"stage": "RUNNING", "status": {"ready": False, "unmet_conditions": [{"name": "a"}]}},
     ),
-    event("AddressEvent", {"hostname": "a", "addresses": ["b"]}),
+    make_event("AddressEvent", {"hostname": "a", "addresses": ["b"]}),
     {"format": "meshlab-samples-1", "epoch": 5.0, "interval_s": 1, "topology": "a"},
     {
         "probe": "etcd",
@@ -111,6 +121,6 @@ ITEMS: tuple[dict[str, Any], ...] = (
 )
 
 
-@given(misfitting(ITEMS))
-def test_no_object_breaks_the_reader(item: dict[str, Any]) -> None:
-    list(Own().item(item) or ())
+@given(mistyped_objects(ITEMS))
+def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
+    list(MeshlabFileParser().item(item) or ())

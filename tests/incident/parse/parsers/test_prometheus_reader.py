@@ -9,19 +9,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fakes.spoiled_lines import misfitting, spoiled
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.prometheus import Prometheus, stretches
+from meshlab.incident.parse.parsers.prometheus import PrometheusParser, split_segments
 
 NAN = math.nan
 
 
-def series(name: str, *values: float | str, **labels: str) -> list[LogRecord]:
+def parse_series(name: str, *values: float | str, **labels: str) -> list[LogRecord]:
     """Parse a series with one sample every 10 s from 1000 s. A dash marks a missing sample."""
     samples = [[1000 + 10 * index, str(value)] for index, value in enumerate(values) if value != "-"]
     result = {"metric": {"__name__": name, "instance": "m1:2381", **labels}, "values": samples}
     data = {"resultType": "matrix", "result": [result]}
-    return list(Prometheus().item({"status": "success", "data": data}) or ())
+    return list(PrometheusParser().item({"status": "success", "data": data}) or ())
 
 
 @pytest.mark.parametrize(
@@ -36,28 +36,28 @@ def series(name: str, *values: float | str, **labels: str) -> list[LogRecord]:
         ((1, NAN, NAN, 1), [(0, 0, ""), (1, 2, "same"), (3, 3, "")]),
     ],
 )
-def test_a_stretch_lasts_as_long_as_the_value_or_its_direction(values, expected):
-    segments = stretches([(float(index), float(value)) for index, value in enumerate(values)])
-    assert [(segment.begin, segment.end, segment.way) for segment in segments] == expected
+def test_segments_split_on_value_or_trend_change(values, expected):
+    segments = split_segments([(float(index), float(value)) for index, value in enumerate(values)])
+    assert [(segment.begin, segment.end, segment.trend) for segment in segments] == expected
 
 
 @given(st.lists(st.integers(0, 3).map(float) | st.just(NAN), min_size=1, max_size=40))
-def test_stretches_hold_every_sample_and_follow_one_another(values):
-    segments = list(stretches([(float(index), value) for index, value in enumerate(values)]))
+def test_segments_cover_all_samples(values):
+    segments = list(split_segments([(float(index), value) for index, value in enumerate(values)]))
     assert (segments[0].begin, segments[-1].end) == (0.0, len(values) - 1.0)
     assert all(0 <= after.begin - segment.end <= 1 for segment, after in pairwise(segments))
 
 
 def test_missing_samples_are_a_gap_and_not_a_change():
-    before, gap, after = series("etcd_server_leader_changes_seen_total", 7, 7, 7, "-", "-", "-", 7, 7)
+    before, gap, after = parse_series("etcd_server_leader_changes_seen_total", 7, 7, 7, "-", "-", "-", 7, 7)
     assert (gap.kind, gap.stamp, gap.took) == ("gap", (1060.0, 1e-3, ""), 40.0)
     assert "unknown" in gap.text
     assert (gap.fields["target"], gap.fields["step_s"]) == ("m1:2381", 10.0)
     assert [before.kind, after.kind] == ["sample", "sample"]
 
 
-def test_one_sample_that_is_late_is_no_gap():
-    assert [record.kind for record in series("etcd_server_has_leader", 1, 1, "-", 1, 1)] == ["sample"]
+def test_single_missing_sample_is_not_a_gap():
+    assert [record.kind for record in parse_series("etcd_server_has_leader", 1, 1, "-", 1, 1)] == ["sample"]
 
 
 @pytest.mark.parametrize(
@@ -82,17 +82,17 @@ def test_one_sample_that_is_late_is_no_gap():
         ("istio_request_way_seconds", (0.3, 0.2, 0.3, 0.2), ["sample"]),
     ],
 )
-def test_metrics_that_decide_say_what_they_mean(name, values, kinds):
-    assert [record.kind for record in series(name, *values)] == kinds
+def test_known_metrics_are_classified(name, values, kinds):
+    assert [record.kind for record in parse_series(name, *values)] == kinds
 
 
-def test_a_metric_whose_value_is_a_time_says_when_it_was():
-    (record,) = series("process_start_time_seconds", 777.25, 777.25)
+def test_time_valued_metric_sets_timestamp():
+    (record,) = parse_series("process_start_time_seconds", 777.25, 777.25)
     assert (record.kind, record.stamp, record.of) == ("started", (777.25, 1.0, ""), "m1:2381")
 
 
-def test_an_alert_that_is_silent_is_no_gap():
-    first, second = series("ALERTS", 1, 1, "-", "-", "-", 1, alertname="Late", alertstate="firing")
+def test_inactive_alert_is_not_a_gap():
+    first, second = parse_series("ALERTS", 1, 1, "-", "-", "-", 1, alertname="Late", alertstate="firing")
     assert (first.kind, first.text, first.took) == ("unhealthy", "the alert Late fires", 10.0)
     assert second.kind == "unhealthy"
 
@@ -106,17 +106,17 @@ def test_an_alert_that_is_silent_is_no_gap():
         ('node_memory_free{a="b"} => 7 @[1772694069.25]', 7.0, 1_772_694_069.25),
     ],
 )
-def test_text_has_a_time_only_where_one_is_written(line, value, seconds):
-    record = Prometheus().line(line)
+def test_text_sample_timestamp_is_optional(line, value, seconds):
+    record = PrometheusParser().line(line)
     assert record is not None
     assert (record.fields["value"], record.stamp and record.stamp.seconds) == (value, seconds)
 
 
-def test_two_words_are_no_metric():
-    assert Prometheus().line("Files 12") is None
+def test_prose_is_not_a_metric():
+    assert PrometheusParser().line("Files 12") is None
 
 
-ANSWERS = [
+RESPONSES = [
     {
         "status": "success",
         "data": {"result": [{"metric": {"__name__": "up"}, "values": [[1, "1"], [2, "0"]]}]},
@@ -137,16 +137,20 @@ ANSWERS = [
 
 
 @pytest.mark.parametrize(("index", "kind"), [(3, "unhealthy"), (4, "unhealthy")])
-def test_alerts_and_targets_are_read_too(index, kind):
-    (record,) = Prometheus().item(ANSWERS[index]) or ()
+def test_alerts_and_targets_are_parsed(index, kind):
+    (record,) = PrometheusParser().item(RESPONSES[index]) or ()
     assert record.kind == kind
 
 
-@given(spoiled(['node_memory_free{instance="m1:9100"} 9.6e+09 1772694069250', "# HELP up Whether", "up 1"]))
-def test_no_line_is_too_spoiled_to_be_read(line):
-    Prometheus().line(line)
+@given(
+    corrupted_lines(
+        ['node_memory_free{instance="m1:9100"} 9.6e+09 1772694069250', "# HELP up Whether", "up 1"]
+    )
+)
+def test_malformed_lines_do_not_raise(line):
+    PrometheusParser().line(line)
 
 
-@given(misfitting(ANSWERS))
-def test_no_object_is_too_spoiled_to_be_read(item):
-    list(Prometheus().item(item) or ())
+@given(mistyped_objects(RESPONSES))
+def test_malformed_objects_do_not_raise(item):
+    list(PrometheusParser().item(item) or ())

@@ -9,25 +9,25 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.parsers.talos import Talos
-from meshlab.incident.parse.records import Piece, Pieces
+from meshlab.incident.parse.parsers.talos import TalosParser
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
 NODE = "10.8.0.4"
 KERNEL = f"{NODE}: user: warning: [2026-05-02T03:04:05.250118Z]: [talos] "
 
 
-def pieces(text: str) -> list[Piece]:
-    parser = Pieces(READERS)
+def read_located(text: str) -> list[LocatedRecord]:
+    parser = FileParser(READERS)
     records = list(parser.read(io.BytesIO(text.encode())))
-    assert parser.tally.listed == []
+    assert parser.counts.listed == []
     return records
 
 
 def read(text: str) -> list[LogRecord]:
-    return [located.said for located in pieces(text)]
+    return [located.record for located in read_located(text)]
 
 
 @pytest.mark.parametrize(
@@ -53,17 +53,17 @@ def read(text: str) -> list[LogRecord]:
         ('controller failed {"controller": "x", "error": "dial tcp 10.8.0.5:6443: i/o timeout"}', "timeout"),
     ],
 )
-def test_what_talos_says_is_known_by_kind(message: str, kind: str) -> None:
+def test_messages_are_classified(message: str, kind: str) -> None:
     (record,) = read(KERNEL + message)
     assert (record.kind, record.of, record.program) == (kind, NODE, "talos")
 
 
-def test_all_of_talos_words_have_the_priority_warning_so_it_says_nothing() -> None:
+def test_kernel_priority_of_talos_messages_is_ignored() -> None:
     (record,) = read(KERNEL + "phase var (9/16): 1 tasks(s)")
     assert record.level == "info"
 
 
-def test_the_out_of_memory_controller_kills_what_the_kernel_does_not() -> None:
+def test_oom_controller_kill_differs_from_kernel_kill() -> None:
     fields = '{"component": "controller-runtime", "controller": "runtime.OOMController", "cgroup": "/kubepods/podx"}'
     killed, kernel = read(
         f"{KERNEL}Sending SIGKILL to cgroup {fields}\n"
@@ -75,24 +75,24 @@ def test_the_out_of_memory_controller_kills_what_the_kernel_does_not() -> None:
     assert kernel.fields["rss"] == 8192
 
 
-def test_the_kernels_escapes_are_undone() -> None:
+def test_kernel_escapes_are_decoded() -> None:
     (record,) = read(KERNEL + r'controller failed {"error": "Get \x5c"https://127.0.0.1:7445\x5c": EOF"}')
     assert record.fields["error"] == 'Get "https://127.0.0.1:7445": EOF'
 
 
-def test_a_message_cut_by_the_kernel_keeps_what_there_is_of_its_error() -> None:
+def test_truncated_message_keeps_partial_error() -> None:
     (record,) = read(
         KERNEL + 'controller failed {"controller": "x", "error": "x509: certificate has expired or...'
     )
     assert (record.kind, record.fields["controller"]) == ("certificate", "x")
 
 
-def test_a_machine_without_a_clock_has_no_time_in_1970() -> None:
+def test_1970_timestamp_is_discarded() -> None:
     (record,) = read("user: warning: [1970-01-01T00:00:09.25Z]: [talos] setting hostname")
     assert record.stamp is None
 
 
-def test_a_phase_that_is_done_began_as_long_ago_as_it_took() -> None:
+def test_phase_duration_is_extracted() -> None:
     assert read(KERNEL + "phase ephemeral (8/16): done, 1m2.5s")[0].took == 62.5
 
 
@@ -105,13 +105,13 @@ def test_a_phase_that_is_done_began_as_long_ago_as_it_took() -> None:
         ("[   13.156938] user: [talos] service[kubelet](Running): Health check successful", None),
     ],
 )
-def test_machineds_log_has_the_time_that_it_has(line: str, lacks: str | None) -> None:
+def test_machined_timestamp_formats(line: str, lacks: str | None) -> None:
     (record,) = read(line)
     assert record.kind == "healthy"
     assert (record.stamp.lacks if record.stamp else None) == lacks
 
 
-def test_a_controllers_own_log_is_read_with_its_level() -> None:
+def test_controller_log_keeps_level() -> None:
     (record,) = read(
         '2026-05-02T03:04:05.250Z ERROR controller failed {"controller": "x", "error": "no such file"}'
     )
@@ -119,18 +119,18 @@ def test_a_controllers_own_log_is_read_with_its_level() -> None:
 
 
 @pytest.mark.parametrize("node", [NODE, "fd00:a:b:2::9", "master-3"])
-def test_the_node_before_a_line_is_a_layer_around_it(node: str) -> None:
-    (located,) = pieces(
+def test_node_prefix_is_a_wrapper(node: str) -> None:
+    (located,) = read_located(
         f'{node}: {{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"5d became leader at term 4"}}   '
     )
-    assert (located.said.program, located.said.kind, located.outer[0].of) == ("etcd", "election", node)
+    assert (located.record.program, located.record.kind, located.wrappers[0].of) == ("etcd", "election", node)
 
 
-def test_a_time_of_day_is_no_node() -> None:
-    assert Talos().line("08:31:17: something") is None
+def test_time_of_day_is_not_a_node_prefix() -> None:
+    assert TalosParser().line("08:31:17: something") is None
 
 
-def test_a_services_line_in_the_log_delivery_is_put_together_again() -> None:
+def test_forwarded_service_line_is_reconstructed() -> None:
     item = {"msg": "slow fdatasync", "caller": "wal/wal.go:805", "took": "2.5s"}
     item |= {"talos-level": "warn", "talos-service": "etcd", "talos-time": "2026-05-02T03:04:05.25Z"}
     (record,) = read(json.dumps(item))
@@ -138,13 +138,13 @@ def test_a_services_line_in_the_log_delivery_is_put_together_again() -> None:
     assert record.stamp is not None and record.stamp.seconds == 1777691045.25
 
 
-def test_a_call_of_the_api_says_who_asked() -> None:
+def test_api_call_has_method_and_caller() -> None:
     call = "2026/05/02 03:04:05 OK [/machine.MachineService/Reset] 12ms unary Success"
     (record,) = read(f"{call} (:authority=a;x-forwarded-for=10.9.0.7)")
     assert (record.kind, record.fields["method"], record.fields["from"]) == ("change", "Reset", "10.9.0.7")
 
 
-def test_talosctl_time_measures_a_clock() -> None:
+def test_talosctl_time_gives_clock_offset() -> None:
     behind, ahead = read(
         "NODE        NTP-SERVER   NODE-TIME                                 NTP-SERVER-TIME\n"
         "10.8.0.4    pool         2026-05-02 03:00:02.75 +0000 UTC          2026-05-02 03:04:05.25 +0000 UTC\n"
@@ -177,7 +177,7 @@ spec:
 """
 
 
-def test_a_tunnel_that_never_shook_hands_says_never() -> None:
+def test_zero_handshake_time_means_never() -> None:
     up = PEER.format(state="up", received=77, shaken="2026-05-02T03:03:00Z")
     down, other = read(PEER.format(state="down", received=0, shaken="0001-01-01T00:00:00Z") + "---\n" + up)
     assert (down.kind, down.level, down.fields["pair"]) == ("mesh", "warning", [NODE, "worker-9"])
@@ -186,7 +186,7 @@ def test_a_tunnel_that_never_shook_hands_says_never() -> None:
     assert (other.level, other.fields["handshake"]) == ("info", 1777690980.0)
 
 
-def test_the_table_of_tunnels_says_the_same_without_a_time() -> None:
+def test_peer_table_row_is_undated() -> None:
     (record,) = read(
         "NODE       NAMESPACE   TYPE                 ID     VERSION   LABEL      ENDPOINT          STATE     RX   TX\n"
         "10.8.0.4   kubespan    KubeSpanPeerStatus   a2V5   12        worker-9   10.8.0.9:51820    unknown   0    148\n"
@@ -194,7 +194,7 @@ def test_the_table_of_tunnels_says_the_same_without_a_time() -> None:
     assert (record.stamp, record.fields["state"], record.fields["sent"]) == (None, "unknown", 148)
 
 
-def test_wireguard_tells_how_long_ago_and_no_key() -> None:
+def test_wg_show_has_handshake_age_and_no_secrets() -> None:
     key = "a" * 43 + "="
     link, alive, never = read(
         "interface: kubespan\n  private key: (hidden)\n  listening port: 51820\n\n"
@@ -211,7 +211,7 @@ def test_wireguard_tells_how_long_ago_and_no_key() -> None:
     assert (never.fields["state"], never.fields["handshake_ago"], never.stamp) == ("down", None, None)
 
 
-def test_the_rules_say_which_addresses_go_into_the_mesh() -> None:
+def test_nft_rules_list_mesh_addresses() -> None:
     (record,) = read(
         'table inet talos {\n\tchain kubespan_outgoing {\n\t\toifname "lo" accept\n'
         "\t\tip daddr { 10.8.0.2, 10.8.0.4-10.8.0.6 } meta mark set 0x40 accept\n\t}\n}\n"
@@ -219,27 +219,27 @@ def test_the_rules_say_which_addresses_go_into_the_mesh() -> None:
     assert (record.kind, record.fields["addresses"]) == ("mesh", ["10.8.0.2", "10.8.0.4-10.8.0.6"])
 
 
-def test_a_secret_resource_tells_nothing_of_its_contents() -> None:
+def test_secret_resource_contents_are_omitted() -> None:
     (record,) = read(
         "metadata:\n    type: EtcdRootSecrets.secrets.talos.dev\n    id: etcd\nspec:\n    etcdCA: hush\n    key: hush\n"
     )
     assert "hush" not in f"{record}"
 
 
-def test_events_over_two_lines_are_one_each_and_known_to_the_second() -> None:
-    reboot, stopping = pieces(
+def test_two_line_events_are_joined_and_dated() -> None:
+    reboot, stopping = read_located(
         "NODE       ID                     EVENT                                ACTOR   SOURCE   MESSAGE\n"
         "10.8.0.4   d7qvp1adhv4r0a1b2c3d   talos/runtime/machine.SequenceEvent\n"
         "           reboot                 START\n"
         "10.8.0.4   d7qvp1idhv4r0a1b2c3d   talos/runtime/machine.ServiceStateEvent\n"
         "0c1d-22    etcd                   STOPPING: Sending SIGTERM to task etcd\n"
     )
-    assert (reboot.said.kind, reboot.said.fields["sequence"], reboot.lines) == ("stopped", "reboot", 2)
-    assert reboot.said.stamp is not None and reboot.said.stamp.resolution == 1.0
-    assert (stopping.said.fields["actor"], stopping.said.fields["state"]) == ("0c1d-22", "Stopping")
+    assert (reboot.record.kind, reboot.record.fields["sequence"], reboot.lines) == ("stopped", "reboot", 2)
+    assert reboot.record.stamp is not None and reboot.record.stamp.resolution == 1.0
+    assert (stopping.record.fields["actor"], stopping.record.fields["state"]) == ("0c1d-22", "Stopping")
 
 
-def test_a_services_form_tells_how_it_stands_and_what_happened() -> None:
+def test_service_details_yield_state_and_events() -> None:
     state, failed, started = read(
         "NODE     10.8.0.4\nID       etcd\nSTATE    Running\nHEALTH   Fail\n"
         "EVENTS   [Running]: Health check failed: rpc not supported for learner (1m3s ago)\n"
@@ -250,7 +250,7 @@ def test_a_services_form_tells_how_it_stands_and_what_happened() -> None:
     assert (started.kind, started.fields["pid"]) == ("started", 71)
 
 
-def test_a_check_that_goes_on_over_lines_is_one_failure() -> None:
+def test_multiline_health_check_is_one_record() -> None:
     failed, passed = read(
         "◳ waiting for etcd to be healthy: 1 error occurred:\n    * 10.8.0.4: service is not healthy: etcd\n"
         "waiting for apid to be ready: OK\n"
@@ -307,11 +307,11 @@ ITEMS: tuple[dict[str, Any], ...] = (
 )
 
 
-@given(spoiled(LINES))
-def test_no_line_breaks_the_reader(line: str) -> None:
-    Talos().line(line)
+@given(corrupted_lines(LINES))
+def test_malformed_lines_do_not_raise(line: str) -> None:
+    TalosParser().line(line)
 
 
-@given(misfitting(ITEMS))
-def test_no_object_breaks_the_reader(item: dict[str, Any]) -> None:
-    list(Talos().item(item) or ())
+@given(mistyped_objects(ITEMS))
+def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
+    list(TalosParser().item(item) or ())

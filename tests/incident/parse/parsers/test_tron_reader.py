@@ -7,11 +7,11 @@ import io
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
-from meshlab.incident.parse.parsers.chains.tron import Tron
-from meshlab.incident.parse.records import Piece, Pieces
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.parsers.chains.tron import TronParser
+from meshlab.incident.parse.records import FileParser, LocatedRecord
 
-BEGIN = "07:01:09.250 ERROR [main] [net](A.java:7) "
+PREFIX = "07:01:09.250 ERROR [main] [net](A.java:7) "
 LINES = {
     "Process sync block Num:600,ID:00ab failed, type: 10, bad block": (
         "bad-block",
@@ -36,33 +36,33 @@ LINES = {
 }
 
 
-def read(text: str) -> list[Piece]:
-    return list(Pieces([Tron()]).read(io.BytesIO(text.encode())))
+def read(text: str) -> list[LocatedRecord]:
+    return list(FileParser([TronParser()]).read(io.BytesIO(text.encode())))
 
 
 @pytest.mark.parametrize(("text", "kind", "fields"), [(text, *expected) for text, expected in LINES.items()])
-def test_what_decides_has_a_kind_and_its_numbers(text, kind, fields):
-    ((record, *_),) = read(BEGIN + text)
+def test_messages_have_kind_and_fields(text, kind, fields):
+    ((record, *_),) = read(PREFIX + text)
     assert (record.kind, record.text) == (kind, text)
     assert {name: record.fields.get(name) for name in fields} == fields
 
 
 def test_a_line_has_a_time_of_day_and_no_date():
-    ((record, *_),) = read(BEGIN + "hm")
+    ((record, *_),) = read(PREFIX + "hm")
     assert record.stamp is not None
     assert (record.stamp.seconds % 86400, record.stamp.lacks) == (7 * 3600 + 69.25, "date")
 
 
-def test_the_cause_of_an_error_stands_in_its_stack_trace():
+def test_cause_is_extracted_from_stack_trace():
     trace = "java.lang.RuntimeException: a\r\n\tat b.C.d(C.java:1)\r\nCaused by: e.F: g\r\n\t... 2 more\r\n"
-    located, after = read(f"{BEGIN}hm\r\n{trace}07:01:10.250 INFO  [main] [net](A.java:7) next\r\n")
-    assert (located.lines, located.said.fields["cause"], after.said.text) == (5, "e.F: g", "next")
-    assert "C.java" not in located.said.text
-    ((record, *_),) = read(BEGIN + "hm\njava.lang.OutOfMemoryError: Java heap space\n\tat b.C.d(C.java:1)")
+    located, after = read(f"{PREFIX}hm\r\n{trace}07:01:10.250 INFO  [main] [net](A.java:7) next\r\n")
+    assert (located.lines, located.record.fields["cause"], after.record.text) == (5, "e.F: g", "next")
+    assert "C.java" not in located.record.text
+    ((record, *_),) = read(PREFIX + "hm\njava.lang.OutOfMemoryError: Java heap space\n\tat b.C.d(C.java:1)")
     assert (record.kind, record.level) == ("overload", "critical")
 
 
-def test_the_list_of_peers_is_one_record_that_says_how_far_the_node_is_behind():
+def test_peer_list_is_one_record_with_lag():
     peer = "Peer /10.9.0.{0}:18888\nneedSyncFromPeer:true\nremainNum:{0}00\nblockInProcess:0\n\n"
     text = (
         "07:01:09.250 INFO  [peerClient] [net](PeerManager.java:156) \n\n"
@@ -70,7 +70,7 @@ def test_the_list_of_peers_is_one_record_that_says_how_far_the_node_is_behind():
         f"{peer.format(1)}{peer.format(3)}"
     )
     (located,) = read(text)
-    assert (located.said.kind, located.said.fields) == ("chain-behind", {"peers": 2, "behind": 300})
+    assert (located.record.kind, located.record.fields) == ("chain-behind", {"peers": 2, "behind": 300})
 
 
 NODE = {
@@ -85,8 +85,8 @@ NODE = {
 HEAD = {"blockID": "00ab", "block_header": {"raw_data": {"number": 600, "timestamp": 1_772_694_066_000}}}
 
 
-def test_a_node_says_when_it_was_asked():
-    (record,) = Tron().item(NODE) or ()
+def test_node_info_has_request_time():
+    (record,) = TronParser().item(NODE) or ()
     assert record.stamp is not None
     assert (record.kind, record.stamp.seconds) == ("chain-behind", 1_772_694_069.25)
     assert {name: record.fields[name] for name in ("block", "behind", "peers", "version")} == {
@@ -97,16 +97,16 @@ def test_a_node_says_when_it_was_asked():
     }
 
 
-def test_the_time_of_a_block_is_not_that_of_the_question():
-    (record,) = Tron().item(HEAD) or ()
+def test_block_time_is_not_record_timestamp():
+    (record,) = TronParser().item(HEAD) or ()
     assert (record.stamp, record.fields) == (None, {"block": 600, "block_time_s": 1_772_694_066})
 
 
-@given(spoiled([BEGIN + text for text in LINES]))
-def test_no_line_is_too_spoiled_to_be_read(line):
-    Tron().line(line)
+@given(corrupted_lines([PREFIX + text for text in LINES]))
+def test_malformed_lines_do_not_raise(line):
+    TronParser().line(line)
 
 
-@given(misfitting([NODE, HEAD]))
-def test_no_object_is_too_spoiled_to_be_read(item):
-    list(Tron().item(item) or ())
+@given(mistyped_objects([NODE, HEAD]))
+def test_malformed_objects_do_not_raise(item):
+    list(TronParser().item(item) or ())

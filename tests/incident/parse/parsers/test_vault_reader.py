@@ -10,29 +10,29 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import misfitting, spoiled
+from fakes.spoiled_lines import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.parsers.vault import Vault
-from meshlab.incident.parse.records import Pieces
+from meshlab.incident.parse.parsers.vault import VaultParser
+from meshlab.incident.parse.records import FileParser
 
 PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"
 
 
 def read(text: str) -> list[LogRecord]:
-    parser = Pieces(READERS)
-    records = [located.said for located in parser.read(io.BytesIO(text.encode()))]
-    assert parser.tally.listed == []
+    parser = FileParser(READERS)
+    records = [located.record for located in parser.read(io.BytesIO(text.encode()))]
+    assert parser.counts.listed == []
     return records
 
 
-def logged(rest: str, level: str = "INFO ") -> LogRecord:
+def parse_message(rest: str, level: str = "INFO ") -> LogRecord:
     (record,) = read(f"2026-05-02T03:04:05.250Z [{level.strip()}]{' ' * (6 - len(level.strip()))}{rest}")
     return record
 
 
 @pytest.mark.parametrize("fraction", ["", ".2", ".250", ".250123456"])
-def test_a_line_is_understood_with_as_much_of_a_second_as_its_collector_left(fraction: str) -> None:
+def test_timestamp_fraction_may_have_any_length(fraction: str) -> None:
     (record,) = read(f"2026-05-02T03:04:05{fraction}Z [INFO]  core: vault is sealed\n")
     assert record.kind == "sealed" and record.stamp is not None
     base_s = datetime(2026, 5, 2, 3, 4, 5, tzinfo=UTC).timestamp()
@@ -71,12 +71,12 @@ def test_a_line_is_understood_with_as_much_of_a_second_as_its_collector_left(fra
         ("core: no such thing was ever said: path=x", ""),
     ],
 )
-def test_what_vault_says_is_known_by_kind(rest: str, kind: str) -> None:
-    assert logged(rest).kind == kind
+def test_messages_are_classified(rest: str, kind: str) -> None:
+    assert parse_message(rest).kind == kind
 
 
-def test_a_server_is_named_by_id_and_address_however_raft_writes_it() -> None:
-    as_text = logged(
+def test_text_and_json_identify_same_server() -> None:
+    as_text = parse_message(
         f'storage.raft: failed to appendEntries to: peer="{{Nonvoter {PEER} v2:8201}}" error=EOF'
     )
     as_json = {"@level": "error", "@module": "storage.raft", "@message": "failed to appendEntries to"}
@@ -98,8 +98,10 @@ def test_a_server_is_named_by_id_and_address_however_raft_writes_it() -> None:
     assert as_text.stamp.seconds == record.stamp.seconds
 
 
-def test_who_was_not_reached_for_so_long_was_lost_so_long_ago() -> None:
-    assert logged(f"storage.raft: failed to contact: server-id={PEER} time=19.75s", "WARN").took == 19.75
+def test_failed_contact_duration_is_extracted() -> None:
+    assert (
+        parse_message(f"storage.raft: failed to contact: server-id={PEER} time=19.75s", "WARN").took == 19.75
+    )
     as_json = {
         "@level": "warn",
         "@module": "storage.raft",
@@ -110,14 +112,14 @@ def test_who_was_not_reached_for_so_long_was_lost_so_long_ago() -> None:
     assert record.took == 19.75
 
 
-def test_a_server_that_autopilot_removes_is_said_to_be_removed() -> None:
+def test_server_removal_is_membership_change() -> None:
     servers = "[{Suffrage:Voter ID:a Address:v1:8201} {Suffrage:Voter ID:b Address:v3:8201}]"
-    record = logged(
+    record = parse_message(
         f'storage.raft: updating configuration: command=RemoveServer server-id=c server-addr= servers="{servers}"'
     )
     assert (record.kind, record.fields["change"], record.fields["server"]) == ("membership", "removed", "c")
     assert [server["id"] for server in record.fields["servers"]] == ["a", "b"]
-    record = logged(
+    record = parse_message(
         "storage.raft.autopilot: Attempting removal of failed server node: id=c name=c address=v2:8201"
     )
     assert (record.fields["change"], record.fields["server"], record.fields["address"]) == (
@@ -127,7 +129,7 @@ def test_a_server_that_autopilot_removes_is_said_to_be_removed() -> None:
     )
 
 
-def test_an_error_of_several_lines_is_told_whole() -> None:
+def test_multiline_error_is_joined() -> None:
     (record,) = read(
         "2026-05-02T03:04:05.250Z [ERROR] core: failed to audit request: path=kv/data/app\n"
         "  error=\n"
@@ -141,7 +143,7 @@ def test_an_error_of_several_lines_is_told_whole() -> None:
     assert record.text.endswith("'sink' nodes; write /audit/log: no space left on device")
 
 
-def test_the_banner_is_no_event_and_has_no_time() -> None:
+def test_banner_has_configuration_but_no_timestamp() -> None:
     configuration, started = read(
         "==> Vault server configuration:\n\nAdministrative Namespace:\n".replace(
             "Administrative Namespace:\n", ""
@@ -157,7 +159,7 @@ def test_the_banner_is_no_event_and_has_no_time() -> None:
     assert (started.kind, started.stamp) == ("started", None)
 
 
-def audited(kind: str, operation: str, path: str, **more: object) -> str:
+def make_audit_line(kind: str, operation: str, path: str, **more: object) -> str:
     auth = {
         "client_token": "hmac-sha256:aa11",
         "accessor": "hmac-sha256:bb22",
@@ -169,8 +171,8 @@ def audited(kind: str, operation: str, path: str, **more: object) -> str:
     )
 
 
-def test_the_audit_log_says_who_did_what_and_no_hash() -> None:
-    (record,) = read(audited("request", "read", "kv/data/app"))
+def test_audit_entry_has_actor_and_no_hmac() -> None:
+    (record,) = read(make_audit_line("request", "read", "kv/data/app"))
     assert record.text == "kubernetes-app asked: read kv/data/app"
     assert "hmac" not in f"{record.text}{record.fields}"
 
@@ -178,25 +180,26 @@ def test_the_audit_log_says_who_did_what_and_no_hash() -> None:
 @pytest.mark.parametrize(
     ("line", "kind"),
     [
-        (audited("response", "update", "sys/policies/acl/app"), "change"),
-        (audited("request", "update", "sys/policies/acl/app"), ""),
-        (audited("response", "update", "sys/policies/acl/app", error="permission denied"), ""),
-        (audited("request", "update", "sys/step-down"), "change"),
-        (audited("response", "update", "kv/data/app"), ""),
+        (make_audit_line("response", "update", "sys/policies/acl/app"), "change"),
+        (make_audit_line("request", "update", "sys/policies/acl/app"), ""),
+        (make_audit_line("response", "update", "sys/policies/acl/app", error="permission denied"), ""),
+        (make_audit_line("request", "update", "sys/step-down"), "change"),
+        (make_audit_line("response", "update", "kv/data/app"), ""),
     ],
 )
-def test_a_change_of_vault_counts_once_and_only_when_it_was_made(line: str, kind: str) -> None:
+def test_successful_admin_write_counts_once(line: str, kind: str) -> None:
     assert read(line)[0].kind == kind
 
 
-def test_an_audit_line_that_the_full_disk_has_cut_still_says_who() -> None:
+def test_truncated_audit_line_keeps_actor() -> None:
     (record,) = read(
-        audited("request", "read", "kv/data/app").partition('"accessor"')[0] + '"display_name":"app","x":['
+        make_audit_line("request", "read", "kv/data/app").partition('"accessor"')[0]
+        + '"display_name":"app","x":['
     )
     assert record.text == "app asked: unknown request (truncated line)"
 
 
-def test_a_status_table_says_whether_vault_is_sealed() -> None:
+def test_status_table_reports_seal_state() -> None:
     table = "Key                Value\n---                -----\nSeal Type          shamir\nInitialized        true\n"
     (sealed,) = read(table + "Sealed             true\nUnseal Progress    1/3\nVersion            1.15.2\n")
     assert (sealed.kind, sealed.text) == ("sealed", "Vault is sealed, 1/3 keys given, version 1.15.2")
@@ -204,13 +207,13 @@ def test_a_status_table_says_whether_vault_is_sealed() -> None:
     assert (active.kind, active.fields["ha_mode"]) == ("state", "active")
 
 
-def test_a_secret_that_somebody_printed_is_not_told() -> None:
+def test_printed_secret_values_are_omitted() -> None:
     (record,) = read("Key         Value\n---         -----\npassword    correct horse\n")
     assert "password" in record.text
     assert "horse" not in f"{record.text}{record.fields}"
 
 
-def test_the_peers_are_listed_alike_as_a_table_and_as_json() -> None:
+def test_peer_table_and_json_give_same_record() -> None:
     (table,) = read(
         "Node       Address              State       Voter\n"
         "----       -------              -----       -----\n"
@@ -222,7 +225,7 @@ def test_the_peers_are_listed_alike_as_a_table_and_as_json() -> None:
     assert table.kind == "membership"
 
 
-def test_autopilot_says_who_is_unhealthy() -> None:
+def test_autopilot_state_flags_unhealthy_server() -> None:
     cluster, good, bad = read(
         "Healthy:                         false\nFailure Tolerance:               0\n"
         "Leader:                          v1\nVoters:\n   v1\n   v2\nServers:\n"
@@ -260,7 +263,7 @@ ITEMS: tuple[dict[str, Any], ...] = (
         "peer": {"Suffrage": 1},
         "time": 5,
     },
-    json.loads(audited("request", "update", "sys/seal", error="no")),
+    json.loads(make_audit_line("request", "update", "sys/seal", error="no")),
     {"initialized": True, "sealed": True, "t": 3, "progress": 1, "version": "1", "server_time_utc": 5},
     {"request_id": "1", "data": {"config": {"servers": [{"node_id": "a", "address": "b", "voter": True}]}}},
     {"Healthy": True, "FailureTolerance": 1, "Leader": "v1", "Voters": ["v1"], "Servers": {"v1": SERVER}},
@@ -268,18 +271,18 @@ ITEMS: tuple[dict[str, Any], ...] = (
 )
 
 
-@given(spoiled(LINES))
-def test_no_line_breaks_the_reader(line: str) -> None:
-    Vault().line(line)
+@given(corrupted_lines(LINES))
+def test_malformed_lines_do_not_raise(line: str) -> None:
+    VaultParser().line(line)
 
 
-@given(misfitting(ITEMS))
-def test_no_object_breaks_the_reader(item: dict[str, Any]) -> None:
-    list(Vault().item(item) or ())
+@given(mistyped_objects(ITEMS))
+def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
+    list(VaultParser().item(item) or ())
 
 
 @pytest.mark.parametrize("prefix", ["Error reading the raft cluster configuration: ", ""])
-def test_a_standby_that_knows_no_leader_refuses_in_words_that_say_so(prefix: str) -> None:
+def test_leaderless_standby_error_is_leader_lost(prefix: str) -> None:
     """`operator raft list-peers` and `operator members` of HashiCorp Vault 2.0.1, without a quorum."""
     (record,) = read(
         f"{prefix}Error making API request.\n\nURL: GET https://127.0.0.1:8200/v1/sys/ha-status\nCode: 500. Errors:\n\n"

@@ -16,19 +16,19 @@ from zlib import crc32
 import pytest
 
 from fakes import fake_world
-from meshlab.emulate.network.api_faults import Weather
+from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.run.attach import start_or_attach
-from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from support.clock import until
-from support.provision.aws_account import Account, account, steps
-from support.provision.aws_crash_checks import WHOLE, counted
-from support.provision.aws_designs import grouped, whole
+from support.provision.aws_account import EmulatedAccount, account, build_aws_steps
+from support.provision.aws_crash_checks import EXPECTED_RESOURCE_COUNTS, count_resources
+from support.provision.aws_designs import with_kms_and_egress, with_scaling_groups
 
 __all__ = ["account"]
 
@@ -36,13 +36,15 @@ RUNNER = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runne
 BOUNDARIES = ("before-intent", "after-intent", "after-effect", "before-result", "after-result")
 
 
-def kills() -> list[tuple[Purpose, str, str]]:
+def list_kill_points() -> list[tuple[Purpose, str, str]]:
     """Return each combination of step and boundary, or a sample unless MESHLAB_CRASHES is ``all``."""
     purposes: tuple[Purpose, ...] = ("bring-up", "destroy")
     kill_points = [
         (purpose, step.id, boundary)
         for purpose in purposes
-        for step in steps(grouped(whole(reference())), Target.live(), purpose)
+        for step in build_aws_steps(
+            with_scaling_groups(with_kms_and_egress(reference())), Target.live(), purpose
+        )
         for boundary in BOUNDARIES
         if step.id not in ("aws/preflight", "aws/running", "verify/nothing-left")
     ]
@@ -51,10 +53,10 @@ def kills() -> list[tuple[Purpose, str, str]]:
     )
 
 
-def carried(account: Account, cluster: Topology, plan: Plan) -> Outcome:
+def run_to_completion(account: EmulatedAccount, cluster: Topology, plan: Plan) -> Outcome:
     """Run a plan in a runner process, starting another one if it is killed."""
     with Journal(account.workspace.journal) as journal:
-        approval = approve(plan, phrase(plan), journal)
+        approval = approve(plan, format_approval_phrase(plan), journal)
     attached = start_or_attach(plan, cluster, account.target, approval, runner=RUNNER)
     outcome = attached.wait()
     if attached.outcome is Outcome.RUNNING:  # the runner is killed only once
@@ -65,26 +67,26 @@ def carried(account: Account, cluster: Topology, plan: Plan) -> Outcome:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("purpose", "step", "boundary"), kills())
-def test_a_runner_killed_around_an_effect_leaves_no_orphan_no_double_and_no_question(
+@pytest.mark.parametrize(("purpose", "step", "boundary"), list_kill_points())
+def test_killed_runner_leaves_no_orphan_or_duplicate(
     purpose: Purpose,
     step: str,
     boundary: str,
-    patient: Account,
+    patient: EmulatedAccount,
     cluster: Topology,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    cluster = grouped(whole(cluster))
+    cluster = with_scaling_groups(with_kms_and_egress(cluster))
     if purpose == "destroy":
-        assert patient.carry(patient.plan(cluster)) is Outcome.DONE
-    patient.cloud.faults.weather = Weather(crc32(f"{step} {boundary}".encode()))
+        assert patient.execute(patient.plan(cluster)) is Outcome.DONE
+    patient.cloud.faults.api_faults = ApiFaultInjector(crc32(f"{step} {boundary}".encode()))
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:{step}")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
 
-    assert carried(patient, cluster, patient.plan(cluster, purpose, serial=1)) is Outcome.DONE
+    assert run_to_completion(patient, cluster, patient.plan(cluster, purpose, serial=1)) is Outcome.DONE
 
     assert (tmp_path / "killed").exists()
-    patient.cloud.faults.weather = Weather()
-    wanted = WHOLE if purpose == "bring-up" else {}
-    until(lambda: counted(patient) == Counter(wanted), "what is there")
+    patient.cloud.faults.api_faults = ApiFaultInjector()
+    wanted = EXPECTED_RESOURCE_COUNTS if purpose == "bring-up" else {}
+    until(lambda: count_resources(patient) == Counter(wanted), "what is there")

@@ -7,71 +7,69 @@ from dataclasses import replace
 import pytest
 
 from meshlab.live.aws import keys
-from meshlab.live.aws.objects import Key
+from meshlab.live.aws.objects import KmsKey
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.run.brief import cautions
-from meshlab.provision.state.copies import Copies
+from meshlab.provision.run.brief import format_cautions
+from meshlab.provision.state.copies import EncryptedSnapshotStore
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.aws.access.keys import DISK_KEY
-from meshlab.provision.systems.aws.calls import TAG
-from support.provision.aws_account import Account, account
-from support.provision.aws_designs import whole
+from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG
+from support.provision.aws_account import EmulatedAccount, account
+from support.provision.aws_designs import with_kms_and_egress
 
 __all__ = ["account"]
 
 
-def ours(account: Account) -> list[Key]:
-    with account.looking() as aws:
-        return keys.keys_tagged(aws, {TAG: "hybrid"})
+def find_cluster_keys(account: EmulatedAccount) -> list[KmsKey]:
+    with account.open_session() as aws:
+        return keys.find_keys_by_tags(aws, {CLUSTER_TAG: "hybrid"})
 
 
-def test_a_key_whose_reply_was_lost_is_found_beside_one_that_aws_keeps_to_itself(
-    account: Account, cluster: Topology
-) -> None:
+def test_key_lookup_skips_unreadable_aws_managed_key(account: EmulatedAccount, cluster: Topology) -> None:
     """Any account that has had a certificate has an AWS-managed key whose tags cannot be read."""
     account.cloud.faults.lose_reply("CreateKey")
-    assert account.carry(account.plan(cluster, only=DISK_KEY)) is Outcome.DONE
-    assert [key.aliases for key in ours(account)] == [("alias/hybrid-disks",)]
-    assert "AccessDeniedException" in {entry.code for entry in account.cloud.log.of("ListResourceTags")}
+    assert account.execute(account.plan(cluster, only=DISK_KEY_STEP_ID)) is Outcome.DONE
+    assert [key.aliases for key in find_cluster_keys(account)] == [("alias/hybrid-disks",)]
+    assert "AccessDeniedException" in {entry.code for entry in account.cloud.log.find("ListResourceTags")}
 
 
 @pytest.mark.parametrize(
     ("call", "state"), [("disable_key", "Disabled"), ("schedule_key_deletion", "PendingDeletion")]
 )
-def test_a_key_that_somebody_switched_off_or_gave_up_is_had_back_and_not_replaced(
-    account: Account, cluster: Topology, call: str, state: str
+def test_disabled_or_deleted_key_is_restored(
+    account: EmulatedAccount, cluster: Topology, call: str, state: str
 ) -> None:
     """A new key with the same alias could not decrypt the existing disks."""
-    assert account.carry(account.plan(cluster, only=DISK_KEY)) is Outcome.DONE
-    (key,) = ours(account)
+    assert account.execute(account.plan(cluster, only=DISK_KEY_STEP_ID)) is Outcome.DONE
+    (key,) = find_cluster_keys(account)
     with account.connections() as connections:
         connections.aws.call("kms", call, KeyId=key.id)
 
-    plan = account.compared(account.plan(cluster, only=DISK_KEY, serial=1))
+    plan = account.compare_plan(account.plan(cluster, only=DISK_KEY_STEP_ID, serial=1))
 
-    assert [(edit.place, edit.there, edit.wanted) for edit in plan.edits[DISK_KEY]] == [
+    assert [(edit.path, edit.current, edit.desired) for edit in plan.edits[DISK_KEY_STEP_ID]] == [
         ("state", state, "Enabled")
     ]
-    assert account.carry(plan) is Outcome.DONE
-    assert ours(account) == [key]
+    assert account.execute(plan) is Outcome.DONE
+    assert find_cluster_keys(account) == [key]
 
 
-def test_a_destroy_says_what_goes_with_the_key(account: Account, cluster: Topology) -> None:
-    step = account.plan(cluster, "destroy")[f"remove/{DISK_KEY}"]
+def test_destroy_warns_about_key_deletion(account: EmulatedAccount, cluster: Topology) -> None:
+    step = account.plan(cluster, "destroy")[f"remove/{DISK_KEY_STEP_ID}"]
     assert "disks become unreadable in 30 days" in step.caution
 
 
 @pytest.mark.long
-def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_made(
-    account: Account, cluster: Topology
-) -> None:
-    cluster = whole(cluster)
-    assert "remove/aws/vault-key" in [step.id for step in destroy(cluster, account.target, looked=False)]
-    Copies(account.workspace, account.strongbox).keep("vault-1", [b"a"])
-    destroy_plan = destroy(cluster, account.target, looked=False)
-    assert "KMS key alias/hybrid-vault is kept" in cautions(destroy_plan)[-1]
-    assert account.carry(account.plan(cluster)) is Outcome.DONE
+def test_destroy_keeps_vault_key_and_reports_leftovers(account: EmulatedAccount, cluster: Topology) -> None:
+    cluster = with_kms_and_egress(cluster)
+    assert "remove/aws/vault-key" in [
+        step.id for step in destroy(cluster, account.target, compare_live=False)
+    ]
+    EncryptedSnapshotStore(account.workspace, account.strongbox).save("vault-1", [b"a"])
+    destroy_plan = destroy(cluster, account.target, compare_live=False)
+    assert "KMS key alias/hybrid-vault is kept" in format_cautions(destroy_plan)[-1]
+    assert account.execute(account.plan(cluster)) is Outcome.DONE
     with account.connections() as connections:
         ec2 = connections.aws.client("ec2")
         owned = [
@@ -88,9 +86,9 @@ def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_
             ),
         )
 
-        assert account.carry(on_aws) is Outcome.NEEDS_YOU
-        assert "created by Kubernetes" in account.said and volume in account.said
+        assert account.execute(on_aws) is Outcome.NEEDS_YOU
+        assert "created by Kubernetes" in account.last_run_message and volume in account.last_run_message
         ec2.delete_volume(VolumeId=volume)
-        assert account.carry(on_aws) is Outcome.DONE
+        assert account.execute(on_aws) is Outcome.DONE
 
-        assert keys.key(connections.aws, "alias/hybrid-vault").state == "Enabled"  # type: ignore[union-attr]
+        assert keys.find_key(connections.aws, "alias/hybrid-vault").state == "Enabled"  # type: ignore[union-attr]

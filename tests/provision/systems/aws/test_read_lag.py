@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from fakes.awslab import Loop
+from fakes.awslab import BackgroundLoop
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT
 from meshlab.live.aws import keys, parameters
 from meshlab.model import Topology
 from meshlab.provision.run.executor import Executor
-from meshlab.provision.run.stops import Stops
+from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.records import Outcome
-from support.clock import PATIENCE_S
-from support.provision.aws_account import opened_account
-from support.provision.aws_designs import grouped, whole
+from support.clock import WAIT_TIMEOUT_S
+from support.provision.aws_account import open_account
+from support.provision.aws_designs import with_kms_and_egress, with_scaling_groups
 
 CREATED = {
     "CreateVpc": (1, "InvalidVpcID.NotFound"),
@@ -41,8 +41,8 @@ CREATED = {
 
 
 @pytest.mark.long
-def test_every_resource_is_created_once_although_it_is_first_not_found(
-    tmp_path: Path, loop: Loop, moto: MotoBackend, cluster: Topology
+def test_resources_are_created_once_despite_read_lag(
+    tmp_path: Path, loop: BackgroundLoop, moto: MotoBackend, cluster: Topology
 ) -> None:
     """Time advances only with a failed request, so every resource is missed. Each step gets a new runner."""
 
@@ -50,19 +50,21 @@ def test_every_resource_is_created_once_although_it_is_first_not_found(
         return float(sum(entry.code != "ok" for entry in account.cloud.log))
 
     timings = replace(INSTANT, read_lag_s=(0.5, 0.5))
-    with opened_account(tmp_path, loop, moto, count_failures, timings=timings) as account:
-        account.allow_stale_reads(PATIENCE_S)
-        plan = account.plan(grouped(whole(cluster)))
+    with open_account(tmp_path, loop, moto, count_failures, timings=timings) as account:
+        account.allow_stale_reads(WAIT_TIMEOUT_S)
+        plan = account.plan(with_scaling_groups(with_kms_and_egress(cluster)))
         for step in plan:
-            with account.at_work() as (journal, context):
+            with account.acquire_runner() as (journal, context):
                 journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-                outcome = Executor(plan, context, journal, stops=lambda step=step: Stops(step.id)).run()
-            assert outcome is (Outcome.DONE if step is plan.steps[-1] else Outcome.HELD), account.said
-        with account.at_work() as (journal, context):
+                outcome = Executor(plan, context, journal, stops=lambda step=step: StopPoints(step.id)).run()
+            assert outcome is (Outcome.DONE if step is plan.steps[-1] else Outcome.HELD), (
+                account.last_run_message
+            )
+        with account.acquire_runner() as (journal, context):
             aws = context.connections.aws
-            key = journal.settled(plan.run)["aws/disk-key"]["id"]
+            key = journal.read_results(plan.run)["aws/disk-key"]["id"]
             keys.create_alias(aws, "alias/another", key)
-            assert keys.key(aws, "alias/another") is not None
+            assert keys.find_key(aws, "alias/another") is not None
             assert parameters.write(aws, "/lease", "held", 0)
             assert parameters.read(aws, "/lease") == ("held", 1)
 
@@ -70,7 +72,7 @@ def test_every_resource_is_created_once_although_it_is_first_not_found(
     committed = Counter(entry.operation for entry in log if entry.committed)
     assert {name for name in committed if name.startswith("Create")} - set(CREATED) == {"CreateRoute"}
     for operation, (count, code) in CREATED.items():
-        last = log.index(account.cloud.log.committed(operation)[-1])
+        last = log.index(account.cloud.log.find_committed(operation)[-1])
         assert (committed[operation], next(entry.code for entry in log[last:] if entry.code != "ok")) == (
             count,
             code,

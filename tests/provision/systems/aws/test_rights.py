@@ -13,26 +13,32 @@ from typing import Any
 
 import pytest
 
-from fakes.awslab import Lab, Loop, refused
-from meshlab.emulate.aws.iam.policies import Request, allows
+from fakes.awslab import AwsLab, BackgroundLoop, expect_error_code
+from meshlab.emulate.aws.iam.policies import IamRequest, allows
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
-from meshlab.provision.export.policies import policies
+from meshlab.provision.export.policies import export_policies
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.aws.steps import OPERATIONS, policy
+from meshlab.provision.systems.aws.steps import OPERATIONS, build_plan_policy
 from support import needs
-from support.clock import PATIENCE_S
-from support.provision.aws_account import Account, account, steps
-from support.provision.aws_designs import grouped, in_region, organisation, whole, without
+from support.clock import WAIT_TIMEOUT_S
+from support.provision.aws_account import EmulatedAccount, account, build_aws_steps
+from support.provision.aws_designs import (
+    build_deny_scp,
+    build_region_condition,
+    with_kms_and_egress,
+    with_scaling_groups,
+    without_statement,
+)
 
 __all__ = ["account"]
 REGION = "us-east-1"
-LONGEST = 6144
+MAX_POLICY_CHARS = 6144
 """Characters of a managed policy, without white space (IAM user guide, "IAM and STS quotas")."""
-MENDING = {right for kind in OPERATIONS.values() for right in kind.mends}
-NOT_IN_ONE_GO = {
+REPAIR_ACTIONS = {right for kind in OPERATIONS.values() for right in kind.repair_actions}
+CONDITIONAL_READS = {
     *("ec2:DescribeInstanceAttribute", "ec2:DescribeLaunchTemplateVersions", "ec2:DescribeVolumes"),
     *("route53:GetHostedZone", "route53:ListResourceRecordSets", "kms:ListAliases", "kms:ListResourceTags"),
     "ec2:GetConsoleOutput",  # used to configure a machine, which these AWS-only plans do not do
@@ -40,35 +46,33 @@ NOT_IN_ONE_GO = {
 """Read actions that a single uninterrupted run may not call."""
 
 
-def policy_of(purpose: Purpose) -> dict[str, Any]:
-    plan_steps = steps(whole(reference()), Target.live(), purpose)
-    return policy(Plan("test", purpose, "hybrid", "live", "direct", plan_steps), REGION)
+def build_reference_policy(purpose: Purpose) -> dict[str, Any]:
+    plan_steps = build_aws_steps(with_kms_and_egress(reference()), Target.live(), purpose)
+    return build_plan_policy(Plan("test", purpose, "hybrid", "live", "direct", plan_steps), REGION)
 
 
-def under_their_policies(
-    account: Account, cluster: Topology
-) -> Iterator[tuple[dict[str, Any], list[Request]]]:
+def run_under_plan_policies(
+    account: EmulatedAccount, cluster: Topology
+) -> Iterator[tuple[dict[str, Any], list[IamRequest]]]:
     """Run and recheck a bring-up, then a destroy. Yield each policy and the requests evaluated against it."""
     caller = account.cloud.caller
     for serial, purpose in enumerate(("bring-up", "destroy")):
-        plan = account.plan(grouped(whole(cluster)), purpose, serial=serial)
-        caller.policy = policy(plan, REGION)
-        caller.judged = []
-        assert account.carry(plan) is Outcome.DONE, account.said
-        account.ours("instance")
-        assert account.compared(plan).empty
-        yield caller.policy, caller.judged
+        plan = account.plan(with_scaling_groups(with_kms_and_egress(cluster)), purpose, serial=serial)
+        caller.policy = build_plan_policy(plan, REGION)
+        caller.evaluated = []
+        assert account.execute(plan) is Outcome.DONE, account.last_run_message
+        account.find_resources("instance")
+        assert account.compare_plan(plan).empty
+        yield caller.policy, caller.evaluated
 
 
-def test_credentials_that_may_do_what_the_plans_policy_says_are_enough_and_none_of_it_is_idle(
-    account: Account, cluster: Topology
-) -> None:
-    for document, evaluated in under_their_policies(account, cluster):
+def test_plan_policy_is_sufficient_and_minimal(account: EmulatedAccount, cluster: Topology) -> None:
+    for document, evaluated in run_under_plan_policies(account, cluster):
         used = [item for item in evaluated if allows(document["Statement"], item)]
         for statement in document["Statement"]:
-            rest = without(document, statement["Sid"])["Statement"]
+            rest = without_statement(document, statement["Sid"])["Statement"]
             unused = set(statement["Action"]) - {item.action for item in used if not allows(rest, item)}
-            assert unused <= MENDING | NOT_IN_ONE_GO, statement["Sid"]
+            assert unused <= REPAIR_ACTIONS | CONDITIONAL_READS, statement["Sid"]
 
 
 @pytest.mark.parametrize("region", ["us-east-1", "eu-central-1", "ap-southeast-2"])
@@ -76,43 +80,49 @@ def test_credentials_that_may_do_what_the_plans_policy_says_are_enough_and_none_
 def test_every_exported_iam_policy_fits_a_managed_policy(
     cluster: Topology, target: Target, region: str, name: str
 ) -> None:
-    cluster = replace(whole(cluster), name=name)
-    plan = Plan("test", "bring-up", name, "live", "direct", steps(cluster, target, "bring-up"))
-    files = policies(plan, cluster, region)
+    cluster = replace(with_kms_and_egress(cluster), name=name)
+    plan = Plan("test", "bring-up", name, "live", "direct", build_aws_steps(cluster, target, "bring-up"))
+    files = export_policies(plan, cluster, region)
     parts = [json.loads(text) for file, text in files.items() if file.startswith("iam")]
     assert "iam.json" in files
-    assert max(len(json.dumps(part, separators=(",", ":"))) for part in parts) <= LONGEST
-    assert [item for part in parts for item in part["Statement"]][:-1] == policy(plan, region)["Statement"]
+    assert max(len(json.dumps(part, separators=(",", ":"))) for part in parts) <= MAX_POLICY_CHARS
+    assert [item for part in parts for item in part["Statement"]][:-1] == build_plan_policy(plan, region)[
+        "Statement"
+    ]
 
 
-def _needed(purpose: Purpose) -> list[tuple[Purpose, str]]:
-    statements = policy_of(purpose)["Statement"]
+def _list_required_statements(purpose: Purpose) -> list[tuple[Purpose, str]]:
+    statements = build_reference_policy(purpose)["Statement"]
     return [
-        (purpose, item["Sid"]) for item in statements if not set(item["Action"]) <= MENDING | NOT_IN_ONE_GO
+        (purpose, item["Sid"])
+        for item in statements
+        if not set(item["Action"]) <= REPAIR_ACTIONS | CONDITIONAL_READS
     ]
 
 
 @pytest.mark.nightly
 @pytest.mark.long
-@pytest.mark.parametrize(("purpose", "name"), [*_needed("bring-up"), *_needed("destroy")])
-def test_without_any_one_statement_the_run_fails(
-    account: Account, cluster: Topology, purpose: Purpose, name: str
+@pytest.mark.parametrize(
+    ("purpose", "name"), [*_list_required_statements("bring-up"), *_list_required_statements("destroy")]
+)
+def test_run_fails_without_each_statement(
+    account: EmulatedAccount, cluster: Topology, purpose: Purpose, name: str
 ) -> None:
     if purpose == "destroy":
-        assert account.carry(account.plan(whole(cluster))) is Outcome.DONE
-    account.cloud.caller.policy = without(policy_of(purpose), name)
-    assert account.carry(account.plan(whole(cluster), purpose, serial=1)) is Outcome.FAILED
-    assert "not authorized" in account.said or "error on launch" in account.said
+        assert account.execute(account.plan(with_kms_and_egress(cluster))) is Outcome.DONE
+    account.cloud.caller.policy = without_statement(build_reference_policy(purpose), name)
+    assert account.execute(account.plan(with_kms_and_egress(cluster), purpose, serial=1)) is Outcome.FAILED
+    assert "not authorized" in account.last_run_message or "error on launch" in account.last_run_message
 
 
-def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) -> None:
-    lab = Lab(account.cloud, loop.run)
+def test_policy_denies_foreign_resources(account: EmulatedAccount, loop: BackgroundLoop) -> None:
+    lab = AwsLab(account.cloud, loop.run)
     ec2, kms, iam, route53 = (lab.client(name) for name in ("ec2", "kms", "iam", "route53"))
     vpc = ec2.create_vpc(CidrBlock="10.9.0.0/16")["Vpc"]["VpcId"]
     key = kms.create_key()["KeyMetadata"]["KeyId"]
     zone = route53.create_hosted_zone(Name="example.net", CallerReference="theirs")["HostedZone"]["Id"]
-    account.ours("vpc")
-    both = [*policy_of("bring-up")["Statement"], *policy_of("destroy")["Statement"]]
+    account.find_resources("vpc")
+    both = [*build_reference_policy("bring-up")["Statement"], *build_reference_policy("destroy")["Statement"]]
     account.cloud.caller.policy = {"Statement": both}
     tags = [{"Key": "meshlab:cluster", "Value": "hybrid"}]
     record = {"Name": "www.example.net", "Type": "A", "TTL": 1, "ResourceRecords": [{"Value": "10.0.0.1"}]}
@@ -140,26 +150,24 @@ def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) 
             },
         ),
     ]
-    codes = {refused(call, **params) for call, params in attempts}
+    codes = {expect_error_code(call, **params) for call, params in attempts}
     assert codes == {"UnauthorizedOperation", "AccessDeniedException", "AccessDenied"}
 
 
 @pytest.mark.vendor
-def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
-    account: Account, cluster: Topology
-) -> None:
+def test_independent_iam_evaluator_agrees(account: EmulatedAccount, cluster: Topology) -> None:
     """iam-simulate takes each action's resources and condition keys from the AWS reference, and drops other keys."""
     folder = os.environ.get("MESHLAB_IAM_SIMULATE")
     node = shutil.which("node")
     if not folder or not node:
         needs.skip("iam-simulate")
-    for document, evaluated in under_their_policies(account, cluster):
+    for document, evaluated in run_under_plan_policies(account, cluster):
         requests = list({repr(item): item for item in evaluated}.values())
-        variants = [document, *(without(document, item["Sid"]) for item in document["Statement"])]
+        variants = [document, *(without_statement(document, item["Sid"]) for item in document["Statement"])]
         payload = json.dumps({"policies": variants, "requests": [asdict(item) for item in requests]})
         command = [node, Path(__file__).with_name("ask_iam.mjs"), folder]
         process = subprocess.run(
-            command, input=payload, capture_output=True, text=True, check=True, timeout=PATIENCE_S
+            command, input=payload, capture_output=True, text=True, check=True, timeout=WAIT_TIMEOUT_S
         )
         answers = json.loads(process.stdout)
         disagreements = {
@@ -173,24 +181,26 @@ def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
         assert len(requests) > 40
 
 
-def test_what_an_organisation_forbids_elsewhere_stops_nothing_whatever_the_simulator_says(
-    account: Account, cluster: Topology
-) -> None:
-    account.cloud.caller.organisation = organisation("*", Condition=in_region("eu-west-1"))
-    assert account.carry(account.plan(whole(cluster))) is Outcome.DONE, account.said
+def test_scp_for_other_region_does_not_block(account: EmulatedAccount, cluster: Topology) -> None:
+    account.cloud.caller.organisation = build_deny_scp("*", Condition=build_region_condition("eu-west-1"))
+    assert account.execute(account.plan(with_kms_and_egress(cluster))) is Outcome.DONE, (
+        account.last_run_message
+    )
 
 
-def test_what_an_organisation_forbids_without_a_dry_run_is_named_and_the_same_plan_goes_on_later(
-    account: Account, cluster: Topology
-) -> None:
-    account.cloud.caller.organisation = organisation("iam:CreateRole")
-    assert account.carry(account.plan(whole(cluster))) is Outcome.FAILED
-    assert "iam:CreateRole" in account.said and "service control policy" in account.said
+def test_scp_denial_is_reported_and_recoverable(account: EmulatedAccount, cluster: Topology) -> None:
+    account.cloud.caller.organisation = build_deny_scp("iam:CreateRole")
+    assert account.execute(account.plan(with_kms_and_egress(cluster))) is Outcome.FAILED
+    assert (
+        "iam:CreateRole" in account.last_run_message and "service control policy" in account.last_run_message
+    )
     account.cloud.caller.organisation = None
-    assert account.carry(account.plan(whole(cluster), serial=1)) is Outcome.DONE, account.said
-    assert len(account.ours("vpc")) == 1
+    assert account.execute(account.plan(with_kms_and_egress(cluster), serial=1)) is Outcome.DONE, (
+        account.last_run_message
+    )
+    assert len(account.find_resources("vpc")) == 1
 
 
-def test_a_key_with_a_policy_of_its_own_is_refused(account: Account, loop: Loop) -> None:
-    kms = Lab(account.cloud, loop.run).client("kms")
-    assert refused(kms.create_key, Policy="{}") == "UnsupportedOperationException"
+def test_custom_key_policy_is_rejected(account: EmulatedAccount, loop: BackgroundLoop) -> None:
+    kms = AwsLab(account.cloud, loop.run).client("kms")
+    assert expect_error_code(kms.create_key, Policy="{}") == "UnsupportedOperationException"

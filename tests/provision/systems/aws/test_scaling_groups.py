@@ -14,44 +14,44 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import dump, parse
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.export.aws import terraform
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.export.aws import build_terraform_config
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws import claims
 from meshlab.provision.systems.aws.scaling import AutoScalingGroup
-from meshlab.provision.systems.aws.steps import remove_instance
+from meshlab.provision.systems.aws.steps import add_instance_removal_steps
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.review.quorum import check_etcd_in_scaling_group
 from support.clock import until
-from support.provision.aws_account import Account, instant
-from support.provision.aws_crash_runs import carried, killed_after
-from support.provision.aws_designs import grouped
-from support.provision.aws_scaling_groups import applied, instances, members
+from support.provision.aws_account import EmulatedAccount, instant
+from support.provision.aws_crash_runs import execute_with_hook, make_crash_hook
+from support.provision.aws_designs import with_scaling_groups
+from support.provision.aws_scaling_groups import apply_changes, get_group_members, get_instances_by_group
 
 __all__ = ["instant"]
 GROUP = "hybrid/master-1"
 STEP = "aws/group/master-1"
 
 
-def terminate(account: Account, instance: str) -> None:
-    with account.looking() as aws:
+def terminate(account: EmulatedAccount, instance: str) -> None:
+    with account.open_session() as aws:
         compute.set_termination_protection(aws, instance, False)
         compute.terminate(aws, instance)
     until(lambda: account.cloud.instances.state(instance) == "terminated", "the instance to terminate")
 
 
-def verified(account: Account, cluster: Topology) -> bool:
+def passes_verification(account: EmulatedAccount, cluster: Topology) -> bool:
     zones = {machine.name: machine.zone for machine in cluster.control_plane}
     subject = SimpleNamespace(parts={"aws": list(zones)}, places=lambda _: sorted(zones.values()))
-    with account.at_work() as (_, context):
-        return all(claim.holds for claim in claims.instances(context, subject))
+    with account.acquire_runner() as (_, context):
+        return all(claim.holds for claim in claims.check_instances(context, subject))
 
 
 def test_groups_are_opt_in(cluster: Topology, target: Target) -> None:
     assert "provision" not in dump(cluster)
     for make in (plan_bringup, destroy):
-        for spec, wanted in ((cluster, 0), (parse(dump(grouped(cluster))), 3)):
+        for spec, wanted in ((cluster, 0), (parse(dump(with_scaling_groups(cluster))), 3)):
             assert (
                 sum(
                     candidate.operation == "aws.scaling-group"
@@ -67,12 +67,12 @@ def test_only_ec2_scaling_groups_can_be_provisioned(
 ) -> None:
     wrong = cluster.with_component(replace(cluster["workers"], technology=technology, provision=True))
     with pytest.raises(CannotPlan, match=named):
-        plan_bringup(wrong, target, looked=False)
+        plan_bringup(wrong, target, compare_live=False)
 
 
 def test_a_retired_machine_loses_its_group_before_its_instance(cluster: Topology, target: Target) -> None:
-    draft = Draft(grouped(cluster), target)
-    remove_instance(draft, cluster.machine("master-1"))
+    draft = PlanBuilder(with_scaling_groups(cluster), target)
+    add_instance_removal_steps(draft, cluster.machine("master-1"))
     assert [(step.id, step.needs) for step in draft.steps[:2]] == [
         (f"remove/{STEP}", ()),
         ("remove/aws/master-1", (f"remove/{STEP}",)),
@@ -80,11 +80,15 @@ def test_a_retired_machine_loses_its_group_before_its_instance(cluster: Topology
 
 
 def test_the_review_warns_that_suspended_groups_repair_nothing(cluster: Topology) -> None:
-    assert [finding.severity for finding in check_etcd_in_scaling_group(grouped(cluster))] == ["warning"]
+    assert [finding.severity for finding in check_etcd_in_scaling_group(with_scaling_groups(cluster))] == [
+        "warning"
+    ]
 
 
 def test_exported_groups_are_empty_and_suspended(cluster: Topology, target: Target) -> None:
-    resources = terraform(plan_bringup(grouped(cluster), target, looked=False), "us-east-1")["resource"]
+    resources = build_terraform_config(
+        plan_bringup(with_scaling_groups(cluster), target, compare_live=False), "us-east-1"
+    )["resource"]
     assert resources["aws_autoscaling_group"].keys() == resources["aws_instance"].keys()
     for group in resources["aws_autoscaling_group"].values():
         assert (group["min_size"], group["max_size"], "desired_capacity" in group) == (0, 1, False)
@@ -92,23 +96,21 @@ def test_exported_groups_are_empty_and_suspended(cluster: Topology, target: Targ
 
 
 def test_voters_are_attached_one_at_a_time(cluster: Topology, target: Target) -> None:
-    plan = plan_bringup(grouped(cluster), target, looked=False)
+    plan = plan_bringup(with_scaling_groups(cluster), target, compare_live=False)
     assert {STEP, "aws/group/master-2"} <= set(plan.ancestors("aws/group/master-3"))
 
 
-def test_a_pending_voter_survives_a_lost_reply_a_stale_listing_and_removal(
-    instant: Account, cluster: Topology
-) -> None:
-    plan = instant.plan(grouped(cluster), only="aws/master-1")
-    assert instant.carry(plan) is Outcome.DONE
-    (voter,) = instances(instant)[GROUP]
-    world = instant.cloud._world
+def test_pending_voter_survives_faults_and_removal(instant: EmulatedAccount, cluster: Topology) -> None:
+    plan = instant.plan(with_scaling_groups(cluster), only="aws/master-1")
+    assert instant.execute(plan) is Outcome.DONE
+    (voter,) = get_instances_by_group(instant)[GROUP]
+    world = instant.cloud._context
     now = [0.0]
     slow = replace(world.settings.timings, pending_s=1, shutting_down_s=1)
     world.settings, world.clock = replace(world.settings, timings=slow), lambda: now[-1]
-    operation = AutoScalingGroup(instant.plan(grouped(cluster))[STEP])
-    with instant.at_work() as (journal, context):
-        context, aws = context.within(results=journal.settled(plan.run)), context.connections.aws
+    operation = AutoScalingGroup(instant.plan(with_scaling_groups(cluster))[STEP])
+    with instant.acquire_runner() as (journal, context):
+        context, aws = context.with_changes(results=journal.read_results(plan.run)), context.connections.aws
         instant.cloud.faults.lose_reply("AttachInstances")
         with pytest.raises(StepFailed):
             operation.perform(context)
@@ -129,94 +131,94 @@ def test_a_pending_voter_survives_a_lost_reply_a_stale_listing_and_removal(
             rejected.append(caught.value.kind)
             now.append(now[-1] + 1)
 
-        operation.undo(context.within(say=on_progress))
+        operation.undo(context.with_changes(say=on_progress))
     assert rejected == [ErrorKind.NOT_READY] * 2
-    assert (members(instant), instant.cloud.instances.state(voter)) == ({}, "running")
+    assert (get_group_members(instant), instant.cloud.instances.state(voter)) == ({}, "running")
 
 
 @pytest.mark.long
-def test_groups_are_added_repaired_and_removed_without_losing_an_instance(
-    instant: Account, cluster: Topology
-) -> None:
-    assert instant.carry(instant.plan(cluster)) is Outcome.DONE
-    before = instances(instant)
+def test_group_lifecycle_keeps_instances(instant: EmulatedAccount, cluster: Topology) -> None:
+    assert instant.execute(instant.plan(cluster)) is Outcome.DONE
+    before = get_instances_by_group(instant)
     steps = {f"aws/group/master-{n}" for n in (1, 2, 3)}
-    assert applied(instant, grouped(cluster), 1) == {"aws/launch-template", *steps}
-    assert members(instant) == before and verified(instant, cluster)
+    assert apply_changes(instant, with_scaling_groups(cluster), 1) == {"aws/launch-template", *steps}
+    assert get_group_members(instant) == before and passes_verification(instant, cluster)
 
-    with instant.looking() as aws:
+    with instant.open_session() as aws:
         compute.stop(aws, before["hybrid/master-2"][0])
         aws.call("autoscaling", "resume_processes", AutoScalingGroupName="hybrid/master-3")
     for machine in cluster.control_plane:  # a new type stops master-3 while its group is resumed
         cluster = cluster.with_component(replace(machine, instance_type="m6i.2xlarge"))
-    assert not verified(instant, cluster)
+    assert not passes_verification(instant, cluster)
     terminate(instant, before[GROUP][0])
-    assert applied(instant, grouped(cluster), 2) & steps == {STEP, "aws/group/master-3"}
-    after = instances(instant)
-    assert members(instant) == after and [name for name in before if before[name] != after[name]] == [GROUP]
+    assert apply_changes(instant, with_scaling_groups(cluster), 2) & steps == {STEP, "aws/group/master-3"}
+    after = get_instances_by_group(instant)
+    assert get_group_members(instant) == after and [
+        name for name in before if before[name] != after[name]
+    ] == [GROUP]
 
-    assert applied(instant, cluster, 3) == {f"remove/{step}" for step in steps}
-    assert (members(instant), instances(instant), len(instant.cloud.instances.all())) == ({}, after, 4)
+    assert apply_changes(instant, cluster, 3) == {f"remove/{step}" for step in steps}
+    assert (
+        get_group_members(instant),
+        get_instances_by_group(instant),
+        len(instant.cloud.instances.all()),
+    ) == ({}, after, 4)
     assert not any(step.intent == "remove" for step in instant.plan(cluster))
 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_a_resumed_group_replaces_a_stopped_voter_and_destroy_names_the_stray(
-    instant: Account, cluster: Topology
-) -> None:
-    assert instant.carry(instant.plan(grouped(cluster))) is Outcome.DONE
-    (voter,) = instances(instant)[GROUP]
-    with instant.looking() as aws:
+def test_destroy_reports_instance_from_resumed_group(instant: EmulatedAccount, cluster: Topology) -> None:
+    assert instant.execute(instant.plan(with_scaling_groups(cluster))) is Outcome.DONE
+    (voter,) = get_instances_by_group(instant)[GROUP]
+    with instant.open_session() as aws:
         aws.call("autoscaling", "resume_processes", AutoScalingGroupName=GROUP)
         compute.stop(aws, voter)
     until(lambda: instant.cloud.instances.state(voter) == "terminated", "the group to terminate the voter")
     stray = instant.cloud.instances.all()[3].id
 
     plan = instant.plan(cluster, "destroy", serial=1)  # the spec no longer has the option
-    assert instant.carry(plan) is Outcome.NEEDS_YOU and stray in instant.said
+    assert instant.execute(plan) is Outcome.NEEDS_YOU and stray in instant.last_run_message
     terminate(instant, stray)
-    assert instant.carry(plan) is Outcome.DONE, instant.said
-    assert members(instant) == instances(instant) == {}
+    assert instant.execute(plan) is Outcome.DONE, instant.last_run_message
+    assert get_group_members(instant) == get_instances_by_group(instant) == {}
 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_a_runner_killed_before_any_request_of_a_group_step_loses_and_duplicates_nothing(
-    instant: Account, cluster: Topology
-) -> None:
-    base = instant.plan(grouped(cluster), only=STEP)
+def test_group_step_survives_crash_at_any_request(instant: EmulatedAccount, cluster: Topology) -> None:
+    base = instant.plan(with_scaling_groups(cluster), only=STEP)
     serials = count(1)
-    assert instant.carry(replace(base, steps=base.steps[:-1])) is Outcome.DONE
-    with instant.at_work() as (journal, _):
-        results = dict(journal.settled(journal.runs()[0].run))
-    removal = replace(base, steps=(instant.plan(grouped(cluster), "destroy")[f"remove/{STEP}"],))
+    assert instant.execute(replace(base, steps=base.steps[:-1])) is Outcome.DONE
+    with instant.acquire_runner() as (journal, _):
+        results = dict(journal.read_results(journal.runs()[0].run))
+    removal = replace(base, steps=(instant.plan(with_scaling_groups(cluster), "destroy")[f"remove/{STEP}"],))
 
-    def crash_and_resume(plan: Plan, step: str, chances: int) -> bool:
+    def crash_and_resume(plan: Plan, step: str, call_count: int) -> bool:
         """Run one step, kill its runner and resume. Return whether it finished before the kill."""
         plan = replace(
             plan,
             steps=tuple(candidate for candidate in plan if candidate.id in (step, *results)),
             serial=next(serials),
         )
-        with instant.at_work() as (journal, _):
+        with instant.acquire_runner() as (journal, _):
             for other in (candidate.id for candidate in plan if candidate.id != step):
-                journal.add(plan.run, other, Kind.ADOPTED, data=results[other])
-        first = carried(instant, plan, killed_after(chances))
-        assert instant.carry(plan) is Outcome.DONE, instant.said
+                journal.add(plan.run, other, RecordKind.ADOPTED, data=results[other])
+        first = execute_with_hook(instant, plan, make_crash_hook(call_count))
+        assert instant.execute(plan) is Outcome.DONE, instant.last_run_message
         return first is not None
 
     for call_count in count():
         created = crash_and_resume(base, STEP, call_count)
-        assert members(instant) == {GROUP: instances(instant)[GROUP]}
-        terminate(instant, instances(instant)[GROUP][0])
+        assert get_group_members(instant) == {GROUP: get_instances_by_group(instant)[GROUP]}
+        terminate(instant, get_instances_by_group(instant)[GROUP][0])
         crash_and_resume(base, "aws/master-1", 1000)
-        alive = instances(instant)
+        alive = get_instances_by_group(instant)
         results["aws/master-1"] = {"id": alive[GROUP][0]}
         replaced = crash_and_resume(base, STEP, call_count)
-        assert members(instant) == {GROUP: alive[GROUP]}
+        assert get_group_members(instant) == {GROUP: alive[GROUP]}
         removed = crash_and_resume(removal, f"remove/{STEP}", call_count)
-        assert (members(instant), instances(instant)) == ({}, alive)
+        assert (get_group_members(instant), get_instances_by_group(instant)) == ({}, alive)
         assert len(instant.cloud.instances.all()) == 4 + call_count
         if created and replaced and removed:
             break

@@ -12,50 +12,54 @@ from typing import Any
 
 import pytest
 
-from fakes.omni_site import Joined, joined
+from fakes.omni_site import OmniSite, start_omni_site
 from fakes.talos_site import call
 from meshlab import cli
-from meshlab.api.provisioning.options import request_from
+from meshlab.api.provisioning.options import build_request
 from meshlab.api.provisioning.runs import Run
-from meshlab.commands.output import complain
+from meshlab.commands.output import print_error
 from meshlab.live import private_file
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.notices import left_out
+from meshlab.provision.notices import format_destroy_notices
 from meshlab.provision.plan.plan import Plan, Purpose
-from meshlab.provision.request import Asked
-from meshlab.provision.run.attach import Attached
+from meshlab.provision.request import PlanRequest
+from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.drive import watch
 from meshlab.provision.state.lease import Lease
-from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.views.panels.components.run_words import status_lines
-from support.provision.aws_account import Account, instant, steps
+from meshlab.views.panels.components.run_words import describe_status
+from support.provision.aws_account import EmulatedAccount, build_aws_steps, instant
 
 __all__ = ["instant"]
-MASTER = 0.192 * 730 + 0.005 * 730 + 100 * 0.08
+NODE_USD_PER_MONTH = 0.192 * 730 + 0.005 * 730 + 100 * 0.08
 """USD per month for an m6i.xlarge, a public IPv4 address and 100 GiB of gp3 in us-east-1."""
 
 
-def stopped(
-    cluster: Topology, target: Target, rows: dict[str, Kind], outcome: Outcome, purpose: Purpose = "bring-up"
-) -> Attached:
+def record_stopped_run(
+    cluster: Topology,
+    target: Target,
+    rows: dict[str, RecordKind],
+    outcome: Outcome,
+    purpose: Purpose = "bring-up",
+) -> RunHandle:
     """Record a run that stopped after these journal rows."""
-    with Lease(Workspace.of(target, "hybrid")) as journal:
-        plan_steps = steps(cluster, target, purpose)
+    with Lease(Workspace.ensure(target, "hybrid")) as journal:
+        plan_steps = build_aws_steps(cluster, target, purpose)
         plan = Plan("test", purpose, "hybrid", "live", "direct", plan_steps, serial=journal.next_serial())
         journal.begin(plan.run, plan.hash, purpose, plan.serial)
         for step, kind in rows.items():
             journal.add(plan.run, step, kind, data={"id": f"id-of-{step}"})
         journal.set_outcome(plan.run, outcome, "stopped")
-    return Attached(plan, cluster, target)
+    return RunHandle(plan, cluster, target)
 
 
-def billed(run: Attached) -> dict[str, tuple[float, bool]]:
+def get_charges(run: RunHandle) -> dict[str, tuple[float, bool]]:
     resources = Run(run).billing["resources"]
     return {
         resource["step"]: (round(resource["usd_per_month"], 2), resource["confirmed"])
@@ -64,16 +68,18 @@ def billed(run: Attached) -> dict[str, tuple[float, bool]]:
 
 
 @pytest.mark.parametrize("outcome", [Outcome.FAILED, Outcome.RUNNING, Outcome.NEEDS_YOU])
-def test_a_stopped_run_reports_its_charges_in_errors_json_and_notebooks(
+def test_stopped_run_reports_charges_everywhere(
     cluster: Topology,
     target: Target,
     outcome: Outcome,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    done = dict.fromkeys(("aws/vpc", "aws/disk-key", "aws/master-1", "aws/address-master-1"), Kind.RESULT)
-    run = stopped(cluster, target, done | {"aws/master-2": Kind.INTENT}, outcome)
-    assert billed(run) == {
+    done = dict.fromkeys(
+        ("aws/vpc", "aws/disk-key", "aws/master-1", "aws/address-master-1"), RecordKind.RESULT
+    )
+    run = record_stopped_run(cluster, target, done | {"aws/master-2": RecordKind.INTENT}, outcome)
+    assert get_charges(run) == {
         "aws/disk-key": (1.0, True),
         "aws/master-1": (151.81, True),
         "aws/master-2": (151.81, False),
@@ -82,11 +88,11 @@ def test_a_stopped_run_reports_its_charges_in_errors_json_and_notebooks(
     with pytest.raises(LiveError) as caught:
         Run(run, progress=False).wait()
     monkeypatch.setattr(sys, "argv", ["meshlab", "--json"])
-    complain(caught.value)
+    print_error(caught.value)
     out, err = capsys.readouterr()
-    assert json.loads(out)["billing"] == run.standing().to_dict()["billing"]
-    assert json.loads(out)["billing"]["usd_per_hour"] == pytest.approx((2 * MASTER + 1) / 730)
-    for text in (err, " ".join(Run(run).notes), " ".join(status_lines(run.standing()))):
+    assert json.loads(out)["billing"] == run.read_status().to_dict()["billing"]
+    assert json.loads(out)["billing"]["usd_per_hour"] == pytest.approx((2 * NODE_USD_PER_MONTH + 1) / 730)
+    for text in (err, " ".join(Run(run).notes), " ".join(describe_status(run.read_status()))):
         assert all(value in text for value in ("304.62", "id-of-aws/master-1", "meshlab destroy"))
 
 
@@ -97,7 +103,7 @@ def test_ctrl_c_reports_the_charges(cluster: Topology, target: Target) -> None:
     lines: list[str] = []
     with pytest.raises(KeyboardInterrupt):
         watch(
-            stopped(cluster, target, {"aws/master-1": Kind.RESULT}, Outcome.RUNNING),
+            record_stopped_run(cluster, target, {"aws/master-1": RecordKind.RESULT}, Outcome.RUNNING),
             lines.append,
             interrupt,
             "",
@@ -106,34 +112,38 @@ def test_ctrl_c_reports_the_charges(cluster: Topology, target: Target) -> None:
 
 
 def test_charges_span_runs_and_end_with_each_removal(cluster: Topology, target: Target) -> None:
-    assert billed(stopped(cluster, target, {"aws/vpc": Kind.RESULT}, Outcome.FAILED)) == {}
-    created = dict.fromkeys(("aws/master-1", "aws/address-master-1", "aws/master-2"), Kind.RESULT)
-    assert Run(stopped(cluster, target, created, Outcome.DONE)).billing is None
-    partial = stopped(cluster, target, {"remove/aws/master-1": Kind.RESULT}, Outcome.FAILED, "destroy")
-    assert billed(partial) == {"aws/master-2": (151.81, True), "aws/address-master-1": (3.65, True)}
-    stopped(cluster, target, {"verify/nothing-left": Kind.RESULT}, Outcome.DONE, "destroy")
-    assert billed(stopped(cluster, target, {}, Outcome.FAILED)) == {}
+    assert (
+        get_charges(record_stopped_run(cluster, target, {"aws/vpc": RecordKind.RESULT}, Outcome.FAILED)) == {}
+    )
+    created = dict.fromkeys(("aws/master-1", "aws/address-master-1", "aws/master-2"), RecordKind.RESULT)
+    assert Run(record_stopped_run(cluster, target, created, Outcome.DONE)).billing is None
+    partial = record_stopped_run(
+        cluster, target, {"remove/aws/master-1": RecordKind.RESULT}, Outcome.FAILED, "destroy"
+    )
+    assert get_charges(partial) == {"aws/master-2": (151.81, True), "aws/address-master-1": (3.65, True)}
+    record_stopped_run(cluster, target, {"verify/nothing-left": RecordKind.RESULT}, Outcome.DONE, "destroy")
+    assert get_charges(record_stopped_run(cluster, target, {}, Outcome.FAILED)) == {}
 
 
 def test_instances_are_unconfirmed_after_a_terminated_launch(cluster: Topology, target: Target) -> None:
-    created = dict.fromkeys(("aws/disk-key", "aws/master-1", "aws/master-2"), Kind.RESULT)
-    run = stopped(cluster, target, created, Outcome.FAILED)
+    created = dict.fromkeys(("aws/disk-key", "aws/master-1", "aws/master-2"), RecordKind.RESULT)
+    run = record_stopped_run(cluster, target, created, Outcome.FAILED)
     for step, kind, text, unconfirmed in (
-        ("aws/running", Kind.FAILED, "the run was stopped", []),
-        ("aws/running", Kind.FAILED, "i-1 is terminated: KMS", ["aws/master-1", "aws/master-2"]),
-        ("aws/master-1", Kind.RESULT, "", ["aws/master-2"]),
-        ("aws/running", Kind.RESULT, "", []),
+        ("aws/running", RecordKind.FAILED, "the run was stopped", []),
+        ("aws/running", RecordKind.FAILED, "i-1 is terminated: KMS", ["aws/master-1", "aws/master-2"]),
+        ("aws/master-1", RecordKind.RESULT, "", ["aws/master-2"]),
+        ("aws/running", RecordKind.RESULT, "", []),
     ):
-        with Lease(Workspace.of(target, "hybrid")) as journal:
+        with Lease(Workspace.ensure(target, "hybrid")) as journal:
             journal.add(run.plan.run, step, kind, text)
-        assert [name for name, (_, confirmed) in billed(run).items() if not confirmed] == unconfirmed
+        assert [name for name, (_, confirmed) in get_charges(run).items() if not confirmed] == unconfirmed
     assert "--destroy --policy" in Run(run).billing["how_to_stop"]
 
 
 def test_the_destroy_policy_is_available_without_permissions(
-    instant: Account, cluster: Topology, tmp_path: Path
+    instant: EmulatedAccount, cluster: Topology, tmp_path: Path
 ) -> None:
-    assert instant.carry(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
+    assert instant.execute(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
     instant.cloud.caller.policy = {"Statement": []}
     with pytest.raises(StepFailed, match="--destroy --policy"):
         destroy(cluster, instant.target, aws_only=True)
@@ -141,11 +151,15 @@ def test_the_destroy_policy_is_available_without_permissions(
     files = ["--target", str(tmp_path / "target.json"), "-o", str(tmp_path / "policies")]
     cli.app(["plan", "reference", "--destroy", "--policy", *files], standalone_mode=False)
     instant.cloud.caller.policy = json.loads((tmp_path / "policies/iam.json").read_text())
-    assert instant.carry(destroy(cluster, instant.target, aws_only=True)) is Outcome.DONE, instant.said
+    assert instant.execute(destroy(cluster, instant.target, aws_only=True)) is Outcome.DONE, (
+        instant.last_run_message
+    )
 
 
-def test_an_unreachable_omni_suggests_an_aws_only_destroy(instant: Account, cluster: Topology) -> None:
-    assert instant.carry(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
+def test_an_unreachable_omni_suggests_an_aws_only_destroy(
+    instant: EmulatedAccount, cluster: Topology
+) -> None:
+    assert instant.execute(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         target = replace(
@@ -154,32 +168,35 @@ def test_an_unreachable_omni_suggests_an_aws_only_destroy(instant: Account, clus
         private_file.write(
             target.directory / KEY_FILE, ServiceAccount.generate("key").environment_value().reveal()
         )
-        assert "--aws-only" in " ".join(left_out(destroy(cluster, target), ()))
+        assert "--aws-only" in " ".join(format_destroy_notices(destroy(cluster, target), ()))
         plan = destroy(cluster, target, aws_only=True)
-    assert not plan.unseen and [step.id for step in plan.changes] == ["remove/aws/vpc"]
+    assert not plan.unreachable_steps and [step.id for step in plan.changes] == ["remove/aws/vpc"]
 
 
 @pytest.mark.parametrize("options", [{}, {"destroy": True, "leave_out": "worker-1"}])
 def test_aws_only_needs_a_plain_destroy(cluster: Topology, options: dict[str, Any]) -> None:
     with pytest.raises(InputError, match="aws_only"):
-        request_from(cluster, {"aws_only": True, **options})
+        build_request(cluster, {"aws_only": True, **options})
 
 
 @pytest.mark.long
-def test_aws_is_destroyed_although_omni_rejects_the_key_and_a_full_destroy_follows(
-    instant: Account, cluster: Topology, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+def test_aws_only_destroy_works_without_omni_access(
+    instant: EmulatedAccount, cluster: Topology, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert instant.carry(instant.plan(cluster)) is Outcome.DONE
+    assert instant.execute(instant.plan(cluster)) is Outcome.DONE
 
-    def scenario(here: Joined) -> None:
-        instant.target = target = replace(here.led_to(instant.target), mode="omni")
+    def scenario(omni: OmniSite) -> None:
+        instant.target = target = replace(omni.configure_target(instant.target), mode="omni")
         (target.directory / KEY_FILE).write_text(
             ServiceAccount.generate("expired").environment_value().reveal()
         )
         with pytest.raises(StepFailed, match="--aws-only"):
             destroy(cluster, target)
-        preview = destroy(cluster, target, aws_only=True, looked=False)
-        assert Asked.of(preview, cluster).command("spec") == "meshlab destroy spec --aws-only"
+        preview = destroy(cluster, target, aws_only=True, compare_live=False)
+        assert (
+            PlanRequest.from_plan(preview, cluster).format_command("spec")
+            == "meshlab destroy spec --aws-only"
+        )
 
         target.save(tmp_path / "target.json")
         arguments = [
@@ -196,16 +213,16 @@ def test_aws_is_destroyed_although_omni_rejects_the_key_and_a_full_destroy_follo
         result = json.loads(capsys.readouterr().out)
         assert (result["outcome"], result["billing"]) == ("done", None)
         assert all(name in " ".join(result["remains"]) for name in ("Omni", "worker-1", "worker-3"))
-        assert not any(instant.ours(kind) for kind in ("instance", "elastic-ip", "volume", "vpc"))
+        assert not any(instant.find_resources(kind) for kind in ("instance", "elastic-ip", "volume", "vpc"))
         with pytest.raises(StepFailed, match="meshlab destroy"):
-            instant.compared(instant.plan(cluster, only="aws/preflight"))
+            instant.compare_plan(instant.plan(cluster, only="aws/preflight"))
 
-        here.led_to(target)
-        assert instant.carry(destroy(cluster, target)) is Outcome.DONE, instant.said
-        assert instant.compared(instant.plan(cluster, only="aws/preflight")).empty
+        omni.configure_target(target)
+        assert instant.execute(destroy(cluster, target)) is Outcome.DONE, instant.last_run_message
+        assert instant.compare_plan(instant.plan(cluster, only="aws/preflight")).empty
 
     async def run_with_emulator() -> None:
-        async with joined(tmp_path / "site", 187) as omni:
+        async with start_omni_site(tmp_path / "site", 187) as omni:
             await call(scenario, omni)
 
     (tmp_path / "site").mkdir()

@@ -10,20 +10,20 @@ from typing import Any
 
 import pytest
 
-from fakes.awslab import Lab, Loop, refused
-from meshlab.emulate.aws.rules.keys import OF_AWS
+from fakes.awslab import AwsLab, BackgroundLoop, expect_error_code
+from meshlab.emulate.aws.rules.keys import AWS_MANAGED_KEY_ID
 from meshlab.importers import import_design
 from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.provision.bringup import plan_adoption
-from meshlab.provision.export.files import AWS, OMNI, exported
+from meshlab.provision.export.files import OMNI_TEMPLATE_FILE, TERRAFORM_FILE, export_files
 from meshlab.provision.plan.draft import Mode
 from meshlab.provision.state.records import Outcome
 from support.opentofu import Tofu, needs_provider, needs_tofu
-from support.provision.aws_account import Account, account, instant, steps
-from support.provision.aws_designs import grouped
-from support.provision.aws_records import kept_in
-from support.provision.aws_scaling_groups import applied, instances, members
+from support.provision.aws_account import EmulatedAccount, account, build_aws_steps, instant
+from support.provision.aws_designs import with_scaling_groups
+from support.provision.aws_records import with_egress_rules
+from support.provision.aws_scaling_groups import apply_changes, get_group_members, get_instances_by_group
 
 __all__ = ["account", "instant"]
 pytestmark = [pytest.mark.vendor, needs_tofu, needs_provider]
@@ -33,16 +33,16 @@ MIB = 2**20
 JOIN = "apiVersion: v1alpha1\nkind: SideroLinkConfig\napiUrl: https://omni.example?jointoken=canary\n"
 
 
-def sealed(cluster: Topology) -> Topology:
+def with_kms_seal(cluster: Topology) -> Topology:
     """Return the cluster with KMS auto-unseal and restricted egress."""
-    return kept_in(
+    return with_egress_rules(
         cluster.with_component(
             replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
         )
     )
 
 
-def uneven(cluster: Topology) -> Topology:
+def with_irregular_nodes(cluster: Topology) -> Topology:
     """Return five Graviton nodes with different disks, one zone without public IPs, and unusual names and rules."""
     first, second, third = (replace(machine, instance_type="m7g.xlarge") for machine in cluster.control_plane)
     masters = (
@@ -58,7 +58,7 @@ def uneven(cluster: Topology) -> Topology:
         ),
     )
     names = tuple(item.name for item in masters)
-    (firewall,) = cluster.of(Firewall)
+    (firewall,) = cluster.get_components(Firewall)
     rules = (
         FirewallRule("udp", (51820, 51820), ("0.0.0.0/0", "::/0"), "für ${var.nothing}; it's said twice"),
         FirewallRule("tcp", (2379, 2381), (firewall.name,), "metrics " * 40),
@@ -75,14 +75,14 @@ def uneven(cluster: Topology) -> Topology:
     return cluster
 
 
-DESIGNS = {"reference": lambda cluster: cluster, "sealed": sealed, "uneven": uneven}
+DESIGNS = {"reference": lambda cluster: cluster, "sealed": with_kms_seal, "uneven": with_irregular_nodes}
 
 
-def written(folder: Path, cluster: Topology, mode: Mode) -> None:
-    (folder / AWS).write_text(exported(cluster, Target.live(), mode)[AWS])
+def write_export(folder: Path, cluster: Topology, mode: Mode) -> None:
+    (folder / TERRAFORM_FILE).write_text(export_files(cluster, Target.live(), mode)[TERRAFORM_FILE])
 
 
-def held(lab: Lab) -> dict[str, Any]:
+def snapshot_account(lab: AwsLab) -> dict[str, Any]:
     """Return every attribute of the cluster's resources, with ids replaced by names."""
     cluster_filter = {"Filters": [{"Name": "tag:meshlab:cluster", "Values": ["hybrid"]}]}
     ec2 = lab.ec2
@@ -102,7 +102,7 @@ def held(lab: Lab) -> dict[str, Any]:
                 name = f"{kind} {next(tag['Value'] for tag in row['Tags'] if tag['Key'] == 'Name')}"
                 resource_id = row.get(f"{kind}Id") or row["GroupId"]
                 names[resource_id] = name
-                resources[name] = row | _attributes(ec2, kind, resource_id)
+                resources[name] = row | _fetch_extra_attributes(ec2, kind, resource_id)
     for address in ec2.describe_addresses(**cluster_filter)["Addresses"]:
         names[address["AllocationId"]] = name = f"Address at {address['PrivateIpAddress']}"
         resources[name] = address
@@ -115,7 +115,7 @@ def held(lab: Lab) -> dict[str, Any]:
             route53.get_hosted_zone(Id=zone["Id"])["VPCs"],
             records,
         ]
-    key_ids = [item["KeyId"] for item in kms.list_keys()["Keys"] if item["KeyId"] != OF_AWS]
+    key_ids = [item["KeyId"] for item in kms.list_keys()["Keys"] if item["KeyId"] != AWS_MANAGED_KEY_ID]
     for key in (kms.describe_key(KeyId=item)["KeyMetadata"] for item in key_ids):
         selector = {"KeyId": key["KeyId"]}
         names[key["KeyId"]] = key["Description"]
@@ -131,38 +131,40 @@ def held(lab: Lab) -> dict[str, Any]:
         resources["Role"] = iam.get_role(**selector) | {"Policies": policies}
     for profile in iam.list_instance_profiles()["InstanceProfiles"]:
         resources["Profile"] = iam.get_instance_profile(InstanceProfileName=profile["InstanceProfileName"])
-    normalized: dict[str, Any] = _plain(resources, names)
+    normalized: dict[str, Any] = _normalize(resources, names)
     return normalized
 
 
-def _attributes(ec2: Any, kind: str, own: str) -> dict[str, Any]:
+def _fetch_extra_attributes(ec2: Any, kind: str, resource_id: str) -> dict[str, Any]:
     """Return the attributes that listings omit."""
     if kind == "LaunchTemplate":
-        return dict(ec2.describe_launch_template_versions(LaunchTemplateId=own, Versions=["$Default"]))
+        return dict(
+            ec2.describe_launch_template_versions(LaunchTemplateId=resource_id, Versions=["$Default"])
+        )
     if kind == "Vpc":
         return {
-            name: ec2.describe_vpc_attribute(VpcId=own, Attribute=name)
+            name: ec2.describe_vpc_attribute(VpcId=resource_id, Attribute=name)
             for name in ("enableDnsSupport", "enableDnsHostnames")
         }
     attributes = ("disableApiTermination", "disableApiStop", "instanceInitiatedShutdownBehavior", "userData")
     return {
-        name: ec2.describe_instance_attribute(InstanceId=own, Attribute=name)
+        name: ec2.describe_instance_attribute(InstanceId=resource_id, Attribute=name)
         for name in (attributes if kind == "Instance" else ())
     }
 
 
-_DRAWN = re.compile(
+_VOLATILE_KEY_PATTERN = re.compile(
     r"ResponseMetadata|ClientToken|MacAddress|\w*(Time|Date)|Public(Ip|IpAddress|DnsName)"
     r"|(Attachment|NetworkInterface|\w*Association|Role|InstanceProfile|)Id"
 )
 """Attributes that differ between runs. Only their presence is compared."""
 
 
-def _plain(value: Any, names: dict[str, str]) -> Any:
+def _normalize(value: Any, names: dict[str, str]) -> Any:
     if isinstance(value, dict):
         non_empty = {key: item for key, item in value.items() if item not in ("", False)}  # same as unset
         return {
-            key: bool(item) if _DRAWN.fullmatch(key) else _plain(item, names)
+            key: bool(item) if _VOLATILE_KEY_PATTERN.fullmatch(key) else _normalize(item, names)
             for key, item in non_empty.items()
         }
     if isinstance(value, list):
@@ -173,7 +175,8 @@ def _plain(value: Any, names: dict[str, str]) -> Any:
             item for item in comparable if not (isinstance(item, dict) and "meshlab:owner" in item.values())
         ]
         return sorted(
-            (_plain(item, names) for item in comparable), key=lambda item: json.dumps(item, sort_keys=True)
+            (_normalize(item, names) for item in comparable),
+            key=lambda item: json.dumps(item, sort_keys=True),
         )
     if isinstance(value, str):
         return re.sub(
@@ -182,7 +185,7 @@ def _plain(value: Any, names: dict[str, str]) -> Any:
     return value
 
 
-def planned(cluster: Topology) -> list[Any]:
+def summarize_aws_steps(cluster: Topology) -> list[Any]:
     """Return the comparable settings of the AWS steps, without descriptions."""
 
     def normalize(settings: Any) -> Any:
@@ -195,74 +198,80 @@ def planned(cluster: Topology) -> list[Any]:
         }
 
     cluster = replace(cluster, networks=replace(cluster.networks, endpoint=""))  # Omni supplies the endpoint
-    return sorted((step.id, normalize(step.settings)) for step in steps(cluster, Target.live(), "bring-up"))
+    return sorted(
+        (step.id, normalize(step.settings)) for step in build_aws_steps(cluster, Target.live(), "bring-up")
+    )
 
 
 @pytest.mark.parametrize("design", ["sealed", "uneven"])
-def test_terraform_makes_what_a_run_makes_and_leaves_nothing(
-    design: str, account: Account, loop: Loop, cluster: Topology, tmp_path: Path
+def test_terraform_matches_run_and_destroys_cleanly(
+    design: str, account: EmulatedAccount, loop: BackgroundLoop, cluster: Topology, tmp_path: Path
 ) -> None:
     cluster = DESIGNS[design](cluster)
-    lab = Lab(account.cloud, loop.run)
+    lab = AwsLab(account.cloud, loop.run)
     tofu = Tofu(tmp_path / "terraform", account.cloud)
-    written(tofu.folder, cluster, "direct")
+    write_export(tofu.folder, cluster, "direct")
 
     tofu("apply", "-auto-approve")
 
     tofu("plan", "-detailed-exitcode")
-    by_terraform = held(lab)
-    again = account.compared(account.plan(cluster))
+    by_terraform = snapshot_account(lab)
+    again = account.compare_plan(account.plan(cluster))
     assert again.empty, again.reasons
     assert "lifecycle.prevent_destroy" in tofu.run("destroy", "-auto-approve", "-refresh=false").stderr
 
-    configuration = json.loads((tofu.folder / AWS).read_text())
+    configuration = json.loads((tofu.folder / TERRAFORM_FILE).read_text())
     for named in configuration["resource"].values():
         for item in named.values():
             item.pop("lifecycle", None)
-    (tofu.folder / AWS).write_text(json.dumps(configuration))
+    (tofu.folder / TERRAFORM_FILE).write_text(json.dumps(configuration))
     for item in account.cloud.instances.all():
-        assert refused(lab.ec2.terminate_instances, InstanceIds=[item.id]) == "OperationNotPermitted"
+        assert (
+            expect_error_code(lab.ec2.terminate_instances, InstanceIds=[item.id]) == "OperationNotPermitted"
+        )
         lab.ec2.modify_instance_attribute(InstanceId=item.id, DisableApiTermination={"Value": False})
     tofu("destroy", "-auto-approve", "-refresh=false")
-    assert held(lab) == {}
+    assert snapshot_account(lab) == {}
     assert not lab.ec2.describe_network_interfaces()["NetworkInterfaces"]
     assert not lab.ec2.describe_volumes()["Volumes"]
 
-    assert account.carry(account.plan(cluster)) is Outcome.DONE
-    account.ours("instance")
-    assert held(lab) == by_terraform
+    assert account.execute(account.plan(cluster)) is Outcome.DONE
+    account.find_resources("instance")
+    assert snapshot_account(lab) == by_terraform
 
 
 @pytest.mark.parametrize("design", ["reference", "uneven"])
-def test_plan_and_state_of_the_export_are_read_back_as_the_same_design(
-    design: str, account: Account, cluster: Topology, tmp_path: Path
+def test_terraform_plan_and_state_round_trip(
+    design: str, account: EmulatedAccount, cluster: Topology, tmp_path: Path
 ) -> None:
     cluster = DESIGNS[design](cluster)
     tofu = Tofu(tmp_path / "terraform", account.cloud, join_config=JOIN)
-    written(tofu.folder, cluster, "omni")
-    (tmp_path / OMNI).write_text(exported(cluster, Target.live(), "omni")[OMNI])
+    write_export(tofu.folder, cluster, "omni")
+    (tmp_path / OMNI_TEMPLATE_FILE).write_text(
+        export_files(cluster, Target.live(), "omni")[OMNI_TEMPLATE_FILE]
+    )
     tofu("plan", "-out=planned")
     (tmp_path / "plan.json").write_text(tofu("show", "-json", "planned"))
     tofu("apply", "planned")
     (tmp_path / "state.json").write_text(tofu("show", "-json"))
     assert {item.user_data.decode() for item in account.cloud.instances.all()} == {JOIN}
-    for file in (AWS, "../plan.json", "../state.json", "terraform.tfstate"):
-        imported = import_design(tmp_path / OMNI, tofu.folder / file).topology
-        assert planned(imported) == planned(cluster), file
+    for file in (TERRAFORM_FILE, "../plan.json", "../state.json", "terraform.tfstate"):
+        imported = import_design(tmp_path / OMNI_TEMPLATE_FILE, tofu.folder / file).topology
+        assert summarize_aws_steps(imported) == summarize_aws_steps(cluster), file
         assert "canary" not in repr(imported)
 
 
 def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluster, tmp_path):
     """Without emulated read lag: the provider does not retry calls on a new group."""
-    cluster = grouped(cluster)
+    cluster = with_scaling_groups(cluster)
     tofu = Tofu(tmp_path / "terraform", instant.cloud)
-    written(tofu.folder, cluster, "direct")
+    write_export(tofu.folder, cluster, "direct")
     tofu("apply", "-auto-approve")
-    before = instances(instant)
-    assert members(instant) == {group: [] for group in before}
+    before = get_instances_by_group(instant)
+    assert get_group_members(instant) == {group: [] for group in before}
 
     assert instant.carry(plan_adoption(cluster, instant.target)) is Outcome.DONE
-    assert applied(instant, cluster, 1) == {f"aws/group/{item.name}" for item in cluster.control_plane}
+    assert apply_changes(instant, cluster, 1) == {f"aws/group/{item.name}" for item in cluster.control_plane}
 
-    assert members(instant) == instances(instant) == before
+    assert get_group_members(instant) == get_instances_by_group(instant) == before
     tofu("plan", "-detailed-exitcode")

@@ -18,21 +18,21 @@ from meshlab.model import State, Topology, Workload
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.run.histories import planned
-from meshlab.provision.systems.chains.claims import chain_nodes
-from meshlab.provision.systems.chains.following import BETWEEN_LOOKS_S, Following, following
-from meshlab.provision.systems.interface import Subject
+from meshlab.provision.run.histories import build_planned_timeline
+from meshlab.provision.systems.chains.claims import check_chain_nodes
+from meshlab.provision.systems.chains.following import SAMPLE_INTERVAL_S, ChainSyncStatus, measure_sync_status
+from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.kubernetes.secrets import SolanaIdentity
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found
-from support.clock import HandClock
-from support.message_values import absent, values
-from support.provision.operation_context import context
+from support.clock import ManualClock
+from support.message_values import extract_absent_values, extract_values
+from support.provision.operation_context import make_context
 
 DAY = 86400.0
 
 
-class Api:
+class FakeTronApi:
     """A Kubernetes API with one Tron node, whose lag shrinks by `gains` seconds with each query."""
 
     def __init__(self, *, started: bool = True, behind: float = 0.0, gains: float = 0.0) -> None:
@@ -55,109 +55,105 @@ class Api:
         node = {"metadata": {"name": "worker-3"}, "status": {"conditions": [ready]}}
         return {"Pod": [pod], "Node": [node]}.get(kind, [])
 
-    def request(self, method: str, path: str, **more: Any) -> dict[str, Any]:
+    def request(self, method: str, path: str, **options: Any) -> dict[str, Any]:
         assert (method, path.rpartition("proxy")[2]) == ("GET", "/wallet/getnowblock")
         moment = time.time() - self.behind
         self.behind -= self.gains
         return {"block_header": {"raw_data": {"timestamp": moment * 1000}}}
 
 
-def with_api(target: Target, api: Api) -> Any:
-    return context(target).within(connections=SimpleNamespace(kubernetes=api))
+def with_api(target: Target, api: FakeTronApi) -> Any:
+    return make_context(target).with_changes(connections=SimpleNamespace(kubernetes=api))
 
 
-def test_the_identity_of_a_solana_node_is_a_key_pair_made_once(cluster: Topology, target: Target) -> None:
-    plan = plan_bringup(cluster, target, looked=False)
-    operation = operation_for(plan["kubernetes/solana-identity"])
+def test_solana_identity_is_generated_once(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(cluster, target, compare_live=False)
+    operation = create_operation(plan["kubernetes/solana-identity"])
     assert isinstance(operation, SolanaIdentity)
-    ctx = context(target)
-    content = operation.content(ctx)
+    ctx = make_context(target)
+    content = operation.ensure_content(ctx)
     pair = bytes(json.loads(content["identity.json"]))
     key = Ed25519PrivateKey.from_private_bytes(pair[:32])
     assert key.public_key().public_bytes_raw() == pair[32:]
-    assert operation.content(ctx) == content
+    assert operation.ensure_content(ctx) == content
 
 
-def test_a_node_that_is_ending_does_not_stand_for_the_one_that_follows_it(
-    cluster: Topology, target: Target
-) -> None:
-    api = Api()
+def test_terminating_pod_is_not_serving(cluster: Topology, target: Target) -> None:
+    api = FakeTronApi()
     api.metadata["deletionTimestamp"] = "2026-05-02T03:00:00Z"
-    serves = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"])
+    serves = create_operation(plan_bringup(cluster, target, compare_live=False)["chains/tron"])
     assert serves.probe(with_api(target, api)) == Absent("tron-0 is terminating")
 
 
-def test_bring_up_goes_on_when_a_node_serves_however_far_behind_it_is(
-    cluster: Topology, target: Target
-) -> None:
-    step = plan_bringup(cluster, target, looked=False)["chains/tron"]
-    check = operation_for(step).look  # type: ignore[attr-defined]
-    assert isinstance(check(with_api(target, Api(behind=900 * DAY))), Found)
-    outcome = check(with_api(target, Api(started=False)))
+def test_bring_up_does_not_wait_for_sync(cluster: Topology, target: Target) -> None:
+    step = plan_bringup(cluster, target, compare_live=False)["chains/tron"]
+    check = create_operation(step).check  # type: ignore[attr-defined]
+    assert isinstance(check(with_api(target, FakeTronApi(behind=900 * DAY))), Found)
+    outcome = check(with_api(target, FakeTronApi(started=False)))
     assert isinstance(outcome, Absent)
     assert outcome.reason == "tron-0 is not serving yet; tron: back-off 10s restarting failed container"
 
 
-def test_a_node_on_a_machine_that_is_gone_does_not_serve_although_its_pod_says_so(
-    cluster: Topology, target: Target
-) -> None:
-    api = Api()
+def test_pod_on_unready_node_is_not_serving(cluster: Topology, target: Target) -> None:
+    api = FakeTronApi()
     api.powered = False
-    check = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"]).look  # type: ignore[attr-defined]
-    assert absent(check(with_api(target, api))) == ["tron-0", "worker-3"]
+    check = create_operation(plan_bringup(cluster, target, compare_live=False)["chains/tron"]).check  # type: ignore[attr-defined]
+    assert extract_absent_values(check(with_api(target, api))) == ["tron-0", "worker-3"]
 
 
-def test_a_first_sync_is_told_and_fails_no_claim(cluster: Topology, target: Target) -> None:
+def test_initial_sync_passes_verification(cluster: Topology, target: Target) -> None:
     parts = {"chains": [{"role": "tron", "pod": "tron-0", "machine": "worker-3"}]}
-    served, _ = chain_nodes(with_api(target, Api(behind=900 * DAY)), Subject([], parts))
+    served, _ = check_chain_nodes(
+        with_api(target, FakeTronApi(behind=900 * DAY)), VerificationSubject([], parts)
+    )
     assert served.holds
     assert "900 d behind" in served.measured
 
 
-def test_what_is_left_of_a_sync_follows_from_its_pace_between_two_looks() -> None:
-    clock = HandClock()
-    api: Any = Api(behind=10 * DAY, gains=DAY)
-    status = following(api, {"tron-0": "tron"}, sleep=clock.sleep, clock=clock.now)["tron-0"]
-    assert status.behind == pytest.approx(9 * DAY, abs=60)
+def test_remaining_time_follows_from_sync_rate() -> None:
+    clock = ManualClock()
+    api: Any = FakeTronApi(behind=10 * DAY, gains=DAY)
+    status = measure_sync_status(api, {"tron-0": "tron"}, sleep=clock.sleep, clock=clock.now)["tron-0"]
+    assert status.lag_s == pytest.approx(9 * DAY, abs=60)
     # It gains one day per sample interval and is nine days behind.
-    assert status.left == pytest.approx(9 * BETWEEN_LOOKS_S, rel=0.01)
-    assert values(status.told()) == ["9", "45"]
+    assert status.remaining_s == pytest.approx(9 * SAMPLE_INTERVAL_S, rel=0.01)
+    assert extract_values(status.describe()) == ["9", "45"]
 
 
-def test_a_node_that_falls_back_has_no_estimate() -> None:
-    api: Any = Api(behind=10 * DAY, gains=-DAY)
-    status = following(api, {"tron-0": "tron"}, sleep=lambda _: None)["tron-0"]
-    assert status.left is None
-    assert values(status.told()) == ["11"]
+def test_growing_lag_has_no_estimate() -> None:
+    api: Any = FakeTronApi(behind=10 * DAY, gains=-DAY)
+    status = measure_sync_status(api, {"tron-0": "tron"}, sleep=lambda _: None)["tron-0"]
+    assert status.remaining_s is None
+    assert extract_values(status.describe()) == ["11"]
 
 
-def test_a_node_in_step_is_asked_once_and_a_silent_one_says_nothing() -> None:
+def test_synced_or_unreachable_node_is_not_resampled() -> None:
     def fail_on_sleep(_: float) -> None:
         raise AssertionError("a second sample is not needed")
 
-    api: Any = Api(behind=3)
-    assert following(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"].in_step
+    api: Any = FakeTronApi(behind=3)
+    assert measure_sync_status(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"].is_synced
 
     def refuse(*_: object, **__: object) -> None:
         raise KubernetesError("error trying to reach service", 503)
 
     api.request = refuse
-    assert following(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"] == Following(None)
+    assert measure_sync_status(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"] == ChainSyncStatus(
+        None
+    )
 
 
-def test_on_real_systems_a_bring_up_ends_with_chains_that_sync(cluster: Topology, tmp_path: Path) -> None:
-    plan = plan_bringup(cluster, Target("live", tmp_path), looked=False)
-    history = planned(plan, cluster)
-    assert {history.of(name)[-1].state for name in CHAINS} == {State.SYNCING}
+def test_real_bring_up_ends_with_chains_syncing(cluster: Topology, tmp_path: Path) -> None:
+    plan = plan_bringup(cluster, Target("live", tmp_path), compare_live=False)
+    history = build_planned_timeline(plan, cluster)
+    assert {history.get_intervals(name)[-1].state for name in CHAINS} == {State.SYNCING}
     timeout_s = Target("live", tmp_path).patience.chains_ready
     assert all(plan[f"chains/{name}"].duration.quantile(0.99) < timeout_s for name in CHAINS)
 
 
-def test_a_client_that_is_not_known_here_is_refused_before_anything_is_made(
-    cluster: Topology, target: Target
-) -> None:
+def test_unsupported_client_is_rejected(cluster: Topology, target: Target) -> None:
     node = next(workload for workload in cluster.workloads if workload.role == "ethereum")
     assert isinstance(node, Workload)
     other = cluster.with_component(replace(node, image="hyperledger/besu:25.11.0"))
     with pytest.raises(CannotPlan, match=r"unsupported .*besu.* client-go or geth"):
-        plan_bringup(other, target, looked=False)
+        plan_bringup(other, target, compare_live=False)

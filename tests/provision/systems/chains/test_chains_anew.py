@@ -16,54 +16,52 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.state.connections import TALOS_SECRETS
-from meshlab.provision.systems.chains.anew import begun_anew
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.chains.anew import describe_resyncs
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
-from support.clock import PATIENCE_S
-from support.single_control_plane import moved
+from meshlab.provision.systems.session import open_context
+from support.clock import WAIT_TIMEOUT_S
+from support.single_control_plane import readdress_step
 
 
 @pytest.mark.parametrize(
     ("mode", "step", "comes"),
     [("direct", "talos/{}-config", Action.CREATE), ("omni", "omni/{}-joined", Action.WAIT)],
 )
-def test_a_node_on_a_new_machine_is_told_with_the_time_that_its_data_takes(
+def test_new_machine_gets_resync_estimate(
     mode: str, step: str, comes: Action, cluster: Topology, target: Target
 ) -> None:
-    plan = plan_bringup(cluster, target, mode, looked=False)  # type: ignore[arg-type]
-    assert begun_anew(plan, cluster) == []  # a new cluster needs no warning
+    plan = plan_bringup(cluster, target, mode, compare_live=False)  # type: ignore[arg-type]
+    assert describe_resyncs(plan, cluster) == []  # a new cluster needs no warning
     existing = replace(plan, actions={plan_step.id: Action.UNCHANGED for plan_step in plan})
-    assert begun_anew(existing, cluster) == []
-    (warning,) = begun_anew(
+    assert describe_resyncs(existing, cluster) == []
+    (warning,) = describe_resyncs(
         replace(existing, actions={**existing.actions, step.format("worker-3"): comes}), cluster
     )
     assert warning.startswith("tron keeps its data only if its old disk is now in worker-3")
     assert "90.3 d (60.2 d to 120 d), from genesis" in warning
     changing = {step.format(master.name): Action.CHANGE for master in cluster.control_plane}
     both = replace(existing, actions={**existing.actions, **changing, step.format("worker-3"): comes})
-    assert begun_anew(both, cluster) == [warning], "also where the masters' configuration changes"
+    assert describe_resyncs(both, cluster) == [warning], "also where the masters' configuration changes"
 
 
-def test_what_is_on_a_disk_is_wiped_only_when_a_person_has_said_so(
-    tmp_path: Path, cluster: Topology, target: Target
-) -> None:
+def test_occupied_install_disk_needs_approval(tmp_path: Path, cluster: Topology, target: Target) -> None:
     """Talos erases its install disk regardless of the wipe setting."""
-    step = plan_bringup(cluster, target, looked=False)["talos/worker-3-config"]
+    step = plan_bringup(cluster, target, compare_live=False)["talos/worker-3-config"]
     disk = DiskSpec(step.settings["node"]["install_disk"].removeprefix("/dev/"), 10**12)
 
     async def scenario() -> None:
-        async with talos_site.cluster(tmp_path / "site", shared_bundle(), 85) as site:
+        async with talos_site.start_talos_site(tmp_path / "site", shared_bundle(), 85) as site:
             used, fresh = (
                 site.machine(name, host, disks=(replace(disk, holds=holds),))
                 for name, host, holds in (("used", 21, ("u-tron",)), ("fresh", 22, ()))
             )
-            with opened(target, "hybrid") as context:
+            with open_context(target, "hybrid") as context:
                 context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
                 for machine in (used, fresh):
                     await machine.power_on()
-                    await machine.wait_for("maintenance", PATIENCE_S)
-                    send = operation_for(moved(step, machine.hardware.address))._send  # type: ignore[attr-defined]
+                    await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
+                    send = create_operation(readdress_step(step, machine.hardware.address))._send  # type: ignore[attr-defined]
                     if machine is fresh:
                         await call(send, context, maintenance=True)
                         assert machine.config is not None

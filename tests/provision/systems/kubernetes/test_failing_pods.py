@@ -16,20 +16,20 @@ from meshlab.live.target import Patience, Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, StepFailed
-from support.provision.operation_context import context
+from support.provision.operation_context import make_context
 
-STORED = "5f" * 32
+STORED_SECRET = "5f" * 32
 LOG = (
     "\x1b[31mpanic: decisive line\x1b[0m\n"
     + "  a stack frame\n" * 40
-    + f"using {STORED}\nwith password=canary1\n"
+    + f"using {STORED_SECRET}\nwith password=canary1\n"
 )
 
 
-def pod(name: str, reason: str, restarts: int, *, key: str = "containerStatuses") -> dict[str, Any]:
+def make_pod(name: str, reason: str, restarts: int, *, key: str = "containerStatuses") -> dict[str, Any]:
     state = {"waiting": {"reason": reason, "message": "decisive message"}} if reason else {"running": {}}
     status = {
         "name": "main",
@@ -44,11 +44,11 @@ def pod(name: str, reason: str, restarts: int, *, key: str = "containerStatuses"
     }
 
 
-class Failing:
+class FailingPodConnections:
     """Connections to a cluster in which one pod fails again between any two listings."""
 
     def __init__(self, name: str, reason: str, key: str = "containerStatuses") -> None:
-        self.pods = (pod(name, reason, restarts, key=key) for restarts in count(1))
+        self.pods = (make_pod(name, reason, restarts, key=key) for restarts in count(1))
         self.kubernetes = self
 
     def list(self, version: str, kind: str, namespace: str = "") -> Any:
@@ -64,16 +64,16 @@ class Failing:
         raise KubernetesError("connection refused")
 
 
-def impatient(target: Target, connections: object, deadline_s: float = 20.0) -> Context:
+def make_fast_context(target: Target, connections: object, deadline_s: float = 20.0) -> OperationContext:
     waits = dict.fromkeys(("chains_ready", "pods_running", "nodes_ready", "kubernetes_api"), deadline_s)
-    base = context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
-    base.strongbox.put("ethereum jwt", Secret(STORED), replace=True)
-    return base.within(connections=connections)
+    base = make_context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
+    base.strongbox.put("ethereum jwt", Secret(STORED_SECRET), replace=True)
+    return base.with_changes(connections=connections)
 
 
-def failure(step: Step, here: Context) -> str:
+def run_until_failure(step: Step, run_context: OperationContext) -> str:
     with pytest.raises(StepFailed) as stopped:
-        operation_for(step).perform(here)
+        create_operation(step).perform(run_context)
     assert stopped.value.reaction == "stop"
     return str(stopped.value)
 
@@ -89,26 +89,35 @@ def failure(step: Step, here: Context) -> str:
     ],
 )
 def test_a_wait_stops_and_quotes_the_cause(cluster: Topology, target: Target, step: str, name: str) -> None:
-    waiting = plan_bringup(cluster, target, looked=False)[step]
-    text = failure(waiting, impatient(target, Failing(name, "CrashLoopBackOff")))
+    waiting = plan_bringup(cluster, target, compare_live=False)[step]
+    text = run_until_failure(
+        waiting, make_fast_context(target, FailingPodConnections(name, "CrashLoopBackOff"))
+    )
     assert all(part in text for part in (name, "101", "password=", "panic: decisive line"))
-    assert not any(part in text for part in (STORED, "canary", "\x1b"))
-    text = failure(waiting, impatient(target, Failing(name, "ErrImagePull", "initContainerStatuses")))
+    assert not any(part in text for part in (STORED_SECRET, "canary", "\x1b"))
+    text = run_until_failure(
+        waiting,
+        make_fast_context(target, FailingPodConnections(name, "ErrImagePull", "initContainerStatuses")),
+    )
     assert all(part in text for part in (name, "ErrImagePull", "decisive message"))
 
 
 def test_a_crash_loop_blocks_neither_planning_nor_other_waits(cluster: Topology, target: Target) -> None:
-    plan = plan_bringup(cluster, target, looked=False)
-    run_context = impatient(target, Failing("solana-0", "CrashLoopBackOff"), deadline_s=0.1)
-    assert isinstance(operation_for(plan["chains/solana"]).probe(run_context), Absent)
-    assert "solana-0" not in failure(plan["chains/tron"], run_context)
+    plan = plan_bringup(cluster, target, compare_live=False)
+    run_context = make_fast_context(
+        target, FailingPodConnections("solana-0", "CrashLoopBackOff"), deadline_s=0.1
+    )
+    assert isinstance(create_operation(plan["chains/solana"]).probe(run_context), Absent)
+    assert "solana-0" not in run_until_failure(plan["chains/tron"], run_context)
 
 
 def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: Target) -> None:
     name = "kube-system/kube-apiserver-master-1"
     restarts = count(1)
     crashing = SimpleNamespace(
-        list=lambda _: [SimpleNamespace(id=name, data=pod("", "CrashLoopBackOff", next(restarts))["status"])],
+        list=lambda _: [
+            SimpleNamespace(id=name, data=make_pod("", "CrashLoopBackOff", next(restarts))["status"])
+        ],
         pod_containers=lambda: [SimpleNamespace(id=f"{name}:main:0a1b", status="CONTAINER_EXITED")],
         read_container_log=lambda _: [LOG.encode()],
     )
@@ -118,9 +127,11 @@ def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: 
         kubernetes=SimpleNamespace(readiness_error="CERTIFICATE_VERIFY_FAILED"),
         talos=lambda address, **_: nullcontext(clients.get(address, SimpleNamespace(list=lambda _: []))),
     )
-    plan = plan_bringup(cluster, target, looked=False)
-    assert "decisive line" in failure(plan["kubernetes/api-servers"], impatient(target, connections))
-    timed_out = failure(plan["kubernetes/api"], impatient(target, connections, 0.1))
+    plan = plan_bringup(cluster, target, compare_live=False)
+    assert "decisive line" in run_until_failure(
+        plan["kubernetes/api-servers"], make_fast_context(target, connections)
+    )
+    timed_out = run_until_failure(plan["kubernetes/api"], make_fast_context(target, connections, 0.1))
     assert "decisive line" not in timed_out and "CERTIFICATE_VERIFY_FAILED" in timed_out
 
 
@@ -141,26 +152,29 @@ HISTORIES = {
 
 
 @pytest.mark.parametrize("case", HISTORIES)
-def test_when_a_wait_stops_with_the_default_patience(case: str) -> None:
+def test_stop_time_with_default_grace_period(case: str) -> None:
     from meshlab.provision.systems.kubernetes.failures import FailureWatch
 
     watch, (history, expected) = FailureWatch(Patience().retries), HISTORIES[case]
-    assert next((now for now, *state in history if watch.stuck([pod("p", *state)], now)), None) == expected
+    assert (
+        next((now for now, *state in history if watch.find_stuck([make_pod("p", *state)], now)), None)
+        == expected
+    )
 
 
 def test_a_container_that_recovered_gets_a_new_grace_period() -> None:
     from meshlab.provision.systems.kubernetes.failures import FailureWatch
 
-    ready = pod("p", "", 1)
+    ready = make_pod("p", "", 1)
     ready["status"]["containerStatuses"][0]["ready"] = True
-    crashed = pod("p", CRASH, 2)
+    crashed = make_pod("p", CRASH, 2)
     watch = FailureWatch(120)
     observations = {
-        0: pod("p", "", 0),
-        5: pod("p", CRASH, 1),
+        0: make_pod("p", "", 0),
+        5: make_pod("p", CRASH, 1),
         20: ready,
         3000: ready,
         3600: crashed,
         3720: crashed,
     }
-    assert [now for now, state in observations.items() if watch.stuck([state], now)] == [3720]
+    assert [now for now, state in observations.items() if watch.find_stuck([state], now)] == [3720]

@@ -16,35 +16,35 @@ from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.request import Asked
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.readiness import SKIP_LABEL
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed, Unreachable
-from support.workload_clusters import rack
+from support.workload_clusters import make_rack
 
-BEFORE = "kubernetes/workloads-before-worker-1"
-AFTER = "kubernetes/workloads-after-worker-1"
+BASELINE_STEP = "kubernetes/workloads-before-worker-1"
+RECOVERY_STEP = "kubernetes/workloads-after-worker-1"
 
 
-def metadata(name, owner=""):
+def make_metadata(name, owner=""):
     kind, _, owner_name = owner.partition("/")
     references = [{"kind": kind, "name": owner_name, "controller": True}] if owner else []
     return {"name": name, "ownerReferences": references}
 
 
-def pod(name, owner="ReplicaSet/web-1", node="worker-1", *, ready=True, run=1, restart="Always"):
+def make_pod(name, owner="ReplicaSet/web-1", node="worker-1", *, ready=True, run=1, restart="Always"):
     containers = [{"ready": ready, "containerID": f"containerd://{name}-{run}"}]
     return {
-        "metadata": metadata(name, owner),
+        "metadata": make_metadata(name, owner),
         "spec": {"nodeName": node, "restartPolicy": restart},
         "status": {"phase": "Running", "containerStatuses": containers},
     }
 
 
-def node(boot, ready=True, name="worker-1", address=""):
+def make_node(boot, ready=True, name="worker-1", address=""):
     status = {
         "nodeInfo": {"bootID": boot},
         "conditions": [{"type": "Ready", "status": str(ready)}],
@@ -63,13 +63,15 @@ class FakeCluster:
         self.alarms = []
         self.errors = {}
         self.objects = {
-            "nodes": [node("old")],
-            "deployments": [{"metadata": metadata("web"), "spec": {"replicas": 2}}],
-            "replicasets": [{"metadata": metadata(name, "Deployment/web")} for name in ("web-1", "web-2")],
-            "daemonsets": [{"metadata": metadata("csi"), "status": {"desiredNumberScheduled": 0}}],
+            "nodes": [make_node("old")],
+            "deployments": [{"metadata": make_metadata("web"), "spec": {"replicas": 2}}],
+            "replicasets": [
+                {"metadata": make_metadata(name, "Deployment/web")} for name in ("web-1", "web-2")
+            ],
+            "daemonsets": [{"metadata": make_metadata("csi"), "status": {"desiredNumberScheduled": 0}}],
         }
         patience = Patience(poll=0, call=0, kubernetes_api=0, pods_running=0, chains_ready=0)
-        self.context = Context(replace(target, patience=patience), "hybrid", None, self)
+        self.context = OperationContext(replace(target, patience=patience), "hybrid", None, self)
 
     def pages(self, path, selectors=None):
         resource = path.rpartition("/")[2]
@@ -87,18 +89,18 @@ class FakeCluster:
         )
 
     def probe(self, step):
-        return operation_for(self.plan[step]).probe(self.context)
+        return create_operation(self.plan[step]).probe(self.context)
 
     def perform(self, step):
         """Keep only what the journal would, as for a resumed run."""
-        result = operation_for(self.plan[step]).perform(self.context)
+        result = create_operation(self.plan[step]).perform(self.context)
         self.context.results[step] = json.loads(json.dumps(result))
         return result
 
     def reboot(self, before, after):
         self.objects["pods"] = before
-        self.perform(BEFORE)
-        self.objects |= {"pods": after, "nodes": [node("new")]}
+        self.perform(BASELINE_STEP)
+        self.objects |= {"pods": after, "nodes": [make_node("new")]}
 
 
 @pytest.fixture
@@ -106,42 +108,46 @@ def fake(cluster, target):
     return FakeCluster(plan_reboot(cluster, target, ["worker-1", "master-1"]), target)
 
 
-PEER = pod("b", node="worker-2")
+PEER = make_pod("b", node="worker-2")
 CASES = {
-    "restarted": ([pod("a"), PEER], [pod("a", run=2), PEER], Found),
-    "stale Ready condition": ([pod("a"), PEER], [pod("a"), PEER], Absent),
-    "starting": ([pod("a"), PEER], [pod("a", run=2, ready=False), PEER], Absent),
-    "not replaced yet": ([pod("a"), PEER], [PEER], Absent),
-    "starting elsewhere": ([pod("a")], [pod("c", node="worker-3", ready=False)], Absent),
-    "moved and rolled out": ([pod("a")], [pod("c", "ReplicaSet/web-2", "worker-3")], Found),
-    "scaled down": ([pod("a"), pod("c"), PEER], [pod("a", run=2), PEER], Found),
-    "deleted": ([pod("db-0", "StatefulSet/db")], [], Found),
-    "already broken": ([pod("a", ready=False)], [pod("c", ready=False)], Found),
-    "degraded further": ([pod("a"), pod("c", ready=False)], [pod("c", ready=False)], Absent),
-    "unrelated failure": ([PEER], [pod("b", node="worker-2", ready=False)], Found),
-    "arrived after the baseline": ([], [pod("a", ready=False)], Absent),
-    "daemon only elsewhere": ([pod("a", "DaemonSet/csi")], [pod("b", "DaemonSet/csi", "worker-2")], Absent),
-    "daemon replaced": ([pod("a", "DaemonSet/csi")], [pod("b", "DaemonSet/csi")], Found),
-    "custom controller": ([pod("pg-1", "Cluster/pg")], [], Absent),
-    "one-off pods": ([pod("a", "Runner/a", restart="Never"), pod("debug", "")], [], Found),
-    "job": ([pod("a", "Job/backup")], [pod("b", "Job/backup", ready=False)], Found),
+    "restarted": ([make_pod("a"), PEER], [make_pod("a", run=2), PEER], Found),
+    "stale Ready condition": ([make_pod("a"), PEER], [make_pod("a"), PEER], Absent),
+    "starting": ([make_pod("a"), PEER], [make_pod("a", run=2, ready=False), PEER], Absent),
+    "not replaced yet": ([make_pod("a"), PEER], [PEER], Absent),
+    "starting elsewhere": ([make_pod("a")], [make_pod("c", node="worker-3", ready=False)], Absent),
+    "moved and rolled out": ([make_pod("a")], [make_pod("c", "ReplicaSet/web-2", "worker-3")], Found),
+    "scaled down": ([make_pod("a"), make_pod("c"), PEER], [make_pod("a", run=2), PEER], Found),
+    "deleted": ([make_pod("db-0", "StatefulSet/db")], [], Found),
+    "already broken": ([make_pod("a", ready=False)], [make_pod("c", ready=False)], Found),
+    "degraded further": ([make_pod("a"), make_pod("c", ready=False)], [make_pod("c", ready=False)], Absent),
+    "unrelated failure": ([PEER], [make_pod("b", node="worker-2", ready=False)], Found),
+    "arrived after the baseline": ([], [make_pod("a", ready=False)], Absent),
+    "daemon only elsewhere": (
+        [make_pod("a", "DaemonSet/csi")],
+        [make_pod("b", "DaemonSet/csi", "worker-2")],
+        Absent,
+    ),
+    "daemon replaced": ([make_pod("a", "DaemonSet/csi")], [make_pod("b", "DaemonSet/csi")], Found),
+    "custom controller": ([make_pod("pg-1", "Cluster/pg")], [], Absent),
+    "one-off pods": ([make_pod("a", "Runner/a", restart="Never"), make_pod("debug", "")], [], Found),
+    "job": ([make_pod("a", "Job/backup")], [make_pod("b", "Job/backup", ready=False)], Found),
 }
 
 
 @pytest.mark.parametrize(("before", "after", "expected"), CASES.values(), ids=CASES)
 def test_workloads_must_be_as_available_as_before(fake, before, after, expected):
     fake.reboot(before, after)
-    assert isinstance(fake.probe(AFTER), expected)
+    assert isinstance(fake.probe(RECOVERY_STEP), expected)
 
 
 @pytest.mark.parametrize(
     "resource", ["nodes", "pods", "replicasets", "deployments", "statefulsets", "daemonsets"]
 )
 @pytest.mark.parametrize("status", [0, 403, 404, 503])
-def test_an_unreadable_kind_is_neither_a_baseline_nor_a_recovery(fake, resource, status):
-    fake.reboot([pod("a")], [pod("a", run=2)])
+def test_unreadable_kind_fails_baseline_and_recovery(fake, resource, status):
+    fake.reboot([make_pod("a")], [make_pod("a", run=2)])
     fake.errors[resource] = status
-    for step in (BEFORE, AFTER):
+    for step in (BASELINE_STEP, RECOVERY_STEP):
         with pytest.raises(StepFailed, match=resource):
             fake.perform(step)
 
@@ -150,30 +156,32 @@ def test_one_machine_can_be_rebooted_to_repair_the_api(cluster, target):
     fake = FakeCluster(plan_reboot(cluster, target, ["worker-1"]), target)
     fake.errors["nodes"] = 403
     with pytest.raises(StepFailed):
-        fake.perform(BEFORE)
+        fake.perform(BASELINE_STEP)
     fake.errors["nodes"] = 503
-    fake.reboot([], [pod("a", ready=False)])
-    assert isinstance(fake.probe(AFTER), Unreachable)
+    fake.reboot([], [make_pod("a", ready=False)])
+    assert isinstance(fake.probe(RECOVERY_STEP), Unreachable)
     fake.errors.clear()
-    assert isinstance(fake.probe(AFTER), Absent)
+    assert isinstance(fake.probe(RECOVERY_STEP), Absent)
 
 
 def test_a_chain_node_that_was_already_failing_is_not_awaited(fake):
-    failing = pod("solana-0", "StatefulSet/solana", ready=False)
+    failing = make_pod("solana-0", "StatefulSet/solana", ready=False)
     failing["metadata"]["namespace"] = "chains"
     fake.reboot([failing], [failing])
     assert isinstance(fake.probe("chains/solana-after-worker-1"), Found)
 
 
-def test_the_drain_preview_uses_the_running_pods_if_they_can_be_read(fake, cluster, target, monkeypatch):
+def test_drain_preview_uses_live_pods_if_readable(fake, cluster, target, monkeypatch):
     monkeypatch.setattr(Connections, "kubernetes", fake)
-    debug = pod("debug", "")
+    debug = make_pod("debug", "")
     debug["spec"]["containers"] = [{"name": "shell", "image": "busybox"}]
     fake.objects = {
-        "nodes": [node("old", name=machine.name, address=machine.address) for machine in cluster.machines],
+        "nodes": [
+            make_node("old", name=machine.name, address=machine.address) for machine in cluster.machines
+        ],
         "pods": [debug],
     }
-    request = Asked(reboot=("worker-1",))
+    request = PlanRequest(reboot=("worker-1",))
     live = request.plan(cluster, target)
     (drain,) = preview_drains(live, cluster)
     assert "debug" in drain.interrupted
@@ -183,22 +191,22 @@ def test_the_drain_preview_uses_the_running_pods_if_they_can_be_read(fake, clust
 
 
 def test_the_skip_label_applies_to_one_boot(fake):
-    fake.reboot([pod("a")], [])
+    fake.reboot([make_pod("a")], [])
     labels = fake.objects["nodes"][0]["metadata"]["labels"] = {SKIP_LABEL: "old"}
     with pytest.raises(StepFailed, match=f"worker-1 {SKIP_LABEL}=new"):
-        fake.perform(AFTER)
+        fake.perform(RECOVERY_STEP)
     labels[SKIP_LABEL] = "new"
-    assert fake.perform(AFTER)["skipped"] == ["Deployment/default/web"]
+    assert fake.perform(RECOVERY_STEP)["skipped"] == ["Deployment/default/web"]
 
 
 @pytest.mark.parametrize(
     ("stage", "ready", "nodes", "expected"),
     [
-        ("running", True, [node("new")], Found),
-        ("booting", True, [node("new")], Absent),
-        ("running", False, [node("new")], Absent),
-        ("running", True, [node("old")], Absent),
-        ("running", True, [node("new", ready=False)], Absent),
+        ("running", True, [make_node("new")], Found),
+        ("booting", True, [make_node("new")], Absent),
+        ("running", False, [make_node("new")], Absent),
+        ("running", True, [make_node("old")], Absent),
+        ("running", True, [make_node("new", ready=False)], Absent),
         ("running", True, [], Absent),
     ],
 )
@@ -209,9 +217,9 @@ def test_machine_and_node_must_be_ready_in_this_boot(fake, stage, ready, nodes, 
 
 
 def test_a_node_of_another_name_is_found_by_address(fake, cluster):
-    fake.objects["nodes"] = [node("old", name="talos-x7", address=cluster.machine("worker-1").address)]
-    fake.objects["pods"] = [pod("a", node="talos-x7")]
-    assert fake.perform(BEFORE)["baseline"]["ready"] == {"Deployment/default/web": 1}
+    fake.objects["nodes"] = [make_node("old", name="talos-x7", address=cluster.machine("worker-1").address)]
+    fake.objects["pods"] = [make_pod("a", node="talos-x7")]
+    assert fake.perform(BASELINE_STEP)["baseline"]["ready"] == {"Deployment/default/web": 1}
 
 
 def test_with_etcd_full_only_a_single_reboot_finishes(fake, cluster, target):
@@ -224,19 +232,19 @@ def test_with_etcd_full_only_a_single_reboot_finishes(fake, cluster, target):
 
 
 def test_each_rolling_plan_waits_between_ordinary_workers(target, monkeypatch):
-    topology = rack(workers=3)
+    topology = make_rack(workers=3)
     waits = {"talos/ready-w0", "kubernetes/workloads-after-w0"}
     assert waits <= plan_reboot(topology, target, ["w0", "w1"]).ancestors("talos/reboot-w1")
-    upgrade = plan_upgrade(topology, target, "talos", looked=False)
+    upgrade = plan_upgrade(topology, target, "talos", compare_live=False)
     assert waits <= upgrade.ancestors("kubernetes/drain-w1")
     assert "talos/ready-w0" in upgrade.ancestors("kubernetes/uncordon-w0")
     assert "kubernetes/workloads-before-w0" in upgrade.ancestors("kubernetes/drain-w0")
-    monkeypatch.setattr(Situation, "silent", frozenset())
+    monkeypatch.setattr(ObservedState, "unreachable_machines", frozenset())
     retirement = plan_retirement(topology, target, ["w0", "w1"])
     assert "kubernetes/workloads-after-w0" in retirement.ancestors("talos/wipe-w0")
 
 
-def test_an_upgrade_through_omni_checks_the_workloads_once_vault_is_unsealed(cluster, target):
-    plan = plan_upgrade(cluster, replace(target, mode="omni"), "talos", looked=False)
+def test_omni_upgrade_checks_workloads_after_unseal(cluster, target):
+    plan = plan_upgrade(cluster, replace(target, mode="omni"), "talos", compare_live=False)
     assert "kubernetes/workloads-before" in plan.ancestors("omni/talos-version")
     assert "vault/voters-after" in plan.ancestors("kubernetes/workloads-after")

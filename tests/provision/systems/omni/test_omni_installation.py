@@ -14,44 +14,44 @@ from typing import Any
 import pytest
 
 import meshlab
-from fakes.omni_site import patiently
-from fakes.racks import DATA, HOSTS, SYSTEM, Racks, racks
+from fakes.omni_site import wait_for_cleanup
+from fakes.racks import DATA, HOSTS, SYSTEM, BareMetalSite, start_bare_metal_site
 from meshlab.emulate.omni.audit import AuditLog
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.emulate.talos.machine import Machine
-from meshlab.incident.collect.collectors.omni import _audit
+from meshlab.incident.collect.collectors.omni import _fetch_audit_log
 from meshlab.live.omni import clusters, labelled
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.authors import authors
+from meshlab.live.omni.authors import read_authors
 from meshlab.live.omni.client import OmniClient
-from meshlab.live.omni.door import through_omni
+from meshlab.live.omni.door import connect_through_omni
 from meshlab.live.secret import Secret
 from meshlab.model import LiveError, Orchestrator
 from meshlab.provision.bringup import destroy
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.plan import Plan, in_order
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.omni.joining import valid_tokens
-from meshlab.provision.systems.omni.rendering import template
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.omni.joining import list_valid_token_ids
+from meshlab.provision.systems.omni.rendering import render_template
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from support.clock import until
 
-WHOLE = ("omni/running", "omni/token-revoked")
+FINAL_STEPS = ("omni/running", "omni/token-revoked")
 NIGHTLY = (pytest.mark.long, pytest.mark.nightly)
 
 
 @pytest.fixture
-def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Racks]:
-    with racks(tmp_path, getattr(request, "param", "omni")) as rack_site:
+def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[BareMetalSite]:
+    with start_bare_metal_site(tmp_path, getattr(request, "param", "omni")) as rack_site:
         yield rack_site
 
 
-def as_released(plan: Plan) -> Plan:
+def to_legacy_plan(plan: Plan) -> Plan:
     """Return the plan as release 440d48ed stored it: no inspections, and revocation right after the joins."""
     steps = (
         replace(
@@ -60,18 +60,18 @@ def as_released(plan: Plan) -> Plan:
         for step in plan
         if step.operation != "omni.inspected"
     )
-    return replace(plan, steps=in_order(tuple(steps)))
+    return replace(plan, steps=sort_topologically(tuple(steps)))
 
 
-def checks(site: Racks) -> dict[str, str]:
-    from meshlab.provision.systems.omni.checks import omni_checks
+def run_checks(site: BareMetalSite) -> dict[str, str]:
+    from meshlab.provision.systems.omni.checks import check_omni
 
-    draft = Draft(site.topology, site.target, list(site.plan()), mode="omni")
-    with opened(site.target, "lab") as context:
-        return {result.id: result.status for result in omni_checks(context, draft)}
+    draft = PlanBuilder(site.topology, site.target, list(site.plan()), mode="omni")
+    with open_context(site.target, "lab") as context:
+        return {result.id: result.status for result in check_omni(context, draft)}
 
 
-def swap(site: Racks, old: Machine, system: DiskSpec) -> Machine:
+def swap_machine(site: BareMetalSite, old: Machine, system: DiskSpec) -> Machine:
     """Delete a machine from Omni, and boot another at its address."""
     site.wait(old.power_off())
     until(lambda: site.client.remove(types.LINK, old.hardware.uuid), "Omni to delete the machine")
@@ -81,93 +81,95 @@ def swap(site: Racks, old: Machine, system: DiskSpec) -> Machine:
     return new
 
 
-def sync_unguarded(site: Racks) -> None:
+def sync_unguarded(site: BareMetalSite) -> None:
     machines = {name: site.site.site.machines[name].hardware.uuid for name in HOSTS}
-    text = template(site.plan()["omni/cluster"].settings, machines)
-    clusters.sync(site.client, clusters.changes(site.client, text), patiently)
+    text = render_template(site.plan()["omni/cluster"].settings, machines)
+    clusters.sync(site.client, clusters.diff_template(site.client, text), wait_for_cleanup)
 
 
 @pytest.mark.parametrize("stored", [False, pytest.param(True, marks=NIGHTLY)])
-def test_the_join_token_is_revoked_only_after_installation(site: Racks, stored: bool) -> None:
+def test_the_join_token_is_revoked_only_after_installation(site: BareMetalSite, stored: bool) -> None:
     machines = [site.boot(name) for name in HOSTS]
-    plan = site.plan(*WHOLE)
-    assert site.run(as_released(plan) if stored else plan) is Outcome.DONE, site.text
-    assert all(machine.disk.installed and machine.joined for machine in machines)
-    assert valid_tokens(site.client, "lab") == []
+    plan = site.plan(*FINAL_STEPS)
+    assert site.run(to_legacy_plan(plan) if stored else plan) is Outcome.DONE, site.text
+    assert all(machine.disk.installed and machine.siderolink_address for machine in machines)
+    assert list_valid_token_ids(site.client, "lab") == []
     site.set_role("Operator")
-    assert set(checks(site).values()) == {"pass"}, "Admin is needed only to create a token"
+    assert set(run_checks(site).values()) == {"pass"}, "Admin is needed only to create a token"
 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_machines_locked_out_by_a_revoked_token_rejoin_in_the_next_run(site: Racks) -> None:
+def test_machines_rejoin_after_token_revocation(site: BareMetalSite) -> None:
     _, worker = (site.boot(name) for name in HOSTS)
-    (token,) = valid_tokens(site.client, "lab")
+    (token,) = list_valid_token_ids(site.client, "lab")
     site.client.revoke_join_token(Secret(token))
     sync_unguarded(site)
     until(lambda: "unauthorized" in str(worker.kernel.lines), "Omni to refuse the installed worker")
-    assert site.run(site.plan(*WHOLE)) is Outcome.DONE, site.text
-    assert worker.joined and valid_tokens(site.client, "lab") == []
+    assert site.run(site.plan(*FINAL_STEPS)) is Outcome.DONE, site.text
+    assert worker.siderolink_address and list_valid_token_ids(site.client, "lab") == []
 
 
-def test_an_expired_token_is_extended_and_an_unused_revoked_one_is_replaced(site: Racks) -> None:
+def test_expired_token_is_extended_and_revoked_replaced(site: BareMetalSite) -> None:
     plan = site.plan()
-    step = operation_for(plan["omni/join-token"])
-    joined = operation_for(plan["omni/worker-1-joined"])
-    with opened(site.target, "lab") as context:
+    step = create_operation(plan["omni/join-token"])
+    joined = create_operation(plan["omni/worker-1-joined"])
+    with open_context(site.target, "lab") as context:
         step.perform(context)
-        (token,) = valid_tokens(site.client, "lab")
+        (token,) = list_valid_token_ids(site.client, "lab")
         site.client.renew_join_token(Secret(token), timedelta(seconds=-1))
-        assert step.probe(context).differs and joined.unmet(context)
+        assert step.probe(context).differs and joined.find_unmet_preconditions(context)
         step.perform(context)
-        assert valid_tokens(site.client, "lab") == [token] and not joined.unmet(context)
+        assert list_valid_token_ids(site.client, "lab") == [token] and not joined.find_unmet_preconditions(
+            context
+        )
         site.client.revoke_join_token(Secret(token))
         step.perform(context)
-        (other,) = valid_tokens(site.client, "lab")
+        (other,) = list_valid_token_ids(site.client, "lab")
     assert other != token
 
 
 @pytest.mark.parametrize("site", ["class"], indirect=True)
 @pytest.mark.parametrize("version", ["v1.11.0", pytest.param("v1.10.4", marks=NIGHTLY)])
-def test_talos_is_installed_on_the_disk_in_the_spec(site: Racks, version: str) -> None:
+def test_talos_is_installed_on_the_disk_in_the_spec(site: BareMetalSite, version: str) -> None:
     """The control-plane node is named in the template, and the worker is taken by a class."""
     site.omni.set_version(version)
     machines = [site.boot(name) for name in HOSTS]
-    plan = site.installation()
+    plan = site.plan_installation()
     assert site.run(plan) is Outcome.DONE, site.text
     until(lambda: all(machine.disk.installed for machine in machines), "the installation")
     assert [machine.disk.device for machine in machines] == ["sda", "sda"]
-    with opened(site.target, "lab") as context:
-        with_results = context.within(results=context.journal.settled(plan.run))
-        assert operation_for(plan["omni/cluster"]).probe(with_results) == Found({"cluster": "lab"})
+    with open_context(site.target, "lab") as context:
+        with_results = context.with_changes(results=context.journal.read_results(plan.run))
+        assert create_operation(plan["omni/cluster"]).probe(with_results) == Found({"cluster": "lab"})
 
 
-def test_an_earlier_disk_selection_is_corrected_before_the_machine_is_allocated(site: Racks) -> None:
+def test_disk_selection_is_fixed_before_allocation(site: BareMetalSite) -> None:
     site.omni.set_version("v1.11.0")
     site.client.create(types.INSTALL_DISK, "worker-1", types.INSTALL_DISK.spec_class(disk="/dev/nvme0n1"))
-    text = template(site.plan()["omni/cluster"].settings, {name: name for name in HOSTS})
+    text = render_template(site.plan()["omni/cluster"].settings, {name: name for name in HOSTS})
     changes = [
-        (item.verb, item.kind) for item in clusters.changes(site.client, text) if item.id == "worker-1"
+        (item.verb, item.kind) for item in clusters.diff_template(site.client, text) if item.id == "worker-1"
     ]
     assert changes == [("update", types.INSTALL_DISK), ("create", types.MACHINE_SET_NODE)]
 
 
-def test_kernel_arguments_typed_at_boot_stop_the_run_before_installation(site: Racks) -> None:
+def test_boot_time_kernel_arguments_block_installation(site: BareMetalSite) -> None:
     site.boot("master-1")
     worker = site.boot("worker-1", typed=True)
-    assert site.run(site.installation()) is Outcome.NEEDS_YOU and "siderolink.api" in site.text
+    assert site.run(site.plan_installation()) is Outcome.NEEDS_YOU and "siderolink.api" in site.text
     assert not site.client.resources(types.CLUSTER)
-    assert [id for id, status in checks(site).items() if status != "pass"] == ["omni.image/worker-1"]
+    assert [id for id, status in run_checks(site).items() if status != "pass"] == ["omni.image/worker-1"]
     sync_unguarded(site)
     until(
         lambda: worker.disk.installed and worker.services.get("kubelet"), "the worker to boot from its disk"
     )
-    assert not worker.joined
+    assert not worker.siderolink_address
 
 
 @pytest.mark.parametrize("site", ["class"], indirect=True)
 @pytest.mark.parametrize("hazard", ["stored plan", "foreign patch", "foreign machine in the class"])
-def test_creating_the_cluster_wipes_no_disk_that_was_not_inspected(site: Racks, hazard: str) -> None:
+def test_uninspected_disk_is_never_wiped(site: BareMetalSite, hazard: str) -> None:
     site.boot("master-1")
     worker = site.boot("worker-1", DATA, replace(SYSTEM, holds=("culprit",) * (hazard == "stored plan")))
     culprit = "culprit"
@@ -183,19 +185,19 @@ def test_creating_the_cluster_wipes_no_disk_that_was_not_inspected(site: Racks, 
             types.MACHINE_LABELS, culprit, types.MACHINE_LABELS.spec_class(), {labelled.CLASS: "lab-pool"}
         )
         site.wait(other.power_on())
-        until(lambda: other.joined, "the other machine to join")
-    assert site.run(as_released(site.installation())) is Outcome.NEEDS_YOU and culprit in site.text
+        until(lambda: other.siderolink_address, "the other machine to join")
+    assert site.run(to_legacy_plan(site.plan_installation())) is Outcome.NEEDS_YOU and culprit in site.text
     assert not site.client.resources(types.CLUSTER)
 
 
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.parametrize("site", ["omni", "class"], indirect=True)
-def test_a_replacement_worker_is_inspected_before_it_is_added(site: Racks) -> None:
+def test_a_replacement_worker_is_inspected_before_it_is_added(site: BareMetalSite) -> None:
     _, old = (site.boot(name) for name in HOSTS)
     plan = site.plan("omni/running")
     assert site.run(plan) is Outcome.DONE, site.text
-    new = swap(site, old, replace(SYSTEM, holds=("backup",), serial="S2"))
+    new = swap_machine(site, old, replace(SYSTEM, holds=("backup",), serial="S2"))
     again = replace(plan, serial=1)
     assert site.run(again) is Outcome.NEEDS_YOU and not new.disk.installed
     assert site.run(again, wipe="worker-1:sda:S2") is Outcome.DONE, site.text
@@ -204,24 +206,24 @@ def test_a_replacement_worker_is_inspected_before_it_is_added(site: Racks) -> No
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_a_machine_that_fails_inspection_can_be_swapped_within_the_run(site: Racks) -> None:
+def test_rejected_machine_can_be_swapped_mid_run(site: BareMetalSite) -> None:
     site.boot("master-1")
     old = site.boot("worker-1", DATA, replace(SYSTEM, holds=("backup",)))
-    plan = site.plan(*WHOLE)
+    plan = site.plan(*FINAL_STEPS)
     assert site.run(plan) is Outcome.NEEDS_YOU
-    new = swap(site, old, SYSTEM)
+    new = swap_machine(site, old, SYSTEM)
     assert site.run(plan) is Outcome.DONE, site.text
     assert new.disk.installed and not old.disk.installed
 
 
-def test_an_operator_is_refused_by_the_account_check(site: Racks) -> None:
+def test_an_operator_is_refused_by_the_account_check(site: BareMetalSite) -> None:
     site.set_role("Operator")
     assert site.run(site.plan("omni/account")) is Outcome.FAILED and "Admin" in site.text
-    assert checks(site)["omni.role"] == "fail"
+    assert run_checks(site)["omni.role"] == "fail"
 
 
-def test_a_reader_cannot_start_a_destroy(site: Racks) -> None:
-    plan = destroy(site.topology, site.target, looked=False)
+def test_a_reader_cannot_start_a_destroy(site: BareMetalSite) -> None:
+    plan = destroy(site.topology, site.target, compare_live=False)
     site.set_role("Reader")
     with pytest.raises(CannotPlan, match="Operator"):
         start_or_attach(plan, site.topology, site.target)
@@ -230,7 +232,7 @@ def test_a_reader_cannot_start_a_destroy(site: Racks) -> None:
         start_or_attach(plan, site.topology, site.target)
 
 
-def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
+def test_every_call_needs_the_role_that_omni_requires(site: BareMetalSite) -> None:
     client = site.client
     day = timedelta(days=1)
     kind = types.MACHINE_LABELS
@@ -239,7 +241,7 @@ def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
     labels = client.get(kind, uuid)
 
     def talos(cluster: str, method: str) -> None:
-        with through_omni(site.omni.url, site.account, cluster, uuid, timeout_s=30.0) as machine:
+        with connect_through_omni(site.omni.url, site.account, cluster, uuid, timeout_s=30.0) as machine:
             getattr(machine, method)()
 
     readers = ["Reader", "Auditor", "Operator", "Admin"]
@@ -285,23 +287,23 @@ def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
 @pytest.mark.parametrize(
     ("version", "status"), [("v1.6.6", "unknown"), ("v1.11.2", "pass"), ("v1.15.2", "unknown")]
 )
-def test_an_unsupported_omni_version_is_a_warning(site: Racks, version: str, status: str) -> None:
+def test_an_unsupported_omni_version_is_a_warning(site: BareMetalSite, version: str, status: str) -> None:
     site.omni.set_version(version)
     warnings: list[str] = []
-    with opened(site.target, "lab", warnings.append) as context:
-        assert operation_for(site.plan()["omni/account"]).probe(context) == Found({"version": version})
-    assert (checks(site)["version.omni"], version in str(warnings)) == (status, status == "unknown")
+    with open_context(site.target, "lab", warnings.append) as context:
+        assert create_operation(site.plan()["omni/account"]).probe(context) == Found({"version": version})
+    assert (run_checks(site)["version.omni"], version in str(warnings)) == (status, status == "unknown")
 
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_media_are_made_before_a_run_and_the_bring_up_keeps_their_token(site: Racks, tmp_path: Path) -> None:
+def test_bring_up_reuses_boot_media_token(site: BareMetalSite, tmp_path: Path) -> None:
     live = meshlab.load(site.spec).bind(target=site.target)
     with pytest.raises(NotApproved) as refusal:
         live.media(tmp_path / "media")
-    assert valid_tokens(site.client, "lab") == [] and not (tmp_path / "media").exists()
+    assert list_valid_token_ids(site.client, "lab") == [] and not (tmp_path / "media").exists()
     media = live.media(tmp_path / "media", approve=str(refusal.value).split("'")[1])
-    (token,) = valid_tokens(site.client, "lab")
+    (token,) = list_valid_token_ids(site.client, "lab")
     assert all(token in path.read_text() for path in media.files) and token not in repr(media)
     assert live.plan().plan.actions["omni/join-token"] == "unchanged"
 
@@ -314,12 +316,12 @@ class Crash(BaseException):
 @pytest.mark.nightly
 @pytest.mark.parametrize("site", ["omni", "class"], indirect=True)
 @pytest.mark.parametrize("version", ["v1.10.4", "v1.11.0"])
-def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
-    site: Racks, version: str, monkeypatch: pytest.MonkeyPatch
+def test_crash_at_any_point_leaves_one_cluster(
+    site: BareMetalSite, version: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     site.omni.set_version(version)
     seen: set[object] = set()
-    send = OmniClient._once
+    send = OmniClient._call_once
 
     def crash_once(*where: object) -> None:
         if where not in seen:
@@ -338,16 +340,20 @@ def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
                 assert site.run(plan, boundary=crash_once) is Outcome.DONE, site.text
                 return
 
-    monkeypatch.setattr(OmniClient, "_once", send_then_crash)
+    monkeypatch.setattr(OmniClient, "_call_once", send_then_crash)
     finish(site.plan("omni/join-token"))
-    assert len(valid_tokens(site.client, "lab")) == 1
+    assert len(list_valid_token_ids(site.client, "lab")) == 1
     machines = [site.boot(name) for name in HOSTS]
-    finish(site.plan(*WHOLE))
+    finish(site.plan(*FINAL_STEPS))
     assert [(machine.disk.device, machine.boots) for machine in machines] == [("sda", 2)] * 2
-    assert len(site.client.resources(types.MACHINE_SET_NODE)) == 2 and not valid_tokens(site.client, "lab")
-    removal = destroy(site.topology, site.target, looked=False)
+    assert len(site.client.resources(types.MACHINE_SET_NODE)) == 2 and not list_valid_token_ids(
+        site.client, "lab"
+    )
+    removal = destroy(site.topology, site.target, compare_live=False)
     finish(replace(removal, steps=(replace(removal["remove/omni/cluster"], needs=()),)))
-    assert not clusters.of_cluster(site.client, "lab") and not labelled.ours(site.client, "lab")
+    assert not clusters.list_cluster_resources(site.client, "lab") and not labelled.list_managed(
+        site.client, "lab"
+    )
     if version == "v1.11.0":
         assert [dict(item.annotations) for item in site.client.resources(types.INSTALL_DISK)] == [{}, {}]
     assert len(seen) > 40
@@ -359,21 +365,21 @@ def test_a_boot_image_that_omni_rejects_stops_the_inspection(site, booted, wante
     site.topology = replace(site.topology, versions=versions)
     site.boot("master-1", talos=wanted)
     site.boot("worker-1", talos=booted)
-    assert [id for id, status in checks(site).items() if status == "fail"] == ["talos.version/worker-1"]
+    assert [id for id, status in run_checks(site).items() if status == "fail"] == ["talos.version/worker-1"]
     assert site.run(site.plan("omni/worker-1-inspected")) is Outcome.NEEDS_YOU
     with pytest.raises(LiveError, match="version"):
         sync_unguarded(site)
 
 
-def test_doctor_rejects_what_omni_lists_as_unsupported_or_not_at_all(site):
+def test_doctor_rejects_unavailable_extension_and_talos(site):
     for name, status in (("siderolabs/iscsi-tools", "pass"), ("siderolabs/iscsi-tool", "fail")):
         site.topology = site.topology.with_component(Orchestrator(name="omni", extensions=(name,)))
-        assert checks(site)["omni.extensions"] == status
+        assert run_checks(site)["omni.extensions"] == status
     assert site.run(site.plan("omni/account")) is Outcome.FAILED
     version = site.omni.store.spec(types.TALOS_VERSION, "1.13.9")
     version.unsupported = True
     site.omni.store.put(types.TALOS_VERSION, "1.13.9", version)
-    assert checks(site)["omni.releases"] == "fail"
+    assert run_checks(site)["omni.releases"] == "fail"
 
 
 def test_a_compressed_patch_stops_the_installation(site):
@@ -387,28 +393,29 @@ def test_a_compressed_patch_stops_the_installation(site):
 
 def test_an_image_whose_join_token_was_deleted_fails(site):
     site.boot("worker-1")
-    (token,) = valid_tokens(site.client, "lab")
+    (token,) = list_valid_token_ids(site.client, "lab")
     until(lambda: site.client.remove(types.JOIN_TOKEN, token), "Omni to delete the token")
-    assert checks(site)["omni.image/worker-1"] == "fail"
+    assert run_checks(site)["omni.image/worker-1"] == "fail"
 
 
-def test_the_audit_log_is_optional_and_is_collected_without_passwords(site, monkeypatch):
+def test_audit_log_is_optional_and_redacted(site, monkeypatch):
     for id, data in (
         ("login", "kind: RegistryAuthConfig\npassword: correct horse,#1"),
         ("plain", "machine: {}"),
     ):
         site.client.create(types.CONFIG_PATCH, id, types.CONFIG_PATCH.spec_class(data=data))
     events = [
-        json.loads(line)["event_data"] for line in _audit(lambda: nullcontext(site.client), time.time())
+        json.loads(line)["event_data"]
+        for line in _fetch_audit_log(lambda: nullcontext(site.client), time.time())
     ]
     assert [event["config_patch"]["data"] for event in events if "config_patch" in event] == [
         "<redacted>",
         "machine: {}",
     ]
-    assert authors(site.client)
+    assert read_authors(site.client)
 
     def disabled(*_):
-        raise Fault("UNKNOWN", "audit log is disabled")
+        raise TalosRpcError("UNKNOWN", "audit log is disabled")
 
     monkeypatch.setattr(AuditLog, "read", disabled)
-    assert authors(site.client) == {}
+    assert read_authors(site.client) == {}

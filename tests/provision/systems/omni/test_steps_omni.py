@@ -13,10 +13,10 @@ from uuid import uuid4
 
 import pytest
 
-from fakes.omni_site import Joined, joined, patiently
+from fakes.omni_site import OmniSite, start_omni_site, wait_for_cleanup
 from fakes.talos_site import call
 from meshlab.commands.bringup.media import media
-from meshlab.importers.table import stated_in
+from meshlab.importers.table import import_text
 from meshlab.live import yaml_text
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
@@ -28,17 +28,17 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Orchestrator, Topology
 from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.observed_state import situation_of
+from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG
-from meshlab.provision.systems.omni.joining import valid_tokens
-from meshlab.provision.systems.omni.rendering import template
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.omni.joining import list_valid_token_ids
+from meshlab.provision.systems.omni.rendering import render_template
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
-from meshlab.provision.systems.session import opened
-from support.message_values import values
+from meshlab.provision.systems.session import open_context
+from support.message_values import extract_values
 from support.provision.omni_designs import NO_MACHINES
 
 SUBNET = 60
@@ -46,156 +46,154 @@ SUBNET = 60
 
 @pytest.fixture
 def plan(cluster: Topology, target: Target) -> Plan:
-    return plan_bringup(cluster, target, mode="omni", looked=False)
+    return plan_bringup(cluster, target, mode="omni", compare_live=False)
 
 
 def with_settings(step: Step, **changes: Any) -> Step:
     return Step.from_dict(step.to_dict() | {"settings": dict(step.settings) | changes})
 
 
-def told(folder: Path, subnet: int, target: Target, story: Callable[[Joined, Target], None]) -> None:
+def run_with_omni(
+    folder: Path, subnet: int, target: Target, scenario: Callable[[OmniSite, Target], None]
+) -> None:
     """Run a blocking scenario against an emulated Omni with two joined machines."""
 
     async def run() -> None:
-        async with joined(folder, subnet) as site:
-            await call(story, site, site.led_to(target))
+        async with start_omni_site(folder, subnet) as site:
+            await call(scenario, site, site.configure_target(target))
 
     asyncio.run(run())
 
 
-def test_what_omni_does_not_offer_and_disks_that_are_not_there_are_refused_before_a_cluster_is_asked_for(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
-    def scenario(here: Joined, at: Target) -> None:
-        with opened(at, "hybrid") as context:
-            assert isinstance(operation_for(plan["omni/account"]).probe(context), Found)
+def test_unavailable_version_and_missing_disk_fail_early(tmp_path: Path, target: Target, plan: Plan) -> None:
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        with open_context(omni_target, "hybrid") as context:
+            assert isinstance(create_operation(plan["omni/account"]).probe(context), Found)
             newer = with_settings(plan["omni/account"], kubernetes="v1.99.0")
             with pytest.raises(StepFailed, match=r"Kubernetes v1.99.0 is not available with Talos v1.13"):
-                operation_for(newer).probe(context)
+                create_operation(newer).probe(context)
 
-            rack = {"address": here.worker.hardware.address, "made_by": []}
+            rack = {"address": site.worker.hardware.address, "made_by": []}
             join_step = with_settings(plan["omni/worker-1-joined"], disk="/dev/nvme0n1", **rack)
-            assert operation_for(join_step).probe(context) == Found({"uuid": here.worker.hardware.uuid})
+            assert create_operation(join_step).probe(context) == Found({"uuid": site.worker.hardware.uuid})
             other = with_settings(join_step, disk="/dev/sdz")
             with pytest.raises(StepFailed, match=r"no disk /dev/sdz .* disks: /dev/"):
-                operation_for(other).probe(context)
+                create_operation(other).probe(context)
             unknown_address = with_settings(join_step, address="10.9.9.9")
-            assert "`meshlab media`" in str(operation_for(unknown_address).probe(context))
+            assert "`meshlab media`" in str(create_operation(unknown_address).probe(context))
 
-    told(tmp_path, SUBNET, target, scenario)
+    run_with_omni(tmp_path, SUBNET, target, scenario)
 
 
-def test_a_cluster_that_omni_calls_ready_before_it_has_counted_its_machines_does_not_run(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
+def test_ready_status_without_machines_is_not_running(tmp_path: Path, target: Target, plan: Plan) -> None:
     """Real Omni briefly reports ready between the creation of a machine set and its first machine."""
 
-    def scenario(here: Joined, at: Target) -> None:
-        clusters.sync(here.client, clusters.changes(here.client, NO_MACHINES), patiently)
-        patiently(lambda: [] if here.client.find(types.CLUSTER_STATUS, "hybrid") else ["no word of it"])
-        status = here.client.get(types.CLUSTER_STATUS, "hybrid").spec
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        clusters.sync(site.client, clusters.diff_template(site.client, NO_MACHINES), wait_for_cleanup)
+        wait_for_cleanup(
+            lambda: [] if site.client.find(types.CLUSTER_STATUS, "hybrid") else ["no word of it"]
+        )
+        status = site.client.get(types.CLUSTER_STATUS, "hybrid").spec
         assert status.ready and not status.machines.total
-        with opened(at, "hybrid") as context:
-            with_results = context.within(
-                results={"omni/worker-1-joined": {"uuid": here.worker.hardware.uuid}}
+        with open_context(omni_target, "hybrid") as context:
+            with_results = context.with_changes(
+                results={"omni/worker-1-joined": {"uuid": site.worker.hardware.uuid}}
             )
             running = with_settings(plan["omni/running"], joined_by={"worker-1": "omni/worker-1-joined"})
-            assert isinstance(operation_for(running).probe(with_results), Absent)
+            assert isinstance(create_operation(running).probe(with_results), Absent)
 
-    told(tmp_path, SUBNET + 1, target, scenario)
+    run_with_omni(tmp_path, SUBNET + 1, target, scenario)
 
 
-def test_a_destroy_does_not_wait_for_a_silent_instance_and_names_a_silent_machine_that_it_waits_for(
+def test_destroy_skips_offline_ec2_but_waits_for_metal(
     tmp_path: Path, target: Target, cluster: Topology
 ) -> None:
     """Real Omni deletes a cluster only after resetting each machine (machineconfig/status.go, ``reset``)."""
-    step = destroy(cluster, target, "omni", looked=False)["remove/omni/cluster"]
+    step = destroy(cluster, target, "omni", compare_live=False)["remove/omni/cluster"]
     assert step.settings["cloud"] == [machine.address for machine in cluster.control_plane]
 
-    def scenario(here: Joined, at: Target) -> None:
-        offline_address = here.master.hardware.address
-        patiently(lambda: [machine.id for machine in here.client.machines() if machine.spec.connected][1:])
-        with opened(at, "reference") as context:
-            impatient = replace(at, patience=replace(at.patience, deletion=0.0))
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        offline_address = site.master.hardware.address
+        wait_for_cleanup(
+            lambda: [machine.id for machine in site.client.machines() if machine.spec.connected][1:]
+        )
+        with open_context(omni_target, "reference") as context:
+            impatient = replace(omni_target, patience=replace(omni_target.patience, deletion=0.0))
             with pytest.raises(StepFailed, match=r"master-1 \(disconnected\): .* --leave-out"):
-                operation_for(with_settings(step, cloud=[])).undo(context.within(target=impatient))
-            operation_for(with_settings(step, cloud=[offline_address])).undo(context)
-        assert here.client.resources(types.CLUSTER) == []
-        assert [machine.id for machine in here.client.machines()] == [here.worker.hardware.uuid]
+                create_operation(with_settings(step, cloud=[])).undo(context.with_changes(target=impatient))
+            create_operation(with_settings(step, cloud=[offline_address])).undo(context)
+        assert site.client.resources(types.CLUSTER) == []
+        assert [machine.id for machine in site.client.machines()] == [site.worker.hardware.uuid]
 
     async def run() -> None:
-        async with joined(tmp_path, SUBNET + 4) as site:
+        async with start_omni_site(tmp_path, SUBNET + 4) as site:
             await site.bring_up()
             await site.master.power_off()
-            await call(scenario, site, site.led_to(target))
+            await call(scenario, site, site.configure_target(target))
 
     asyncio.run(run())
 
 
-def test_a_lost_machine_has_left_the_cluster_when_its_step_is_done(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
+def test_lost_machine_removal_waits_for_teardown(tmp_path: Path, target: Target, plan: Plan) -> None:
     """Real Omni unlinks the machine first, and deletes its cluster resources ten seconds later."""
     lost = {"address": "", "lost": True}
     step = replace(plan["omni/cluster"], operation="omni.member", intent="remove", settings=lost)
 
-    def scenario(here: Joined, at: Target) -> None:
-        uuid = here.worker.hardware.uuid
-        address = here.worker.hardware.address
-        with opened(at, "reference") as context:
-            result = operation_for(with_settings(step, address=address)).undo(context)
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        uuid = site.worker.hardware.uuid
+        address = site.worker.hardware.address
+        with open_context(omni_target, "reference") as context:
+            result = create_operation(with_settings(step, address=address)).undo(context)
         assert result == {"machines": [uuid]}
-        assert here.client.find(types.CLUSTER_MACHINE_STATUS, uuid) is None
+        assert site.client.find(types.CLUSTER_MACHINE_STATUS, uuid) is None
 
     async def run() -> None:
-        async with joined(tmp_path, SUBNET + 5) as site:
+        async with start_omni_site(tmp_path, SUBNET + 5) as site:
             await site.bring_up()
             await site.worker.power_off()
-            await call(scenario, site, site.led_to(target))
+            await call(scenario, site, site.configure_target(target))
 
     asyncio.run(run())
 
 
-def test_another_version_in_the_spec_is_no_upgrade_by_the_way(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
-    def scenario(here: Joined, at: Target) -> None:
+def test_version_change_does_not_upgrade_implicitly(tmp_path: Path, target: Target, plan: Plan) -> None:
+    def scenario(site: OmniSite, omni_target: Target) -> None:
         step = plan["omni/cluster"]
         older = with_settings(step, cluster={**step.settings["cluster"], "talos_version": "v1.13.0"})
-        with opened(at, "hybrid") as context:
-            assert operation_for(older).unmet(context) == (), "a cluster that is not there has no version"
-            clusters.sync(here.client, clusters.changes(here.client, NO_MACHINES), patiently)
-            assert operation_for(step).unmet(context) == ()
-            (reason,) = operation_for(older).unmet(context)
-            assert values(reason)[:2] == ["v1.13.9", "v1.13.0"]
+        with open_context(omni_target, "hybrid") as context:
+            assert create_operation(older).find_unmet_preconditions(context) == (), (
+                "a cluster that is not there has no version"
+            )
+            clusters.sync(site.client, clusters.diff_template(site.client, NO_MACHINES), wait_for_cleanup)
+            assert create_operation(step).find_unmet_preconditions(context) == ()
+            (reason,) = create_operation(older).find_unmet_preconditions(context)
+            assert extract_values(reason)[:2] == ["v1.13.9", "v1.13.0"]
 
-    told(tmp_path, SUBNET + 3, target, scenario)
+    run_with_omni(tmp_path, SUBNET + 3, target, scenario)
 
 
-def test_the_media_hold_a_token_that_lets_machines_in_and_nobody_else_reads_them(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
+def test_boot_media_has_valid_token_and_private_mode(tmp_path: Path, target: Target, plan: Plan) -> None:
     spec = data_file("reference.yaml")
     media_directory = tmp_path / "media"
 
-    def scenario(here: Joined, at: Target) -> None:
-        at.save(tmp_path / "target.json")
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        omni_target.save(tmp_path / "target.json")
         with pytest.raises(InputError, match="--approve"):
             media(spec, str(tmp_path / "target.json"), media_directory)
-        assert len(here.client.resources(types.JOIN_TOKEN)) == 1
+        assert len(site.client.resources(types.JOIN_TOKEN)) == 1
         media(spec, str(tmp_path / "target.json"), media_directory, yes=True)
         media(spec, str(tmp_path / "target.json"), media_directory)
-        (token,) = valid_tokens(here.client, "hybrid")
+        (token,) = list_valid_token_ids(site.client, "hybrid")
         arguments = (media_directory / "kernel-arguments").read_text().split()
-        assert f"siderolink.api={here.omni.url}?jointoken={token}" in arguments
+        assert f"siderolink.api={site.omni.url}?jointoken={token}" in arguments
         schematic = yaml_text.load((media_directory / "schematic.yaml").read_text())
         assert schematic == {"customization": {"extraKernelArgs": arguments}}
         assert {path.stat().st_mode & 0o777 for path in media_directory.iterdir()} == {0o600}
 
-    told(tmp_path, SUBNET + 2, target, scenario)
+    run_with_omni(tmp_path, SUBNET + 2, target, scenario)
 
 
-def instance(address: str, id: str, cluster: str, *, connected: bool) -> Any:
+def make_instance(address: str, id: str, cluster: str, *, connected: bool) -> Any:
     """Return a fake of Omni's record of an EC2 instance."""
     spec = SimpleNamespace(
         cluster=cluster,
@@ -211,52 +209,53 @@ def terminated(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     """The IDs of the instances that AWS reports as terminated."""
     instance_ids: set[str] = set()
     monkeypatch.setattr(
-        "meshlab.provision.systems.omni.calls.terminated", lambda _, ids: instance_ids & set(ids)
+        "meshlab.provision.systems.omni.calls.find_terminated_instances",
+        lambda _, ids: instance_ids & set(ids),
     )
     return instance_ids
 
 
-def test_a_machine_of_another_cluster_at_the_same_address_is_not_forgotten(
-    target: Target, plan: Plan, terminated: set[str]
-) -> None:
+def test_other_clusters_machine_is_not_unlinked(target: Target, plan: Plan, terminated: set[str]) -> None:
     """Omni reports a terminated instance as connected for minutes, so its state in AWS takes precedence."""
     address = plan["omni/cluster"].settings["cloud"][0]
     unlinked = []
     machines = [
-        instance(address, "new", "", connected=True),
-        instance(address, "old", "hybrid", connected=False),
-        instance(address, "just-gone", "hybrid", connected=True),
-        instance(address, "theirs", "other", connected=False),
+        make_instance(address, "new", "", connected=True),
+        make_instance(address, "old", "hybrid", connected=False),
+        make_instance(address, "just-gone", "hybrid", connected=True),
+        make_instance(address, "theirs", "other", connected=False),
     ]
     omni = SimpleNamespace(machines=lambda: machines, remove=lambda kind, id: unlinked.append(id))
-    operation: Any = operation_for(plan["omni/cluster"])
-    with opened(target, "hybrid") as context:
-        operation._forget_replaced(context, omni, {"new"})
+    operation: Any = create_operation(plan["omni/cluster"])
+    with open_context(target, "hybrid") as context:
+        operation._unlink_replaced_instances(context, omni, {"new"})
         assert unlinked == ["old"]
         terminated.add("i-just-gone")
-        operation._forget_replaced(context, omni, {"new"})
+        operation._unlink_replaced_instances(context, omni, {"new"})
     assert unlinked == ["old", "old", "just-gone"]
 
 
-def test_a_terminated_instance_is_forgotten_while_omni_still_calls_it_connected(
+def test_terminated_instance_is_stale_though_connected(
     target: Target, cluster: Topology, terminated: set[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    step = destroy(cluster, target, "omni", looked=False)["remove/omni/machines"]
+    step = destroy(cluster, target, "omni", compare_live=False)["remove/omni/machines"]
     address = step.settings["addresses"][0]
     machines = [
-        instance(address, "ours", "", connected=True),
-        instance(address, "theirs", "", connected=False),
+        make_instance(address, "ours", "", connected=True),
+        make_instance(address, "theirs", "", connected=False),
     ]
     omni = SimpleNamespace(machines=lambda: machines)
-    monkeypatch.setattr("meshlab.provision.systems.omni.leaving.asking_omni", lambda *_: nullcontext(omni))
-    with opened(target, cluster.name) as context:
+    monkeypatch.setattr(
+        "meshlab.provision.systems.omni.leaving.connect_to_omni", lambda *_: nullcontext(omni)
+    )
+    with open_context(target, cluster.name) as context:
         context.ownership.record(["i-ours"])
-        assert operation_for(step).probe(context) == Absent()
+        assert create_operation(step).probe(context) == Absent()
         terminated.add("i-ours")
-        assert operation_for(step).probe(context) == Found({"machines": ["ours"]})
+        assert create_operation(step).probe(context) == Found({"machines": ["ours"]})
 
 
-def test_a_machine_at_the_same_address_in_another_clusters_rack_is_not_taken(
+def test_join_ignores_other_clusters_machine(
     target: Target, plan: Plan, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     step = plan["omni/worker-1-joined"]
@@ -271,105 +270,101 @@ def test_a_machine_at_the_same_address_in_another_clusters_rack_is_not_taken(
         machines = [SimpleNamespace(id=spec.cluster or "free", spec=spec, labels={}) for spec in specs]
         omni = SimpleNamespace(machines=lambda: machines)
         monkeypatch.setattr(
-            "meshlab.provision.systems.omni.joining.asking_omni", lambda *_: nullcontext(omni)
+            "meshlab.provision.systems.omni.joining.connect_to_omni", lambda *_: nullcontext(omni)
         )
-        with opened(target, "hybrid") as context:
-            return operation_for(step).probe(context)
+        with open_context(target, "hybrid") as context:
+            return create_operation(step).probe(context)
 
     assert isinstance(probe_with("theirs"), Absent)
     assert probe_with("theirs", "") == Found({"uuid": "free"})
     assert probe_with("theirs", "hybrid") == Found({"uuid": "hybrid"})
 
 
-def test_disks_are_encrypted_by_omni_where_the_spec_says_so(cluster: Topology, target: Target) -> None:
+def test_disk_encryption_reaches_the_template(cluster: Topology, target: Target) -> None:
     """The simulator assumes that encrypted machines need Omni to boot, so the real cluster must match."""
     assert cluster.orchestrator is not None
     encrypted = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
     flags = []
     for topology in (cluster, encrypted):
-        settings = plan_bringup(topology, target, mode="omni", looked=False)["omni/cluster"].settings
-        (desired, *_) = read(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
+        settings = plan_bringup(topology, target, mode="omni", compare_live=False)["omni/cluster"].settings
+        (desired, *_) = read(render_template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
         flags.append(desired.spec.features.disk_encryption)
     assert flags == [False, True]
 
 
-def mode_of(cluster: Topology, target: Target) -> str:
-    with situation_of(cluster, target) as observed:
-        return observed.mode()
+def detect_mode(cluster: Topology, target: Target) -> str:
+    with observe_cluster(cluster, target) as observed:
+        return observed.resolve_mode()
 
 
-def test_who_configures_the_machines_is_said_by_the_target_or_else_by_the_spec(
-    cluster: Topology, target: Target
-) -> None:
+def test_mode_comes_from_target_then_spec(cluster: Topology, target: Target) -> None:
     real = replace(target, real=True, aws_endpoint="", dial_rules=())
-    assert mode_of(cluster, target) == "direct"
-    assert mode_of(cluster, replace(target, mode="omni")) == "omni"
-    assert mode_of(cluster, real) == "omni"
+    assert detect_mode(cluster, target) == "direct"
+    assert detect_mode(cluster, replace(target, mode="omni")) == "omni"
+    assert detect_mode(cluster, real) == "omni"
     without = tuple(component for component in cluster.components if component is not cluster.orchestrator)
-    assert mode_of(replace(cluster, components=without), real) == "direct"
-    assert mode_of(cluster, replace(real, mode="direct")) == "direct"
+    assert detect_mode(replace(cluster, components=without), real) == "direct"
+    assert detect_mode(cluster, replace(real, mode="direct")) == "direct"
 
 
-def test_a_cluster_stays_with_who_configured_its_machines(cluster: Topology, target: Target) -> None:
-    with opened(target, cluster.name) as context:
+def test_existing_cluster_keeps_its_mode(cluster: Topology, target: Target) -> None:
+    with open_context(target, cluster.name) as context:
         talosconfig = Talosconfig.issue(SecretsBundle.generate(), cluster.name)
         context.strongbox.put(TALOSCONFIG, talosconfig.to_yaml())
-    assert mode_of(cluster, replace(target, mode="omni")) == "direct"
+    assert detect_mode(cluster, replace(target, mode="omni")) == "direct"
     with pytest.raises(CannotPlan, match="omit --mode omni"):
-        plan_bringup(cluster, target, mode="omni", looked=False)
+        plan_bringup(cluster, target, mode="omni", compare_live=False)
 
 
-def test_backups_extensions_and_how_many_workers_go_at_once_reach_omni_and_come_back_in_an_import(
-    tmp_path: Path, cluster: Topology, target: Target
-) -> None:
+def test_omni_options_round_trip_through_template(tmp_path: Path, cluster: Topology, target: Target) -> None:
     options = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
     with_options = cluster.with_component(replace(cluster["omni"], **options))
-    step = plan_bringup(with_options, target, mode="omni", looked=False)["omni/cluster"]
-    text = template(step.settings, {name: str(uuid4()) for name in step.settings["nodes"]})
+    step = plan_bringup(with_options, target, mode="omni", compare_live=False)["omni/cluster"]
+    text = render_template(step.settings, {name: str(uuid4()) for name in step.settings["nodes"]})
     desired = {resource.id: resource.spec for resource in read(text)}
     assert desired["hybrid"].backup_configuration.interval.seconds == 5400
     assert list(desired["schematic-hybrid"].extensions) == ["siderolabs/nvme-cli"]
     assert desired["hybrid-workers"].upgrade_strategy_config.rolling.max_parallelism == 2
     assert not desired["hybrid-control-planes"].HasField("upgrade_strategy_config")
-    (imported,) = [part.said for part in stated_in(text, "t.yaml").parts if part.kind is Orchestrator]
+    (imported,) = [part.said for part in import_text(text, "t.yaml").parts if part.kind is Orchestrator]
     assert imported == {"disk_encryption": False, **options}
 
 
-def test_other_extensions_are_no_installation_by_the_way_and_unnamed_ones_stay(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
-    def scenario(here: Joined, at: Target) -> None:
-        bare = NO_MACHINES.replace("kind: Workers", f"kind: Workers\nmachines: [{here.worker.hardware.uuid}]")
+def test_extension_change_is_refused_and_omission_ignored(tmp_path: Path, target: Target, plan: Plan) -> None:
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        bare = NO_MACHINES.replace("kind: Workers", f"kind: Workers\nmachines: [{site.worker.hardware.uuid}]")
         extended = bare.replace("talos:", "systemExtensions: [siderolabs/nvme-cli]\ntalos:")
         with pytest.raises(OmniError, match="is not available"):
             clusters.sync(
-                here.client, clusters.changes(here.client, extended.replace("nvme", "no")), patiently
+                site.client,
+                clusters.diff_template(site.client, extended.replace("nvme", "no")),
+                wait_for_cleanup,
             )
-        clusters.sync(here.client, clusters.changes(here.client, extended), patiently)
-        assert clusters.changes(here.client, extended) == clusters.changes(here.client, bare) == []
-        with opened(at, "hybrid") as context:
+        clusters.sync(site.client, clusters.diff_template(site.client, extended), wait_for_cleanup)
+        assert (
+            clusters.diff_template(site.client, extended) == clusters.diff_template(site.client, bare) == []
+        )
+        with open_context(omni_target, "hybrid") as context:
             same, other = (
-                operation_for(with_settings(plan["omni/cluster"], extensions=[f"siderolabs/{name}"])).unmet(
-                    context
-                )
+                create_operation(
+                    with_settings(plan["omni/cluster"], extensions=[f"siderolabs/{name}"])
+                ).find_unmet_preconditions(context)
                 for name in ("nvme-cli", "iscsi-tools")
             )
         assert same == () and "extensions differ" in other[0]
 
-    told(tmp_path, SUBNET, target, scenario)
+    run_with_omni(tmp_path, SUBNET, target, scenario)
 
 
-def test_backups_are_not_asked_of_an_omni_that_has_nowhere_to_keep_them(
-    tmp_path: Path, target: Target, plan: Plan
-) -> None:
-    def scenario(here: Joined, at: Target) -> None:
-        operation = operation_for(with_settings(plan["omni/cluster"], backup_every=3600))
-        with opened(at, "hybrid") as context:
-            (reason,) = operation.unmet(context)
+def test_backups_require_a_working_store(tmp_path: Path, target: Target, plan: Plan) -> None:
+    def scenario(site: OmniSite, omni_target: Target) -> None:
+        operation = create_operation(with_settings(plan["omni/cluster"], backup_every=3600))
+        with open_context(omni_target, "hybrid") as context:
+            (reason,) = operation.find_unmet_preconditions(context)
             assert "cannot store them (s3: not initialized)" in reason
-            store = here.omni.store.spec(types.BACKUP_STORE, types.BACKUP_STORE_ID)
+            store = site.omni.store.spec(types.BACKUP_STORE, types.BACKUP_STORE_ID)
             store.configuration_error = ""
-            here.omni.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, store)
-            assert operation.unmet(context) == ()
+            site.omni.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, store)
+            assert operation.find_unmet_preconditions(context) == ()
 
-    told(tmp_path, SUBNET, target, scenario)
+    run_with_omni(tmp_path, SUBNET, target, scenario)

@@ -13,33 +13,33 @@ import pytest
 
 from fakes import talos_site
 from fakes.talos_site import call, shared_bundle, until
-from meshlab.commands.bringup.asked import Asked
+from meshlab.commands.bringup.asked import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance import members
-from meshlab.provision.maintenance.members import plan_members
+from meshlab.provision.maintenance.members import plan_member_repair
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG, Connections
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import calls, cluster_operations
-from meshlab.provision.systems.talos.calls import Stranger, roll
+from meshlab.provision.systems.talos.calls import UnknownEtcdMember, read_etcd_membership
 from support import clock
-from support.clock import PATIENCE_S
+from support.clock import WAIT_TIMEOUT_S
 
 SUBNET = 97
-MASTERS = [
+CONTROL_PLANE = [
     ("master-1", "10.20.1.11", False),
     ("master-2", "10.20.2.11", False),
     ("master-3", "10.20.3.11", False),
 ]
 
 
-def listed(
+def stub_members(
     monkeypatch: pytest.MonkeyPatch,
-    there: list[tuple[str, str, bool]],
+    entries: list[tuple[str, str, bool]],
     *,
     silent: str = "",
     lives: bool = False,
@@ -51,20 +51,20 @@ def listed(
     """
     fake_members = [
         SimpleNamespace(id=number, hostname=name, peer_urls=[f"https://{address}:2380"], is_learner=learner)
-        for number, (name, address, learner) in enumerate(there, first)
+        for number, (name, address, learner) in enumerate(entries, first)
     ]
-    monkeypatch.setattr(calls, "etcd_members", lambda *_: fake_members)
-    monkeypatch.setattr(cluster_operations, "etcd_members", lambda *_: fake_members)
-    monkeypatch.setattr(Connections, "machines_down", lambda *_: [silent] if silent else [])
-    monkeypatch.setattr(members, "insist_on_nothing_to_lose", lambda *_: None)
-    monkeypatch.setattr(members, "answers", lambda *_, **__: lives)
+    monkeypatch.setattr(calls, "list_etcd_members", lambda *_: fake_members)
+    monkeypatch.setattr(cluster_operations, "list_etcd_members", lambda *_: fake_members)
+    monkeypatch.setattr(Connections, "find_unreachable_machines", lambda *_: [silent] if silent else [])
+    monkeypatch.setattr(members, "require_safe_to_wipe", lambda *_: None)
+    monkeypatch.setattr(members, "query_version", lambda *_, **__: lives)
 
 
-def test_who_is_no_master_leaves_before_a_master_without_a_vote_joins(
+def test_unknown_member_is_removed_before_rejoin(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed(monkeypatch, [*MASTERS[:2], ("", "10.20.9.9", True)])
-    plan = plan_members(cluster, target)
+    stub_members(monkeypatch, [*CONTROL_PLANE[:2], ("", "10.20.9.9", True)])
+    plan = plan_member_repair(cluster, target)
     assert [step.id for step in plan][:4] == [
         "etcd/save",
         f"etcd/stranger-{3:016x}",
@@ -72,65 +72,70 @@ def test_who_is_no_master_leaves_before_a_master_without_a_vote_joins(
         "etcd/rejoin-master-3",
     ]
     assert "vault/voters-after-master-3" in plan.descendants("etcd/rejoin-master-3")
-    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --repair-members"
+    assert (
+        PlanRequest.from_plan(plan, cluster).format_command("a.yaml")
+        == "meshlab apply a.yaml --repair-members"
+    )
 
 
-def test_the_former_self_of_a_master_is_a_stranger_and_one_at_another_address_is_not(
+def test_duplicate_is_removed_but_readdressed_member_stays(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed(monkeypatch, [("master-1", "10.20.1.99", False), *MASTERS[:2], ("master-3", "10.77.0.3", False)])
-    plan = plan_members(cluster, target)
+    stub_members(
+        monkeypatch, [("master-1", "10.20.1.99", False), *CONTROL_PLANE[:2], ("master-3", "10.77.0.3", False)]
+    )
+    plan = plan_member_repair(cluster, target)
     assert [step.id for step in plan] == ["etcd/save", f"etcd/stranger-{1:016x}", "talos/etcd-voters"]
 
 
-def asked_of_talos(step: Step, how: str) -> list[tuple[str, tuple[object, ...]]]:
+def record_talos_writes(step: Step, method: str) -> list[tuple[str, tuple[object, ...]]]:
     """Run a step's `perform` or `undo`, and return its mutating Talos calls."""
     context = MagicMock()
     context.connections.talos.return_value.__exit__.return_value = False
-    getattr(operation_for(step), how)(context)
+    getattr(create_operation(step), method)(context)
     client = context.connections.talos.return_value.__enter__.return_value
     return [(name, arguments) for name, arguments, _ in client.method_calls if name != "service_list"]
 
 
 @pytest.mark.parametrize("meets_at", ["10.20.3.11", "10.77.0.3"])
-def test_a_learner_is_removed_and_wiped_but_not_once_it_has_its_vote(
+def test_learner_is_wiped_unless_promoted_meanwhile(
     meets_at: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed(monkeypatch, [*MASTERS[:2], ("master-3", meets_at, True)])
-    step = plan_members(cluster, target)["etcd/rejoin-master-3"]
-    assert asked_of_talos(step, "perform") == [("etcd_remove_member", (3,)), ("reset", ())]
-    listed(monkeypatch, [*MASTERS[:2], ("master-3", meets_at, False)])
-    assert asked_of_talos(step, "perform") == []
+    stub_members(monkeypatch, [*CONTROL_PLANE[:2], ("master-3", meets_at, True)])
+    step = plan_member_repair(cluster, target)["etcd/rejoin-master-3"]
+    assert record_talos_writes(step, "perform") == [("etcd_remove_member", (3,)), ("reset", ())]
+    stub_members(monkeypatch, [*CONTROL_PLANE[:2], ("master-3", meets_at, False)])
+    assert record_talos_writes(step, "perform") == []
 
 
-def test_a_stranger_at_a_masters_address_leaves_and_the_master_stays(
+def test_unknown_member_at_node_address_is_removed_by_id(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed(monkeypatch, [("", "10.20.1.11", True), *MASTERS])
+    stub_members(monkeypatch, [("", "10.20.1.11", True), *CONTROL_PLANE])
     (step,) = (
         candidate
-        for candidate in plan_members(cluster, target)
+        for candidate in plan_member_repair(cluster, target)
         if candidate.operation in ("talos.member", "talos.rejoin")
     )
-    assert asked_of_talos(step, "undo") == [("etcd_remove_member", (1,))]
-    listed(monkeypatch, [("master-9", "10.20.9.9", False), *MASTERS], first=7)
-    assert asked_of_talos(step, "undo") == []
+    assert record_talos_writes(step, "undo") == [("etcd_remove_member", (1,))]
+    stub_members(monkeypatch, [("master-9", "10.20.9.9", False), *CONTROL_PLANE], first=7)
+    assert record_talos_writes(step, "undo") == []
 
 
 @pytest.mark.parametrize(
     ("entries", "options", "message"),
     [
-        (MASTERS, {}, "all vote"),
+        (CONTROL_PLANE, {}, "all vote"),
         ([], {}, "--recover etcd"),
-        (MASTERS[:2], {"silent": "master-3"}, "master-3: unreachable"),
+        (CONTROL_PLANE[:2], {"silent": "master-3"}, "master-3: unreachable"),
         (
-            [*MASTERS, ("master-4", "10.20.1.12", False)],
+            [*CONTROL_PLANE, ("master-4", "10.20.1.12", False)],
             {"lives": True},
             "master-4 at 10.20.1.12 is a running etcd voter",
         ),
     ],
 )
-def test_where_it_would_not_help_the_plan_says_what_does(
+def test_unhelpful_repair_is_refused_with_advice(
     entries: list[tuple[str, str, bool]],
     options: dict[str, object],
     message: str,
@@ -138,25 +143,23 @@ def test_where_it_would_not_help_the_plan_says_what_does(
     target: Target,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    listed(monkeypatch, entries, **options)  # type: ignore[arg-type]
+    stub_members(monkeypatch, entries, **options)  # type: ignore[arg-type]
     with pytest.raises(CannotPlan, match=message):
-        plan_members(cluster, target)
+        plan_member_repair(cluster, target)
 
 
-def test_omni_keeps_the_members_itself(
+def test_repair_is_refused_with_omni(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed(monkeypatch, MASTERS[:2])
+    stub_members(monkeypatch, CONTROL_PLANE[:2])
     with pytest.raises(CannotPlan, match="Omni manages"):
-        plan_members(cluster, replace(target, mode="omni"))
+        plan_member_repair(cluster, replace(target, mode="omni"))
 
 
 @pytest.mark.long
-def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_its_way(
-    tmp_path: Path, target: Target
-) -> None:
+def test_node_rejoins_after_stuck_learner_is_removed(tmp_path: Path, target: Target) -> None:
     async def scenario() -> None:
-        async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET) as site:
+        async with talos_site.start_talos_site(tmp_path / "site", shared_bundle(), SUBNET) as site:
             nodes = await site.control_planes(3)
             await until(
                 lambda: (service := nodes[0].services.get("etcd")) and service.state == "Preparing",
@@ -164,7 +167,7 @@ def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_it
             )
             await call(site.client(11).bootstrap)
             for machine in nodes:
-                await machine.wait_for("running", PATIENCE_S)
+                await machine.wait_for("running", WAIT_TIMEOUT_S)
             addresses = {machine.name: machine.hardware.address for machine in nodes}
             *others, last = addresses.values()
 
@@ -174,10 +177,10 @@ def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_it
 
             def try_remove(address: str) -> bool:
                 with suppress(StepFailed):  # etcd rejects changes within five seconds of a peer connecting
-                    return not operation_for(make_step("talos.member", address)).undo(context)
+                    return not create_operation(make_step("talos.member", address)).undo(context)
                 return False
 
-            with opened(target, "hybrid") as context:
+            with open_context(target, "hybrid") as context:
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 await call(clock.until, lambda: try_remove(last), "it to be out", pause_s=0.2)
                 assert nodes[0].etcd is not None
@@ -186,18 +189,20 @@ def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_it
                     .etcd.client()
                     .member_add([f"https://{site.address(99)}:2380"], learner=True)
                 )
-                broken = await call(roll, context, addresses)
+                broken = await call(read_etcd_membership, context, addresses)
                 assert broken is not None and broken.voters == tuple(others)
                 learner_id = f"{stuck_learner.id:016x}"
-                assert broken.strangers == (Stranger(learner_id, learner_id, site.address(99), learner=True),)
-                rejoin = operation_for(make_step("talos.rejoin", last))
+                assert broken.strangers == (
+                    UnknownEtcdMember(learner_id, learner_id, site.address(99), learner=True),
+                )
+                rejoin = create_operation(make_step("talos.rejoin", last))
                 assert await call(rejoin.probe, context) == Absent("not an etcd member")
 
                 await call(clock.until, lambda: try_remove(site.address(99)), "it to be out", pause_s=0.2)
                 await call(rejoin.perform, context)
 
                 assert isinstance(await call(rejoin.probe, context), Found)
-                repaired = await call(roll, context, addresses)
+                repaired = await call(read_etcd_membership, context, addresses)
                 assert repaired is not None and (repaired.voters, repaired.strangers) == ((*others, last), ())
 
     asyncio.run(scenario())

@@ -6,24 +6,24 @@ from collections.abc import Iterator
 
 import pytest
 
-from fakes.fake_world import quick_target
-from meshlab.provision.systems.context import Context
+from fakes.fake_world import make_fast_target
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.vault import keys
-from support.provision.operation_context import context
-from support.vault_servers import SERVERS, VaultSite, vault_site
+from support.provision.operation_context import make_context
+from support.vault_servers import SERVERS, VaultSite, start_vault_site
 
 
 @pytest.fixture(scope="session", params=SERVERS)
 def vault_servers(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[VaultSite]:
-    with vault_site(tmp_path_factory.mktemp("vault"), request.param) as servers:
+    with start_vault_site(tmp_path_factory.mktemp("vault"), request.param) as servers:
         yield servers
 
 
 @pytest.fixture(scope="session")
-def on_vault(vault_servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> Context:
+def on_vault(vault_servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> OperationContext:
     """An operation context whose secret store has the servers' keys."""
-    ctx = context(quick_target(tmp_path_factory.mktemp("state")))
-    vault_servers.found(lambda reply: ctx.strongbox.put(keys.INIT_REPLY, reply))
-    return ctx.within(connections=vault_servers.connections)
+    ctx = make_context(make_fast_target(tmp_path_factory.mktemp("state")))
+    vault_servers.initialize(lambda reply: ctx.strongbox.put(keys.INIT_REPLY, reply))
+    return ctx.with_changes(connections=vault_servers.connections)

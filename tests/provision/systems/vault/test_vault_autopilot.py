@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found
 from support.vault_servers import until
 
 
-def test_it_is_removed_only_after_the_time_that_the_spec_says(on_vault: Context) -> None:
+def test_dead_server_cleanup_follows_spec(on_vault: OperationContext) -> None:
     def make_operation(**settings: Any) -> Any:
         pods = ["vault-0", "vault-1", "vault-2"]
         settings = {"pods": pods, "min_quorum": 3, **settings}
         step = Step(
             id="a", system="vault", title="This", why="", operation="vault.autopilot", settings=settings
         )
-        return operation_for(step)
+        return create_operation(step)
 
     with_cleanup = make_operation(dead_server_after=5400.0)
     until(lambda: isinstance(with_cleanup.probe(on_vault), Found))

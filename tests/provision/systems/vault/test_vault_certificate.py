@@ -12,28 +12,28 @@ from typing import Any
 
 import pytest
 
-from meshlab.commands.bringup.ends import vault_certificate
+from meshlab.commands.bringup.ends import read_vault_certificate_dates
 from meshlab.live import kubernetes_streams
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.secrets import VAULT_AUTHORITY, VAULT_CERTIFICATE, pair_of
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.secrets import VAULT_AUTHORITY, VAULT_CERTIFICATE, decode_key_pair
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from support.vault_servers import VaultSite
 
 PODS = ("vault-0", "vault-1", "vault-2")
 
 
-class Cluster:
+class FakeTlsCluster:
     """A fake Kubernetes API with one Secret, which is written to the servers' files when a pod is patched."""
 
     def __init__(self, servers: VaultSite) -> None:
         self.servers = servers
         self.secret: dict[str, Any] | None = None
-        self.told: list[str] = []
+        self.reloaded: list[str] = []
 
     def read(self, manifest: dict[str, Any]) -> dict[str, Any] | None:
         return self.secret
@@ -44,11 +44,11 @@ class Cluster:
 
     def merge(self, item: dict[str, Any], change: dict[str, Any]) -> None:
         assert self.secret is not None
-        self.servers.bring(
-            pki.CertificateAndKey(*(self.files(name) for name in ("tls.crt", "tls.key")))  # type: ignore[arg-type]
+        self.servers.install_certificate(
+            pki.CertificateAndKey(*(self.read_secret_file(name) for name in ("tls.crt", "tls.key")))  # type: ignore[arg-type]
         )
 
-    def files(self, name: str) -> Any:
+    def read_secret_file(self, name: str) -> Any:
         assert self.secret is not None
         text = base64.b64decode(self.secret["data"][name]).decode()
         return Secret(text) if name.endswith("key") else text
@@ -61,8 +61,8 @@ class Cluster:
         if command[0] == "cat":
             return (self.servers.folder / "tls.crt").read_bytes()
         assert command == ["sh", "-c", "kill -HUP 1"]
-        self.told.append(pod)
-        self.servers.hang_up(int(pod[-1]))
+        self.reloaded.append(pod)
+        self.servers.send_sighup(int(pod[-1]))
         return b""
 
     def certificate(self, api: object, namespace: str, pod: str, port: int) -> str:
@@ -70,14 +70,16 @@ class Cluster:
 
 
 @pytest.fixture
-def cluster(vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    fake = Cluster(vault_servers)
+def cluster(vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch) -> FakeTlsCluster:
+    fake = FakeTlsCluster(vault_servers)
     monkeypatch.setattr(kubernetes_streams, "run", fake.run)
-    monkeypatch.setattr(kubernetes_streams, "certificate", fake.certificate)
+    monkeypatch.setattr(kubernetes_streams, "fetch_pod_certificate", fake.certificate)
     return fake
 
 
-def kept(servers: VaultSite, age_days: float, monkeypatch: pytest.MonkeyPatch) -> Secret[str]:
+def issue_aged_certificate(
+    servers: VaultSite, age_days: float, monkeypatch: pytest.MonkeyPatch
+) -> Secret[str]:
     """Return a one-year certificate issued `age_days` ago, in the secret store's format."""
     with monkeypatch.context() as patch:
         patch.setattr(pki, "BACKDATE", timedelta(days=age_days))
@@ -92,22 +94,25 @@ def kept(servers: VaultSite, age_days: float, monkeypatch: pytest.MonkeyPatch) -
     return Secret(f"{pair.certificate}\0{pair.key.reveal()}")
 
 
-def test_it_is_renewed_when_a_third_of_its_life_is_left_and_every_pod_takes_it_while_it_serves(
-    on_vault: Context, vault_servers: VaultSite, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+def test_renewed_at_two_thirds_without_downtime(
+    on_vault: OperationContext,
+    vault_servers: VaultSite,
+    cluster: FakeTlsCluster,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    ctx = on_vault.within(
+    ctx = on_vault.with_changes(
         connections=SimpleNamespace(vault=on_vault.connections.vault, kubernetes=cluster)  # type: ignore[arg-type]
     )
     authority = vault_servers.authority
-    ctx.strongbox.change(
+    ctx.strongbox.update(
         {
             VAULT_AUTHORITY: Secret(f"{authority.certificate}\0{authority.key.reveal()}"),
-            VAULT_CERTIFICATE: kept(vault_servers, 240, monkeypatch),
+            VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 240, monkeypatch),
         }
     )
-    plan = plan_bringup(reference(), ctx.target, looked=False)
-    tls = operation_for(plan["kubernetes/vault-tls"])
-    pods = {pod: operation_for(plan[f"vault/certificate-{pod}"]) for pod in PODS}
+    plan = plan_bringup(reference(), ctx.target, compare_live=False)
+    tls = create_operation(plan["kubernetes/vault-tls"])
+    pods = {pod: create_operation(plan[f"vault/certificate-{pod}"]) for pod in PODS}
     tls.perform(ctx)  # 240 days is less than two thirds of its lifetime
     for pod in pods.values():
         pod.perform(ctx)
@@ -116,38 +121,41 @@ def test_it_is_renewed_when_a_third_of_its_life_is_left_and_every_pod_takes_it_w
         for outcome in (operation.probe(ctx) for operation in pods.values())
     )
 
-    old = kept(vault_servers, 250, monkeypatch)
-    ctx.strongbox.change({VAULT_CERTIFICATE: old})
+    old = issue_aged_certificate(vault_servers, 250, monkeypatch)
+    ctx.strongbox.update({VAULT_CERTIFICATE: old})
     assert "certificate expires on" in str(tls.probe(ctx))
     states = [vault_servers.client(n).health().code for n in range(3)]
     tls.perform(ctx)
-    assert ctx.strongbox.need(VAULT_CERTIFICATE).reveal_text() != old.reveal()
+    assert ctx.strongbox.require(VAULT_CERTIFICATE).reveal_text() != old.reveal()
     assert "outdated certificate" in str(pods["vault-1"].probe(ctx))
 
-    cluster.told.clear()
+    cluster.reloaded.clear()
     for pod in pods.values():
         pod.perform(ctx)
 
-    assert cluster.told == list(PODS)
-    newest = pair_of(ctx.strongbox.need(VAULT_CERTIFICATE)).certificate
+    assert cluster.reloaded == list(PODS)
+    newest = decode_key_pair(ctx.strongbox.require(VAULT_CERTIFICATE)).certificate
     for pod in PODS:
         assert cluster.certificate(None, "vault", pod, 8200).strip() == newest.strip()
     assert [vault_servers.client(n).health().code for n in range(3)] == states
 
 
-def test_a_runner_killed_between_the_new_certificate_and_the_pods_leaves_the_old_one_serving(
-    on_vault: Context, vault_servers: VaultSite, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+def test_interrupted_renewal_resumes(
+    on_vault: OperationContext,
+    vault_servers: VaultSite,
+    cluster: FakeTlsCluster,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The new certificate is stored but not applied. The next run applies it instead of issuing another."""
-    ctx = on_vault.within(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
+    ctx = on_vault.with_changes(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
     authority = vault_servers.authority
-    ctx.strongbox.change(
+    ctx.strongbox.update(
         {
             VAULT_AUTHORITY: Secret(f"{authority.certificate}\0{authority.key.reveal()}"),
-            VAULT_CERTIFICATE: kept(vault_servers, 300, monkeypatch),
+            VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 300, monkeypatch),
         }
     )
-    tls = operation_for(plan_bringup(reference(), ctx.target, looked=False)["kubernetes/vault-tls"])
+    tls = create_operation(plan_bringup(reference(), ctx.target, compare_live=False)["kubernetes/vault-tls"])
 
     def interrupt(manifest: object) -> None:
         raise KeyboardInterrupt
@@ -156,37 +164,40 @@ def test_a_runner_killed_between_the_new_certificate_and_the_pods_leaves_the_old
         patch.setattr(cluster, "apply", interrupt)
         with pytest.raises(KeyboardInterrupt):
             tls.perform(ctx)
-    new = ctx.strongbox.need(VAULT_CERTIFICATE)
+    new = ctx.strongbox.require(VAULT_CERTIFICATE)
     assert isinstance(tls.probe(ctx), Absent)
     tls.perform(ctx)
-    assert ctx.strongbox.need(VAULT_CERTIFICATE) == new
+    assert ctx.strongbox.require(VAULT_CERTIFICATE) == new
     assert cluster.secret is not None
-    assert cluster.files("tls.crt") == pair_of(new).certificate
+    assert cluster.read_secret_file("tls.crt") == decode_key_pair(new).certificate
 
 
-def test_the_days_on_which_it_ends_and_is_renewed_are_known_without_asking_anybody(
-    on_vault: Context, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
+def test_expiry_and_renewal_dates_are_known_offline(
+    on_vault: OperationContext, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    on_vault.strongbox.change({VAULT_CERTIFICATE: kept(vault_servers, 0, monkeypatch)})
-    dates = vault_certificate(reference(), on_vault.target)
+    on_vault.strongbox.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 0, monkeypatch)})
+    dates = read_vault_certificate_dates(reference(), on_vault.target)
     assert dates is not None
     expires, renewed = (date.fromisoformat(dates[day]) for day in ("ends", "renewed_from"))
     assert 121 <= (expires - renewed).days <= 122
 
 
-def test_a_pod_that_does_not_take_it_is_said(
-    on_vault: Context, vault_servers: VaultSite, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+def test_stale_certificate_file_is_reported(
+    on_vault: OperationContext,
+    vault_servers: VaultSite,
+    cluster: FakeTlsCluster,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    ctx = on_vault.within(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
-    ctx.strongbox.change({VAULT_CERTIFICATE: kept(vault_servers, 1, monkeypatch)})
+    ctx = on_vault.with_changes(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
+    ctx.strongbox.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 1, monkeypatch)})
     monkeypatch.setattr(cluster, "merge", lambda item, change: None)  # the kubelet never updates the file
-    operation = operation_for(
-        plan_bringup(reference(), ctx.target, looked=False)["vault/certificate-vault-0"]
+    operation = create_operation(
+        plan_bringup(reference(), ctx.target, compare_live=False)["vault/certificate-vault-0"]
     )
-    no_wait = ctx.within(target=impatient(ctx.target))
+    no_wait = ctx.with_changes(target=without_pod_wait(ctx.target))
     with pytest.raises(StepFailed, match="certificate file in vault-0"):
         operation.perform(no_wait)
 
 
-def impatient(target: Any) -> Any:
+def without_pod_wait(target: Any) -> Any:
     return replace(target, patience=replace(target.patience, pods_running=0.0))

@@ -8,18 +8,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from fakes.ownership_checks import assert_refused, naming_operations, plan_of
+from fakes.ownership_checks import assert_refused, find_name_based_operations, make_single_step_plan
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.ownership import check_plan
 from meshlab.provision.state.connections import VAULT_AUTHORITY
-from meshlab.provision.state.records import Kind
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.session import opened
+from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.keys import INIT_REPLY
-from meshlab.provision.systems.vault.operations import active
+from meshlab.provision.systems.vault.operations import connect_to_active
 from support.vault_servers import VaultSite
 
 pytestmark = pytest.mark.long
@@ -33,29 +33,32 @@ PLANTED = [
 ]
 
 
-def test_every_named_setting_is_refused_unless_this_state_wrote_it(
-    on_vault: Context, vault_servers: VaultSite, cluster: Topology, target: Target
+def test_foreign_settings_are_refused(
+    on_vault: OperationContext, vault_servers: VaultSite, cluster: Topology, target: Target
 ) -> None:
     # Audit devices are only ever added, and autopilot is a setting of the server.
-    assert {planted[0] for planted in PLANTED} == naming_operations("vault") - {
+    assert {planted[0] for planted in PLANTED} == find_name_based_operations("vault") - {
         "vault.audit",
         "vault.autopilot",
     }
-    steps = {step.operation: step for step in plan_bringup(cluster, target, looked=False)}
+    steps = {step.operation: step for step in plan_bringup(cluster, target, compare_live=False)}
     connections = SimpleNamespace(vault=vault_servers.connections.vault, one_look=nullcontext)
-    with opened(target, "hybrid") as state, active(on_vault, steps["vault.kv"].settings["pods"]) as root:
-        context = state.within(connections=connections)
-        context.strongbox.put(INIT_REPLY, on_vault.strongbox.need(INIT_REPLY))
+    with (
+        open_context(target, "hybrid") as state,
+        connect_to_active(on_vault, steps["vault.kv"].settings["pods"]) as root,
+    ):
+        context = state.with_changes(connections=connections)
+        context.strongbox.put(INIT_REPLY, on_vault.strongbox.require(INIT_REPLY))
         context.strongbox.put(VAULT_AUTHORITY, Secret(f"{vault_servers.authority.certificate}\0"))
         for _, path, _ in PLANTED:
-            root.answer("DELETE", path, {})
+            root.request_secret("DELETE", path, {})
         for operation, path, body in PLANTED:
             step = steps[operation]
             root.write(path, body)
             try:
                 assert len(assert_refused(step, context)) == 1
-                context.journal.add("released", step.id, Kind.RESULT)
-                check_plan(plan_of(replace(step, id="vault/repeated")), context)
-                context.journal.end_life()
+                context.journal.add("released", step.id, RecordKind.RESULT)
+                check_plan(make_single_step_plan(replace(step, id="vault/repeated")), context)
+                context.journal.end_generation()
             finally:
-                root.answer("DELETE", path, {})
+                root.request_secret("DELETE", path, {})

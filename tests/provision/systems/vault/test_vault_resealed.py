@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate import lifecycle
-from meshlab.emulate.control import Control
+from meshlab.emulate.control import SupervisorClient
 from meshlab.live.aws import keys as on_aws
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -22,18 +22,18 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import active
+from meshlab.provision.systems.vault.operations import connect_to_active
 from support.e2e_cluster import (
-    MOMENTS,
-    WHOLE_MATRIX,
-    carried_through_kills,
-    moved_reference,
-    spare_the_waits,
+    CRASH_POINTS,
+    FULL_CRASH_MATRIX,
+    load_isolated_reference,
+    run_through_crashes,
+    skip_read_only_crashes,
     start,
 )
-from support.vault_servers import IMAGES, program
+from support.vault_servers import IMAGES, require_server_binary
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.vendor]
 PODS = ["vault-0", "vault-1", "vault-2"]
@@ -42,8 +42,8 @@ PODS = ["vault-0", "vault-1", "vault-2"]
 @pytest.fixture
 def moved(tmp_path: Path) -> Topology:
     """The reference cluster's control plane, without workers."""
-    program("vault")
-    full_cluster = moved_reference(tmp_path)
+    require_server_binary("vault")
+    full_cluster = load_isolated_reference(tmp_path)
     chains = [component.name for component in full_cluster.workloads if component.role != "vault"]
     path = tmp_path / "masters.yaml"
     path.write_text(
@@ -60,7 +60,7 @@ def embedded(moved: Topology, tmp_path: Path) -> Iterator[Target]:
     lifecycle.down(tmp_path / "state")
 
 
-def sealed(cluster: Topology, seal: str) -> Topology:
+def with_seal(cluster: Topology, seal: str) -> Topology:
     """The cluster with HashiCorp's image, this seal, and elections of 2 s."""
     workload = next(component for component in cluster.workloads if component.role == "vault")
     group = next(component for component in cluster.raft_groups if component.name == workload.group)
@@ -69,12 +69,12 @@ def sealed(cluster: Topology, seal: str) -> Topology:
 
 
 @pytest.mark.parametrize(("first", "then"), [("shamir", "awskms"), ("awskms", "shamir")])
-def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
+def test_seal_migration_survives_runner_kills(
     moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, str], tmp_path: Path
 ) -> None:
     """The runner is killed three times per step; in the full matrix five times, with API faults."""
-    before = sealed(moved, first)
-    after = sealed(moved, then)
+    before = with_seal(moved, first)
+    after = with_seal(moved, then)
     run = start(plan_bringup(before, embedded), before, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
@@ -85,31 +85,32 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
     marks.mkdir()
 
     def replan() -> Plan:
-        with Journal(Workspace.of(embedded, plan.cluster).journal) as journal:
-            begun = bool(journal.of_step(second))
+        with Journal(Workspace.ensure(embedded, plan.cluster).journal) as journal:
+            begun = bool(journal.read_step_records(second))
         if begun and not refusals:
             with pytest.raises(StepFailed, match="seal migration is unfinished") as refused:
                 plan_bringup(before, embedded)
             refusals.append(refused)
         return plan_reseal(after, embedded)
 
-    control = Control.of(embedded.directory)
-    spared = spare_the_waits(plan, marks)
-    control.call("/fault", {"fault": "weather", "seed": 3 if WHOLE_MATRIX else None})
+    control = SupervisorClient.load(embedded.directory)
+    spared = skip_read_only_crashes(plan, marks)
+    control.call("/fault", {"fault": "weather", "seed": 3 if FULL_CRASH_MATRIX else None})
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv(
-            "MESHLAB_TEST_KILL_EACH", MOMENTS if WHOLE_MATRIX else "before-intent after-intent after-effect"
+            "MESHLAB_TEST_KILL_EACH",
+            CRASH_POINTS if FULL_CRASH_MATRIX else "before-intent after-intent after-effect",
         )
         patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-        carried_through_kills(plan, after, embedded, fake_runner, marks, replan)
+        run_through_crashes(plan, after, embedded, fake_runner, marks, replan)
     control.call("/fault", {"fault": "weather"})
     print(f"{len(list(marks.iterdir())) - spared} kills in {len(plan)} steps")
     assert refusals
 
-    with opened(embedded, moved.name) as context:
-        with active(context, PODS) as client:
-            assert (client.seal().kind, client.audit_devices()) == (then, ("file/", "stdout/"))
-        assert bool(keys.good(context.strongbox).recovery_keys) == (then == "awskms")
+    with open_context(embedded, moved.name) as context:
+        with connect_to_active(context, PODS) as client:
+            assert (client.read_seal().kind, client.audit_devices()) == (then, ("file/", "stdout/"))
+        assert bool(keys.get_current_keys(context.strongbox).recovery_keys) == (then == "awskms")
         assert on_aws.role_exists(context.connections.aws, f"{moved.name}-vault") == (then == "awskms")
     with pytest.raises(CannotPlan, match=f"already uses the {then} seal"):
         plan_reseal(after, embedded)

@@ -11,52 +11,64 @@ from types import SimpleNamespace
 
 import pytest
 
-from fakes.fake_world import quick_target
+from fakes.fake_world import make_fast_target
 from meshlab.live.secret import Secret
 from meshlab.live.vault import VaultError
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.policies import vault_paths
+from meshlab.provision.export.policies import render_vault_rules
 from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
-from meshlab.provision.maintenance.snapshots import plan_save
+from meshlab.provision.maintenance.snapshots import plan_snapshot
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import VAULT_AUTHORITY
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, StepFailed
-from meshlab.provision.systems.permissions import Right
+from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import active
-from support.provision.operation_context import context
-from support.vault_servers import SERVERS, until, vault_site
+from meshlab.provision.systems.vault.operations import connect_to_active
+from support.provision.operation_context import make_context
+from support.vault_servers import SERVERS, start_vault_site, until
 
 PODS = ["vault-0", "vault-1", "vault-2"]
-MADE = ("sys/auth/kubernetes", "sys/auth/keeper", "sys/mounts/kv", "sys/audit/stdout", "sys/audit/file")
+CREATED_PATHS = (
+    "sys/auth/kubernetes",
+    "sys/auth/keeper",
+    "sys/mounts/kv",
+    "sys/audit/stdout",
+    "sys/audit/file",
+)
 
 
 @pytest.fixture(scope="module", params=SERVERS)
-def here(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Context]:
+def ctx(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[OperationContext]:
     """A context with a token file and dedicated servers, because these tests disable mounts and devices."""
     folder = tmp_path_factory.mktemp("rights")
-    with vault_site(folder, request.param) as site:
-        base = context(replace(quick_target(folder / "state"), vault_token_file=str(folder / "token")))
-        site.found(lambda reply: base.strongbox.put(keys.INIT_REPLY, reply))
+    with start_vault_site(folder, request.param) as site:
+        base = make_context(
+            replace(make_fast_target(folder / "state"), vault_token_file=str(folder / "token"))
+        )
+        site.initialize(lambda reply: base.strongbox.put(keys.INIT_REPLY, reply))
         authority = site.authority.certificate
         base.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
         kubernetes = SimpleNamespace(get=lambda *_: {"data": {"ca.crt": authority}}, list=lambda *_: [])
-        yield base.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes))
+        yield base.with_changes(
+            connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes)
+        )
 
 
-def allow(here: Context, rights: set[Right]) -> None:
+def reset_and_grant(here: OperationContext, permissions: set[Permission]) -> None:
     """Remove the mounts and devices that steps create, and give the target a token with only these permissions."""
-    with active(here, PODS, keys.good(here.strongbox).root_token) as root:
-        for path in MADE:
+    with connect_to_active(here, PODS, keys.get_current_keys(here.strongbox).root_token) as root:
+        for path in CREATED_PATHS:
             with suppress(VaultError):  # OpenBao has its audit devices from its configuration
-                root.answer("DELETE", path)
-        root.write_policy("meshlab", "\n".join(vault_paths(rights)) or "# nothing")
-        response = root.answer(
+                root.request_secret("DELETE", path)
+        root.write_policy("meshlab", "\n".join(render_vault_rules(permissions)) or "# nothing")
+        response = root.request_secret(
             "POST", "auth/token/create-orphan", {"policies": ["meshlab"], "no_default_policy": True}
         )
     Path(here.target.vault_token_file).write_text(
@@ -64,80 +76,80 @@ def allow(here: Context, rights: set[Right]) -> None:
     )
 
 
-def carry(here: Context, step: Step) -> None:
-    operation = operation_for(step)
+def run_step(here: OperationContext, step: Step) -> None:
+    operation = create_operation(step)
     operation.probe(here)
-    operation.perform(here.within(token=step.id))
+    operation.perform(here.with_changes(token=step.id))
     operation.probe(here)
 
 
-def step_of(here: Context, name: str) -> Step:
+def get_step(here: OperationContext, name: str) -> Step:
     if name == "save":
-        return plan_save(reference(), here.target, "vault").steps[0]
-    return plan_bringup(reference(), here.target, looked=False)[f"vault/{name}"]
+        return plan_snapshot(reference(), here.target, "vault").steps[0]
+    return plan_bringup(reference(), here.target, compare_live=False)[f"vault/{name}"]
 
 
 @pytest.mark.parametrize(
     "name", ["autopilot", "voters", "audit", "policy", "kv", "kubernetes-auth", "may-save", "save"]
 )
-def test_a_step_is_done_with_its_policy_and_not_without_any_path_of_it(here: Context, name: str) -> None:
-    step = step_of(here, name)
+def test_step_policy_is_sufficient_and_minimal(ctx: OperationContext, name: str) -> None:
+    step = get_step(ctx, name)
     if name == "audit":
         step = replace(step, settings={**step.settings, "file": "audit/own.log"})
-    permissions = operation_for(step).rights()
-    allow(here, permissions)
-    with active(here, PODS) as client:
+    permissions = create_operation(step).permissions()
+    reset_and_grant(ctx, permissions)
+    with connect_to_active(ctx, PODS) as client:
         declared = name == "audit" and bool(client.audit_devices())
-    carry(here, step)
-    assert name == "save" or operation_for(step).probe(here).differs == ()  # type: ignore[union-attr]
+    run_step(ctx, step)
+    assert name == "save" or create_operation(step).probe(ctx).differs == ()  # type: ignore[union-attr]
 
     paths = {permission.on for permission in permissions if permission.system == "vault"} - set(
-        MADE[3:] if declared else ()
+        CREATED_PATHS[3:] if declared else ()
     )
     assert paths
     for path in sorted(paths):
-        allow(here, {permission for permission in permissions if permission.on != path})
+        reset_and_grant(ctx, {permission for permission in permissions if permission.on != path})
         with pytest.raises(StepFailed, match="permission denied"):
-            carry(here, step)
+            run_step(ctx, step)
 
 
-def test_a_policy_that_somebody_widened_is_a_difference(here: Context) -> None:
-    step = step_of(here, "policy")
-    allow(here, operation_for(step).rights())
-    with active(here, PODS) as client:
+def test_widened_policy_is_drift(ctx: OperationContext) -> None:
+    step = get_step(ctx, "policy")
+    reset_and_grant(ctx, create_operation(step).permissions())
+    with connect_to_active(ctx, PODS) as client:
         client.write_policy("chains", 'path "kv/*" {\n  capabilities = ["read"]\n}\n')
-    outcome = operation_for(step).probe(here)
+    outcome = create_operation(step).probe(ctx)
     assert isinstance(outcome, Found) and '- policy chains: path "kv/*" {' in outcome.differs[0].lines()
-    carry(here, step)
-    assert operation_for(step).probe(here) == Found()
+    run_step(ctx, step)
+    assert create_operation(step).probe(ctx) == Found()
 
 
-def test_new_shares_are_made_with_their_policy(here: Context) -> None:
-    step = plan_rekey(reference(), here.target, "3/4")["vault/rekey"]
-    allow(here, operation_for(step).rights())
-    carry(here, step)
-    assert len(keys.good(here.strongbox).shares) == 4
+def test_rekey_works_with_its_policy(ctx: OperationContext) -> None:
+    step = plan_rekey(reference(), ctx.target, "3/4")["vault/rekey"]
+    reset_and_grant(ctx, create_operation(step).permissions())
+    run_step(ctx, step)
+    assert len(keys.get_current_keys(ctx.strongbox).shares) == 4
 
 
-def test_a_copy_is_put_back_by_the_root_token_only(here: Context) -> None:
+def test_restore_requires_root_token(ctx: OperationContext) -> None:
     with pytest.raises(CannotPlan, match="requires the root token"):
-        plan_restore(reference(), here.target, Path("vault-of-yesterday"))
+        plan_restore(reference(), ctx.target, Path("vault-of-yesterday"))
 
 
-def test_it_is_the_root_token_that_is_revoked_and_the_targets_goes_on_looking(here: Context) -> None:
-    autopilot = step_of(here, "autopilot")
-    allow(here, operation_for(autopilot).rights())
-    carry(here, autopilot)
+def test_revoking_root_keeps_target_token_valid(ctx: OperationContext) -> None:
+    autopilot = get_step(ctx, "autopilot")
+    reset_and_grant(ctx, create_operation(autopilot).permissions())
+    run_step(ctx, autopilot)
 
-    carry(here, replace(autopilot, operation="vault.revoke-root"))
+    run_step(ctx, replace(autopilot, operation="vault.revoke-root"))
 
     with (
         pytest.raises(StepFailed, match="denied"),
-        active(here, PODS, keys.good(here.strongbox).root_token) as root,
+        connect_to_active(ctx, PODS, keys.get_current_keys(ctx.strongbox).root_token) as root,
     ):
         root.policies()
-    until(lambda: operation_for(autopilot).probe(here) == Found())
-    Path(here.target.vault_token_file).unlink()
+    until(lambda: create_operation(autopilot).probe(ctx) == Found())
+    Path(ctx.target.vault_token_file).unlink()
     with pytest.raises(StepFailed, match="vault_token_file") as failed:
-        operation_for(autopilot).probe(here)
+        create_operation(autopilot).probe(ctx)
     assert failed.value.reaction == "needs-you"

@@ -7,14 +7,14 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
-from meshlab.api.live.addresses import aws_regions
+from meshlab.api.live.addresses import get_aws_regions
 from meshlab.api.live.capture import infrastructure, kubernetes, talos, vault
-from meshlab.api.live.capture.parallel import ParallelReads, Progress, error_message, failed_read
-from meshlab.live.clients import SYSTEMS, Clients, not_bound
+from meshlab.api.live.capture.parallel import ParallelReads, Progress, describe_failed_read, format_error
+from meshlab.live.clients import SYSTEMS, Clients, describe_unbound
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, system_of
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, get_reporting_system
 from meshlab.provision.state.connections import Connections
 
 _MAX_CALL_S = 30.0
@@ -43,12 +43,12 @@ def take_snapshot(
 
     `topology` selects the machines, and `kinds` selects the Kubernetes objects.
     """
-    available, notes = _available_systems(topology, connections, systems)
+    available, notes = _find_available_systems(topology, connections, systems)
     coverage = []
     for kind in (*kinds, *SYSTEM_KINDS):
-        system = system_of(kind)
+        system = get_reporting_system(kind)
         if system not in available:
-            reason = _why_unavailable(system, topology, connections.target)
+            reason = _explain_unavailable(system, topology, connections.target)
             coverage.append(Coverage(kind, Outcome.ABSENT, source=SYSTEMS[system], detail=reason))
     if "kubernetes" in available:
         try:
@@ -56,48 +56,48 @@ def take_snapshot(
             connections.kubernetes.authenticate()
         except (MeshlabError, ModuleNotFoundError) as error:
             available.remove("kubernetes")
-            coverage += [failed_read(kind, "", error) for kind in (*kinds, "ApiServer")]
+            coverage += [describe_failed_read(kind, "", error) for kind in (*kinds, "ApiServer")]
     reads = ParallelReads(timeout_s)
     _start_reads(reads, topology, connections, available, kinds)
     parts = reads.finish(progress)
     records = [record for part in parts for record in part if record.kind != "EtcdMember"]
-    records += talos.merge_etcd_members(record for part in parts for record in part.of("EtcdMember"))
+    records += talos.merge_etcd_members(record for part in parts for record in part.get_records("EtcdMember"))
     coverage[:0] = [read for part in parts for read in part.reads]
     return Snapshot(records, coverage, topology.name, notes)
 
 
-def used_systems(topology: Topology) -> set[str]:
+def find_used_systems(topology: Topology) -> set[str]:
     """Return the systems that know the state of some component."""
     used = {
-        "aws": bool(aws_regions(topology)),
+        "aws": bool(get_aws_regions(topology)),
         "vault": any(group.engine != "etcd" for group in topology.raft_groups),
         "omni": topology.orchestrator is not None,
     }
     return {system for system in SYSTEMS if used.get(system, True)}
 
 
-def _available_systems(
+def _find_available_systems(
     topology: Topology, connections: Connections, wanted: Collection[str]
 ) -> tuple[set[str], list[str]]:
     """Return the systems to read, and notes on their credentials."""
     bound = set((connections.target.clients or Clients()).systems).intersection(wanted)
-    used = used_systems(topology)
+    used = find_used_systems(topology)
     notes = [f"{SYSTEMS[system]} is bound, but the spec does not use it." for system in sorted(bound - used)]
     try:
         stored = used.intersection(connections.systems, wanted) - bound
     except (MeshlabError, ModuleNotFoundError) as error:
         stored = set()
-        notes.append(f"The stored credentials cannot be read: {error_message('', error)}")
+        notes.append(f"The stored credentials cannot be read: {format_error('', error)}")
     if bound and stored:
         names = ", ".join(name for system, name in SYSTEMS.items() if system in stored)
         notes.append(f"{names}: read with this cluster's credentials in {connections.target.directory}.")
     return bound | stored, notes
 
 
-def _why_unavailable(system: str, topology: Topology, target: Target) -> str:
+def _explain_unavailable(system: str, topology: Topology, target: Target) -> str:
     if target.clients is not None:
-        return not_bound(system)
-    if system not in used_systems(topology):
+        return describe_unbound(system)
+    if system not in find_used_systems(topology):
         return f"the spec does not use {SYSTEMS[system]}"
     return f"{SYSTEMS[system]}: no credentials for this cluster yet"
 
@@ -122,7 +122,7 @@ def _start_reads(
         for machine in topology.machines:
             talos.MachineReader(reads, connections, machine).start()
     if "aws" in systems:
-        for region in set(aws_regions(topology).values()):
+        for region in set(get_aws_regions(topology).values()):
             reads.start(
                 "EC2Instance", region, partial(infrastructure.read_instances, topology, target, region)
             )

@@ -7,13 +7,13 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Any
 
-from meshlab.api.live.addresses import addresses, aws_regions
+from meshlab.api.live.addresses import get_addresses, get_aws_regions
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.snapshot import Health, Record, system_record
 from meshlab.provision.state.connections import Connections
 
-_FILTER_VALUES = 200
+_MAX_FILTER_VALUES = 200
 """EC2's limit for one request."""
 _IDENTIFYING_TAGS = ("Name", "meshlab:cluster", "kubernetes.io/cluster/")
 
@@ -22,20 +22,24 @@ def read_instances(topology: Topology, target: Target, region: str) -> Iterator[
     """Read the instances of one region, or of the target's region if it is empty."""
     from meshlab.live.aws.session import AwsSession
 
-    machines = [topology.machine(name) for name in aws_regions(topology)]
-    cluster_addresses = sorted({address for machine in machines for address in addresses(machine)})
-    with closing(AwsSession.to(replace(target, region=region or target.region), attempts=2)) as aws:
-        for start in range(0, len(cluster_addresses), _FILTER_VALUES):
+    machines = [topology.machine(name) for name in get_aws_regions(topology)]
+    cluster_addresses = sorted({address for machine in machines for address in get_addresses(machine)})
+    with closing(AwsSession.for_target(replace(target, region=region or target.region), attempts=2)) as aws:
+        for start in range(0, len(cluster_addresses), _MAX_FILTER_VALUES):
             filters = [
-                {"Name": "private-ip-address", "Values": cluster_addresses[start : start + _FILTER_VALUES]}
+                {
+                    "Name": "private-ip-address",
+                    "Values": cluster_addresses[start : start + _MAX_FILTER_VALUES],
+                }
             ]
             for reservation in aws.rows("ec2", "describe_instances", "Reservations", Filters=filters):
                 yield from (
-                    _instance(instance, region or target.region) for instance in reservation["Instances"]
+                    _build_instance_record(instance, region or target.region)
+                    for instance in reservation["Instances"]
                 )
 
 
-def _instance(instance: dict[str, Any], region: str) -> Record:
+def _build_instance_record(instance: dict[str, Any], region: str) -> Record:
     phase = instance["State"]["Name"]
     tags = {tag["Key"]: tag["Value"] for tag in instance.get("Tags", ())}
     return system_record(
@@ -54,7 +58,7 @@ def _instance(instance: dict[str, Any], region: str) -> Record:
 
 def read_omni_machines(topology: Topology, connections: Connections) -> Iterator[Record]:
     """Read the machines that have this cluster's name or one of its addresses."""
-    cluster_addresses = {address for machine in topology.machines for address in addresses(machine)}
+    cluster_addresses = {address for machine in topology.machines for address in get_addresses(machine)}
     with connections.omni() as client:
         machines = client.machines()
     for machine in machines:

@@ -33,28 +33,28 @@ def start_reads(
         if kind == "Pod":
             on_pods(listed)
         if kind == "Lease" and listed.reads[0].outcome == Outcome.DENIED:
-            return _leader_leases(api)
+            return _read_leader_leases(api)
         return listed
 
-    reads.start("ApiServer", "", partial(_readiness, api))
+    reads.start("ApiServer", "", partial(_read_readiness, api))
     for kind in kinds:
         reads.start(kind, KUBERNETES_KINDS[kind].only_in, partial(read, kind))
 
 
-def _leader_leases(api: KubernetesApi) -> Iterator[Record]:
+def _read_leader_leases(api: KubernetesApi) -> Iterator[Record]:
     """Get the leader election Leases by name, for a role that has `get` but not `list`."""
     for name in LEASES.values():
         if lease := api.find(KUBERNETES_KINDS["Lease"].api_version, "Lease", name, "kube-system"):
             yield kubernetes_record("Lease", lease, SOURCE)
 
 
-def _readiness(api: KubernetesApi) -> Iterator[Record]:
-    failing = _failing_checks(api)
+def _read_readiness(api: KubernetesApi) -> Iterator[Record]:
+    failing = _read_failing_checks(api)
     health = Health("down", f"/readyz fails: {', '.join(failing)}") if failing else Health("up", "ready")
     yield system_record("ApiServer", "kube-apiserver", health, SOURCE, failing=failing)
 
 
-def _failing_checks(api: KubernetesApi) -> list[str]:
+def _read_failing_checks(api: KubernetesApi) -> list[str]:
     try:
         answer = api.text("GET", "/readyz")
     except KubernetesError as error:

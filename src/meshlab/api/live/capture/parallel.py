@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from meshlab.live import permission
-from meshlab.live.clients import SYSTEMS, client_raised, without_userinfo
+from meshlab.live.clients import SYSTEMS, describe_client_error, without_userinfo
 from meshlab.model import LiveError, MeshlabError, extras
-from meshlab.model.sanitize import plain
+from meshlab.model.sanitize import sanitize_text
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
-from meshlab.model.snapshot.kinds import system_of
+from meshlab.model.snapshot.kinds import get_reporting_system
 
 Progress = Callable[[int, int, str], None]
 """Called with the number of finished reads, the number of all reads, and the current activity."""
@@ -55,7 +55,10 @@ class ParallelReads:
                 self._abandoned = True
             late = LiveError(f"no response within {self._timeout_s:g} s")
             reads = sorted(self._reads, key=lambda read: (read.kind, read.scope))
-            return [read.result or Snapshot((), [failed_read(read.kind, read.scope, late)]) for read in reads]
+            return [
+                read.result or Snapshot((), [describe_failed_read(read.kind, read.scope, late)])
+                for read in reads
+            ]
 
     def _wait(self, progress: Progress | None) -> None:
         while True:
@@ -67,41 +70,43 @@ class ParallelReads:
                 return
             self._changed.wait(min(remaining_s, _PROGRESS_INTERVAL_S))
 
-    def _permit(self) -> None:
+    def _raise_if_abandoned(self) -> None:
         if self._abandoned:
             raise LiveError("the read was abandoned after a timeout or interrupt")
 
     def _run(self, entry: _Read, read: Callable[[], Iterable[Record]]) -> None:
         try:
-            with permission.given_by(self._permit):
+            with permission.guard_requests(self._raise_if_abandoned):
                 result = read()
                 if not isinstance(result, Snapshot):
                     records = list(result)
-                    source = SYSTEMS[system_of(entry.kind)]
+                    source = SYSTEMS[get_reporting_system(entry.kind)]
                     coverage = Coverage(entry.kind, Outcome.READ, entry.scope, time.time(), source)
                     result = Snapshot(records, [coverage])
         except Exception as error:
-            result = Snapshot((), [failed_read(entry.kind, entry.scope, error)])
+            result = Snapshot((), [describe_failed_read(entry.kind, entry.scope, error)])
         with self._changed:
             entry.result = result
             self._changed.notify_all()
 
 
-def failed_read(kind: str, scope: str, error: Exception) -> Coverage:
+def describe_failed_read(kind: str, scope: str, error: Exception) -> Coverage:
     """Return the coverage of a read that raised."""
-    system = system_of(kind)
+    system = get_reporting_system(kind)
     denied = any(str(getattr(error, name, "")) in _DENIED for name in ("code", "kind"))
     outcome = Outcome.DENIED if denied else Outcome.FAILED
-    return Coverage(kind, outcome, scope, time.time(), SYSTEMS[system], error_message(system, error))
+    return Coverage(kind, outcome, scope, time.time(), SYSTEMS[system], format_error(system, error))
 
 
-def error_message(system: str, error: Exception) -> str:
+def format_error(system: str, error: Exception) -> str:
     """Describe an error in one line that contains no credential."""
     if isinstance(error, ModuleNotFoundError):
         try:
-            return str(extras.missing(error))
+            return str(extras.to_missing_extra_error(error))
         except ModuleNotFoundError:
             return f"the package {error.name} is not installed"
     if isinstance(error, MeshlabError):
-        return plain(without_userinfo(str(error)), line=True).removeprefix(f"{SYSTEMS.get(system)}: ")[:400]
-    return client_raised(system, error) if system in SYSTEMS else type(error).__name__
+        return sanitize_text(without_userinfo(str(error)), single_line=True).removeprefix(
+            f"{SYSTEMS.get(system)}: "
+        )[:400]
+    return describe_client_error(system, error) if system in SYSTEMS else type(error).__name__

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.api.live.addresses import addresses
-from meshlab.api.live.capture.parallel import ParallelReads, error_message, failed_read
+from meshlab.api.live.addresses import get_addresses
+from meshlab.api.live.capture.parallel import ParallelReads, describe_failed_read, format_error
 from meshlab.model import LiveError, Machine
 from meshlab.model.snapshot import Health, Record, Snapshot, system_record
 from meshlab.model.snapshot.files.talos import service_record
@@ -26,7 +26,7 @@ class MachineReader:
 
     def start(self) -> None:
         """Start the first read."""
-        self.reads.start("TalosMachine", self.machine.name, self._machine_status)
+        self.reads.start("TalosMachine", self.machine.name, self._read_machine_status)
 
     def _start(self, kind: str, read: Callable[[Any], Iterable[Record]]) -> None:
         def run() -> list[Record]:
@@ -35,16 +35,16 @@ class MachineReader:
 
         self.reads.start(kind, self.machine.name, run)
 
-    def _record(self, kind: str, name: str, health: Health, **status: Any) -> Record:
+    def _build_record(self, kind: str, name: str, health: Health, **status: Any) -> Record:
         return system_record(kind, name, health, SOURCE, node=self.machine.name, **status)
 
-    def _machine_status(self) -> Iterable[Record]:
+    def _read_machine_status(self) -> Iterable[Record]:
         from meshlab.live.talos.errors import TalosError
         from meshlab.live.talos.resources import MACHINE_STATUS
 
         name = self.machine.name
         address = self.machine.address
-        if address not in addresses(self.machine):
+        if address not in get_addresses(self.machine):
             raise LiveError(f"the spec does not state the address of {name}")
         identity = {"address": address, "role": self.machine.role}
         try:
@@ -54,23 +54,23 @@ class MachineReader:
         except TalosError as error:
             if error.distrust or error.code not in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
                 raise
-            reason = error_message("talos", error)
+            reason = format_error("talos", error)
             health = Health("unknown", "no response", reason)
-            record = self._record("TalosMachine", name, health, no_response=reason, **identity)
-            return Snapshot([record], [failed_read("TalosMachine", name, error)])
-        self._start("TalosService", self._services)
-        self._start("KubeSpanPeer", self._peers)
-        stage = _enum_name(spec, "stage")
+            record = self._build_record("TalosMachine", name, health, no_response=reason, **identity)
+            return Snapshot([record], [describe_failed_read("TalosMachine", name, error)])
+        self._start("TalosService", self._read_services)
+        self._start("KubeSpanPeer", self._read_peers)
+        stage = _get_enum_name(spec, "stage")
         unmet = [condition.name for condition in spec.status.unmet_conditions]
         state = {"running": "degraded" if unmet else "up", "unknown": "unknown"}.get(stage, "down")
         status = {"stage": stage, "version": version, "unmet": unmet, **identity}
-        return [self._record("TalosMachine", name, Health(state, stage, ", ".join(unmet)), **status)]
+        return [self._build_record("TalosMachine", name, Health(state, stage, ", ".join(unmet)), **status)]
 
-    def _services(self, client: Any) -> Iterator[Record]:
+    def _read_services(self, client: Any) -> Iterator[Record]:
         for name, service in client.service_list().items():
             if name == "etcd" and service.state == "Running":
-                self._start("EtcdMember", self._etcd_status)
-                self._start("EtcdMember", _etcd_members)
+                self._start("EtcdMember", self._read_etcd_status)
+                self._start("EtcdMember", _read_etcd_members)
             check = service.health
             if check.unknown:
                 result = "?"
@@ -78,14 +78,14 @@ class MachineReader:
                 result = "OK" if check.healthy else "Fail"
             yield service_record(name, service.state, result, SOURCE, node=self.machine.name)
 
-    def _peers(self, client: Any) -> Iterator[Record]:
+    def _read_peers(self, client: Any) -> Iterator[Record]:
         from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 
         for peer in client.list(KUBESPAN_PEER_STATUS):
-            state = _enum_name(peer.spec, "state")
-            yield self._record("KubeSpanPeer", peer.spec.label or peer.id, Health(state, state))
+            state = _get_enum_name(peer.spec, "state")
+            yield self._build_record("KubeSpanPeer", peer.spec.label or peer.id, Health(state, state))
 
-    def _etcd_status(self, client: Any) -> Iterator[Record]:
+    def _read_etcd_status(self, client: Any) -> Iterator[Record]:
         status = client.etcd_status()
         errors = [error.strip() for error in status.errors]
         stalled = bool(status.leader) and not status.is_learner and _is_stalled(client)
@@ -96,7 +96,7 @@ class MachineReader:
             health = Health("degraded" if errors else "up", role, "; ".join(errors))
         else:
             health = Health("down", "no leader", "; ".join(errors))
-        yield self._record(
+        yield self._build_record(
             "EtcdMember",
             f"{status.member_id:x}",
             health,
@@ -121,7 +121,7 @@ def _is_stalled(client: Any) -> bool:
     return False
 
 
-def _etcd_members(client: Any) -> Iterator[Record]:
+def _read_etcd_members(client: Any) -> Iterator[Record]:
     for member in client.etcd_member_list(query_local=True):
         yield system_record(
             "EtcdMember",
@@ -152,7 +152,7 @@ def merge_etcd_members(records: Iterable[Record]) -> Iterator[Record]:
         yield system_record("EtcdMember", name, health, SOURCE, node=nodes[member_id], id=member_id, **status)
 
 
-def _enum_name(message: Any, name: str) -> str:
+def _get_enum_name(message: Any, name: str) -> str:
     """Return a Talos enum field without its two-word prefix: ``MACHINE_STAGE_RUNNING`` is ``running``."""
     value = message.DESCRIPTOR.fields_by_name[name].enum_type.values_by_number.get(getattr(message, name))
     return "unknown" if value is None else " ".join(value.name.lower().split("_")[2:])

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
 
-from meshlab.api.live.capture.parallel import ParallelReads, failed_read
+from meshlab.api.live.capture.parallel import ParallelReads, describe_failed_read
 from meshlab.model import LiveError
 from meshlab.model.snapshot import Health, Record, Snapshot, system_record
 from meshlab.provision.state.connections import Connections
@@ -20,14 +20,14 @@ def read_endpoint(reads: ParallelReads, hvac_client: Any, timeout_s: float) -> I
 
     client = BoundVaultClient(hvac_client, timeout_s=timeout_s)
     health = client.health()
-    record = partial(_server, client.url, health, endpoint=True)
+    record = partial(_build_server_record, client.url, health, endpoint=True)
     if health.sealed or not health.initialized:
         return [record()]
-    reads.start("VaultMember", "", lambda: _members(client.autopilot()))
+    reads.start("VaultMember", "", lambda: _build_member_records(client.autopilot()))
     try:
         leader = client.read("sys/leader") or {}
     except LiveError as error:
-        return Snapshot([record()], [failed_read("VaultServer", "", error)])
+        return Snapshot([record()], [describe_failed_read("VaultServer", "", error)])
     return [record(**{key: leader.get(key, "") for key in ("leader_address", "leader_cluster_address")})]
 
 
@@ -35,8 +35,8 @@ def start_pod_reads(reads: ParallelReads, connections: Connections, pods: Snapsh
     """Read each server of the Vault that meshlab deployed, through a forwarded port."""
     from meshlab.provision.manifests import vault
 
-    names = {pod.name for pod in pods.of("Pod", vault.NAMESPACE)}
-    for name in names.intersection(vault.pods(len(pods.of("Pod")))):
+    names = {pod.name for pod in pods.get_records("Pod", vault.NAMESPACE)}
+    for name in names.intersection(vault.list_pod_names(len(pods.get_records("Pod")))):
         reads.start("VaultServer", name, partial(_read_pod, reads, connections, name))
 
 
@@ -44,17 +44,17 @@ def _read_pod(reads: ParallelReads, connections: Connections, pod: str) -> Itera
     from meshlab.provision.systems.vault import keys
 
     def read_members() -> Iterator[Record]:
-        with connections.vault(pod, keys.token(connections.target, connections.strongbox)) as client:
-            return _members(client.autopilot())
+        with connections.vault(pod, keys.get_token(connections.target, connections.secret_store)) as client:
+            return _build_member_records(client.autopilot())
 
     with connections.vault(pod) as client:
         health = client.health()
-    if health.active and keys.has_token(connections.target, connections.strongbox):
+    if health.active and keys.has_token(connections.target, connections.secret_store):
         reads.start("VaultMember", "", read_members)
-    yield _server(pod, health)
+    yield _build_server_record(pod, health)
 
 
-def _server(name: str, health: Any, **status: Any) -> Record:
+def _build_server_record(name: str, health: Any, **status: Any) -> Record:
     if not health.initialized:
         state = Health("down", "not initialized")
     elif health.sealed:
@@ -65,7 +65,7 @@ def _server(name: str, health: Any, **status: Any) -> Record:
     return system_record("VaultServer", name, state, SOURCE, **status)
 
 
-def _members(autopilot: Any) -> Iterator[Record]:
+def _build_member_records(autopilot: Any) -> Iterator[Record]:
     for server in autopilot.servers:
         state, adjective = ("up", "healthy") if server.healthy else ("down", "unhealthy")
         yield system_record(

@@ -18,23 +18,23 @@ def sweep(
     targets: NDArray[np.int32],
     rates: NDArray[np.float64],
     exits: NDArray[np.float64],
-    given: NDArray[np.float64],
-    found: NDArray[np.float64],
+    rewards: NDArray[np.float64],
+    solution: NDArray[np.float64],
 ) -> float:
     """Run one Gauss-Seidel sweep in place and return the largest relative change.
 
     For each column, state s satisfies ``exits[s] solution[s] = rewards[s] + sum of rates[s, t] solution[t]``.
     ``solution[0]`` stays 0. There is no subtraction, so small results keep full relative precision.
     """
-    states, columns = found.shape
+    states, columns = solution.shape
     change = 0.0
     for s in range(1, states):
         for c in range(columns):
-            total = given[s, c]
+            total = rewards[s, c]
             for e in range(starts[s], starts[s + 1]):
-                total += rates[e] * found[targets[e], c]
+                total += rates[e] * solution[targets[e], c]
             total /= exits[s]
-            if abs(total - found[s, c]) > change * total:
-                change = abs(total - found[s, c]) / total
-            found[s, c] = total
+            if abs(total - solution[s, c]) > change * total:
+                change = abs(total - solution[s, c]) / total
+            solution[s, c] = total
     return change

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.simulate.kernels.compiling import inlined, part
-from meshlab.simulate.kernels.draws import GOLDEN, mixed
+from meshlab.simulate.kernels.compiling import inlined, subroutine
+from meshlab.simulate.kernels.draws import GOLDEN, mix64
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -17,9 +17,9 @@ NONE = np.uint64(0)
 ONE = np.uint64(1)
 ALL = np.uint64(0xFFFFFFFFFFFFFFFF)
 NEVER = 1 << 62
-_FAR = 4.0e18
-_SIX = np.int64(6)
-_WITHIN = np.int64(63)
+_MAX_SKIP = 4.0e18
+_WORD_SHIFT = np.int64(6)
+_BIT_INDEX_MASK = np.int64(63)
 _M1 = np.uint64(0x5555555555555555)
 _M2 = np.uint64(0x3333333333333333)
 _M4 = np.uint64(0x0F0F0F0F0F0F0F0F)
@@ -29,18 +29,18 @@ _S2 = np.uint64(2)
 _S4 = np.uint64(4)
 _S56 = np.uint64(56)
 
-_LOW = np.uint64(0xFFF)
+_EXPONENT_MASK = np.uint64(0xFFF)
 _S12 = np.uint64(12)
-_REST = np.uint64((1 << 44) - 1)
-_HALF = 2.0**43
-_STEP = 2.0**-52
+_OFFSET_MASK = np.uint64((1 << 44) - 1)
+_OFFSET_MIDPOINT = 2.0**43
+_OFFSET_SCALE = 2.0**-52
 LN2 = 0.6931471805599453
 LOGS = np.log1p((np.arange(256) + 0.5) / 256)
 INVERSES = 1.0 / (1.0 + (np.arange(256) + 0.5) / 256)
 
 
 @inlined
-def ones(word: np.uint64) -> Int:
+def popcount(word: np.uint64) -> Int:
     """Count the set bits. LLVM compiles this to one instruction."""
     word = word - ((word >> _S1) & _M1)
     word = (word & _M2) + ((word >> _S2) & _M2)
@@ -49,7 +49,7 @@ def ones(word: np.uint64) -> Int:
 
 
 @inlined
-def drawn(state: np.uint64) -> tuple[float, np.uint64]:
+def next_exponential(state: np.uint64) -> tuple[float, np.uint64]:
     """Return -log(U) for a uniform U, accurate to 1e-13, and the next stream state.
 
     U is 2^-e (1 + f) / 2, where e is geometric (trailing zeros of the low bits) and f is uniform (the high
@@ -57,44 +57,48 @@ def drawn(state: np.uint64) -> tuple[float, np.uint64]:
     and bit-identical on every machine.
     """
     state = state + GOLDEN
-    word = mixed(state)
+    word = mix64(state)
     exponent = 1
-    low = word & _LOW
+    low = word & _EXPONENT_MASK
     while low == NONE:
         exponent += 12
         state += GOLDEN
-        low = mixed(state) & _LOW
-    exponent += ones((low & (~low + ONE)) - ONE)
+        low = mix64(state) & _EXPONENT_MASK
+    exponent += popcount((low & (~low + ONE)) - ONE)
     cell = np.int64(word >> _S56)
-    offset = (np.float64(np.int64((word >> _S12) & _REST)) - _HALF) * _STEP * INVERSES[cell]
+    offset = (
+        (np.float64(np.int64((word >> _S12) & _OFFSET_MASK)) - _OFFSET_MIDPOINT)
+        * _OFFSET_SCALE
+        * INVERSES[cell]
+    )
     log = LOGS[cell] + offset * (1.0 - offset * (0.5 - offset * (1.0 / 3.0 - offset * 0.25)))
     return np.float64(exponent) * LN2 - log, state
 
 
 @inlined
-def exponential(streams: NDArray[np.uint64], which: int) -> float:
+def draw_exponential(streams: NDArray[np.uint64], index: int) -> float:
     """Draw from an exponential distribution with mean 1, advancing the stream in place."""
-    value, streams[which] = drawn(streams[which])
+    value, streams[index] = next_exponential(streams[index])
     return value
 
 
 @inlined
-def passed_over(value: float, scale: float) -> Int:
+def to_geometric_skip(value: float, scale: float) -> Int:
     """Convert an exponential draw into the number of samples before the next failure.
 
     `scale` is -1 / log(1 - p), or a tiny number for p = 1. Do not call this for p = 0.
     """
     skip = value * scale
-    return np.int64(skip) if skip < _FAR else np.int64(NEVER)
+    return np.int64(skip) if skip < _MAX_SKIP else np.int64(NEVER)
 
 
-@part
-def place(
+@subroutine
+def place_failures(
     streams: NDArray[np.uint64],
-    ahead: NDArray[np.int64],
+    next_failure: NDArray[np.int64],
     scales: NDArray[np.float64],
-    source: int,
-    lost: NDArray[np.uint64],
+    proposal: int,
+    failed: NDArray[np.uint64],
     row: int,
     begin: int,
     end: int,
@@ -104,29 +108,31 @@ def place(
     ``next_failure[proposal, c]`` counts the samples until component c next fails. It carries over between
     calls, so the cost is proportional to the number of failures rather than samples.
     """
-    span = (end - begin) << _SIX
-    for c in range(ahead.shape[1]):
-        position = ahead[source, c]
+    span = (end - begin) << _WORD_SHIFT
+    for c in range(next_failure.shape[1]):
+        position = next_failure[proposal, c]
         if position < span:
-            scale = scales[source, c]
-            state = streams[source, c]
+            scale = scales[proposal, c]
+            state = streams[proposal, c]
             while position < span:
-                lost[row + c, begin + (position >> _SIX)] |= ONE << np.uint64(position & _WITHIN)
-                value, state = drawn(state)
-                position += 1 + passed_over(value, scale)
-            streams[source, c] = state
-        ahead[source, c] = min(position, NEVER) - span
+                failed[row + c, begin + (position >> _WORD_SHIFT)] |= ONE << np.uint64(
+                    position & _BIT_INDEX_MASK
+                )
+                value, state = next_exponential(state)
+                position += 1 + to_geometric_skip(value, scale)
+            streams[proposal, c] = state
+        next_failure[proposal, c] = min(position, NEVER) - span
 
 
-@part
-def begun(
-    streams: NDArray[np.uint64], ahead: NDArray[np.int64], scales: NDArray[np.float64], source: int
+@subroutine
+def draw_first_failures(
+    streams: NDArray[np.uint64], next_failure: NDArray[np.int64], scales: NDArray[np.float64], proposal: int
 ) -> None:
     """Draw the position of each component's first failure. A component with scale 0 never fails."""
-    for c in range(ahead.shape[1]):
-        scale = scales[source, c]
+    for c in range(next_failure.shape[1]):
+        scale = scales[proposal, c]
         if scale > 0.0:
-            value, streams[source, c] = drawn(streams[source, c])
-            ahead[source, c] = passed_over(value, scale)
+            value, streams[proposal, c] = next_exponential(streams[proposal, c])
+            next_failure[proposal, c] = to_geometric_skip(value, scale)
         else:
-            ahead[source, c] = NEVER
+            next_failure[proposal, c] = NEVER

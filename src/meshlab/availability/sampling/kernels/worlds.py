@@ -6,8 +6,15 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.sampling.kernels.bits import ALL, NONE, ONE, begun, ones, place
-from meshlab.simulate.kernels.compiling import compiled, part
+from meshlab.availability.sampling.kernels.bits import (
+    ALL,
+    NONE,
+    ONE,
+    draw_first_failures,
+    place_failures,
+    popcount,
+)
+from meshlab.simulate.kernels.compiling import compiled, subroutine
 from meshlab.simulate.kernels.draws import uniform
 
 if TYPE_CHECKING:
@@ -21,19 +28,19 @@ HITS = 0
 TOTAL = 1
 SQUARES = 2
 LARGEST = 3
-ROOM = 4
+SCRATCH = 4
 
 
-@part
-def clear(rows: NDArray[np.uint64], events: int, width: int) -> None:
+@subroutine
+def clear_failures(rows: NDArray[np.uint64], events: int, width: int) -> None:
     """Mark every component as up in every sample of the tile."""
     for row in range(FIRST_EVENT, FIRST_EVENT + events):
         for w in range(width):
             rows[row, w] = NONE
 
 
-@part
-def evaluate(
+@subroutine
+def evaluate_gates(
     ops: NDArray[np.int64],
     thresholds: NDArray[np.int64],
     starts: NDArray[np.int64],
@@ -93,7 +100,7 @@ def evaluate(
 
 
 @compiled
-def count(
+def count_failures(
     ops: NDArray[np.int64],
     thresholds: NDArray[np.int64],
     starts: NDArray[np.int64],
@@ -101,37 +108,37 @@ def count(
     top: int,
     streams: NDArray[np.uint64],
     scales: NDArray[np.float64],
-    ahead: NDArray[np.int64],
+    next_failure: NDArray[np.int64],
     rows: NDArray[np.uint64],
     planes: NDArray[np.uint64],
-    worlds: int,
+    samples: int,
 ) -> int:
     """Count the samples in which the top event occurs."""
     tile = rows.shape[1]
-    begun(streams, ahead, scales, 0)
+    draw_first_failures(streams, next_failure, scales, 0)
     node = abs(top)
     negation_mask = ALL if top < 0 else NONE
     failures = 0
-    remaining = worlds
+    remaining = samples
     while remaining > 0:
         width = min(tile, (remaining + 63) // 64)
-        clear(rows, ahead.shape[1], width)
-        place(streams, ahead, scales, 0, rows, FIRST_EVENT, 0, width)
-        evaluate(ops, thresholds, starts, args, rows, planes, width)
+        clear_failures(rows, next_failure.shape[1], width)
+        place_failures(streams, next_failure, scales, 0, rows, FIRST_EVENT, 0, width)
+        evaluate_gates(ops, thresholds, starts, args, rows, planes, width)
         for w in range(width):
             word = rows[node, w] ^ negation_mask
             valid_bits = remaining - 64 * w
             if valid_bits < 64:
                 word &= (ONE << np.uint64(valid_bits)) - ONE
-            failures += ones(word)
+            failures += popcount(word)
         remaining -= 64 * width
     return failures
 
 
-@part
-def strike(
-    chooser: NDArray[np.uint64],
-    cut_odds: NDArray[np.float64],
+@subroutine
+def force_cut_sets(
+    cut_stream: NDArray[np.uint64],
+    cut_cdf: NDArray[np.float64],
     cut_starts: NDArray[np.int64],
     cut_events: NDArray[np.int64],
     rows: NDArray[np.uint64],
@@ -141,12 +148,12 @@ def strike(
     for w in range(end):
         bit = ONE
         while bit:
-            u = uniform(chooser, 0)
+            u = uniform(cut_stream, 0)
             low = 0
-            high = cut_odds.shape[0] - 1
+            high = cut_cdf.shape[0] - 1
             while low < high:
                 middle = (low + high) // 2
-                if cut_odds[middle] > u:
+                if cut_cdf[middle] > u:
                     high = middle
                 else:
                     low = middle + 1
@@ -155,8 +162,8 @@ def strike(
             bit <<= ONE
 
 
-@part
-def contained(
+@subroutine
+def count_failed_cut_sets(
     cut_starts: NDArray[np.int64],
     cut_events: NDArray[np.int64],
     rows: NDArray[np.uint64],
@@ -173,12 +180,12 @@ def contained(
                 if word == NONE:
                     break
             while word:
-                counts[64 * w + ones((word & (~word + ONE)) - ONE)] += 1
+                counts[64 * w + popcount((word & (~word + ONE)) - ONE)] += 1
                 word &= word - ONE
 
 
 @compiled
-def weighted(
+def accumulate_weights(
     ops: NDArray[np.int64],
     thresholds: NDArray[np.int64],
     starts: NDArray[np.int64],
@@ -186,14 +193,14 @@ def weighted(
     top: int,
     streams: NDArray[np.uint64],
     scales: NDArray[np.float64],
-    ahead: NDArray[np.int64],
+    next_failure: NDArray[np.int64],
     rows: NDArray[np.uint64],
     planes: NDArray[np.uint64],
     bounds: NDArray[np.int64],
     bases: NDArray[np.float64],
     slopes: NDArray[np.float64],
-    chooser: NDArray[np.uint64],
-    cut_odds: NDArray[np.float64],
+    cut_stream: NDArray[np.uint64],
+    cut_cdf: NDArray[np.float64],
     cut_starts: NDArray[np.int64],
     cut_events: NDArray[np.int64],
     cut_total: float,
@@ -218,18 +225,18 @@ def weighted(
     tile = rows.shape[1]
     tilts = bases.shape[0]
     for j in range(tilts + 1):
-        begun(streams, ahead, scales, j)
+        draw_first_failures(streams, next_failure, scales, j)
     node = abs(top)
     negation_mask = ALL if top < 0 else NONE
     events = slopes.shape[0]
     for _ in range(tiles):
-        clear(rows, events, tile)
-        place(streams, ahead, scales, tilts, rows, FIRST_EVENT, 0, bounds[0])
-        strike(chooser, cut_odds, cut_starts, cut_events, rows, bounds[0])
+        clear_failures(rows, events, tile)
+        place_failures(streams, next_failure, scales, tilts, rows, FIRST_EVENT, 0, bounds[0])
+        force_cut_sets(cut_stream, cut_cdf, cut_starts, cut_events, rows, bounds[0])
         for j in range(tilts):
-            place(streams, ahead, scales, j, rows, FIRST_EVENT, bounds[j], bounds[j + 1])
-        evaluate(ops, thresholds, starts, args, rows, planes, tile)
-        contained(cut_starts, cut_events, rows, counts)
+            place_failures(streams, next_failure, scales, j, rows, FIRST_EVENT, bounds[j], bounds[j + 1])
+        evaluate_gates(ops, thresholds, starts, args, rows, planes, tile)
+        count_failed_cut_sets(cut_starts, cut_events, rows, counts)
         proposal = 0
         for w in range(tile):
             while w >= bounds[proposal]:
@@ -239,14 +246,14 @@ def weighted(
                 bit = word & (~word + ONE)
                 word ^= bit
                 for j in range(tilts):
-                    sums[ROOM + j] = bases[j]
+                    sums[SCRATCH + j] = bases[j]
                 for c in range(events):
                     if rows[FIRST_EVENT + c, w] & bit:
                         for j in range(tilts):
-                            sums[ROOM + j] += slopes[c, j]
-                mixture_ratio = bounds[0] * counts[64 * w + ones(bit - ONE)] / cut_total
+                            sums[SCRATCH + j] += slopes[c, j]
+                mixture_ratio = bounds[0] * counts[64 * w + popcount(bit - ONE)] / cut_total
                 for j in range(tilts):
-                    mixture_ratio += (bounds[j + 1] - bounds[j]) * np.exp(sums[ROOM + j])
+                    mixture_ratio += (bounds[j + 1] - bounds[j]) * np.exp(sums[SCRATCH + j])
                 weight = tile / mixture_ratio
                 sums[HITS] += 1.0
                 sums[TOTAL] += weight
@@ -260,7 +267,7 @@ def weighted(
 
 
 @compiled
-def reduced(
+def reduce_to_cut_sets(
     ops: NDArray[np.int64],
     thresholds: NDArray[np.int64],
     starts: NDArray[np.int64],
@@ -268,7 +275,7 @@ def reduced(
     top: int,
     streams: NDArray[np.uint64],
     scales: NDArray[np.float64],
-    ahead: NDArray[np.int64],
+    next_failure: NDArray[np.int64],
     rows: NDArray[np.uint64],
     planes: NDArray[np.uint64],
     order: NDArray[np.int64],
@@ -283,14 +290,14 @@ def reduced(
     backup_row = rows.shape[0] - 1  # a spare row that no gate writes
     node = abs(top)
     negation_mask = ALL if top < 0 else NONE
-    begun(streams, ahead, scales, 0)
-    clear(rows, ahead.shape[1], tile)
-    place(streams, ahead, scales, 0, rows, FIRST_EVENT, 0, tile)
-    evaluate(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
+    draw_first_failures(streams, next_failure, scales, 0)
+    clear_failures(rows, next_failure.shape[1], tile)
+    place_failures(streams, next_failure, scales, 0, rows, FIRST_EVENT, 0, tile)
+    evaluate_gates(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
     failures = 0
     for w in range(tile):
         failed[w] = rows[node, w] ^ negation_mask
-        failures += ones(failed[w])
+        failures += popcount(failed[w])
     if failures == 0:
         return 0
     for i in range(order.shape[0]):
@@ -298,7 +305,7 @@ def reduced(
         for w in range(tile):
             rows[backup_row, w] = rows[row, w]
             rows[row, w] &= ~failed[w]
-        evaluate(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
+        evaluate_gates(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
         for w in range(tile):
             rows[row, w] |= rows[backup_row, w] & failed[w] & ~(rows[node, w] ^ negation_mask)
     return failures

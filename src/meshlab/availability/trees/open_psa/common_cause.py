@@ -6,61 +6,72 @@ from collections.abc import Mapping
 from itertools import combinations
 from math import comb, fsum, isclose, prod
 
-from meshlab.availability.trees.fault_tree import Formula
-from meshlab.availability.trees.open_psa.elements import only, parts, text, whole, wrong
-from meshlab.availability.trees.open_psa.expressions import Expressions
-from meshlab.availability.trees.open_psa.names import Definition, Names, members
+from meshlab.availability.trees.fault_tree import GateFormula
+from meshlab.availability.trees.open_psa.elements import (
+    error_at,
+    get_attribute,
+    get_children,
+    get_only_child,
+    parse_integer,
+)
+from meshlab.availability.trees.open_psa.expressions import ExpressionEvaluator
+from meshlab.availability.trees.open_psa.names import Definition, DefinitionIndex, list_members
 
 _MODELS = ("beta-factor", "MGL", "alpha-factor", "phi-factor")
-_MOST_CAUSES = 100_000
+_MAX_CAUSES = 100_000
 
 
-def common_causes(
-    group: Definition, names: Names, expressions: Expressions
-) -> tuple[dict[str, Formula], dict[str, float]]:
+def expand_common_cause_group(
+    group: Definition, names: DefinitionIndex, expressions: ExpressionEvaluator
+) -> tuple[dict[str, GateFormula], dict[str, float]]:
     """Return a group's members as gates and their failure causes as events. Raise InputError if it is invalid."""
     element = group.element
-    model = text(group.element, "model")
+    model = get_attribute(group.element, "model")
     if model not in _MODELS:
-        raise wrong(element, f"unsupported common-cause model {model!r}", f"known: {', '.join(_MODELS)}")
+        raise error_at(element, f"unsupported common-cause model {model!r}", f"known: {', '.join(_MODELS)}")
     definitions = (
-        names.events.find(text(member, "name"), group.scope, "event") for member in members(element)
+        names.events.find(get_attribute(member, "name"), group.scope, "event")
+        for member in list_members(element)
     )
     member_names = [member.name for member in definitions if member]
     if len(member_names) < 2:
-        raise wrong(
+        raise error_at(
             element, f"common-cause group {group.name!r} has {len(member_names)} members", "add at least two"
         )
     total = None
     factors = {}
-    level = _first_level(model, len(member_names)) - 1
-    for part in parts(element):
+    level = _get_first_level(model, len(member_names)) - 1
+    for part in get_children(element):
         if part.tag == "distribution":
-            total = expressions.probability(only(part), group.scope)
+            total = expressions.evaluate_probability(get_only_child(part), group.scope)
         if part.tag not in ("factors", "factor"):
             continue
-        for factor in parts(part) if part.tag == "factors" else [part]:
-            level = whole(factor, "level") if text(factor, "level") else level + 1
+        for factor in get_children(part) if part.tag == "factors" else [part]:
+            level = parse_integer(factor, "level") if get_attribute(factor, "level") else level + 1
             if level in factors:
-                raise wrong(factor, f"duplicate common-cause factor for level {level}", "keep one per level")
-            factors[level] = expressions.probability(only(factor), group.scope)
+                raise error_at(
+                    factor, f"duplicate common-cause factor for level {level}", "keep one per level"
+                )
+            factors[level] = expressions.evaluate_probability(get_only_child(factor), group.scope)
     if total is None:
-        raise wrong(
+        raise error_at(
             element,
             f"common-cause group {group.name!r} has no distribution",
             "add a <distribution> with the members' failure probability",
         )
     try:
-        return spread(member_names, shares(model, len(member_names), factors), total)
+        return build_cause_events(
+            member_names, compute_level_shares(model, len(member_names), factors), total
+        )
     except ValueError as error:
-        raise wrong(element, f"group {group.name!r}: {error}") from None
+        raise error_at(element, f"group {group.name!r}: {error}") from None
 
 
-def _first_level(model: str, members: int) -> int:
-    return {"beta-factor": members, "MGL": 2}.get(model, 1)
+def _get_first_level(model: str, member_count: int) -> int:
+    return {"beta-factor": member_count, "MGL": 2}.get(model, 1)
 
 
-def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, float]:
+def compute_level_shares(model: str, member_count: int, factors: Mapping[int, float]) -> dict[int, float]:
     """Return, for each k, the fraction of a member's probability due to one event that fails k specific members.
 
     Parameters
@@ -78,40 +89,46 @@ def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, 
     ----------
     Open-PSA Model Exchange Format 2.0d, Meta-Logical Layer, Common Cause Groups.
     """
-    first = _first_level(model, members)
+    first = _get_first_level(model, member_count)
     last = max(factors, default=0)
-    if sorted(factors) != list(range(first, last + 1)) or not first <= last <= members:
-        levels = f"level {first}" if first == members else f"each level from {first}, to {members} at most"
-        raise ValueError(f"{model} of {members} members needs a factor of {levels}")
+    if sorted(factors) != list(range(first, last + 1)) or not first <= last <= member_count:
+        levels = (
+            f"level {first}"
+            if first == member_count
+            else f"each level from {first}, to {member_count} at most"
+        )
+        raise ValueError(f"{model} of {member_count} members needs a factor of {levels}")
     match model:
         case "beta-factor":
-            return {1: 1 - factors[members], members: factors[members]}
+            return {1: 1 - factors[member_count], member_count: factors[member_count]}
         case "MGL":
             reaches_level = {k: prod(factors[j] for j in range(2, k + 1)) for k in range(1, last + 1)}
             stops_at_level = {k: 1 - factors.get(k + 1, 0.0) for k in reaches_level}
-            return {k: reaches_level[k] * stops_at_level[k] / comb(members - 1, k - 1) for k in reaches_level}
+            return {
+                k: reaches_level[k] * stops_at_level[k] / comb(member_count - 1, k - 1) for k in reaches_level
+            }
         case "alpha-factor":
             total = fsum(k * factor for k, factor in factors.items())
             if not total:
                 raise ValueError("all factors are 0; at least one <factor> must be positive")
-            return {k: k * a / total / comb(members - 1, k - 1) for k, a in sorted(factors.items())}
+            return {k: k * a / total / comb(member_count - 1, k - 1) for k, a in sorted(factors.items())}
         case _:
             if not isclose(fsum(factors.values()), 1, abs_tol=1e-4):
                 raise ValueError("the common-cause factors must add up to 1")
             return dict(sorted(factors.items()))
 
 
-def spread(
+def build_cause_events(
     members: list[str], levels: Mapping[int, float], total: float
-) -> tuple[dict[str, Formula], dict[str, float]]:
+) -> tuple[dict[str, GateFormula], dict[str, float]]:
     """Return an OR gate per member and an event per cause. The event ``[a b]`` fails both a and b.
 
     `levels` comes from `compute_level_shares`, and `total` is a member's failure probability. Raise ValueError
     if there are too many causes.
     """
     count = sum(comb(len(members), k) for k in levels)
-    if count > _MOST_CAUSES:
-        raise ValueError(f"the group expands to {count} member combinations; the limit is {_MOST_CAUSES}")
+    if count > _MAX_CAUSES:
+        raise ValueError(f"the group expands to {count} member combinations; the limit is {_MAX_CAUSES}")
     events: dict[str, float] = {}
     causes_by_member: dict[str, list[str]] = {member: [] for member in members}
     for k, share in levels.items():
@@ -120,4 +137,4 @@ def spread(
             events[name] = share * total
             for member in subset:
                 causes_by_member[member].append(name)
-    return {member: Formula("or", tuple(names)) for member, names in causes_by_member.items()}, events
+    return {member: GateFormula("or", tuple(names)) for member, names in causes_by_member.items()}, events

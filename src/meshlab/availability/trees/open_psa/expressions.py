@@ -4,127 +4,145 @@ from __future__ import annotations
 
 import math
 
-from meshlab.availability.trees.in_order import Circle, in_order
-from meshlab.availability.trees.open_psa.elements import boolean, number, only, parts, text, whole, wrong
+from meshlab.availability.trees.in_order import DependencyCycleError, sort_topologically
+from meshlab.availability.trees.open_psa.elements import (
+    error_at,
+    get_attribute,
+    get_children,
+    get_only_child,
+    parse_boolean,
+    parse_double,
+    parse_integer,
+)
 from meshlab.availability.trees.open_psa.functions import FUNCTIONS
-from meshlab.availability.trees.open_psa.names import Definition, Names
+from meshlab.availability.trees.open_psa.names import Definition, DefinitionIndex
 from meshlab.model.parsing import Element
 
-_PAIRS = {"histogram": ("bin", 0), "switch": ("case", -1)}
+_PAIRED_ARGUMENTS = {"histogram": ("bin", 0), "switch": ("case", -1)}
 """For elements with paired arguments: the tag of a pair, and the index of the single unpaired argument."""
 
 
-class Expressions:
+class ExpressionEvaluator:
     """Evaluates expressions, replacing random deviates with their means.
 
     ``system-mission-time`` evaluates to `mission_hours`.
     """
 
-    def __init__(self, names: Names, mission_hours: float) -> None:
+    def __init__(self, names: DefinitionIndex, mission_hours: float) -> None:
         self._names = names
         self._mission_hours = mission_hours
-        self._known: dict[str, float] = {}
-        self.asked = False
+        self._parameter_values: dict[str, float] = {}
+        self.uses_mission_time = False
 
-    def parameters(self) -> None:
+    def evaluate_parameters(self) -> None:
         """Evaluate all parameters in dependency order. Raise InputError on a cycle."""
-        defined = {definition.name: definition for definition in self._names.of("parameter")}
+        defined = {definition.name: definition for definition in self._names.iter_definitions("parameter")}
         dependencies: dict[str, list[str]] = {}
         for definition in defined.values():
-            references = [e for e in _within(only(definition.element)) if e.tag == "parameter"]
-            dependencies[definition.name] = [self._meant(e, definition.scope).name for e in references]
+            references = [
+                e for e in _walk_preorder(get_only_child(definition.element)) if e.tag == "parameter"
+            ]
+            dependencies[definition.name] = [
+                self._resolve_parameter(e, definition.scope).name for e in references
+            ]
         try:
-            order = in_order(defined, dependencies.__getitem__)
-        except Circle as cycle:
+            order = sort_topologically(defined, dependencies.__getitem__)
+        except DependencyCycleError as cycle:
             message = f"parameter {cycle.names[0]!r} depends on itself: {cycle}"
-            raise wrong(defined[cycle.names[0]].element, message, "remove the cycle") from None
+            raise error_at(defined[cycle.names[0]].element, message, "remove the cycle") from None
         for name in order:
-            self._known[name] = self.of(only(defined[name].element), defined[name].scope)
+            self._parameter_values[name] = self.evaluate(
+                get_only_child(defined[name].element), defined[name].scope
+            )
 
-    def probability(self, expression: Element, scope: str) -> float:
+    def evaluate_probability(self, expression: Element, scope: str) -> float:
         """Evaluate an expression, and raise InputError unless it is between 0 and 1."""
-        value = self.of(expression, scope)
+        value = self.evaluate(expression, scope)
         if not 0.0 <= value <= 1.0:
-            raise wrong(expression, f"{value:g} is not a probability between 0 and 1")
+            raise error_at(expression, f"{value:g} is not a probability between 0 and 1")
         return value
 
-    def of(self, expression: Element, scope: str) -> float:
+    def evaluate(self, expression: Element, scope: str) -> float:
         """Evaluate an expression in a container's scope. Raise InputError if it is invalid."""
         stack: list[float] = []
-        for element in reversed(_within(expression)):
-            args = [stack.pop() for _ in _arguments(element)]
-            stack.append(self._number(element, args, scope))
+        for element in reversed(_walk_preorder(expression)):
+            args = [stack.pop() for _ in _get_arguments(element)]
+            stack.append(self._evaluate_element(element, args, scope))
         return stack.pop()
 
-    def _number(self, element: Element, args: list[float], scope: str) -> float:
+    def _evaluate_element(self, element: Element, args: list[float], scope: str) -> float:
         tag = element.tag
         if not args:
             match tag:
                 case "float":
-                    return number(element)
+                    return parse_double(element)
                 case "int":
-                    return whole(element)
+                    return parse_integer(element)
                 case "bool":
-                    return boolean(element)
+                    return parse_boolean(element)
                 case "parameter":
-                    return self._known[self._meant(element, scope).name]
+                    return self._parameter_values[self._resolve_parameter(element, scope).name]
                 case "system-mission-time":
-                    self.asked = True
-                    _same_unit(element, "hours")
+                    self.uses_mission_time = True
+                    _check_unit(element, "hours")
                     return self._mission_hours
         if tag not in FUNCTIONS:
-            raise wrong(element, f"<{tag}> is not supported in an expression")
+            raise error_at(element, f"<{tag}> is not supported in an expression")
         (low, high), function = FUNCTIONS[tag]
         if not low <= len(args) <= high:
             expected = low if low == high else f"{low} or more"
-            raise wrong(element, f"<{tag}> has {len(args)} arguments, expected {expected}")
+            raise error_at(element, f"<{tag}> has {len(args)} arguments, expected {expected}")
         try:
             value = float(function(*args))
         except (ArithmeticError, ValueError) as error:
-            raise wrong(element, f"cannot evaluate <{tag}>: {error}") from None
+            raise error_at(element, f"cannot evaluate <{tag}>: {error}") from None
         if not math.isfinite(value):
-            raise wrong(element, f"<{tag}> does not evaluate to a finite number")
+            raise error_at(element, f"<{tag}> does not evaluate to a finite number")
         return value
 
-    def _meant(self, reference: Element, scope: str) -> Definition:
-        name = text(reference, "name")
-        definition = self._names.parameter(name, scope)
+    def _resolve_parameter(self, reference: Element, scope: str) -> Definition:
+        name = get_attribute(reference, "name")
+        definition = self._names.find_parameter(name, scope)
         if definition is None:
-            raise wrong(reference, f"parameter {name!r} is used but not defined", "add a <define-parameter>")
-        _same_unit(reference, text(definition.element, "unit"))
+            raise error_at(
+                reference, f"parameter {name!r} is used but not defined", "add a <define-parameter>"
+            )
+        _check_unit(reference, get_attribute(definition.element, "unit"))
         return definition
 
 
-def _within(expression: Element) -> list[Element]:
+def _walk_preorder(expression: Element) -> list[Element]:
     """Return an expression and all its subexpressions in document order."""
     elements = []
     stack = [expression]
     while stack:
         element = stack.pop()
         elements.append(element)
-        stack.extend(reversed(_arguments(element)))
+        stack.extend(reversed(_get_arguments(element)))
     return elements
 
 
-def _arguments(element: Element) -> list[Element]:
-    children = parts(element)
-    if element.tag not in _PAIRS or not children:
+def _get_arguments(element: Element) -> list[Element]:
+    children = get_children(element)
+    if element.tag not in _PAIRED_ARGUMENTS or not children:
         return children
-    pair_tag, unpaired_index = _PAIRS[element.tag]
+    pair_tag, unpaired_index = _PAIRED_ARGUMENTS[element.tag]
     unpaired = children.pop(unpaired_index)
-    if unpaired.tag == pair_tag or any(child.tag != pair_tag or len(parts(child)) != 2 for child in children):
+    if unpaired.tag == pair_tag or any(
+        child.tag != pair_tag or len(get_children(child)) != 2 for child in children
+    ):
         position = "before" if unpaired_index == 0 else "after"
-        raise wrong(
+        raise error_at(
             element, f"<{element.tag}> needs <{pair_tag}>s of two values each, and one value {position} them"
         )
-    pairs = [value for child in children for value in parts(child)]
+    pairs = [value for child in children for value in get_children(child)]
     return [unpaired, *pairs] if unpaired_index == 0 else [*pairs, unpaired]
 
 
-def _same_unit(reference: Element, unit: str) -> None:
-    requested = text(reference, "unit")
+def _check_unit(reference: Element, unit: str) -> None:
+    requested = get_attribute(reference, "unit")
     if requested and requested != unit:
-        raise wrong(
+        raise error_at(
             reference,
             f"the parameter is used in {requested} but defined in {unit or 'no unit'}",
             "use one unit",

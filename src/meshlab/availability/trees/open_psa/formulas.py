@@ -6,75 +6,75 @@ import math
 from collections.abc import Callable, Iterator
 from typing import cast
 
-from meshlab.availability.trees.fault_tree import Connective, Formula
-from meshlab.availability.trees.open_psa.elements import boolean, parts, whole, wrong
+from meshlab.availability.trees.fault_tree import Connective, GateFormula
+from meshlab.availability.trees.open_psa.elements import error_at, get_children, parse_boolean, parse_integer
 from meshlab.availability.trees.open_psa.names import Definition
 from meshlab.model.parsing import Element
 
-REFERENCES = {"gate", "basic-event", "house-event", "event"}
+REFERENCE_TAGS = {"gate", "basic-event", "house-event", "event"}
 _ARITY = {"not": (1, 1), "xor": (2, 2), "iff": (2, 2), "imply": (2, 2), "constant": (0, 0)}
 _CONNECTIVES = {"and", "or", "not", "atleast", "cardinality", "xor", "nand", "nor", "iff", "imply"}
-_LONG_XOR = "nest two-argument xors: tools disagree on whether a longer xor means parity or exactly one"
+_LONG_XOR_HINT = "nest two-argument xors: tools disagree on whether a longer xor means parity or exactly one"
 
 
-def formulas(gate: Definition, meaning: Callable[[Element], str]) -> Iterator[tuple[str, Formula]]:
+def parse_gate(gate: Definition, resolve: Callable[[Element], str]) -> Iterator[tuple[str, GateFormula]]:
     """Yield (name, formula) for a gate and for each nested formula, which gets a generated name.
 
     `resolve` maps a reference element to an event name. Raise InputError if a formula is invalid.
     """
-    children = parts(gate.element)
+    children = get_children(gate.element)
     if len(children) != 1:
         message = f"gate {gate.name!r} has {len(children)} formulas"
-        raise wrong(gate.element, message, "a gate must have exactly one formula")
+        raise error_at(gate.element, message, "a gate must have exactly one formula")
     count = 0
     stack = [(gate.name, children[0])]
     while stack:
         name, element = stack.pop()
-        if element.tag in REFERENCES:
-            yield name, Formula("pass", (meaning(element),))
+        if element.tag in REFERENCE_TAGS:
+            yield name, GateFormula("pass", (resolve(element),))
             continue
         arguments = []
-        for child in parts(element):
-            if child.tag in REFERENCES:
-                arguments.append(meaning(child))
+        for child in get_children(element):
+            if child.tag in REFERENCE_TAGS:
+                arguments.append(resolve(child))
             else:
                 count += 1
                 arguments.append(f"{gate.name} {count}")
                 stack.append((arguments[-1], child))
-        yield name, _formula(element, tuple(arguments))
+        yield name, _parse_formula(element, tuple(arguments))
 
 
-def _formula(element: Element, below: tuple[str, ...]) -> Formula:
+def _parse_formula(element: Element, arguments: tuple[str, ...]) -> GateFormula:
     tag = element.tag
-    count = len(below)
+    count = len(arguments)
     if tag not in _CONNECTIVES and tag != "constant":
-        raise wrong(
+        raise error_at(
             element, f"<{tag}> is not a logical operator", f"known: {', '.join(sorted(_CONNECTIVES))}"
         )
     low, high = _ARITY.get(tag, (1, math.inf))
     if not low <= count <= high:
         expected = str(low) if low == high else f"{low} or more"
-        hint = _LONG_XOR if tag == "xor" and count > 2 else ""
-        raise wrong(element, f"<{tag}> has {count} arguments, expected {expected}", hint)
+        hint = _LONG_XOR_HINT if tag == "xor" and count > 2 else ""
+        raise error_at(element, f"<{tag}> has {count} arguments, expected {expected}", hint)
     minimum = maximum = 0
     match tag:
         case "constant":
-            minimum = int(boolean(element))
+            minimum = int(parse_boolean(element))
         case "atleast":
-            minimum = whole(element, "min")
+            minimum = parse_integer(element, "min")
             if minimum > count:
-                raise wrong(element, f"<atleast min={minimum}> has only {count} arguments")
+                raise error_at(element, f"<atleast min={minimum}> has only {count} arguments")
             if minimum < 1:
                 hint = 'use min="1" or more, or <constant value="true"/>'
-                raise wrong(element, f"<atleast min={minimum}> is always true", hint)
+                raise error_at(element, f"<atleast min={minimum}> is always true", hint)
         case "cardinality":
-            minimum = whole(element, "min")
-            maximum = whole(element, "max")
+            minimum = parse_integer(element, "min")
+            maximum = parse_integer(element, "max")
             if not 0 <= minimum <= maximum <= count:
                 message = f"<cardinality min={minimum} max={maximum}> has {count} arguments"
-                raise wrong(
+                raise error_at(
                     element,
                     message,
                     "min must not exceed max, and max must not exceed the number of arguments",
                 )
-    return Formula(cast(Connective, tag), below, minimum, maximum)
+    return GateFormula(cast(Connective, tag), arguments, minimum, maximum)

@@ -6,93 +6,110 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-from meshlab.availability.trees.fault_tree import FaultTree, Formula
-from meshlab.availability.trees.in_order import Circle, in_order
-from meshlab.availability.trees.open_psa.common_cause import common_causes
-from meshlab.availability.trees.open_psa.documents import Deadline
-from meshlab.availability.trees.open_psa.elements import boolean, only, parts, problem, text, wrong
-from meshlab.availability.trees.open_psa.expressions import Expressions
-from meshlab.availability.trees.open_psa.formulas import formulas
-from meshlab.availability.trees.open_psa.names import Definition, Names
+from meshlab.availability.trees.fault_tree import FaultTree, GateFormula
+from meshlab.availability.trees.in_order import DependencyCycleError, sort_topologically
+from meshlab.availability.trees.open_psa.common_cause import expand_common_cause_group
+from meshlab.availability.trees.open_psa.documents import ReadDeadline
+from meshlab.availability.trees.open_psa.elements import (
+    error_at,
+    get_attribute,
+    get_children,
+    get_only_child,
+    parse_boolean,
+    problem_at,
+)
+from meshlab.availability.trees.open_psa.expressions import ExpressionEvaluator
+from meshlab.availability.trees.open_psa.formulas import parse_gate
+from meshlab.availability.trees.open_psa.names import Definition, DefinitionIndex
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.parsing import Element
 
 
-class Model:
+class OpenPsaModel:
     """The combined definitions of some documents. Problems are collected and raised together."""
 
-    def __init__(self, documents: Sequence[Element], deadline: Deadline) -> None:
+    def __init__(self, documents: Sequence[Element], deadline: ReadDeadline) -> None:
         self.file = " + ".join(document.file for document in documents)
-        self.names = Names(documents)
+        self.names = DefinitionIndex(documents)
         self._deadline = deadline
         self._problems: list[Problem] = list(self.names.problems)
-        self._formulas: dict[str, Formula] = {}
+        self._formulas: dict[str, GateFormula] = {}
         self._used: set[tuple[str, str]] = set()
-        self._gates = {gate.name: gate for gate in self.names.of("gate")}
+        self._gates = {gate.name: gate for gate in self.names.iter_definitions("gate")}
         for gate in self._gates.values():
-            with self._gathered():
-                self._formulas.update(formulas(gate, partial(self._meant, gate)))
+            with self._collect_problems():
+                self._formulas.update(parse_gate(gate, partial(self._resolve_reference, gate)))
 
-    def trees(self, top: str | None, mission_hours: float) -> list[FaultTree]:
+    def build_trees(self, top: str | None, mission_hours: float) -> list[FaultTree]:
         """Return a fault tree for each top gate, or only for `top`. See `read_fault_trees`."""
-        self._raise()
-        tops = self._tops()
+        self._raise_problems()
+        tops = self._find_top_gates()
         if top is not None:
             definition = self.names.events.find(top, "", "gate")
             if definition is None:
-                raise InputError.single(self.file, f"unknown gate {top!r}", f"top gates: {_told(tops)}")
+                raise InputError.single(
+                    self.file, f"unknown gate {top!r}", f"top gates: {_format_names(tops)}"
+                )
             tops = [definition.name]
-        evaluator = Expressions(self.names, mission_hours)
-        evaluator.parameters()
+        evaluator = ExpressionEvaluator(self.names, mission_hours)
+        evaluator.evaluate_parameters()
         events: dict[str, float] = {}
-        for event in self.names.of("basic-event"):
-            with self._gathered():
+        for event in self.names.iter_definitions("basic-event"):
+            with self._collect_problems():
                 if event.element.tag == "define-basic-event":
-                    events[event.name] = evaluator.probability(only(event.element), event.scope)
+                    events[event.name] = evaluator.evaluate_probability(
+                        get_only_child(event.element), event.scope
+                    )
         houses: dict[str, bool] = {}
-        for house in self.names.of("house-event"):
-            with self._gathered():
-                houses[house.name] = bool(parts(house.element)) and boolean(only(house.element))
+        for house in self.names.iter_definitions("house-event"):
+            with self._collect_problems():
+                houses[house.name] = bool(get_children(house.element)) and parse_boolean(
+                    get_only_child(house.element)
+                )
         gates = dict(self._formulas)
-        for group in self.names.of("CCF-group"):
-            with self._gathered():
-                member_gates, causes = common_causes(group, self.names, evaluator)
+        for group in self.names.iter_definitions("CCF-group"):
+            with self._collect_problems():
+                member_gates, causes = expand_common_cause_group(group, self.names, evaluator)
                 gates |= member_gates
                 events |= causes
-        self._raise()
-        hours = mission_hours if evaluator.asked else None
+        self._raise_problems()
+        hours = mission_hours if evaluator.uses_mission_time else None
         return [
             FaultTree(name, gates, events, houses, self._gates[name].element.file, hours) for name in tops
         ]
 
-    def _tops(self) -> list[str]:
+    def _find_top_gates(self) -> list[str]:
         """Return the gates that no other gate of their fault tree uses. Raise InputError on a cycle."""
         try:
-            in_order(self._gates, lambda name: self._formulas[name].parts if name in self._formulas else ())
-        except Circle as cycle:
+            sort_topologically(
+                self._gates, lambda name: self._formulas[name].parts if name in self._formulas else ()
+            )
+        except DependencyCycleError as cycle:
             names = list(dict.fromkeys(name for name in cycle.names if name in self._gates))
             message = f"gate {names[0]!r} depends on itself: {' → '.join([*names, names[0]])}"
-            raise wrong(self._gates[names[0]].element, message, "remove the cycle") from None
+            raise error_at(self._gates[names[0]].element, message, "remove the cycle") from None
         if not self._gates:
             raise InputError.single(self.file, "the fault tree has no gate", "add a <define-gate>")
-        return [gate.name for gate in self._gates.values() if (_tree(gate), gate.name) not in self._used]
+        return [
+            gate.name for gate in self._gates.values() if (_get_tree_name(gate), gate.name) not in self._used
+        ]
 
-    def _meant(self, gate: Definition, reference: Element) -> str:
+    def _resolve_reference(self, gate: Definition, reference: Element) -> str:
         """Return the name of the referenced event, and record it as used."""
-        name = text(reference, "name")
-        kind = text(reference, "type") or reference.tag
+        name = get_attribute(reference, "name")
+        kind = get_attribute(reference, "type") or reference.tag
         definition = self.names.events.find(name, gate.scope, kind)
         if definition is None:
             other = self.names.events.find(name, gate.scope, "event")
             status = f"defined as a {other.kind}" if other else "not defined"
             hint = f"use <{other.kind} name={name!r}/>" if other else "define it"
-            self._problems.append(problem(reference, f"{kind} {name!r} is used but {status}", hint))
+            self._problems.append(problem_at(reference, f"{kind} {name!r} is used but {status}", hint))
             return name
-        self._used.add((_tree(gate), definition.name))
+        self._used.add((_get_tree_name(gate), definition.name))
         return definition.name
 
     @contextmanager
-    def _gathered(self) -> Iterator[None]:
+    def _collect_problems(self) -> Iterator[None]:
         """Record the errors of one definition, so that reading continues with the next."""
         self._deadline.check(self.file)
         try:
@@ -100,14 +117,14 @@ class Model:
         except InputError as error:
             self._problems.extend(error.problems)
 
-    def _raise(self) -> None:
+    def _raise_problems(self) -> None:
         if self._problems:
             raise InputError(self._problems)
 
 
-def _tree(gate: Definition) -> str:
+def _get_tree_name(gate: Definition) -> str:
     return gate.scope.partition(".")[0]
 
 
-def _told(names: Sequence[str]) -> str:
+def _format_names(names: Sequence[str]) -> str:
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")

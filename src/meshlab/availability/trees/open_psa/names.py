@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from meshlab.availability.trees.open_psa.elements import parts, problem, text
+from meshlab.availability.trees.open_psa.elements import get_attribute, get_children, problem_at
 from meshlab.model.errors import Problem
 from meshlab.model.parsing import Element
 
 _CONTAINERS = {"opsa-mef", "open-psa", "model-data", "define-fault-tree", "define-component"}
-_DEEPEST = 100
-_KINDS = {
+_MAX_NESTING = 100
+_KIND_BY_TAG = {
     "define-gate": "gate",
     "define-basic-event": "basic-event",
     "define-house-event": "house-event",
@@ -35,11 +35,11 @@ class Definition:
 
 
 @dataclass(slots=True)
-class Table:
+class SymbolTable:
     """The definitions of one namespace."""
 
-    named: dict[str, Definition] = field(default_factory=dict)
-    paths: dict[str, Definition] = field(default_factory=dict)
+    by_name: dict[str, Definition] = field(default_factory=dict)
+    by_path: dict[str, Definition] = field(default_factory=dict)
 
     def find(self, reference: str, scope: str, kind: str) -> Definition | None:
         """Resolve a reference made in `scope`.
@@ -47,7 +47,11 @@ class Table:
         The lookup order is local name, public name, full path, then enclosing scopes. SCRAM uses only the first
         three, in this order; the format also allows the last.
         """
-        lookups = [(self.paths, f"{scope}.{reference}"), (self.named, reference), (self.paths, reference)]
+        lookups = [
+            (self.by_path, f"{scope}.{reference}"),
+            (self.by_name, reference),
+            (self.by_path, reference),
+        ]
         for table, name in lookups:
             definition = table.get(name)
             if definition and kind in (definition.kind, "event"):
@@ -56,7 +60,7 @@ class Table:
         return self.find(reference, parent_scope, kind) if parent_scope else None
 
 
-class Names:
+class DefinitionIndex:
     """All definitions of a model, in document order.
 
     Notes
@@ -67,71 +71,71 @@ class Names:
 
     def __init__(self, documents: Sequence[Element]) -> None:
         self.problems: list[Problem] = []
-        self.events = Table()
-        self._tables = {kind: Table() for kind in ("parameter", "CCF-group", "container")}
+        self.events = SymbolTable()
+        self._tables = {kind: SymbolTable() for kind in ("parameter", "CCF-group", "container")}
         for document in documents:
             if document.tag in ("opsa-mef", "open-psa"):
-                self._gather(document)
+                self._index_document(document)
             else:
                 message = f"<{document.tag}> is not an Open-PSA document"
-                self._problem(document, message, "the root element must be <opsa-mef>")
+                self._add_problem(document, message, "the root element must be <opsa-mef>")
 
-    def of(self, kind: str) -> Iterator[Definition]:
+    def iter_definitions(self, kind: str) -> Iterator[Definition]:
         table = self._tables.get(kind, self.events)
-        return (definition for definition in table.named.values() if definition.kind == kind)
+        return (definition for definition in table.by_name.values() if definition.kind == kind)
 
-    def parameter(self, reference: str, scope: str) -> Definition | None:
+    def find_parameter(self, reference: str, scope: str) -> Definition | None:
         return self._tables["parameter"].find(reference, scope, "parameter")
 
-    def _problem(self, element: Element, message: str, hint: str) -> None:
-        self.problems.append(problem(element, message, hint))
+    def _add_problem(self, element: Element, message: str, hint: str) -> None:
+        self.problems.append(problem_at(element, message, hint))
 
-    def _gather(self, document: Element) -> None:
+    def _index_document(self, document: Element) -> None:
         stack = [(document, "", False)]
         while stack:
             element, scope, private = stack.pop()
-            role = text(element, "role")
+            role = get_attribute(element, "role")
             if role and role not in ("private", "public"):
-                self._problem(element, f"invalid role={role!r}", "use public or private")
+                self._add_problem(element, f"invalid role={role!r}", "use public or private")
             private = role == "private" if role else private
             if element.tag in _CONTAINERS:
                 if element.tag.startswith("define-"):
-                    scope = self._new("container", element, scope, private)
-                if scope.count(".") > _DEEPEST:
-                    message = f"components are nested more than {_DEEPEST} deep"
-                    self._problem(element, message, "reduce the nesting")
+                    scope = self._define("container", element, scope, private)
+                if scope.count(".") > _MAX_NESTING:
+                    message = f"components are nested more than {_MAX_NESTING} deep"
+                    self._add_problem(element, message, "reduce the nesting")
                     continue
-                stack.extend((child, scope, private) for child in reversed(parts(element)))
-            elif element.tag in _KINDS:
-                self._new(_KINDS[element.tag], element, scope, private)
-                for member in members(element) if element.tag == "define-CCF-group" else ():
-                    self._new("basic-event", member, scope, private)
+                stack.extend((child, scope, private) for child in reversed(get_children(element)))
+            elif element.tag in _KIND_BY_TAG:
+                self._define(_KIND_BY_TAG[element.tag], element, scope, private)
+                for member in list_members(element) if element.tag == "define-CCF-group" else ():
+                    self._define("basic-event", member, scope, private)
             else:
                 supported = "gates, basic and house events, parameters, common-cause groups"
-                self._problem(
+                self._add_problem(
                     element, f"<{element.tag}> is not supported", f"supported in fault trees: {supported}"
                 )
 
-    def _new(self, kind: str, element: Element, scope: str, private: bool) -> str:
+    def _define(self, kind: str, element: Element, scope: str, private: bool) -> str:
         """Register a definition under its name and path, and return the path."""
-        name = text(element, "name")
+        name = get_attribute(element, "name")
         path = f"{scope}.{name}" if scope else name
         if not name:
-            self._problem(element, f"<{element.tag}> has no name", 'add name="…"')
+            self._add_problem(element, f"<{element.tag}> has no name", 'add name="…"')
             return path
         if private and not scope:
-            self._problem(element, f"{name!r} is private but outside any fault tree", "make it public")
+            self._add_problem(element, f"{name!r} is private but outside any fault tree", "make it public")
         table = self._tables.get(kind, self.events)
         key = path if private or kind == "container" else name
-        existing = table.named.get(key) or table.paths.get(path)
+        existing = table.by_name.get(key) or table.by_path.get(path)
         if existing:
             location = f"{existing.element.file}:{existing.element.line}"
-            self._problem(element, f"{key!r} is defined twice", f"also defined in {location}")
+            self._add_problem(element, f"{key!r} is defined twice", f"also defined in {location}")
             return path
-        table.named[key] = table.paths[path] = Definition(kind, key, scope, element)
+        table.by_name[key] = table.by_path[path] = Definition(kind, key, scope, element)
         return path
 
 
-def members(group: Element) -> list[Element]:
+def list_members(group: Element) -> list[Element]:
     """Return the member elements of a common-cause group."""
-    return [member for child in group.children if child.tag == "members" for member in parts(child)]
+    return [member for child in group.children if child.tag == "members" for member in get_children(child)]

@@ -7,24 +7,24 @@ import math
 import numpy as np
 
 
-def renewed_by_tests(rate: float, every: float, first: float, time: float) -> float:
+def unavailability_with_renewal(rate: float, interval: float, first_test: float, time: float) -> float:
     """Return the unavailability of a component that each test restores instantly.
 
     At the exact time of a test, return the value just before it.
     """
-    since_test = time if time <= first else math.fmod(time - first, every) or every
+    since_test = time if time <= first_test else math.fmod(time - first_test, interval) or interval
     return -math.expm1(-rate * since_test)
 
 
-def repaired_after_tests(
+def unavailability_with_repair(
     rate: float,
     rate_in_test: float,
-    repair: float,
-    every: float,
-    first: float,
+    repair_rate: float,
+    interval: float,
+    first_test: float,
     fails_at_test: float,
-    lasts: float,
-    serves_in_test: float,
+    test_duration: float,
+    available_in_test: float,
     detected: float,
     fails_at_restart: float,
     time: float,
@@ -52,21 +52,23 @@ def repaired_after_tests(
     ----------
     Open-PSA Model Exchange Format 2.0d, Stochastic Layer, Built-Ins: periodic-test with 11 arguments.
     """
-    if time <= first:
+    if time <= first_test:
         return -math.expm1(-rate * time)
 
     def p_fails_again(span: float) -> float:
         """Return the probability of moving from "in repair" to "failed undetected" within `span`."""
-        repaired = -math.expm1(-repair * span)
-        unrepaired = math.exp(-repair * span)
+        repaired = -math.expm1(-repair_rate * span)
+        unrepaired = math.exp(-repair_rate * span)
         convolution = (
-            span * unrepaired if rate == repair else (unrepaired - math.exp(-rate * span)) / (rate - repair)
+            span * unrepaired
+            if rate == repair_rate
+            else (unrepaired - math.exp(-rate * span)) / (rate - repair_rate)
         )
-        return fails_at_restart * repaired + (1 - fails_at_restart) * (repaired - repair * convolution)
+        return fails_at_restart * repaired + (1 - fails_at_restart) * (repaired - repair_rate * convolution)
 
     def build_service_matrix(span: float) -> np.ndarray:
         fails = -math.expm1(-rate * span)
-        unrepaired = math.exp(-repair * span)
+        unrepaired = math.exp(-repair_rate * span)
         return np.array(
             [
                 [1 - fails, 0, 1 - unrepaired - p_fails_again(span)],
@@ -77,7 +79,7 @@ def repaired_after_tests(
 
     def build_test_matrix(span: float) -> np.ndarray:
         breaks = fails_at_test + (1 - fails_at_test) * -math.expm1(-rate_in_test * span)
-        unrepaired = math.exp(-repair * span)
+        unrepaired = math.exp(-repair_rate * span)
         missed = 1 - detected
         return np.array(
             [
@@ -87,13 +89,16 @@ def repaired_after_tests(
             ]
         )
 
-    periods, remainder = divmod(time - first, every)
-    failed = -math.expm1(-rate * first)
-    period = build_service_matrix(every - lasts) @ build_test_matrix(lasts)
+    periods, remainder = divmod(time - first_test, interval)
+    failed = -math.expm1(-rate * first_test)
+    period = build_service_matrix(interval - test_duration) @ build_test_matrix(test_duration)
     state = np.linalg.matrix_power(period, int(periods)) @ [1 - failed, failed, 0]
-    if remainder > lasts:
-        return float(1 - (build_service_matrix(remainder - lasts) @ build_test_matrix(lasts) @ state)[0])
+    if remainder > test_duration:
+        return float(
+            1
+            - (build_service_matrix(remainder - test_duration) @ build_test_matrix(test_duration) @ state)[0]
+        )
     partial_test = build_test_matrix(remainder)
-    if not serves_in_test:
+    if not available_in_test:
         partial_test[0, 0] = 0  # a working component is unavailable during the test
     return float(1 - (partial_test @ state)[0])

@@ -6,20 +6,20 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from meshlab.availability.trees.fault_tree import FaultTree
-from meshlab.availability.trees.open_psa.documents import Deadline, document
-from meshlab.availability.trees.open_psa.elements import text
-from meshlab.availability.trees.open_psa.formulas import REFERENCES
-from meshlab.availability.trees.open_psa.model import Model
+from meshlab.availability.trees.open_psa.documents import ReadDeadline, load_document
+from meshlab.availability.trees.open_psa.elements import get_attribute
+from meshlab.availability.trees.open_psa.formulas import REFERENCE_TAGS
+from meshlab.availability.trees.open_psa.model import OpenPsaModel
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import Element
 
-HOURS_OF_A_YEAR = 8760.0
+HOURS_PER_YEAR = 8760.0
 
 
-def fault_trees(
+def read_fault_trees(
     files: Sequence[Path],
     top: str | None = None,
-    mission_hours: float = HOURS_OF_A_YEAR,
+    mission_hours: float = HOURS_PER_YEAR,
     timeout: float = float("inf"),
 ) -> list[FaultTree]:
     """Read the fault trees of some files, in file order.
@@ -52,25 +52,27 @@ def fault_trees(
     ----------
     Epstein and Rauzy (editors), Open-PSA Model Exchange Format 2.0d. Unspecified behaviour follows SCRAM 0.16.2.
     """
-    deadline = Deadline(timeout)
-    models = _models([document(path, deadline) for path in files])
-    return [tree for model in models for tree in Model(model, deadline).trees(top, mission_hours)]
+    deadline = ReadDeadline(timeout)
+    models = _group_into_models([load_document(path, deadline) for path in files])
+    return [
+        tree for model in models for tree in OpenPsaModel(model, deadline).build_trees(top, mission_hours)
+    ]
 
 
 def read_open_psa(path: Path, top: str | None = None) -> FaultTree:
     """Read a file's single fault tree. Raise InputError if it has several and `top` selects none."""
-    trees = fault_trees([path], top)
+    trees = read_fault_trees([path], top)
     if len(trees) > 1:
         tops = ", ".join(tree.top for tree in trees[:5])
         raise InputError.single(path, f"found {len(trees)} top gates ({tops}, …)", "select a gate with top=")
     return trees[0]
 
 
-def _models(documents: list[Element]) -> list[list[Element]]:
+def _group_into_models(documents: list[Element]) -> list[list[Element]]:
     """Group each document with those that define its unresolved names."""
     if len(documents) == 1:
         return [documents]
-    defined, unresolved = zip(*map(_speaks_of, documents), strict=True)
+    defined, unresolved = zip(*map(_scan_names, documents), strict=True)
     labels = list(range(len(documents)))
     for i, names in enumerate(unresolved):
         for j, others in enumerate(defined):
@@ -82,7 +84,7 @@ def _models(documents: list[Element]) -> list[list[Element]]:
     return list(models.values())
 
 
-def _speaks_of(document: Element) -> tuple[set[str], set[str]]:
+def _scan_names(document: Element) -> tuple[set[str], set[str]]:
     """Return the names that a document defines, and those that it uses without defining them."""
     defined = set()
     used = set()
@@ -91,9 +93,9 @@ def _speaks_of(document: Element) -> tuple[set[str], set[str]]:
         element = stack.pop()
         stack.extend(element.children)
         if element.tag.startswith("define-"):
-            defined.add(text(element, "name"))
+            defined.add(get_attribute(element, "name"))
         elif element.tag == "members":
-            defined |= {text(member, "name") for member in element.children}
-        elif element.tag in REFERENCES or element.tag == "parameter":
-            used.add(text(element, "name").rpartition(".")[2])
+            defined |= {get_attribute(member, "name") for member in element.children}
+        elif element.tag in REFERENCE_TAGS or element.tag == "parameter":
+            used.add(get_attribute(element, "name").rpartition(".")[2])
     return defined, used - defined

@@ -6,38 +6,38 @@ import re
 from collections.abc import Mapping
 from xml.etree import ElementTree as xml
 
-from meshlab.availability.trees.formula import AllOf, AnyOf, AtLeast, Formula, Works, events
+from meshlab.availability.trees.formula import AllOf, AnyOf, AtLeast, Formula, Works, list_events
 
 
-def open_psa(formula: Formula, down: Mapping[str, float], name: str) -> str:
+def to_open_psa(formula: Formula, down: Mapping[str, float], name: str) -> str:
     """Return the XML fault tree of a formula's failure, with one basic event per component.
 
     `down` holds each component's unavailability, which defaults to 0. Names are converted to valid identifiers,
     and the original name goes into the label.
     """
-    names = _Names()
+    names = _IdentifierMap()
     root = xml.Element("opsa-mef")
-    tree = xml.SubElement(root, "define-fault-tree", name=names.of(f"{name}-down"))
+    tree = xml.SubElement(root, "define-fault-tree", name=names.get(f"{name}-down"))
     gates: dict[Formula, str] = {}
-    _gate(tree, formula, f"{name}-down-top", gates, names)
+    _write_gate(tree, formula, f"{name}-down-top", gates, names)
     data = xml.SubElement(root, "model-data")
-    for component in events(formula):
-        event = xml.SubElement(data, "define-basic-event", name=names.of(component))
+    for component in list_events(formula):
+        event = xml.SubElement(data, "define-basic-event", name=names.get(component))
         xml.SubElement(event, "label").text = component
         xml.SubElement(event, "float", value=repr(float(down.get(component, 0.0))))
     xml.indent(root)
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + xml.tostring(root, encoding="unicode") + "\n"
 
 
-class _Names:
+class _IdentifierMap:
     """Assigns each name a unique, valid Open-PSA identifier."""
 
     def __init__(self) -> None:
-        self._known: dict[str, str] = {}
+        self._identifiers: dict[str, str] = {}
         self._taken: set[str] = set()
 
-    def of(self, name: str) -> str:
-        if name not in self._known:
+    def get(self, name: str) -> str:
+        if name not in self._identifiers:
             base = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_") or "x"
             base = base if base[0].isalpha() else f"x_{base}"
             identifier = base
@@ -46,11 +46,13 @@ class _Names:
                 identifier = f"{base}_{number}"
                 number = number + 1
             self._taken.add(identifier)
-            self._known[name] = identifier
-        return self._known[name]
+            self._identifiers[name] = identifier
+        return self._identifiers[name]
 
 
-def _gate(tree: xml.Element, formula: Formula, name: str, gates: dict[Formula, str], names: _Names) -> str:
+def _write_gate(
+    tree: xml.Element, formula: Formula, name: str, gates: dict[Formula, str], names: _IdentifierMap
+) -> str:
     """Write the gate for a formula's failure after its child gates, and return its identifier."""
     if formula in gates:
         return gates[formula]
@@ -58,10 +60,10 @@ def _gate(tree: xml.Element, formula: Formula, name: str, gates: dict[Formula, s
     references = []
     for i, part in enumerate(parts, 1):
         if isinstance(part, Works):
-            references.append(("basic-event", names.of(part.name)))
+            references.append(("basic-event", names.get(part.name)))
         else:
-            references.append(("gate", _gate(tree, part, f"{name}-{i}", gates, names)))
-    gates[formula] = names.of(name)
+            references.append(("gate", _write_gate(tree, part, f"{name}-{i}", gates, names)))
+    gates[formula] = names.get(name)
     gate = xml.SubElement(tree, "define-gate", name=gates[formula])
     match formula:
         case AllOf(()) | AnyOf(()):

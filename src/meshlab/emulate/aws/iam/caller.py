@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from meshlab.emulate.aws.faults import refusal
-from meshlab.emulate.aws.iam.needs import Hidden, needs
-from meshlab.emulate.aws.iam.policies import Request, allows
+from meshlab.emulate.aws.faults import build_access_denied_error
+from meshlab.emulate.aws.iam.needs import HiddenPredicate, list_required_permissions
+from meshlab.emulate.aws.iam.policies import IamRequest, allows
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.context import World
-from meshlab.emulate.aws.wire import Call
+from meshlab.emulate.aws.rules.context import RuleContext
+from meshlab.emulate.aws.wire import AwsRequest
 
-ARN = f"arn:aws:iam::{ACCOUNT}:user/meshlab"
+USER_ARN = f"arn:aws:iam::{ACCOUNT}:user/meshlab"
 
 
-class Caller:
+class IamUser:
     """The account's only user.
 
     Attributes
@@ -31,23 +31,23 @@ class Caller:
     def __init__(self) -> None:
         self.policy: Mapping[str, Any] | None = None
         self.organisation: Sequence[Mapping[str, Any]] | None = None
-        self.judged: list[Request] = []
+        self.evaluated: list[IamRequest] = []
 
-    def lacks(self, requests: Iterable[Request]) -> Request | None:
+    def find_denied(self, requests: Iterable[IamRequest]) -> IamRequest | None:
         """Return the first request that the SCPs or the user's policy do not allow."""
         for request in requests:
             if self.policy is not None:
-                self.judged.append(request)
-            if self._barred(request) or (
+                self.evaluated.append(request)
+            if self._is_denied_by_scp(request) or (
                 self.policy is not None and not allows(self.policy["Statement"], request)
             ):
                 return request
         return None
 
-    def _barred(self, request: Request) -> bool:
+    def _is_denied_by_scp(self, request: IamRequest) -> bool:
         return self.organisation is not None and not allows(self.organisation, request)
 
-    async def insist(self, call: Call, world: World, hidden: Hidden) -> None:
+    async def authorize(self, call: AwsRequest, context: RuleContext, is_hidden: HiddenPredicate) -> None:
         """Check that the policies allow a call. STS calls are always allowed.
 
         Raises
@@ -57,13 +57,17 @@ class Caller:
         """
         if (self.policy is None and self.organisation is None) or call.service == "sts":
             return
-        if denied := self.lacks(await needs(call, world, hidden)):
-            scp_suffix = " with an explicit deny in a service control policy" if self._barred(denied) else ""
-            raise refusal(call, f"{denied.action} on resource: {denied.resource}{scp_suffix}")
+        if denied := self.find_denied(await list_required_permissions(call, context, is_hidden)):
+            scp_suffix = (
+                " with an explicit deny in a service control policy" if self._is_denied_by_scp(denied) else ""
+            )
+            raise build_access_denied_error(
+                call, f"{denied.action} on resource: {denied.resource}{scp_suffix}"
+            )
 
     def identity(self) -> dict[str, Any]:
         """Implement GetCallerIdentity."""
-        return {"UserId": "AIDAMESHLABMESHLABMES", "Account": ACCOUNT, "Arn": ARN}
+        return {"UserId": "AIDAMESHLABMESHLABMES", "Account": ACCOUNT, "Arn": USER_ARN}
 
     def simulate(self, params: Mapping[str, Any]) -> dict[str, Any]:
         """Implement SimulatePrincipalPolicy. Source: IAM API reference."""
@@ -71,13 +75,13 @@ class Caller:
             entry["ContextKeyName"]: entry["ContextKeyValues"] for entry in params.get("ContextEntries", [])
         }
         rows = [
-            self._simulated(Request(name, resource, context_values))
+            self._simulate_request(IamRequest(name, resource, context_values))
             for name in params["ActionNames"]
             for resource in params.get("ResourceArns") or ["*"]
         ]
         return {"EvaluationResults": rows, "IsTruncated": False}
 
-    def _simulated(self, request: Request) -> dict[str, Any]:
+    def _simulate_request(self, request: IamRequest) -> dict[str, Any]:
         """Return one evaluation result.
 
         The IAM simulator does not evaluate SCP conditions. This emulates the worst case, in which every

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
-_ELEMENTS = {"Sid", "Effect", "Action", "Resource", "Condition"}
+_SUPPORTED_ELEMENTS = {"Sid", "Effect", "Action", "Resource", "Condition"}
 _OPERATORS: Mapping[str, Callable[[str, str], bool]] = {"StringEquals": str.__eq__, "StringLike": fnmatchcase}
 
 
 @dataclass(frozen=True)
-class Request:
+class IamRequest:
     """An action on a resource, with the condition keys of its request context."""
 
     action: str
@@ -23,7 +23,7 @@ class Request:
     context: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
 
-def allows(statements: Iterable[Mapping[str, Any]], request: Request) -> bool:
+def allows(statements: Iterable[Mapping[str, Any]], request: IamRequest) -> bool:
     """Return whether a statement allows the request and none denies it.
 
     Raises
@@ -35,21 +35,21 @@ def allows(statements: Iterable[Mapping[str, Any]], request: Request) -> bool:
     return effects == {"Allow"}
 
 
-def _applies(statement: Mapping[str, Any], request: Request) -> bool:
-    if unknown := set(statement) - _ELEMENTS:
+def _applies(statement: Mapping[str, Any], request: IamRequest) -> bool:
+    if unknown := set(statement) - _SUPPORTED_ELEMENTS:
         raise ValueError(f"the AWS emulator does not support {', '.join(sorted(unknown))} in a policy")
     return (
-        any(fnmatchcase(request.action.lower(), pattern.lower()) for pattern in _listed(statement["Action"]))
-        and any(_names(pattern, request.resource) for pattern in _listed(statement["Resource"]))
+        any(fnmatchcase(request.action.lower(), pattern.lower()) for pattern in _as_list(statement["Action"]))
+        and any(_matches_arn(pattern, request.resource) for pattern in _as_list(statement["Resource"]))
         and all(
-            _holds(operator, request.context.get(key), _listed(expected))
+            _evaluate_condition(operator, request.context.get(key), _as_list(expected))
             for operator, keys in statement.get("Condition", {}).items()
             for key, expected in keys.items()
         )
     )
 
 
-def _names(pattern: str, resource: str) -> bool:
+def _matches_arn(pattern: str, resource: str) -> bool:
     """Match an ARN segment by segment, so that a wildcard cannot span segments."""
     pattern_parts = pattern.split(":", 5)
     resource_parts = resource.split(":", 5)
@@ -58,13 +58,13 @@ def _names(pattern: str, resource: str) -> bool:
     )
 
 
-def _holds(operator: str, given: Sequence[str] | None, wanted: Sequence[str]) -> bool:
+def _evaluate_condition(operator: str, actual: Sequence[str] | None, expected: Sequence[str]) -> bool:
     qualifier, _, name = operator.rpartition(":")
     if name not in _OPERATORS or qualifier not in ("", "ForAllValues", "ForAnyValue"):
         raise ValueError(f"the AWS emulator does not support the policy operator {operator}")
-    matches = [any(_OPERATORS[name](value, pattern) for pattern in wanted) for value in given or ()]
+    matches = [any(_OPERATORS[name](value, pattern) for pattern in expected) for value in actual or ()]
     return all(matches) if qualifier == "ForAllValues" else any(matches)
 
 
-def _listed(value: str | Sequence[str]) -> Sequence[str]:
+def _as_list(value: str | Sequence[str]) -> Sequence[str]:
     return [value] if isinstance(value, str) else value

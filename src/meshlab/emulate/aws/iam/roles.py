@@ -11,74 +11,74 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import unquote
 
-from meshlab.emulate.aws.iam.policies import Request, allows
+from meshlab.emulate.aws.iam.policies import IamRequest, allows
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.signature import new_credentials
-from meshlab.emulate.aws.wire import AwsFault, Call
-from meshlab.live.aws.credentials import Credentials
+from meshlab.emulate.aws.signature import generate_credentials
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
+from meshlab.live.aws.credentials import AwsCredentials
 
 
-class Roles:
+class InstanceRoles:
     """Per-instance access keys, whose permissions are looked up on every call."""
 
     def __init__(self, backend: MotoBackend, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._from: dict[str, float] = {}
-        self._ask = backend.ask
-        self._keys: dict[str, Credentials] = {}
+        self._effective_at: dict[str, float] = {}
+        self._call_moto = backend.call
+        self._keys: dict[str, AwsCredentials] = {}
 
-    def key_of(self, instance: str) -> Credentials:
+    def get_credentials(self, instance: str) -> AwsCredentials:
         """Return the credentials for the pods of an instance, creating them on first use."""
-        return self._keys.setdefault(instance, new_credentials())
+        return self._keys.setdefault(instance, generate_credentials())
 
-    def changed(self, instance: str, lag_s: float) -> None:
+    def start_propagation_delay(self, instance: str, lag_s: float) -> None:
         """Make the role unavailable for `lag_s` after the instance's profile or hop limit changes."""
-        self._from[instance] = self._clock() + lag_s
+        self._effective_at[instance] = self._clock() + lag_s
 
-    def signer(self, call: Call) -> Credentials | None:
+    def find_credentials(self, call: AwsRequest) -> AwsCredentials | None:
         """Return the instance credentials that match the call's access key, or None."""
-        return self._keys.get(self._instance(call))
+        return self._keys.get(self._find_instance_id(call))
 
-    async def insist(self, call: Call) -> None:
+    async def authorize(self, call: AwsRequest) -> None:
         """Raise `AwsFault` if the call comes from an instance whose role does not allow it."""
-        instance = self._instance(call)
+        instance = self._find_instance_id(call)
         if not instance:
             return
         action = f"{call.service}:{call.operation}"
-        resource = await self._resource(call)
-        if allows(await self._statements(instance), Request(action, resource)):
+        resource = await self._resolve_resource(call)
+        if allows(await self._load_statements(instance), IamRequest(action, resource)):
             return
         message = f"The pods of {instance} are not authorized to perform: {action} on resource: {resource}"
         raise AwsFault("AccessDeniedException", message, 400)
 
-    def _instance(self, call: Call) -> str:
+    def _find_instance_id(self, call: AwsRequest) -> str:
         return next((name for name, key in self._keys.items() if key.access_key == call.access_key), "")
 
-    async def _resource(self, call: Call) -> str:
+    async def _resolve_resource(self, call: AwsRequest) -> str:
         """Return the ARN of the call's KMS key, or ``*``. For Decrypt, the ciphertext identifies the key."""
         if (call.service, call.operation) == ("kms", "Decrypt"):
-            key_id = (await self._ask("kms", "Decrypt", **call.params))["KeyId"]
+            key_id = (await self._call_moto("kms", "Decrypt", **call.params))["KeyId"]
         elif call.service == "kms" and "KeyId" in call.params:
             key_id = call.params["KeyId"]
         else:
             return "*"
-        key = (await self._ask("kms", "DescribeKey", KeyId=key_id))["KeyMetadata"]
+        key = (await self._call_moto("kms", "DescribeKey", KeyId=key_id))["KeyMetadata"]
         if key["KeyState"] != "Enabled" and call.operation != "DescribeKey":
             raise AwsFault("KMSInvalidStateException", f"{key['Arn']} is {key['KeyState']}.", 400)
         return str(key["Arn"])
 
-    async def _statements(self, instance: str) -> list[dict[str, Any]]:
-        if self._clock() < self._from.get(instance, 0.0):
+    async def _load_statements(self, instance: str) -> list[dict[str, Any]]:
+        if self._clock() < self._effective_at.get(instance, 0.0):
             return []
-        instances = await self._ask("ec2", "DescribeInstances", InstanceIds=[instance])
+        instances = await self._call_moto("ec2", "DescribeInstances", InstanceIds=[instance])
         row = instances["Reservations"][0]["Instances"][0]
         profile = row.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]
         if not profile or row["MetadataOptions"]["HttpPutResponseHopLimit"] < 2:
             return []
-        response = await self._ask("iam", "GetInstanceProfile", InstanceProfileName=profile)
+        response = await self._call_moto("iam", "GetInstanceProfile", InstanceProfileName=profile)
         statements = []
         for role in (entry["RoleName"] for entry in response["InstanceProfile"]["Roles"]):
-            for name in (await self._ask("iam", "ListRolePolicies", RoleName=role))["PolicyNames"]:
-                policy = await self._ask("iam", "GetRolePolicy", RoleName=role, PolicyName=name)
+            for name in (await self._call_moto("iam", "ListRolePolicies", RoleName=role))["PolicyNames"]:
+                policy = await self._call_moto("iam", "GetRolePolicy", RoleName=role, PolicyName=name)
                 statements += json.loads(unquote(policy["PolicyDocument"]))["Statement"]
         return statements

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.aws import paging, wire
-from meshlab.emulate.aws.images import catalogue
+from meshlab.emulate.aws.images import build_catalog_json
 from meshlab.emulate.network.hidden import SocketFolder
 
 if TYPE_CHECKING:
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from meshlab.emulate.processes.processes import ProcessTable
 
 _HOST = "http://moto"
-_PATIENCE_S = 300.0
+_TIMEOUT_S = 300.0
 """Timeout for startup and for each request. Startup needs four CPU seconds, which can take minutes on a busy host."""
-_CATALOGUES = ("DescribeInstanceTypes", "DescribeInstanceTypeOfferings")
+_CACHED_OPERATIONS = ("DescribeInstanceTypes", "DescribeInstanceTypeOfferings")
 """Operations with constant results. Every launch calls them, and moto scans thousands of rows each time."""
 _HOP_HEADERS = ("host", "content-length", "transfer-encoding", "connection", "expect", "accept-encoding")
 
@@ -58,14 +58,14 @@ class MotoBackend:
     ) -> None:
         self.region = region
         self._talos_versions = tuple(talos_versions)
-        self._given_processes = processes
-        self._given_dir = state_dir
+        self._external_processes = processes
+        self._external_dir = state_dir
         self._processes: ProcessTable | None = None
         self._dir: Path | None = None
         self._http: aiohttp.ClientSession | None = None
         self._name = "aws-moto"
         self._folder: SocketFolder | None = None
-        self._catalogued: dict[tuple[str, str], wire.Reply] = {}
+        self._reply_cache: dict[tuple[str, str], wire.AwsResponse] = {}
         self.socket = Path()
 
     async def start(self) -> None:
@@ -80,12 +80,12 @@ class MotoBackend:
 
         from meshlab.emulate.processes.processes import ProcessTable
 
-        self._dir = self._given_dir or Path(tempfile.mkdtemp(prefix="meshlab-aws-"))
+        self._dir = self._external_dir or Path(tempfile.mkdtemp(prefix="meshlab-aws-"))
         self._dir.mkdir(parents=True, exist_ok=True)
-        self._processes = self._given_processes or ProcessTable(self._dir)
+        self._processes = self._external_processes or ProcessTable(self._dir)
         images = self._dir / "images.json"
         log = self._dir / "moto.log"
-        images.write_text(catalogue(self.region, self._talos_versions))
+        images.write_text(build_catalog_json(self.region, self._talos_versions))
         self._folder = SocketFolder(self._dir)
         self.socket, ready = self._folder.path("moto"), self._folder.path("ready")
         environment = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "MOTO_"))}
@@ -94,7 +94,7 @@ class MotoBackend:
         environment["MOTO_DISABLE_GLOBAL_CORS"] = "true"
         argv = [sys.executable, "-P", "-m", "meshlab.emulate.aws.moto.process", str(self.socket), str(ready)]
         child = await self._processes.spawn(self._name, argv, env=environment, log=log)
-        deadline = asyncio.get_running_loop().time() + _PATIENCE_S
+        deadline = asyncio.get_running_loop().time() + _TIMEOUT_S
         while not ready.exists():
             if not child.running or asyncio.get_running_loop().time() > deadline:
                 tail = log.read_text(errors="replace")[-2000:]
@@ -105,10 +105,10 @@ class MotoBackend:
         self._http = aiohttp.ClientSession(
             _HOST,
             connector=aiohttp.UnixConnector(str(self.socket)),
-            timeout=aiohttp.ClientTimeout(total=_PATIENCE_S),
+            timeout=aiohttp.ClientTimeout(total=_TIMEOUT_S),
         )
         # The first call loads the service's model and data. Warm it up so that clients do not time out.
-        await self.ask("ec2", "DescribeVpcs")
+        await self.call("ec2", "DescribeVpcs")
 
     async def stop(self) -> None:
         """Stop the server and remove its temporary files."""
@@ -117,14 +117,14 @@ class MotoBackend:
             self._http = None
         if self._processes is not None:
             await self._processes.terminate(self._name, grace_s=2.0)
-            if self._given_processes is None:
+            if self._external_processes is None:
                 await self._processes.close()
             self._processes = None
         if self._folder is not None:
             self._folder.remove()
             self._folder = None
         if self._dir is not None:
-            if self._given_dir is None:
+            if self._external_dir is None:
                 shutil.rmtree(self._dir, ignore_errors=True)
             else:
                 (self._dir / "images.json").unlink(missing_ok=True)
@@ -136,12 +136,12 @@ class MotoBackend:
         async with self._http.post("/moto-api/reset") as response:
             response.raise_for_status()
 
-    async def send(self, call: wire.Call) -> wire.Reply:
+    async def send(self, call: wire.AwsRequest) -> wire.AwsResponse:
         """Forward a call without pagination and return moto's raw reply."""
         assert self._http is not None
-        call = paging.whole(call)
+        call = paging.remove_pagination(call)
         if call.amended:
-            rebuilt = wire.write_call(call.service, call.operation, call.params, call.region)
+            rebuilt = wire.build_request(call.service, call.operation, call.params, call.region)
             body = rebuilt.body
             path = rebuilt.path
             method = rebuilt.method
@@ -153,9 +153,9 @@ class MotoBackend:
             headers = call.headers
         forwarded_headers = {k: v for k, v in headers.items() if k.lower() not in _HOP_HEADERS}
         async with self._http.request(method, path, data=body, headers=forwarded_headers) as response:
-            return wire.Reply(response.status, dict(response.headers), await response.read())
+            return wire.AwsResponse(response.status, dict(response.headers), await response.read())
 
-    async def ask(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
+    async def call(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
         """Call an operation directly on moto and return the parsed result.
 
         Raises
@@ -163,11 +163,11 @@ class MotoBackend:
         AwsFault
             moto answered with an error.
         """
-        call = wire.write_call(service, operation, params, self.region)
-        reply = self._catalogued.get((operation, repr(params))) or await self.send(call)
-        fault = wire.error_of(call, reply)
+        call = wire.build_request(service, operation, params, self.region)
+        reply = self._reply_cache.get((operation, repr(params))) or await self.send(call)
+        fault = wire.parse_error(call, reply)
         if fault is not None:
             raise fault
-        if operation in _CATALOGUES:
-            self._catalogued[operation, repr(params)] = reply
+        if operation in _CACHED_OPERATIONS:
+            self._reply_cache[operation, repr(params)] = reply
         return wire.parse_reply(call, reply)

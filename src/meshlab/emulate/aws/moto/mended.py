@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import Any
 
 
-def mend() -> None:
+def apply_patches() -> None:
     """Patch moto's classes. Call this once, in the moto process."""
-    _rules_that_name_a_group_keep_their_description()
-    _tags_of_a_template_are_not_for_what_it_launches()
-    _volumes_are_as_fast_as_the_launch_says()
-    _only_gp3_has_a_throughput()
-    _another_attribute_leaves_the_groups_alone()
-    _an_elastic_ip_is_called_so()
-    _a_role_that_is_in_no_profile_is_not_found_there()
+    _patch_group_rule_description()
+    _patch_launch_template_tags()
+    _patch_launch_volume_performance()
+    _patch_modify_volume_throughput()
+    _patch_modify_instance_attribute()
+    _patch_elastic_ip_resource_type()
+    _patch_remove_missing_role()
 
 
-def _a_role_that_is_in_no_profile_is_not_found_there() -> None:
+def _patch_remove_missing_role() -> None:
     """Return NoSuchEntity instead of crashing. Source: IAM API reference, RemoveRoleFromInstanceProfile."""
     from moto.iam.exceptions import NotFoundException
     from moto.iam.models import IAMBackend
@@ -32,14 +32,14 @@ def _a_role_that_is_in_no_profile_is_not_found_there() -> None:
     IAMBackend.remove_role_from_instance_profile = patched_remove  # type: ignore[method-assign,assignment]
 
 
-def _an_elastic_ip_is_called_so() -> None:
+def _patch_elastic_ip_resource_type() -> None:
     """Source: EC2 API reference, TagDescription, resourceType."""
     from moto.ec2.utils import EC2_PREFIX_TO_RESOURCE
 
     EC2_PREFIX_TO_RESOURCE["eipalloc"] = "elastic-ip"
 
 
-def _rules_that_name_a_group_keep_their_description() -> None:
+def _patch_group_rule_description() -> None:
     """Keep the description of rules that refer to a security group.
 
     Source: EC2 API reference, SecurityGroupRule and UserIdGroupPair.
@@ -52,7 +52,7 @@ def _rules_that_name_a_group_keep_their_description() -> None:
     SecurityGroupRule.description = description  # type: ignore[method-assign,assignment]
 
 
-def _tags_of_a_template_are_not_for_what_it_launches() -> None:
+def _patch_launch_template_tags() -> None:
     """Keep a launch template's own tags off the resources that it launches.
 
     Source: EC2 API reference, CreateLaunchTemplate, TagSpecification.N.
@@ -72,7 +72,7 @@ def _tags_of_a_template_are_not_for_what_it_launches() -> None:
     LaunchTemplateBackend.create_launch_template = patched_create  # type: ignore[method-assign,assignment]
 
 
-def _volumes_are_as_fast_as_the_launch_says() -> None:
+def _patch_launch_volume_performance() -> None:
     """Keep the IOPS and throughput of a launch. moto drops them and then rejects io2 volumes.
 
     Source: EC2 API reference, EbsBlockDevice.
@@ -89,14 +89,14 @@ def _volumes_are_as_fast_as_the_launch_says() -> None:
             mapping["Ebs"]["Throughput"] = requested.get("Ebs", {}).get("Throughput")
         return mappings
 
-    def patched_run(backend: Any, *given: Any, **named: Any) -> Any:
+    def patched_run(backend: Any, *args: Any, **kwargs: Any) -> Any:
         requested = {}
-        for mapping in named.get("block_device_mappings") or ():
+        for mapping in kwargs.get("block_device_mappings") or ():
             volume = mapping["Ebs"]
             if volume.get("VolumeType") == "gp3" or volume.get("Iops"):
                 requested[mapping["DeviceName"]] = dict(volume)
                 volume["VolumeType"] = "gp3"
-        reservation = run(backend, *given, **named)
+        reservation = run(backend, *args, **kwargs)
         for instance in reservation.instances:
             for device, settings in requested.items():
                 created = backend.get_volume(instance.block_device_mapping[device].volume_id)
@@ -113,21 +113,21 @@ def _volumes_are_as_fast_as_the_launch_says() -> None:
     InstanceBackend.run_instances = patched_run  # type: ignore[method-assign,assignment]
 
 
-def _only_gp3_has_a_throughput() -> None:
+def _patch_modify_volume_throughput() -> None:
     """Clear the throughput of volumes other than gp3. Source: EC2 API reference, ModifyVolume, Throughput."""
     from moto.ec2.models.elastic_block_store import Volume
 
     modify = Volume.modify
 
-    def patched_modify(volume: Any, *given: Any, **named: Any) -> None:
-        modify(volume, *given, **named)
+    def patched_modify(volume: Any, *args: Any, **kwargs: Any) -> None:
+        modify(volume, *args, **kwargs)
         if volume.volume_type != "gp3":
             volume.throughput = None
 
     Volume.modify = patched_modify  # type: ignore[method-assign,assignment]
 
 
-def _another_attribute_leaves_the_groups_alone() -> None:
+def _patch_modify_instance_attribute() -> None:
     """Stop moto from clearing an instance's security groups when an unknown attribute is modified.
 
     Source: EC2 API reference, ModifyInstanceAttribute.

@@ -8,11 +8,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.aws.moto.mended import mend
-from meshlab.gc_tuning import look_seldom
+from meshlab.emulate.aws.moto.mended import apply_patches
+from meshlab.gc_tuning import reduce_gc_frequency
 
 
-def _backend(service: Any) -> Any:
+def _create_service_app(service: Any) -> Any:
     """Create moto's app for a service. EC2 filters that moto lacks are reported as invalid filters."""
     from moto.ec2.exceptions import FilterNotImplementedError
     from moto.moto_server.werkzeug_app import create_backend_app
@@ -37,8 +37,8 @@ def main(socket: Path, ready: Path) -> None:
     from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler
     from werkzeug.serving import make_server
 
-    mend()
-    application = DomainDispatcherApplication(_backend)
+    apply_patches()
+    application = DomainDispatcherApplication(_create_service_app)
     # moto rediscovers its services and operations on every request, which takes 20 % of the request time.
     application.get_backend_for_host = cache(application.get_backend_for_host)  # type: ignore[method-assign]
     names = "method_names_from_class"
@@ -50,5 +50,5 @@ def main(socket: Path, ready: Path) -> None:
 
 
 if __name__ == "__main__":
-    look_seldom()
+    reduce_gc_frequency()
     main(Path(sys.argv[1]), Path(sys.argv[2]))

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.emulate.aws.rules.context import World
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.rules.context import RuleContext
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 
-async def same_load_balancer(call: Call, world: World) -> dict[str, Any] | None:
+async def find_identical_load_balancer(call: AwsRequest, context: RuleContext) -> dict[str, Any] | None:
     """Return the existing load balancer if CreateLoadBalancer repeats its settings.
 
     Source: elbv2 API reference, CreateLoadBalancer: "This operation is idempotent".
     """
-    existing = await _named(world, "DescribeLoadBalancers", "LoadBalancers", call.params.get("Name", ""))
+    existing = await _find_by_name(
+        context, "DescribeLoadBalancers", "LoadBalancers", call.params.get("Name", "")
+    )
     if existing is None:
         return None
     requested = {
@@ -36,9 +38,11 @@ async def same_load_balancer(call: Call, world: World) -> dict[str, Any] | None:
     return {"LoadBalancers": [existing]}
 
 
-async def same_target_group(call: Call, world: World) -> dict[str, Any] | None:
+async def find_identical_target_group(call: AwsRequest, context: RuleContext) -> dict[str, Any] | None:
     """Return the existing target group if CreateTargetGroup repeats its settings. Source: elbv2 API reference."""
-    existing = await _named(world, "DescribeTargetGroups", "TargetGroups", call.params.get("Name", ""))
+    existing = await _find_by_name(
+        context, "DescribeTargetGroups", "TargetGroups", call.params.get("Name", "")
+    )
     if existing is None:
         return None
     keys = ("Protocol", "Port", "VpcId", "TargetType")
@@ -51,9 +55,9 @@ async def same_target_group(call: Call, world: World) -> dict[str, Any] | None:
     return {"TargetGroups": [existing]}
 
 
-async def _named(world: World, operation: str, key: str, name: str) -> dict[str, Any] | None:
+async def _find_by_name(context: RuleContext, operation: str, key: str, name: str) -> dict[str, Any] | None:
     try:
-        response = await world.backend.ask("elbv2", operation, Names=[name])
+        response = await context.backend.call("elbv2", operation, Names=[name])
     except AwsFault:
         return None
     rows: list[dict[str, Any]] = response.get(key, [])

@@ -6,15 +6,15 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshlab.emulate.aws.faults import Faults
-from meshlab.emulate.aws.instances import Instances
+from meshlab.emulate.aws.faults import AwsFaultInjector
+from meshlab.emulate.aws.instances import InstanceManager
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import AwsSettings
-from meshlab.emulate.aws.wire import Call
+from meshlab.emulate.aws.wire import AwsRequest
 
 
 @dataclass
-class World:
+class RuleContext:
     """The account state available to rules.
 
     Attributes
@@ -29,20 +29,22 @@ class World:
 
     settings: AwsSettings
     backend: MotoBackend
-    instances: Instances
-    faults: Faults
+    instances: InstanceManager
+    faults: AwsFaultInjector
     clock: Callable[[], float]
-    profile_known_from: dict[str, float] = field(default_factory=dict)
-    once_tagged: dict[str, dict[str, str]] = field(default_factory=dict)
-    references: set[str] = field(default_factory=set)
+    profile_visible_at: dict[str, float] = field(default_factory=dict)
+    tags_by_arn: dict[str, dict[str, str]] = field(default_factory=dict)
+    caller_references: set[str] = field(default_factory=set)
 
-    async def listed(self, operation: str, key: str, **filters: str) -> list[dict[str, Any]]:
+    async def describe(self, operation: str, key: str, **filters: str) -> list[dict[str, Any]]:
         """Return the `key` list of an EC2 describe call. A keyword such as ``vpc_id`` sets the filter ``vpc-id``."""
         api_filters = [{"Name": name.replace("_", "-"), "Values": [value]} for name, value in filters.items()]
-        result = await self.backend.ask("ec2", operation, **({"Filters": api_filters} if api_filters else {}))
+        result = await self.backend.call(
+            "ec2", operation, **({"Filters": api_filters} if api_filters else {})
+        )
         rows: list[dict[str, Any]] = result.get(key, [])
         return rows
 
 
-Rule = Callable[[Call, World], Awaitable[None]]
+Rule = Callable[[AwsRequest, RuleContext], Awaitable[None]]
 Rules = Mapping[str, tuple[Rule, ...]]

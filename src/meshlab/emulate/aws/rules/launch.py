@@ -8,14 +8,14 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from meshlab.emulate.aws.rules.context import Rules, World
+from meshlab.emulate.aws.rules.context import RuleContext, Rules
 from meshlab.emulate.aws.settings import STANDARD_VCPU_QUOTA, USER_DATA_LIMIT
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 _STANDARD_FAMILIES = "acdhimrtz"
 
 
-def first_interface(params: Mapping[str, Any]) -> Mapping[str, Any]:
+def get_primary_interface(params: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the specification of network interface 0, or an empty mapping."""
     for interface in params.get("NetworkInterfaces") or []:
         if interface.get("DeviceIndex", 0) == 0:
@@ -24,20 +24,20 @@ def first_interface(params: Mapping[str, Any]) -> Mapping[str, Any]:
     return {}
 
 
-def subnet_of(params: Mapping[str, Any]) -> str | None:
+def get_subnet_id(params: Mapping[str, Any]) -> str | None:
     """Return the subnet ID from the launch parameters or their primary interface."""
-    return params.get("SubnetId") or first_interface(params).get("SubnetId")
+    return params.get("SubnetId") or get_primary_interface(params).get("SubnetId")
 
 
-def groups_of(params: Mapping[str, Any]) -> list[str]:
-    return list(params.get("SecurityGroupIds") or first_interface(params).get("Groups") or [])
+def get_security_group_ids(params: Mapping[str, Any]) -> list[str]:
+    return list(params.get("SecurityGroupIds") or get_primary_interface(params).get("Groups") or [])
 
 
-def private_address_of(params: Mapping[str, Any]) -> str | None:
-    return params.get("PrivateIpAddress") or first_interface(params).get("PrivateIpAddress")
+def get_private_address(params: Mapping[str, Any]) -> str | None:
+    return params.get("PrivateIpAddress") or get_primary_interface(params).get("PrivateIpAddress")
 
 
-async def the_subnet(call: Call, world: World) -> dict[str, Any] | None:
+async def _describe_subnet(call: AwsRequest, context: RuleContext) -> dict[str, Any] | None:
     """The subnet of a launch as EC2 describes it.
 
     Raises
@@ -45,24 +45,24 @@ async def the_subnet(call: Call, world: World) -> dict[str, Any] | None:
     AwsFault
         There is no such subnet.
     """
-    subnet = subnet_of(call.params)
+    subnet = get_subnet_id(call.params)
     if subnet is None:
         return None
-    response = await world.backend.ask("ec2", "DescribeSubnets", SubnetIds=[subnet])
+    response = await context.backend.call("ec2", "DescribeSubnets", SubnetIds=[subnet])
     description: dict[str, Any] = response["Subnets"][0]
     return description
 
 
-async def zone_of(call: Call, world: World) -> str | None:
+async def resolve_zone(call: AwsRequest, context: RuleContext) -> str | None:
     """Return the zone of a launch, from its subnet or placement."""
-    subnet = await the_subnet(call, world)
+    subnet = await _describe_subnet(call, context)
     zone = (
         subnet["AvailabilityZone"] if subnet else (call.params.get("Placement") or {}).get("AvailabilityZone")
     )
     return str(zone) if zone else None
 
 
-async def count_is_given(call: Call, world: World) -> None:
+async def check_instance_count(call: AwsRequest, context: RuleContext) -> None:
     """MinCount and MaxCount are required and ordered. Source: RunInstances reference."""
     min_count = call.params.get("MinCount")
     max_count = call.params.get("MaxCount")
@@ -70,11 +70,11 @@ async def count_is_given(call: Call, world: World) -> None:
         raise AwsFault("MissingParameter", "The request must contain the parameters MinCount and MaxCount")
     if not 1 <= min_count <= max_count:
         raise AwsFault("InvalidParameterValue", f"Value ({max_count}) for parameter maxCount is invalid.")
-    if max_count > 1 and private_address_of(call.params):
+    if max_count > 1 and get_private_address(call.params):
         raise AwsFault("InvalidParameterCombination", "A fixed private address needs MaxCount 1.")
 
 
-async def interfaces_say_all_of_the_network(call: Call, world: World) -> None:
+async def check_network_parameter_conflicts(call: AwsRequest, context: RuleContext) -> None:
     """Reject instance-level groups, subnets and addresses, even from a template, if network interfaces are set.
 
     Source: RunInstances reference, SecurityGroupId, SubnetId and PrivateIpAddress. For groups from a template:
@@ -92,12 +92,12 @@ async def interfaces_say_all_of_the_network(call: Call, world: World) -> None:
             )
 
 
-async def _the_image(call: Call, world: World) -> dict[str, Any]:
+async def _describe_image(call: AwsRequest, context: RuleContext) -> dict[str, Any]:
     image = call.params.get("ImageId")
     if not image:
         raise AwsFault("MissingParameter", "The request must contain the parameter ImageId")
     filters = [{"Name": "image-id", "Values": [image]}]
-    images = (await world.backend.ask("ec2", "DescribeImages", Filters=filters)).get("Images", [])
+    images = (await context.backend.call("ec2", "DescribeImages", Filters=filters)).get("Images", [])
     for row in images:
         if row["ImageId"] == image:
             description: dict[str, Any] = row
@@ -105,25 +105,25 @@ async def _the_image(call: Call, world: World) -> dict[str, Any]:
     raise AwsFault("InvalidAMIID.NotFound", f"The image id '[{image}]' does not exist")
 
 
-async def image_exists(call: Call, world: World) -> None:
+async def check_image_exists(call: AwsRequest, context: RuleContext) -> None:
     """The image must exist. Source: EC2 API errors, InvalidAMIID.NotFound."""
-    await _the_image(call, world)
+    await _describe_image(call, context)
 
 
-async def type_is_offered_in_the_zone(call: Call, world: World) -> None:
+async def check_type_offered_in_zone(call: AwsRequest, context: RuleContext) -> None:
     """The type must exist, and be offered in the zone.
 
     Source: EC2 API errors, InvalidParameterValue, Unsupported.
     """
     instance_type = call.params.get("InstanceType", "m1.small")
     filters = [{"Name": "instance-type", "Values": [instance_type]}]
-    offered = await world.backend.ask(
+    offered = await context.backend.call(
         "ec2", "DescribeInstanceTypeOfferings", LocationType="availability-zone", Filters=filters
     )
     zones = sorted(row["Location"] for row in offered.get("InstanceTypeOfferings", []))
     if not zones:
         raise AwsFault("InvalidParameterValue", f"Invalid value '{instance_type}' for InstanceType.")
-    zone = await zone_of(call, world)
+    zone = await resolve_zone(call, context)
     if zone is not None and zone not in zones:
         raise AwsFault(
             "Unsupported",
@@ -134,19 +134,19 @@ async def type_is_offered_in_the_zone(call: Call, world: World) -> None:
         )
 
 
-async def image_fits_the_type(call: Call, world: World) -> None:
+async def check_image_compatible(call: AwsRequest, context: RuleContext) -> None:
     """The image and instance type must match in architecture and boot mode. T2 (Xen, no UEFI) cannot run Talos.
 
     Source: EC2 user guide, "Instance type boot modes"; Talos' AWS guide: "t2 instances are not supported".
     """
     instance_type = call.params.get("InstanceType", "m1.small")
-    image = await _the_image(call, world)
+    image = await _describe_image(call, context)
     if instance_type.startswith("t2."):
         raise AwsFault(
             "InvalidParameterCombination",
             f"The image '{image['ImageId']}' boots by UEFI, which instance type {instance_type} does not support.",
         )
-    described = await world.backend.ask("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    described = await context.backend.call("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
     architectures = described["InstanceTypes"][0]["ProcessorInfo"]["SupportedArchitectures"]
     if image["Architecture"] not in architectures:
         raise AwsFault(
@@ -157,7 +157,7 @@ async def image_fits_the_type(call: Call, world: World) -> None:
         )
 
 
-def decoded_user_data(params: Mapping[str, Any]) -> bytes:
+def decode_user_data(params: Mapping[str, Any]) -> bytes:
     """The user data of a launch, decoded.
 
     Raises
@@ -172,28 +172,28 @@ def decoded_user_data(params: Mapping[str, Any]) -> bytes:
         raise AwsFault("InvalidUserData.Malformed", "Invalid BASE64 encoding of user data.") from None
 
 
-async def user_data_fits(call: Call, world: World) -> None:
+async def check_user_data_size(call: AwsRequest, context: RuleContext) -> None:
     """User data is base64 of at most 16 KiB; boto3 encodes it in RunInstances, not inside LaunchTemplateData.
 
     Source: EC2 user guide, "Instance user data".
     """
-    if len(decoded_user_data(call.params)) > USER_DATA_LIMIT:
+    if len(decode_user_data(call.params)) > USER_DATA_LIMIT:
         raise AwsFault("InvalidParameterValue", f"User data is limited to {USER_DATA_LIMIT} bytes")
 
 
-async def template_user_data_fits(call: Call, world: World) -> None:
+async def check_template_user_data_size(call: AwsRequest, context: RuleContext) -> None:
     """Apply the user data limit to a launch template, whose user data boto3 does not encode."""
-    if len(decoded_user_data(call.params.get("LaunchTemplateData") or {})) > USER_DATA_LIMIT:
+    if len(decode_user_data(call.params.get("LaunchTemplateData") or {})) > USER_DATA_LIMIT:
         raise AwsFault("InvalidParameterValue", f"User data is limited to {USER_DATA_LIMIT} bytes")
 
 
-async def groups_are_of_the_network(call: Call, world: World) -> None:
+async def check_groups_in_same_vpc(call: AwsRequest, context: RuleContext) -> None:
     """Security groups and subnet belong to one VPC. Source: EC2 API errors, InvalidParameter."""
-    subnet = await the_subnet(call, world)
-    groups = groups_of(call.params)
+    subnet = await _describe_subnet(call, context)
+    groups = get_security_group_ids(call.params)
     if subnet is None or not groups:
         return
-    descriptions = (await world.backend.ask("ec2", "DescribeSecurityGroups", GroupIds=groups))[
+    descriptions = (await context.backend.call("ec2", "DescribeSecurityGroups", GroupIds=groups))[
         "SecurityGroups"
     ]
     for group in descriptions:
@@ -205,13 +205,13 @@ async def groups_are_of_the_network(call: Call, world: World) -> None:
             )
 
 
-async def private_address_is_free(call: Call, world: World) -> None:
+async def check_private_address_free(call: AwsRequest, context: RuleContext) -> None:
     """A fixed address is inside the subnet, not one of its five reserved ones, and free.
 
     Source: VPC user guide, "Subnet sizing"; EC2 API errors, InvalidIPAddress.InUse.
     """
-    subnet = await the_subnet(call, world)
-    requested = private_address_of(call.params)
+    subnet = await _describe_subnet(call, context)
+    requested = get_private_address(call.params)
     if subnet is None or requested is None:
         return
     network = IPv4Network(subnet["CidrBlock"])
@@ -223,14 +223,14 @@ async def private_address_is_free(call: Call, world: World) -> None:
     reserved = {network[0], network[1], network[2], network[3], network[-1]}
     if address in reserved:
         raise AwsFault("InvalidParameterValue", f"Address {requested} is in subnet's reserved address range")
-    for interface in await world.listed(
+    for interface in await context.describe(
         "DescribeNetworkInterfaces", "NetworkInterfaces", subnet_id=subnet["SubnetId"]
     ):
         if interface.get("PrivateIpAddress") == requested:
             raise AwsFault("InvalidIPAddress.InUse", f"Address {requested} is in use.")
 
 
-async def profile_is_known_and_has_a_role(call: Call, world: World) -> None:
+async def check_instance_profile(call: AwsRequest, context: RuleContext) -> None:
     """The instance profile must exist, contain a role, and have propagated to EC2.
 
     Source: IAM user guide, "Troubleshooting: eventual consistency"; EC2's InvalidParameterValue messages.
@@ -244,7 +244,7 @@ async def profile_is_known_and_has_a_role(call: Call, world: World) -> None:
         f"Value ({name}) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name",
     )
     try:
-        profile = (await world.backend.ask("iam", "GetInstanceProfile", InstanceProfileName=name))[
+        profile = (await context.backend.call("iam", "GetInstanceProfile", InstanceProfileName=name))[
             "InstanceProfile"
         ]
     except AwsFault:
@@ -253,35 +253,35 @@ async def profile_is_known_and_has_a_role(call: Call, world: World) -> None:
         raise AwsFault(
             "InvalidParameterValue", f'IAM Instance Profile "{profile["Arn"]}" has no associated IAM Roles'
         )
-    if world.profile_known_from.get(name, 0.0) > world.clock():
+    if context.profile_visible_at.get(name, 0.0) > context.clock():
         raise not_found
 
 
-async def zone_has_capacity(call: Call, world: World) -> None:
+async def check_launch_capacity(call: AwsRequest, context: RuleContext) -> None:
     """A launch needs capacity in its zone. Source: EC2 API errors, InsufficientInstanceCapacity."""
-    zone = await zone_of(call, world)
-    if zone in world.faults.full_zones:
-        _refuse_for_capacity(str(call.params.get("InstanceType")), str(zone))
+    zone = await resolve_zone(call, context)
+    if zone in context.faults.full_zones:
+        _raise_insufficient_capacity(str(call.params.get("InstanceType")), str(zone))
 
 
-def _refuse_for_capacity(kind: str, zone: str) -> None:
+def _raise_insufficient_capacity(instance_type: str, zone: str) -> None:
     raise AwsFault(
         "InsufficientInstanceCapacity",
-        f"We currently do not have sufficient {kind} capacity in the Availability Zone you requested "
+        f"We currently do not have sufficient {instance_type} capacity in the Availability Zone you requested "
         f"({zone}). "
         "Our system will be working on provisioning additional capacity.",
         500,
     )
 
 
-async def started_zone_has_capacity(call: Call, world: World) -> None:
+async def check_start_capacity(call: AwsRequest, context: RuleContext) -> None:
     """Starting a stopped instance needs capacity like a launch. Source: EC2 user guide, "Stop and start"."""
-    for instance in world.instances.all():
-        if instance.id in call.params.get("InstanceIds", []) and instance.zone in world.faults.full_zones:
-            _refuse_for_capacity("", instance.zone)
+    for instance in context.instances.all():
+        if instance.id in call.params.get("InstanceIds", []) and instance.zone in context.faults.full_zones:
+            _raise_insufficient_capacity("", instance.zone)
 
 
-async def vcpus_are_within_the_quota(call: Call, world: World) -> None:
+async def check_vcpu_quota(call: AwsRequest, context: RuleContext) -> None:
     """On-demand standard instances share one vCPU quota.
 
     Source: EC2 user guide, "On-Demand Instance quotas".
@@ -289,10 +289,10 @@ async def vcpus_are_within_the_quota(call: Call, world: World) -> None:
     instance_type = call.params.get("InstanceType", "m1.small")
     if instance_type[0] not in _STANDARD_FAMILIES:
         return
-    described = await world.backend.ask("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    described = await context.backend.call("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
     requested_vcpus = described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"] * call.params["MaxCount"]
-    limit = world.settings.standard_vcpus
-    if world.instances.vcpus_in_use() + requested_vcpus > limit:
+    limit = context.settings.standard_vcpus
+    if context.instances.vcpus_in_use() + requested_vcpus > limit:
         raise AwsFault(
             "VcpuLimitExceeded",
             f"You have requested more vCPU capacity than your current vCPU limit of {limit} allows for "
@@ -301,24 +301,26 @@ async def vcpus_are_within_the_quota(call: Call, world: World) -> None:
         )
 
 
-async def protected_instance_stays(call: Call, world: World) -> None:
+async def check_termination_protection(call: AwsRequest, context: RuleContext) -> None:
     """Reject the entire call if any instance has DisableApiTermination set.
 
     Source: TerminateInstances reference.
     """
-    await _refuse_if_set(call, world, "disableApiTermination", "DisableApiTermination", "terminated")
+    await _reject_if_protected(call, context, "disableApiTermination", "DisableApiTermination", "terminated")
 
 
-async def stop_protected_instance_stays(call: Call, world: World) -> None:
+async def check_stop_protection(call: AwsRequest, context: RuleContext) -> None:
     """DisableApiStop is honoured. Source: StopInstances reference."""
-    await _refuse_if_set(call, world, "disableApiStop", "DisableApiStop", "stopped")
+    await _reject_if_protected(call, context, "disableApiStop", "DisableApiStop", "stopped")
 
 
-async def _refuse_if_set(call: Call, world: World, attribute: str, key: str, verb: str) -> None:
+async def _reject_if_protected(
+    call: AwsRequest, context: RuleContext, attribute: str, key: str, verb: str
+) -> None:
     for instance in call.params.get("InstanceIds", []):
-        if world.instances.state(instance) in (None, "shutting-down", "terminated"):
+        if context.instances.state(instance) in (None, "shutting-down", "terminated"):
             continue
-        response = await world.backend.ask(
+        response = await context.backend.call(
             "ec2", "DescribeInstanceAttribute", InstanceId=instance, Attribute=attribute
         )
         if response.get(key, {}).get("Value"):
@@ -329,14 +331,14 @@ async def _refuse_if_set(call: Call, world: World, attribute: str, key: str, ver
             )
 
 
-async def type_changes_while_it_is_off(call: Call, world: World) -> None:
+async def check_stopped_for_type_change(call: AwsRequest, context: RuleContext) -> None:
     """Source: EC2 user guide, "Change the instance type": the instance must be stopped."""
     instance = str(call.params.get("InstanceId"))
-    if call.params.get("InstanceType") and world.instances.state(instance) not in (None, "stopped"):
+    if call.params.get("InstanceType") and context.instances.state(instance) not in (None, "stopped"):
         raise AwsFault("IncorrectInstanceState", f"The instance '{instance}' is not in the 'stopped' state.")
 
 
-async def tags_are_the_callers_and_for_what_is_there(call: Call, world: World) -> None:
+async def check_create_tags(call: AwsRequest, context: RuleContext) -> None:
     """Reject the reserved ``aws:`` prefix and unknown instances.
 
     Source: EC2 user guide, "Tag restrictions"; EC2 API errors, InvalidInstanceID.NotFound.
@@ -344,29 +346,29 @@ async def tags_are_the_callers_and_for_what_is_there(call: Call, world: World) -
     if any(str(tag.get("Key")).startswith("aws:") for tag in call.params.get("Tags", [])):
         raise AwsFault("InvalidParameterValue", "Tag keys starting with 'aws:' are reserved for internal use")
     if instances := [resource for resource in call.params.get("Resources", []) if resource.startswith("i-")]:
-        await world.backend.ask("ec2", "DescribeInstances", InstanceIds=instances)
+        await context.backend.call("ec2", "DescribeInstances", InstanceIds=instances)
 
 
 LAUNCH_RULES: Rules = {
-    "CreateTags": (tags_are_the_callers_and_for_what_is_there,),
-    "ModifyInstanceAttribute": (type_changes_while_it_is_off,),
-    "AssociateIamInstanceProfile": (profile_is_known_and_has_a_role,),
+    "CreateTags": (check_create_tags,),
+    "ModifyInstanceAttribute": (check_stopped_for_type_change,),
+    "AssociateIamInstanceProfile": (check_instance_profile,),
     "RunInstances": (
-        count_is_given,
-        interfaces_say_all_of_the_network,
-        image_exists,
-        type_is_offered_in_the_zone,
-        image_fits_the_type,
-        user_data_fits,
-        groups_are_of_the_network,
-        private_address_is_free,
-        profile_is_known_and_has_a_role,
-        vcpus_are_within_the_quota,
-        zone_has_capacity,
+        check_instance_count,
+        check_network_parameter_conflicts,
+        check_image_exists,
+        check_type_offered_in_zone,
+        check_image_compatible,
+        check_user_data_size,
+        check_groups_in_same_vpc,
+        check_private_address_free,
+        check_instance_profile,
+        check_vcpu_quota,
+        check_launch_capacity,
     ),
-    "CreateLaunchTemplate": (template_user_data_fits,),
-    "CreateLaunchTemplateVersion": (template_user_data_fits,),
-    "StartInstances": (started_zone_has_capacity,),
-    "TerminateInstances": (protected_instance_stays,),
-    "StopInstances": (stop_protected_instance_stays,),
+    "CreateLaunchTemplate": (check_template_user_data_size,),
+    "CreateLaunchTemplateVersion": (check_template_user_data_size,),
+    "StartInstances": (check_start_capacity,),
+    "TerminateInstances": (check_termination_protection,),
+    "StopInstances": (check_stop_protection,),
 }

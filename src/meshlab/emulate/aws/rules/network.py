@@ -7,13 +7,13 @@ from ipaddress import IPv4Network
 from secrets import randbelow
 from typing import Any
 
-from meshlab.emulate.aws.rules.context import Rules, World
-from meshlab.emulate.aws.wire import AwsFault, Call
+from meshlab.emulate.aws.rules.context import RuleContext, Rules
+from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
-_DESCRIPTION = re.compile(r"[a-zA-Z0-9 ._:/()#,@\[\]+=&;{}!$*-]{0,255}")
+_RULE_DESCRIPTION_PATTERN = re.compile(r"[a-zA-Z0-9 ._:/()#,@\[\]+=&;{}!$*-]{0,255}")
 
 
-async def vpc_range_is_usable(call: Call, world: World) -> None:
+async def check_vpc_cidr(call: AwsRequest, context: RuleContext) -> None:
     """A VPC must be between /16 and /28 and must not overlap a reserved range.
 
     Source: VPC user guide, "VPC CIDR blocks"; Talos machine config reference for the pod and service
@@ -30,37 +30,40 @@ async def vpc_range_is_usable(call: Call, world: World) -> None:
         ) from None
     if not 16 <= network.prefixlen <= 28:
         raise AwsFault("InvalidVpc.Range", f"The CIDR '{block}' is invalid.")
-    for refused, reason in world.settings.refused_networks:
+    for refused, reason in context.settings.refused_networks:
         if network.overlaps(refused):
             raise AwsFault(
                 "InvalidVpc.Range", f"The CIDR '{block}' is invalid: it overlaps {refused} ({reason})."
             )
 
 
-async def vpcs_are_within_the_quota(call: Call, world: World) -> None:
+async def check_vpc_quota(call: AwsRequest, context: RuleContext) -> None:
     """The default VPC counts too. Source: EC2 API errors, VpcLimitExceeded."""
-    if len(await world.listed("DescribeVpcs", "Vpcs")) >= world.settings.vpcs:
+    if len(await context.describe("DescribeVpcs", "Vpcs")) >= context.settings.vpcs:
         raise AwsFault("VpcLimitExceeded", "The maximum number of VPCs has been reached.")
 
 
-async def gateways_are_within_the_quota(call: Call, world: World) -> None:
+async def check_gateway_quota(call: AwsRequest, context: RuleContext) -> None:
     """Source: EC2 API errors, InternetGatewayLimitExceeded."""
-    if len(await world.listed("DescribeInternetGateways", "InternetGateways")) >= world.settings.gateways:
+    if (
+        len(await context.describe("DescribeInternetGateways", "InternetGateways"))
+        >= context.settings.gateways
+    ):
         raise AwsFault(
             "InternetGatewayLimitExceeded", "The maximum number of internet gateways has been reached."
         )
 
 
-async def subnet_in_use_stays(call: Call, world: World) -> None:
+async def check_subnet_unused(call: AwsRequest, context: RuleContext) -> None:
     """A subnet with network interfaces cannot be deleted. Source: EC2 API errors, DependencyViolation."""
     subnet = call.params.get("SubnetId", "")
-    if await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", subnet_id=subnet):
+    if await context.describe("DescribeNetworkInterfaces", "NetworkInterfaces", subnet_id=subnet):
         raise AwsFault(
             "DependencyViolation", f"The subnet '{subnet}' has dependencies and cannot be deleted."
         )
 
 
-async def rule_is_well_formed(call: Call, world: World) -> None:
+async def check_security_group_rule(call: AwsRequest, context: RuleContext) -> None:
     """Ports must not exceed 65535. Descriptions allow up to 255 characters from a subset of ASCII.
 
     Source: EC2 API reference, IpPermission, IpRange and UserIdGroupPair.
@@ -70,11 +73,14 @@ async def rule_is_well_formed(call: Call, world: World) -> None:
             if port > 65535:
                 raise AwsFault("InvalidParameterValue", f"Invalid value '{port}' for portRange.")
         for peers in ("IpRanges", "Ipv6Ranges", "UserIdGroupPairs"):
-            if not all(_DESCRIPTION.fullmatch(p.get("Description", "")) for p in permission.get(peers, [])):
+            if not all(
+                _RULE_DESCRIPTION_PATTERN.fullmatch(p.get("Description", ""))
+                for p in permission.get(peers, [])
+            ):
                 raise AwsFault("InvalidParameterValue", "Invalid rule description.")
 
 
-async def group_in_use_stays(call: Call, world: World) -> None:
+async def check_security_group_unused(call: AwsRequest, context: RuleContext) -> None:
     """A security group cannot be deleted while an interface or another group's rule refers to it.
 
     Source: EC2 user guide, "Delete your security group".
@@ -82,25 +88,25 @@ async def group_in_use_stays(call: Call, world: World) -> None:
     group = call.params.get("GroupId", "")
     if not group:
         return
-    if await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", group_id=group):
+    if await context.describe("DescribeNetworkInterfaces", "NetworkInterfaces", group_id=group):
         raise AwsFault("DependencyViolation", f"resource {group} has a dependent object")
-    for other in await world.listed("DescribeSecurityGroups", "SecurityGroups"):
-        if other["GroupId"] != group and group in _groups_named_by(other):
+    for other in await context.describe("DescribeSecurityGroups", "SecurityGroups"):
+        if other["GroupId"] != group and group in _list_referenced_groups(other):
             raise AwsFault("DependencyViolation", f"resource {group} has a dependent object")
 
 
-def _groups_named_by(group: dict[str, Any]) -> set[str]:
+def _list_referenced_groups(group: dict[str, Any]) -> set[str]:
     permissions = group.get("IpPermissions", []) + group.get("IpPermissionsEgress", [])
     return {pair.get("GroupId", "") for p in permissions for pair in p.get("UserIdGroupPairs", [])}
 
 
-async def _publicly_addressed(world: World, vpc: str) -> bool:
-    interfaces = await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", vpc_id=vpc)
+async def _has_public_addresses(context: RuleContext, vpc: str) -> bool:
+    interfaces = await context.describe("DescribeNetworkInterfaces", "NetworkInterfaces", vpc_id=vpc)
     if any(interface.get("Association", {}).get("PublicIp") for interface in interfaces):
         return True
-    for reservation in await world.listed("DescribeInstances", "Reservations", vpc_id=vpc):
+    for reservation in await context.describe("DescribeInstances", "Reservations", vpc_id=vpc):
         for row in reservation["Instances"]:
-            if row.get("PublicIpAddress") and world.instances.state(row["InstanceId"]) not in (
+            if row.get("PublicIpAddress") and context.instances.state(row["InstanceId"]) not in (
                 "terminated",
                 None,
             ):
@@ -108,13 +114,13 @@ async def _publicly_addressed(world: World, vpc: str) -> bool:
     return False
 
 
-async def gateway_with_mapped_addresses_stays(call: Call, world: World) -> None:
+async def check_no_public_addresses(call: AwsRequest, context: RuleContext) -> None:
     """An internet gateway cannot be detached while public addresses are mapped.
 
     Source: DetachInternetGateway reference.
     """
     vpc = call.params.get("VpcId", "")
-    if await _publicly_addressed(world, vpc):
+    if await _has_public_addresses(context, vpc):
         raise AwsFault(
             "DependencyViolation",
             f"Network {vpc} has some mapped public address(es). "
@@ -122,10 +128,10 @@ async def gateway_with_mapped_addresses_stays(call: Call, world: World) -> None:
         )
 
 
-async def attached_gateway_stays(call: Call, world: World) -> None:
+async def check_gateway_detached(call: AwsRequest, context: RuleContext) -> None:
     """An attached internet gateway cannot be deleted. Source: DeleteInternetGateway reference."""
     gateway = call.params.get("InternetGatewayId", "")
-    response = await world.backend.ask("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
+    response = await context.backend.call("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
     if any(row.get("Attachments") for row in response["InternetGateways"]):
         raise AwsFault(
             "DependencyViolation",
@@ -133,39 +139,39 @@ async def attached_gateway_stays(call: Call, world: World) -> None:
         )
 
 
-async def vpc_in_use_stays(call: Call, world: World) -> None:
+async def check_vpc_unused(call: AwsRequest, context: RuleContext) -> None:
     """A VPC can be deleted only if just its main route table, default ACL and default group remain.
 
     Source: VPC user guide, "Delete your VPC".
     """
     vpc = call.params.get("VpcId", "")
-    gateways = await world.listed(
+    gateways = await context.describe(
         "DescribeInternetGateways", "InternetGateways", **{"attachment.vpc_id": vpc}
     )
-    groups = await world.listed("DescribeSecurityGroups", "SecurityGroups", vpc_id=vpc)
-    tables = await world.listed("DescribeRouteTables", "RouteTables", vpc_id=vpc)
+    groups = await context.describe("DescribeSecurityGroups", "SecurityGroups", vpc_id=vpc)
+    tables = await context.describe("DescribeRouteTables", "RouteTables", vpc_id=vpc)
     has_dependencies = (
         bool(gateways)
         or any(group["GroupName"] != "default" for group in groups)
         or any(not any(a.get("Main") for a in table.get("Associations", [])) for table in tables)
-        or bool(await world.listed("DescribeSubnets", "Subnets", vpc_id=vpc))
-        or bool(await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", vpc_id=vpc))
+        or bool(await context.describe("DescribeSubnets", "Subnets", vpc_id=vpc))
+        or bool(await context.describe("DescribeNetworkInterfaces", "NetworkInterfaces", vpc_id=vpc))
     )
     if has_dependencies:
         raise AwsFault("DependencyViolation", f"The vpc '{vpc}' has dependencies and cannot be deleted.")
 
 
-async def used_route_table_stays(call: Call, world: World) -> None:
+async def check_route_table_unused(call: AwsRequest, context: RuleContext) -> None:
     """A route table with associations cannot be deleted. Source: DeleteRouteTable reference."""
     table = call.params.get("RouteTableId", "")
-    response = await world.backend.ask("ec2", "DescribeRouteTables", RouteTableIds=[table])
+    response = await context.backend.call("ec2", "DescribeRouteTables", RouteTableIds=[table])
     if any(row.get("Associations") for row in response["RouteTables"]):
         raise AwsFault(
             "DependencyViolation", f"The routeTable '{table}' has dependencies and cannot be deleted."
         )
 
 
-async def route_stays_in_its_network(call: Call, world: World) -> None:
+async def check_gateway_in_same_vpc(call: AwsRequest, context: RuleContext) -> None:
     """A route to an internet gateway needs it attached to the table's own VPC.
 
     Source: EC2 API errors, CreateRoute.
@@ -174,8 +180,8 @@ async def route_stays_in_its_network(call: Call, world: World) -> None:
     table = call.params.get("RouteTableId", "")
     if not gateway.startswith("igw-"):
         return
-    tables = (await world.backend.ask("ec2", "DescribeRouteTables", RouteTableIds=[table]))["RouteTables"]
-    response = await world.backend.ask("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
+    tables = (await context.backend.call("ec2", "DescribeRouteTables", RouteTableIds=[table]))["RouteTables"]
+    response = await context.backend.call("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
     attached = {a.get("VpcId") for row in response["InternetGateways"] for a in row.get("Attachments", [])}
     if not attached & {row["VpcId"] for row in tables}:
         raise AwsFault(
@@ -184,17 +190,17 @@ async def route_stays_in_its_network(call: Call, world: World) -> None:
         )
 
 
-async def used_interface_stays(call: Call, world: World) -> None:
+async def check_interface_unused(call: AwsRequest, context: RuleContext) -> None:
     """An attached interface cannot be deleted. Source: EC2 API errors, InvalidNetworkInterface.InUse."""
     interface = call.params.get("NetworkInterfaceId", "")
-    response = await world.backend.ask("ec2", "DescribeNetworkInterfaces", NetworkInterfaceIds=[interface])
+    response = await context.backend.call("ec2", "DescribeNetworkInterfaces", NetworkInterfaceIds=[interface])
     if any(row.get("Attachment", {}).get("InstanceId") for row in response["NetworkInterfaces"]):
         raise AwsFault(
             "InvalidNetworkInterface.InUse", f"The network interface '{interface}' is currently in use."
         )
 
 
-async def address_in_use_stays(call: Call, world: World) -> None:
+async def check_address_unused(call: AwsRequest, context: RuleContext) -> None:
     """An address cannot be released while it is associated or used by a NAT gateway.
 
     Source: EC2 API errors, InvalidIPAddress.InUse; NAT gateway guide.
@@ -202,10 +208,10 @@ async def address_in_use_stays(call: Call, world: World) -> None:
     allocation = call.params.get("AllocationId", "")
     if not allocation:
         return
-    response = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
+    response = await context.backend.call("ec2", "DescribeAddresses", AllocationIds=[allocation])
     if any(row.get("AssociationId") for row in response["Addresses"]):
         raise AwsFault("InvalidIPAddress.InUse", f"The address with allocation id {allocation} is in use.")
-    for nat in (await world.backend.ask("ec2", "DescribeNatGateways")).get("NatGateways", []):
+    for nat in (await context.backend.call("ec2", "DescribeNatGateways")).get("NatGateways", []):
         nat_allocations = {address.get("AllocationId") for address in nat.get("NatGatewayAddresses", [])}
         if nat.get("State") != "deleted" and allocation in nat_allocations:
             raise AwsFault(
@@ -213,39 +219,39 @@ async def address_in_use_stays(call: Call, world: World) -> None:
             )
 
 
-async def addresses_are_within_the_quota(call: Call, world: World) -> None:
+async def check_quota_and_pick_address(call: AwsRequest, context: RuleContext) -> None:
     """Enforce the Elastic IP quota, then pick an address from the range that moto uses for instances.
 
     Source: EC2 API errors, AddressLimitExceeded.
     """
-    if len(await world.listed("DescribeAddresses", "Addresses")) >= world.settings.addresses:
+    if len(await context.describe("DescribeAddresses", "Addresses")) >= context.settings.addresses:
         raise AwsFault("AddressLimitExceeded", "The maximum number of addresses has been reached.")
     if "Address" not in call.params:
         call.params["Address"] = f"54.214.{randbelow(255)}.{randbelow(255)}"
         call.amended = True
 
 
-async def address_needs_a_ready_instance(call: Call, world: World) -> None:
+async def check_address_association(call: AwsRequest, context: RuleContext) -> None:
     """An address cannot be associated with a pending instance, or in a VPC without an internet gateway.
 
     Source: EC2 API errors, InvalidInstanceID and Gateway.NotAttached.
     """
     instance = call.params.get("InstanceId", "")
-    state = world.instances.state(instance) if instance else None
+    state = context.instances.state(instance) if instance else None
     if state is not None and state not in ("running", "stopped", "stopping"):
         raise AwsFault(
             "InvalidInstanceID",
             f"The {state} instance '{instance}' is not in a valid state for this operation.",
         )
     if state is not None:
-        response = await world.backend.ask("ec2", "DescribeInstances", InstanceIds=[instance])
+        response = await context.backend.call("ec2", "DescribeInstances", InstanceIds=[instance])
         vpc = response["Reservations"][0]["Instances"][0].get("VpcId", "")
         filters = {"attachment.vpc_id": vpc}
-        if not await world.listed("DescribeInternetGateways", "InternetGateways", **filters):
+        if not await context.describe("DescribeInternetGateways", "InternetGateways", **filters):
             raise AwsFault("Gateway.NotAttached", f"Network {vpc} is not attached to any internet gateway")
 
 
-async def same_association(call: Call, world: World) -> dict[str, Any] | None:
+async def find_identical_association(call: AwsRequest, context: RuleContext) -> dict[str, Any] | None:
     """Return the existing association if AssociateAddress is repeated. moto would create a second one.
 
     Source: AssociateAddress reference: "This is an idempotent operation."
@@ -254,22 +260,22 @@ async def same_association(call: Call, world: World) -> dict[str, Any] | None:
     instance = call.params.get("InstanceId", "")
     if not allocation or not instance:
         return None
-    response = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
+    response = await context.backend.call("ec2", "DescribeAddresses", AllocationIds=[allocation])
     for row in response["Addresses"]:
         if row.get("AssociationId") and row.get("InstanceId") == instance:
             return {"AssociationId": row["AssociationId"]}
     return None
 
 
-async def volume_stays_in_its_zone(call: Call, world: World) -> None:
+async def check_volume_zone(call: AwsRequest, context: RuleContext) -> None:
     """A volume is attached only to an instance of its own zone.
 
     Source: EC2 API errors, InvalidVolume.ZoneMismatch.
     """
     volume = call.params.get("VolumeId", "")
     instance = call.params.get("InstanceId", "")
-    volumes = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
-    zones = {i.zone for i in world.instances.all() if i.id == instance}
+    volumes = (await context.backend.call("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
+    zones = {i.zone for i in context.instances.all() if i.id == instance}
     if zones and volumes and volumes[0]["AvailabilityZone"] not in zones:
         raise AwsFault(
             "InvalidVolume.ZoneMismatch",
@@ -277,19 +283,19 @@ async def volume_stays_in_its_zone(call: Call, world: World) -> None:
         )
 
 
-async def volume_grows_and_seldom_changes(call: Call, world: World) -> None:
+async def check_volume_modification(call: AwsRequest, context: RuleContext) -> None:
     """A volume cannot shrink or be modified twice in six hours. The emulator never ends this cooldown.
 
     Source: EBS user guide, "Requirements for Amazon EBS volume modifications"; EC2 API errors.
     """
     volume = call.params.get("VolumeId", "")
     size = call.params.get("Size")
-    volumes = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
+    volumes = (await context.backend.call("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
     if volumes and size is not None and int(size) < int(volumes[0]["Size"]):
         raise AwsFault(
             "InvalidParameterValue", f"New size cannot be smaller than existing size {volumes[0]['Size']}"
         )
-    if await world.listed("DescribeVolumesModifications", "VolumesModifications", volume_id=volume):
+    if await context.describe("DescribeVolumesModifications", "VolumesModifications", volume_id=volume):
         raise AwsFault(
             "VolumeModificationRateExceeded",
             "You've reached the maximum modification rate per volume limit. Wait at least 6 hours between modifications"
@@ -297,31 +303,31 @@ async def volume_grows_and_seldom_changes(call: Call, world: World) -> None:
         )
 
 
-async def attached_volume_stays(call: Call, world: World) -> None:
+async def check_volume_detached(call: AwsRequest, context: RuleContext) -> None:
     """An attached volume cannot be deleted. Source: EC2 API errors, VolumeInUse."""
     volume = call.params.get("VolumeId", "")
-    volumes = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
+    volumes = (await context.backend.call("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
     if any(row.get("Attachments") for row in volumes):
         raise AwsFault("VolumeInUse", f"Volume {volume} is currently attached.")
 
 
 NETWORK_RULES: Rules = {
-    "CreateVpc": (vpc_range_is_usable, vpcs_are_within_the_quota),
-    "CreateInternetGateway": (gateways_are_within_the_quota,),
-    "DeleteVpc": (vpc_in_use_stays,),
-    "DeleteSubnet": (subnet_in_use_stays,),
-    "AuthorizeSecurityGroupIngress": (rule_is_well_formed,),
-    "AuthorizeSecurityGroupEgress": (rule_is_well_formed,),
-    "DeleteSecurityGroup": (group_in_use_stays,),
-    "DetachInternetGateway": (gateway_with_mapped_addresses_stays,),
-    "DeleteInternetGateway": (attached_gateway_stays,),
-    "CreateRoute": (route_stays_in_its_network,),
-    "DeleteRouteTable": (used_route_table_stays,),
-    "DeleteNetworkInterface": (used_interface_stays,),
-    "AllocateAddress": (addresses_are_within_the_quota,),
-    "ReleaseAddress": (address_in_use_stays,),
-    "AssociateAddress": (address_needs_a_ready_instance,),
-    "AttachVolume": (volume_stays_in_its_zone,),
-    "ModifyVolume": (volume_grows_and_seldom_changes,),
-    "DeleteVolume": (attached_volume_stays,),
+    "CreateVpc": (check_vpc_cidr, check_vpc_quota),
+    "CreateInternetGateway": (check_gateway_quota,),
+    "DeleteVpc": (check_vpc_unused,),
+    "DeleteSubnet": (check_subnet_unused,),
+    "AuthorizeSecurityGroupIngress": (check_security_group_rule,),
+    "AuthorizeSecurityGroupEgress": (check_security_group_rule,),
+    "DeleteSecurityGroup": (check_security_group_unused,),
+    "DetachInternetGateway": (check_no_public_addresses,),
+    "DeleteInternetGateway": (check_gateway_detached,),
+    "CreateRoute": (check_gateway_in_same_vpc,),
+    "DeleteRouteTable": (check_route_table_unused,),
+    "DeleteNetworkInterface": (check_interface_unused,),
+    "AllocateAddress": (check_quota_and_pick_address,),
+    "ReleaseAddress": (check_address_unused,),
+    "AssociateAddress": (check_address_association,),
+    "AttachVolume": (check_volume_zone,),
+    "ModifyVolume": (check_volume_modification,),
+    "DeleteVolume": (check_volume_detached,),
 }

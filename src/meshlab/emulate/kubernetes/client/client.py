@@ -14,18 +14,18 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from meshlab.emulate.kubernetes.objects.resources import Resource
+from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.network.sockets import outgoing
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.network.sockets import create_client_socket
+from meshlab.emulate.processes.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     import aiohttp
 
-MERGE = "application/merge-patch+json"
-STRATEGIC = "application/strategic-merge-patch+json"
-APPLY = "application/apply-patch+yaml"
-_SILENCES = 3
+MERGE_PATCH = "application/merge-patch+json"
+STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
+APPLY_PATCH = "application/apply-patch+yaml"
+_MAX_IDLE_PERIODS = 3
 
 
 class KubeError(Exception):
@@ -43,11 +43,13 @@ class BalancerTimes:
 
     check_interval_s: float = 20.0
     check_timeout_s: float = 15.0
-    silence_s: float = 30.0
+    idle_timeout_s: float = 30.0
     dial_timeout_s: float = 15.0
 
 
-def path_of(resource: Resource, namespace: str = "", name: str = "", subresource: str = "") -> str:
+def build_resource_path(
+    resource: ApiResource, namespace: str = "", name: str = "", subresource: str = ""
+) -> str:
     """Return the URL path of a collection, object or subresource."""
     path = f"/{resource.path}"
     if namespace and resource.namespaced:
@@ -100,14 +102,14 @@ class KubeClient:
         """The API server in use."""
         return self._current
 
-    def _http(self) -> aiohttp.ClientSession:
+    def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
 
         if self._session is None:
             connector = aiohttp.TCPConnector(
                 ssl=self._context,
                 local_addr=None if self._local_addr is None else (self._local_addr, 0),
-                socket_factory=outgoing,
+                socket_factory=create_client_socket,
                 limit=0,
             )
             self._session = aiohttp.ClientSession(
@@ -116,7 +118,9 @@ class KubeClient:
                 read_bufsize=4 * 1024 * 1024,
                 trust_env=False,
             )
-            self._checker = asyncio.create_task(self._check(), name=f"health checks of {self._agent}")
+            self._checker = asyncio.create_task(
+                self._run_health_checks(), name=f"health checks of {self._agent}"
+            )
         return self._session
 
     async def close(self) -> None:
@@ -129,28 +133,28 @@ class KubeClient:
             await self._session.close()
             self._session = None
 
-    async def _check(self) -> None:
+    async def _run_health_checks(self) -> None:
         while True:
             await asyncio.sleep(self._times.check_interval_s)
-            await asyncio.gather(*(self._check_one(server) for server in self._servers))
+            await asyncio.gather(*(self._update_health(server) for server in self._servers))
             if not self._healthy[self._current]:
-                self._next(self._current)
+                self._fail_over(self._current)
 
-    async def _check_one(self, server: str) -> None:
-        self._healthy[server] = await self._alive(server)
+    async def _update_health(self, server: str) -> None:
+        self._healthy[server] = await self._is_reachable(server)
 
-    async def _alive(self, server: str) -> bool:
+    async def _is_reachable(self, server: str) -> bool:
         import aiohttp
 
         client_timeout = aiohttp.ClientTimeout(total=self._times.check_timeout_s)
         try:
-            async with self._http().get(server + "/version", timeout=client_timeout) as response:
+            async with self._get_session().get(server + "/version", timeout=client_timeout) as response:
                 await response.read()
                 return True
         except (TimeoutError, aiohttp.ClientError, OSError):
             return False
 
-    def _next(self, failed: str) -> None:
+    def _fail_over(self, failed: str) -> None:
         """Switch to the next healthy server, or simply to the next server if none is healthy."""
         if failed != self._current:
             return
@@ -181,12 +185,12 @@ class KubeClient:
 
         server = self._current
         client_timeout = aiohttp.ClientTimeout(
-            total=timeout_s or self._times.silence_s, sock_connect=self._times.dial_timeout_s
+            total=timeout_s or self._times.idle_timeout_s, sock_connect=self._times.dial_timeout_s
         )
         data = None if body is None else json.dumps(body)
         headers = {"Content-Type": content_type if data else "", "Impersonate-User": acting_as}
         try:
-            async with self._http().request(
+            async with self._get_session().request(
                 method,
                 server + path,
                 params=query,
@@ -197,67 +201,71 @@ class KubeClient:
                 text = await response.text()
                 code = response.status
         except TimeoutError:
-            self._next(server)
+            self._fail_over(server)
             raise KubeError(0, "Timeout", f"{server} did not answer {method} {path}") from None
         except (aiohttp.ClientError, OSError) as error:
-            self._next(server)
+            self._fail_over(server)
             raise KubeError(0, "Unavailable", f"{server}: {error}") from None
-        return _decoded(code, text)
+        return _decode_response(code, text)
 
     # --- objects -----------------------------------------------------------------------------------------------
 
     async def get(
-        self, resource: Resource, namespace: str, name: str, *, timeout_s: float | None = None
+        self, resource: ApiResource, namespace: str, name: str, *, timeout_s: float | None = None
     ) -> Object:
         """Fetch an object by name."""
-        return await self.request("GET", path_of(resource, namespace, name), timeout_s=timeout_s)
+        return await self.request("GET", build_resource_path(resource, namespace, name), timeout_s=timeout_s)
 
     async def list(
-        self, resource: Resource, namespace: str = "", *, query: Mapping[str, str] | None = None
+        self, resource: ApiResource, namespace: str = "", *, query: Mapping[str, str] | None = None
     ) -> Object:
         """Fetch a list object and fill in ``kind`` and ``apiVersion`` on its items."""
-        listing = await self.request("GET", path_of(resource, namespace), query=query)
+        listing = await self.request("GET", build_resource_path(resource, namespace), query=query)
         for item in listing["items"]:
             item.setdefault("kind", resource.kind)
             item.setdefault("apiVersion", resource.api_version)
         return listing
 
-    async def create(self, resource: Resource, item: Object, *, timeout_s: float | None = None) -> Object:
+    async def create(self, resource: ApiResource, item: Object, *, timeout_s: float | None = None) -> Object:
         """Create an object in the namespace set in its metadata."""
         namespace = item["metadata"].get("namespace", "")
-        return await self.request("POST", path_of(resource, namespace), body=item, timeout_s=timeout_s)
+        return await self.request(
+            "POST", build_resource_path(resource, namespace), body=item, timeout_s=timeout_s
+        )
 
     async def update(
-        self, resource: Resource, item: Object, subresource: str = "", *, timeout_s: float | None = None
+        self, resource: ApiResource, item: Object, subresource: str = "", *, timeout_s: float | None = None
     ) -> Object:
         """Replace an object. Fail with a conflict (409) if it has changed since it was read."""
         metadata = item["metadata"]
-        path = path_of(resource, metadata.get("namespace", ""), metadata["name"], subresource)
+        path = build_resource_path(resource, metadata.get("namespace", ""), metadata["name"], subresource)
         return await self.request("PUT", path, body=item, timeout_s=timeout_s)
 
     async def patch(
         self,
-        resource: Resource,
+        resource: ApiResource,
         namespace: str,
         name: str,
         body: Any,
         subresource: str = "",
         *,
-        kind: str = STRATEGIC,
+        kind: str = STRATEGIC_MERGE_PATCH,
         timeout_s: float | None = None,
     ) -> Object:
         """Patch an object. ``kind`` is the content type of the patch."""
-        path = path_of(resource, namespace, name, subresource)
+        path = build_resource_path(resource, namespace, name, subresource)
         return await self.request("PATCH", path, body=body, content_type=kind, timeout_s=timeout_s)
 
     async def delete(
-        self, resource: Resource, namespace: str, name: str, options: Object | None = None
+        self, resource: ApiResource, namespace: str, name: str, options: Object | None = None
     ) -> Object:
         """Delete an object. ``options`` is a DeleteOptions body."""
-        return await self.request("DELETE", path_of(resource, namespace, name), body=options or {})
+        return await self.request(
+            "DELETE", build_resource_path(resource, namespace, name), body=options or {}
+        )
 
     async def watch(
-        self, resource: Resource, *, query: Mapping[str, str], namespace: str = ""
+        self, resource: ApiResource, *, query: Mapping[str, str], namespace: str = ""
     ) -> AsyncIterator[tuple[str, Object]]:
         """Yield (event type, object) pairs from the query's ``resourceVersion`` until the stream ends.
 
@@ -272,52 +280,52 @@ class KubeClient:
         client_timeout = aiohttp.ClientTimeout(total=None, sock_connect=self._times.dial_timeout_s)
         params = {**query, "watch": "1"}
         try:
-            async with self._http().get(
-                server + path_of(resource, namespace), params=params, timeout=client_timeout
+            async with self._get_session().get(
+                server + build_resource_path(resource, namespace), params=params, timeout=client_timeout
             ) as response:
                 if response.status != 200:
-                    _decoded(response.status, await response.text())
-                while line := await self._line(response, server):
+                    _decode_response(response.status, await response.text())
+                while line := await self._read_watch_line(response, server):
                     event = json.loads(line)
                     if event["type"] == "ERROR":
-                        raise _error(event["object"])
+                        raise _convert_status_to_error(event["object"])
                     yield event["type"], event["object"]
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            self._next(server)
+            self._fail_over(server)
             raise KubeError(0, "Unavailable", f"{server}: {error}") from None
 
-    async def _line(self, answer: aiohttp.ClientResponse, server: str) -> bytes:
+    async def _read_watch_line(self, response: aiohttp.ClientResponse, server: str) -> bytes:
         """Read the next line. After each idle period, probe the server, as an HTTP/2 ping would.
 
         The probe uses another connection and cannot detect a dead stream. A watch that stays idle for too long,
         without even a bookmark, is therefore closed regardless.
         """
-        read_task = asyncio.ensure_future(answer.content.readline())
+        read_task = asyncio.ensure_future(response.content.readline())
         try:
-            for _ in range(_SILENCES):
-                done, _ = await asyncio.wait([read_task], timeout=self._times.silence_s)
+            for _ in range(_MAX_IDLE_PERIODS):
+                done, _ = await asyncio.wait([read_task], timeout=self._times.idle_timeout_s)
                 if done:
                     return read_task.result()
-                if server != self._current or not await self._alive(server):
-                    self._next(server)
+                if server != self._current or not await self._is_reachable(server):
+                    self._fail_over(server)
                     raise KubeError(0, "Timeout", f"{server} stopped responding")
             return b""
         finally:
-            await end(read_task)
+            await cancel_and_wait(read_task)
             if not read_task.cancelled():
                 read_task.exception()
 
 
-def _decoded(code: int, text: str) -> Object:
+def _decode_response(code: int, text: str) -> Object:
     try:
         body = json.loads(text) if text.strip() else {}
     except ValueError:
         body = {"message": text.strip()}
     if code >= 400:
-        raise _error({"code": code, **body})
+        raise _convert_status_to_error({"code": code, **body})
     decoded: Object = body
     return decoded
 
 
-def _error(status: Object) -> KubeError:
+def _convert_status_to_error(status: Object) -> KubeError:
     return KubeError(int(status.get("code", 500)), status.get("reason", ""), status.get("message", ""))

@@ -10,20 +10,22 @@ from collections.abc import Callable, Iterable
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, Resource
+from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
 
 log = logging.getLogger(__name__)
 
-_FIRST_DELAY_S = 0.8
-_LONGEST_DELAY_S = 30.0
+_INITIAL_BACKOFF_S = 0.8
+_MAX_BACKOFF_S = 30.0
 """client-go's reflector back-off."""
 
 
 class Informer:
     """A cache of all objects of one resource, keyed by ``namespace/name``, that notifies listeners of changes."""
 
-    def __init__(self, client: KubeClient, resource: Resource, query: dict[str, str] | None = None) -> None:
+    def __init__(
+        self, client: KubeClient, resource: ApiResource, query: dict[str, str] | None = None
+    ) -> None:
         self.resource = resource
         self.items: dict[str, Object] = {}
         self.synced = asyncio.Event()
@@ -32,7 +34,7 @@ class Informer:
         self._listeners: list[Callable[[str, Object], None]] = []
         self._task: asyncio.Task[None] | None = None
 
-    def listen(self, listener: Callable[[str, Object], None]) -> None:
+    def add_listener(self, listener: Callable[[str, Object], None]) -> None:
         """Call ``listener(event_type, object)`` on every future change."""
         self._listeners.append(listener)
 
@@ -57,48 +59,48 @@ class Informer:
 
         Controllers call this after a write so that they see the result before the watch delivers it.
         """
-        key = meta.key_of(item)
+        key = meta.get_key(item)
         cached = self.items.get(key)
-        if cached is None or _version(cached) <= _version(item):
+        if cached is None or _get_resource_version(cached) <= _get_resource_version(item):
             self.items[key] = item
 
-    def _tell(self, kind: str, item: Object) -> None:
+    def _notify(self, event_type: str, item: Object) -> None:
         for listener in self._listeners:
-            listener(kind, item)
+            listener(event_type, item)
 
     async def _run(self) -> None:
-        backoff_s = _FIRST_DELAY_S
+        backoff_s = _INITIAL_BACKOFF_S
         version = ""
         while True:
             try:
                 if not version:
                     version = await self._list()
-                    backoff_s = _FIRST_DELAY_S
-                version = await self._follow(version)
+                    backoff_s = _INITIAL_BACKOFF_S
+                version = await self._watch(version)
             except KubeError as error:
                 log.debug("informer of %s: %s", self.resource.plural, error)
                 if error.code == 410:
                     version = ""
                     continue
                 await asyncio.sleep(backoff_s * (1 + random.random()))
-                backoff_s = min(backoff_s * 2, _LONGEST_DELAY_S)
+                backoff_s = min(backoff_s * 2, _MAX_BACKOFF_S)
 
     async def _list(self) -> str:
         listing = await self._client.list(self.resource, query={**self._query, "resourceVersion": "0"})
         previous_items = self.items
-        self.items = {meta.key_of(i): i for i in listing["items"]}
+        self.items = {meta.get_key(i): i for i in listing["items"]}
         self.synced.set()
         for key, item in self.items.items():
             if key not in previous_items:
-                self._tell("ADDED", item)
-            elif _version(previous_items[key]) != _version(item):
-                self._tell("MODIFIED", item)
+                self._notify("ADDED", item)
+            elif _get_resource_version(previous_items[key]) != _get_resource_version(item):
+                self._notify("MODIFIED", item)
         for key, item in previous_items.items():
             if key not in self.items:
-                self._tell("DELETED", item)
+                self._notify("DELETED", item)
         return str(listing["metadata"]["resourceVersion"])
 
-    async def _follow(self, version: str) -> str:
+    async def _watch(self, version: str) -> str:
         query = {
             **self._query,
             "resourceVersion": version,
@@ -113,29 +115,29 @@ class Informer:
                     if event_type == "BOOKMARK":
                         continue
                     if event_type == "DELETED":
-                        self.items.pop(meta.key_of(item), None)
+                        self.items.pop(meta.get_key(item), None)
                     else:
                         self.put(item)
-                    self._tell(event_type, item)
+                    self._notify(event_type, item)
         except KubeError as error:
             if error.code == 410:
                 raise
-            await asyncio.sleep(_FIRST_DELAY_S * (1 + random.random()))
+            await asyncio.sleep(_INITIAL_BACKOFF_S * (1 + random.random()))
         return version
 
 
-def _version(item: Object) -> int:
+def _get_resource_version(item: Object) -> int:
     return int(item["metadata"].get("resourceVersion") or 0)
 
 
-class Informers:
+class InformerFactory:
     """Shared informers on one client, one per resource."""
 
     def __init__(self, client: KubeClient) -> None:
         self.client = client
         self._informers: dict[str, Informer] = {}
 
-    def of(self, plural: str, group: str = "", version: str = "v1") -> Informer:
+    def get_informer(self, plural: str, group: str = "", version: str = "v1") -> Informer:
         """Return the informer for a resource, starting it on first use."""
         if plural not in self._informers:
             informer = Informer(self.client, BY_PATH[(group, version, plural)])
@@ -143,7 +145,7 @@ class Informers:
             self._informers[plural] = informer
         return self._informers[plural]
 
-    async def synced(self, informers: Iterable[Informer]) -> None:
+    async def wait_for_sync(self, informers: Iterable[Informer]) -> None:
         """Wait until each informer has completed its initial list."""
         for informer in informers:
             await informer.synced.wait()

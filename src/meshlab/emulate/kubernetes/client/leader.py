@@ -28,7 +28,7 @@ class ElectionTimes:
     retry_s: float = 2.0
 
 
-class Elector:
+class LeaderElector:
     """A candidate for a Lease in ``kube-system``.
 
     Parameters
@@ -51,8 +51,8 @@ class Elector:
         self._identity = identity
         self._lead = lead
         self._times = times or ElectionTimes()
-        self._seen: tuple[str, str] | None = None
-        self._seen_at = 0.0
+        self._observed_record: tuple[str, str] | None = None
+        self._observed_at = 0.0
 
     async def run(self) -> None:
         """Compete for the lease until cancelled."""
@@ -62,7 +62,7 @@ class Elector:
             self.leading = True
             leader_task = asyncio.ensure_future(self._lead())
             try:
-                await self._hold()
+                await self._renew_until_lost()
             finally:
                 self.leading = False
                 leader_task.cancel()
@@ -71,11 +71,11 @@ class Elector:
 
     async def _acquire(self) -> None:
         while True:
-            if await self._try():
+            if await self._try_acquire_or_renew():
                 return
             await asyncio.sleep(self._times.retry_s * (1 + _JITTER * random.random()))
 
-    async def _hold(self) -> None:
+    async def _renew_until_lost(self) -> None:
         loop = asyncio.get_running_loop()
         renewed_at = loop.time()
         while loop.time() - renewed_at < self._times.renew_deadline_s:
@@ -83,19 +83,19 @@ class Elector:
             remaining_s = self._times.renew_deadline_s - (loop.time() - renewed_at)
             try:
                 async with asyncio.timeout(max(0.1, remaining_s)):
-                    if await self._try():
+                    if await self._try_acquire_or_renew():
                         renewed_at = loop.time()
             except TimeoutError:
                 return
 
-    async def _try(self) -> bool:
+    async def _try_acquire_or_renew(self) -> bool:
         try:
-            return await self._try_once()
+            return await self._acquire_or_renew()
         except KubeError as error:
             log.debug("%s: %s", self._name, error)
             return False
 
-    async def _try_once(self) -> bool:
+    async def _acquire_or_renew(self) -> bool:
         loop = asyncio.get_running_loop()
         timeout_s = self._times.renew_deadline_s / 2
         try:
@@ -103,21 +103,21 @@ class Elector:
         except KubeError as error:
             if error.code != 404:
                 raise
-            await self._client.create(LEASES, self._fresh(None), timeout_s=timeout_s)
+            await self._client.create(LEASES, self._build_lease(None), timeout_s=timeout_s)
             return True
         spec = lease.get("spec") or {}
         record = (spec.get("holderIdentity", ""), spec.get("renewTime", ""))
-        if record != self._seen:
-            self._seen, self._seen_at = record, loop.time()
+        if record != self._observed_record:
+            self._observed_record, self._observed_at = record, loop.time()
         held_by_other = record[0] not in ("", self._identity)
-        if held_by_other and loop.time() < self._seen_at + float(spec.get("leaseDurationSeconds", 15)):
+        if held_by_other and loop.time() < self._observed_at + float(spec.get("leaseDurationSeconds", 15)):
             return False
-        updated = await self._client.update(LEASES, self._fresh(lease), timeout_s=timeout_s)
-        self._seen = (self._identity, updated["spec"]["renewTime"])
-        self._seen_at = loop.time()
+        updated = await self._client.update(LEASES, self._build_lease(lease), timeout_s=timeout_s)
+        self._observed_record = (self._identity, updated["spec"]["renewTime"])
+        self._observed_at = loop.time()
         return True
 
-    def _fresh(self, lease: Object | None) -> Object:
+    def _build_lease(self, lease: Object | None) -> Object:
         now = meta.now_micro()
         old_spec = (lease or {}).get("spec") or {}
         holder_changed = old_spec.get("holderIdentity") != self._identity

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Iterable
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
-from meshlab.emulate.kubernetes.client.informer import Informer, Informers
+from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -24,25 +24,25 @@ class Controller:
     name = "controller"
     resync_s = 30.0
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         self.client: KubeClient = informers.client
         self._informers = informers
         self._dirty = asyncio.Event()
         self._dirty.set()
-        self._uses: list[Informer] = []
+        self._watched_informers: list[Informer] = []
 
-    def uses(self, plural: str, group: str = "") -> Informer:
+    def watch_resource(self, plural: str, group: str = "") -> Informer:
         """Return the informer for a resource and reconcile whenever it changes."""
-        informer = self._informers.of(plural, group)
-        informer.listen(lambda event_type, item: self.touched(event_type, item))
-        self._uses.append(informer)
+        informer = self._informers.get_informer(plural, group)
+        informer.add_listener(lambda event_type, item: self.on_change(event_type, item))
+        self._watched_informers.append(informer)
         return informer
 
-    def touched(self, kind: str, item: Object) -> None:
+    def on_change(self, event_type: str, item: Object) -> None:
         """Handle a change to a watched object."""
         self._dirty.set()
 
-    def again(self) -> None:
+    def requeue(self) -> None:
         """Request another reconcile pass."""
         self._dirty.set()
 
@@ -52,7 +52,7 @@ class Controller:
 
     async def run(self) -> None:
         """Reconcile until cancelled, retrying after API errors."""
-        await self._informers.synced(self._uses)
+        await self._informers.wait_for_sync(self._watched_informers)
         while True:
             self._dirty.clear()
             try:
@@ -72,7 +72,7 @@ class Controller:
             except TimeoutError:
                 continue
 
-    async def attempt(self, calls: Iterable[object]) -> None:
+    async def run_or_requeue(self, calls: Iterable[object]) -> None:
         """Await the calls in order. On NotFound or Conflict, request another pass instead of raising."""
         for call in calls:
             try:
@@ -83,7 +83,7 @@ class Controller:
                 self._dirty.set()
 
 
-def owner_reference(owner: Object) -> Object:
+def build_owner_reference(owner: Object) -> Object:
     """Build an ownerReference that marks ``owner`` as the controller."""
     return {
         "apiVersion": owner["apiVersion"],
@@ -97,48 +97,50 @@ def owner_reference(owner: Object) -> Object:
 
 def is_owned_by(item: Object, owner: Object) -> bool:
     """Return whether ``owner`` is the controller of ``item``."""
-    reference = meta.controller_of(item)
+    reference = meta.get_controller_ref(item)
     return reference is not None and reference["uid"] == owner["metadata"]["uid"]
 
 
-class Recorder:
+class KubeEventRecorder:
     """A writer of Event objects. A repeated event increments the count of the existing one."""
 
     def __init__(self, client: KubeClient, component: str, host: str = "") -> None:
         self._client = client
         self._component = component
         self._host = host
-        self._known: dict[tuple[str, ...], tuple[str, int]] = {}
+        self._recorded_events: dict[tuple[str, ...], tuple[str, int]] = {}
 
-    async def event(self, about: Object, kind: str, reason: str, message: str) -> None:
+    async def record(self, subject: Object, event_type: str, reason: str, message: str) -> None:
         """Record an event about an object. API errors are logged and ignored."""
-        metadata = about["metadata"]
+        metadata = subject["metadata"]
         namespace = metadata.get("namespace") or "default"
-        key = (namespace, about["kind"], metadata["name"], metadata.get("uid", ""), reason, message)
+        key = (namespace, subject["kind"], metadata["name"], metadata.get("uid", ""), reason, message)
         now = meta.now()
         try:
-            if key in self._known:
-                name, count = self._known[key]
+            if key in self._recorded_events:
+                name, count = self._recorded_events[key]
                 body = {"count": count + 1, "lastTimestamp": now}
                 await self._client.patch(EVENTS, namespace, name, body)
-                self._known[key] = (name, count + 1)
+                self._recorded_events[key] = (name, count + 1)
                 return
-            name = f"{metadata['name']}.{meta.suffix(16)}"
-            await self._client.create(EVENTS, self._made(about, namespace, name, kind, reason, message, now))
-            if len(self._known) > 4096:
-                self._known.clear()
-            self._known[key] = (name, 1)
+            name = f"{metadata['name']}.{meta.generate_suffix(16)}"
+            await self._client.create(
+                EVENTS, self._build_event(subject, namespace, name, event_type, reason, message, now)
+            )
+            if len(self._recorded_events) > 4096:
+                self._recorded_events.clear()
+            self._recorded_events[key] = (name, 1)
         except KubeError as error:
-            self._known.pop(key, None)
+            self._recorded_events.pop(key, None)
             log.debug("event %s about %s: %s", reason, metadata["name"], error)
 
-    def _made(
-        self, about: Object, namespace: str, name: str, kind: str, reason: str, message: str, now: str
+    def _build_event(
+        self, subject: Object, namespace: str, name: str, event_type: str, reason: str, message: str, now: str
     ) -> Object:
-        metadata = about["metadata"]
+        metadata = subject["metadata"]
         involved = {
-            "apiVersion": about["apiVersion"],
-            "kind": about["kind"],
+            "apiVersion": subject["apiVersion"],
+            "kind": subject["kind"],
             "name": metadata["name"],
             "uid": metadata.get("uid", ""),
             "resourceVersion": metadata.get("resourceVersion", ""),
@@ -155,7 +157,7 @@ class Recorder:
             "involvedObject": involved,
             "reason": reason,
             "message": message,
-            "type": kind,
+            "type": event_type,
             "source": source,
             "reportingComponent": self._component,
             "reportingInstance": self._host,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from meshlab.emulate.kubernetes.client.client import KubeError
-from meshlab.emulate.kubernetes.client.informer import Informers
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, Resource, stored
+from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource, list_stored_resources
 from meshlab.emulate.kubernetes.objects.status import Object
 
 PODS = BY_PATH[("", "v1", "pods")]
@@ -17,14 +17,14 @@ ACCOUNTS = BY_PATH[("", "v1", "serviceaccounts")]
 CONFIG_MAPS = BY_PATH[("", "v1", "configmaps")]
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 _ORPHAN_AFTER_S = 40.0
-_OWNED = (
+_DEPENDENT_RESOURCES = (
     ("pods", ""),
     ("replicasets", "apps"),
     ("controllerrevisions", "apps"),
     ("endpointslices", "discovery.k8s.io"),
     ("persistentvolumeclaims", ""),
 )
-_OWNERS = (
+_OWNER_RESOURCES = (
     ("statefulsets", "apps"),
     ("deployments", "apps"),
     ("replicasets", "apps"),
@@ -35,18 +35,18 @@ _OWNERS = (
 )
 
 
-class PodGarbage(Controller):
+class PodGarbageCollector(Controller):
     """Force-delete pods that no kubelet can terminate: their node is deleted, out of service or unassigned."""
 
     name = "pod-garbage-collector"
     resync_s = 20.0
 
-    def __init__(self, informers: Informers, orphan_after_s: float = _ORPHAN_AFTER_S) -> None:
+    def __init__(self, informers: InformerFactory, orphan_after_s: float = _ORPHAN_AFTER_S) -> None:
         super().__init__(informers)
-        self._pods = self.uses("pods")
-        self._nodes = self.uses("nodes")
+        self._pods = self.watch_resource("pods")
+        self._nodes = self.watch_resource("nodes")
         self._orphan_after_s = orphan_after_s
-        self._orphaned: dict[str, float] = {}
+        self._node_missing_since: dict[str, float] = {}
 
     async def sync(self) -> None:
         now = asyncio.get_running_loop().time()
@@ -55,69 +55,71 @@ class PodGarbage(Controller):
             terminating = bool(pod["metadata"].get("deletionTimestamp"))
             node = self._nodes.items.get(node_name or "")
             if node_name and node is None:
-                since = self._orphaned.setdefault(node_name, now)
+                since = self._node_missing_since.setdefault(node_name, now)
                 if now - since >= self._orphan_after_s:
-                    await self._force(pod)
-            elif terminating and (not node_name or (node is not None and _out_of_service(node))):
-                await self._force(pod)
-        self._orphaned = {
+                    await self._force_delete(pod)
+            elif terminating and (not node_name or (node is not None and _is_out_of_service(node))):
+                await self._force_delete(pod)
+        self._node_missing_since = {
             missing_node: timestamp
-            for missing_node, timestamp in self._orphaned.items()
+            for missing_node, timestamp in self._node_missing_since.items()
             if missing_node not in self._nodes.items
         }
-        if self._orphaned:
-            delay_s = max(0.05, self._orphan_after_s - (now - min(self._orphaned.values())))
-            asyncio.get_running_loop().call_later(delay_s, self.again)
+        if self._node_missing_since:
+            delay_s = max(0.05, self._orphan_after_s - (now - min(self._node_missing_since.values())))
+            asyncio.get_running_loop().call_later(delay_s, self.requeue)
 
-    async def _force(self, pod: Object) -> None:
+    async def _force_delete(self, pod: Object) -> None:
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        await self.attempt([self.client.delete(PODS, meta.namespace_of(pod), meta.name_of(pod), options)])
+        await self.run_or_requeue(
+            [self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod), options)]
+        )
 
 
-def _out_of_service(node: Object) -> bool:
-    ready = meta.condition(node, "Ready")
+def _is_out_of_service(node: Object) -> bool:
+    ready = meta.find_condition(node, "Ready")
     tainted = any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ())
     return tainted and (ready is None or ready["status"] != "True")
 
 
-class Namespaces(Controller):
+class NamespaceController(Controller):
     """Empty terminating namespaces, and create the default ServiceAccount and root CA ConfigMap in active ones."""
 
     name = "namespace-controller"
     resync_s = 10.0
 
-    def __init__(self, informers: Informers, authority: bytes) -> None:
+    def __init__(self, informers: InformerFactory, ca_pem: bytes) -> None:
         super().__init__(informers)
-        self._namespaces = self.uses("namespaces")
-        self._accounts = self.uses("serviceaccounts")
-        self._maps = self.uses("configmaps")
-        self._authority = authority
+        self._namespaces = self.watch_resource("namespaces")
+        self._accounts = self.watch_resource("serviceaccounts")
+        self._config_maps = self.watch_resource("configmaps")
+        self._ca_pem = ca_pem
 
     async def sync(self) -> None:
         for namespace in list(self._namespaces.items.values()):
             if namespace["metadata"].get("deletionTimestamp"):
-                await self.attempt([self._empty(namespace)])
+                await self.run_or_requeue([self._finalize(namespace)])
             else:
-                await self.attempt([self._furnish(meta.name_of(namespace))])
+                await self.run_or_requeue([self._ensure_default_objects(meta.get_name(namespace))])
 
-    async def _furnish(self, name: str) -> None:
+    async def _ensure_default_objects(self, name: str) -> None:
         if self._accounts.get(name, "default") is None:
             metadata = {"name": "default", "namespace": name}
             body = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
             self._accounts.put(await self.client.create(ACCOUNTS, body))
-        data = {"ca.crt": self._authority.decode()}
-        config_map = self._maps.get(name, "kube-root-ca.crt")
+        data = {"ca.crt": self._ca_pem.decode()}
+        config_map = self._config_maps.get(name, "kube-root-ca.crt")
         if config_map is None:
             metadata = {"name": "kube-root-ca.crt", "namespace": name}
             body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
-            self._maps.put(await self.client.create(CONFIG_MAPS, body))
+            self._config_maps.put(await self.client.create(CONFIG_MAPS, body))
         elif config_map.get("data") != data:
-            self._maps.put(await self.client.update(CONFIG_MAPS, {**config_map, "data": data}))
+            self._config_maps.put(await self.client.update(CONFIG_MAPS, {**config_map, "data": data}))
 
-    async def _empty(self, namespace: Object) -> None:
-        name = meta.name_of(namespace)
+    async def _finalize(self, namespace: Object) -> None:
+        name = meta.get_name(namespace)
         remaining = 0
-        for resource in stored():
+        for resource in list_stored_resources():
             if not resource.namespaced:
                 continue
             listing = await self.client.list(resource, name)
@@ -125,9 +127,11 @@ class Namespaces(Controller):
             for item in listing["items"]:
                 if not item["metadata"].get("deletionTimestamp"):
                     options = {"propagationPolicy": "Background"}
-                    await self.attempt([self.client.delete(resource, name, meta.name_of(item), options)])
+                    await self.run_or_requeue(
+                        [self.client.delete(resource, name, meta.get_name(item), options)]
+                    )
         if remaining:
-            asyncio.get_running_loop().call_later(0.3, self.again)
+            asyncio.get_running_loop().call_later(0.3, self.requeue)
             return
         body = {
             "apiVersion": "v1",
@@ -143,15 +147,15 @@ class GarbageCollector(Controller):
 
     name = "garbage-collector"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._owned = [self.uses(plural, group) for plural, group in _OWNED]
-        self._owners = [self.uses(plural, group) for plural, group in _OWNERS]
+        self._dependents = [self.watch_resource(plural, group) for plural, group in _DEPENDENT_RESOURCES]
+        self._owners = [self.watch_resource(plural, group) for plural, group in _OWNER_RESOURCES]
         self._kinds = {informer.resource.kind for informer in self._owners}
 
     async def sync(self) -> None:
         owner_uids = {i["metadata"]["uid"] for informer in self._owners for i in informer.items.values()}
-        for informer in self._owned:
+        for informer in self._dependents:
             for item in list(informer.items.values()):
                 references = item["metadata"].get("ownerReferences") or []
                 tracked_references = [ref for ref in references if ref["kind"] in self._kinds]
@@ -162,18 +166,20 @@ class GarbageCollector(Controller):
                 ):
                     continue
                 if not any(ref["uid"] in owner_uids for ref in references):
-                    await self.attempt([self._collect(informer.resource, item, tracked_references[0])])
+                    await self.run_or_requeue(
+                        [self._delete_if_orphaned(informer.resource, item, tracked_references[0])]
+                    )
         for informer in self._owners:
             for owner in list(informer.items.values()):
                 if owner["metadata"].get("deletionTimestamp"):
-                    await self.attempt([self._finish(informer.resource, owner)])
+                    await self.run_or_requeue([self._finalize_owner(informer.resource, owner)])
 
-    async def _collect(self, resource: Resource, item: Object, reference: Object) -> None:
+    async def _delete_if_orphaned(self, resource: ApiResource, item: Object, reference: Object) -> None:
         """Delete an object after confirming with the API, not the cache, that its owner no longer exists."""
         owner_resource = next(
             informer.resource for informer in self._owners if informer.resource.kind == reference["kind"]
         )
-        namespace = meta.namespace_of(item)
+        namespace = meta.get_namespace(item)
         try:
             live_owner = await self.client.get(owner_resource, namespace, reference["name"])
             if live_owner["metadata"]["uid"] == reference["uid"]:
@@ -182,9 +188,9 @@ class GarbageCollector(Controller):
             if error.code != 404:
                 raise
         options = {"propagationPolicy": "Background", "preconditions": {"uid": item["metadata"]["uid"]}}
-        await self.client.delete(resource, namespace, meta.name_of(item), options)
+        await self.client.delete(resource, namespace, meta.get_name(item), options)
 
-    async def _finish(self, resource: Resource, owner: Object) -> None:
+    async def _finalize_owner(self, resource: ApiResource, owner: Object) -> None:
         finalizers = owner["metadata"].get("finalizers") or []
         gc_finalizers = [
             finalizer for finalizer in finalizers if finalizer in ("orphan", "foregroundDeletion")
@@ -193,13 +199,13 @@ class GarbageCollector(Controller):
             return
         uid = owner["metadata"]["uid"]
         has_dependents = False
-        for informer in self._owned:
+        for informer in self._dependents:
             for item in list(informer.items.values()):
                 references = item["metadata"].get("ownerReferences") or []
                 if not any(ref["uid"] == uid for ref in references):
                     continue
-                namespace = meta.namespace_of(item)
-                name = meta.name_of(item)
+                namespace = meta.get_namespace(item)
+                name = meta.get_name(item)
                 if "orphan" in gc_finalizers:
                     remaining = [ref for ref in references if ref["uid"] != uid]
                     body = {**item, "metadata": {**item["metadata"], "ownerReferences": remaining}}

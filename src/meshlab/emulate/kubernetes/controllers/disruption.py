@@ -5,48 +5,48 @@ from __future__ import annotations
 import math
 import time
 
-from meshlab.emulate.kubernetes.client.informer import Informers
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, set_condition
 from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
 BUDGETS = BY_PATH[("policy", "v1", "poddisruptionbudgets")]
-_FORGET_S = 120.0
+_DISRUPTED_POD_TIMEOUT_S = 120.0
 
 
-def _amount(value: int | str, total: int) -> int:
+def _resolve_int_or_percent(value: int | str, total: int) -> int:
     if isinstance(value, int):
         return value
     return math.ceil(int(value.rstrip("%")) * total / 100)
 
 
-class Disruption(Controller):
+class DisruptionController(Controller):
     """Maintain the status of PodDisruptionBudgets."""
 
     name = "disruption-controller"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._budgets = self.uses("poddisruptionbudgets", "policy")
-        self._pods = self.uses("pods")
+        self._budgets = self.watch_resource("poddisruptionbudgets", "policy")
+        self._pods = self.watch_resource("pods")
         self._owners = {
-            "StatefulSet": self.uses("statefulsets", "apps"),
-            "ReplicaSet": self.uses("replicasets", "apps"),
+            "StatefulSet": self.watch_resource("statefulsets", "apps"),
+            "ReplicaSet": self.watch_resource("replicasets", "apps"),
         }
 
     async def sync(self) -> None:
         for budget in list(self._budgets.items.values()):
-            await self.attempt([self._one(budget)])
+            await self.run_or_requeue([self._sync_budget(budget)])
 
-    def _expected(self, pods: list[Object]) -> int:
+    def _count_expected_pods(self, pods: list[Object]) -> int:
         replicas_by_owner: dict[str, int] = {}
         unowned = 0
         for pod in pods:
-            reference = meta.controller_of(pod)
+            reference = meta.get_controller_ref(pod)
             informer = self._owners.get(reference["kind"]) if reference else None
             owner = (
-                informer.get(meta.namespace_of(pod), reference["name"]) if informer and reference else None
+                informer.get(meta.get_namespace(pod), reference["name"]) if informer and reference else None
             )
             if owner is None:
                 unowned += 1
@@ -54,35 +54,35 @@ class Disruption(Controller):
                 replicas_by_owner[owner["metadata"]["uid"]] = owner["spec"].get("replicas", 1)
         return sum(replicas_by_owner.values()) + unowned
 
-    async def _one(self, budget: Object) -> None:
+    async def _sync_budget(self, budget: Object) -> None:
         spec = budget["spec"]
         pods = [
             pod
             for pod in self._pods.items.values()
-            if meta.namespace_of(pod) == meta.namespace_of(budget)
-            and selectors.matches(spec.get("selector"), selectors.labels_of(pod))
+            if meta.get_namespace(pod) == meta.get_namespace(budget)
+            and selectors.matches(spec.get("selector"), selectors.get_labels(pod))
             and not meta.is_finished(pod)
         ]
         if spec.get("maxUnavailable") is not None:
-            expected = self._expected(pods)
-            desired_healthy = max(0, expected - _amount(spec["maxUnavailable"], expected))
+            expected = self._count_expected_pods(pods)
+            desired_healthy = max(0, expected - _resolve_int_or_percent(spec["maxUnavailable"], expected))
         elif isinstance(spec.get("minAvailable"), str):
-            expected = self._expected(pods)
-            desired_healthy = _amount(spec["minAvailable"], expected)
+            expected = self._count_expected_pods(pods)
+            desired_healthy = _resolve_int_or_percent(spec["minAvailable"], expected)
         else:
             expected = len(pods)
             desired_healthy = spec.get("minAvailable", 1)
         old_status = budget.get("status", {})
-        active_names = {meta.name_of(pod) for pod in pods if not pod["metadata"].get("deletionTimestamp")}
+        active_names = {meta.get_name(pod) for pod in pods if not pod["metadata"].get("deletionTimestamp")}
         disrupted = {
             name: evicted_at
             for name, evicted_at in (old_status.get("disruptedPods") or {}).items()
-            if name in active_names and time.time() - meta.parse_time(evicted_at) < _FORGET_S
+            if name in active_names and time.time() - meta.parse_time(evicted_at) < _DISRUPTED_POD_TIMEOUT_S
         }
         healthy = sum(
             meta.is_ready(pod)
             and not pod["metadata"].get("deletionTimestamp")
-            and meta.name_of(pod) not in disrupted
+            and meta.get_name(pod) not in disrupted
             for pod in pods
         )
         allowed = max(0, healthy - desired_healthy) if expected else 0

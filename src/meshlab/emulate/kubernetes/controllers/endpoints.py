@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from meshlab.emulate.kubernetes.client.client import KubeError
-from meshlab.emulate.kubernetes.client.informer import Informers
-from meshlab.emulate.kubernetes.controllers.base import Controller, owner_reference
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
+from meshlab.emulate.kubernetes.controllers.base import Controller, build_owner_reference
 from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -13,43 +13,43 @@ ENDPOINTS = BY_PATH[("", "v1", "endpoints")]
 SLICES = BY_PATH[("discovery.k8s.io", "v1", "endpointslices")]
 
 
-class Endpoints(Controller):
+class EndpointsController(Controller):
     """Maintain an Endpoints object and one EndpointSlice for each Service with a selector."""
 
     name = "endpoint-controller"
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._services = self.uses("services")
-        self._pods = self.uses("pods")
-        self._endpoints = self.uses("endpoints")
-        self._slices = self.uses("endpointslices", "discovery.k8s.io")
+        self._services = self.watch_resource("services")
+        self._pods = self.watch_resource("pods")
+        self._endpoints = self.watch_resource("endpoints")
+        self._slices = self.watch_resource("endpointslices", "discovery.k8s.io")
 
     async def sync(self) -> None:
         for service in list(self._services.items.values()):
             if service["spec"].get("selector") and service["spec"].get("type") != "ExternalName":
-                await self.attempt([self._one(service)])
+                await self.run_or_requeue([self._sync_service(service)])
         for key, item in list(self._endpoints.items.items()):
             if key not in self._services.items and key != "default/kubernetes":
-                await self.attempt(
-                    [self.client.delete(ENDPOINTS, meta.namespace_of(item), meta.name_of(item))]
+                await self.run_or_requeue(
+                    [self.client.delete(ENDPOINTS, meta.get_namespace(item), meta.get_name(item))]
                 )
 
-    def _behind(self, service: Object) -> list[Object]:
+    def _select_pods(self, service: Object) -> list[Object]:
         selector = {"matchLabels": service["spec"]["selector"]}
         pods = [
             pod
             for pod in self._pods.items.values()
-            if meta.namespace_of(pod) == meta.namespace_of(service)
-            and selectors.matches(selector, selectors.labels_of(pod))
+            if meta.get_namespace(pod) == meta.get_namespace(service)
+            and selectors.matches(selector, selectors.get_labels(pod))
             and pod.get("status", {}).get("podIP")
             and not meta.is_finished(pod)
         ]
-        return sorted(pods, key=meta.name_of)
+        return sorted(pods, key=meta.get_name)
 
-    async def _one(self, service: Object) -> None:
+    async def _sync_service(self, service: Object) -> None:
         publish_unready = bool(service["spec"].get("publishNotReadyAddresses"))
-        pods = self._behind(service)
+        pods = self._select_pods(service)
         ready_pods = [
             pod
             for pod in pods
@@ -59,28 +59,34 @@ class Endpoints(Controller):
         await self._write_endpoints(service, ready_pods, unready_pods)
         await self._write_slice(service, pods, publish_unready)
 
-    async def _write_endpoints(self, service: Object, good: list[Object], bad: list[Object]) -> None:
+    async def _write_endpoints(
+        self, service: Object, ready_pods: list[Object], unready_pods: list[Object]
+    ) -> None:
         subset: Object = {}
-        if good:
-            subset["addresses"] = [_address(pod) for pod in good]
-        if bad:
-            subset["notReadyAddresses"] = [_address(pod) for pod in bad]
+        if ready_pods:
+            subset["addresses"] = [_build_address(pod) for pod in ready_pods]
+        if unready_pods:
+            subset["notReadyAddresses"] = [_build_address(pod) for pod in unready_pods]
         ports = []
         for port in service["spec"].get("ports") or ():
-            entry = {"name": port.get("name"), "port": _port(port, good + bad), "protocol": port["protocol"]}
+            entry = {
+                "name": port.get("name"),
+                "port": _resolve_target_port(port, ready_pods + unready_pods),
+                "protocol": port["protocol"],
+            }
             ports.append({key: value for key, value in entry.items() if value})
         if ports:
             subset["ports"] = ports
-        subsets = [subset] if good or bad else []
-        existing = self._endpoints.get(meta.namespace_of(service), meta.name_of(service))
+        subsets = [subset] if ready_pods or unready_pods else []
+        existing = self._endpoints.get(meta.get_namespace(service), meta.get_name(service))
         if existing is not None and (existing.get("subsets") or []) == subsets:
             return
         body: Object = {
             "apiVersion": "v1",
             "kind": "Endpoints",
             "metadata": {
-                "name": meta.name_of(service),
-                "namespace": meta.namespace_of(service),
+                "name": meta.get_name(service),
+                "namespace": meta.get_namespace(service),
                 "labels": service["metadata"].get("labels") or {},
             },
             "subsets": subsets,
@@ -91,8 +97,8 @@ class Endpoints(Controller):
             body["metadata"]["resourceVersion"] = existing["metadata"]["resourceVersion"]
             self._endpoints.put(await self.client.update(ENDPOINTS, body))
 
-    async def _write_slice(self, service: Object, pods: list[Object], unready_too: bool) -> None:
-        name = f"{meta.name_of(service)}-{service['metadata']['uid'][:5]}"
+    async def _write_slice(self, service: Object, pods: list[Object], publish_unready: bool) -> None:
+        name = f"{meta.get_name(service)}-{service['metadata']['uid'][:5]}"
         endpoints = []
         for pod in pods:
             terminating = bool(pod["metadata"].get("deletionTimestamp"))
@@ -101,12 +107,12 @@ class Endpoints(Controller):
                 {
                     "addresses": [pod["status"]["podIP"]],
                     "conditions": {
-                        "ready": (ready and not terminating) or unready_too,
+                        "ready": (ready and not terminating) or publish_unready,
                         "serving": ready,
                         "terminating": terminating,
                     },
                     "nodeName": pod["spec"].get("nodeName", ""),
-                    "targetRef": _reference(pod),
+                    "targetRef": _build_target_ref(pod),
                 }
             )
         body: Object = {
@@ -114,21 +120,27 @@ class Endpoints(Controller):
             "kind": "EndpointSlice",
             "metadata": {
                 "name": name,
-                "namespace": meta.namespace_of(service),
+                "namespace": meta.get_namespace(service),
                 "labels": {
-                    "kubernetes.io/service-name": meta.name_of(service),
+                    "kubernetes.io/service-name": meta.get_name(service),
                     "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
                 },
-                "ownerReferences": [owner_reference({"apiVersion": "v1", "kind": "Service", **service})],
+                "ownerReferences": [
+                    build_owner_reference({"apiVersion": "v1", "kind": "Service", **service})
+                ],
             },
             "addressType": "IPv4",
             "endpoints": endpoints,
             "ports": [
-                {"name": port.get("name", ""), "port": _port(port, pods), "protocol": port["protocol"]}
+                {
+                    "name": port.get("name", ""),
+                    "port": _resolve_target_port(port, pods),
+                    "protocol": port["protocol"],
+                }
                 for port in service["spec"].get("ports") or ()
             ],
         }
-        existing = self._slices.get(meta.namespace_of(service), name)
+        existing = self._slices.get(meta.get_namespace(service), name)
         if existing is None:
             try:
                 self._slices.put(await self.client.create(SLICES, body))
@@ -140,17 +152,17 @@ class Endpoints(Controller):
             self._slices.put(await self.client.update(SLICES, body))
 
 
-def _reference(pod: Object) -> Object:
+def _build_target_ref(pod: Object) -> Object:
     return {
         "kind": "Pod",
-        "namespace": meta.namespace_of(pod),
-        "name": meta.name_of(pod),
+        "namespace": meta.get_namespace(pod),
+        "name": meta.get_name(pod),
         "uid": pod["metadata"]["uid"],
     }
 
 
-def _address(pod: Object) -> Object:
-    address: Object = {"ip": pod["status"]["podIP"], "targetRef": _reference(pod)}
+def _build_address(pod: Object) -> Object:
+    address: Object = {"ip": pod["status"]["podIP"], "targetRef": _build_target_ref(pod)}
     if pod["spec"].get("nodeName"):
         address["nodeName"] = pod["spec"]["nodeName"]
     if pod["spec"].get("hostname"):
@@ -158,7 +170,7 @@ def _address(pod: Object) -> Object:
     return address
 
 
-def _port(port: Object, pods: list[Object]) -> int:
+def _resolve_target_port(port: Object, pods: list[Object]) -> int:
     target = port.get("targetPort", port["port"])
     if isinstance(target, int):
         return target

@@ -7,16 +7,24 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from meshlab.emulate.kubernetes.client.client import KubeClient
-from meshlab.emulate.kubernetes.client.informer import Informers
-from meshlab.emulate.kubernetes.client.leader import ElectionTimes, Elector
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
+from meshlab.emulate.kubernetes.client.leader import ElectionTimes, LeaderElector
 from meshlab.emulate.kubernetes.controllers.base import Controller
-from meshlab.emulate.kubernetes.controllers.cleanup import GarbageCollector, Namespaces, PodGarbage
-from meshlab.emulate.kubernetes.controllers.disruption import Disruption
-from meshlab.emulate.kubernetes.controllers.endpoints import Endpoints
-from meshlab.emulate.kubernetes.controllers.nodelifecycle import NodeLifecycle, NodeTimes
-from meshlab.emulate.kubernetes.controllers.replicas import DaemonSets, Deployments, ReplicaSets
-from meshlab.emulate.kubernetes.controllers.scheduler import Scheduler
-from meshlab.emulate.kubernetes.controllers.statefulset import StatefulSets
+from meshlab.emulate.kubernetes.controllers.cleanup import (
+    GarbageCollector,
+    NamespaceController,
+    PodGarbageCollector,
+)
+from meshlab.emulate.kubernetes.controllers.disruption import DisruptionController
+from meshlab.emulate.kubernetes.controllers.endpoints import EndpointsController
+from meshlab.emulate.kubernetes.controllers.nodelifecycle import NodeLifecycleController, NodeTimes
+from meshlab.emulate.kubernetes.controllers.replicas import (
+    DaemonSetController,
+    DeploymentController,
+    ReplicaSetController,
+)
+from meshlab.emulate.kubernetes.controllers.scheduler import PodScheduler
+from meshlab.emulate.kubernetes.controllers.statefulset import StatefulSetController
 from meshlab.emulate.kubernetes.controllers.volumes import VolumeBinder
 
 
@@ -29,7 +37,9 @@ class ManagerTimes:
     orphan_after_s: float = 40.0
 
 
-async def _lead(client: KubeClient, informers: Informers, controllers: Sequence[Controller]) -> None:
+async def _run_controllers(
+    client: KubeClient, informers: InformerFactory, controllers: Sequence[Controller]
+) -> None:
     tasks = [asyncio.create_task(controller.run(), name=controller.name) for controller in controllers]
     try:
         await asyncio.gather(*tasks)
@@ -40,7 +50,7 @@ async def _lead(client: KubeClient, informers: Informers, controllers: Sequence[
         await informers.stop()
 
 
-class Controllers:
+class EmulatedManagers:
     """The controller manager and scheduler of one control-plane node.
 
     Parameters
@@ -58,23 +68,27 @@ class Controllers:
         manager: KubeClient,
         scheduler: KubeClient,
         identity: str,
-        authority: bytes,
+        ca_pem: bytes,
         times: ManagerTimes | None = None,
     ) -> None:
         self._manager = manager
         self._scheduler = scheduler
-        self._authority = authority
+        self._ca_pem = ca_pem
         self._times = times or ManagerTimes()
         election = self._times.election
-        self.managing = Elector(manager, "kube-controller-manager", identity, self._manage, election)
-        self.scheduling = Elector(scheduler, "kube-scheduler", identity, self._schedule, election)
+        self.manager_elector = LeaderElector(
+            manager, "kube-controller-manager", identity, self._run_controller_manager, election
+        )
+        self.scheduler_elector = LeaderElector(
+            scheduler, "kube-scheduler", identity, self._run_scheduler, election
+        )
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
         """Join both leader elections."""
         self._tasks = [
-            asyncio.create_task(self.managing.run(), name="kube-controller-manager"),
-            asyncio.create_task(self.scheduling.run(), name="kube-scheduler"),
+            asyncio.create_task(self.manager_elector.run(), name="kube-controller-manager"),
+            asyncio.create_task(self.scheduler_elector.run(), name="kube-scheduler"),
         ]
 
     async def stop(self) -> None:
@@ -90,23 +104,23 @@ class Controllers:
         """Stop both components. This equals :meth:`stop`, because they have no graceful shutdown."""
         await self.stop()
 
-    async def _manage(self) -> None:
-        informers = Informers(self._manager)
+    async def _run_controller_manager(self) -> None:
+        informers = InformerFactory(self._manager)
         controllers: list[Controller] = [
-            StatefulSets(informers),
-            Deployments(informers),
-            ReplicaSets(informers),
-            DaemonSets(informers),
+            StatefulSetController(informers),
+            DeploymentController(informers),
+            ReplicaSetController(informers),
+            DaemonSetController(informers),
             VolumeBinder(informers),
-            Endpoints(informers),
-            Disruption(informers),
-            NodeLifecycle(informers, self._times.nodes),
-            PodGarbage(informers, self._times.orphan_after_s),
-            Namespaces(informers, self._authority),
+            EndpointsController(informers),
+            DisruptionController(informers),
+            NodeLifecycleController(informers, self._times.nodes),
+            PodGarbageCollector(informers, self._times.orphan_after_s),
+            NamespaceController(informers, self._ca_pem),
             GarbageCollector(informers),
         ]
-        await _lead(self._manager, informers, controllers)
+        await _run_controllers(self._manager, informers, controllers)
 
-    async def _schedule(self) -> None:
-        informers = Informers(self._scheduler)
-        await _lead(self._scheduler, informers, [Scheduler(informers)])
+    async def _run_scheduler(self) -> None:
+        informers = InformerFactory(self._scheduler)
+        await _run_controllers(self._scheduler, informers, [PodScheduler(informers)])

@@ -14,9 +14,9 @@ import asyncio
 from dataclasses import dataclass
 
 from meshlab.emulate.kubernetes.client.client import KubeError
-from meshlab.emulate.kubernetes.client.informer import Informers
-from meshlab.emulate.kubernetes.controllers.base import Controller, Recorder, log, set_condition
-from meshlab.emulate.kubernetes.controllers.scheduling import node_labels
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
+from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder, log, set_condition
+from meshlab.emulate.kubernetes.controllers.scheduling import get_node_labels
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -36,35 +36,35 @@ class NodeTimes:
     grace_s: float = 50.0
     eviction_per_s: float = 0.1
     secondary_eviction_per_s: float = 0.01
-    unhealthy_zone: float = 0.55
-    large_cluster: int = 50
+    unhealthy_zone_fraction: float = 0.55
+    large_cluster_size: int = 50
 
 
 @dataclass
-class _Seen:
+class _ObservedHeartbeat:
     heartbeat: tuple[str, str]
-    at: float
+    observed_at: float
 
 
-class NodeLifecycle(Controller):
+class NodeLifecycleController(Controller):
     """Monitor heartbeats, set conditions and taints, and evict pods whose tolerations have expired."""
 
     name = "node-lifecycle-controller"
 
-    def __init__(self, informers: Informers, times: NodeTimes | None = None) -> None:
+    def __init__(self, informers: InformerFactory, times: NodeTimes | None = None) -> None:
         super().__init__(informers)
         self._times = times or NodeTimes()
-        self._nodes = self.uses("nodes")
-        self._leases = self.uses("leases", "coordination.k8s.io")
-        self._pods = self.uses("pods")
-        self._recorder = Recorder(self.client, "node-controller")
-        self._seen: dict[str, _Seen] = {}
+        self._nodes = self.watch_resource("nodes")
+        self._leases = self.watch_resource("leases", "coordination.k8s.io")
+        self._pods = self.watch_resource("pods")
+        self._recorder = KubeEventRecorder(self.client, "node-controller")
+        self._heartbeats: dict[str, _ObservedHeartbeat] = {}
         self._next_eviction: dict[str, float] = {}
-        self._tolerated: dict[tuple[str, str], float] = {}
+        self._tainted_since: dict[tuple[str, str], float] = {}
         self._all_down = False
 
     async def run(self) -> None:
-        await self._informers.synced(self._uses)
+        await self._informers.wait_for_sync(self._watched_informers)
         while True:
             try:
                 await self.sync()
@@ -75,9 +75,11 @@ class NodeLifecycle(Controller):
     async def sync(self) -> None:
         now = asyncio.get_running_loop().time()
         for node in list(self._nodes.items.values()):
-            await self.attempt([self._monitor(node, now)])
-        self._seen = {name: heartbeat for name, heartbeat in self._seen.items() if name in self._nodes.items}
-        zones = self._zones()
+            await self.run_or_requeue([self._monitor(node, now)])
+        self._heartbeats = {
+            name: heartbeat for name, heartbeat in self._heartbeats.items() if name in self._nodes.items
+        }
+        zones = self._count_nodes_by_zone()
         down_zones = {
             zone for zone, (unready_count, ready_count) in zones.items() if unready_count and not ready_count
         }
@@ -86,21 +88,23 @@ class NodeLifecycle(Controller):
         if self._all_down and not was_all_down:
             log.warning("all zones are down: evictions stop")
         for node in list(self._nodes.items.values()):
-            await self.attempt([self._taint(node, now, zones)])
+            await self.run_or_requeue([self._update_taints(node, now, zones)])
         await self._evict(now)
 
     async def _monitor(self, node: Object, now: float) -> None:
-        name = meta.name_of(node)
+        name = meta.get_name(node)
         lease = self._leases.get("kube-node-lease", name)
-        ready = meta.condition(node, "Ready")
+        ready = meta.find_condition(node, "Ready")
         heartbeat = (
             (lease or {}).get("spec", {}).get("renewTime", ""),
             (ready or {}).get("lastHeartbeatTime", ""),
         )
-        observed = self._seen.get(name)
+        observed = self._heartbeats.get(name)
         if observed is None or (observed.heartbeat != heartbeat):
-            self._seen[name] = observed = _Seen(heartbeat, now)
-        if now - observed.at <= self._times.grace_s or (ready is not None and ready["status"] == "Unknown"):
+            self._heartbeats[name] = observed = _ObservedHeartbeat(heartbeat, now)
+        if now - observed.observed_at <= self._times.grace_s or (
+            ready is not None and ready["status"] == "Unknown"
+        ):
             return
         conditions = [dict(condition) for condition in node.get("status", {}).get("conditions") or ()]
         for condition_type in _CONDITIONS:
@@ -122,47 +126,55 @@ class NodeLifecycle(Controller):
         body = {**node, "status": {**node.get("status", {}), "conditions": conditions}}
         updated_node = await self.client.update(NODES, body, "status")
         self._nodes.put(updated_node)
-        ready = meta.condition(updated_node, "Ready")
-        self._seen[name] = _Seen((heartbeat[0], (ready or {}).get("lastHeartbeatTime", "")), observed.at)
-        await self._recorder.event(node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady")
-        await self._pods_not_ready(name)
+        ready = meta.find_condition(updated_node, "Ready")
+        self._heartbeats[name] = _ObservedHeartbeat(
+            (heartbeat[0], (ready or {}).get("lastHeartbeatTime", "")), observed.observed_at
+        )
+        await self._recorder.record(
+            node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady"
+        )
+        await self._mark_pods_not_ready(name)
 
-    async def _pods_not_ready(self, node: str) -> None:
+    async def _mark_pods_not_ready(self, node: str) -> None:
         for pod in list(self._pods.items.values()):
             if pod["spec"].get("nodeName") == node and meta.is_ready(pod):
                 condition = {"type": "Ready", "status": "False", "lastTransitionTime": meta.now()}
                 body = {"status": {"conditions": [condition]}}
-                await self.attempt(
-                    [self.client.patch(PODS, meta.namespace_of(pod), meta.name_of(pod), body, "status")]
+                await self.run_or_requeue(
+                    [self.client.patch(PODS, meta.get_namespace(pod), meta.get_name(pod), body, "status")]
                 )
 
-    def _zone(self, node: Object) -> str:
-        labels = node_labels(node)
+    def _get_zone(self, node: Object) -> str:
+        labels = get_node_labels(node)
         return f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"
 
-    def _zones(self) -> dict[str, tuple[int, int]]:
+    def _count_nodes_by_zone(self) -> dict[str, tuple[int, int]]:
         """Return the (unready, ready) node counts of each zone."""
         counts: dict[str, tuple[int, int]] = {}
         for node in self._nodes.items.values():
-            unready_count, ready_count = counts.get(self._zone(node), (0, 0))
-            ready = meta.condition(node, "Ready")
+            unready_count, ready_count = counts.get(self._get_zone(node), (0, 0))
+            ready = meta.find_condition(node, "Ready")
             if ready is not None and ready["status"] == "True":
                 ready_count += 1
             else:
                 unready_count += 1
-            counts[self._zone(node)] = (unready_count, ready_count)
+            counts[self._get_zone(node)] = (unready_count, ready_count)
         return counts
 
-    def _rate(self, bad: int, good: int) -> float:
+    def _get_eviction_rate(self, unready_count: int, ready_count: int) -> float:
         if self._all_down:
             return 0.0
-        if bad > 2 and good and bad / (bad + good) >= self._times.unhealthy_zone:
-            large = len(self._nodes.items) > self._times.large_cluster
+        if (
+            unready_count > 2
+            and ready_count
+            and unready_count / (unready_count + ready_count) >= self._times.unhealthy_zone_fraction
+        ):
+            large = len(self._nodes.items) > self._times.large_cluster_size
             return self._times.secondary_eviction_per_s if large else 0.0
         return self._times.eviction_per_s
 
-    async def _taint(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> None:
-        ready = meta.condition(node, "Ready")
+    async def _update_taints(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> None:
+        ready = meta.find_condition(node, "Ready")
         state = "Unknown" if ready is None else ready["status"]
         old_taints = [dict(taint) for taint in node["spec"].get("taints") or ()]
         taints = [
@@ -171,10 +183,10 @@ class NodeLifecycle(Controller):
             if taint["key"] not in (UNREACHABLE, NOT_READY, "node.kubernetes.io/unschedulable")
         ]
         if node["spec"].get("unschedulable"):
-            taints.append(_same(old_taints, "node.kubernetes.io/unschedulable", "NoSchedule"))
+            taints.append(_get_or_create_taint(old_taints, "node.kubernetes.io/unschedulable", "NoSchedule"))
         if state != "True":
             key = UNREACHABLE if state == "Unknown" else NOT_READY
-            taints.append(_same(old_taints, key, "NoSchedule"))
+            taints.append(_get_or_create_taint(old_taints, key, "NoSchedule"))
             already_tainted = any(
                 taint["key"] == key and taint["effect"] == "NoExecute" for taint in old_taints
             )
@@ -183,16 +195,16 @@ class NodeLifecycle(Controller):
                 for taint in old_taints
             )
             if not self._all_down and (
-                already_tainted or has_eviction_taint or self._may_evict(node, now, zones)
+                already_tainted or has_eviction_taint or self._acquire_eviction_slot(node, now, zones)
             ):
-                taints.append(_same(old_taints, key, "NoExecute"))
+                taints.append(_get_or_create_taint(old_taints, key, "NoExecute"))
         if taints != old_taints:
             body = {**node, "spec": {**node["spec"], "taints": taints}}
             self._nodes.put(await self.client.update(NODES, body))
 
-    def _may_evict(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> bool:
-        zone = self._zone(node)
-        rate = self._rate(*zones[zone])
+    def _acquire_eviction_slot(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> bool:
+        zone = self._get_zone(node)
+        rate = self._get_eviction_rate(*zones[zone])
         if rate <= 0 or now < self._next_eviction.get(zone, 0.0):
             return False
         self._next_eviction[zone] = now + 1 / rate
@@ -209,17 +221,17 @@ class NodeLifecycle(Controller):
                     continue
                 key = (pod["metadata"]["uid"], taint["key"])
                 active_keys.add(key)
-                since = self._tolerated.setdefault(key, now)
-                toleration_s = _tolerated_for(pod, taint)
+                since = self._tainted_since.setdefault(key, now)
+                toleration_s = _get_toleration_seconds(pod, taint)
                 if toleration_s is None or pod["metadata"].get("deletionTimestamp"):
                     continue
                 if now - since >= toleration_s:
                     await self._delete(pod)
-        self._tolerated = {k: v for k, v in self._tolerated.items() if k in active_keys}
+        self._tainted_since = {k: v for k, v in self._tainted_since.items() if k in active_keys}
 
     async def _delete(self, pod: Object) -> None:
-        text = f"Marking for deletion Pod {meta.key_of(pod)}"
-        await self._recorder.event(pod, "Normal", "TaintManagerEviction", text)
+        text = f"Marking for deletion Pod {meta.get_key(pod)}"
+        await self._recorder.record(pod, "Normal", "TaintManagerEviction", text)
         condition = {
             "type": "DisruptionTarget",
             "status": "True",
@@ -227,9 +239,9 @@ class NodeLifecycle(Controller):
             "message": "Taint manager: deleting due to NoExecute taint",
             "lastTransitionTime": meta.now(),
         }
-        namespace = meta.namespace_of(pod)
-        name = meta.name_of(pod)
-        await self.attempt(
+        namespace = meta.get_namespace(pod)
+        name = meta.get_name(pod)
+        await self.run_or_requeue(
             [
                 self.client.patch(PODS, namespace, name, {"status": {"conditions": [condition]}}, "status"),
                 self.client.delete(PODS, namespace, name, {"preconditions": {"uid": pod["metadata"]["uid"]}}),
@@ -237,12 +249,12 @@ class NodeLifecycle(Controller):
         )
 
 
-def _same(old: list[Object], key: str, effect: str) -> Object:
-    existing = next((taint for taint in old if taint["key"] == key and taint["effect"] == effect), None)
+def _get_or_create_taint(taints: list[Object], key: str, effect: str) -> Object:
+    existing = next((taint for taint in taints if taint["key"] == key and taint["effect"] == effect), None)
     return existing or {"key": key, "effect": effect, "timeAdded": meta.now()}
 
 
-def _tolerated_for(pod: Object, taint: Object) -> float | None:
+def _get_toleration_seconds(pod: Object, taint: Object) -> float | None:
     """Return how long a pod tolerates a NoExecute taint: None if indefinitely, 0 if not at all."""
     from meshlab.emulate.kubernetes.controllers.scheduling import tolerates
 

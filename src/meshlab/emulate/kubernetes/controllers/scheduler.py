@@ -4,35 +4,41 @@ from __future__ import annotations
 
 import time
 
-from meshlab.emulate.kubernetes.client.client import STRATEGIC, KubeError
-from meshlab.emulate.kubernetes.client.informer import Informers
-from meshlab.emulate.kubernetes.controllers.base import Controller, Recorder
-from meshlab.emulate.kubernetes.controllers.scheduling import Cluster, Fit, failure_message, fit, pod_problem
+from meshlab.emulate.kubernetes.client.client import STRATEGIC_MERGE_PATCH, KubeError
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
+from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
+from meshlab.emulate.kubernetes.controllers.scheduling import (
+    NodeFilterResult,
+    SchedulerSnapshot,
+    check_pod_claims,
+    format_scheduling_failure,
+    run_filters,
+)
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
 PODS = BY_PATH[("", "v1", "pods")]
 VOLUMES = BY_PATH[("", "v1", "persistentvolumes")]
-_ASSUMED_S = 30.0
+_ASSUMED_POD_TTL_S = 30.0
 
 
-class Scheduler(Controller):
+class PodScheduler(Controller):
     """Bind pods to nodes and reserve volumes for their claims."""
 
     name = "scheduler"
     resync_s = 60.0
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._pods = self.uses("pods")
-        self._nodes = self.uses("nodes")
-        self._volumes = self.uses("persistentvolumes")
-        self._claims = self.uses("persistentvolumeclaims")
-        self._classes = self.uses("storageclasses", "storage.k8s.io")
-        self._recorder = Recorder(self.client, "default-scheduler")
+        self._pods = self.watch_resource("pods")
+        self._nodes = self.watch_resource("nodes")
+        self._volumes = self.watch_resource("persistentvolumes")
+        self._claims = self.watch_resource("persistentvolumeclaims")
+        self._classes = self.watch_resource("storageclasses", "storage.k8s.io")
+        self._recorder = KubeEventRecorder(self.client, "default-scheduler")
         self._assumed: dict[str, tuple[str, float]] = {}
-        self._refused: dict[str, str] = {}
+        self._last_failure_messages: dict[str, str] = {}
 
     async def sync(self) -> None:
         pending = [
@@ -50,13 +56,13 @@ class Scheduler(Controller):
             key=lambda pod: (
                 -pod["spec"].get("priority", 0),
                 pod["metadata"]["creationTimestamp"],
-                meta.key_of(pod),
+                meta.get_key(pod),
             ),
         )
         for pod in queue:
             await self._schedule(pod)
 
-    def _present(self) -> Cluster:
+    def _take_snapshot(self) -> SchedulerSnapshot:
         """Return the cluster state, including recent bindings that the cache does not show yet."""
         now = time.monotonic()
         pods = []
@@ -64,13 +70,13 @@ class Scheduler(Controller):
             assumed = self._assumed.get(pod["metadata"]["uid"])
             if pod["spec"].get("nodeName"):
                 self._assumed.pop(pod["metadata"]["uid"], None)
-            elif assumed is not None and now - assumed[1] < _ASSUMED_S:
+            elif assumed is not None and now - assumed[1] < _ASSUMED_POD_TTL_S:
                 pod = {**pod, "spec": {**pod["spec"], "nodeName": assumed[0]}}
             pods.append(pod)
         self._assumed = {
-            uid: binding for uid, binding in self._assumed.items() if now - binding[1] < _ASSUMED_S
+            uid: binding for uid, binding in self._assumed.items() if now - binding[1] < _ASSUMED_POD_TTL_S
         }
-        return Cluster(
+        return SchedulerSnapshot(
             [self._nodes.items[name] for name in sorted(self._nodes.items)],
             pods,
             self._volumes.items,
@@ -79,27 +85,34 @@ class Scheduler(Controller):
         )
 
     async def _schedule(self, pod: Object) -> None:
-        cluster = self._present()
-        problem = pod_problem(pod, cluster)
+        cluster = self._take_snapshot()
+        problem = check_pod_claims(pod, cluster)
         total = len(cluster.nodes)
         if problem is not None:
             preemption_note = (
                 f"preemption: 0/{total} nodes are available: "
                 f"{total} Preemption is not helpful for scheduling."
             )
-            await self._refuse(pod, f"0/{total} nodes are available: {problem}. {preemption_note}")
-            return
-        fits: list[tuple[Object, Fit]] = [(node, fit(pod, node, cluster)) for node in cluster.nodes]
-        feasible = [(node, result) for node, result in fits if not result.reasons]
-        if not feasible:
-            await self._refuse(
-                pod, failure_message(total, [reason for _, result in fits for reason in result.reasons])
+            await self._mark_unschedulable(
+                pod, f"0/{total} nodes are available: {problem}. {preemption_note}"
             )
             return
-        node, chosen = min(feasible, key=lambda pair: (len(cluster.on(pair[0])), meta.name_of(pair[0])))
-        await self._bind(pod, meta.name_of(node), chosen)
+        fits: list[tuple[Object, NodeFilterResult]] = [
+            (node, run_filters(pod, node, cluster)) for node in cluster.nodes
+        ]
+        feasible = [(node, result) for node, result in fits if not result.reasons]
+        if not feasible:
+            await self._mark_unschedulable(
+                pod,
+                format_scheduling_failure(total, [reason for _, result in fits for reason in result.reasons]),
+            )
+            return
+        node, chosen = min(
+            feasible, key=lambda pair: (len(cluster.list_pods_on(pair[0])), meta.get_name(pair[0]))
+        )
+        await self._bind(pod, meta.get_name(node), chosen)
 
-    async def _bind(self, pod: Object, node: str, chosen: Fit) -> None:
+    async def _bind(self, pod: Object, node: str, chosen: NodeFilterResult) -> None:
         """Bind the pod. If it has unbound claims, only reserve their volumes and bind the pod in a later pass."""
         for claim_key, volume_name in chosen.volumes:
             claim = self._claims.items[claim_key]
@@ -109,8 +122,8 @@ class Scheduler(Controller):
             reference = {
                 "kind": "PersistentVolumeClaim",
                 "apiVersion": "v1",
-                "namespace": meta.namespace_of(claim),
-                "name": meta.name_of(claim),
+                "namespace": meta.get_namespace(claim),
+                "name": meta.get_name(claim),
                 "uid": claim["metadata"]["uid"],
                 "resourceVersion": claim["metadata"]["resourceVersion"],
             }
@@ -121,11 +134,13 @@ class Scheduler(Controller):
                 },
                 "spec": {"claimRef": reference},
             }
-            self._volumes.put(await self.client.patch(VOLUMES, "", volume_name, body, kind=STRATEGIC))
+            self._volumes.put(
+                await self.client.patch(VOLUMES, "", volume_name, body, kind=STRATEGIC_MERGE_PATCH)
+            )
         if chosen.volumes:
             return
-        namespace = meta.namespace_of(pod)
-        name = meta.name_of(pod)
+        namespace = meta.get_namespace(pod)
+        name = meta.get_name(pod)
         binding = {
             "apiVersion": "v1",
             "kind": "Binding",
@@ -140,16 +155,16 @@ class Scheduler(Controller):
                 raise
             return
         self._assumed[pod["metadata"]["uid"]] = (node, time.monotonic())
-        self._refused.pop(pod["metadata"]["uid"], None)
+        self._last_failure_messages.pop(pod["metadata"]["uid"], None)
         message = f"Successfully assigned {namespace}/{name} to {node}"
-        await self._recorder.event(pod, "Normal", "Scheduled", message)
+        await self._recorder.record(pod, "Normal", "Scheduled", message)
 
-    async def _refuse(self, pod: Object, message: str) -> None:
+    async def _mark_unschedulable(self, pod: Object, message: str) -> None:
         uid = pod["metadata"]["uid"]
-        if self._refused.get(uid) == message:
+        if self._last_failure_messages.get(uid) == message:
             return
-        self._refused[uid] = message
-        await self._recorder.event(pod, "Warning", "FailedScheduling", message)
+        self._last_failure_messages[uid] = message
+        await self._recorder.record(pod, "Warning", "FailedScheduling", message)
         condition = {
             "type": "PodScheduled",
             "status": "False",
@@ -159,7 +174,7 @@ class Scheduler(Controller):
         }
         body = {"status": {"conditions": [condition]}}
         try:
-            await self.client.patch(PODS, meta.namespace_of(pod), meta.name_of(pod), body, "status")
+            await self.client.patch(PODS, meta.get_namespace(pod), meta.get_name(pod), body, "status")
         except KubeError as error:
             if error.code not in (404, 409):
                 raise

@@ -10,14 +10,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.defaults import containers
+from meshlab.emulate.kubernetes.objects.defaults import iter_containers
 from meshlab.emulate.kubernetes.objects.status import Object
 
 HOSTNAME = "kubernetes.io/hostname"
 
 
 @dataclass
-class Cluster:
+class SchedulerSnapshot:
     """The scheduler's view of the cluster. Pods carry their bound or assumed node."""
 
     nodes: Sequence[Object]
@@ -25,37 +25,37 @@ class Cluster:
     volumes: Mapping[str, Object] = field(default_factory=dict)
     claims: Mapping[str, Object] = field(default_factory=dict)
     classes: Mapping[str, Object] = field(default_factory=dict)
-    taken: Mapping[str, str] = field(default_factory=dict)
+    reserved_volumes: Mapping[str, str] = field(default_factory=dict)
     """The key of the claim that each volume is reserved for, by volume name."""
 
-    def on(self, node: Object) -> list[Object]:
+    def list_pods_on(self, node: Object) -> list[Object]:
         """Return the unfinished pods on a node."""
-        name = meta.name_of(node)
+        name = meta.get_name(node)
         return [pod for pod in self.pods if pod["spec"].get("nodeName") == name and not meta.is_finished(pod)]
 
 
-def node_labels(node: Object) -> dict[str, str]:
+def get_node_labels(node: Object) -> dict[str, str]:
     labels: dict[str, str] = node["metadata"].get("labels") or {}
     return labels
 
 
-def _term_fits(term: Object, node: Object) -> bool:
-    labels = node_labels(node)
+def _matches_node_term(term: Object, node: Object) -> bool:
+    labels = get_node_labels(node)
     if not all(
         selectors.expression_matches(expression, labels) for expression in term.get("matchExpressions") or ()
     ):
         return False
-    names = {"metadata.name": meta.name_of(node)}
+    names = {"metadata.name": meta.get_name(node)}
     return all(
         selectors.expression_matches(expression, names) for expression in term.get("matchFields") or ()
     )
 
 
-def node_selector_fits(selector: Object | None, node: Object) -> bool:
+def matches_node_selector(selector: Object | None, node: Object) -> bool:
     """Return whether a node matches any term of a NodeSelector. A missing selector matches all nodes."""
     if not selector:
         return True
-    return any(_term_fits(term, node) for term in selector.get("nodeSelectorTerms") or ())
+    return any(_matches_node_term(term, node) for term in selector.get("nodeSelectorTerms") or ())
 
 
 def tolerates(tolerations: Sequence[Object], taint: Object) -> bool:
@@ -74,7 +74,7 @@ def tolerates(tolerations: Sequence[Object], taint: Object) -> bool:
     return False
 
 
-def _taint_reason(pod: Object, node: Object) -> str | None:
+def _check_taints(pod: Object, node: Object) -> str | None:
     tolerations = pod["spec"].get("tolerations") or ()
     taints = list(node["spec"].get("taints") or ())
     if node["spec"].get("unschedulable") and not any(
@@ -89,24 +89,26 @@ def _taint_reason(pod: Object, node: Object) -> str | None:
     return None
 
 
-def _affinity_reason(pod: Object, node: Object) -> str | None:
+def _check_node_affinity(pod: Object, node: Object) -> str | None:
     spec = pod["spec"]
-    labels = node_labels(node)
+    labels = get_node_labels(node)
     if any(labels.get(k) != v for k, v in (spec.get("nodeSelector") or {}).items()):
         return "node(s) didn't match Pod's node affinity/selector"
     node_affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
     required = node_affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
-    return None if node_selector_fits(required, node) else "node(s) didn't match Pod's node affinity/selector"
+    return (
+        None if matches_node_selector(required, node) else "node(s) didn't match Pod's node affinity/selector"
+    )
 
 
-def requests(pod: Object) -> dict[str, float]:
+def compute_pod_requests(pod: Object) -> dict[str, float]:
     """Return a pod's effective requests by resource name, in cores or bytes."""
     total: defaultdict[str, float] = defaultdict(float)
     init_max: defaultdict[str, float] = defaultdict(float)
     regular = {container["name"] for container in pod["spec"].get("containers") or ()}
-    for container in containers(pod["spec"]):
+    for container in iter_containers(pod["spec"]):
         requested = (container.get("resources") or {}).get("requests") or {}
-        amounts = {resource: meta.quantity(quantity) for resource, quantity in requested.items()}
+        amounts = {resource: meta.parse_quantity(quantity) for resource, quantity in requested.items()}
         if container["name"] in regular:
             for resource, amount in amounts.items():
                 total[resource] += amount
@@ -118,102 +120,103 @@ def requests(pod: Object) -> dict[str, float]:
     return total
 
 
-def _resources_reasons(pod: Object, node: Object, cluster: Cluster) -> list[str]:
+def _check_resources(pod: Object, node: Object, cluster: SchedulerSnapshot) -> list[str]:
     allocatable = node.get("status", {}).get("allocatable") or {}
-    node_pods = cluster.on(node)
+    node_pods = cluster.list_pods_on(node)
     used: defaultdict[str, float] = defaultdict(float)
     for other in node_pods:
-        for name, amount in requests(other).items():
+        for name, amount in compute_pod_requests(other).items():
             used[name] += amount
     reasons = []
-    if len(node_pods) + 1 > int(meta.quantity(allocatable.get("pods", 110))):
+    if len(node_pods) + 1 > int(meta.parse_quantity(allocatable.get("pods", 110))):
         reasons.append("Too many pods")
-    for name, amount in requests(pod).items():
-        free = meta.quantity(allocatable.get(name, 0)) - used[name]
+    for name, amount in compute_pod_requests(pod).items():
+        free = meta.parse_quantity(allocatable.get(name, 0)) - used[name]
         if amount and amount > free + 1e-9:
             reasons.append(f"Insufficient {name}")
     return reasons
 
 
-def _terms(pod: Object, kind: str) -> list[Object]:
+def _get_required_terms(pod: Object, kind: str) -> list[Object]:
     affinity = (pod["spec"].get("affinity") or {}).get(kind) or {}
     terms: list[Object] = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or []
     return terms
 
 
-def _covers(term: Object, owner: Object, other: Object) -> bool:
-    namespaces = term.get("namespaces") or [meta.namespace_of(owner)]
+def _term_selects_pod(term: Object, owner: Object, other: Object) -> bool:
+    namespaces = term.get("namespaces") or [meta.get_namespace(owner)]
     if term.get("namespaceSelector") == {}:
-        namespaces = [meta.namespace_of(other)]
-    return meta.namespace_of(other) in namespaces and selectors.matches(
-        term.get("labelSelector"), selectors.labels_of(other)
+        namespaces = [meta.get_namespace(other)]
+    return meta.get_namespace(other) in namespaces and selectors.matches(
+        term.get("labelSelector"), selectors.get_labels(other)
     )
 
 
-def _inter_pod_reason(pod: Object, node: Object, cluster: Cluster) -> str | None:
-    labels_by_node = {meta.name_of(n): node_labels(n) for n in cluster.nodes}
-    labels = node_labels(node)
+def _check_inter_pod_affinity(pod: Object, node: Object, cluster: SchedulerSnapshot) -> str | None:
+    labels_by_node = {meta.get_name(n): get_node_labels(n) for n in cluster.nodes}
+    labels = get_node_labels(node)
     placed = [
         (other, labels_by_node[other["spec"]["nodeName"]])
         for other in cluster.pods
         if other["spec"].get("nodeName") in labels_by_node and not meta.is_finished(other)
     ]
-    for term in _terms(pod, "podAffinity"):
+    for term in _get_required_terms(pod, "podAffinity"):
         key = term["topologyKey"]
-        matching = [host_labels for other, host_labels in placed if _covers(term, pod, other)]
-        is_first_match = not matching and _covers(term, pod, pod)
+        matching = [host_labels for other, host_labels in placed if _term_selects_pod(term, pod, other)]
+        is_first_match = not matching and _term_selects_pod(term, pod, pod)
         if key not in labels or not (
             is_first_match or any(peer_labels.get(key) == labels[key] for peer_labels in matching)
         ):
             return "node(s) didn't match pod affinity rules"
-    for term in _terms(pod, "podAntiAffinity"):
+    for term in _get_required_terms(pod, "podAntiAffinity"):
         key = term["topologyKey"]
         if key in labels and any(
-            _covers(term, pod, peer) and peer_labels.get(key) == labels[key] for peer, peer_labels in placed
+            _term_selects_pod(term, pod, peer) and peer_labels.get(key) == labels[key]
+            for peer, peer_labels in placed
         ):
             return "node(s) didn't match pod anti-affinity rules"
     for other, host_labels in placed:
-        for term in _terms(other, "podAntiAffinity"):
+        for term in _get_required_terms(other, "podAntiAffinity"):
             key = term["topologyKey"]
-            if key in labels and host_labels.get(key) == labels[key] and _covers(term, other, pod):
+            if key in labels and host_labels.get(key) == labels[key] and _term_selects_pod(term, other, pod):
                 return "node(s) didn't satisfy existing pods anti-affinity rules"
     return None
 
 
-def _spread_reason(pod: Object, node: Object, cluster: Cluster) -> str | None:
+def _check_topology_spread(pod: Object, node: Object, cluster: SchedulerSnapshot) -> str | None:
     for rule in pod["spec"].get("topologySpreadConstraints") or ():
         if rule["whenUnsatisfiable"] != "DoNotSchedule":
             continue
         key = rule["topologyKey"]
-        labels = node_labels(node)
+        labels = get_node_labels(node)
         if key not in labels:
             return "node(s) didn't match pod topology spread constraints (missing required label)"
         eligible = [
             candidate
             for candidate in cluster.nodes
-            if key in node_labels(candidate) and _affinity_reason(pod, candidate) is None
+            if key in get_node_labels(candidate) and _check_node_affinity(pod, candidate) is None
         ]
-        counts = {node_labels(candidate)[key]: 0 for candidate in eligible}
-        domain_by_node = {meta.name_of(candidate): node_labels(candidate)[key] for candidate in eligible}
+        counts = {get_node_labels(candidate)[key]: 0 for candidate in eligible}
+        domain_by_node = {meta.get_name(candidate): get_node_labels(candidate)[key] for candidate in eligible}
         for other in cluster.pods:
             domain = domain_by_node.get(other["spec"].get("nodeName", ""))
             if (
                 domain is not None
-                and meta.namespace_of(other) == meta.namespace_of(pod)
+                and meta.get_namespace(other) == meta.get_namespace(pod)
                 and not other["metadata"].get("deletionTimestamp")
-                and selectors.matches(rule.get("labelSelector"), selectors.labels_of(other))
+                and selectors.matches(rule.get("labelSelector"), selectors.get_labels(other))
             ):
                 counts[domain] += 1
-        self_match = int(selectors.matches(rule.get("labelSelector"), selectors.labels_of(pod)))
+        self_match = int(selectors.matches(rule.get("labelSelector"), selectors.get_labels(pod)))
         smallest = min(counts.values(), default=0)
         if counts.get(labels[key], 0) + self_match - smallest > rule["maxSkew"]:
             return "node(s) didn't match pod topology spread constraints"
     return None
 
 
-def claim_names(pod: Object) -> list[str]:
+def list_claim_keys(pod: Object) -> list[str]:
     """Return the ``namespace/name`` keys of a pod's PersistentVolumeClaims."""
-    namespace = meta.namespace_of(pod)
+    namespace = meta.get_namespace(pod)
     return [
         f"{namespace}/{volume['persistentVolumeClaim']['claimName']}"
         for volume in pod["spec"].get("volumes") or ()
@@ -229,8 +232,8 @@ def volume_fits(volume: Object, claim: Object) -> bool:
         return False
     reference = spec.get("claimRef")
     if reference and (reference.get("namespace"), reference.get("name")) != (
-        meta.namespace_of(claim),
-        meta.name_of(claim),
+        meta.get_namespace(claim),
+        meta.get_name(claim),
     ):
         return False
     if reference and reference.get("uid") and reference["uid"] != claim["metadata"]["uid"]:
@@ -244,14 +247,14 @@ def volume_fits(volume: Object, claim: Object) -> bool:
     if spec.get("volumeMode", "Filesystem") != claim_spec.get("volumeMode", "Filesystem"):
         return False
     if claim_spec.get("selector") and not selectors.matches(
-        claim_spec["selector"], selectors.labels_of(volume)
+        claim_spec["selector"], selectors.get_labels(volume)
     ):
         return False
-    size = meta.quantity((claim_spec.get("resources") or {}).get("requests", {}).get("storage", 0))
-    return meta.quantity(spec["capacity"]["storage"]) >= size
+    size = meta.parse_quantity((claim_spec.get("resources") or {}).get("requests", {}).get("storage", 0))
+    return meta.parse_quantity(spec["capacity"]["storage"]) >= size
 
 
-def _is_for(volume: Object, claim: Object) -> bool:
+def _is_reserved_for(volume: Object, claim: Object) -> bool:
     uid = (volume["spec"].get("claimRef") or {}).get("uid")
     return bool(uid) and uid == claim["metadata"]["uid"]
 
@@ -263,80 +266,84 @@ def waits_for_consumer(claim: Object, classes: Mapping[str, Object]) -> bool:
 
 
 @dataclass(frozen=True)
-class Fit:
+class NodeFilterResult:
     """The reasons a node was rejected or, if there are none, the (claim key, volume name) pairs to bind."""
 
     reasons: tuple[str, ...]
     volumes: tuple[tuple[str, str], ...] = ()
 
 
-def pod_problem(pod: Object, cluster: Cluster) -> str | None:
+def check_pod_claims(pod: Object, cluster: SchedulerSnapshot) -> str | None:
     """Return the reason if a missing, terminating, lost or unbound claim rules out every node."""
-    for key in claim_names(pod):
+    for key in list_claim_keys(pod):
         claim = cluster.claims.get(key)
         if claim is None:
             return f'persistentvolumeclaim "{key.split("/")[1]}" not found'
         if claim["metadata"].get("deletionTimestamp"):
-            return f'persistentvolumeclaim "{meta.name_of(claim)}" is being deleted'
+            return f'persistentvolumeclaim "{meta.get_name(claim)}" is being deleted'
         if claim.get("status", {}).get("phase") == "Lost":
             lost = claim["spec"].get("volumeName", "")
-            return f'persistentvolumeclaim "{meta.name_of(claim)}" bound to non-existent persistentvolume "{lost}"'
+            return f'persistentvolumeclaim "{meta.get_name(claim)}" bound to non-existent persistentvolume "{lost}"'
         if not claim["spec"].get("volumeName") and not waits_for_consumer(claim, cluster.classes):
             return "pod has unbound immediate PersistentVolumeClaims"
     return None
 
 
-def _volumes(pod: Object, node: Object, cluster: Cluster) -> Fit:
+def _select_volumes(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFilterResult:
     chosen: dict[str, str] = {}
-    for key in claim_names(pod):
+    for key in list_claim_keys(pod):
         claim = cluster.claims[key]
         name = claim["spec"].get("volumeName")
         if name:
             volume = cluster.volumes.get(name)
             affinity = ((volume or {}).get("spec", {}).get("nodeAffinity") or {}).get("required")
             if volume is None:
-                return Fit(("node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",))
-            if not node_selector_fits(affinity, node):
-                return Fit(("node(s) didn't match PersistentVolume's node affinity",))
+                return NodeFilterResult(
+                    ("node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",)
+                )
+            if not matches_node_selector(affinity, node):
+                return NodeFilterResult(("node(s) didn't match PersistentVolume's node affinity",))
             continue
         reserved = {
             volume_name: candidate
             for volume_name, candidate in cluster.volumes.items()
-            if _is_for(candidate, claim)
+            if _is_reserved_for(candidate, claim)
         }
         free = [
             candidate
             for volume_name, candidate in sorted((reserved or cluster.volumes).items())
             if volume_name not in chosen
-            and cluster.taken.get(volume_name) in (None, key)
+            and cluster.reserved_volumes.get(volume_name) in (None, key)
             and volume_fits(candidate, claim)
-            and node_selector_fits((candidate["spec"].get("nodeAffinity") or {}).get("required"), node)
+            and matches_node_selector((candidate["spec"].get("nodeAffinity") or {}).get("required"), node)
         ]
         if not free:
-            return Fit(("node(s) didn't find available persistent volumes to bind",))
-        smallest = min(free, key=lambda candidate: meta.quantity(candidate["spec"]["capacity"]["storage"]))
-        chosen[meta.name_of(smallest)] = key
-    return Fit((), tuple((key, name) for name, key in chosen.items()))
+            return NodeFilterResult(("node(s) didn't find available persistent volumes to bind",))
+        smallest = min(
+            free, key=lambda candidate: meta.parse_quantity(candidate["spec"]["capacity"]["storage"])
+        )
+        chosen[meta.get_name(smallest)] = key
+    return NodeFilterResult((), tuple((key, name) for name, key in chosen.items()))
 
 
-def fit(pod: Object, node: Object, cluster: Cluster) -> Fit:
+def run_filters(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFilterResult:
     """Run the filters for one node in kube-scheduler's order and report the first rejection."""
-    for reason in (_taint_reason(pod, node), _affinity_reason(pod, node)):
+    for reason in (_check_taints(pod, node), _check_node_affinity(pod, node)):
         if reason is not None:
-            return Fit((reason,))
-    shortages = _resources_reasons(pod, node, cluster)
+            return NodeFilterResult((reason,))
+    shortages = _check_resources(pod, node, cluster)
     if shortages:
-        return Fit(tuple(shortages))
-    volumes = _volumes(pod, node, cluster)
+        return NodeFilterResult(tuple(shortages))
+    volumes = _select_volumes(pod, node, cluster)
     if volumes.reasons:
         return volumes
-    for reason in (_spread_reason(pod, node, cluster), _inter_pod_reason(pod, node, cluster)):
+    for reason in (_check_topology_spread(pod, node, cluster), _check_inter_pod_affinity(pod, node, cluster)):
         if reason is not None:
-            return Fit((reason,))
+            return NodeFilterResult((reason,))
     return volumes
 
 
-def failure_message(total: int, reasons: Sequence[str]) -> str:
+def format_scheduling_failure(total: int, reasons: Sequence[str]) -> str:
     """The FailedScheduling message: ``0/6 nodes are available: 3 node(s) ..., 3 node(s) ....``."""
     counts = Counter(reasons)
     text = ", ".join(sorted(f"{count} {reason}" for reason, count in counts.items()))

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from meshlab.emulate.kubernetes.client.informer import Informers
-from meshlab.emulate.kubernetes.controllers.base import Controller, Recorder
-from meshlab.emulate.kubernetes.controllers.scheduling import claim_names, volume_fits, waits_for_consumer
+from meshlab.emulate.kubernetes.client.informer import InformerFactory
+from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
+from meshlab.emulate.kubernetes.controllers.scheduling import list_claim_keys, volume_fits, waits_for_consumer
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -21,22 +21,22 @@ class VolumeBinder(Controller):
     name = "persistentvolume-binder"
     resync_s = 15.0
 
-    def __init__(self, informers: Informers) -> None:
+    def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._volumes = self.uses("persistentvolumes")
-        self._claims = self.uses("persistentvolumeclaims")
-        self._classes = self.uses("storageclasses", "storage.k8s.io")
-        self._pods = self.uses("pods")
-        self._recorder = Recorder(self.client, "persistentvolume-controller")
-        self._told: set[str] = set()
+        self._volumes = self.watch_resource("persistentvolumes")
+        self._claims = self.watch_resource("persistentvolumeclaims")
+        self._classes = self.watch_resource("storageclasses", "storage.k8s.io")
+        self._pods = self.watch_resource("pods")
+        self._recorder = KubeEventRecorder(self.client, "persistentvolume-controller")
+        self._reported_claims: set[str] = set()
 
     async def sync(self) -> None:
         for volume in list(self._volumes.items.values()):
-            await self.attempt([self._volume(volume)])
+            await self.run_or_requeue([self._sync_volume(volume)])
         for claim in list(self._claims.items.values()):
-            await self.attempt([self._claim(claim)])
+            await self.run_or_requeue([self._sync_claim(claim)])
 
-    def _claim_of(self, volume: Object) -> Object | None:
+    def _find_claim(self, volume: Object) -> Object | None:
         reference = volume["spec"].get("claimRef")
         if not reference:
             return None
@@ -45,23 +45,23 @@ class VolumeBinder(Controller):
             return None
         return claim
 
-    async def _volume(self, volume: Object) -> None:
+    async def _sync_volume(self, volume: Object) -> None:
         metadata = volume["metadata"]
         reference = volume["spec"].get("claimRef")
-        claim = self._claim_of(volume)
+        claim = self._find_claim(volume)
         phase = volume.get("status", {}).get("phase")
         if not reference:
             desired_phase = "Available"
         elif claim is not None:
-            desired_phase = "Bound" if claim["spec"].get("volumeName") == meta.name_of(volume) else phase
+            desired_phase = "Bound" if claim["spec"].get("volumeName") == meta.get_name(volume) else phase
         elif reference.get("uid"):
             desired_phase = "Released"
         else:
             desired_phase = "Available"
         if metadata.get("deletionTimestamp"):
-            is_bound = claim is not None and claim["spec"].get("volumeName") == meta.name_of(volume)
+            is_bound = claim is not None and claim["spec"].get("volumeName") == meta.get_name(volume)
             if not is_bound and _VOLUME_PROTECTION in (metadata.get("finalizers") or ()):
-                await self._let_go(VOLUMES, volume, _VOLUME_PROTECTION)
+                await self._remove_finalizer(VOLUMES, volume, _VOLUME_PROTECTION)
             return
         if desired_phase == "Released" and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
             desired_phase = "Failed"
@@ -73,28 +73,28 @@ class VolumeBinder(Controller):
             }
             self._volumes.put(await self.client.update(VOLUMES, {**volume, "status": status}, "status"))
 
-    async def _let_go(self, resource: object, item: Object, finalizer: str) -> None:
+    async def _remove_finalizer(self, resource: object, item: Object, finalizer: str) -> None:
         metadata = item["metadata"]
         remaining = [name for name in metadata["finalizers"] if name != finalizer]
         body = {**item, "metadata": {**metadata, "finalizers": remaining}}
         await self.client.update(resource, body)  # type: ignore[arg-type]
 
-    async def _claim(self, claim: Object) -> None:
+    async def _sync_claim(self, claim: Object) -> None:
         metadata = claim["metadata"]
-        key = meta.key_of(claim)
+        key = meta.get_key(claim)
         if metadata.get("deletionTimestamp"):
             used = any(
-                key in claim_names(pod) and not meta.is_finished(pod) for pod in self._pods.items.values()
+                key in list_claim_keys(pod) and not meta.is_finished(pod) for pod in self._pods.items.values()
             )
             if not used and _CLAIM_PROTECTION in (metadata.get("finalizers") or ()):
-                await self._let_go(CLAIMS, claim, _CLAIM_PROTECTION)
+                await self._remove_finalizer(CLAIMS, claim, _CLAIM_PROTECTION)
             return
         name = claim["spec"].get("volumeName")
         if name:
-            await self._bound(claim, name)
+            await self._sync_bound_claim(claim, name)
             return
         selected = next(
-            (volume for volume in self._volumes.items.values() if self._is_promised(volume, claim)),
+            (volume for volume in self._volumes.items.values() if self._is_reserved_for(volume, claim)),
             None,
         )
         if selected is None and not waits_for_consumer(claim, self._classes.items):
@@ -107,22 +107,22 @@ class VolumeBinder(Controller):
                 selected = min(
                     free,
                     key=lambda volume: (
-                        meta.quantity(volume["spec"]["capacity"]["storage"]),
-                        meta.name_of(volume),
+                        meta.parse_quantity(volume["spec"]["capacity"]["storage"]),
+                        meta.get_name(volume),
                     ),
                 )
         if selected is not None:
             await self._bind(claim, selected)
-        elif key not in self._told:
-            await self._tell(claim, key)
+        elif key not in self._reported_claims:
+            await self._report_unbound_claim(claim, key)
 
-    def _is_promised(self, volume: Object, claim: Object) -> bool:
+    def _is_reserved_for(self, volume: Object, claim: Object) -> bool:
         reference = volume["spec"].get("claimRef")
         if not reference:
             return False
         same_name = (reference.get("namespace"), reference.get("name")) == (
-            meta.namespace_of(claim),
-            meta.name_of(claim),
+            meta.get_namespace(claim),
+            meta.get_name(claim),
         )
         return same_name and reference.get("uid", claim["metadata"]["uid"]) == claim["metadata"]["uid"]
 
@@ -130,8 +130,8 @@ class VolumeBinder(Controller):
         reference = {
             "kind": "PersistentVolumeClaim",
             "apiVersion": "v1",
-            "namespace": meta.namespace_of(claim),
-            "name": meta.name_of(claim),
+            "namespace": meta.get_namespace(claim),
+            "name": meta.get_name(claim),
             "uid": claim["metadata"]["uid"],
             "resourceVersion": claim["metadata"]["resourceVersion"],
         }
@@ -147,22 +147,22 @@ class VolumeBinder(Controller):
         body = {
             **claim,
             "metadata": {**claim["metadata"], "annotations": annotations},
-            "spec": {**claim["spec"], "volumeName": meta.name_of(volume)},
+            "spec": {**claim["spec"], "volumeName": meta.get_name(volume)},
         }
         claim = await self.client.update(CLAIMS, body)
         self._claims.put(claim)
-        await self._bound(claim, meta.name_of(volume))
+        await self._sync_bound_claim(claim, meta.get_name(volume))
 
-    async def _bound(self, claim: Object, name: str) -> None:
+    async def _sync_bound_claim(self, claim: Object, name: str) -> None:
         volume = self._volumes.items.get(name)
         status = claim.get("status", {})
         if volume is None:
             if status.get("phase") != "Lost":
-                await self._claim_status(claim, {"phase": "Lost"})
+                await self._update_claim_status(claim, {"phase": "Lost"})
                 message = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
-                await self._recorder.event(claim, "Warning", "ClaimLost", message)
+                await self._recorder.record(claim, "Warning", "ClaimLost", message)
             return
-        if not self._is_promised(volume, claim) and not volume["spec"].get("claimRef"):
+        if not self._is_reserved_for(volume, claim) and not volume["spec"].get("claimRef"):
             await self._bind(claim, volume)
             return
         desired_status = {
@@ -171,17 +171,17 @@ class VolumeBinder(Controller):
             "capacity": {"storage": volume["spec"]["capacity"]["storage"]},
         }
         if any(status.get(k) != v for k, v in desired_status.items()):
-            await self._claim_status(claim, desired_status)
+            await self._update_claim_status(claim, desired_status)
 
-    async def _claim_status(self, claim: Object, state: Object) -> None:
-        body = {**claim, "status": {**claim.get("status", {}), **state}}
+    async def _update_claim_status(self, claim: Object, status: Object) -> None:
+        body = {**claim, "status": {**claim.get("status", {}), **status}}
         self._claims.put(await self.client.update(CLAIMS, body, "status"))
 
-    async def _tell(self, claim: Object, key: str) -> None:
-        self._told.add(key)
+    async def _report_unbound_claim(self, claim: Object, key: str) -> None:
+        self._reported_claims.add(key)
         if waits_for_consumer(claim, self._classes.items):
             message = "waiting for first consumer to be created before binding"
-            await self._recorder.event(claim, "Normal", "WaitForFirstConsumer", message)
+            await self._recorder.record(claim, "Normal", "WaitForFirstConsumer", message)
         else:
             message = "no persistent volumes available for this claim and no storage class is set"
-            await self._recorder.event(claim, "Normal", "FailedBinding", message)
+            await self._recorder.record(claim, "Normal", "FailedBinding", message)

@@ -17,18 +17,18 @@ import ssl
 from collections.abc import Callable
 from typing import Any
 
-from meshlab.emulate.kubernetes.client.client import MERGE, KubeClient, KubeError
+from meshlab.emulate.kubernetes.client.client import MERGE_PATCH, KubeClient, KubeError
 from meshlab.emulate.network.sockets import Address, Listener
-from meshlab.emulate.pods.pods import Pods
-from meshlab.emulate.processes.tasks import again_and_again, end
-from meshlab.live.listener import abort, streams
+from meshlab.emulate.pods.pods import LocalPodRuntime
+from meshlab.emulate.processes.tasks import cancel_and_wait, repeat_forever
+from meshlab.live.listener import abort, open_streams
 
-API = b"kubernetes.default.svc"
-REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
-LOOK_S = 1.0
+API_HOST = b"kubernetes.default.svc"
+TOKEN_REVIEWS_PATH = "/apis/authentication.k8s.io/v1/tokenreviews"
+POLL_INTERVAL_S = 1.0
 
 
-class InCluster:
+class InClusterProxy:
     """A proxy between the Vault pods of one machine and the Kubernetes API.
 
     Parameters
@@ -40,88 +40,92 @@ class InCluster:
     """
 
     def __init__(
-        self, machine: str, pods: Pods, admin: Callable[[], KubeClient], serving: Callable[[], ssl.SSLContext]
+        self,
+        machine: str,
+        pods: LocalPodRuntime,
+        create_admin_client: Callable[[], KubeClient],
+        get_server_tls: Callable[[], ssl.SSLContext],
     ) -> None:
         self._machine = machine
         self._pods = pods
-        self._admin = admin
-        self._serving = serving
-        self._door = Listener("127.0.0.1", 0, self._proxy)
-        self._told: dict[str, tuple[float | None, bool]] = {}
-        self._labelling = asyncio.create_task(
-            again_and_again(self._label, LOOK_S), name=f"labels on {machine}"
+        self._create_admin_client = create_admin_client
+        self._get_server_tls = get_server_tls
+        self._listener = Listener("127.0.0.1", 0, self._handle_connection)
+        self._published_states: dict[str, tuple[float | None, bool]] = {}
+        self._label_task = asyncio.create_task(
+            repeat_forever(self._update_leader_labels, POLL_INTERVAL_S), name=f"labels on {machine}"
         )
-        pods.proxies[machine] = self._door.port
+        pods.proxies[machine] = self._listener.port
 
     async def close(self) -> None:
         """Stop the proxy and the label updates."""
         self._pods.proxies.pop(self._machine, None)
-        await end(self._labelling)
-        await self._door.end()
+        await cancel_and_wait(self._label_task)
+        await self._listener.end()
 
-    async def _label(self) -> None:
+    async def _update_leader_labels(self) -> None:
         """Label each pod with whether its server is the leader, like ``service_registration "kubernetes"``."""
         for key, container in self._pods.containers(self._machine):
-            if not container.label:
+            if not container.active_label:
                 continue
-            state = container.started_at, await container.leads()
-            if self._told.get(key) != state:
+            state = container.started_at, await container.is_vault_active()
+            if self._published_states.get(key) != state:
                 namespace, _, name = key.partition("/")
-                patch = {"metadata": {"labels": {container.label: json.dumps(state[1])}}}
+                patch = {"metadata": {"labels": {container.active_label: json.dumps(state[1])}}}
                 path = f"/api/v1/namespaces/{namespace}/pods/{name}"
                 with contextlib.suppress(KubeError):
-                    await self._as(container.account, "PATCH", path, patch, MERGE)
-                    self._told[key] = state
+                    await self._request_as(container.account, "PATCH", path, patch, MERGE_PATCH)
+                    self._published_states[key] = state
 
-    async def _as(
-        self, account: str, method: str, path: str, body: Any, kind: str = "application/json"
+    async def _request_as(
+        self, account: str, method: str, path: str, body: Any, content_type: str = "application/json"
     ) -> Any:
-        client = self._admin()
+        client = self._create_admin_client()
         try:
             user = f"system:serviceaccount:{account}"
             return await client.request(
-                method, path, body=body, content_type=kind, timeout_s=5.0, acting_as=user
+                method, path, body=body, content_type=content_type, timeout_s=5.0, acting_as=user
             )
         finally:
             await client.close()
 
-    async def _proxy(self, accepted: socket.socket, peer: Address) -> None:
+    async def _handle_connection(self, accepted: socket.socket, peer: Address) -> None:
         """Serve one CONNECT tunnel carrying one TokenReview. The proxy credentials name the service account."""
-        reader, writer = await streams(accepted)
+        reader, writer = await open_streams(accepted)
         try:
             connect_head = await reader.readuntil(b"\r\n\r\n")
-            if not re.match(rb"CONNECT %b(\.cluster\.local)?:443 " % re.escape(API), connect_head):
-                await _answer(writer, 502, {"message": "no such host"})
+            if not re.match(rb"CONNECT %b(\.cluster\.local)?:443 " % re.escape(API_HOST), connect_head):
+                await _write_json_response(writer, 502, {"message": "no such host"})
                 return
-            credentials = _header(connect_head, b"Proxy-Authorization").removeprefix(b"Basic ")
+            credentials = _get_header(connect_head, b"Proxy-Authorization").removeprefix(b"Basic ")
             account = base64.b64decode(credentials).decode()
             writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
-            await writer.start_tls(self._serving())
+            await writer.start_tls(self._get_server_tls())
             head = await reader.readuntil(b"\r\n\r\n")
-            body = await reader.readexactly(int(_header(head, b"Content-Length") or 0))
-            await _answer(writer, *await self._reviewed(account, head, body))
+            body = await reader.readexactly(int(_get_header(head, b"Content-Length") or 0))
+            await _write_json_response(writer, *await self._forward_token_review(account, head, body))
         except (OSError, EOFError, ValueError):
             return
         finally:
             abort(writer.transport)
 
-    async def _reviewed(self, account: str, head: bytes, body: bytes) -> tuple[int, Any]:
-        if not head.startswith(f"POST {REVIEWS} ".encode()):
+    async def _forward_token_review(self, account: str, head: bytes, body: bytes) -> tuple[int, Any]:
+        if not head.startswith(f"POST {TOKEN_REVIEWS_PATH} ".encode()):
             return 404, {"message": "the emulator forwards only TokenReviews from pods"}
         try:
             review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", **json.loads(body)}
-            return 201, await self._as(account, "POST", REVIEWS, review)
+            return 201, await self._request_as(account, "POST", TOKEN_REVIEWS_PATH, review)
         except KubeError as error:
             return error.code or 502, {"message": str(error)}
 
 
-def _header(head: bytes, name: bytes) -> bytes:
+def _get_header(head: bytes, name: bytes) -> bytes:
     match = re.search(rb"(?im)^%b: *(.*?)\r$" % name, head)
     return match[1] if match else b""
 
 
-async def _answer(writer: asyncio.StreamWriter, code: int, said: Any) -> None:
-    body = json.dumps(said).encode()
+async def _write_json_response(writer: asyncio.StreamWriter, code: int, payload: Any) -> None:
+    body = json.dumps(payload).encode()
     head = f"HTTP/1.1 {code} \r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
     writer.write(f"{head}\r\n\r\n".encode() + body)
     await writer.drain()

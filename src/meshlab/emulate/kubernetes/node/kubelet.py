@@ -14,23 +14,23 @@ from pathlib import Path
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.client.informer import Informer
 from meshlab.emulate.kubernetes.client.leader import LEASES
-from meshlab.emulate.kubernetes.controllers.base import Recorder
+from meshlab.emulate.kubernetes.controllers.base import KubeEventRecorder
 from meshlab.emulate.kubernetes.node import mirror
-from meshlab.emulate.kubernetes.node.mounts import Mounts, NotMountable
-from meshlab.emulate.kubernetes.node.podstatus import pod_status
-from meshlab.emulate.kubernetes.node.runtime import Network, PodRuntime, RunState
-from meshlab.emulate.kubernetes.node.serving import KubeletTls, Serving
+from meshlab.emulate.kubernetes.node.mounts import MountResolver, PodMountError
+from meshlab.emulate.kubernetes.node.podstatus import build_pod_status
+from meshlab.emulate.kubernetes.node.runtime import PodNetworkStatus, PodRuntime, PodRuntimeState
+from meshlab.emulate.kubernetes.node.serving import KubeletServer, KubeletTls
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.network.api_faults import Weather
+from meshlab.emulate.network.api_faults import ApiFaultInjector
 
 log = logging.getLogger(__name__)
 
 NODES = BY_PATH[("", "v1", "nodes")]
 PODS = BY_PATH[("", "v1", "pods")]
 _LEASE_NAMESPACE = "kube-node-lease"
-_NO_NETWORK = (
+_NETWORK_NOT_READY_MESSAGE = (
     "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady"
     " message:Network plugin returns error: cni plugin not initialized"
 )
@@ -69,7 +69,7 @@ class KubeletTimes:
     renew_s: float = 10.0
     status_s: float = 10.0
     report_s: float = 300.0
-    look_s: float = 0.5
+    poll_interval_s: float = 0.5
     """How often pod state is read from the runtime. The real kubelet does so every second."""
     sync_s: float = 60.0
     """How often ConfigMap and Secret files are refreshed. Changing a pod annotation refreshes them immediately."""
@@ -100,36 +100,38 @@ class Kubelet:
         facts: NodeFacts,
         client: KubeClient,
         runtime: PodRuntime,
-        folder_of: Callable[[str], Path],
+        resolve_path: Callable[[str], Path],
         tls: KubeletTls,
         *,
         port: int = 0,
         published_port: int = 10250,
         times: KubeletTimes | None = None,
-        weather: Weather | None = None,
-        static: Callable[[], Sequence[Object]] = tuple,
-        network: Network | None = None,
+        fault_injector: ApiFaultInjector | None = None,
+        get_static_pods: Callable[[], Sequence[Object]] = tuple,
+        network: PodNetworkStatus | None = None,
     ) -> None:
         self._network = network
-        self._static = static
+        self._get_static_pods = get_static_pods
         self.facts = facts
         self.port = port
         self._client = client
         self._runtime = runtime
         self._published_port = published_port
         self._times = times or KubeletTimes()
-        self._mounts = Mounts(client, folder_of)
+        self._mounts = MountResolver(client, resolve_path)
         query = {"fieldSelector": f"spec.nodeName={facts.name}"}
         self._pods = Informer(client, PODS, query)
-        self._pods.listen(lambda kind, item: self._touched(item))
-        self._recorder = Recorder(client, "kubelet", facts.name)
+        self._pods.add_listener(lambda kind, item: self._on_pod_change(item))
+        self._recorder = KubeEventRecorder(client, "kubelet", facts.name)
         self._workers: dict[str, asyncio.Task[None]] = {}
-        self._wake: dict[str, asyncio.Event] = {}
+        self._wake_events: dict[str, asyncio.Event] = {}
         self._tasks: list[asyncio.Task[None]] = []
-        self._reported: dict[str, Object] = {}
+        self._reported_statuses: dict[str, Object] = {}
         self._lease: Object | None = None
-        self._server = Serving(facts.address, runtime, tls, self._wake.__contains__, weather or Weather())
-        self._labelled = False
+        self._server = KubeletServer(
+            facts.address, runtime, tls, self._wake_events.__contains__, fault_injector or ApiFaultInjector()
+        )
+        self._labels_synced = False
 
     # --- lifecycle ---------------------------------------------------------------------------------------------
 
@@ -138,15 +140,15 @@ class Kubelet:
         self.port = await self._server.start(self.port)
         self._pods.start()
         self._tasks = [
-            asyncio.create_task(self._register(), name=f"kubelet {self.facts.name}"),
-            asyncio.create_task(self._renew(), name=f"node lease {self.facts.name}"),
-            asyncio.create_task(self._mirror(), name=f"mirror pods of {self.facts.name}"),
+            asyncio.create_task(self._run_node_status_loop(), name=f"kubelet {self.facts.name}"),
+            asyncio.create_task(self._run_lease_loop(), name=f"node lease {self.facts.name}"),
+            asyncio.create_task(self._run_mirror_pod_loop(), name=f"mirror pods of {self.facts.name}"),
         ]
 
-    def describe(self, facts: NodeFacts) -> None:
+    def update_facts(self, facts: NodeFacts) -> None:
         """Change the properties reported for the node."""
         self.facts = facts
-        self._labelled = False
+        self._labels_synced = False
 
     async def stop(self) -> None:
         """Stop the kubelet. Its pods keep running until the runtime stops them."""
@@ -162,7 +164,7 @@ class Kubelet:
 
     # --- node --------------------------------------------------------------------------------------------------
 
-    def _node(self) -> Object:
+    def _build_node(self) -> Object:
         facts = self.facts
         labels = {
             "kubernetes.io/hostname": facts.name,
@@ -193,7 +195,7 @@ class Kubelet:
     def _ready(self) -> bool:
         return self._network is None or self._network.configured
 
-    def _conditions(self, node: Object) -> list[Object]:
+    def _build_conditions(self, node: Object) -> list[Object]:
         now = meta.now()
         desired = (
             (
@@ -206,11 +208,11 @@ class Kubelet:
             ("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
             ("Ready", "True", "KubeletReady", "kubelet is posting ready status")
             if self._ready
-            else ("Ready", "False", "KubeletNotReady", _NO_NETWORK),
+            else ("Ready", "False", "KubeletNotReady", _NETWORK_NOT_READY_MESSAGE),
         )
         conditions = []
         for condition_type, value, reason, message in desired:
-            old = meta.condition(node, condition_type)
+            old = meta.find_condition(node, condition_type)
             unchanged = old is not None and old["status"] == value
             conditions.append(
                 {
@@ -224,7 +226,7 @@ class Kubelet:
             )
         return conditions
 
-    def _status(self, node: Object) -> Object:
+    def _build_node_status(self, node: Object) -> Object:
         facts = self.facts
         port = self._published_port or self.port
         return {
@@ -234,10 +236,10 @@ class Kubelet:
             ],
             "capacity": dict(facts.capacity),
             "allocatable": facts.capacity | facts.allocatable,
-            "conditions": self._conditions(node),
+            "conditions": self._build_conditions(node),
             "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
             "nodeInfo": {
-                "machineID": meta.name_of(node),
+                "machineID": meta.get_name(node),
                 "systemUUID": facts.boot_id,
                 "bootID": facts.boot_id,
                 "kernelVersion": facts.kernel,
@@ -250,29 +252,31 @@ class Kubelet:
             },
         }
 
-    async def _register(self) -> None:
+    async def _run_node_status_loop(self) -> None:
         """Register the node, then report its status every ``report_s`` and whenever the stored status is stale."""
         reported_at = 0.0
         loop = asyncio.get_running_loop()
         registered = False
         while True:
             try:
-                node = await self._present_node(registered)
+                node = await self._ensure_node(registered)
                 if not registered:
                     registered = True
-                    await self._recorder.event(node, "Normal", "Starting", "Starting kubelet.")
-                ready_condition = meta.condition(node, "Ready")
+                    await self._recorder.record(node, "Normal", "Starting", "Starting kubelet.")
+                ready_condition = meta.find_condition(node, "Ready")
                 is_ready = self._ready
                 readiness_stale = ready_condition is None or ready_condition["status"] != str(is_ready)
-                info_changed = self._status(node)["nodeInfo"] != node.get("status", {}).get("nodeInfo")
+                info_changed = self._build_node_status(node)["nodeInfo"] != node.get("status", {}).get(
+                    "nodeInfo"
+                )
                 if readiness_stale or info_changed or loop.time() - reported_at >= self._times.report_s:
                     await self._client.update(
-                        NODES, {**node, "status": self._status(node)}, "status", timeout_s=10.0
+                        NODES, {**node, "status": self._build_node_status(node)}, "status", timeout_s=10.0
                     )
                     reported_at = loop.time()
                     if readiness_stale and is_ready:
                         message = f"Node {self.facts.name} status is now: NodeReady"
-                        await self._recorder.event(node, "Normal", "NodeReady", message)
+                        await self._recorder.record(node, "Normal", "NodeReady", message)
                 # Like fastNodeStatusUpdate, report immediately when the node becomes ready.
                 due = loop.time() + self._times.status_s
                 while self._ready == is_ready and (remaining_s := due - loop.time()) > 0:  # noqa: ASYNC110
@@ -281,20 +285,20 @@ class Kubelet:
                 log.debug("kubelet %s: %s", self.facts.name, error)
                 await asyncio.sleep(min(1.0, self._times.status_s))
 
-    async def _present_node(self, registered: bool) -> Object:
+    async def _ensure_node(self, registered: bool) -> Object:
         """Fetch or create the Node object and sync its labels.
 
         A kubelet registers only once, so it does not recreate a deleted Node (kubelet_node_status.go,
         ``registrationCompleted``).
         """
-        desired = self._node()
+        desired = self._build_node()
         try:
             node = await self._client.get(NODES, "", self.facts.name, timeout_s=10.0)
         except KubeError as error:
             if error.code != 404 or registered:
                 raise
             return await self._client.create(NODES, desired, timeout_s=10.0)
-        if self._labelled:
+        if self._labels_synced:
             return node
         facts = self.facts
         current_labels = node["metadata"].get("labels") or {}
@@ -302,16 +306,16 @@ class Kubelet:
         if labels != current_labels:
             body = {**node, "metadata": {**node["metadata"], "labels": labels}}
             node = await self._client.update(NODES, body, timeout_s=10.0)
-        self._labelled = facts is self.facts
+        self._labels_synced = facts is self.facts
         return node
 
-    async def _renew(self) -> None:
+    async def _run_lease_loop(self) -> None:
         """Renew the node lease periodically. After failures, back off exponentially from 0.2 s to 7 s."""
         backoff_s = 0.2
         name = self.facts.name
         while True:
             try:
-                await self._renew_once(name)
+                await self._renew_lease(name)
                 backoff_s = 0.2
                 await asyncio.sleep(self._times.renew_s * (1 + 0.04 * random.random()))
             except KubeError as error:
@@ -319,7 +323,7 @@ class Kubelet:
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(7.0, backoff_s * 2)
 
-    async def _renew_once(self, name: str) -> None:
+    async def _renew_lease(self, name: str) -> None:
         spec = {
             "holderIdentity": name,
             "leaseDurationSeconds": max(1, round(self._times.lease_s)),
@@ -338,40 +342,42 @@ class Kubelet:
 
     # --- pods --------------------------------------------------------------------------------------------------
 
-    async def _mirror(self) -> None:
+    async def _run_mirror_pod_loop(self) -> None:
         while True:
             with contextlib.suppress(KubeError):
-                await mirror.show(self._client, self.facts.name, self._static(), [*self._pods.items.values()])
-            await asyncio.sleep(2 * self._times.look_s)
+                await mirror.sync_mirror_pods(
+                    self._client, self.facts.name, self._get_static_pods(), [*self._pods.items.values()]
+                )
+            await asyncio.sleep(2 * self._times.poll_interval_s)
 
-    def _touched(self, pod: Object) -> None:
-        key = meta.key_of(pod)
-        if key in self._wake:
-            self._wake[key].set()
+    def _on_pod_change(self, pod: Object) -> None:
+        key = meta.get_key(pod)
+        if key in self._wake_events:
+            self._wake_events[key].set()
         elif key in self._pods.items:
-            self._wake[key] = asyncio.Event()
-            self._workers[key] = asyncio.create_task(self._work(key), name=f"pod {key}")
+            self._wake_events[key] = asyncio.Event()
+            self._workers[key] = asyncio.create_task(self._run_pod_worker(key), name=f"pod {key}")
 
-    async def _work(self, key: str) -> None:
+    async def _run_pod_worker(self, key: str) -> None:
         """Run successive pods with this key until none is left."""
         try:
             while (pod := self._pods.items.get(key)) is not None:
-                await self._one_life(key, pod)
+                await self._run_pod(key, pod)
         finally:
-            self._wake.pop(key, None)
+            self._wake_events.pop(key, None)
             self._workers.pop(key, None)
-            self._reported.pop(key, None)
+            self._reported_statuses.pop(key, None)
             if key in self._pods.items and self._tasks:
-                self._touched(self._pods.items[key])
+                self._on_pod_change(self._pods.items[key])
 
-    async def _one_life(self, key: str, pod: Object) -> None:
+    async def _run_pod(self, key: str, pod: Object) -> None:
         uid = pod["metadata"]["uid"]
         old_status = pod.get("status", {})
         statuses = old_status.get("containerStatuses") or []
         started_before = any("running" in (status.get("state") or {}) for status in statuses)
         prior_restarts = sum(status.get("restartCount", 0) for status in statuses[:1]) + int(started_before)
         start_time = old_status.get("startTime") or meta.now()
-        running = self._adopted(key, pod)
+        running = self._can_adopt(key, pod)
         if running:
             prior_restarts = 0
         waiting_message = ""
@@ -381,93 +387,105 @@ class Kubelet:
             deleted = current is None or current["metadata"]["uid"] != uid
             try:
                 if deleted or (current is not None and current["metadata"].get("deletionTimestamp")):
-                    await self._end(key, pod if deleted or current is None else current, running, deleted)
+                    await self._terminate_pod(
+                        key, pod if deleted or current is None else current, running, deleted
+                    )
                     return
                 assert current is not None
                 if not running and not meta.is_finished(current):
-                    running, waiting_message = await self._begin(key, current, waiting_message)
+                    running, waiting_message = await self._start_pod(key, current, waiting_message)
                 elif running:
-                    last_refresh = await self._synced(key, current, last_refresh)
-                await self._report(key, current, running, start_time, waiting_message, prior_restarts)
+                    last_refresh = await self._refresh_mounts(key, current, last_refresh)
+                await self._report_pod_status(
+                    key, current, running, start_time, waiting_message, prior_restarts
+                )
             except KubeError as error:
                 log.debug("pod %s on %s: %s", key, self.facts.name, error)
-            await self._pause(key)
+            await self._wait_for_change(key)
 
-    def _adopted(self, key: str, pod: Object) -> bool:
+    def _can_adopt(self, key: str, pod: Object) -> bool:
         """Return whether the pod is still running from before a kubelet restart."""
-        return bool(pod.get("status", {}).get("startTime")) and self._runs(key)
+        return bool(pod.get("status", {}).get("startTime")) and self._is_in_runtime(key)
 
-    def _runs(self, key: str) -> bool:
+    def _is_in_runtime(self, key: str) -> bool:
         try:
             self._runtime.state(key)
         except KeyError:
             return False
         return True
 
-    async def _pause(self, key: str) -> None:
-        wake = self._wake[key]
+    async def _wait_for_change(self, key: str) -> None:
+        wake = self._wake_events[key]
         try:
-            async with asyncio.timeout(self._times.look_s):
+            async with asyncio.timeout(self._times.poll_interval_s):
                 await wake.wait()
         except TimeoutError:
             return
         wake.clear()
 
-    async def _begin(self, key: str, pod: Object, waiting: str) -> tuple[bool, str]:
+    async def _start_pod(self, key: str, pod: Object, waiting_message: str) -> tuple[bool, str]:
         """Try to start the pod. Return whether it started and, if not, the reason."""
         if self._network is not None and not self._network.up and not pod["spec"].get("hostNetwork"):
-            return False, f"network is not ready: {_NO_NETWORK}"
+            return False, f"network is not ready: {_NETWORK_NOT_READY_MESSAGE}"
         try:
-            mounted = await self._mounts.of(pod)
-        except NotMountable as error:
-            if str(error) != waiting:
-                await self._recorder.event(pod, "Warning", "FailedMount", str(error))
+            mounted = await self._mounts.resolve(pod)
+        except PodMountError as error:
+            if str(error) != waiting_message:
+                await self._recorder.record(pod, "Warning", "FailedMount", str(error))
             return False, str(error)
         for container in pod["spec"]["containers"]:
             message = f'Container image "{container["image"]}" already present on machine'
-            await self._recorder.event(pod, "Normal", "Pulled", message)
-        if self._runs(key):  # An earlier kubelet started this pod, or another with the same name.
+            await self._recorder.record(pod, "Normal", "Pulled", message)
+        if self._is_in_runtime(key):  # An earlier kubelet started this pod, or another with the same name.
             await self._runtime.stop(self.facts.name, key, 0.0)
         await self._runtime.start(self.facts.name, pod, mounted.volumes, mounted.config)
         for container in pod["spec"]["containers"]:
-            await self._recorder.event(pod, "Normal", "Started", f"Started container {container['name']}")
+            await self._recorder.record(pod, "Normal", "Started", f"Started container {container['name']}")
         return True, ""
 
-    async def _synced(self, key: str, pod: Object, last: tuple[object, float]) -> tuple[object, float]:
+    async def _refresh_mounts(
+        self, key: str, pod: Object, last: tuple[object, float]
+    ) -> tuple[object, float]:
         """Refresh a running pod's mounted files if due. Return the annotations and time of the last refresh."""
         annotations = pod["metadata"].get("annotations")
         now = time.monotonic()
         if annotations == last[0] and now - last[1] < self._times.sync_s:
             return last
-        with contextlib.suppress(NotMountable):  # Keep the existing files.
-            self._runtime.renew(key, await self._mounts.files(pod))
+        with contextlib.suppress(PodMountError):  # Keep the existing files.
+            self._runtime.renew(key, await self._mounts.fetch_config_files(pod))
         return annotations, now
 
-    async def _report(
-        self, key: str, pod: Object, running: bool, since: str, waiting: str, base: int
+    async def _report_pod_status(
+        self, key: str, pod: Object, running: bool, start_time: str, waiting_message: str, prior_restarts: int
     ) -> None:
-        if running and not self._runs(key):
+        if running and not self._is_in_runtime(key):
             return  # The machine just lost power.
-        state: RunState | None = self._runtime.state(key) if running else None
+        state: PodRuntimeState | None = self._runtime.state(key) if running else None
         address = self._runtime.address(key) if running else ""
-        new_status = pod_status(
-            pod, state, host=self.facts.address, address=address, started=since, waiting=waiting, base=base
+        new_status = build_pod_status(
+            pod,
+            state,
+            host=self.facts.address,
+            address=address,
+            started=start_time,
+            waiting_message=waiting_message,
+            prior_restarts=prior_restarts,
         )
         stored_status = pod.get("status") or {}
         same_phase = stored_status.get("phase") == new_status["phase"]
         same_phase_and_readiness = same_phase and meta.is_ready(pod) == meta.is_ready({"status": new_status})
         if stored_status == new_status or (
-            same_phase_and_readiness and self._reported.get(key) == new_status
+            same_phase_and_readiness and self._reported_statuses.get(key) == new_status
         ):
             return
         body = {**pod, "status": new_status}
         try:
             self._pods.put(await self._client.update(PODS, body, "status", timeout_s=10.0))
-            self._reported[key] = new_status
+            self._reported_statuses[key] = new_status
         except KubeError as error:
             if error.code == 409:
                 fresh = await self._client.get(
-                    PODS, meta.namespace_of(pod), meta.name_of(pod), timeout_s=10.0
+                    PODS, meta.get_namespace(pod), meta.get_name(pod), timeout_s=10.0
                 )
                 if fresh["metadata"]["uid"] == pod["metadata"]["uid"]:
                     self._pods.put(fresh)
@@ -476,17 +494,17 @@ class Kubelet:
             else:
                 raise
 
-    async def _end(self, key: str, pod: Object, running: bool, gone: bool) -> None:
+    async def _terminate_pod(self, key: str, pod: Object, running: bool, deleted: bool) -> None:
         """Stop a pod within its grace period, then delete it from the API."""
         metadata = pod["metadata"]
         grace_s = metadata.get("deletionGracePeriodSeconds")
         if running:
             for container in pod["spec"]["containers"]:
-                await self._recorder.event(
+                await self._recorder.record(
                     pod, "Normal", "Killing", f"Stopping container {container['name']}"
                 )
             await self._runtime.stop(self.facts.name, key, float(30 if grace_s is None else grace_s))
-        if gone:
+        if deleted:
             return
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
         while True:

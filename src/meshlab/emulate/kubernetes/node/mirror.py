@@ -11,19 +11,21 @@ from collections.abc import Iterable, Sequence
 
 from meshlab.emulate.kubernetes.client.client import KubeClient
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import Object
 
-MIRROR = "kubernetes.io/config.mirror"
+MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 """The annotation that holds the hash of the mirrored static pod."""
 
 
-def mirrored(pod: Object) -> str:
+def get_mirror_hash(pod: Object) -> str:
     """Return the hash of the mirrored static pod, or an empty string if this is not a mirror pod."""
-    return str((pod["metadata"].get("annotations") or {}).get(MIRROR, ""))
+    return str((pod["metadata"].get("annotations") or {}).get(MIRROR_ANNOTATION, ""))
 
 
-async def show(client: KubeClient, node: str, static: Sequence[Object], bound: Iterable[Object]) -> None:
+async def sync_mirror_pods(
+    client: KubeClient, node: str, static_pods: Sequence[Object], bound_pods: Iterable[Object]
+) -> None:
     """Create a node's missing mirror pods and delete its outdated ones.
 
     Raises
@@ -31,26 +33,26 @@ async def show(client: KubeClient, node: str, static: Sequence[Object], bound: I
     KubeError
         An API request failed.
     """
-    pods = resource_named("pods")
-    desired = {_hash(pod): pod for pod in static}
-    existing = {mirrored(pod): pod for pod in bound if mirrored(pod)}
+    pods = get_resource("pods")
+    desired = {_hash_pod(pod): pod for pod in static_pods}
+    existing = {get_mirror_hash(pod): pod for pod in bound_pods if get_mirror_hash(pod)}
     for digest, pod in existing.items():
         if digest in desired:
             continue
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        await client.delete(pods, meta.namespace_of(pod), meta.name_of(pod), options)
+        await client.delete(pods, meta.get_namespace(pod), meta.get_name(pod), options)
     for digest in sorted(desired.keys() - existing.keys()):
-        owner = await client.get(resource_named("nodes"), "", node, timeout_s=10.0)
-        await client.create(pods, _mirror(desired[digest], owner), timeout_s=10.0)
+        owner = await client.get(get_resource("nodes"), "", node, timeout_s=10.0)
+        await client.create(pods, _build_mirror_pod(desired[digest], owner), timeout_s=10.0)
 
 
-def _hash(pod: Object) -> str:
+def _hash_pod(pod: Object) -> str:
     return hashlib.sha256(json.dumps(pod, sort_keys=True).encode()).hexdigest()[:32]
 
 
-def _mirror(pod: Object, node: Object) -> Object:
-    name = meta.name_of(node)
-    digest = _hash(pod)
+def _build_mirror_pod(pod: Object, node: Object) -> Object:
+    name = meta.get_name(node)
+    digest = _hash_pod(pod)
     owner = {
         "apiVersion": "v1",
         "kind": "Node",
@@ -60,9 +62,9 @@ def _mirror(pod: Object, node: Object) -> Object:
     }
     metadata = {
         **pod["metadata"],
-        "name": f"{meta.name_of(pod)}-{name}",
+        "name": f"{meta.get_name(pod)}-{name}",
         "annotations": {
-            MIRROR: digest,
+            MIRROR_ANNOTATION: digest,
             "kubernetes.io/config.hash": digest,
             "kubernetes.io/config.source": "http",
         },

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.defaults import containers
+from meshlab.emulate.kubernetes.objects.defaults import iter_containers
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
@@ -19,19 +19,19 @@ CLAIMS = BY_PATH[("", "v1", "persistentvolumeclaims")]
 VOLUMES = BY_PATH[("", "v1", "persistentvolumes")]
 
 
-class NotMountable(Exception):
+class PodMountError(Exception):
     """A volume or environment source is not available yet. The message is used for the kubelet's event."""
 
 
 @dataclass
-class Mounted:
+class PodMounts:
     """The host directory of each data volume, and the files of each ConfigMap, Secret or projected source."""
 
     volumes: dict[str, Path] = field(default_factory=dict)
     config: dict[str, dict[str, bytes]] = field(default_factory=dict)
 
 
-def content(item: Object) -> dict[str, bytes]:
+def decode_files(item: Object) -> dict[str, bytes]:
     """Return the entries of a ConfigMap or Secret as file contents by name."""
     files: dict[str, bytes] = {}
     if item["kind"] == "Secret":
@@ -41,13 +41,13 @@ def content(item: Object) -> dict[str, bytes]:
     return files
 
 
-def _picked(files: dict[str, bytes], items: list[Object] | None) -> dict[str, bytes]:
+def _select_items(files: dict[str, bytes], items: list[Object] | None) -> dict[str, bytes]:
     if not items:
         return files
     return {item["path"]: files[item["key"]] for item in items if item["key"] in files}
 
 
-class Mounts:
+class MountResolver:
     """Resolve the mounts of one machine's pods.
 
     Parameters
@@ -56,11 +56,11 @@ class Mounts:
         Maps a machine path (``/var/mnt/...``) to a host directory. Raises ValueError if that is impossible.
     """
 
-    def __init__(self, client: KubeClient, folder_of: Callable[[str], Path]) -> None:
+    def __init__(self, client: KubeClient, resolve_path: Callable[[str], Path]) -> None:
         self._client = client
-        self._folder_of = folder_of
+        self._resolve_path = resolve_path
 
-    async def of(self, pod: Object) -> Mounted:
+    async def resolve(self, pod: Object) -> PodMounts:
         """Resolve all volumes and environment sources of a pod.
 
         Raises
@@ -68,14 +68,14 @@ class Mounts:
         PodMountError
             A required source is missing.
         """
-        mounts = Mounted()
+        mounts = PodMounts()
         for volume in pod["spec"].get("volumes") or ():
-            await self._volume(pod, volume, mounts)
-        for container in containers(pod["spec"]):
-            await self._variables(pod, container, mounts)
+            await self._add_volume(pod, volume, mounts)
+        for container in iter_containers(pod["spec"]):
+            await self._add_env_sources(pod, container, mounts)
         return mounts
 
-    async def files(self, pod: Object) -> dict[str, dict[str, bytes]]:
+    async def fetch_config_files(self, pod: Object) -> dict[str, dict[str, bytes]]:
         """Fetch the current files of a pod's ConfigMap and Secret volumes, by volume name.
 
         Raises
@@ -83,47 +83,51 @@ class Mounts:
         PodMountError
             A required ConfigMap or Secret is missing.
         """
-        mounts = Mounted()
+        mounts = PodMounts()
         for volume in pod["spec"].get("volumes") or ():
             if "configMap" in volume or "secret" in volume:
-                await self._volume(pod, volume, mounts)
+                await self._add_volume(pod, volume, mounts)
         return mounts.config
 
-    async def _volume(self, pod: Object, volume: Object, found: Mounted) -> None:
+    async def _add_volume(self, pod: Object, volume: Object, mounts: PodMounts) -> None:
         name = volume["name"]
-        namespace = meta.namespace_of(pod)
+        namespace = meta.get_namespace(pod)
         if "persistentVolumeClaim" in volume:
-            found.volumes[name] = await self._claimed(
+            mounts.volumes[name] = await self._resolve_claim_path(
                 name, namespace, volume["persistentVolumeClaim"]["claimName"]
             )
         elif "hostPath" in volume:
-            found.volumes[name] = self._on_disk(name, volume["hostPath"]["path"])
+            mounts.volumes[name] = self._resolve_host_path(name, volume["hostPath"]["path"])
         elif "configMap" in volume:
             source = volume["configMap"]
-            files = await self._object(
+            files = await self._fetch_object_files(
                 name, namespace, "ConfigMap", source["name"], bool(source.get("optional"))
             )
-            found.config[name] = _picked(files, source.get("items"))
+            mounts.config[name] = _select_items(files, source.get("items"))
         elif "secret" in volume:
             source = volume["secret"]
-            files = await self._object(
+            files = await self._fetch_object_files(
                 name, namespace, "Secret", source["secretName"], bool(source.get("optional"))
             )
-            found.config[name] = _picked(files, source.get("items"))
+            mounts.config[name] = _select_items(files, source.get("items"))
         elif "projected" in volume:
-            found.config[name] = await self._projected(pod, name, volume["projected"].get("sources") or [])
+            mounts.config[name] = await self._fetch_projected_files(
+                pod, name, volume["projected"].get("sources") or []
+            )
 
-    async def _projected(self, pod: Object, volume: str, sources: list[Object]) -> dict[str, bytes]:
-        namespace = meta.namespace_of(pod)
+    async def _fetch_projected_files(
+        self, pod: Object, volume: str, sources: list[Object]
+    ) -> dict[str, bytes]:
+        namespace = meta.get_namespace(pod)
         files = dict[str, bytes]()
         for source in sources:
             for kind, field_name in (("ConfigMap", "configMap"), ("Secret", "secret")):
                 if field_name in source:
                     selector = source[field_name]
-                    all_files = await self._object(
+                    all_files = await self._fetch_object_files(
                         volume, namespace, kind, selector["name"], bool(selector.get("optional"))
                     )
-                    files |= _picked(all_files, selector.get("items"))
+                    files |= _select_items(all_files, selector.get("items"))
             if "serviceAccountToken" in source:
                 token_source = source["serviceAccountToken"]
                 account = pod["spec"].get("serviceAccountName", "default")
@@ -132,7 +136,7 @@ class Mounts:
                     "boundObjectRef": {
                         "kind": "Pod",
                         "apiVersion": "v1",
-                        "name": meta.name_of(pod),
+                        "name": meta.get_name(pod),
                         "uid": pod["metadata"]["uid"],
                     },
                 }
@@ -144,35 +148,35 @@ class Mounts:
                 files[token_source["path"]] = response["status"]["token"].encode()
             for item in (source.get("downwardAPI") or {}).get("items") or ():
                 reference = (item.get("fieldRef") or {}).get("fieldPath", "")
-                values = {"metadata.namespace": namespace, "metadata.name": meta.name_of(pod)}
+                values = {"metadata.namespace": namespace, "metadata.name": meta.get_name(pod)}
                 files[item["path"]] = values.get(reference, "").encode()
         return files
 
-    async def _object(
+    async def _fetch_object_files(
         self, volume: str, namespace: str, kind: str, name: str, optional: bool
     ) -> dict[str, bytes]:
         resource = SECRETS if kind == "Secret" else CONFIG_MAPS
         try:
-            return content({"kind": kind, **await self._client.get(resource, namespace, name)})
+            return decode_files({"kind": kind, **await self._client.get(resource, namespace, name)})
         except KubeError as error:
             if error.code != 404:
                 raise
             if optional:
                 return {}
             message = f'MountVolume.SetUp failed for volume "{volume}" : {kind.lower()} "{name}" not found'
-            raise NotMountable(message) from None
+            raise PodMountError(message) from None
 
-    def _on_disk(self, volume: str, path: str) -> Path:
+    def _resolve_host_path(self, volume: str, path: str) -> Path:
         try:
-            return self._folder_of(path)
+            return self._resolve_path(path)
         except ValueError as error:
-            raise NotMountable(f'MountVolume.SetUp failed for volume "{volume}" : {error}') from None
+            raise PodMountError(f'MountVolume.SetUp failed for volume "{volume}" : {error}') from None
 
-    async def _claimed(self, volume: str, namespace: str, claim_name: str) -> Path:
+    async def _resolve_claim_path(self, volume: str, namespace: str, claim_name: str) -> Path:
         claim = await self._client.get(CLAIMS, namespace, claim_name)
         name = claim["spec"].get("volumeName")
         if not name or claim.get("status", {}).get("phase") != "Bound":
-            raise NotMountable(
+            raise PodMountError(
                 f'Unable to attach or mount volumes: persistentvolumeclaim "{claim_name}" is not bound'
             )
         persistent_volume = await self._client.get(VOLUMES, "", name)
@@ -180,16 +184,16 @@ class Mounts:
             persistent_volume["spec"].get("local") or persistent_volume["spec"].get("hostPath") or {}
         ).get("path")
         if path is None:
-            raise NotMountable(
+            raise PodMountError(
                 f'MountVolume.SetUp failed for volume "{name}" : only local volumes can be mounted here'
             )
-        folder = self._on_disk(name, path)
+        folder = self._resolve_host_path(name, path)
         if not folder.is_dir():
             message = f'MountVolume.NewMounter initialization failed for volume "{name}" : path "{path}" does not exist'
-            raise NotMountable(message)
+            raise PodMountError(message)
         return folder
 
-    async def _variables(self, pod: Object, container: Object, found: Mounted) -> None:
+    async def _add_env_sources(self, pod: Object, container: Object, mounts: PodMounts) -> None:
         references: list[tuple[str, str, bool]] = []
         for source in container.get("envFrom") or ():
             for kind, field_name in (("ConfigMap", "configMapRef"), ("Secret", "secretRef")):
@@ -203,10 +207,10 @@ class Mounts:
                     selector = source[field_name]
                     references.append((kind, selector["name"], bool(selector.get("optional"))))
         for kind, name, optional in references:
-            if name not in found.config:
+            if name not in mounts.config:
                 try:
-                    found.config[name] = await self._object(
-                        name, meta.namespace_of(pod), kind, name, optional
+                    mounts.config[name] = await self._fetch_object_files(
+                        name, meta.get_namespace(pod), kind, name, optional
                     )
-                except NotMountable:
-                    raise NotMountable(f'Error: {kind.lower()} "{name}" not found') from None
+                except PodMountError:
+                    raise PodMountError(f'Error: {kind.lower()} "{name}" not found') from None

@@ -12,13 +12,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 from meshlab.emulate.kubernetes.client.client import KubeClient
-from meshlab.emulate.kubernetes.client.informer import Informer, Informers
-from meshlab.emulate.kubernetes.node.policies import Direction, End, allowed
-from meshlab.emulate.network.fabric import Opening
-from meshlab.emulate.pods.pods import Pods
-from meshlab.emulate.processes.tasks import again_and_again, end
+from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
+from meshlab.emulate.kubernetes.node.policies import Direction, PolicyEndpoint, is_connection_allowed
+from meshlab.emulate.network.fabric import ConnectionAttempt
+from meshlab.emulate.pods.pods import LocalPodRuntime
+from meshlab.emulate.processes.tasks import cancel_and_wait, repeat_forever
 
-_PLUGINS = (
+_CNI_IMAGES = (
     "siderolabs/flannel",
     "flannel-io/flannel",
     "flannel/flannel",
@@ -26,9 +26,9 @@ _PLUGINS = (
     "calico/node",
     "meshlab/cni",
 )
-_KEEPERS = ("networking/kube-network-policies", "cilium/cilium", "calico/node")
+_POLICY_ENFORCER_IMAGES = ("networking/kube-network-policies", "cilium/cilium", "calico/node")
 """Both tuples hold suffixes of image names."""
-LOOK_S = 0.2
+POLL_INTERVAL_S = 0.2
 
 
 class PodNetwork:
@@ -47,89 +47,91 @@ class PodNetwork:
     def __init__(
         self,
         machine: str,
-        pods: Pods,
+        pods: LocalPodRuntime,
         folder: Path,
-        client: Callable[[], KubeClient],
+        create_client: Callable[[], KubeClient],
         on_configured: Callable[[], None],
     ) -> None:
         self._machine = machine
         self._pods = pods
-        self._client = client
+        self._create_client = create_client
         self._on_configured = on_configured
-        self._file = folder / "10-pods.conflist"
-        self.configured = self._file.exists()
-        self._known: Informers | None = None
-        self._looking = asyncio.create_task(again_and_again(self._look, LOOK_S), name=f"network of {machine}")
+        self._config_file = folder / "10-pods.conflist"
+        self.configured = self._config_file.exists()
+        self._informers: InformerFactory | None = None
+        self._poll_task = asyncio.create_task(
+            repeat_forever(self._poll_plugins, POLL_INTERVAL_S), name=f"network of {machine}"
+        )
 
     @property
     def up(self) -> bool:
         """Whether new pods get a network. Unlike real plugins, this waits until the policies are synced."""
-        if self._runs(_KEEPERS) and not (
-            self._known and all(informer.synced.is_set() for informer in self._read())
+        if self._is_any_image_running(_POLICY_ENFORCER_IMAGES) and not (
+            self._informers and all(informer.synced.is_set() for informer in self._get_informers())
         ):
             return False
-        return self.configured and self._runs(_PLUGINS)
+        return self.configured and self._is_any_image_running(_CNI_IMAGES)
 
-    def admits(self, opening: Opening) -> bool:
+    def admits(self, opening: ConnectionAttempt) -> bool:
         """Return whether policies allow a connection from or to this machine. A node can always reach its pods."""
-        if self._known is None:
+        if self._informers is None:
             return True
-        source = self._end(self._pods.of_process(opening.pid), opening.source)
-        target = self._end(self._pods.at(opening.host), opening.target)
+        source = self._resolve_endpoint(self._pods.find_by_pid(opening.pid), opening.source)
+        target = self._resolve_endpoint(self._pods.find_by_address(opening.host), opening.target)
         if opening.source == opening.target and (source.pod is None or source.address == target.address):
             return True
         machines: dict[Direction, str] = {"Ingress": opening.target, "Egress": opening.source}
-        policies = self._read()[0].items.values()
+        policies = self._get_informers()[0].items.values()
         return all(
-            allowed(policies, direction, source, target, opening.port)
+            is_connection_allowed(policies, direction, source, target, opening.port)
             for direction, machine in machines.items()
             if machine == self._machine
         )
 
     async def close(self) -> None:
         """Stop polling and stop the informers."""
-        await end(self._looking)
-        await self._forget()
+        await cancel_and_wait(self._poll_task)
+        await self._stop_informers()
 
-    async def _look(self) -> None:
-        if not self.configured and self._runs(_PLUGINS):
-            self._file.parent.mkdir(parents=True, exist_ok=True)
-            self._file.write_text("{}\n")
+    async def _poll_plugins(self) -> None:
+        if not self.configured and self._is_any_image_running(_CNI_IMAGES):
+            self._config_file.parent.mkdir(parents=True, exist_ok=True)
+            self._config_file.write_text("{}\n")
             self.configured = True
             self._on_configured()
-        if not self._runs(_KEEPERS):
-            await self._forget()
-        elif self._known is None:
-            self._known = Informers(self._client())
-            self._read()
+        if not self._is_any_image_running(_POLICY_ENFORCER_IMAGES):
+            await self._stop_informers()
+        elif self._informers is None:
+            self._informers = InformerFactory(self._create_client())
+            self._get_informers()
 
-    async def _forget(self) -> None:
-        informers, self._known = self._known, None
+    async def _stop_informers(self) -> None:
+        informers, self._informers = self._informers, None
         if informers is not None:
             await informers.stop()
             await informers.client.close()
 
-    def _runs(self, images: tuple[str, ...]) -> bool:
+    def _is_any_image_running(self, images: tuple[str, ...]) -> bool:
         running = (container.image.partition("@")[0] for _, container in self._pods.containers(self._machine))
         return any(name.rsplit(":", 1)[0].endswith(images) for name in running)
 
-    def _read(self) -> tuple[Informer, Informer, Informer]:
-        assert self._known is not None
-        get_informer = self._known.of
+    def _get_informers(self) -> tuple[Informer, Informer, Informer]:
+        assert self._informers is not None
+        get_informer = self._informers.get_informer
         return (
             get_informer("networkpolicies", "networking.k8s.io"),
             get_informer("pods"),
             get_informer("namespaces"),
         )
 
-    def _end(self, key: str | None, machine: str) -> End:
+    def _resolve_endpoint(self, key: str | None, machine: str) -> PolicyEndpoint:
         if key is None:
-            return End(self._pods.address_of_machine(machine))
-        _, pods, namespaces = self._read()
+            return PolicyEndpoint(self._pods.get_machine_address(machine))
+        _, pods, namespaces = self._get_informers()
         namespace, _, name = key.partition("/")
         pod = pods.items.get(key) or {
             "metadata": {"name": name, "namespace": namespace},
             "spec": {"containers": []},
         }
         labels = (namespaces.items.get(namespace) or {}).get("metadata", {}).get("labels") or {}
-        return End(self._pods.address(key), pod, labels)
+        return PolicyEndpoint(self._pods.address(key), pod, labels)

@@ -5,41 +5,43 @@ from __future__ import annotations
 import datetime
 import hashlib
 
-from meshlab.emulate.kubernetes.node.runtime import RunState
+from meshlab.emulate.kubernetes.node.runtime import PodRuntimeState
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.status import Object
 
 
-def stamp(seconds: float) -> str:
+def format_timestamp(seconds: float) -> str:
     """Format Unix seconds as a Kubernetes timestamp."""
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _condition(pod: Object, kind: str, good: bool, reason: str, message: str) -> Object:
-    value = "True" if good else "False"
-    old = meta.condition(pod, kind)
+def _build_condition(pod: Object, condition_type: str, is_true: bool, reason: str, message: str) -> Object:
+    value = "True" if is_true else "False"
+    old = meta.find_condition(pod, condition_type)
     changed = old is None or old["status"] != value
     entry: Object = {
-        "type": kind,
+        "type": condition_type,
         "status": value,
         "lastProbeTime": None,
         "lastTransitionTime": meta.now() if changed or old is None else old.get("lastTransitionTime"),
     }
-    if not good and reason:
+    if not is_true and reason:
         entry |= {"reason": reason, "message": message}
     return {k: v for k, v in entry.items() if v is not None}
 
 
-def _waiting_reason(message: str) -> str:
+def _parse_waiting_reason(message: str) -> str:
     head = message.partition(":")[0].strip()
     return head if head.isidentifier() else "ContainerCreating"
 
 
-def _containers(pod: Object, state: RunState | None, waiting: str, base: int) -> list[Object]:
+def _build_container_statuses(
+    pod: Object, state: PodRuntimeState | None, waiting_message: str, prior_restarts: int
+) -> list[Object]:
     statuses = []
     for container in pod["spec"]["containers"]:
         container_state = state.containers.get(container["name"]) if state is not None else None
-        restarts = (container_state.restarts if container_state is not None else 0) + base
+        restarts = (container_state.restarts if container_state is not None else 0) + prior_restarts
         digest = hashlib.sha256(
             f"{pod['metadata']['uid']}/{container['name']}/{restarts}".encode()
         ).hexdigest()
@@ -58,7 +60,7 @@ def _containers(pod: Object, state: RunState | None, waiting: str, base: int) ->
             "started": bool(container_state is not None and container_state.started),
         }
         if running and state is not None and state.started_at is not None:
-            entry["state"] = {"running": {"startedAt": stamp(state.started_at)}}
+            entry["state"] = {"running": {"startedAt": format_timestamp(state.started_at)}}
             entry["containerID"] = f"containerd://{digest}"
             entry["imageID"] = (
                 f"{container['image']}@sha256:{hashlib.sha256(container['image'].encode()).hexdigest()}"
@@ -72,14 +74,14 @@ def _containers(pod: Object, state: RunState | None, waiting: str, base: int) ->
                 }
             }
         else:
-            message = waiting
+            message = waiting_message
             if not message and state is not None:
                 message = container_state.message if container_state is not None else state.message
-            reason: Object = {"reason": _waiting_reason(message)}
+            reason: Object = {"reason": _parse_waiting_reason(message)}
             if message:
                 reason["message"] = message
             entry["state"] = {"waiting": reason}
-        if container_state is not None and (code := container_state.ended_before) is not None:
+        if container_state is not None and (code := container_state.previous_exit_code) is not None:
             code = code if code >= 0 else 128 - code  # A negative code is a signal number.
             entry["lastState"] = {
                 "terminated": {"exitCode": code, "reason": "Error" if code else "Completed"}
@@ -88,15 +90,15 @@ def _containers(pod: Object, state: RunState | None, waiting: str, base: int) ->
     return statuses
 
 
-def pod_status(
+def build_pod_status(
     pod: Object,
-    state: RunState | None,
+    state: PodRuntimeState | None,
     *,
     host: str,
     address: str,
     started: str,
-    waiting: str = "",
-    base: int = 0,
+    waiting_message: str = "",
+    prior_restarts: int = 0,
 ) -> Object:
     """Build the ``status`` of a pod.
 
@@ -115,11 +117,11 @@ def pod_status(
     unready = f"containers with unready status: [{' '.join(names)}]"
     reason = "PodCompleted" if phase == "Succeeded" else "ContainersNotReady"
     conditions = [
-        _condition(pod, "PodReadyToStartContainers", state is not None, "", ""),
-        _condition(pod, "Initialized", True, "", ""),
-        _condition(pod, "Ready", ready, reason, unready),
-        _condition(pod, "ContainersReady", ready, reason, unready),
-        _condition(pod, "PodScheduled", True, "", ""),
+        _build_condition(pod, "PodReadyToStartContainers", state is not None, "", ""),
+        _build_condition(pod, "Initialized", True, "", ""),
+        _build_condition(pod, "Ready", ready, reason, unready),
+        _build_condition(pod, "ContainersReady", ready, reason, unready),
+        _build_condition(pod, "PodScheduled", True, "", ""),
     ]
     managed_types = {c["type"] for c in conditions}
     conditions += [c for c in pod.get("status", {}).get("conditions") or () if c["type"] not in managed_types]
@@ -130,7 +132,7 @@ def pod_status(
         "hostIPs": [{"ip": host}],
         "startTime": started,
         "qosClass": pod.get("status", {}).get("qosClass", "BestEffort"),
-        "containerStatuses": _containers(pod, state, waiting, base),
+        "containerStatuses": _build_container_statuses(pod, state, waiting_message, prior_restarts),
     }
     if state is not None and address:
         status |= {"podIP": address, "podIPs": [{"ip": address}]}

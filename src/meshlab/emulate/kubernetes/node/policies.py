@@ -21,63 +21,75 @@ Direction = Literal["Ingress", "Egress"]
 
 
 @dataclass(frozen=True)
-class End:
+class PolicyEndpoint:
     """The source or target of a connection. ``pod`` is None if the address belongs to a machine."""
 
     address: str
     pod: Object | None = None
-    namespace: Mapping[str, str] = field(default_factory=dict)
+    namespace_labels: Mapping[str, str] = field(default_factory=dict)
 
 
-def allowed(policies: Iterable[Object], direction: Direction, source: End, target: End, port: int) -> bool:
+def is_connection_allowed(
+    policies: Iterable[Object],
+    direction: Direction,
+    source: PolicyEndpoint,
+    target: PolicyEndpoint,
+    port: int,
+) -> bool:
     """Return whether the target's ``Ingress`` policies, or the source's ``Egress`` policies, allow a connection."""
     local, remote, peers_key = (target, source, "from") if direction == "Ingress" else (source, target, "to")
-    applicable = [policy for policy in policies if direction in _types(policy) and _selects(policy, local)]
+    applicable = [
+        policy for policy in policies if direction in _get_policy_types(policy) and _selects(policy, local)
+    ]
     if not applicable:
         return True
     for policy in applicable:
         for rule in policy["spec"].get(direction.lower()) or ():
             peers = rule.get(peers_key) or ()
-            if not _any(peers, [_is(peer, remote, meta.namespace_of(policy)) for peer in peers]):
+            if not _is_empty_or_matched(
+                peers, [_matches_peer(peer, remote, meta.get_namespace(policy)) for peer in peers]
+            ):
                 continue
             ports = rule.get("ports") or ()
-            if _any(ports, [_at(port_rule, target, port) for port_rule in ports]):
+            if _is_empty_or_matched(ports, [_matches_port(port_rule, target, port) for port_rule in ports]):
                 return True
     return False
 
 
-def _any(named: object, fitting: list[bool]) -> bool:
+def _is_empty_or_matched(entries: object, results: list[bool]) -> bool:
     """Return whether any entry matched. An empty list of peers or ports matches everything."""
-    return not named or any(fitting)
+    return not entries or any(results)
 
 
-def _types(policy: Object) -> list[str]:
+def _get_policy_types(policy: Object) -> list[str]:
     spec = policy["spec"]
     return list(spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])])
 
 
-def _selects(policy: Object, end: End) -> bool:
-    return _is({"podSelector": policy["spec"].get("podSelector") or {}}, end, meta.namespace_of(policy))
+def _selects(policy: Object, endpoint: PolicyEndpoint) -> bool:
+    return _matches_peer(
+        {"podSelector": policy["spec"].get("podSelector") or {}}, endpoint, meta.get_namespace(policy)
+    )
 
 
-def _is(peer: Object, end: End, namespace: str) -> bool:
+def _matches_peer(peer: Object, endpoint: PolicyEndpoint, namespace: str) -> bool:
     if "ipBlock" in peer:
         block = peer["ipBlock"]
-        address = ipaddress.ip_address(end.address)
+        address = ipaddress.ip_address(endpoint.address)
         within = [address in ipaddress.ip_network(cidr) for cidr in (block["cidr"], *block.get("except", ()))]
         # In Cilium an ipBlock never matches a pod (docs.cilium.io, "Network Policy"). Kubernetes leaves this
         # undefined.
-        return end.pod is None and within[0] and not any(within[1:])
-    if end.pod is None:
+        return endpoint.pod is None and within[0] and not any(within[1:])
+    if endpoint.pod is None:
         return False
     if "namespaceSelector" in peer:
-        in_namespace = matches(peer["namespaceSelector"], end.namespace)
+        in_namespace = matches(peer["namespaceSelector"], endpoint.namespace_labels)
     else:
-        in_namespace = meta.namespace_of(end.pod) == namespace
-    return in_namespace and matches(peer.get("podSelector", {}), end.pod["metadata"].get("labels") or {})
+        in_namespace = meta.get_namespace(endpoint.pod) == namespace
+    return in_namespace and matches(peer.get("podSelector", {}), endpoint.pod["metadata"].get("labels") or {})
 
 
-def _at(rule: Object, target: End, port: int) -> bool:
+def _matches_port(rule: Object, target: PolicyEndpoint, port: int) -> bool:
     if rule.get("protocol", "TCP") != "TCP":
         return False
     rule_port = rule.get("port", port)

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Protocol
 
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.pods.commands import Ran
-from meshlab.emulate.processes.output import Wish
+from meshlab.emulate.pods.commands import ExecResult
+from meshlab.emulate.processes.output import ContainerLogOptions
 
 
-class ContainerRun(Protocol):
+class ContainerRuntimeState(Protocol):
     """The state of one container. ``started`` means that its startup probe has passed."""
 
     @property
@@ -30,10 +30,10 @@ class ContainerRun(Protocol):
     def message(self) -> str: ...
 
     @property
-    def ended_before(self) -> int | None: ...
+    def previous_exit_code(self) -> int | None: ...
 
 
-class RunState(Protocol):
+class PodRuntimeState(Protocol):
     """The state of a pod and its containers. ``started_at`` is in Unix seconds."""
 
     @property
@@ -52,10 +52,10 @@ class RunState(Protocol):
     def started_at(self) -> float | None: ...
 
     @property
-    def containers(self) -> Mapping[str, ContainerRun]: ...
+    def containers(self) -> Mapping[str, ContainerRuntimeState]: ...
 
 
-class Network(Protocol):
+class PodNetworkStatus(Protocol):
     """Whether a CNI plugin has ever been ``configured`` on a machine, and whether it is ``up`` now."""
 
     @property
@@ -80,10 +80,12 @@ class PodRuntime(Protocol):
 
     def renew(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None: ...
 
-    def run(self, pod_key: str, container: str, command: Sequence[str]) -> Ran: ...
+    def run(self, pod_key: str, container: str, command: Sequence[str]) -> ExecResult: ...
 
-    def state(self, pod_key: str) -> RunState: ...
+    def state(self, pod_key: str) -> PodRuntimeState: ...
 
-    def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncIterator[bytes]: ...
+    def logs(
+        self, pod_key: str, container: str | None, options: ContainerLogOptions
+    ) -> AsyncIterator[bytes]: ...
 
     def address(self, pod_key: str) -> str: ...

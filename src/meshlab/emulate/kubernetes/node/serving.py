@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.node import spdy
 from meshlab.emulate.kubernetes.node.runtime import PodRuntime
-from meshlab.emulate.kubernetes.node.streaming import execute, forward
+from meshlab.emulate.kubernetes.node.streaming import forward_ports, stream_exec_result
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.api_faults import Weather
-from meshlab.emulate.network.sockets import dialled, listening
+from meshlab.emulate.network.api_faults import ApiFaultInjector
+from meshlab.emulate.network.sockets import connect_from, create_listening_socket
 from meshlab.emulate.pods.vault import API_PORT
-from meshlab.emulate.processes.output import Wish
+from meshlab.emulate.processes.output import ContainerLogOptions
 from meshlab.live.key_pair import load_pair
 
 if TYPE_CHECKING:
     from aiohttp import web
 
-CONNECT_S = 30.0
+CONNECT_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class KubeletTls:
     key: bytes = field(repr=False)
     client_ca: bytes
 
-    def context(self) -> ssl.SSLContext:
+    def create_context(self) -> ssl.SSLContext:
         """Create a server TLS context that requires a client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         load_pair(context, self.certificate, self.key)
@@ -41,17 +41,22 @@ class KubeletTls:
         return context
 
 
-class Serving:
+class KubeletServer:
     """The kubelet API of the machine at ``address``. ``has_pod`` checks whether a ``namespace/name`` is bound to it."""
 
     def __init__(
-        self, address: str, runtime: PodRuntime, tls: KubeletTls, has: Callable[[str], bool], weather: Weather
+        self,
+        address: str,
+        runtime: PodRuntime,
+        tls: KubeletTls,
+        has_pod: Callable[[str], bool],
+        fault_injector: ApiFaultInjector,
     ) -> None:
         self._address = address
         self._runtime = runtime
         self._tls = tls
-        self._has = has
-        self._weather = weather
+        self._has_pod = has_pod
+        self._fault_injector = fault_injector
         self._runner: web.AppRunner | None = None
 
     async def start(self, port: int) -> int:
@@ -59,14 +64,14 @@ class Serving:
         from aiohttp import web
 
         application = web.Application()
-        application.router.add_get("/healthz", self._healthz)
-        application.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
-        application.router.add_get("/exec/{namespace}/{pod}/{container}", self._exec)
-        application.router.add_get("/portForward/{namespace}/{pod}", self._forward)
+        application.router.add_get("/healthz", self._handle_healthz)
+        application.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._handle_logs)
+        application.router.add_get("/exec/{namespace}/{pod}/{container}", self._handle_exec)
+        application.router.add_get("/portForward/{namespace}/{pod}", self._handle_port_forward)
         runner = web.AppRunner(application, access_log=None, handler_cancellation=True, shutdown_timeout=0.5)
         await runner.setup()
-        listen_socket = listening("127.0.0.1", port)
-        await web.SockSite(runner, listen_socket, ssl_context=self._tls.context()).start()
+        listen_socket = create_listening_socket("127.0.0.1", port)
+        await web.SockSite(runner, listen_socket, ssl_context=self._tls.create_context()).start()
         self._runner = runner
         return int(runner.addresses[0][1])
 
@@ -76,20 +81,20 @@ class Serving:
         if runner is not None:
             await runner.cleanup()
 
-    async def _healthz(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_healthz(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         return web.Response(text="ok")
 
-    async def _logs(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_logs(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         container = request.match_info["container"]
-        if not self._has(key):
+        if not self._has_pod(key):
             return web.Response(status=404, text=f'pod "{key}" not found')
         try:
-            log_options = Wish.of(request.query)
+            log_options = ContainerLogOptions.from_query(request.query)
         except ValueError as error:
             return web.Response(status=400, text=f"Unable to decode query: {error}")
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
@@ -113,36 +118,36 @@ class Serving:
         await response.write_eof()
         return response
 
-    async def _exec(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_exec(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
-        if not self._has(key):
+        if not self._has_pod(key):
             return web.Response(status=404, text="pod does not exist")
         command = request.query.getall("command", [])
         try:
             result = await asyncio.to_thread(self._runtime.run, key, request.match_info["container"], command)
         except KeyError as error:
             return web.Response(status=500, text=f"container not found ({error})")
-        return await execute(request, result)
+        return await stream_exec_result(request, result)
 
-    async def _forward(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_port_forward(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
-        if not self._has(key):
+        if not self._has_pod(key):
             return web.Response(status=404, text="pod does not exist")
         address = self._runtime.address(key)
         source_address = loopback(self._address)
 
         async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 return await asyncio.open_connection(
-                    sock=await dialled(loopback(address), port, source_address)
+                    sock=await connect_from(loopback(address), port, source_address)
                 )
 
-        if spdy.wanted(request):
+        if spdy.is_requested(request):
             return await spdy.tunnel(request, connect)
         ports = [int(port) for port in request.query.get("port", "").split(",")]
-        fault = self._weather.strikes("vault") if ports == [API_PORT] else None
-        return await forward(request, ports, connect, fault)
+        fault = self._fault_injector.draw_fault("vault") if ports == [API_PORT] else None
+        return await forward_ports(request, ports, connect, fault)

@@ -44,7 +44,7 @@ _DICTIONARY = b"".join(struct.pack(">I", len(word)) + word.encode() for word in 
 )
 
 
-def wanted(request: web.Request) -> bool:
+def is_requested(request: web.Request) -> bool:
     """Return whether the request offers the SPDY tunnel subprotocol."""
     return PROTOCOL in request.headers.get("Sec-WebSocket-Protocol", "")
 
@@ -55,32 +55,32 @@ async def tunnel(request: web.Request, connect: Connect) -> web.StreamResponse:
 
     socket = web.WebSocketResponse(protocols=(PROTOCOL,))
     await socket.prepare(request)
-    session = _Session(socket, connect)
+    session = _SpdySession(socket, connect)
     buffer = bytearray()
     try:
         with contextlib.suppress(ConnectionError):
             async for message in socket:
                 buffer += message.data if isinstance(message.data, bytes) else b""
-                for frame in _frames(buffer):
-                    await session.take(*frame)
+                for frame in _consume_frames(buffer):
+                    await session.handle_frame(*frame)
     finally:
-        session.end()
+        session.close()
     return socket
 
 
-def _frames(unread: bytearray) -> Iterator[tuple[int, int, bytes]]:
+def _consume_frames(buffer: bytearray) -> Iterator[tuple[int, int, bytes]]:
     """Remove complete frames from the buffer and yield each as (first word, flags, payload)."""
-    while len(unread) >= 8:
-        first_word, second_word = struct.unpack_from(">II", unread)
+    while len(buffer) >= 8:
+        first_word, second_word = struct.unpack_from(">II", buffer)
         end = 8 + (second_word & 0xFFFFFF)
-        if len(unread) < end:
+        if len(buffer) < end:
             return
-        payload = bytes(unread[8:end])
-        del unread[:end]
+        payload = bytes(buffer[8:end])
+        del buffer[:end]
         yield first_word, second_word >> 24, payload
 
 
-def _headers(block: bytes) -> dict[str, str]:
+def _parse_headers(block: bytes) -> dict[str, str]:
     strings = []
     offset = 4
     while offset < len(block):
@@ -90,67 +90,72 @@ def _headers(block: bytes) -> dict[str, str]:
     return dict(zip(strings[::2], strings[1::2], strict=True))
 
 
-class _Session:
+class _SpdySession:
     """The streams of one websocket."""
 
     def __init__(self, socket: web.WebSocketResponse, connect: Connect) -> None:
         self._socket = socket
         self._connect = connect
-        self._unpack = zlib.decompressobj(zdict=_DICTIONARY)
-        self._pack = zlib.compressobj(zdict=_DICTIONARY)
-        self._for_errors: dict[str, int] = {}
-        self._open: dict[int, tuple[asyncio.StreamWriter, asyncio.Task[None]]] = {}
+        self._decompressor = zlib.decompressobj(zdict=_DICTIONARY)
+        self._compressor = zlib.compressobj(zdict=_DICTIONARY)
+        self._error_streams: dict[str, int] = {}
+        self._open_streams: dict[int, tuple[asyncio.StreamWriter, asyncio.Task[None]]] = {}
 
-    async def take(self, first: int, flags: int, held: bytes) -> None:
-        if first == _CONTROL | _SYN_STREAM:
-            await self._opened(int.from_bytes(held[:4]), _headers(self._unpack.decompress(held[10:])))
-        elif first == _CONTROL | _PING:
-            await self._send(first, held)
-        elif first == _CONTROL | _RESET:
-            self._close(int.from_bytes(held[:4]))
-        elif first in self._open:
-            writer = self._open[first][0]
+    async def handle_frame(self, first_word: int, flags: int, payload: bytes) -> None:
+        if first_word == _CONTROL | _SYN_STREAM:
+            await self._open_stream(
+                int.from_bytes(payload[:4]), _parse_headers(self._decompressor.decompress(payload[10:]))
+            )
+        elif first_word == _CONTROL | _PING:
+            await self._send(first_word, payload)
+        elif first_word == _CONTROL | _RESET:
+            self._close_stream(int.from_bytes(payload[:4]))
+        elif first_word in self._open_streams:
+            writer = self._open_streams[first_word][0]
             with contextlib.suppress(OSError):  # The pod closed the connection; the relay task reports that.
-                writer.write(held)
+                writer.write(payload)
                 await writer.drain()
                 if flags & _FIN:
                     writer.write_eof()
 
-    async def _opened(self, stream: int, said: dict[str, str]) -> None:
-        empty_headers = self._pack.compress(bytes(4)) + self._pack.flush(zlib.Z_SYNC_FLUSH)
+    async def _open_stream(self, stream: int, headers: dict[str, str]) -> None:
+        empty_headers = self._compressor.compress(bytes(4)) + self._compressor.flush(zlib.Z_SYNC_FLUSH)
         await self._send(_CONTROL | _SYN_REPLY, stream.to_bytes(4) + empty_headers)
-        if said["streamtype"] == "error":
-            self._for_errors[said["requestid"]] = stream
+        if headers["streamtype"] == "error":
+            self._error_streams[headers["requestid"]] = stream
             return
-        error_stream = self._for_errors.pop(said["requestid"])
+        error_stream = self._error_streams.pop(headers["requestid"])
         try:
-            reader, writer = await self._connect(int(said["port"]))
+            reader, writer = await self._connect(int(headers["port"]))
         except (OSError, TimeoutError) as error:
             await self._send(
-                error_stream, f"error forwarding port {said['port']} to pod: {error}".encode(), _FIN
+                error_stream, f"error forwarding port {headers['port']} to pod: {error}".encode(), _FIN
             )
             await self._send(stream, b"", _FIN)
             return
-        self._open[stream] = writer, asyncio.create_task(self._answers(reader, stream, error_stream))
+        self._open_streams[stream] = (
+            writer,
+            asyncio.create_task(self._relay_from_pod(reader, stream, error_stream)),
+        )
 
-    async def _answers(self, reader: asyncio.StreamReader, stream: int, errors: int) -> None:
+    async def _relay_from_pod(self, reader: asyncio.StreamReader, stream: int, error_stream: int) -> None:
         with contextlib.suppress(ConnectionError):
             while data := await reader.read(32768):
                 await self._send(stream, data)
         with contextlib.suppress(ConnectionError):
-            for stream_id in (stream, errors):
+            for stream_id in (stream, error_stream):
                 await self._send(stream_id, b"", _FIN)
-        self._open.pop(stream)[0].close()
+        self._open_streams.pop(stream)[0].close()
 
-    async def _send(self, first: int, held: bytes, flags: int = 0) -> None:
-        await self._socket.send_bytes(struct.pack(">II", first, flags << 24 | len(held)) + held)
+    async def _send(self, first_word: int, payload: bytes, flags: int = 0) -> None:
+        await self._socket.send_bytes(struct.pack(">II", first_word, flags << 24 | len(payload)) + payload)
 
-    def _close(self, stream: int) -> None:
-        if stream in self._open:
-            writer, relay_task = self._open.pop(stream)
+    def _close_stream(self, stream: int) -> None:
+        if stream in self._open_streams:
+            writer, relay_task = self._open_streams.pop(stream)
             relay_task.cancel()
             writer.close()
 
-    def end(self) -> None:
-        for stream in list(self._open):
-            self._close(stream)
+    def close(self) -> None:
+        for stream in list(self._open_streams):
+            self._close_stream(stream)

@@ -12,38 +12,38 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from meshlab.emulate.network.api_faults import Trouble
-from meshlab.emulate.pods.commands import Ran
+from meshlab.emulate.network.api_faults import ApiFault
+from meshlab.emulate.pods.commands import ExecResult
 
 if TYPE_CHECKING:
     from aiohttp import web
 
 PROTOCOL = "v4.channel.k8s.io"
-_OUT = b"\x01"
-_ERRORS = b"\x02"
-_STATUS = b"\x03"
-_HANDSHAKE = 2
+_STDOUT_CHANNEL = b"\x01"
+_STDERR_CHANNEL = b"\x02"
+_STATUS_CHANNEL = b"\x03"
+_TLS_HANDSHAKE_WRITES = 2
 """The number of writes a TLS 1.3 client makes before it sends its request."""
 Connect = Callable[[int], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 """A function that opens a connection to a port of the pod."""
 
 
-async def execute(request: web.Request, ran: Ran) -> web.StreamResponse:
+async def stream_exec_result(request: web.Request, result: ExecResult) -> web.StreamResponse:
     """Send a command's output and exit status to the client."""
     from aiohttp import web
 
     socket = web.WebSocketResponse(protocols=("v5.channel.k8s.io", PROTOCOL))
     await socket.prepare(request)
     with contextlib.suppress(ConnectionError):
-        for channel, text in ((_OUT, ran.output), (_ERRORS, ran.errors)):
+        for channel, text in ((_STDOUT_CHANNEL, result.output), (_STDERR_CHANNEL, result.errors)):
             if text:
                 await socket.send_bytes(channel + text)
-        await socket.send_bytes(_STATUS + json.dumps(_status(ran.status)).encode())
+        await socket.send_bytes(_STATUS_CHANNEL + json.dumps(_build_exit_status(result.status)).encode())
         await socket.close()
     return socket
 
 
-def _status(code: int) -> dict[str, object]:
+def _build_exit_status(code: int) -> dict[str, object]:
     if code == 0:
         return {"metadata": {}, "status": "Success"}
     return {
@@ -55,8 +55,8 @@ def _status(code: int) -> dict[str, object]:
     }
 
 
-async def forward(
-    request: web.Request, ports: list[int], connect: Connect, trouble: Trouble | None = None
+async def forward_ports(
+    request: web.Request, ports: list[int], connect: Connect, fault: ApiFault | None = None
 ) -> web.StreamResponse:
     """Relay the client's channels to a pod. Channel 2i carries the data of port i, and 2i+1 its errors.
 
@@ -72,21 +72,21 @@ async def forward(
     client_writes = 0
 
     def should_drop() -> bool:
-        return trouble is not None and client_writes > _HANDSHAKE
+        return fault is not None and client_writes > _TLS_HANDSHAKE_WRITES
 
     try:
         for index, port in enumerate(ports):
             for channel in (2 * index, 2 * index + 1):
                 await socket.send_bytes(bytes([channel]) + port.to_bytes(2, "little"))
             try:
-                if trouble in (Trouble.THROTTLED, Trouble.FAILED):
+                if fault in (ApiFault.THROTTLED, ApiFault.FAILED):
                     raise ConnectionResetError("connection reset by peer")
                 reader, writer = await connect(port)
             except (OSError, TimeoutError) as error:
                 await socket.send_bytes(bytes([2 * index + 1]) + str(error).encode())
                 continue
             writers[2 * index] = writer
-            tasks.append(asyncio.create_task(_pump(reader, socket, 2 * index, should_drop)))
+            tasks.append(asyncio.create_task(_relay_from_pod(reader, socket, 2 * index, should_drop)))
         async for message in socket:
             if message.type == WSMsgType.BINARY and message.data and message.data[0] in writers:
                 client_writes += 1
@@ -102,10 +102,10 @@ async def forward(
     return socket
 
 
-async def _pump(
-    reader: asyncio.StreamReader, socket: web.WebSocketResponse, channel: int, lost: Callable[[], bool]
+async def _relay_from_pod(
+    reader: asyncio.StreamReader, socket: web.WebSocketResponse, channel: int, should_drop: Callable[[], bool]
 ) -> None:
     with contextlib.suppress(ConnectionError):
-        while (data := await reader.read(65536)) and not lost():
+        while (data := await reader.read(65536)) and not should_drop():
             await socket.send_bytes(bytes([channel]) + data)
         await socket.close()

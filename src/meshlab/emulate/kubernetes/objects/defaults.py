@@ -9,18 +9,18 @@ from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.status import Object
 
 
-def containers(spec: Object) -> Iterator[Object]:
+def iter_containers(spec: Object) -> Iterator[Object]:
     """Yield all containers of a pod spec, init containers first."""
     for field in ("initContainers", "containers", "ephemeralContainers"):
         yield from spec.get(field) or ()
 
 
-def _pull_policy(image: str) -> str:
+def _infer_pull_policy(image: str) -> str:
     tag = image.rsplit("/", 1)[-1]
     return "Always" if "@" not in tag and (":" not in tag or tag.endswith(":latest")) else "IfNotPresent"
 
 
-def _probe(probe: Object) -> None:
+def _set_probe_defaults(probe: Object) -> None:
     for field, value in (
         ("timeoutSeconds", 1),
         ("periodSeconds", 10),
@@ -34,7 +34,7 @@ def _probe(probe: Object) -> None:
         http.setdefault("path", "/")
 
 
-def pod_spec(spec: Object) -> None:
+def set_pod_spec_defaults(spec: Object) -> None:
     """Apply the defaults shared by pods and pod templates."""
     spec.setdefault("restartPolicy", "Always")
     spec.setdefault("terminationGracePeriodSeconds", 30)
@@ -45,16 +45,16 @@ def pod_spec(spec: Object) -> None:
         spec.setdefault("serviceAccount", spec["serviceAccountName"])
     elif spec.get("serviceAccount"):
         spec["serviceAccountName"] = spec["serviceAccount"]
-    for container in containers(spec):
+    for container in iter_containers(spec):
         container.setdefault("terminationMessagePath", "/dev/termination-log")
         container.setdefault("terminationMessagePolicy", "File")
-        container.setdefault("imagePullPolicy", _pull_policy(container.get("image", "")))
+        container.setdefault("imagePullPolicy", _infer_pull_policy(container.get("image", "")))
         container.setdefault("resources", {})
         for port in container.get("ports") or ():
             port.setdefault("protocol", "TCP")
         for name in ("livenessProbe", "readinessProbe", "startupProbe"):
             if name in container:
-                _probe(container[name])
+                _set_probe_defaults(container[name])
         limits = container["resources"].get("limits")
         if limits:
             requests = container["resources"].setdefault("requests", {})
@@ -74,9 +74,9 @@ def pod_spec(spec: Object) -> None:
             volume["emptyDir"] = {}
 
 
-def _pod(pod: Object) -> None:
+def _set_pod_defaults(pod: Object) -> None:
     spec = pod.setdefault("spec", {})
-    pod_spec(spec)
+    set_pod_spec_defaults(spec)
     spec.setdefault("enableServiceLinks", True)
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = "default"
@@ -89,7 +89,7 @@ def _pod(pod: Object) -> None:
                 {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}
             )
     pod.setdefault("status", {}).setdefault("phase", "Pending")
-    pod["status"].setdefault("qosClass", quality(spec))
+    pod["status"].setdefault("qosClass", compute_qos_class(spec))
 
 
 def _tolerates(toleration: Object, key: str) -> bool:
@@ -97,9 +97,9 @@ def _tolerates(toleration: Object, key: str) -> bool:
     return tolerated_key in ("", key) and toleration.get("effect", "") in ("", "NoExecute")
 
 
-def quality(spec: Object) -> str:
+def compute_qos_class(spec: Object) -> str:
     """Return Guaranteed, Burstable or BestEffort."""
-    resources = [c.get("resources") or {} for c in containers(spec)]
+    resources = [c.get("resources") or {} for c in iter_containers(spec)]
     if not any(r.get("requests") or r.get("limits") for r in resources):
         return "BestEffort"
     for entry in resources:
@@ -112,16 +112,16 @@ def quality(spec: Object) -> str:
     return "Guaranteed"
 
 
-def _counters(item: Object, *names: str) -> None:
+def _init_status_counters(item: Object, *names: str) -> None:
     for name in names:
         item.setdefault("status", {}).setdefault(name, 0)
 
 
-def _budget(item: Object) -> None:
-    _counters(item, "currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
+def _set_budget_defaults(item: Object) -> None:
+    _init_status_counters(item, "currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
 
 
-def _service(service: Object) -> None:
+def _set_service_defaults(service: Object) -> None:
     spec = service.setdefault("spec", {})
     spec.setdefault("type", "ClusterIP")
     spec.setdefault("sessionAffinity", "None")
@@ -136,7 +136,7 @@ def _service(service: Object) -> None:
     service.setdefault("status", {}).setdefault("loadBalancer", {})
 
 
-def _stateful_set(item: Object) -> None:
+def _set_stateful_set_defaults(item: Object) -> None:
     spec = item.setdefault("spec", {})
     spec.setdefault("replicas", 1)
     spec.setdefault("podManagementPolicy", "OrderedReady")
@@ -150,16 +150,16 @@ def _stateful_set(item: Object) -> None:
     ):
         strategy["rollingUpdate"].setdefault("partition", 0)
     spec.setdefault("persistentVolumeClaimRetentionPolicy", {"whenDeleted": "Retain", "whenScaled": "Retain"})
-    pod_spec(spec.setdefault("template", {}).setdefault("spec", {}))
+    set_pod_spec_defaults(spec.setdefault("template", {}).setdefault("spec", {}))
     for claim in spec.get("volumeClaimTemplates") or ():
         claim.setdefault("apiVersion", "v1")
         claim.setdefault("kind", "PersistentVolumeClaim")
         claim.setdefault("spec", {}).setdefault("volumeMode", "Filesystem")
         claim.setdefault("status", {}).setdefault("phase", "Pending")
-    _counters(item, "replicas", "availableReplicas")
+    _init_status_counters(item, "replicas", "availableReplicas")
 
 
-def _deployment(item: Object) -> None:
+def _set_deployment_defaults(item: Object) -> None:
     spec = item.setdefault("spec", {})
     spec.setdefault("replicas", 1)
     spec.setdefault("revisionHistoryLimit", 10)
@@ -170,43 +170,45 @@ def _deployment(item: Object) -> None:
         rolling = strategy.setdefault("rollingUpdate", {})
         rolling.setdefault("maxSurge", "25%")
         rolling.setdefault("maxUnavailable", "25%")
-    pod_spec(spec.setdefault("template", {}).setdefault("spec", {}))
+    set_pod_spec_defaults(spec.setdefault("template", {}).setdefault("spec", {}))
 
 
-def _replica_set(item: Object) -> None:
+def _set_replica_set_defaults(item: Object) -> None:
     spec = item.setdefault("spec", {})
     spec.setdefault("replicas", 1)
     if spec.get("template", {}).get("spec"):
-        pod_spec(spec["template"]["spec"])
-    _counters(item, "replicas")
+        set_pod_spec_defaults(spec["template"]["spec"])
+    _init_status_counters(item, "replicas")
 
 
-def _daemon_set(item: Object) -> None:
+def _set_daemon_set_defaults(item: Object) -> None:
     spec = item.setdefault("spec", {})
     spec.setdefault("revisionHistoryLimit", 10)
     strategy = spec.setdefault("updateStrategy", {})
     strategy.setdefault("type", "RollingUpdate")
     if strategy["type"] == "RollingUpdate":
         strategy.setdefault("rollingUpdate", {"maxSurge": 0, "maxUnavailable": 1})
-    pod_spec(spec.setdefault("template", {}).setdefault("spec", {}))
-    _counters(item, "currentNumberScheduled", "desiredNumberScheduled", "numberMisscheduled", "numberReady")
+    set_pod_spec_defaults(spec.setdefault("template", {}).setdefault("spec", {}))
+    _init_status_counters(
+        item, "currentNumberScheduled", "desiredNumberScheduled", "numberMisscheduled", "numberReady"
+    )
 
 
-def _claim(item: Object) -> None:
+def _set_claim_defaults(item: Object) -> None:
     item.setdefault("spec", {}).setdefault("volumeMode", "Filesystem")
     item.setdefault("status", {}).setdefault("phase", "Pending")
-    _finalizer(item, "kubernetes.io/pvc-protection")
+    _add_finalizer_on_create(item, "kubernetes.io/pvc-protection")
 
 
-def _volume(item: Object) -> None:
+def _set_volume_defaults(item: Object) -> None:
     spec = item.setdefault("spec", {})
     spec.setdefault("volumeMode", "Filesystem")
     spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
     item.setdefault("status", {}).setdefault("phase", "Pending")
-    _finalizer(item, "kubernetes.io/pv-protection")
+    _add_finalizer_on_create(item, "kubernetes.io/pv-protection")
 
 
-def _finalizer(item: Object, name: str) -> None:
+def _add_finalizer_on_create(item: Object, name: str) -> None:
     metadata = item["metadata"]
     if "resourceVersion" not in metadata and "uid" not in metadata:
         finalizers = metadata.setdefault("finalizers", [])
@@ -214,12 +216,12 @@ def _finalizer(item: Object, name: str) -> None:
             finalizers.append(name)
 
 
-def _storage_class(item: Object) -> None:
+def _set_storage_class_defaults(item: Object) -> None:
     item.setdefault("reclaimPolicy", "Delete")
     item.setdefault("volumeBindingMode", "Immediate")
 
 
-def _secret(item: Object) -> None:
+def _set_secret_defaults(item: Object) -> None:
     import base64
 
     string_data = item.pop("stringData", None)
@@ -230,7 +232,7 @@ def _secret(item: Object) -> None:
     item.setdefault("type", "Opaque")
 
 
-def _namespace(item: Object) -> None:
+def _set_namespace_defaults(item: Object) -> None:
     labels = item["metadata"].setdefault("labels", {})
     if item["metadata"].get("name"):
         labels["kubernetes.io/metadata.name"] = item["metadata"]["name"]
@@ -238,41 +240,41 @@ def _namespace(item: Object) -> None:
     item.setdefault("status", {}).setdefault("phase", "Active")
 
 
-def _binding(item: Object) -> None:
+def _set_role_binding_defaults(item: Object) -> None:
     item.get("roleRef", {}).setdefault("apiGroup", "rbac.authorization.k8s.io")
     for subject in item.get("subjects") or ():
         if subject.get("kind") in ("User", "Group"):
             subject.setdefault("apiGroup", "rbac.authorization.k8s.io")
 
 
-def _network_policy(item: Object) -> None:
+def _set_network_policy_defaults(item: Object) -> None:
     spec = item.setdefault("spec", {})
     spec.setdefault("podSelector", {})
     spec.setdefault("policyTypes", ["Ingress", "Egress"] if spec.get("egress") else ["Ingress"])
 
 
-_BY_KIND: dict[str, Callable[[Object], None]] = {
-    "Pod": _pod,
-    "Service": _service,
-    "StatefulSet": _stateful_set,
-    "Deployment": _deployment,
-    "ReplicaSet": _replica_set,
-    "DaemonSet": _daemon_set,
-    "PersistentVolumeClaim": _claim,
-    "PersistentVolume": _volume,
-    "StorageClass": _storage_class,
-    "Secret": _secret,
-    "Namespace": _namespace,
-    "RoleBinding": _binding,
-    "ClusterRoleBinding": _binding,
-    "NetworkPolicy": _network_policy,
-    "PodDisruptionBudget": _budget,
+_DEFAULTERS_BY_KIND: dict[str, Callable[[Object], None]] = {
+    "Pod": _set_pod_defaults,
+    "Service": _set_service_defaults,
+    "StatefulSet": _set_stateful_set_defaults,
+    "Deployment": _set_deployment_defaults,
+    "ReplicaSet": _set_replica_set_defaults,
+    "DaemonSet": _set_daemon_set_defaults,
+    "PersistentVolumeClaim": _set_claim_defaults,
+    "PersistentVolume": _set_volume_defaults,
+    "StorageClass": _set_storage_class_defaults,
+    "Secret": _set_secret_defaults,
+    "Namespace": _set_namespace_defaults,
+    "RoleBinding": _set_role_binding_defaults,
+    "ClusterRoleBinding": _set_role_binding_defaults,
+    "NetworkPolicy": _set_network_policy_defaults,
+    "PodDisruptionBudget": _set_budget_defaults,
 }
 
 
 def apply_defaults(kind: str, item: Object, schema: Object) -> None:
     """Fill in defaults in place, like kube-apiserver's defaulting and mutating admission."""
     schemas.fill_defaults(item, schema)
-    defaulter: Any = _BY_KIND.get(kind)
+    defaulter: Any = _DEFAULTERS_BY_KIND.get(kind)
     if defaulter is not None:
         defaulter(item)

@@ -25,9 +25,9 @@ from typing import Any
 from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.status import Object
 
-Element = tuple[str, Any]
-Path = tuple[Element, ...]
-FieldSet = frozenset[Path]
+PathElement = tuple[str, Any]
+FieldPath = tuple[PathElement, ...]
+FieldSet = frozenset[FieldPath]
 
 _ABSENT = object()
 _NEVER_OWNED = {
@@ -45,7 +45,7 @@ _NEVER_OWNED = {
 
 
 @dataclass(frozen=True)
-class Entry:
+class ManagedFieldsEntry:
     """One manager's entry of ``managedFields``."""
 
     manager: str
@@ -56,18 +56,18 @@ class Entry:
     fields: FieldSet
 
 
-def _keys(schema: Object) -> list[str] | None:
+def _get_list_map_keys(schema: Object) -> list[str] | None:
     if schema.get("x-kubernetes-list-type") == "map":
         return list(schema["x-kubernetes-list-map-keys"])
     return None
 
 
-def _element_key(value: Object, keys: list[str], element: Object) -> Element:
+def _build_element_key(value: Object, keys: list[str], element_schema: Object) -> PathElement:
     key_values = []
     for key in keys:
         child = value.get(key, _ABSENT)
         if child is _ABSENT:
-            child = (schemas.field(element, key) or {}).get("default", _ABSENT)
+            child = (schemas.get_field_schema(element_schema, key) or {}).get("default", _ABSENT)
         if child is not _ABSENT:
             key_values.append((key, child))
     return ("k", tuple(sorted(key_values)))
@@ -75,48 +75,48 @@ def _element_key(value: Object, keys: list[str], element: Object) -> Element:
 
 def _is_atomic(value: Any, schema: Object) -> bool:
     if isinstance(value, dict):
-        return bool(schema.get("x-kubernetes-map-type") == "atomic") or schemas.is_open(schema)
+        return bool(schema.get("x-kubernetes-map-type") == "atomic") or schemas.is_free_form(schema)
     if isinstance(value, list):
         return bool(schema.get("x-kubernetes-list-type", "atomic") == "atomic")
     return True
 
 
-def paths(value: Any, schema: Object, at: Path = ()) -> FieldSet:
+def collect_paths(value: Any, schema: Object, prefix: FieldPath = ()) -> FieldSet:
     """Return the paths of all fields set in a value."""
-    collected: set[Path] = set()
-    _collect(value, schema, at, collected)
+    collected: set[FieldPath] = set()
+    _collect(value, schema, prefix, collected)
     return frozenset(collected)
 
 
-def _collect(value: Any, schema: Object, at: Path, found: set[Path]) -> None:
-    if _is_atomic(value, schema) and at:
-        found.add(at)
+def _collect(value: Any, schema: Object, prefix: FieldPath, collected: set[FieldPath]) -> None:
+    if _is_atomic(value, schema) and prefix:
+        collected.add(prefix)
     elif isinstance(value, dict):
-        if not value and at:
-            found.add(at)
+        if not value and prefix:
+            collected.add(prefix)
         for name, child in value.items():
-            _collect(child, schemas.field(schema, name) or {}, (*at, ("f", name)), found)
+            _collect(child, schemas.get_field_schema(schema, name) or {}, (*prefix, ("f", name)), collected)
     elif isinstance(value, list):
-        keys = _keys(schema)
-        element_schema = schemas.items(schema)
+        keys = _get_list_map_keys(schema)
+        element_schema = schemas.get_item_schema(schema)
         if not value:
-            found.add(at)
+            collected.add(prefix)
         for child in value:
             if keys is None:
-                found.add((*at, ("v", json.dumps(child, sort_keys=True))))
+                collected.add((*prefix, ("v", json.dumps(child, sort_keys=True))))
             else:
-                child_path = (*at, _element_key(child, keys, element_schema))
-                found.add(child_path)
-                _collect(child, element_schema, child_path, found)
+                child_path = (*prefix, _build_element_key(child, keys, element_schema))
+                collected.add(child_path)
+                _collect(child, element_schema, child_path, collected)
 
 
-def owned(item: Object, schema: Object, subresource: str = "") -> FieldSet:
+def collect_ownable_paths(item: Object, schema: Object, subresource: str = "") -> FieldSet:
     """Return the paths in an object that a manager can own, excluding identity and server-set fields."""
-    all_paths = paths(item, schema)
+    all_paths = collect_paths(item, schema)
     return frozenset(path for path in all_paths if _can_own(path, subresource))
 
 
-def _can_own(path: Path, subresource: str) -> bool:
+def _can_own(path: FieldPath, subresource: str) -> bool:
     head = path[0][1]
     if head in ("apiVersion", "kind") or (len(path) == 1 and head == "metadata"):
         return False
@@ -125,21 +125,21 @@ def _can_own(path: Path, subresource: str) -> bool:
     return bool((head == "status") == (subresource == "status"))
 
 
-def lookup(value: Any, schema: Object, path: Path) -> Any:
+def lookup(value: Any, schema: Object, path: FieldPath) -> Any:
     """Return the value at a path, or a sentinel if the path is absent."""
     for position, (kind, name) in enumerate(path):
         if kind == "f":
             if not isinstance(value, dict) or name not in value:
                 return _ABSENT
             value = value[name]
-            schema = schemas.field(schema, name) or {}
+            schema = schemas.get_field_schema(schema, name) or {}
         elif kind == "v":
             member = json.loads(name)
             return member if isinstance(value, list) and member in value else _ABSENT
         else:
-            keys = _keys(schema) or []
-            element_schema = schemas.items(schema)
-            match = [v for v in value or [] if _element_key(v, keys, element_schema) == (kind, name)]
+            keys = _get_list_map_keys(schema) or []
+            element_schema = schemas.get_item_schema(schema)
+            match = [v for v in value or [] if _build_element_key(v, keys, element_schema) == (kind, name)]
             if not match:
                 return _ABSENT
             value = match[0]
@@ -158,16 +158,18 @@ def merge(live: Any, applied: Any, schema: Object) -> Any:
             return copy.deepcopy(applied)
         merged = dict(live) if isinstance(live, dict) else {}
         for name, value in applied.items():
-            merged[name] = merge(merged.get(name), value, schemas.field(schema, name) or {})
+            merged[name] = merge(merged.get(name), value, schemas.get_field_schema(schema, name) or {})
         return merged
-    keys = _keys(schema)
-    element_schema = schemas.items(schema)
+    keys = _get_list_map_keys(schema)
+    element_schema = schemas.get_item_schema(schema)
     result = list(live) if isinstance(live, list) else []
     if keys is None:
         return result + [v for v in applied if v not in result]
     for value in applied:
-        key = _element_key(value, keys, element_schema)
-        index = next((i for i, v in enumerate(result) if _element_key(v, keys, element_schema) == key), None)
+        key = _build_element_key(value, keys, element_schema)
+        index = next(
+            (i for i, v in enumerate(result) if _build_element_key(v, keys, element_schema) == key), None
+        )
         if index is None:
             result.append(copy.deepcopy(value))
         else:
@@ -175,7 +177,7 @@ def merge(live: Any, applied: Any, schema: Object) -> Any:
     return result
 
 
-def remove(value: Any, schema: Object, path: Path) -> Any:
+def remove(value: Any, schema: Object, path: FieldPath) -> Any:
     """Return the value with the given path removed."""
     (kind, name), rest = path[0], path[1:]
     if kind == "f":
@@ -185,7 +187,7 @@ def remove(value: Any, schema: Object, path: Path) -> Any:
         if not rest:
             remaining.pop(name)
         else:
-            remaining[name] = remove(remaining[name], schemas.field(schema, name) or {}, rest)
+            remaining[name] = remove(remaining[name], schemas.get_field_schema(schema, name) or {}, rest)
             if remaining[name] in ({}, []) and value[name] not in ({}, []):
                 remaining.pop(name)
         return remaining
@@ -193,60 +195,60 @@ def remove(value: Any, schema: Object, path: Path) -> Any:
         return value
     if kind == "v":
         return [v for v in value if v != json.loads(name)]
-    keys = _keys(schema) or []
-    element_schema = schemas.items(schema)
+    keys = _get_list_map_keys(schema) or []
+    element_schema = schemas.get_item_schema(schema)
     result = []
     for child in value:
-        if _element_key(child, keys, element_schema) != (kind, name):
+        if _build_element_key(child, keys, element_schema) != (kind, name):
             result.append(child)
         elif rest:
             result.append(remove(child, element_schema, rest))
     return result
 
 
-def encode(fields: Iterable[Path]) -> Object:
+def encode(fields: Iterable[FieldPath]) -> Object:
     """Encode a field set as FieldsV1."""
     tree: Object = {}
     all_paths = set(fields)
     for path in sorted(all_paths, key=repr):
         node = tree
         for element in path:
-            node = node.setdefault(_encoded(element), {})
-    _mark(tree, (), all_paths)
+            node = node.setdefault(_encode_element(element), {})
+    _mark_owned_parents(tree, (), all_paths)
     return tree
 
 
-def _mark(tree: Object, at: Path, whole: set[Path]) -> None:
+def _mark_owned_parents(tree: Object, prefix: FieldPath, all_paths: set[FieldPath]) -> None:
     for name, subtree in tree.items():
-        child_path = (*at, _decoded(name))
+        child_path = (*prefix, _decode_element(name))
         if subtree:
-            _mark(subtree, child_path, whole)
-            if child_path in whole:
+            _mark_owned_parents(subtree, child_path, all_paths)
+            if child_path in all_paths:
                 subtree["."] = {}
 
 
-def _encoded(element: Element) -> str:
+def _encode_element(element: PathElement) -> str:
     kind, value = element
     if kind == "k":
         return "k:" + json.dumps(dict(value), separators=(",", ":"))
     return f"{kind}:{value}"
 
 
-def _decoded(text: str) -> Element:
+def _decode_element(text: str) -> PathElement:
     kind, _, value = text.partition(":")
     if kind == "k":
         return ("k", tuple(sorted(json.loads(value).items())))
     return (kind, value)
 
 
-def decode(tree: Object, at: Path = ()) -> FieldSet:
+def decode(tree: Object, prefix: FieldPath = ()) -> FieldSet:
     """Decode FieldsV1 into a field set."""
-    collected: set[Path] = set()
+    collected: set[FieldPath] = set()
     for name, subtree in tree.items():
         if name == ".":
-            collected.add(at)
+            collected.add(prefix)
             continue
-        child_path = (*at, _decoded(name))
+        child_path = (*prefix, _decode_element(name))
         if subtree:
             collected |= decode(subtree, child_path)
         else:
@@ -254,10 +256,10 @@ def decode(tree: Object, at: Path = ()) -> FieldSet:
     return frozenset(collected)
 
 
-def entries(item: Object) -> list[Entry]:
+def parse_managed_fields(item: Object) -> list[ManagedFieldsEntry]:
     """Parse an object's ``managedFields``."""
     return [
-        Entry(
+        ManagedFieldsEntry(
             entry.get("manager", ""),
             entry.get("operation", ""),
             entry.get("subresource", ""),
@@ -269,10 +271,10 @@ def entries(item: Object) -> list[Entry]:
     ]
 
 
-def to_managed_fields(found: Iterable[Entry]) -> list[Object]:
+def to_managed_fields(manager_entries: Iterable[ManagedFieldsEntry]) -> list[Object]:
     """Encode entries as ``managedFields``, omitting those that own no fields."""
     result = []
-    for entry in sorted(found, key=lambda entry: (entry.operation, entry.time, entry.manager)):
+    for entry in sorted(manager_entries, key=lambda entry: (entry.operation, entry.time, entry.manager)):
         if not entry.fields:
             continue
         encoded: Object = {
@@ -289,7 +291,7 @@ def to_managed_fields(found: Iterable[Entry]) -> list[Object]:
     return result
 
 
-def shown(path: Path) -> str:
+def format_path(path: FieldPath) -> str:
     """Format a path for a conflict message, such as ``.spec.containers[name="x"].image``."""
     text = ""
     for kind, value in path:

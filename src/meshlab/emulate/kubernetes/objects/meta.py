@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.model import units
 
-_SAFE = "bcdfghjklmnpqrstvwxz2456789"
+_NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def now() -> str:
@@ -23,7 +23,7 @@ def now_micro() -> str:
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def after(seconds: float) -> str:
+def format_time_after(seconds: float) -> str:
     """Return the Kubernetes Time ``seconds`` from now."""
     moment = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -38,34 +38,34 @@ def new_uid() -> str:
     return str(uuid.uuid4())
 
 
-def suffix(length: int = 5) -> str:
+def generate_suffix(length: int = 5) -> str:
     """Return a random name suffix from the alphabet of ``generateName``."""
-    return "".join(secrets.choice(_SAFE) for _ in range(length))
+    return "".join(secrets.choice(_NAME_SUFFIX_ALPHABET) for _ in range(length))
 
 
-def quantity(value: Any) -> float:
+def parse_quantity(value: Any) -> float:
     """Return a resource quantity as a number; raise `ValueError` if it is invalid."""
-    if (number := units.quantity(value)) is None:
+    if (number := units.parse_kubernetes_quantity(value)) is None:
         raise ValueError(f"{value!r} is not a resource quantity")
     return number
 
 
-def name_of(item: Object) -> str:
+def get_name(item: Object) -> str:
     return str(item["metadata"]["name"])
 
 
-def namespace_of(item: Object) -> str:
+def get_namespace(item: Object) -> str:
     """Return the namespace, or an empty string for a cluster-scoped object."""
     return str(item["metadata"].get("namespace", ""))
 
 
-def key_of(item: Object) -> str:
+def get_key(item: Object) -> str:
     """Return ``namespace/name``, or only the name for a cluster-scoped object."""
-    namespace = namespace_of(item)
-    return f"{namespace}/{name_of(item)}" if namespace else name_of(item)
+    namespace = get_namespace(item)
+    return f"{namespace}/{get_name(item)}" if namespace else get_name(item)
 
 
-def controller_of(item: Object) -> Object | None:
+def get_controller_ref(item: Object) -> Object | None:
     """Return a copy of the controlling owner reference, or None."""
     for reference in item["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
@@ -73,7 +73,7 @@ def controller_of(item: Object) -> Object | None:
     return None
 
 
-def condition(item: Object, kind: str) -> Object | None:
+def find_condition(item: Object, kind: str) -> Object | None:
     """Return a copy of the status condition of the given type, or None."""
     for entry in item.get("status", {}).get("conditions") or ():
         if entry.get("type") == kind:
@@ -83,7 +83,7 @@ def condition(item: Object, kind: str) -> Object | None:
 
 def is_ready(pod: Object) -> bool:
     """Return whether a pod's Ready condition is True."""
-    ready = condition(pod, "Ready")
+    ready = find_condition(pod, "Ready")
     return ready is not None and ready["status"] == "True"
 
 

@@ -9,7 +9,7 @@ from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object, bad_request
 
 
-def json_patch(target: Object, operations: Any) -> Object:
+def apply_json_patch(target: Object, operations: Any) -> Object:
     """Return the target with RFC 6902 operations applied.
 
     Raises
@@ -31,7 +31,7 @@ def json_patch(target: Object, operations: Any) -> Object:
     return patched
 
 
-def merge_patch(target: Any, patch: Any) -> Any:
+def apply_merge_patch(target: Any, patch: Any) -> Any:
     """Return the target with an RFC 7386 merge patch applied."""
     if not isinstance(patch, dict):
         return copy.deepcopy(patch)
@@ -40,11 +40,11 @@ def merge_patch(target: Any, patch: Any) -> Any:
         if value is None:
             merged.pop(name, None)
         else:
-            merged[name] = merge_patch(merged.get(name), value)
+            merged[name] = apply_merge_patch(merged.get(name), value)
     return merged
 
 
-def strategic_merge(target: Any, patch: Any, schema: Object) -> Any:
+def apply_strategic_merge(target: Any, patch: Any, schema: Object) -> Any:
     """Return the target with a strategic merge patch applied. Lists are merged by their schema's merge key.
 
     Raises
@@ -56,7 +56,7 @@ def strategic_merge(target: Any, patch: Any, schema: Object) -> Any:
         return copy.deepcopy(patch)
     directive = patch.get("$patch")
     if directive == "replace":
-        return _plain(patch)
+        return _strip_directives(patch)
     if directive == "delete":
         return {}
     merged = dict(target) if isinstance(target, dict) else {}
@@ -71,31 +71,33 @@ def strategic_merge(target: Any, patch: Any, schema: Object) -> Any:
         elif value is None:
             merged.pop(name, None)
         else:
-            field_schema = schemas.field(schema, name) or {}
-            merged[name] = _strategic_field(merged.get(name), value, field_schema)
+            field_schema = schemas.get_field_schema(schema, name) or {}
+            merged[name] = _merge_field(merged.get(name), value, field_schema)
     for name, order in patch.items():
         if name.startswith("$setElementOrder/"):
             field = name.split("/", 1)[1]
             if field in merged:
-                merged[field] = _ordered(merged[field], order, schemas.field(schema, field) or {})
+                merged[field] = _reorder_elements(
+                    merged[field], order, schemas.get_field_schema(schema, field) or {}
+                )
     return merged
 
 
-def _strategic_field(old: Any, new: Any, schema: Object) -> Any:
+def _merge_field(old: Any, new: Any, schema: Object) -> Any:
     strategy = schema.get("x-kubernetes-patch-strategy", "")
     if isinstance(new, dict):
-        return strategic_merge(old, new, schema)
+        return apply_strategic_merge(old, new, schema)
     if not isinstance(new, list) or "merge" not in strategy.split(","):
-        return [_plain(v) for v in new] if isinstance(new, list) else new
+        return [_strip_directives(v) for v in new] if isinstance(new, list) else new
     key = schema.get("x-kubernetes-patch-merge-key")
     if key is None:
         return [*(old or []), *(v for v in new if v not in (old or []))]
-    return _keyed(old or [], new, key, schemas.items(schema))
+    return _merge_keyed_list(old or [], new, key, schemas.get_item_schema(schema))
 
 
-def _keyed(old: list[Any], new: list[Any], key: str, element: Object) -> list[Any]:
+def _merge_keyed_list(old: list[Any], new: list[Any], key: str, element_schema: Object) -> list[Any]:
     if any(isinstance(v, dict) and v.get("$patch") == "replace" for v in new):
-        return [_plain(v) for v in new if v.get("$patch") != "replace"]
+        return [_strip_directives(v) for v in new if v.get("$patch") != "replace"]
     merged = list(old)
     for value in new:
         if not isinstance(value, dict) or key not in value:
@@ -104,13 +106,13 @@ def _keyed(old: list[Any], new: list[Any], key: str, element: Object) -> list[An
         if value.get("$patch") == "delete":
             merged = [v for v in merged if v.get(key) != value[key]]
         elif index is None:
-            merged.append(strategic_merge({}, value, element))
+            merged.append(apply_strategic_merge({}, value, element_schema))
         else:
-            merged[index] = strategic_merge(merged[index], value, element)
+            merged[index] = apply_strategic_merge(merged[index], value, element_schema)
     return merged
 
 
-def _ordered(values: list[Any], order: list[Any], schema: Object) -> list[Any]:
+def _reorder_elements(values: list[Any], order: list[Any], schema: Object) -> list[Any]:
     """Sort the elements that appear in ``order``. All other elements keep their positions."""
     key = schema.get("x-kubernetes-patch-merge-key")
 
@@ -130,9 +132,9 @@ def _ordered(values: list[Any], order: list[Any], schema: Object) -> list[Any]:
     return result
 
 
-def _plain(value: Any) -> Any:
+def _strip_directives(value: Any) -> Any:
     if isinstance(value, dict):
-        return {k: _plain(v) for k, v in value.items() if not k.startswith("$") and v is not None}
+        return {k: _strip_directives(v) for k, v in value.items() if not k.startswith("$") and v is not None}
     if isinstance(value, list):
-        return [_plain(v) for v in value]
+        return [_strip_directives(v) for v in value]
     return value

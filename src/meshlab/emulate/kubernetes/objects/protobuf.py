@@ -18,8 +18,8 @@ from meshlab.emulate.kubernetes.objects import schemas, status
 from meshlab.emulate.kubernetes.objects.status import Object
 
 MAGIC = b"k8s\x00"
-_META = "k8s.io.apimachinery.pkg.apis.meta.v1."
-_ZERO_IS_MEANT = {
+_META_PACKAGE = "k8s.io.apimachinery.pkg.apis.meta.v1."
+_KEEP_WHEN_ZERO = {
     "replicas",
     "gracePeriodSeconds",
     "terminationGracePeriodSeconds",
@@ -33,7 +33,7 @@ _ZERO_IS_MEANT = {
     "backoffLimit",
     "revisionHistoryLimit",
 }
-_FALSE_IS_MEANT = {
+_KEEP_WHEN_FALSE = {
     "allowPrivilegeEscalation",
     "automountServiceAccountToken",
     "blockOwnerDeletion",
@@ -45,7 +45,7 @@ _FALSE_IS_MEANT = {
     "readOnlyRootFilesystem",
     "runAsNonRoot",
 }
-_EMPTY_IS_ABSENT = {
+_OMIT_WHEN_EMPTY = {
     "status",
     "strategy",
     "updateStrategy",
@@ -58,122 +58,124 @@ _EMPTY_IS_ABSENT = {
 
 
 @cache
-def _messages() -> dict[str, dict[str, list[str]]]:
+def _load_message_types() -> dict[str, dict[str, list[str]]]:
     compressed = (Path(__file__).parent / "protos.json.gz").read_bytes()
     message_types: dict[str, dict[str, list[str]]] = json.loads(gzip.decompress(compressed))
     return message_types
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
+def _read_varint(data: bytes, offset: int) -> tuple[int, int]:
     value = shift = 0
     while True:
-        byte = data[at]
-        at += 1
+        byte = data[offset]
+        offset += 1
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
-            return value, at
+            return value, offset
         shift += 7
 
 
-def _fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
+def _iter_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     offset = 0
     while offset < len(data):
-        key, offset = _varint(data, offset)
+        key, offset = _read_varint(data, offset)
         number = key >> 3
         wire_type = key & 7
         if wire_type == 0:
-            value, offset = _varint(data, offset)
+            value, offset = _read_varint(data, offset)
             yield number, value
         else:
-            length, offset = {1: (8, offset), 5: (4, offset)}.get(wire_type) or _varint(data, offset)
+            length, offset = {1: (8, offset), 5: (4, offset)}.get(wire_type) or _read_varint(data, offset)
             if offset + length > len(data):
                 raise IndexError("truncated field")
             yield number, data[offset : offset + length]
             offset += length
 
 
-def _signed(value: int) -> int:
+def _to_signed(value: int) -> int:
     return value - (1 << 64) if value >= 1 << 63 else value
 
 
-def _text(message: dict[int, Any], number: int) -> str:
+def _get_string(message: dict[int, Any], number: int) -> str:
     return bytes(message.get(number, b"")).decode()
 
 
-def _special(kind: str, data: bytes) -> tuple[bool, Any]:
+def _decode_special_type(kind: str, data: bytes) -> tuple[bool, Any]:
     """Decode a type with a custom JSON form, such as Quantity. Return (whether it is such a type, value)."""
     name = kind.rpartition(".")[2]
     if kind.endswith("api.resource.Quantity"):
-        return True, _text(dict(_fields(data)), 1)
-    if kind in (_META + "Time", _META + "MicroTime", _META + "Timestamp"):
+        return True, _get_string(dict(_iter_fields(data)), 1)
+    if kind in (_META_PACKAGE + "Time", _META_PACKAGE + "MicroTime", _META_PACKAGE + "Timestamp"):
         import datetime
 
-        fields = dict(_fields(data))
+        fields = dict(_iter_fields(data))
         if not fields.get(1):
             return True, None
-        moment = datetime.datetime.fromtimestamp(_signed(int(fields[1])), datetime.UTC)
+        moment = datetime.datetime.fromtimestamp(_to_signed(int(fields[1])), datetime.UTC)
         if name == "MicroTime":
             moment = moment.replace(microsecond=int(fields.get(2, 0)) // 1000)
             return True, moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         return True, moment.strftime("%Y-%m-%dT%H:%M:%SZ")
     if kind.endswith("intstr.IntOrString"):
-        fields = dict(_fields(data))
-        return True, _text(fields, 3) if fields.get(1) else _signed(int(fields.get(2, 0)))
-    if kind == _META + "FieldsV1" or kind.endswith("runtime.RawExtension"):
-        raw = _text(dict(_fields(data)), 1)
+        fields = dict(_iter_fields(data))
+        return True, _get_string(fields, 3) if fields.get(1) else _to_signed(int(fields.get(2, 0)))
+    if kind == _META_PACKAGE + "FieldsV1" or kind.endswith("runtime.RawExtension"):
+        raw = _get_string(dict(_iter_fields(data)), 1)
         return True, json.loads(raw) if raw else None
-    if kind == _META + "Verbs" or name == "ExtraValue":
-        return True, [bytes(v).decode() for n, v in _fields(data) if n == 1 and isinstance(v, bytes)]
+    if kind == _META_PACKAGE + "Verbs" or name == "ExtraValue":
+        return True, [bytes(v).decode() for n, v in _iter_fields(data) if n == 1 and isinstance(v, bytes)]
     return False, None
 
 
-def _value(kind: str, raw: int | bytes) -> Any:
+def _decode_value(kind: str, raw: int | bytes) -> Any:
     if isinstance(raw, int):
-        return bool(raw) if kind == "bool" else _signed(raw)
+        return bool(raw) if kind == "bool" else _to_signed(raw)
     if kind == "string":
         return raw.decode()
     if kind == "bytes":
         return base64.b64encode(raw).decode()
-    special, value = _special(kind, raw)
-    return value if special else _message(kind, raw)
+    special, value = _decode_special_type(kind, raw)
+    return value if special else _decode_message(kind, raw)
 
 
-def _message(kind: str, data: bytes) -> Object:
-    field_types = _messages()[kind]
+def _decode_message(kind: str, data: bytes) -> Object:
+    field_types = _load_message_types()[kind]
     schema_name = "io.k8s." + kind.removeprefix("k8s.io.")
     try:
-        properties: Object | None = schemas.definition(schema_name).get("properties", {})
+        properties: Object | None = schemas.get_definition(schema_name).get("properties", {})
     except KeyError:
         properties = None
     decoded: Object = {}
-    for number, raw in _fields(data):
+    for number, raw in _iter_fields(data):
         if str(number) not in field_types:
             continue
         name, field_type, rule = field_types[str(number)]
         if rule == "map":
             assert isinstance(raw, bytes)
-            entry = dict(_fields(raw))
+            entry = dict(_iter_fields(raw))
             empty: int | bytes = b""
-            decoded.setdefault(name, {})[_text(entry, 1)] = _value(field_type, entry.get(2, empty))
+            decoded.setdefault(name, {})[_get_string(entry, 1)] = _decode_value(
+                field_type, entry.get(2, empty)
+            )
             continue
-        value = _value(field_type, raw)
+        value = _decode_value(field_type, raw)
         if rule == "list":
             decoded.setdefault(name, []).append(value)
         elif properties is not None and name not in properties and isinstance(value, dict):
             decoded |= value
-        elif not _absent(name, value):
+        elif not _should_omit(name, value):
             decoded[name] = value
     return decoded
 
 
-def _absent(name: str, value: Any) -> bool:
+def _should_omit(name: str, value: Any) -> bool:
     if value is None or value == "":
         return True
     if value is False:
-        return name not in _FALSE_IS_MEANT
+        return name not in _KEEP_WHEN_FALSE
     if value == 0 and isinstance(value, int):
-        return name not in _ZERO_IS_MEANT
-    return value == {} and name in _EMPTY_IS_ABSENT
+        return name not in _KEEP_WHEN_ZERO
+    return value == {} and name in _OMIT_WHEN_EMPTY
 
 
 def decode(body: bytes) -> Object:
@@ -189,12 +191,12 @@ def decode(body: bytes) -> Object:
             "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
         )
     try:
-        envelope = dict(_fields(body[len(MAGIC) :]))
-        type_meta = dict(_fields(bytes(envelope.get(1, b""))))
-        api_version, kind = _text(type_meta, 1), _text(type_meta, 2)
+        envelope = dict(_iter_fields(body[len(MAGIC) :]))
+        type_meta = dict(_iter_fields(bytes(envelope.get(1, b""))))
+        api_version, kind = _get_string(type_meta, 1), _get_string(type_meta, 2)
         group, _, version = api_version.rpartition("/")
-        schema = _message_name(group, version, kind)
-        item = _message(schema, bytes(envelope.get(2, b"")))
+        schema = _resolve_message_name(group, version, kind)
+        item = _decode_message(schema, bytes(envelope.get(2, b"")))
     except (IndexError, UnicodeDecodeError, ValueError, TypeError) as error:
         raise status.bad_request(f"the protobuf body cannot be decoded: {error}") from None
     except KeyError:
@@ -202,7 +204,7 @@ def decode(body: bytes) -> Object:
     return {"apiVersion": api_version, "kind": kind, **item}
 
 
-def _message_name(group: str, version: str, kind: str) -> str:
+def _resolve_message_name(group: str, version: str, kind: str) -> str:
     short = group.split(".")[0] or "core"
     name = f"k8s.io.api.{short}.{version}.{kind}"
-    return name if name in _messages() else _META + kind
+    return name if name in _load_message_types() else _META_PACKAGE + kind

@@ -8,7 +8,7 @@ ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "up
 
 
 @dataclass(frozen=True)
-class Resource:
+class ApiResource:
     """One resource of an API group version.
 
     ``subresources`` holds (name, verbs, (group, version, kind)) entries for discovery. ``storage`` is set for a
@@ -22,7 +22,7 @@ class Resource:
     kind: str
     namespaced: bool = True
     singular: str = ""
-    short: tuple[str, ...] = ()
+    short_names: tuple[str, ...] = ()
     categories: tuple[str, ...] = ()
     verbs: tuple[str, ...] = ALL_VERBS
     subresources: tuple[tuple[str, tuple[str, ...], tuple[str, str, str]], ...] = ()
@@ -39,7 +39,7 @@ class Resource:
         return f"apis/{self.group}/{self.version}" if self.group else f"api/{self.version}"
 
     @property
-    def single(self) -> str:
+    def singular_name(self) -> str:
         """Singular lower-case name."""
         return self.singular or self.kind.lower()
 
@@ -49,15 +49,15 @@ class Resource:
         group, plural = self.storage or (self.group, self.plural)
         return f"/registry/{group or 'core'}/{plural}/"
 
-    def key(self, namespace: str, name: str) -> str:
+    def build_key(self, namespace: str, name: str) -> str:
         """Return the storage key of an object."""
         return f"{self.prefix}{namespace}/{name}" if self.namespaced else f"{self.prefix}{name}"
 
-    def has(self, subresource: str) -> bool:
+    def has_subresource(self, subresource: str) -> bool:
         return any(name == subresource for name, _, _ in self.subresources)
 
 
-def _own(
+def _define_status(
     group: str, version: str, kind: str
 ) -> tuple[tuple[str, tuple[str, ...], tuple[str, str, str]], ...]:
     return (("status", ("get", "patch", "update"), (group, version, kind)),)
@@ -66,22 +66,22 @@ def _own(
 _SCALE = ("scale", ("get", "patch", "update"), ("autoscaling", "v1", "Scale"))
 
 
-def _apps(plural: str, kind: str, short: str, *, scale: bool = True) -> Resource:
-    subresources = _own("apps", "v1", kind) + ((_SCALE,) if scale else ())
-    return Resource(
-        "apps", "v1", plural, kind, short=(short,), categories=("all",), subresources=subresources
+def _define_workload(plural: str, kind: str, short: str, *, scale: bool = True) -> ApiResource:
+    subresources = _define_status("apps", "v1", kind) + ((_SCALE,) if scale else ())
+    return ApiResource(
+        "apps", "v1", plural, kind, short_names=(short,), categories=("all",), subresources=subresources
     )
 
 
-def _rbac(plural: str, kind: str, namespaced: bool) -> Resource:
-    return Resource("rbac.authorization.k8s.io", "v1", plural, kind, namespaced)
+def _define_rbac(plural: str, kind: str, namespaced: bool) -> ApiResource:
+    return ApiResource("rbac.authorization.k8s.io", "v1", plural, kind, namespaced)
 
 
-def _review(group: str, plural: str, kind: str, namespaced: bool = False) -> Resource:
-    return Resource(group, "v1", plural, kind, namespaced, verbs=("create",))
+def _define_review(group: str, plural: str, kind: str, namespaced: bool = False) -> ApiResource:
+    return ApiResource(group, "v1", plural, kind, namespaced, verbs=("create",))
 
 
-_POD_BELOW = (
+_POD_SUBRESOURCES = (
     ("attach", ("create", "get"), ("", "v1", "PodAttachOptions")),
     ("binding", ("create",), ("", "v1", "Binding")),
     ("ephemeralcontainers", ("get", "patch", "update"), ("", "v1", "Pod")),
@@ -90,148 +90,161 @@ _POD_BELOW = (
     ("log", ("get",), ("", "v1", "Pod")),
     ("portforward", ("create", "get"), ("", "v1", "PodPortForwardOptions")),
     ("proxy", ("create", "delete", "get", "patch", "update"), ("", "v1", "PodProxyOptions")),
-    *_own("", "v1", "Pod"),
+    *_define_status("", "v1", "Pod"),
 )
-_SERVICE_BELOW = (
+_SERVICE_SUBRESOURCES = (
     ("proxy", ("create", "delete", "get", "patch", "update"), ("", "v1", "ServiceProxyOptions")),
-    *_own("", "v1", "Service"),
+    *_define_status("", "v1", "Service"),
 )
 
-RESOURCES: tuple[Resource, ...] = (
-    Resource("", "v1", "configmaps", "ConfigMap", short=("cm",)),
-    Resource("", "v1", "endpoints", "Endpoints", short=("ep",), singular="endpoints"),
-    Resource("", "v1", "events", "Event", short=("ev",)),
-    Resource("", "v1", "limitranges", "LimitRange", short=("limits",)),
-    Resource(
+RESOURCES: tuple[ApiResource, ...] = (
+    ApiResource("", "v1", "configmaps", "ConfigMap", short_names=("cm",)),
+    ApiResource("", "v1", "endpoints", "Endpoints", short_names=("ep",), singular="endpoints"),
+    ApiResource("", "v1", "events", "Event", short_names=("ev",)),
+    ApiResource("", "v1", "limitranges", "LimitRange", short_names=("limits",)),
+    ApiResource(
         "",
         "v1",
         "namespaces",
         "Namespace",
         False,
-        short=("ns",),
+        short_names=("ns",),
         verbs=tuple(v for v in ALL_VERBS if v != "deletecollection"),
-        subresources=(("finalize", ("update",), ("", "v1", "Namespace")), *_own("", "v1", "Namespace")),
+        subresources=(
+            ("finalize", ("update",), ("", "v1", "Namespace")),
+            *_define_status("", "v1", "Namespace"),
+        ),
     ),
-    Resource(
+    ApiResource(
         "",
         "v1",
         "nodes",
         "Node",
         False,
-        short=("no",),
+        short_names=("no",),
         subresources=(
             ("proxy", ("create", "delete", "get", "patch", "update"), ("", "v1", "NodeProxyOptions")),
-            *_own("", "v1", "Node"),
+            *_define_status("", "v1", "Node"),
         ),
     ),
-    Resource(
+    ApiResource(
         "",
         "v1",
         "persistentvolumeclaims",
         "PersistentVolumeClaim",
-        short=("pvc",),
-        subresources=_own("", "v1", "PersistentVolumeClaim"),
+        short_names=("pvc",),
+        subresources=_define_status("", "v1", "PersistentVolumeClaim"),
     ),
-    Resource(
+    ApiResource(
         "",
         "v1",
         "persistentvolumes",
         "PersistentVolume",
         False,
-        short=("pv",),
-        subresources=_own("", "v1", "PersistentVolume"),
+        short_names=("pv",),
+        subresources=_define_status("", "v1", "PersistentVolume"),
     ),
-    Resource("", "v1", "pods", "Pod", short=("po",), categories=("all",), subresources=_POD_BELOW),
-    Resource(
+    ApiResource(
+        "", "v1", "pods", "Pod", short_names=("po",), categories=("all",), subresources=_POD_SUBRESOURCES
+    ),
+    ApiResource(
         "",
         "v1",
         "resourcequotas",
         "ResourceQuota",
-        short=("quota",),
-        subresources=_own("", "v1", "ResourceQuota"),
+        short_names=("quota",),
+        subresources=_define_status("", "v1", "ResourceQuota"),
     ),
-    Resource("", "v1", "secrets", "Secret"),
-    Resource(
+    ApiResource("", "v1", "secrets", "Secret"),
+    ApiResource(
         "",
         "v1",
         "serviceaccounts",
         "ServiceAccount",
-        short=("sa",),
+        short_names=("sa",),
         subresources=(("token", ("create",), ("authentication.k8s.io", "v1", "TokenRequest")),),
     ),
-    Resource(
-        "", "v1", "services", "Service", short=("svc",), categories=("all",), subresources=_SERVICE_BELOW
+    ApiResource(
+        "",
+        "v1",
+        "services",
+        "Service",
+        short_names=("svc",),
+        categories=("all",),
+        subresources=_SERVICE_SUBRESOURCES,
     ),
-    Resource("apps", "v1", "controllerrevisions", "ControllerRevision"),
-    _apps("daemonsets", "DaemonSet", "ds", scale=False),
-    _apps("deployments", "Deployment", "deploy"),
-    _apps("replicasets", "ReplicaSet", "rs"),
-    _apps("statefulsets", "StatefulSet", "sts"),
-    _review("authentication.k8s.io", "selfsubjectreviews", "SelfSubjectReview"),
-    _review("authentication.k8s.io", "tokenreviews", "TokenReview"),
-    _review("authorization.k8s.io", "localsubjectaccessreviews", "LocalSubjectAccessReview", True),
-    _review("authorization.k8s.io", "selfsubjectaccessreviews", "SelfSubjectAccessReview"),
-    _review("authorization.k8s.io", "selfsubjectrulesreviews", "SelfSubjectRulesReview"),
-    _review("authorization.k8s.io", "subjectaccessreviews", "SubjectAccessReview"),
-    Resource(
+    ApiResource("apps", "v1", "controllerrevisions", "ControllerRevision"),
+    _define_workload("daemonsets", "DaemonSet", "ds", scale=False),
+    _define_workload("deployments", "Deployment", "deploy"),
+    _define_workload("replicasets", "ReplicaSet", "rs"),
+    _define_workload("statefulsets", "StatefulSet", "sts"),
+    _define_review("authentication.k8s.io", "selfsubjectreviews", "SelfSubjectReview"),
+    _define_review("authentication.k8s.io", "tokenreviews", "TokenReview"),
+    _define_review("authorization.k8s.io", "localsubjectaccessreviews", "LocalSubjectAccessReview", True),
+    _define_review("authorization.k8s.io", "selfsubjectaccessreviews", "SelfSubjectAccessReview"),
+    _define_review("authorization.k8s.io", "selfsubjectrulesreviews", "SelfSubjectRulesReview"),
+    _define_review("authorization.k8s.io", "subjectaccessreviews", "SubjectAccessReview"),
+    ApiResource(
         "batch",
         "v1",
         "cronjobs",
         "CronJob",
-        short=("cj",),
+        short_names=("cj",),
         categories=("all",),
-        subresources=_own("batch", "v1", "CronJob"),
+        subresources=_define_status("batch", "v1", "CronJob"),
     ),
-    Resource("batch", "v1", "jobs", "Job", categories=("all",), subresources=_own("batch", "v1", "Job")),
-    Resource("coordination.k8s.io", "v1", "leases", "Lease"),
-    Resource("discovery.k8s.io", "v1", "endpointslices", "EndpointSlice"),
-    Resource("events.k8s.io", "v1", "events", "Event", short=("ev",), storage=("", "events")),
-    Resource("networking.k8s.io", "v1", "networkpolicies", "NetworkPolicy", short=("netpol",)),
-    Resource(
+    ApiResource(
+        "batch", "v1", "jobs", "Job", categories=("all",), subresources=_define_status("batch", "v1", "Job")
+    ),
+    ApiResource("coordination.k8s.io", "v1", "leases", "Lease"),
+    ApiResource("discovery.k8s.io", "v1", "endpointslices", "EndpointSlice"),
+    ApiResource("events.k8s.io", "v1", "events", "Event", short_names=("ev",), storage=("", "events")),
+    ApiResource("networking.k8s.io", "v1", "networkpolicies", "NetworkPolicy", short_names=("netpol",)),
+    ApiResource(
         "policy",
         "v1",
         "poddisruptionbudgets",
         "PodDisruptionBudget",
-        short=("pdb",),
-        subresources=_own("policy", "v1", "PodDisruptionBudget"),
+        short_names=("pdb",),
+        subresources=_define_status("policy", "v1", "PodDisruptionBudget"),
     ),
-    _rbac("clusterrolebindings", "ClusterRoleBinding", False),
-    _rbac("clusterroles", "ClusterRole", False),
-    _rbac("rolebindings", "RoleBinding", True),
-    _rbac("roles", "Role", True),
-    Resource("scheduling.k8s.io", "v1", "priorityclasses", "PriorityClass", False, short=("pc",)),
-    Resource("storage.k8s.io", "v1", "storageclasses", "StorageClass", False, short=("sc",)),
-    Resource("storage.k8s.io", "v1", "csidrivers", "CSIDriver", False),
-    Resource("storage.k8s.io", "v1", "csinodes", "CSINode", False),
-    Resource(
+    _define_rbac("clusterrolebindings", "ClusterRoleBinding", False),
+    _define_rbac("clusterroles", "ClusterRole", False),
+    _define_rbac("rolebindings", "RoleBinding", True),
+    _define_rbac("roles", "Role", True),
+    ApiResource("scheduling.k8s.io", "v1", "priorityclasses", "PriorityClass", False, short_names=("pc",)),
+    ApiResource("storage.k8s.io", "v1", "storageclasses", "StorageClass", False, short_names=("sc",)),
+    ApiResource("storage.k8s.io", "v1", "csidrivers", "CSIDriver", False),
+    ApiResource("storage.k8s.io", "v1", "csinodes", "CSINode", False),
+    ApiResource(
         "storage.k8s.io",
         "v1",
         "volumeattachments",
         "VolumeAttachment",
         False,
-        subresources=_own("storage.k8s.io", "v1", "VolumeAttachment"),
+        subresources=_define_status("storage.k8s.io", "v1", "VolumeAttachment"),
     ),
 )
 
-BY_PATH: dict[tuple[str, str, str], Resource] = {
+BY_PATH: dict[tuple[str, str, str], ApiResource] = {
     (resource.group, resource.version, resource.plural): resource for resource in RESOURCES
 }
-BY_KIND: dict[tuple[str, str], Resource] = {
+BY_KIND: dict[tuple[str, str], ApiResource] = {
     (resource.api_version, resource.kind): resource for resource in RESOURCES
 }
 
 
-def stored() -> list[Resource]:
+def list_stored_resources() -> list[ApiResource]:
     """Return the persisted resources, one per storage prefix."""
     return [resource for resource in RESOURCES if "list" in resource.verbs and resource.storage is None]
 
 
-def groups() -> list[str]:
+def list_api_groups() -> list[str]:
     """Return the named API groups in the order kubectl lists them."""
     return sorted({resource.group for resource in RESOURCES if resource.group} | {"autoscaling"})
 
 
-def of_kind(api_version: str, kind: str) -> Resource:
+def get_resource_by_kind(api_version: str, kind: str) -> ApiResource:
     """Return the resource for a manifest's ``apiVersion`` and ``kind``.
 
     Raises
@@ -242,6 +255,6 @@ def of_kind(api_version: str, kind: str) -> Resource:
     return BY_KIND[(api_version, kind)]
 
 
-def resource_named(plural: str) -> Resource:
+def get_resource(plural: str) -> ApiResource:
     """Return the resource with this plural name, ignoring views of other resources."""
     return next(resource for resource in RESOURCES if resource.plural == plural and resource.storage is None)

@@ -11,40 +11,40 @@ from typing import Any
 
 from meshlab.emulate.kubernetes.objects.status import Object
 
-_REF = "#/components/schemas/"
+_REF_PREFIX = "#/components/schemas/"
 
 
 @cache
-def _document() -> Object:
+def _load_document() -> Object:
     packed = (Path(__file__).parent / "schemas.json.gz").read_bytes()
     document: Object = json.loads(gzip.decompress(packed))
     return document
 
 
-def version() -> str:
+def get_version() -> str:
     """Return the Kubernetes version of the schemas, such as ``v1.36.3``."""
-    return str(_document()["version"])
+    return str(_load_document()["version"])
 
 
-def definition(name: str) -> Object:
+def get_definition(name: str) -> Object:
     """Return a schema by its full name, such as ``io.k8s.api.core.v1.Pod``."""
-    schema: Object = _document()["schemas"][name]
+    schema: Object = _load_document()["schemas"][name]
     return schema
 
 
 @cache
-def _by_kind() -> dict[tuple[str, str, str], str]:
+def _index_by_kind() -> dict[tuple[str, str, str], str]:
     names: dict[tuple[str, str, str], str] = {}
-    for name, schema in _document()["schemas"].items():
+    for name, schema in _load_document()["schemas"].items():
         for gvk in schema.get("x-kubernetes-group-version-kind", ()):
             names.setdefault((gvk["group"], gvk["version"], gvk["kind"]), name)
     return names
 
 
-def kind_schema(group: str, api_version: str, kind: str) -> Object | None:
+def find_kind_schema(group: str, api_version: str, kind: str) -> Object | None:
     """Return the schema of a kind, or None."""
-    name = _by_kind().get((group, api_version, kind))
-    return None if name is None else definition(name)
+    name = _index_by_kind().get((group, api_version, kind))
+    return None if name is None else get_definition(name)
 
 
 def resolve(schema: Object) -> Object:
@@ -54,10 +54,10 @@ def resolve(schema: Object) -> Object:
         reference = schema["allOf"][0].get("$ref")
     if reference is None:
         return schema
-    return _merged(reference, id(schema), _Held(schema))
+    return _merge_reference(reference, id(schema), _SchemaCacheKey(schema))
 
 
-class _Held:
+class _SchemaCacheKey:
     """A cache key that hashes a schema by identity and keeps it alive."""
 
     def __init__(self, schema: Object) -> None:
@@ -67,17 +67,19 @@ class _Held:
         return id(self.schema)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Held) and other.schema is self.schema
+        return isinstance(other, _SchemaCacheKey) and other.schema is self.schema
 
 
 @lru_cache(maxsize=8192)
-def _merged(reference: str, _identity: int, held: _Held) -> Object:
-    target = definition(reference.removeprefix(_REF))
-    siblings = {k: v for k, v in held.schema.items() if k not in ("$ref", "allOf", "description", "default")}
+def _merge_reference(reference: str, _identity: int, cache_key: _SchemaCacheKey) -> Object:
+    target = get_definition(reference.removeprefix(_REF_PREFIX))
+    siblings = {
+        k: v for k, v in cache_key.schema.items() if k not in ("$ref", "allOf", "description", "default")
+    }
     return {**target, **siblings} if siblings else target
 
 
-def field(schema: Object, name: str) -> Object | None:
+def get_field_schema(schema: Object, name: str) -> Object | None:
     """Return the schema of an object field or map value, or None if the field is unknown."""
     properties = schema.get("properties")
     if properties is not None and name in properties:
@@ -90,48 +92,48 @@ def field(schema: Object, name: str) -> Object | None:
     return None
 
 
-def items(schema: Object) -> Object:
+def get_item_schema(schema: Object) -> Object:
     """Return the schema of a list's elements."""
     return resolve(schema.get("items", {}))
 
 
-def is_open(schema: Object) -> bool:
+def is_free_form(schema: Object) -> bool:
     """Return whether the schema accepts any structure, as RawExtension, FieldsV1 and Quantity do."""
     has_structure = any(keyword in schema for keyword in ("properties", "additionalProperties", "items"))
     return not has_structure and schema.get("type") in (None, "object")
 
 
-def unknown_fields(value: Any, schema: Object, path: str = "") -> list[str]:
+def find_unknown_fields(value: Any, schema: Object, path: str = "") -> list[str]:
     """Return the paths of fields missing from the schema, in the strict decoder's format."""
     unknown: list[str] = []
     if isinstance(value, dict):
-        if is_open(schema):
+        if is_free_form(schema):
             return unknown
         for name, child in value.items():
-            child_schema = field(schema, name)
+            child_schema = get_field_schema(schema, name)
             child_path = f"{path}.{name}" if path else name
             if child_schema is None:
                 unknown.append(child_path)
             else:
-                unknown += unknown_fields(child, child_schema, child_path)
+                unknown += find_unknown_fields(child, child_schema, child_path)
     elif isinstance(value, list) and "items" in schema:
-        element_schema = items(schema)
+        element_schema = get_item_schema(schema)
         for index, child in enumerate(value):
-            unknown += unknown_fields(child, element_schema, f"{path}[{index}]")
+            unknown += find_unknown_fields(child, element_schema, f"{path}[{index}]")
     return unknown
 
 
 def drop_unknown(value: Any, schema: Object) -> Any:
     """Return the value without unknown fields and nulls, as a typed decoder would."""
-    if isinstance(value, dict) and not is_open(schema):
+    if isinstance(value, dict) and not is_free_form(schema):
         pruned = {}
         for name, child in value.items():
-            child_schema = field(schema, name)
+            child_schema = get_field_schema(schema, name)
             if child_schema is not None and child is not None:
                 pruned[name] = drop_unknown(child, child_schema)
         return pruned
     if isinstance(value, list) and "items" in schema:
-        element_schema = items(schema)
+        element_schema = get_item_schema(schema)
         return [drop_unknown(child, element_schema) for child in value]
     return value
 
@@ -139,7 +141,7 @@ def drop_unknown(value: Any, schema: Object) -> Any:
 _JSON_NAMES = {dict: "object", list: "array", str: "string", bool: "bool", int: "number", float: "number"}
 
 
-def type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> str | None:
+def find_type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> str | None:
     """Return the first type mismatch as a Go JSON decoder message, or None."""
     expected_type = schema.get("type")
     if value is None or "oneOf" in schema or schema.get("format") == "int-or-string":
@@ -160,20 +162,20 @@ def type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> s
         return f"json: cannot unmarshal {actual_type} into Go struct field {owner}{path} of type {go_type}"
     if isinstance(value, dict):
         for name, child in value.items():
-            child_schema = field(schema, name)
+            child_schema = get_field_schema(schema, name)
             if child_schema is not None and (
-                error := type_error(child, child_schema, f"{path}.{name}", owner)
+                error := find_type_error(child, child_schema, f"{path}.{name}", owner)
             ):
                 return error
     elif isinstance(value, list) and "items" in schema:
-        element_schema = items(schema)
+        element_schema = get_item_schema(schema)
         for child in value:
-            if error := type_error(child, element_schema, path, owner):
+            if error := find_type_error(child, element_schema, path, owner):
                 return error
     return None
 
 
-def missing_required(value: Any, schema: Object, path: str = "") -> list[str]:
+def find_missing_required(value: Any, schema: Object, path: str = "") -> list[str]:
     """Return the paths of all missing required fields."""
     missing: list[str] = []
     if isinstance(value, dict):
@@ -181,13 +183,13 @@ def missing_required(value: Any, schema: Object, path: str = "") -> list[str]:
             if name not in value:
                 missing.append(f"{path}.{name}" if path else name)
         for name, child in value.items():
-            child_schema = field(schema, name)
+            child_schema = get_field_schema(schema, name)
             if child_schema:
-                missing += missing_required(child, child_schema, f"{path}.{name}" if path else name)
+                missing += find_missing_required(child, child_schema, f"{path}.{name}" if path else name)
     elif isinstance(value, list) and "items" in schema:
-        element_schema = items(schema)
+        element_schema = get_item_schema(schema)
         for index, child in enumerate(value):
-            missing += missing_required(child, element_schema, f"{path}[{index}]")
+            missing += find_missing_required(child, element_schema, f"{path}[{index}]")
     return missing
 
 
@@ -205,16 +207,16 @@ def fill_defaults(value: Any, schema: Object) -> None:
         for child in value.values():
             fill_defaults(child, child_schema)
     elif isinstance(value, list) and "items" in schema:
-        element_schema = items(schema)
+        element_schema = get_item_schema(schema)
         for child in value:
             fill_defaults(child, element_schema)
 
 
-def group_versions() -> list[str]:
+def list_group_versions() -> list[str]:
     """Return the paths that have an OpenAPI v3 document, such as ``api/v1`` and ``apis/apps/v1``."""
-    return sorted(_document()["members"])
+    return sorted(_load_document()["members"])
 
 
-def members(group_version: str) -> dict[str, Object]:
+def get_group_schemas(group_version: str) -> dict[str, Object]:
     """Return the schemas in one group version's OpenAPI document."""
-    return {name: definition(name) for name in _document()["members"][group_version]}
+    return {name: get_definition(name) for name in _load_document()["members"][group_version]}

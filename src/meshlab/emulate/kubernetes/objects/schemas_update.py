@@ -31,18 +31,18 @@ GROUP_VERSIONS = {
     "apis/scheduling.k8s.io/v1": "scheduling",
     "apis/storage.k8s.io/v1": "storage",
 }
-_MACHINERY = ("pkg/apis/meta/v1", "pkg/api/resource", "pkg/runtime", "pkg/util/intstr")
-_MESSAGE = re.compile(r"message (\w+) \{([^}]*)\}")
-_FIELD = re.compile(
+_APIMACHINERY_PACKAGES = ("pkg/apis/meta/v1", "pkg/api/resource", "pkg/runtime", "pkg/util/intstr")
+_MESSAGE_PATTERN = re.compile(r"message (\w+) \{([^}]*)\}")
+_FIELD_PATTERN = re.compile(
     r"(?P<rule>optional|repeated|)\s*(?P<type>map<\s*\w+\s*,\s*(?P<value>[\w.]+)\s*>|[\w.]+)\s+(?P<name>\w+)\s*=\s*(?P<number>\d+);"
 )
 
 
-def _packed(value: object) -> bytes:
+def _compress_json(value: object) -> bytes:
     return gzip.compress(json.dumps(value, sort_keys=True, separators=(",", ":")).encode(), 9, mtime=0)
 
 
-def schemas(kubernetes: Path, version: str) -> bytes:
+def extract_schemas(kubernetes: Path, version: str) -> bytes:
     """The OpenAPI schemas of all served group versions as gzipped JSON."""
     definitions: dict[str, object] = {}
     members: dict[str, list[str]] = {}
@@ -51,21 +51,21 @@ def schemas(kubernetes: Path, version: str) -> bytes:
         document = json.loads((kubernetes / "api/openapi-spec/v3" / name).read_text())
         definitions |= document["components"]["schemas"]
         members[group_version] = sorted(document["components"]["schemas"])
-    return _packed({"version": version, "members": members, "schemas": definitions})
+    return _compress_json({"version": version, "members": members, "schemas": definitions})
 
 
-def messages(api: Path, machinery: Path) -> bytes:
+def extract_messages(api: Path, machinery: Path) -> bytes:
     """Return the protobuf types as gzipped JSON: ``{message name: {field number: [name, type, rule]}}``."""
     files = [api / group / "v1/generated.proto" for group in GROUP_VERSIONS.values()]
-    files += [machinery / part / "generated.proto" for part in _MACHINERY]
+    files += [machinery / part / "generated.proto" for part in _APIMACHINERY_PACKAGES]
     message_types: dict[str, dict[str, list[str]]] = {}
     for file in files:
         text = re.sub(r"//.*", "", file.read_text())
         package = re.search(r"package ([\w.]+);", text)
         assert package is not None, file
-        for name, body in _MESSAGE.findall(text):
+        for name, body in _MESSAGE_PATTERN.findall(text):
             fields = {}
-            for match in _FIELD.finditer(body):
+            for match in _FIELD_PATTERN.finditer(body):
                 kind = (match["value"] or match["type"]).removeprefix(".")
                 if kind[0].isupper():
                     kind = f"{package[1]}.{kind}"
@@ -77,11 +77,11 @@ def messages(api: Path, machinery: Path) -> bytes:
                     rule = ""
                 fields[match["number"]] = [match["name"], kind, rule]
             message_types[f"{package[1]}.{name}"] = fields
-    return _packed(message_types)
+    return _compress_json(message_types)
 
 
 if __name__ == "__main__":
     here = Path(__file__).parent
     sources = [Path(a) for a in sys.argv[1:4]]
-    (here / "schemas.json.gz").write_bytes(schemas(sources[0], sys.argv[4]))
-    (here / "protos.json.gz").write_bytes(messages(sources[1], sources[2]))
+    (here / "schemas.json.gz").write_bytes(extract_schemas(sources[0], sys.argv[4]))
+    (here / "protos.json.gz").write_bytes(extract_messages(sources[1], sources[2]))

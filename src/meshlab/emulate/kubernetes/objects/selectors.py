@@ -11,34 +11,34 @@ from meshlab.emulate.kubernetes.objects.status import Object, bad_request
 Labels = Mapping[str, str]
 Predicate = Callable[[Labels], bool]
 
-_SET = re.compile(r"^\s*(\S+)\s+(in|notin)\s*\(([^)]*)\)\s*$")
-_EQUAL = re.compile(r"^\s*([^\s!=]+)\s*(==|=|!=)\s*([^\s=!]*)\s*$")
-_EXISTS = re.compile(r"^\s*(!?)\s*([^\s!=()]+)\s*$")
+_SET_PATTERN = re.compile(r"^\s*(\S+)\s+(in|notin)\s*\(([^)]*)\)\s*$")
+_EQUALITY_PATTERN = re.compile(r"^\s*([^\s!=]+)\s*(==|=|!=)\s*([^\s=!]*)\s*$")
+_EXISTS_PATTERN = re.compile(r"^\s*(!?)\s*([^\s!=()]+)\s*$")
 
 
-def _split(text: str) -> list[str]:
+def _split_requirements(text: str) -> list[str]:
     return [part for part in re.split(r",(?![^(]*\))", text) if part.strip()]
 
 
-def _term(text: str) -> Predicate:
-    if match := _SET.match(text):
+def _parse_requirement(text: str) -> Predicate:
+    if match := _SET_PATTERN.match(text):
         key, operator, raw = match.groups()
         values = {v.strip() for v in raw.split(",")}
         if operator == "in":
             return lambda labels: labels.get(key) in values
         return lambda labels: labels.get(key) not in values
-    if match := _EQUAL.match(text):
+    if match := _EQUALITY_PATTERN.match(text):
         key, operator, value = match.groups()
         if operator == "!=":
             return lambda labels: labels.get(key) != value
         return lambda labels: labels.get(key) == value
-    if match := _EXISTS.match(text):
+    if match := _EXISTS_PATTERN.match(text):
         absent, key = match.groups()
         return (lambda labels: key not in labels) if absent else (lambda labels: key in labels)
     raise bad_request(f"unable to parse requirement: {text!r}")
 
 
-def label_query(text: str) -> Predicate:
+def parse_label_selector(text: str) -> Predicate:
     """Parse a ``labelSelector`` such as ``app=vault,tier in (a,b),!old`` into a predicate.
 
     Raises
@@ -46,7 +46,7 @@ def label_query(text: str) -> Predicate:
     ApiError
         400, when the text cannot be parsed.
     """
-    terms = [_term(part) for part in _split(text)]
+    terms = [_parse_requirement(part) for part in _split_requirements(text)]
     return lambda labels: all(term(labels) for term in terms)
 
 
@@ -83,12 +83,12 @@ def expression_matches(expression: Mapping[str, Any], labels: Labels) -> bool:
     return False
 
 
-def labels_of(item: Object) -> Labels:
+def get_labels(item: Object) -> Labels:
     labels: Labels = item.get("metadata", {}).get("labels") or {}
     return labels
 
 
-_FIELDS: dict[str, tuple[str, ...]] = {
+_SELECTABLE_FIELDS: dict[str, tuple[str, ...]] = {
     "pods": (
         "spec.nodeName",
         "spec.restartPolicy",
@@ -120,7 +120,7 @@ _FIELDS: dict[str, tuple[str, ...]] = {
 }
 
 
-def _read(item: Object, path: str) -> str:
+def _read_field(item: Object, path: str) -> str:
     value: Any = item
     if path == "source" and isinstance(item.get("source"), dict):
         return str(item["source"].get("component", ""))
@@ -131,7 +131,7 @@ def _read(item: Object, path: str) -> str:
     return "" if value is None else str(value)
 
 
-def field_query(text: str, plural: str) -> Callable[[Object], bool]:
+def parse_field_selector(text: str, plural: str) -> Callable[[Object], bool]:
     """Parse a ``fieldSelector`` into a predicate. Only the fields that kube-apiserver indexes are supported.
 
     Raises
@@ -139,9 +139,9 @@ def field_query(text: str, plural: str) -> Callable[[Object], bool]:
     ApiError
         400, for a field that cannot be selected on.
     """
-    known = {"metadata.name", "metadata.namespace", *_FIELDS.get(plural, ())}
+    known = {"metadata.name", "metadata.namespace", *_SELECTABLE_FIELDS.get(plural, ())}
     terms: list[tuple[str, bool, str]] = []
-    for part in _split(text):
+    for part in _split_requirements(text):
         match = re.match(r"^\s*([^!=\s]+)\s*(==|=|!=)\s*(.*?)\s*$", part)
         if match is None:
             raise bad_request(f"invalid selector: {part!r}; can't understand {part!r}")
@@ -149,4 +149,4 @@ def field_query(text: str, plural: str) -> Callable[[Object], bool]:
         if path not in known:
             raise bad_request(f"field label not supported: {path}")
         terms.append((path, operator != "!=", value))
-    return lambda item: all((_read(item, path) == value) == equal for path, equal, value in terms)
+    return lambda item: all((_read_field(item, path) == value) == equal for path, equal, value in terms)

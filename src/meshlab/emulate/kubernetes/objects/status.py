@@ -49,21 +49,21 @@ class ApiError(Exception):
         return body
 
 
-def _details(resource: str, group: str, name: str) -> Object:
+def _build_details(resource: str, group: str, name: str) -> Object:
     details: Object = {"name": name, "kind": resource}
     if group:
         details["group"] = group
     return details
 
 
-def _qualified(resource: str, group: str) -> str:
+def _qualify_name(resource: str, group: str) -> str:
     return f"{resource}.{group}" if group else resource
 
 
 def not_found(resource: str, group: str, name: str) -> ApiError:
     """404: the object does not exist."""
-    message = f'{_qualified(resource, group)} "{name}" not found'
-    return ApiError(404, "NotFound", message, details=_details(resource, group, name))
+    message = f'{_qualify_name(resource, group)} "{name}" not found'
+    return ApiError(404, "NotFound", message, details=_build_details(resource, group, name))
 
 
 def no_such_path() -> ApiError:
@@ -73,15 +73,18 @@ def no_such_path() -> ApiError:
 
 def already_exists(resource: str, group: str, name: str) -> ApiError:
     """409: an object of that name exists."""
-    message = f'{_qualified(resource, group)} "{name}" already exists'
-    return ApiError(409, "AlreadyExists", message, details=_details(resource, group, name))
+    message = f'{_qualify_name(resource, group)} "{name}" already exists'
+    return ApiError(409, "AlreadyExists", message, details=_build_details(resource, group, name))
 
 
-def conflict(resource: str, group: str, name: str, why: str | None = None) -> ApiError:
+def conflict(resource: str, group: str, name: str, detail: str | None = None) -> ApiError:
     """409: the object changed since it was read, or a precondition does not hold."""
-    why = why or "the object has been modified; please apply your changes to the latest version and try again"
-    message = f'Operation cannot be fulfilled on {_qualified(resource, group)} "{name}": {why}'
-    return ApiError(409, "Conflict", message, details=_details(resource, group, name))
+    detail = (
+        detail
+        or "the object has been modified; please apply your changes to the latest version and try again"
+    )
+    message = f'Operation cannot be fulfilled on {_qualify_name(resource, group)} "{name}": {detail}'
+    return ApiError(409, "Conflict", message, details=_build_details(resource, group, name))
 
 
 def bad_request(message: str) -> ApiError:
@@ -89,11 +92,11 @@ def bad_request(message: str) -> ApiError:
     return ApiError(400, "BadRequest", message)
 
 
-def forbidden(resource: str, group: str, name: str, why: str) -> ApiError:
+def forbidden(resource: str, group: str, name: str, detail: str) -> ApiError:
     """403: the request is not permitted."""
     subject = f' "{name}"' if name else ""
-    message = f"{_qualified(resource, group)}{subject} is forbidden: {why}"
-    return ApiError(403, "Forbidden", message, details=_details(resource, group, name))
+    message = f"{_qualify_name(resource, group)}{subject} is forbidden: {detail}"
+    return ApiError(403, "Forbidden", message, details=_build_details(resource, group, name))
 
 
 def unauthorized() -> ApiError:
@@ -110,11 +113,13 @@ def invalid(kind: str, group: str, name: str, causes: Sequence[tuple[str, str, s
     """422: the object failed validation. Each cause is (field, reason, message without the field)."""
     lines = [f"{field}: {message}" for field, _, message in causes]
     text = lines[0] if len(lines) == 1 else "[" + ", ".join(lines) + "]"
-    details = _details(kind, group, name)
+    details = _build_details(kind, group, name)
     details["causes"] = [
         {"reason": reason, "message": message, "field": field} for field, reason, message in causes
     ]
-    return ApiError(422, "Invalid", f'{_qualified(kind, group)} "{name}" is invalid: {text}', details=details)
+    return ApiError(
+        422, "Invalid", f'{_qualify_name(kind, group)} "{name}" is invalid: {text}', details=details
+    )
 
 
 def storage_timed_out() -> ApiError:

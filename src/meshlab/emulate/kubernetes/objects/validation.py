@@ -10,65 +10,67 @@ from typing import Any
 from meshlab.emulate.kubernetes.objects import selectors
 from meshlab.emulate.kubernetes.objects.status import Object
 
-Cause = tuple[str, str, str]
+StatusCause = tuple[str, str, str]
 """One validation error: (field, reason, message)."""
 
-_LABEL = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
-_SUBDOMAIN = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$")
-_QUALIFIED = re.compile(r"^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$")
-_VALUE = re.compile(r"^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$")
-_QUANTITY = re.compile(r"^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+|[numkMGTPE]|[KMGTPE]i)?$")
+_DNS_LABEL_PATTERN = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
+_SUBDOMAIN_PATTERN = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$")
+_QUALIFIED_NAME_PATTERN = re.compile(
+    r"^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$"
+)
+_LABEL_VALUE_PATTERN = re.compile(r"^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$")
+_QUANTITY_PATTERN = re.compile(r"^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+|[numkMGTPE]|[KMGTPE]i)?$")
 
-_SUBDOMAIN_TEXT = (
+_SUBDOMAIN_MESSAGE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and "
     "end with an alphanumeric character (e.g. 'example.com', regex used for validation is "
     r"'[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
 )
-_LABEL_TEXT = (
+_DNS_LABEL_MESSAGE = (
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with "
     "an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is "
     "'[a-z0-9]([-a-z0-9]*[a-z0-9])?')"
 )
-_FREE_NAMES = {"ClusterRole", "Role", "RoleBinding", "ClusterRoleBinding"}
-_LABEL_NAMES = {"Namespace", "Service"}
+_KINDS_WITH_ANY_NAME = {"ClusterRole", "Role", "RoleBinding", "ClusterRoleBinding"}
+_KINDS_WITH_DNS_LABEL_NAME = {"Namespace", "Service"}
 
 
-def required(field: str) -> Cause:
+def required_error(field: str) -> StatusCause:
     """Build the error for a missing field."""
     return (field, "FieldValueRequired", "Required value")
 
 
-def bad(field: str, value: Any, why: str) -> Cause:
+def invalid_error(field: str, value: Any, detail: str) -> StatusCause:
     """Build the error for an invalid value."""
     formatted = f'"{value}"' if isinstance(value, str) else str(value)
-    return (field, "FieldValueInvalid", f"Invalid value: {formatted}: {why}")
+    return (field, "FieldValueInvalid", f"Invalid value: {formatted}: {detail}")
 
 
-def unsupported(field: str, value: str, known: list[str]) -> Cause:
+def unsupported_error(field: str, value: str, supported: list[str]) -> StatusCause:
     """Build the error for a value outside an enumeration."""
-    listed = ", ".join(f'"{option}"' for option in known)
+    listed = ", ".join(f'"{option}"' for option in supported)
     return (field, "FieldValueNotSupported", f'Unsupported value: "{value}": supported values: {listed}')
 
 
-def metadata(kind: str, item: Object) -> list[Cause]:
+def validate_metadata(kind: str, item: Object) -> list[StatusCause]:
     """Validate the name, labels and annotations."""
-    causes: list[Cause] = []
+    causes: list[StatusCause] = []
     meta = item["metadata"]
     name = meta.get("name", "")
     if not name:
         causes.append(
             ("metadata.name", "FieldValueRequired", "Required value: name or generateName is required")
         )
-    elif kind in _LABEL_NAMES:
-        if not _LABEL.match(name) or len(name) > 63:
-            causes.append(bad("metadata.name", name, _LABEL_TEXT))
-    elif kind not in _FREE_NAMES and (not _SUBDOMAIN.match(name) or len(name) > 253):
-        causes.append(bad("metadata.name", name, _SUBDOMAIN_TEXT))
-    causes += labels(meta.get("labels") or {}, "metadata.labels")
+    elif kind in _KINDS_WITH_DNS_LABEL_NAME:
+        if not _DNS_LABEL_PATTERN.match(name) or len(name) > 63:
+            causes.append(invalid_error("metadata.name", name, _DNS_LABEL_MESSAGE))
+    elif kind not in _KINDS_WITH_ANY_NAME and (not _SUBDOMAIN_PATTERN.match(name) or len(name) > 253):
+        causes.append(invalid_error("metadata.name", name, _SUBDOMAIN_MESSAGE))
+    causes += validate_labels(meta.get("labels") or {}, "metadata.labels")
     for key in meta.get("annotations") or {}:
-        if not _QUALIFIED.match(key.lower()):
+        if not _QUALIFIED_NAME_PATTERN.match(key.lower()):
             causes.append(
-                bad(
+                invalid_error(
                     "metadata.annotations",
                     key,
                     "name part must consist of alphanumeric characters, '-', '_' or '.'",
@@ -77,12 +79,12 @@ def metadata(kind: str, item: Object) -> list[Cause]:
     return causes
 
 
-def labels(found: dict[str, str], field: str) -> list[Cause]:
+def validate_labels(label_map: dict[str, str], field: str) -> list[StatusCause]:
     causes = []
-    for key, value in found.items():
-        if not _QUALIFIED.match(key):
+    for key, value in label_map.items():
+        if not _QUALIFIED_NAME_PATTERN.match(key):
             causes.append(
-                bad(
+                invalid_error(
                     field,
                     key,
                     "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an"
@@ -90,9 +92,9 @@ def labels(found: dict[str, str], field: str) -> list[Cause]:
                     " is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')",
                 )
             )
-        if not _VALUE.match(value) or len(value) > 63:
+        if not _LABEL_VALUE_PATTERN.match(value) or len(value) > 63:
             causes.append(
-                bad(
+                invalid_error(
                     field,
                     value,
                     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', "
@@ -103,61 +105,65 @@ def labels(found: dict[str, str], field: str) -> list[Cause]:
     return causes
 
 
-def quantities(found: Object | None, field: str) -> list[Cause]:
+def validate_quantities(amounts: Object | None, field: str) -> list[StatusCause]:
     return [
-        bad(
+        invalid_error(
             f"{field}[{name}]",
             str(value),
             "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'",
         )
-        for name, value in (found or {}).items()
-        if not _QUANTITY.match(str(value))
+        for name, value in (amounts or {}).items()
+        if not _QUANTITY_PATTERN.match(str(value))
     ]
 
 
-def pod_spec(spec: Object, at: str) -> list[Cause]:
+def validate_pod_spec(spec: Object, spec_path: str) -> list[StatusCause]:
     """Validate a pod spec, reporting field paths under ``spec_path``."""
-    causes: list[Cause] = []
+    causes: list[StatusCause] = []
     if not spec.get("containers"):
-        causes.append(required(f"{at}.containers"))
+        causes.append(required_error(f"{spec_path}.containers"))
     if spec.get("restartPolicy", "Always") not in ("Always", "OnFailure", "Never"):
         causes.append(
-            unsupported(f"{at}.restartPolicy", spec["restartPolicy"], ["Always", "Never", "OnFailure"])
+            unsupported_error(
+                f"{spec_path}.restartPolicy", spec["restartPolicy"], ["Always", "Never", "OnFailure"]
+            )
         )
     volumes: set[str] = set()
     for index, volume in enumerate(spec.get("volumes") or ()):
         name = volume.get("name", "")
-        path = f"{at}.volumes[{index}]"
+        path = f"{spec_path}.volumes[{index}]"
         if not name:
-            causes.append(required(f"{path}.name"))
-        elif not _LABEL.match(name):
-            causes.append(bad(f"{path}.name", name, _LABEL_TEXT))
+            causes.append(required_error(f"{path}.name"))
+        elif not _DNS_LABEL_PATTERN.match(name):
+            causes.append(invalid_error(f"{path}.name", name, _DNS_LABEL_MESSAGE))
         elif name in volumes:
             causes.append((f"{path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
         volumes.add(name)
     names: set[str] = set()
     for field in ("initContainers", "containers"):
         for index, container in enumerate(spec.get(field) or ()):
-            causes += _container(container, f"{at}.{field}[{index}]", volumes, names)
+            causes += _validate_container(container, f"{spec_path}.{field}[{index}]", volumes, names)
     for index, spread in enumerate(spec.get("topologySpreadConstraints") or ()):
-        path = f"{at}.topologySpreadConstraints[{index}]"
+        path = f"{spec_path}.topologySpreadConstraints[{index}]"
         if spread.get("whenUnsatisfiable") not in ("DoNotSchedule", "ScheduleAnyway"):
             causes.append(
-                unsupported(
+                unsupported_error(
                     f"{path}.whenUnsatisfiable",
                     spread.get("whenUnsatisfiable", ""),
                     ["DoNotSchedule", "ScheduleAnyway"],
                 )
             )
         if spread.get("maxSkew", 0) <= 0:
-            causes.append(bad(f"{path}.maxSkew", spread.get("maxSkew", 0), "must be greater than 0"))
+            causes.append(
+                invalid_error(f"{path}.maxSkew", spread.get("maxSkew", 0), "must be greater than 0")
+            )
     anti_affinity = (spec.get("affinity") or {}).get("podAntiAffinity") or {}
     terms = anti_affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
     for index, term in enumerate(terms or ()):
         if not term.get("topologyKey"):
             causes.append(
                 (
-                    f"{at}.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[{index}].topologyKey",
+                    f"{spec_path}.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[{index}].topologyKey",
                     "FieldValueRequired",
                     "Required value: can not be empty",
                 )
@@ -165,56 +171,60 @@ def pod_spec(spec: Object, at: str) -> list[Cause]:
     return causes
 
 
-def _container(container: Object, here: str, volumes: set[str], names: set[str]) -> list[Cause]:
-    causes: list[Cause] = []
+def _validate_container(
+    container: Object, path: str, volumes: set[str], names: set[str]
+) -> list[StatusCause]:
+    causes: list[StatusCause] = []
     name = container.get("name", "")
     if not name:
-        causes.append(required(f"{here}.name"))
-    elif not _LABEL.match(name) or len(name) > 63:
-        causes.append(bad(f"{here}.name", name, _LABEL_TEXT))
+        causes.append(required_error(f"{path}.name"))
+    elif not _DNS_LABEL_PATTERN.match(name) or len(name) > 63:
+        causes.append(invalid_error(f"{path}.name", name, _DNS_LABEL_MESSAGE))
     elif name in names:
-        causes.append((f"{here}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
+        causes.append((f"{path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
     names.add(name)
     if not container.get("image"):
-        causes.append(required(f"{here}.image"))
+        causes.append(required_error(f"{path}.image"))
     for index, port in enumerate(container.get("ports") or ()):
         number = port.get("containerPort", 0)
         if not number:
-            causes.append(required(f"{here}.ports[{index}].containerPort"))
+            causes.append(required_error(f"{path}.ports[{index}].containerPort"))
         elif not 0 < number < 65536:
             causes.append(
-                bad(f"{here}.ports[{index}].containerPort", number, "must be between 1 and 65535, inclusive")
+                invalid_error(
+                    f"{path}.ports[{index}].containerPort", number, "must be between 1 and 65535, inclusive"
+                )
             )
     for index, mount in enumerate(container.get("volumeMounts") or ()):
         if mount.get("name", "") not in volumes:
             causes.append(
                 (
-                    f"{here}.volumeMounts[{index}].name",
+                    f"{path}.volumeMounts[{index}].name",
                     "FieldValueNotFound",
                     f'Not found: "{mount.get("name", "")}"',
                 )
             )
         if not mount.get("mountPath"):
-            causes.append(required(f"{here}.volumeMounts[{index}].mountPath"))
+            causes.append(required_error(f"{path}.volumeMounts[{index}].mountPath"))
     resources = container.get("resources") or {}
-    causes += quantities(resources.get("requests"), f"{here}.resources.requests")
-    causes += quantities(resources.get("limits"), f"{here}.resources.limits")
+    causes += validate_quantities(resources.get("requests"), f"{path}.resources.requests")
+    causes += validate_quantities(resources.get("limits"), f"{path}.resources.limits")
     return causes
 
 
-def _pod(item: Object, old: Object | None) -> list[Cause]:
-    return pod_spec(item.get("spec") or {}, "spec")
+def _validate_pod(item: Object, old: Object | None) -> list[StatusCause]:
+    return validate_pod_spec(item.get("spec") or {}, "spec")
 
 
-def _workload(item: Object, old: Object | None) -> list[Cause]:
+def _validate_workload(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
-    causes: list[Cause] = []
+    causes: list[StatusCause] = []
     template_labels = (spec.get("template", {}).get("metadata") or {}).get("labels") or {}
     selector = spec.get("selector")
     if not selector:
-        causes.append(required("spec.selector"))
+        causes.append(required_error("spec.selector"))
         causes.append(
-            bad(
+            invalid_error(
                 "spec.template.metadata.labels",
                 f"map{template_labels}",
                 "`selector` does not match template `labels`",
@@ -236,17 +246,17 @@ def _workload(item: Object, old: Object | None) -> list[Cause]:
         *(volume for volume in template_spec.get("volumes") or () if volume.get("name") not in claims),
         *({"name": claim, "emptyDir": {}} for claim in claims),
     ]
-    causes += pod_spec(template_spec, "spec.template.spec")
+    causes += validate_pod_spec(template_spec, "spec.template.spec")
     if template_spec.get("restartPolicy") in ("Never", "OnFailure"):
         causes.append(
-            unsupported("spec.template.spec.restartPolicy", template_spec["restartPolicy"], ["Always"])
+            unsupported_error("spec.template.spec.restartPolicy", template_spec["restartPolicy"], ["Always"])
         )
     if spec.get("replicas", 1) < 0:
-        causes.append(bad("spec.replicas", spec["replicas"], "must be greater than or equal to 0"))
+        causes.append(invalid_error("spec.replicas", spec["replicas"], "must be greater than or equal to 0"))
     return causes
 
 
-_STATEFUL_MUTABLE = {
+_STATEFUL_SET_MUTABLE_FIELDS = {
     "replicas",
     "ordinals",
     "template",
@@ -257,11 +267,11 @@ _STATEFUL_MUTABLE = {
 }
 
 
-def _stateful_set(item: Object, old: Object | None) -> list[Cause]:
-    causes = _workload(item, old)
+def _validate_stateful_set(item: Object, old: Object | None) -> list[StatusCause]:
+    causes = _validate_workload(item, old)
     if old is not None:
-        immutable = {k: v for k, v in item["spec"].items() if k not in _STATEFUL_MUTABLE}
-        if immutable != {k: v for k, v in old["spec"].items() if k not in _STATEFUL_MUTABLE}:
+        immutable = {k: v for k, v in item["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS}
+        if immutable != {k: v for k, v in old["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS}:
             causes.append(
                 (
                     "spec",
@@ -274,28 +284,28 @@ def _stateful_set(item: Object, old: Object | None) -> list[Cause]:
     return causes
 
 
-def _selector_fixed(item: Object, old: Object | None) -> list[Cause]:
-    causes = _workload(item, old)
+def _validate_stateless_workload(item: Object, old: Object | None) -> list[StatusCause]:
+    causes = _validate_workload(item, old)
     if old is not None and item["spec"].get("selector") != old["spec"].get("selector"):
-        causes.append(bad("spec.selector", str(item["spec"].get("selector")), "field is immutable"))
+        causes.append(invalid_error("spec.selector", str(item["spec"].get("selector")), "field is immutable"))
     return causes
 
 
-def _service(item: Object, old: Object | None) -> list[Cause]:
+def _validate_service(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
-    causes: list[Cause] = []
+    causes: list[StatusCause] = []
     kinds = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"]
     if spec.get("type") not in kinds:
-        causes.append(unsupported("spec.type", spec.get("type", ""), kinds))
+        causes.append(unsupported_error("spec.type", spec.get("type", ""), kinds))
     ports = spec.get("ports") or []
     if not ports and spec.get("clusterIP") != "None" and spec.get("type") != "ExternalName":
-        causes.append(required("spec.ports"))
+        causes.append(required_error("spec.ports"))
     for index, port in enumerate(ports):
         if len(ports) > 1 and not port.get("name"):
-            causes.append(required(f"spec.ports[{index}].name"))
+            causes.append(required_error(f"spec.ports[{index}].name"))
         if not 0 < port.get("port", 0) < 65536:
             causes.append(
-                bad(
+                invalid_error(
                     f"spec.ports[{index}].port", port.get("port", 0), "must be between 1 and 65535, inclusive"
                 )
             )
@@ -310,17 +320,17 @@ def _service(item: Object, old: Object | None) -> list[Cause]:
     return causes
 
 
-def _claim(item: Object, old: Object | None) -> list[Cause]:
+def _validate_claim(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
-    causes: list[Cause] = []
+    causes: list[StatusCause] = []
     if not spec.get("accessModes"):
         causes.append(
             ("spec.accessModes", "FieldValueRequired", "Required value: at least 1 access mode is required")
         )
     requests = (spec.get("resources") or {}).get("requests") or {}
     if "storage" not in requests:
-        causes.append(required("spec.resources[storage]"))
-    causes += quantities(requests, "spec.resources")
+        causes.append(required_error("spec.resources[storage]"))
+    causes += validate_quantities(requests, "spec.resources")
     if old is not None:
         mutable = ("resources", "volumeName", "volumeAttributesClassName")
         new_immutable = {key: value for key, value in spec.items() if key not in mutable}
@@ -341,19 +351,19 @@ def _claim(item: Object, old: Object | None) -> list[Cause]:
 _VOLUME_SOURCES = {"local", "hostPath", "nfs", "csi", "iscsi", "fc", "awsElasticBlockStore"}
 
 
-def _volume(item: Object, old: Object | None) -> list[Cause]:
+def _validate_volume(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
-    causes: list[Cause] = []
+    causes: list[StatusCause] = []
     if not spec.get("accessModes"):
-        causes.append(required("spec.accessModes"))
+        causes.append(required_error("spec.accessModes"))
     if not (spec.get("capacity") or {}).get("storage"):
-        causes.append(required("spec.capacity"))
-    causes += quantities(spec.get("capacity"), "spec.capacity")
+        causes.append(required_error("spec.capacity"))
+    causes += validate_quantities(spec.get("capacity"), "spec.capacity")
     if not _VOLUME_SOURCES & spec.keys():
         causes.append(("spec", "FieldValueRequired", "Required value: must specify a volume type"))
     if "local" in spec:
         if not spec["local"].get("path"):
-            causes.append(required("spec.local.path"))
+            causes.append(required_error("spec.local.path"))
         if not (spec.get("nodeAffinity") or {}).get("required"):
             causes.append(
                 (
@@ -373,13 +383,13 @@ def _volume(item: Object, old: Object | None) -> list[Cause]:
     return causes
 
 
-def _storage_class(item: Object, old: Object | None) -> list[Cause]:
-    causes: list[Cause] = []
+def _validate_storage_class(item: Object, old: Object | None) -> list[StatusCause]:
+    causes: list[StatusCause] = []
     if not item.get("provisioner"):
-        causes.append(required("provisioner"))
+        causes.append(required_error("provisioner"))
     if item.get("volumeBindingMode") not in ("Immediate", "WaitForFirstConsumer"):
         causes.append(
-            unsupported(
+            unsupported_error(
                 "volumeBindingMode", item.get("volumeBindingMode", ""), ["Immediate", "WaitForFirstConsumer"]
             )
         )
@@ -390,12 +400,12 @@ def _storage_class(item: Object, old: Object | None) -> list[Cause]:
     return causes
 
 
-def _config_map(item: Object, old: Object | None) -> list[Cause]:
-    causes: list[Cause] = []
+def _validate_config_map(item: Object, old: Object | None) -> list[StatusCause]:
+    causes: list[StatusCause] = []
     for key in (*(item.get("data") or {}), *(item.get("binaryData") or {})):
         if not re.match(r"^[-._a-zA-Z0-9]+$", key):
             causes.append(
-                bad(
+                invalid_error(
                     f"data[{key}]",
                     key,
                     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
@@ -412,56 +422,56 @@ def _config_map(item: Object, old: Object | None) -> list[Cause]:
     return causes
 
 
-def _secret(item: Object, old: Object | None) -> list[Cause]:
-    causes = _config_map(item, old)
+def _validate_secret(item: Object, old: Object | None) -> list[StatusCause]:
+    causes = _validate_config_map(item, old)
     if old is not None and old.get("type") != item.get("type"):
-        causes.append(bad("type", item.get("type", ""), "field is immutable"))
+        causes.append(invalid_error("type", item.get("type", ""), "field is immutable"))
     return causes
 
 
-def _budget(item: Object, old: Object | None) -> list[Cause]:
+def _validate_budget(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
     if spec.get("minAvailable") is not None and spec.get("maxUnavailable") is not None:
-        return [bad("spec", "", "minAvailable and maxUnavailable cannot be both set")]
+        return [invalid_error("spec", "", "minAvailable and maxUnavailable cannot be both set")]
     return []
 
 
-def _role_binding(item: Object, old: Object | None) -> list[Cause]:
+def _validate_role_binding(item: Object, old: Object | None) -> list[StatusCause]:
     if old is not None and old.get("roleRef") != item.get("roleRef"):
-        return [bad("roleRef", str(item.get("roleRef")), "cannot change roleRef")]
+        return [invalid_error("roleRef", str(item.get("roleRef")), "cannot change roleRef")]
     return []
 
 
-_BY_KIND: dict[str, Callable[[Object, Object | None], list[Cause]]] = {
-    "Pod": _pod,
-    "StatefulSet": _stateful_set,
-    "Deployment": _selector_fixed,
-    "ReplicaSet": _selector_fixed,
-    "DaemonSet": _selector_fixed,
-    "Service": _service,
-    "PersistentVolumeClaim": _claim,
-    "PersistentVolume": _volume,
-    "StorageClass": _storage_class,
-    "ConfigMap": _config_map,
-    "Secret": _secret,
-    "PodDisruptionBudget": _budget,
-    "RoleBinding": _role_binding,
-    "ClusterRoleBinding": _role_binding,
+_VALIDATORS_BY_KIND: dict[str, Callable[[Object, Object | None], list[StatusCause]]] = {
+    "Pod": _validate_pod,
+    "StatefulSet": _validate_stateful_set,
+    "Deployment": _validate_stateless_workload,
+    "ReplicaSet": _validate_stateless_workload,
+    "DaemonSet": _validate_stateless_workload,
+    "Service": _validate_service,
+    "PersistentVolumeClaim": _validate_claim,
+    "PersistentVolume": _validate_volume,
+    "StorageClass": _validate_storage_class,
+    "ConfigMap": _validate_config_map,
+    "Secret": _validate_secret,
+    "PodDisruptionBudget": _validate_budget,
+    "RoleBinding": _validate_role_binding,
+    "ClusterRoleBinding": _validate_role_binding,
 }
 
 
-def causes(kind: str, item: Object, old: Object | None = None) -> list[Cause]:
+def validate_object(kind: str, item: Object, old: Object | None = None) -> list[StatusCause]:
     """Return all validation errors of an object. If ``old`` is given, also check immutable fields."""
-    errors = metadata(kind, item)
-    validator = _BY_KIND.get(kind)
+    errors = validate_metadata(kind, item)
+    validator = _VALIDATORS_BY_KIND.get(kind)
     if validator is not None:
         errors += validator(item, old)
     if kind == "Pod" and old is not None:
-        errors += _pod_update(item, old)
+        errors += _validate_pod_update(item, old)
     return errors
 
 
-def _pod_update(item: Object, old: Object) -> list[Cause]:
+def _validate_pod_update(item: Object, old: Object) -> list[StatusCause]:
     def get_immutable_fields(pod: Object) -> Object:
         spec = {
             k: v

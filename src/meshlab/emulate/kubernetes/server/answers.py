@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 JSON = "application/json"
 
 
-def dumps(body: Any) -> bytes:
+def encode_json(body: Any) -> bytes:
     """Encode an object as compact JSON with a trailing newline, like kube-apiserver."""
     return json.dumps(body, separators=(",", ":")).encode() + b"\n"
 
 
-def answer(body: Any, code: int = 200, warnings: list[str] | None = None) -> web.Response:
+def build_response(body: Any, code: int = 200, warnings: list[str] | None = None) -> web.Response:
     """Build a JSON response with one ``Warning`` header per warning."""
     from aiohttp import web
     from multidict import CIMultiDict
@@ -29,55 +29,55 @@ def answer(body: Any, code: int = 200, warnings: list[str] | None = None) -> web
     for text in warnings or ():
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')
         headers.add("Warning", f'299 - "{quoted}"')
-    return web.Response(status=code, body=dumps(body), content_type=JSON, headers=headers)
+    return web.Response(status=code, body=encode_json(body), content_type=JSON, headers=headers)
 
 
-def document(request: web.Request, path: str, address: str) -> web.StreamResponse:
+def serve_discovery(request: web.Request, path: str, address: str) -> web.StreamResponse:
     """Serve a version, discovery or OpenAPI document."""
     from aiohttp import web
 
     accept = request.headers.get("Accept", "")
     if path == "/version":
-        return answer(discovery.version_info())
+        return build_response(discovery.build_version_info())
     if path in ("/api", "/apis") and discovery.AGGREGATED in accept:
         version = "v2" if "v=v2;" in accept.replace(",", ";") + ";" else "v2beta1"
-        body = dumps(discovery.aggregated(path == "/api", version))
+        body = encode_json(discovery.build_aggregated_discovery(path == "/api", version))
         content_type = f"{JSON};g=apidiscovery.k8s.io;v={version};{discovery.AGGREGATED}"
         return web.Response(body=body, headers={"Content-Type": content_type, "Vary": "Accept"})
     if path == "/api":
-        return answer(discovery.api_versions(address))
+        return build_response(discovery.build_api_versions(address))
     if path == "/apis":
-        return answer(discovery.group_list())
+        return build_response(discovery.build_group_list())
     if path == "/openapi/v3":
-        return answer(discovery.openapi_index())
+        return build_response(discovery.build_openapi_index())
     if path.startswith("/openapi/v3/"):
-        document = discovery.openapi_v3(path.removeprefix("/openapi/v3/"))
+        document = discovery.build_openapi_v3(path.removeprefix("/openapi/v3/"))
         if document is not None:
             return web.Response(body=document, content_type=JSON)
     if path == "/openapi/v2":
         if "protobuf" in accept and not accept.startswith(JSON):
             headers = {"Content-Type": openapi_v2.CONTENT_TYPE}
-            return web.Response(body=openapi_v2.document(), headers=headers)
-        return web.Response(body=discovery.openapi_v2(), content_type=JSON)
+            return web.Response(body=openapi_v2.encode_document(), headers=headers)
+        return web.Response(body=discovery.build_openapi_v2(), content_type=JSON)
     parts = path.strip("/").split("/")
     listing: Object | None = None
     if parts[0] == "api" and len(parts) == 2:
-        listing = discovery.resource_list("", parts[1])
+        listing = discovery.build_resource_list("", parts[1])
     elif parts[0] == "apis" and len(parts) == 3:
-        listing = discovery.resource_list(parts[1], parts[2])
+        listing = discovery.build_resource_list(parts[1], parts[2])
     elif parts[0] == "apis" and len(parts) == 2:
-        listing = discovery.one_group(parts[1])
+        listing = discovery.build_api_group(parts[1])
     if listing is None:
         raise status.no_such_path()
-    return answer(listing)
+    return build_response(listing)
 
 
-def wanted_table(request: web.Request) -> str | None:
+def get_table_include_policy(request: web.Request) -> str | None:
     """Return the ``includeObject`` policy if the client requested a Table, otherwise None."""
     accept = request.headers.get("Accept", "")
-    return request.query.get("includeObject", "Metadata") if _table_wanted(accept) else None
+    return request.query.get("includeObject", "Metadata") if _accepts_table(accept) else None
 
 
-def _table_wanted(accept: str) -> bool:
+def _accepts_table(accept: str) -> bool:
     first = accept.split(",")[0]
     return "as=Table" in first and "v=v1;" in first + ";"

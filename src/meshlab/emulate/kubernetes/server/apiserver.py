@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.objects.status import ApiError
 from meshlab.emulate.kubernetes.server import bootstrap
-from meshlab.emulate.kubernetes.server.identity import Tokens
-from meshlab.emulate.kubernetes.server.rest import Rest, is_users
-from meshlab.emulate.kubernetes.server.streams import Dial, Streams
+from meshlab.emulate.kubernetes.server.identity import ServiceAccountTokens
+from meshlab.emulate.kubernetes.server.rest import RestHandler, is_meshlab_request
+from meshlab.emulate.kubernetes.server.streams import BackendProxy, Dial
 from meshlab.emulate.kubernetes.server.watching import BOOKMARK_EVERY_S
-from meshlab.emulate.kubernetes.storage.admission import Admission
-from meshlab.emulate.kubernetes.storage.registry import Registry
-from meshlab.emulate.kubernetes.storage.store import Storage
+from meshlab.emulate.kubernetes.storage.admission import AdmissionChain
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
+from meshlab.emulate.kubernetes.storage.store import KeyValueStorage
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.api_faults import Trouble, Weather
-from meshlab.emulate.network.sockets import listening
+from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
+from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.live.key_pair import load_pair
 from meshlab.live.listener import abort
 
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 _RETRY_S = 1.0
-_held_back: ContextVar[bool] = ContextVar("held_back", default=False)
+_suppress_response: ContextVar[bool] = ContextVar("held_back", default=False)
 """Whether an injected fault suppresses the response to the current request."""
 
 
-class _HeldBack(Exception):
+class _ResponseSuppressed(Exception):
     """Raised to abort a suppressed response before it is sent."""
 
 
@@ -52,7 +52,7 @@ class ServingTls:
     kubelet_certificate: bytes = b""
     kubelet_key: bytes = field(default=b"", repr=False)
 
-    def serving_context(self) -> ssl.SSLContext:
+    def create_serving_context(self) -> ssl.SSLContext:
         """Create the server TLS context. Client certificates are optional, and verified if presented."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -62,7 +62,7 @@ class ServingTls:
         context.set_alpn_protocols(["http/1.1"])
         return context
 
-    def kubelet_context(self) -> ssl.SSLContext | None:
+    def create_kubelet_context(self) -> ssl.SSLContext | None:
         """Create the TLS context for kubelet connections. As on Talos by default, their certificates are not
         verified.
         """
@@ -103,7 +103,7 @@ class ApiServer:
 
     def __init__(
         self,
-        storage: Storage,
+        storage: KeyValueStorage,
         tls: ServingTls,
         *,
         port: int = 0,
@@ -115,24 +115,24 @@ class ApiServer:
         issuer: str = "https://kubernetes.default.svc.cluster.local",
         bookmark_every_s: float = BOOKMARK_EVERY_S,
         host: str = "127.0.0.1",
-        weather: Weather | None = None,
+        weather: ApiFaultInjector | None = None,
     ) -> None:
-        self._weather = weather or Weather()
+        self._fault_injector = weather or ApiFaultInjector()
         self._tls = tls
-        self._wanted_port = port
+        self._requested_port = port
         self._host = host
         self._advertise = advertise
         self._endpoints = endpoints if endpoints is not None else ([advertise] if advertise else [])
         self._service_network = service_network
-        self.registry = Registry(storage, Admission(service_network, pod_security))
-        tokens = Tokens(tls.service_account_key, issuer)
+        self.registry = ObjectRegistry(storage, AdmissionChain(service_network, pod_security))
+        tokens = ServiceAccountTokens(tls.service_account_key, issuer)
         local_address = loopback(advertise) if advertise else None
-        self._streams = Streams(self.registry, dial, local_address, tls.kubelet_context())
+        self._streams = BackendProxy(self.registry, dial, local_address, tls.create_kubelet_context())
         advertised_address = f"{advertise or host}:6443"
-        self._rest = Rest(
-            self.registry, tokens, self._streams, advertised_address, bookmark_every_s, self._weather
+        self._rest = RestHandler(
+            self.registry, tokens, self._streams, advertised_address, bookmark_every_s, self._fault_injector
         )
-        self._task: asyncio.Task[None] | None = None
+        self._bootstrap_task: asyncio.Task[None] | None = None
         self._runner: object | None = None
         self._transports: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()
         self.port = port
@@ -144,7 +144,7 @@ class ApiServer:
         self.registry.start()
         application = web.Application(client_max_size=4 * 1024 * 1024)
         application.router.add_route("*", "/{path:.*}", self._handle)
-        application.on_response_prepare.append(_hold_back)
+        application.on_response_prepare.append(_abort_if_suppressed)
         runner = web.AppRunner(
             application,
             access_log=None,
@@ -153,48 +153,56 @@ class ApiServer:
             auto_decompress=True,
         )
         await runner.setup()
-        listen_socket = listening(self._host, self._wanted_port, backlog=512)
-        site = web.SockSite(runner, listen_socket, ssl_context=self._tls.serving_context(), backlog=512)
+        listen_socket = create_listening_socket(self._host, self._requested_port, backlog=512)
+        site = web.SockSite(
+            runner, listen_socket, ssl_context=self._tls.create_serving_context(), backlog=512
+        )
         await site.start()
         self._runner = runner
         self.port = runner.addresses[0][1]
-        self._task = asyncio.create_task(self._prepare(), name=f"bootstrap of API server {self.port}")
+        self._bootstrap_task = asyncio.create_task(
+            self._bootstrap(), name=f"bootstrap of API server {self.port}"
+        )
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
         if request.transport is not None:
             self._transports.add(request.transport)
-            if self._task is None:  # The handshake finished after stop(); a watch would get no events.
+            if (
+                self._bootstrap_task is None
+            ):  # The handshake finished after stop(); a watch would get no events.
                 abort(request.transport)
-        may_inject = is_users(request) and "watch" not in request.query
-        fault = self._weather.strikes("kubernetes") if may_inject else None
-        return await (self._rest.handle(request) if fault is None else self._struck(request, fault))
+        may_inject = is_meshlab_request(request) and "watch" not in request.query
+        fault = self._fault_injector.draw_fault("kubernetes") if may_inject else None
+        return await (
+            self._rest.handle(request) if fault is None else self._handle_with_fault(request, fault)
+        )
 
-    async def _struck(self, request: web.Request, trouble: Trouble) -> web.StreamResponse:
+    async def _handle_with_fault(self, request: web.Request, fault: ApiFault) -> web.StreamResponse:
         """Respond with an injected fault. Some faults process the request first and discard its response."""
         from aiohttp import web
 
-        if trouble is Trouble.THROTTLED:
+        if fault is ApiFault.THROTTLED:
             return web.Response(
                 status=429, headers={"Retry-After": "1"}, text="Too many requests, please try again later"
             )
-        if trouble is not Trouble.FAILED:
-            token = _held_back.set(True)
+        if fault is not ApiFault.FAILED:
+            token = _suppress_response.set(True)
             try:
                 await self._rest.handle(request)
-            except _HeldBack:
+            except _ResponseSuppressed:
                 pass
             finally:
-                _held_back.reset(token)
-        if trouble is Trouble.UNANSWERED and request.transport is not None:
+                _suppress_response.reset(token)
+        if fault is ApiFault.UNANSWERED and request.transport is not None:
             abort(request.transport)
         return web.Response(status=500, text="Internal Server Error: etcdserver: request timed out")
 
-    async def _prepare(self) -> None:
+    async def _bootstrap(self) -> None:
         network = self._service_network.split("/")[0].rsplit(".", 1)[0]
-        manifests = bootstrap.objects(f"{network}.1", self._endpoints, 6443)
+        manifests = bootstrap.build_manifests(f"{network}.1", self._endpoints, 6443)
         while True:
             with contextlib.suppress(ApiError):
-                await bootstrap.ensure(self.registry, manifests)
+                await bootstrap.create_missing(self.registry, manifests)
                 self._rest.ready = True
                 return
             await asyncio.sleep(_RETRY_S)
@@ -207,18 +215,18 @@ class ApiServer:
         TimeoutError
             They were not created within ``deadline_s`` seconds.
         """
-        assert self._task is not None, "start() first"
+        assert self._bootstrap_task is not None, "start() first"
         async with asyncio.timeout(deadline_s):
-            await asyncio.shield(self._task)
+            await asyncio.shield(self._bootstrap_task)
 
     async def stop(self) -> None:
         """Stop listening, and close all client and storage connections."""
         from aiohttp import web
 
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
-            self._task = None
+        if self._bootstrap_task is not None:
+            self._bootstrap_task.cancel()
+            await asyncio.gather(self._bootstrap_task, return_exceptions=True)
+            self._bootstrap_task = None
         if isinstance(self._runner, web.AppRunner):
             await self._runner.cleanup()
             self._runner = None
@@ -233,10 +241,10 @@ class ApiServer:
         await self.stop()
 
 
-async def _hold_back(request: web.Request, response: web.StreamResponse) -> None:
+async def _abort_if_suppressed(request: web.Request, response: web.StreamResponse) -> None:
     """Abort a suppressed response before its first byte.
 
     This needs a hook because responses from pods and kubelets are streamed before the handler returns.
     """
-    if _held_back.get():
-        raise _HeldBack
+    if _suppress_response.get():
+        raise _ResponseSuppressed

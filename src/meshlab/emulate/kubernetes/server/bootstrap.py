@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from meshlab.emulate.kubernetes.objects.resources import of_kind
+from meshlab.emulate.kubernetes.objects.resources import get_resource_by_kind
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.storage.registry import Registry, Writing
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions
 
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
-_RBAC = "rbac.authorization.k8s.io/v1"
-_READ = ["get", "list", "watch"]
-_WRITE = ["create", "delete", "deletecollection", "patch", "update"]
-_VIEWED = [
+_RBAC_API_VERSION = "rbac.authorization.k8s.io/v1"
+_READ_VERBS = ["get", "list", "watch"]
+_WRITE_VERBS = ["create", "delete", "deletecollection", "patch", "update"]
+_VIEW_RULES = [
     {
         "apiGroups": [""],
-        "verbs": _READ,
+        "verbs": _READ_VERBS,
         "resources": [
             "configmaps",
             "endpoints",
@@ -27,17 +27,17 @@ _VIEWED = [
             "namespaces",
         ],
     },
-    {"apiGroups": ["apps"], "verbs": _READ, "resources": ["*"]},
+    {"apiGroups": ["apps"], "verbs": _READ_VERBS, "resources": ["*"]},
     {
         "apiGroups": ["batch", "policy", "networking.k8s.io", "discovery.k8s.io"],
-        "verbs": _READ,
+        "verbs": _READ_VERBS,
         "resources": ["*"],
     },
 ]
-_EDITED = [
+_EDIT_RULES = [
     {
         "apiGroups": [""],
-        "verbs": _WRITE + _READ,
+        "verbs": _WRITE_VERBS + _READ_VERBS,
         "resources": [
             "configmaps",
             "endpoints",
@@ -56,7 +56,7 @@ _EDITED = [
     },
     {
         "apiGroups": ["apps", "batch", "policy", "networking.k8s.io"],
-        "verbs": _WRITE + _READ,
+        "verbs": _WRITE_VERBS + _READ_VERBS,
         "resources": ["*"],
     },
 ]
@@ -66,16 +66,16 @@ _ROLES: dict[str, list[Object]] = {
         {"nonResourceURLs": ["*"], "verbs": ["*"]},
     ],
     "admin": [
-        *_VIEWED,
-        *_EDITED,
+        *_VIEW_RULES,
+        *_EDIT_RULES,
         {
             "apiGroups": ["rbac.authorization.k8s.io"],
-            "verbs": _WRITE + _READ,
+            "verbs": _WRITE_VERBS + _READ_VERBS,
             "resources": ["roles", "rolebindings"],
         },
     ],
-    "edit": [*_VIEWED, *_EDITED],
-    "view": _VIEWED,
+    "edit": [*_VIEW_RULES, *_EDIT_RULES],
+    "view": _VIEW_RULES,
     "system:auth-delegator": [
         {"apiGroups": ["authentication.k8s.io"], "resources": ["tokenreviews"], "verbs": ["create"]},
         {"apiGroups": ["authorization.k8s.io"], "resources": ["subjectaccessreviews"], "verbs": ["create"]},
@@ -115,7 +115,7 @@ _BINDINGS = {
 _PRIORITIES = {"system-cluster-critical": 2000000000, "system-node-critical": 2000001000}
 
 
-def objects(service_address: str, endpoints: list[str], port: int) -> list[Object]:
+def build_manifests(service_address: str, endpoints: list[str], port: int) -> list[Object]:
     """Build the bootstrap manifests in creation order."""
     manifests: list[Object] = [
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in NAMESPACES
@@ -124,7 +124,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
     for name, rules in _ROLES.items():
         manifests.append(
             {
-                "apiVersion": _RBAC,
+                "apiVersion": _RBAC_API_VERSION,
                 "kind": "ClusterRole",
                 "metadata": {"name": name, "labels": labels},
                 "rules": rules,
@@ -133,7 +133,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
     for name, group in _BINDINGS.items():
         manifests.append(
             {
-                "apiVersion": _RBAC,
+                "apiVersion": _RBAC_API_VERSION,
                 "kind": "ClusterRoleBinding",
                 "metadata": {"name": name, "labels": labels},
                 "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name},
@@ -178,7 +178,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
     return manifests
 
 
-async def ensure(registry: Registry, manifests: list[Object]) -> None:
+async def create_missing(registry: ObjectRegistry, manifests: list[Object]) -> None:
     """Create the objects that do not exist yet.
 
     Raises
@@ -186,9 +186,9 @@ async def ensure(registry: Registry, manifests: list[Object]) -> None:
     ApiError
         Storage is unavailable, or an object was rejected.
     """
-    write_options = Writing(manager="kube-apiserver")
+    write_options = WriteOptions(manager="kube-apiserver")
     for manifest in manifests:
-        resource = of_kind(manifest["apiVersion"], manifest["kind"])
+        resource = get_resource_by_kind(manifest["apiVersion"], manifest["kind"])
         namespace = manifest["metadata"].get("namespace", "")
         try:
             await registry.create(resource, namespace, manifest, write_options)

@@ -10,16 +10,16 @@ from meshlab.live.key_pair import load_pair
 
 
 @dataclass(frozen=True)
-class Pair:
+class ClientKeyPair:
     """A certificate and its private key, in PEM format."""
 
     certificate: bytes
     key: bytes = field(repr=False)
 
 
-def client_context(authority: bytes, pair: Pair) -> ssl.SSLContext:
+def create_client_context(ca_pem: bytes, pair: ClientKeyPair) -> ssl.SSLContext:
     """Create a client TLS context from the cluster CA and a client certificate."""
-    context = ssl.create_default_context(cadata=authority.decode())
+    context = ssl.create_default_context(cadata=ca_pem.decode())
     load_pair(context, pair.certificate, pair.key)
     return context
 
@@ -32,6 +32,6 @@ class ControlPlaneTls:
     """
 
     serving: ServingTls
-    authority: bytes
-    manager: Pair
-    scheduler: Pair
+    ca_pem: bytes
+    manager: ClientKeyPair
+    scheduler: ClientKeyPair

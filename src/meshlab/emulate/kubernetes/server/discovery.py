@@ -7,11 +7,11 @@ import json
 from functools import cache
 
 from meshlab.emulate.kubernetes.objects import schemas
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES, Resource, groups
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES, ApiResource, list_api_groups
 from meshlab.emulate.kubernetes.objects.status import Object
 
 AGGREGATED = "as=APIGroupDiscoveryList"
-_PATCHES = (
+PATCH_CONTENT_TYPES = (
     "application/apply-patch+yaml",
     "application/json-patch+json",
     "application/merge-patch+json",
@@ -20,9 +20,9 @@ _PATCHES = (
 
 
 @cache
-def version_info() -> Object:
+def build_version_info() -> Object:
     """The body of ``/version``."""
-    text = schemas.version()
+    text = schemas.get_version()
     major, minor, _ = text.removeprefix("v").split(".")
     return {
         "major": major,
@@ -41,18 +41,18 @@ def version_info() -> Object:
     }
 
 
-def _versions(group: str) -> list[str]:
+def _list_versions(group: str) -> list[str]:
     if group == "autoscaling":
         return ["v1"]
     return sorted({resource.version for resource in RESOURCES if resource.group == group})
 
 
-def _group(group: str) -> Object:
-    versions = [{"groupVersion": f"{group}/{v}", "version": v} for v in _versions(group)]
+def _build_group_entry(group: str) -> Object:
+    versions = [{"groupVersion": f"{group}/{v}", "version": v} for v in _list_versions(group)]
     return {"name": group, "versions": versions, "preferredVersion": versions[0]}
 
 
-def api_versions(address: str) -> Object:
+def build_api_versions(address: str) -> Object:
     """The body of ``/api``."""
     return {
         "kind": "APIVersions",
@@ -62,27 +62,31 @@ def api_versions(address: str) -> Object:
 
 
 @cache
-def group_list() -> Object:
+def build_group_list() -> Object:
     """The body of ``/apis``."""
-    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [_group(g) for g in groups()]}
+    return {
+        "kind": "APIGroupList",
+        "apiVersion": "v1",
+        "groups": [_build_group_entry(g) for g in list_api_groups()],
+    }
 
 
-def one_group(group: str) -> Object | None:
+def build_api_group(group: str) -> Object | None:
     """The body of ``/apis/GROUP``."""
-    if group not in groups():
+    if group not in list_api_groups():
         return None
-    return {"kind": "APIGroup", "apiVersion": "v1", **_group(group)}
+    return {"kind": "APIGroup", "apiVersion": "v1", **_build_group_entry(group)}
 
 
-def _hash(text: str) -> str:
+def _hash_storage_version(text: str) -> str:
     import base64
 
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 
 
-def resource_list(group: str, version: str) -> Object | None:
+def build_resource_list(group: str, version: str) -> Object | None:
     """The body of ``/api/v1`` or ``/apis/GROUP/VERSION``."""
-    if (group and group not in groups()) or (version not in _versions(group)):
+    if (group and group not in list_api_groups()) or (version not in _list_versions(group)):
         return None
     entries: list[Object] = []
     for resource in (
@@ -90,17 +94,17 @@ def resource_list(group: str, version: str) -> Object | None:
     ):
         entry: Object = {
             "name": resource.plural,
-            "singularName": resource.single,
+            "singularName": resource.singular_name,
             "namespaced": resource.namespaced,
             "kind": resource.kind,
             "verbs": list(resource.verbs),
         }
-        if resource.short:
-            entry["shortNames"] = list(resource.short)
+        if resource.short_names:
+            entry["shortNames"] = list(resource.short_names)
         if resource.categories:
             entry["categories"] = list(resource.categories)
         if "list" in resource.verbs:
-            entry["storageVersionHash"] = _hash(f"{resource.api_version}/{resource.kind}")
+            entry["storageVersionHash"] = _hash_storage_version(f"{resource.api_version}/{resource.kind}")
         entries.append(entry)
         for name, verbs, (sub_group, sub_version, kind) in resource.subresources:
             subresource_entry: Object = {
@@ -121,16 +125,16 @@ def resource_list(group: str, version: str) -> Object | None:
     }
 
 
-def _aggregated_resource(resource: Resource) -> Object:
+def _build_aggregated_resource(resource: ApiResource) -> Object:
     entry: Object = {
         "resource": resource.plural,
         "responseKind": {"group": resource.group, "version": resource.version, "kind": resource.kind},
         "scope": "Namespaced" if resource.namespaced else "Cluster",
-        "singularResource": resource.single,
+        "singularResource": resource.singular_name,
         "verbs": list(resource.verbs),
     }
-    if resource.short:
-        entry["shortNames"] = list(resource.short)
+    if resource.short_names:
+        entry["shortNames"] = list(resource.short_names)
     if resource.categories:
         entry["categories"] = list(resource.categories)
     if resource.subresources:
@@ -146,21 +150,21 @@ def _aggregated_resource(resource: Resource) -> Object:
 
 
 @cache
-def aggregated(core: bool, version: str) -> Object:
+def build_aggregated_discovery(core: bool, version: str) -> Object:
     """Aggregated discovery of the core group or of all named ones, in ``version`` v2 or v2beta1."""
     items = []
-    for group in [""] if core else groups():
+    for group in [""] if core else list_api_groups():
         versions = [
             {
                 "version": group_version,
                 "resources": [
-                    _aggregated_resource(resource)
+                    _build_aggregated_resource(resource)
                     for resource in RESOURCES
                     if (resource.group, resource.version) == (group, group_version)
                 ],
                 "freshness": "Current",
             }
-            for group_version in _versions(group)
+            for group_version in _list_versions(group)
         ]
         items.append({"metadata": {"name": group} if group else {}, "versions": versions})
     return {
@@ -171,8 +175,8 @@ def aggregated(core: bool, version: str) -> Object:
     }
 
 
-def _operation(resource: Resource, action: str, method: str) -> Object:
-    reference = f"#/components/schemas/{_schema_name(resource)}"
+def _build_operation(resource: ApiResource, action: str, method: str) -> Object:
+    reference = f"#/components/schemas/{_find_schema_name(resource)}"
     parameters = [
         {"name": n, "in": "query", "schema": {"type": "string", "uniqueItems": True}}
         for n in ("dryRun", "fieldManager", "fieldValidation")
@@ -193,31 +197,31 @@ def _operation(resource: Resource, action: str, method: str) -> Object:
         operation["parameters"] = parameters
     if method == "patch":
         patch = {"schema": {"$ref": "#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.Patch"}}
-        operation["requestBody"] = {"content": dict.fromkeys(_PATCHES, patch), "required": True}
+        operation["requestBody"] = {"content": dict.fromkeys(PATCH_CONTENT_TYPES, patch), "required": True}
     return operation
 
 
-def _schema_name(resource: Resource) -> str:
+def _find_schema_name(resource: ApiResource) -> str:
     gvk = {"group": resource.group, "version": resource.version, "kind": resource.kind}
-    for name, schema in schemas.members(resource.path).items():
+    for name, schema in schemas.get_group_schemas(resource.path).items():
         if gvk in schema.get("x-kubernetes-group-version-kind", ()) and not name.endswith("List"):
             return name
     raise LookupError(f"no schema for {gvk}")
 
 
-def _paths(path: str) -> Object:
+def _build_paths(path: str) -> Object:
     paths: Object = {}
     for resource in (candidate for candidate in RESOURCES if candidate.path == path):
         base = f"/{path}/namespaces/{{namespace}}/" if resource.namespaced else f"/{path}/"
         collection: Object = {}
         if "list" in resource.verbs:
-            collection["get"] = _operation(resource, "list", "get")
+            collection["get"] = _build_operation(resource, "list", "get")
         if "create" in resource.verbs:
-            collection["post"] = _operation(resource, "post", "post")
+            collection["post"] = _build_operation(resource, "post", "post")
         paths[base + resource.plural] = collection
         if "patch" in resource.verbs:
             paths[base + resource.plural + "/{name}"] = {
-                method: _operation(resource, action, method)
+                method: _build_operation(resource, action, method)
                 for method, action in (
                     ("get", "get"),
                     ("put", "put"),
@@ -229,55 +233,57 @@ def _paths(path: str) -> Object:
 
 
 @cache
-def openapi_v3(path: str) -> bytes | None:
+def build_openapi_v3(path: str) -> bytes | None:
     """The OpenAPI v3 document of one group version (``apis/apps/v1``), as JSON."""
-    if path not in schemas.group_versions():
+    if path not in schemas.list_group_versions():
         return None
     document = {
         "openapi": "3.0.0",
-        "info": {"title": "Kubernetes", "version": schemas.version()},
-        "paths": _paths(path),
-        "components": {"schemas": schemas.members(path)},
+        "info": {"title": "Kubernetes", "version": schemas.get_version()},
+        "paths": _build_paths(path),
+        "components": {"schemas": schemas.get_group_schemas(path)},
     }
     return json.dumps(document, separators=(",", ":")).encode()
 
 
 @cache
-def openapi_index() -> Object:
+def build_openapi_index() -> Object:
     """The body of ``/openapi/v3``: the URL of each group version's document, including its hash."""
     paths = {}
-    for path in schemas.group_versions():
-        document = openapi_v3(path) or b""
+    for path in schemas.list_group_versions():
+        document = build_openapi_v3(path) or b""
         digest = hashlib.sha512(document).hexdigest().upper()
         paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={digest}"}
     return {"paths": paths}
 
 
 @cache
-def openapi_v2() -> bytes:
+def build_openapi_v2() -> bytes:
     """The OpenAPI v2 document of everything served, as JSON."""
     definitions: Object = {}
-    for path in schemas.group_versions():
-        definitions |= schemas.members(path)
+    for path in schemas.list_group_versions():
+        definitions |= schemas.get_group_schemas(path)
     text = json.dumps(definitions, separators=(",", ":")).replace("#/components/schemas/", "#/definitions/")
-    paths = {name: item for path in schemas.group_versions() for name, item in _paths(path).items()}
+    paths = {
+        name: item for path in schemas.list_group_versions() for name, item in _build_paths(path).items()
+    }
     document = {
         "swagger": "2.0",
-        "info": {"title": "Kubernetes", "version": schemas.version()},
+        "info": {"title": "Kubernetes", "version": schemas.get_version()},
         "paths": {name: {} for name in paths},
-        "definitions": _unwrapped(json.loads(text)),
+        "definitions": _unwrap_references(json.loads(text)),
     }
     return json.dumps(document, separators=(",", ":")).encode()
 
 
-def _unwrapped(value: object) -> object:
+def _unwrap_references(value: object) -> object:
     """Replace each single-element ``allOf`` with the bare reference that OpenAPI v2 uses."""
     if isinstance(value, dict):
         all_of = value.get("allOf")
         if isinstance(all_of, list) and len(all_of) == 1:
             siblings = {k: v for k, v in value.items() if k not in ("allOf", "default")}
-            return {k: _unwrapped(v) for k, v in siblings.items()} | all_of[0]
-        return {k: _unwrapped(v) for k, v in value.items()}
+            return {k: _unwrap_references(v) for k, v in siblings.items()} | all_of[0]
+        return {k: _unwrap_references(v) for k, v in value.items()}
     if isinstance(value, list):
-        return [_unwrapped(v) for v in value]
+        return [_unwrap_references(v) for v in value]
     return value

@@ -8,20 +8,20 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from meshlab.emulate.jwt import Signer
+from meshlab.emulate.jwt import JwtSigner
 from meshlab.emulate.kubernetes.objects import status
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.storage.registry import Registry
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 
-MASTERS = "system:masters"
+MASTERS_GROUP = "system:masters"
 _TRUSTED_USERS = {"system:kube-controller-manager", "system:kube-scheduler", "system:apiserver"}
-PROBES = ("livez", "readyz", "healthz")
+HEALTH_PATHS = ("livez", "readyz", "healthz")
 """The health endpoints, which every authenticated user may read."""
 
 
 @dataclass(frozen=True)
-class User:
+class KubeUser:
     """An authenticated user."""
 
     name: str
@@ -32,7 +32,7 @@ class User:
     @property
     def trusted(self) -> bool:
         """Whether the user bypasses RBAC, as administrators and control-plane components do."""
-        return self.name in _TRUSTED_USERS or MASTERS in self.groups
+        return self.name in _TRUSTED_USERS or MASTERS_GROUP in self.groups
 
     @property
     def info(self) -> Object:
@@ -45,7 +45,7 @@ class User:
         return user_info
 
 
-def from_certificate(certificate: Mapping[str, Any] | None) -> User | None:
+def authenticate_certificate(certificate: Mapping[str, Any] | None) -> KubeUser | None:
     """Return the user of a verified client certificate. The CN is the name and each O is a group."""
     if not certificate:
         return None
@@ -57,10 +57,10 @@ def from_certificate(certificate: Mapping[str, Any] | None) -> User | None:
                 name = value
             elif key == "organizationName":
                 groups.append(value)
-    return User(name, (*groups, "system:authenticated")) if name else None
+    return KubeUser(name, (*groups, "system:authenticated")) if name else None
 
 
-def acting_as(user: User, name: str, groups: Iterable[str]) -> User:
+def impersonate(user: KubeUser, name: str, groups: Iterable[str]) -> KubeUser:
     """Return the user named by ``Impersonate-User``, or ``user`` if the name is empty.
 
     Raises
@@ -70,15 +70,15 @@ def acting_as(user: User, name: str, groups: Iterable[str]) -> User:
     """
     if not name:
         return user
-    if MASTERS not in user.groups:
+    if MASTERS_GROUP not in user.groups:
         message = (
             f'User "{user.name}" cannot impersonate resource "users" in API group "" at the cluster scope'
         )
         raise status.forbidden("users", "", name, message)
-    return User(name, tuple(dict.fromkeys((*groups, "system:authenticated"))))
+    return KubeUser(name, tuple(dict.fromkeys((*groups, "system:authenticated"))))
 
 
-class Tokens:
+class ServiceAccountTokens:
     """Service-account tokens: JSON Web Tokens signed with the cluster's service-account key (RSA or P-256).
 
     Parameters
@@ -90,11 +90,15 @@ class Tokens:
     """
 
     def __init__(self, key: bytes, issuer: str) -> None:
-        self._signer = Signer(key)
+        self._signer = JwtSigner(key)
         self._issuer = issuer
 
     def issue(
-        self, account: Object, audiences: list[str] | None, seconds: int, bound: Object | None = None
+        self,
+        account: Object,
+        audiences: list[str] | None,
+        lifetime_s: int,
+        bound_object: Object | None = None,
     ) -> tuple[str, float]:
         """Return a new service account token and its expiry in Unix seconds."""
         now = int(time.time())
@@ -104,26 +108,31 @@ class Tokens:
             "namespace": namespace,
             "serviceaccount": {"name": name, "uid": account["metadata"]["uid"]},
         }
-        if bound:
-            kube_claims[bound["kind"].lower()] = {"name": bound["name"], "uid": bound.get("uid", "")}
+        if bound_object:
+            kube_claims[bound_object["kind"].lower()] = {
+                "name": bound_object["name"],
+                "uid": bound_object.get("uid", ""),
+            }
         claims = {
             "aud": audiences or [self._issuer],
-            "exp": now + seconds,
+            "exp": now + lifetime_s,
             "iat": now,
             "nbf": now,
             "iss": self._issuer,
             "sub": f"system:serviceaccount:{namespace}:{name}",
             "kubernetes.io": kube_claims,
         }
-        return self._signer.token(claims), now + seconds
+        return self._signer.sign(claims), now + lifetime_s
 
-    def audiences(self, token: str, asked: Iterable[str]) -> list[str]:
+    def match_audiences(self, token: str, requested: Iterable[str]) -> list[str]:
         """Return the requested audiences that a valid token includes. With none requested, match the issuer."""
-        return sorted((set(asked) or {self._issuer}) & set(self._signer.claims(token)["aud"]))
+        return sorted((set(requested) or {self._issuer}) & set(self._signer.verify(token)["aud"]))
 
-    async def user(self, token: str, registry: Registry, audiences: Iterable[str] = ()) -> User | None:
+    async def authenticate(
+        self, token: str, registry: ObjectRegistry, audiences: Iterable[str] = ()
+    ) -> KubeUser | None:
         """Return the token's user, or None if the token is invalid or expired or its service account was deleted."""
-        claims = self._signer.claims(token)
+        claims = self._signer.verify(token)
         try:
             kube_claims = claims["kubernetes.io"]
             namespace, account = kube_claims["namespace"], kube_claims["serviceaccount"]
@@ -131,10 +140,10 @@ class Tokens:
             return None
         if claims["iss"] != self._issuer or claims["exp"] < time.time():
             return None
-        if not self.audiences(token, audiences):
+        if not self.match_audiences(token, audiences):
             return None
         try:
-            stored_account = await registry.get(resource_named("serviceaccounts"), namespace, account["name"])
+            stored_account = await registry.get(get_resource("serviceaccounts"), namespace, account["name"])
         except ApiError as error:
             if error.code == 404:
                 return None
@@ -146,11 +155,11 @@ class Tokens:
             extra["authentication.kubernetes.io/pod-name"] = [kube_claims["pod"]["name"]]
             extra["authentication.kubernetes.io/pod-uid"] = [kube_claims["pod"]["uid"]]
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated")
-        return User(claims["sub"], groups, extra, account["uid"])
+        return KubeUser(claims["sub"], groups, extra, account["uid"])
 
 
 @dataclass(frozen=True)
-class Attributes:
+class AccessAttributes:
     """The attributes of a request that authorization is based on."""
 
     verb: str
@@ -166,67 +175,69 @@ class Attributes:
 class Authorizer:
     """Authorization by the stored RBAC roles and bindings."""
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: ObjectRegistry) -> None:
         self._registry = registry
 
-    async def allowed(self, user: User, what: Attributes) -> bool:
+    async def is_allowed(self, user: KubeUser, access: AccessAttributes) -> bool:
         if user.trusted:
             return True
-        if what.path and what.path.startswith(("/api", "/openapi", "/version")) and what.verb == "get":
+        if access.path and access.path.startswith(("/api", "/openapi", "/version")) and access.verb == "get":
             return True
-        if what.resource.startswith(("selfsubject",)) and what.verb == "create":
+        if access.resource.startswith(("selfsubject",)) and access.verb == "create":
             return True
-        if "system:nodes" in user.groups and await _node_may(user.name, what, self._registry):
+        if "system:nodes" in user.groups and await _is_node_allowed(user.name, access, self._registry):
             return True
-        rules = await self.rules(user, what.namespace)
-        return any(_covers(rule, what) for rule in rules)
+        rules = await self.list_rules(user, access.namespace)
+        return any(_rule_allows(rule, access) for rule in rules)
 
-    async def insist(self, user: User, what: Attributes) -> None:
+    async def authorize(self, user: KubeUser, access: AccessAttributes) -> None:
         """Raise a 403 ``ApiError`` unless the user is allowed this access."""
-        if not await self.allowed(user, what):
-            raise refuse(user, what)
+        if not await self.is_allowed(user, access):
+            raise build_forbidden_error(user, access)
 
-    async def insist_on_giving(self, user: User, what: Attributes, written: Any) -> None:
+    async def authorize_grant(self, user: KubeUser, access: AccessAttributes, body: Any) -> None:
         """Require the ``escalate`` verb to write a role, and ``bind`` to write a binding. Ignore other objects.
 
         This is stricter than Kubernetes, which also lets users grant permissions that they already hold.
         """
-        if user.trusted or what.group != "rbac.authorization.k8s.io":
+        if user.trusted or access.group != "rbac.authorization.k8s.io":
             return
-        if not what.resource.endswith("bindings"):
-            await self.insist(user, replace(what, verb="escalate"))
+        if not access.resource.endswith("bindings"):
+            await self.authorize(user, replace(access, verb="escalate"))
             return
-        role = (written.get("roleRef") if isinstance(written, dict) else None) or {}
+        role = (body.get("roleRef") if isinstance(body, dict) else None) or {}
         role_resource = "roles" if role.get("kind") == "Role" else "clusterroles"
-        await self.insist(user, replace(what, verb="bind", resource=role_resource, name=role.get("name", "")))
+        await self.authorize(
+            user, replace(access, verb="bind", resource=role_resource, name=role.get("name", ""))
+        )
 
-    async def rules(self, user: User, namespace: str) -> list[Object]:
+    async def list_rules(self, user: KubeUser, namespace: str) -> list[Object]:
         """Return all rules that apply to a user in a namespace."""
         rules: list[Object] = []
         for plural, scope in (("clusterrolebindings", ""), ("rolebindings", namespace)):
             if plural == "rolebindings" and not namespace:
                 continue
-            bindings = await self._listed(plural, scope)
+            bindings = await self._list_cached(plural, scope)
             for binding in bindings:
-                if any(_names(subject, user, binding) for subject in binding.get("subjects") or ()):
-                    rules += await self._role_rules(binding["roleRef"], namespace)
+                if any(_subject_matches(subject, user, binding) for subject in binding.get("subjects") or ()):
+                    rules += await self._get_role_rules(binding["roleRef"], namespace)
         return rules
 
-    async def _listed(self, plural: str, namespace: str) -> list[Object]:
-        listing = await self._registry.list(resource_named(plural), namespace, lambda _: True, cached=True)
+    async def _list_cached(self, plural: str, namespace: str) -> list[Object]:
+        listing = await self._registry.list(get_resource(plural), namespace, lambda _: True, cached=True)
         items: list[Object] = listing["items"]
         return items
 
-    async def _role_rules(self, reference: Object, namespace: str) -> list[Object]:
+    async def _get_role_rules(self, reference: Object, namespace: str) -> list[Object]:
         plural = "clusterroles" if reference["kind"] == "ClusterRole" else "roles"
-        for role in await self._listed(plural, namespace if plural == "roles" else ""):
+        for role in await self._list_cached(plural, namespace if plural == "roles" else ""):
             if role["metadata"]["name"] == reference["name"]:
                 rules: list[Object] = role.get("rules") or []
                 return rules
         return []
 
 
-def _names(subject: Object, user: User, binding: Object) -> bool:
+def _subject_matches(subject: Object, user: KubeUser, binding: Object) -> bool:
     kind = subject.get("kind")
     name = subject.get("name", "")
     if kind == "User":
@@ -237,51 +248,51 @@ def _names(subject: Object, user: User, binding: Object) -> bool:
     return user.name == f"system:serviceaccount:{namespace}:{name}"
 
 
-def _covers(rule: Object, what: Attributes) -> bool:
+def _rule_allows(rule: Object, access: AccessAttributes) -> bool:
     def includes(field: str, value: str) -> bool:
         listed = rule.get(field) or ()
         return "*" in listed or value in listed
 
-    if not includes("verbs", what.verb):
+    if not includes("verbs", access.verb):
         return False
-    if what.path:
+    if access.path:
         urls = rule.get("nonResourceURLs") or ()
-        return any(url == what.path or (url.endswith("*") and what.path.startswith(url[:-1])) for url in urls)
-    if not includes("apiGroups", what.group):
+        return any(
+            url == access.path or (url.endswith("*") and access.path.startswith(url[:-1])) for url in urls
+        )
+    if not includes("apiGroups", access.group):
         return False
-    subresource = what.resource.partition("/")[2]
-    if not includes("resources", what.resource) and not (
+    subresource = access.resource.partition("/")[2]
+    if not includes("resources", access.resource) and not (
         subresource and f"*/{subresource}" in (rule.get("resources") or ())
     ):
         return False
     names = rule.get("resourceNames")
-    return not names or what.name in names
+    return not names or access.name in names
 
 
-def refuse(user: User, what: Attributes) -> ApiError:
+def build_forbidden_error(user: KubeUser, access: AccessAttributes) -> ApiError:
     """Build the 403 error for a request that RBAC denies."""
-    if what.path:
+    if access.path:
         return ApiError(
             403,
             "Forbidden",
-            f'forbidden: User "{user.name}" cannot {what.verb} path "{what.path}"',
+            f'forbidden: User "{user.name}" cannot {access.verb} path "{access.path}"',
             details={},
         )
-    scope = f' in the namespace "{what.namespace}"' if what.namespace else " at the cluster scope"
-    message = (
-        f'User "{user.name}" cannot {what.verb} resource "{what.resource}" in API group "{what.group}"{scope}'
-    )
-    return status.forbidden(what.resource.partition("/")[0], what.group, what.name, message)
+    scope = f' in the namespace "{access.namespace}"' if access.namespace else " at the cluster scope"
+    message = f'User "{user.name}" cannot {access.verb} resource "{access.resource}" in API group "{access.group}"{scope}'
+    return status.forbidden(access.resource.partition("/")[0], access.group, access.name, message)
 
 
-_MADE = ("events", "pods", "nodes", "leases")
+_NODE_CREATABLE_RESOURCES = ("events", "pods", "nodes", "leases")
 """NodeRestriction admission decides which of these objects a particular node may create."""
-_OWN = {
+_NODE_OBJECT_VERBS = {
     "nodes": ("get", "update", "patch"),
     "nodes/status": ("update", "patch"),
     "leases": ("get", "update", "patch"),
 }
-_OF_ITS_PODS = {
+_POD_OBJECT_VERBS = {
     "pods": ("get", "delete"),
     "pods/status": ("update", "patch"),
     "secrets": ("get",),
@@ -291,7 +302,7 @@ _OF_ITS_PODS = {
 }
 
 
-async def _node_may(user: str, what: Attributes, registry: Registry) -> bool:
+async def _is_node_allowed(user: str, access: AccessAttributes, registry: ObjectRegistry) -> bool:
     """Authorize a kubelet (``system:node:NAME``) for its node's objects and those that its pods reference.
 
     This is stricter than Kubernetes: it allows only the resources that the emulated kubelet uses.
@@ -299,29 +310,29 @@ async def _node_may(user: str, what: Attributes, registry: Registry) -> bool:
     Source: kubernetes v1.36, ``plugin/pkg/auth/authorizer/node`` and ``plugin/pkg/admission/noderestriction``.
     """
     node = user.removeprefix("system:node:")
-    if what.resource == "leases" and what.namespace != "kube-node-lease":
+    if access.resource == "leases" and access.namespace != "kube-node-lease":
         return False
-    if what.resource in _MADE and what.verb == "create":
+    if access.resource in _NODE_CREATABLE_RESOURCES and access.verb == "create":
         return True
-    if what.resource == "events":
-        return what.verb in ("update", "patch")
-    if what.resource == "pods" and what.verb in ("list", "watch"):
-        return f"spec.nodeName={node}" in what.selector.split(",")
-    if what.resource == "persistentvolumes" and what.verb == "get":
-        claim = (await registry.get(resource_named(what.resource), "", what.name))["spec"].get("claimRef")
+    if access.resource == "events":
+        return access.verb in ("update", "patch")
+    if access.resource == "pods" and access.verb in ("list", "watch"):
+        return f"spec.nodeName={node}" in access.selector.split(",")
+    if access.resource == "persistentvolumes" and access.verb == "get":
+        claim = (await registry.get(get_resource(access.resource), "", access.name))["spec"].get("claimRef")
         if not claim:
             return False
-        what = replace(
-            what, resource="persistentvolumeclaims", namespace=claim["namespace"], name=claim["name"]
+        access = replace(
+            access, resource="persistentvolumeclaims", namespace=claim["namespace"], name=claim["name"]
         )
-    if what.verb in _OWN.get(what.resource, ()):
-        return what.name == node
-    if what.verb not in _OF_ITS_PODS.get(what.resource, ()):
+    if access.verb in _NODE_OBJECT_VERBS.get(access.resource, ()):
+        return access.name == node
+    if access.verb not in _POD_OBJECT_VERBS.get(access.resource, ()):
         return False
-    pods = (await registry.list(resource_named("pods"), what.namespace, lambda _: True))["items"]
-    if what.resource.startswith("pods"):  # Allow a deleted pod, so that the kubelet gets a 404.
+    pods = (await registry.list(get_resource("pods"), access.namespace, lambda _: True))["items"]
+    if access.resource.startswith("pods"):  # Allow a deleted pod, so that the kubelet gets a 404.
         return all(
-            pod["spec"].get("nodeName") == node for pod in pods if pod["metadata"]["name"] == what.name
+            pod["spec"].get("nodeName") == node for pod in pods if pod["metadata"]["name"] == access.name
         )
     pod_specs = (json.dumps(pod["spec"]) for pod in pods if pod["spec"].get("nodeName") == node)
-    return any(json.dumps(what.name) in spec for spec in pod_specs)
+    return any(json.dumps(access.name) in spec for spec in pod_specs)

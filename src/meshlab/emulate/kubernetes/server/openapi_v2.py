@@ -17,10 +17,10 @@ from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.status import Object
 
 CONTENT_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
-_KINDS = "x-kubernetes-group-version-kind"
+_GVK_EXTENSION = "x-kubernetes-group-version-kind"
 
 
-def _varint(value: int) -> bytes:
+def _encode_varint(value: int) -> bytes:
     encoded = bytearray()
     while value > 0x7F:
         encoded.append(value & 0x7F | 0x80)
@@ -29,51 +29,58 @@ def _varint(value: int) -> bytes:
     return bytes(encoded)
 
 
-def _bytes(number: int, data: bytes | str) -> bytes:
+def _encode_field(number: int, data: bytes | str) -> bytes:
     raw = data.encode() if isinstance(data, str) else data
-    return _varint(number << 3 | 2) + _varint(len(raw)) + raw
+    return _encode_varint(number << 3 | 2) + _encode_varint(len(raw)) + raw
 
 
-def _named(name: str, value: bytes) -> bytes:
-    return _bytes(1, _bytes(1, name) + _bytes(2, value))
+def _encode_named_schema(name: str, value: bytes) -> bytes:
+    return _encode_field(1, _encode_field(1, name) + _encode_field(2, value))
 
 
-def _schema(schema: Object) -> bytes:
+def _encode_schema(schema: Object) -> bytes:
     all_of = schema.get("allOf")
     reference = all_of[0].get("$ref") if all_of and len(all_of) == 1 else schema.get("$ref")
     if reference is not None:
-        return _bytes(1, reference.replace("#/components/schemas/", "#/definitions/"))
+        return _encode_field(1, reference.replace("#/components/schemas/", "#/definitions/"))
     kind = schema.get("type")
     if "oneOf" in schema:
         kind = "string"
     encoded = b""
     if "format" in schema:
-        encoded += _bytes(2, schema["format"])
+        encoded += _encode_field(2, schema["format"])
     for name in schema.get("required") or ():
-        encoded += _bytes(19, name)
+        encoded += _encode_field(19, name)
     extra = schema.get("additionalProperties")
     if isinstance(extra, dict):
-        encoded += _bytes(21, _bytes(1, _schema(extra)))
+        encoded += _encode_field(21, _encode_field(1, _encode_schema(extra)))
     if kind is not None:
-        encoded += _bytes(22, _bytes(1, kind))
+        encoded += _encode_field(22, _encode_field(1, kind))
     if "items" in schema:
-        encoded += _bytes(23, _bytes(1, _schema(schema["items"])))
+        encoded += _encode_field(23, _encode_field(1, _encode_schema(schema["items"])))
     if "properties" in schema:
-        encoded += _bytes(
-            25, b"".join(_named(n, _schema(s)) for n, s in sorted(schema["properties"].items()))
+        encoded += _encode_field(
+            25,
+            b"".join(
+                _encode_named_schema(n, _encode_schema(s)) for n, s in sorted(schema["properties"].items())
+            ),
         )
-    if _KINDS in schema:
-        kinds: Any = json.dumps(schema[_KINDS])
-        encoded += _bytes(31, _bytes(1, _KINDS) + _bytes(2, _bytes(2, kinds)))
+    if _GVK_EXTENSION in schema:
+        kinds: Any = json.dumps(schema[_GVK_EXTENSION])
+        encoded += _encode_field(
+            31, _encode_field(1, _GVK_EXTENSION) + _encode_field(2, _encode_field(2, kinds))
+        )
     return encoded
 
 
 @cache
-def document() -> bytes:
+def encode_document() -> bytes:
     """Encode the definitions of all served resources."""
     definitions: Object = {}
-    for path in schemas.group_versions():
-        definitions |= schemas.members(path)
-    info = _bytes(1, "Kubernetes") + _bytes(2, schemas.version())
-    body = b"".join(_named(name, _schema(schema)) for name, schema in sorted(definitions.items()))
-    return _bytes(1, "2.0") + _bytes(2, info) + _bytes(8, b"") + _bytes(9, body)
+    for path in schemas.list_group_versions():
+        definitions |= schemas.get_group_schemas(path)
+    info = _encode_field(1, "Kubernetes") + _encode_field(2, schemas.get_version())
+    body = b"".join(
+        _encode_named_schema(name, _encode_schema(schema)) for name, schema in sorted(definitions.items())
+    )
+    return _encode_field(1, "2.0") + _encode_field(2, info) + _encode_field(8, b"") + _encode_field(9, body)

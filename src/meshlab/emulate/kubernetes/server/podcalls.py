@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects import meta, selectors, status
-from meshlab.emulate.kubernetes.objects.resources import Resource, resource_named
+from meshlab.emulate.kubernetes.objects.resources import ApiResource, get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.storage.registry import Registry, Writing, Written
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions, WriteResult
 
 
-async def bind(registry: Registry, namespace: str, name: str, body: Object, how: Writing) -> None:
+async def bind(
+    registry: ObjectRegistry, namespace: str, name: str, body: Object, write_options: WriteOptions
+) -> None:
     """Assign an unscheduled pod to a node.
 
     Raises
@@ -36,8 +38,8 @@ async def bind(registry: Registry, namespace: str, name: str, body: Object, how:
         _set_condition(pod, {"type": "PodScheduled", "status": "True", "lastTransitionTime": meta.now()})
         return pod
 
-    pods = resource_named("pods")
-    stored = await registry._get(pods, namespace, name)
+    pods = get_resource("pods")
+    stored = await registry._get_entry(pods, namespace, name)
     if stored is None:
         raise status.not_found("pods", "", name)
     await write_raw(registry, pods, namespace, name, assign)
@@ -48,18 +50,20 @@ def _set_condition(pod: Object, condition: Object) -> None:
     conditions[:] = [c for c in conditions if c["type"] != condition["type"]] + [condition]
 
 
-async def write_raw(registry: Registry, resource: Resource, namespace: str, name: str, change: Any) -> Object:
+async def write_raw(
+    registry: ObjectRegistry, resource: ApiResource, namespace: str, name: str, mutate: Any
+) -> Object:
     """Modify a stored object without validation or admission, retrying on conflict. For the server's internal use."""
     from meshlab.emulate.kubernetes.storage.store import KeyChanged
     from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
 
     while True:
-        stored = await registry._get(resource, namespace, name)
+        stored = await registry._get_entry(resource, namespace, name)
         if stored is None:
             raise status.not_found(resource.plural, resource.group, name)
-        item: Object = change(decode(stored.value, stored.revision))
+        item: Object = mutate(decode(stored.value, stored.revision))
         try:
-            revision = await registry._stored(
+            revision = await registry._call_storage(
                 registry.storage.update(stored.key, encode(item), stored.revision)
             )
         except KeyChanged:
@@ -68,7 +72,9 @@ async def write_raw(registry: Registry, resource: Resource, namespace: str, name
         return item
 
 
-async def evict(registry: Registry, namespace: str, name: str, body: Object, how: Writing) -> None:
+async def evict(
+    registry: ObjectRegistry, namespace: str, name: str, body: Object, write_options: WriteOptions
+) -> None:
     """Delete a pod if its disruption budget allows it.
 
     Raises
@@ -77,14 +83,14 @@ async def evict(registry: Registry, namespace: str, name: str, body: Object, how
         429 when the budget does not allow it, 500 when several budgets cover the pod.
     """
     options = dict(body.get("deleteOptions") or {})
-    pods = resource_named("pods")
+    pods = get_resource("pods")
     pod = await registry.get(pods, namespace, name)
     exempt = meta.is_finished(pod) or pod["metadata"].get("deletionTimestamp")
     if not exempt and pod["status"].get("phase") != "Pending":
         budgets = await registry.list(
-            resource_named("poddisruptionbudgets"),
+            get_resource("poddisruptionbudgets"),
             namespace,
-            lambda budget: selectors.matches(budget["spec"].get("selector"), selectors.labels_of(pod)),
+            lambda budget: selectors.matches(budget["spec"].get("selector"), selectors.get_labels(pod)),
         )
         if len(budgets["items"]) > 1:
             raise ApiError(
@@ -94,14 +100,18 @@ async def evict(registry: Registry, namespace: str, name: str, body: Object, how
                 "which the eviction subresource does not support.",
             )
         if budgets["items"]:
-            await _spend(registry, namespace, pod, meta.name_of(budgets["items"][0]), how)
-    if how.dry_run:
+            await _consume_disruption(
+                registry, namespace, pod, meta.get_name(budgets["items"][0]), write_options
+            )
+    if write_options.dry_run:
         return
     options["preconditions"] = {"uid": pod["metadata"]["uid"], **(options.get("preconditions") or {})}
-    await registry.delete(pods, namespace, name, options, how)
+    await registry.delete(pods, namespace, name, options, write_options)
 
 
-async def _spend(registry: Registry, namespace: str, pod: Object, budget_name: str, how: Writing) -> None:
+async def _consume_disruption(
+    registry: ObjectRegistry, namespace: str, pod: Object, budget_name: str, write_options: WriteOptions
+) -> None:
     def decrement(budget: Object) -> Object:
         budget_status = budget.setdefault("status", {})
         message = "Cannot evict pod as it would violate the pod's disruption budget."
@@ -116,15 +126,15 @@ async def _spend(registry: Registry, namespace: str, pod: Object, budget_name: s
         if budget_status.get("disruptionsAllowed", 0) <= 0:
             cause = f"The disruption budget {budget_name} needs {desired} healthy pods and has {healthy} currently"
             raise status.too_many_requests(message, cause)
-        if not how.dry_run:
+        if not write_options.dry_run:
             budget_status["disruptionsAllowed"] -= 1
-            budget_status.setdefault("disruptedPods", {})[meta.name_of(pod)] = meta.now()
+            budget_status.setdefault("disruptedPods", {})[meta.get_name(pod)] = meta.now()
         return budget
 
-    await write_raw(registry, resource_named("poddisruptionbudgets"), namespace, budget_name, decrement)
+    await write_raw(registry, get_resource("poddisruptionbudgets"), namespace, budget_name, decrement)
 
 
-def scale_of(resource: Resource, item: Object) -> Object:
+def build_scale(resource: ApiResource, item: Object) -> Object:
     """Build the Scale object of a workload."""
     selector = item["spec"].get("selector") or {}
     metadata = {
@@ -143,17 +153,22 @@ def scale_of(resource: Resource, item: Object) -> Object:
 
 
 async def rescale(
-    registry: Registry, resource: Resource, namespace: str, name: str, change: Any, how: Writing
-) -> Written:
+    registry: ObjectRegistry,
+    resource: ApiResource,
+    namespace: str,
+    name: str,
+    mutate: Any,
+    write_options: WriteOptions,
+) -> WriteResult:
     """Change the replica count through the scale subresource."""
 
     def apply_scale(item: Object) -> Object:
-        scale = change(scale_of(resource, item))
+        scale = mutate(build_scale(resource, item))
         version = scale.get("metadata", {}).get("resourceVersion")
         if version and version != item["metadata"]["resourceVersion"]:
             raise status.conflict(resource.plural, resource.group, name)
         item["spec"]["replicas"] = int((scale.get("spec") or {}).get("replicas", 0))
         return item
 
-    result = await registry.update(resource, namespace, name, apply_scale, how)
-    return Written(scale_of(resource, result.item), False, result.warnings)
+    result = await registry.update(resource, namespace, name, apply_scale, write_options)
+    return WriteResult(build_scale(resource, result.item), False, result.warnings)

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from urllib.parse import unquote
 
 from meshlab.emulate.kubernetes.objects import status
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, Resource
-from meshlab.emulate.kubernetes.server.identity import Attributes
+from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
+from meshlab.emulate.kubernetes.server.identity import AccessAttributes
 
 
 @dataclass(frozen=True)
 class RequestInfo:
     """The target of a resource request. ``tail`` is the path after the ``proxy`` subresource."""
 
-    resource: Resource
+    resource: ApiResource
     namespace: str
     name: str
     subresource: str
@@ -37,10 +37,10 @@ class RequestInfo:
         )
 
     @property
-    def attributes(self) -> Attributes:
+    def attributes(self) -> AccessAttributes:
         """The attributes used to authorize this request."""
         plural = self.resource.plural + (f"/{self.subresource}" if self.subresource else "")
-        return Attributes(self.verb, self.resource.group, plural, self.namespace, self.name)
+        return AccessAttributes(self.verb, self.resource.group, plural, self.namespace, self.name)
 
 
 def is_resource_path(path: str) -> bool:
@@ -49,7 +49,7 @@ def is_resource_path(path: str) -> bool:
     return (parts[0] == "api" and len(parts) > 2) or (parts[0] == "apis" and len(parts) > 3)
 
 
-def parse(raw_path: str, method: str, query: Mapping[str, str]) -> RequestInfo:
+def parse_request(raw_path: str, method: str, query: Mapping[str, str]) -> RequestInfo:
     """Parse the URL of a resource request.
 
     Raises
@@ -77,7 +77,7 @@ def parse(raw_path: str, method: str, query: Mapping[str, str]) -> RequestInfo:
         raise status.no_such_path()
     name = parts[1] if len(parts) > 1 else ""
     subresource = parts[2] if len(parts) > 2 else ""
-    if subresource and not resource.has(subresource):
+    if subresource and not resource.has_subresource(subresource):
         raise status.no_such_path()
     if len(parts) > 3 and subresource != "proxy":
         raise status.no_such_path()

@@ -8,43 +8,49 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.kubernetes.objects import patches, protobuf, schemas, selectors, status
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server import discovery, podcalls, tables
-from meshlab.emulate.kubernetes.server.answers import JSON, answer, document, dumps, wanted_table
-from meshlab.emulate.kubernetes.server.identity import (
-    PROBES,
-    Attributes,
-    Authorizer,
-    Tokens,
-    User,
-    acting_as,
-    from_certificate,
+from meshlab.emulate.kubernetes.server.answers import (
+    JSON,
+    build_response,
+    encode_json,
+    get_table_include_policy,
+    serve_discovery,
 )
-from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse
-from meshlab.emulate.kubernetes.server.reviews import Reviews
-from meshlab.emulate.kubernetes.server.streams import Streams
+from meshlab.emulate.kubernetes.server.identity import (
+    HEALTH_PATHS,
+    AccessAttributes,
+    Authorizer,
+    KubeUser,
+    ServiceAccountTokens,
+    authenticate_certificate,
+    impersonate,
+)
+from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
+from meshlab.emulate.kubernetes.server.reviews import ReviewHandler
+from meshlab.emulate.kubernetes.server.streams import BackendProxy
 from meshlab.emulate.kubernetes.server.watching import WatchStream
-from meshlab.emulate.kubernetes.storage.admission import may_delete_namespace
-from meshlab.emulate.kubernetes.storage.events import as_core_event, as_new_event
-from meshlab.emulate.kubernetes.storage.registry import Registry, Writing, Written
+from meshlab.emulate.kubernetes.storage.admission import check_namespace_deletion
+from meshlab.emulate.kubernetes.storage.events import to_core_event, to_events_v1
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions, WriteResult
 from meshlab.emulate.kubernetes.storage.store import StorageUnavailable
-from meshlab.emulate.network.api_faults import Weather
+from meshlab.emulate.network.api_faults import ApiFaultInjector
 
 if TYPE_CHECKING:
     from aiohttp import web
 
-_CONDITIONAL = ("leases", "poddisruptionbudgets")
+_VERSION_REQUIRED_RESOURCES = ("leases", "poddisruptionbudgets")
 """Resources whose updates must carry a resourceVersion (``AllowUnconditionalUpdate`` is false)."""
-_NO_VERSION = "Invalid value: 0: must be specified for an update"
+_MISSING_VERSION_MESSAGE = "Invalid value: 0: must be specified for an update"
 
 
-def is_users(request: web.Request) -> bool:
+def is_meshlab_request(request: web.Request) -> bool:
     """Return whether a request comes from meshlab's client rather than from a cluster component."""
     return request.headers.get("User-Agent", "").startswith("meshlab")
 
 
-class Rest:
+class RestHandler:
     """The request handler of one API server.
 
     Parameters
@@ -59,21 +65,21 @@ class Rest:
 
     def __init__(
         self,
-        registry: Registry,
-        tokens: Tokens,
-        streams: Streams,
+        registry: ObjectRegistry,
+        tokens: ServiceAccountTokens,
+        streams: BackendProxy,
         address: str,
         bookmark_every_s: float,
-        weather: Weather,
+        fault_injector: ApiFaultInjector,
     ) -> None:
-        self._weather = weather
+        self._fault_injector = fault_injector
         self._registry = registry
         self._tokens = tokens
         self._streams = streams
         self._address = address
         self._bookmark_every_s = bookmark_every_s
         self._authorizer = Authorizer(registry)
-        self._reviews = Reviews(registry, self._authorizer, tokens)
+        self._reviews = ReviewHandler(registry, self._authorizer, tokens)
         self.ready = False
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
@@ -87,41 +93,41 @@ class Rest:
             if error.retry_after_s is not None:
                 headers["Retry-After"] = str(error.retry_after_s)
             return web.Response(
-                status=error.code, body=dumps(error.status), content_type=JSON, headers=headers
+                status=error.code, body=encode_json(error.status), content_type=JSON, headers=headers
             )
         except StorageUnavailable:
-            body = dumps(status.storage_timed_out().status)
+            body = encode_json(status.storage_timed_out().status)
             return web.Response(status=500, body=body, content_type=JSON)
 
-    async def _user(self, request: web.Request) -> User | None:
+    async def _authenticate(self, request: web.Request) -> KubeUser | None:
         transport = request.transport
         certificate = transport.get_extra_info("peercert") if transport is not None else None
-        user = from_certificate(certificate)
+        user = authenticate_certificate(certificate)
         header = request.headers.get("Authorization", "")
         if user is None and header.startswith("Bearer "):
-            user = await self._tokens.user(header.removeprefix("Bearer ").strip(), self._registry)
+            user = await self._tokens.authenticate(header.removeprefix("Bearer ").strip(), self._registry)
         if user is None:
             return None
         headers = request.headers
-        return acting_as(user, headers.get("Impersonate-User", ""), headers.getall("Impersonate-Group", []))
+        return impersonate(user, headers.get("Impersonate-User", ""), headers.getall("Impersonate-Group", []))
 
     async def _dispatch(self, request: web.Request) -> web.StreamResponse:
         path = request.path
-        user = await self._user(request)
+        user = await self._authenticate(request)
         if user is None:  # Talos disables anonymous requests, even for health checks.
             raise status.unauthorized()
         probe = path.strip("/").split("/")[0]
-        if probe in PROBES:
-            return await self._health(request, probe)
+        if probe in HEALTH_PATHS:
+            return await self._serve_health(request, probe)
         if is_resource_path(path):
-            info = parse(request.rel_url.raw_path, request.method, request.query)
+            info = parse_request(request.rel_url.raw_path, request.method, request.query)
             selector = request.query.get("fieldSelector", "")
-            await self._authorizer.insist(user, replace(info.attributes, selector=selector))
-            return await self._resource(request, info, user)
-        await self._authorizer.insist(user, Attributes(request.method.lower(), path=path))
-        return document(request, path.rstrip("/"), self._address)
+            await self._authorizer.authorize(user, replace(info.attributes, selector=selector))
+            return await self._serve_resource(request, info, user)
+        await self._authorizer.authorize(user, AccessAttributes(request.method.lower(), path=path))
+        return serve_discovery(request, path.rstrip("/"), self._address)
 
-    async def _health(self, request: web.Request, name: str) -> web.Response:
+    async def _serve_health(self, request: web.Request, name: str) -> web.Response:
         from aiohttp import web
 
         etcd_healthy = await self._registry.storage.healthy()
@@ -141,14 +147,16 @@ class Rest:
 
     # --- resources ---------------------------------------------------------------------------------------------
 
-    async def _resource(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
+    async def _serve_resource(
+        self, request: web.Request, info: RequestInfo, user: KubeUser
+    ) -> web.StreamResponse:
         if info.subresource == "proxy":
             return await self._streams.proxy(request, info)
         if info.subresource == "log":
-            return await self._streams.log(request, info)
+            return await self._streams.stream_log(request, info)
         if info.subresource in ("exec", "portforward"):
-            await self._authorizer.insist(user, replace(info.attributes, verb="create"))  # also for a GET
-            return await self._streams.upgraded(request, info)
+            await self._authorizer.authorize(user, replace(info.attributes, verb="create"))  # also for a GET
+            return await self._streams.proxy_websocket(request, info)
         if info.subresource == "attach":
             raise ApiError(501, "", "attach is not available on the embedded cluster")
         if info.verb not in info.resource.verbs and not info.subresource:
@@ -165,16 +173,16 @@ class Rest:
             case "create":
                 return await self._create(request, info, user)
             case "update" | "patch":
-                return await self._change(request, info, user)
+                return await self._update_or_patch(request, info, user)
         return await self._delete(request, info, user)
 
-    def _writing(self, request: web.Request, info: RequestInfo, user: User) -> Writing:
+    def _parse_write_options(self, request: web.Request, info: RequestInfo, user: KubeUser) -> WriteOptions:
         query = request.query
         agent = request.headers.get("User-Agent", "unknown").split("/")[0].split(" ")[0]
         manager = query.get("fieldManager") or agent
         if len(manager) > 128:
             raise status.bad_request("fieldManager: Too long: may not be more than 128 bytes")
-        return Writing(
+        return WriteOptions(
             manager=manager,
             dry_run="All" in query.getall("dryRun", []),
             validation=query.get("fieldValidation") or "Warn",
@@ -183,7 +191,7 @@ class Rest:
             user=user.name,
         )
 
-    async def _body(self, request: web.Request) -> Any:
+    async def _read_body(self, request: web.Request) -> Any:
         raw = await request.read()
         content_type = request.content_type
         if raw.startswith(protobuf.MAGIC):
@@ -210,51 +218,55 @@ class Rest:
         except YAMLError as error:
             raise status.bad_request(f"error decoding YAML: {error}") from None
 
-    def _keep(self, request: web.Request, info: RequestInfo) -> Callable[[Object], bool]:
-        by_label = selectors.label_query(request.query.get("labelSelector", ""))
-        by_field = selectors.field_query(request.query.get("fieldSelector", ""), info.resource.plural)
+    def _build_filter(self, request: web.Request, info: RequestInfo) -> Callable[[Object], bool]:
+        by_label = selectors.parse_label_selector(request.query.get("labelSelector", ""))
+        by_field = selectors.parse_field_selector(
+            request.query.get("fieldSelector", ""), info.resource.plural
+        )
         name = info.name
 
         def matches(item: Object) -> bool:
             if name and item["metadata"]["name"] != name:
                 return False
-            return by_label(selectors.labels_of(item)) and by_field(item)
+            return by_label(selectors.get_labels(item)) and by_field(item)
 
         return matches
 
     async def _get(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         item = await self._registry.get(info.resource, info.namespace, info.name)
         if info.subresource == "scale":
-            return answer(podcalls.scale_of(info.resource, item))
-        include = wanted_table(request)
+            return build_response(podcalls.build_scale(info.resource, item))
+        include = get_table_include_policy(request)
         if include is not None:
             metadata = {"resourceVersion": item["metadata"]["resourceVersion"]}
-            return answer(tables.table(info.resource, [item], metadata, include))
+            return build_response(tables.build_table(info.resource, [item], metadata, include))
         if "as=PartialObjectMetadata" in request.headers.get("Accept", ""):
-            return answer(tables.partial(item))
-        return answer(item)
+            return build_response(tables.to_partial_metadata(item))
+        return build_response(item)
 
     async def _list(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         query = request.query
         listing = await self._registry.list(
             info.resource,
             info.namespace,
-            self._keep(request, info),
+            self._build_filter(request, info),
             limit=int(query.get("limit") or 0),
             token=query.get("continue", ""),
             cached=query.get("resourceVersion") == "0",
         )
-        include = wanted_table(request)
+        include = get_table_include_policy(request)
         if include is not None:
-            return answer(tables.table(info.resource, listing["items"], listing["metadata"], include))
+            return build_response(
+                tables.build_table(info.resource, listing["items"], listing["metadata"], include)
+            )
         if "as=PartialObjectMetadataList" in request.headers.get("Accept", ""):
-            items = [tables.partial(i) for i in listing["items"]]
+            items = [tables.to_partial_metadata(i) for i in listing["items"]]
             kind = {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
-            return answer({**kind, "metadata": listing["metadata"], "items": items})
+            return build_response({**kind, "metadata": listing["metadata"], "items": items})
         listing["items"] = [
             {k: v for k, v in i.items() if k not in ("kind", "apiVersion")} for i in listing["items"]
         ]
-        return answer(listing)
+        return build_response(listing)
 
     async def _watch(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         from aiohttp import web
@@ -276,12 +288,12 @@ class Rest:
         stream = WatchStream(
             self._registry,
             info,
-            self._keep(request, info),
-            wanted_table(request),
+            self._build_filter(request, info),
+            get_table_include_policy(request),
             self._bookmark_every_s,
-            self._weather if is_users(request) else None,
+            self._fault_injector if is_meshlab_request(request) else None,
         )
-        await self._registry.cache(info.resource).ready(7.0)
+        await self._registry.get_cache(info.resource).wait_ready(7.0)
         response = web.StreamResponse(headers={"Content-Type": JSON, "Cache-Control": "no-cache, private"})
         await response.prepare(request)
         try:
@@ -292,48 +304,52 @@ class Rest:
                 request.transport.abort()
         return response
 
-    async def _create(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
-        body = await self._body(request)
-        write_options = self._writing(request, info, user)
-        await self._authorizer.insist_on_giving(user, info.attributes, body)
+    async def _create(self, request: web.Request, info: RequestInfo, user: KubeUser) -> web.StreamResponse:
+        body = await self._read_body(request)
+        write_options = self._parse_write_options(request, info, user)
+        await self._authorizer.authorize_grant(user, info.attributes, body)
         if info.subresource == "binding":
             await podcalls.bind(self._registry, info.namespace, info.name, body, write_options)
-            return answer(
+            return build_response(
                 {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
             )
         if info.subresource == "eviction":
             await podcalls.evict(self._registry, info.namespace, info.name, body, write_options)
-            return answer(
+            return build_response(
                 {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
             )
         if info.subresource == "token":
-            return answer(await self._reviews.token(info.namespace, info.name, body), 201)
+            return build_response(await self._reviews.issue_token(info.namespace, info.name, body), 201)
         if info.name:
             raise ApiError(
                 405, "MethodNotAllowed", "the server does not allow this method on the requested resource"
             )
         if "list" not in info.resource.verbs:
-            return answer(await self._reviews.answer(info.resource, info.namespace, body, user), 201)
+            return build_response(
+                await self._reviews.evaluate(info.resource, info.namespace, body, user), 201
+            )
         if info.resource.storage is not None:
-            core = resource_named(info.resource.plural)
-            result = await self._registry.create(core, info.namespace, as_core_event(body), write_options)
-            return answer(as_new_event(result.item), 201, result.warnings)
+            core = get_resource(info.resource.plural)
+            result = await self._registry.create(core, info.namespace, to_core_event(body), write_options)
+            return build_response(to_events_v1(result.item), 201, result.warnings)
         result = await self._registry.create(info.resource, info.namespace, body, write_options)
-        return answer(result.item, 201, result.warnings)
+        return build_response(result.item, 201, result.warnings)
 
-    async def _change(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
-        body = await self._body(request)
-        write_options = self._writing(request, info, user)
-        if not user.trusted and await self._makes(request, info):
-            await self._authorizer.insist(user, replace(info.attributes, verb="create"))
-        await self._authorizer.insist_on_giving(user, info.attributes, body)
+    async def _update_or_patch(
+        self, request: web.Request, info: RequestInfo, user: KubeUser
+    ) -> web.StreamResponse:
+        body = await self._read_body(request)
+        write_options = self._parse_write_options(request, info, user)
+        if not user.trusted and await self._would_create(request, info):
+            await self._authorizer.authorize(user, replace(info.attributes, verb="create"))
+        await self._authorizer.authorize_grant(user, info.attributes, body)
         if info.method == "PUT":
             result = await self._put(info, body, write_options)
         else:
             result = await self._patch(request, info, body, write_options)
-        return answer(result.item, 201 if result.created else 200, result.warnings)
+        return build_response(result.item, 201 if result.created else 200, result.warnings)
 
-    async def _makes(self, request: web.Request, info: RequestInfo) -> bool:
+    async def _would_create(self, request: web.Request, info: RequestInfo) -> bool:
         """Return whether a server-side apply or PUT targets an object that does not exist."""
         if info.method != "PUT" and request.content_type != "application/apply-patch+yaml":
             return False
@@ -345,31 +361,35 @@ class Rest:
             return True
         return False
 
-    async def _put(self, info: RequestInfo, body: Object, how: Writing) -> Written:
+    async def _put(self, info: RequestInfo, body: Object, write_options: WriteOptions) -> WriteResult:
         resource = info.resource
         registry = self._registry
         if info.subresource == "scale":
-            return await podcalls.rescale(registry, resource, info.namespace, info.name, lambda _: body, how)
+            return await podcalls.rescale(
+                registry, resource, info.namespace, info.name, lambda _: body, write_options
+            )
         if info.subresource == "finalize":
             finalizers = (body.get("spec") or {}).get("finalizers") or []
             return await self._finalize(info, finalizers)
 
         def replace_object(live: Object) -> Object:
-            if resource.plural in _CONDITIONAL and not body.get("metadata", {}).get("resourceVersion"):
-                cause = ("metadata.resourceVersion", "FieldValueInvalid", _NO_VERSION)
+            if resource.plural in _VERSION_REQUIRED_RESOURCES and not body.get("metadata", {}).get(
+                "resourceVersion"
+            ):
+                cause = ("metadata.resourceVersion", "FieldValueInvalid", _MISSING_VERSION_MESSAGE)
                 raise status.invalid(resource.plural, resource.group, info.name, [cause])
             return body
 
         try:
             return await registry.update(
-                resource, info.namespace, info.name, replace_object, how, retry=False
+                resource, info.namespace, info.name, replace_object, write_options, retry=False
             )
         except ApiError as error:
             if error.code == 404 and resource.plural in ("leases", "endpoints") and not info.subresource:
-                return await registry.create(resource, info.namespace, body, how)
+                return await registry.create(resource, info.namespace, body, write_options)
             raise
 
-    async def _finalize(self, info: RequestInfo, finalizers: list[str]) -> Written:
+    async def _finalize(self, info: RequestInfo, finalizers: list[str]) -> WriteResult:
         from meshlab.emulate.kubernetes.storage.store import KeyChanged
 
         def set_finalizers(item: Object) -> Object:
@@ -382,48 +402,58 @@ class Rest:
             and not finalizers
             and not item["metadata"].get("finalizers")
         ):
-            key = info.resource.key("", info.name)
+            key = info.resource.build_key("", info.name)
             try:
                 await self._registry.storage.delete(key, int(item["metadata"]["resourceVersion"]))
             except KeyChanged:
                 raise status.conflict("namespaces", "", info.name) from None
-        return Written(item, False, [])
+        return WriteResult(item, False, [])
 
-    async def _patch(self, request: web.Request, info: RequestInfo, body: Any, how: Writing) -> Written:
+    async def _patch(
+        self, request: web.Request, info: RequestInfo, body: Any, write_options: WriteOptions
+    ) -> WriteResult:
         resource = info.resource
         content_type = request.content_type
-        schema = schemas.kind_schema(resource.group, resource.version, resource.kind) or {}
+        schema = schemas.find_kind_schema(resource.group, resource.version, resource.kind) or {}
         if content_type == "application/apply-patch+yaml":
             if "fieldManager" not in request.query:
                 cause = ("fieldManager", "FieldValueRequired", "Required value: is required for apply patch")
                 raise status.invalid("PatchOptions", "meta.k8s.io", "", [cause])
-            apply_options = Writing(
-                how.manager, how.dry_run, how.validation, how.subresource, how.force, True, how.user
+            apply_options = WriteOptions(
+                write_options.manager,
+                write_options.dry_run,
+                write_options.validation,
+                write_options.subresource,
+                write_options.force,
+                True,
+                write_options.user,
             )
             return await self._registry.apply(resource, info.namespace, info.name, body, apply_options)
         mutate: Callable[[Object], Object]
         if content_type == "application/json-patch+json":
-            mutate = lambda item: patches.json_patch(item, body)  # noqa: E731
+            mutate = lambda item: patches.apply_json_patch(item, body)  # noqa: E731
         elif content_type == "application/merge-patch+json":
-            mutate = lambda item: patches.merge_patch(item, body)  # noqa: E731
+            mutate = lambda item: patches.apply_merge_patch(item, body)  # noqa: E731
         elif content_type == "application/strategic-merge-patch+json":
-            mutate = lambda item: patches.strategic_merge(item, body, schema)  # noqa: E731
+            mutate = lambda item: patches.apply_strategic_merge(item, body, schema)  # noqa: E731
         else:
             raise ApiError(
                 415,
                 "UnsupportedMediaType",
                 "the body of the request was in an unknown format - accepted media types include: "
-                + ", ".join(discovery._PATCHES),
+                + ", ".join(discovery.PATCH_CONTENT_TYPES),
             )
         if info.subresource == "scale":
-            return await podcalls.rescale(self._registry, resource, info.namespace, info.name, mutate, how)
-        if how.validation == "Strict" and isinstance(body, dict):
-            mutate = _strictly(mutate, resource.kind, schema)
-        return await self._registry.update(resource, info.namespace, info.name, mutate, how)
+            return await podcalls.rescale(
+                self._registry, resource, info.namespace, info.name, mutate, write_options
+            )
+        if write_options.validation == "Strict" and isinstance(body, dict):
+            mutate = _add_strict_validation(mutate, resource.kind, schema)
+        return await self._registry.update(resource, info.namespace, info.name, mutate, write_options)
 
-    async def _delete(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
-        write_options = self._writing(request, info, user)
-        options = await self._body(request)
+    async def _delete(self, request: web.Request, info: RequestInfo, user: KubeUser) -> web.StreamResponse:
+        write_options = self._parse_write_options(request, info, user)
+        options = await self._read_body(request)
         query = request.query
         if "gracePeriodSeconds" in query:
             options["gracePeriodSeconds"] = int(query["gracePeriodSeconds"])
@@ -432,9 +462,11 @@ class Rest:
         if "orphanDependents" in query:
             options["orphanDependents"] = query["orphanDependents"] == "true"
         if options.get("dryRun"):
-            write_options = Writing(write_options.manager, True, write_options.validation)
+            write_options = WriteOptions(write_options.manager, True, write_options.validation)
         if not info.name:
-            listing = await self._registry.list(info.resource, info.namespace, self._keep(request, info))
+            listing = await self._registry.list(
+                info.resource, info.namespace, self._build_filter(request, info)
+            )
             for item in listing["items"]:
                 metadata = item["metadata"]
                 try:
@@ -444,26 +476,28 @@ class Rest:
                 except ApiError as error:
                     if error.code != 404:
                         raise
-            return answer(listing)
-        if info.resource.kind == "Namespace" and (refusal := may_delete_namespace(info.name)):
+            return build_response(listing)
+        if info.resource.kind == "Namespace" and (refusal := check_namespace_deletion(info.name)):
             raise refusal
         item, removed = await self._registry.delete(
             info.resource, info.namespace, info.name, options, write_options
         )
         if not removed or info.resource.kind == "Pod":
-            return answer(item)
+            return build_response(item)
         details: Object = {"name": info.name, "kind": info.resource.plural, "uid": item["metadata"]["uid"]}
         if info.resource.group:
             details["group"] = info.resource.group
-        return answer(
+        return build_response(
             {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details}
         )
 
 
-def _strictly(change: Callable[[Object], Object], kind: str, schema: Object) -> Callable[[Object], Object]:
+def _add_strict_validation(
+    mutate: Callable[[Object], Object], kind: str, schema: Object
+) -> Callable[[Object], Object]:
     def mutate_and_check(item: Object) -> Object:
-        changed = change(item)
-        unknown = schemas.unknown_fields(changed, schema)
+        changed = mutate(item)
+        unknown = schemas.find_unknown_fields(changed, schema)
         if unknown:
             listed = ", ".join(f'unknown field "{p}"' for p in unknown)
             raise status.bad_request(f"strict decoding error: {listed}")

@@ -5,22 +5,29 @@ from __future__ import annotations
 import datetime
 
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import Resource, resource_named
+from meshlab.emulate.kubernetes.objects.resources import ApiResource, get_resource
 from meshlab.emulate.kubernetes.objects.status import Object, invalid
-from meshlab.emulate.kubernetes.objects.validation import bad
-from meshlab.emulate.kubernetes.server.identity import Attributes, Authorizer, Tokens, User
-from meshlab.emulate.kubernetes.storage.registry import Registry
+from meshlab.emulate.kubernetes.objects.validation import invalid_error
+from meshlab.emulate.kubernetes.server.identity import (
+    AccessAttributes,
+    Authorizer,
+    KubeUser,
+    ServiceAccountTokens,
+)
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 
 
-class Reviews:
+class ReviewHandler:
     """The handler for review kinds, which are evaluated on creation and never stored."""
 
-    def __init__(self, registry: Registry, authorizer: Authorizer, tokens: Tokens) -> None:
+    def __init__(
+        self, registry: ObjectRegistry, authorizer: Authorizer, tokens: ServiceAccountTokens
+    ) -> None:
         self._registry = registry
         self._authorizer = authorizer
         self._tokens = tokens
 
-    async def answer(self, resource: Resource, namespace: str, body: Object, user: User) -> Object:
+    async def evaluate(self, resource: ApiResource, namespace: str, body: Object, user: KubeUser) -> Object:
         """Return the review with its status filled in."""
         spec = body.get("spec") or {}
         review: Object = {
@@ -35,19 +42,19 @@ class Reviews:
                 "status": {"userInfo": user.info},
             }
         if resource.kind == "TokenReview":
-            token_user = await self._tokens.user(
+            token_user = await self._tokens.authenticate(
                 spec.get("token", ""), self._registry, spec.get("audiences") or ()
             )
             if token_user is None:
                 return {**review, "spec": spec, "status": {"user": {}, "error": "[invalid bearer token]"}}
-            audiences = self._tokens.audiences(spec["token"], spec.get("audiences") or ())
+            audiences = self._tokens.match_audiences(spec["token"], spec.get("audiences") or ())
             return {
                 **review,
                 "spec": spec,
                 "status": {"authenticated": True, "user": token_user.info, "audiences": audiences},
             }
         if resource.kind == "SelfSubjectRulesReview":
-            rules = await self._authorizer.rules(user, spec.get("namespace", ""))
+            rules = await self._authorizer.list_rules(user, spec.get("namespace", ""))
             if "system:masters" in user.groups:
                 rules = [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]
             resource_rules = [
@@ -66,17 +73,17 @@ class Reviews:
             }
         subject = user
         if not resource.kind.startswith("Self"):
-            subject = User(spec.get("user", ""), tuple(spec.get("groups") or ()))
-        allowed = await self._authorizer.allowed(subject, _attributes(spec, namespace))
+            subject = KubeUser(spec.get("user", ""), tuple(spec.get("groups") or ()))
+        allowed = await self._authorizer.is_allowed(subject, _parse_attributes(spec, namespace))
         return {**review, "spec": spec, "status": {"allowed": allowed}}
 
-    async def token(self, namespace: str, name: str, body: Object) -> Object:
+    async def issue_token(self, namespace: str, name: str, body: Object) -> Object:
         """Handle a TokenRequest for a service account."""
-        account = await self._registry.get(resource_named("serviceaccounts"), namespace, name)
+        account = await self._registry.get(get_resource("serviceaccounts"), namespace, name)
         spec = dict(body.get("spec") or {})
         lifetime_s = int(spec.get("expirationSeconds") or 3600)
         if lifetime_s < 600:
-            cause = bad(
+            cause = invalid_error(
                 "spec.expirationSeconds", lifetime_s, "may not specify a duration less than 10 minutes"
             )
             raise invalid("TokenRequest", "authentication.k8s.io", "", [cause])
@@ -94,15 +101,15 @@ class Reviews:
         }
 
 
-def _attributes(spec: Object, namespace: str) -> Attributes:
+def _parse_attributes(spec: Object, namespace: str) -> AccessAttributes:
     non_resource = spec.get("nonResourceAttributes")
     if non_resource:
-        return Attributes(non_resource.get("verb", ""), path=non_resource.get("path", ""))
+        return AccessAttributes(non_resource.get("verb", ""), path=non_resource.get("path", ""))
     attributes = spec.get("resourceAttributes") or {}
     resource = attributes.get("resource", "")
     if attributes.get("subresource"):
         resource += f"/{attributes['subresource']}"
-    return Attributes(
+    return AccessAttributes(
         attributes.get("verb", ""),
         attributes.get("group", ""),
         resource,

@@ -8,12 +8,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.objects import meta, status
-from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
-from meshlab.emulate.kubernetes.storage.registry import Registry
-from meshlab.emulate.network.sockets import outgoing
-from meshlab.emulate.network.upgraded import passed_on, wanted
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
+from meshlab.emulate.network.sockets import create_client_socket
+from meshlab.emulate.network.upgraded import is_websocket_request, proxy_websocket
 
 if TYPE_CHECKING:
     import aiohttp
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 Dial = Callable[[str, int], tuple[str, int]]
 """A function that maps a cluster address and port to the local host and port that serve it."""
 
-_HOP = {
+_STRIPPED_HEADERS = {
     "connection",
     "keep-alive",
     "proxy-authenticate",
@@ -53,7 +53,7 @@ def split_target(name: str) -> tuple[str, str, str]:
     return "http", name, ""
 
 
-class Streams:
+class BackendProxy:
     """The connections from one API server to kubelets, pods and services.
 
     Parameters
@@ -67,7 +67,11 @@ class Streams:
     """
 
     def __init__(
-        self, registry: Registry, dial: Dial, local_addr: str | None, kubelet_context: ssl.SSLContext | None
+        self,
+        registry: ObjectRegistry,
+        dial: Dial,
+        local_addr: str | None,
+        kubelet_context: ssl.SSLContext | None,
     ) -> None:
         self._registry = registry
         self._dial = dial
@@ -75,13 +79,13 @@ class Streams:
         self._kubelet_context = kubelet_context
         self._session: aiohttp.ClientSession | None = None
 
-    def _http(self) -> aiohttp.ClientSession:
+    def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
 
         if self._session is None:
             connector = aiohttp.TCPConnector(
                 local_addr=None if self._local_addr is None else (self._local_addr, 0),
-                socket_factory=outgoing,
+                socket_factory=create_client_socket,
                 limit=0,
             )
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
@@ -95,22 +99,22 @@ class Streams:
         if self._session is not None:
             await self._session.close()
 
-    async def log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
+    async def stream_log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         """Stream a container's log from the kubelet of its node."""
         import aiohttp
         from aiohttp import web
 
-        pod = await self._registry.get(resource_named("pods"), info.namespace, info.name)
-        container = _container(pod, request.query.get("container", ""))
+        pod = await self._registry.get(get_resource("pods"), info.namespace, info.name)
+        container = _select_container(pod, request.query.get("container", ""))
         node_name = pod["spec"].get("nodeName")
         if not node_name:
             return web.Response(body=b"", content_type="text/plain")
-        address, port = await self._kubelet(node_name)
+        address, port = await self._get_kubelet_address(node_name)
         host, real_port = self._dial(address, port)
         url = f"https://{host}:{real_port}/containerLogs/{info.namespace}/{info.name}/{container}"
         query = {k: request.query[k] for k in _LOG_QUERY if k in request.query}
         try:
-            async with self._http().get(
+            async with self._get_session().get(
                 url, params=query, ssl=self._kubelet_context or False
             ) as backend_response:
                 if backend_response.status != 200:
@@ -130,16 +134,16 @@ class Streams:
             detail = f'Get "https://{address}:{port}/containerLogs/{info.namespace}/{info.name}/{container}": {error}'
             raise ApiError(500, "InternalError", f"Internal error occurred: {detail}") from None
 
-    async def _kubelet(self, node_name: str) -> tuple[str, int]:
+    async def _get_kubelet_address(self, node_name: str) -> tuple[str, int]:
         """Return the cluster address and port of a node's kubelet."""
-        node = await self._registry.get(resource_named("nodes"), "", node_name)
+        node = await self._registry.get(get_resource("nodes"), "", node_name)
         address = next(
             (a["address"] for a in node["status"].get("addresses") or () if a["type"] == "InternalIP"), ""
         )
         port = (node["status"].get("daemonEndpoints") or {}).get("kubeletEndpoint", {}).get("Port", 10250)
         return address, port
 
-    async def upgraded(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
+    async def proxy_websocket(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         """Connect the client's WebSocket to the pod's kubelet for exec or port-forward.
 
         Modelled on ``pkg/registry/core/pod`` of Kubernetes 1.36.
@@ -147,8 +151,8 @@ class Streams:
         import aiohttp
         from yarl import URL
 
-        pod = await self._registry.get(resource_named("pods"), info.namespace, info.name)
-        if not wanted(request):
+        pod = await self._registry.get(get_resource("pods"), info.namespace, info.name)
+        if not is_websocket_request(request):
             raise ApiError(400, "BadRequest", "Upgrade request required: only websockets are served here")
         node_name = pod["spec"].get("nodeName")
         if not node_name:
@@ -156,7 +160,7 @@ class Streams:
         path = f"/{info.namespace}/{info.name}"
         query = list[tuple[str, str]]()
         if info.subresource == "exec":
-            path = f"/exec{path}/{_container(pod, request.query.get('container', ''))}"
+            path = f"/exec{path}/{_select_container(pod, request.query.get('container', ''))}"
             query += [("command", argument) for argument in request.query.getall("command", [])]
             query += [
                 (kubelet_name, "1")
@@ -166,24 +170,26 @@ class Streams:
         else:
             path = f"/portForward{path}"
             query = [("port", ",".join(request.query.getall("ports", [])))]
-        address, port = await self._kubelet(node_name)
+        address, port = await self._get_kubelet_address(node_name)
         host, real_port = self._dial(address, port)
         url = URL.build(scheme="https", host=host, port=real_port, path=path, query=query)
         try:
-            return await passed_on(request, self._http(), url, self._kubelet_context or False, {})
+            return await proxy_websocket(
+                request, self._get_session(), url, self._kubelet_context or False, {}
+            )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            reason = _dial_error(error, address, port)
+            reason = _format_dial_error(error, address, port)
             raise ApiError(500, "InternalError", f"error dialing backend: {reason}") from None
 
-    async def _target(self, info: RequestInfo) -> tuple[str, str, int]:
+    async def _resolve_target(self, info: RequestInfo) -> tuple[str, str, int]:
         scheme, name, requested_port = split_target(info.name)
         if info.resource.plural == "services":
-            return scheme, *await self._service_target(info.namespace, name, requested_port)
+            return scheme, *await self._resolve_service(info.namespace, name, requested_port)
         if info.resource.plural == "nodes":
-            node = await self._registry.get(resource_named("nodes"), "", name)
+            node = await self._registry.get(get_resource("nodes"), "", name)
             address = next(a["address"] for a in node["status"]["addresses"] if a["type"] == "InternalIP")
             return "https", address, int(requested_port or 10250)
-        pod = await self._registry.get(resource_named("pods"), info.namespace, name)
+        pod = await self._registry.get(get_resource("pods"), info.namespace, name)
         address = pod["status"].get("podIP")
         if not address:
             raise status.bad_request("address not allowed")
@@ -192,15 +198,15 @@ class Streams:
             requested_port = str(ports[0] if ports else 80)
         return scheme, address, int(requested_port)
 
-    async def _service_target(self, namespace: str, name: str, wanted: str) -> tuple[str, int]:
-        service = await self._registry.get(resource_named("services"), namespace, name)
+    async def _resolve_service(self, namespace: str, name: str, requested_port: str) -> tuple[str, int]:
+        service = await self._registry.get(get_resource("services"), namespace, name)
         ports = service["spec"].get("ports") or []
-        port = next((p for p in ports if wanted in ("", p.get("name"), str(p["port"]))), None)
+        port = next((p for p in ports if requested_port in ("", p.get("name"), str(p["port"]))), None)
         unavailable = ApiError(503, "ServiceUnavailable", f'no endpoints available for service "{name}"')
         if port is None:
             raise unavailable
         try:
-            endpoints = await self._registry.get(resource_named("endpoints"), namespace, name)
+            endpoints = await self._registry.get(get_resource("endpoints"), namespace, name)
         except ApiError:
             raise unavailable from None
         for subset in endpoints.get("subsets") or ():
@@ -215,18 +221,18 @@ class Streams:
         from aiohttp import web
         from yarl import URL
 
-        scheme, address, port = await self._target(info)
+        scheme, address, port = await self._resolve_target(info)
         host, real_port = self._dial(address, port)
         url = URL(f"{scheme}://{host}:{real_port}/{info.tail}", encoded=True)
         if request.query_string:
             url = URL(f"{url}?{request.rel_url.raw_query_string}", encoded=True)
-        headers = {k: v for k, v in request.headers.items() if k.lower() not in _HOP}
+        headers = {k: v for k, v in request.headers.items() if k.lower() not in _STRIPPED_HEADERS}
         headers["X-Forwarded-For"] = request.remote or ""
         headers["Host"] = f"{address}:{port}"
         body = await request.read()
         tls = self._kubelet_context if info.resource.plural == "nodes" else False
         try:
-            async with self._http().request(
+            async with self._get_session().request(
                 request.method,
                 url,
                 headers=headers,
@@ -235,7 +241,7 @@ class Streams:
                 allow_redirects=False,
             ) as backend_response:
                 response_headers = {
-                    k: v for k, v in backend_response.headers.items() if k.lower() not in _HOP
+                    k: v for k, v in backend_response.headers.items() if k.lower() not in _STRIPPED_HEADERS
                 }
                 response = web.StreamResponse(status=backend_response.status, headers=response_headers)
                 await response.prepare(request)
@@ -244,11 +250,11 @@ class Streams:
                 await response.write_eof()
                 return response
         except (aiohttp.ClientError, TimeoutError, asyncio.IncompleteReadError, OSError) as error:
-            reason = _dial_error(error, address, port)
+            reason = _format_dial_error(error, address, port)
             raise ApiError(503, "ServiceUnavailable", f"error trying to reach service: {reason}") from None
 
 
-def _dial_error(error: BaseException, address: str, port: int) -> str:
+def _format_dial_error(error: BaseException, address: str, port: int) -> str:
     if isinstance(error, TimeoutError):
         return f"dial tcp {address}:{port}: i/o timeout"
     cause = getattr(error, "os_error", error)
@@ -257,14 +263,14 @@ def _dial_error(error: BaseException, address: str, port: int) -> str:
     return str(error) or type(error).__name__
 
 
-def _container(pod: Object, wanted: str) -> str:
+def _select_container(pod: Object, requested: str) -> str:
     names = [container["name"] for container in pod["spec"]["containers"]]
     init_names = [container["name"] for container in pod["spec"].get("initContainers") or ()]
-    name = meta.name_of(pod)
-    if wanted:
-        if wanted not in names + init_names:
-            raise status.bad_request(f"container {wanted} is not valid for pod {name}")
-        return wanted
+    name = meta.get_name(pod)
+    if requested:
+        if requested not in names + init_names:
+            raise status.bad_request(f"container {requested} is not valid for pod {name}")
+        return requested
     if len(names) > 1:
         default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container")
         if default in names:

@@ -7,23 +7,23 @@ from collections.abc import Callable
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import Resource
+from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.kubernetes.storage.events import as_core_event
+from meshlab.emulate.kubernetes.storage.events import to_core_event
 
 Cell = Any
 Column = tuple[str, str, int]
 """(name, type, priority); priority 1 is shown only with ``-o wide``."""
 
 
-def age(stamp: str | None) -> str:
+def format_age(timestamp: str | None) -> str:
     """Format the time since a timestamp like kubectl, for example ``5d3h``."""
-    if not stamp:
+    if not timestamp:
         return "<unknown>"
-    return duration(time.time() - meta.parse_time(stamp))
+    return format_duration(time.time() - meta.parse_time(timestamp))
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in kubectl's short form."""
     total = int(max(0.0, seconds))
     minutes = total // 60
@@ -46,7 +46,7 @@ def duration(seconds: float) -> str:
     return f"{days // 365}y{days % 365}d"
 
 
-def pod_reason(pod: Object) -> str:
+def format_pod_status(pod: Object) -> str:
     """The STATUS column of a pod."""
     status = pod.get("status", {})
     reason = status.get("reason") or status.get("phase", "Unknown")
@@ -63,7 +63,7 @@ def pod_reason(pod: Object) -> str:
     return str(reason)
 
 
-def _restarts(pod: Object) -> str:
+def _format_restarts(pod: Object) -> str:
     statuses = pod.get("status", {}).get("containerStatuses") or []
     count = sum(status.get("restartCount", 0) for status in statuses)
     finish_times = [
@@ -71,19 +71,19 @@ def _restarts(pod: Object) -> str:
         for status in statuses
         if (status.get("lastState") or {}).get("terminated", {}).get("finishedAt")
     ]
-    return f"{count} ({age(max(finish_times))} ago)" if count and finish_times else str(count)
+    return f"{count} ({format_age(max(finish_times))} ago)" if count and finish_times else str(count)
 
 
-def _pod(pod: Object) -> list[Cell]:
+def _build_pod_cells(pod: Object) -> list[Cell]:
     status = pod.get("status", {})
     spec = pod.get("spec", {})
     statuses = status.get("containerStatuses") or []
     ready = sum(bool(s.get("ready")) for s in statuses)
     return [
         f"{ready}/{len(spec.get('containers') or ())}",
-        pod_reason(pod),
-        _restarts(pod),
-        age(pod["metadata"].get("creationTimestamp")),
+        format_pod_status(pod),
+        _format_restarts(pod),
+        format_age(pod["metadata"].get("creationTimestamp")),
         status.get("podIP") or "<none>",
         spec.get("nodeName") or "<none>",
         status.get("nominatedNodeName") or "<none>",
@@ -91,15 +91,15 @@ def _pod(pod: Object) -> list[Cell]:
     ]
 
 
-def node_roles(node: Object) -> str:
+def format_node_roles(node: Object) -> str:
     """The ROLES column of a node."""
     prefix = "node-role.kubernetes.io/"
     labels = node["metadata"].get("labels") or {}
     return ",".join(sorted(k.removeprefix(prefix) for k in labels if k.startswith(prefix))) or "<none>"
 
 
-def _node(node: Object) -> list[Cell]:
-    ready = meta.condition(node, "Ready")
+def _build_node_cells(node: Object) -> list[Cell]:
+    ready = meta.find_condition(node, "Ready")
     if ready is None:
         states = ["Unknown"]
     else:
@@ -111,8 +111,8 @@ def _node(node: Object) -> list[Cell]:
     addresses = {a["type"]: a["address"] for a in status.get("addresses") or ()}
     return [
         ",".join(states),
-        node_roles(node),
-        age(node["metadata"].get("creationTimestamp")),
+        format_node_roles(node),
+        format_age(node["metadata"].get("creationTimestamp")),
         info.get("kubeletVersion", ""),
         addresses.get("InternalIP", "<none>"),
         addresses.get("ExternalIP", "<none>"),
@@ -122,12 +122,12 @@ def _node(node: Object) -> list[Cell]:
     ]
 
 
-def _selector(selector: Object | None) -> str:
+def _format_selector(selector: Object | None) -> str:
     labels = (selector or {}).get("matchLabels", selector) or {}
     return ",".join(f"{k}={v}" for k, v in sorted(labels.items())) or "<none>"
 
 
-def _service(service: Object) -> list[Cell]:
+def _build_service_cells(service: Object) -> list[Cell]:
     spec = service.get("spec", {})
     ports = ",".join(
         f"{p['port']}:{p['nodePort']}/{p['protocol']}"
@@ -140,50 +140,50 @@ def _service(service: Object) -> list[Cell]:
         spec.get("clusterIP") or "<none>",
         spec.get("externalName") or "<none>",
         ports or "<none>",
-        age(service["metadata"].get("creationTimestamp")),
-        _selector(spec.get("selector")),
+        format_age(service["metadata"].get("creationTimestamp")),
+        _format_selector(spec.get("selector")),
     ]
 
 
-def _images(item: Object) -> tuple[str, str]:
+def _format_containers_and_images(item: Object) -> tuple[str, str]:
     containers = item["spec"]["template"]["spec"].get("containers") or ()
     return ",".join(c["name"] for c in containers), ",".join(c["image"] for c in containers)
 
 
-def _stateful_set(item: Object) -> list[Cell]:
+def _build_stateful_set_cells(item: Object) -> list[Cell]:
     status = item.get("status", {})
     return [
         f"{status.get('readyReplicas', 0)}/{item['spec'].get('replicas', 1)}",
-        age(item["metadata"].get("creationTimestamp")),
-        *_images(item),
+        format_age(item["metadata"].get("creationTimestamp")),
+        *_format_containers_and_images(item),
     ]
 
 
-def _deployment(item: Object) -> list[Cell]:
+def _build_deployment_cells(item: Object) -> list[Cell]:
     status = item.get("status", {})
     return [
         f"{status.get('readyReplicas', 0)}/{item['spec'].get('replicas', 1)}",
         status.get("updatedReplicas", 0),
         status.get("availableReplicas", 0),
-        age(item["metadata"].get("creationTimestamp")),
-        *_images(item),
-        _selector(item["spec"].get("selector")),
+        format_age(item["metadata"].get("creationTimestamp")),
+        *_format_containers_and_images(item),
+        _format_selector(item["spec"].get("selector")),
     ]
 
 
-def _replica_set(item: Object) -> list[Cell]:
+def _build_replica_set_cells(item: Object) -> list[Cell]:
     status = item.get("status", {})
     return [
         item["spec"].get("replicas", 1),
         status.get("replicas", 0),
         status.get("readyReplicas", 0),
-        age(item["metadata"].get("creationTimestamp")),
-        *_images(item),
-        _selector(item["spec"].get("selector")),
+        format_age(item["metadata"].get("creationTimestamp")),
+        *_format_containers_and_images(item),
+        _format_selector(item["spec"].get("selector")),
     ]
 
 
-def _daemon_set(item: Object) -> list[Cell]:
+def _build_daemon_set_cells(item: Object) -> list[Cell]:
     status = item.get("status", {})
     return [
         status.get("desiredNumberScheduled", 0),
@@ -191,14 +191,14 @@ def _daemon_set(item: Object) -> list[Cell]:
         status.get("numberReady", 0),
         status.get("updatedNumberScheduled", 0),
         status.get("numberAvailable", 0),
-        _selector(item["spec"]["template"]["spec"].get("nodeSelector")),
-        age(item["metadata"].get("creationTimestamp")),
-        *_images(item),
-        _selector(item["spec"].get("selector")),
+        _format_selector(item["spec"]["template"]["spec"].get("nodeSelector")),
+        format_age(item["metadata"].get("creationTimestamp")),
+        *_format_containers_and_images(item),
+        _format_selector(item["spec"].get("selector")),
     ]
 
 
-_MODES = {
+_ACCESS_MODE_ABBREVIATIONS = {
     "ReadWriteOnce": "RWO",
     "ReadOnlyMany": "ROX",
     "ReadWriteMany": "RWX",
@@ -206,11 +206,11 @@ _MODES = {
 }
 
 
-def _modes(found: list[str] | None) -> str:
-    return ",".join(_MODES.get(mode, mode) for mode in found or ())
+def _format_access_modes(modes: list[str] | None) -> str:
+    return ",".join(_ACCESS_MODE_ABBREVIATIONS.get(mode, mode) for mode in modes or ())
 
 
-def _claim(item: Object) -> list[Cell]:
+def _build_claim_cells(item: Object) -> list[Cell]:
     spec = item.get("spec", {})
     status = item.get("status", {})
     bound = bool(spec.get("volumeName"))
@@ -219,49 +219,49 @@ def _claim(item: Object) -> list[Cell]:
         phase,
         spec.get("volumeName", ""),
         (status.get("capacity") or {}).get("storage", "") if bound else "",
-        _modes(status.get("accessModes")) if bound else "",
+        _format_access_modes(status.get("accessModes")) if bound else "",
         spec.get("storageClassName") or "",
         "<unset>",
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
         spec.get("volumeMode", "<unset>"),
     ]
 
 
-def _volume(item: Object) -> list[Cell]:
+def _build_volume_cells(item: Object) -> list[Cell]:
     spec = item.get("spec", {})
     status = item.get("status", {})
     claim = spec.get("claimRef")
     phase = "Terminating" if item["metadata"].get("deletionTimestamp") else status.get("phase", "")
     return [
         (spec.get("capacity") or {}).get("storage", ""),
-        _modes(spec.get("accessModes")),
+        _format_access_modes(spec.get("accessModes")),
         spec.get("persistentVolumeReclaimPolicy", ""),
         phase,
         f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else "",
         spec.get("storageClassName", ""),
         "<unset>",
         status.get("reason", ""),
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
         spec.get("volumeMode", "<unset>"),
     ]
 
 
-def _namespace(item: Object) -> list[Cell]:
-    return [item.get("status", {}).get("phase", ""), age(item["metadata"].get("creationTimestamp"))]
+def _build_namespace_cells(item: Object) -> list[Cell]:
+    return [item.get("status", {}).get("phase", ""), format_age(item["metadata"].get("creationTimestamp"))]
 
 
-def _counted(item: Object) -> list[Cell]:
+def _build_data_count_cells(item: Object) -> list[Cell]:
     count = len(item.get("data") or {}) + len(item.get("binaryData") or {})
-    return [count, age(item["metadata"].get("creationTimestamp"))]
+    return [count, format_age(item["metadata"].get("creationTimestamp"))]
 
 
-def _secret(item: Object) -> list[Cell]:
-    return [item.get("type", ""), *_counted(item)]
+def _build_secret_cells(item: Object) -> list[Cell]:
+    return [item.get("type", ""), *_build_data_count_cells(item)]
 
 
-def _event(item: Object) -> list[Cell]:
+def _build_event_cells(item: Object) -> list[Cell]:
     if "regarding" in item:
-        item = as_core_event(item)
+        item = to_core_event(item)
     involved = item.get("involvedObject") or {}
     source = item.get("source") or {}
     series = item.get("series") or {}
@@ -271,27 +271,27 @@ def _event(item: Object) -> list[Cell]:
     if source.get("host"):
         source_text = f"{source_text}, {source['host']}"
     return [
-        age(last_seen),
+        format_age(last_seen),
         item.get("type", ""),
         item.get("reason", ""),
         f"{involved.get('kind', '').lower()}/{involved.get('name', '')}",
         involved.get("fieldPath", ""),
         source_text,
         (item.get("message") or "").strip(),
-        age(first_seen),
+        format_age(first_seen),
         series.get("count") or item.get("count") or 1,
         item["metadata"]["name"],
     ]
 
 
-def _lease(item: Object) -> list[Cell]:
+def _build_lease_cells(item: Object) -> list[Cell]:
     return [
         item.get("spec", {}).get("holderIdentity", ""),
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
     ]
 
 
-def _budget(item: Object) -> list[Cell]:
+def _build_budget_cells(item: Object) -> list[Cell]:
     spec = item.get("spec", {})
     limits = [
         spec.get(field) if spec.get(field) is not None else "N/A"
@@ -300,30 +300,30 @@ def _budget(item: Object) -> list[Cell]:
     return [
         *map(str, limits),
         item.get("status", {}).get("disruptionsAllowed", 0),
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
     ]
 
 
-def _storage_class(item: Object) -> list[Cell]:
+def _build_storage_class_cells(item: Object) -> list[Cell]:
     return [
         item.get("provisioner", ""),
         item.get("reclaimPolicy", "Delete"),
         item.get("volumeBindingMode", "Immediate"),
         bool(item.get("allowVolumeExpansion")),
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
     ]
 
 
-def _endpoints(item: Object) -> list[Cell]:
+def _build_endpoints_cells(item: Object) -> list[Cell]:
     addresses = []
     for subset in item.get("subsets") or ():
         for port in subset.get("ports") or ():
             addresses += [f"{a['ip']}:{port['port']}" for a in subset.get("addresses") or ()]
     text = ",".join(addresses[:3]) + (f" + {len(addresses) - 3} more..." if len(addresses) > 3 else "")
-    return [text or "<none>", age(item["metadata"].get("creationTimestamp"))]
+    return [text or "<none>", format_age(item["metadata"].get("creationTimestamp"))]
 
 
-def _slice(item: Object) -> list[Cell]:
+def _build_endpoint_slice_cells(item: Object) -> list[Cell]:
     ports = ",".join(str(p.get("port", "*")) for p in item.get("ports") or ()) or "<unset>"
     addresses = [address for endpoint in item.get("endpoints") or () for address in endpoint["addresses"]]
     text = ",".join(addresses[:3]) + (f" + {len(addresses) - 3} more..." if len(addresses) > 3 else "")
@@ -331,15 +331,15 @@ def _slice(item: Object) -> list[Cell]:
         item.get("addressType", ""),
         ports,
         text or "<unset>",
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
     ]
 
 
-def _service_account(item: Object) -> list[Cell]:
-    return [age(item["metadata"].get("creationTimestamp"))]
+def _build_service_account_cells(item: Object) -> list[Cell]:
+    return [format_age(item["metadata"].get("creationTimestamp"))]
 
 
-def _role_binding(item: Object) -> list[Cell]:
+def _build_role_binding_cells(item: Object) -> list[Cell]:
     reference = item.get("roleRef", {})
     subjects = item.get("subjects") or ()
 
@@ -351,34 +351,34 @@ def _role_binding(item: Object) -> list[Cell]:
 
     return [
         f"{reference.get('kind', '')}/{reference.get('name', '')}",
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
         format_subjects("User"),
         format_subjects("Group"),
         format_subjects("ServiceAccount"),
     ]
 
 
-def _created(item: Object) -> list[Cell]:
+def _build_created_at_cells(item: Object) -> list[Cell]:
     return [item["metadata"].get("creationTimestamp", "")]
 
 
-def _policy(item: Object) -> list[Cell]:
+def _build_network_policy_cells(item: Object) -> list[Cell]:
     return [
-        _selector(item.get("spec", {}).get("podSelector")),
-        age(item["metadata"].get("creationTimestamp")),
+        _format_selector(item.get("spec", {}).get("podSelector")),
+        format_age(item["metadata"].get("creationTimestamp")),
     ]
 
 
-def _priority(item: Object) -> list[Cell]:
+def _build_priority_class_cells(item: Object) -> list[Cell]:
     return [
         item.get("value", 0),
         bool(item.get("globalDefault")),
-        age(item["metadata"].get("creationTimestamp")),
+        format_age(item["metadata"].get("creationTimestamp")),
         item.get("preemptionPolicy", "PreemptLowerPriority"),
     ]
 
 
-def _columns(text: str) -> list[Column]:
+def _parse_columns(text: str) -> list[Column]:
     """Parse column names separated by ``|``. The prefix ``+`` marks a wide column, and ``#`` an integer column."""
     columns = []
     for name in text.split("|"):
@@ -390,52 +390,55 @@ def _columns(text: str) -> list[Column]:
 
 
 _TABLES: dict[str, tuple[str, Callable[[Object], list[Cell]]]] = {
-    "Pod": ("Ready|Status|Restarts|Age|+IP|+Node|+Nominated Node|+Readiness Gates", _pod),
+    "Pod": ("Ready|Status|Restarts|Age|+IP|+Node|+Nominated Node|+Readiness Gates", _build_pod_cells),
     "Node": (
         "Status|Roles|Age|Version|+Internal-IP|+External-IP|+OS-Image|+Kernel-Version|+Container-Runtime",
-        _node,
+        _build_node_cells,
     ),
-    "Service": ("Type|Cluster-IP|External-IP|Port(s)|Age|+Selector", _service),
-    "StatefulSet": ("Ready|Age|+Containers|+Images", _stateful_set),
-    "Deployment": ("Ready|#Up-to-date|#Available|Age|+Containers|+Images|+Selector", _deployment),
-    "ReplicaSet": ("#Desired|#Current|#Ready|Age|+Containers|+Images|+Selector", _replica_set),
+    "Service": ("Type|Cluster-IP|External-IP|Port(s)|Age|+Selector", _build_service_cells),
+    "StatefulSet": ("Ready|Age|+Containers|+Images", _build_stateful_set_cells),
+    "Deployment": ("Ready|#Up-to-date|#Available|Age|+Containers|+Images|+Selector", _build_deployment_cells),
+    "ReplicaSet": ("#Desired|#Current|#Ready|Age|+Containers|+Images|+Selector", _build_replica_set_cells),
     "DaemonSet": (
         "#Desired|#Current|#Ready|#Up-to-date|#Available|Node Selector|Age|+Containers|+Images|+Selector",
-        _daemon_set,
+        _build_daemon_set_cells,
     ),
     "PersistentVolumeClaim": (
         "Status|Volume|Capacity|Access Modes|StorageClass|VolumeAttributesClass|Age|+VolumeMode",
-        _claim,
+        _build_claim_cells,
     ),
     "PersistentVolume": (
         "Capacity|Access Modes|Reclaim Policy|Status|Claim|StorageClass|VolumeAttributesClass|Reason|Age|+VolumeMode",
-        _volume,
+        _build_volume_cells,
     ),
-    "Namespace": ("Status|Age", _namespace),
-    "ConfigMap": ("#Data|Age", _counted),
-    "Secret": ("Type|#Data|Age", _secret),
+    "Namespace": ("Status|Age", _build_namespace_cells),
+    "ConfigMap": ("#Data|Age", _build_data_count_cells),
+    "Secret": ("Type|#Data|Age", _build_secret_cells),
     "Event": (
         "Last Seen|Type|Reason|Object|+Subobject|+Source|Message|+First Seen|+#Count|+Name",
-        _event,
+        _build_event_cells,
     ),
-    "Lease": ("Holder|Age", _lease),
-    "PodDisruptionBudget": ("Min Available|Max Unavailable|#Allowed Disruptions|Age", _budget),
-    "StorageClass": ("Provisioner|ReclaimPolicy|VolumeBindingMode|AllowVolumeExpansion|Age", _storage_class),
-    "Endpoints": ("Endpoints|Age", _endpoints),
-    "EndpointSlice": ("AddressType|Ports|Endpoints|Age", _slice),
-    "ServiceAccount": ("Age", _service_account),
-    "RoleBinding": ("Role|Age|+Users|+Groups|+ServiceAccounts", _role_binding),
-    "ClusterRoleBinding": ("Role|Age|+Users|+Groups|+ServiceAccounts", _role_binding),
-    "Role": ("Created At", _created),
-    "ClusterRole": ("Created At", _created),
-    "NetworkPolicy": ("Pod-Selector|Age", _policy),
-    "PriorityClass": ("#Value|Global-Default|Age|+PreemptionPolicy", _priority),
+    "Lease": ("Holder|Age", _build_lease_cells),
+    "PodDisruptionBudget": ("Min Available|Max Unavailable|#Allowed Disruptions|Age", _build_budget_cells),
+    "StorageClass": (
+        "Provisioner|ReclaimPolicy|VolumeBindingMode|AllowVolumeExpansion|Age",
+        _build_storage_class_cells,
+    ),
+    "Endpoints": ("Endpoints|Age", _build_endpoints_cells),
+    "EndpointSlice": ("AddressType|Ports|Endpoints|Age", _build_endpoint_slice_cells),
+    "ServiceAccount": ("Age", _build_service_account_cells),
+    "RoleBinding": ("Role|Age|+Users|+Groups|+ServiceAccounts", _build_role_binding_cells),
+    "ClusterRoleBinding": ("Role|Age|+Users|+Groups|+ServiceAccounts", _build_role_binding_cells),
+    "Role": ("Created At", _build_created_at_cells),
+    "ClusterRole": ("Created At", _build_created_at_cells),
+    "NetworkPolicy": ("Pod-Selector|Age", _build_network_policy_cells),
+    "PriorityClass": ("#Value|Global-Default|Age|+PreemptionPolicy", _build_priority_class_cells),
 }
 
 
-def definitions(resource: Resource) -> list[Object]:
+def build_column_definitions(resource: ApiResource) -> list[Object]:
     text = _TABLES[resource.kind][0] if resource.kind in _TABLES else "Created At"
-    columns: list[Column] = [*_columns(text)]
+    columns: list[Column] = [*_parse_columns(text)]
     if resource.kind != "Event":
         columns.insert(0, ("Name", "string", 0))
     return [
@@ -450,9 +453,9 @@ def definitions(resource: Resource) -> list[Object]:
     ]
 
 
-def row(resource: Resource, item: Object, include: str) -> Object:
+def build_row(resource: ApiResource, item: Object, include: str) -> Object:
     """Build a table row. ``include`` is the client's ``includeObject`` policy: Metadata, Object or None."""
-    _, build_cells = _TABLES.get(resource.kind, ("", _created))
+    _, build_cells = _TABLES.get(resource.kind, ("", _build_created_at_cells))
     cells = build_cells(item)
     if resource.kind != "Event":
         cells = [item["metadata"]["name"], *cells]
@@ -460,23 +463,23 @@ def row(resource: Resource, item: Object, include: str) -> Object:
     if include == "Object":
         table_row["object"] = item
     elif include != "None":
-        table_row["object"] = partial(item)
+        table_row["object"] = to_partial_metadata(item)
     return table_row
 
 
-def partial(item: Object) -> Object:
+def to_partial_metadata(item: Object) -> Object:
     """Reduce an object to its PartialObjectMetadata."""
     return {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": item["metadata"]}
 
 
-def table(
-    resource: Resource, items: list[Object], metadata: Object, include: str, *, columns: bool = True
+def build_table(
+    resource: ApiResource, items: list[Object], metadata: Object, include: str, *, columns: bool = True
 ) -> Object:
     """Build a Table with one row per item."""
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",
         "metadata": metadata,
-        "columnDefinitions": definitions(resource) if columns else None,
-        "rows": [row(resource, item, include) for item in items],
+        "columnDefinitions": build_column_definitions(resource) if columns else None,
+        "rows": [build_row(resource, item, include) for item in items],
     }

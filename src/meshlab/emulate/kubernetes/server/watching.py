@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object, expired
 from meshlab.emulate.kubernetes.server import tables
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
-from meshlab.emulate.kubernetes.storage.registry import Registry
-from meshlab.emulate.kubernetes.storage.watchcache import Event
-from meshlab.emulate.network.api_faults import Trouble, Weather
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
+from meshlab.emulate.kubernetes.storage.watchcache import WatchCacheEvent
+from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
 
 if TYPE_CHECKING:
     from aiohttp import web
 
 BOOKMARK_EVERY_S = 60.0
 _MIN_TIMEOUT_S = 1800.0
-INITIAL_END = "k8s.io/initial-events-end"
+INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 
 class WatchStream:
@@ -28,62 +28,64 @@ class WatchStream:
 
     def __init__(
         self,
-        registry: Registry,
+        registry: ObjectRegistry,
         info: RequestInfo,
-        keep: Callable[[Object], bool],
-        table: str | None,
+        predicate: Callable[[Object], bool],
+        table_include: str | None,
         bookmark_every_s: float = BOOKMARK_EVERY_S,
-        weather: Weather | None = None,
+        fault_injector: ApiFaultInjector | None = None,
     ) -> None:
-        self._weather = weather or Weather()
+        self._fault_injector = fault_injector or ApiFaultInjector()
         self._registry = registry
         self._info = info
-        self._keep = keep
-        self._table = table
+        self._predicate = predicate
+        self._table_include = table_include
         self._with_columns = True
         self._bookmark_every_s = bookmark_every_s
         prefix = info.resource.prefix
-        self._prefix = info.resource.key(info.namespace, "") if info.namespace else prefix
+        self._prefix = info.resource.build_key(info.namespace, "") if info.namespace else prefix
 
-    def _inside(self, item: Object) -> bool:
+    def _is_in_namespace(self, item: Object) -> bool:
         namespace = self._info.namespace
         return not namespace or item["metadata"].get("namespace") == namespace
 
-    def _line(self, kind: str, item: Object) -> bytes:
+    def _encode_line(self, event_type: str, item: Object) -> bytes:
         resource = self._info.resource
-        if kind not in ("ERROR", "BOOKMARK"):
-            item = self._registry.shown(resource, item)
-        if self._table is not None and kind != "ERROR":
-            rows = [] if kind == "BOOKMARK" else [item]
+        if event_type not in ("ERROR", "BOOKMARK"):
+            item = self._registry.to_api_form(resource, item)
+        if self._table_include is not None and event_type != "ERROR":
+            rows = [] if event_type == "BOOKMARK" else [item]
             metadata = {"resourceVersion": item["metadata"]["resourceVersion"]}
-            if kind == "BOOKMARK":
+            if event_type == "BOOKMARK":
                 metadata = item["metadata"]
-            item = tables.table(resource, rows, metadata, self._table, columns=self._with_columns)
+            item = tables.build_table(
+                resource, rows, metadata, self._table_include, columns=self._with_columns
+            )
             self._with_columns = False
-        return json.dumps({"type": kind, "object": item}, separators=(",", ":")).encode() + b"\n"
+        return json.dumps({"type": event_type, "object": item}, separators=(",", ":")).encode() + b"\n"
 
-    def _bookmark(self, revision: int, *, initial_end: bool = False) -> bytes:
+    def _encode_bookmark(self, revision: int, *, initial_end: bool = False) -> bytes:
         resource = self._info.resource
         metadata: Object = {"resourceVersion": str(revision), "creationTimestamp": None}
         if initial_end:
-            metadata["annotations"] = {INITIAL_END: "true"}
+            metadata["annotations"] = {INITIAL_EVENTS_END: "true"}
         item: Object = {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": metadata}
-        return self._line("BOOKMARK", item)
+        return self._encode_line("BOOKMARK", item)
 
-    def _event(self, event: Event) -> bytes | None:
+    def _encode_event(self, event: WatchCacheEvent) -> bytes | None:
         """Encode an event relative to the selector: an object that starts or stops matching is ADDED or DELETED."""
-        if not self._inside(event.item):
+        if not self._is_in_namespace(event.item):
             return None
-        matches_now = event.type != "DELETED" and self._keep(event.item)
-        matched_before = event.previous is not None and self._keep(event.previous)
+        matches_now = event.type != "DELETED" and self._predicate(event.item)
+        matched_before = event.previous is not None and self._predicate(event.previous)
         if matches_now:
-            return self._line("MODIFIED" if matched_before else "ADDED", event.item)
+            return self._encode_line("MODIFIED" if matched_before else "ADDED", event.item)
         if matched_before:
             last_state = event.item
             if event.type != "DELETED" and event.previous is not None:
                 metadata = {**event.previous["metadata"], "resourceVersion": str(event.revision)}
                 last_state = {**event.previous, "metadata": metadata}
-            return self._line("DELETED", last_state)
+            return self._encode_line("DELETED", last_state)
         return None
 
     async def serve(self, response: web.StreamResponse, query: Object) -> None:
@@ -94,8 +96,8 @@ class WatchStream:
         ConnectionError
             The client disconnected, or an injected fault requires dropping the connection.
         """
-        cache = self._registry.cache(self._info.resource)
-        await cache.ready(7.0)
+        cache = self._registry.get_cache(self._info.resource)
+        await cache.wait_ready(7.0)
         version = query.get("resourceVersion", "")
         send_initial = query.get("sendInitialEvents", "").lower() in ("1", "true")
         since = None if version in ("", "0") or send_initial else int(version)
@@ -107,10 +109,10 @@ class WatchStream:
             async with cache.subscribe(since) as (initial, subscription):
                 last_revision = since or cache.revision
                 for item in sorted(initial, key=lambda i: int(i["metadata"]["resourceVersion"])):
-                    if self._inside(item) and self._keep(item):
-                        await response.write(self._line("ADDED", item))
+                    if self._is_in_namespace(item) and self._predicate(item):
+                        await response.write(self._encode_line("ADDED", item))
                 if send_initial and bookmarks:
-                    await response.write(self._bookmark(last_revision, initial_end=True))
+                    await response.write(self._encode_bookmark(last_revision, initial_end=True))
                 next_bookmark_at = loop.time() + self._bookmark_every_s
                 while (now := loop.time()) < deadline:
                     try:
@@ -119,24 +121,24 @@ class WatchStream:
                             event = await subscription.queue.get()
                     except TimeoutError:
                         if bookmarks and loop.time() >= next_bookmark_at and subscription.queue.empty():
-                            await response.write(self._bookmark(max(last_revision, cache.revision)))
+                            await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
                             next_bookmark_at = loop.time() + self._bookmark_every_s
                         continue
                     if event is None:
                         return
-                    line = self._event(event)
+                    line = self._encode_event(event)
                     if line is not None:
-                        self._suffer(last_revision, event.revision)
+                        self._maybe_inject_fault(last_revision, event.revision)
                         await response.write(line)
                     last_revision = max(last_revision, event.revision)
                 if bookmarks and subscription.queue.empty():
-                    await response.write(self._bookmark(max(last_revision, cache.revision)))
+                    await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
         except ApiError as error:
-            await response.write(self._line("ERROR", error.status))
+            await response.write(self._encode_line("ERROR", error.status))
 
-    def _suffer(self, seen: int, revision: int) -> None:
+    def _maybe_inject_fault(self, last_revision: int, revision: int) -> None:
         """Fail the watch before an event with a simulated compaction or dropped connection, if a fault is drawn."""
-        if self._weather.befalls("kubernetes", Trouble.FORGOTTEN):
-            raise expired(f"too old resource version: {seen} ({revision})")
-        if self._weather.befalls("kubernetes", Trouble.CUT):
+        if self._fault_injector.should_inject("kubernetes", ApiFault.FORGOTTEN):
+            raise expired(f"too old resource version: {last_revision} ({revision})")
+        if self._fault_injector.should_inject("kubernetes", ApiFault.CUT):
             raise ConnectionAbortedError

@@ -8,20 +8,20 @@ import random
 import time
 
 from meshlab.emulate.kubernetes.objects import meta, status
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, Resource
+from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage import podsecurity
-from meshlab.emulate.kubernetes.storage.reading import Reading
+from meshlab.emulate.kubernetes.storage.reading import RegistryReader
 from meshlab.emulate.kubernetes.storage.store import KeyChanged, KeyExists, StorageUnavailable
 
-_DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
-_TEMPLATED = {"StatefulSet", "Deployment", "ReplicaSet", "DaemonSet", "Job"}
-_LOOKED_UP_LIVE_S = 30.0
+_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
+_KINDS_WITH_POD_TEMPLATE = {"StatefulSet", "Deployment", "ReplicaSet", "DaemonSet", "Job"}
+_LIVE_LOOKUP_WINDOW_S = 30.0
 """For this long after deleting a namespace, the server bypasses the cache to read it, like kube-apiserver."""
 _SYSTEM_NAMESPACES = {"default", "kube-system", "kube-public", "kube-node-lease"}
 
 
-class Admission:
+class AdmissionChain:
     """The admission chain of one API server.
 
     Parameters
@@ -35,20 +35,20 @@ class Admission:
     def __init__(self, service_network: str = "10.96.0.0/12", pod_security: str = "baseline") -> None:
         self._network = ipaddress.ip_network(service_network)
         self._pod_security = pod_security
-        self._stored: Reading | None = None
-        self._deleted: dict[str, float] = {}
+        self._reader: RegistryReader | None = None
+        self._namespace_deleted_at: dict[str, float] = {}
 
-    def bind(self, stored: Reading) -> None:
+    def bind(self, reader: RegistryReader) -> None:
         """Set the reader used to look up existing objects."""
-        self._stored = stored
+        self._reader = reader
 
     @property
-    def stored(self) -> Reading:
+    def reader(self) -> RegistryReader:
         """The reader set by :meth:`bind`."""
-        assert self._stored is not None
-        return self._stored
+        assert self._reader is not None
+        return self._reader
 
-    async def create(self, resource: Resource, item: Object, *, dry_run: bool) -> list[str]:
+    async def admit_create(self, resource: ApiResource, item: Object, *, dry_run: bool) -> list[str]:
         """Mutate and validate a new object, and return warnings for the client.
 
         Raises
@@ -58,53 +58,57 @@ class Admission:
         """
         namespace = None
         if resource.namespaced:
-            namespace = await self._namespace(resource, item)
+            namespace = await self._require_active_namespace(resource, item)
         if resource.kind == "Pod":
-            await self._service_account(resource, item)
-            await self._priority(item)
-            self._pod_security_check(resource, item, namespace)
+            await self._require_service_account(resource, item)
+            await self._resolve_priority(item)
+            self._check_pod_security(resource, item, namespace)
         if resource.kind == "Service":
-            await self._allocate(item, dry_run)
+            await self._allocate_cluster_ip(item, dry_run)
         if resource.kind == "PersistentVolumeClaim":
-            await self._default_class(item)
-        if resource.kind in _TEMPLATED and namespace is not None:
-            level = podsecurity.level_of(namespace, item["metadata"]["namespace"], self._pod_security)
-            violations = podsecurity.violations(item["spec"]["template"].get("spec") or {}, level)
+            await self._assign_default_class(item)
+        if resource.kind in _KINDS_WITH_POD_TEMPLATE and namespace is not None:
+            level = podsecurity.get_enforced_level(
+                namespace, item["metadata"]["namespace"], self._pod_security
+            )
+            violations = podsecurity.find_violations(item["spec"]["template"].get("spec") or {}, level)
             if violations:
                 return [f'would violate PodSecurity "{level}:latest": {", ".join(violations)}']
         return []
 
-    def update(self, resource: Resource, new: Object, old: Object) -> None:
+    def admit_update(self, resource: ApiResource, new: Object, old: Object) -> None:
         """Keep a namespace that is being deleted in the Terminating phase."""
         if resource.kind == "Namespace" and old["metadata"].get("deletionTimestamp"):
             new.setdefault("status", {})["phase"] = "Terminating"
 
-    def deleting(self, resource: Resource, name: str) -> None:
+    def record_deletion(self, resource: ApiResource, name: str) -> None:
         """Record when this server started deleting a namespace. Ignore other kinds."""
         if resource.kind == "Namespace":
-            self._deleted[name] = time.monotonic()
+            self._namespace_deleted_at[name] = time.monotonic()
 
-    async def undo(self, resource: Resource, item: Object) -> None:
+    async def release_cluster_ip(self, resource: ApiResource, item: Object) -> None:
         """Release the cluster IP of a Service. Ignore other kinds."""
         address = item.get("spec", {}).get("clusterIP") if resource.kind == "Service" else None
         if not address or address == "None":
             return
-        key = self._address_key(address)
+        key = self._build_address_key(address)
         try:
-            allocation = await self.stored.storage.get(key)
-            if allocation is not None and json.loads(allocation.value) == meta.key_of(item):
-                await self.stored.storage.delete(key, allocation.revision)
+            allocation = await self.reader.storage.get(key)
+            if allocation is not None and json.loads(allocation.value) == meta.get_key(item):
+                await self.reader.storage.delete(key, allocation.revision)
         except (KeyChanged, StorageUnavailable):
             return
 
-    async def _namespace(self, resource: Resource, item: Object) -> Object:
+    async def _require_active_namespace(self, resource: ApiResource, item: Object) -> Object:
         name = item["metadata"]["namespace"]
         namespaces = BY_PATH[("", "v1", "namespaces")]
-        recently_deleted = time.monotonic() - self._deleted.get(name, float("-inf")) < _LOOKED_UP_LIVE_S
+        recently_deleted = (
+            time.monotonic() - self._namespace_deleted_at.get(name, float("-inf")) < _LIVE_LOOKUP_WINDOW_S
+        )
         try:
             # Prefer the cache, like kube-apiserver, so that a write does not wait for a namespace read.
-            cached = None if recently_deleted else self.stored.cached(namespaces, "", name)
-            namespace = cached if cached is not None else await self.stored.get(namespaces, "", name)
+            cached = None if recently_deleted else self.reader.get_cached(namespaces, "", name)
+            namespace = cached if cached is not None else await self.reader.get(namespaces, "", name)
         except ApiError as error:
             if error.code == 404:
                 raise status.not_found("namespaces", "", name) from None
@@ -127,14 +131,14 @@ class Admission:
             raise rejection
         return namespace
 
-    async def _service_account(self, resource: Resource, pod: Object) -> None:
+    async def _require_service_account(self, resource: ApiResource, pod: Object) -> None:
         namespace = pod["metadata"]["namespace"]
         name = pod["spec"]["serviceAccountName"]
         if (pod["metadata"].get("annotations") or {}).get("kubernetes.io/config.mirror"):
             return
         accounts = BY_PATH[("", "v1", "serviceaccounts")]
         try:
-            await self.stored.get(accounts, namespace, name)
+            await self.reader.get(accounts, namespace, name)
         except ApiError as error:
             if error.code != 404:
                 raise
@@ -143,13 +147,13 @@ class Admission:
             )
             raise status.forbidden(resource.plural, "", pod["metadata"]["name"], message) from None
 
-    async def _priority(self, pod: Object) -> None:
+    async def _resolve_priority(self, pod: Object) -> None:
         name = pod["spec"].get("priorityClassName")
         if not name:
             return
         classes = BY_PATH[("scheduling.k8s.io", "v1", "priorityclasses")]
         try:
-            priority_class = await self.stored.get(classes, "", name)
+            priority_class = await self.reader.get(classes, "", name)
         except ApiError as error:
             if error.code != 404:
                 raise
@@ -157,27 +161,27 @@ class Admission:
             raise status.forbidden("pods", "", pod["metadata"]["name"], message) from None
         pod["spec"]["priority"] = priority_class["value"]
 
-    def _pod_security_check(self, resource: Resource, pod: Object, namespace: Object | None) -> None:
-        level = podsecurity.level_of(namespace, pod["metadata"]["namespace"], self._pod_security)
-        violations = podsecurity.violations(pod["spec"], level)
+    def _check_pod_security(self, resource: ApiResource, pod: Object, namespace: Object | None) -> None:
+        level = podsecurity.get_enforced_level(namespace, pod["metadata"]["namespace"], self._pod_security)
+        violations = podsecurity.find_violations(pod["spec"], level)
         if violations:
             message = f'violates PodSecurity "{level}:latest": {", ".join(violations)}'
             raise status.forbidden(resource.plural, "", pod["metadata"]["name"], message)
 
-    async def _allocate(self, service: Object, dry_run: bool) -> None:
+    async def _allocate_cluster_ip(self, service: Object, dry_run: bool) -> None:
         spec = service["spec"]
         if spec["type"] == "ExternalName" or spec.get("clusterIP") == "None":
             if spec.get("clusterIP") == "None":
                 spec["clusterIPs"] = ["None"]
             return
         requested = spec.get("clusterIP")
-        owner = json.dumps(meta.key_of(service)).encode()
+        owner = json.dumps(meta.get_key(service)).encode()
         rng = random.Random()
         while True:
             address = requested or str(self._network[rng.randrange(256, self._network.num_addresses - 1)])
             if not dry_run:
                 try:
-                    await self.stored.storage.create(self._address_key(address), owner)
+                    await self.reader.storage.create(self._build_address_key(address), owner)
                 except KeyExists:
                     if requested:
                         cause = (
@@ -186,7 +190,7 @@ class Admission:
                             f'Invalid value: ["{requested}"]: failed to allocate IP {requested}: '
                             "provided IP is already allocated",
                         )
-                        raise status.invalid("Service", "", meta.name_of(service), [cause]) from None
+                        raise status.invalid("Service", "", meta.get_name(service), [cause]) from None
                     continue
                 except StorageUnavailable:
                     raise status.storage_timed_out() from None
@@ -195,24 +199,24 @@ class Admission:
             return
 
     @staticmethod
-    def _address_key(address: str) -> str:
+    def _build_address_key(address: str) -> str:
         return f"/registry/ranges/serviceips/{address}"
 
-    async def _default_class(self, claim: Object) -> None:
+    async def _assign_default_class(self, claim: Object) -> None:
         if claim["spec"].get("storageClassName") is not None:
             return
         classes = BY_PATH[("storage.k8s.io", "v1", "storageclasses")]
-        listing = await self.stored.list(classes, "", lambda item: _is_default(item))
+        listing = await self.reader.list(classes, "", lambda item: _is_default(item))
         if listing["items"]:
             newest = max(listing["items"], key=lambda i: i["metadata"]["creationTimestamp"])
             claim["spec"]["storageClassName"] = newest["metadata"]["name"]
 
 
 def _is_default(item: Object) -> bool:
-    return (item["metadata"].get("annotations") or {}).get(_DEFAULT_CLASS) == "true"
+    return (item["metadata"].get("annotations") or {}).get(_DEFAULT_CLASS_ANNOTATION) == "true"
 
 
-def may_delete_namespace(name: str) -> ApiError | None:
+def check_namespace_deletion(name: str) -> ApiError | None:
     """Return a 403 error if the namespace is a system namespace, otherwise None."""
     if name in _SYSTEM_NAMESPACES:
         return status.forbidden("namespaces", "", name, "this namespace may not be deleted")

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from meshlab.emulate.kubernetes.objects import meta, status
-from meshlab.emulate.kubernetes.objects.resources import Resource
+from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
 
 
-def is_over(item: Object) -> bool:
+def is_ready_for_removal(item: Object) -> bool:
     """Return whether a terminating object has no finalizers and no grace period left."""
     metadata = item["metadata"]
     if not metadata.get("deletionTimestamp") or metadata.get("finalizers"):
@@ -17,7 +17,7 @@ def is_over(item: Object) -> bool:
     return not metadata.get("deletionGracePeriodSeconds")
 
 
-def check_preconditions(resource: Resource, item: Object, preconditions: Object) -> None:
+def check_preconditions(resource: ApiResource, item: Object, preconditions: Object) -> None:
     """Raise a conflict if the object's UID or resourceVersion differs from the preconditions."""
     metadata = item["metadata"]
     for field, label in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
@@ -30,7 +30,7 @@ def check_preconditions(resource: Resource, item: Object, preconditions: Object)
             raise status.conflict(resource.plural, resource.group, metadata["name"], message)
 
 
-def grace_s(resource: Resource, item: Object, options: Object) -> int:
+def get_grace_period_s(resource: ApiResource, item: Object, options: Object) -> int:
     """Return the deletion grace period. Only scheduled, unfinished pods have one."""
     if resource.kind != "Pod":
         return 0
@@ -42,7 +42,9 @@ def grace_s(resource: Resource, item: Object, options: Object) -> int:
     return max(0, int(requested_s))
 
 
-def marked(resource: Resource, item: Object, options: Object, grace: int) -> Object | None:
+def mark_for_deletion(
+    resource: ApiResource, item: Object, options: Object, grace_period_s: int
+) -> Object | None:
     """Return a copy marked for deletion, or None if the object can be removed immediately."""
     metadata = dict(item["metadata"])
     finalizers = [f for f in metadata.get("finalizers") or () if f not in ("orphan", "foregroundDeletion")]
@@ -58,16 +60,18 @@ def marked(resource: Resource, item: Object, options: Object, grace: int) -> Obj
     has_finalizers = bool(finalizers) or (
         resource.kind == "Namespace" and item.get("spec", {}).get("finalizers")
     )
-    if not has_finalizers and not grace:
+    if not has_finalizers and not grace_period_s:
         return None
     if finalizers:
         metadata["finalizers"] = finalizers
     else:
         metadata.pop("finalizers", None)
     previous_grace_s = metadata.get("deletionGracePeriodSeconds")
-    if not metadata.get("deletionTimestamp") or (previous_grace_s is not None and grace < previous_grace_s):
-        metadata["deletionTimestamp"] = meta.after(grace)
-        metadata["deletionGracePeriodSeconds"] = grace
+    if not metadata.get("deletionTimestamp") or (
+        previous_grace_s is not None and grace_period_s < previous_grace_s
+    ):
+        metadata["deletionTimestamp"] = meta.format_time_after(grace_period_s)
+        metadata["deletionGracePeriodSeconds"] = grace_period_s
         if "generation" in metadata:
             metadata["generation"] += 1
     terminating = {**item, "metadata": metadata}

@@ -10,24 +10,24 @@ from collections.abc import AsyncIterator
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.wire import Compacted, Compare, EtcdError, EtcdUnavailable, KeyValue, Op, prefix_end
 from meshlab.emulate.kubernetes.storage.store import (
-    Change,
     KeyChanged,
     KeyExists,
-    Page,
     RevisionCompacted,
+    StorageChange,
+    StoragePage,
     StorageUnavailable,
-    Stored,
+    StoredEntry,
 )
 
 REQUEST_TIMEOUT_S = 7.0
 """etcd's request timeout: 5 s plus two election timeouts of 1 s."""
 
-_LEASE_SHARE_S = 60.0
+_LEASE_REUSE_S = 60.0
 """Objects with a TTL that are written within this period share an etcd lease, as in kube-apiserver."""
 
 
-def _stored(kv: KeyValue) -> Stored:
-    return Stored(kv.key.decode(), kv.value, kv.mod_revision)
+def _to_stored_entry(kv: KeyValue) -> StoredEntry:
+    return StoredEntry(kv.key.decode(), kv.value, kv.mod_revision)
 
 
 class EtcdStorage:
@@ -47,7 +47,7 @@ class EtcdStorage:
         self._leases: dict[int, tuple[int, float]] = {}
 
     @contextlib.asynccontextmanager
-    async def _limited(self) -> AsyncIterator[None]:
+    async def _guard_request(self) -> AsyncIterator[None]:
         """Apply the request timeout and convert etcd errors to storage errors."""
         try:
             async with asyncio.timeout(self._timeout_s + 0.5):
@@ -59,33 +59,35 @@ class EtcdStorage:
         except EtcdError as error:
             raise StorageUnavailable(error.message) from None
 
-    async def get(self, key: str) -> Stored | None:
-        async with self._limited():
+    async def get(self, key: str) -> StoredEntry | None:
+        async with self._guard_request():
             response = await self._client.range(key.encode())
-        return _stored(response.kvs[0]) if response.kvs else None
+        return _to_stored_entry(response.kvs[0]) if response.kvs else None
 
-    async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> Page:
-        async with self._limited():
+    async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> StoragePage:
+        async with self._guard_request():
             first = max(prefix, start).encode()
             response = await self._client.range(
                 first, prefix_end(prefix.encode()), limit=limit, revision=revision
             )
         remaining = max(0, response.count - len(response.kvs)) if response.more else 0
-        return Page([_stored(kv) for kv in response.kvs], revision or response.revision, remaining)
+        return StoragePage(
+            [_to_stored_entry(kv) for kv in response.kvs], revision or response.revision, remaining
+        )
 
-    async def _lease(self, ttl_s: int) -> int:
+    async def _get_lease(self, ttl_s: int) -> int:
         if not ttl_s:
             return 0
         lease, granted_at = self._leases.get(ttl_s, (0, 0.0))
-        if not lease or time.monotonic() - granted_at > _LEASE_SHARE_S:
-            lease = await self._client.lease_grant(ttl_s + int(_LEASE_SHARE_S))
+        if not lease or time.monotonic() - granted_at > _LEASE_REUSE_S:
+            lease = await self._client.lease_grant(ttl_s + int(_LEASE_REUSE_S))
             self._leases[ttl_s] = (lease, time.monotonic())
         return lease
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
         name = key.encode()
-        async with self._limited():
-            lease = await self._lease(ttl_s)
+        async with self._guard_request():
+            lease = await self._get_lease(ttl_s)
             response = await self._client.txn(
                 [Compare(name, "MOD", "EQUAL", 0)], [Op.put(name, value, lease=lease)]
             )
@@ -95,8 +97,8 @@ class EtcdStorage:
 
     async def update(self, key: str, value: bytes, expected: int, *, ttl_s: int = 0) -> int:
         name = key.encode()
-        async with self._limited():
-            lease = await self._lease(ttl_s)
+        async with self._guard_request():
+            lease = await self._get_lease(ttl_s)
             response = await self._client.txn(
                 [Compare(name, "MOD", "EQUAL", expected)], [Op.put(name, value, lease=lease)]
             )
@@ -106,13 +108,13 @@ class EtcdStorage:
 
     async def delete(self, key: str, expected: int) -> int:
         name = key.encode()
-        async with self._limited():
+        async with self._guard_request():
             response = await self._client.txn([Compare(name, "MOD", "EQUAL", expected)], [Op.delete(name)])
         if not response.succeeded:
             raise KeyChanged(key)
         return response.revision
 
-    async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]:
+    async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[StorageChange]]:
         key = prefix.encode()
         stream = self._client.watch(
             key, prefix_end(key), start_revision=start_revision, prev_kv=True, progress=True
@@ -121,7 +123,7 @@ class EtcdStorage:
             async with contextlib.aclosing(stream):
                 async for batch in stream:
                     yield [
-                        Change(
+                        StorageChange(
                             event.kv.key.decode(),
                             event.kv.value if event.type == "PUT" else None,
                             event.prev_kv.value if event.prev_kv is not None else None,
@@ -137,7 +139,7 @@ class EtcdStorage:
     async def healthy(self) -> bool:
         try:
             async with asyncio.timeout(2.0):
-                return await self._client.reads(b"/registry/health")
+                return await self._client.can_read(b"/registry/health")
         except TimeoutError:
             return False
 

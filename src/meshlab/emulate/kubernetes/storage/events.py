@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.emulate.kubernetes.objects.status import Object
 
 
-def as_new_event(event: Object) -> Object:
+def to_events_v1(event: Object) -> Object:
     """Convert a core/v1 event to events.k8s.io/v1."""
     converted: Object = {
         "apiVersion": "events.k8s.io/v1",
@@ -31,7 +31,7 @@ def as_new_event(event: Object) -> Object:
     return converted
 
 
-def as_core_event(event: Object) -> Object:
+def to_core_event(event: Object) -> Object:
     """Convert an events.k8s.io/v1 event to core/v1."""
     stored: Object = {
         "apiVersion": "v1",

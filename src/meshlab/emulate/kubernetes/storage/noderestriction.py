@@ -11,12 +11,12 @@ from __future__ import annotations
 from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.status import Object
 
-_NODE = "system:node:"
-_MIRROR = "kubernetes.io/config.mirror"
-_RESTRICTED = "node-restriction.kubernetes.io"
-_KUBERNETES = ("kubernetes.io", "k8s.io")
-_KUBELETS = ("kubelet.kubernetes.io", "node.kubernetes.io")
-_ALLOWED = frozenset(
+_NODE_USER_PREFIX = "system:node:"
+_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
+_RESTRICTED_DOMAIN = "node-restriction.kubernetes.io"
+_KUBERNETES_DOMAINS = ("kubernetes.io", "k8s.io")
+_KUBELET_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
+_ALLOWED_LABELS = frozenset(
     [
         *(f"{stem}kubernetes.io/{name}" for stem in ("", "beta.") for name in ("os", "arch")),
         *(
@@ -30,32 +30,32 @@ _ALLOWED = frozenset(
 )
 
 
-def check(user: str, new: Object, old: Object | None = None) -> None:
+def check_node_write(user: str, new: Object, old: Object | None = None) -> None:
     """Raise a 403 ``ApiError`` if a kubelet changes taints or restricted labels. Other users are not checked."""
-    if not user.startswith(_NODE):
+    if not user.startswith(_NODE_USER_PREFIX):
         return
-    node = user.removeprefix(_NODE)
-    if old is not None and _taints(new) != _taints(old):
+    node = user.removeprefix(_NODE_USER_PREFIX)
+    if old is not None and _get_taints(new) != _get_taints(old):
         raise status.forbidden(
-            "nodes", "", meta.name_of(new), f'node "{node}" is not allowed to modify taints'
+            "nodes", "", meta.get_name(new), f'node "{node}" is not allowed to modify taints'
         )
-    labels = _labels(new)
-    old_labels = _labels(old) if old is not None else {}
+    labels = _get_labels(new)
+    old_labels = _get_labels(old) if old is not None else {}
     changed = (label for label in labels | old_labels if labels.get(label) != old_labels.get(label))
-    if restricted := sorted(label for label in changed if _is_others(label)):
+    if restricted := sorted(label for label in changed if _is_restricted_label(label)):
         message = "is not allowed to modify labels"
         if old is None:
             message = f'node "{node}" is not allowed to set the following labels'
-        raise status.forbidden("nodes", "", meta.name_of(new), f"{message}: {', '.join(restricted)}")
+        raise status.forbidden("nodes", "", meta.get_name(new), f"{message}: {', '.join(restricted)}")
 
 
-def check_made(user: str, plural: str, new: Object) -> None:
+def check_create(user: str, plural: str, new: Object) -> None:
     """Raise a 403 ``ApiError`` if a kubelet creates an object for another node, or a pod that is not a mirror pod."""
-    if not user.startswith(_NODE) or plural not in ("nodes", "leases", "pods"):
+    if not user.startswith(_NODE_USER_PREFIX) or plural not in ("nodes", "leases", "pods"):
         return
-    node = user.removeprefix(_NODE)
-    name = meta.name_of(new)
-    if plural == "pods" and _MIRROR not in (new["metadata"].get("annotations") or {}):
+    node = user.removeprefix(_NODE_USER_PREFIX)
+    name = meta.get_name(new)
+    if plural == "pods" and _MIRROR_ANNOTATION not in (new["metadata"].get("annotations") or {}):
         raise status.forbidden(plural, "", name, f'node "{node}" can only create mirror pods')
     if node != (new["spec"].get("nodeName") if plural == "pods" else name):
         raise status.forbidden(
@@ -63,22 +63,22 @@ def check_made(user: str, plural: str, new: Object) -> None:
         )
 
 
-def _taints(node: Object) -> list[Object]:
+def _get_taints(node: Object) -> list[Object]:
     return (node.get("spec") or {}).get("taints") or []
 
 
-def _labels(node: Object) -> dict[str, str]:
+def _get_labels(node: Object) -> dict[str, str]:
     return node["metadata"].get("labels") or {}
 
 
-def _is_others(label: str) -> bool:
+def _is_restricted_label(label: str) -> bool:
     """Return whether only an administrator may set this label."""
     domain = "." + label.rpartition("/")[0]
-    if domain.endswith("." + _RESTRICTED):
+    if domain.endswith("." + _RESTRICTED_DOMAIN):
         return True
-    is_reserved = any(domain.endswith("." + suffix) for suffix in _KUBERNETES)
+    is_reserved = any(domain.endswith("." + suffix) for suffix in _KUBERNETES_DOMAINS)
     return (
         is_reserved
-        and label not in _ALLOWED
-        and not any(domain.endswith("." + suffix) for suffix in _KUBELETS)
+        and label not in _ALLOWED_LABELS
+        and not any(domain.endswith("." + suffix) for suffix in _KUBELET_DOMAINS)
     )

@@ -6,18 +6,18 @@ import json
 from dataclasses import replace
 
 from meshlab.emulate.kubernetes.objects import fields
-from meshlab.emulate.kubernetes.objects.fields import Entry, FieldSet, Path
+from meshlab.emulate.kubernetes.objects.fields import FieldPath, FieldSet, ManagedFieldsEntry
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
-def _last_applied(applied: Object) -> str:
+def _format_last_applied(applied: Object) -> str:
     """Build the last-applied annotation. The server keeps it current so that users can return to client-side apply."""
     return json.dumps(applied, sort_keys=True, separators=(",", ":")) + "\n"
 
 
-def after_update(
+def update_managed_fields(
     old: Object | None,
     new: Object,
     schema: Object,
@@ -34,31 +34,31 @@ def after_update(
     Entries submitted in ``new`` replace the stored ones, which is how kubectl migrates from client-side apply.
     A single empty entry clears them all.
     """
-    old_entries = fields.entries(old) if old is not None else []
+    old_entries = fields.parse_managed_fields(old) if old is not None else []
     submitted = new.get("metadata", {}).get("managedFields")
     if submitted:
-        old_entries = [] if submitted == [{}] else fields.entries(new)
-    new_paths = fields.owned(new, schema, subresource)
+        old_entries = [] if submitted == [{}] else fields.parse_managed_fields(new)
+    new_paths = fields.collect_ownable_paths(new, schema, subresource)
     if old is None:
         changed = new_paths
         removed: FieldSet = frozenset()
     else:
-        old_paths = fields.owned(old, schema, subresource)
+        old_paths = fields.collect_ownable_paths(old, schema, subresource)
         changed = frozenset(
             path for path in new_paths if fields.lookup(old, schema, path) != fields.lookup(new, schema, path)
         )
         removed = old_paths - new_paths
     if not changed and not removed:
         return fields.to_managed_fields(old_entries)
-    result: list[Entry] = []
-    manager_entry: Entry | None = None
+    result: list[ManagedFieldsEntry] = []
+    manager_entry: ManagedFieldsEntry | None = None
     for entry in old_entries:
         if (entry.manager, entry.operation, entry.subresource) == (manager, "Update", subresource):
             manager_entry = entry
         else:
             result.append(replace(entry, fields=entry.fields - changed - removed))
     retained = (manager_entry.fields if manager_entry else frozenset()) - removed
-    result.append(Entry(manager, "Update", subresource, api_version, now, retained | changed))
+    result.append(ManagedFieldsEntry(manager, "Update", subresource, api_version, now, retained | changed))
     return fields.to_managed_fields(result)
 
 
@@ -80,10 +80,10 @@ def apply(
     ApiError
         409 if the apply changes a field that another manager owns and ``force`` is false.
     """
-    old_entries = fields.entries(live) if live is not None else []
-    applied_paths = fields.owned(applied, schema, subresource)
-    manager_entries = [entry for entry in old_entries if _is_mine(entry, manager, subresource)]
-    others = [entry for entry in old_entries if not _is_mine(entry, manager, subresource)]
+    old_entries = fields.parse_managed_fields(live) if live is not None else []
+    applied_paths = fields.collect_ownable_paths(applied, schema, subresource)
+    manager_entries = [entry for entry in old_entries if _is_apply_entry_of(entry, manager, subresource)]
+    others = [entry for entry in old_entries if not _is_apply_entry_of(entry, manager, subresource)]
     changed = frozenset(
         p for p in applied_paths if fields.lookup(live or {}, schema, p) != fields.lookup(applied, schema, p)
     )
@@ -91,7 +91,7 @@ def apply(
         (entry, sorted(entry.fields & changed, key=repr)) for entry in others if entry.fields & changed
     ]
     if conflicts and not force:
-        raise _conflict(conflicts)
+        raise _build_conflict_error(conflicts)
     merged: Object = fields.merge(live or {}, applied, schema)
     dropped = frozenset().union(*(entry.fields for entry in manager_entries)) - applied_paths
     still_owned = frozenset().union(*(entry.fields for entry in others))
@@ -102,29 +102,29 @@ def apply(
     new_entries = [replace(entry, fields=entry.fields - changed) for entry in others]
     unchanged = manager_entries and manager_entries[0].fields == applied_paths
     time = manager_entries[0].time if unchanged and not changed else now
-    new_entries.append(Entry(manager, "Apply", subresource, api_version, time, applied_paths))
+    new_entries.append(ManagedFieldsEntry(manager, "Apply", subresource, api_version, time, applied_paths))
     metadata = dict(merged.get("metadata", {}))
     annotations = metadata.get("annotations") or {}
     if manager == "kubectl" and _LAST_APPLIED in annotations and not subresource:
-        metadata["annotations"] = {**annotations, _LAST_APPLIED: _last_applied(applied)}
+        metadata["annotations"] = {**annotations, _LAST_APPLIED: _format_last_applied(applied)}
     metadata["managedFields"] = fields.to_managed_fields(new_entries)
     return {**merged, "metadata": metadata}
 
 
-def _is_mine(entry: Entry, manager: str, subresource: str) -> bool:
+def _is_apply_entry_of(entry: ManagedFieldsEntry, manager: str, subresource: str) -> bool:
     return (entry.manager, entry.operation, entry.subresource) == (manager, "Apply", subresource)
 
 
-def _conflict(clashes: list[tuple[Entry, list[Path]]]) -> ApiError:
+def _build_conflict_error(conflicts: list[tuple[ManagedFieldsEntry, list[FieldPath]]]) -> ApiError:
     causes = []
     lines = []
-    for entry, paths in clashes:
+    for entry, paths in conflicts:
         owner = f'"{entry.manager}"'
         if entry.subresource:
             owner += f' with subresource "{entry.subresource}"'
         if entry.operation == "Update":
             owner += f" using {entry.api_version}"
-        field_names = [fields.shown(path) for path in paths]
+        field_names = [fields.format_path(path) for path in paths]
         plural = "s" if len(field_names) > 1 else ""
         listing = (
             f" {field_names[0]}" if len(field_names) == 1 else "".join(f"\n- {name}" for name in field_names)

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from meshlab.emulate.kubernetes.objects.defaults import containers
+from meshlab.emulate.kubernetes.objects.defaults import iter_containers
 from meshlab.emulate.kubernetes.objects.status import Object
 
-ENFORCE = "pod-security.kubernetes.io/enforce"
+ENFORCE_LABEL = "pod-security.kubernetes.io/enforce"
 _BASELINE_CAPABILITIES = {
     "AUDIT_WRITE",
     "CHOWN",
@@ -41,29 +41,29 @@ _RESTRICTED_VOLUMES = {
 }
 
 
-def level_of(namespace: Object | None, name: str, default: str = "baseline") -> str:
+def get_enforced_level(namespace: Object | None, name: str, default: str = "baseline") -> str:
     """Return the level in the namespace's label, or else the default. kube-system defaults to ``privileged``."""
     labels = (namespace or {}).get("metadata", {}).get("labels") or {}
-    return str(labels.get(ENFORCE, "privileged" if name == "kube-system" else default))
+    return str(labels.get(ENFORCE_LABEL, "privileged" if name == "kube-system" else default))
 
 
-def _quoted(names: Iterable[str]) -> str:
+def _quote_names(names: Iterable[str]) -> str:
     return ", ".join(f'"{n}"' for n in names)
 
 
-def _containers_text(names: list[str]) -> str:
-    return f"container{'s' if len(names) > 1 else ''} {_quoted(names)}"
+def _format_containers(names: list[str]) -> str:
+    return f"container{'s' if len(names) > 1 else ''} {_quote_names(names)}"
 
 
-def violations(spec: Object, level: str) -> list[str]:
+def find_violations(spec: Object, level: str) -> list[str]:
     """Return a message for each rule of the level that the pod spec violates."""
     if level == "privileged":
         return []
-    messages = _baseline(spec)
-    return messages + _restricted(spec) if level == "restricted" else messages
+    messages = _check_baseline(spec)
+    return messages + _check_restricted(spec) if level == "restricted" else messages
 
 
-def _baseline(spec: Object) -> list[str]:
+def _check_baseline(spec: Object) -> list[str]:
     messages = []
     namespaces = [f"{f}=true" for f in ("hostNetwork", "hostPID", "hostIPC") if spec.get(f)]
     if namespaces:
@@ -71,51 +71,53 @@ def _baseline(spec: Object) -> list[str]:
     host_paths = [v["name"] for v in spec.get("volumes") or () if "hostPath" in v]
     if host_paths:
         messages.append(
-            f"hostPath volumes (volume{'s' if len(host_paths) > 1 else ''} {_quoted(host_paths)})"
+            f"hostPath volumes (volume{'s' if len(host_paths) > 1 else ''} {_quote_names(host_paths)})"
         )
     ports: list[str] = []
     users = []
-    for container in containers(spec):
+    for container in iter_containers(spec):
         host_ports = [str(p["hostPort"]) for p in container.get("ports") or () if p.get("hostPort")]
         if host_ports:
             users.append(container["name"])
             ports += host_ports
     if ports:
         messages.append(
-            f"hostPort ({_containers_text(users)} use{'s' if len(users) == 1 else ''} hostPort {', '.join(ports)})"
+            f"hostPort ({_format_containers(users)} use{'s' if len(users) == 1 else ''} hostPort {', '.join(ports)})"
         )
-    privileged = [c["name"] for c in containers(spec) if (c.get("securityContext") or {}).get("privileged")]
+    privileged = [
+        c["name"] for c in iter_containers(spec) if (c.get("securityContext") or {}).get("privileged")
+    ]
     if privileged:
         messages.append(
-            f"privileged ({_containers_text(privileged)} must not set securityContext.privileged=true)"
+            f"privileged ({_format_containers(privileged)} must not set securityContext.privileged=true)"
         )
     added: dict[str, list[str]] = {}
-    for container in containers(spec):
+    for container in iter_containers(spec):
         capabilities = (container.get("securityContext") or {}).get("capabilities") or {}
         extra = [c for c in capabilities.get("add") or () if c not in _BASELINE_CAPABILITIES]
         if extra:
             added[container["name"]] = extra
     if added:
-        listed = _quoted(sorted({c for extra in added.values() for c in extra}))
+        listed = _quote_names(sorted({c for extra in added.values() for c in extra}))
         messages.append(
-            f"non-default capabilities ({_containers_text(list(added))} must not include {listed} in "
+            f"non-default capabilities ({_format_containers(list(added))} must not include {listed} in "
             "securityContext.capabilities.add)"
         )
     return messages
 
 
-def _restricted(spec: Object) -> list[str]:
+def _check_restricted(spec: Object) -> list[str]:
     messages = []
     pod_context = spec.get("securityContext") or {}
 
-    def find_offenders(bad: object) -> list[str]:
-        assert callable(bad)
-        return [c["name"] for c in containers(spec) if bad(c.get("securityContext") or {})]
+    def find_offenders(violates: object) -> list[str]:
+        assert callable(violates)
+        return [c["name"] for c in iter_containers(spec) if violates(c.get("securityContext") or {})]
 
     escalating = find_offenders(lambda c: c.get("allowPrivilegeEscalation") is not False)
     if escalating:
         messages.append(
-            f"allowPrivilegeEscalation != false ({_containers_text(escalating)} must set "
+            f"allowPrivilegeEscalation != false ({_format_containers(escalating)} must set "
             "securityContext.allowPrivilegeEscalation=false)"
         )
     with_capabilities = find_offenders(
@@ -123,16 +125,18 @@ def _restricted(spec: Object) -> list[str]:
     )
     if with_capabilities:
         messages.append(
-            f"unrestricted capabilities ({_containers_text(with_capabilities)} must set "
+            f"unrestricted capabilities ({_format_containers(with_capabilities)} must set "
             'securityContext.capabilities.drop=["ALL"])'
         )
     volumes = [v["name"] for v in spec.get("volumes") or () if not (set(v) - {"name"}) <= _RESTRICTED_VOLUMES]
     if volumes:
-        messages.append(f"restricted volume types (volumes {_quoted(volumes)} use restricted volume types)")
+        messages.append(
+            f"restricted volume types (volumes {_quote_names(volumes)} use restricted volume types)"
+        )
     as_root = find_offenders(lambda c: not c.get("runAsNonRoot", pod_context.get("runAsNonRoot")))
     if as_root:
         messages.append(
-            f"runAsNonRoot != true (pod or {_containers_text(as_root)} must set securityContext.runAsNonRoot=true)"
+            f"runAsNonRoot != true (pod or {_format_containers(as_root)} must set securityContext.runAsNonRoot=true)"
         )
     unconfined = find_offenders(
         lambda c: (
@@ -142,7 +146,7 @@ def _restricted(spec: Object) -> list[str]:
     )
     if unconfined:
         messages.append(
-            f"seccompProfile (pod or {_containers_text(unconfined)} must set securityContext.seccompProfile.type to "
+            f"seccompProfile (pod or {_format_containers(unconfined)} must set securityContext.seccompProfile.type to "
             '"RuntimeDefault" or "Localhost")'
         )
     return messages

@@ -9,39 +9,46 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects import status
-from meshlab.emulate.kubernetes.objects.resources import Resource, stored
+from meshlab.emulate.kubernetes.objects.resources import ApiResource, list_stored_resources
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.kubernetes.storage.events import as_new_event
-from meshlab.emulate.kubernetes.storage.store import RevisionCompacted, Storage, StorageUnavailable, Stored
-from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, decode, feed
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.kubernetes.storage.events import to_events_v1
+from meshlab.emulate.kubernetes.storage.store import (
+    KeyValueStorage,
+    RevisionCompacted,
+    StorageUnavailable,
+    StoredEntry,
+)
+from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, decode, sync_caches
+from meshlab.emulate.processes.tasks import cancel_and_wait
 
 Objects = list[Object]
 
 
-class Reading:
+class RegistryReader:
     """Read access to the objects of one API server."""
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, storage: KeyValueStorage) -> None:
         self.storage = storage
-        self._caches = {r.prefix: WatchCache() for r in stored()}
-        self._feeding: asyncio.Task[None] | None = None
+        self._caches = {r.prefix: WatchCache() for r in list_stored_resources()}
+        self._cache_task: asyncio.Task[None] | None = None
 
-    def cache(self, resource: Resource) -> WatchCache:
+    def get_cache(self, resource: ApiResource) -> WatchCache:
         """Return the watch cache of a resource."""
         return self._caches[resource.prefix]
 
     def start(self) -> None:
         """Start all watch caches, so that clients can resume watches that they began on another server."""
-        if self._feeding is None:
-            self._feeding = asyncio.create_task(feed(self.storage, self._caches), name="watch caches")
+        if self._cache_task is None:
+            self._cache_task = asyncio.create_task(
+                sync_caches(self.storage, self._caches), name="watch caches"
+            )
 
     async def close(self) -> None:
         """Stop all watch caches."""
-        cache_task, self._feeding = self._feeding, None
-        await end(cache_task)
+        cache_task, self._cache_task = self._cache_task, None
+        await cancel_and_wait(cache_task)
 
-    async def get(self, resource: Resource, namespace: str, name: str) -> Object:
+    async def get(self, resource: ApiResource, namespace: str, name: str) -> Object:
         """Read an object from storage.
 
         Raises
@@ -49,20 +56,22 @@ class Reading:
         ApiError
             404 if it does not exist, 500 if storage is unavailable.
         """
-        entry = await self._get(resource, namespace, name)
+        entry = await self._get_entry(resource, namespace, name)
         if entry is None:
             raise status.not_found(resource.plural, resource.group, name)
-        return self.shown(resource, decode(entry.value, entry.revision))
+        return self.to_api_form(resource, decode(entry.value, entry.revision))
 
-    def cached(self, resource: Resource, namespace: str, name: str) -> Object | None:
+    def get_cached(self, resource: ApiResource, namespace: str, name: str) -> Object | None:
         """Return an object from the watch cache, or None."""
-        return self.cache(resource).state.get(resource.key(namespace, name))
+        return self.get_cache(resource).state.get(resource.build_key(namespace, name))
 
-    async def _get(self, resource: Resource, namespace: str, name: str) -> Stored | None:
-        entry: Stored | None = await self._stored(self.storage.get(resource.key(namespace, name)))
+    async def _get_entry(self, resource: ApiResource, namespace: str, name: str) -> StoredEntry | None:
+        entry: StoredEntry | None = await self._call_storage(
+            self.storage.get(resource.build_key(namespace, name))
+        )
         return entry
 
-    async def _stored(self, call: Awaitable[Any]) -> Any:
+    async def _call_storage(self, call: Awaitable[Any]) -> Any:
         """Await a storage call and convert its errors to API errors."""
         try:
             return await call
@@ -76,9 +85,9 @@ class Reading:
 
     async def list(
         self,
-        resource: Resource,
+        resource: ApiResource,
         namespace: str,
-        keep: Callable[[Object], bool],
+        predicate: Callable[[Object], bool],
         *,
         limit: int = 0,
         token: str = "",
@@ -93,14 +102,14 @@ class Reading:
         """
         metadata: Object = {}
         if cached and not limit:
-            cache = self.cache(resource)
-            await self._stored(cache.ready(7.0))
-            prefix = resource.key(namespace, "") if namespace else resource.prefix
+            cache = self.get_cache(resource)
+            await self._call_storage(cache.wait_ready(7.0))
+            prefix = resource.build_key(namespace, "") if namespace else resource.prefix
             items = [v for k, v in sorted(cache.state.items()) if k.startswith(prefix)]
             metadata["resourceVersion"] = str(cache.revision)
-            items = [self.shown(resource, item) for item in items if keep(item)]
+            items = [self.to_api_form(resource, item) for item in items if predicate(item)]
         else:
-            items, metadata = await self._page(resource, namespace, keep, limit, token)
+            items, metadata = await self._read_page(resource, namespace, predicate, limit, token)
         return {
             "kind": f"{resource.kind}List",
             "apiVersion": resource.api_version,
@@ -108,17 +117,24 @@ class Reading:
             "items": items,
         }
 
-    async def _page(
-        self, resource: Resource, namespace: str, keep: Callable[[Object], bool], limit: int, token: str
+    async def _read_page(
+        self,
+        resource: ApiResource,
+        namespace: str,
+        predicate: Callable[[Object], bool],
+        limit: int,
+        token: str,
     ) -> tuple[Objects, Object]:
-        prefix = resource.key(namespace, "") if namespace and resource.namespaced else resource.prefix
+        prefix = resource.build_key(namespace, "") if namespace and resource.namespaced else resource.prefix
         revision, start = _decode_token(token) if token else (0, "")
         items: Objects = []
         while True:
-            page = await self._stored(self.storage.page(prefix, limit=limit, revision=revision, start=start))
+            page = await self._call_storage(
+                self.storage.page(prefix, limit=limit, revision=revision, start=start)
+            )
             revision = page.revision
             decoded = (decode(entry.value, entry.revision) for entry in page.entries)
-            items += [self.shown(resource, item) for item in decoded if keep(item)]
+            items += [self.to_api_form(resource, item) for item in decoded if predicate(item)]
             metadata: Object = {"resourceVersion": str(revision)}
             if not page.remaining:
                 return items, metadata
@@ -128,11 +144,11 @@ class Reading:
                 metadata["remainingItemCount"] = page.remaining
                 return items, metadata
 
-    def shown(self, resource: Resource, item: Object) -> Object:
+    def to_api_form(self, resource: ApiResource, item: Object) -> Object:
         """Convert a stored object to the resource's API group. Only events.k8s.io needs a conversion."""
         if resource.storage is None:
             return item
-        return as_new_event(item)
+        return to_events_v1(item)
 
 
 def _encode_token(revision: int, start: str) -> str:

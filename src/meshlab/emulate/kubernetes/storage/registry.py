@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects import defaults, meta, schemas, status, validation
-from meshlab.emulate.kubernetes.objects.resources import Resource
+from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage import deletion, noderestriction, ownership
-from meshlab.emulate.kubernetes.storage.admission import Admission
-from meshlab.emulate.kubernetes.storage.reading import Reading
+from meshlab.emulate.kubernetes.storage.admission import AdmissionChain
+from meshlab.emulate.kubernetes.storage.reading import RegistryReader
 from meshlab.emulate.kubernetes.storage.store import (
     KeyChanged,
     KeyExists,
-    Storage,
+    KeyValueStorage,
 )
 from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
 
@@ -24,12 +24,12 @@ EVENT_TTL_S = 3600
 """The default of kube-apiserver's ``--event-ttl``."""
 
 Objects = list[Object]
-Texts = list[str]
-_STATUS_KEPT = {"Event", "Endpoints", "Lease"}
+Warnings = list[str]
+_KINDS_WITH_WRITABLE_STATUS = {"Event", "Endpoints", "Lease"}
 
 
 @dataclass(frozen=True)
-class Writing:
+class WriteOptions:
     """The options of a write request. ``manager`` is the field manager and ``validation`` the fieldValidation mode."""
 
     manager: str
@@ -42,7 +42,7 @@ class Writing:
 
 
 @dataclass
-class Written:
+class WriteResult:
     """The outcome of a write: the object, whether it is new, and warnings for the client."""
 
     item: Object
@@ -50,15 +50,17 @@ class Written:
     warnings: list[str]
 
 
-class Registry(Reading):
+class ObjectRegistry(RegistryReader):
     """Read and write access to the objects of one API server."""
 
-    def __init__(self, storage: Storage, admission: Admission) -> None:
+    def __init__(self, storage: KeyValueStorage, admission: AdmissionChain) -> None:
         super().__init__(storage)
         self._admission = admission
         admission.bind(self)
 
-    async def create(self, resource: Resource, namespace: str, body: Object, how: Writing) -> Written:
+    async def create(
+        self, resource: ApiResource, namespace: str, body: Object, write_options: WriteOptions
+    ) -> WriteResult:
         """Default, admit, validate and store a new object.
 
         Raises
@@ -66,59 +68,61 @@ class Registry(Reading):
         ApiError
             400, 403, 404 (namespace), 409, 422 or 500, as the real server does.
         """
-        item, warnings = self._decoded(resource, namespace, body, how)
+        item, warnings = self._decode_body(resource, namespace, body, write_options)
         metadata = item["metadata"]
         if metadata.get("resourceVersion"):
             raise status.bad_request("resourceVersion should not be set on objects to be created")
         name_prefix = metadata.get("generateName")
         if not metadata.get("name") and name_prefix:
-            metadata["name"] = name_prefix + meta.suffix()
+            metadata["name"] = name_prefix + meta.generate_suffix()
         for field in ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"):
             metadata.pop(field, None)
-        if resource.has("status") and resource.kind not in _STATUS_KEPT:
+        if resource.has_subresource("status") and resource.kind not in _KINDS_WITH_WRITABLE_STATUS:
             item.pop("status", None)
-        schema = self._schema(resource)
+        schema = self._get_schema(resource)
         defaults.apply_defaults(resource.kind, item, schema)
-        if resource.has("status"):
+        if resource.has_subresource("status"):
             item.setdefault("status", {})
         metadata["uid"] = meta.new_uid()
         metadata["creationTimestamp"] = meta.now()
         if _has_generation(item):
             metadata["generation"] = 1
-        noderestriction.check_made(how.user, resource.plural, item)
+        noderestriction.check_create(write_options.user, resource.plural, item)
         if resource.kind == "Node":
-            noderestriction.check(how.user, item)
-        warnings += await self._admission.create(resource, item, dry_run=how.dry_run)
+            noderestriction.check_node_write(write_options.user, item)
+        warnings += await self._admission.admit_create(resource, item, dry_run=write_options.dry_run)
         self._validate(resource, item, None)
-        if not how.apply:
-            metadata["managedFields"] = ownership.after_update(
+        if not write_options.apply:
+            metadata["managedFields"] = ownership.update_managed_fields(
                 None,
                 item,
                 schema,
-                manager=how.manager,
+                manager=write_options.manager,
                 api_version=resource.api_version,
-                subresource=how.subresource,
+                subresource=write_options.subresource,
                 now=meta.now(),
             )
-        if not how.dry_run:
-            key = resource.key(namespace, metadata["name"])
+        if not write_options.dry_run:
+            key = resource.build_key(namespace, metadata["name"])
             try:
-                revision = await self._stored(self.storage.create(key, encode(item), ttl_s=_ttl(resource)))
+                revision = await self._call_storage(
+                    self.storage.create(key, encode(item), ttl_s=_get_ttl_s(resource))
+                )
             except KeyExists:
-                await self._admission.undo(resource, item)
+                await self._admission.release_cluster_ip(resource, item)
                 raise status.already_exists(resource.plural, resource.group, metadata["name"]) from None
             metadata["resourceVersion"] = str(revision)
-        return Written(self.shown(resource, item), True, warnings)
+        return WriteResult(self.to_api_form(resource, item), True, warnings)
 
-    def _schema(self, resource: Resource) -> Object:
-        schema = schemas.kind_schema(resource.group, resource.version, resource.kind)
+    def _get_schema(self, resource: ApiResource) -> Object:
+        schema = schemas.find_kind_schema(resource.group, resource.version, resource.kind)
         if schema is None:
             raise LookupError(f"no schema for {resource.api_version} {resource.kind}")
         return schema
 
-    def _decoded(
-        self, resource: Resource, namespace: str, body: Object, how: Writing
-    ) -> tuple[Object, Texts]:
+    def _decode_body(
+        self, resource: ApiResource, namespace: str, body: Object, write_options: WriteOptions
+    ) -> tuple[Object, Warnings]:
         if not isinstance(body, dict):
             raise status.bad_request("the request body is not an object")
         if (body.get("apiVersion"), body.get("kind")) != (resource.api_version, resource.kind):
@@ -130,12 +134,12 @@ class Registry(Reading):
                     f"{actual} is not {wanted_type}"
                 )
         body = {"apiVersion": resource.api_version, "kind": resource.kind, **body}
-        schema = self._schema(resource)
+        schema = self._get_schema(resource)
         prefix = f'{resource.kind} in version "{resource.version}" cannot be handled as a {resource.kind}: '
-        if error := schemas.type_error(body, schema, owner=resource.kind):
+        if error := schemas.find_type_error(body, schema, owner=resource.kind):
             raise status.bad_request(prefix + error)
-        unknown = [f'unknown field "{p}"' for p in schemas.unknown_fields(body, schema)]
-        if unknown and how.validation == "Strict":
+        unknown = [f'unknown field "{p}"' for p in schemas.find_unknown_fields(body, schema)]
+        if unknown and write_options.validation == "Strict":
             raise status.bad_request(prefix + "strict decoding error: " + ", ".join(unknown))
         item = copy.deepcopy(schemas.drop_unknown(body, schema))
         metadata = item.setdefault("metadata", {})
@@ -147,27 +151,27 @@ class Registry(Reading):
                 )
         else:
             metadata.pop("namespace", None)
-        return item, unknown if how.validation != "Ignore" else []
+        return item, unknown if write_options.validation != "Ignore" else []
 
-    def _validate(self, resource: Resource, item: Object, old: Object | None) -> None:
-        causes = validation.causes(resource.kind, item, old)
-        for path in schemas.missing_required(item, self._schema(resource)):
+    def _validate(self, resource: ApiResource, item: Object, old: Object | None) -> None:
+        causes = validation.validate_object(resource.kind, item, old)
+        for path in schemas.find_missing_required(item, self._get_schema(resource)):
             if not any(field.startswith(path) or path.startswith(field) for field, _, _ in causes):
-                causes.append(validation.required(path))
+                causes.append(validation.required_error(path))
         if causes:
             raise status.invalid(resource.kind, resource.group, item["metadata"].get("name", ""), causes)
 
     async def update(
         self,
-        resource: Resource,
+        resource: ApiResource,
         namespace: str,
         name: str,
-        change: Callable[[Object], Object],
-        how: Writing,
+        mutate: Callable[[Object], Object],
+        write_options: WriteOptions,
         *,
         expected: str = "",
         retry: bool = True,
-    ) -> Written:
+    ) -> WriteResult:
         """Read, modify and write an object, retrying after a concurrent write.
 
         Parameters
@@ -183,39 +187,41 @@ class Registry(Reading):
             400, 403, 404, 409, 422 or 500, as the real server does.
         """
         while True:
-            entry = await self._get(resource, namespace, name)
+            entry = await self._get_entry(resource, namespace, name)
             if entry is None:
                 raise status.not_found(resource.plural, resource.group, name)
             old = decode(entry.value, entry.revision)
-            body = change(copy.deepcopy(old))
+            body = mutate(copy.deepcopy(old))
             expected_version = expected or body.get("metadata", {}).get("resourceVersion", "")
-            if expected_version and expected_version != str(entry.revision) and not how.apply:
+            if expected_version and expected_version != str(entry.revision) and not write_options.apply:
                 raise status.conflict(resource.plural, resource.group, name)
-            new, warnings = await self._prepared(resource, namespace, old, body, how)
-            if how.dry_run:
-                return Written(self.shown(resource, new), False, warnings)
+            new, warnings = await self._prepare_update(resource, namespace, old, body, write_options)
+            if write_options.dry_run:
+                return WriteResult(self.to_api_form(resource, new), False, warnings)
             try:
-                if deletion.is_over(new):
-                    revision = await self._stored(self.storage.delete(entry.key, entry.revision))
-                    await self._admission.undo(resource, new)
+                if deletion.is_ready_for_removal(new):
+                    revision = await self._call_storage(self.storage.delete(entry.key, entry.revision))
+                    await self._admission.release_cluster_ip(resource, new)
                 elif encode(new) == encode(old):
                     revision = entry.revision
                 else:
-                    revision = await self._stored(
-                        self.storage.update(entry.key, encode(new), entry.revision, ttl_s=_ttl(resource))
+                    revision = await self._call_storage(
+                        self.storage.update(
+                            entry.key, encode(new), entry.revision, ttl_s=_get_ttl_s(resource)
+                        )
                     )
             except KeyChanged:
                 if expected or not retry:
                     raise status.conflict(resource.plural, resource.group, name) from None
                 continue
             new["metadata"]["resourceVersion"] = str(revision)
-            return Written(self.shown(resource, new), False, warnings)
+            return WriteResult(self.to_api_form(resource, new), False, warnings)
 
-    async def _prepared(
-        self, resource: Resource, namespace: str, old: Object, body: Object, how: Writing
-    ) -> tuple[Object, Texts]:
-        name = meta.name_of(old)
-        new, warnings = self._decoded(resource, namespace, body, how)
+    async def _prepare_update(
+        self, resource: ApiResource, namespace: str, old: Object, body: Object, write_options: WriteOptions
+    ) -> tuple[Object, Warnings]:
+        name = meta.get_name(old)
+        new, warnings = self._decode_body(resource, namespace, body, write_options)
         metadata = new["metadata"]
         old_metadata = old["metadata"]
         if metadata.get("name", name) != name:
@@ -246,7 +252,7 @@ class Registry(Reading):
                 metadata[field] = old_metadata[field]
             else:
                 metadata.pop(field, None)
-        if how.subresource == "status":
+        if write_options.subresource == "status":
             without_status = {k: v for k, v in old.items() if k != "status"}
             metadata = {
                 **old_metadata,
@@ -259,36 +265,36 @@ class Registry(Reading):
                     "labels": body["metadata"].get("labels") or old_metadata.get("labels", {}),
                     "annotations": body["metadata"].get("annotations") or old_metadata.get("annotations", {}),
                 }
-        elif resource.has("status") and resource.kind not in _STATUS_KEPT:
+        elif resource.has_subresource("status") and resource.kind not in _KINDS_WITH_WRITABLE_STATUS:
             if "status" in old:
                 new["status"] = copy.deepcopy(old["status"])
             else:
                 new.pop("status", None)
         if resource.kind == "Node":
-            noderestriction.check(how.user, new, old)
-        schema = self._schema(resource)
-        if how.subresource != "status":
+            noderestriction.check_node_write(write_options.user, new, old)
+        schema = self._get_schema(resource)
+        if write_options.subresource != "status":
             defaults.apply_defaults(resource.kind, new, schema)
-            _carry_over(resource, old, new)
-            self._admission.update(resource, new, old)
-            if _has_generation(new) and _spec(new) != _spec(old):
+            _preserve_server_set_fields(resource, old, new)
+            self._admission.admit_update(resource, new, old)
+            if _has_generation(new) and _get_spec(new) != _get_spec(old):
                 metadata["generation"] = old_metadata.get("generation", 0) + 1
             self._validate(resource, new, old)
-        if not how.apply:
-            metadata["managedFields"] = ownership.after_update(
+        if not write_options.apply:
+            metadata["managedFields"] = ownership.update_managed_fields(
                 old,
                 {**new, "metadata": {**metadata, "managedFields": submitted_fields}},
                 schema,
-                manager=how.manager,
+                manager=write_options.manager,
                 api_version=resource.api_version,
-                subresource=how.subresource,
+                subresource=write_options.subresource,
                 now=meta.now(),
             )
         return new, warnings
 
     async def apply(
-        self, resource: Resource, namespace: str, name: str, body: Object, how: Writing
-    ) -> Written:
+        self, resource: ApiResource, namespace: str, name: str, body: Object, write_options: WriteOptions
+    ) -> WriteResult:
         """Create or update an object by server-side apply.
 
         Raises
@@ -296,8 +302,8 @@ class Registry(Reading):
         ApiError
             409, listing the fields, if the apply changes fields that another manager owns.
         """
-        schema = self._schema(resource)
-        declared, warnings = self._decoded(resource, namespace, body, how)
+        schema = self._get_schema(resource)
+        declared, warnings = self._decode_body(resource, namespace, body, write_options)
         if declared["metadata"].get("managedFields") is not None:
             raise status.bad_request("metadata.managedFields must be nil")
         if declared["metadata"].setdefault("name", name) != name:
@@ -310,27 +316,27 @@ class Registry(Reading):
                 live,
                 declared,
                 schema,
-                manager=how.manager,
-                force=how.force,
+                manager=write_options.manager,
+                force=write_options.force,
                 api_version=resource.api_version,
-                subresource=how.subresource,
+                subresource=write_options.subresource,
                 now=meta.now(),
             )
 
         while True:
             try:
-                entry = await self._get(resource, namespace, name)
+                entry = await self._get_entry(resource, namespace, name)
                 if entry is None:
-                    if how.subresource:
+                    if write_options.subresource:
                         raise status.not_found(resource.plural, resource.group, name)
                     if declared["metadata"].get("uid"):
                         raise status.conflict(resource.plural, resource.group, name)
-                    result = await self.create(resource, namespace, merge_into(None), how)
+                    result = await self.create(resource, namespace, merge_into(None), write_options)
                 else:
                     expected_version = declared["metadata"].get("resourceVersion")
                     if expected_version and expected_version != str(entry.revision):
                         raise status.conflict(resource.plural, resource.group, name)
-                    result = await self.update(resource, namespace, name, merge_into, how)
+                    result = await self.update(resource, namespace, name, merge_into, write_options)
             except ApiError as error:
                 if error.reason in ("AlreadyExists",) or (error.reason == "NotFound" and entry is not None):
                     continue
@@ -339,30 +345,30 @@ class Registry(Reading):
             return result
 
     async def delete(
-        self, resource: Resource, namespace: str, name: str, options: Object, how: Writing
+        self, resource: ApiResource, namespace: str, name: str, options: Object, write_options: WriteOptions
     ) -> tuple[Object, bool]:
         """Delete an object, or mark it for deletion if it has finalizers or a grace period.
 
         Return the object's latest state and whether it was removed.
         """
-        self._admission.deleting(resource, name)
+        self._admission.record_deletion(resource, name)
         while True:
-            entry = await self._get(resource, namespace, name)
+            entry = await self._get_entry(resource, namespace, name)
             if entry is None:
                 raise status.not_found(resource.plural, resource.group, name)
             item = decode(entry.value, entry.revision)
             deletion.check_preconditions(resource, item, options.get("preconditions") or {})
-            grace = deletion.grace_s(resource, item, options)
-            marked = deletion.marked(resource, item, options, grace)
-            if how.dry_run:
+            grace = deletion.get_grace_period_s(resource, item, options)
+            marked = deletion.mark_for_deletion(resource, item, options, grace)
+            if write_options.dry_run:
                 return item, marked is None
             try:
                 if marked is None:
-                    await self._stored(self.storage.delete(entry.key, entry.revision))
-                    await self._admission.undo(resource, item)
+                    await self._call_storage(self.storage.delete(entry.key, entry.revision))
+                    await self._admission.release_cluster_ip(resource, item)
                     return item, True
                 if encode(marked) != encode(item):
-                    revision = await self._stored(
+                    revision = await self._call_storage(
                         self.storage.update(entry.key, encode(marked), entry.revision)
                     )
                     marked["metadata"]["resourceVersion"] = str(revision)
@@ -382,15 +388,15 @@ def _has_generation(item: Object) -> bool:
     )
 
 
-def _spec(item: Object) -> Any:
+def _get_spec(item: Object) -> Any:
     return item.get("spec")
 
 
-def _ttl(resource: Resource) -> int:
+def _get_ttl_s(resource: ApiResource) -> int:
     return EVENT_TTL_S if resource.plural == "events" else 0
 
 
-def _carry_over(resource: Resource, old: Object, new: Object) -> None:
+def _preserve_server_set_fields(resource: ApiResource, old: Object, new: Object) -> None:
     """Copy server-assigned spec fields that a full replacement omitted."""
     old_spec = old.get("spec")
     spec = new.get("spec")

@@ -25,7 +25,7 @@ class RevisionCompacted(Exception):
 
 
 @dataclass(frozen=True)
-class Stored:
+class StoredEntry:
     """One key with its value and the revision of its last change."""
 
     key: str
@@ -34,7 +34,7 @@ class Stored:
 
 
 @dataclass(frozen=True)
-class Change:
+class StorageChange:
     """A change to a key. ``value`` is None for a deletion, and ``previous`` is None for a creation."""
 
     key: str
@@ -44,20 +44,22 @@ class Change:
 
 
 @dataclass(frozen=True)
-class Page:
+class StoragePage:
     """A part of a list, the revision it was read at, and how many keys follow."""
 
-    entries: list[Stored]
+    entries: list[StoredEntry]
     revision: int
     remaining: int
 
 
-class Storage(Protocol):
+class KeyValueStorage(Protocol):
     """A revisioned key-value store with compare-and-swap and watches, like etcd."""
 
-    async def get(self, key: str) -> Stored | None: ...
+    async def get(self, key: str) -> StoredEntry | None: ...
 
-    async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> Page: ...
+    async def page(
+        self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = ""
+    ) -> StoragePage: ...
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int: ...
 
@@ -65,7 +67,7 @@ class Storage(Protocol):
 
     async def delete(self, key: str, expected: int) -> int: ...
 
-    def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]: ...
+    def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[StorageChange]]: ...
 
     async def healthy(self) -> bool: ...
 
@@ -79,36 +81,40 @@ class MemoryStorage:
         self.available = True
         self.revision = 1
         self.compacted = 0
-        self._entries: dict[str, Stored] = {}
-        self._history: list[Change] = []
+        self._entries: dict[str, StoredEntry] = {}
+        self._history: list[StorageChange] = []
         self._changed = asyncio.Condition()
 
-    async def _check(self) -> None:
+    async def _check_available(self) -> None:
         if not self.available:
             raise StorageUnavailable("storage is switched off")
 
-    async def get(self, key: str) -> Stored | None:
-        await self._check()
+    async def get(self, key: str) -> StoredEntry | None:
+        await self._check_available()
         return self._entries.get(key)
 
-    async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> Page:
-        await self._check()
+    async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> StoragePage:
+        await self._check_available()
         if revision and revision <= self.compacted:
             raise RevisionCompacted(str(revision))
-        entries = dict(self._entries) if not revision or revision >= self.revision else self._at(revision)
+        entries = (
+            dict(self._entries) if not revision or revision >= self.revision else self._replay_to(revision)
+        )
         keys = sorted(k for k in entries if k.startswith(prefix) and k >= start)
         page_keys = keys[:limit] if limit else keys
-        return Page([entries[k] for k in page_keys], revision or self.revision, len(keys) - len(page_keys))
+        return StoragePage(
+            [entries[k] for k in page_keys], revision or self.revision, len(keys) - len(page_keys)
+        )
 
-    def _at(self, revision: int) -> dict[str, Stored]:
-        entries: dict[str, Stored] = {}
+    def _replay_to(self, revision: int) -> dict[str, StoredEntry]:
+        entries: dict[str, StoredEntry] = {}
         for change in self._history:
             if change.revision > revision:
                 break
             if change.value is None:
                 entries.pop(change.key, None)
             else:
-                entries[change.key] = Stored(change.key, change.value, change.revision)
+                entries[change.key] = StoredEntry(change.key, change.value, change.revision)
         return entries
 
     async def _write(self, key: str, value: bytes | None) -> int:
@@ -116,28 +122,30 @@ class MemoryStorage:
             self.revision += 1
             previous = self._entries.pop(key, None)
             if value is not None:
-                self._entries[key] = Stored(key, value, self.revision)
-            self._history.append(Change(key, value, previous.value if previous else None, self.revision))
+                self._entries[key] = StoredEntry(key, value, self.revision)
+            self._history.append(
+                StorageChange(key, value, previous.value if previous else None, self.revision)
+            )
             self._changed.notify_all()
             return self.revision
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
-        await self._check()
+        await self._check_available()
         if key in self._entries:
             raise KeyExists(key)
         return await self._write(key, value)
 
     async def update(self, key: str, value: bytes, expected: int, *, ttl_s: int = 0) -> int:
-        await self._check()
-        self._expect(key, expected)
+        await self._check_available()
+        self._check_revision(key, expected)
         return await self._write(key, value)
 
     async def delete(self, key: str, expected: int) -> int:
-        await self._check()
-        self._expect(key, expected)
+        await self._check_available()
+        self._check_revision(key, expected)
         return await self._write(key, None)
 
-    def _expect(self, key: str, expected: int) -> None:
+    def _check_revision(self, key: str, expected: int) -> None:
         entry = self._entries.get(key)
         if entry is None or entry.revision != expected:
             raise KeyChanged(key)
@@ -146,7 +154,7 @@ class MemoryStorage:
         """Make all revisions up to this one unreadable, like etcd compaction."""
         self.compacted = revision
 
-    async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]:
+    async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[StorageChange]]:
         if start_revision <= self.compacted:
             raise RevisionCompacted(str(start_revision))
         position = next(

@@ -12,17 +12,17 @@ from typing import Literal
 
 from meshlab.emulate.kubernetes.objects.status import Object, expired
 from meshlab.emulate.kubernetes.storage.store import (
-    Change,
+    KeyValueStorage,
     RevisionCompacted,
-    Storage,
+    StorageChange,
     StorageUnavailable,
-    Stored,
+    StoredEntry,
 )
 
-HISTORY = 1000
+HISTORY_SIZE = 1000
 """The number of changes retained per resource. A watch from an older revision fails with 410."""
 
-_ALL = "/registry/"
+_REGISTRY_PREFIX = "/registry/"
 _RETRY_S = 1.0
 
 
@@ -40,7 +40,7 @@ def encode(item: Object) -> bytes:
 
 
 @dataclass(frozen=True)
-class Event:
+class WatchCacheEvent:
     """One change of an object; for a deletion ``item`` is the last state at the revision of the deletion."""
 
     type: Literal["ADDED", "MODIFIED", "DELETED"]
@@ -53,41 +53,43 @@ class Subscription:
     """One watcher's event queue. A None entry means that the cache was reset."""
 
     def __init__(self) -> None:
-        self.queue: asyncio.Queue[Event | None] = asyncio.Queue()
+        self.queue: asyncio.Queue[WatchCacheEvent | None] = asyncio.Queue()
 
 
 class WatchCache:
     """State and recent history of the keys under one prefix."""
 
-    def __init__(self, history: int = HISTORY) -> None:
-        self._history: deque[Event] = deque(maxlen=history)
-        self._oldest = 0
+    def __init__(self, history: int = HISTORY_SIZE) -> None:
+        self._history: deque[WatchCacheEvent] = deque(maxlen=history)
+        self._oldest_revision = 0
         self._subscriptions: set[Subscription] = set()
         self._ready = asyncio.Event()
         self.state: dict[str, Object] = {}
         self.revision = 0
 
-    def load(self, entries: Iterable[Stored], revision: int) -> None:
+    def load(self, entries: Iterable[StoredEntry], revision: int) -> None:
         """Replace the cache contents with the entries at a revision."""
         self.state = {entry.key: decode(entry.value, entry.revision) for entry in entries}
-        self.revision = self._oldest = revision
+        self.revision = self._oldest_revision = revision
         self._history.clear()
         self._ready.set()
 
-    def start_over(self) -> None:
+    def reset(self) -> None:
         """Close all subscriptions after missed changes. The cache is not ready until the next :meth:`load`."""
         self._ready.clear()
         for subscription in self._subscriptions:
             subscription.queue.put_nowait(None)
         self._subscriptions.clear()
 
-    def take(self, change: Change) -> None:
+    def apply_change(self, change: StorageChange) -> None:
         """Update the cache and notify its subscribers."""
         previous = self.state.get(change.key)
         if change.value is not None:
             item = decode(change.value, change.revision)
             self.state[change.key] = item
-            event = Event("ADDED" if previous is None else "MODIFIED", item, previous, change.revision)
+            event = WatchCacheEvent(
+                "ADDED" if previous is None else "MODIFIED", item, previous, change.revision
+            )
         elif previous is None:
             return
         else:
@@ -96,15 +98,15 @@ class WatchCache:
                 **previous,
                 "metadata": {**previous["metadata"], "resourceVersion": str(change.revision)},
             }
-            event = Event("DELETED", last_state, previous, change.revision)
+            event = WatchCacheEvent("DELETED", last_state, previous, change.revision)
         self.revision = change.revision
         if len(self._history) == self._history.maxlen:
-            self._oldest = self._history[0].revision
+            self._oldest_revision = self._history[0].revision
         self._history.append(event)
         for subscription in self._subscriptions:
             subscription.queue.put_nowait(event)
 
-    async def ready(self, timeout_s: float) -> None:
+    async def wait_ready(self, timeout_s: float) -> None:
         """Wait until the cache is loaded.
 
         Raises
@@ -135,8 +137,8 @@ class WatchCache:
         if since is None:
             initial = list(self.state.values())
         else:
-            if since < self._oldest:
-                raise expired(f"too old resource version: {since} ({self._oldest})")
+            if since < self._oldest_revision:
+                raise expired(f"too old resource version: {since} ({self._oldest_revision})")
             for event in self._history:
                 if event.revision > since:
                     subscription.queue.put_nowait(event)
@@ -147,7 +149,7 @@ class WatchCache:
             self._subscriptions.discard(subscription)
 
 
-async def feed(storage: Storage, caches: Mapping[str, WatchCache]) -> None:
+async def sync_caches(storage: KeyValueStorage, caches: Mapping[str, WatchCache]) -> None:
     """Keep the caches, keyed by prefix, in sync with storage until cancelled.
 
     They share one watch, just as kube-apiserver's caches share a connection. Separate watches would cost a TLS
@@ -158,25 +160,25 @@ async def feed(storage: Storage, caches: Mapping[str, WatchCache]) -> None:
     while True:
         try:
             if revision is None:
-                page = await storage.page(_ALL)
+                page = await storage.page(_REGISTRY_PREFIX)
                 for prefix, cache in caches.items():
                     cache.load(
                         (entry for entry in page.entries if entry.key.startswith(prefix)), page.revision
                     )
                 revision = page.revision
-            async for changes in storage.watch(_ALL, revision + 1):
+            async for changes in storage.watch(_REGISTRY_PREFIX, revision + 1):
                 for change in changes:
-                    if (resource_cache := caches.get(_prefix_of(change.key))) is not None:
-                        resource_cache.take(change)
+                    if (resource_cache := caches.get(_get_resource_prefix(change.key))) is not None:
+                        resource_cache.apply_change(change)
                     revision = change.revision
         except RevisionCompacted:
             revision = None
             for cache in caches.values():
-                cache.start_over()
+                cache.reset()
         except StorageUnavailable:
             await asyncio.sleep(_RETRY_S)
 
 
-def _prefix_of(key: str) -> str:
+def _get_resource_prefix(key: str) -> str:
     """Return the ``/registry/GROUP/PLURAL/`` part of a key."""
     return "/".join(key.split("/", 4)[:4]) + "/"

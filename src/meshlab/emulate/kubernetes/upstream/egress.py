@@ -14,11 +14,11 @@ import ssl
 
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls, dial_loopback
 from meshlab.emulate.kubernetes.server.streams import CONNECT_TIMEOUT_S, Dial
-from meshlab.emulate.network.sockets import dialled, listening
+from meshlab.emulate.network.sockets import connect_from, create_listening_socket
 from meshlab.live.key_pair import load_pair
 from meshlab.live.listener import abort
 
-_CHUNK = 65536
+_CHUNK_BYTES = 65536
 
 
 class EgressProxy:
@@ -43,7 +43,7 @@ class EgressProxy:
         self._server: asyncio.Server | None = None
         self._tunnels: set[asyncio.Task[None]] = set()
 
-    def _context(self) -> ssl.SSLContext:
+    def _create_tls_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         load_pair(context, self._tls.certificate, self._tls.key)
@@ -55,8 +55,8 @@ class EgressProxy:
         """Start listening."""
         self._server = await asyncio.start_server(
             self._accept,
-            sock=listening("127.0.0.1", self.port),
-            ssl=self._context(),
+            sock=create_listening_socket("127.0.0.1", self.port),
+            ssl=self._create_tls_context(),
             ssl_shutdown_timeout=0.5,
         )
         self.port = self._server.sockets[0].getsockname()[1]
@@ -71,17 +71,19 @@ class EgressProxy:
         await asyncio.gather(*self._tunnels, return_exceptions=True)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        tunnel = asyncio.create_task(self._tunnel(reader, writer), name=f"egress tunnel {self._local_addr}")
+        tunnel = asyncio.create_task(
+            self._serve_tunnel(reader, writer), name=f"egress tunnel {self._local_addr}"
+        )
         self._tunnels.add(tunnel)
         tunnel.add_done_callback(self._tunnels.discard)
 
-    async def _tunnel(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_tunnel(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             head = await reader.readuntil(b"\r\n\r\n")
-            code, text, backend = await self._connected(head.split(b"\r\n", 1)[0].decode("latin-1"))
-            writer.write(_answer(code, text))
+            code, text, backend = await self._connect_backend(head.split(b"\r\n", 1)[0].decode("latin-1"))
+            writer.write(_format_response(code, text))
             if backend is not None:
-                await _join((reader, writer), backend)
+                await _relay((reader, writer), backend)
             else:
                 await writer.drain()
                 writer.close()
@@ -91,7 +93,7 @@ class EgressProxy:
             abort(writer.transport)
             raise
 
-    async def _connected(
+    async def _connect_backend(
         self, request: str
     ) -> tuple[int, str, tuple[asyncio.StreamReader, asyncio.StreamWriter] | None]:
         """Dial the target of a CONNECT request line. Return (HTTP status, message, connection or None)."""
@@ -105,7 +107,9 @@ class EgressProxy:
             return 502, f"dial tcp {address}:{port}: {error}", None
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                backend = await asyncio.open_connection(sock=await dialled(host, real_port, self._local_addr))
+                backend = await asyncio.open_connection(
+                    sock=await connect_from(host, real_port, self._local_addr)
+                )
         except TimeoutError:
             return 504, f"dial tcp {address}:{port}: i/o timeout", None
         except OSError as error:
@@ -113,7 +117,7 @@ class EgressProxy:
         return 200, "Connection established", backend
 
 
-def _answer(code: int, text: str) -> bytes:
+def _format_response(code: int, text: str) -> bytes:
     if code == 200:
         return b"HTTP/1.1 200 Connection established\r\n\r\n"
     reason = {400: "Bad Request", 502: "Bad Gateway", 504: "Gateway Timeout"}[code]
@@ -124,14 +128,14 @@ def _answer(code: int, text: str) -> bytes:
     ).encode() + body
 
 
-async def _join(
-    near: tuple[asyncio.StreamReader, asyncio.StreamWriter],
-    far: tuple[asyncio.StreamReader, asyncio.StreamWriter],
+async def _relay(
+    client: tuple[asyncio.StreamReader, asyncio.StreamWriter],
+    backend: tuple[asyncio.StreamReader, asyncio.StreamWriter],
 ) -> None:
     """Relay bytes in both directions until one side closes, then flush and close both."""
     copy_tasks = [
-        asyncio.ensure_future(_carry(near[0], far[1])),
-        asyncio.ensure_future(_carry(far[0], near[1])),
+        asyncio.ensure_future(_copy_stream(client[0], backend[1])),
+        asyncio.ensure_future(_copy_stream(backend[0], client[1])),
     ]
     try:
         done, _ = await asyncio.wait(copy_tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -143,7 +147,7 @@ async def _join(
         for task in copy_tasks:
             task.cancel()
         await asyncio.gather(*copy_tasks, return_exceptions=True)
-        for writer in (near[1], far[1]):
+        for writer in (client[1], backend[1]):
             if broken:
                 abort(writer.transport)
             else:
@@ -151,7 +155,7 @@ async def _join(
                     writer.close()
 
 
-async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while data := await reader.read(_CHUNK):
+async def _copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    while data := await reader.read(_CHUNK_BYTES):
         writer.write(data)
         await writer.drain()

@@ -11,18 +11,18 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair
+from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
 from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import MissingBinary, find, version
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.processes.tasks import cancel_and_wait
 
 MANAGER = "kube-controller-manager"
 SCHEDULER = "kube-scheduler"
 
 
-def beside(api_server: Path | None) -> dict[str, Path]:
+def find_manager_binaries(api_server: Path | None) -> dict[str, Path]:
     """Return both binaries by name, or an empty dict unless both exist and match the API server's minor version."""
     if api_server is None:
         return {}
@@ -55,23 +55,23 @@ class ManagerProcesses:
     def __init__(
         self,
         programs: dict[str, Path],
-        pod_of: Callable[[str], StaticPod],
+        create_pod: Callable[[str], StaticPod],
         server: ApiServerProcess,
         tls: ControlPlaneTls,
-        signer: Pair,
+        signer: ClientKeyPair,
         *,
         pod_network: str,
         service_network: str,
     ) -> None:
         self._programs = programs
-        self._manager = pod_of(MANAGER)
-        self._scheduler = pod_of(SCHEDULER)
+        self._manager = create_pod(MANAGER)
+        self._scheduler = create_pod(SCHEDULER)
         self._server = server
         self._tls = tls
         self._signer = signer
         self._pod_network = pod_network
         self._service_network = service_network
-        self._starting: asyncio.Task[None] | None = None
+        self._start_task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Start both processes once the API server is ready.
@@ -79,29 +79,33 @@ class ManagerProcesses:
         Talos starts them immediately and lets them crash until then. On a busy host, the restart backoff would
         grow to minutes.
         """
-        self._starting = asyncio.create_task(self._start_when_served(), name=f"start of {self._manager.name}")
+        self._start_task = asyncio.create_task(
+            self._start_when_server_ready(), name=f"start of {self._manager.name}"
+        )
 
-    async def _start_when_served(self) -> None:
-        while not await self._server.ready():  # noqa: ASYNC110 - polls another process
+    async def _start_when_server_ready(self) -> None:
+        while not await self._server.is_ready():  # noqa: ASYNC110 - polls another process
             await asyncio.sleep(0.5)
-        await self._manager.start(self._manager_argv())
-        await self._scheduler.start(self._scheduler_argv())
+        await self._manager.start(self._build_manager_argv())
+        await self._scheduler.start(self._build_scheduler_argv())
 
-    def _manager_argv(self) -> list[str]:
+    def _build_manager_argv(self) -> list[str]:
         pod = self._manager
-        kubeconfig = self._kubeconfig(pod, self._tls.manager)
-        ca_file = pod.file("ca.crt", self._signer.certificate)
-        service_account_key_file = pod.file("service-account.key", self._tls.serving.service_account_key)
+        kubeconfig = self._write_kubeconfig(pod, self._tls.manager)
+        ca_file = pod.write_file("ca.crt", self._signer.certificate)
+        service_account_key_file = pod.write_file(
+            "service-account.key", self._tls.serving.service_account_key
+        )
         return [
             str(self._programs[MANAGER]),
-            *_of_both(kubeconfig),
+            *_build_common_flags(kubeconfig),
             f"--kubeconfig={kubeconfig}",
             "--use-service-account-credentials",
             "--allocate-node-cidrs=true",
             f"--cluster-cidr={self._pod_network}",
             f"--service-cluster-ip-range={self._service_network}",
             f"--cluster-signing-cert-file={ca_file}",
-            f"--cluster-signing-key-file={pod.file('ca.key', self._signer.key)}",
+            f"--cluster-signing-key-file={pod.write_file('ca.key', self._signer.key)}",
             "--controllers=*,tokencleaner",
             "--configure-cloud-routes=false",
             f"--root-ca-file={ca_file}",
@@ -110,9 +114,9 @@ class ManagerProcesses:
             f"--flex-volume-plugin-dir={pod.folder / 'volume-plugins'}",
         ]
 
-    def _scheduler_argv(self) -> list[str]:
+    def _build_scheduler_argv(self) -> list[str]:
         pod = self._scheduler
-        kubeconfig = self._kubeconfig(pod, self._tls.scheduler)
+        kubeconfig = self._write_kubeconfig(pod, self._tls.scheduler)
         config = {
             "apiVersion": "kubescheduler.config.k8s.io/v1",
             "kind": "KubeSchedulerConfiguration",
@@ -120,19 +124,19 @@ class ManagerProcesses:
         }
         return [
             str(self._programs[SCHEDULER]),
-            *_of_both(kubeconfig),
-            f"--config={pod.file('scheduler-config.yaml', json.dumps(config).encode())}",
+            *_build_common_flags(kubeconfig),
+            f"--config={pod.write_file('scheduler-config.yaml', json.dumps(config).encode())}",
             "--authentication-tolerate-lookup-failure=false",
         ]
 
-    def _kubeconfig(self, pod: StaticPod, pair: Pair) -> str:
+    def _write_kubeconfig(self, pod: StaticPod, pair: ClientKeyPair) -> str:
         cluster = {
             "server": f"https://127.0.0.1:{self._server.port}",
-            "certificate-authority": pod.file("accepted.crt", self._tls.serving.client_ca),
+            "certificate-authority": pod.write_file("accepted.crt", self._tls.serving.client_ca),
         }
         user = {
-            "client-certificate": pod.file("client.crt", pair.certificate),
-            "client-key": pod.file("client.key", pair.key),
+            "client-certificate": pod.write_file("client.crt", pair.certificate),
+            "client-key": pod.write_file("client.key", pair.key),
         }
         document = {
             "apiVersion": "v1",
@@ -142,20 +146,20 @@ class ManagerProcesses:
             "contexts": [{"name": "default", "context": {"cluster": "local", "user": "own"}}],
             "current-context": "default",
         }
-        return pod.file("kubeconfig", json.dumps(document).encode())
+        return pod.write_file("kubeconfig", json.dumps(document).encode())
 
     async def stop(self) -> None:
         """Stop both processes gracefully and remove their keys."""
-        await end(self._starting)
+        await cancel_and_wait(self._start_task)
         await asyncio.gather(self._manager.stop(), self._scheduler.stop())
 
     async def kill(self) -> None:
         """Kill both processes to simulate a power loss, and remove their keys."""
-        await end(self._starting)
+        await cancel_and_wait(self._start_task)
         await asyncio.gather(self._manager.kill(), self._scheduler.kill())
 
 
-def _of_both(kubeconfig: str) -> list[str]:
+def _build_common_flags(kubeconfig: str) -> list[str]:
     return [
         f"--authentication-kubeconfig={kubeconfig}",
         f"--authorization-kubeconfig={kubeconfig}",

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls
-from meshlab.emulate.kubernetes.server.credentials import Pair, client_context
+from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
 from meshlab.emulate.kubernetes.upstream.egress import EgressProxy
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.addresses import loopback
@@ -20,12 +20,12 @@ class EtcdAccess:
     """The local etcd member's client URL, CA file, and client certificate and key files (None for plain HTTP)."""
 
     url: str
-    authority: Path | None = None
+    ca_file: Path | None = None
     certificate: Path | None = None
     key: Path | None = None
 
 
-def available() -> Path | None:
+def find_api_server_binary() -> Path | None:
     """Return the path of kube-apiserver, or None if it is not installed."""
     try:
         return find("kube-apiserver")
@@ -33,7 +33,7 @@ def available() -> Path | None:
         return None
 
 
-def described(program: Path | None) -> str:
+def describe_program(program: Path | None) -> str:
     """Return a binary's name and version. Without a binary, return the emulator's label."""
     if program is None:
         return "stand-in"
@@ -79,7 +79,7 @@ class ApiServerProcess:
         self._front_proxy_ca = front_proxy_ca
         self._egress = EgressProxy(tls, loopback(advertise)) if advertise else None
 
-    def _public_key(self) -> bytes:
+    def _derive_public_key(self) -> bytes:
         from cryptography.hazmat.primitives.serialization import (
             Encoding,
             PublicFormat,
@@ -89,9 +89,9 @@ class ApiServerProcess:
         key = load_pem_private_key(self._tls.service_account_key, None)
         return key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
-    def _argv(self, program: Path) -> list[str]:
+    def _build_argv(self, program: Path) -> list[str]:
         tls = self._tls
-        write_file = self._pod.file
+        write_file = self._pod.write_file
         argv = [
             str(program),
             f"--etcd-servers={self._etcd.url}",
@@ -102,7 +102,7 @@ class ApiServerProcess:
             f"--tls-cert-file={write_file('serving.crt', tls.certificate)}",
             f"--tls-private-key-file={write_file('serving.key', tls.key)}",
             f"--client-ca-file={write_file('clients.crt', tls.client_ca)}",
-            f"--service-account-key-file={write_file('accounts.pub', self._public_key())}",
+            f"--service-account-key-file={write_file('accounts.pub', self._derive_public_key())}",
             f"--service-account-signing-key-file={write_file('accounts.key', tls.service_account_key)}",
             f"--service-account-issuer={self._issuer}",
             f"--service-cluster-ip-range={self._service_network}",
@@ -111,7 +111,7 @@ class ApiServerProcess:
             "--enable-admission-plugins=NodeRestriction",
             "--allow-privileged=true",
             "--profiling=false",
-            f"--admission-control-config-file={write_file('admission.yaml', _POD_SECURITY)}",
+            f"--admission-control-config-file={write_file('admission.yaml', _POD_SECURITY_CONFIG)}",
         ]
         if tls.kubelet_certificate:
             argv += [
@@ -128,18 +128,20 @@ class ApiServerProcess:
                 "--requestheader-username-headers=X-Remote-User",
             ]
         if self._egress is not None:
-            argv.append(f"--egress-selector-config-file={write_file('egress.yaml', self._egress_config())}")
-        if self._etcd.authority and self._etcd.certificate and self._etcd.key:
+            argv.append(
+                f"--egress-selector-config-file={write_file('egress.yaml', self._render_egress_config())}"
+            )
+        if self._etcd.ca_file and self._etcd.certificate and self._etcd.key:
             argv += [
-                f"--etcd-cafile={self._etcd.authority}",
+                f"--etcd-cafile={self._etcd.ca_file}",
                 f"--etcd-certfile={self._etcd.certificate}",
                 f"--etcd-keyfile={self._etcd.key}",
             ]
         return argv
 
-    def _egress_config(self) -> bytes:
+    def _render_egress_config(self) -> bytes:
         assert self._egress is not None
-        return _EGRESS.format(port=self._egress.port, folder=self._pod.folder).encode()
+        return _EGRESS_CONFIG_TEMPLATE.format(port=self._egress.port, folder=self._pod.folder).encode()
 
     async def start(self) -> None:
         """Start the process. Call :meth:`wait_ready` to wait until it serves requests.
@@ -153,14 +155,16 @@ class ApiServerProcess:
         self.port = self.port or free_port()
         if self._egress is not None:
             await self._egress.start()
-        await self._pod.start(self._argv(program))
+        await self._pod.start(self._build_argv(program))
 
-    async def ready(self) -> bool:
+    async def is_ready(self) -> bool:
         """Return whether ``/readyz`` succeeds. The request authenticates with the kubelet client certificate."""
         import aiohttp
 
         tls = self._tls
-        context = client_context(tls.client_ca, Pair(tls.kubelet_certificate, tls.kubelet_key))
+        context = create_client_context(
+            tls.client_ca, ClientKeyPair(tls.kubelet_certificate, tls.kubelet_key)
+        )
         try:
             async with (
                 aiohttp.ClientSession(trust_env=False) as session,
@@ -181,7 +185,7 @@ class ApiServerProcess:
             The process exited.
         """
         async with asyncio.timeout(deadline_s):
-            while not await self.ready():
+            while not await self.is_ready():
                 if not self._pod.running:
                     raise RuntimeError(f"{self._pod.name} exited; see {self._pod.log}")
                 await asyncio.sleep(0.2)
@@ -201,7 +205,7 @@ class ApiServerProcess:
             await self._egress.stop()
 
 
-_POD_SECURITY = b"""\
+_POD_SECURITY_CONFIG = b"""\
 apiVersion: apiserver.config.k8s.io/v1
 kind: AdmissionConfiguration
 plugins:
@@ -214,7 +218,7 @@ plugins:
 """
 """The Pod Security configuration of Talos."""
 
-_EGRESS = """\
+_EGRESS_CONFIG_TEMPLATE = """\
 apiVersion: apiserver.k8s.io/v1beta1
 kind: EgressSelectorConfiguration
 egressSelections:

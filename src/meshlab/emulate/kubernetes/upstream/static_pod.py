@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from meshlab.emulate.pods.containers import Backoff
-from meshlab.emulate.processes.processes import Child, ProcessTable
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.processes.processes import ChildProcess, ProcessTable
+from meshlab.emulate.processes.tasks import cancel_and_wait
 
 
 class StaticPod:
@@ -44,7 +44,7 @@ class StaticPod:
         self._processes = processes
         self._machine = machine
         self._hostname = hostname
-        self._keeper: asyncio.Task[None] | None = None
+        self._restart_task: asyncio.Task[None] | None = None
 
     @property
     def running(self) -> bool:
@@ -52,7 +52,7 @@ class StaticPod:
         child = self._processes.get(self.name)
         return child is not None and child.running
 
-    def file(self, name: str, content: bytes) -> str:
+    def write_file(self, name: str, content: bytes) -> str:
         """Write a private file to the pod's directory and return its path."""
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         path = self.folder / name
@@ -63,9 +63,11 @@ class StaticPod:
     async def start(self, argv: Sequence[str]) -> None:
         """Start the process and keep it running."""
         child = await self._spawn(argv)
-        self._keeper = asyncio.create_task(self._keep_running(argv, child), name=f"restarts of {self.name}")
+        self._restart_task = asyncio.create_task(
+            self._keep_running(argv, child), name=f"restarts of {self.name}"
+        )
 
-    async def _spawn(self, argv: Sequence[str]) -> Child:
+    async def _spawn(self, argv: Sequence[str]) -> ChildProcess:
         return await self._processes.spawn(
             self.name,
             argv,
@@ -75,7 +77,7 @@ class StaticPod:
             hostname=self._hostname,
         )
 
-    async def _keep_running(self, argv: Sequence[str], child: Child) -> None:
+    async def _keep_running(self, argv: Sequence[str], child: ChildProcess) -> None:
         """Restart the process whenever it exits: immediately the first time, then with the kubelet's backoff."""
         backoff = Backoff()
         wait_s = 0.0
@@ -90,12 +92,12 @@ class StaticPod:
 
     async def stop(self) -> None:
         """Stop the process gracefully and remove its keys."""
-        await end(self._keeper)
+        await cancel_and_wait(self._restart_task)
         await self._processes.terminate(self.name, grace_s=5.0)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     async def kill(self) -> None:
         """Kill the process to simulate a power loss, and remove its keys."""
-        await end(self._keeper)
+        await cancel_and_wait(self._restart_task)
         await self._processes.kill(self.name)
         shutil.rmtree(self.folder, ignore_errors=True)

@@ -11,64 +11,69 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
-from meshlab.live.talos.secrets_bundle import TURNS, turned
+from meshlab.live.talos.secrets_bundle import ROTATION_STAGES, advance_rotation
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.environment import Host
-    from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle
+    from meshlab.emulate.talos.environment import MachineProtocol
+    from meshlab.live.talos.secrets_bundle import RotatableCA, SecretsBundle
 
 pb: Any = omni_specs_pb2
-_OF: Mapping[str, tuple[Authority, int]] = {"talos": ("os", 1), "kubernetes": ("kubernetes", 2)}
+_COMPONENTS: Mapping[str, tuple[RotatableCA, int]] = {"talos": ("os", 1), "kubernetes": ("kubernetes", 2)}
 """For each component, its CA in the secrets bundle and its enum value in Omni."""
 
 
-class Authorities:
+class CaRotationController:
     """Holds a cluster's secrets and rolls out rotated CAs one machine at a time."""
 
     def __init__(self, name: str, store: ResourceStore, bundle: SecretsBundle) -> None:
         self._name = name
         self._store = store
-        self.bundle = self._before = bundle
-        self._taken: dict[str, str] = {}
-        self._of = ""
+        self.bundle = self._previous_bundle = bundle
+        self._accepted_versions: dict[str, str] = {}
+        self._component = ""
         self._phase = 0
-        self._behind: list[str] = []
+        self._pending_machines: list[str] = []
 
-    def of(self, uuid: str) -> SecretsBundle:
+    def get_bundle(self, uuid: str) -> SecretsBundle:
         """Return the secrets to use in a machine's configuration."""
-        return self._before if uuid in self._behind else self.bundle
+        return self._previous_bundle if uuid in self._pending_machines else self.bundle
 
-    def reconcile(self, machines: Mapping[str, Host], masters: frozenset[str]) -> None:
+    def reconcile(self, machines: Mapping[str, MachineProtocol], control_planes: frozenset[str]) -> None:
         """Advance the rotation and publish its status. Assumes that all machines have applied their configuration."""
         if not self._phase:
-            self._of = self._asked()
+            self._component = self._accept_request()
         stable = all(machine.stage == "running" and not machine.restarting for machine in machines.values())
-        if self._of and (stable or not self._phase):
-            self._go_on(sorted(machines, key=lambda uuid: (uuid not in masters, uuid)))
+        if self._component and (stable or not self._phase):
+            self._advance(sorted(machines, key=lambda uuid: (uuid not in control_planes, uuid)))
         spec = pb.ClusterSecretsRotationStatusSpec()
         if self._phase:
-            spec.phase, spec.component = self._phase, _OF[self._of][1]
-            progress = f"{len(machines) - len(self._behind)}/{len(machines)}"
+            spec.phase, spec.component = self._phase, _COMPONENTS[self._component][1]
+            progress = f"{len(machines) - len(self._pending_machines)}/{len(machines)}"
             spec.status = f"rotation phase {pb.SecretRotationSpec.Phase.Name(self._phase)} {progress}"
-        self._store.put(types.ROTATION_STATUS, self._name, spec, annotations=dict(self._taken))
+        self._store.put(types.ROTATION_STATUS, self._name, spec, annotations=dict(self._accepted_versions))
 
-    def _asked(self) -> str:
+    def _accept_request(self) -> str:
         """Accept a new rotation request and return its component, or an empty string if there is none."""
-        for component, kind in types.ROTATE.items():
+        for component, kind in types.CA_ROTATION_TYPES.items():
             request = self._store.get(kind, self._name)
-            if request is not None and self._taken.get(types.ROTATED[component]) != request.metadata.version:
-                self._taken[types.ROTATED[component]] = request.metadata.version
+            if (
+                request is not None
+                and self._accepted_versions.get(types.ROTATED[component]) != request.metadata.version
+            ):
+                self._accepted_versions[types.ROTATED[component]] = request.metadata.version
                 return component
         return ""
 
-    def _go_on(self, order: list[str]) -> None:
-        if self._behind:
-            self._behind.pop(0)
-        elif self._phase == len(TURNS):
+    def _advance(self, order: list[str]) -> None:
+        if self._pending_machines:
+            self._pending_machines.pop(0)
+        elif self._phase == len(ROTATION_STAGES):
             self._phase = 0
         else:
-            self._before = self.bundle
-            self._behind = order
-            self.bundle = turned(self.bundle, _OF[self._of][0], TURNS[self._phase])
+            self._previous_bundle = self.bundle
+            self._pending_machines = order
+            self.bundle = advance_rotation(
+                self.bundle, _COMPONENTS[self._component][0], ROTATION_STAGES[self._phase]
+            )
             self._phase += 1

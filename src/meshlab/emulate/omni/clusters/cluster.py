@@ -8,25 +8,25 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.classes import allocate
-from meshlab.emulate.omni.clusters.authorities import Authorities
+from meshlab.emulate.omni.clusters.authorities import CaRotationController
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
-from meshlab.emulate.omni.clusters.programs import Programs
-from meshlab.emulate.omni.clusters.rollout import Rollout
-from meshlab.emulate.omni.kubernetes_proxy import Behind
-from meshlab.emulate.omni.machines import HOLDER, Machines
-from meshlab.emulate.talos.request import Request
+from meshlab.emulate.omni.clusters.programs import KubernetesUpgradeController
+from meshlab.emulate.omni.clusters.rollout import TalosUpgradeController
+from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend
+from meshlab.emulate.omni.machines import FINALIZER, MachineRegistry
+from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_schema.validation import ConfigError
-from meshlab.live.talos.machine_config import machine_config
-from meshlab.live.talos.patch import patched
+from meshlab.live.talos.machine_config import generate_machine_config
+from meshlab.live.talos.patch import apply_patches
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.omni.clusters.nodes import Nodes
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.omni.clusters.nodes import OmniNodeClient
+    from meshlab.emulate.talos.environment import MachineProtocol
     from meshlab.live.talos.resources import ResourceType
 
 pb: Any = omni_specs_pb2
@@ -47,29 +47,31 @@ RUNNING = 3
 DESTROYING = 4
 SET_SCALING_UP = 1
 SET_RUNNING = 3
-FORGETS_S = 1.0
+REMOVAL_GRACE_S = 1.0
 """How long Omni keeps trying to reach a machine whose Link was removed (10 s in real Omni)."""
 
 
 class OmniCluster:
     """Reconciles one Omni-managed cluster."""
 
-    def __init__(self, name: str, store: ResourceStore, machines: Machines, nodes: Nodes) -> None:
+    def __init__(
+        self, name: str, store: ResourceStore, machines: MachineRegistry, nodes: OmniNodeClient
+    ) -> None:
         self.name = name
-        self.rollout = Rollout(name, store, nodes)
-        self.programs = Programs(name, store, nodes)
+        self.talos_upgrade = TalosUpgradeController(name, store, nodes)
+        self.kubernetes_upgrade = KubernetesUpgradeController(name, store, nodes)
         self._audit = EtcdAudit()
-        self._born_with: dict[str, str] = {}
-        self._secrets: Authorities | None = None
+        self._initial_kubernetes_versions: dict[str, str] = {}
+        self._secrets: CaRotationController | None = None
         self._store = store
         self._machines = machines
-        self._configured: dict[str, str] = {}
-        self._texts: dict[str, tuple[tuple[object, ...], str]] = {}
+        self._applied_configs: dict[str, str] = {}
+        self._config_cache: dict[str, tuple[tuple[object, ...], str]] = {}
         self._errors: dict[str, str] = {}
-        self._ended: set[str] = set()
+        self._cascaded_ids: set[str] = set()
         self._leaving: dict[str, str] = {}
         """Machines that are still to be reset, with the machine set that they were in."""
-        self._forgotten: dict[str, float] = {}
+        self._release_deadlines: dict[str, float] = {}
         """The monotonic time at which to release each machine whose Link was removed."""
 
     @property
@@ -77,29 +79,31 @@ class OmniCluster:
         """The cluster's latest secrets; None until they are generated."""
         return self._secrets.bundle if self._secrets else None
 
-    def behind(self) -> Behind | None:
+    def get_kubernetes_backend(self) -> KubernetesBackend | None:
         """Return the proxy backend, or None if no control-plane node is reachable."""
-        roles = self.nodes()
+        roles = self.get_node_roles()
         control_planes = [
             self._machines[uuid]
             for uuid, role in roles.items()
             if role == "controlplane" and uuid in self._machines
         ]
         addresses = [
-            machine.hardware.address for machine in control_planes if machine.powered and machine.joined
+            machine.hardware.address
+            for machine in control_planes
+            if machine.powered and machine.siderolink_address
         ]
-        return Behind(addresses, self.bundle) if self.bundle is not None and addresses else None
+        return KubernetesBackend(addresses, self.bundle) if self.bundle is not None and addresses else None
 
-    def nodes(self) -> dict[str, str]:
+    def get_node_roles(self) -> dict[str, str]:
         """Return the role of each machine by UUID, excluding machines that are being removed."""
         roles = {}
-        for node in self._of(types.MACHINE_SET_NODE):
+        for node in self._list_resources(types.MACHINE_SET_NODE):
             if node.metadata.phase == "running":
                 is_control_plane = types.LABEL_CONTROL_PLANE in node.metadata.labels
                 roles[node.metadata.id] = "controlplane" if is_control_plane else "worker"
         return roles
 
-    def _of(self, kind: ResourceType) -> list[Any]:
+    def _list_resources(self, kind: ResourceType) -> list[Any]:
         """Return this cluster's resources of a type."""
         resources = self._store.list("default", kind.name)
         return [
@@ -109,88 +113,88 @@ class OmniCluster:
         ]
 
     @property
-    def _going(self) -> bool:
+    def _is_tearing_down(self) -> bool:
         cluster = self._store.get(types.CLUSTER, self.name)
         return cluster is None or cluster.metadata.phase != "running"
 
     async def reconcile(self) -> None:
         """Move the machines one step towards the desired state and publish the status."""
         if self._secrets is None:
-            self._secrets = Authorities(
+            self._secrets = CaRotationController(
                 self.name, self._store, await asyncio.to_thread(SecretsBundle.generate)
             )
-        if not self._going:
-            for machine_set in self._of(types.MACHINE_SET):
-                self._end(allocate(self._store, machine_set))
-        nodes = self.nodes()
+        if not self._is_tearing_down:
+            for machine_set in self._list_resources(types.MACHINE_SET):
+                self._cascade_teardown(allocate(self._store, machine_set))
+        nodes = self.get_node_roles()
         for uuid, role in nodes.items():
             machine = self._machines.get(uuid) if uuid not in self._machines.leaving else None
-            if machine is not None and machine.powered and machine.joined:
+            if machine is not None and machine.powered and machine.siderolink_address:
                 await self._configure(machine, role, nodes)
-        if not self._going:
+        if not self._is_tearing_down:
             control_planes = frozenset(uuid for uuid, role in nodes.items() if role == "controlplane")
             present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
-            await self.rollout.reconcile(present, control_planes)
+            await self.talos_upgrade.reconcile(present, control_planes)
             self._secrets.reconcile(present, control_planes)
-            await self._audit.look([present[uuid] for uuid in control_planes if uuid in present])
-            await self.programs.reconcile(present, control_planes, self._ready(nodes))
-        self._let_go()
+            await self._audit.reconcile([present[uuid] for uuid in control_planes if uuid in present])
+            await self.kubernetes_upgrade.reconcile(present, control_planes, self._are_nodes_ready(nodes))
+        self._reconcile_teardown()
         self._bootstrap(nodes)
         self._publish(nodes)
 
     async def stop(self) -> None:
         """Cancel any upgrade in progress. The machines keep running."""
-        await self.rollout.stop()
+        await self.talos_upgrade.stop()
 
-    def _ready(self, nodes: dict[str, str]) -> bool:
+    def _are_nodes_ready(self, nodes: dict[str, str]) -> bool:
         machines = [self._machines.get(uuid) for uuid in nodes]
         return all(
             machine is not None and machine.stage == "running" and machine.ready for machine in machines
         )
 
-    def _let_go(self) -> None:
+    def _reconcile_teardown(self) -> None:
         """Clean up deleted resources: machines first, then machine sets, then the cluster and its patches."""
-        if self._going:
-            self._end(self._of(types.MACHINE_SET))
-        sets = self._of(types.MACHINE_SET)
+        if self._is_tearing_down:
+            self._cascade_teardown(self._list_resources(types.MACHINE_SET))
+        sets = self._list_resources(types.MACHINE_SET)
         deleted_sets = {resource.metadata.id for resource in sets if resource.metadata.phase != "running"}
-        nodes = self._of(types.MACHINE_SET_NODE)
-        self._end(
+        nodes = self._list_resources(types.MACHINE_SET_NODE)
+        self._cascade_teardown(
             [node for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) in deleted_sets]
         )
-        for node in self._of(types.MACHINE_SET_NODE):
+        for node in self._list_resources(types.MACHINE_SET_NODE):
             if node.metadata.phase != "running":  # the resource is released now, the machine after its reset
                 self._leaving[node.metadata.id] = node.metadata.labels[types.LABEL_MACHINE_SET]
                 self._machines.leaving[node.metadata.id] = self.name
-                self._finish(types.MACHINE_SET_NODE, node.metadata.id)
+                self._finalize(types.MACHINE_SET_NODE, node.metadata.id)
         for uuid in list(self._leaving):
             self._release(uuid)
         occupied_sets = {
             resource.metadata.labels.get(types.LABEL_MACHINE_SET)
-            for resource in self._of(types.MACHINE_SET_NODE)
+            for resource in self._list_resources(types.MACHINE_SET_NODE)
         }
         occupied_sets.update(self._leaving.values())
         for id in deleted_sets - occupied_sets:
             self._store.remove(types.MACHINE_SET_STATUS, id)
-            self._finish(types.MACHINE_SET, id)
-        if self._going and not self._of(types.MACHINE_SET):
+            self._finalize(types.MACHINE_SET, id)
+        if self._is_tearing_down and not self._list_resources(types.MACHINE_SET):
             for kind in (types.CONFIG_PATCH, types.EXTENSIONS):
-                for resource in self._of(kind):
+                for resource in self._list_resources(kind):
                     self._store.remove(kind, resource.metadata.id)
-            self._finish(types.CLUSTER, self.name)
+            self._finalize(types.CLUSTER, self.name)
 
-    def _end(self, resources: list[Any]) -> None:
+    def _cascade_teardown(self, resources: list[Any]) -> None:
         """Tear down dependent resources, which Omni itself destroys after cleanup."""
         for resource in resources:
             if resource.metadata.phase == "running":
-                self._ended.add(resource.metadata.id)
+                self._cascaded_ids.add(resource.metadata.id)
                 self._store.teardown(self._store.kinds[resource.metadata.type], resource.metadata.id)
 
-    def _finish(self, kind: ResourceType, id: str) -> None:
+    def _finalize(self, kind: ResourceType, id: str) -> None:
         """Remove the finalizer. Destroy the resource only if Omni, not a client, started the teardown."""
-        self._store.let_go(kind, id, HOLDER)
-        if id in self._ended:
-            self._ended.discard(id)
+        self._store.remove_finalizer(kind, id, FINALIZER)
+        if id in self._cascaded_ids:
+            self._cascaded_ids.discard(id)
             self._store.remove(kind, id)
 
     def _release(self, uuid: str) -> None:
@@ -198,26 +202,26 @@ class OmniCluster:
         machine = self._machines.get(uuid)
         if machine is None:
             now = time.monotonic()
-            deadline = self._forgotten.setdefault(uuid, time.monotonic() + FORGETS_S)
+            deadline = self._release_deadlines.setdefault(uuid, time.monotonic() + REMOVAL_GRACE_S)
             if now < deadline:
                 return
-        if machine is not None and (machine.config is not None or not machine.joined):
-            if machine.powered and machine.joined and machine.busy is None:
-                removing_all = self._going or not self.nodes()
+        if machine is not None and (machine.config is not None or not machine.siderolink_address):
+            if machine.powered and machine.siderolink_address and machine.busy is None:
+                removing_all = self._is_tearing_down or not self.get_node_roles()
                 wipe = frozenset({"STATE", "EPHEMERAL"})
-                machine.request(Request("reset", "omni", graceful=not removing_all, wipe=wipe))
+                machine.request(LifecycleRequest("reset", "omni", graceful=not removing_all, wipe=wipe))
             return
-        self._configured.pop(uuid, None)
-        self._born_with.pop(uuid, None)
-        self.programs.forget(uuid)
+        self._applied_configs.pop(uuid, None)
+        self._initial_kubernetes_versions.pop(uuid, None)
+        self.kubernetes_upgrade.forget(uuid)
         self._store.remove(types.CLUSTER_MACHINE_STATUS, uuid)
         self._machines.leaving.pop(uuid, None)
-        self._forgotten.pop(uuid, None)
+        self._release_deadlines.pop(uuid, None)
         del self._leaving[uuid]
 
-    def _settings(self, nodes: dict[str, str]) -> ClusterSettings | None:
+    def _build_settings(self, nodes: dict[str, str]) -> ClusterSettings | None:
         spec = self._store.spec(types.CLUSTER, self.name)
-        first = self._first_control_plane(nodes)
+        first = self._find_bootstrap_node(nodes)
         if spec is None or first is None:
             return None
         return ClusterSettings(
@@ -228,20 +232,20 @@ class OmniCluster:
             kubespan=None,
         )
 
-    def _first_control_plane(self, nodes: dict[str, str]) -> Host | None:
+    def _find_bootstrap_node(self, nodes: dict[str, str]) -> MachineProtocol | None:
         """Return the control-plane node with the lowest UUID, so that the choice is stable."""
         uuids = sorted(
             uuid for uuid, role in nodes.items() if role == "controlplane" and uuid in self._machines
         )
         return self._machines[uuids[0]] if uuids else None
 
-    async def _configure(self, machine: Host, role: Any, nodes: dict[str, str]) -> None:
-        settings = self._settings(nodes)
-        if settings is None or not _takes_configuration(machine) or self.rollout.pending(machine):
+    async def _configure(self, machine: MachineProtocol, role: Any, nodes: dict[str, str]) -> None:
+        settings = self._build_settings(nodes)
+        if settings is None or not _accepts_config(machine) or self.talos_upgrade.needs_upgrade(machine):
             return
         uuid = machine.hardware.uuid
         # Keep the version that the machine joined with. Upgrades patch its components individually.
-        version = self._born_with.setdefault(uuid, settings.kubernetes_version)
+        version = self._initial_kubernetes_versions.setdefault(uuid, settings.kubernetes_version)
         settings = replace(settings, kubernetes_version=version)
         selection = self._store.spec(types.INSTALL_DISK, uuid)
         if uuid in self._machines.schematics:  # the installed system boots with its schematic's arguments
@@ -250,35 +254,35 @@ class OmniCluster:
             role,
             hostname=machine.name,
             install_disk=selection.disk if selection else f"/dev/{machine.hardware.disks[0].name}",
-            install_image=self.rollout.installer,
+            install_image=self.talos_upgrade.installer,
         )
         try:
-            text = await self._text(uuid, settings, node)
-            if not _takes_configuration(machine):
+            text = await self._get_config(uuid, settings, node)
+            if not _accepts_config(machine):
                 return
-            if self._configured.get(uuid) != text or machine.config is None:
+            if self._applied_configs.get(uuid) != text or machine.config is None:
                 machine.configure(text)
-                self._configured[uuid] = text
+                self._applied_configs[uuid] = text
             self._errors.pop(uuid, None)
         except (ConfigError, ValueError) as error:
             self._errors[uuid] = str(error)
 
-    async def _text(self, uuid: str, settings: ClusterSettings, node: NodeSettings) -> str:
+    async def _get_config(self, uuid: str, settings: ClusterSettings, node: NodeSettings) -> str:
         """Return a machine's configuration, regenerating it in a thread when its inputs change.
 
         The event loop carries all emulated traffic, and rendering six configurations in it would exceed etcd's
         election timeout.
         """
-        patches = self._patches(uuid)
+        patches = self._list_patches(uuid)
         assert self._secrets is not None
-        inputs = (self._secrets.of(uuid), settings, node, patches)
-        cached = self._texts.get(uuid)
+        inputs = (self._secrets.get_bundle(uuid), settings, node, patches)
+        cached = self._config_cache.get(uuid)
         if cached is None or cached[0] != inputs:
-            cached = inputs, await asyncio.to_thread(_written, *inputs)
-            self._texts[uuid] = cached
+            cached = inputs, await asyncio.to_thread(_render_config, *inputs)
+            self._config_cache[uuid] = cached
         return cached[1]
 
-    def _patches(self, uuid: str) -> list[str]:
+    def _list_patches(self, uuid: str) -> list[str]:
         node = self._store.get(types.MACHINE_SET_NODE, uuid)
         set_id = node.metadata.labels.get(types.LABEL_MACHINE_SET) if node is not None else None
         # In order of id, as Omni applies them.
@@ -289,7 +293,7 @@ class OmniCluster:
             if resource.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid
         ]
         shared = []
-        for patch in self._of(types.CONFIG_PATCH):
+        for patch in self._list_resources(types.CONFIG_PATCH):
             labels = patch.metadata.labels
             matches_set = labels.get(types.LABEL_MACHINE_SET, set_id) == set_id
             matches_machine = labels.get(types.LABEL_MACHINE, uuid) == uuid
@@ -301,8 +305,8 @@ class OmniCluster:
 
     def _bootstrap(self, nodes: dict[str, str]) -> None:
         status = self._store.spec(types.CLUSTER_BOOTSTRAP_STATUS, self.name)
-        first = self._first_control_plane(nodes)
-        if first is None or self._going or (status is not None and status.bootstrapped):
+        first = self._find_bootstrap_node(nodes)
+        if first is None or self._is_tearing_down or (status is not None and status.bootstrapped):
             return
         etcd = first.etcd
         if (
@@ -323,15 +327,15 @@ class OmniCluster:
             spec = pb.ClusterMachineStatusSpec(
                 ready=machine in healthy,
                 stage=STAGES[machine.stage],
-                config_up_to_date=uuid in self._configured
+                config_up_to_date=uuid in self._applied_configs
                 and uuid not in self._errors
-                and not self.rollout.pending(machine),
-                last_config_error=self._errors.get(uuid, "") or self.rollout.errors.get(uuid, ""),
+                and not self.talos_upgrade.needs_upgrade(machine),
+                last_config_error=self._errors.get(uuid, "") or self.talos_upgrade.errors.get(uuid, ""),
                 management_address=machine.hardware.address,
             )
             self._store.put(types.CLUSTER_MACHINE_STATUS, uuid, spec, labels={types.LABEL_CLUSTER: self.name})
         # As in Omni, a cluster briefly reports ready before its machines are counted.
-        ready = bool(self._of(types.MACHINE_SET)) and len(healthy) == len(nodes)
+        ready = bool(self._list_resources(types.MACHINE_SET)) and len(healthy) == len(nodes)
         control_planes = [uuid for uuid, role in nodes.items() if role == "controlplane"]
         active_phase = RUNNING if ready else SCALING_UP
         status = pb.ClusterStatusSpec(
@@ -339,27 +343,27 @@ class OmniCluster:
             machines={
                 "total": len(nodes),
                 "healthy": len(healthy),
-                "connected": sum(self._machines.connected(uuid) for uuid in present),
+                "connected": sum(self._machines.is_connected(uuid) for uuid in present),
                 "requested": len(nodes),
             },
-            phase=DESTROYING if self._going else active_phase,
+            phase=DESTROYING if self._is_tearing_down else active_phase,
             ready=ready,
             controlplaneReady=bool(control_planes)
             and all(present.get(uuid) in healthy for uuid in control_planes),
         )
         self._store.put(types.CLUSTER_STATUS, self.name, status)
-        for machine_set in self._of(types.MACHINE_SET):
+        for machine_set in self._list_resources(types.MACHINE_SET):
             self._publish_set(machine_set, healthy)
 
-    def _publish_set(self, machine_set: Any, healthy: list[Host]) -> None:
+    def _publish_set(self, machine_set: Any, healthy: list[MachineProtocol]) -> None:
         """Publish the status of a machine set."""
         id = machine_set.metadata.id
-        nodes = self._of(types.MACHINE_SET_NODE)
+        nodes = self._list_resources(types.MACHINE_SET_NODE)
         members = [
             node.metadata.id for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) == id
         ]
         healthy_members = [uuid for uuid in members if self._machines.get(uuid) in healthy]
-        connected = sum(uuid in self._machines and self._machines.connected(uuid) for uuid in members)
+        connected = sum(uuid in self._machines and self._machines.is_connected(uuid) for uuid in members)
         ready = len(healthy_members) == len(members)
         spec = pb.MachineSetStatusSpec(
             phase=SET_RUNNING if ready else SET_SCALING_UP,
@@ -374,11 +378,13 @@ class OmniCluster:
         self._store.put(types.MACHINE_SET_STATUS, id, spec, labels=dict(machine_set.metadata.labels))
 
 
-def _written(bundle: SecretsBundle, settings: ClusterSettings, node: NodeSettings, patches: list[str]) -> str:
-    return patched(machine_config(bundle, settings, node).reveal(), patches)
+def _render_config(
+    bundle: SecretsBundle, settings: ClusterSettings, node: NodeSettings, patches: list[str]
+) -> str:
+    return apply_patches(generate_machine_config(bundle, settings, node).reveal(), patches)
 
 
-def _takes_configuration(machine: Host) -> bool:
+def _accepts_config(machine: MachineProtocol) -> bool:
     in_maintenance = machine.stage == "maintenance"
     is_running = machine.config is not None and machine.stage in ("booting", "running")
     return (in_maintenance or is_running) and machine.busy is None

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.talos.etcd import EtcdNotHere
+from meshlab.emulate.talos.etcd import EtcdNotRunningError
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 
 class EtcdAudit:
@@ -25,29 +25,35 @@ class EtcdAudit:
         self._clock = clock
         self.orphans: set[int] = set()
         """The IDs of the members that had no machine at the last check."""
-        self._next = 0.0
+        self._next_check_at = 0.0
 
-    async def look(self, masters: Collection[Host]) -> None:
+    async def reconcile(self, control_planes: Collection[MachineProtocol]) -> None:
         """If a check is due, remove the members that were also orphaned at the previous check."""
         serving = next(
-            (machine for machine in masters if machine.etcd is not None and machine.etcd.voting.is_set()),
+            (
+                machine
+                for machine in control_planes
+                if machine.etcd is not None and machine.etcd.voting.is_set()
+            ),
             None,
         )
         now = self._clock()
-        if serving is None or serving.etcd is None or now < self._next:
+        if serving is None or serving.etcd is None or now < self._next_check_at:
             return
-        self._next = now + serving.site.timings.omni_orphan_s
+        self._next_check_at = now + serving.site.timings.omni_orphan_s
         try:
             client = serving.etcd.client()
             members = {member.id: member.peer_urls for member in await client.member_list()}
-            orphans = {id for id, urls in members.items() if not _any(urls, masters)}
+            orphans = {id for id, urls in members.items() if not _has_machine(urls, control_planes)}
             for id in orphans & self.orphans:
                 async with serving.site.etcd_membership:
                     await client.member_remove(id)
             self.orphans = orphans
-        except (EtcdError, EtcdUnavailable, EtcdNotHere):
+        except (EtcdError, EtcdUnavailable, EtcdNotRunningError):
             return  # removal needs quorum
 
 
-def _any(urls: Iterable[str], masters: Collection[Host]) -> bool:
-    return any(f"//{loopback(machine.hardware.address)}:" in url for machine in masters for url in urls)
+def _has_machine(urls: Iterable[str], control_planes: Collection[MachineProtocol]) -> bool:
+    return any(
+        f"//{loopback(machine.hardware.address)}:" in url for machine in control_planes for url in urls
+    )

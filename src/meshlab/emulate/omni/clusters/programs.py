@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.omni.clusters.nodes import Nodes, NotDone
+from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
@@ -17,12 +17,12 @@ from meshlab.live.talos.resources import STATIC_POD_STATUS
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = omni_specs_pb2
 OWNER = "KubernetesUpgradeStatusController"
 KUBELET = "kubelet"
-PLACES: Mapping[str, tuple[tuple[str, str, str], ...]] = {
+COMPONENT_IMAGES: Mapping[str, tuple[tuple[str, str, str], ...]] = {
     "kube-apiserver": (
         ("cluster", "apiServer", "registry.k8s.io/kube-apiserver"),
         ("cluster", "proxy", "registry.k8s.io/kube-proxy"),
@@ -37,63 +37,67 @@ DONE = 2
 REVERTING = 4
 
 
-class Programs:
+class KubernetesUpgradeController:
     """Upgrades a cluster's Kubernetes components to the version in its spec."""
 
-    def __init__(self, name: str, store: ResourceStore, nodes: Nodes) -> None:
+    def __init__(self, name: str, store: ResourceStore, nodes: OmniNodeClient) -> None:
         self._name = name
         self._store = store
         self._nodes = nodes
-        self._last = ""
+        self._last_completed_version = ""
         self._phase = 0
         self._images: dict[str, dict[str, dict[str, dict[str, str]]]] = {}
 
-    async def reconcile(self, machines: Mapping[str, Host], masters: frozenset[str], ready: bool) -> None:
+    async def reconcile(
+        self, machines: Mapping[str, MachineProtocol], control_planes: frozenset[str], ready: bool
+    ) -> None:
         """Advance the upgrade by one step and publish its status."""
         spec = self._store.spec(types.CLUSTER, self._name)
         target_version = f"v{spec.kubernetes_version}" if spec is not None else ""
-        if not masters or (self._last, self._phase) == (target_version, DONE):
+        if not control_planes or (self._last_completed_version, self._phase) == (target_version, DONE):
             return
-        if not ready and target_version != self._last:
-            self._say(UPGRADING, target_version, "waiting for the cluster to be ready")
+        if not ready and target_version != self._last_completed_version:
+            self._publish_status(UPGRADING, target_version, "waiting for the cluster to be ready")
             return
         try:
             kubelets = await self._nodes.versions()
-        except NotDone:
+        except NodeOperationError:
             return
-        versions = {uuid: dict(_running(machine, kubelets)) for uuid, machine in machines.items()}
+        versions = {
+            uuid: dict(_iter_component_versions(machine, kubelets)) for uuid, machine in machines.items()
+        }
         missing = [
             f"{machines[uuid].hostname}/{component}"
             for uuid in versions
-            for component in (PLACES if uuid in masters else (KUBELET,))
+            for component in (COMPONENT_IMAGES if uuid in control_planes else (KUBELET,))
             if component not in versions[uuid]
         ]
         steps = [
             (uuid, component)
-            for component in PLACES
+            for component in COMPONENT_IMAGES
             for uuid in sorted(versions, key=lambda uuid: machines[uuid].hostname)
             if versions[uuid].get(component, target_version) != target_version
         ]
         if not steps and not missing:
-            self._last = target_version
-            self._say(DONE, target_version)
-        elif target_version == self._last:
+            self._last_completed_version = target_version
+            self._publish_status(DONE, target_version)
+        elif target_version == self._last_completed_version:
             for uuid, component in steps:
                 self._patch(uuid, component, target_version)
-            self._say(REVERTING, target_version, "", "reverting the change")
+            self._publish_status(REVERTING, target_version, "", "reverting the change")
         elif missing:
-            self._say(UPGRADING, target_version, f"{', '.join(missing)} not ready")
+            self._publish_status(UPGRADING, target_version, f"{', '.join(missing)} not ready")
         else:
             uuid, component = steps[0]
             self._patch(uuid, component, target_version)
             step = f"{machines[uuid].hostname}: updating {component} to {target_version.removeprefix('v')}"
-            self._say(UPGRADING, target_version, "waiting for a restart", step)
+            self._publish_status(UPGRADING, target_version, "waiting for a restart", step)
 
-    def _patch(self, uuid: str, program: str, wanted: str) -> None:
+    def _patch(self, uuid: str, component: str, target_version: str) -> None:
         """Set a component's images through the machine's system config patch."""
         images = self._images.setdefault(uuid, {})
-        for part, section, image in PLACES[program]:
-            images.setdefault(part, {}).setdefault(section, {})["image"] = f"{image}:{wanted}"
+        for part, section, image in COMPONENT_IMAGES[component]:
+            images.setdefault(part, {}).setdefault(section, {})["image"] = f"{image}:{target_version}"
         labels = {types.LABEL_CLUSTER: self._name, types.LABEL_MACHINE: uuid, types.LABEL_SYSTEM_PATCH: ""}
         data = pb.ConfigPatchSpec(data=yaml_text.dump(images))
         self._store.put(
@@ -105,19 +109,21 @@ class Programs:
         self._images.pop(uuid, None)
         self._store.remove(types.CONFIG_PATCH, f"900-cm-{uuid}-kubernetes-upgrade")
 
-    def _say(self, phase: int, wanted: str, status: str = "", step: str = "") -> None:
+    def _publish_status(self, phase: int, target_version: str, status: str = "", step: str = "") -> None:
         self._phase = phase
         spec = pb.KubernetesUpgradeStatusSpec(
             phase=phase,
             status=status,
             step=step,
-            last_upgrade_version=self._last.removeprefix("v"),
-            current_upgrade_version=wanted.removeprefix("v") if phase == UPGRADING else "",
+            last_upgrade_version=self._last_completed_version.removeprefix("v"),
+            current_upgrade_version=target_version.removeprefix("v") if phase == UPGRADING else "",
         )
         self._store.put(types.KUBERNETES_UPGRADE_STATUS, self._name, spec)
 
 
-def _running(machine: Host, kubelets: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+def _iter_component_versions(
+    machine: MachineProtocol, kubelets: Mapping[str, str]
+) -> Iterator[tuple[str, str]]:
     """Yield the name and version of a machine's kubelet, if ready, and of its static pods."""
     if machine.hostname in kubelets:
         yield KUBELET, kubelets[machine.hostname]

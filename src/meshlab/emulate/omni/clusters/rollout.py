@@ -13,61 +13,64 @@ from collections.abc import Mapping
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.omni.clusters.nodes import Nodes, NotDone
-from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos.api import roles
-from meshlab.emulate.talos.api.errors import Fault
-from meshlab.emulate.talos.api.server import Call
-from meshlab.emulate.talos.api.tls import Caller
-from meshlab.emulate.talos.api.upgrade import PLAIN, schematic_of
+from meshlab.emulate.talos.api.errors import TalosRpcError
+from meshlab.emulate.talos.api.server import RpcMethod
+from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.api.upgrade import PLAIN, parse_schematic_id
 from meshlab.live._generated import lifecycle_pb2, machine_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
-from meshlab.live.talos.config_schema.minors import minor
+from meshlab.live.talos.config_schema.minors import get_minor
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = omni_specs_pb2
-life: Any = lifecycle_pb2
+lifecycle_pb: Any = lifecycle_pb2
 talos: Any = machine_pb2
 
-WHERE = {"driver": "CRI", "namespace": "NS_SYSTEM"}
-ADMIN = Caller(frozenset({roles.ADMIN}))
+CONTAINERD_INSTANCE = {"driver": "CRI", "namespace": "NS_SYSTEM"}
+ADMIN = TalosCaller(frozenset({roles.ADMIN}))
 UPGRADING = 1
 DONE = 2
 REVERTING = 4
-WAITS = "waiting for the cluster to be ready"
+WAITING_STEP = "waiting for the cluster to be ready"
 
 
-class Rollout:
+class TalosUpgradeController:
     """Upgrades a cluster's machines to the Talos version and extensions in its spec."""
 
-    def __init__(self, name: str, store: ResourceStore, nodes: Nodes) -> None:
+    def __init__(self, name: str, store: ResourceStore, nodes: OmniNodeClient) -> None:
         self._name = name
         self._store = store
         self._nodes = nodes
         self.errors: dict[str, str] = {}
         """The last upgrade error by machine UUID."""
-        self._last = ""
-        self._holder = ""
-        self._before = ""
-        self._masters = 0
-        self._again_at = 0.0
-        self._work: asyncio.Task[None] | None = None
+        self._last_completed_version = ""
+        self._current_uuid = ""
+        self._previous_boot_id = ""
+        self._control_plane_count = 0
+        self._retry_at = 0.0
+        self._task: asyncio.Task[None] | None = None
 
     async def stop(self) -> None:
         """Cancel the running upgrade, as in an Omni outage. The next reconcile restarts it on the same machine."""
-        await end(self._work)
-        self._work = None
+        await cancel_and_wait(self._task)
+        self._task = None
 
-    def pending(self, machine: Host) -> bool:
+    def needs_upgrade(self, machine: MachineProtocol) -> bool:
         """Return whether a machine must be upgraded before it receives configuration changes."""
         installed = machine.config is not None and machine.disk.installed
         booted = machine.talos_version, machine.disk.schematic
-        return installed and booted != (self._wanted, schematic_of(self._installer_for(machine)))
+        return installed and booted != (
+            self._target_version,
+            parse_schematic_id(self._get_installer(machine)),
+        )
 
-    def _installer_for(self, machine: Host) -> str:
+    def _get_installer(self, machine: MachineProtocol) -> str:
         """Unless the cluster lists extensions, a machine keeps those that it joined with."""
         return self.installer.replace(PLAIN, machine.hardware.extensions.schematic or PLAIN)
 
@@ -77,82 +80,90 @@ class Rollout:
         extensions_spec = self._store.spec(types.EXTENSIONS, f"schematic-{self._name}")
         names = " ".join(sorted(extensions_spec.extensions)) if extensions_spec is not None else ""
         schematic = sha256(names.encode()).hexdigest() if names else PLAIN
-        return f"factory.talos.dev/metal-installer/{schematic}:{self._wanted}"
+        return f"factory.talos.dev/metal-installer/{schematic}:{self._target_version}"
 
     @property
-    def _wanted(self) -> str:
+    def _target_version(self) -> str:
         spec = self._store.spec(types.CLUSTER, self._name)
         return f"v{spec.talos_version}" if spec is not None else ""
 
-    async def reconcile(self, machines: Mapping[str, Host], masters: frozenset[str]) -> None:
+    async def reconcile(
+        self, machines: Mapping[str, MachineProtocol], control_planes: frozenset[str]
+    ) -> None:
         """Advance the upgrade by one step and publish its status."""
-        self._masters = len(masters)
-        if self._holder and self._holder not in machines:
-            self._holder = self._before = ""
-        if self._holder:
-            await self._go_on(machines[self._holder])
-        outdated = [uuid for uuid, machine in machines.items() if self.pending(machine)]
-        if not outdated and not self._holder:
-            self._last = self._wanted
-            self._say(DONE)
+        self._control_plane_count = len(control_planes)
+        if self._current_uuid and self._current_uuid not in machines:
+            self._current_uuid = self._previous_boot_id = ""
+        if self._current_uuid:
+            await self._check_progress(machines[self._current_uuid])
+        outdated = [uuid for uuid, machine in machines.items() if self.needs_upgrade(machine)]
+        if not outdated and not self._current_uuid:
+            self._last_completed_version = self._target_version
+            self._publish_status(DONE)
             return
-        reverting = self._wanted == self._last and any(
-            machine.talos_version != self._wanted for machine in machines.values()
+        reverting = self._target_version == self._last_completed_version and any(
+            machine.talos_version != self._target_version for machine in machines.values()
         )
         all_ready = all(machine.stage == "running" and machine.ready for machine in machines.values())
-        if not self._holder and outdated and (all_ready or reverting):
-            self._holder = min(outdated, key=lambda uuid: (uuid not in masters, uuid))
-            self._begin(machines[self._holder])
+        if not self._current_uuid and outdated and (all_ready or reverting):
+            self._current_uuid = min(outdated, key=lambda uuid: (uuid not in control_planes, uuid))
+            self._start_upgrade(machines[self._current_uuid])
         progress = f"{min(len(machines) - len(outdated) + 1, len(machines))}/{len(machines)}"
-        self._say(
+        self._publish_status(
             REVERTING if reverting else UPGRADING,
             f"reverting update {progress}" if reverting else f"updating machines {progress}",
-            f"current machine: {self._holder}" if self._holder else WAITS,
+            f"current machine: {self._current_uuid}" if self._current_uuid else WAITING_STEP,
         )
 
-    async def _go_on(self, machine: Host) -> None:
+    async def _check_progress(self, machine: MachineProtocol) -> None:
         """Uncordon the current machine once it has rebooted into the target image, or retry its upgrade."""
         uuid = machine.hardware.uuid
-        if self._work is not None and not self._work.done():
+        if self._task is not None and not self._task.done():
             return
-        reconnected = machine.powered and bool(machine.joined) and machine.boot_id != self._before
+        reconnected = (
+            machine.powered and bool(machine.siderolink_address) and machine.boot_id != self._previous_boot_id
+        )
         if not reconnected:
             return
-        if self.pending(machine):
-            if machine.stage == "running" and time.monotonic() >= self._again_at:
-                self._begin(machine)
+        if self.needs_upgrade(machine):
+            if machine.stage == "running" and time.monotonic() >= self._retry_at:
+                self._start_upgrade(machine)
             return
         try:
             await self._nodes.cordon(machine.hostname, on=False)
-        except NotDone:
+        except NodeOperationError:
             return  # retried at the next reconcile
         self.errors.pop(uuid, None)
-        self._holder = self._before = ""
+        self._current_uuid = self._previous_boot_id = ""
 
-    def _begin(self, machine: Host) -> None:
-        self._before = ""
-        self._work = asyncio.create_task(self._upgrade(machine), name=f"omni-upgrades-{machine.name}")
+    def _start_upgrade(self, machine: MachineProtocol) -> None:
+        self._previous_boot_id = ""
+        self._task = asyncio.create_task(self._upgrade(machine), name=f"omni-upgrades-{machine.name}")
 
-    async def _upgrade(self, machine: Host) -> None:
+    async def _upgrade(self, machine: MachineProtocol) -> None:
         """Install, drain and reboot one machine. After a failure, the whole sequence is retried."""
         timings = machine.site.timings
         uuid = machine.hardware.uuid
         try:
             use_lifecycle_api = all(
-                "machine.LifecycleService" not in minor(version).lacking_services
-                for version in (machine.talos_version, self._wanted)
+                "machine.LifecycleService" not in get_minor(version).unsupported_services
+                for version in (machine.talos_version, self._target_version)
             )
-            image = self._installer_for(machine)
+            image = self._get_installer(machine)
             boot_id = machine.boot_id
             if use_lifecycle_api:
                 await self._install(machine, image)
-                if self._masters > 1 and machine.config is not None and machine.config.is_control_plane:
+                if (
+                    self._control_plane_count > 1
+                    and machine.config is not None
+                    and machine.config.is_control_plane
+                ):
                     forfeit = talos.EtcdForfeitLeadershipRequest()
                     await _call(machine, "machine.MachineService", "EtcdForfeitLeadership", forfeit)
             await self._nodes.cordon(machine.hostname)
             try:
                 await self._nodes.drain(machine.hostname, timings.omni_drain_s)
-            except NotDone:
+            except NodeOperationError:
                 if use_lifecycle_api:
                     raise
                 # With the legacy API, Talos drains the node and continues after 5 minutes (v1.13.9
@@ -161,33 +172,35 @@ class Rollout:
                 await _call(machine, "machine.MachineService", "Reboot", talos.RebootRequest())
             else:
                 await _call(machine, "machine.MachineService", "Upgrade", talos.UpgradeRequest(image=image))
-            self._before = boot_id
+            self._previous_boot_id = boot_id
             self.errors.pop(uuid, None)
-        except (NotDone, Fault) as error:
+        except (NodeOperationError, TalosRpcError) as error:
             self.errors[uuid] = f"upgrade failed: {error}"
-        self._again_at = time.monotonic() + timings.omni_retry_s
+        self._retry_at = time.monotonic() + timings.omni_retry_s
 
-    async def _install(self, machine: Host, image: str) -> None:
-        pull = life.ImageServicePullRequest(containerd=WHERE, image_ref=image)
-        install = life.LifecycleServiceUpgradeRequest(containerd=WHERE, source={"image_name": image})
+    async def _install(self, machine: MachineProtocol, image: str) -> None:
+        pull = lifecycle_pb.ImageServicePullRequest(containerd=CONTAINERD_INSTANCE, image_ref=image)
+        install = lifecycle_pb.LifecycleServiceUpgradeRequest(
+            containerd=CONTAINERD_INSTANCE, source={"image_name": image}
+        )
         for service, name, request in (
             ("ImageService", "Pull", pull),
             ("LifecycleService", "Upgrade", install),
         ):
-            call = Call(f"machine.{service}", name, None)
+            call = RpcMethod(f"machine.{service}", name, None)
             async for _ in machine.api.perform_stream(call, request, ADMIN):
                 pass
 
-    def _say(self, phase: int, status: str = "", step: str = "") -> None:
+    def _publish_status(self, phase: int, status: str = "", step: str = "") -> None:
         spec = pb.TalosUpgradeStatusSpec(
             phase=phase,
             status=status,
             step=step,
-            last_upgrade_version=self._last.removeprefix("v"),
-            current_upgrade_version=self._wanted.removeprefix("v") if phase == UPGRADING else "",
+            last_upgrade_version=self._last_completed_version.removeprefix("v"),
+            current_upgrade_version=self._target_version.removeprefix("v") if phase == UPGRADING else "",
         )
         self._store.put(types.TALOS_UPGRADE_STATUS, self._name, spec)
 
 
-async def _call(machine: Host, service: str, name: str, request: Any) -> Any:
-    return await machine.api.perform(Call(service, name, None), request, ADMIN)
+async def _call(machine: MachineProtocol, service: str, name: str, request: Any) -> Any:
+    return await machine.api.perform(RpcMethod(service, name, None), request, ADMIN)

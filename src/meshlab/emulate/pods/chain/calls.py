@@ -10,9 +10,9 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from meshlab.emulate.pods.chain.head import View
+from meshlab.emulate.pods.chain.head import SyncState
 
-Answer = tuple[int, str, bytes]
+HttpReply = tuple[int, str, bytes]
 """HTTP status, content type, body."""
 
 _JSON = "application/json"
@@ -26,37 +26,41 @@ class _RpcError(Exception):
         self.body = {"code": code, "message": message} | ({} if data is None else {"data": data})
 
 
-def answer(view: View, method: str, path: str, body: bytes) -> Answer:
+def handle_request(view: SyncState, method: str, path: str, body: bytes) -> HttpReply:
     """Respond to an HTTP request using the API of ``view.chain``."""
     path = path.partition("?")[0].rstrip("/") or "/"
-    serve = {"solana": _solana, "ethereum": _ethereum, "tron": _tron}[view.chain.name]
+    serve = {"solana": _handle_solana, "ethereum": _handle_ethereum, "tron": _handle_tron}[view.chain.name]
     return serve(view, method, path, body)
 
 
-def _json(data: object, status: int = 200) -> Answer:
+def _reply_json(data: object, status: int = 200) -> HttpReply:
     return status, _JSON, json.dumps(data).encode()
 
 
-def _text(text: str, status: int = 200) -> Answer:
+def _reply_text(text: str, status: int = 200) -> HttpReply:
     return status, "text/plain", text.encode()
 
 
-def _digest(view: View, *parts: object) -> str:
+def _digest(view: SyncState, *parts: object) -> str:
     return hashlib.sha256(":".join(str(part) for part in (view.chain.name, *parts)).encode()).hexdigest()
 
 
-def _rpc(view: View, body: bytes, methods: dict[str, Callable[[View], object]]) -> Answer:
+def _handle_rpc(view: SyncState, body: bytes, methods: dict[str, Callable[[SyncState], object]]) -> HttpReply:
     """Handle a single or batch JSON-RPC 2.0 request."""
     try:
         request = json.loads(body)
     except ValueError:
-        return _json({"jsonrpc": "2.0", "id": None, "error": {"code": -32700, "message": "parse error"}})
+        return _reply_json(
+            {"jsonrpc": "2.0", "id": None, "error": {"code": -32700, "message": "parse error"}}
+        )
     if isinstance(request, list):
-        return _json([_rpc_one(view, item, methods) for item in request])
-    return _json(_rpc_one(view, request, methods))
+        return _reply_json([_dispatch_rpc(view, item, methods) for item in request])
+    return _reply_json(_dispatch_rpc(view, request, methods))
 
 
-def _rpc_one(view: View, request: Any, methods: dict[str, Callable[[View], object]]) -> dict[str, object]:
+def _dispatch_rpc(
+    view: SyncState, request: Any, methods: dict[str, Callable[[SyncState], object]]
+) -> dict[str, object]:
     if not isinstance(request, dict) or "method" not in request:
         return {"jsonrpc": "2.0", "id": None, "error": {"code": -32600, "message": "invalid request"}}
     reply: dict[str, object] = {"jsonrpc": "2.0", "id": request.get("id")}
@@ -71,17 +75,17 @@ def _rpc_one(view: View, request: Any, methods: dict[str, Callable[[View], objec
     return reply
 
 
-def _solana(view: View, method: str, path: str, body: bytes) -> Answer:
+def _handle_solana(view: SyncState, method: str, path: str, body: bytes) -> HttpReply:
     if method == "GET" and path == "/health":  # Agave always returns 200, with the state in the body
         if view.healthy:
-            return _text("ok")
-        return _text("behind" if view.following else "unknown")
+            return _reply_text("ok")
+        return _reply_text("behind" if view.following else "unknown")
     if method == "POST":
-        return _rpc(view, body, _SOLANA)
-    return _text("Used HTTP Method is not allowed. POST or OPTIONS is required", 405)
+        return _handle_rpc(view, body, _SOLANA_METHODS)
+    return _reply_text("Used HTTP Method is not allowed. POST or OPTIONS is required", 405)
 
 
-def _solana_health(view: View) -> object:
+def _get_solana_health(view: SyncState) -> object:
     if view.healthy:
         return "ok"
     if not view.following:
@@ -90,7 +94,7 @@ def _solana_health(view: View) -> object:
     raise _RpcError(_NODE_UNHEALTHY, f"Node is behind by {view.behind} slots", behind)
 
 
-def _solana_nodes(view: View) -> object:
+def _get_solana_nodes(view: SyncState) -> object:
     return [
         {
             "pubkey": view.identity[:44],
@@ -104,12 +108,12 @@ def _solana_nodes(view: View) -> object:
     ]
 
 
-def _solana_clock(view: View) -> object:
+def _get_solana_clock(view: SyncState) -> object:
     """Return the clock sysvar, which head-age probes read. No other account is emulated."""
     info = {
         "slot": view.head,
         "epoch": view.head // _SLOTS_PER_EPOCH,
-        "unixTimestamp": int(view.chain.time_of(view.head)),
+        "unixTimestamp": int(view.chain.get_block_time(view.head)),
     }
     data = {"program": "sysvar", "parsed": {"type": "clock", "info": info}, "space": 40}
     return {"context": {"slot": view.head}, "value": {"data": data, "lamports": 1_169_280}}
@@ -117,15 +121,15 @@ def _solana_clock(view: View) -> object:
 
 _SLOTS_PER_EPOCH = 432_000
 
-_SOLANA: dict[str, Callable[[View], object]] = {
-    "getAccountInfo": _solana_clock,
-    "getHealth": _solana_health,
+_SOLANA_METHODS: dict[str, Callable[[SyncState], object]] = {
+    "getAccountInfo": _get_solana_clock,
+    "getHealth": _get_solana_health,
     "getSlot": lambda view: view.head,
     "getBlockHeight": lambda view: view.head,
     "getMaxShredInsertSlot": lambda view: view.tip if view.following else view.head,
     "getVersion": lambda view: {"solana-core": "3.0.0", "feature-set": 3_294_202_862},
     "getIdentity": lambda view: {"identity": view.identity[:44]},
-    "getClusterNodes": _solana_nodes,
+    "getClusterNodes": _get_solana_nodes,
     "getEpochInfo": lambda view: {
         "absoluteSlot": view.head,
         "blockHeight": view.head,
@@ -136,29 +140,31 @@ _SOLANA: dict[str, Callable[[View], object]] = {
 }
 
 
-def _ethereum(view: View, method: str, path: str, body: bytes) -> Answer:
+def _handle_ethereum(view: SyncState, method: str, path: str, body: bytes) -> HttpReply:
     if path.startswith("/eth/v1/node/"):
-        return _beacon(view, path.removeprefix("/eth/v1/node/"))
+        return _handle_beacon(view, path.removeprefix("/eth/v1/node/"))
     if method == "GET":  # geth returns an empty 200, which indicates only liveness
-        return _text("")
-    return _rpc(view, body, _ETHEREUM)
+        return _reply_text("")
+    return _handle_rpc(view, body, _ETHEREUM_METHODS)
 
 
-def _syncing(view: View) -> object:
-    if view.healthy or not view.led:  # without a consensus client, geth cannot tell that it is behind
+def _get_sync_progress(view: SyncState) -> object:
+    if (
+        view.healthy or not view.has_consensus
+    ):  # without a consensus client, geth cannot tell that it is behind
         return False
     head = hex(view.head)
     tip = hex(view.tip)
     return {"startingBlock": head, "currentBlock": head, "highestBlock": tip}
 
 
-_ETHEREUM: dict[str, Callable[[View], object]] = {
+_ETHEREUM_METHODS: dict[str, Callable[[SyncState], object]] = {
     "eth_blockNumber": lambda view: hex(view.head),
     "eth_getBlockByNumber": lambda view: {  # always the latest block
         "number": hex(view.head),
-        "timestamp": hex(int(view.chain.time_of(view.head))),
+        "timestamp": hex(int(view.chain.get_block_time(view.head))),
     },
-    "eth_syncing": _syncing,
+    "eth_syncing": _get_sync_progress,
     "eth_chainId": lambda view: "0x1",
     "net_version": lambda view: "1",
     "net_listening": lambda view: True,
@@ -170,7 +176,7 @@ _BEACON_GENESIS = 1_606_824_023
 """Unix time of slot 0 of the beacon chain [K]."""
 
 
-def _beacon(view: View, call: str) -> Answer:
+def _handle_beacon(view: SyncState, call: str) -> HttpReply:
     slot = int(view.now - _BEACON_GENESIS) // 12
     if call == "health":
         if view.healthy:
@@ -188,44 +194,44 @@ def _beacon(view: View, call: str) -> Answer:
         "peer_count": {"connected": str(view.peers), "connecting": "0", "disconnected": "0"},
     }
     if call in data:
-        return _json({"data": data[call]})
-    return _json({"code": 404, "message": f"no such call: /eth/v1/node/{call}"}, 404)
+        return _reply_json({"data": data[call]})
+    return _reply_json({"code": 404, "message": f"no such call: /eth/v1/node/{call}"}, 404)
 
 
-_SOLID_BEHIND = 19
+_TRON_FINALITY_BLOCKS = 19
 """A block is final when 19 of the 27 witnesses have built on it."""
 
 
-def _tron(view: View, method: str, path: str, body: bytes) -> Answer:
+def _handle_tron(view: SyncState, method: str, path: str, body: bytes) -> HttpReply:
     if path == "/wallet/getnowblock":
-        return _json(_tron_block(view))
+        return _reply_json(_get_tron_block(view))
     if path == "/wallet/getnodeinfo":
-        return _json(_tron_node(view))
-    return _json({"Error": f"no such call: {path}"}, 404)
+        return _reply_json(_get_tron_node_info(view))
+    return _reply_json({"Error": f"no such call: {path}"}, 404)
 
 
-def _tron_id(view: View, number: int) -> str:
+def _compute_tron_block_id(view: SyncState, number: int) -> str:
     return f"{number:016x}" + _digest(view, number)[16:]
 
 
-def _tron_block(view: View) -> dict[str, object]:
+def _get_tron_block(view: SyncState) -> dict[str, object]:
     raw = {
         "number": view.head,
-        "timestamp": int(view.chain.time_of(view.head) * 1000),
-        "parentHash": _tron_id(view, view.head - 1),
+        "timestamp": int(view.chain.get_block_time(view.head) * 1000),
+        "parentHash": _compute_tron_block_id(view, view.head - 1),
         "txTrieRoot": _digest(view, "trie", view.head),
         "witness_address": "41" + _digest(view, "witness", view.head % 27)[:40],
         "version": 32,
     }
-    return {"blockID": _tron_id(view, view.head), "block_header": {"raw_data": raw}}
+    return {"blockID": _compute_tron_block_id(view, view.head), "block_header": {"raw_data": raw}}
 
 
-def _tron_node(view: View) -> dict[str, object]:
-    solid = max(0, view.head - _SOLID_BEHIND)
+def _get_tron_node_info(view: SyncState) -> dict[str, object]:
+    solid = max(0, view.head - _TRON_FINALITY_BLOCKS)
     return {
         "beginSyncNum": view.head,
-        "block": f"Num:{view.head},ID:{_tron_id(view, view.head)}",
-        "solidityBlock": f"Num:{solid},ID:{_tron_id(view, solid)}",
+        "block": f"Num:{view.head},ID:{_compute_tron_block_id(view, view.head)}",
+        "solidityBlock": f"Num:{solid},ID:{_compute_tron_block_id(view, solid)}",
         "currentConnectCount": view.peers,
         "activeConnectCount": view.peers,
         "passiveConnectCount": 0,

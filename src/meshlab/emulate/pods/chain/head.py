@@ -15,12 +15,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-_STEP_S = 1.0
+_MAX_STEP_S = 1.0
 """The most time credited per update, so that a paused process makes no progress."""
 
 
 @dataclass(frozen=True)
-class Chain:
+class ChainParameters:
     """The timing of a chain and its node software.
 
     Parameters
@@ -55,7 +55,7 @@ class Chain:
         """Return the network's height at a Unix time. The fraction is the progress towards the next block."""
         return self.anchor_height + (now - self.anchor_time) / self.block_s
 
-    def time_of(self, height: int) -> float:
+    def get_block_time(self, height: int) -> float:
         """Return the Unix time of a block."""
         return self.anchor_time + (height - self.anchor_height) * self.block_s
 
@@ -65,31 +65,31 @@ CHAINS = {
     for chain in (
         # slot 398 664 619 on 2026-02-07 [S H.solana observed slot]; replay 5 slots/s, warm start 10 min [E];
         # unhealthy at 128 slots [S health_behind_slots]
-        Chain("solana", 0.4, 398_664_619, 1_770_422_400, 5.0, 600.0, 600.0, 0, 128),
+        ChainParameters("solana", 0.4, 398_664_619, 1_770_422_400, 5.0, 600.0, 600.0, 0, 128),
         # first block after the Merge [K]; catch-up 20 blocks/s, warm start 2 min [E]; geth keeps dirty state
         # in memory and rewinds up to 128 blocks after an unclean shutdown [K]
-        Chain("ethereum", 12.0, 15_537_394, 1_663_224_179, 20.0, 120.0, 600.0, 128, 8),
+        ChainParameters("ethereum", 12.0, 15_537_394, 1_663_224_179, 20.0, 120.0, 600.0, 128, 8),
         # genesis of the main network [K]; catch-up 30 blocks/s [E], warm start 3 min [E]
-        Chain("tron", 3.0, 0, 1_529_891_469, 30.0, 180.0, 600.0, 0, 20),
+        ChainParameters("tron", 3.0, 0, 1_529_891_469, 30.0, 180.0, 600.0, 0, 20),
     )
 }
 
 
 @dataclass(frozen=True)
-class View:
+class SyncState:
     """A snapshot of a node's head, the network's tip, and whether the node is following the chain.
 
     ``has_consensus`` is False only for an Ethereum execution client without a live consensus client.
     """
 
-    chain: Chain
+    chain: ChainParameters
     now: float
     head: int
     tip: int
     following: bool
     peers: int
     identity: str
-    led: bool = True
+    has_consensus: bool = True
 
     @property
     def behind(self) -> int:
@@ -102,7 +102,7 @@ class View:
         return self.following and self.behind < self.chain.unhealthy_behind
 
 
-class Head:
+class HeadTracker:
     """Advances a node's head and persists it in the data directory.
 
     Parameters
@@ -122,30 +122,30 @@ class Head:
 
     def __init__(
         self,
-        chain: Chain,
+        chain: ChainParameters,
         directory: Path,
         *,
         speed: float = 1.0,
         clock: Callable[[], float] = time.time,
-        led: Callable[[], bool] = lambda: True,
+        has_consensus: Callable[[], bool] = lambda: True,
     ) -> None:
         self._chain = chain
         self._file = directory / "head.json"
         self._clock = clock
-        self._led = led
+        self._has_consensus = has_consensus
         self._rate = max(chain.catch_up_per_s, 1.2 / chain.block_s) * speed
         directory.mkdir(parents=True, exist_ok=True)
         now = clock()
         self._height, self._identity = self._load(now)
         self._height = min(self._height, chain.tip(now))
         self._follows_at = now + chain.warm_start_s / speed
-        self._seen = now
-        self._halted = math.inf
+        self._updated_at = now
+        self._halted_at = math.inf
         self.save(clean=False)
 
     def halt(self, halted: bool) -> None:
         """Halt or resume the network's block production."""
-        self._halted = self._clock() if halted else math.inf
+        self._halted_at = self._clock() if halted else math.inf
 
     def _load(self, now: float) -> tuple[float, str]:
         try:
@@ -161,17 +161,17 @@ class Head:
         lost = 0 if record["clean"] else self._chain.unclean_rewind
         return max(0, record["height"] - lost), str(record["identity"])
 
-    def view(self) -> View:
+    def advance(self) -> SyncState:
         """Advance the head by the time since the last call and return the current state."""
         now = self._clock()
-        has_consensus = self._led()
-        elapsed_s = min(now - max(self._seen, self._follows_at), _STEP_S) if has_consensus else 0.0
-        self._seen = now
-        tip = self._chain.tip(min(now, self._halted))
+        has_consensus = self._has_consensus()
+        elapsed_s = min(now - max(self._updated_at, self._follows_at), _MAX_STEP_S) if has_consensus else 0.0
+        self._updated_at = now
+        tip = self._chain.tip(min(now, self._halted_at))
         if elapsed_s > 0:
             self._height = min(tip, self._height + self._rate * elapsed_s)
         following = has_consensus and now >= self._follows_at
-        return View(
+        return SyncState(
             self._chain,
             now,
             int(self._height),

@@ -15,24 +15,24 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from meshlab.emulate.network.sockets import listening
-from meshlab.emulate.pods.chain.calls import answer
-from meshlab.emulate.pods.chain.head import CHAINS, Head
+from meshlab.emulate.network.sockets import create_listening_socket
+from meshlab.emulate.pods.chain.calls import handle_request
+from meshlab.emulate.pods.chain.head import CHAINS, HeadTracker
 
-_SAVE_S = 0.5
-_LED_S = 30.0
+_SAVE_INTERVAL_S = 0.5
+_CONSENSUS_TIMEOUT_S = 30.0
 """An execution client stalls this long after its consensus client's last heartbeat."""
-_LARGEST_BODY = 1 << 20
+_MAX_BODY_BYTES = 1 << 20
 
 
-class _Node(ThreadingHTTPServer):
+class _ChainServer(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 64
 
-    def __init__(self, listen: tuple[str, int], head: Head) -> None:
-        super().__init__(listen, _Requests, bind_and_activate=False)
+    def __init__(self, listen: tuple[str, int], head: HeadTracker) -> None:
+        super().__init__(listen, _ChainRequestHandler, bind_and_activate=False)
         self.socket.close()
-        self.socket = listening(*listen, backlog=self.request_queue_size)
+        self.socket = create_listening_socket(*listen, backlog=self.request_queue_size)
         self.server_name, self.server_port = self.socket.getsockname()
         self.head = head
         self.lock = threading.Lock()
@@ -43,16 +43,16 @@ class _Node(ThreadingHTTPServer):
         return accepted, peer
 
 
-class _Requests(BaseHTTPRequestHandler):
+class _ChainRequestHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    server: _Node
+    server: _ChainServer
 
     def do_GET(self) -> None:
         self._serve("GET", b"")
 
     def do_POST(self) -> None:
         size = int(self.headers.get("Content-Length") or 0)
-        if size > _LARGEST_BODY:
+        if size > _MAX_BODY_BYTES:
             self.close_connection = True
             self._reply(413, "text/plain", b"request too large")
             return
@@ -60,12 +60,12 @@ class _Requests(BaseHTTPRequestHandler):
 
     def _serve(self, method: str, body: bytes) -> None:
         with self.server.lock:
-            view = self.server.head.view()
-        self._reply(*answer(view, method, self.path, body))
+            view = self.server.head.advance()
+        self._reply(*handle_request(view, method, self.path, body))
 
-    def _reply(self, status: int, kind: str, body: bytes) -> None:
+    def _reply(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)
-        self.send_header("Content-Type", kind)
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         with contextlib.suppress(ConnectionError):
@@ -75,7 +75,7 @@ class _Requests(BaseHTTPRequestHandler):
         """Requests are not logged: probes would fill the log."""
 
 
-LINES = {
+LOG_PREFIXES = {
     "solana": "[%Y-%m-%dT%H:%M:%S.000000000Z INFO  meshlab] ",
     "ethereum": "INFO [%m-%d|%H:%M:%S.000] ",
     "tron": "%H:%M:%S.000 INFO  [main] [app](StandIn.java:1) ",
@@ -83,16 +83,16 @@ LINES = {
 """Each real client's log prefix, so that the same parsers can read the emulator's logs."""
 
 
-def _say(chain: str, text: str) -> None:
-    print(time.strftime(LINES[chain], time.gmtime()) + text, flush=True)
+def _log(chain: str, text: str) -> None:
+    print(time.strftime(LOG_PREFIXES[chain], time.gmtime()) + text, flush=True)
 
 
-def _led_by(file: Path | None) -> bool:
+def _is_consensus_alive(file: Path | None) -> bool:
     """Return whether the consensus client touched its heartbeat file recently, or True if none is needed."""
     if file is None:
         return True
     try:
-        return time.time() - file.stat().st_mtime < _LED_S
+        return time.time() - file.stat().st_mtime < _CONSENSUS_TIMEOUT_S
     except FileNotFoundError:
         return False
 
@@ -111,27 +111,27 @@ def run(
     SIGUSR1 halts block production and SIGUSR2 resumes it. A heartbeat file emulates the Engine API: a consensus
     client touches `leads`, and an execution client watches `led_by`.
     """
-    head = Head(CHAINS[chain], data, speed=speed, led=lambda: _led_by(led_by))
-    node = _Node(listen, head)
+    head = HeadTracker(CHAINS[chain], data, speed=speed, has_consensus=lambda: _is_consensus_alive(led_by))
+    node = _ChainServer(listen, head)
     stop = threading.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, lambda *_: stop.set())
     for signum in (signal.SIGUSR1, signal.SIGUSR2):
         signal.signal(signum, lambda number, _: head.halt(number == signal.SIGUSR1))
     threading.Thread(target=node.serve_forever, kwargs={"poll_interval": 0.1}, daemon=True).start()
-    start = head.view()
-    _say(
+    start = head.advance()
+    _log(
         chain,
         f"{chain} node: head {start.head}, {start.behind} behind, listens on {listen[0]}:{node.server_port}",
     )
     previous_state = ""
-    while not stop.wait(_SAVE_S):
+    while not stop.wait(_SAVE_INTERVAL_S):
         with node.lock:
-            view = head.view()
+            view = head.advance()
             head.save(clean=False)
         if leads is not None:
             leads.touch()
-        if not view.led:
+        if not view.has_consensus:
             state = "no consensus client, no new head"
         elif view.healthy:
             state = "healthy"
@@ -140,12 +140,12 @@ def run(
         else:
             state = "starting"
         if state != previous_state:
-            _say(chain, f"{state}: head {view.head}, tip {view.tip}, {view.behind} behind")
+            _log(chain, f"{state}: head {view.head}, tip {view.tip}, {view.behind} behind")
             previous_state = state
     node.shutdown()
     with node.lock:
         head.save(clean=True)
-    _say(chain, f"stopped in order at {head.view().head}")
+    _log(chain, f"stopped in order at {head.advance().head}")
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -12,31 +12,31 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.errors import Fault
-from meshlab.emulate.talos.api.tls import Caller
-from meshlab.emulate.talos.log import actor_id
-from meshlab.emulate.talos.request import Request
+from meshlab.emulate.talos.api.errors import TalosRpcError
+from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.log import generate_actor_id
+from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
 from meshlab.live._generated import common_pb2, machine_pb2
-from meshlab.live.talos.config_schema.minors import minor
+from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.config_view import ConfigView
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = machine_pb2
 common: Any = common_pb2
 
 TRY_TIMEOUT_S = 60.0
 MODES = {"REBOOT": 0, "AUTO": 1, "NO_REBOOT": 2, "STAGED": 3, "TRY": 4}
-DETAILS = {
+MODE_DETAILS = {
     "REBOOT": "Applied configuration with a reboot",
     "NO_REBOOT": "Applied configuration without a reboot",
     "STAGED": "Staged configuration to be applied after the next reboot",
     "TRY": "Applied configuration without a reboot",
 }
-IMMEDIATE = frozenset(
+IMMEDIATE_MACHINE_KEYS = frozenset(
     [
         "ca",
         "acceptedCAs",
@@ -68,87 +68,87 @@ internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, CanApplyImmediat
 """
 
 
-def needs_reboot(current: ConfigView | None, wanted: ConfigView) -> list[str]:
+def list_changes_needing_reboot(current: ConfigView | None, desired: ConfigView) -> list[str]:
     """Return the changed configuration paths that require a reboot."""
-    old, new = (view.at("machine") or {} if view else {} for view in (current, wanted))
+    old, new = (view.at("machine") or {} if view else {} for view in (current, desired))
     return [
-        *_changed(old, new, IMMEDIATE | {"features"}, "machine"),
-        *_changed(
+        *_iter_changed_paths(old, new, IMMEDIATE_MACHINE_KEYS | {"features"}, "machine"),
+        *_iter_changed_paths(
             old.get("features") or {}, new.get("features") or {}, IMMEDIATE_FEATURES, "machine.features"
         ),
     ]
 
 
-def _plainly(text: str) -> list[str]:
+def _normalize_lines(text: str) -> list[str]:
     """Reformat a YAML configuration so that a diff ignores formatting."""
     return yaml_text.dump_all(yaml_text.load_all(text)).splitlines()
 
 
-def _changed(
-    old: Mapping[str, Any], new: Mapping[str, Any], free: frozenset[str], where: str
+def _iter_changed_paths(
+    old: Mapping[str, Any], new: Mapping[str, Any], ignored: frozenset[str], prefix: str
 ) -> Iterator[str]:
-    for key in sorted((old.keys() | new.keys()) - free):
+    for key in sorted((old.keys() | new.keys()) - ignored):
         if old.get(key) != new.get(key):
-            yield f"{where}.{key}"
+            yield f"{prefix}.{key}"
 
 
 class ConfigCalls:
     """Handlers that apply a configuration, bootstrap etcd and issue client credentials."""
 
-    _machine: Host
+    _machine: MachineProtocol
 
-    async def ApplyConfiguration(self, request: Any, caller: Caller) -> Any:
+    async def ApplyConfiguration(self, request: Any, caller: TalosCaller) -> Any:
         """Apply a configuration immediately, at the next boot or in try mode."""
         machine = self._machine
         unconfigured = machine.api.in_maintenance
         if not unconfigured and talos_roles.ADMIN not in caller.roles:
-            raise Fault("PERMISSION_DENIED", "not authorized")
+            raise TalosRpcError("PERMISSION_DENIED", "not authorized")
         if machine.busy not in (None, "configured") or machine.stage not in (
             "maintenance",
             "booting",
             "running",
         ):
-            raise Fault("FAILED_PRECONDITION", f"the machine is {machine.stage}")
+            raise TalosRpcError("FAILED_PRECONDITION", f"the machine is {machine.stage}")
         mode = pb.ApplyConfigurationRequest.Mode.Name(request.mode)
         if mode != "TRY":
-            machine.end_trial()  # even if the call then fails
-        legacy_api = unconfigured and minor(machine.talos_version).own_maintenance_api
+            machine.cancel_config_rollback()  # even if the call then fails
+        legacy_api = unconfigured and get_minor(machine.talos_version).separate_maintenance_api
         if legacy_api:
-            maintenance.admit_mode(mode)
+            maintenance.check_apply_mode(mode)
         try:
             text = request.data.decode()
-            view = machine.validated(text)
+            view = machine.validate_config(text)
         except (UnicodeDecodeError, ConfigError) as error:
-            raise Fault("INVALID_ARGUMENT", str(error)) from None
+            raise TalosRpcError("INVALID_ARGUMENT", str(error)) from None
         if unconfigured:
             mode = "NO_REBOOT"
             reason = ""
         else:
-            mode, reason = self._mode(mode, needs_reboot(machine.config, view))
+            mode, reason = self._resolve_mode(mode, list_changes_needing_reboot(machine.config, view))
         reply = pb.ApplyConfiguration()
         if not legacy_api:
-            reply.mode, reply.mode_details = MODES[mode], DETAILS[mode] + reason
+            reply.mode, reply.mode_details = MODES[mode], MODE_DETAILS[mode] + reason
         if request.dry_run:
-            reply.mode_details = self._dry_run(DETAILS[mode], text, legacy_api)
+            reply.mode_details = self._describe_dry_run(MODE_DETAILS[mode], text, legacy_api)
         else:
             self._apply(mode, text, request)
         return pb.ApplyConfigurationResponse(messages=[reply])
 
     @staticmethod
-    def _mode(mode: str, changed: list[str]) -> tuple[str, str]:
+    def _resolve_mode(mode: str, changed: list[str]) -> tuple[str, str]:
         reason = f"this config change can't be applied in immediate mode\ndiff: {', '.join(changed)}"
         if mode in ("NO_REBOOT", "TRY") and changed:
-            raise Fault("INVALID_ARGUMENT", reason)
+            raise TalosRpcError("INVALID_ARGUMENT", reason)
         if mode == "AUTO":
             return ("REBOOT", f": {reason}") if changed else ("NO_REBOOT", "")
         return mode, ""
 
-    def _dry_run(self, details: str, text: str, older: bool) -> str:
-        if older:
+    def _describe_dry_run(self, details: str, text: str, legacy_api: bool) -> str:
+        if legacy_api:
             return "Dry run summary:\nNode is running in maintenance mode and does not have a config yet."
         current = self._machine.config_text
-        before = _plainly(current.reveal()) if current is not None else []
-        lines = difflib.unified_diff(before, _plainly(text), "a", "b", lineterm="")
+        before = _normalize_lines(current.reveal()) if current is not None else []
+        lines = difflib.unified_diff(before, _normalize_lines(text), "a", "b", lineterm="")
         diff = "\n".join(lines) or "No changes."
         return f"Dry run summary:\n{details} (skipped in dry-run).\nConfig diff:\n\n{diff}"
 
@@ -158,49 +158,51 @@ class ConfigCalls:
             machine.save_config(text)
         elif mode == "REBOOT":
             machine.save_config(text)
-            machine.request(Request("reboot", actor_id()))
+            machine.request(LifecycleRequest("reboot", generate_actor_id()))
         elif mode == "TRY":
             timeout_s = request.try_mode_timeout.ToTimedelta().total_seconds() or TRY_TIMEOUT_S
-            machine.try_out(text, timeout_s)
+            machine.try_config(text, timeout_s)
         else:
             machine.configure(text)
 
-    async def Bootstrap(self, request: Any, caller: Caller) -> Any:
+    async def Bootstrap(self, request: Any, caller: TalosCaller) -> Any:
         """Bootstrap etcd. Requires a booted control-plane node with an empty data directory."""
         machine = self._machine
         if machine.config is not None and not machine.config.is_control_plane:
-            raise Fault("UNIMPLEMENTED", "bootstrap can only be performed on a control plane node")
+            raise TalosRpcError("UNIMPLEMENTED", "bootstrap can only be performed on a control plane node")
         etcd = machine.etcd
         if machine.config is None or etcd is None or machine.stage not in ("booting", "running"):
-            raise Fault("FAILED_PRECONDITION", "bootstrap is not available yet")
+            raise TalosRpcError("FAILED_PRECONDITION", "bootstrap is not available yet")
         if etcd.has_data or etcd.running:
-            raise Fault("ALREADY_EXISTS", "etcd data directory is not empty")
+            raise TalosRpcError("ALREADY_EXISTS", "etcd data directory is not empty")
         etcd.bootstrap(recover=request.recover_etcd, skip_hash_check=request.recover_skip_hash_check)
         return pb.BootstrapResponse(messages=[pb.Bootstrap()])
 
-    async def Kubeconfig(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
+    async def Kubeconfig(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream an admin kubeconfig as the gzipped tar archive that talosctl expects."""
         machine = self._machine
         if machine.config is None or not machine.config.is_control_plane:
-            raise Fault("UNIMPLEMENTED", "kubeconfig is only available on control plane nodes")
-        text = machine_pki.admin_kubeconfig(machine).reveal().encode()
+            raise TalosRpcError("UNIMPLEMENTED", "kubeconfig is only available on control plane nodes")
+        text = machine_pki.build_admin_kubeconfig(machine).reveal().encode()
         entry = tarfile.TarInfo("kubeconfig")
         entry.size, entry.mode, entry.mtime = len(text), 0o600, int(time.time())
         # Talos closes the gzip stream but not the archive, so there is no padding or end-of-archive marker.
         yield common.Data(bytes=gzip.compress(entry.tobuf() + text))
 
-    async def GenerateClientConfiguration(self, request: Any, caller: Caller) -> Any:
+    async def GenerateClientConfiguration(self, request: Any, caller: TalosCaller) -> Any:
         """Issue a client certificate with the requested roles."""
         from meshlab.live.talos import pki
         from meshlab.live.talos.secrets_bundle import encode
 
         config = self._machine.config
-        authority = config.authority("machine.ca") if config is not None else None
+        authority = config.get_ca("machine.ca") if config is not None else None
         lifetime = request.crt_ttl.ToTimedelta()
         if authority is None or config is None:
-            raise Fault("UNIMPLEMENTED", "client configuration can only be generated on control plane nodes")
+            raise TalosRpcError(
+                "UNIMPLEMENTED", "client configuration can only be generated on control plane nodes"
+            )
         if lifetime.total_seconds() <= 0:
-            raise Fault("INVALID_ARGUMENT", "crt_ttl should be positive")
+            raise TalosRpcError("INVALID_ARGUMENT", "crt_ttl should be positive")
         pair = pki.issue(authority, usage="client", organizations=list(request.roles), lifetime=lifetime)
         ca, crt, key = (encode(part) for part in (authority.certificate, pair.certificate, pair.key))
         context = {"endpoints": [self._machine.hardware.address], "ca": ca, "crt": crt, "key": key}

@@ -7,11 +7,11 @@ from contextlib import suppress
 from typing import Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
-from meshlab.emulate.network.api_faults import Trouble
-from meshlab.emulate.talos.etcd import EtcdNotHere
+from meshlab.emulate.network.api_faults import ApiFault
+from meshlab.emulate.talos.etcd import EtcdNotRunningError
 
 
-class Fault(Exception):
+class TalosRpcError(Exception):
     """A rejected or failed call. ``code`` is the name of the gRPC status code."""
 
     def __init__(self, code: str, message: str) -> None:
@@ -32,26 +32,26 @@ class Fault(Exception):
         return "".join(word.capitalize() for word in self.code.split("_"))
 
 
-def from_exception(error: Exception) -> Fault:
+def from_exception(error: Exception) -> TalosRpcError:
     """Convert an exception to a gRPC error. Unexpected ones become UNKNOWN, like unwrapped errors in Go."""
-    if isinstance(error, Fault):
+    if isinstance(error, TalosRpcError):
         return error
     if isinstance(error, EtcdUnavailable):
-        return Fault("UNAVAILABLE", str(error))
-    if isinstance(error, EtcdNotHere):
-        return Fault("UNAVAILABLE", str(error))
+        return TalosRpcError("UNAVAILABLE", str(error))
+    if isinstance(error, EtcdNotRunningError):
+        return TalosRpcError("UNAVAILABLE", str(error))
     if isinstance(error, EtcdError):
-        return Fault("NOT_FOUND" if error.code == 5 else "UNKNOWN", str(error))
-    return Fault("UNKNOWN", f"{type(error).__name__}: {error}")
+        return TalosRpcError("NOT_FOUND" if error.code == 5 else "UNKNOWN", str(error))
+    return TalosRpcError("UNKNOWN", f"{type(error).__name__}: {error}")
 
 
-async def in_weather(trouble: Trouble | None, answer: Callable[[], Awaitable[Any]]) -> Any:
+async def call_with_fault(fault: ApiFault | None, handler: Callable[[], Awaitable[Any]]) -> Any:
     """Run a handler, subject to an optional injected fault. A call that reports failure may still take effect."""
-    if trouble is None:
-        return await answer()
-    if trouble is Trouble.THROTTLED:
-        raise Fault("RESOURCE_EXHAUSTED", "too many requests")
-    if trouble is not Trouble.FAILED:
+    if fault is None:
+        return await handler()
+    if fault is ApiFault.THROTTLED:
+        raise TalosRpcError("RESOURCE_EXHAUSTED", "too many requests")
+    if fault is not ApiFault.FAILED:
         with suppress(Exception):  # an error response is lost too
-            await answer()
-    raise Fault("UNAVAILABLE", "error reading from server: EOF")
+            await handler()
+    raise TalosRpcError("UNAVAILABLE", "error reading from server: EOF")

@@ -9,20 +9,20 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.talos.api.errors import Fault
-from meshlab.emulate.talos.api.tls import Caller
-from meshlab.emulate.talos.node_facts import folder_of
-from meshlab.emulate.talos.volumes import volumes
+from meshlab.emulate.talos.api.errors import TalosRpcError
+from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.node_facts import to_host_path
+from meshlab.emulate.talos.volumes import list_volumes
 from meshlab.live._generated import common_pb2, machine_pb2
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = machine_pb2
 common: Any = common_pb2
 
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
-DIRECTORY = 1 << 31
+BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
+MODE_DIR = 1 << 31
 """The directory bit of a Go file mode."""
 
 
@@ -33,88 +33,92 @@ class FileCalls:
     internal/app/machined/pkg/controllers/config/persistence.go; also in 1.12).
     """
 
-    _machine: Host
+    _machine: MachineProtocol
 
-    def _files(self) -> dict[str, str]:
+    def _get_virtual_files(self) -> dict[str, str]:
         machine = self._machine
         return {
-            BOOT_ID: f"{machine.boot_id}\n",
+            BOOT_ID_PATH: f"{machine.boot_id}\n",
             "/etc/os-release": f'NAME="Talos"\nID=talos\nVERSION_ID={machine.talos_version}\n',
             "/etc/hostname": f"{machine.hostname}\n",
         }
 
-    async def Read(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
+    async def Read(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream a file's contents."""
-        files = self._files()
+        files = self._get_virtual_files()
         if request.path in files:
             yield common.Data(bytes=files[request.path].encode())
             return
-        path = self._volume_path(request.path)
+        path = self._resolve_volume_path(request.path)
         if path is None:
-            raise Fault("NOT_FOUND", f"stat {request.path}: no such file or directory")
+            raise TalosRpcError("NOT_FOUND", f"stat {request.path}: no such file or directory")
         if not path.is_file():
-            raise Fault("UNKNOWN", "path must be a regular file")
+            raise TalosRpcError("UNKNOWN", "path must be a regular file")
         with path.open("rb") as file:
             while chunk := file.read(1 << 16):
                 yield common.Data(bytes=chunk)
 
-    def _volume_path(self, path: str) -> Path | None:
+    def _resolve_volume_path(self, path: str) -> Path | None:
         """Return the host path for a path under ``/var``, or None if it does not exist on the machine."""
         machine = self._machine
         pure = PurePosixPath(path)
         if pure.parts[:2] != ("/", "var") or ".." in pure.parts or machine.config is None:
             return None
-        host_path = folder_of(machine, path)
+        host_path = to_host_path(machine, path)
         inside = host_path.resolve().is_relative_to(machine.directory.resolve())  # pods can create symlinks
         return host_path if inside and host_path.exists() else None
 
-    def _named(self) -> set[str]:
+    def _list_virtual_paths(self) -> set[str]:
         """Return the paths that always exist: virtual files, mount points and their parent directories."""
-        mounted = {volume.mounted_at for volume in volumes(self._machine) if volume.mounted_at}
-        leaves = self._files().keys() | mounted
+        mounted = {volume.mounted_at for volume in list_volumes(self._machine) if volume.mounted_at}
+        leaves = self._get_virtual_files().keys() | mounted
         return leaves | {str(parent) for leaf in leaves for parent in PurePosixPath(leaf).parents}
 
-    async def List(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
+    async def List(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream the root entry, then its contents down to the requested depth."""
         root = "/" + request.root.strip("/")
         depth = (request.recursion_depth or 1 << 30) if request.recurse else 1
         exists = False
-        for name in self._tree(root, depth, self._named()):
+        for name in self._walk(root, depth, self._list_virtual_paths()):
             exists = True
-            yield self._described(name, "." if name == root else name.removeprefix(root).lstrip("/"))
+            yield self._build_file_info(name, "." if name == root else name.removeprefix(root).lstrip("/"))
         if not exists:
-            raise Fault("UNKNOWN", f"lstat {root}: no such file or directory")
+            raise TalosRpcError("UNKNOWN", f"lstat {root}: no such file or directory")
 
-    def _tree(self, name: str, depth: int, named: set[str]) -> Iterator[str]:
-        host_path = self._volume_path(name)
-        if host_path is None and name not in named:
+    def _walk(self, name: str, depth: int, virtual_paths: set[str]) -> Iterator[str]:
+        host_path = self._resolve_volume_path(name)
+        if host_path is None and name not in virtual_paths:
             return
         yield name
         if depth == 0:
             return
-        children = {PurePosixPath(path).name for path in named if path != name and _parent(path) == name}
+        children = {
+            PurePosixPath(path).name for path in virtual_paths if path != name and _parent(path) == name
+        }
         if host_path is not None and host_path.is_dir():
             children |= {entry.name for entry in host_path.iterdir()}
         for child in sorted(children):
-            yield from self._tree(f"{name.rstrip('/')}/{child}", depth - 1, named)
+            yield from self._walk(f"{name.rstrip('/')}/{child}", depth - 1, virtual_paths)
 
-    def _described(self, name: str, relative: str) -> Any:
-        host_path = self._volume_path(name)
-        is_dir = name not in self._files() if host_path is None else host_path.is_dir()
+    def _build_file_info(self, name: str, relative: str) -> Any:
+        host_path = self._resolve_volume_path(name)
+        is_dir = name not in self._get_virtual_files() if host_path is None else host_path.is_dir()
         info = pb.FileInfo(name=name, relative_name=relative, is_dir=is_dir)
-        info.mode = (DIRECTORY | 0o755) if is_dir else 0o644
+        info.mode = (MODE_DIR | 0o755) if is_dir else 0o644
         if host_path is not None:
             stat = host_path.lstat()
             info.size, info.modified = stat.st_size, int(stat.st_mtime)
-            info.mode = (DIRECTORY if is_dir else 0) | (stat.st_mode & 0o777)
+            info.mode = (MODE_DIR if is_dir else 0) | (stat.st_mode & 0o777)
         return info
 
-    async def Mounts(self, request: Any, caller: Caller) -> Any:
+    async def Mounts(self, request: Any, caller: TalosCaller) -> Any:
         """List the mounted volumes with their sizes."""
         stats = []
-        for volume in volumes(self._machine):
+        for volume in list_volumes(self._machine):
             if volume.mounted_at:
-                used = await asyncio.to_thread(_used, folder_of(self._machine, volume.mounted_at))
+                used = await asyncio.to_thread(
+                    _measure_used_bytes, to_host_path(self._machine, volume.mounted_at)
+                )
                 stats.append(
                     pb.MountStat(
                         filesystem=volume.partition,
@@ -126,7 +130,7 @@ class FileCalls:
         return pb.MountsResponse(messages=[pb.Mounts(stats=stats)])
 
 
-def _used(folder: Path) -> int:
+def _measure_used_bytes(folder: Path) -> int:
     """Return the total apparent size of the files under a directory."""
     total = 0
     for host_path, _, names in os.walk(folder):

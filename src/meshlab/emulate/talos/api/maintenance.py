@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
-from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.api.errors import TalosRpcError
 
 SERVICES = ("machine.MachineService", "storage.StorageService", "cosi.resource.State")
-FOR_ADMINISTRATORS = ("Version", "Upgrade", "Reset", "MetaWrite", "MetaDelete")
+SIDEROLINK_ONLY_METHODS = ("Version", "Upgrade", "Reset", "MetaWrite", "MetaDelete")
 """Always rejected, because SideroLink calls do not pass through this check."""
-MODES = ("AUTO", "REBOOT", "TRY")
+APPLY_MODES = ("AUTO", "REBOOT", "TRY")
 
 
-def admit(service: str, method: str) -> None:
+def check_method(service: str, method: str) -> None:
     """Raise `TalosRpcError` unless the maintenance server implements the method."""
     if service not in SERVICES:
-        raise Fault("UNIMPLEMENTED", f"unknown service {service}")
-    if method in FOR_ADMINISTRATORS:
-        raise Fault("UNIMPLEMENTED", "API is not implemented in maintenance mode")
+        raise TalosRpcError("UNIMPLEMENTED", f"unknown service {service}")
+    if method in SIDEROLINK_ONLY_METHODS:
+        raise TalosRpcError("UNIMPLEMENTED", "API is not implemented in maintenance mode")
     if service == SERVICES[0] and method != "ApplyConfiguration":
-        raise Fault("UNIMPLEMENTED", f"method {method} not implemented")
+        raise TalosRpcError("UNIMPLEMENTED", f"method {method} not implemented")
 
 
-def admit_mode(mode: str) -> None:
+def check_apply_mode(mode: str) -> None:
     """Raise `TalosRpcError` unless the maintenance server supports the apply mode."""
-    if mode not in MODES:
+    if mode not in APPLY_MODES:
         flag_value = mode.lower().replace("_", "-")
-        raise Fault(
+        raise TalosRpcError(
             "UNIMPLEMENTED", f"apply configuration --mode='{flag_value}' is not supported in maintenance mode"
         )

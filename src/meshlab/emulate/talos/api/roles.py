@@ -13,7 +13,7 @@ _READERS = frozenset({ADMIN, OPERATOR, READER})
 _OPERATORS = frozenset({ADMIN, OPERATOR})
 _ADMINS = frozenset({ADMIN})
 
-_MACHINE = {
+_MACHINE_METHOD_ROLES = {
     "EtcdAlarmDisarm": _OPERATORS,
     "EtcdDefragment": _OPERATORS,
     "Reboot": _OPERATORS,
@@ -45,8 +45,8 @@ _MACHINE = {
     "Version": _READERS,
 }
 
-ALLOWED: dict[str, frozenset[str]] = {
-    **{f"/machine.MachineService/{method}": roles for method, roles in _MACHINE.items()},
+ALLOWED_ROLES: dict[str, frozenset[str]] = {
+    **{f"/machine.MachineService/{method}": roles for method, roles in _MACHINE_METHOD_ROLES.items()},
     "/machine.ImageService/List": _READERS,
     "/machine.ImageService/Pull": _OPERATORS,
     "/cluster.ClusterService/HealthCheck": _READERS,
@@ -61,4 +61,4 @@ ALLOWED: dict[str, frozenset[str]] = {
 
 def may_call(path: str, roles: frozenset[str]) -> bool:
     """Return whether any of the roles may call a method. Unlisted methods require ``os:admin``."""
-    return bool(ALLOWED.get(path, _ADMINS) & roles)
+    return bool(ALLOWED_ROLES.get(path, _ADMINS) & roles)

@@ -16,21 +16,21 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.errors import Fault, from_exception, in_weather
-from meshlab.emulate.talos.api.tls import Caller, TlsFront
+from meshlab.emulate.talos.api.errors import TalosRpcError, call_with_fault, from_exception
+from meshlab.emulate.talos.api.tls import TalosCaller, TlsTerminator
 from meshlab.live import rpc
 from meshlab.live.talos.channel import TALOS_PORT
-from meshlab.live.talos.config_schema.minors import minor
+from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.pki import CertificateAndKey
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 FAN_OUT_PACKAGES = ("machine.MachineService", "cluster.", "inspect.", "storage.", "time.")
 
 
 @dataclass(frozen=True)
-class Call:
+class RpcMethod:
     """A gRPC method and its response message class."""
 
     service: str
@@ -49,10 +49,10 @@ class Call:
 class TalosApi:
     """The server on a machine's port 50000, equivalent to apid."""
 
-    def __init__(self, machine: Host) -> None:
+    def __init__(self, machine: MachineProtocol) -> None:
         self._machine = machine
         self._server: Any = None
-        self._front: TlsFront | None = None
+        self._front: TlsTerminator | None = None
         self._implementations: dict[str, Any] = {}
         self._maintenance = False
 
@@ -78,8 +78,8 @@ class TalosApi:
             ("grpc.http2.min_ping_interval_without_data_ms", 5_000),
         ]
         self._server = grpc.aio.server(options=options)
-        self._server.add_generic_rpc_handlers(self._handlers())
-        self._front = TlsFront(self._machine.directory)
+        self._server.add_generic_rpc_handlers(self._build_handlers())
+        self._front = TlsTerminator(self._machine.directory)
         self._server.add_insecure_port(self._front.backend)
         await self._server.start()
         self._maintenance = False
@@ -102,18 +102,18 @@ class TalosApi:
         if server is not None:
             await server.stop(None)
 
-    def show_maintenance(self) -> None:
+    def enter_maintenance_mode(self) -> None:
         """Serve a self-signed certificate and grant unauthenticated callers the reader role."""
         if self._front is not None:
-            certificate = machine_pki.maintenance_certificate(self._machine)
-            self._front.show(certificate, client_ca=None, roles=frozenset({talos_roles.READER}))
+            certificate = machine_pki.issue_maintenance_certificate(self._machine)
+            self._front.set_certificate(certificate, client_ca=None, roles=frozenset({talos_roles.READER}))
             self._maintenance = True
-            self._machine.kernel.write(machine_pki.announcement(certificate))
+            self._machine.kernel.write(machine_pki.format_certificate_log(certificate))
 
-    def show(self, certificate: CertificateAndKey, *, client_ca: str) -> None:
+    def enable_mutual_tls(self, certificate: CertificateAndKey, *, client_ca: str) -> None:
         """Serve this certificate and require client certificates. Drop any maintenance-mode connections."""
         if self._front is not None:
-            self._front.show(certificate, client_ca=client_ca)
+            self._front.set_certificate(certificate, client_ca=client_ca)
             if self._maintenance:
                 self._maintenance = False
                 # The delay lets the ApplyConfiguration response reach the client.
@@ -121,40 +121,42 @@ class TalosApi:
 
     # --- handlers
 
-    def _handlers(self) -> tuple[Any, ...]:
-        from meshlab.emulate.talos.api.services import implementations
+    def _build_handlers(self) -> tuple[Any, ...]:
+        from meshlab.emulate.talos.api.services import create_handlers
 
         handlers = []
-        for service, implementation in implementations(self._machine):
+        for service, implementation in create_handlers(self._machine):
             self._implementations[service.full_name] = implementation
-            wrapped = _Wrapped()
-            for method, _, _, reply in rpc.methods(service):
+            wrapped = _WrappedService()
+            for method, _, _, reply in rpc.iter_methods(service):
                 if not hasattr(implementation, method.name):
                     continue
-                call = Call(service.full_name, method.name, reply)
+                call = RpcMethod(service.full_name, method.name, reply)
                 if method.server_streaming:
-                    setattr(wrapped, method.name, self._streaming(call))
+                    setattr(wrapped, method.name, self._wrap_streaming(call))
                 else:
-                    setattr(wrapped, method.name, self._unary(call))
-            handlers.append(rpc.handler(service, wrapped))
+                    setattr(wrapped, method.name, self._wrap_unary(call))
+            handlers.append(rpc.create_handler(service, wrapped))
         return tuple(handlers)
 
-    def _unary(self, call: Call) -> Any:
+    def _wrap_unary(self, call: RpcMethod) -> Any:
         async def handle(request: Any, context: Any) -> Any:
             try:
-                caller, metadata = self._admit(call, context)
-                injected_fault = self._machine.site.weather.strikes("talos")
-                return await in_weather(injected_fault, lambda: self.route(call, request, caller, metadata))
+                caller, metadata = self._authorize(call, context)
+                injected_fault = self._machine.site.api_faults.draw_fault("talos")
+                return await call_with_fault(
+                    injected_fault, lambda: self.route(call, request, caller, metadata)
+                )
             except Exception as error:
                 fault = from_exception(error)
                 await context.abort(fault.status, fault.message)
 
         return handle
 
-    def _streaming(self, call: Call) -> Any:
+    def _wrap_streaming(self, call: RpcMethod) -> Any:
         async def handle(request: Any, context: Any) -> AsyncIterator[Any]:
             try:
-                caller, metadata = self._admit(call, context)
+                caller, metadata = self._authorize(call, context)
                 async with contextlib.aclosing(self.route_stream(call, request, caller, metadata)) as items:
                     async for item in items:
                         yield item
@@ -164,36 +166,36 @@ class TalosApi:
 
         return handle
 
-    def _admit(self, call: Call, context: Any) -> tuple[Caller, dict[str, list[str]]]:
+    def _authorize(self, call: RpcMethod, context: Any) -> tuple[TalosCaller, dict[str, list[str]]]:
         metadata: dict[str, list[str]] = {}
         for key, value in context.invocation_metadata() or ():
             metadata.setdefault(key, []).append(value if isinstance(value, str) else value.decode())
-        caller = self._front.caller(str(context.peer())) if self._front is not None else None
+        caller = self._front.get_caller(str(context.peer())) if self._front is not None else None
         if caller is None:
-            raise Fault("UNAUTHENTICATED", "no client certificate")
+            raise TalosRpcError("UNAUTHENTICATED", "no client certificate")
         if talos_roles.IMPERSONATOR in caller.roles:
-            caller = Caller(frozenset(metadata.get("talos-role", [])), caller.address)
-        release = minor(self._machine.talos_version)
-        if call.service in release.lacking_services:
-            raise Fault("UNIMPLEMENTED", f"unknown service {call.service}")
-        if self._maintenance and release.own_maintenance_api:
-            maintenance.admit(call.service, call.name)
+            caller = TalosCaller(frozenset(metadata.get("talos-role", [])), caller.address)
+        release = get_minor(self._machine.talos_version)
+        if call.service in release.unsupported_services:
+            raise TalosRpcError("UNIMPLEMENTED", f"unknown service {call.service}")
+        if self._maintenance and release.separate_maintenance_api:
+            maintenance.check_method(call.service, call.name)
         elif not talos_roles.may_call(call.path, caller.roles):
-            raise Fault("PERMISSION_DENIED", "not authorized")
+            raise TalosRpcError("PERMISSION_DENIED", "not authorized")
         return caller, metadata
 
-    async def perform(self, call: Call, request: Any, caller: Caller) -> Any:
+    async def perform(self, call: RpcMethod, request: Any, caller: TalosCaller) -> Any:
         """Make a unary call on this machine."""
         return await getattr(self._implementations[call.service], call.name)(request, caller)
 
-    def perform_stream(self, call: Call, request: Any, caller: Caller) -> AsyncIterator[Any]:
+    def perform_stream(self, call: RpcMethod, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Make a streaming call on this machine."""
         items: AsyncIterator[Any] = getattr(self._implementations[call.service], call.name)(request, caller)
         return items
 
     # --- routing
 
-    def _targets(self, call: Call, metadata: dict[str, list[str]]) -> tuple[list[str], bool]:
+    def _parse_targets(self, call: RpcMethod, metadata: dict[str, list[str]]) -> tuple[list[str], bool]:
         """Return the target nodes (empty for this machine) and whether to aggregate their replies.
 
         An unconfigured machine ignores routing metadata (v1.13.9 apid, NodeRoutingDisabled).
@@ -206,13 +208,15 @@ class TalosApi:
             return [], False
         if nodes:
             if not call.fans_out:
-                raise Fault("INVALID_ARGUMENT", f"one-2-many proxying is not supported for {call.path}")
+                raise TalosRpcError(
+                    "INVALID_ARGUMENT", f"one-2-many proxying is not supported for {call.path}"
+                )
             return nodes, True
         if len(node) > 1:
-            raise Fault("INVALID_ARGUMENT", "node metadata must be single-valued")
+            raise TalosRpcError("INVALID_ARGUMENT", "node metadata must be single-valued")
         return node, False
 
-    def _target(self, name: str) -> Host:
+    def _resolve_target(self, name: str) -> MachineProtocol:
         """Return the named machine. Raise `TalosRpcError` if it is unreachable or this machine may not forward."""
         machine = self._machine
         local_names = (
@@ -225,46 +229,48 @@ class TalosApi:
             return machine
         config = machine.config
         if config is None or not config.is_control_plane:
-            raise Fault("PERMISSION_DENIED", "no request forwarding")
+            raise TalosRpcError("PERMISSION_DENIED", "no request forwarding")
         target = machine.site.find(name)
         usable = (
             target is not None
             and target.config is not None
             and target.api.listening
-            and machine_pki.know(config, target.config)
+            and machine_pki.trust_each_other(config, target.config)
         )
-        if target is None or not usable or not machine.site.both_ways(machine.name, target.name):
-            raise Fault("UNAVAILABLE", f"connection error: {name} does not answer")
+        if target is None or not usable or not machine.site.can_connect(machine.name, target.name):
+            raise TalosRpcError("UNAVAILABLE", f"connection error: {name} does not answer")
         return target
 
-    async def _reach(self, name: str) -> Host:
+    async def _connect(self, name: str) -> MachineProtocol:
         try:
-            return self._target(name)
-        except Fault as fault:
+            return self._resolve_target(name)
+        except TalosRpcError as fault:
             if fault.code == "UNAVAILABLE":  # like apid, time out on an unreachable machine
                 await asyncio.sleep(self._machine.site.timings.proxy_timeout_s)
             raise
 
-    async def route(self, call: Call, request: Any, caller: Caller, metadata: dict[str, list[str]]) -> Any:
+    async def route(
+        self, call: RpcMethod, request: Any, caller: TalosCaller, metadata: dict[str, list[str]]
+    ) -> Any:
         """Run a unary call locally, or on the nodes named in its metadata."""
-        targets, aggregate = self._targets(call, metadata)
+        targets, aggregate = self._parse_targets(call, metadata)
         if not targets:
             return await self.perform(call, request, caller)
         if not aggregate:
-            target = await self._reach(targets[0])
+            target = await self._connect(targets[0])
             return await target.api.perform(call, request, caller)
         merged = call.reply()
 
         async def call_node(name: str) -> Any:
             try:
-                return await (await self._reach(name)).api.perform(call, request, caller)
+                return await (await self._connect(name)).api.perform(call, request, caller)
             except Exception as error:
                 return from_exception(error)
 
         for name, reply in zip(
             targets, await asyncio.gather(*(call_node(name) for name in targets)), strict=True
         ):
-            if isinstance(reply, Fault):
+            if isinstance(reply, TalosRpcError):
                 _mark_failed(merged.messages.add().metadata, name, reply)
                 continue
             for message in reply.messages:
@@ -273,30 +279,30 @@ class TalosApi:
         return merged
 
     async def route_stream(
-        self, call: Call, request: Any, caller: Caller, metadata: dict[str, list[str]]
+        self, call: RpcMethod, request: Any, caller: TalosCaller, metadata: dict[str, list[str]]
     ) -> AsyncGenerator[Any, None]:
         """Run a streaming call locally, or on the nodes named in its metadata."""
-        targets, aggregate = self._targets(call, metadata)
+        targets, aggregate = self._parse_targets(call, metadata)
         if not targets:
             async for item in self.perform_stream(call, request, caller):
                 yield item
             return
         if not aggregate:
-            target = await self._reach(targets[0])
+            target = await self._connect(targets[0])
             async for item in target.api.perform_stream(call, request, caller):
                 yield item
             return
-        async for item in self._merged(call, request, caller, targets):
+        async for item in self._merge_streams(call, request, caller, targets):
             yield item
 
-    async def _merged(
-        self, call: Call, request: Any, caller: Caller, targets: list[str]
+    async def _merge_streams(
+        self, call: RpcMethod, request: Any, caller: TalosCaller, targets: list[str]
     ) -> AsyncIterator[Any]:
         queue: asyncio.Queue[Any] = asyncio.Queue(maxsize=64)
 
         async def follow(name: str) -> None:
             try:
-                target = await self._reach(name)
+                target = await self._connect(name)
                 async for item in target.api.perform_stream(call, request, caller):
                     copy = call.reply()
                     copy.CopyFrom(item)
@@ -323,11 +329,11 @@ class TalosApi:
             await asyncio.gather(*tasks, return_exceptions=True)
 
 
-class _Wrapped:
+class _WrappedService:
     """Holds the wrapped methods of one service."""
 
 
-def _mark_failed(metadata: Any, node: str, fault: Fault) -> None:
+def _mark_failed(metadata: Any, node: str, fault: TalosRpcError) -> None:
     metadata.hostname = node
     metadata.error = f"rpc error: code = {fault.go_code} desc = {fault.message}"
     metadata.status.code = fault.status.value[0]

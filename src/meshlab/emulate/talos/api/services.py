@@ -18,25 +18,25 @@ from meshlab.live._generated import (
 )
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 
-def _service(module: Any, name: str) -> Any:
+def _get_descriptor(module: Any, name: str) -> Any:
     return module.DESCRIPTOR.services_by_name[name]
 
 
-ANSWERS: tuple[tuple[Any, Any], ...] = (
-    (_service(machine_pb2, "MachineService"), MachineCalls),
-    (_service(lifecycle_pb2, "LifecycleService"), LifecycleCalls),
-    (_service(lifecycle_pb2, "ImageService"), ImageCalls),
-    (_service(cluster_pb2, "ClusterService"), ClusterCalls),
-    (_service(storage_pb2, "StorageService"), StorageCalls),
-    (_service(time_pb2, "TimeService"), TimeCalls),
-    (_service(cosi_resource_pb2, "State"), StateCalls),
+SERVICE_HANDLERS: tuple[tuple[Any, Any], ...] = (
+    (_get_descriptor(machine_pb2, "MachineService"), MachineCalls),
+    (_get_descriptor(lifecycle_pb2, "LifecycleService"), LifecycleCalls),
+    (_get_descriptor(lifecycle_pb2, "ImageService"), ImageCalls),
+    (_get_descriptor(cluster_pb2, "ClusterService"), ClusterCalls),
+    (_get_descriptor(storage_pb2, "StorageService"), StorageCalls),
+    (_get_descriptor(time_pb2, "TimeService"), TimeCalls),
+    (_get_descriptor(cosi_resource_pb2, "State"), StateCalls),
 )
 """Pairs of service descriptor and handler class."""
 
 
-def implementations(machine: Host) -> list[tuple[Any, Any]]:
+def create_handlers(machine: MachineProtocol) -> list[tuple[Any, Any]]:
     """Return each service's descriptor with a handler instance for this machine."""
-    return [(service, handler_class(machine)) for service, handler_class in ANSWERS]
+    return [(service, handler_class(machine)) for service, handler_class in SERVICE_HANDLERS]

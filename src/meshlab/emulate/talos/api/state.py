@@ -7,57 +7,59 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cosi.store import matches, pb, watch_events
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.errors import Fault
-from meshlab.emulate.talos.api.tls import Caller
+from meshlab.emulate.talos.api.errors import TalosRpcError
+from meshlab.emulate.talos.api.tls import TalosCaller
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import Host
+    from meshlab.emulate.talos.environment import MachineProtocol
 
 
 class StateCalls:
     """``cosi.resource.State`` of one machine."""
 
-    def __init__(self, machine: Host) -> None:
+    def __init__(self, machine: MachineProtocol) -> None:
         self._machine = machine
 
-    def _allow(self, request: Any, caller: Caller) -> None:
+    def _authorize(self, request: Any, caller: TalosCaller) -> None:
         store = self._machine.store
         kind = store.kinds.get(request.type)
         if kind is None:
-            raise Fault("PERMISSION_DENIED", f'resource type "{request.type}" is not supported')
+            raise TalosRpcError("PERMISSION_DENIED", f'resource type "{request.type}" is not supported')
         if kind.sensitive and talos_roles.ADMIN not in caller.roles:
-            raise Fault("PERMISSION_DENIED", "not authorized")
+            raise TalosRpcError("PERMISSION_DENIED", "not authorized")
         if request.namespace not in store.namespaces:
-            raise Fault("PERMISSION_DENIED", f'namespace "{request.namespace}" is not supported')
+            raise TalosRpcError("PERMISSION_DENIED", f'namespace "{request.namespace}" is not supported')
 
-    async def Get(self, request: Any, caller: Caller) -> Any:
-        self._allow(request, caller)
+    async def Get(self, request: Any, caller: TalosCaller) -> Any:
+        self._authorize(request, caller)
         store = self._machine.store
         resource = store.get(store.kinds[request.type], request.id, request.namespace)
         if resource is None:
             path = f"{request.namespace}/{request.id}"
-            raise Fault("NOT_FOUND", f"resource {request.type}({path}@undefined) doesn't exist")
-        return pb.GetResponse(resource=store.written(resource))
+            raise TalosRpcError("NOT_FOUND", f"resource {request.type}({path}@undefined) doesn't exist")
+        return pb.GetResponse(resource=store.ensure_yaml(resource))
 
-    async def List(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
+    async def List(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream the resources of a type that match the queries."""
-        self._allow(request, caller)
+        self._authorize(request, caller)
         store = self._machine.store
         for resource in store.list(request.namespace, request.type):
             if matches(resource, request.options):
-                yield pb.ListResponse(resource=store.written(resource))
+                yield pb.ListResponse(resource=store.ensure_yaml(resource))
 
-    async def Watch(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
+    async def Watch(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream existing resources and subsequent changes until the machine goes down."""
-        self._allow(request, caller)
+        self._authorize(request, caller)
         by_id = request.HasField("id")
         if by_id and (request.options.bootstrap_contents or request.options.label_query):
-            raise Fault("UNIMPLEMENTED", "a watch by id takes neither bootstrap contents nor label queries")
+            raise TalosRpcError(
+                "UNIMPLEMENTED", "a watch by id takes neither bootstrap contents nor label queries"
+            )
         async for reply in watch_events(self._machine.store, request):
             yield reply
 
-    async def Create(self, request: Any, caller: Caller) -> Any:
+    async def Create(self, request: Any, caller: TalosCaller) -> Any:
         """Reject the call: the state is read-only."""
-        raise Fault("PERMISSION_DENIED", "write access is not allowed")
+        raise TalosRpcError("PERMISSION_DENIED", "write access is not allowed")
 
     Update = Destroy = Create

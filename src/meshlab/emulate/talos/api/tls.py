@@ -12,22 +12,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.network.hidden import Front
+from meshlab.emulate.network.hidden import UnixSocketProxy
 from meshlab.live.key_pair import load_pair
 from meshlab.live.talos import pki
 
-CLIENT_AUTH = "1.3.6.1.5.5.7.3.2"
+CLIENT_AUTH_OID = "1.3.6.1.5.5.7.3.2"
 
 
 @dataclass(frozen=True)
-class Caller:
+class TalosCaller:
     """A client's roles (the organizations in its certificate) and source address."""
 
     roles: frozenset[str]
     address: str = ""
 
 
-class _Handshake(ssl.SSLObject):
+class _AlertCapturingSslObject(ssl.SSLObject):
     """Attaches OpenSSL's pending TLS alert to the error when a handshake fails."""
 
     outgoing: ssl.MemoryBIO
@@ -42,18 +42,18 @@ class _Handshake(ssl.SSLObject):
             raise
 
 
-class _Context(ssl.SSLContext):
+class _AlertCapturingContext(ssl.SSLContext):
     """Captures TLS alerts. Go sends one when it rejects a certificate, whereas asyncio just closes the connection."""
 
-    sslobject_class = _Handshake
+    sslobject_class = _AlertCapturingSslObject
 
-    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *more: Any, **named: Any) -> Any:
-        ssl_object = super().wrap_bio(incoming, outgoing, *more, **named)
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *args: Any, **kwargs: Any) -> Any:
+        ssl_object = super().wrap_bio(incoming, outgoing, *args, **kwargs)
         ssl_object.outgoing = outgoing  # type: ignore[attr-defined]
         return ssl_object
 
 
-class TlsFront:
+class TlsTerminator:
     """Accepts TLS connections and forwards them as plaintext to an in-process gRPC server.
 
     Parameters
@@ -68,17 +68,17 @@ class TlsFront:
     """
 
     def __init__(self, folder: Path | None = None) -> None:
-        self._front = Front(folder, admit=self._admit)
+        self._front = UnixSocketProxy(folder, admit=self._authenticate)
         self.backend = f"unix:{self._front.server}"
         self._context: ssl.SSLContext | None = None
         self._maintenance_roles: frozenset[str] = frozenset()
 
-    def caller(self, peer: str) -> Caller | None:
+    def get_caller(self, peer: str) -> TalosCaller | None:
         """Return the caller for a gRPC peer name, or None if the peer is unknown."""
-        identity = self._front.behind(peer.removeprefix("unix:"))
-        return identity if isinstance(identity, Caller) else None
+        identity = self._front.get_identity(peer.removeprefix("unix:"))
+        return identity if isinstance(identity, TalosCaller) else None
 
-    def show(
+    def set_certificate(
         self,
         certificate: pki.CertificateAndKey,
         *,
@@ -90,7 +90,7 @@ class TlsFront:
         With ``client_ca`` (PEM), require a client certificate from that CA. Otherwise grant ``roles`` to every
         caller.
         """
-        context = _Context(ssl.PROTOCOL_TLS_SERVER)
+        context = _AlertCapturingContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(["h2"])
         load_pair(
@@ -114,9 +114,9 @@ class TlsFront:
         """Close all connections."""
         self._front.drop()
 
-    async def _admit(
+    async def _authenticate(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str
-    ) -> Caller | None:
+    ) -> TalosCaller | None:
         if self._context is None:
             return None
         # asyncio closes the socket when the handshake fails, so keep a duplicate for sending the alert.
@@ -129,13 +129,13 @@ class TlsFront:
                 raise
         return self._identify(writer.get_extra_info("ssl_object"), address)
 
-    def _identify(self, session: Any, address: str) -> Caller | None:
+    def _identify(self, session: Any, address: str) -> TalosCaller | None:
         from cryptography import x509
 
         data = session.getpeercert(binary_form=True)
         if data is None:
-            return Caller(self._maintenance_roles, address)
+            return TalosCaller(self._maintenance_roles, address)
         certificate = x509.load_der_x509_certificate(data)
-        if pki.extended_usages(certificate) != [CLIENT_AUTH]:
+        if pki.extended_usages(certificate) != [CLIENT_AUTH_OID]:
             return None  # apid requires clientAuth as the only extended key usage
-        return Caller(frozenset(pki.organizations(certificate)), address)
+        return TalosCaller(frozenset(pki.organizations(certificate)), address)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.parsing.coercion import mapping, mappings, number, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string
 
 INSTANCES = ("aws_instance", "aws_spot_instance_request")
 """Resource types that create one machine each."""
@@ -19,7 +19,7 @@ INDEX_OF = "index of "
 _MODULE = re.compile(r'(module\.[\w-]+)(?:\["?([^\]"]*)"?\])?')
 _PATH = re.compile(r'(?:^|\.)(?:module|data|aws_\w+)\.([\w-]+)(?:\["?([^\]"]*)"?\])?')
 _LOCAL = re.compile(r"(?:module\.[\w-]+\.)*(local\.[\w-]+)")
-_SAYS_NOTHING = {"this", "main", "default"}
+_GENERIC_NAMES = {"this", "main", "default"}
 _KEY = re.compile(r"\[\"?([^\]\"]*)\"?\]$")
 
 
@@ -30,7 +30,7 @@ class Resource:
     type: str
     address: str
     values: Mapping[str, Any]
-    refers: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    references: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     data: bool = False
 
     @property
@@ -39,7 +39,7 @@ class Resource:
         match = _KEY.search(self.address)
         return match[1] if match else ""
 
-    def key_by(self, reference: str) -> str | None:
+    def resolve_index(self, reference: str) -> str | None:
         """Return the resource or module index that a reference denotes, or None."""
         if reference.startswith(OWN_INDEX):
             return self.key
@@ -56,11 +56,11 @@ class Resource:
     def path(self) -> str:
         """The address as a name, without generic parts: ``module.pool[1].aws_instance.this`` is ``pool-1``."""
         words = _PATH.findall(self.address)
-        meaningful = [(name, key) for name, key in words if name not in _SAYS_NOTHING] or words[-1:]
+        meaningful = [(name, key) for name, key in words if name not in _GENERIC_NAMES] or words[-1:]
         return "-".join(part for pair in meaningful for part in pair if part)
 
     @property
-    def called(self) -> str:
+    def display_name(self) -> str:
         """The ``meshlab:machine`` tag, the ``Name`` tag, or the last part of the address."""
         tag = self.tags.get("meshlab:machine") or self.tags.get("Name")
         if isinstance(tag, str) and tag:
@@ -70,19 +70,19 @@ class Resource:
     @property
     def tags(self) -> Mapping[str, Any]:
         """The tags, including the provider's default tags."""
-        return {**mapping(self.values.get("tags_all")), **mapping(self.values.get("tags"))}
+        return {**as_mapping(self.values.get("tags_all")), **as_mapping(self.values.get("tags"))}
 
     def text(self, name: str) -> str:
         """Return a string attribute, or an empty string if it is missing or unknown."""
-        return text(self.values.get(name))
+        return as_string(self.values.get(name))
 
     def number(self, name: str) -> float:
         """Return a numeric attribute, or 0."""
-        return number(self.values.get(name))
+        return as_number(self.values.get(name))
 
     def blocks(self, name: str) -> list[dict[str, Any]]:
         """Return the nested blocks with a name."""
-        return mappings(self.values.get(name))
+        return as_mappings(self.values.get(name))
 
 
 @dataclass(frozen=True)
@@ -91,47 +91,47 @@ class Resources:
 
     all: tuple[Resource, ...]
     region: str = ""
-    unfollowed: dict[tuple[str, str], str] = field(default_factory=dict)
+    unresolved_locals: dict[tuple[str, str], str] = field(default_factory=dict)
     """The local value that blocked `find_referenced`, by resource and attribute.
 
     A plan's configuration does not hold `locals` (developer.hashicorp.com/terraform/internals/json-format).
     """
-    _ties: dict[tuple[str, tuple[str, ...]], dict[str, list[Resource]]] = field(default_factory=dict)
+    _referrers: dict[tuple[str, tuple[str, ...]], dict[str, list[Resource]]] = field(default_factory=dict)
 
-    def of(self, *types: str) -> Iterator[Resource]:
+    def find_by_type(self, *types: str) -> Iterator[Resource]:
         """Return the resources of the given types."""
         return (resource for resource in self.all if resource.type in types)
 
-    def linked(self, one: Resource, attribute: str, *types: str) -> list[Resource]:
+    def find_referenced(self, resource: Resource, attribute: str, *types: str) -> list[Resource]:
         """Return the resources that an attribute refers to, by id or else by configuration reference."""
-        value = one.values.get(attribute)
+        value = resource.values.get(attribute)
         ids = value if isinstance(value, list) else [str(value) if isinstance(value, int) else value]
         targets = [self._by_id[i] for i in ids if isinstance(i, str) and i in self._by_id]
         if not targets and not any(isinstance(i, str) and i for i in ids):
-            targets = list(self._referred(one, attribute))
+            targets = list(self._follow_references(resource, attribute))
         return [other for other in targets if not types or other.type in types]
 
-    def tied(self, one: Resource, attribute: str, *types: str) -> list[Resource]:
+    def find_referrers(self, resource: Resource, attribute: str, *types: str) -> list[Resource]:
         """Return the resources of the given types whose attribute refers to this one."""
         key = attribute, types
-        if key not in self._ties:
+        if key not in self._referrers:
             referrers: dict[str, list[Resource]] = {}
-            for other in self.of(*types):
-                for named in self.linked(other, attribute):
+            for other in self.find_by_type(*types):
+                for named in self.find_referenced(other, attribute):
                     referrers.setdefault(named.address, []).append(other)
-            self._ties[key] = referrers
-        return self._ties[key].get(one.address, [])
+            self._referrers[key] = referrers
+        return self._referrers[key].get(resource.address, [])
 
     def by_id(self, value: Any) -> Resource | None:
         """Return the resource with an id or ARN."""
         return self._by_id.get(value) if isinstance(value, str) else None
 
-    def _referred(self, one: Resource, attribute: str) -> Iterator[Resource]:
-        names = one.refers.get(attribute, ())
-        key = next(filter(None, map(one.key_by, names)), None)
+    def _follow_references(self, resource: Resource, attribute: str) -> Iterator[Resource]:
+        names = resource.references.get(attribute, ())
+        key = next(filter(None, map(resource.resolve_index, names)), None)
         for name in dict.fromkeys(names):
-            if (local := _LOCAL.fullmatch(name)) and one.values.get(attribute, "not known yet"):
-                self.unfollowed.setdefault((one.base, attribute), local[1])
+            if (local := _LOCAL.fullmatch(name)) and resource.values.get(attribute, "not known yet"):
+                self.unresolved_locals.setdefault((resource.base, attribute), local[1])
             others = self._by_base.get(name, [])
             if key is None or len(others) < 2:
                 yield from others
@@ -141,7 +141,7 @@ class Resources:
                 yield from (other for other in others if other.key == key)
 
     @cached_property
-    def where(self) -> str:
+    def effective_region(self) -> str:
         """The provider's region, else that of any zone or ARN."""
         if self.region:
             return self.region

@@ -15,34 +15,43 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.importers.configs.aws.resources import Resource
-from meshlab.importers.configs.hcl.functions import PLAIN_TYPES, converted
-from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Attribute, Block, Body, Scope, keyed
+from meshlab.importers.configs.hcl.functions import PLAIN_TYPES, convert_to_type
+from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Attribute, Block, Body, Scope, iteration_pairs
 from meshlab.importers.configs.hcl.templates import Functions
 from meshlab.importers.configs.hcl.values import (
-    Id,
     Lazy,
     PartialText,
+    PlaceholderId,
     Set,
     Unknown,
+    first_unknown,
     number,
     text,
-    truth,
-    unknown,
+    to_bool,
 )
-from meshlab.importers.configs.normalize import version_of
+from meshlab.importers.configs.normalize import normalize_version
 from meshlab.importers.configs.roles import EACH
 from meshlab.model.parsing import coercion
 
 Labels = tuple[str, str]
 """Type and name of a resource."""
-Given = Mapping[str, Callable[[], Any]]
+ModuleInputs = Mapping[str, Callable[[], Any]]
 """Variable values. They are lazy because one module's input may be another's output."""
-Modules = Callable[[str, str, str], tuple[str, Body] | None]
+ModuleLoader = Callable[[str, str, str], tuple[str, Body] | None]
 """Maps a caller's folder, a source and a module key (``pool.nodes``) to the module's folder and body, or None."""
 
-_MOST = 10_000
-_DEEPEST = 8
-_ABOUT = {"count", "for_each", "provider", "providers", "depends_on", "source", "version", "lifecycle"}
+_MAX_RESOURCES = 10_000
+_MAX_MODULE_DEPTH = 8
+_META_ARGUMENTS = {
+    "count",
+    "for_each",
+    "provider",
+    "providers",
+    "depends_on",
+    "source",
+    "version",
+    "lifecycle",
+}
 _IDS = ("id", "arn")
 _TALOS_DATA = (
     "talos_machine_configuration",
@@ -59,46 +68,48 @@ _PROVIDER = re.compile(r"([\w-]+(?:\.[\w-]+)?)\s*[=:]\s*([\w-]+(?:\.[\w-]+)?)")
 
 
 @dataclass
-class Worked:
+class HclEvaluation:
     """The resources evaluated so far and the values that could not be resolved."""
 
-    found: list[Resource] = field(default_factory=list)
-    uncounted: dict[str, str] = field(default_factory=dict)
+    resources: list[Resource] = field(default_factory=list)
+    unknown_counts: dict[str, str] = field(default_factory=dict)
     """The unresolved value that determines a block's instance count, by block address."""
     missing: dict[str, dict[str, None]] = field(default_factory=dict)
     """The uses of each unresolved value."""
-    zones: str = ""
+    zone_prefix: str = ""
     """The prefix of assumed availability zones: the region, or ``zone-`` if it is unknown."""
     region: str = ""
     versions: dict[str, str] = field(default_factory=dict)
     """Versions from conventionally named variables and locals."""
     root: str = "."
     functions: Functions = field(default_factory=lambda: Functions(None))
-    room: int = 400_000
+    value_budget: int = 400_000
     """The number of values that may still be visited."""
 
-    def needs(self, one: Unknown, where: str) -> None:
+    def record_missing(self, item: Unknown, where: str) -> None:
         """Record a use of an unresolved value."""
-        self.missing.setdefault(one.why, {})[where] = None
+        self.missing.setdefault(item.reason, {})[where] = None
 
 
-def worked_out(
-    body: Body, given: Mapping[str, Attribute], folder: str, modules: Modules, files: Path | None = None
-) -> Worked:
+def evaluate_configuration(
+    body: Body, inputs: Mapping[str, Attribute], folder: str, modules: ModuleLoader, files: Path | None = None
+) -> HclEvaluation:
     """Evaluate a root module with the given variable values."""
-    evaluation = Worked(root=folder, functions=Functions(files))
-    values = {name: lambda item=item: item.value({}) for name, item in given.items()}
+    evaluation = HclEvaluation(root=folder, functions=Functions(files))
+    values = {name: lambda item=item: item.value({}) for name, item in inputs.items()}
     root = _Module(body, values, "", folder, {}, evaluation, modules)
-    root.make()
+    root.evaluate()
     evaluation.region = root.regions.get("aws", "")
     return evaluation
 
 
-def overlay(body: Body, other: Body) -> None:
+def apply_override(body: Body, other: Body) -> None:
     """Merge an override into a body. Attributes are replaced individually, and blocks by type."""
-    kinds = {block.kind for block in _shown(other)}
+    kinds = {block.kind for block in _effective_blocks(other)}
     retained = [
-        block for block, shown in zip(body.blocks, _shown(body), strict=True) if shown.kind not in kinds
+        block
+        for block, shown in zip(body.blocks, _effective_blocks(body), strict=True)
+        if shown.kind not in kinds
     ]
     body.attributes |= other.attributes
     body.blocks = [*retained, *other.blocks]
@@ -108,87 +119,96 @@ class _Module:
     def __init__(
         self,
         body: Body,
-        given: Given,
+        inputs: ModuleInputs,
         prefix: str,
         folder: str,
         regions: Mapping[str, str],
-        worked: Worked,
-        modules: Modules,
+        evaluation: HclEvaluation,
+        modules: ModuleLoader,
     ) -> None:
         self.body = body
-        self.given = given
+        self.inputs = inputs
         self.prefix = prefix
         self.folder = folder
-        self.worked = worked
+        self.evaluation = evaluation
         self.modules = modules
         self.variables, self.calls, self.outputs = (
-            {block.labels[0]: block for block in body.of(kind) if block.labels}
+            {block.labels[0]: block for block in body.find_blocks(kind) if block.labels}
             for kind in ("variable", "module", "output")
         )
-        self.resources, self.asked = (
-            {(block.labels[0], block.labels[1]): block for block in body.of(kind) if len(block.labels) == 2}
+        self.resources, self.data_sources = (
+            {
+                (block.labels[0], block.labels[1]): block
+                for block in body.find_blocks(kind)
+                if len(block.labels) == 2
+            }
             for kind in ("resource", "data")
         )
-        self.locals = {name: item for b in body.of("locals") for name, item in b.body.attributes.items()}
-        self.made: dict[Labels, list[tuple[Any, Lazy]]] = {}
-        self.called: dict[str, list[tuple[Any, _Module]]] = {}
-        self.had: set[str] = set()
+        self.locals = {
+            name: item for b in body.find_blocks("locals") for name, item in b.body.attributes.items()
+        }
+        self.instances: dict[Labels, list[tuple[Any, Lazy]]] = {}
+        self.children: dict[str, list[tuple[Any, _Module]]] = {}
+        self.loaded_modules: set[str] = set()
         self.entry: dict[str, str] = {}
         self.scope: dict[str, Any] = {
             "var": Lazy(self._variable),
             "local": Lazy(lambda name: self._value(self.locals.get(name), f"local.{name}")),
             "module": Lazy(self._outputs),
-            "data": Lazy(lambda kind: Lazy(lambda name: self._answer(kind, name))),
-            "terraform": _partly("terraform", workspace="default"),
-            "path": _partly("path", root=".", module=os.path.relpath(folder or ".", worked.root)),
-            FUNCTIONS: worked.functions,
+            "data": Lazy(lambda kind: Lazy(lambda name: self._resolve_data_source(kind, name))),
+            "terraform": _partial_object("terraform", workspace="default"),
+            "path": _partial_object("path", root=".", module=os.path.relpath(folder or ".", evaluation.root)),
+            FUNCTIONS: evaluation.functions,
         }
         for kind in {kind for kind, _ in self.resources}:
-            self.scope[kind] = Lazy(partial(self._referred, kind))
+            self.scope[kind] = Lazy(partial(self._resolve_resource, kind))
         self.resources |= {
-            (f"data.{kind}", name): b for (kind, name), b in self.asked.items() if kind in _TALOS_DATA
+            (f"data.{kind}", name): b for (kind, name), b in self.data_sources.items() if kind in _TALOS_DATA
         }
         self.regions = {**regions, **dict(self._regions())}
 
-    def make(self) -> None:
+    def evaluate(self) -> None:
         """Evaluate every resource of this module and its child modules."""
         for labels, block in self.resources.items():
             for key, instance in self._instances(labels):
-                if len(self.worked.found) < _MOST:
-                    address = f"{self.prefix}{'.'.join(labels)}{_index(key)}"
-                    names = (*block.body.attributes, *(b.kind for b in _shown(block.body)), *_IDS)
-                    values = {name: instance[name] for name in dict.fromkeys(names) if name not in _ABOUT}
+                if len(self.evaluation.resources) < _MAX_RESOURCES:
+                    address = f"{self.prefix}{'.'.join(labels)}{_format_index(key)}"
+                    names = (*block.body.attributes, *(b.kind for b in _effective_blocks(block.body)), *_IDS)
+                    values = {
+                        name: instance[name] for name in dict.fromkeys(names) if name not in _META_ARGUMENTS
+                    }
                     if region := self._region(block) if "provider" in block.body.attributes else "":
                         values.setdefault("region", region)
                     known = {
-                        name: self._known(value, f"{name} of {address}") for name, value in values.items()
+                        name: self._drop_unknowns(value, f"{name} of {address}")
+                        for name, value in values.items()
                     }
                     if "config_patches" in values:
                         known["config_patches"] = _patches(values["config_patches"])
                     if entry := instance[EACH] or self.entry:
                         known[EACH] = entry
                     kind = labels[0].removeprefix("data.")
-                    self.worked.found.append(Resource(kind, address, known, data=kind != labels[0]))
+                    self.evaluation.resources.append(Resource(kind, address, known, data=kind != labels[0]))
         for name, software in _VERSIONS.items():
             namespace = "local" if name in self.locals else "var"
-            if version := version_of(coercion.text(self.scope[namespace][name])):
-                self.worked.versions.setdefault(software, version)
+            if version := normalize_version(coercion.as_string(self.scope[namespace][name])):
+                self.evaluation.versions.setdefault(software, version)
         for name in self.calls:
             for _, module in self._modules(name):
-                module.make()
+                module.evaluate()
 
-    def _known(self, value: Any, where: str) -> Any:
+    def _drop_unknowns(self, value: Any, where: str) -> Any:
         """Remove and record the unknown parts of a value. Stop when the value budget is exhausted."""
-        self.worked.room -= 1
-        if self.worked.room < 0:
+        self.evaluation.value_budget -= 1
+        if self.evaluation.value_budget < 0:
             return None
         if isinstance(value, Unknown):
-            self.worked.needs(value, where)
+            self.evaluation.record_missing(value, where)
             return None
         if isinstance(value, list):
-            return [known for item in value if (known := self._known(item, where)) is not None]
+            return [known for item in value if (known := self._drop_unknowns(item, where)) is not None]
         if isinstance(value, dict):
-            return {key: self._known(item, where) for key, item in value.items()}
+            return {key: self._drop_unknowns(item, where) for key, item in value.items()}
         if isinstance(value, str):
             return str(value)
         return value if isinstance(value, (int, float)) else None
@@ -199,57 +219,60 @@ class _Module:
         declared = self.variables[name].body.attributes if name in self.variables else {}
         if "sensitive" in declared and declared["sensitive"].value({}) is True:
             return Unknown(f"{self.prefix}var.{name}")
-        value = self.given[name]() if name in self.given else None
+        value = self.inputs[name]() if name in self.inputs else None
         never_null = "nullable" in declared and declared["nullable"].value({}) is False
-        if name not in self.given or (value is None and never_null):
+        if name not in self.inputs or (value is None and never_null):
             value = self._value(declared.get("default"), f"{self.prefix}var.{name}")
-        return converted(value, declared["type"].value(PLAIN_TYPES)) if "type" in declared else value
+        return convert_to_type(value, declared["type"].value(PLAIN_TYPES)) if "type" in declared else value
 
-    def _value(self, attribute: Attribute | None, called: str) -> Any:
-        return attribute.value(self.scope) if attribute else Unknown(called)
+    def _value(self, attribute: Attribute | None, name: str) -> Any:
+        return attribute.value(self.scope) if attribute else Unknown(name)
 
-    def _answer(self, kind: str, name: str) -> Any:
+    def _resolve_data_source(self, kind: str, name: str) -> Any:
         """Return the attributes of a data source that are predictable offline, such as region and zone names."""
         if kind in _TALOS_DATA:
-            return self._referred(f"data.{kind}", name)
-        block = self.asked.get((kind, name))
+            return self._resolve_resource(f"data.{kind}", name)
+        block = self.data_sources.get((kind, name))
         region = self._region(block) if block else ""
         if kind == "aws_region" and region and block and not {"name", "region"} & {*block.body.attributes}:
-            return _partly(f"data.{kind}.{name}", name=region, id=region, region=region)
+            return _partial_object(f"data.{kind}.{name}", name=region, id=region, region=region)
         if kind in _NAMED_DATA and block and "name" in block.body.attributes:
             lookup_name = block.body.attributes["name"].value(self.scope)
-            return _partly(
+            return _partial_object(
                 f"data.{kind}.{name}", name=lookup_name, id=lookup_name, location={"name": lookup_name}
             )
         if kind == "aws_availability_zones":
-            self.worked.zones = region or "zone-"
-            return _partly(f"data.{kind}.{name}", names=[self.worked.zones + letter for letter in _LETTERS])
-        return _partly(f"data.{kind}.{name}")
+            self.evaluation.zone_prefix = region or "zone-"
+            return _partial_object(
+                f"data.{kind}.{name}", names=[self.evaluation.zone_prefix + letter for letter in _LETTERS]
+            )
+        return _partial_object(f"data.{kind}.{name}")
 
-    def _referred(self, kind: str, name: str) -> Any:
+    def _resolve_resource(self, kind: str, name: str) -> Any:
         if (kind, name) not in self.resources:
             return Unknown(f"{kind}.{name}")
         instances = [
-            (key, Lazy(partial(_seen, f"{kind}.{name}", item))) for key, item in self._instances((kind, name))
+            (key, Lazy(partial(_exported_attribute, f"{kind}.{name}", item)))
+            for key, item in self._instances((kind, name))
         ]
-        return self._together(self.resources[kind, name], f"{kind}.{name}", instances)
+        return self._group_instances(self.resources[kind, name], f"{kind}.{name}", instances)
 
     def _outputs(self, name: str) -> Any:
         modules = self._modules(name) if name in self.calls else []
-        if name not in self.had:
-            return _partly(f"module.{name}")
+        if name not in self.loaded_modules:
+            return _partial_object(f"module.{name}")
         instances = [(key, Lazy(module._output)) for key, module in modules]
-        return self._together(self.calls[name], f"module.{name}", instances)
+        return self._group_instances(self.calls[name], f"module.{name}", instances)
 
-    def _together(self, block: Block, address: str, made: list[tuple[Any, Lazy]]) -> Any:
+    def _group_instances(self, block: Block, address: str, instances: list[tuple[Any, Lazy]]) -> Any:
         """Return a list for `count`, a map for `for_each`, and otherwise the single instance."""
-        if reason := self.worked.uncounted.get(self.prefix + address):
+        if reason := self.evaluation.unknown_counts.get(self.prefix + address):
             return Unknown(reason)
         if "count" in block.body.attributes:
-            return [item for _, item in made]
+            return [item for _, item in instances]
         if "for_each" in block.body.attributes:
-            return dict(made)
-        return made[0][1] if made else Unknown(address)
+            return dict(instances)
+        return instances[0][1] if instances else Unknown(address)
 
     def _output(self, name: str) -> Any:
         block = self.outputs.get(name)
@@ -259,61 +282,66 @@ class _Module:
 
     def _instances(self, labels: Labels) -> list[tuple[Any, Lazy]]:
         """Return the key and lazy attributes of each instance of a resource block."""
-        if labels not in self.made:
-            self.made[labels] = []  # breaks the cycle if the count refers to this resource
+        if labels not in self.instances:
+            self.instances[labels] = []  # breaks the cycle if the count refers to this resource
             block = self.resources[labels]
             address = f"{self.prefix}{'.'.join(labels)}"
-            self.made[labels] = [
-                (key, Lazy(partial(_attribute, block.body, scope, f"{address}{_index(key)}")))
-                for key, scope in self._repeated(block, address)
+            self.instances[labels] = [
+                (key, Lazy(partial(_attribute, block.body, scope, f"{address}{_format_index(key)}")))
+                for key, scope in self._expand_block(block, address)
             ]
-        return self.made[labels]
+        return self.instances[labels]
 
     def _modules(self, name: str) -> list[tuple[Any, _Module]]:
         """Return the instances of a module call, or an empty list if its source is unavailable."""
-        if name in self.called:
-            return self.called[name]
-        self.called[name] = []
+        if name in self.children:
+            return self.children[name]
+        self.children[name] = []
         block = self.calls[name]
-        source = coercion.text(self._value(block.body.attributes.get("source"), ""))
+        source = coercion.as_string(self._value(block.body.attributes.get("source"), ""))
         names = ".".join(_CALL.findall(f"{self.prefix}module.{name}"))
-        loaded = self.modules(self.folder, source, names) if names.count(".") < _DEEPEST else None
+        loaded = self.modules(self.folder, source, names) if names.count(".") < _MAX_MODULE_DEPTH else None
         if not loaded:
-            self.worked.needs(Unknown(f"module {name} ({source or 'no source'})"), "all that it makes")
+            self.evaluation.record_missing(
+                Unknown(f"module {name} ({source or 'no source'})"), "all that it makes"
+            )
             return []
         folder, body = loaded
-        regions = self._handed_on(block)
-        for key, scope in self._repeated(block, f"{self.prefix}module.{name}"):
+        regions = self._inherited_regions(block)
+        for key, scope in self._expand_block(block, f"{self.prefix}module.{name}"):
             inputs = {
                 word: lambda item=item, scope=scope: item.value(scope)
                 for word, item in block.body.attributes.items()
-                if word not in _ABOUT
+                if word not in _META_ARGUMENTS
             }
-            prefix = f"{self.prefix}module.{name}{_index(key)}."
-            module = _Module(body, inputs, prefix, folder, regions, self.worked, self.modules)
+            prefix = f"{self.prefix}module.{name}{_format_index(key)}."
+            module = _Module(body, inputs, prefix, folder, regions, self.evaluation, self.modules)
             module.entry = _entry(scope)
-            self.called[name].append((key, module))
-        self.had.add(name)
-        return self.called[name]
+            self.children[name].append((key, module))
+        self.loaded_modules.add(name)
+        return self.children[name]
 
-    def _repeated(self, block: Block, address: str) -> Iterator[tuple[Any, Scope]]:
+    def _expand_block(self, block: Block, address: str) -> Iterator[tuple[Any, Scope]]:
         """Return the key and scope of each instance of a block."""
         attributes = block.body.attributes
-        switches = (life.body.attributes.get("enabled") for life in block.body.of("lifecycle"))
+        switches = (life.body.attributes.get("enabled") for life in block.body.find_blocks("lifecycle"))
         instances: Any = [(None, {})]
         if "count" in attributes:
-            instances = _counted(number(attributes["count"].value(self.scope)))
+            instances = _expand_count(number(attributes["count"].value(self.scope)))
         elif "for_each" in attributes:
-            instances = _each(attributes["for_each"].value(self.scope))
+            instances = _expand_for_each(attributes["for_each"].value(self.scope))
         elif switch := next(filter(None, switches), None):
-            enabled = truth(switch.value(self.scope))
-            instances = unknown([enabled]) or instances * enabled
+            enabled = to_bool(switch.value(self.scope))
+            instances = first_unknown([enabled]) or instances * enabled
         if isinstance(instances, Unknown):
-            self.worked.uncounted[address] = instances.why
+            self.evaluation.unknown_counts[address] = instances.reason
             instances = [
                 (
                     None,
-                    {"count": {"index": 0}, "each": dict.fromkeys(("key", "value"), Unknown(instances.why))},
+                    {
+                        "count": {"index": 0},
+                        "each": dict.fromkeys(("key", "value"), Unknown(instances.reason)),
+                    },
                 )
             ]
         return ((key, {**self.scope, **bindings}) for key, bindings in instances)
@@ -321,50 +349,52 @@ class _Module:
     # -- providers
 
     def _regions(self) -> Iterator[tuple[str, str]]:
-        for block in self.body.of("provider"):
+        for block in self.body.find_blocks("provider"):
             region = self._value(block.body.attributes.get("region"), "")
-            alias = coercion.text(self._value(block.body.attributes.get("alias"), ""))
+            alias = coercion.as_string(self._value(block.body.attributes.get("alias"), ""))
             if block.labels and isinstance(region, str):
                 yield ".".join(filter(None, (block.labels[0], alias))), region
 
     def _region(self, block: Block) -> str:
         provider = block.body.attributes.get("provider")
-        return self.regions.get(provider.written if provider else "aws", "")
+        return self.regions.get(provider.source if provider else "aws", "")
 
-    def _handed_on(self, block: Block) -> dict[str, str]:
+    def _inherited_regions(self, block: Block) -> dict[str, str]:
         """Return a child module's provider regions, from its `providers` argument or from this module."""
         named = block.body.attributes.get("providers")
         plain = {name: region for name, region in self.regions.items() if "." not in name}
-        pairs = _PROVIDER.findall(named.written) if named else []
+        pairs = _PROVIDER.findall(named.source) if named else []
         return plain | {inner: self.regions[outer] for inner, outer in pairs if outer in self.regions}
 
 
-def _counted(count: Any) -> Any:
+def _expand_count(count: Any) -> Any:
     if not isinstance(count, int) or count < 0:
-        return unknown([count]) or Unknown("a non-integer count")
-    return [(i, {"count": {"index": i}}) for i in range(min(count, _MOST))]
+        return first_unknown([count]) or Unknown("a non-integer count")
+    return [(i, {"count": {"index": i}}) for i in range(min(count, _MAX_RESOURCES))]
 
 
-def _each(over: Any) -> Any:
-    if not isinstance(over, (dict, Set)):
-        return unknown([over]) or Unknown("a for_each that is neither map nor set")
-    keys = [text(key) for key, _ in keyed(over)]
-    values = (value for _, value in keyed(over))
-    return unknown(keys) or [(key, {"each": {"key": key, "value": next(values)}}) for key in keys]
+def _expand_for_each(collection: Any) -> Any:
+    if not isinstance(collection, (dict, Set)):
+        return first_unknown([collection]) or Unknown("a for_each that is neither map nor set")
+    keys = [text(key) for key, _ in iteration_pairs(collection)]
+    values = (value for _, value in iteration_pairs(collection))
+    return first_unknown(keys) or [(key, {"each": {"key": key, "value": next(values)}}) for key in keys]
 
 
-def _partly(called: str, /, **known: Any) -> Lazy:
+def _partial_object(address: str, /, **known: Any) -> Lazy:
     """Return an object whose other attributes are unknown."""
-    return Lazy(lambda name: Unknown(f"{called}.{name}") if known.get(name) is None else known[name])
+    return Lazy(lambda name: Unknown(f"{address}.{name}") if known.get(name) is None else known[name])
 
 
-def _seen(address: str, instance: Lazy, name: str) -> Any:
+def _exported_attribute(address: str, instance: Lazy, name: str) -> Any:
     """Return a referenced attribute, allowing for the provider to fill in nulls and extend blocks."""
     value = instance[name]
     if isinstance(value, list) and any(isinstance(item, (dict, Unknown)) for item in value):
         item = value[0] if len(value) == 1 else None
         return (
-            [_partly(f"{address}.{name}", **item)] if isinstance(item, dict) else Unknown(f"{address}.{name}")
+            [_partial_object(f"{address}.{name}", **item)]
+            if isinstance(item, dict)
+            else Unknown(f"{address}.{name}")
         )
     return Unknown(f"{address}.{name}") if value is None else value
 
@@ -373,14 +403,14 @@ def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
     """Evaluate a resource's attribute or nested blocks. An id evaluates to a placeholder."""
     if name in body.attributes:
         return body.attributes[name].value(scope)
-    if any(block.kind == name for block in _shown(body)):
+    if any(block.kind == name for block in _effective_blocks(body)):
         return _blocks(body, scope, name)
     if name == EACH:
         return _entry(scope)
     if name == "name" and "aws_launch_configuration." in address:  # its generated name is its ID
         name = "id"
     return (
-        Id(f"${{{address}.{name}}}")
+        PlaceholderId(f"${{{address}.{name}}}")
         if name in (*_IDS, "machine_configuration")
         else Unknown(f"{address}.{name}")
     )
@@ -388,7 +418,7 @@ def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
 
 def _entry(scope: Scope) -> dict[str, str]:
     """Return the known strings of the current ``for_each`` entry."""
-    entry = coercion.mapping(coercion.mapping(scope.get("each")).get("value"))
+    entry = coercion.as_mapping(coercion.as_mapping(scope.get("each")).get("value"))
     return {key: value for key, value in entry.items() if isinstance(value, str)}
 
 
@@ -404,7 +434,7 @@ def _patches(value: Any) -> list[str | None]:
 def _values(body: Body, scope: Scope) -> dict[str, Any]:
     attributes = {name: item.value(scope) for name, item in body.attributes.items()}
     return attributes | {
-        kind: _blocks(body, scope, kind) for kind in dict.fromkeys(b.kind for b in _shown(body))
+        kind: _blocks(body, scope, kind) for kind in dict.fromkeys(b.kind for b in _effective_blocks(body))
     }
 
 
@@ -416,17 +446,17 @@ def _blocks(body: Body, scope: Scope, kind: str) -> list[Any]:
             values.append(_values(block.body, scope))
         elif block.kind == "dynamic" and block.labels == (kind,):
             each, iterator = (block.body.attributes.get(name) for name in ("for_each", "iterator"))
-            pairs = keyed(each.value(scope) if each else [])
+            pairs = iteration_pairs(each.value(scope) if each else [])
             if isinstance(pairs, Unknown):
                 values.append(pairs)
                 continue
             for key, value in pairs:
-                inner_scope = {**scope, iterator.written if iterator else kind: {"key": key, "value": value}}
-                values += (_values(item.body, inner_scope) for item in block.body.of("content"))
+                inner_scope = {**scope, iterator.source if iterator else kind: {"key": key, "value": value}}
+                values += (_values(item.body, inner_scope) for item in block.body.find_blocks("content"))
     return values
 
 
-def _shown(body: Body) -> Iterator[Block]:
+def _effective_blocks(body: Body) -> Iterator[Block]:
     """Yield the nested blocks, with each dynamic block under the type that it generates."""
     for block in body.blocks:
         yield (
@@ -436,7 +466,7 @@ def _shown(body: Body) -> Iterator[Block]:
         )
 
 
-def _index(key: Any) -> str:
+def _format_index(key: Any) -> str:
     if key is None:
         return ""
     return f'["{key}"]' if isinstance(key, str) else f"[{key}]"

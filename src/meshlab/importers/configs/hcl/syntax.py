@@ -13,21 +13,21 @@ from typing import Any
 
 from meshlab.importers.configs.hcl.functions import call
 from meshlab.importers.configs.hcl.values import (
-    LARGEST,
+    MAX_VALUE_LENGTH,
     OPERATORS,
-    Fails,
+    ErrorValue,
     PartialText,
     Set,
     Unknown,
-    alike,
-    bounded,
-    failure,
+    first_error,
+    first_unknown,
     item,
+    limit_size,
     number,
     text,
-    truth,
-    unknown,
-    within,
+    to_bool,
+    unify_types,
+    walk_values,
 )
 from meshlab.model.errors import InputError
 
@@ -42,19 +42,19 @@ _SPACE = re.compile(rf"(?>[ \t\r]++|{_COMMENT})*+")
 _SPACES = re.compile(rf"(?>\s++|{_COMMENT})*+")
 _NAME = re.compile(r"[^\W\d][\w-]*+")
 _NUMBER = re.compile(r"[0-9]++(?:\.[0-9]++)?(?:[eE][+-]?[0-9]{1,2})?(?!\w)")
-_CALLED = re.compile(r"[ \t]*+\(")
+_CALL_START = re.compile(r"[ \t]*+\(")
 _STEP = re.compile(r"\.\s*+([^\W\d][\w-]*+|[0-9]++)")
 _SPLAT = re.compile(r"\[\s*+\*\s*+\]")
 _HEREDOC = re.compile(r"<<(-?)([^\W\d][\w-]*+)[ \t\r]*\n")
 _PLAIN = re.compile(r"(?>[^\"\\$%\n]|\\[^\n]|\$\$\{|%%\{|[$%](?!\{))++")
 _PLAIN_LINES = re.compile(r"(?>[^$%]|\$\$\{|%%\{|[$%](?!\{))++")
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))|([$%])\4\{", re.DOTALL)
-_SIGN = re.compile(r"([$%])\1\{")
-_DEEPEST = 60
+_ESCAPED_INTERPOLATION = re.compile(r"([$%])\1\{")
+_MAX_DEPTH = 60
 
 
 @dataclass
-class _Steps:
+class _StepBudget:
     """The loop iterations remaining for a file. Visiting ten values costs one iteration."""
 
     left: int = 200_000
@@ -63,8 +63,8 @@ class _Steps:
         self.left -= 1
         return self.left >= 0
 
-    def look_through(self, values: list[Any]) -> None:
-        self.left -= len(within(values)) // 10
+    def charge_for(self, values: list[Any]) -> None:
+        self.left -= len(walk_values(values)) // 10
 
 
 @dataclass(frozen=True)
@@ -72,7 +72,7 @@ class Attribute:
     """A ``name = expression`` pair, as source text and as a compiled function."""
 
     line: int
-    written: str
+    source: str
     value: Expression
 
 
@@ -83,7 +83,7 @@ class Body:
     attributes: dict[str, Attribute] = field(default_factory=dict)
     blocks: list[Block] = field(default_factory=list)
 
-    def of(self, kind: str) -> Iterator[Block]:
+    def find_blocks(self, kind: str) -> Iterator[Block]:
         """Return the blocks of one type."""
         return (block for block in self.blocks if block.kind == kind)
 
@@ -100,217 +100,221 @@ class Block:
 
 def parse(text: str, file: str) -> Body:
     """Parse an HCL file. Raise `InputError` with the line number if it is invalid."""
-    return _Parser(text.replace("\r\n", "\n"), file).whole()
+    return _Parser(text.replace("\r\n", "\n"), file).parse_file()
 
 
 class _Parser:
     def __init__(self, text: str, file: str) -> None:
         self.text = text.removeprefix("\ufeff")
         self.file = file
-        self.at = self.open = self.depth = 0
-        self.steps = _Steps()
-        self._counted = 0, 1
+        self.position = self.open_brackets = self.depth = 0
+        self.steps = _StepBudget()
+        self._line_cache = 0, 1
 
     # -- blocks
 
-    def whole(self) -> Body:
-        body = self.body()
-        if self.at < len(self.text):
-            raise self.wrong("a name, a block or the end of the file")
+    def parse_file(self) -> Body:
+        body = self.parse_body()
+        if self.position < len(self.text):
+            raise self.syntax_error("a name, a block or the end of the file")
         return body
 
-    def body(self) -> Body:
+    def parse_body(self) -> Body:
         result = Body()
         self.go_deeper()
         while True:
-            self.at = _SPACES.match(self.text, self.at).end()  # type: ignore[union-attr]
+            self.position = _SPACES.match(self.text, self.position).end()  # type: ignore[union-attr]
             line = self.line()
             if not (name := self.take(_NAME)):
                 break
-            if self.sign("="):
-                begin = self.at
-                value = self.expression()
-                result.attributes[name] = Attribute(line, self.text[begin : self.at].strip(), value)
+            if self.accept("="):
+                begin = self.position
+                value = self.parse_expression()
+                result.attributes[name] = Attribute(line, self.text[begin : self.position].strip(), value)
             else:
-                result.blocks.append(self.block(name, line))
+                result.blocks.append(self.parse_block(name, line))
         self.depth -= 1
         return result
 
-    def block(self, kind: str, line: int) -> Block:
+    def parse_block(self, kind: str, line: int) -> Block:
         labels = []
-        while not self.sign("{"):
-            if self.text.startswith('"', self.at):
-                labels.append(str(self.quoted()({})))
+        while not self.accept("{"):
+            if self.text.startswith('"', self.position):
+                labels.append(str(self.parse_string()({})))
             elif name := self.take(_NAME):
                 labels.append(name)
             else:
-                raise self.wrong("`=` or `{`")
-        open_, self.open = self.open, 0
-        body = self.body()
-        self.must("}")
-        self.open = open_
+                raise self.syntax_error("`=` or `{`")
+        open_, self.open_brackets = self.open_brackets, 0
+        body = self.parse_body()
+        self.expect("}")
+        self.open_brackets = open_
         return Block(kind, tuple(labels), line, body)
 
     # -- expressions
 
-    def expression(self) -> Expression:
+    def parse_expression(self) -> Expression:
         self.go_deeper()
-        condition = self.operation(0)
-        if self.sign("?"):
-            if_true = self.expression()
-            self.must(":")
-            if_false = self.expression()
-            condition = _choice(condition, if_true, if_false, self.steps)
+        condition = self.parse_binary(0)
+        if self.accept("?"):
+            if_true = self.parse_expression()
+            self.expect(":")
+            if_false = self.parse_expression()
+            condition = _conditional(condition, if_true, if_false, self.steps)
         self.depth -= 1
         return condition
 
-    def operation(self, level: int) -> Expression:
+    def parse_binary(self, level: int) -> Expression:
         if level == len(OPERATORS):
-            return self.single()
-        left = self.operation(level + 1)
-        while symbol := next((symbol for symbol in OPERATORS[level] if self.sign(symbol)), ""):
-            left = _operation(OPERATORS[level][symbol], left, self.operation(level + 1))
+            return self.parse_unary()
+        left = self.parse_binary(level + 1)
+        while symbol := next((symbol for symbol in OPERATORS[level] if self.accept(symbol)), ""):
+            left = _operation(OPERATORS[level][symbol], left, self.parse_binary(level + 1))
         return left
 
-    def single(self) -> Expression:
+    def parse_unary(self) -> Expression:
         for symbol, operator in (("!", _not), ("-", _minus)):
-            if self.sign(symbol):
+            if self.accept(symbol):
                 self.go_deeper()
-                inner = self.single()
+                inner = self.parse_unary()
                 self.depth -= 1
                 return lambda scope: operator(inner(scope))
-        return self.path(self.term())
+        return self.parse_traversal(self.parse_term())
 
-    def term(self) -> Expression:
+    def parse_term(self) -> Expression:
         self.skip()
-        if self.text.startswith('"', self.at):
-            return self.quoted()
-        if heredoc := _HEREDOC.match(self.text, self.at):
-            return self.heredoc(heredoc)
+        if self.text.startswith('"', self.position):
+            return self.parse_string()
+        if heredoc := _HEREDOC.match(self.text, self.position):
+            return self.parse_heredoc(heredoc)
         if digits := self.take(_NUMBER):
             value = number(float(digits)) if len(digits) <= 15 else Unknown("a high-precision number")
             return lambda _: value
-        for begin, end, read in (("(", ")", self.expression), ("[", "]", self.items), ("{", "}", self.pairs)):
-            if self.sign(begin):
-                self.open += 1
+        for begin, end, read in (
+            ("(", ")", self.parse_expression),
+            ("[", "]", self.parse_tuple),
+            ("{", "}", self.parse_object),
+        ):
+            if self.accept(begin):
+                self.open_brackets += 1
                 result = read()
-                self.must(end)
-                self.open -= 1
+                self.expect(end)
+                self.open_brackets -= 1
                 return result
         if name := self.take(_NAME):
-            return self.named(name)
-        raise self.wrong("a value")
+            return self.parse_identifier(name)
+        raise self.syntax_error("a value")
 
-    def named(self, name: str) -> Expression:
-        while self.text.startswith("::", self.at):  # provider::aws::arn_parse(…)
-            self.at += 2
+    def parse_identifier(self, name: str) -> Expression:
+        while self.text.startswith("::", self.position):  # provider::aws::arn_parse(…)
+            self.position += 2
             name = f"{name}::{self.take(_NAME)}"
-        if opens := _CALLED.match(self.text, self.at):
-            self.at = opens.end()
-            return self.called(name)
+        if opens := _CALL_START.match(self.text, self.position):
+            self.position = opens.end()
+            return self.parse_call(name)
         words = {"true": True, "false": False, "null": None}
         if name in words:
             return lambda _: words[name]
         return lambda scope: scope[name] if name in scope else Unknown(name)
 
-    def called(self, name: str) -> Expression:
-        self.open += 1
+    def parse_call(self, name: str) -> Expression:
+        self.open_brackets += 1
         arguments = []
         spread = False
-        while not self.sign(")"):
-            arguments.append(self.expression())
-            spread = self.sign("...")
-            if not self.sign(","):
-                self.must(")")
+        while not self.accept(")"):
+            arguments.append(self.parse_expression())
+            spread = self.accept("...")
+            if not self.accept(","):
+                self.expect(")")
                 break
-        self.open -= 1
+        self.open_brackets -= 1
 
         def value(scope: Scope) -> Any:
             values = [element(scope) for element in arguments]
             if spread and not isinstance(values[-1], list):
-                return unknown(values) or Unknown(f"{name}()")
+                return first_unknown(values) or Unknown(f"{name}()")
             if spread:
                 values[-1:] = values[-1]
-            self.steps.look_through(values)
+            self.steps.charge_for(values)
             if FUNCTIONS in scope and (result := scope[FUNCTIONS](name, values)) is not NotImplemented:
                 return result
             return _opaque(call(name, values))
 
         return value
 
-    def path(self, value: Expression) -> Expression:
+    def parse_traversal(self, value: Expression) -> Expression:
         """Parse the accessors after a value: ``.id``, ``[0]``, ``[*].id``."""
-        for _ in range(_DEEPEST):
+        for _ in range(_MAX_DEPTH):
             if self.take(_SPLAT):
                 self.go_deeper()
-                rest = self.path(lambda scope: scope[""])
+                rest = self.parse_traversal(lambda scope: scope[""])
                 self.depth -= 1
-                return _of_each(value, rest)
-            if self.sign(".*"):
+                return _splat(value, rest)
+            if self.accept(".*"):
                 # A legacy splat covers only attributes; a following index applies to the whole list.
-                value = _of_each(value, self.names(lambda scope: scope[""]))
-            elif _STEP.match(self.text, self.at):
-                value = self.names(value)
-            elif self.sign("["):
-                self.open += 1
-                key = self.expression()
-                self.must("]")
-                self.open -= 1
+                value = _splat(value, self.parse_attribute_access(lambda scope: scope[""]))
+            elif _STEP.match(self.text, self.position):
+                value = self.parse_attribute_access(value)
+            elif self.accept("["):
+                self.open_brackets += 1
+                key = self.parse_expression()
+                self.expect("]")
+                self.open_brackets -= 1
                 value = _item(value, key)
             else:
                 return value
         raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
 
-    def names(self, value: Expression) -> Expression:
+    def parse_attribute_access(self, value: Expression) -> Expression:
         while step := self.take(_STEP):
             value = _item(value, lambda _, name=step[1:].strip(): name)  # type: ignore[misc]
         return value
 
-    def items(self) -> Expression:
+    def parse_tuple(self) -> Expression:
         if self.take(re.compile(r"for\b(?!\s*[,\]])")):
-            return self.loop("")
+            return self.parse_for("")
         result: list[Expression] = []
-        while not self.ahead("]"):
-            result.append(self.expression())
-            if not self.sign(","):
+        while not self.peek("]"):
+            result.append(self.parse_expression())
+            if not self.accept(","):
                 break
         return lambda scope: _list([element(scope) for element in result])
 
-    def pairs(self) -> Expression:
+    def parse_object(self) -> Expression:
         if self.take(re.compile(r"for\b(?!\s*[=:])")):
-            return self.loop("=>")
+            return self.parse_for("=>")
         result: list[tuple[Expression, Expression]] = []
-        while not self.ahead("}"):
-            name = re.compile(r"[^\W\d][\w-]*+(?=\s*[=:])").match(self.text, self.at)
+        while not self.peek("}"):
+            name = re.compile(r"[^\W\d][\w-]*+(?=\s*[=:])").match(self.text, self.position)
             if name:
-                self.at = name.end()
+                self.position = name.end()
                 key: Expression = lambda _, key=name[0]: key  # type: ignore[misc]  # noqa: E731
             else:
-                key = self.expression()
-            if not self.sign("=") and not self.sign(":"):
-                raise self.wrong("`=`")
-            result.append((key, self.expression()))
-            self.sign(",")
+                key = self.parse_expression()
+            if not self.accept("=") and not self.accept(":"):
+                raise self.syntax_error("`=`")
+            result.append((key, self.parse_expression()))
+            self.accept(",")
         return lambda scope: _map([(key(scope), value(scope)) for key, value in result])
 
-    def loop(self, between: str) -> Expression:
-        names = [self.a_name()]
-        if self.sign(","):
-            names.append(self.a_name())
-        if self.a_name() != "in":
-            raise self.wrong("`in`")
-        collection = self.expression()
-        self.must(":")
-        first = self.expression()
+    def parse_for(self, between: str) -> Expression:
+        names = [self.expect_name()]
+        if self.accept(","):
+            names.append(self.expect_name())
+        if self.expect_name() != "in":
+            raise self.syntax_error("`in`")
+        collection = self.parse_expression()
+        self.expect(":")
+        first = self.parse_expression()
         second = None
         if between:
-            self.must(between)
-            second = self.expression()
-        grouped = self.sign("...")
-        condition = self.expression() if self.take(re.compile(r"if\b")) else None
+            self.expect(between)
+            second = self.parse_expression()
+        grouped = self.accept("...")
+        condition = self.parse_expression() if self.take(re.compile(r"if\b")) else None
 
         def value(scope: Scope) -> Any:
-            items = keyed(collection(scope))
+            items = iteration_pairs(collection(scope))
             if isinstance(items, Unknown):
                 return items
             result = []
@@ -318,131 +322,135 @@ class _Parser:
                 if not self.steps.take():
                     return Unknown("an oversized loop")
                 inner = {**scope, **dict(zip(names, pair[-len(names) :], strict=True))}
-                wanted = truth(condition(inner)) if condition else True
+                wanted = to_bool(condition(inner)) if condition else True
                 if isinstance(wanted, Unknown):
                     return wanted
                 if wanted:
                     result.append((first(inner), second(inner) if second else None))
             if not second:
                 return _list([element for element, _ in result])
-            return _grouped(result) if grouped else _map(result, once=True)
+            return _group_by_key(result) if grouped else _map(result, once=True)
 
         return value
 
     # -- strings
 
-    def quoted(self) -> Expression:
-        self.at += 1
-        parts = self.template(_PLAIN, lambda: self.text.startswith('"', self.at))
-        self.at += 1
-        return _template([_escaped(part) if isinstance(part, str) else part for part in parts])
+    def parse_string(self) -> Expression:
+        self.position += 1
+        parts = self.parse_template(_PLAIN, lambda: self.text.startswith('"', self.position))
+        self.position += 1
+        return _template([_unescape(part) if isinstance(part, str) else part for part in parts])
 
-    def heredoc(self, begin: re.Match[str]) -> Expression:
+    def parse_heredoc(self, begin: re.Match[str]) -> Expression:
         """Parse a heredoc as a template, using a nested parser."""
         end = re.compile(rf"^[ \t]*{re.escape(begin[2])}[ \t\r]*$", re.MULTILINE).search(
             self.text, begin.end()
         )
         if not end:
-            raise self.wrong(f"the heredoc terminator {begin[2]}")
+            raise self.syntax_error(f"the heredoc terminator {begin[2]}")
         lines = self.text[begin.end() : end.start()]
-        inner = _Parser(_flush(lines) if begin[1] else lines, self.file)
+        inner = _Parser(_dedent(lines) if begin[1] else lines, self.file)
         inner.depth, inner.steps = self.depth, self.steps
         try:
-            parts = inner.template(_PLAIN_LINES, lambda: inner.at >= len(inner.text))
+            parts = inner.parse_template(_PLAIN_LINES, lambda: inner.position >= len(inner.text))
         except InputError:
             # Templates with directives add nothing that the design needs.
             parts = [lambda _: Unknown("a multi-line string")]
-        self.at = end.end()
-        return _template([_SIGN.sub(r"\1{", part) if isinstance(part, str) else part for part in parts])
+        self.position = end.end()
+        return _template(
+            [_ESCAPED_INTERPOLATION.sub(r"\1{", part) if isinstance(part, str) else part for part in parts]
+        )
 
-    def template(self, plain: re.Pattern[str], ended: Callable[[], bool]) -> list[str | Expression]:
+    def parse_template(self, plain: re.Pattern[str], ended: Callable[[], bool]) -> list[str | Expression]:
         parts: list[str | Expression] = []
         while not ended():
-            if result := plain.match(self.text, self.at):
+            if result := plain.match(self.text, self.position):
                 parts.append(result[0])
-                self.at = result.end()
-            elif self.text.startswith("${", self.at):
-                self.at += 2
-                self.open += 1
-                strips = self.sign("~")
-                value = self.expression()
-                strips |= self.sign("~")
+                self.position = result.end()
+            elif self.text.startswith("${", self.position):
+                self.position += 2
+                self.open_brackets += 1
+                strips = self.accept("~")
+                value = self.parse_expression()
+                strips |= self.accept("~")
                 parts.append((lambda _: Unknown("a template directive")) if strips else value)
-                self.must("}")
-                self.open -= 1
-            elif self.text.startswith("%{", self.at):
-                self.at = self.text.find("}", self.at) + 1 or len(self.text)
+                self.expect("}")
+                self.open_brackets -= 1
+            elif self.text.startswith("%{", self.position):
+                self.position = self.text.find("}", self.position) + 1 or len(self.text)
                 parts.append(lambda _: Unknown("a template directive"))
             else:
-                raise self.wrong("a closing quote")
+                raise self.syntax_error("a closing quote")
         return parts
 
     # -- tokens
 
     def skip(self) -> None:
-        self.at = (_SPACES if self.open else _SPACE).match(self.text, self.at).end()  # type: ignore[union-attr]
+        self.position = (_SPACES if self.open_brackets else _SPACE).match(self.text, self.position).end()  # type: ignore[union-attr]
 
     def take(self, pattern: re.Pattern[str]) -> str:
         self.skip()
-        result = pattern.match(self.text, self.at)
-        self.at = result.end() if result else self.at
+        result = pattern.match(self.text, self.position)
+        self.position = result.end() if result else self.position
         return result[0] if result else ""
 
-    def a_name(self) -> str:
+    def expect_name(self) -> str:
         if name := self.take(_NAME):
             return name
-        raise self.wrong("a name")
+        raise self.syntax_error("a name")
 
-    def ahead(self, sign: str) -> bool:
+    def peek(self, symbol: str) -> bool:
         self.skip()
-        return self.text.startswith(sign, self.at)
+        return self.text.startswith(symbol, self.position)
 
-    def sign(self, sign: str) -> bool:
+    def accept(self, symbol: str) -> bool:
         """Consume a symbol if it is next, unless it only starts ``==``, ``=>`` or ``!=``."""
-        longer = {"=": ("==", "=>"), "!": ("!=",)}.get(sign, ())
-        result = self.ahead(sign) and not (longer and self.text.startswith(longer, self.at))
-        self.at += len(sign) * result
+        longer = {"=": ("==", "=>"), "!": ("!=",)}.get(symbol, ())
+        result = self.peek(symbol) and not (longer and self.text.startswith(longer, self.position))
+        self.position += len(symbol) * result
         return result
 
-    def must(self, sign: str) -> None:
-        if not self.sign(sign):
-            raise self.wrong(f"`{sign}`")
+    def expect(self, symbol: str) -> None:
+        if not self.accept(symbol):
+            raise self.syntax_error(f"`{symbol}`")
 
     def go_deeper(self) -> None:
         self.depth += 1
-        if self.depth > _DEEPEST:
+        if self.depth > _MAX_DEPTH:
             raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
 
     def line(self) -> int:
-        at, line = self._counted
-        if self.at >= at:
-            self._counted = self.at, line + self.text.count("\n", at, self.at)
-        return self._counted[1]
+        at, line = self._line_cache
+        if self.position >= at:
+            self._line_cache = self.position, line + self.text.count("\n", at, self.position)
+        return self._line_cache[1]
 
-    def wrong(self, wanted: str) -> InputError:
+    def syntax_error(self, wanted: str) -> InputError:
         message = f"not valid HCL: expected {wanted}"
         return InputError.single(self.file, message, "run `terraform fmt` for details", self.line())
 
 
-def _choice(condition: Expression, yes: Expression, no: Expression, steps: _Steps) -> Expression:
+def _conditional(
+    condition: Expression, if_true: Expression, if_false: Expression, steps: _StepBudget
+) -> Expression:
     def value(scope: Scope) -> Any:
-        met = truth(condition(scope))
+        met = to_bool(condition(scope))
         if isinstance(met, Unknown):
             return met
-        both = [yes(scope), no(scope)][:: 1 if met else -1]
-        steps.look_through(both)
-        unified = unknown(both[:1]) or alike(both)
+        both = [if_true(scope), if_false(scope)][:: 1 if met else -1]
+        steps.charge_for(both)
+        unified = first_unknown(both[:1]) or unify_types(both)
         return unified if isinstance(unified, Unknown) else unified[0]
 
     return value
 
 
-def _operation(work: Callable[[Any, Any], Any], left: Expression, right: Expression) -> Expression:
-    return lambda scope: work(left(scope), right(scope))
+def _operation(operator: Callable[[Any, Any], Any], left: Expression, right: Expression) -> Expression:
+    return lambda scope: operator(left(scope), right(scope))
 
 
 def _not(value: Any) -> Any:
-    operand = truth(value)
+    operand = to_bool(value)
     return operand if isinstance(operand, Unknown) else not operand
 
 
@@ -455,7 +463,7 @@ def _item(value: Expression, key: Expression) -> Expression:
     return lambda scope: item(value(scope), key(scope))
 
 
-def _of_each(value: Expression, path: Expression) -> Expression:
+def _splat(value: Expression, path: Expression) -> Expression:
     def each(scope: Scope) -> Any:
         collection = value(scope)
         if isinstance(collection, Unknown):
@@ -466,7 +474,7 @@ def _of_each(value: Expression, path: Expression) -> Expression:
     return each
 
 
-def keyed(value: Any) -> Any:
+def iteration_pairs(value: Any) -> Any:
     """Return the key-value pairs that a loop iterates over."""
     if isinstance(value, list):
         return [(element, element) for element in value] if isinstance(value, Set) else list(enumerate(value))
@@ -474,23 +482,23 @@ def keyed(value: Any) -> Any:
         return sorted(value.items())
     if isinstance(value, Unknown):
         return value
-    return (Fails if value is None else Unknown)("a loop over a non-collection")
+    return (ErrorValue if value is None else Unknown)("a loop over a non-collection")
 
 
 def _list(values: list[Any]) -> Any:
-    return failure(values) or bounded(values)
+    return first_error(values) or limit_size(values)
 
 
 def _map(pairs: list[tuple[Any, Any]], *, once: bool = False) -> Any:
     keys = [text(key) for key, _ in pairs]
     values = [value for _, value in pairs]
-    if missing := failure(values) or unknown(keys):
+    if missing := first_error(values) or first_unknown(keys):
         return missing
     result = dict(zip(keys, values, strict=True))
-    return Fails("a duplicate key") if once and len(result) < len(keys) else bounded(result)
+    return ErrorValue("a duplicate key") if once and len(result) < len(keys) else limit_size(result)
 
 
-def _grouped(pairs: list[tuple[Any, Any]]) -> Any:
+def _group_by_key(pairs: list[tuple[Any, Any]]) -> Any:
     groups: dict[Any, list[Any]] = {}
     for key, value in pairs:
         groups.setdefault(text(key), []).append(value)
@@ -503,27 +511,27 @@ def _template(parts: list[str | Expression]) -> Expression:
 
     def value(scope: Scope) -> Any:
         values = [part if isinstance(part, str) else text(part(scope)) for part in parts]
-        return _opaque(unknown(values)) or bounded("".join(values)[: LARGEST + 1])
+        return _opaque(first_unknown(values)) or limit_size("".join(values)[: MAX_VALUE_LENGTH + 1])
 
     return value
 
 
 def _opaque(value: Any) -> Any:
     """An operation on partial text invalidates that text."""
-    return Unknown(value.why) if isinstance(value, PartialText) else value
+    return Unknown(value.reason) if isinstance(value, PartialText) else value
 
 
-def _flush(lines: str) -> str:
+def _dedent(lines: str) -> str:
     """Remove the common indentation of a ``<<-`` heredoc, leaving blank lines unchanged."""
     indent = min(map(len, re.findall(r"^[ \t]*+(?=[^\n])", lines, re.MULTILINE)), default=0)
     return re.sub(rf"^[ \t]{{{indent}}}(?=[ \t]*+[^\n])", "", lines, flags=re.MULTILINE)
 
 
-def _escaped(part: str) -> str:
+def _unescape(part: str) -> str:
 
-    def decode(found: re.Match[str]) -> str:
-        if code := found[1] or found[2]:
+    def decode(match: re.Match[str]) -> str:
+        if code := match[1] or match[2]:
             return chr(min(int(code, 16), 0x10FFFF))
-        return f"{found[4]}{{" if found[4] else {"n": "\n", "t": "\t", "r": "\r"}.get(found[3], found[3])
+        return f"{match[4]}{{" if match[4] else {"n": "\n", "t": "\t", "r": "\r"}.get(match[3], match[3])
 
     return _ESCAPE.sub(decode, part)

@@ -9,10 +9,10 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Scope, keyed, parse
-from meshlab.importers.configs.hcl.values import HOLE, PartialText, Unknown, text, too_large, truth
+from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Scope, iteration_pairs, parse
+from meshlab.importers.configs.hcl.values import HOLE, PartialText, Unknown, text, to_bool, too_large
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import Limits, parse_yaml, plain, read_text
+from meshlab.model.parsing import Limits, parse_yaml, read_text, strip_positions
 
 _SUFFIXES = {".yaml", ".yml", ".json", ".tftpl", ".tpl", ".tmpl"}
 """Other files, such as keys and tokens, are never opened."""
@@ -32,7 +32,7 @@ class Functions:
         self._root = root
         self._budget = _MAX_OUTPUT
         self._read = cache(self._file)
-        self._decode = cache(lambda content: plain(parse_yaml(content, "", _LIMITS)))
+        self._decode = cache(lambda content: strip_positions(parse_yaml(content, "", _LIMITS)))
         self._expression = cache(lambda source: parse(f"x = ({source})", "").attributes["x"].value)
 
     def __call__(self, name: str, arguments: list[Any]) -> Any:
@@ -73,11 +73,11 @@ class Functions:
                 yield source.replace("$${", "${").replace("%%{", "%{")
             elif loop := _LOOP.fullmatch(source):
                 body, _ = _branches(remaining)
-                for key, item in _known(keyed(self._expression(loop[3])(scope))):
+                for key, item in _require_known(iteration_pairs(self._expression(loop[3])(scope))):
                     yield from self._render(body, {**scope, loop[1] or "": key, loop[2]: item})
             else:
                 then, otherwise = _branches(remaining)
-                met = _known(truth(self._expression(source.removeprefix("if"))(scope)))
+                met = _require_known(to_bool(self._expression(source.removeprefix("if"))(scope)))
                 yield from self._render(then if met else otherwise, scope)
 
     def _spend(self, characters: int) -> None:
@@ -86,7 +86,7 @@ class Functions:
             raise ValueError
 
 
-def _known(value: Any) -> Any:
+def _require_known(value: Any) -> Any:
     if isinstance(value, Unknown):
         raise ValueError
     return value

@@ -10,17 +10,17 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-LARGEST = 5_000
+MAX_VALUE_LENGTH = 5_000
 """The limit on characters in a string and items in a collection. Real designs stay below it."""
 
-_HIGHEST = 1e15
+_MAX_NUMBER = 1e15
 
 
 @dataclass(frozen=True)
 class Unknown:
     """A value that cannot be resolved from the files. `reason` names the first missing input: ``var.region``."""
 
-    why: str
+    reason: str
 
 
 _TOO_LARGE = Unknown("an oversized value")
@@ -36,11 +36,11 @@ class PartialText(Unknown):
     text: str = field(default="", repr=False)
 
 
-class Fails(Unknown):
+class ErrorValue(Unknown):
     """A definite Terraform error. Only this makes `try` move on to its next argument."""
 
 
-class Id(str):
+class PlaceholderId(str):
     """The id of a resource before apply. It can be passed around, but its text is meaningless."""
 
 
@@ -51,53 +51,53 @@ class Set(list[Any]):
 class Lazy:
     """An object whose attributes are computed on first access and cannot be listed."""
 
-    def __init__(self, work_out: Callable[[str], Any]) -> None:
-        self._work_out = work_out
+    def __init__(self, compute: Callable[[str], Any]) -> None:
+        self._compute = compute
         self._values: dict[str, Any] = {}
 
     def __getitem__(self, name: str) -> Any:
         if name not in self._values:
             self._values[name] = Unknown(f"{name} (circular reference)")
-            self._values[name] = self._work_out(name)
+            self._values[name] = self._compute(name)
         return self._values[name]
 
 
-def unknown(values: Iterable[Any]) -> Unknown | None:
+def first_unknown(values: Iterable[Any]) -> Unknown | None:
     """Return the first unknown value, or None."""
     return next((value for value in values if isinstance(value, Unknown)), None)
 
 
-def failure(values: Iterable[Any]) -> Fails | None:
+def first_error(values: Iterable[Any]) -> ErrorValue | None:
     """Return the first error, or None. Errors propagate to the containing value."""
-    return next((value for value in values if isinstance(value, Fails)), None)
+    return next((value for value in values if isinstance(value, ErrorValue)), None)
 
 
-def within(value: Any) -> list[Any]:
+def walk_values(value: Any) -> list[Any]:
     """Return a value and all nested values. An oversized result is truncated and ends with `Unknown`."""
 
-    def each(one: Any) -> Iterator[Any]:
-        yield one
-        if isinstance(one, (dict, list)):
-            for inner in one.values() if isinstance(one, dict) else one:
+    def each(element: Any) -> Iterator[Any]:
+        yield element
+        if isinstance(element, (dict, list)):
+            for inner in element.values() if isinstance(element, dict) else element:
                 yield from each(inner)
 
-    result = list(itertools.islice(each(value), LARGEST + 1))
-    return result if len(result) <= LARGEST else [*result, _TOO_LARGE]
+    result = list(itertools.islice(each(value), MAX_VALUE_LENGTH + 1))
+    return result if len(result) <= MAX_VALUE_LENGTH else [*result, _TOO_LARGE]
 
 
 def too_large(value: Any) -> Unknown | None:
     """Return `Unknown` if a value has too many nested values, otherwise None."""
-    return unknown(within(value)[LARGEST + 1 :])
+    return first_unknown(walk_values(value)[MAX_VALUE_LENGTH + 1 :])
 
 
-def bounded(value: Any) -> Any:
+def limit_size(value: Any) -> Any:
     """Return the value, or `Unknown` if it is too long."""
-    return _TOO_LARGE if isinstance(value, (str, list, dict)) and len(value) > LARGEST else value
+    return _TOO_LARGE if isinstance(value, (str, list, dict)) and len(value) > MAX_VALUE_LENGTH else value
 
 
 def item(value: Any, key: Any) -> Any:
     """Look up a map attribute by name or a list item by index."""
-    if missing := unknown((value, name := text(key))):
+    if missing := first_unknown((value, name := text(key))):
         return missing
     if isinstance(value, Lazy) or (isinstance(value, dict) and name in value):
         return value[name]
@@ -106,12 +106,12 @@ def item(value: Any, key: Any) -> Any:
             return Unknown(name)
         if int(name) < len(value):
             return value[int(name)]
-    return Fails(name)
+    return ErrorValue(name)
 
 
 def text(value: Any) -> Any:
     """Convert a value to a string as interpolation does: ``true``, ``3``, ``2.5``."""
-    if isinstance(value, Id):
+    if isinstance(value, PlaceholderId):
         return Unknown(value[2:-1])
     if isinstance(value, (str, Unknown)):
         return value
@@ -122,7 +122,7 @@ def text(value: Any) -> Any:
         return (
             repr(value) if re.fullmatch(r"-?[\d.]{1,12}", repr(value)) else Unknown("a high-precision number")
         )
-    return Fails("a string")
+    return ErrorValue("a string")
 
 
 def number(value: Any) -> Any:
@@ -131,30 +131,30 @@ def number(value: Any) -> Any:
         value = float(value)
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         return value if isinstance(value, Unknown) else Unknown("a number")
-    if abs(value) >= _HIGHEST:
+    if abs(value) >= _MAX_NUMBER:
         return _TOO_LARGE
     return int(value) if value == int(value) else value
 
 
-def truth(value: Any) -> Any:
+def to_bool(value: Any) -> Any:
     """Convert a boolean or the strings ``true`` and ``false``."""
     parsed = {"true": True, "false": False}.get(value, value) if isinstance(value, str) else value
     return parsed if isinstance(parsed, (bool, Unknown)) else Unknown("a boolean")
 
 
-def alike(values: list[Any]) -> Any:
+def unify_types(values: list[Any]) -> Any:
     """Convert values to a common type, as lists and conditionals do. Numbers mixed with strings become strings."""
-    return too_large(values) or _alike(values)
+    return too_large(values) or _unify(values)
 
 
-def _alike(values: list[Any]) -> Any:
+def _unify(values: list[Any]) -> Any:
     known = [
         element for element in values if element is not None and not isinstance(element, (Unknown, Lazy))
     ]
     kinds = {type(element) for element in known}
-    if kinds <= {int, float} or kinds == {bool} or kinds <= {str, Id}:
+    if kinds <= {int, float} or kinds == {bool} or kinds <= {str, PlaceholderId}:
         return values
-    if kinds & {str, Id} and not kinds & {list, Set, dict}:
+    if kinds & {str, PlaceholderId} and not kinds & {list, Set, dict}:
         return [text(element) if isinstance(element, (int, float)) else element for element in values]
     if (
         kinds != {dict}
@@ -168,7 +168,7 @@ def _alike(values: list[Any]) -> Any:
     copies = [type(element)(element) for element in known]
     slots = [(element, key) for element, keys in zip(copies, key_lists, strict=True) for key in keys]
     for group in ([(element, key) for element in copies] for key in key_lists[0]) if same else (slots,):
-        if isinstance(result := _alike([element[key] for element, key in group]), Unknown):
+        if isinstance(result := _unify([element[key] for element, key in group]), Unknown):
             return result
         for (element, key), value in zip(group, result, strict=True):
             element[key] = value
@@ -176,29 +176,31 @@ def _alike(values: list[Any]) -> Any:
     return [next(remaining) if isinstance(element, (list, dict)) else element for element in values]
 
 
-def equal(one: Any, other: Any) -> Any:
+def equal(left: Any, right: Any) -> Any:
     """Compare two values. Collections may yield `Unknown`: Terraform compares their types, which are not tracked."""
-    if missing := unknown((one, other)):
+    if missing := first_unknown((left, right)):
         return missing
-    if one is None or other is None:
-        return one is other
-    if isinstance(one, (list, dict, Lazy)) and isinstance(other, (list, dict, Lazy)):
-        return Unknown("a comparison") if bool(one) == bool(other) else False
-    if isinstance(one, Id) != isinstance(other, Id) and "" not in (one, other):
+    if left is None or right is None:
+        return left is right
+    if isinstance(left, (list, dict, Lazy)) and isinstance(right, (list, dict, Lazy)):
+        return Unknown("a comparison") if bool(left) == bool(right) else False
+    if isinstance(left, PlaceholderId) != isinstance(right, PlaceholderId) and "" not in (left, right):
         return Unknown("a comparison")
-    return isinstance(one, bool) == isinstance(other, bool) and one == other
+    return isinstance(left, bool) == isinstance(right, bool) and left == right
 
 
-def _counted(work: Callable[[Any, Any], Any], *, exactly: bool = True) -> Callable[[Any, Any], Any]:
-    def apply(one: Any, other: Any) -> Any:
-        numbers = number(one), number(other)
-        if missing := unknown(numbers):
+def _numeric_operator(
+    operation: Callable[[Any, Any], Any], *, exactly: bool = True
+) -> Callable[[Any, Any], Any]:
+    def apply(left: Any, right: Any) -> Any:
+        numbers = number(left), number(right)
+        if missing := first_unknown(numbers):
             return missing
         # Terraform uses 512-bit floats, so 30 * 0.1 may round differently there.
         if exactly and any(side * 1024 % 1 for side in numbers):
             return Unknown("a high-precision number")
         try:
-            result = work(*numbers)
+            result = operation(*numbers)
         except (ZeroDivisionError, ValueError):
             return Unknown("a number")
         return number(result) if exactly else result
@@ -206,29 +208,33 @@ def _counted(work: Callable[[Any, Any], Any], *, exactly: bool = True) -> Callab
     return apply
 
 
-def _joined(decides: bool) -> Callable[[Any, Any], Any]:
+def _logical_operator(short_circuit: bool) -> Callable[[Any, Any], Any]:
     """Build ``||`` or ``&&``. Either operand can decide the result, unless the other is not a boolean."""
 
-    def apply(one: Any, other: Any) -> Any:
-        sides = truth(one), truth(other)
-        if any(side is decides for side in sides) and Unknown("a boolean") not in sides:
-            return decides
-        return Unknown(missing.why) if (missing := unknown(sides)) else not decides
+    def apply(left: Any, right: Any) -> Any:
+        sides = to_bool(left), to_bool(right)
+        if any(side is short_circuit for side in sides) and Unknown("a boolean") not in sides:
+            return short_circuit
+        return Unknown(missing.reason) if (missing := first_unknown(sides)) else not short_circuit
 
     return apply
 
 
 OPERATORS: tuple[Mapping[str, Callable[[Any, Any], Any]], ...] = (
-    {"||": _joined(True)},
-    {"&&": _joined(False)},
-    {"==": equal, "!=": lambda a, b: unknown((same := equal(a, b),)) or not same},
+    {"||": _logical_operator(True)},
+    {"&&": _logical_operator(False)},
+    {"==": equal, "!=": lambda a, b: first_unknown((same := equal(a, b),)) or not same},
     {
-        "<=": _counted(operator.le, exactly=False),
-        ">=": _counted(operator.ge, exactly=False),
-        "<": _counted(operator.lt, exactly=False),
-        ">": _counted(operator.gt, exactly=False),
+        "<=": _numeric_operator(operator.le, exactly=False),
+        ">=": _numeric_operator(operator.ge, exactly=False),
+        "<": _numeric_operator(operator.lt, exactly=False),
+        ">": _numeric_operator(operator.gt, exactly=False),
     },
-    {"+": _counted(operator.add), "-": _counted(operator.sub)},
-    {"*": _counted(operator.mul), "/": _counted(operator.truediv), "%": _counted(math.fmod)},
+    {"+": _numeric_operator(operator.add), "-": _numeric_operator(operator.sub)},
+    {
+        "*": _numeric_operator(operator.mul),
+        "/": _numeric_operator(operator.truediv),
+        "%": _numeric_operator(math.fmod),
+    },
 )
 """Binary operators, lowest precedence first (HCL specification, "Operations")."""

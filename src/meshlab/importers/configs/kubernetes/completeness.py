@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.nodes import is_not_ready
 from meshlab.importers.configs.kubernetes.objects import Index, has_name
-from meshlab.importers.configs.normalize import name_of
-from meshlab.model.parsing.coercion import dig, mappings, number, text, texts
-from meshlab.model.sanitize import listed
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings, dig
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import ASSUMED, NODE_STATES, NODES, WORKLOADS
 from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
@@ -21,11 +21,11 @@ _NEVER_ATTACHED = {"name", "configMap", "secret", "projected", "downwardAPI", "e
 
 def is_running_cluster(snapshot: Snapshot) -> bool:
     """Return whether a snapshot describes a running cluster, rather than only manifests."""
-    if snapshot.of("Node") or any(pod.live for pod in snapshot.of("Pod")):
+    if snapshot.get_records("Node") or any(pod.live for pod in snapshot.get_records("Pod")):
         return True
     if any(read.at is not None or read.outcome == Outcome.DENIED for read in snapshot.reads):
         return True
-    return any(_existing_pods(record) for kind in _CONTROLLERS for record in snapshot.of(kind))
+    return any(_existing_pods(record) for kind in _CONTROLLERS for record in snapshot.get_records(kind))
 
 
 def coverage_gaps(index: Index, groups: list[PodSet]) -> tuple[str, ...]:
@@ -52,25 +52,25 @@ def _read_failed(snapshot: Snapshot, kind: str) -> bool:
 
 
 def _node_gaps(snapshot: Snapshot, pods: list[Record]) -> Iterator[str]:
-    nodes = snapshot.of("Node")
+    nodes = snapshot.get_records("Node")
     if reason := snapshot.why_unread("Node"):
         yield f"{NODES if nodes else NODE_STATES}: {reason}"
     if not all(map(has_name, nodes)):
         yield f"{NODES}: a Node has no valid name"
     hosts = {pod.node for pod in pods}
     if nodes and (unlisted := sorted(hosts - {node.name for node in nodes})):
-        yield f"{NODES}: pods run on nodes that were not read ({listed(map(name_of, unlisted), 3)})"
-    unreported = sorted(name_of(node.name) for node in nodes if is_not_ready(node) is None)
+        yield f"{NODES}: pods run on nodes that were not read ({join_truncated(map(normalize_name, unlisted), 3)})"
+    unreported = sorted(normalize_name(node.name) for node in nodes if is_not_ready(node) is None)
     if unreported and len(unreported) == len(nodes):
         yield f"{ASSUMED}: the export has no node conditions, so all nodes are assumed Ready"
     elif unreported:
-        yield f"{NODE_STATES}: no Ready condition was read for {listed(unreported, 3)}"
+        yield f"{NODE_STATES}: no Ready condition was read for {join_truncated(unreported, 3)}"
 
 
 def _unread_workloads(snapshot: Snapshot) -> Iterator[str]:
     if reason := snapshot.why_unread("Pod"):
         yield reason
-    if not all(map(has_name, snapshot.of("Pod"))):
+    if not all(map(has_name, snapshot.get_records("Pod"))):
         yield "a Pod has no valid name"
     if failed := [
         kind for kind in WORKLOAD_KINDS if kind not in ("Node", "Pod") and _read_failed(snapshot, kind)
@@ -81,14 +81,14 @@ def _unread_workloads(snapshot: Snapshot) -> Iterator[str]:
 def _unmounted_volumes(snapshot: Snapshot) -> Iterator[str]:
     """Compare counts, because volume handles can be matched to pods only if the PersistentVolumes were read."""
     mounted: Counter[str] = Counter()
-    for pod in snapshot.of("Pod"):
+    for pod in snapshot.get_records("Pod"):
         if pod.detail < Detail.FULL:
             return
-        for volume in mappings(pod.get("spec", "volumes")):
+        for volume in as_mappings(pod.get("spec", "volumes")):
             mounted[pod.node] += any(source for key, source in volume.items() if key not in _NEVER_ATTACHED)
     unexplained = sum(
-        max(0, len(texts(node.status.get("volumesInUse"))) - mounted[node.name])
-        for node in snapshot.of("Node")
+        max(0, len(as_strings(node.status.get("volumesInUse"))) - mounted[node.name])
+        for node in snapshot.get_records("Node")
         if not is_not_ready(node)  # its status is stale
     )
     if unexplained:
@@ -97,37 +97,40 @@ def _unmounted_volumes(snapshot: Snapshot) -> Iterator[str]:
 
 def _existing_pods(controller: Record) -> float:
     key = {"DaemonSet": "currentNumberScheduled", "Job": "active"}.get(controller.kind, "replicas")
-    return number(controller.status.get(key))
+    return as_number(controller.status.get(key))
 
 
 def _missing_pods(groups: list[PodSet]) -> Iterator[str]:
     names = sorted(
-        f"{name_of(group.namespace)}/{name_of(group.name)}"
+        f"{normalize_name(group.namespace)}/{normalize_name(group.name)}"
         for group in groups
         if group.owner and _existing_pods(group.owner) > len(group.pods) + group.ended
     )
     if names:
-        yield f"controllers report pods that were not read ({listed(names, 3)})"
+        yield f"controllers report pods that were not read ({join_truncated(names, 3)})"
 
 
 def _unread_volumes(index: Index, pods: list[Record]) -> Iterator[str]:
     """A volume decides where its pod can move, and only a claim or a PersistentVolume describes it."""
     described = {
-        (text(volume.get("spec", "claimRef", "namespace")), text(volume.get("spec", "claimRef", "name")))
+        (
+            as_string(volume.get("spec", "claimRef", "namespace")),
+            as_string(volume.get("spec", "claimRef", "name")),
+        )
         for volume in index.of("PersistentVolume")
     }
     unread = set()
     for pod in pods:
-        for volume in mappings(pod.get("spec", "volumes")):
-            name = text(dig(volume, "persistentVolumeClaim", "claimName"))
+        for volume in as_mappings(pod.get("spec", "volumes")):
+            name = as_string(dig(volume, "persistentVolumeClaim", "claimName"))
             if not name or (pod.namespace, name) in described:
                 continue
             claim = index.find("PersistentVolumeClaim", pod.namespace, name)
-            bound = text(claim.get("spec", "volumeName")) if claim else ""
+            bound = as_string(claim.get("spec", "volumeName")) if claim else ""
             if claim is None or (bound and not index.find("PersistentVolume", "", bound)):
-                unread.add(f"{name_of(pod.namespace)}/{name_of(name)}")
+                unread.add(f"{normalize_name(pod.namespace)}/{normalize_name(name)}")
     if unread:
-        yield f"mounted claims or their volumes were not read ({listed(sorted(unread), 3)})"
+        yield f"mounted claims or their volumes were not read ({join_truncated(sorted(unread), 3)})"
 
 
 def _assumptions(snapshot: Snapshot, groups: list[PodSet]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.importers.configs.kubernetes.pod_spec import PREFERRED, REQUIRED
 from meshlab.model.components import Controller
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.records import Key
 
@@ -102,13 +102,13 @@ def pod_sets(index: Index) -> list[PodSet]:
         key, spec = _template(record)
         if not record.get("metadata", "namespace") and len(same := running.get((key[0], key[2]), [])) == 1:
             key = same[0]
-        if _root(key, index) != key:
+        if _top_level_owner(key, index) != key:
             continue
-        if not mappings(dig(spec, "template", "spec", "containers")):
+        if not as_mappings(dig(spec, "template", "spec", "containers")):
             index.notes.append(
                 f"{location_of(record)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
             )
-        elif key not in sets and _idle_job(record):
+        elif key not in sets and _is_idle_job(record):
             if record.kind == "CronJob":
                 index.notes.append(f"{location_of(record)}: suspended or not running now")
         elif (pod_set := sets.setdefault(key, PodSet(*key))).owner is None:
@@ -119,26 +119,28 @@ def pod_sets(index: Index) -> list[PodSet]:
     return list(sets.values())
 
 
-def _skip_hook(one: Record, index: Index) -> bool:
-    hook = {"helm.sh/hook", "argocd.argoproj.io/hook"} & mapping(one.get("metadata", "annotations")).keys()
-    if skip := bool(hook) and one.kind in ("Job", "Pod") and not one.live:
-        index.notes.append(f"{location_of(one)}: a hook that runs only during a release or test")
+def _skip_hook(record: Record, index: Index) -> bool:
+    hook = {"helm.sh/hook", "argocd.argoproj.io/hook"} & as_mapping(
+        record.get("metadata", "annotations")
+    ).keys()
+    if skip := bool(hook) and record.kind in ("Job", "Pod") and not record.live:
+        index.notes.append(f"{location_of(record)}: a hook that runs only during a release or test")
     return skip
 
 
-def _idle_job(one: Record) -> bool:
-    idle = one.get("spec", "suspend") is True or (one.live and not one.get("status", "active"))
-    return CONTROLLERS.get(one.kind) == "job" and idle
+def _is_idle_job(record: Record) -> bool:
+    idle = record.get("spec", "suspend") is True or (record.live and not record.get("status", "active"))
+    return CONTROLLERS.get(record.kind) == "job" and idle
 
 
-def _root(key: Key, index: Index) -> Key:
+def _top_level_owner(key: Key, index: Index) -> Key:
     record = index.find(*key) if key[0] in ("ReplicaSet", "ReplicationController", "Job") else None
     return record.owner if record and record.owner and record.owner[0] in CONTROLLERS else key
 
 
 def _pod_owner(pod: Record, index: Index) -> Key:
     namespace = pod.namespace
-    suffix = f"-{text(pod.get('spec', 'nodeName'))}"
+    suffix = f"-{as_string(pod.get('spec', 'nodeName'))}"
     kind, _, name = pod.owner or pod.key
     guess = pod.detail < Detail.DESCRIBED
     mirror = pod.get("metadata", "annotations", "kubernetes.io/config.mirror")
@@ -155,9 +157,9 @@ def _pod_owner(pod: Record, index: Index) -> Key:
         by_name = (
             (k, namespace, m[1]) for k, pattern in _POD_NAMES if (m := re.fullmatch(pattern, name[:253]))
         )
-        return _root(next(known, None) or next(by_name, pod.key), index)
+        return _top_level_owner(next(known, None) or next(by_name, pod.key), index)
     if index.find(kind, namespace, name):
-        return _root((kind, namespace, name), index)
+        return _top_level_owner((kind, namespace, name), index)
     stem, _, last = name.rpartition("-")
     if kind == "ReplicaSet":
         for label, parent in (("pod-template-hash", "Deployment"), ("rollouts-pod-template-hash", "Rollout")):
@@ -168,35 +170,39 @@ def _pod_owner(pod: Record, index: Index) -> Key:
     return kind, namespace, name
 
 
-def _template(one: Record) -> tuple[Key, dict[str, Any]]:
-    spec = mapping(one.get("spec"))
-    if one.kind in ("Job", "CronJob"):
-        job = mapping(dig(spec, "jobTemplate", "spec")) or spec
+def _template(record: Record) -> tuple[Key, dict[str, Any]]:
+    spec = as_mapping(record.get("spec"))
+    if record.kind in ("Job", "CronJob"):
+        job = as_mapping(dig(spec, "jobTemplate", "spec")) or spec
         parallel = job.get("parallelism")
         total = job.get("completions")
         both = isinstance(parallel, int) and isinstance(total, int)
-        return one.key, job | {"replicas": min(job["parallelism"], job["completions"]) if both else parallel}
-    if one.kind == "Cluster":
-        return one.key, _cloudnative_pg(one.name, spec)
-    if one.kind == "Pooler":
-        pod = mapping(dig(spec, "template", "spec"))
+        return record.key, job | {
+            "replicas": min(job["parallelism"], job["completions"]) if both else parallel
+        }
+    if record.kind == "Cluster":
+        return record.key, _cloudnative_pg(record.name, spec)
+    if record.kind == "Pooler":
+        pod = as_mapping(dig(spec, "template", "spec"))
         template = {
             "metadata": dig(spec, "template", "metadata"),
             "spec": pod | {"containers": pod.get("containers") or [{}]},
         }
-        return ("Deployment", one.namespace, one.name), {
+        return ("Deployment", record.namespace, record.name), {
             "replicas": spec.get("instances"),
             "template": template,
         }
-    if one.kind in ("Prometheus", "Alertmanager"):
-        return ("StatefulSet", one.namespace, f"{one.kind.lower()}-{one.name}"), _monitoring(one, spec)
-    return one.key, spec
+    if record.kind in ("Prometheus", "Alertmanager"):
+        return ("StatefulSet", record.namespace, f"{record.kind.lower()}-{record.name}"), _monitoring(
+            record, spec
+        )
+    return record.key, spec
 
 
 def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
-    rules = mapping(spec.get("affinity"))
+    rules = as_mapping(spec.get("affinity"))
     labels = {"cnpg.io/cluster": name, "cnpg.io/podRole": "instance"}
-    anti_affinity = dict(mapping(rules.get("additionalPodAntiAffinity")))
+    anti_affinity = dict(as_mapping(rules.get("additionalPodAntiAffinity")))
     if rules.get("enablePodAntiAffinity") is not False:
         term = {
             "labelSelector": {"matchLabels": labels},
@@ -204,7 +210,7 @@ def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
         }
         key = REQUIRED if rules.get("podAntiAffinityType") == "required" else PREFERRED
         anti_affinity[key] = [
-            *mappings(anti_affinity.get(key)),
+            *as_mappings(anti_affinity.get(key)),
             term if key == REQUIRED else {"podAffinityTerm": term},
         ]
     pod = {
@@ -219,19 +225,19 @@ def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
     }
     volumes = {"pgdata": spec.get("storage"), "pg-wal": spec.get("walStorage")}
     volumes |= {
-        f"tbs-{text(tablespace.get('name'))}": tablespace.get("storage")
-        for tablespace in mappings(spec.get("tablespaces"))
+        f"tbs-{as_string(tablespace.get('name'))}": tablespace.get("storage")
+        for tablespace in as_mappings(spec.get("tablespaces"))
     }
     claims = []
     for volume, storage in volumes.items():
-        claim = dict(mapping(dig(storage, "pvcTemplate")))
+        claim = dict(as_mapping(dig(storage, "pvcTemplate")))
         if size := dig(storage, "size"):
             claim["resources"] = {"requests": {"storage": size}}
         if storage_class := dig(storage, "storageClass"):
             claim["storageClassName"] = storage_class
         if claim:
             claims.append({"metadata": {"name": volume}, "spec": claim})
-    metadata = {"labels": mapping(dig(spec, "inheritedMetadata", "labels")) | labels}
+    metadata = {"labels": as_mapping(dig(spec, "inheritedMetadata", "labels")) | labels}
     return {
         "replicas": spec.get("instances"),
         "template": {"metadata": metadata, "spec": pod},
@@ -239,22 +245,22 @@ def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _monitoring(one: Record, spec: dict[str, Any]) -> dict[str, Any]:
+def _monitoring(record: Record, spec: dict[str, Any]) -> dict[str, Any]:
     """Prometheus Operator resources have the scheduling fields of a pod spec at their top level."""
-    app = one.kind.lower()
-    labels = {"app.kubernetes.io/name": app, "app.kubernetes.io/instance": one.name, app: one.name}
+    app = record.kind.lower()
+    labels = {"app.kubernetes.io/name": app, "app.kubernetes.io/instance": record.name, app: record.name}
     containers = [
         {"image": spec.get("image"), "resources": spec.get("resources")},
-        *mappings(spec.get("containers")),
+        *as_mappings(spec.get("containers")),
     ]
-    claim = mapping(dig(spec, "storage", "volumeClaimTemplate"))
+    claim = as_mapping(dig(spec, "storage", "volumeClaimTemplate"))
     replicas = spec.get("replicas", 1)
     shards = spec.get("shards", 1)
     return {
         "replicas": replicas * shards if isinstance(replicas, int) and isinstance(shards, int) else replicas,
         "template": {
-            "metadata": {"labels": mapping(dig(spec, "podMetadata", "labels")) | labels},
+            "metadata": {"labels": as_mapping(dig(spec, "podMetadata", "labels")) | labels},
             "spec": spec | {"containers": containers, "resources": None},
         },
-        "volumeClaimTemplates": [{"metadata": {"name": f"{app}-{one.name}-db"}} | claim] if claim else [],
+        "volumeClaimTemplates": [{"metadata": {"name": f"{app}-{record.name}-db"}} | claim] if claim else [],
     }

@@ -12,11 +12,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON, parse_yaml
-from meshlab.model.parsing.coercion import mapping, mappings, text, texts
-from meshlab.model.parsing.problems import without_values
+from meshlab.model.parsing import JSON_LIMITS, parse_yaml
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
+from meshlab.model.parsing.problems import redact_parse_error
 from meshlab.model.snapshot import Record, kubernetes_record
 from meshlab.model.snapshot.records import Key
 
@@ -47,9 +47,9 @@ class _Inclusion(NamedTuple):
 def kustomization_record(content: str, file: str, folder: str) -> Record:
     """Return a kustomization file, named after its path in `folder`. The literals of its generators are dropped."""
     try:
-        data = mapping(parse_yaml(content.replace("\u00a0", " "), file, JSON, unique=False))
+        data = as_mapping(parse_yaml(content.replace("\u00a0", " "), file, JSON_LIMITS, unique=False))
     except InputError as error:
-        raise without_values(error, 0) from None
+        raise redact_parse_error(error, 0) from None
     spec = {key: data[key] for key in ("namespace", "resources", "bases", *_ALTERING_KEYS) if key in data}
     name = os.path.relpath(Path(file).parent, folder)
     return kubernetes_record("Kustomization", {"metadata": {"name": name}, "spec": spec}, file, 1)
@@ -58,7 +58,7 @@ def kustomization_record(content: str, file: str, folder: str) -> Record:
 def resolve_tree(records: Sequence[Record]) -> dict[Record, Record | None]:
     """Map each manifest to itself in its namespace, or to None if it is a patch or a fully resolved kustomization."""
     tree = _Tree(records)
-    placed = {record: tree.placed(record) for record in records if not tree.is_consumed(record)}
+    placed = {record: tree.apply_namespace(record) for record in records if not tree.is_consumed(record)}
     by_folder = _folder_namespaces(placed.values())
     for original, record in placed.items():
         if _lacks_namespace(record) and (namespace := by_folder.get(_path(record.file).parent)):
@@ -80,29 +80,29 @@ class _Tree:
             if Path(record.file).name in KUSTOMIZATION_FILES and not record.api_group:
                 self._add_kustomization(record)
             elif record.api_group == _FLUX:
-                inclusion = _Inclusion(None, text(record.get("spec", "targetNamespace")))
-                if folder := self._add_folder(record, text(record.get("spec", "path")), inclusion):
+                inclusion = _Inclusion(None, as_string(record.get("spec", "targetNamespace")))
+                if folder := self._add_folder(record, as_string(record.get("spec", "path")), inclusion):
                     self._targets[record] = [folder]
             elif (record.api_group, record.kind) == ("argoproj.io", "Application"):
                 inclusion = _Inclusion(
-                    None, text(record.get("spec", "destination", "namespace")), overrides=False
+                    None, as_string(record.get("spec", "destination", "namespace")), overrides=False
                 )
                 for source in (
-                    mapping(record.get("spec", "source")),
-                    *mappings(record.get("spec", "sources")),
+                    as_mapping(record.get("spec", "source")),
+                    *as_mappings(record.get("spec", "sources")),
                 ):
-                    self._add_folder(record, text(source.get("path")), inclusion)
+                    self._add_folder(record, as_string(source.get("path")), inclusion)
 
     def _add_kustomization(self, record: Record) -> None:
         folder = _path(record.file).parent
-        spec = mapping(record.get("spec"))
-        names = [name for key in ("resources", "bases", "components") for name in texts(spec.get(key))]
+        spec = as_mapping(record.get("spec"))
+        names = [name for key in ("resources", "bases", "components") for name in as_strings(spec.get(key))]
         self._targets[record] = [_path(folder / name) for name in names]
         for target in self._targets[record]:
-            self._inclusions[target].append(_Inclusion(folder, text(spec.get("namespace"))))
-        patches = [text(patch.get("path")) for patch in mappings(spec.get("patches"))]
+            self._inclusions[target].append(_Inclusion(folder, as_string(spec.get("namespace"))))
+        patches = [as_string(patch.get("path")) for patch in as_mappings(spec.get("patches"))]
         self._patches.update(
-            _path(folder / name) for name in (*patches, *texts(spec.get("patchesStrategicMerge")))
+            _path(folder / name) for name in (*patches, *as_strings(spec.get("patchesStrategicMerge")))
         )
 
     def _add_folder(self, record: Record, path: str, inclusion: _Inclusion) -> Path | None:
@@ -127,11 +127,11 @@ class _Tree:
         is_file = target.parent in self._folders and os.path.isfile(target)  # noqa: PTH113 - never raises
         return (is_file or target in self._folders) and len(self._inclusions[target]) == 1
 
-    def placed(self, record: Record) -> Record:
+    def apply_namespace(self, record: Record) -> Record:
         """Return a record in its namespace. The outermost kustomization that sets one takes precedence."""
         if not record.namespace:
             return record
-        namespace = text(record.get("metadata", "namespace"))
+        namespace = as_string(record.get("metadata", "namespace"))
         path: Path | None = _path(record.file)
         visited = set()
         while path is not None and path not in visited:
@@ -140,7 +140,7 @@ class _Tree:
             if len(inclusions) != 1:
                 break
             path, wanted, overrides = inclusions[0]
-            if wanted and wanted == name_of(wanted) and (overrides or not namespace):
+            if wanted and wanted == normalize_name(wanted) and (overrides or not namespace):
                 namespace = wanted
         return _in_namespace(record, namespace) if namespace else record
 
@@ -170,7 +170,7 @@ def _folder_namespaces(records: Iterable[Record]) -> dict[Path, str]:
     if len({segments[-1:] for segments in parts}) == len(parts):
         parts = [segments[-1:] for segments in parts]
     return {
-        folder: name_of("-".join(segments).lower()[-63:])
+        folder: normalize_name("-".join(segments).lower()[-63:])
         for folder, segments in zip(colliding, parts, strict=True)
     }
 
@@ -180,7 +180,7 @@ def _lacks_namespace(record: Record) -> bool:
 
 
 def _in_namespace(record: Record, namespace: str) -> Record:
-    metadata = {**mapping(record.get("metadata")), "namespace": namespace}
+    metadata = {**as_mapping(record.get("metadata")), "namespace": namespace}
     return replace(record, data={**record.data, "metadata": metadata})
 
 

@@ -9,16 +9,16 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
-    checked,
     location_of,
     quantity,
+    report_malformed,
 )
-from meshlab.importers.configs.normalize import address_of, labels_of, name_of
+from meshlab.importers.configs.normalize import labels_of, normalize_address, normalize_name
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
-from meshlab.model.observed import markers
-from meshlab.model.parsing.coercion import mapping, mappings, text
+from meshlab.model.observed import build_observed_markers
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.snapshot import Detail, Record
 
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -36,30 +36,30 @@ _TALOS = re.compile(r"Talos \((v\d+\.\d+\.\d+\S*)\)")
 _VERSION = re.compile(r"v\d+\.\d+\.\d+")
 
 
-def stated_nodes(index: Index) -> Stated:
+def import_nodes(index: Index) -> PartialSpec:
     """Return the machines, their sites and zones, and the software versions."""
     nodes = index.of("Node")
     if not nodes:
-        return Stated()
+        return PartialSpec()
     file = Path(nodes[0].file).name
     control_plane = [
         node for node in nodes if node.detail > Detail.TABLE and _ROLES & node_labels(node).keys()
     ]
     dedicated = all(_TAINT in node_taints(node) for node in control_plane)
-    parts: list[Part] = []
+    parts: list[PartialComponent] = []
     seen: dict[str, dict[str, None]] = {}
     other_os = []
     for node in nodes:
-        with checked(node):
-            parts += _machine(node, {_CORDON, _TAINT} if dedicated else {_CORDON})
-        image = text(node.get("status", "nodeInfo", "osImage"))
-        if kubelet := _VERSION.match(text(node.get("status", "nodeInfo", "kubeletVersion"))):
+        with report_malformed(node):
+            parts += _import_node(node, {_CORDON, _TAINT} if dedicated else {_CORDON})
+        image = as_string(node.get("status", "nodeInfo", "osImage"))
+        if kubelet := _VERSION.match(as_string(node.get("status", "nodeInfo", "kubeletVersion"))):
             seen.setdefault("kubernetes", {})[kubelet[0]] = None
         if talos := _TALOS.search(image):
             seen.setdefault("talos", {})[talos[1]] = None
         elif image:
             other_os.append(f"{location_of(node)}: the OS is not Talos; modelled as a Talos node")
-    return Stated(
+    return PartialSpec(
         tuple(parts),
         {key: next(iter(versions)) for key, versions in seen.items()},
         settings={"allow_scheduling": not dedicated} if control_plane else {},
@@ -74,15 +74,18 @@ def stated_nodes(index: Index) -> Stated:
 
 def node_labels(node: Record) -> dict[str, str]:
     """Return the labels of a node."""
-    return {"kubernetes.io/hostname": name_of(node.name), **dict(labels_of(node.get("metadata", "labels")))}
+    return {
+        "kubernetes.io/hostname": normalize_name(node.name),
+        **dict(labels_of(node.get("metadata", "labels"))),
+    }
 
 
 def node_taints(node: Record) -> list[str]:
     """Return the taints of a node as ``key=value:effect``."""
     return [
-        f"{text(taint.get('key'))}={text(taint.get('value'))}".removesuffix("=")
-        + f":{text(taint.get('effect'))}"
-        for taint in mappings(node.get("spec", "taints"))
+        f"{as_string(taint.get('key'))}={as_string(taint.get('value'))}".removesuffix("=")
+        + f":{as_string(taint.get('effect'))}"
+        for taint in as_mappings(node.get("spec", "taints"))
     ]
 
 
@@ -93,17 +96,18 @@ def is_not_ready(node: Record) -> bool | None:
     return True if any(taint.startswith(_NOT_READY) for taint in node_taints(node)) else None
 
 
-def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
+def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponent]:
     raw_labels = node_labels(node)
     labels = {new: raw_labels[old] for old, new in _OLD_LABELS.items() if old in raw_labels} | raw_labels
-    provider, _, instance = text(node.get("spec", "providerID")).partition("://")
+    provider, _, instance = as_string(node.get("spec", "providerID")).partition("://")
     provider = "oci" if provider.startswith("ocid1.") else provider
     location, places = place_by_labels(labels, location_of(node), provider)
     addresses: dict[str, list[str]] = {}
-    for entry in mappings(node.get("status", "addresses")):
-        addresses.setdefault(text(entry.get("type")), []).append(text(entry.get("address")))
+    for entry in as_mappings(node.get("status", "addresses")):
+        addresses.setdefault(as_string(entry.get("type")), []).append(as_string(entry.get("address")))
     internal, external = (
-        list(filter(None, map(address_of, addresses.get(kind, [])))) for kind in ("InternalIP", "ExternalIP")
+        list(filter(None, map(normalize_address, addresses.get(kind, []))))
+        for kind in ("InternalIP", "ExternalIP")
     )
     disk = quantity(node.get("status", "capacity", "ephemeral-storage"))
     # `not_ready` replaces the taints that follow from the Ready condition, so that one edit clears the state.
@@ -125,12 +129,12 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         else labels.get("topology.proxmox.sinextra.dev/node"),
         "labels": sorted_labels,
         "taints": taints,
-        "observed": markers(sorted_labels, taints),
+        "observed": build_observed_markers(sorted_labels, taints),
         "unschedulable": node.get("spec", "unschedulable") is True,
         "disks": (c.Disk("system", disk, "unknown", system=True),) if disk else (),
     }
     ids = {
-        "uuid": text(node.get("status", "nodeInfo", "systemUUID")),
+        "uuid": as_string(node.get("status", "nodeInfo", "systemUUID")),
         "instance": instance.rpartition("/")[2] if provider == "aws" else "",
         "hostname": next(iter(addresses.get("InternalDNS", addresses.get("Hostname", []))), ""),
         "address": next(iter(external), ""),
@@ -140,12 +144,15 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         values["not_ready"] = not_ready
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
     known = {key: value for key, value in ids.items() if value}
-    return [*places, Part(c.Machine, name_of(node.name), values, location_of(node), gaps, known)]
+    return [
+        *places,
+        PartialComponent(c.Machine, normalize_name(node.name), values, location_of(node), gaps, known),
+    ]
 
 
 def _resources(node: Record) -> dict[str, Any]:
     capacity, allocatable = (
-        {name: quantity(value) for name, value in mapping(node.get("status", key)).items()}
+        {name: quantity(value) for name, value in as_mapping(node.get("status", key)).items()}
         for key in ("capacity", "allocatable")
     )
     total = allocatable | capacity

@@ -9,10 +9,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.model import units
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot import Detail, Record, Snapshot
 from meshlab.model.snapshot.records import Key
 
@@ -20,7 +20,7 @@ _ALPHANUMERIC = re.compile(r"[A-Za-z0-9]")
 _PLACEHOLDER = re.compile(r"\$[{(A-Za-z]|\{\{|^ENC\[")
 
 
-class Unresolved(ValueError):
+class UnresolvedVariableError(ValueError):
     """A value is a variable that another tool, such as Flux or envsubst, substitutes."""
 
 
@@ -45,16 +45,16 @@ class Index:
     def of(self, kind: str, namespace: str | None = None) -> list[Record]:
         """Return the named objects of a kind, in one namespace or in all."""
         if (kind, namespace) not in self._sorted:
-            self._sorted[kind, namespace] = _in_import_order(self.snapshot.of(kind, namespace))
+            self._sorted[kind, namespace] = _in_import_order(self.snapshot.get_records(kind, namespace))
         return self._sorted[kind, namespace]
 
     def find(self, kind: str, namespace: str, name: Any) -> Record | None:
         """Return an object by name. A manifest without a namespace can be applied to any."""
-        if not text(name):
+        if not as_string(name):
             return None
-        if record := self.snapshot.find(kind, namespace, text(name)):
+        if record := self.snapshot.find(kind, namespace, as_string(name)):
             return record
-        record = self.snapshot.find(kind, "default", text(name))
+        record = self.snapshot.find(kind, "default", as_string(name))
         return record if record and not record.get("metadata", "namespace") else None
 
     @cached_property
@@ -63,13 +63,13 @@ class Index:
         return {record.key: position for position, record in enumerate(self.snapshot)}
 
     @cached_property
-    def reported(self) -> dict[Key, dict[str, Any]]:
+    def reported_requests(self) -> dict[Key, dict[str, Any]]:
         """The effective requests of each pod that `kubectl describe nodes` lists."""
         requests: dict[Key, dict[str, Any]] = {}
-        for pod in (*self.snapshot.of("Pod"), *self.snapshot.superseded):
+        for pod in (*self.snapshot.get_records("Pod"), *self.snapshot.superseded):
             if pod.detail == Detail.REQUESTS:
-                for container in mappings(pod.get("spec", "containers")):
-                    requests.setdefault(pod.key, mapping(dig(container, "resources", "requests")))
+                for container in as_mappings(pod.get("spec", "containers")):
+                    requests.setdefault(pod.key, as_mapping(dig(container, "resources", "requests")))
         return requests
 
 
@@ -87,25 +87,25 @@ def has_name(record: Record) -> bool:
 def location_of(record: Record) -> str:
     """Return the location for messages: ``apps.yaml:12: Deployment web``."""
     line = f":{record.line}" if record.line else ""
-    return f"{Path(record.file).name}{line}: {name_of(record.kind)} {name_of(record.name)}".rstrip()
+    return f"{Path(record.file).name}{line}: {normalize_name(record.kind)} {normalize_name(record.name)}".rstrip()
 
 
 @contextmanager
-def checked(record: Record) -> Iterator[None]:
+def report_malformed(record: Record) -> Iterator[None]:
     """Report a malformed field as an `InputError` at this object."""
     try:
         yield
     except (ValueError, TypeError, AttributeError, ArithmeticError) as error:
         reason = str(error) if isinstance(error, ValueError) else "a field has the wrong type"
-        message = f"{name_of(record.kind)} {name_of(record.name)}: {reason}"
+        message = f"{normalize_name(record.kind)} {normalize_name(record.name)}: {reason}"
         hint = "check it with `kubectl apply --dry-run=server`"
         raise InputError.single(record.file, message, hint, record.line) from None
 
 
-def resolved(value: Any) -> Any:
-    """Return a value; raise `Unresolved` if it is a variable."""
+def require_resolved(value: Any) -> Any:
+    """Return a value; raise `UnresolvedVariableError` if it is a variable."""
     if isinstance(value, str) and _PLACEHOLDER.search(value):
-        raise Unresolved("a value is a variable; substitute it first")
+        raise UnresolvedVariableError("a value is a variable; substitute it first")
     return value
 
 
@@ -113,7 +113,7 @@ def quantity(value: Any) -> float:
     """Parse a resource quantity; a missing one is 0. Raise ValueError if it is invalid."""
     if isinstance(value, dict | list):
         raise TypeError
-    parsed = 0.0 if value is None else units.quantity(resolved(value))
+    parsed = 0.0 if value is None else units.parse_kubernetes_quantity(require_resolved(value))
     if parsed is None or not 0 <= parsed <= 2.0**60:
         raise ValueError(f"{str(value)[:20]!r} is not a quantity such as 500m or 2Gi")
     return parsed
@@ -123,6 +123,6 @@ def count(value: Any, default: int) -> int:
     """Parse a non-negative integer; raise ValueError if it is invalid."""
     if value is None:
         return default
-    if not isinstance(value, int | str) or not re.fullmatch(r"[0-9]{1,12}", str(resolved(value))):
+    if not isinstance(value, int | str) or not re.fullmatch(r"[0-9]{1,12}", str(require_resolved(value))):
         raise ValueError("a count, such as `replicas`, must be a non-negative integer")
     return int(value)

@@ -9,17 +9,17 @@ from meshlab.importers.configs.kubernetes.objects import (
     Index,
     count,
     quantity,
-    resolved,
+    require_resolved,
 )
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
     PodAffinity,
     TopologySpread,
+    format_selector,
     parse_selector,
-    selector_text,
     tolerates,
 )
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.model.scheduling.requests import pod_requests
 
 Spec = dict[str, Any]
@@ -30,30 +30,30 @@ _SYSTEM_PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-cri
 _UNREACHABLE = "node.kubernetes.io/unreachable:NoExecute"
 
 
-def admitted(spec: Spec, namespace: str, index: Index) -> Spec:
+def apply_admission_defaults(spec: Spec, namespace: str, index: Index) -> Spec:
     """Return a template's spec after the LimitRanger, RuntimeClass and Priority admission plugins."""
     defaults: dict[str, Any] = {}
     for limit_range in reversed(index.of("LimitRange", namespace)):
-        for limit in mappings(limit_range.get("spec", "limits")):
+        for limit in as_mappings(limit_range.get("spec", "limits")):
             if limit.get("type") == "Container":
                 # The API server defaults `default` from `max`, and `defaultRequest` from `default`, then `min`.
                 for key in ("min", "max", "default", "defaultRequest"):
-                    defaults |= mapping(limit.get(key))
+                    defaults |= as_mapping(limit.get(key))
     spec = dict(spec)
     for key in ("containers", "initContainers"):
         spec[key] = [
             {**entry, "resources": {"requests": defaults | _amounts(entry)}}
-            for entry in mappings(spec.get(key))
+            for entry in as_mappings(spec.get(key))
         ]
     if runtime := index.find("RuntimeClass", "", spec.get("runtimeClassName")):
         spec.setdefault("overhead", runtime.get("overhead", "podFixed"))
-        spec["nodeSelector"] = mapping(spec.get("nodeSelector")) | mapping(
+        spec["nodeSelector"] = as_mapping(spec.get("nodeSelector")) | as_mapping(
             runtime.get("scheduling", "nodeSelector")
         )
-        spec["tolerations"] = mappings(spec.get("tolerations")) + mappings(
+        spec["tolerations"] = as_mappings(spec.get("tolerations")) + as_mappings(
             runtime.get("scheduling", "tolerations")
         )
-    name = text(spec.get("priorityClassName"))
+    name = as_string(spec.get("priorityClassName"))
     for entry in index.of("PriorityClass"):
         if entry.name == name or (not name and entry.get("globalDefault")):
             spec |= {"priority": entry.get("value"), "preemptionPolicy": entry.get("preemptionPolicy")}
@@ -62,15 +62,15 @@ def admitted(spec: Spec, namespace: str, index: Index) -> Spec:
 
 def _amounts(holder: Spec) -> dict[str, Any]:
     both = (
-        *mapping(dig(holder, "resources", "limits")).items(),
-        *mapping(dig(holder, "resources", "requests")).items(),
+        *as_mapping(dig(holder, "resources", "limits")).items(),
+        *as_mapping(dig(holder, "resources", "requests")).items(),
     )
     return {name: value for name, value in both if value is not None}
 
 
 def requests(spec: Spec) -> dict[str, Any]:
     """Return the effective requests of one pod as workload fields; raise ValueError for an invalid quantity."""
-    for holder in (spec, *mappings(spec.get("containers")), *mappings(spec.get("initContainers"))):
+    for holder in (spec, *as_mappings(spec.get("containers")), *as_mappings(spec.get("initContainers"))):
         for value in _amounts(holder).values():
             quantity(value)
     total = dict(pod_requests(spec))
@@ -86,18 +86,18 @@ def selector(value: Any) -> str:
     """Return a label selector or node selector term as text; raise ValueError if it is invalid."""
     labels = {
         k: str(v).lower() if isinstance(v, bool) else "" if v is None else v
-        for k, v in mapping(dig(value, "matchLabels")).items()
+        for k, v in as_mapping(dig(value, "matchLabels")).items()
     }
-    formatted: str = resolved(selector_text(mapping(value) | {"matchLabels": labels}))
+    formatted: str = require_resolved(format_selector(as_mapping(value) | {"matchLabels": labels}))
     parse_selector(formatted)
     return formatted
 
 
 def constraints(spec: Spec) -> dict[str, Any]:
     """Return the workload fields that restrict where a pod runs and when it is evicted."""
-    terms = mappings(dig(spec, "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"))
-    priority = resolved(spec.get("priority")) or _SYSTEM_PRIORITIES.get(
-        text(spec.get("priorityClassName")), 0
+    terms = as_mappings(dig(spec, "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"))
+    priority = require_resolved(spec.get("priority")) or _SYSTEM_PRIORITIES.get(
+        as_string(spec.get("priorityClassName")), 0
     )
     return {
         "node_selector": selector({"matchLabels": spec.get("nodeSelector")}).strip("*"),
@@ -114,19 +114,21 @@ def constraints(spec: Spec) -> dict[str, Any]:
 
 
 def _topology(term: Spec) -> str:
-    key: str = resolved(text(term.get("topologyKey")))
+    key: str = require_resolved(as_string(term.get("topologyKey")))
     if not key:
         raise ValueError("`topologyKey` is missing")
     return _SHORT_TOPOLOGY.get(key, key)
 
 
 def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
-    terms = [(term, True) for term in mappings(dig(rules, REQUIRED))]
-    terms += [(mapping(entry.get("podAffinityTerm")), False) for entry in mappings(dig(rules, PREFERRED))]
+    terms = [(term, True) for term in as_mappings(dig(rules, REQUIRED))]
+    terms += [
+        (as_mapping(entry.get("podAffinityTerm")), False) for entry in as_mappings(dig(rules, PREFERRED))
+    ]
     for term, required in terms:
         if term.get("labelSelector") is None:  # matches no pod
             continue
-        namespaces = texts(term.get("namespaces"))
+        namespaces = as_strings(term.get("namespaces"))
         if term.get("namespaceSelector") is not None:
             wanted = parse_selector(selector(term["namespaceSelector"]))
             named = [
@@ -140,7 +142,7 @@ def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
 
 
 def _spread(spec: Spec) -> Iterator[TopologySpread]:
-    for term in mappings(spec.get("topologySpreadConstraints")):
+    for term in as_mappings(spec.get("topologySpreadConstraints")):
         if term.get("labelSelector") is not None:
             pods = selector(term["labelSelector"])
             yield TopologySpread(
@@ -156,14 +158,14 @@ def _spread(spec: Spec) -> Iterator[TopologySpread]:
 
 def _host_ports(spec: Spec) -> Iterator[str]:
     sidecars = [
-        entry for entry in mappings(spec.get("initContainers")) if entry.get("restartPolicy") == "Always"
+        entry for entry in as_mappings(spec.get("initContainers")) if entry.get("restartPolicy") == "Always"
     ]
-    for container in (*mappings(spec.get("containers")), *sidecars):
-        for port in mappings(container.get("ports")):
+    for container in (*as_mappings(spec.get("containers")), *sidecars):
+        for port in as_mappings(container.get("ports")):
             number = port.get("hostPort") or (port.get("containerPort") if spec.get("hostNetwork") else 0)
             if count(number, 0):
-                address = resolved(text(port.get("hostIP")))
-                protocol = text(port.get("protocol")) or "TCP"
+                address = require_resolved(as_string(port.get("hostIP")))
+                protocol = as_string(port.get("protocol")) or "TCP"
                 yield (
                     f"{address}:{number}/{protocol}".lower()
                     .removeprefix(":" * (not address))
@@ -174,13 +176,15 @@ def _host_ports(spec: Spec) -> Iterator[str]:
 def _tolerations(spec: Spec) -> dict[str, Any]:
     permanent: list[str] = []
     delays = []
-    for entry in mappings(spec.get("tolerations")):
-        key, value, effect = (resolved(text(entry.get(name))) for name in ("key", "value", "effect"))
+    for entry in as_mappings(spec.get("tolerations")):
+        key, value, effect = (
+            require_resolved(as_string(entry.get(name))) for name in ("key", "value", "effect")
+        )
         formatted = f"{key}={value}" if key and entry.get("operator") != "Exists" else key or "*"
         formatted += f":{effect}" if effect else ""
         unreachable = tolerates([formatted], _UNREACHABLE)
         if entry.get("tolerationSeconds") is None:
             permanent.append(formatted)
         elif unreachable:
-            delays.append(max(0.0, float(resolved(entry["tolerationSeconds"]))))
+            delays.append(max(0.0, float(require_resolved(entry["tolerationSeconds"]))))
     return {"tolerations": tuple(dict.fromkeys(permanent)), "eviction_delay": next(iter(delays), 300.0)}

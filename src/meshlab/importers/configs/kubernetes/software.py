@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import Index
-from meshlab.importers.configs.normalize import range_of
-from meshlab.model.parsing.coercion import mappings, text, texts
+from meshlab.importers.configs.normalize import normalize_cidr
+from meshlab.model.parsing.coercion import as_mappings, as_string, as_strings
 from meshlab.model.profiles import PROFILES
 
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
-_KEEPER = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
+_SNAPSHOT_SCRIPT = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
 _FLAGS = {"--cluster-cidr": "pods", "--service-cluster-ip-range": "services"}
 _SERVER = re.compile(r"(?:^|(?:vault|bao) +)server\b|(?:agave|solana)-validator\b|--datadir\b")
 _TOOL = re.compile(
@@ -27,11 +27,11 @@ def profile_of(spec: Mapping[str, Any]) -> tuple[str, str]:
 
     An agent or command-line tool that only shares the server's image has no profile.
     """
-    containers = mappings(spec.get("containers"))
-    images = [text(container.get("image")).partition("@")[0] for container in containers]
+    containers = as_mappings(spec.get("containers"))
+    images = [as_string(container.get("image")).partition("@")[0] for container in containers]
     for container, image in zip(containers, images, strict=True):
         command = " ".join(_arguments(container)).strip()
-        tool = _TOOL.search(command) or _TOOL_NAME.search(text(container.get("name")))
+        tool = _TOOL.search(command) or _TOOL_NAME.search(as_string(container.get("name")))
         if (role := _role(image)) and (not tool or _SERVER.search(command)):
             return role, image
     return "", next(iter(images), "")
@@ -45,7 +45,8 @@ def _role(image: str) -> str:
 def snapshot_interval(spec: Mapping[str, Any]) -> float:
     """Return the snapshot interval in seconds of a Vault pod that meshlab deployed, or 0."""
     matches = (
-        _KEEPER.search(" ".join(_arguments(container))) for container in mappings(spec.get("containers"))
+        _SNAPSHOT_SCRIPT.search(" ".join(_arguments(container)))
+        for container in as_mappings(spec.get("containers"))
     )
     return next((float(match[1]) for match in matches if match and int(match[1]) >= 60), 0.0)
 
@@ -63,13 +64,13 @@ def ranges_of(index: Index) -> dict[str, str]:
     cidrs: dict[str, str] = {}
     for pod in index.of("Pod"):
         if pod.name.startswith(("kube-controller-manager", "kube-apiserver")):
-            for container in mappings(pod.get("spec", "containers")):
+            for container in as_mappings(pod.get("spec", "containers")):
                 for argument in " ".join(_arguments(container)).split():
                     flag, _, value = argument.partition("=")
-                    if flag in _FLAGS and (cidr := range_of(value.partition(",")[0])):
+                    if flag in _FLAGS and (cidr := normalize_cidr(value.partition(",")[0])):
                         cidrs.setdefault(_FLAGS[flag], cidr)
     return cidrs
 
 
 def _arguments(container: Mapping[str, Any]) -> list[str]:
-    return [*texts(container.get("command")), *texts(container.get("args"))]
+    return [*as_strings(container.get("command")), *as_strings(container.get("args"))]

@@ -9,12 +9,12 @@ from typing import Any, Literal
 
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
-    Unresolved,
+    UnresolvedVariableError,
     quantity,
 )
 from meshlab.importers.configs.kubernetes.pod_spec import selector
-from meshlab.importers.configs.normalize import name_of
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text, texts
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.model.snapshot import Record
 
 VolumeType = Literal["local", "zonal", "network"]
@@ -36,7 +36,7 @@ _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 
 @dataclass(frozen=True)
-class Claim:
+class PodVolume:
     """A volume of one pod. `claim` is empty if each pod gets its own; `nodes` are the volume's node selectors."""
 
     name: str
@@ -54,8 +54,8 @@ class Storage:
         self.index = index
         self._bound = {
             (
-                text(entry.get("spec", "claimRef", "namespace")),
-                text(entry.get("spec", "claimRef", "name")),
+                as_string(entry.get("spec", "claimRef", "namespace")),
+                as_string(entry.get("spec", "claimRef", "name")),
             ): entry
             for entry in index.of("PersistentVolume")
             if entry.get("status", "phase") != "Released"
@@ -69,12 +69,12 @@ class Storage:
 
     def claims(
         self, spec: Mapping[str, Any], namespace: str, templates: list[dict[str, Any]]
-    ) -> Iterator[Claim]:
+    ) -> Iterator[PodVolume]:
         """Yield the persistent volumes of a pod spec and of its controller's claim templates."""
-        unused = {text(dig(entry, "metadata", "name")): entry for entry in templates}
-        for volume in mappings(spec.get("volumes")):
-            name = text(volume.get("name"))
-            if claim := text(dig(volume, "persistentVolumeClaim", "claimName")):
+        unused = {as_string(dig(entry, "metadata", "name")): entry for entry in templates}
+        for volume in as_mappings(spec.get("volumes")):
+            name = as_string(volume.get("name"))
+            if claim := as_string(dig(volume, "persistentVolumeClaim", "claimName")):
                 record = self.index.find("PersistentVolumeClaim", namespace, claim)
                 template = unused.pop(name, {})
                 yield self._claim(
@@ -84,17 +84,17 @@ class Storage:
                 scratch = self._claim(name, "", ephemeral, None)
                 # The volume is deleted with its pod, so it never restricts where the replacement runs.
                 gap = f"ephemeral-volume: {scratch.name} is not counted against any node's disks"
-                yield Claim(
+                yield PodVolume(
                     scratch.name, "", scratch.size, "network", gaps=(gap,) * (scratch.type == "local")
                 )
         for name, template in unused.items():
             yield self._claim(name, "", template, None)
 
-    def _claim(self, name: str, claim: str, data: Any, volume: Record | None) -> Claim:
-        name = name_of(name) or "data"
+    def _claim(self, name: str, claim: str, data: Any, volume: Record | None) -> PodVolume:
+        name = normalize_name(name) or "data"
         volume = self.index.find("PersistentVolume", "", dig(data, "spec", "volumeName")) or volume
-        source = mapping(volume.get("spec")) if volume else {}
-        terms = mappings(dig(source, "nodeAffinity", "required", "nodeSelectorTerms"))
+        source = as_mapping(volume.get("spec")) if volume else {}
+        terms = as_mappings(dig(source, "nodeAffinity", "required", "nodeSelectorTerms"))
         size = 0.0
         nodes = tuple[str, ...]()
         try:
@@ -105,48 +105,50 @@ class Storage:
             )
             nodes = tuple(map(selector, terms))
             gaps = [] if size else [f"storage: the size of volume {name} is not in the imported objects"]
-        except Unresolved:
+        except UnresolvedVariableError:
             gaps = [f"storage: volume {name} uses a variable that another tool substitutes"]
         named = source.get("storageClassName", dig(data, "spec", "storageClassName"))
-        class_name = self._default if named is None and data and not volume else text(named)
+        class_name = self._default if named is None and data and not volume else as_string(named)
         record = self.index.find("StorageClass", "", class_name)
         storage_class = record.data if record else {}
-        driver = text(dig(source, "csi", "driver") or storage_class.get("provisioner"))
-        kind = _stated_type(source, terms, driver, mapping(storage_class.get("parameters")))
-        modes = texts(dig(data, "spec", "accessModes") or source.get("accessModes"))
+        driver = as_string(dig(source, "csi", "driver") or storage_class.get("provisioner"))
+        kind = _infer_volume_type(source, terms, driver, as_mapping(storage_class.get("parameters")))
+        modes = as_strings(dig(data, "spec", "accessModes") or source.get("accessModes"))
         if kind is None and {"ReadWriteMany", "ReadOnlyMany"} & set(modes):
             kind = "network"
         if kind is None:
-            kind = _by_driver(class_name) or "network"
-            subject = f"storage class {name_of(class_name)}" if class_name else "the storage class"
+            kind = _volume_type_by_driver(class_name) or "network"
+            subject = f"storage class {normalize_name(class_name)}" if class_name else "the storage class"
             gaps.append(
                 f"volume: {subject} was not imported or has an unknown provisioner; assuming {kind} volumes"
             )
         if kind != "local" and (system := re.search(_REPLICATED, driver or class_name)):
             gaps.append(f"replication: the disk space and placement of {system[0]} replicas are not modelled")
-        return Claim(name, claim, size, kind, nodes, tuple(gaps))
+        return PodVolume(name, claim, size, kind, nodes, tuple(gaps))
 
 
-def _stated_type(
+def _infer_volume_type(
     source: dict[str, Any], terms: list[dict[str, Any]], driver: str, parameters: dict[str, Any]
 ) -> VolumeType | None:
-    parameters = parameters | mapping(dig(source, "csi", "volumeAttributes"))
+    parameters = parameters | as_mapping(dig(source, "csi", "volumeAttributes"))
     if parameters.get("dataLocality") == "strict-local":
         return "local"
     allowed: dict[str, set[str]] = {}
     for term in terms:
-        for expression in (*mappings(term.get("matchExpressions")), *mappings(term.get("matchFields"))):
-            allowed.setdefault(text(expression.get("key")), set()).update(texts(expression.get("values")))
+        for expression in (*as_mappings(term.get("matchExpressions")), *as_mappings(term.get("matchFields"))):
+            allowed.setdefault(as_string(expression.get("key")), set()).update(
+                as_strings(expression.get("values"))
+            )
     pinned = [key for key, values in allowed.items() if len(values) == 1]
     if any(re.search(r"(?:name|node|nodeid)$", key) for key in pinned):
         return "local"
     if any(key.endswith("zone") for key in pinned):
         return "zonal"
     kind: VolumeType | None = next(
-        (volume_type for name in (*source, driver) if (volume_type := _by_driver(name))), None
+        (volume_type for name in (*source, driver) if (volume_type := _volume_type_by_driver(name))), None
     )
     return "network" if kind == "zonal" and terms else kind
 
 
-def _by_driver(name: str) -> VolumeType | None:
+def _volume_type_by_driver(name: str) -> VolumeType | None:
     return next((kind for kind, pattern in _DRIVERS if re.search(pattern, name.lower())), None)

@@ -14,19 +14,19 @@ from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.nodes import node_labels, node_taints
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
-    Unresolved,
-    checked,
+    UnresolvedVariableError,
     count,
     location_of,
-    resolved,
+    report_malformed,
+    require_resolved,
 )
 from meshlab.importers.configs.kubernetes.software import profile_of, snapshot_interval
-from meshlab.importers.configs.kubernetes.storage import Claim, Storage
-from meshlab.importers.configs.normalize import labels_of, name_of
-from meshlab.importers.partial_spec import Part
+from meshlab.importers.configs.kubernetes.storage import PodVolume, Storage
+from meshlab.importers.configs.normalize import labels_of, normalize_name
+from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Application, Workload
-from meshlab.model.constraints import DisruptionBudget, Volume, parse_selector, selects, tolerates
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.constraints import DisruptionBudget, Volume, matches_selector, parse_selector, tolerates
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot import Detail, Record
 
 _HOSTNAME = "kubernetes.io/hostname"
@@ -40,7 +40,7 @@ _PROFILE_SIZES = ("cores", "memory", "storage", "volume", "grace_period", "image
 
 
 @dataclass
-class _Draft:
+class _WorkloadDraft:
     """The pods of one controller that have the same requests."""
 
     group: PodSet
@@ -52,12 +52,12 @@ class _Draft:
     gaps: list[str] = field(default_factory=list)
 
 
-def workloads(index: Index, groups: list[PodSet]) -> list[Part]:
+def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponent]:
     """Return a part for each workload. Environment variables, arguments and annotations are never copied."""
     converter = _Converter(index)
-    drafts: list[_Draft] = []
+    drafts: list[_WorkloadDraft] = []
     for group in groups:
-        with checked(group.source):
+        with report_malformed(group.source):
             drafts += converter.drafts(group)
     _apply_budgets(index, drafts)
     terms = (
@@ -78,20 +78,22 @@ def workloads(index: Index, groups: list[PodSet]) -> list[Part]:
             if key in always_kept or value != getattr(_DEFAULTS, key)
         }
         kind = Workload if "role" in fields else Application
-        ids = {"controller": name_of(draft.group.name), "profile": draft.profile}
+        ids = {"controller": normalize_name(draft.group.name), "profile": draft.profile}
         parts.append(
-            Part(kind, name, values, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids)
+            PartialComponent(
+                kind, name, values, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids
+            )
         )
     return parts
 
 
-def _names(drafts: list[_Draft]) -> Iterator[str]:
+def _names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
     namespaces = Counter(name for _, name in {(draft.group.namespace, draft.group.name) for draft in drafts})
     taken: set[str] = set()
     for draft in drafts:
         group = draft.group
         name = (
-            name_of(group.name if namespaces[group.name] == 1 else f"{group.namespace}-{group.name}")
+            normalize_name(group.name if namespaces[group.name] == 1 else f"{group.namespace}-{group.name}")
             or "pods"
         )
         if draft.fields.get("role") == "vault":
@@ -106,37 +108,41 @@ class _Converter:
     def __init__(self, index: Index) -> None:
         self.index = index
         self.storage = Storage(index)
-        self.nodes = {name_of(node.name): (node_labels(node), node_taints(node)) for node in index.of("Node")}
+        self.nodes = {
+            normalize_name(node.name): (node_labels(node), node_taints(node)) for node in index.of("Node")
+        }
         self.counted_claims: set[tuple[str, str]] = set()
         self.has_vault = False
         self._last_size: tuple[list[Any], tuple[Any, ...]] = [], ()
         self.autoscalers = {
             (
-                text(record.get("spec", "scaleTargetRef", "kind")) or "Deployment",
+                as_string(record.get("spec", "scaleTargetRef", "kind")) or "Deployment",
                 record.namespace,
-                text(record.get("spec", "scaleTargetRef", "name")),
+                as_string(record.get("spec", "scaleTargetRef", "name")),
             ): record
             for record in (*index.of("ScaledObject"), *index.of("HorizontalPodAutoscaler"))
         }
 
-    def drafts(self, group: PodSet) -> list[_Draft]:
+    def drafts(self, group: PodSet) -> list[_WorkloadDraft]:
         """Return the workloads of a controller: one, unless its pods have different requests."""
-        template = pod_spec.admitted(
-            mapping(dig(group.spec, "template", "spec")), group.namespace, self.index
+        template = pod_spec.apply_admission_defaults(
+            as_mapping(dig(group.spec, "template", "spec")), group.namespace, self.index
         )
         from_template = self._prefers_template(group)
         if from_template:
             labels = dict(labels_of(dig(group.spec, "template", "metadata", "labels")))
             described = group.pods and group.source.detail == Detail.DESCRIBED
             spec = self._as_reported(template, group.pods[0]) if described else template
-            drafts = [_Draft(group, group.pods, spec, labels)]
+            drafts = [_WorkloadDraft(group, group.pods, spec, labels)]
         else:
             drafts = self._by_requests(group)
         for draft in drafts:
-            machines = [name_of(node) for pod in draft.pods if (node := text(pod.get("spec", "nodeName")))]
+            machines = [
+                normalize_name(node) for pod in draft.pods if (node := as_string(pod.get("spec", "nodeName")))
+            ]
             draft.fields |= {
                 "controller": group.controller,
-                "namespace": name_of(group.namespace) or "default",
+                "namespace": normalize_name(group.namespace) or "default",
                 "replicas": len(draft.pods),
                 "machines": tuple(machines),
             }
@@ -144,7 +150,7 @@ class _Converter:
         self._scale(drafts[0], from_template)
         if group.owner and group.pods and group.owner.detail == Detail.FULL and not group.owner.live:
             running = group.pods[0]
-            if running.detail > Detail.TABLE and _size(template) != _size(mapping(running.get("spec"))):
+            if running.detail > Detail.TABLE and _size(template) != _size(as_mapping(running.get("spec"))):
                 used = "manifest" if from_template else "pods"
                 drafts[0].gaps.append(
                     f"conflict: the manifest and the pods have different requests; using the {used}"
@@ -154,10 +160,10 @@ class _Converter:
                 self._daemon_nodes(draft, drafts, template)
             elif draft.fields["machines"] and group.controller != "daemonset":
                 draft.fields["unscheduled"] = draft.fields["replicas"] - len(draft.fields["machines"])
-            if from_template and (node := name_of(text(template.get("nodeName")))):
+            if from_template and (node := normalize_name(as_string(template.get("nodeName")))):
                 draft.fields["node_affinity"] = (f"{_HOSTNAME}={self._hostname(node)}",)
-            self._profile(draft)
-            self._volumes(draft, from_template)
+            self._apply_profile(draft)
+            self._apply_volumes(draft, from_template)
         return drafts
 
     def _prefers_template(self, group: PodSet) -> bool:
@@ -172,30 +178,32 @@ class _Converter:
 
     def _as_reported(self, spec: dict[str, Any], pod: Record) -> dict[str, Any]:
         """A pod's description omits overhead and restart policies; its node's description includes their effect."""
-        requests = self.index.reported.get(pod.key, {}) | mapping(dig(spec, "resources", "requests"))
+        requests = self.index.reported_requests.get(pod.key, {}) | as_mapping(
+            dig(spec, "resources", "requests")
+        )
         return spec | {"resources": {"requests": requests}}
 
-    def _by_requests(self, group: PodSet) -> list[_Draft]:
-        by_size: dict[Any, _Draft] = {}
+    def _by_requests(self, group: PodSet) -> list[_WorkloadDraft]:
+        by_size: dict[Any, _WorkloadDraft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
-            spec = mapping(pod.get("spec"))
+            spec = as_mapping(pod.get("spec"))
             labels = dict(labels_of(pod.get("metadata", "labels")))
             if pod.detail == Detail.DESCRIBED:
                 spec = self._as_reported(spec, pod)
             elif not pod.live:
-                spec = pod_spec.admitted(spec, group.namespace, self.index)
+                spec = pod_spec.apply_admission_defaults(spec, group.namespace, self.index)
             size = next(iter(by_size), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
-            draft = by_size.setdefault(size, _Draft(group, [], spec, labels))
+            draft = by_size.setdefault(size, _WorkloadDraft(group, [], spec, labels))
             draft.pods.append(pod)
             draft.labels = dict(draft.labels.items() & labels.items())
         drafts = sorted(by_size.values(), key=lambda draft: -len(draft.pods))
         if len(drafts) > 1 and profile_of(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
             largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])
             gap = "variants: the pods have different requests; using those of the largest"
-            return [_Draft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
+            return [_WorkloadDraft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
         for draft in drafts if len(drafts) > 1 else ():
             draft.gaps.append(
-                f"variants: the pods of {name_of(group.name)} have different requests; each size is a separate workload"
+                f"variants: the pods of {normalize_name(group.name)} have different requests; each size is a separate workload"
             )
         return drafts
 
@@ -206,14 +214,14 @@ class _Converter:
             inputs.append(
                 [
                     (container.get("resources"), container.get("restartPolicy"))
-                    for container in mappings(spec.get(key))
+                    for container in as_mappings(spec.get(key))
                 ]
             )
         if inputs != self._last_size[0]:
             self._last_size = inputs, _size(spec)
         return self._last_size[1]
 
-    def _scale(self, draft: _Draft, from_template: bool) -> None:
+    def _scale(self, draft: _WorkloadDraft, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
         group = draft.group
         running = len(draft.group.pods)
@@ -224,7 +232,7 @@ class _Converter:
         try:
             desired = count(group.spec.get("replicas"), desired)
             if desired and (scaler := self.autoscalers.get((group.kind, group.namespace, group.name))):
-                spec = mapping(scaler.get("spec"))
+                spec = as_mapping(scaler.get("spec"))
                 low = count(
                     spec.get("minReplicas", spec.get("minReplicaCount")), int(scaler.kind != "ScaledObject")
                 )
@@ -232,7 +240,7 @@ class _Converter:
                 desired = min(max(desired, running, low), high)
                 draft.fields["max_replicas"] = max(0, high - (running - len(draft.pods)))
                 draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
-        except Unresolved:
+        except UnresolvedVariableError:
             draft.gaps.append(f"replicas: {_VARIABLE}; assuming {desired}")
         if from_template:
             draft.fields |= {"replicas": desired, "machines": draft.fields["machines"][:desired]}
@@ -244,7 +252,9 @@ class _Converter:
     def _hostname(self, node: str) -> str:
         return self.nodes[node][0][_HOSTNAME] if node in self.nodes else node
 
-    def _daemon_nodes(self, draft: _Draft, drafts: list[_Draft], template: dict[str, Any]) -> None:
+    def _daemon_nodes(
+        self, draft: _WorkloadDraft, drafts: list[_WorkloadDraft], template: dict[str, Any]
+    ) -> None:
         """Restore the node affinity, which the DaemonSet controller replaces with the name of each pod's node."""
         fields = draft.fields
         owner = draft.group.owner
@@ -263,7 +273,7 @@ class _Converter:
                 name
                 for name, (labels, taints) in self.nodes.items()
                 if name not in draft_nodes
-                and selects(fields.get("node_selector", ""), labels)
+                and matches_selector(fields.get("node_selector", ""), labels)
                 and all(
                     "Prefer" in taint or tolerates(fields.get("tolerations", ()), taint) for taint in taints
                 )
@@ -273,7 +283,7 @@ class _Converter:
             terms = tuple(f"{term}, {rule}" for term in terms) or (rule,)
         fields["node_affinity"] = terms
 
-    def _profile(self, draft: _Draft) -> None:
+    def _apply_profile(self, draft: _WorkloadDraft) -> None:
         fields = draft.fields
         role, fields["image"] = profile_of(draft.spec)
         if not role or not fields["replicas"] or draft.group.controller in ("job", "daemonset"):
@@ -292,14 +302,14 @@ class _Converter:
             fields["min_ready"] = fields["replicas"] // 2 + 1
             draft.gaps.append("min-ready: assuming Raft storage, which needs a majority of the pods")
 
-    def _volumes(self, draft: _Draft, from_template: bool) -> None:
+    def _apply_volumes(self, draft: _WorkloadDraft, from_template: bool) -> None:
         group = draft.group
         fields = draft.fields
-        specs = [draft.spec] if from_template else [mapping(pod.get("spec")) for pod in draft.pods]
-        by_name: dict[str, list[Claim]] = {}
+        specs = [draft.spec] if from_template else [as_mapping(pod.get("spec")) for pod in draft.pods]
+        by_name: dict[str, list[PodVolume]] = {}
         for spec in specs:
             for claim in self.storage.claims(
-                spec, group.namespace, mappings(group.spec.get("volumeClaimTemplates"))
+                spec, group.namespace, as_mappings(group.spec.get("volumeClaimTemplates"))
             ):
                 by_name.setdefault(claim.name, []).append(claim)
         volumes = {name: self._volume(draft, claims, from_template) for name, claims in by_name.items()}
@@ -319,7 +329,7 @@ class _Converter:
             fields |= {"storage": main.size, "volume": volumes.pop(main.name).type}
         fields["extra_volumes"] = tuple(volumes.values())
 
-    def _volume(self, draft: _Draft, claims: list[Claim], from_template: bool) -> Volume:
+    def _volume(self, draft: _WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
         largest = max(claims, key=lambda claim: claim.size)
         fields = draft.fields
         size = largest.size
@@ -336,7 +346,7 @@ class _Converter:
             size = 0.0
             shared = True
             draft.gaps.append(
-                f"shared-claim: the size of {name_of(largest.claim)} is counted at its first user"
+                f"shared-claim: the size of {normalize_name(largest.claim)} is counted at its first user"
             )
         elif fields["replicas"]:
             self.counted_claims.add(key)
@@ -349,21 +359,21 @@ class _Converter:
 def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
     try:
         return tuple(pod_spec.requests(spec).values())
-    except Unresolved:
+    except UnresolvedVariableError:
         return ()
 
 
-def _read_spec(draft: _Draft, detail: Detail) -> None:
+def _read_spec(draft: _WorkloadDraft, detail: Detail) -> None:
     unknown = "a kubectl table shows no requests; export with `-o json`" if detail == Detail.TABLE else ""
     try:
         draft.fields |= pod_spec.requests(draft.spec)
-    except Unresolved:
+    except UnresolvedVariableError:
         draft.fields |= pod_spec.requests({})
         unknown = f"{_VARIABLE}; the request is unknown"
     draft.gaps += [f"{name}: {unknown}" for name in ("cores", "memory") if unknown]
     try:
         draft.fields |= pod_spec.constraints(draft.spec)
-    except Unresolved:
+    except UnresolvedVariableError:
         draft.gaps.append(f"affinity: {_VARIABLE}; scheduling constraints were not imported")
     if detail < Detail.FULL:
         missing = (
@@ -377,29 +387,31 @@ def _read_spec(draft: _Draft, detail: Detail) -> None:
     if detail < Detail.DESCRIBED and not draft.group.owner:
         draft.gaps.append("controller: inferred from the pod names")
     if (
-        (name := text(draft.spec.get("priorityClassName")))
+        (name := as_string(draft.spec.get("priorityClassName")))
         and draft.spec.get("priority") is None
         and not draft.fields.get("priority")
     ):
-        draft.gaps.append(f"priority: PriorityClass {name_of(name)} was not imported; assuming 0")
+        draft.gaps.append(f"priority: PriorityClass {normalize_name(name)} was not imported; assuming 0")
     if not draft.pods and draft.group.source.kind in ("Prometheus", "Alertmanager"):
         draft.gaps.append("sidecars: containers and default requests that the operator adds are not counted")
-    runtime = text(draft.spec.get("runtimeClassName"))
+    runtime = as_string(draft.spec.get("runtimeClassName"))
     if runtime and "overhead" not in draft.spec and not (draft.pods and detail == Detail.FULL):
-        draft.gaps.append(f"overhead: RuntimeClass {name_of(runtime)} may add overhead to the requests")
+        draft.gaps.append(
+            f"overhead: RuntimeClass {normalize_name(runtime)} may add overhead to the requests"
+        )
     if draft.spec.get("resourceClaims"):
         draft.gaps.append("resource-claims: dynamic resource allocation is not modelled")
 
 
-def _apply_budgets(index: Index, drafts: list[_Draft]) -> None:
-    namespaces: dict[str, list[_Draft]] = {}
+def _apply_budgets(index: Index, drafts: list[_WorkloadDraft]) -> None:
+    namespaces: dict[str, list[_WorkloadDraft]] = {}
     for draft in drafts:
         namespaces.setdefault(draft.group.namespace, []).append(draft)
     for record in index.of("PodDisruptionBudget"):
-        with checked(record):
+        with report_malformed(record):
             try:
                 _apply_budget(record, namespaces.get(record.namespace, []), index.notes)
-            except Unresolved:
+            except UnresolvedVariableError:
                 index.notes.append(f"{location_of(record)}: {_VARIABLE}")
     for draft in drafts:
         owner = draft.group.owner
@@ -409,22 +421,24 @@ def _apply_budgets(index: Index, drafts: list[_Draft]) -> None:
             draft.fields.setdefault("disruption_budget", budget)
 
 
-def _apply_budget(one: Record, drafts: list[_Draft], notes: list[str]) -> None:
-    limits = [resolved(one.get("spec", key)) for key in ("minAvailable", "maxUnavailable")]
+def _apply_budget(record: Record, drafts: list[_WorkloadDraft], notes: list[str]) -> None:
+    limits = [require_resolved(record.get("spec", key)) for key in ("minAvailable", "maxUnavailable")]
     if None not in limits:
         raise ValueError("`minAvailable` and `maxUnavailable` cannot both be set")
-    selector = pod_spec.selector(one.get("spec", "selector"))
-    matched = [draft for draft in drafts if selects(selector, draft.labels)]
-    if not matched or one.get("spec", "selector") is None or limits == [None, None]:
+    selector = pod_spec.selector(record.get("spec", "selector"))
+    matched = [draft for draft in drafts if matches_selector(selector, draft.labels)]
+    if not matched or record.get("spec", "selector") is None or limits == [None, None]:
         notes.append(
-            f"{location_of(one)}: has no limit, or does not select all pods of any imported workload"
+            f"{location_of(record)}: has no limit, or does not select all pods of any imported workload"
         )
         return
     budget = DisruptionBudget(
-        *(v if v is None or re.fullmatch(r"\d{1,3}%", text(v)) else count(v, 0) for v in limits)
+        *(v if v is None or re.fullmatch(r"\d{1,3}%", as_string(v)) else count(v, 0) for v in limits)
     )
     if len(matched) > 1:
-        budget = DisruptionBudget(max_unavailable=budget.allowed(sum(d.fields["replicas"] for d in matched)))
+        budget = DisruptionBudget(
+            max_unavailable=budget.count_allowed_evictions(sum(d.fields["replicas"] for d in matched))
+        )
     for draft in matched:
         if "disruption_budget" in draft.fields:
             draft.fields["disruption_budget"] = DisruptionBudget(max_unavailable=0)
@@ -432,4 +446,6 @@ def _apply_budget(one: Record, drafts: list[_Draft], notes: list[str]) -> None:
         else:
             draft.fields["disruption_budget"] = budget
         if len(matched) > 1:
-            draft.gaps.append(f"shared-budget: {name_of(one.name)} covers {len(matched)} workloads together")
+            draft.gaps.append(
+                f"shared-budget: {normalize_name(record.name)} covers {len(matched)} workloads together"
+            )

@@ -14,16 +14,22 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from meshlab.importers.configs.document import Document
-from meshlab.importers.configs.normalize import address_of, host_of, range_around, range_of, url_of
+from meshlab.importers.configs.normalize import (
+    normalize_address,
+    normalize_cidr,
+    parse_interface_subnet,
+    sanitize_url,
+    to_host_url,
+)
 from meshlab.model.components import FirewallRule
-from meshlab.model.parsing.coercion import number
+from meshlab.model.parsing.coercion import as_number
 
 _VERSION = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
 """The platform in an Image Factory installer name (siderolabs/image-factory, "Installer Images")."""
 _PAIR = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
-_PASSED_OVER = (
+_IGNORED_PATHS = (
     r"(\w+\.)?(version|debug|persist|apiVersion|kind|name|\$patch)",
     r"machine\.(token|ca|acceptedCAs|certSANs|features|registries|env|files|logging|udev|nodeAnnotations)(\..*)?",
     r"machine\.install\.(wipe|bootloader|grubUseUKICmdline|legacyBIOSSupport)",
@@ -41,7 +47,7 @@ _PASSED_OVER = (
     r"HostnameConfig\.auto|TimeSyncConfig\.(enabled|bootTimeout|ntp\.useNTS)|Kube(Node|Network|let|APIServer|FlannelCNI)Config\..*",
 )
 """Credentials, and settings that do not affect capacity, availability or reachability."""
-_SAY_NOTHING = re.compile(
+_IGNORED_KINDS = re.compile(
     r"Kube(APIServerCA|AggregatorCA|ServiceAccount|EtcdEncryption|AdmissionControl|AuditPolicy|Authentication|Authorizer|Prism"
     r"|CoreDNS|ControllerManager|Scheduler|Proxy|TalosAPIAccess|CredentialProvider)Config|DiscoveryIdentityConfig"
     r"|FilesystemTrimConfig|SecurityProfileConfig|ResolverConfig|DHCPv[46]Config|LinkAliasConfig|EthernetConfig|Registry\w+"
@@ -56,7 +62,7 @@ _ETCD = (
 
 
 @dataclass
-class Config:
+class TalosSettings:
     """The merged settings of Talos documents. Later documents override earlier ones.
 
     `kubespan` is None if unspecified. `whole` means that a complete machine config was read, so omitted
@@ -95,33 +101,33 @@ class Config:
     apart: bool = False
     left_out: list[str] = field(default_factory=list)
 
-    def copy(self) -> Config:
+    def copy(self) -> TalosSettings:
         """Return a copy whose collections can be modified independently."""
         return replace(self, **{key: copy(value) for key, value in vars(self).items()})
 
-    def with_documents(self, documents: Iterable[Document]) -> Config:
+    def with_documents(self, documents: Iterable[Document]) -> TalosSettings:
         """Return a copy with the documents applied."""
         config = self.copy()
         for document in documents:
             if document.deletes():
-                if document.kind in _DELETED:
-                    _DELETED[document.kind](config, document)
+                if document.kind in _DELETE_HANDLERS:
+                    _DELETE_HANDLERS[document.kind](config, document)
                 continue
-            if document.kind in _KINDS:
-                _KINDS[document.kind](config, document)
+            if document.kind in _DOCUMENT_READERS:
+                _DOCUMENT_READERS[document.kind](config, document)
             elif document.kind:
-                if not _SAY_NOTHING.fullmatch(document.kind):
+                if not _IGNORED_KINDS.fullmatch(document.kind):
                     config.left_out.append(
-                        f"{document.at('kind')}: {document.kind} {document.text('name')}".rstrip()
+                        f"{document.locate('kind')}: {document.kind} {document.text('name')}".rstrip()
                     )
                 continue
             else:
-                _machine(config, document)
-                _cluster(config, document)
-            config.left_out += document.left(_PASSED_OVER)
+                _read_machine_section(config, document)
+                _read_cluster_section(config, document)
+            config.left_out += document.describe_unread(_IGNORED_PATHS)
         return config
 
-    def settled(self) -> Config:
+    def with_implied_defaults(self) -> TalosSettings:
         """Return a copy with the settings that a complete config implies by omission.
 
         From Talos 1.14, control-plane nodes run ordinary pods unless the config has the control-plane taint.
@@ -133,139 +139,141 @@ class Config:
             config.versions.setdefault("cni", "none")  # flannel has a document of its own
         return config
 
-    def place(self, document: Document, *keys: str | int, **said: Any) -> None:
+    def record_location(self, document: Document, *keys: str | int, **fields: Any) -> None:
         """Record the source location of the cluster-wide fields named by the keyword arguments."""
-        self.places |= dict.fromkeys(said, document.at(*keys))
+        self.places |= dict.fromkeys(fields, document.locate(*keys))
 
 
-def _machine(config: Config, document: Document) -> None:
+def _read_machine_section(config: TalosSettings, document: Document) -> None:
     """The ``machine`` section of the v1alpha1 document."""
     if role := document.text("machine", "type"):
         config.role = "worker" if role == "worker" else "control-plane"
         config.whole = True
     config.hostname = document.text("machine", "network", "hostname") or config.hostname
-    _version(config, document, "talos", "machine", "install", "image")
-    _version(config, document, "kubernetes", "machine", "kubelet", "image")
-    _install(config, document, "machine", "install", "disk")
+    _read_image_version(config, document, "talos", "machine", "install", "image")
+    _read_image_version(config, document, "kubernetes", "machine", "kubelet", "image")
+    _read_install_disk(config, document, "machine", "install", "disk")
     if document.flag("machine", "install", "grubUseUKICmdline"):
-        document.part("machine", "install", "extraKernelArgs")  # Talos ignores them in this case
+        document.subdocument("machine", "install", "extraKernelArgs")  # Talos ignores them in this case
     document.keys("machine", "kubelet", "extraArgs")
     if document.has("machine", "install", "diskSelector"):
-        document.part("machine", "install", "diskSelector")
-        config.disk = "a disk matched by a selector", document.at("machine", "install", "diskSelector")
+        document.subdocument("machine", "install", "diskSelector")
+        config.disk = "a disk matched by a selector", document.locate("machine", "install", "diskSelector")
     for i in range(document.count("machine", "network", "interfaces")):
-        interface(config, document, "machine", "network", "interfaces", i)
+        read_interface(config, document, "machine", "network", "interfaces", i)
     nodes = document.texts("machine", "kubelet", "nodeIP", "validSubnets")
     config.node_ranges = nodes or config.node_ranges
-    node_labels(config, document, "machine", "nodeLabels")
-    node_taints(config, document, "machine", "nodeTaints")
-    _kubelet(config, document, ("machine", "kubelet", "extraConfig"), ("machine", "kubelet", "extraArgs"))
-    _sysctls(config, document, "machine", "sysctls")
-    _time(config, document, "machine", "time", "servers")
+    read_node_labels(config, document, "machine", "nodeLabels")
+    read_node_taints(config, document, "machine", "nodeTaints")
+    _read_kubelet(
+        config, document, ("machine", "kubelet", "extraConfig"), ("machine", "kubelet", "extraArgs")
+    )
+    _read_sysctls(config, document, "machine", "sysctls")
+    _read_time_servers(config, document, "machine", "time", "servers")
     if document.has("machine", "network", "kubespan"):
-        _kubespan(config, document, "machine", "network", "kubespan")
+        _read_kubespan(config, document, "machine", "network", "kubespan")
 
 
-def _sysctls(config: Config, document: Document, *keys: str) -> None:
+def _read_sysctls(config: TalosSettings, document: Document, *keys: str) -> None:
     """Read kernel parameters. A key may be written as a path: `net/core/rmem_max`."""
     for key in document.keys(*keys):
         if (value := document.text(*keys, key)) and re.fullmatch(r"[\w./-]+", key):
             config.sysctls[key] = value
 
 
-def _time(config: Config, document: Document, *keys: str) -> None:
+def _read_time_servers(config: TalosSettings, document: Document, *keys: str) -> None:
     if servers := document.texts(*keys):
         config.networks["time_servers"] = servers
-        config.place(document, *keys, time_servers=servers)
+        config.record_location(document, *keys, time_servers=servers)
 
 
-def interface(config: Config, document: Document, *keys: str | int) -> None:
+def read_interface(config: TalosSettings, document: Document, *keys: str | int) -> None:
     """Read the addresses of an interface and its VLANs. WireGuard and dummy interfaces are skipped."""
     if document.flag(*keys, "dummy") or document.has(*keys, "wireguard"):
-        document.part(*keys)
+        document.subdocument(*keys)
         return
-    _addresses(config, document, *keys, "addresses")
-    _addresses(config, document, *keys, "cidr")
-    if vip := address_of(document.text(*keys, "vip", "ip")):
-        config.vips[vip] = document.at(*keys, "vip", "ip")
-        document.part(*keys, "vip")  # may also contain a cloud API token
+    _read_addresses(config, document, *keys, "addresses")
+    _read_addresses(config, document, *keys, "cidr")
+    if vip := normalize_address(document.text(*keys, "vip", "ip")):
+        config.vips[vip] = document.locate(*keys, "vip", "ip")
+        document.subdocument(*keys, "vip")  # may also contain a cloud API token
     for i in range(document.count(*keys, "vlans")):
-        interface(config, document, *keys, "vlans", i)
+        read_interface(config, document, *keys, "vlans", i)
 
 
-def _addresses(config: Config, document: Document, *keys: str | int) -> None:
+def _read_addresses(config: TalosSettings, document: Document, *keys: str | int) -> None:
     for text in document.texts(*keys):
-        if address := address_of(text):
-            config.addresses[address] = document.at(*keys)
-        if subnet := range_around(text):
-            config.ranges[subnet] = document.at(*keys)
+        if address := normalize_address(text):
+            config.addresses[address] = document.locate(*keys)
+        if subnet := parse_interface_subnet(text):
+            config.ranges[subnet] = document.locate(*keys)
 
 
-def _cluster(config: Config, document: Document) -> None:
+def _read_cluster_section(config: TalosSettings, document: Document) -> None:
     """The ``cluster`` section of the v1alpha1 document."""
     config.name = document.text("cluster", "clusterName") or config.name
-    _endpoint(config, document, "cluster", "controlPlane", "endpoint")
-    _ranges(config, document, "cluster", "network", "podSubnets", as_="pods")
-    _ranges(config, document, "cluster", "network", "serviceSubnets", as_="services")
+    _read_endpoint(config, document, "cluster", "controlPlane", "endpoint")
+    _read_cidr(config, document, "cluster", "network", "podSubnets", field_name="pods")
+    _read_cidr(config, document, "cluster", "network", "serviceSubnets", field_name="services")
     if document.has("cluster", "network", "cni"):
-        cni(config, document, "cluster", "network", "cni")
+        read_cni(config, document, "cluster", "network", "cni")
     manifests = range(document.count("cluster", "inlineManifests"))
     names = [document.text("cluster", "inlineManifests", i, "name") for i in manifests]
-    document.part("cluster", "inlineManifests")
+    document.subdocument("cluster", "inlineManifests")
     if config.versions.get("cni") in ("none", "other"):
-        config.versions["cni"] = _known_cni(" ".join(names), config.versions["cni"])
+        config.versions["cni"] = _detect_cni(" ".join(names), config.versions["cni"])
     for key in ("allowSchedulingOnControlPlanes", "allowSchedulingOnMasters"):
         allowed = document.flag("cluster", key)
         if allowed is not None:
-            _set(config, document, "cluster", key, allow_scheduling=allowed)
-    _sans(config, document, "cluster", "apiServer", "certSANs")
-    _version(config, document, "kubernetes", "cluster", "apiServer", "image")
+            _update_settings(config, document, "cluster", key, allow_scheduling=allowed)
+    _read_cert_sans(config, document, "cluster", "apiServer", "certSANs")
+    _read_image_version(config, document, "kubernetes", "cluster", "apiServer", "image")
     for key, name, unit in _ETCD:
         text = document.text("cluster", "etcd", "extraArgs", key)
         if text.isdecimal():
             config.etcd[name] = int(text) * unit
-            config.place(document, "cluster", "etcd", "extraArgs", key, etcd=text)
+            config.record_location(document, "cluster", "etcd", "extraArgs", key, etcd=text)
     subnets = document.texts("cluster", "etcd", "advertisedSubnets") or document.texts(
         "cluster", "etcd", "subnet"
     )
-    if ranges := tuple(text for text in map(range_of, subnets) if text):
-        _set(config, document, "cluster", "etcd", advertised_subnets=ranges)
+    if ranges := tuple(text for text in map(normalize_cidr, subnets) if text):
+        _update_settings(config, document, "cluster", "etcd", advertised_subnets=ranges)
     config.left_out += [
-        f"{document.at('cluster', 'etcd')}: cluster.etcd.advertisedSubnets: excluded subnets"
+        f"{document.locate('cluster', 'etcd')}: cluster.etcd.advertisedSubnets: excluded subnets"
         for text in subnets
         if text.startswith("!")
     ]
     for component in ("apiServer", "etcd"):
         document.keys("cluster", component, "extraArgs")
     if document.text("cluster", "proxy", "mode") == "ipvs":
-        config.left_out.append(f"{document.at('cluster', 'proxy', 'mode')}: cluster.proxy.mode: ipvs")
+        config.left_out.append(f"{document.locate('cluster', 'proxy', 'mode')}: cluster.proxy.mode: ipvs")
     document.flag("cluster", "discovery", "enabled")
     document.flag("cluster", "discovery", "registries", "service", "disabled")
-    _discovery(config, document, "cluster", "discovery", "registries", "service", "endpoint")
+    _read_discovery(config, document, "cluster", "discovery", "registries", "service", "endpoint")
 
 
-def cni(config: Config, document: Document, *keys: str) -> None:
+def read_cni(config: TalosSettings, document: Document, *keys: str) -> None:
     """Read the CNI: flannel, none, or custom with manifest URLs."""
     name = document.text(*keys, "name")
     plugin = {"flannel": "flannel", "none": "none", "custom": "other"}.get(name, "")
     if plugin:
         urls = " ".join(document.texts(*keys, "urls"))
-        config.versions["cni"] = _known_cni(urls, plugin)
-        config.place(document, *keys, cni=plugin)
+        config.versions["cni"] = _detect_cni(urls, plugin)
+        config.record_location(document, *keys, cni=plugin)
     if document.flag(*keys, "flannel", "kubeNetworkPoliciesEnabled"):
         config.versions["flannel_policies"] = True
 
 
-def _known_cni(text: str, otherwise: str) -> str:
+def _detect_cni(text: str, default: str) -> str:
     match = re.search(r"cilium|calico|tigera", text, re.IGNORECASE)
-    return {"tigera": "calico"}.get(match[0].lower(), match[0].lower()) if match else otherwise
+    return {"tigera": "calico"}.get(match[0].lower(), match[0].lower()) if match else default
 
 
-def _kubespan(config: Config, document: Document, *keys: str) -> None:
+def _read_kubespan(config: TalosSettings, document: Document, *keys: str) -> None:
     enabled = document.flag(*keys, "enabled")
     if enabled is not None:
         config.kubespan = enabled
-        config.place(document, *keys, overlay=enabled)
+        config.record_location(document, *keys, overlay=enabled)
     for key, name in (
         ("advertiseKubernetesNetworks", "advertise_kubernetes_networks"),
         ("allowDownPeerBypass", "allow_down_peer_bypass"),
@@ -277,52 +285,54 @@ def _kubespan(config: Config, document: Document, *keys: str) -> None:
         config.overlay["mtu"] = int(mtu)
     if filters := document.texts(*keys, "filters", "endpoints"):
         config.overlay["endpoint_filters"] = tuple(
-            text for text in filters if range_of(text.removeprefix("!"))
+            text for text in filters if normalize_cidr(text.removeprefix("!"))
         )
 
 
-def _endpoints(config: Config, document: Document) -> None:
+def _read_kubespan_endpoints(config: TalosSettings, document: Document) -> None:
     """Treat a machine that announces extra endpoints as reachable by its peers."""
     config.reachable = bool(document.texts("extraAnnouncedEndpoints")) or config.reachable
 
 
-def _link(config: Config, document: Document) -> None:
+def _read_link(config: TalosSettings, document: Document) -> None:
     """LinkConfig, VLANConfig, BondConfig, BridgeConfig."""
     for i in range(document.count("addresses")):
-        _addresses(config, document, "addresses", i, "address")
-        document.part("addresses", i)
+        _read_addresses(config, document, "addresses", i, "address")
+        document.subdocument("addresses", i)
 
 
-def _vip(config: Config, document: Document) -> None:
+def _read_vip(config: TalosSettings, document: Document) -> None:
     """Layer2VIPConfig and HCloudVIPConfig: the address is the document's name."""
-    if vip := address_of(document.text("name")):
-        config.vips[vip] = document.at("name")
-    document.part("link")
-    document.part("apiToken")
+    if vip := normalize_address(document.text("name")):
+        config.vips[vip] = document.locate("name")
+    document.subdocument("link")
+    document.subdocument("apiToken")
 
 
-def _hostname(config: Config, document: Document) -> None:
+def _read_hostname(config: TalosSettings, document: Document) -> None:
     config.hostname = document.text("hostname") or config.hostname
 
 
-def _node(config: Config, document: Document) -> None:
+def _read_kube_node(config: TalosSettings, document: Document) -> None:
     config.node_ranges = document.texts("nodeIP", "validSubnets") or config.node_ranges
-    node_labels(config, document, "labels")
+    read_node_labels(config, document, "labels")
     keys = document.keys("taints")
     deleted = {key for key in keys if document.deletes("taints", key)}
     config.taints = {*(config.taints or ()), *keys} - deleted
     if _CONTROL_PLANE in deleted:
-        _set(config, document, "taints", _CONTROL_PLANE, allow_scheduling=True)
-    node_taints(config, document, "taints")
+        _update_settings(config, document, "taints", _CONTROL_PLANE, allow_scheduling=True)
+    read_node_taints(config, document, "taints")
 
 
-def node_taints(config: Config, document: Document, *keys: str | int) -> None:
+def read_node_taints(config: TalosSettings, document: Document, *keys: str | int) -> None:
     """Read taints given as ``key: value:Effect`` or ``key: Effect``."""
     for key in document.keys(*keys):
         config.node_taints[key] = document.text(*keys, key)
 
 
-def _kubelet(config: Config, document: Document, settings: tuple[str, ...], flags: tuple[str, ...]) -> None:
+def _read_kubelet(
+    config: TalosSettings, document: Document, settings: tuple[str, ...], flags: tuple[str, ...]
+) -> None:
     """Read the kubelet settings that affect scheduling; a flag overrides the configuration file."""
     if limit := document.text(*flags, "max-pods") or document.text(*settings, "maxPods"):
         config.kubelet["max-pods"] = limit
@@ -346,12 +356,12 @@ def _kubelet(config: Config, document: Document, settings: tuple[str, ...], flag
         config.node_taints[key] = f"{value}:{effect}"
 
 
-def _kubelet_document(config: Config, document: Document) -> None:
-    _version(config, document, "kubernetes", "image")
-    _kubelet(config, document, ("config",), ("extraArgs",))
+def _read_kubelet_document(config: TalosSettings, document: Document) -> None:
+    _read_image_version(config, document, "kubernetes", "image")
+    _read_kubelet(config, document, ("config",), ("extraArgs",))
 
 
-def node_labels(config: Config, document: Document, *keys: str | int) -> None:
+def read_node_labels(config: TalosSettings, document: Document, *keys: str | int) -> None:
     """Read node labels."""
     for key in document.keys(*keys):
         if document.deletes(*keys, key):
@@ -362,23 +372,23 @@ def node_labels(config: Config, document: Document, *keys: str | int) -> None:
             config.labels[key] = document.text(*keys, key)
 
 
-def _kube_network(config: Config, document: Document) -> None:
-    _ranges(config, document, "podSubnets", as_="pods")
-    _ranges(config, document, "serviceSubnets", as_="services")
+def _read_kube_network(config: TalosSettings, document: Document) -> None:
+    _read_cidr(config, document, "podSubnets", field_name="pods")
+    _read_cidr(config, document, "serviceSubnets", field_name="services")
     config.apart = True
 
 
-def _kube_cluster(config: Config, document: Document) -> None:
+def _read_kube_cluster(config: TalosSettings, document: Document) -> None:
     config.name = document.text("clusterName") or config.name
-    _endpoint(config, document, "endpoint")
+    _read_endpoint(config, document, "endpoint")
 
 
-def _api_server(config: Config, document: Document) -> None:
-    _version(config, document, "kubernetes", "image")
-    _sans(config, document, "certExtraSANs")
+def _read_api_server(config: TalosSettings, document: Document) -> None:
+    _read_image_version(config, document, "kubernetes", "image")
+    _read_cert_sans(config, document, "certExtraSANs")
 
 
-def _flannel(config: Config, document: Document) -> None:
+def _read_flannel(config: TalosSettings, document: Document) -> None:
     config.versions["cni"] = "flannel"
     if document.flag("kubeNetworkPoliciesEnabled"):
         config.versions["flannel_policies"] = True
@@ -386,12 +396,12 @@ def _flannel(config: Config, document: Document) -> None:
         config.networks["pod_mtu"] = int(mtu)
 
 
-def _unattended(config: Config, document: Document) -> None:
-    _version(config, document, "talos", "installer", "image")
-    config.disk = "a disk matched by a selector", document.at("provisioning")
+def _read_unattended_install(config: TalosSettings, document: Document) -> None:
+    _read_image_version(config, document, "talos", "installer", "image")
+    config.disk = "a disk matched by a selector", document.locate("provisioning")
 
 
-def volume(config: Config, document: Document) -> None:
+def read_volume(config: TalosSettings, document: Document) -> None:
     """Record a volume's requested size, which does not determine the size of its disk."""
     name = document.text("name")
     sizes = [document.text("provisioning", key) for key in ("minSize", "maxSize")]
@@ -403,22 +413,24 @@ def volume(config: Config, document: Document) -> None:
             request = f"{min_size} or more"
         else:
             request = f"up to {max_size}"
-        config.volumes[name] = f"{document.at('provisioning')} requests {request} of disk space for {name}"
-    document.part("provisioning")
+        config.volumes[name] = (
+            f"{document.locate('provisioning')} requests {request} of disk space for {name}"
+        )
+    document.subdocument("provisioning")
     for key in ("mount", "filesystem", "encryption", "volumeType"):
-        document.part(key)
+        document.subdocument(key)
 
 
-def _siderolink(config: Config, document: Document) -> None:
+def _read_siderolink(config: TalosSettings, document: Document) -> None:
     """Read Omni's host. The rest of the URL is dropped because it contains the join token."""
-    config.omni = host_of(document.text("apiUrl")) or config.omni
+    config.omni = to_host_url(document.text("apiUrl")) or config.omni
 
 
-def _rule(config: Config, document: Document) -> None:
+def _read_network_rule(config: TalosSettings, document: Document) -> None:
     config.rules[document.text("name")] = tuple(firewall_rules(document))
 
 
-def _default_action(config: Config, document: Document) -> None:
+def _read_default_action(config: TalosSettings, document: Document) -> None:
     config.blocks = document.text("ingress") == "block"
 
 
@@ -427,112 +439,114 @@ def firewall_rules(document: Document, *keys: str | int) -> Iterable[FirewallRul
     protocol: Any = document.text(*keys, "portSelector", "protocol")
     sources = []
     for i in range(document.count(*keys, "ingress")):
-        sources.append(range_of(document.text(*keys, "ingress", i, "subnet")))
+        sources.append(normalize_cidr(document.text(*keys, "ingress", i, "subnet")))
     if protocol not in ("tcp", "udp"):
         return
     for text in document.texts(*keys, "portSelector", "ports"):
         first, _, last = text.partition("-")
-        ports = int(number(first)), int(number(last or first))
+        ports = int(as_number(first)), int(as_number(last or first))
         if 0 < ports[0] <= ports[1] < 65536 and any(sources):
             yield FirewallRule(protocol, ports, tuple(filter(None, sources)), document.text(*keys, "name"))
 
 
-_KINDS: dict[str, Callable[[Config, Document], None]] = {
-    "HostnameConfig": _hostname,
-    "KubeSpanConfig": lambda config, document: _kubespan(config, document),
-    "KubeSpanEndpointsConfig": _endpoints,
-    **dict.fromkeys(("LinkConfig", "VLANConfig", "BondConfig", "BridgeConfig"), _link),
-    **dict.fromkeys(("Layer2VIPConfig", "HCloudVIPConfig"), _vip),
-    "KubeNodeConfig": _node,
-    "KubeNetworkConfig": _kube_network,
-    "KubeClusterConfig": _kube_cluster,
-    "KubeAPIServerConfig": _api_server,
-    "KubeletConfig": _kubelet_document,
-    "KubeFlannelCNIConfig": _flannel,
-    "DiscoveryServiceConfig": lambda config, document: _discovery(config, document, "endpoint"),
-    "UnattendedInstallConfig": _unattended,
-    **dict.fromkeys(("VolumeConfig", "UserVolumeConfig", "RawVolumeConfig"), volume),
-    "SideroLinkConfig": _siderolink,
-    "SysctlConfig": lambda config, document: _sysctls(config, document, "params"),
-    "TimeSyncConfig": lambda config, document: _time(config, document, "ntp", "servers"),
-    "NetworkRuleConfig": _rule,
-    "NetworkDefaultActionConfig": _default_action,
+_DOCUMENT_READERS: dict[str, Callable[[TalosSettings, Document], None]] = {
+    "HostnameConfig": _read_hostname,
+    "KubeSpanConfig": lambda config, document: _read_kubespan(config, document),
+    "KubeSpanEndpointsConfig": _read_kubespan_endpoints,
+    **dict.fromkeys(("LinkConfig", "VLANConfig", "BondConfig", "BridgeConfig"), _read_link),
+    **dict.fromkeys(("Layer2VIPConfig", "HCloudVIPConfig"), _read_vip),
+    "KubeNodeConfig": _read_kube_node,
+    "KubeNetworkConfig": _read_kube_network,
+    "KubeClusterConfig": _read_kube_cluster,
+    "KubeAPIServerConfig": _read_api_server,
+    "KubeletConfig": _read_kubelet_document,
+    "KubeFlannelCNIConfig": _read_flannel,
+    "DiscoveryServiceConfig": lambda config, document: _read_discovery(config, document, "endpoint"),
+    "UnattendedInstallConfig": _read_unattended_install,
+    **dict.fromkeys(("VolumeConfig", "UserVolumeConfig", "RawVolumeConfig"), read_volume),
+    "SideroLinkConfig": _read_siderolink,
+    "SysctlConfig": lambda config, document: _read_sysctls(config, document, "params"),
+    "TimeSyncConfig": lambda config, document: _read_time_servers(config, document, "ntp", "servers"),
+    "NetworkRuleConfig": _read_network_rule,
+    "NetworkDefaultActionConfig": _read_default_action,
 }
 
 
-def _no_flannel(config: Config, document: Document) -> None:
+def _delete_flannel(config: TalosSettings, document: Document) -> None:
     config.versions["cni"] = "none"
-    config.place(document, "kind", cni="none")
+    config.record_location(document, "kind", cni="none")
 
 
-def _no_kubespan(config: Config, document: Document) -> None:
+def _delete_kubespan(config: TalosSettings, document: Document) -> None:
     config.kubespan = False
-    config.place(document, "kind", overlay=False)
+    config.record_location(document, "kind", overlay=False)
 
 
-def _no_hostname(config: Config, _: Document) -> None:
+def _delete_hostname(config: TalosSettings, _: Document) -> None:
     config.hostname = ""
 
 
-def _forgets(field_: str) -> Callable[[Config, Document], None]:
+def _make_entry_deleter(field_: str) -> Callable[[TalosSettings, Document], None]:
     """Return a handler that removes a document's entry from a mapping field."""
 
-    def delete_entry(config: Config, document: Document) -> None:
+    def delete_entry(config: TalosSettings, document: Document) -> None:
         getattr(config, field_).pop(document.text("name"), None)
 
     return delete_entry
 
 
-_DELETED: dict[str, Callable[[Config, Document], None]] = {
-    "KubeFlannelCNIConfig": _no_flannel,
-    "KubeSpanConfig": _no_kubespan,
-    "HostnameConfig": _no_hostname,
-    "Layer2VIPConfig": _forgets("vips"),
-    "UserVolumeConfig": _forgets("volumes"),
-    "NetworkRuleConfig": _forgets("rules"),
+_DELETE_HANDLERS: dict[str, Callable[[TalosSettings, Document], None]] = {
+    "KubeFlannelCNIConfig": _delete_flannel,
+    "KubeSpanConfig": _delete_kubespan,
+    "HostnameConfig": _delete_hostname,
+    "Layer2VIPConfig": _make_entry_deleter("vips"),
+    "UserVolumeConfig": _make_entry_deleter("volumes"),
+    "NetworkRuleConfig": _make_entry_deleter("rules"),
 }
 """Handlers for ``$patch: delete``, by document kind."""
 
 
-def _version(config: Config, document: Document, of: str, *keys: str) -> None:
+def _read_image_version(config: TalosSettings, document: Document, software: str, *keys: str) -> None:
     """Read the version and platform from an image reference."""
     if platform := _PLATFORM.search(document.text(*keys)):
         config.platform = platform[1]
     if match := _VERSION.search(document.text(*keys)):
-        config.versions[of] = f"v{match[1]}"
-        config.place(document, *keys, **{of: match[1]})
+        config.versions[software] = f"v{match[1]}"
+        config.record_location(document, *keys, **{software: match[1]})
 
 
-def _install(config: Config, document: Document, *keys: str) -> None:
+def _read_install_disk(config: TalosSettings, document: Document, *keys: str) -> None:
     if disk := document.text(*keys):
-        config.disk = disk, document.at(*keys)
+        config.disk = disk, document.locate(*keys)
 
 
-def _endpoint(config: Config, document: Document, *keys: str) -> None:
-    if url := url_of(document.text(*keys)):
+def _read_endpoint(config: TalosSettings, document: Document, *keys: str) -> None:
+    if url := sanitize_url(document.text(*keys)):
         config.networks["endpoint"] = url
-        config.place(document, *keys, endpoint=url)
+        config.record_location(document, *keys, endpoint=url)
 
 
-def _ranges(config: Config, document: Document, *keys: str, as_: str) -> None:
+def _read_cidr(config: TalosSettings, document: Document, *keys: str, field_name: str) -> None:
     """Read the pod or service CIDR. The model cannot represent a second, dual-stack range."""
-    cidrs = [text for text in map(range_of, document.texts(*keys)) if text]
+    cidrs = [text for text in map(normalize_cidr, document.texts(*keys)) if text]
     if cidrs:
-        config.networks[as_] = cidrs[0]
-        config.place(document, *keys, **{as_: cidrs[0]})
-        config.left_out += [f"{document.at(*keys)}: {as_}: the second range, {text}" for text in cidrs[1:]]
+        config.networks[field_name] = cidrs[0]
+        config.record_location(document, *keys, **{field_name: cidrs[0]})
+        config.left_out += [
+            f"{document.locate(*keys)}: {field_name}: the second range, {text}" for text in cidrs[1:]
+        ]
 
 
-def _sans(config: Config, document: Document, *keys: str) -> None:
+def _read_cert_sans(config: TalosSettings, document: Document, *keys: str) -> None:
     if names := document.texts(*keys):
         known = config.settings.get("cert_sans", ())
-        _set(config, document, *keys, cert_sans=tuple(dict.fromkeys((*known, *names))))
+        _update_settings(config, document, *keys, cert_sans=tuple(dict.fromkeys((*known, *names))))
 
 
-def _set(config: Config, document: Document, *keys: str, **said: Any) -> None:
-    config.settings |= said
-    config.place(document, *keys, **said)
+def _update_settings(config: TalosSettings, document: Document, *keys: str, **fields: Any) -> None:
+    config.settings |= fields
+    config.record_location(document, *keys, **fields)
 
 
-def _discovery(config: Config, document: Document, *keys: str) -> None:
-    config.discovery = url_of(document.text(*keys)) or config.discovery
+def _read_discovery(config: TalosSettings, document: Document, *keys: str) -> None:
+    config.discovery = sanitize_url(document.text(*keys)) or config.discovery

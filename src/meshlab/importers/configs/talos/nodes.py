@@ -7,42 +7,44 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshlab.importers.configs.normalize import labels_of, name_of
+from meshlab.importers.configs.normalize import labels_of, normalize_name
 from meshlab.importers.configs.places import PLATFORMS, place_by_labels
-from meshlab.importers.configs.talos.documents import Config
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
 from meshlab.model.constraints import EFFECTS
-from meshlab.model.scheduling.nodes import CONTROL_PLANE, reserved
-from meshlab.model.units import quantity
+from meshlab.model.scheduling.nodes import CONTROL_PLANE, get_reserved_amount
+from meshlab.model.units import parse_kubernetes_quantity
 
 _DEFAULT_EVICTION = 100 * 2.0**20
 
 
 @dataclass(frozen=True)
-class Node:
+class ConfiguredNode:
     """A machine and its Talos settings, with all patches applied.
 
     Without a `name` or hostname it uses `fallback_name`, and `unnamed_reason` explains why.
     """
 
-    config: Config
+    config: TalosSettings
     where: str
     name: str = ""
-    makeshift: str = ""
-    unnamed: str = ""
+    fallback_name: str = ""
+    unnamed_reason: str = ""
     ids: Mapping[str, str] = field(default_factory=dict)
-    doubts: tuple[str, ...] = ()
-    said: Mapping[str, Any] = field(default_factory=dict)
+    gaps: tuple[str, ...] = ()
+    extra_fields: Mapping[str, Any] = field(default_factory=dict)
     """Machine fields from outside the Talos config."""
 
     @property
-    def called(self) -> str:
+    def spec_name(self) -> str:
         """The machine's name in the spec."""
-        return name_of(self.name or self.config.hostname) or self.makeshift
+        return normalize_name(self.name or self.config.hostname) or self.fallback_name
 
 
-def stated(shared: Config, nodes: Sequence[Node], parts: Sequence[Part] = ()) -> Stated:
+def build_partial_spec(
+    shared: TalosSettings, nodes: Sequence[ConfiguredNode], parts: Sequence[PartialComponent] = ()
+) -> PartialSpec:
     """Build a partial spec from the `shared` settings, the nodes and any additional components.
 
     Cluster-wide settings come from `shared` first, then from each node in order.
@@ -50,49 +52,53 @@ def stated(shared: Config, nodes: Sequence[Node], parts: Sequence[Part] = ()) ->
     configs = [shared, *(node.config for node in nodes)]
     components = [*parts]
     for node in nodes:
-        components += _machine(node)
+        components += _build_machine(node)
     components += [*_vips(nodes), *_firewalls(nodes)]
     etcd_config = next((config for config in configs if config.etcd), None)
     if etcd_config:
-        components.append(Part(c.RaftGroup, "etcd", etcd_config.etcd, etcd_config.places["etcd"]))
+        components.append(PartialComponent(c.RaftGroup, "etcd", etcd_config.etcd, etcd_config.places["etcd"]))
     kubespan_configs = [config for config in configs if config.kubespan]
     kubespan_known = any(config.kubespan is False or config.whole for config in configs)
     if kubespan_configs:
         components.append(
-            Part(c.Overlay, "kubespan", kubespan_configs[-1].overlay, kubespan_configs[-1].places["overlay"])
+            PartialComponent(
+                c.Overlay, "kubespan", kubespan_configs[-1].overlay, kubespan_configs[-1].places["overlay"]
+            )
         )
     if endpoint := next((config.discovery for config in configs if config.discovery), ""):
-        components.append(Part(c.Discovery, "discovery", {"endpoint": endpoint}))
+        components.append(PartialComponent(c.Discovery, "discovery", {"endpoint": endpoint}))
     if omni := next((config.omni for config in configs if config.omni), ""):
-        components.append(Part(c.Orchestrator, "omni", {"endpoint": omni}))
+        components.append(PartialComponent(c.Orchestrator, "omni", {"endpoint": omni}))
     kubespan_disabled = kubespan_known and not kubespan_configs
-    return Stated(
+    return PartialSpec(
         tuple(
             part for part in components if not (kubespan_disabled and part.kind in (c.Overlay, c.Discovery))
         ),
-        _first(config.versions for config in configs),
-        _first(config.networks for config in configs),
-        _first(config.settings for config in configs),
+        _merge_first_wins(config.versions for config in configs),
+        _merge_first_wins(config.networks for config in configs),
+        _merge_first_wins(config.settings for config in configs),
         frozenset({c.Overlay, c.Discovery}) if kubespan_disabled else frozenset(),
         left_out=tuple(dict.fromkeys(line for config in configs for line in config.left_out)),
-        places={"overlay": nodes[0].where, **_first(c.places for c in configs)} if nodes else shared.places,
-        name=name_of(next((config.name for config in configs if config.name), "")),
+        places={"overlay": nodes[0].where, **_merge_first_wins(c.places for c in configs)}
+        if nodes
+        else shared.places,
+        name=normalize_name(next((config.name for config in configs if config.name), "")),
         ranges=tuple(dict.fromkeys(cidr for config in configs for cidr in config.ranges)),
         machine_configs=True,
     )
 
 
-def _first(said: Any) -> dict[str, Any]:
+def _merge_first_wins(mappings: Any) -> dict[str, Any]:
     merged: dict[str, Any] = {}
-    for mapping in said:
+    for mapping in mappings:
         merged = {**mapping, **merged}
     return merged
 
 
-def _machine(node: Node) -> list[Part]:
+def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
     config = node.config
     fields: dict[str, Any] = {"role": config.role} if config.role else {}
-    known = _in_order(config)
+    known = _rank_addresses(config)
     if known:
         fields["address"] = known[0]
     if known[1:]:
@@ -104,10 +110,10 @@ def _machine(node: Node) -> list[Part]:
     placement, places = place_by_labels(
         config.labels, node.where, PLATFORMS.get(config.platform, config.platform)
     )
-    gaps = list(node.doubts)
+    gaps = list(node.gaps)
     named = bool(node.name or config.hostname)
     if not named:
-        gaps.append(f"name: {node.unnamed}")
+        gaps.append(f"name: {node.unnamed_reason}")
     disk, place = config.disk
     if disk:
         gaps.append(f"disks: {place} installs Talos on {disk} but gives no size")
@@ -119,10 +125,10 @@ def _machine(node: Node) -> list[Part]:
         ]
     return [
         *places,
-        Part(
+        PartialComponent(
             c.Machine,
-            node.called,
-            {**fields, **_scheduling(config), **placement, **node.said},
+            node.spec_name,
+            {**fields, **_scheduling(config), **placement, **node.extra_fields},
             node.where,
             tuple(gaps),
             node.ids,
@@ -131,14 +137,18 @@ def _machine(node: Node) -> list[Part]:
     ]
 
 
-def _scheduling(config: Config) -> dict[str, Any]:
+def _scheduling(config: TalosSettings) -> dict[str, Any]:
     """Return the machine's labels, taints, pod limit and reserved resources, where they are set."""
     taints = []
     for key, written in config.node_taints.items():
         value, _, effect = written.rpartition(":")
         if effect in EFFECTS and key != CONTROL_PLANE and labels_of({key: value}):
             taints.append(f"{key}={value}".removesuffix("=") + f":{effect}")
-    amounts = {key: amount for key, text in config.kubelet.items() if (amount := quantity(text)) is not None}
+    amounts = {
+        key: amount
+        for key, text in config.kubelet.items()
+        if (amount := parse_kubernetes_quantity(text)) is not None
+    }
     fields = {
         "labels": labels_of(config.labels),
         "taints": tuple(taints),
@@ -148,27 +158,29 @@ def _scheduling(config: Config) -> dict[str, Any]:
         name="", site="", role="control-plane" if config.role == "control-plane" else "worker"
     )
     if amounts.keys() & {"system-reserved.cpu", "kube-reserved.cpu"}:
-        system = amounts.get("system-reserved.cpu", reserved(default, "cores"))
+        system = amounts.get("system-reserved.cpu", get_reserved_amount(default, "cores"))
         fields["reserved_cores"] = round(system + amounts.get("kube-reserved.cpu", 0.0), 3)
     if any(".memory" in key for key in amounts):
-        system = amounts.get("system-reserved.memory", reserved(default, "memory") - _DEFAULT_EVICTION)
+        system = amounts.get(
+            "system-reserved.memory", get_reserved_amount(default, "memory") - _DEFAULT_EVICTION
+        )
         eviction = amounts.get("eviction-hard.memory.available", _DEFAULT_EVICTION)
         fields["reserved_memory"] = system + amounts.get("kube-reserved.memory", 0.0) + eviction
     return {key: value for key, value in fields.items() if value}
 
 
-def _in_order(config: Config) -> list[str]:
+def _rank_addresses(config: TalosSettings) -> list[str]:
     """Sort addresses with the node IP first: those in `validSubnets`, then private ones."""
 
     def rank(text: str) -> tuple[bool, bool]:
         address = ipaddress.ip_address(text)
-        return not _within(address, config.node_ranges), address.is_global
+        return not _matches_valid_subnets(address, config.node_ranges), address.is_global
 
     usable = [a for a in config.addresses if not ipaddress.ip_address(a).is_link_local]
     return sorted(usable, key=rank)
 
 
-def _within(address: Any, ranges: Sequence[str]) -> bool:
+def _matches_valid_subnets(address: Any, ranges: Sequence[str]) -> bool:
     """Return whether `validSubnets` selects an address. A ``!`` prefix excludes a range."""
     inside = not ranges or all(text.startswith("!") for text in ranges)
     for text in ranges:
@@ -180,32 +192,32 @@ def _within(address: Any, ranges: Sequence[str]) -> bool:
     return inside
 
 
-def _vips(nodes: Sequence[Node]) -> list[Part]:
+def _vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
     """Return the control plane's virtual IPs. Talos rejects them on workers."""
-    components: dict[str, Part] = {}
+    components: dict[str, PartialComponent] = {}
     for node in (node for node in nodes if node.config.role != "worker"):
         for address, where in node.config.vips.items():
-            name = name_of(f"vip-{address}")
-            targets = (*(components[name].get("targets") if name in components else ()), node.called)
+            name = normalize_name(f"vip-{address}")
+            targets = (*(components[name].get("targets") if name in components else ()), node.spec_name)
             fields = {"technology": "vip", "address": address, "targets": targets}
-            components[name] = Part(
+            components[name] = PartialComponent(
                 c.LoadBalancer, name, fields, components[name].where if name in components else where
             )
     return list(components.values())
 
 
-def _firewalls(nodes: Sequence[Node]) -> list[Part]:
+def _firewalls(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
     """Return one ingress firewall for each set of machines with identical rules."""
-    nodes_by_rules: dict[tuple[c.FirewallRule, ...], list[Node]] = {}
+    nodes_by_rules: dict[tuple[c.FirewallRule, ...], list[ConfiguredNode]] = {}
     for node in nodes:
         if node.config.blocks:
             rules = tuple(rule for rules in node.config.rules.values() for rule in rules)
             nodes_by_rules.setdefault(rules, []).append(node)
     return [
-        Part(
+        PartialComponent(
             c.Firewall,
-            name_of(f"ingress-{members[0].called}"),
-            {"machines": tuple(node.called for node in members), "rules": rules},
+            normalize_name(f"ingress-{members[0].spec_name}"),
+            {"machines": tuple(node.spec_name for node in members), "rules": rules},
             members[0].where,
         )
         for rules, members in nodes_by_rules.items()

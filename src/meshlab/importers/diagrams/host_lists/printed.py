@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.importers.configs.normalize import version_of
-from meshlab.importers.diagrams.facts import addresses
+from meshlab.importers.configs.normalize import normalize_version
+from meshlab.importers.diagrams.facts import find_addresses
 from meshlab.importers.diagrams.names import Role, role_of
-from meshlab.importers.partial_spec import Part, Stated
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Machine
 
 _HEAD = re.compile(r"[\s#>|]*NAME\s+STATUS\s+ROLES\s+AGE\s+VERSION\b.*")
@@ -18,21 +18,23 @@ _ROW = re.compile(
 )
 
 
-def printed_nodes(words: str, file: str) -> Stated:
+def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
     """Return the nodes of every listing in the prose. Later rows replace earlier ones."""
     versions: dict[str, None] = {}
-    parts: dict[str, Part] = {}
-    for number, row in _rows(words):
+    parts: dict[str, PartialComponent] = {}
+    for number, row in _rows(prose):
         role: Role = "control-plane" if role_of(row["roles"]) == "control-plane" else "worker"
-        address = {"address": addresses(row["wide"])[0]} if addresses(row["wide"]) else {}
-        parts[row["name"]] = Part(Machine, row["name"], {"role": role, **address}, f"{file}:{number}")
-        versions[version_of(row["version"])] = None
+        address = {"address": find_addresses(row["wide"])[0]} if find_addresses(row["wide"]) else {}
+        parts[row["name"]] = PartialComponent(
+            Machine, row["name"], {"role": role, **address}, f"{file}:{number}"
+        )
+        versions[normalize_version(row["version"])] = None
     first = next(filter(None, versions), "")
     version_gap = (
         f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
     )
     software = {"kubernetes": first} if first else {}
-    return Stated(
+    return PartialSpec(
         tuple(parts.values()),
         software,
         places=dict.fromkeys(software, file),
@@ -40,9 +42,9 @@ def printed_nodes(words: str, file: str) -> Stated:
     )
 
 
-def _rows(words: str) -> Iterator[tuple[int, re.Match[str]]]:
+def _rows(prose: str) -> Iterator[tuple[int, re.Match[str]]]:
     inside = False
-    for number, line in enumerate(words.split("\n"), 1):
+    for number, line in enumerate(prose.split("\n"), 1):
         if _HEAD.fullmatch(line):
             inside = True
         elif inside and (row := _ROW.fullmatch(line)):

@@ -8,35 +8,44 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.clocks.constraints.interface import Witness
-from meshlab.incident.clocks.observations import Ledger, Moment
+from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import full
+from meshlab.incident.parse.timestamps import parse_iso_timestamp
 
-USED_S = 900.0
+MAX_CERTIFICATE_AGE_S = 900.0
 """A certificate rejected as not yet valid was usually issued within this time."""
 ISSUER = "the certificate issuer"
-_BEFORE = re.compile(
+_VALIDITY_ERROR_PATTERN = re.compile(
     r"current time (\d{4}-\d\d-\d\dT\S+) is (before|after) (\d{4}-\d\d-\d\dT[\d:]+(?:Z|[+-]\d\d:\d\d))"
 )
 
 
-class Certificates(Witness):
+class CertificateTimeExtractor(ConstraintExtractor):
     """Record the verifier's time and a lower bound on the issuer's time."""
 
     kinds = ("certificate", "clock", "refused")
 
-    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
-        match = _BEFORE.search(said.text)
+    def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
+        match = _VALIDITY_ERROR_PATTERN.search(record.text)
         if match is None:
             return
-        now = full(match[1])
-        validity_bound = full(match[3])
+        now = parse_iso_timestamp(match[1])
+        validity_bound = parse_iso_timestamp(match[3])
         if now is None or validity_bound is None:
             return
-        quoted = ledger.showed(ledger.own(at), now.seconds, at.line)
-        ledger.same(quoted._replace(resolution=1.0), at)
+        quoted = observations.add_quoted_time(
+            observations.get_writer_clock(reading), now.seconds, reading.line
+        )
+        observations.add_simultaneous(quoted._replace(resolution=1.0), reading)
         if match[2] == "before":
             ahead = validity_bound.seconds - now.seconds - now.resolution
             reason = "it refused a certificate as not valid yet"
-            ledger.differs(at, ledger.clock(ISSUER), ahead, ahead + USED_S, reason, lag=True)
+            observations.add_difference(
+                reading,
+                observations.get_clock(ISSUER),
+                ahead,
+                ahead + MAX_CERTIFICATE_AGE_S,
+                reason,
+                lag=True,
+            )

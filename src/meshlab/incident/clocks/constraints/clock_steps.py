@@ -6,20 +6,20 @@ and Talos (``adjusting time (jump) by …``) log afterwards.
 
 from __future__ import annotations
 
-from meshlab.incident.clocks.constraints.interface import Witness
-from meshlab.incident.clocks.constraints.measured import seconds
-from meshlab.incident.clocks.observations import Ledger, Moment
+from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
+from meshlab.incident.clocks.constraints.measured import parse_seconds
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord
 
 
-class Settings(Witness):
+class ClockStepExtractor(ConstraintExtractor):
     """Record steps. The clock was off by the step's size before it and correct afterwards."""
 
     kinds = ("clock-step",)
 
-    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
+    def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
         for name in ("by_s", "step", "offset"):
-            step_s = seconds(said.fields.get(name))
+            step_s = parse_seconds(record.fields.get(name))
             if step_s:
-                ledger.stepped(at, step_s)
+                observations.add_step(reading, step_s)
                 return

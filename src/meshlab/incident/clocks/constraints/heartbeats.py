@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.clocks.constraints.interface import Witness
-from meshlab.incident.clocks.observations import Ledger, Moment
+from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord
 
-USUAL_S, NOTICED_S = 30.0, 60.0
+MIN_DETECTION_DELAY_S, DETECTION_WINDOW_S = 30.0, 60.0
 """``--node-monitor-grace-period`` is 40 s (50 s since Kubernetes 1.32), counted from the last renewal.
 
 The next renewal is due 10 s later and is logged as failed when it times out.
@@ -19,17 +19,19 @@ The next renewal is due 10 s later and is logged as failed when it times out.
 _LEASE = re.compile(r"/kube-node-lease/leases/([\w.-]+)")
 
 
-class Heartbeats(Witness):
+class NodeLeaseExtractor(ConstraintExtractor):
     """Match a NodeStatusUnknown event to the node's first failed lease renewal."""
 
     kinds = ("lease", "unhealthy")
 
-    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
-        if said.kind == "lease":
-            lease = _LEASE.search(said.text)
+    def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
+        if record.kind == "lease":
+            lease = _LEASE.search(record.text)
             if lease:
-                ledger.begun((f"{lease[1]} does not renew its lease",), 0, at)
-        elif said.fields.get("reason") == "NodeStatusUnknown" and said.of:
-            estimated_failure = at._replace(seconds=at.seconds - USUAL_S)
-            node = said.of.rpartition("/")[2]
-            ledger.begun((f"{node} does not renew its lease",), 1, estimated_failure, NOTICED_S)
+                observations.add_causal_event((f"{lease[1]} does not renew its lease",), 0, reading)
+        elif record.fields.get("reason") == "NodeStatusUnknown" and record.of:
+            estimated_failure = reading._replace(seconds=reading.seconds - MIN_DETECTION_DELAY_S)
+            node = record.of.rpartition("/")[2]
+            observations.add_causal_event(
+                (f"{node} does not renew its lease",), 1, estimated_failure, DETECTION_WINDOW_S
+            )

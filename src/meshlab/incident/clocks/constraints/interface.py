@@ -5,24 +5,24 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import ClassVar
 
-from meshlab.incident.clocks.observations import Ledger, Moment
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord
 
 
-class Witness(ABC):
+class ConstraintExtractor(ABC):
     """Extract one type of clock constraint. Each incident gets its own instance, which may keep state."""
 
     kinds: ClassVar[tuple[str, ...]] = ()
     """The record kinds to receive."""
     program: ClassVar[str] = ""
-    words = ""
+    text_pattern = ""
     """Also receive unclassified records of `program` that match this pattern, which must suit both RE2 and `re`.
 
     Their text may be the raw line, with no parsed fields.
     """
-    undated: ClassVar[bool] = False
+    accepts_undated: ClassVar[bool] = False
     """Whether to also receive records without a timestamp."""
 
     @abstractmethod
-    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
+    def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
         """Add a record's constraints to `observations`. For an undated record, `reading` only identifies the clock."""

@@ -10,68 +10,94 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.incident.clocks.constraints.interface import Witness
-from meshlab.incident.clocks.observations import UTC, Ledger, Moment
+from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
+from meshlab.incident.clocks.observations import UTC, ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import signed_span
+from meshlab.incident.parse.timestamps import parse_signed_duration
 
-ASKED_S = 0.5
+NTP_QUERY_ERROR_S = 0.5
 """The maximum time between the two readings of one query."""
-PROBED_S = 0.25
+PEER_PROBE_ERROR_S = 0.25
 """The prober subtracts half the round trip, so only path asymmetry remains."""
-SCRAPED_S = 2.0
+SCRAPE_DURATION_S = 2.0
 """Prometheus timestamps a scrape at its start."""
 
-_MOST_S = 1e11
+_MAX_PLAUSIBLE_S = 1e11
 """About three thousand years."""
 
 
-class Measured(Witness):
+class MeasuredOffsetExtractor(ConstraintExtractor):
     """Record offsets measured against NTP servers, etcd peers and Prometheus."""
 
     kinds = ("clock", "sample")
-    undated = True
+    accepts_undated = True
 
-    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
-        fields = said.fields
-        node = seconds(fields.get("node_time"))
-        server = seconds(fields.get("server_time"))
+    def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
+        fields = record.fields
+        node = parse_seconds(fields.get("node_time"))
+        server = parse_seconds(fields.get("server_time"))
         if node is not None and server is not None:
-            self._beside_ntp(ledger.showed(ledger.own(at), node, at.line), server - node, ledger)
-        elif said.stamp is None:
+            self._add_ntp_offset(
+                observations.add_quoted_time(observations.get_writer_clock(reading), node, reading.line),
+                server - node,
+                observations,
+            )
+        elif record.stamp is None:
             return
-        elif said.kind == "sample":
-            self._scraped(said, at, ledger)
+        elif record.kind == "sample":
+            self._add_scrape_offset(record, reading, observations)
         else:
-            behind_s = seconds(fields.get("offset"))
-            ahead_s = seconds(fields.get("off", fields.get("clock-drift")))
+            behind_s = parse_seconds(fields.get("offset"))
+            ahead_s = parse_seconds(fields.get("off", fields.get("clock-drift")))
             peer = str(fields.get("peer") or fields.get("remote-peer-id") or "").lstrip("0")
             if behind_s is not None:
-                self._beside_ntp(at, -behind_s if fields.get("way") == "fast" else behind_s, ledger)
+                self._add_ntp_offset(
+                    reading, -behind_s if fields.get("way") == "fast" else behind_s, observations
+                )
             elif ahead_s is not None and peer:
                 reason = "clock drift measured between etcd peers"
-                ledger.differs(at, ledger.clock(peer), -ahead_s - PROBED_S, -ahead_s + PROBED_S, reason)
+                observations.add_difference(
+                    reading,
+                    observations.get_clock(peer),
+                    -ahead_s - PEER_PROBE_ERROR_S,
+                    -ahead_s + PEER_PROBE_ERROR_S,
+                    reason,
+                )
             elif ahead_s is not None:
-                self._beside_ntp(at, -ahead_s, ledger)
+                self._add_ntp_offset(reading, -ahead_s, observations)
 
-    def _beside_ntp(self, at: Moment, missing: float, ledger: Ledger) -> None:
+    def _add_ntp_offset(
+        self, reading: ClockReading, behind_s: float, observations: ClockObservations
+    ) -> None:
         reason = "offset measured against an NTP server"
-        ledger.differs(at, ledger.clock(UTC), missing - ASKED_S, missing + ASKED_S, reason)
+        observations.add_difference(
+            reading,
+            observations.get_clock(UTC),
+            behind_s - NTP_QUERY_ERROR_S,
+            behind_s + NTP_QUERY_ERROR_S,
+            reason,
+        )
 
-    def _scraped(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
-        value = seconds(said.fields.get("value"))
-        if said.fields.get("metric") == "node_time_seconds" and said.of and value:
-            ahead_s = value - at.seconds
-            ledger.differs(
-                at, ledger.clock(said.of), ahead_s - SCRAPED_S, ahead_s, "node time scraped by Prometheus"
+    def _add_scrape_offset(
+        self, record: LogRecord, reading: ClockReading, observations: ClockObservations
+    ) -> None:
+        value = parse_seconds(record.fields.get("value"))
+        if record.fields.get("metric") == "node_time_seconds" and record.of and value:
+            ahead_s = value - reading.seconds
+            observations.add_difference(
+                reading,
+                observations.get_clock(record.of),
+                ahead_s - SCRAPE_DURATION_S,
+                ahead_s,
+                "node time scraped by Prometheus",
             )
 
 
-def seconds(value: Any) -> float | None:
+def parse_seconds(value: Any) -> float | None:
     """Parse a number of seconds or a Go duration such as ``-2m3.5s``. Return None if invalid or implausible."""
     text = str(value or "")
     try:
         parsed: float | None = float(text)
     except ValueError:
-        parsed = signed_span(text)
-    return parsed if parsed is not None and abs(parsed) < _MOST_S else None
+        parsed = parse_signed_duration(text)
+    return parsed if parsed is not None and abs(parsed) < _MAX_PLAUSIBLE_S else None

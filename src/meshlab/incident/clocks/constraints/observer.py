@@ -4,37 +4,42 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.incident.clocks.constraints.elections import leads
-from meshlab.incident.clocks.constraints.interface import Witness
-from meshlab.incident.clocks.observations import Ledger, Moment
-from meshlab.incident.clocks.streams import Stream
+from meshlab.incident.clocks.constraints.elections import build_leader_key
+from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
+from meshlab.incident.clocks.observations import ClockObservations, ClockReading
+from meshlab.incident.clocks.streams import TimestampStream
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import DAY_S
 
-ASKS_S = 10.0
+MAX_POLL_DELAY_S = 10.0
 """The observer probes every responsive machine within this time."""
 
 
-class Observer(Witness):
+class ObserverSampleExtractor(ConstraintExtractor):
     """Order logged boots and elections before the samples that first report them."""
 
     kinds = ("booted", "sample")
 
     def __init__(self) -> None:
-        self._terms: dict[Stream, int] = {}
+        self._terms: dict[TimestampStream, int] = {}
 
-    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
-        answer = said.fields.get("answer")
+    def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
+        answer = record.fields.get("answer")
         if not isinstance(answer, Mapping):
-            boot = said.fields.get("boot") or said.fields.get("boot_id")
-            if boot and said.kind == "booted":
-                ledger.begun((f"boot {boot}",), 0, at)
+            boot = record.fields.get("boot") or record.fields.get("boot_id")
+            if boot and record.kind == "booted":
+                observations.add_causal_event((f"boot {boot}",), 0, reading)
             return
         if answer.get("boot_id"):
-            ledger.begun((f"boot {answer['boot_id']}",), 1, at, DAY_S)
+            observations.add_causal_event((f"boot {answer['boot_id']}",), 1, reading, DAY_S)
         term = answer.get("term")
         leader = str(answer.get("leader") or "0").lstrip("0")
         if isinstance(term, int) and leader:
-            previous_term = self._terms.get(at.stretch.stream, term)
-            self._terms[at.stretch.stream] = term
-            ledger.begun(leads("etcd", leader, term), 1, at, ASKS_S if previous_term < term else DAY_S)
+            previous_term = self._terms.get(reading.stretch.stream, term)
+            self._terms[reading.stretch.stream] = term
+            observations.add_causal_event(
+                build_leader_key("etcd", leader, term),
+                1,
+                reading,
+                MAX_POLL_DELAY_S if previous_term < term else DAY_S,
+            )

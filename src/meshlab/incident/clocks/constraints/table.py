@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from meshlab.incident.clocks.constraints.applied import Applied
-from meshlab.incident.clocks.constraints.certificates import Certificates
-from meshlab.incident.clocks.constraints.clock_steps import Settings
-from meshlab.incident.clocks.constraints.deletions import Deletions
-from meshlab.incident.clocks.constraints.elections import Elections
-from meshlab.incident.clocks.constraints.heartbeats import Heartbeats
-from meshlab.incident.clocks.constraints.interface import Witness
-from meshlab.incident.clocks.constraints.measured import Measured
-from meshlab.incident.clocks.constraints.observer import Observer
+from meshlab.incident.clocks.constraints.applied import AppliedEntryExtractor
+from meshlab.incident.clocks.constraints.certificates import CertificateTimeExtractor
+from meshlab.incident.clocks.constraints.clock_steps import ClockStepExtractor
+from meshlab.incident.clocks.constraints.deletions import ApiRequestExtractor
+from meshlab.incident.clocks.constraints.elections import ElectionExtractor
+from meshlab.incident.clocks.constraints.heartbeats import NodeLeaseExtractor
+from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
+from meshlab.incident.clocks.constraints.measured import MeasuredOffsetExtractor
+from meshlab.incident.clocks.constraints.observer import ObserverSampleExtractor
 
-WITNESSES: tuple[type[Witness], ...] = (
-    Elections,
-    Applied,
-    Deletions,
-    Heartbeats,
-    Observer,
-    Measured,
-    Certificates,
-    Settings,
+EXTRACTORS: tuple[type[ConstraintExtractor], ...] = (
+    ElectionExtractor,
+    AppliedEntryExtractor,
+    ApiRequestExtractor,
+    NodeLeaseExtractor,
+    ObserverSampleExtractor,
+    MeasuredOffsetExtractor,
+    CertificateTimeExtractor,
+    ClockStepExtractor,
 )

@@ -9,51 +9,51 @@ from typing import Generic, NamedTuple, TypeVar
 Node = TypeVar("Node", bound=Hashable)
 Edges = dict[tuple[Node, Node], float]
 """Maps (a, b) to an upper bound on offset(b) - offset(a)."""
-TINY_S = 1e-6
-MOST_CIRCLES = 100
+EPSILON_S = 1e-6
+MAX_CYCLES = 100
 
 
-class Widened(NamedTuple, Generic[Node]):
+class WidenedCycle(NamedTuple, Generic[Node]):
     """A cycle of conflicting bounds and the amount added to each."""
 
-    around: tuple[tuple[Node, Node], ...]
-    by: float
+    edges: tuple[tuple[Node, Node], ...]
+    amount_s: float
 
 
-def consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[Widened[Node]]]:
+def make_consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[WidenedCycle[Node]]]:
     """Return satisfiable bounds and the negative cycles that had to be widened.
 
     Any bound in a cycle could be the wrong one, so each is widened by the whole deficit.
     """
     edges = dict(edges)
     widened = []
-    while cycle := _circle(edges):
+    while cycle := _find_negative_cycle(edges):
         deficit_s = -sum(edges[edge] for edge in cycle)
-        widened.append(Widened(tuple(cycle), deficit_s))
-        for edge in cycle if len(widened) < MOST_CIRCLES else edges:
-            edges[edge] += deficit_s + TINY_S
+        widened.append(WidenedCycle(tuple(cycle), deficit_s))
+        for edge in cycle if len(widened) < MAX_CYCLES else edges:
+            edges[edge] += deficit_s + EPSILON_S
     return edges, widened
 
 
-def bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
+def solve_bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
     """Return each node's offset interval relative to `root`. The edges must be consistent.
 
     The tightest bounds are shortest paths (Bellman-Ford).
 
     Examples
     --------
-    >>> bounds({("observer", "m"): 5.5, ("m", "observer"): -5.0}, "observer")
+    >>> solve_bounds({("observer", "m"): 5.5, ("m", "observer"): -5.0}, "observer")
     {'observer': (0.0, 0.0), 'm': (5.0, 5.5)}
     """
     start = {node: math.inf for edge in edges for node in edge} | {root: 0.0}
-    upper, _, _ = _shortest(edges, start)
-    lower, _, _ = _shortest({(b, a): length for (a, b), length in edges.items()}, start)
+    upper, _, _ = _run_bellman_ford(edges, start)
+    lower, _, _ = _run_bellman_ford({(b, a): length for (a, b), length in edges.items()}, start)
     return {node: (0.0 - lower[node], upper[node]) for node in start}
 
 
-def _circle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
+def _find_negative_cycle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
     """Return the edges of a negative cycle, or an empty list."""
-    _, predecessor, last_relaxed = _shortest(edges, {node: 0.0 for edge in edges for node in edge})
+    _, predecessor, last_relaxed = _run_bellman_ford(edges, {node: 0.0 for edge in edges for node in edge})
     if last_relaxed is None:
         return []
     for _ in predecessor:
@@ -66,7 +66,7 @@ def _circle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
     return cycle
 
 
-def _shortest(
+def _run_bellman_ford(
     edges: Mapping[tuple[Node, Node], float], start: Mapping[Node, float]
 ) -> tuple[dict[Node, float], dict[Node, Node], Node | None]:
     """Return the distances, the predecessors, and a node that a negative cycle keeps relaxing, if any."""
@@ -76,7 +76,7 @@ def _shortest(
     for _ in range(len(distance) + 1):
         last_relaxed = None
         for (a, b), length in edges.items():
-            if distance[a] + length < distance[b] - TINY_S / 10:
+            if distance[a] + length < distance[b] - EPSILON_S / 10:
                 distance[b] = distance[a] + length
                 predecessor[b] = a
                 last_relaxed = b

@@ -6,27 +6,37 @@ import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from meshlab.incident.clocks.solver.agreements import Agreement
-from meshlab.incident.clocks.solver.bounds import Edges, Widened, bounds, consistent
-from meshlab.incident.clocks.solver.reference_clocks import NEARLY_S, RIGHT_S, TRUE, Era, true_times
-from meshlab.incident.clocks.solver.steps import Placed, ends
+from meshlab.incident.clocks.solver.agreements import ClockAgreement
+from meshlab.incident.clocks.solver.bounds import Edges, WidenedCycle, make_consistent, solve_bounds
+from meshlab.incident.clocks.solver.reference_clocks import (
+    DEFAULT_CLOCK_ERROR_S,
+    SKEW_THRESHOLD_S,
+    TRUE_TIME,
+    Era,
+    rank_reference_offsets,
+)
+from meshlab.incident.clocks.solver.steps import ClockPlacement, find_linked_eras
 
-AGREED_S = 0.25
+AGREEING_CLOCK_ERROR_S = 0.25
 """The assumed error of clocks that agree with each other."""
 OPEN_S = 600.0
 """An interval wider than this has only one real bound; the other is a placeholder such as "within a day"."""
 Interval = tuple[float, float]
 
 
-def offsets(placed: Placed, seen: Sequence[Agreement]) -> tuple[dict[Era, Interval], list[Widened[Era]]]:
+def solve_offsets(
+    placement: ClockPlacement, constraints: Sequence[ClockAgreement]
+) -> tuple[dict[Era, Interval], list[WidenedCycle[Era]]]:
     """Return each era's offset interval (true time = reading + offset) and the conflicts that were widened."""
-    edges = _edges(placed, seen)
+    edges = _build_edges(placement, constraints)
     era_offsets: dict[Era, Interval] = {}
-    widened: list[Widened[Era]] = []
-    for group in placed.groups:
-        group_edges, cycles = consistent({pair: limit for pair, limit in edges.items() if pair[0] in group})
+    widened: list[WidenedCycle[Era]] = []
+    for group in placement.groups:
+        group_edges, cycles = make_consistent(
+            {pair: limit for pair, limit in edges.items() if pair[0] in group}
+        )
         widened += cycles
-        era_offsets |= bounds(_right(group_edges, group), TRUE)
+        era_offsets |= solve_bounds(_anchor_to_true_time(group_edges, group), TRUE_TIME)
     return era_offsets, widened
 
 
@@ -45,73 +55,77 @@ def close_open_bound(offset: Interval) -> Interval:
     nearest = min(max(0.0, low), high)
     if high - low <= OPEN_S or abs(nearest) > OPEN_S:
         return offset
-    slack = max(NEARLY_S, abs(nearest))
+    slack = max(SKEW_THRESHOLD_S, abs(nearest))
     return max(low, nearest - slack), min(high, nearest + slack)
 
 
-def _right(edges: Edges[Era], group: Mapping[Era, float]) -> Edges[Era]:
+def _anchor_to_true_time(edges: Edges[Era], group: Mapping[Era, float]) -> Edges[Era]:
     """Add the assumption that clocks which can be correct are correct.
 
     Two or more agreeing clocks are assumed accurate to a quarter of a second. Otherwise a wider limit is used.
     """
-    _, reference = true_times(group)[0]
-    ranked = sorted((abs(offset - reference), clock) for clock, offset in group.items() if clock != TRUE)
-    candidates = [clock for distance, clock in ranked if distance <= NEARLY_S] or [ranked[0][1]]
-    for limit in (AGREED_S, RIGHT_S, NEARLY_S):
-        anchored = _all_right(edges, candidates, limit)
+    _, reference = rank_reference_offsets(group)[0]
+    ranked = sorted((abs(offset - reference), clock) for clock, offset in group.items() if clock != TRUE_TIME)
+    candidates = [clock for distance, clock in ranked if distance <= SKEW_THRESHOLD_S] or [ranked[0][1]]
+    for limit in (AGREEING_CLOCK_ERROR_S, DEFAULT_CLOCK_ERROR_S, SKEW_THRESHOLD_S):
+        anchored = _limit_offsets(edges, candidates, limit)
         trusted = candidates
-        if consistent(anchored)[1]:
+        if make_consistent(anchored)[1]:
             anchored = edges
             trusted = []
             for clock in candidates:
-                trial = _all_right(anchored, [clock], limit)
-                if not consistent(trial)[1]:
+                trial = _limit_offsets(anchored, [clock], limit)
+                if not make_consistent(trial)[1]:
                     anchored = trial
                     trusted = [*trusted, clock]
-        if len({name for (name, _), _ in trusted}) > 1 or TRUE in group or (trusted and limit > AGREED_S):
+        if (
+            len({name for (name, _), _ in trusted}) > 1
+            or TRUE_TIME in group
+            or (trusted and limit > AGREEING_CLOCK_ERROR_S)
+        ):
             return anchored
     return edges
 
 
-def _all_right(edges: Edges[Era], clocks: Sequence[Era], limit: float) -> Edges[Era]:
+def _limit_offsets(edges: Edges[Era], clocks: Sequence[Era], limit: float) -> Edges[Era]:
     """Return the edges with `clocks` constrained to within `limit` seconds of true time."""
-    pairs = [pair for clock in clocks for pair in ((TRUE, clock), (clock, TRUE))]
+    pairs = [pair for clock in clocks for pair in ((TRUE_TIME, clock), (clock, TRUE_TIME))]
     return edges | {pair: min(limit, edges.get(pair, math.inf)) for pair in pairs}
 
 
-def _edges(placed: Placed, seen: Sequence[Agreement]) -> Edges[Era]:
+def _build_edges(placement: ClockPlacement, constraints: Sequence[ClockAgreement]) -> Edges[Era]:
     """Bound each pair of eras using the constraints that the placement satisfies."""
-    relative_offsets = {clock: offset for group in placed.groups for clock, offset in group.items()}
-    pairs: dict[tuple[Era, Era], list[Agreement]] = defaultdict(list)
-    for constraint in seen:
-        first, other = ends(constraint, placed.cuts)
+    relative_offsets = {clock: offset for group in placement.groups for clock, offset in group.items()}
+    pairs: dict[tuple[Era, Era], list[ClockAgreement]] = defaultdict(list)
+    for constraint in constraints:
+        first, other = find_linked_eras(constraint, placement.cuts)
         if (
             first != other
             and first in relative_offsets
             and other in relative_offsets
-            and not constraint.cost(relative_offsets[other] - relative_offsets[first])
+            and not constraint.compute_cost(relative_offsets[other] - relative_offsets[first])
         ):
             pairs[first, other].append(constraint)
     edges: Edges[Era] = {}
     for (first, other), satisfied in pairs.items():
-        low, high = _difference(satisfied)
+        low, high = _estimate_difference(satisfied)
         edges[first, other] = high
         edges[other, first] = -low
     return edges
 
 
-def _difference(found: Sequence[Agreement]) -> Interval:
+def _estimate_difference(constraints: Sequence[ClockAgreement]) -> Interval:
     """Combine the constraints on one pair of eras into an interval.
 
     Hard bounds limit one or both sides. Delays are modeled as exponential with `lag` as the 99th percentile, so
     the smallest of n delays has a 99th percentile of `lag / n`.
     """
-    lows = sorted(constraint.low for constraint in found if constraint.low.times)
-    highs = sorted(constraint.high for constraint in found if constraint.high.times)
+    lows = sorted(constraint.low for constraint in constraints if constraint.low.occasions)
+    highs = sorted(constraint.high for constraint in constraints if constraint.high.occasions)
     low = lows[-1].bound if lows else -math.inf
     high = highs[0].bound if highs else math.inf
     if low > high:
         return min(lows[0].bound, high), max(highs[-1].bound, low)
-    likely_high = low + lows[-1].lag / sum(side.times for side in lows) if lows else math.inf
-    likely_low = high - highs[0].lag / sum(side.times for side in highs) if highs else -math.inf
+    likely_high = low + lows[-1].lag / sum(side.occasions for side in lows) if lows else math.inf
+    likely_low = high - highs[0].lag / sum(side.occasions for side in highs) if highs else -math.inf
     return (max(low, likely_low), min(high, likely_high)) if likely_low <= likely_high else (low, high)

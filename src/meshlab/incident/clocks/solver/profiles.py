@@ -8,80 +8,86 @@ from dataclasses import dataclass
 
 from meshlab.incident.clocks.corrected_time import Interval
 from meshlab.incident.clocks.dates import TimeBase
-from meshlab.incident.clocks.solver.reference_clocks import RIGHT_S, Key
-from meshlab.incident.clocks.solver.steps import Cut
+from meshlab.incident.clocks.solver.reference_clocks import DEFAULT_CLOCK_ERROR_S, ClockKey
+from meshlab.incident.clocks.solver.steps import StepWindow
 from meshlab.incident.clocks.zones import EASTMOST_S, QUARTER_S, WESTMOST_S
 
-_MOST_ZONES = 4
+_MAX_ZONE_CANDIDATES = 4
 
 
 @dataclass(frozen=True)
-class Profile:
+class OffsetProfile:
     """A clock's offset over time (true time = reading + offset): one interval per era, separated by cuts."""
 
     intervals: tuple[Interval, ...]
-    cuts: tuple[Cut, ...] = ()
+    cuts: tuple[StepWindow, ...] = ()
 
-    def moved(self, by: float) -> Profile:
+    def shift(self, shift_s: float) -> OffsetProfile:
         """Return the profile for readings that are `shift_s` lower."""
-        cuts = tuple(Cut(cut.before - by, cut.after - by) for cut in self.cuts)
-        return Profile(tuple((low + by, high + by) for low, high in self.intervals), cuts)
+        cuts = tuple(StepWindow(cut.before - shift_s, cut.after - shift_s) for cut in self.cuts)
+        return OffsetProfile(tuple((low + shift_s, high + shift_s) for low, high in self.intervals), cuts)
 
-    def widened(self, low: float, high: float) -> Profile:
-        return Profile(tuple((a + low, b + high) for a, b in self.intervals), self.cuts)
+    def widen(self, low: float, high: float) -> OffsetProfile:
+        return OffsetProfile(tuple((a + low, b + high) for a, b in self.intervals), self.cuts)
 
 
-RIGHT = Profile(((-RIGHT_S, RIGHT_S),))
+SYNCHRONIZED_PROFILE = OffsetProfile(((-DEFAULT_CLOCK_ERROR_S, DEFAULT_CLOCK_ERROR_S),))
 """The default for a clock without constraints."""
-NEVER = Profile(((-math.inf, math.inf),))
+UNBOUNDED_PROFILE = OffsetProfile(((-math.inf, math.inf),))
 
 
-def profile(dial: TimeBase, linked: Mapping[Key, Profile]) -> Profile:
+def resolve_profile(time_base: TimeBase, linked: Mapping[ClockKey, OffsetProfile]) -> OffsetProfile:
     """Return a stream's offset profile from its own constraints and those of its machine's other logs."""
-    stream_profile = linked.get((dial.clock, dial.apart))
-    if dial.unknown == "date" and stream_profile is None:
-        return NEVER
-    clock = linked.get((dial.clock, 0)) or _clock(dial.clock, linked)
-    if not dial.apart:
+    stream_profile = linked.get((time_base.clock, time_base.zone_group))
+    if time_base.unknown == "date" and stream_profile is None:
+        return UNBOUNDED_PROFILE
+    clock = linked.get((time_base.clock, 0)) or _infer_clock_profile(time_base.clock, linked)
+    if not time_base.zone_group:
         return clock
     if stream_profile is None:
-        return clock.widened(-EASTMOST_S, -WESTMOST_S) if dial.unknown else clock
-    zones = _zones(stream_profile, clock)
+        return clock.widen(-EASTMOST_S, -WESTMOST_S) if time_base.unknown else clock
+    zones = _find_candidate_zones(stream_profile, clock)
     if len(zones) == 1:
-        shifted = clock.moved(zones[0])
+        shifted = clock.shift(zones[0])
         return (
-            _both(stream_profile, shifted)
+            _intersect_profiles(stream_profile, shifted)
             if len(stream_profile.intervals) == len(shifted.intervals)
             else stream_profile
         )
     return stream_profile
 
 
-def _clock(name: str, linked: Mapping[Key, Profile]) -> Profile:
+def _infer_clock_profile(name: str, linked: Mapping[ClockKey, OffsetProfile]) -> OffsetProfile:
     """Infer a clock's profile from logs with assumed zones. An offset that matches no zone is clock skew."""
     for key, candidate in sorted(linked.items()):
         if key[0] == name:
-            zones = _zones(candidate, RIGHT)
+            zones = _find_candidate_zones(candidate, SYNCHRONIZED_PROFILE)
             if len(zones) == 1:
-                corrected = candidate.moved(-zones[0])
-                return _both(corrected, RIGHT) if len(candidate.intervals) == 1 else corrected
+                corrected = candidate.shift(-zones[0])
+                return (
+                    _intersect_profiles(corrected, SYNCHRONIZED_PROFILE)
+                    if len(candidate.intervals) == 1
+                    else corrected
+                )
             if not zones:
                 return candidate
-    return RIGHT
+    return SYNCHRONIZED_PROFILE
 
 
-def _zones(stamps: Profile, clock: Profile) -> list[float]:
+def _find_candidate_zones(stream_profile: OffsetProfile, clock: OffsetProfile) -> list[float]:
     """Return the first few zone offsets that could explain the difference between a stream and its clock."""
-    (low, high), (clock_low, clock_high) = stamps.intervals[-1], clock.intervals[-1]
+    (low, high), (clock_low, clock_high) = stream_profile.intervals[-1], clock.intervals[-1]
     first = math.ceil((low - clock_high) / QUARTER_S) if low > -math.inf else -10_000
     last = math.floor((high - clock_low) / QUARTER_S) if high < math.inf else 10_000
-    return [number * QUARTER_S for number in range(first, min(last, first + _MOST_ZONES) + 1)]
+    return [number * QUARTER_S for number in range(first, min(last, first + _MAX_ZONE_CANDIDATES) + 1)]
 
 
-def _both(one: Profile, other: Profile) -> Profile:
+def _intersect_profiles(first: OffsetProfile, other: OffsetProfile) -> OffsetProfile:
     """Intersect two profiles era by era, keeping the first profile's interval where they are disjoint."""
-    overlaps = [(max(a, c), min(b, d)) for (a, b), (c, d) in zip(one.intervals, other.intervals, strict=True)]
-    return Profile(
-        tuple(new if new[0] <= new[1] else old for new, old in zip(overlaps, one.intervals, strict=True)),
-        one.cuts,
+    overlaps = [
+        (max(a, c), min(b, d)) for (a, b), (c, d) in zip(first.intervals, other.intervals, strict=True)
+    ]
+    return OffsetProfile(
+        tuple(new if new[0] <= new[1] else old for new, old in zip(overlaps, first.intervals, strict=True)),
+        first.cuts,
     )

@@ -9,60 +9,62 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from meshlab.incident.clocks.solver.agreements import SLACK_S, Agreement
-from meshlab.incident.clocks.solver.reference_clocks import TRUE, Era, Key, true_times
-from meshlab.incident.clocks.zones import quarter
+from meshlab.incident.clocks.solver.agreements import SLACK_S, ClockAgreement
+from meshlab.incident.clocks.solver.reference_clocks import TRUE_TIME, ClockKey, Era, rank_reference_offsets
+from meshlab.incident.clocks.zones import round_to_quarter_hour
 
 STEP_COST = 1.5
 """A step must explain more than one late line, or at least one violated hard bound."""
-ODDITY_COST = 0.3
+SKEW_COST = 0.3
 """The weight of the skew penalty, small enough to only break ties."""
-EVEN = 0.6
+COST_TOLERANCE = 0.6
 """Placements whose costs differ by less are equally plausible."""
-MOST_GUESSES = 16
-MOST_STEPS = 8
+MAX_CANDIDATE_OFFSETS = 16
+MAX_STEPS = 8
 """The limit on inferred steps across all clocks."""
 
 
-class Cut(NamedTuple):
+class StepWindow(NamedTuple):
     """A cut: the two positions between which a clock was stepped."""
 
     before: float
     after: float
 
 
-Cuts = Mapping[Key, tuple[Cut, ...]]
+Cuts = Mapping[ClockKey, tuple[StepWindow, ...]]
 
 
 @dataclass(frozen=True)
-class Placed:
+class ClockPlacement:
     """A candidate solution: steps, relative offsets in each connected group, violations and total cost."""
 
     cuts: Cuts
     groups: tuple[dict[Era, float], ...]
-    broken: tuple[tuple[Agreement, float], ...]
+    violations: tuple[tuple[ClockAgreement, float], ...]
     cost: float
 
 
-def era(key: Key, place: float, cuts: Cuts) -> Era:
+def find_era(key: ClockKey, position: float, cuts: Cuts) -> Era:
     """Return the era that contains a position."""
-    return key, bisect_right(cuts.get(key, ()), place, key=lambda cut: cut.after)
+    return key, bisect_right(cuts.get(key, ()), position, key=lambda cut: cut.after)
 
 
-def ends(one: Agreement, cuts: Cuts) -> tuple[Era, Era]:
+def find_linked_eras(constraint: ClockAgreement, cuts: Cuts) -> tuple[Era, Era]:
     """Return the two eras that a constraint relates."""
-    return era(one.one, one.span[0], cuts), era(one.other, one.other_span[0], cuts)
+    return find_era(constraint.clock, constraint.span[0], cuts), find_era(
+        constraint.other, constraint.other_span[0], cuts
+    )
 
 
-def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
+def place_clocks(constraints: Sequence[ClockAgreement], cuts: Cuts) -> ClockPlacement:
     """Assign relative offsets for a fixed set of steps, joining the best-supported pairs first."""
-    pairs: dict[tuple[Era, Era], list[Agreement]] = defaultdict(list)
-    for constraint in seen:
-        pairs[ends(constraint, cuts)].append(constraint)
+    pairs: dict[tuple[Era, Era], list[ClockAgreement]] = defaultdict(list)
+    for constraint in constraints:
+        pairs[find_linked_eras(constraint, cuts)].append(constraint)
     best = {
         pair: min(
-            (sum(constraint.cost(guess) for constraint in pair_constraints), abs(guess), guess)
-            for guess in _guesses(pair_constraints)
+            (sum(constraint.compute_cost(guess) for constraint in pair_constraints), abs(guess), guess)
+            for guess in _list_candidate_offsets(pair_constraints)
         )
         for pair, pair_constraints in pairs.items()
         if pair[0] != pair[1]
@@ -73,14 +75,20 @@ def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
         pair_constraints = pairs[first, other]
         weight = (
             sum(
-                max(side.weight * side.times for side in (constraint.low, constraint.high))
+                max(side.weight * side.occasions for side in (constraint.low, constraint.high))
                 for constraint in pair_constraints
             )
             - cost
         )
-        if weight > 1 or abs(offset) <= SLACK_S or _zoned(first, other, offset):
+        if weight > 1 or abs(offset) <= SLACK_S or _could_be_zone(first, other, offset):
             ranked.append(
-                (not any(constraint.sure for constraint in pair_constraints), -weight, first, other, offset)
+                (
+                    not any(constraint.is_bounded for constraint in pair_constraints),
+                    -weight,
+                    first,
+                    other,
+                    offset,
+                )
             )
         elif weight == 1:
             max_delay_s = min(pair_constraints[0].low.lag, pair_constraints[0].high.lag)
@@ -90,14 +98,14 @@ def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
                     first,
                     other,
                     offset,
-                    pair_constraints[0].proof.why,
+                    pair_constraints[0].first_link.reason,
                 )
             )
     group: dict[Era, dict[Era, float]] = {}
     for _, _, first, other, offset in sorted(ranked):
-        _join(group, first, other, offset)
-    for first, other, offset in list(_two_habits(group, heuristics)):
-        _join(group, first, other, offset)
+        _merge_groups(group, first, other, offset)
+    for first, other, offset in list(_find_corroborated_offsets(group, heuristics)):
+        _merge_groups(group, first, other, offset)
     violations = []
     total = sum(map(len, cuts.values())) * STEP_COST
     for (first, other), pair_constraints in pairs.items():
@@ -105,23 +113,24 @@ def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
             total += best[first, other][0]
             continue
         offset = group[other][other] - group[first][first] if first != other else 0.0
-        costs = [(constraint, constraint.cost(offset)) for constraint in pair_constraints]
+        costs = [(constraint, constraint.compute_cost(offset)) for constraint in pair_constraints]
         violations += [pair for pair in costs if pair[1]]
         total += sum(cost for _, cost in costs)
     groups = tuple({id(members): members for members in group.values()}.values())
-    total += ODDITY_COST * sum(true_times(members)[0][0] for members in groups)
-    return Placed(cuts, groups, tuple(violations), total)
+    total += SKEW_COST * sum(rank_reference_offsets(members)[0][0] for members in groups)
+    return ClockPlacement(cuts, groups, tuple(violations), total)
 
 
-def _guesses(found: Sequence[Agreement]) -> set[float]:
+def _list_candidate_offsets(constraints: Sequence[ClockAgreement]) -> set[float]:
     """Return the estimates of the constraints with the most occasions."""
     strongest = sorted(
-        found, key=lambda constraint: (-constraint.low.times - constraint.high.times, constraint.span)
-    )[:MOST_GUESSES]
-    return {constraint.guess for constraint in strongest}
+        constraints,
+        key=lambda constraint: (-constraint.low.occasions - constraint.high.occasions, constraint.span),
+    )[:MAX_CANDIDATE_OFFSETS]
+    return {constraint.estimate for constraint in strongest}
 
 
-def _join(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: float) -> None:
+def _merge_groups(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: float) -> None:
     """Merge the groups of two eras so that their offsets differ by `offset`."""
     first_group = group.setdefault(first, {first: 0.0})
     other_group = group.setdefault(other, {other: 0.0})
@@ -132,8 +141,8 @@ def _join(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: fl
             group[member] = first_group
 
 
-def _two_habits(
-    group: Mapping[Era, Mapping[Era, float]], habits: Iterable[tuple[float, Era, Era, float, str]]
+def _find_corroborated_offsets(
+    group: Mapping[Era, Mapping[Era, float]], heuristics: Iterable[tuple[float, Era, Era, float, str]]
 ) -> Iterator[tuple[Era, Era, float]]:
     """Yield the offsets that two different heuristics agree on. One alone may be a coincidence.
 
@@ -143,7 +152,7 @@ def _two_habits(
         Tuples of maximum delay, first era, second era, second offset minus first, and reason.
     """
     estimates: dict[tuple[Era, Era], list[tuple[float, str, tuple[Era, Era, float]]]] = defaultdict(list)
-    for max_delay_s, first, other, offset, new_reason in sorted(habits):
+    for max_delay_s, first, other, offset, new_reason in sorted(heuristics):
         first_group = group.get(first, {first: 0.0})
         other_group = group.get(other, {other: 0.0})
         pair = min(first_group), min(other_group)
@@ -157,66 +166,66 @@ def _two_habits(
         estimates[pair].append((shift, new_reason, (first, other, offset)))
 
 
-def _zoned(one: Era, other: Era, offset: float) -> bool:
+def _could_be_zone(first: Era, other: Era, offset: float) -> bool:
     """Return whether a time zone could explain an offset. One heuristic suffices for a zone, but not for skew."""
-    return bool(one[0][1] or other[0][1]) and abs(offset - quarter(offset)) <= SLACK_S
+    return bool(first[0][1] or other[0][1]) and abs(offset - round_to_quarter_hour(offset)) <= SLACK_S
 
 
-def explained(seen: Sequence[Agreement]) -> Placed:
+def find_best_placement(constraints: Sequence[ClockAgreement]) -> ClockPlacement:
     """Greedily add clock steps while they reduce the total cost."""
-    best = place(seen, {})
-    while best.broken and sum(map(len, best.cuts.values())) < MOST_STEPS:
-        candidates = [place(seen, cuts) for cuts in _cuts(seen, best)]
+    best = place_clocks(constraints, {})
+    while best.violations and sum(map(len, best.cuts.values())) < MAX_STEPS:
+        candidates = [place_clocks(constraints, cuts) for cuts in _propose_cuts(constraints, best)]
         better = min(candidates, key=lambda candidate: candidate.cost, default=None)
         if better is None or better.cost >= best.cost:
             break
         best = better
-    return _loosened(seen, best) if best.cuts else best
+    return _widen_cuts(constraints, best) if best.cuts else best
 
 
-def _cuts(seen: Sequence[Agreement], placed: Placed) -> Iterator[Cuts]:
+def _propose_cuts(constraints: Sequence[ClockAgreement], placement: ClockPlacement) -> Iterator[Cuts]:
     """Yield the current cuts plus one step, on a clock with a violation or on one linked to it."""
-    clocks = {key for constraint, _ in placed.broken for key in (constraint.one, constraint.other)}
+    clocks = {key for constraint, _ in placement.violations for key in (constraint.clock, constraint.other)}
     neighbors = {
         key
-        for constraint in seen
-        for key in (constraint.one, constraint.other)
-        if constraint.one in clocks or constraint.other in clocks
+        for constraint in constraints
+        for key in (constraint.clock, constraint.other)
+        if constraint.clock in clocks or constraint.other in clocks
     }
-    for key in sorted(neighbors - {TRUE[0]}):
-        for gap in _gaps(seen, key):
-            yield {**placed.cuts, key: tuple(sorted({*placed.cuts.get(key, ()), gap}))}
+    for key in sorted(neighbors - {TRUE_TIME[0]}):
+        for gap in _find_unconstrained_gaps(constraints, key):
+            yield {**placement.cuts, key: tuple(sorted({*placement.cuts.get(key, ()), gap}))}
 
 
-def _gaps(seen: Sequence[Agreement], key: Key) -> list[Cut]:
+def _find_unconstrained_gaps(constraints: Sequence[ClockAgreement], key: ClockKey) -> list[StepWindow]:
     """Return the ranges of a clock's positions that lie between its constraints."""
-    spans = [constraint.span for constraint in seen if constraint.one == key]
-    spans += [constraint.other_span for constraint in seen if constraint.other == key]
+    spans = [constraint.span for constraint in constraints if constraint.clock == key]
+    spans += [constraint.other_span for constraint in constraints if constraint.other == key]
     gaps = []
     last = math.inf
     for start, end in sorted(spans):
         if start > last:
-            gaps.append(Cut(last, start))
+            gaps.append(StepWindow(last, start))
         last = end if last == math.inf else max(last, end)
     return gaps
 
 
-def _loosened(seen: Sequence[Agreement], placed: Placed) -> Placed:
+def _widen_cuts(constraints: Sequence[ClockAgreement], placement: ClockPlacement) -> ClockPlacement:
     """Extend each cut over neighboring gaps where the step fits about equally well."""
-    for key, cuts in placed.cuts.items():
-        gaps = _gaps(seen, key)
+    for key, cuts in placement.cuts.items():
+        gaps = _find_unconstrained_gaps(constraints, key)
         for number, cut in enumerate(cuts):
             for direction in (-1, 1):
                 index = gaps.index(cut) + direction if cut in gaps else -1
                 while 0 <= index < len(gaps):
-                    tried = {**placed.cuts, key: (*cuts[:number], gaps[index], *cuts[number + 1 :])}
-                    if place(seen, tried).cost > placed.cost + EVEN:
+                    tried = {**placement.cuts, key: (*cuts[:number], gaps[index], *cuts[number + 1 :])}
+                    if place_clocks(constraints, tried).cost > placement.cost + COST_TOLERANCE:
                         break
-                    current = placed.cuts[key][number]
-                    wider = Cut(
+                    current = placement.cuts[key][number]
+                    wider = StepWindow(
                         min(current.before, gaps[index].before), max(current.after, gaps[index].after)
                     )
-                    clock_cuts = (*placed.cuts[key][:number], wider, *placed.cuts[key][number + 1 :])
-                    placed = replace(placed, cuts={**placed.cuts, key: clock_cuts})
+                    clock_cuts = (*placement.cuts[key][:number], wider, *placement.cuts[key][number + 1 :])
+                    placement = replace(placement, cuts={**placement.cuts, key: clock_cuts})
                     index += direction
-    return placed
+    return placement

@@ -7,53 +7,53 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from meshlab.incident.collect.collectors.formats import line
-from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
+from meshlab.incident.collect.collectors.formats import format_json_line
+from meshlab.incident.collect.collectors.interface import Artifact, ArtifactSource, LiveSources
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
 
 
-def aws(sources: Sources) -> Iterable[Holder]:
+def find_aws_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield AWS as a source if the topology has machines in an AWS region."""
     regions = {site.name for site in sources.topology.sites if site.place == "aws-region"}
     if sources.aws is not None and any(machine.site in regions for machine in sources.topology.machines):
-        yield Holder("AWS", partial(_pieces, sources, sources.aws))
+        yield ArtifactSource("AWS", partial(_list_artifacts, sources, sources.aws))
 
 
-def _pieces(sources: Sources, make: Callable[[], AwsSession]) -> Iterator[Piece]:
+def _list_artifacts(sources: LiveSources, create_session: Callable[[], AwsSession]) -> Iterator[Artifact]:
     from meshlab.live.aws import compute, trail
 
-    session = make()
+    session = create_session()
     topology = sources.topology
     session.identity()  # a connectivity check that needs no permissions
     since = datetime.fromtimestamp(sources.since, UTC)
     until = datetime.fromtimestamp(sources.until, UTC)
-    changes = partial(_lines, lambda: trail.changes(session, since, until))
-    yield Piece("changes in the account", "aws/cloudtrail.json", changes)
-    activities = partial(_lines, lambda: trail.activities(session, since))
-    yield Piece("Auto Scaling activities", "aws/scaling-activities.json", activities)
+    changes = partial(_fetch_json_lines, lambda: trail.changes(session, since, until))
+    yield Artifact("changes in the account", "aws/cloudtrail.json", changes)
+    activities = partial(_fetch_json_lines, lambda: trail.activities(session, since))
+    yield Artifact("Auto Scaling activities", "aws/scaling-activities.json", activities)
 
     addresses = [machine.address for machine in topology.machines]
-    reservations = trail.reservations(session, addresses, {"meshlab:cluster": topology.name})
-    yield Piece("instances", "aws/instances.json", partial(_lines, lambda: reservations))
+    reservations = trail.find_reservations(session, addresses, {"meshlab:cluster": topology.name})
+    yield Artifact("instances", "aws/instances.json", partial(_fetch_json_lines, lambda: reservations))
     ids = sorted(
         instance["InstanceId"] for reservation in reservations for instance in reservation["Instances"]
     )
     if ids:
-        checks = partial(_lines, lambda: trail.statuses(session, ids))
-        yield Piece("status checks of the instances", "aws/instance-status.json", checks)
+        checks = partial(_fetch_json_lines, lambda: trail.list_instance_statuses(session, ids))
+        yield Artifact("status checks of the instances", "aws/instance-status.json", checks)
 
     def fetch_console(instance: str) -> Iterator[bytes]:
-        output = compute.console(session, instance)
+        output = compute.get_console_output(session, instance)
         if output:
-            yield line({"InstanceId": instance, "Output": output})
+            yield format_json_line({"InstanceId": instance, "Output": output})
 
     for instance in ids:
-        yield Piece(
+        yield Artifact(
             f"the console of {instance}", f"aws/console-{instance}.json", partial(fetch_console, instance)
         )
 
 
-def _lines(rows: Callable[[], Iterable[dict[str, object]]]) -> Iterator[bytes]:
-    return map(line, rows())
+def _fetch_json_lines(rows: Callable[[], Iterable[dict[str, object]]]) -> Iterator[bytes]:
+    return map(format_json_line, rows())

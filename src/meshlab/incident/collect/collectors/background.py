@@ -12,57 +12,57 @@ from typing import Any, Generic, TypeVar
 T = TypeVar("T")
 
 
-class Response(Generic[T]):
+class StreamedResponse(Generic[T]):
     """The parts of a response received so far.
 
     `ended` is true once the stream has finished, and `error` holds the exception if it failed. When the parts
     exceed `max_bytes`, the oldest are dropped and `truncated` is set.
     """
 
-    def __init__(self, most: float = inf) -> None:
+    def __init__(self, max_bytes: float = inf) -> None:
         self.parts: deque[T] = deque()
-        self.left_out = False
-        self._most = most
+        self.truncated = False
+        self._max_bytes = max_bytes
         self._length = 0
         self.ended = False
         self.error: Exception | None = None
         self._lock = threading.Lock()
-        self._enough = threading.Event()
+        self._done = threading.Event()
 
-    def hear(self, ask: Callable[[], Iterable[T]]) -> None:
+    def receive(self, request: Callable[[], Iterable[T]]) -> None:
         """Store the parts of a response until it ends or `stop` is called."""
         error = None
         try:
-            for part in ask():
+            for part in request():
                 with self._lock:
-                    if self._enough.is_set():
+                    if self._done.is_set():
                         return
-                    self._take(part)
+                    self._append(part)
         except Exception as raised:  # one client's failure must not affect other requests
             error = raised
         with self._lock:
-            if not self._enough.is_set():
+            if not self._done.is_set():
                 self.ended = True
                 self.error = error
-                self._enough.set()
+                self._done.set()
 
-    def _take(self, part: T) -> None:
+    def _append(self, part: T) -> None:
         self.parts.append(part)
-        if self._most < inf and isinstance(part, Sized):
+        if self._max_bytes < inf and isinstance(part, Sized):
             self._length += len(part)
-            while self._length > self._most and len(self.parts) > 1:
+            while self._length > self._max_bytes and len(self.parts) > 1:
                 self._length -= len(self.parts.popleft())  # type: ignore[arg-type]
-                self.left_out = True
+                self.truncated = True
 
-    def wait(self, seconds: float) -> None:
+    def wait(self, timeout_s: float) -> None:
         """Wait until the response ends or the timeout expires. Later parts are discarded."""
-        self._enough.wait(max(0.0, seconds))
+        self._done.wait(max(0.0, timeout_s))
         self.stop()
 
     def stop(self) -> None:
         """Stop receiving and wake the waiting caller."""
         with self._lock:
-            self._enough.set()
+            self._done.set()
 
 
 class BackgroundCall:
@@ -70,19 +70,21 @@ class BackgroundCall:
 
     def __init__(self) -> None:
         self.stopped = False
-        self._waiting: set[Response[Any]] = set()
+        self._waiting: set[StreamedResponse[Any]] = set()
         self._lock = threading.Lock()
 
-    def ask(self, question: Callable[[], Iterable[T]], seconds: float, most: float = inf) -> Response[T]:
+    def run(
+        self, request: Callable[[], Iterable[T]], timeout_s: float, max_bytes: float = inf
+    ) -> StreamedResponse[T]:
         """Return the data received before the timeout. See `StreamedResponse` for `max_bytes`."""
-        response: Response[T] = Response(most)
+        response: StreamedResponse[T] = StreamedResponse(max_bytes)
         with self._lock:
             if self.stopped:
                 return response
             self._waiting.add(response)
         with suppress(RuntimeError):  # if no thread can be started, the response stays empty
-            threading.Thread(target=response.hear, args=(question,), name="evidence", daemon=True).start()
-            response.wait(seconds)
+            threading.Thread(target=response.receive, args=(request,), name="evidence", daemon=True).start()
+            response.wait(timeout_s)
         with self._lock:
             self._waiting.discard(response)
         return response

@@ -6,27 +6,29 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
+from meshlab.incident.collect.collectors.interface import Artifact, ArtifactSource, LiveSources
 
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
 
 
-def etcd(sources: Sources) -> Iterable[Holder]:
+def find_etcd_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield the etcd member of each control-plane node, if credentials are available."""
     if sources.etcd is None:
         return
     get_ca, dial = sources.etcd
     for machine in sources.topology.control_plane:
         if machine.name not in sources.quiet:
-            fetch = partial(_metrics, get_ca, dial, machine.address)
-            artifact = Piece(f"etcd's metrics on {machine.name}", f"metrics/etcd-{machine.name}.txt", fetch)
-            yield Holder(f"etcd on {machine.name}", partial(iter, (artifact,)))
+            fetch = partial(_fetch_metrics, get_ca, dial, machine.address)
+            artifact = Artifact(
+                f"etcd's metrics on {machine.name}", f"metrics/etcd-{machine.name}.txt", fetch
+            )
+            yield ArtifactSource(f"etcd on {machine.name}", partial(iter, (artifact,)))
 
 
-def _metrics(
-    authority: Callable[[], CertificateAndKey], dial: Callable[[str], str], address: str
+def _fetch_metrics(
+    get_ca: Callable[[], CertificateAndKey], dial: Callable[[str], str], address: str
 ) -> Iterator[bytes]:
-    from meshlab.live.metrics import etcd_metrics
+    from meshlab.live.metrics import stream_etcd_metrics
 
-    return etcd_metrics(address, authority(), dial=dial)
+    return stream_etcd_metrics(address, get_ca(), dial=dial)

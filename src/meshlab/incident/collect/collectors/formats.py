@@ -11,18 +11,18 @@ if TYPE_CHECKING:
     from meshlab.live.talos.resources import Resource
 
 
-def line(item: Mapping[str, Any]) -> bytes:
+def format_json_line(item: Mapping[str, Any]) -> bytes:
     """Encode an object as one line of JSON, so that a truncated file remains readable."""
-    return json.dumps(item, default=_plain, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
+    return json.dumps(item, default=_to_json_string, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
 
 
-def _plain(value: Any) -> str:
+def _to_json_string(value: Any) -> str:
     return value.isoformat() if isinstance(value, datetime) else str(value)
 
 
-def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
+def format_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
     """Format a table as talosctl does. Return empty bytes if there are no rows."""
-    cells = [heads, *([" ".join(str(cell).split()) for cell in row] for row in rows)]
+    cells = [headings, *([" ".join(str(cell).split()) for cell in row] for row in rows)]
     if len(cells) == 1:
         return b""
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
@@ -33,7 +33,7 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
     return ("\n".join(lines) + "\n").encode()
 
 
-def document(resource: Resource, node: str = "") -> bytes:
+def format_resource(resource: Resource, node: str = "") -> bytes:
     """Format a resource as ``talosctl get -o yaml`` does, followed by a document separator."""
     metadata = {
         "namespace": resource.namespace,
@@ -42,8 +42,8 @@ def document(resource: Resource, node: str = "") -> bytes:
         "version": resource.version,
         "owner": resource.owner,
         "phase": resource.phase,
-        "created": _stamp(resource.created),
-        "updated": _stamp(resource.updated),
+        "created": _format_timestamp(resource.created),
+        "updated": _format_timestamp(resource.updated),
     }
     lines = [f"node: {node}"] if node else []
     lines += ["metadata:", *(f"    {key}: {json.dumps(value)}" for key, value in metadata.items() if value)]
@@ -61,5 +61,5 @@ def document(resource: Resource, node: str = "") -> bytes:
     return ("\n".join([*lines, "---"]) + "\n").encode()
 
 
-def _stamp(when: datetime | None) -> str:
+def _format_timestamp(when: datetime | None) -> str:
     return when.astimezone(UTC).isoformat().replace("+00:00", "Z") if when else ""

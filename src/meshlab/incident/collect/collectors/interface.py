@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from meshlab.prometheus.client import Prometheus
 
 
-class Nothing(Exception):
+class ArtifactNotFoundError(Exception):
     """The source responded but does not have the requested data."""
 
 
 @dataclass(frozen=True)
-class Piece:
+class Artifact:
     """One file of evidence to fetch.
 
     Parameters
@@ -36,13 +36,13 @@ class Piece:
         Yields the content in chunks. Chunks received before a failure are kept.
     """
 
-    what: str
+    description: str
     file: str
     fetch: Callable[[], Iterable[bytes]]
 
 
 @dataclass(frozen=True)
-class Holder:
+class ArtifactSource:
     """A system that holds evidence, such as ``master-1`` or ``AWS``.
 
     `list_artifacts` asks it what is available. If it does not respond, nothing is fetched. `close` is called
@@ -50,12 +50,12 @@ class Holder:
     """
 
     name: str
-    pieces: Callable[[], Iterable[Piece]]
-    leave: Callable[[], None] = lambda: None
+    list_artifacts: Callable[[], Iterable[Artifact]]
+    close: Callable[[], None] = lambda: None
 
 
 @dataclass(frozen=True)
-class Sources:
+class LiveSources:
     """The clients and settings available to collectors. Sources that are None or empty are skipped.
 
     Parameters
@@ -98,5 +98,5 @@ class Sources:
     maintenance: Callable[[str], TalosClient] | None = None
 
 
-Collector = Callable[[Sources], Iterable[Holder]]
+Collector = Callable[[LiveSources], Iterable[ArtifactSource]]
 """A function that lists sources. It sends no requests; `ArtifactSource.list_artifacts` sends the first."""

@@ -6,24 +6,24 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
-from meshlab.incident.collect.collectors.formats import line
-from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
+from meshlab.incident.collect.collectors.formats import format_json_line
+from meshlab.incident.collect.collectors.interface import Artifact, ArtifactSource, LiveSources
 
 _FIELDS = ("run", "step", "kind", "time", "text", "request_id")
 
 
-def journal(sources: Sources) -> Iterable[Holder]:
+def find_journal_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield the journal as a source, if it exists."""
     path = sources.journal
     if path is not None and path.exists():
-        artifact = Piece("our journal", "journal.json", partial(_journal, path, sources.since))
-        yield Holder("meshlab", partial(iter, (artifact,)))
+        artifact = Artifact("our journal", "journal.json", partial(_read_journal, path, sources.since))
+        yield ArtifactSource("meshlab", partial(iter, (artifact,)))
 
 
-def _journal(path: Path, since: float) -> Iterator[bytes]:
+def _read_journal(path: Path, since: float) -> Iterator[bytes]:
     from meshlab.provision.state.journal import Journal
 
     with Journal(path, read_only=True) as journal:
         for record in journal.records():
             if record.time >= since:
-                yield line({name: getattr(record, name) for name in _FIELDS})
+                yield format_json_line({name: getattr(record, name) for name in _FIELDS})

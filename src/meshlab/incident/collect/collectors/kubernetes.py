@@ -7,56 +7,63 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from meshlab.incident.collect.collectors.formats import line
-from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
-from meshlab.incident.collect.observe.probes import Refused
+from meshlab.incident.collect.collectors.formats import format_json_line
+from meshlab.incident.collect.collectors.interface import (
+    Artifact,
+    ArtifactNotFoundError,
+    ArtifactSource,
+    LiveSources,
+)
+from meshlab.incident.collect.observe.probes import ProbeRefusedError
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply
+    from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse
 
-LISTS = {
+LIST_PATHS = {
     "events": "/api/v1/events",
     "nodes": "/api/v1/nodes",
     "pods": "/api/v1/pods",
     "leases": "/apis/coordination.k8s.io/v1/leases",
 }
-PAGE = 500
+PAGE_SIZE = 500
 
 
-def kubernetes(sources: Sources) -> Iterable[Holder]:
+def find_kubernetes_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield the Kubernetes API as a source, if a client is configured."""
     if sources.door is not None:
-        yield Holder("Kubernetes", partial(_pieces, sources))
+        yield ArtifactSource("Kubernetes", partial(_list_artifacts, sources))
 
 
-def _pieces(sources: Sources) -> Iterator[Piece]:
+def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
     assert sources.door is not None
     api_client = sources.door()
-    api_client.ask("GET", "/version")  # finds a responsive endpoint, which later requests try first
-    for name, path in LISTS.items():
-        yield Piece(f"{name} of Kubernetes", f"kubernetes-{name}.json", partial(_listed, api_client, path))
+    api_client.request("GET", "/version")  # finds a responsive endpoint, which later requests try first
+    for name, path in LIST_PATHS.items():
+        yield Artifact(
+            f"{name} of Kubernetes", f"kubernetes-{name}.json", partial(_fetch_list, api_client, path)
+        )
     for machine in sources.topology.control_plane:
-        yield Piece(
+        yield Artifact(
             f"metrics of the API server on {machine.name}",
             f"metrics/kube-apiserver-{machine.name}.txt",
-            partial(_metrics, api_client, machine.name),
+            partial(_fetch_metrics, api_client, machine.name),
         )
 
 
-def _listed(door: ApiProbeClient, path: str) -> Iterator[bytes]:
-    return map(line, items(door, path))
+def _fetch_list(api_client: ApiProbeClient, path: str) -> Iterator[bytes]:
+    return map(format_json_line, list_objects(api_client, path))
 
 
-def _metrics(door: ApiProbeClient, machine: str) -> Iterator[bytes]:
-    yield body(door.read("/metrics", machine))
+def _fetch_metrics(api_client: ApiProbeClient, machine: str) -> Iterator[bytes]:
+    yield require_body(api_client.read("/metrics", machine))
 
 
-def items(door: ApiProbeClient, path: str, fields: str = "") -> Iterator[dict[str, Any]]:
+def list_objects(api_client: ApiProbeClient, path: str, field_selector: str = "") -> Iterator[dict[str, Any]]:
     """Yield the objects of a paginated list, adding the kind and API version that list items omit."""
-    query = {"limit": str(PAGE)} | ({"fieldSelector": fields} if fields else {})
+    query = {"limit": str(PAGE_SIZE)} | ({"fieldSelector": field_selector} if field_selector else {})
     while True:
-        reply = door.read(f"{path}?{urlencode(query)}")
-        body(reply)
+        reply = api_client.read(f"{path}?{urlencode(query)}")
+        require_body(reply)
         page = reply.data
         type_meta = {
             "kind": str(page.get("kind", "")).removesuffix("List"),
@@ -68,7 +75,7 @@ def items(door: ApiProbeClient, path: str, fields: str = "") -> Iterator[dict[st
             return
 
 
-def body(reply: Reply) -> bytes:
+def require_body(reply: ApiProbeResponse) -> bytes:
     """Return the body of a successful response.
 
     Raises
@@ -79,7 +86,7 @@ def body(reply: Reply) -> bytes:
         The status is neither 200 nor 404.
     """
     if reply.status == 404:
-        raise Nothing(f"{reply.endpoint}: {reply.message}")
+        raise ArtifactNotFoundError(f"{reply.endpoint}: {reply.message}")
     if reply.status != 200:
-        raise Refused(f"{reply.endpoint}: {reply.message}")
+        raise ProbeRefusedError(f"{reply.endpoint}: {reply.message}")
     return reply.body

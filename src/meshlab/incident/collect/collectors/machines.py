@@ -11,8 +11,13 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from meshlab.incident.collect.collectors.formats import document, line, table
-from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
+from meshlab.incident.collect.collectors.formats import format_json_line, format_resource, format_table
+from meshlab.incident.collect.collectors.interface import (
+    Artifact,
+    ArtifactNotFoundError,
+    ArtifactSource,
+    LiveSources,
+)
 from meshlab.model.components import Machine
 from meshlab.model.errors import MeshlabError
 
@@ -20,9 +25,9 @@ if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
 T = TypeVar("T")
-PATIENCE_S = 12.0
+CALL_TIMEOUT_S = 12.0
 """Long enough for a large log on a slow connection."""
-EVENTS_S = (2.0, 10.0)
+EVENT_TIMEOUTS_S = (2.0, 10.0)
 """How long to read the event stream on the first attempt and on the retry."""
 RESOURCES = (
     *("services", "machinestatuses", "members", "kubespanpeerstatuses", "kubespanendpoints"),
@@ -30,40 +35,42 @@ RESOURCES = (
     *("adjtimestatuses", "diagnostics", "oomactions", "staticpodstatuses", "nodestatuses"),
 )
 """Resources that describe machine status. None contains secrets."""
-_MEMBERS = ("NODE", "ID", "HOSTNAME", "PEER URLS", "CLIENT URLS", "LEARNER")
-_STATUS = (
+_MEMBER_HEADINGS = ("NODE", "ID", "HOSTNAME", "PEER URLS", "CLIENT URLS", "LEARNER")
+_STATUS_HEADINGS = (
     *("NODE", "MEMBER", "DB SIZE", "IN USE", "LEADER", "RAFT INDEX", "RAFT TERM", "RAFT APPLIED INDEX"),
     *("LEARNER", "PROTOCOL", "STORAGE", "ERRORS"),
 )
 """Headings of ``talosctl etcd members`` and ``status`` (cmd/talosctl/cmd/talos/etcd.go)."""
 
 
-def machines(sources: Sources) -> Iterable[Holder]:
+def find_machine_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield a source for each machine that is not known to be unresponsive."""
     if sources.talos is not None:
         for machine in sources.topology.machines:
             if machine.name not in sources.quiet:
-                clients = Clients(sources.talos, machine.name)
-                yield Holder(machine.name, partial(_pieces, clients, machine, sources), clients.close)
+                clients = TalosClientPool(sources.talos, machine.name)
+                yield ArtifactSource(
+                    machine.name, partial(_list_artifacts, clients, machine, sources), clients.close
+                )
 
 
-class Clients:
+class TalosClientPool:
     """Clients for one machine, one per concurrent request. A client is reused only after a success."""
 
-    def __init__(self, make: Callable[[str], TalosClient], machine: str) -> None:
-        self._make = make
+    def __init__(self, create_client: Callable[[str], TalosClient], machine: str) -> None:
+        self._create_client = create_client
         self._machine = machine
         self._idle: SimpleQueue[TalosClient] = SimpleQueue()
 
-    def ask(self, use: Callable[[TalosClient], Iterable[T]]) -> Iterator[T]:
+    def stream(self, request: Callable[[TalosClient], Iterable[T]]) -> Iterator[T]:
         """Run a request on a pooled client and yield its results as they arrive."""
         try:
             client = self._idle.get_nowait()
         except Empty:
-            client = self._make(self._machine).patient(PATIENCE_S)
+            client = self._create_client(self._machine).set_timeout(CALL_TIMEOUT_S)
         with ExitStack() as cleanup:
             cleanup.callback(client.close)
-            yield from use(client)
+            yield from request(client)
             cleanup.pop_all()
         self._idle.put(client)
 
@@ -74,63 +81,69 @@ class Clients:
                 self._idle.get_nowait().close()
 
 
-def folder_of(machine: Machine) -> str:
+def get_machine_folder(machine: Machine) -> str:
     """Return the machine's name, or its address if `files.layouts` would not recognize the name."""
     return machine.name if any(letter.isdigit() for letter in machine.name) else machine.address
 
 
-def _pieces(clients: Clients, machine: Machine, sources: Sources) -> Iterator[Piece]:
+def _list_artifacts(clients: TalosClientPool, machine: Machine, sources: LiveSources) -> Iterator[Artifact]:
     from meshlab.live.talos.errors import TalosError
 
     name = machine.name
-    folder = folder_of(machine)
+    folder = get_machine_folder(machine)
 
-    def build_artifact(what: str, file: str, use: Callable[[TalosClient], Iterable[bytes]]) -> Piece:
-        return Piece(what, file, partial(clients.ask, use))
+    def build_artifact(
+        description: str, file: str, request: Callable[[TalosClient], Iterable[bytes]]
+    ) -> Artifact:
+        return Artifact(description, file, partial(clients.stream, request))
 
     try:
-        logs = _log_names(clients)
+        logs = _list_log_names(clients)
     except TalosError as error:
         # A machine that lost its configuration has a self-signed certificate, and reports its stage to anyone.
         if error.distrust and sources.maintenance:
             with suppress(MeshlabError), sources.maintenance(name) as client:
-                status = list(_resources(client, name, "MachineStatuses.runtime.talos.dev", "runtime"))
-                yield Piece(
+                status = list(_fetch_resources(client, name, "MachineStatuses.runtime.talos.dev", "runtime"))
+                yield Artifact(
                     f"the stage of {name}", f"{folder}/resources/MachineStatuses.yaml", lambda: status
                 )
         raise
     yield build_artifact(
         f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg()
     )
-    yield build_artifact(f"events of {name}", f"machined-{name}.json", _events)
+    yield build_artifact(f"events of {name}", f"machined-{name}.json", _fetch_events)
     for log in logs:
         file = f"etcd-{name}.log" if log == "etcd" else f"{folder}/service-logs/{log}.log"
-        yield build_artifact(f"{log}'s log on {name}", file, partial(_log, log=log))
-    yield build_artifact(f"the clock of {name}", f"clocks/talos-{name}.txt", partial(_clock, name=name))
+        yield build_artifact(f"{log}'s log on {name}", file, partial(_fetch_log, log=log))
+    yield build_artifact(f"the clock of {name}", f"clocks/talos-{name}.txt", partial(_fetch_time, name=name))
     if machine.role == "control-plane":
-        for description, fetch in (("members", _members), ("status", _status), ("alarms", _alarms)):
+        for description, fetch in (
+            ("members", _fetch_etcd_members),
+            ("status", _fetch_etcd_status),
+            ("alarms", _fetch_etcd_alarms),
+        ):
             yield build_artifact(
                 f"etcd's {description} by {name}", f"{description}/etcd-{name}.txt", partial(fetch, name=name)
             )
-    for kind, namespace in clients.ask(_kinds):
+    for kind, namespace in clients.stream(_list_resource_types):
         plural = kind.split(".")[0]
-        fetch = partial(_resources, name=name, kind=kind, namespace=namespace)
+        fetch = partial(_fetch_resources, name=name, kind=kind, namespace=namespace)
         yield build_artifact(f"{plural} of {name}", f"{folder}/resources/{plural}.yaml", fetch)
 
 
-def _log_names(clients: Clients) -> list[str]:
+def _list_log_names(clients: TalosClientPool) -> list[str]:
     """List the logs, retrying once: all artifacts depend on this call, and busy machines connect slowly."""
     from meshlab.live.talos.errors import TalosError
 
     try:
-        return list(clients.ask(lambda client: client.log_names()))
+        return list(clients.stream(lambda client: client.log_names()))
     except TalosError as error:
         if error.code != "UNAVAILABLE":
             raise
-    return list(clients.ask(lambda client: client.log_names()))
+    return list(clients.stream(lambda client: client.log_names()))
 
 
-def _log(client: TalosClient, log: str) -> Iterator[bytes]:
+def _fetch_log(client: TalosClient, log: str) -> Iterator[bytes]:
     from meshlab.live.talos.errors import TalosError
 
     try:
@@ -138,18 +151,18 @@ def _log(client: TalosClient, log: str) -> Iterator[bytes]:
     except TalosError as error:
         # Talos 1.13.9 returns a plain error, which gRPC sends as UNKNOWN (runtime/logging/circular.go).
         if error.code == "NOT_FOUND" or (error.code == "UNKNOWN" and "was not registered" in error.message):
-            raise Nothing(error.message) from None
+            raise ArtifactNotFoundError(error.message) from None
         raise
 
 
-def _events(client: TalosClient) -> Iterator[bytes]:
+def _fetch_events(client: TalosClient) -> Iterator[bytes]:
     """Yield the machine's buffered events. The stream never ends, so a pause is treated as its end."""
     from google.protobuf.json_format import MessageToDict
 
     from meshlab.live.talos.errors import TalosError
 
     failure = None
-    for timeout_s in EVENTS_S:
+    for timeout_s in EVENT_TIMEOUTS_S:
         events = []
         started_at = monotonic()
         last_event_s = inf
@@ -158,7 +171,7 @@ def _events(client: TalosClient) -> Iterator[bytes]:
                 events.append(event)
                 last_event_s = monotonic() - started_at
         except TalosError as error:
-            if error.code != "DEADLINE_EXCEEDED" or (not events and timeout_s == EVENTS_S[-1]):
+            if error.code != "DEADLINE_EXCEEDED" or (not events and timeout_s == EVENT_TIMEOUTS_S[-1]):
                 failure = error
                 break
         if last_event_s < timeout_s / 2:
@@ -166,12 +179,14 @@ def _events(client: TalosClient) -> Iterator[bytes]:
     for event in events:
         if event.payload is not None:  # the first is a greeting
             data = MessageToDict(event.payload, preserving_proto_field_name=True)
-            yield line({"id": event.id, "actor_id": event.actor_id, "type": event.kind, "data": data})
+            yield format_json_line(
+                {"id": event.id, "actor_id": event.actor_id, "type": event.kind, "data": data}
+            )
     if failure is not None:
         raise failure
 
 
-def _kinds(client: TalosClient) -> Iterator[tuple[str, str]]:
+def _list_resource_types(client: TalosClient) -> Iterator[tuple[str, str]]:
     """Yield the type and namespace of each of `RESOURCES` that this Talos version supports."""
     for definition in client.list("ResourceDefinitions.meta.cosi.dev", "meta"):
         if definition.id.partition(".")[0] in RESOURCES:
@@ -179,24 +194,24 @@ def _kinds(client: TalosClient) -> Iterator[tuple[str, str]]:
             yield str(spec["type"]), str(spec["defaultNamespace"])
 
 
-def _resources(client: TalosClient, name: str, kind: str, namespace: str) -> Iterator[bytes]:
-    return (document(resource, name) for resource in client.list(kind, namespace))
+def _fetch_resources(client: TalosClient, name: str, kind: str, namespace: str) -> Iterator[bytes]:
+    return (format_resource(resource, name) for resource in client.list(kind, namespace))
 
 
-def _clock(client: TalosClient, name: str) -> Iterator[bytes]:
+def _fetch_time(client: TalosClient, name: str) -> Iterator[bytes]:
     """Yield the machine's time and its NTP server's time, as ``talosctl time`` does."""
     reply = client.clock()
-    row = (name, reply.server, _instant(reply.localtime), _instant(reply.remotetime))
-    yield table(("NODE", "NTP-SERVER", "NODE-TIME", "NTP-SERVER-TIME"), [row])
+    row = (name, reply.server, _format_go_time(reply.localtime), _format_go_time(reply.remotetime))
+    yield format_table(("NODE", "NTP-SERVER", "NODE-TIME", "NTP-SERVER-TIME"), [row])
 
 
-def _instant(stamp: Any) -> str:
+def _format_go_time(timestamp: Any) -> str:
     """Format a protobuf timestamp as Go prints it."""
-    second = datetime.fromtimestamp(stamp.seconds, UTC)
-    return f"{second:%Y-%m-%d %H:%M:%S}.{stamp.nanos:09d} +0000 UTC"
+    second = datetime.fromtimestamp(timestamp.seconds, UTC)
+    return f"{second:%Y-%m-%d %H:%M:%S}.{timestamp.nanos:09d} +0000 UTC"
 
 
-def _members(client: TalosClient, name: str) -> Iterator[bytes]:
+def _fetch_etcd_members(client: TalosClient, name: str) -> Iterator[bytes]:
     """Yield this machine's local etcd member list, which may differ from that of its peers."""
     rows = (
         (
@@ -209,10 +224,10 @@ def _members(client: TalosClient, name: str) -> Iterator[bytes]:
         )
         for member in client.etcd_member_list(query_local=True)
     )
-    yield table(_MEMBERS, rows)
+    yield format_table(_MEMBER_HEADINGS, rows)
 
 
-def _status(client: TalosClient, name: str) -> Iterator[bytes]:
+def _fetch_etcd_status(client: TalosClient, name: str) -> Iterator[bytes]:
     status = client.etcd_status()
     size = status.db_size
     used = status.db_size_in_use
@@ -230,13 +245,13 @@ def _status(client: TalosClient, name: str) -> Iterator[bytes]:
         status.storage_version,
         ", ".join(status.errors),
     )
-    yield table(_STATUS, [row])
+    yield format_table(_STATUS_HEADINGS, [row])
 
 
-def _alarms(client: TalosClient, name: str) -> Iterator[bytes]:
+def _fetch_etcd_alarms(client: TalosClient, name: str) -> Iterator[bytes]:
     alarm_names = {1: "NOSPACE", 2: "CORRUPT"}
     rows = (
         (name, f"{entry.member_id:016x}", alarm_names.get(entry.alarm, entry.alarm))
         for entry in client.etcd_alarms()
     )
-    yield table(("NODE", "MEMBER", "ALARM"), rows)
+    yield format_table(("NODE", "MEMBER", "ALARM"), rows)

@@ -11,10 +11,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
-from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
-from meshlab.incident.collect.collectors.kubernetes import body, items
-from meshlab.incident.collect.collectors.machines import Clients, folder_of
-from meshlab.incident.collect.observe.probes import Silent
+from meshlab.incident.collect.collectors.interface import (
+    Artifact,
+    ArtifactNotFoundError,
+    ArtifactSource,
+    LiveSources,
+)
+from meshlab.incident.collect.collectors.kubernetes import list_objects, require_body
+from meshlab.incident.collect.collectors.machines import TalosClientPool, get_machine_folder
+from meshlab.incident.collect.observe.probes import NoResponseError
 from meshlab.model.components import Machine
 from meshlab.provision.manifests import chains, vault
 
@@ -25,56 +30,62 @@ if TYPE_CHECKING:
 NAMESPACES = ("kube-system", vault.NAMESPACE, chains.NAMESPACE)
 
 
-def pods(sources: Sources) -> Iterable[Holder]:
+def find_pod_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield a source of pod logs for each machine that is not known to be unresponsive."""
     if sources.talos is None and sources.door is None:
         return
     for machine in sources.topology.machines:
         if machine.name not in sources.quiet:
-            clients = Clients(sources.talos, machine.name) if sources.talos else None
+            clients = TalosClientPool(sources.talos, machine.name) if sources.talos else None
             close = clients.close if clients else lambda: None
-            yield Holder(f"pods on {machine.name}", partial(_pieces, sources, machine, clients), close)
+            yield ArtifactSource(
+                f"pods on {machine.name}", partial(_list_artifacts, sources, machine, clients), close
+            )
 
 
-def _pieces(sources: Sources, machine: Machine, clients: Clients | None) -> Iterator[Piece]:
+def _list_artifacts(
+    sources: LiveSources, machine: Machine, clients: TalosClientPool | None
+) -> Iterator[Artifact]:
     if clients is not None:
         try:
-            containers = list(clients.ask(lambda client: client.pod_containers()))
+            containers = list(clients.stream(lambda client: client.pod_containers()))
         except Exception:  # fall back to the Kubernetes API on any error
             if sources.door is None:
                 raise
         else:
-            yield from _by_machine(clients, machine, containers)
+            yield from _list_via_talos(clients, machine, containers)
             return
     assert sources.door is not None
-    yield from _by_api(sources.door(), machine, sources.since)
+    yield from _list_via_kubernetes(sources.door(), machine, sources.since)
 
 
-def _piece(
-    machine: Machine, pod: str, container: str, before: bool, fetch: Callable[[], Iterable[bytes]]
-) -> Piece:
+def _build_log_artifact(
+    machine: Machine, pod: str, container: str, previous: bool, fetch: Callable[[], Iterable[bytes]]
+) -> Artifact:
     """Build the artifact for a current or previous container of a pod (``namespace/name``)."""
     namespace, _, name = pod.partition("/")
-    folder = f"{folder_of(machine)}/namespaces/{namespace}/v1/pod/{name}/{container}"
-    description = f"the log of {name}, {container}" + ", previous container" * before
-    return Piece(description, f"{folder}/{'previous' if before else 'current'}.log", fetch)
+    folder = f"{get_machine_folder(machine)}/namespaces/{namespace}/v1/pod/{name}/{container}"
+    description = f"the log of {name}, {container}" + ", previous container" * previous
+    return Artifact(description, f"{folder}/{'previous' if previous else 'current'}.log", fetch)
 
 
-def _by_machine(clients: Clients, machine: Machine, containers: list[Any]) -> Iterator[Piece]:
+def _list_via_talos(clients: TalosClientPool, machine: Machine, containers: list[Any]) -> Iterator[Artifact]:
     seen = set()
     for container in containers:
         key = container.pod_id, container.name, not container.pid
         namespace = container.pod_id.partition("/")[0]
         if namespace in NAMESPACES and not container.status.startswith("SANDBOX") and key not in seen:
             seen.add(key)  # the kubelet may briefly keep more than one exited container
-            yield _piece(machine, *key, partial(clients.ask, partial(_container_log, id=container.id)))
+            yield _build_log_artifact(
+                machine, *key, partial(clients.stream, partial(_fetch_log_via_talos, id=container.id))
+            )
 
 
-def _container_log(client: TalosClient, id: str) -> Iterator[bytes]:
+def _fetch_log_via_talos(client: TalosClient, id: str) -> Iterator[bytes]:
     return client.read_container_log(id)
 
 
-def _by_api(door: ApiProbeClient, machine: Machine, since: float) -> Iterator[Piece]:
+def _list_via_kubernetes(api_client: ApiProbeClient, machine: Machine, since: float) -> Iterator[Artifact]:
     """Yield the logs that the API server can fetch from a machine's kubelet.
 
     Raises
@@ -82,27 +93,33 @@ def _by_api(door: ApiProbeClient, machine: Machine, since: float) -> Iterator[Pi
     NoResponseError
         The kubelet has stopped reporting, so every log request would time out.
     """
-    if _is_lost(door.ask("GET", f"/api/v1/nodes/{quote(machine.name)}").data):
-        raise Silent("neither the Talos API nor the kubelet responds")
+    if _is_kubelet_unreachable(api_client.request("GET", f"/api/v1/nodes/{quote(machine.name)}").data):
+        raise NoResponseError("neither the Talos API nor the kubelet responds")
     for namespace in NAMESPACES:
-        for pod in items(door, f"/api/v1/namespaces/{namespace}/pods", f"spec.nodeName={machine.name}"):
+        for pod in list_objects(
+            api_client, f"/api/v1/namespaces/{namespace}/pods", f"spec.nodeName={machine.name}"
+        ):
             name = f"{namespace}/{pod['metadata']['name']}"
             status = pod.get("status") or {}
             for kind in ("initContainerStatuses", "containerStatuses"):
                 for container in status.get(kind) or ():
-                    fetch = partial(_log, door, name, str(container["name"]))
-                    yield _piece(machine, name, str(container["name"]), False, partial(fetch, since))
+                    fetch = partial(_fetch_log_via_kubernetes, api_client, name, str(container["name"]))
+                    yield _build_log_artifact(
+                        machine, name, str(container["name"]), False, partial(fetch, since)
+                    )
                     if (container.get("lastState") or {}).get("terminated"):
-                        yield _piece(machine, name, str(container["name"]), True, fetch)
+                        yield _build_log_artifact(machine, name, str(container["name"]), True, fetch)
 
 
-def _is_lost(node: Mapping[str, Any]) -> bool:
+def _is_kubelet_unreachable(node: Mapping[str, Any]) -> bool:
     """Return whether the Ready condition is Unknown. A kubelet that reports NotReady still serves logs."""
     conditions = (node.get("status") or {}).get("conditions") or ()
     return all(condition["status"] == "Unknown" for condition in conditions if condition["type"] == "Ready")
 
 
-def _log(door: ApiProbeClient, pod: str, container: str, since: float | None = None) -> Iterator[bytes]:
+def _fetch_log_via_kubernetes(
+    api_client: ApiProbeClient, pod: str, container: str, since: float | None = None
+) -> Iterator[bytes]:
     """Yield a container's log since a Unix time, or the previous container's log if `since` is None."""
     query = {"container": container, "timestamps": "true"}
     if since is None:
@@ -110,7 +127,7 @@ def _log(door: ApiProbeClient, pod: str, container: str, since: float | None = N
     else:
         query["sinceTime"] = datetime.fromtimestamp(since, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     namespace, _, name = pod.partition("/")
-    reply = door.read(f"/api/v1/namespaces/{namespace}/pods/{quote(name)}/log?{urlencode(query)}")
+    reply = api_client.read(f"/api/v1/namespaces/{namespace}/pods/{quote(name)}/log?{urlencode(query)}")
     if reply.status in (400, 404):
-        raise Nothing(reply.message)
-    yield body(reply)
+        raise ArtifactNotFoundError(reply.message)
+    yield require_body(reply)

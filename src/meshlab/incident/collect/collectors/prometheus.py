@@ -6,38 +6,43 @@ import json
 from collections.abc import Iterable, Iterator
 from functools import partial
 
-from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
+from meshlab.incident.collect.collectors.interface import (
+    Artifact,
+    ArtifactNotFoundError,
+    ArtifactSource,
+    LiveSources,
+)
 from meshlab.live import permission
 from meshlab.prometheus.client import Prometheus, QueryResult
-from meshlab.prometheus.clusters import BY_CLUSTER, Sampled, mixed_clusters
+from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, mixed_clusters
 from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.transport import PrometheusError
 
-POINTS = 2_000
+MAX_POINTS = 2_000
 """Points per series. Prometheus allows up to 11,000 (web/api/v1/api.go)."""
-FINEST_S = 15.0
+MIN_STEP_S = 15.0
 """The usual scrape interval."""
 TIMEOUT_S = 10.0
-_CLUSTERS = (
+_CLUSTER_COUNT_QUERY = (
     f'count by (__name__, {BY_CLUSTER}) ({{__name__=~"etcd_server_has_leader|node_boot_time_seconds|'
     'node_memory_MemAvailable_bytes|kubelet_running_pods|kube_pod_container_status_restarts_total"})'
 )
 _CLUSTER_POINTS = 50
 _P99 = "histogram_quantile(0.99, sum by ({}, le) (rate({}_bucket{{}}[5m])))"
-_OF_LIMIT = (
+_CPU_LIMIT_RATIO_QUERY = (
     'sum by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{container!=""}[2m]))'
     ' / sum by (namespace, pod, container) (kube_pod_container_resource_limits{resource="cpu"})'
 )
 _MEAN = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2m]))"
 
 
-def _way(ends: str, caller: str, called: str, *where: str) -> str:
+def _build_transit_time_query(labels: str, client_metric: str, server_metric: str, *selectors: str) -> str:
     """Build a query for network transit time: mean client latency minus mean server latency."""
-    client_selector, server_selector = where or ("{}", "{}")
-    return f"{_MEAN.format(ends, caller, client_selector)} - {_MEAN.format(ends, called, server_selector)}"
+    client_selector, server_selector = selectors or ("{}", "{}")
+    return f"{_MEAN.format(labels, client_metric, client_selector)} - {_MEAN.format(labels, server_metric, server_selector)}"
 
 
-_MADE = {
+_DERIVED_QUERIES = {
     "etcd_disk_wal_fsync_duration_seconds:p99": _P99.format(
         "instance", "etcd_disk_wal_fsync_duration_seconds"
     ),
@@ -47,14 +52,14 @@ _MADE = {
     "etcd_network_peer_round_trip_time_seconds:p99": _P99.format(
         "instance, To", "etcd_network_peer_round_trip_time_seconds"
     ),
-    "container_cpu_of_limit": _OF_LIMIT,
-    "traces_service_graph_request_way_seconds": _way(
+    "container_cpu_of_limit": _CPU_LIMIT_RATIO_QUERY,
+    "traces_service_graph_request_way_seconds": _build_transit_time_query(
         "client, server",
         "traces_service_graph_request_client_seconds",
         "traces_service_graph_request_server_seconds",
     ),
     "istio_request_way_seconds": "({}) / 1000".format(
-        _way(
+        _build_transit_time_query(
             "source_workload, destination_workload",
             *["istio_request_duration_milliseconds"] * 2,
             *['{reporter="source"}', '{reporter="destination"}'],
@@ -87,21 +92,21 @@ QUERIES = {
     )
 } | {
     name.partition(":")[0]: f'label_replace({query}, "__name__", "{name}", "", "")'
-    for name, query in _MADE.items()
+    for name, query in _DERIVED_QUERIES.items()
 }
 
 
-def prometheus(sources: Sources) -> Iterable[Holder]:
+def find_prometheus_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield Prometheus as a source, if configured."""
     if sources.prometheus:
-        yield Holder("Prometheus", partial(_pieces, sources))
+        yield ArtifactSource("Prometheus", partial(_list_artifacts, sources))
 
 
-def _pieces(sources: Sources) -> Iterator[Piece]:
-    client = Prometheus.of(sources.prometheus)
-    counts = _query(client, sources, _CLUSTERS, _CLUSTER_POINTS).series
+def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
+    client = Prometheus.coerce(sources.prometheus)
+    counts = _query(client, sources, _CLUSTER_COUNT_QUERY, _CLUSTER_POINTS).series
     sampled = [
-        Sampled(
+        SampledSeries(
             series["metric"].get("__name__", ""), series["metric"], [time for time, _ in series["values"]]
         )
         for series in counts
@@ -109,13 +114,13 @@ def _pieces(sources: Sources) -> Iterator[Piece]:
     if mixed := mixed_clusters(sampled):
         raise mixed.error(client.address)
     for name, query in QUERIES.items():
-        fetch = partial(_series, client, sources, query)
-        yield Piece(f"{name} in Prometheus", f"prometheus/{name}.json", fetch)
+        fetch = partial(_fetch_series, client, sources, query)
+        yield Artifact(f"{name} in Prometheus", f"prometheus/{name}.json", fetch)
 
 
-def _series(client: Prometheus, sources: Sources, query: str) -> Iterator[bytes]:
+def _fetch_series(client: Prometheus, sources: LiveSources, query: str) -> Iterator[bytes]:
     """Yield the response as one line. Warnings are raised afterwards, which records the data as incomplete."""
-    result = _query(client, sources, query, POINTS)
+    result = _query(client, sources, query, MAX_POINTS)
     if result.series:
         data = {"resultType": "matrix", "result": result.series}
         warnings = {"warnings": result.warnings} if result.warnings else {}
@@ -127,10 +132,10 @@ def _series(client: Prometheus, sources: Sources, query: str) -> Iterator[bytes]
         raise PrometheusError(f"warning from Prometheus: {'; '.join(result.warnings)}", 200)
     if not result.series:
         matching = f" with {selector_text(client.selector)}" if client.selector else ""
-        raise Nothing(f"Prometheus has no such series{matching}")
+        raise ArtifactNotFoundError(f"Prometheus has no such series{matching}")
 
 
-def _query(client: Prometheus, sources: Sources, query: str, points: int) -> QueryResult:
-    step = max(FINEST_S, (sources.until - sources.since) / points)
-    permission.insist()
+def _query(client: Prometheus, sources: LiveSources, query: str, points: int) -> QueryResult:
+    step = max(MIN_STEP_S, (sources.until - sources.since) / points)
+    permission.check_allowed()
     return client.query_range(query, sources.since, sources.until, step, timeout_s=TIMEOUT_S)

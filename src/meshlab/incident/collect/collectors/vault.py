@@ -6,76 +6,82 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
-from meshlab.incident.collect.collectors.formats import line, table
-from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.collect.observe.live_probes import PodLine
-from meshlab.incident.collect.observe.probes import Refused
+from meshlab.incident.collect.collectors.formats import format_json_line, format_table
+from meshlab.incident.collect.collectors.interface import Artifact, ArtifactSource, LiveSources
+from meshlab.incident.collect.observe.live_probes import PodProxyClient
+from meshlab.incident.collect.observe.probes import ProbeRefusedError
 from meshlab.live.vault import VaultError
 from meshlab.provision.manifests import vault as manifests
 
-PATIENCE_S = 12.0
+REQUEST_TIMEOUT_S = 12.0
 """Allows for several API servers timing out before one proxies the request."""
-OPEN = {"health": "sys/health", "seal": "sys/seal-status"}
+PUBLIC_PATHS = {"health": "sys/health", "seal": "sys/seal-status"}
 """Endpoints that need no token."""
-CLOSED = {
+AUTHENTICATED_PATHS = {
     "raft": "sys/storage/raft/configuration",
     "autopilot": "sys/storage/raft/autopilot/state",
     "members": "sys/ha-status",
 }
 """Endpoints that need a token and an unsealed Vault."""
-_MEMBERS = ("Host Name", "API Address", "Cluster Address", "Active Node", "Version", "Last Echo")
+_MEMBER_HEADINGS = ("Host Name", "API Address", "Cluster Address", "Active Node", "Version", "Last Echo")
 
 
-def vault(sources: Sources) -> Iterable[Holder]:
+def find_vault_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield a source for each Vault pod, if a Kubernetes client is configured."""
     workload = next(
         (candidate for candidate in sources.topology.workloads if candidate.role == "vault"), None
     )
     if workload is not None and sources.door is not None:
-        for pod in manifests.pods(workload.replicas):
-            yield Holder(pod, partial(_pieces, sources, pod))
+        for pod in manifests.list_pod_names(workload.replicas):
+            yield ArtifactSource(pod, partial(_list_artifacts, sources, pod))
 
 
-def _pieces(sources: Sources, pod: str) -> Iterator[Piece]:
+def _list_artifacts(sources: LiveSources, pod: str) -> Iterator[Artifact]:
     assert sources.door is not None
-    proxy = PodLine(sources.door(), manifests.NAMESPACE, pod, manifests.PORT, "https", patience_s=PATIENCE_S)
-    for label, path in OPEN.items():
-        yield Piece(
-            f"{label} of {pod}", f"{label}/{pod}.txt", partial(_said, pod, partial(_open, proxy, path))
+    proxy = PodProxyClient(
+        sources.door(), manifests.NAMESPACE, pod, manifests.PORT, "https", timeout_s=REQUEST_TIMEOUT_S
+    )
+    for label, path in PUBLIC_PATHS.items():
+        yield Artifact(
+            f"{label} of {pod}",
+            f"{label}/{pod}.txt",
+            partial(_fetch_and_format, pod, partial(_read_public, proxy, path)),
         )
     # The API server's proxy could read the token, so these requests use end-to-end TLS to Vault.
     if (read_as_root := sources.vault()) is not None:
-        for label, path in CLOSED.items():
-            fetch = partial(_closed, read_as_root, pod, path)
-            yield Piece(f"{label} of {pod}", f"{label}/{pod}.txt", partial(_said, pod, fetch))
+        for label, path in AUTHENTICATED_PATHS.items():
+            fetch = partial(_read_authenticated, read_as_root, pod, path)
+            yield Artifact(f"{label} of {pod}", f"{label}/{pod}.txt", partial(_fetch_and_format, pod, fetch))
 
 
-def _open(pod_line: PodLine, path: str) -> dict[str, Any]:
-    reply = pod_line.ask("GET", f"/v1/{path}")
+def _read_public(proxy: PodProxyClient, path: str) -> dict[str, Any]:
+    reply = proxy.request("GET", f"/v1/{path}")
     payload = reply.data
     if not payload or "errors" in payload:
-        raise Refused(
+        raise ProbeRefusedError(
             f"HTTP {reply.status}: {'; '.join(map(str, payload.get('errors') or ('no response from Vault',)))}"
         )
     return dict(payload)
 
 
-def _closed(as_root: Callable[[str, str], dict[str, Any]], pod: str, path: str) -> dict[str, Any]:
+def _read_authenticated(
+    read_as_root: Callable[[str, str], dict[str, Any]], pod: str, path: str
+) -> dict[str, Any]:
     try:
-        return {"data": as_root(pod, path)}
+        return {"data": read_as_root(pod, path)}
     except VaultError as error:
         if error.kind == "unreachable":
             raise TimeoutError(str(error)) from None
-        raise Refused(str(error)) from None
+        raise ProbeRefusedError(str(error)) from None
 
 
-def _said(pod: str, ask: Callable[[], dict[str, Any]]) -> Iterator[bytes]:
-    payload = ask()
+def _fetch_and_format(pod: str, fetch: Callable[[], dict[str, Any]]) -> Iterator[bytes]:
+    payload = fetch()
     nodes = (payload.get("data") or payload).get("nodes")
-    yield _nodes(nodes) if isinstance(nodes, list) else line({"pod": pod, **payload})
+    yield _format_members(nodes) if isinstance(nodes, list) else format_json_line({"pod": pod, **payload})
 
 
-def _nodes(nodes: list[dict[str, Any]]) -> bytes:
+def _format_members(nodes: list[dict[str, Any]]) -> bytes:
     """Format servers as ``vault operator members`` does."""
     rows = (
         (
@@ -88,4 +94,4 @@ def _nodes(nodes: list[dict[str, Any]]) -> bytes:
         )
         for node in nodes
     )
-    return table(_MEMBERS, rows)
+    return format_table(_MEMBER_HEADINGS, rows)

@@ -6,12 +6,12 @@ import codecs
 import re
 from collections.abc import Iterable, Iterator
 
-from meshlab.model.parsing.archives.members import BY_HAND
-from meshlab.model.parsing.streams import Stream
+from meshlab.model.parsing.archives.members import UNPACK_HINT
+from meshlab.model.parsing.streams import ByteStream
 
-HEAD = 4096
+HEAD_BYTES = 4096
 """The length of the prefix used for detection."""
-OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-|snapshot-)')
+INCIDENT_METADATA_PATTERN = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-|snapshot-)')
 """Matches the start of meshlab's own incident files. Samples and snapshots are excluded because they are evidence."""
 
 _ENCRYPTED = (
@@ -20,7 +20,7 @@ _ENCRYPTED = (
 )
 _JOURNAL = "is a binary systemd journal: convert it with journalctl --file FILE -o json"
 _CAPTURE = "is a packet capture: convert it with tcpdump -tttt -n -r FILE"
-_FOREIGN: tuple[tuple[int, bytes, str], ...] = (
+_UNSUPPORTED_SIGNATURES: tuple[tuple[int, bytes, str], ...] = (
     (0, b"age-encryption.org/", _ENCRYPTED),
     (0, b"-----BEGIN AGE ENCRYPTED", _ENCRYPTED),
     (0, b"LPKSHHRH", _JOURNAL),
@@ -36,55 +36,59 @@ _FOREIGN: tuple[tuple[int, bytes, str], ...] = (
     (0, b"\xff\xd8\xff", "is an image"),
     (0, b"GIF8", "is an image"),
     (0, b"%PDF-", "is a PDF: save its text"),
-    (0, b"7z\xbc\xaf\x27\x1c", f"is a 7z archive: {BY_HAND}"),
-    (0, b"Rar!\x1a\x07", f"is a rar archive: {BY_HAND}"),
-    (0, b"MSCF", f"is a cab archive: {BY_HAND}"),
-    (0, b"!<arch>\n", f"is an ar archive: {BY_HAND}"),
+    (0, b"7z\xbc\xaf\x27\x1c", f"is a 7z archive: {UNPACK_HINT}"),
+    (0, b"Rar!\x1a\x07", f"is a rar archive: {UNPACK_HINT}"),
+    (0, b"MSCF", f"is a cab archive: {UNPACK_HINT}"),
+    (0, b"!<arch>\n", f"is an ar archive: {UNPACK_HINT}"),
 )
-_MARKS = (
+_BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_CONTROL = re.compile(rb"[\0-\x06\x0e-\x1a\x1c-\x1f]")
-_ZEROS = re.compile(rb"\0{16,}")
+_CONTROL_BYTE_PATTERN = re.compile(rb"[\0-\x06\x0e-\x1a\x1c-\x1f]")
+_ZERO_RUN_PATTERN = re.compile(rb"\0{16,}")
 """A power loss can leave runs of zero bytes in text logs."""
-_MOST_ZEROS = 4 << 30
-_EXPORTED = re.compile(rb"__CURSOR=|__REALTIME_TIMESTAMP=")
+_MAX_LEADING_ZEROS = 4 << 30
+_JOURNAL_EXPORT_PATTERN = re.compile(rb"__CURSOR=|__REALTIME_TIMESTAMP=")
 """`journalctl -o export` writes text with the lengths of some fields in binary."""
 
 
-def no_evidence(head: bytes) -> str:
+def find_rejection_reason(head: bytes) -> str:
     """Return why a file with this prefix cannot be used as evidence, or an empty string if it can."""
-    for offset, magic, reason in _FOREIGN:
+    for offset, magic, reason in _UNSUPPORTED_SIGNATURES:
         if head.startswith(magic, offset):
             return reason
-    if OURS.match(head):
+    if INCIDENT_METADATA_PATTERN.match(head):
         return "is meshlab incident metadata"
-    if encoding(head):
+    if detect_wide_encoding(head):
         return ""
-    text = _ZEROS.sub(b"", head)
-    max_control_bytes = len(text) // 4 if _EXPORTED.match(head) else len(text) // 32 + 4
-    return "is a binary file" if not text or len(_CONTROL.findall(text)) > max_control_bytes else ""
+    text = _ZERO_RUN_PATTERN.sub(b"", head)
+    max_control_bytes = len(text) // 4 if _JOURNAL_EXPORT_PATTERN.match(head) else len(text) // 32 + 4
+    return (
+        "is a binary file" if not text or len(_CONTROL_BYTE_PATTERN.findall(text)) > max_control_bytes else ""
+    )
 
 
-def past_zeros(stream: Stream) -> None:
+def skip_leading_zeros(stream: ByteStream) -> None:
     """Skip the zero bytes that appear when a log is truncated while its writer keeps the old offset."""
-    while stream.came < _MOST_ZEROS and (head := stream.peek(HEAD)) and not head.strip(b"\0"):
+    while (
+        stream.bytes_read < _MAX_LEADING_ZEROS and (head := stream.peek(HEAD_BYTES)) and not head.strip(b"\0")
+    ):
         stream.take(len(head))
-    zeros = _ZEROS.match(stream.peek(HEAD))
+    zeros = _ZERO_RUN_PATTERN.match(stream.peek(HEAD_BYTES))
     if zeros:
         stream.take(zeros.end())
 
 
-def encoding(head: bytes) -> str:
+def detect_wide_encoding(head: bytes) -> str:
     """Return the UTF-16 or UTF-32 codec name for a file, or an empty string for other encodings.
 
     PowerShell's ``>`` writes UTF-16 with a byte order mark. Without one, UTF-16 is detected by alternating zero
     bytes.
     """
-    for bom, name in _MARKS:
+    for bom, name in _BYTE_ORDER_MARKS:
         if head.startswith(bom):
             return name
     pairs = len(head) // 2
@@ -96,16 +100,18 @@ def encoding(head: bytes) -> str:
     return ""
 
 
-def as_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
+def convert_to_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
     """Convert a stream that starts with `head` to UTF-8, decoding invalid bytes as Windows-1252.
 
     Valid UTF-8 passes through unchanged, including any byte order mark.
     """
-    if _EXPORTED.match(head):
+    if _JOURNAL_EXPORT_PATTERN.match(head):
         yield from parts
         return
-    wide_encoding = encoding(head)
-    decoder = codecs.getincrementaldecoder(wide_encoding or "utf-8")("replace" if wide_encoding else _LATIN)
+    wide_encoding = detect_wide_encoding(head)
+    decoder = codecs.getincrementaldecoder(wide_encoding or "utf-8")(
+        "replace" if wide_encoding else _CP1252_ERROR_HANDLER
+    )
     for part in parts:
         if not wide_encoding and part.isascii() and not decoder.getstate()[0]:
             yield part
@@ -114,7 +120,7 @@ def as_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
     yield decoder.decode(b"", final=True).encode("utf-8", "replace")
 
 
-def with_line_feeds(parts: Iterable[bytes]) -> Iterator[bytes]:
+def normalize_line_endings(parts: Iterable[bytes]) -> Iterator[bytes]:
     """Convert CR-only line endings to LF. Text with LF endings keeps its CRs, which progress bars write."""
     convert: bool | None = None
     for part in parts:
@@ -123,11 +129,11 @@ def with_line_feeds(parts: Iterable[bytes]) -> Iterator[bytes]:
         yield re.sub(rb"\r(?!\n)", b"\n", part) if convert else part
 
 
-def _latin(error: UnicodeError) -> tuple[str, int]:
+def _decode_as_cp1252(error: UnicodeError) -> tuple[str, int]:
     assert isinstance(error, UnicodeDecodeError)
     wrong = error.object[error.start : error.end]
     return wrong.decode("cp1252", "replace"), error.end
 
 
-_LATIN = "meshlab.latin"
-codecs.register_error(_LATIN, _latin)
+_CP1252_ERROR_HANDLER = "meshlab.latin"
+codecs.register_error(_CP1252_ERROR_HANDLER, _decode_as_cp1252)

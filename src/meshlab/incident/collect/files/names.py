@@ -8,18 +8,18 @@ import unicodedata
 from collections.abc import Iterable, Iterator
 from itertools import chain, count
 
-_STRANGE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029\u202a-\u202e\u2066-\u2069]")
+_UNSAFE_CHAR_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 """Control characters, surrogates, line separators and bidirectional overrides."""
-_LONGEST_PART = 180
-_LONGEST = 1_000
+_MAX_SEGMENT_BYTES = 180
+_MAX_PATH_BYTES = 1_000
 
 
-def shown(name: str) -> str:
+def make_printable(name: str) -> str:
     """Replace characters that are unsafe to print with underscores."""
-    return _STRANGE.sub("_", name)
+    return _UNSAFE_CHAR_PATTERN.sub("_", name)
 
 
-def safe(name: str) -> str:
+def sanitize_path(name: str) -> str:
     """Return a relative path that cannot escape the output folder.
 
     Like tar, drop a leading ``/`` and everything up to the last ``..``.
@@ -27,14 +27,14 @@ def safe(name: str) -> str:
     parts = [part for part in name.split("/") if part not in ("", ".")]
     while ".." in parts:
         parts = parts[parts.index("..") + 1 :]
-    parts = [_short(shown(part), _LONGEST_PART) for part in parts]
+    parts = [_shorten(make_printable(part), _MAX_SEGMENT_BYTES) for part in parts]
     path = "/".join(parts) or "unnamed"
-    if len(path.encode()) > _LONGEST:
-        path = f"{'/'.join(parts[:2])[:400]}/{_short(parts[-1], 100)}~{_mark(path)}"
+    if len(path.encode()) > _MAX_PATH_BYTES:
+        path = f"{'/'.join(parts[:2])[:400]}/{_shorten(parts[-1], 100)}~{_hash_name(path)}"
     return path
 
 
-class Names:
+class FileNameAllocator:
     """Allocate names that are unique even on case-insensitive file systems."""
 
     def __init__(self) -> None:
@@ -42,36 +42,36 @@ class Names:
         self._folders: set[str] = set()
         self._numbers: dict[str, Iterator[int]] = {}
 
-    def first_free(self, wanted: Iterable[str], *, folder: bool = False) -> str:
+    def allocate(self, candidates: Iterable[str], *, folder: bool = False) -> str:
         """Reserve the first free candidate, or a numbered name such as ``name~2`` if all are taken.
 
         With `folder`, further names can be allocated below the result.
         """
-        names = [safe(name) for name in wanted]
+        names = [sanitize_path(name) for name in candidates]
         numbers = self._numbers.setdefault(names[0], count(2))
         numbered_names = (f"{names[0]}~{number}" for number in numbers)
-        name = next(filter(self._free, chain(names, numbered_names)))
-        folded = _folded(name)
+        name = next(filter(self._is_free, chain(names, numbered_names)))
+        folded = _fold_case(name)
         (self._folders if folder else self._files).add(folded)
         self._folders.update(folded[:index] for index, char in enumerate(folded) if char == "/")
         return name
 
-    def _free(self, name: str) -> bool:
-        folded = _folded(name)
+    def _is_free(self, name: str) -> bool:
+        folded = _fold_case(name)
         parents = (folded[:index] for index, char in enumerate(folded) if char == "/")
         taken = folded in self._files or folded in self._folders
         return not taken and not any(folder in self._files for folder in parents)
 
 
-def _folded(name: str) -> str:
+def _fold_case(name: str) -> str:
     return unicodedata.normalize("NFC", name).casefold()
 
 
-def _short(part: str, longest: int) -> str:
-    if len(part.encode()) <= longest:
+def _shorten(part: str, max_bytes: int) -> str:
+    if len(part.encode()) <= max_bytes:
         return part
-    return f"{part.encode()[: longest - 20].decode(errors='ignore')}~{_mark(part)}"
+    return f"{part.encode()[: max_bytes - 20].decode(errors='ignore')}~{_hash_name(part)}"
 
 
-def _mark(text: str) -> str:
+def _hash_name(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:8]

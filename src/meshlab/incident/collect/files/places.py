@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 
-class Place(NamedTuple):
+class BundleLayout(NamedTuple):
     """A path pattern for one kind of file in a bundle.
 
     `source` cites the code that writes the layout. Named groups of `path` that are in `ORIGIN_KEYS` identify
@@ -35,134 +35,148 @@ CRUST = "crust-gather/crust-gather src/gather/representation.rs"
 KUBELET = (
     "kubernetes/kubernetes pkg/kubelet/kuberuntime/helpers.go, legacy.go (/var/log/pods, /var/log/containers)"
 )
-HAND = "files that people save: kubectl logs POD > POD.log, talosctl -n NODE logs etcd > etcd-NODE.log"
+USER_SAVED = "files that people save: kubectl logs POD > POD.log, talosctl -n NODE logs etcd > etcd-NODE.log"
 
 _MACHINE = r"(?P<machine>[^/]+)"
 _NODE = r"(?P<machine>[^/]*[\d.:][^/]*)(?<!\.zip)(?<!\.tar)(?<!\.tgz)(?<!\.gz)(?<!\.xz)(?<!\.zst)"
 _ADDRESS = r"(?P<machine>\d{1,3}(?:\.\d{1,3}){3}|[\da-f]*:[\da-f:]*:[\da-f]+)"
 _SERVICE = r"(?P<program>apid|containerd|cri|dashboard|etcd|kubelet|machined|trustd|udevd|syslogd|ext-[^/]+)"
 _POD = r"(?P<namespace>[a-z\d][a-z\d-]*)/(?P<pod>[a-z\d][a-z\d.-]*)"
-_MADE_UP = "[bcdfghjklmnpqrstvwxz2456789]"
+_GENERATED_NAME_CHAR = "[bcdfghjklmnpqrstvwxz2456789]"
 """The alphabet of generated Kubernetes names (apimachinery pkg/util/rand)."""
 _PROGRAMS = (
     "etcd|kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|containerd|crio?|"
     "cloud-controller-manager|vault|openbao|omni|journal|journalctl|journald|syslog|messages|kern|dmesg|talos|machined|"
     "apid|trustd|controller-runtime|solana|agave|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
 )
-_SETS = "vault|openbao|solana|agave|ethereum|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
+_STATEFUL_SETS = "vault|openbao|solana|agave|ethereum|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
 _NO_HOST = r"v\d|member|endpoint|status|health|alarm|snapshot|log"
 _HOST = rf"\d{{1,3}}(?:\.\d{{1,3}}){{3}}|(?!{_NO_HOST})(?=[a-z\d.-]*\d)[a-z][a-z\d]*(?:[.-][a-z\d]+)*?"
 """An IP address, or a name that contains a digit. This excludes words such as ``members``."""
-_WHICH = r"json|text|full|tail|old|new|before|after|current|previous|prev|\(\d+\)|\d{4}-?\d\d-?\d\d.*"
-_AND_SO_ON = rf"(?:[-_. ](?:{_WHICH}))*"
-_ENDING = r"(?:\.(?:log|txt|json|jsonl|yaml|yml|out|md|export))?(?:\.\d+)?"
+_QUALIFIER = r"json|text|full|tail|old|new|before|after|current|previous|prev|\(\d+\)|\d{4}-?\d\d-?\d\d.*"
+_QUALIFIERS = rf"(?:[-_. ](?:{_QUALIFIER}))*"
+_EXTENSION = r"(?:\.(?:log|txt|json|jsonl|yaml|yml|out|md|export))?(?:\.\d+)?"
 
-PLACES = (
-    Place(TALOS, rf"{_NODE}/dmesg\.log", "talosctl dmesg"),
-    Place(
+LAYOUTS = (
+    BundleLayout(TALOS, rf"{_NODE}/dmesg\.log", "talosctl dmesg"),
+    BundleLayout(
         TALOS, rf"{_NODE}/(?P<program>controller-runtime|dns-resolve-cache)\.log", "talosctl logs {program}"
     ),
-    Place(TALOS, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.log", "talosctl logs {program}"),
-    Place(TALOS, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.state", "talosctl service {program}"),
-    Place(
+    BundleLayout(TALOS, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.log", "talosctl logs {program}"),
+    BundleLayout(TALOS, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.state", "talosctl service {program}"),
+    BundleLayout(
         TALOS,
         rf"{_MACHINE}/kubernetes-logs/(?P<namespace>[^/]+)/(?P<container>[^/]+?)(?:-exited)?\.log",
         "talosctl logs --kubernetes",
     ),
     # Older releases of talosctl write the logs directly into the folder of the node.
-    Place(TALOS, rf"{_ADDRESS}/{_SERVICE}\.log", "talosctl logs {program}"),
-    Place(TALOS, rf"{_NODE}/{_SERVICE}\.state", "talosctl service {program}"),
-    Place(
+    BundleLayout(TALOS, rf"{_ADDRESS}/{_SERVICE}\.log", "talosctl logs {program}"),
+    BundleLayout(TALOS, rf"{_NODE}/{_SERVICE}\.state", "talosctl service {program}"),
+    BundleLayout(
         TALOS,
         rf"{_ADDRESS}/(?P<namespace>kube-system)/(?P<container>[^/]+?)(?:-exited)?\.log",
         "talosctl logs --kubernetes",
     ),
-    Place(TALOS, rf"{_NODE}/(?:r|talosR)esources/(?P<kind>[^/]+)\.yaml", "talosctl get {kind} -o yaml"),
-    Place(TALOS, rf"{_NODE}/(?P<kind>mounts|processes)", "talosctl {kind}"),
-    Place(TALOS, rf"{_NODE}/summary", "talosctl version"),
-    Place(TALOS, rf"{_NODE}/(?:io|devices|dependencies\.dot)", "talosctl support"),
-    Place(TALOS, r"kubernetesResources/nodes\.yaml", "kubectl get nodes -o yaml"),
-    Place(TALOS, r"kubernetesResources/systemPods\.yaml", "kubectl get pods -n kube-system -o yaml"),
-    Place(OMNI, rf"omni/machine-logs/{_MACHINE}\.log", "omnictl machine-logs {machine}"),
-    Place(OMNI, r"omni/resources/(?P<kind>\w+)\.[^/]+\.yaml", "omnictl get {kind} -o yaml"),
-    Place(
+    BundleLayout(
+        TALOS, rf"{_NODE}/(?:r|talosR)esources/(?P<kind>[^/]+)\.yaml", "talosctl get {kind} -o yaml"
+    ),
+    BundleLayout(TALOS, rf"{_NODE}/(?P<kind>mounts|processes)", "talosctl {kind}"),
+    BundleLayout(TALOS, rf"{_NODE}/summary", "talosctl version"),
+    BundleLayout(TALOS, rf"{_NODE}/(?:io|devices|dependencies\.dot)", "talosctl support"),
+    BundleLayout(TALOS, r"kubernetesResources/nodes\.yaml", "kubectl get nodes -o yaml"),
+    BundleLayout(TALOS, r"kubernetesResources/systemPods\.yaml", "kubectl get pods -n kube-system -o yaml"),
+    BundleLayout(OMNI, rf"omni/machine-logs/{_MACHINE}\.log", "omnictl machine-logs {machine}"),
+    BundleLayout(OMNI, r"omni/resources/(?P<kind>\w+)\.[^/]+\.yaml", "omnictl get {kind} -o yaml"),
+    BundleLayout(
         INSPECT,
         r"namespaces/(?P<namespace>[^/]+)/pods/(?P<pod>[^/]+)/(?P<container>[^/]+)/(?P=container)/logs/.+",
         "oc logs",
     ),
-    Place(INSPECT, r"namespaces/(?P<namespace>[^/]+)/core/(?P<kind>\w+)\.yaml", "oc get {kind} -o yaml"),
-    Place(INSPECT, rf"cluster-scoped-resources/core/nodes/{_MACHINE}\.yaml", "oc get node {machine} -o yaml"),
-    Place(GATHER, r"host_service_logs/.+/(?P<program>[^/]+)_service\.log", "oc adm node-logs -u {program}"),
-    Place(GATHER, rf"audit_logs/(?P<program>[^/]+)/{_MACHINE}-audit(?:-\d[^/]*)?\.log", "oc adm node-logs"),
-    Place(
+    BundleLayout(
+        INSPECT, r"namespaces/(?P<namespace>[^/]+)/core/(?P<kind>\w+)\.yaml", "oc get {kind} -o yaml"
+    ),
+    BundleLayout(
+        INSPECT, rf"cluster-scoped-resources/core/nodes/{_MACHINE}\.yaml", "oc get node {machine} -o yaml"
+    ),
+    BundleLayout(
+        GATHER, r"host_service_logs/.+/(?P<program>[^/]+)_service\.log", "oc adm node-logs -u {program}"
+    ),
+    BundleLayout(
+        GATHER, rf"audit_logs/(?P<program>[^/]+)/{_MACHINE}-audit(?:-\d[^/]*)?\.log", "oc adm node-logs"
+    ),
+    BundleLayout(
         GATHER,
         rf"static-pods/(?P<program>[^/]+)/{_MACHINE}-(?:startup|termination)[^/]*\.log",
         "oc adm node-logs",
     ),
-    Place(
+    BundleLayout(
         GATHER,
         r"etcd_info/(?P<thing>[a-z]+)_(?P<verb>list|status|health)\.json",
         "etcdctl {thing} {verb} -w json",
     ),
-    Place(
+    BundleLayout(
         CRUST,
         r"namespaces/(?P<namespace>[^/]+)/v1/pod/(?P<pod>[^/]+)/(?P<container>[^/]+)/(?:current|previous)\.log",
         "kubectl logs",
     ),
-    Place(
+    BundleLayout(
         CRUST,
         r"namespaces/(?P<namespace>[^/]+)/[^/]+/(?P<kind>[a-z]+)/[^/]+\.yaml",
         "kubectl get {kind} -o yaml",
     ),
-    Place(
+    BundleLayout(
         KUBELET,
         r"(?P<namespace>[a-z\d-]+)_(?P<pod>[a-z\d.-]+)_[\da-f-]{32,36}/(?P<container>[a-z\d-]+)/\d+\.log(?:\.[\d-]+)?",
     ),
-    Place(KUBELET, r"(?P<pod>[a-z\d.-]+)_(?P<namespace>[a-z\d-]+)_(?P<container>[a-z\d-]+)-[\da-f]{64}\.log"),
-    Place(DUMP, rf"{_POD}/logs\.txt", "kubectl logs"),
-    Place(
+    BundleLayout(
+        KUBELET, r"(?P<pod>[a-z\d.-]+)_(?P<namespace>[a-z\d-]+)_(?P<container>[a-z\d-]+)-[\da-f]{64}\.log"
+    ),
+    BundleLayout(DUMP, rf"{_POD}/logs\.txt", "kubectl logs"),
+    BundleLayout(
         DUMP,
         r"(?P<namespace>[a-z\d-]+)/(?P<kind>events|pods|services|daemonsets|deployments|replicasets)\.(?:json|yaml)",
         "kubectl get {kind} -o json",
     ),
-    Place(HAND, rf"(?P<pod>(?P<program>{_SETS})-\d{{1,3}}){_AND_SO_ON}{_ENDING}"),
-    Place(
-        HAND,
-        rf"(?P<pod>[a-z\d][a-z\d.-]*-{_MADE_UP}{{5,10}}-{_MADE_UP}{{5}})(?:_(?P<container>[a-z][a-z\d-]*))?{_ENDING}",
+    BundleLayout(USER_SAVED, rf"(?P<pod>(?P<program>{_STATEFUL_SETS})-\d{{1,3}}){_QUALIFIERS}{_EXTENSION}"),
+    BundleLayout(
+        USER_SAVED,
+        rf"(?P<pod>[a-z\d][a-z\d.-]*-{_GENERATED_NAME_CHAR}{{5,10}}-{_GENERATED_NAME_CHAR}{{5}})(?:_(?P<container>[a-z][a-z\d-]*))?{_EXTENSION}",
     ),
-    Place(HAND, rf"talosctl-dmesg(?:-(?P<machine>{_HOST}))?{_AND_SO_ON}{_ENDING}", "talosctl dmesg"),
-    Place(
-        HAND,
-        rf"talosctl-logs-(?P<program>{_PROGRAMS})(?:-(?P<machine>{_HOST}))?{_ENDING}",
+    BundleLayout(
+        USER_SAVED, rf"talosctl-dmesg(?:-(?P<machine>{_HOST}))?{_QUALIFIERS}{_EXTENSION}", "talosctl dmesg"
+    ),
+    BundleLayout(
+        USER_SAVED,
+        rf"talosctl-logs-(?P<program>{_PROGRAMS})(?:-(?P<machine>{_HOST}))?{_EXTENSION}",
         "talosctl logs {program}",
     ),
-    Place(HAND, rf"(?P<program>{_PROGRAMS})[-_.@](?P<machine>{_HOST}){_AND_SO_ON}{_ENDING}"),
-    Place(
-        HAND,
-        rf"(?P<kind>[a-z]+statuse?s|[a-z]+specs?)[-_](?P<machine>{_HOST}){_ENDING}",
+    BundleLayout(USER_SAVED, rf"(?P<program>{_PROGRAMS})[-_.@](?P<machine>{_HOST}){_QUALIFIERS}{_EXTENSION}"),
+    BundleLayout(
+        USER_SAVED,
+        rf"(?P<kind>[a-z]+statuse?s|[a-z]+specs?)[-_](?P<machine>{_HOST}){_EXTENSION}",
         "talosctl get {kind}",
     ),
 )
-BY_PROGRAMS = frozenset({TALOS, OMNI, DUMP, INSPECT, GATHER, CRUST, KUBELET})
+TOOL_GENERATED = frozenset({TALOS, OMNI, DUMP, INSPECT, GATHER, CRUST, KUBELET})
 """Layouts written by tools. Their paths are more reliable than names chosen by users."""
-SAYS = ("machine", "namespace", "pod", "container", "program")
+ORIGIN_KEYS = ("machine", "namespace", "pod", "container", "program")
 
-LONGEST = 1024
+MAX_NAME_LENGTH = 1024
 """Archives can contain longer names, but no supported tool writes them."""
-_compiled = cache(lambda path: re.compile(rf"(?:^|/){path}(?:~\d+)?$"))
+_compile_pattern = cache(lambda path: re.compile(rf"(?:^|/){path}(?:~\d+)?$"))
 
 
-def about(name: str) -> tuple[Mapping[str, str], bool]:
+def infer_origin(name: str) -> tuple[Mapping[str, str], bool]:
     """Return the origin implied by a path (empty if unknown) and whether a tool generated the path."""
-    if len(name) > LONGEST:
+    if len(name) > MAX_NAME_LENGTH:
         return {}, False
-    for layout in PLACES:
-        match = _compiled(layout.path).search(name)
+    for layout in LAYOUTS:
+        match = _compile_pattern(layout.path).search(name)
         if match:
             groups = {key: value for key, value in match.groupdict().items() if value}
-            origin = {key: groups[key] for key in SAYS if key in groups}
+            origin = {key: groups[key] for key in ORIGIN_KEYS if key in groups}
             command = {"command": layout.command.format(**groups)} if layout.command else {}
-            return {**origin, **command}, layout.source in BY_PROGRAMS
+            return {**origin, **command}, layout.source in TOOL_GENERATED
     return {}, False
 
 
@@ -177,7 +191,7 @@ NOT_EVIDENCE = re.compile(
 """Files of a Talos support bundle without logs or status. Some hold credentials as byte lists, which masking misses."""
 
 
-def node_folders(names: Iterable[str]) -> set[str]:
+def find_node_folders(names: Iterable[str]) -> set[str]:
     """Return the folders among these file names that each hold one node of a Talos support bundle."""
     paths = (name.split("/") for name in names)
     return {
@@ -188,18 +202,18 @@ def node_folders(names: Iterable[str]) -> set[str]:
     }
 
 
-def about_node_file(name: str, folders: set[str]) -> Mapping[str, str]:
+def infer_node_file_origin(name: str, folders: set[str]) -> Mapping[str, str]:
     """Return the origin of a file inside one of the node `folders`, or an empty mapping for other files."""
     parts = name.split("/")
     for depth in range(len(parts) - 1, 0, -1):
         if "/".join(parts[:depth]) in folders:
-            origin, generated = about("/".join(("0.0.0.0", *parts[depth:])))
+            origin, generated = infer_origin("/".join(("0.0.0.0", *parts[depth:])))
             if generated and origin.get("machine") == "0.0.0.0":
                 return {**origin, "machine": parts[depth - 1]}
     return {}
 
 
-def node_prefix(folder: Path, *, by_name: bool) -> str:
+def find_node_prefix(folder: Path, *, by_name: bool) -> str:
     """Return the path from a node's folder down to `folder`, with a final slash, or an empty string.
 
     This keeps the node in the name of a file that is passed without the rest of its bundle. With `by_name`, a folder

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 @dataclass(frozen=True)
-class Source:
+class EvidenceFile:
     """A text file copied into the incident folder.
 
     Parameters
@@ -37,7 +37,7 @@ class Source:
     masked: Mapping[str, int] = field(default_factory=dict, hash=False)
 
 
-class NotRead(NamedTuple):
+class UnreadFile(NamedTuple):
     """A skipped or partly read input. The reason is a phrase that follows the name: ``is an image``."""
 
     name: str

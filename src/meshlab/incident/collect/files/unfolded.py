@@ -7,31 +7,31 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from meshlab.incident.collect.files.content_types import HEAD, past_zeros
-from meshlab.incident.collect.files.names import safe
-from meshlab.incident.collect.files.source import LimitExceeded, NotRead
-from meshlab.incident.collect.files.store import Store
-from meshlab.model.parsing.archives.compression import PACKINGS, Compression
-from meshlab.model.parsing.archives.members import BY_HAND, Members
-from meshlab.model.parsing.archives.tars import is_tar, tar_members
-from meshlab.model.parsing.archives.zips import BEGINNINGS, zip_members
-from meshlab.model.parsing.streams import Damaged, Stream
+from meshlab.incident.collect.files.content_types import HEAD_BYTES, skip_leading_zeros
+from meshlab.incident.collect.files.names import sanitize_path
+from meshlab.incident.collect.files.source import LimitExceeded, UnreadFile
+from meshlab.incident.collect.files.store import EvidenceFileStore
+from meshlab.model.parsing.archives.compression import COMPRESSION_FORMATS, Compression
+from meshlab.model.parsing.archives.members import UNPACK_HINT, ArchiveMembers
+from meshlab.model.parsing.archives.tars import is_tar, iter_tar_members
+from meshlab.model.parsing.archives.zips import ZIP_SIGNATURES, iter_zip_members
+from meshlab.model.parsing.streams import ByteStream, CorruptStreamError
 
-MOST_GROWTH = 1_000
+MAX_EXPANSION_RATIO = 1_000
 """The limit on unpacked size divided by input size, enforced above `EXPANSION_CHECK_BYTES`.
 
 A log that repeats one message every second compresses 300:1 with gzip, and more with xz or zstd.
 """
-SMALL = 256 << 20
-MOST_PACKED = 2
+EXPANSION_CHECK_BYTES = 256 << 20
+MAX_COMPRESSION_LAYERS = 2
 """A limit is needed because some files decompress to themselves."""
 
 
-class File(NamedTuple):
+class StreamedFile(NamedTuple):
     """A file's candidate names (best first), content and size in bytes (0 if unknown)."""
 
     names: tuple[str, ...]
-    stream: Stream
+    stream: ByteStream
     size: int = 0
 
 
@@ -48,13 +48,13 @@ class Unpacker:
         Returns the size of the input file, or the bytes read so far from a pipe.
     """
 
-    def __init__(self, store: Store, deepest: int, packed: Callable[[], int]) -> None:
+    def __init__(self, store: EvidenceFileStore, max_depth: int, get_input_size: Callable[[], int]) -> None:
         self._store = store
-        self._deepest = deepest
-        self._packed = packed
-        self._grown = 0
+        self._max_depth = max_depth
+        self._get_input_size = get_input_size
+        self._unpacked_bytes = 0
 
-    def files(self, file: File, place: Path | None = None) -> Iterator[File | NotRead]:
+    def unpack(self, file: StreamedFile, path: Path | None = None) -> Iterator[StreamedFile | UnreadFile]:
         """Yield an archive's members, or the file itself. Consume each before requesting the next.
 
         Raises
@@ -62,78 +62,95 @@ class Unpacker:
         LimitExceeded
             The input expands beyond `MAX_EXPANSION_RATIO`.
         """
-        yield from self._files(file, file.names, place)
+        yield from self._unpack(file, file.names, path)
 
-    def _files(
-        self, file: File, called: tuple[str, ...], place: Path | None, archives: int = 0, packings: int = 0
-    ) -> Iterator[File | NotRead]:
+    def _unpack(
+        self,
+        file: StreamedFile,
+        original_names: tuple[str, ...],
+        path: Path | None,
+        archive_depth: int = 0,
+        compression_depth: int = 0,
+    ) -> Iterator[StreamedFile | UnreadFile]:
         """Unpack recursively. `original_names` still have their compression extensions."""
-        past_zeros(file.stream)
-        head = file.stream.peek(HEAD)
+        skip_leading_zeros(file.stream)
+        head = file.stream.peek(HEAD_BYTES)
         compression = next(
-            (compression for compression in PACKINGS if head.startswith(compression.magic)), None
+            (compression for compression in COMPRESSION_FORMATS if head.startswith(compression.magic)), None
         )
         if compression is not None:
-            if packings == MOST_PACKED:
-                yield NotRead(called[0], f"is compressed more than {MOST_PACKED} times: {BY_HAND}")
+            if compression_depth == MAX_COMPRESSION_LAYERS:
+                yield UnreadFile(
+                    original_names[0],
+                    f"is compressed more than {MAX_COMPRESSION_LAYERS} times: {UNPACK_HINT}",
+                )
                 return
-            stream = self._counted(Stream(compression.unpack(file.stream)))
-            inner = File((_without_ending(file.names[0], compression), *called), stream)
-            yield from self._files(inner, called, None, archives, packings + 1)
-        elif head.startswith(BEGINNINGS) or is_tar(head):
-            if archives == self._deepest:
-                yield NotRead(called[0], f"is nested inside {archives} archives: {BY_HAND}")
+            stream = self._limit_expansion(ByteStream(compression.unpack(file.stream)))
+            inner = StreamedFile((_strip_extension(file.names[0], compression), *original_names), stream)
+            yield from self._unpack(inner, original_names, None, archive_depth, compression_depth + 1)
+        elif head.startswith(ZIP_SIGNATURES) or is_tar(head):
+            if archive_depth == self._max_depth:
+                yield UnreadFile(
+                    original_names[0], f"is nested inside {archive_depth} archives: {UNPACK_HINT}"
+                )
                 return
-            name = self._store.names.first_free(called, folder=True)
-            with self._members(file.stream, place) as members:
-                yield from self._of_archive(members, name, archives + 1)
+            name = self._store.names.allocate(original_names, folder=True)
+            with self._open_archive(file.stream, path) as members:
+                yield from self._unpack_members(members, name, archive_depth + 1)
         else:
             yield file
 
-    def _of_archive(self, members: Members, name: str, archives: int) -> Iterator[File | NotRead]:
+    def _unpack_members(
+        self, members: ArchiveMembers, name: str, archive_depth: int
+    ) -> Iterator[StreamedFile | UnreadFile]:
         empty = True
         try:
             for member in members:
                 empty = False
-                inner = f"{name}/{safe(member.name)}"
+                inner = f"{name}/{sanitize_path(member.name)}"
                 if member.stream is None:
-                    yield NotRead(inner, member.why)
+                    yield UnreadFile(inner, member.skip_reason)
                 else:
-                    yield from self._files(
-                        File((inner,), member.stream, member.size), (inner,), None, archives
+                    yield from self._unpack(
+                        StreamedFile((inner,), member.stream, member.size), (inner,), None, archive_depth
                     )
-        except Damaged as damage:
-            yield NotRead(name, f"is incomplete: {damage}")
+        except CorruptStreamError as damage:
+            yield UnreadFile(name, f"is incomplete: {damage}")
         else:
             if empty:
-                yield NotRead(name, "is an empty archive")
+                yield UnreadFile(name, "is an empty archive")
 
     @contextmanager
-    def _members(self, stream: Stream, place: Path | None) -> Iterator[Members]:
+    def _open_archive(self, stream: ByteStream, path: Path | None) -> Iterator[ArchiveMembers]:
         """Open a tar or zip archive. A zip has its directory at the end, so a streamed zip is spooled first."""
-        if not stream.peek(4).startswith(BEGINNINGS):
-            yield tar_members(stream)
+        if not stream.peek(4).startswith(ZIP_SIGNATURES):
+            yield iter_tar_members(stream)
             return
-        with place.open("rb") if place else self._store.aside(stream.parts()) as file:
-            yield zip_members(file, self._counted)
+        with path.open("rb") if path else self._store.spool(stream.iter_chunks()) as file:
+            yield iter_zip_members(file, self._limit_expansion)
 
-    def _counted(self, source: Stream) -> Stream:
+    def _limit_expansion(self, source: ByteStream) -> ByteStream:
         """Wrap a stream so that it raises `LimitExceeded` beyond `MAX_EXPANSION_RATIO`."""
 
         def read_chunks() -> Iterator[bytes]:
-            for part in source.parts():
-                self._grown += len(part)
-                if self._grown > SMALL and self._grown > MOST_GROWTH * self._packed():
+            for part in source.iter_chunks():
+                self._unpacked_bytes += len(part)
+                if (
+                    self._unpacked_bytes > EXPANSION_CHECK_BYTES
+                    and self._unpacked_bytes > MAX_EXPANSION_RATIO * self._get_input_size()
+                ):
                     raise LimitExceeded(
-                        f"expands to more than {MOST_GROWTH:,} times its size, like a zip bomb: if trusted, {BY_HAND}"
+                        f"expands to more than {MAX_EXPANSION_RATIO:,} times its size, like a zip bomb: if trusted, {UNPACK_HINT}"
                     )
                 yield part
             if source.damage:
-                raise Damaged(source.damage)
+                raise CorruptStreamError(source.damage)
 
-        return Stream(read_chunks())
+        return ByteStream(read_chunks())
 
 
-def _without_ending(name: str, packing: Compression) -> str:
-    extension = next((extension for extension in packing.endings if name.lower().endswith(extension)), "")
+def _strip_extension(name: str, compression: Compression) -> str:
+    extension = next(
+        (extension for extension in compression.suffixes if name.lower().endswith(extension)), ""
+    )
     return name[: len(name) - len(extension)] or name

@@ -7,12 +7,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from meshlab.incident.collect.files.places import node_prefix
-from meshlab.incident.collect.files.store import LOGS, OWN_FILES, SOURCES, WATCH, is_ours
-from meshlab.model.parsing import STDIN, near_file
-from meshlab.model.parsing.archives.members import LINK
+from meshlab.incident.collect.files.places import find_node_prefix
+from meshlab.incident.collect.files.store import (
+    LOGS_FOLDER,
+    MARKER_FILES,
+    SAMPLES_FILE,
+    SOURCES,
+    is_incident_folder,
+)
+from meshlab.model.parsing import STDIN, suggest_path
+from meshlab.model.parsing.archives.members import LINK_SKIP_REASON
 
-_OWN = "is an incident folder: pass it separately to read its files"
+_INCIDENT_FOLDER_MESSAGE = "is an incident folder: pass it separately to read its files"
 
 
 class InputFile(NamedTuple):
@@ -20,10 +26,10 @@ class InputFile(NamedTuple):
 
     names: tuple[str, ...]
     path: Path
-    why: str = ""
+    skip_reason: str = ""
 
 
-def named(path: Path, apart: Path) -> Iterator[InputFile]:
+def walk_input(path: Path, output_folder: Path) -> Iterator[InputFile]:
     """Yield the files under `path` in name order, skipping `output_folder`.
 
     Files in a folder are named relative to that folder.
@@ -38,45 +44,51 @@ def named(path: Path, apart: Path) -> Iterator[InputFile]:
         yield InputFile((str(path),), path, f"cannot be read: {(error.strerror or str(error)).lower()}")
         return
     if not exists:
-        yield InputFile((str(path),), path, f"does not exist: {near_file(path)}")
+        yield InputFile((str(path),), path, f"does not exist: {suggest_path(path)}")
     elif is_folder:
-        prefix = "" if path.name == SOURCES else node_prefix(path.resolve(), by_name=False)
-        for file in _inside(path, apart):
+        prefix = "" if path.name == SOURCES else find_node_prefix(path.resolve(), by_name=False)
+        for file in _walk_folder(path, output_folder):
             yield file._replace(names=(prefix + file.names[0],)) if prefix else file
-    elif prefix := node_prefix(path.parent.resolve(), by_name=True):
+    elif prefix := find_node_prefix(path.parent.resolve(), by_name=True):
         yield InputFile((prefix + path.name,), path)
     else:
         yield InputFile((path.name or "unnamed", f"{path.absolute().parent.name}/{path.name}"), path)
 
 
-def _inside(path: Path, apart: Path) -> Iterator[InputFile]:
+def _walk_folder(path: Path, output_folder: Path) -> Iterator[InputFile]:
     real_root = Path(os.path.realpath(path))
-    apart = Path(os.path.realpath(apart))
+    output_folder = Path(os.path.realpath(output_folder))
     folders = [path]
     while folders:
         folder = folders.pop()
-        if folder != path and folder.name == apart.name and Path(os.path.realpath(folder)) == apart:
+        if (
+            folder != path
+            and folder.name == output_folder.name
+            and Path(os.path.realpath(folder)) == output_folder
+        ):
             continue
         try:
             entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
         except OSError as error:
-            yield _named(folder, path, real_root, f"cannot be read: {(error.strerror or str(error)).lower()}")
+            yield _build_input_file(
+                folder, path, real_root, f"cannot be read: {(error.strerror or str(error)).lower()}"
+            )
             continue
         if not entries:
-            yield _named(folder, path, real_root, "is an empty folder")
-        elif any(entry.name in OWN_FILES for entry in entries) and is_ours(folder):
+            yield _build_input_file(folder, path, real_root, "is an empty folder")
+        elif any(entry.name in MARKER_FILES for entry in entries) and is_incident_folder(folder):
             if folder == path:
-                has_samples = (path / WATCH).is_file()
+                has_samples = (path / SAMPLES_FILE).is_file()
                 if has_samples:
-                    yield _named(path / WATCH, path, real_root)
-                subfolders = [path / LOGS] if has_samples else [path / SOURCES, path / LOGS]
+                    yield _build_input_file(path / SAMPLES_FILE, path, real_root)
+                subfolders = [path / LOGS_FOLDER] if has_samples else [path / SOURCES, path / LOGS_FOLDER]
                 folders += [
                     subfolder for subfolder in subfolders if subfolder.is_dir() and any(subfolder.iterdir())
                 ]
             else:
-                yield _named(folder, path, real_root, _OWN)
+                yield _build_input_file(folder, path, real_root, _INCIDENT_FOLDER_MESSAGE)
         elif folder.name == ".git":
-            yield _named(folder, path, real_root, "is Git metadata")
+            yield _build_input_file(folder, path, real_root, "is Git metadata")
         else:
             subfolders = []
             for entry in entries:
@@ -84,27 +96,29 @@ def _inside(path: Path, apart: Path) -> Iterator[InputFile]:
                 if entry.is_dir(follow_symlinks=False):
                     subfolders.append(entry_path)
                 else:
-                    yield _named(
+                    yield _build_input_file(
                         entry_path,
                         path,
                         real_root,
-                        _link(entry_path, real_root) if entry.is_symlink() else "",
+                        _describe_symlink(entry_path, real_root) if entry.is_symlink() else "",
                     )
             folders += reversed(subfolders)
 
 
-def _named(place: Path, path: Path, top: Path, why: str = "") -> InputFile:
+def _build_input_file(entry_path: Path, path: Path, real_root: Path, reason: str = "") -> InputFile:
     """Name a file relative to the input folder. A fallback name with that folder's name resolves collisions."""
-    relative_name = place.relative_to(path).as_posix()
-    root_name = top.name or "root"
+    relative_name = entry_path.relative_to(path).as_posix()
+    root_name = real_root.name or "root"
     return InputFile(
-        (root_name,) if relative_name == "." else (relative_name, f"{root_name}/{relative_name}"), place, why
+        (root_name,) if relative_name == "." else (relative_name, f"{root_name}/{relative_name}"),
+        entry_path,
+        reason,
     )
 
 
-def _link(place: Path, top: Path) -> str:
+def _describe_symlink(entry_path: Path, real_root: Path) -> str:
     try:
-        inside = Path(os.path.realpath(place, strict=True)).is_relative_to(top)
+        inside = Path(os.path.realpath(entry_path, strict=True)).is_relative_to(real_root)
     except OSError:
         return "is a broken link"
-    return LINK if inside else "is a link out of the folder: pass its target instead"
+    return LINK_SKIP_REASON if inside else "is a link out of the folder: pass its target instead"

@@ -16,8 +16,8 @@ from time import monotonic
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.collect.observe.probes import NoPath, Silent
-from meshlab.live.errors import NoWay
+from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError
+from meshlab.live.errors import NoRouteError
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.kubernetes_transport import create_pool, decode_object, encode_body, send_request
 from meshlab.live.secret import Secret
@@ -31,20 +31,20 @@ HEDGE_LATENCY_FACTOR = 4.0
 """Hedge a request only after this multiple of the mean latency."""
 LATENCY_SMOOTHING = 0.2
 """The weight of each response in the moving average of latency."""
-PATIENCE_S = 4.0
+API_TIMEOUT_S = 4.0
 THREADS = 48
 PORT = 6443
-NOBODY_BEHIND = (502, b"proxy error")
+OMNI_PROXY_ERROR = (502, b"proxy error")
 """Omni's response when it reaches no API server (v1.10.4 ``internal/backend/k8sproxy/proxy.go``)."""
 
 
-def hedge_after(usual_s: float, patience_s: float) -> float:
+def compute_hedge_delay(mean_latency_s: float, timeout_s: float) -> float:
     """Return the seconds before trying the next endpoint, leaving it half the timeout if possible."""
-    return max(HEDGE_S, min(HEDGE_LATENCY_FACTOR * usual_s, patience_s / 2))
+    return max(HEDGE_S, min(HEDGE_LATENCY_FACTOR * mean_latency_s, timeout_s / 2))
 
 
 @dataclass(frozen=True)
-class Reply:
+class ApiProbeResponse:
     """An HTTP response and the name of the endpoint that sent it."""
 
     endpoint: str
@@ -57,7 +57,7 @@ class Reply:
         return decode_object(self.body)
 
     @property
-    def of_api(self) -> bool:
+    def is_api_status(self) -> bool:
         """Whether this is a Status object from the API server, as opposed to a proxied pod's response."""
         return self.data.get("kind") == "Status" and "apiVersion" in self.data
 
@@ -78,23 +78,23 @@ class _Endpoint:
         self._port = port
         self._dial = dial
         self._pool = pool
-        self._looking = threading.Lock()
+        self._resolve_lock = threading.Lock()
         self._address = host
-        self.no_way = ""
-        self._look()
+        self.route_error = ""
+        self._resolve_address()
 
-    def _look(self) -> None:
-        with self._looking:
+    def _resolve_address(self) -> None:
+        with self._resolve_lock:
             try:
                 self._address = self._dial(self._host)
-                self.no_way = ""
-            except NoWay as error:
-                self.no_way = str(error)
+                self.route_error = ""
+            except NoRouteError as error:
+                self.route_error = str(error)
 
-    def _look_again(self) -> None:
+    def _resolve_in_background(self) -> None:
         """Refresh the address without blocking requests. The cloud API or SSH host may be slow or down."""
-        if not self._looking.locked():
-            threading.Thread(target=self._look, name=f"look-for-{self._host}", daemon=True).start()
+        if not self._resolve_lock.locked():
+            threading.Thread(target=self._resolve_address, name=f"look-for-{self._host}", daemon=True).start()
 
     def request(
         self, method: str, path: str, body: bytes | None, content_type: str, headers: Mapping[str, str]
@@ -110,20 +110,20 @@ class _Endpoint:
         """
         import urllib3
 
-        if self.no_way:
-            self._look_again()
-            raise NoPath(self.no_way)
+        if self.route_error:
+            self._resolve_in_background()
+            raise ProbePathError(self.route_error)
         url = f"https://{self._address}:{self._port}{path}"
         try:
             response = send_request(self._pool, method, url, headers, body, content_type)
         except urllib3.exceptions.HTTPError as error:
-            self._look_again()
+            self._resolve_in_background()
             connect_errors = (urllib3.exceptions.NewConnectionError, urllib3.exceptions.ConnectTimeoutError)
             if self._relay and isinstance(error, connect_errors):
-                raise NoPath(f"{self._relay} does not answer") from None
-            raise Silent(type(error).__name__) from None
-        if self._relay and (response.status, response.data.strip()) == NOBODY_BEHIND:
-            raise Silent(f"{self._relay} reaches no API server")
+                raise ProbePathError(f"{self._relay} does not answer") from None
+            raise NoResponseError(type(error).__name__) from None
+        if self._relay and (response.status, response.data.strip()) == OMNI_PROXY_ERROR:
+            raise NoResponseError(f"{self._relay} reaches no API server")
         return response.status, response.data
 
     def close(self) -> None:
@@ -164,24 +164,24 @@ class ApiProbeClient:
         *,
         dial: Callable[[str], str] = lambda address: address,
         port: int = PORT,
-        patience_s: float = PATIENCE_S,
+        timeout_s: float = API_TIMEOUT_S,
         relay: str = "",
-        anyway: bool = False,
+        allow_unreachable: bool = False,
     ) -> None:
         import urllib3
 
         try:
             config = Kubeconfig.read(kubeconfig)
-            context, self._headers = config.tls(), config.headers()
+            context, self._headers = config.create_tls_context(), config.headers()
         except ValueError as error:
             raise InputError.single(
                 "kubeconfig", f"cannot be used: {error}", "fetch it again from a control-plane machine"
             ) from None
-        self.patience_s = patience_s
+        self.timeout_s = timeout_s
         self.servers = () if relay else tuple(endpoints)
         """The machines whose API servers can be addressed individually."""
         self._names = list(endpoints)
-        timeout = urllib3.Timeout(connect=patience_s / 2, read=patience_s)
+        timeout = urllib3.Timeout(connect=timeout_s / 2, read=timeout_s)
         self._endpoints = {
             name: _Endpoint(
                 address, port, dial, create_pool(address, context, THREADS, timeout=timeout), relay
@@ -189,12 +189,12 @@ class ApiProbeClient:
             for name, address in endpoints.items()
         }
         route_errors = {
-            name: endpoint.no_way for name, endpoint in self._endpoints.items() if endpoint.no_way
+            name: endpoint.route_error for name, endpoint in self._endpoints.items() if endpoint.route_error
         }
-        if route_errors and len(route_errors) == len(self._endpoints) and not anyway:
-            raise NoWay("; ".join(dict.fromkeys(route_errors.values())))
+        if route_errors and len(route_errors) == len(self._endpoints) and not allow_unreachable:
+            raise NoRouteError("; ".join(dict.fromkeys(route_errors.values())))
         self._lock = threading.Lock()
-        self._usual_s = 0.0
+        self._mean_latency_s = 0.0
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
 
     def close(self) -> None:
@@ -203,16 +203,16 @@ class ApiProbeClient:
         for endpoint in self._endpoints.values():
             endpoint.close()
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
         body: object = None,
         *,
-        kind: str = "application/json",
+        content_type: str = "application/json",
         headers: Mapping[str, str] = MappingProxyType({}),
-        patience_s: float = 0.0,
-    ) -> Reply:
+        timeout_s: float = 0.0,
+    ) -> ApiProbeResponse:
         """Return the first usable response from any endpoint, or else the last server error.
 
         A response is usable if its status is below 500 or it comes from a proxied pod.
@@ -224,44 +224,48 @@ class ApiProbeClient:
         ProbePathError
             No endpoint has a route.
         """
-        deadline = monotonic() + (patience_s or self.patience_s)
+        deadline = monotonic() + (timeout_s or self.timeout_s)
         with self._lock:
             names = list(self._names)
-        hedge_s = hedge_after(self._usual_s, patience_s or self.patience_s)
-        pending: dict[Future[Reply], str] = {}
+        hedge_s = compute_hedge_delay(self._mean_latency_s, timeout_s or self.timeout_s)
+        pending: dict[Future[ApiProbeResponse], str] = {}
         sent_at: dict[str, float] = {}
-        refused: Reply | None = None
+        refused: ApiProbeResponse | None = None
         errors: list[str] = []
         unresponsive = False
         while monotonic() < deadline:
             if names:
                 name = names.pop(0)
                 sent_at[name] = monotonic()
-                pending[self._threads.submit(self._one, name, method, path, body, kind, headers)] = name
+                pending[
+                    self._threads.submit(
+                        self._send_to_endpoint, name, method, path, body, content_type, headers
+                    )
+                ] = name
             step = min(hedge_s if names else deadline - monotonic(), deadline - monotonic())
             done, _ = wait(pending, timeout=max(0.0, step), return_when=FIRST_COMPLETED)
             for future in done:
                 name = pending.pop(future)
                 try:
                     reply = future.result()
-                except (Silent, NoPath) as error:
+                except (NoResponseError, ProbePathError) as error:
                     errors.append(f"{name}: {error}")
-                    unresponsive = unresponsive or isinstance(error, Silent)
+                    unresponsive = unresponsive or isinstance(error, NoResponseError)
                     continue
-                if reply.status < 500 or not reply.of_api:
+                if reply.status < 500 or not reply.is_api_status:
                     self._prefer(name)
                     latency_s = monotonic() - sent_at[name]
-                    self._usual_s += LATENCY_SMOOTHING * (latency_s - self._usual_s)
+                    self._mean_latency_s += LATENCY_SMOOTHING * (latency_s - self._mean_latency_s)
                     return reply
                 refused = reply
             if not pending and not names:
                 break
         if refused is not None:
             return refused
-        reason = "; ".join(errors) or f"no API server answered within {patience_s or self.patience_s:g} s"
-        raise Silent(reason) if unresponsive or pending else NoPath(reason)
+        reason = "; ".join(errors) or f"no API server answered within {timeout_s or self.timeout_s:g} s"
+        raise NoResponseError(reason) if unresponsive or pending else ProbePathError(reason)
 
-    def read(self, path: str, endpoint: str = "") -> Reply:
+    def read(self, path: str, endpoint: str = "") -> ApiProbeResponse:
         """GET a potentially large body from `endpoint`, or from the first endpoint that serves it.
 
         Endpoints are tried in sequence to avoid duplicate downloads. There is no timeout while data arrives.
@@ -275,20 +279,20 @@ class ApiProbeClient:
             No endpoint has a route, or `endpoint` cannot be addressed individually.
         """
         if endpoint and endpoint not in self._endpoints:
-            raise NoPath(
+            raise ProbePathError(
                 f"{', '.join(self._endpoints)} routes to any API server and cannot target {endpoint}"
             )
         with self._lock:
             names = [endpoint] if endpoint else list(self._names)
-        refused: dict[str, Reply] = {}
-        errors: list[Silent | NoPath] = []
+        refused: dict[str, ApiProbeResponse] = {}
+        errors: list[NoResponseError | ProbePathError] = []
         for name in chain(names, refused):
             try:
-                reply = self._one(name, "GET", path, None)
-            except (Silent, NoPath) as error:
+                reply = self._send_to_endpoint(name, "GET", path, None)
+            except (NoResponseError, ProbePathError) as error:
                 errors.append(type(error)(f"{name}: {error}"))
                 continue
-            if reply.status < 500 or not reply.of_api:
+            if reply.status < 500 or not reply.is_api_status:
                 if not endpoint:
                     self._prefer(name)
                 return reply
@@ -296,7 +300,11 @@ class ApiProbeClient:
         if refused:
             return next(reversed(refused.values()))
         reason = "; ".join(map(str, errors))
-        raise Silent(reason) if any(isinstance(error, Silent) for error in errors) else NoPath(reason)
+        raise (
+            NoResponseError(reason)
+            if any(isinstance(error, NoResponseError) for error in errors)
+            else ProbePathError(reason)
+        )
 
     def _prefer(self, name: str) -> None:
         """Try this endpoint first on the next request."""
@@ -305,15 +313,17 @@ class ApiProbeClient:
                 self._names.remove(name)
                 self._names.insert(0, name)
 
-    def _one(
+    def _send_to_endpoint(
         self,
         name: str,
         method: str,
         path: str,
         body: object,
-        kind: str = "",
+        content_type: str = "",
         headers: Mapping[str, str] = MappingProxyType({}),
-    ) -> Reply:
+    ) -> ApiProbeResponse:
         all_headers = {**headers, **self._headers}
-        status, content = self._endpoints[name].request(method, path, encode_body(body), kind, all_headers)
-        return Reply(name, status, content)
+        status, content = self._endpoints[name].request(
+            method, path, encode_body(body), content_type, all_headers
+        )
+        return ApiProbeResponse(name, status, content)

@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from meshlab.incident.collect.observe import live_probes as live
-from meshlab.incident.collect.observe.api_client import PATIENCE_S, ApiProbeClient
-from meshlab.incident.collect.observe.live_probes import PodLine, TalosLine
-from meshlab.incident.collect.observe.probes import CallProbe, NoPath, Probe, Silent
-from meshlab.live.access.ways import Ways
+from meshlab.incident.collect.observe.api_client import API_TIMEOUT_S, ApiProbeClient
+from meshlab.incident.collect.observe.live_probes import PodProxyClient, TalosProbeConnection
+from meshlab.incident.collect.observe.probes import CallProbe, NoResponseError, Probe, ProbePathError
+from meshlab.live.access.ways import AccessRouter
 from meshlab.live.kubeconfig import Kubeconfig
-from meshlab.live.omni.reach import management_call
+from meshlab.live.omni.reach import create_omni_probe
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, Topology
 from meshlab.provision.manifests import chains as manifests_chains
 from meshlab.provision.manifests import vault as manifests_vault
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
-from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.secret_store import SecretStore
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -34,7 +34,7 @@ TIMEOUT_S = 2.0
 
 
 @dataclass
-class Connections:
+class ObserverConnections:
     """The clients of an observer. Systems whose client is None are not probed.
 
     Parameters
@@ -55,72 +55,76 @@ class Connections:
 
     topology: Topology
     talos: Callable[[str], TalosClient] | None = None
-    door: ApiProbeClient | None = None
+    api_client: ApiProbeClient | None = None
     omni: Callable[[], object] | None = None
     vault_pods: dict[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
-    ways: Ways | None = None
+    routes: AccessRouter | None = None
     through_omni: bool = False
-    _lines: list[TalosLine] = field(default_factory=list, repr=False)
+    _talos_connections: list[TalosProbeConnection] = field(default_factory=list, repr=False)
 
-    def probes(self) -> tuple[Probe, ...]:
+    def build_probes(self) -> tuple[Probe, ...]:
         """Build all available probes. Those that detect unresponsiveness get a dedicated connection."""
         probes: list[Probe] = []
         control_plane = {machine.name for machine in self.topology.control_plane}
         if self.talos is not None:
             for machine in self.topology.machines:
-                probes.append(live.MachineProbe(machine.name, self._line(machine.name)))
-                shared_connection = self._line(machine.name)
+                probes.append(live.MachineProbe(machine.name, self._add_talos_connection(machine.name)))
+                shared_connection = self._add_talos_connection(machine.name)
                 probes.append(CallProbe("mesh", machine.name, partial(live.probe_peers, shared_connection)))
                 if any(not disk.system for disk in machine.disks):
                     probes.append(
                         CallProbe("disks", machine.name, partial(live.probe_disks, shared_connection))
                     )
                 if machine.name in control_plane:
-                    probes.append(live.EtcdProbe(machine.name, self._line(machine.name)))
-        if self.door is not None:
-            probes.append(live.WriteProbe(self.door))
-            probes.append(CallProbe("nodes", "kubernetes-api", partial(live.probe_nodes, self.door)))
-            for name in self.door.servers:
-                probes.append(CallProbe("api-server", name, partial(live.probe_api_server, self.door, name)))
-            probes += self._pods(self.door)
+                    probes.append(live.EtcdProbe(machine.name, self._add_talos_connection(machine.name)))
+        if self.api_client is not None:
+            probes.append(live.WriteProbe(self.api_client))
+            probes.append(CallProbe("nodes", "kubernetes-api", partial(live.probe_nodes, self.api_client)))
+            for name in self.api_client.servers:
+                probes.append(
+                    CallProbe("api-server", name, partial(live.probe_api_server, self.api_client, name))
+                )
+            probes += self._build_pod_probes(self.api_client)
         if self.omni is not None:
             probes.append(CallProbe("management", "management", partial(live.probe_omni, self.omni)))
         return tuple(probes)
 
-    def _pods(self, door: ApiProbeClient) -> Iterable[Probe]:
+    def _build_pod_probes(self, api_client: ApiProbeClient) -> Iterable[Probe]:
         for pod, machine in self.vault_pods.items():
-            proxy = PodLine(door, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
+            proxy = PodProxyClient(api_client, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
             yield CallProbe("vault", machine, partial(live.probe_vault, proxy, pod))
-        proxies_by_machine: dict[str, PodLine] = {}
+        proxies_by_machine: dict[str, PodProxyClient] = {}
         for workload in self.topology.workloads:
             chain = manifests_chains.CHAINS.get(workload.role)
             if chain is not None:
-                proxy = PodLine(door, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port)
+                proxy = PodProxyClient(
+                    api_client, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port
+                )
                 yield live.ChainProbe(workload.name, workload.role, proxy)
                 proxies_by_machine |= dict.fromkeys(workload.machines[:1], proxy)
         yield from (
-            CallProbe("width", name, partial(live.probe_width, proxy))
+            CallProbe("width", name, partial(live.probe_mtu, proxy))
             for name, proxy in proxies_by_machine.items()
         )
 
-    def _line(self, machine: str) -> TalosLine:
+    def _add_talos_connection(self, machine: str) -> TalosProbeConnection:
         create_client = self.talos
         assert create_client is not None
-        connection = TalosLine(lambda: create_client(machine))
-        self._lines.append(connection)
+        connection = TalosProbeConnection(lambda: create_client(machine))
+        self._talos_connections.append(connection)
         return connection
 
     def close(self) -> None:
         """Close every connection."""
-        for connection in self._lines:
-            connection.drop()
-        if self.door is not None:
-            self.door.close()
-        if self.ways is not None:
-            self.ways.close()
+        for connection in self._talos_connections:
+            connection.disconnect()
+        if self.api_client is not None:
+            self.api_client.close()
+        if self.routes is not None:
+            self.routes.close()
 
-    def __enter__(self) -> Connections:
+    def __enter__(self) -> ObserverConnections:
         return self
 
     def __exit__(
@@ -132,11 +136,11 @@ class Connections:
 def connect(
     topology: Topology,
     target: Target,
-    strongbox: Strongbox,
+    secret_store: SecretStore,
     *,
     omni: Callable[[], object] | None = None,
-    anyway: bool = False,
-) -> Connections:
+    allow_unreachable: bool = False,
+) -> ObserverConnections:
     """Connect to a provisioned cluster.
 
     Parameters
@@ -151,31 +155,33 @@ def connect(
     NoRouteError
         No API server has a route.
     """
-    config = credentials(topology, strongbox)
-    routes = Ways(target, topology.name)
+    config = load_talosconfig(topology, secret_store)
+    routes = AccessRouter(target, topology.name)
     if config.through_omni:  # probe Omni to distinguish its outages from the cluster's
-        omni = omni or management_call(target)
+        omni = omni or create_omni_probe(target)
 
     def create_talos_client(machine: str) -> TalosClient:
         return routes.talos(topology.machine(machine).address, config, timeout_s=TIMEOUT_S)
 
-    if strongbox.get(KUBECONFIG) is None:
+    if secret_store.get(KUBECONFIG) is None:
         note = "no kubeconfig yet: the API and its pods are not probed"
-        return Connections(
+        return ObserverConnections(
             topology, create_talos_client, None, omni, {}, (note,), routes, config.through_omni
         )
     with ExitStack() as cleanup:  # closes the clients only on failure
         cleanup.callback(routes.close)
-        api_client = door_to(topology, strongbox, routes, anyway=anyway)
+        api_client = create_api_probe_client(
+            topology, secret_store, routes, allow_unreachable=allow_unreachable
+        )
         cleanup.callback(api_client.close)
-        pods, notes = vault_pods(topology, api_client)
+        pods, notes = locate_vault_pods(topology, api_client)
         cleanup.pop_all()
-    return Connections(
+    return ObserverConnections(
         topology, create_talos_client, api_client, omni, pods, notes, routes, config.through_omni
     )
 
 
-def credentials(topology: Topology, strongbox: Strongbox) -> Talosconfig:
+def load_talosconfig(topology: Topology, secret_store: SecretStore) -> Talosconfig:
     """Load the cluster's Talos credentials.
 
     Raises
@@ -185,7 +191,7 @@ def credentials(topology: Topology, strongbox: Strongbox) -> Talosconfig:
     """
     from meshlab.live.talos.talosconfig import Talosconfig
 
-    stored = strongbox.get(TALOSCONFIG)
+    stored = secret_store.get(TALOSCONFIG)
     if stored is None:
         raise CheckFailed(
             f"no credentials of {topology.name} are in the secret store: bring it up first (`meshlab apply`), or import"
@@ -194,13 +200,13 @@ def credentials(topology: Topology, strongbox: Strongbox) -> Talosconfig:
     return Talosconfig.from_yaml(Secret(stored.reveal_text(), name="talosconfig"))
 
 
-def door_to(
+def create_api_probe_client(
     topology: Topology,
-    strongbox: Strongbox,
-    ways: Ways,
+    secret_store: SecretStore,
+    routes: AccessRouter,
     *,
-    patience_s: float = PATIENCE_S,
-    anyway: bool = False,
+    timeout_s: float = API_TIMEOUT_S,
+    allow_unreachable: bool = False,
 ) -> ApiProbeClient:
     """Create a Kubernetes API client from the stored credentials.
 
@@ -213,40 +219,44 @@ def door_to(
     NoRouteError
         No API server has a route.
     """
-    kubeconfig = Secret(strongbox.need(KUBECONFIG).reveal_text(), name="kubeconfig")
-    config = credentials(topology, strongbox)
+    kubeconfig = Secret(secret_store.require(KUBECONFIG).reveal_text(), name="kubeconfig")
+    config = load_talosconfig(topology, secret_store)
     if config.through_omni:
         server = urlsplit(Kubeconfig.read(kubeconfig).server)
         endpoints = {"omni": str(server.hostname)}
         return ApiProbeClient(
-            endpoints, kubeconfig, port=server.port or 443, patience_s=patience_s, relay="Omni"
+            endpoints, kubeconfig, port=server.port or 443, timeout_s=timeout_s, relay="Omni"
         )
     control_plane = {machine.name: machine.address for machine in topology.control_plane}
-    return ApiProbeClient(control_plane, kubeconfig, dial=ways.dial, patience_s=patience_s, anyway=anyway)
+    return ApiProbeClient(
+        control_plane, kubeconfig, dial=routes.dial, timeout_s=timeout_s, allow_unreachable=allow_unreachable
+    )
 
 
-def vault_pods(topology: Topology, door: ApiProbeClient) -> tuple[dict[str, str], tuple[str, ...]]:
+def locate_vault_pods(
+    topology: Topology, api_client: ApiProbeClient
+) -> tuple[dict[str, str], tuple[str, ...]]:
     """Return the machine of each Vault pod, and any notes. Fall back to the spec if the API is unreachable."""
     workload = next((w for w in topology.workloads if w.role == "vault"), None)
     if workload is None:
         return {}, ()
-    names = manifests_vault.pods(workload.replicas)
+    names = manifests_vault.list_pod_names(workload.replicas)
     assumed = dict(zip(names, workload.machines, strict=False))
     try:
-        reply = door.ask("GET", f"/api/v1/namespaces/{manifests_vault.NAMESPACE}/pods")
-    except (Silent, NoPath):
+        reply = api_client.request("GET", f"/api/v1/namespaces/{manifests_vault.NAMESPACE}/pods")
+    except (NoResponseError, ProbePathError):
         return assumed, ("the API is unreachable: Vault pods are assumed to be where the spec places them",)
     machines = {machine.name for machine in topology.machines}
     placed: dict[str, str] = {}
     for item in reply.data.get("items") or ():
-        name = str(_get(item, "metadata", "name"))
-        node = str(_get(item, "spec", "nodeName"))
+        name = str(_get_nested(item, "metadata", "name"))
+        node = str(_get_nested(item, "spec", "nodeName"))
         if name in names and node in machines:
             placed[name] = node
     return {name: placed.get(name, assumed.get(name, name)) for name in names}, ()
 
 
-def _get(item: Any, *keys: str) -> Any:
+def _get_nested(item: Any, *keys: str) -> Any:
     for key in keys:
         item = (item or {}).get(key) if isinstance(item, dict) else None
     return item

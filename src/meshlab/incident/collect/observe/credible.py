@@ -8,38 +8,38 @@ from dataclasses import replace
 from itertools import groupby
 from statistics import median
 
-from meshlab.incident.collect.observe.parts import WAITED_S
-from meshlab.incident.collect.observe.readings import PATIENCE_S, TOO_SLOW
-from meshlab.incident.collect.observe.samples import Sample, Samples
+from meshlab.incident.collect.observe.parts import TIMEOUT_THRESHOLD_S
+from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW
+from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.model import Topology
 
-LIVES = "lives"
+PODS_RESPOND_KEY = "lives"
 """Marks a Talos probe that got no response while the machine's pods responded."""
-FOREIGN = "foreign"
+FOREIGN_CLUSTER_KEY = "foreign"
 """Marks a response from a member of a different etcd cluster."""
-THROUGH_TALOS = ("machine", "etcd", "mesh", "disks")
-IN_A_ROW = 3
+TALOS_PROBES = ("machine", "etcd", "mesh", "disks")
+MIN_CONSECUTIVE_SAMPLES = 3
 """Shorter runs of failures happen by chance and reflect the observer's own connection."""
-SLOW_S = 1.0
+SLOW_OMNI_LATENCY_S = 1.0
 """Half the probe timeout (an estimate). Above this median latency, some probes will time out."""
-AROUND_S = 5.0
+OMNI_WINDOW_S = 5.0
 """The window around a request in which Omni's latency is measured (an estimate)."""
 
 
-def credible(samples: Samples, topology: Topology) -> Samples:
+def cross_check_samples(samples: WatchSamples, topology: Topology) -> WatchSamples:
     """Return the samples with misleading results removed or reclassified."""
-    samples = _once_connected(samples)
-    samples = _in_omnis_time(samples, topology)
-    samples = _alive_by_pods(samples, topology)
-    return _of_one_etcd(samples)
+    samples = _drop_startup_timeouts(samples)
+    samples = _reclassify_omni_failures(samples, topology)
+    samples = _reclassify_talos_only_outages(samples, topology)
+    return _reclassify_foreign_etcd(samples)
 
 
-def _once_connected(samples: Samples) -> Samples:
+def _drop_startup_timeouts(samples: WatchSamples) -> WatchSamples:
     """Drop a probe's first sample if it timed out and the second succeeded.
 
     First requests are slow because all probes connect at the same time.
     """
-    first_samples: dict[tuple[str, str], list[Sample]] = {}
+    first_samples: dict[tuple[str, str], list[ProbeSample]] = {}
     for sample in samples.items:
         pair = first_samples.setdefault((sample.probe, sample.component), [])
         if len(pair) < 2:
@@ -48,7 +48,7 @@ def _once_connected(samples: Samples) -> Samples:
     timed_out_ids = {
         id(sample)
         for sample, second in pairs
-        if sample.outcome == "silent" and sample.latency > WAITED_S and second.answered
+        if sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S and second.answered
     }
     if not timed_out_ids:
         return samples
@@ -57,7 +57,7 @@ def _once_connected(samples: Samples) -> Samples:
     )
 
 
-def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
+def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> WatchSamples:
     """Mark probes that failed while Omni was down or slow as "no-path".
 
     Omni counts as too slow once as many probes are affected as there are machines. A machine still counts as
@@ -65,15 +65,15 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
     """
     if not samples.through_omni:
         return samples
-    omni = _Omni(samples)
-    liveness_times = _signs(samples, topology, (*THROUGH_TALOS, "vault"))
+    omni = _OmniLatencyHistory(samples)
+    liveness_times = _collect_liveness_times(samples, topology, (*TALOS_PROBES, "vault"))
     response_times = [
         sorted(sample.got for sample in history if sample.answered)
-        for history in samples.of("machine").values()
+        for history in samples.group_by_component("machine").values()
     ]
-    hosts = _hosts(topology)
+    hosts = _map_workload_hosts(topology)
 
-    def is_isolated_failure(one: Sample) -> bool:
+    def is_isolated_failure(one: ProbeSample) -> bool:
         history = liveness_times.get(hosts.get(one.component, one.component))
         if history is None:
             return False
@@ -81,16 +81,19 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
         start = history[index - 1] if index else 0.0
         end = history[index] if index < len(history) else samples.horizon
         responsive_count = sum(
-            bisect_left(times, end) - bisect_left(times, start) >= IN_A_ROW for times in response_times
+            bisect_left(times, end) - bisect_left(times, start) >= MIN_CONSECUTIVE_SAMPLES
+            for times in response_times
         )
         return 2 * responsive_count > len(response_times)
 
-    def is_explained_by_omni(one: Sample) -> bool:
+    def is_explained_by_omni(one: ProbeSample) -> bool:
         if one.answered:
-            return one.probe == "kubernetes-api" and one.latency > PATIENCE_S and omni.slow(one)
+            return one.probe == "kubernetes-api" and one.latency > SLOW_WRITE_S and omni.was_slow(one)
         if one.outcome == "no-path" or one.probe == "management":
             return False
-        return omni.away(one) or (one.outcome == "silent" and one.latency > WAITED_S and omni.slow(one))
+        return omni.was_down(one) or (
+            one.outcome == "silent" and one.latency > TIMEOUT_THRESHOLD_S and omni.was_slow(one)
+        )
 
     affected = [
         sample for sample in samples.items if is_explained_by_omni(sample) and not is_isolated_failure(sample)
@@ -98,13 +101,13 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
     affected_ids = set(map(id, affected))
     failure_times = sorted(sample.got for sample in affected if not sample.answered)
 
-    def reclassify(one: Sample) -> Sample:
+    def reclassify(one: ProbeSample) -> ProbeSample:
         if id(one) in affected_ids:
             return replace(one, outcome="no-path", answer={}, error="Omni was unreachable or too slow")
         if (
             one.probe == "management"
             and one.answered
-            and len(_near(failure_times, one)) >= len(response_times)
+            and len(_find_nearby_indices(failure_times, one)) >= len(response_times)
         ):
             return replace(one, answer={**one.answer, TOO_SLOW: True})
         return one
@@ -112,48 +115,54 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
     return replace(samples, items=tuple(map(reclassify, samples.items))) if affected else samples
 
 
-class _Omni:
+class _OmniLatencyHistory:
     """Omni's availability and proxy latency during a watch."""
 
-    def __init__(self, samples: Samples) -> None:
+    def __init__(self, samples: WatchSamples) -> None:
         answers = (sample for sample in samples.items if sample.probe == "machine" and sample.answered)
         proxied = sorted((sample.sent, sample.latency) for sample in answers)
         self._times = [time for time, _ in proxied]
-        self._waits = [latency for _, latency in proxied]
-        omni_samples = samples.of("management").get("management", ())
-        self._unheard = sorted(
-            sample.got for sample in omni_samples if not sample.answered or sample.latency > WAITED_S
+        self._latencies = [latency for _, latency in proxied]
+        omni_samples = samples.group_by_component("management").get("management", ())
+        self._failure_times = sorted(
+            sample.got
+            for sample in omni_samples
+            if not sample.answered or sample.latency > TIMEOUT_THRESHOLD_S
         )
 
-    def away(self, one: Sample) -> bool:
+    def was_down(self, sample: ProbeSample) -> bool:
         """Return whether neither Omni nor any machine responded in time. An error may come from a proxy before Omni."""
-        first = bisect_left(self._times, one.sent)
-        last = bisect_left(self._times, max(one.got, one.sent + WAITED_S))
-        return first == last and bool(_near(self._unheard, one))
+        first = bisect_left(self._times, sample.sent)
+        last = bisect_left(self._times, max(sample.got, sample.sent + TIMEOUT_THRESHOLD_S))
+        return first == last and bool(_find_nearby_indices(self._failure_times, sample))
 
-    def slow(self, one: Sample) -> bool:
+    def was_slow(self, sample: ProbeSample) -> bool:
         """Return whether machines responded slowly just before or after the sample."""
-        near = _near(self._times, one)
-        now = bisect_left(self._times, one.sent)
-        sides = self._waits[near.start : now], self._waits[now : near.stop]
-        return any(median(waits) > SLOW_S for waits in sides if waits)
+        near = _find_nearby_indices(self._times, sample)
+        now = bisect_left(self._times, sample.sent)
+        sides = self._latencies[near.start : now], self._latencies[now : near.stop]
+        return any(median(waits) > SLOW_OMNI_LATENCY_S for waits in sides if waits)
 
 
-def _near(times: Sequence[float], one: Sample) -> range:
+def _find_nearby_indices(times: Sequence[float], sample: ProbeSample) -> range:
     """Return the indices of the sorted times within `OMNI_WINDOW_S` of a sample."""
-    return range(bisect_left(times, one.sent - AROUND_S), bisect_left(times, one.got + AROUND_S))
+    return range(
+        bisect_left(times, sample.sent - OMNI_WINDOW_S), bisect_left(times, sample.got + OMNI_WINDOW_S)
+    )
 
 
-def _hosts(topology: Topology) -> dict[str, str]:
+def _map_workload_hosts(topology: Topology) -> dict[str, str]:
     """Map each single-machine workload to its machine."""
     return {
         workload.name: workload.machines[0] for workload in topology.workloads if len(workload.machines) == 1
     }
 
 
-def _signs(samples: Samples, topology: Topology, probes: Sequence[str]) -> dict[str, list[float]]:
+def _collect_liveness_times(
+    samples: WatchSamples, topology: Topology, probes: Sequence[str]
+) -> dict[str, list[float]]:
     """Return each machine's sorted send times of successful `probes` and blockchain probes."""
-    hosts = _hosts(topology)
+    hosts = _map_workload_hosts(topology)
     times_by_machine: dict[str, list[float]] = {machine.name: [] for machine in topology.machines}
     for sample in samples.items:
         name = hosts.get(sample.component, sample.component)
@@ -162,18 +171,18 @@ def _signs(samples: Samples, topology: Topology, probes: Sequence[str]) -> dict[
     return {name: sorted(times) for name, times in times_by_machine.items()}
 
 
-def _alive_by_pods(samples: Samples, topology: Topology) -> Samples:
+def _reclassify_talos_only_outages(samples: WatchSamples, topology: Topology) -> WatchSamples:
     """Mark unanswered Talos probes as "no-path" while the machine's pods keep responding.
 
     Talos has a separate network path: a tunnel to Omni, or port 50000. Pods are probed through Kubernetes.
     """
-    samples_by_kind = {kind: samples.of(kind) for kind in THROUGH_TALOS}
-    liveness_times = _signs(samples, topology, ("vault", "api-server"))
+    samples_by_kind = {kind: samples.group_by_component(kind) for kind in TALOS_PROBES}
+    liveness_times = _collect_liveness_times(samples, topology, ("vault", "api-server"))
     affected_ids: set[int] = set()
     for name, machine_samples in samples_by_kind["machine"].items():
-        for start, end in _alive(machine_samples, liveness_times.get(name, ()), samples):
+        for start, end in _find_talos_only_outages(machine_samples, liveness_times.get(name, ()), samples):
             talos_samples = (
-                sample for kind in THROUGH_TALOS for sample in samples_by_kind[kind].get(name, ())
+                sample for kind in TALOS_PROBES for sample in samples_by_kind[kind].get(name, ())
             )
             affected_ids |= {
                 id(sample)
@@ -183,44 +192,48 @@ def _alive_by_pods(samples: Samples, topology: Topology) -> Samples:
     if not affected_ids:
         return samples
     items = (
-        replace(sample, outcome="no-path", answer={LIVES: True}) if id(sample) in affected_ids else sample
+        replace(sample, outcome="no-path", answer={PODS_RESPOND_KEY: True})
+        if id(sample) in affected_ids
+        else sample
         for sample in samples.items
     )
     return replace(samples, items=tuple(items))
 
 
-def _alive(
-    asked: Sequence[Sample], signs: Sequence[float], samples: Samples
+def _find_talos_only_outages(
+    machine_samples: Sequence[ProbeSample], liveness_times: Sequence[float], samples: WatchSamples
 ) -> Iterator[tuple[float, float]]:
     """Yield the periods in which every Talos probe failed but pods responded shortly before and after."""
     window_s = 2 * samples.interval + 2.0
 
     def has_response_between(start: float, end: float) -> bool:
-        return bisect_left(signs, start) < bisect_left(signs, end)
+        return bisect_left(liveness_times, start) < bisect_left(liveness_times, end)
 
-    def is_talos_only_failure(one: Sample) -> bool:
-        before = one.sent < window_s or has_response_between(one.sent - window_s, one.sent)
-        after = one.got + window_s > samples.horizon or has_response_between(one.got, one.got + window_s)
+    def is_talos_only_failure(sample: ProbeSample) -> bool:
+        before = sample.sent < window_s or has_response_between(sample.sent - window_s, sample.sent)
+        after = sample.got + window_s > samples.horizon or has_response_between(
+            sample.got, sample.got + window_s
+        )
         return (
-            one.outcome == "silent"
+            sample.outcome == "silent"
             and before
             and after
-            and has_response_between(one.sent - window_s, one.got + window_s)
+            and has_response_between(sample.sent - window_s, sample.got + window_s)
         )
 
-    for alive, group in groupby(asked, key=is_talos_only_failure):
-        if alive and len(run := list(group)) >= IN_A_ROW:
+    for alive, group in groupby(machine_samples, key=is_talos_only_failure):
+        if alive and len(run := list(group)) >= MIN_CONSECUTIVE_SAMPLES:
             yield run[0].sent - samples.interval, run[-1].got + samples.interval
 
 
-def _of_one_etcd(samples: Samples) -> Samples:
+def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
     """Mark responses from a second etcd cluster as refused, since they do not describe the main cluster.
 
     Bootstrapping a machine again creates a second cluster. Members that reference each other belong to one
     cluster, and the main cluster has the most machines. A cluster restored from a snapshot also has new IDs,
     but does not overlap the original in time.
     """
-    clusters: list[tuple[set[object], list[Sample]]] = []
+    clusters: list[tuple[set[object], list[ProbeSample]]] = []
     for sample in (sample for sample in samples.items if sample.probe == "etcd" and sample.answered):
         status = sample.answer
         if status.get("leader") not in (None, "", "0"):
@@ -255,12 +268,13 @@ def _of_one_etcd(samples: Samples) -> Samples:
     concurrent = (
         cluster_samples
         for cluster_samples in others
-        if sum(begin < sample.sent and sample.got < end for sample in cluster_samples) >= IN_A_ROW
+        if sum(begin < sample.sent and sample.got < end for sample in cluster_samples)
+        >= MIN_CONSECUTIVE_SAMPLES
     )
     foreign = {id(sample) for cluster_samples in concurrent for sample in cluster_samples}
     reason = "it is a member of another cluster"
     items = (
-        replace(sample, outcome="refused", answer={FOREIGN: True}, error=reason)
+        replace(sample, outcome="refused", answer={FOREIGN_CLUSTER_KEY: True}, error=reason)
         if id(sample) in foreign
         else sample
         for sample in samples.items

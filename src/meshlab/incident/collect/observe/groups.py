@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from meshlab.incident.collect.observe.pieces import Piece
-from meshlab.incident.collect.observe.readings import SILENT, EtcdAnswer, VaultAnswer
+from meshlab.incident.collect.observe.pieces import ObservedSegment
+from meshlab.incident.collect.observe.readings import NO_RESPONSE, EtcdMemberReport, VaultPodStatus
 from meshlab.model import RaftGroup, State, Topology
 
-EtcdSeen = Mapping[str, Piece[EtcdAnswer] | None]
-VaultSeen = Mapping[str, Piece[VaultAnswer] | None]
-PeersSeen = Mapping[str, Piece[tuple[tuple[str, str], ...]] | None]
+EtcdReports = Mapping[str, ObservedSegment[EtcdMemberReport] | None]
+VaultReports = Mapping[str, ObservedSegment[VaultPodStatus] | None]
+PeerReports = Mapping[str, ObservedSegment[tuple[tuple[str, str], ...]] | None]
 
 
-def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tuple[State | None, str]:
+def evaluate_etcd(
+    group: RaftGroup, reports: EtcdReports, member_names: Mapping[str, str]
+) -> tuple[State | None, str]:
     """Return the state of etcd and the reason, based on the leader that members report.
 
     A leader is confirmed if it responds or its followers' Raft index still advances. Followers keep reporting a
@@ -25,16 +27,16 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
     member_names
         Machine names by hexadecimal member ID.
     """
-    answers = {name: segment.value for name, segment in seen.items() if segment is not None}
+    answers = {name: segment.value for name, segment in reports.items() if segment is not None}
     if not answers:
         return None, ""
-    responding = {name: answer for name, answer in answers.items() if answer != SILENT}
+    responding = {name: answer for name, answer in answers.items() if answer != NO_RESPONSE}
     if not responding:
         return State.UNREACHABLE, "no member of etcd answers"
     term = max(answer.term for answer in responding.values())
     followers = [a for a in responding.values() if a.term == term and a.leader]
     leaders = sorted({a.leader for a in followers})
-    missing = sorted(name for name in group.voters if answers.get(name) == SILENT)
+    missing = sorted(name for name in group.voters if answers.get(name) == NO_RESPONSE)
     if not leaders:
         if len(responding) >= group.quorum:
             return (
@@ -42,9 +44,9 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
                 f"{len(responding)} of {len(group.voters)} members answer, none knows a leader",
             )
         return State.NO_QUORUM, f"only {', '.join(sorted(responding))} answers, and knows no leader"
-    leader = names.get(leaders[0], leaders[0])
-    confirmed = leader in responding or any(answer.moving for answer in followers)
-    if not confirmed and leader in seen and leader not in answers:
+    leader = member_names.get(leaders[0], leaders[0])
+    confirmed = leader in responding or any(answer.advancing for answer in followers)
+    if not confirmed and leader in reports and leader not in answers:
         return None, ""  # the leader could not be probed
     if not confirmed:
         if len(responding) >= group.quorum:
@@ -66,11 +68,11 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
     learners = sorted(name for name, answer in responding.items() if answer.learner)
     if learners:
         return State.DEGRADED, f"{leader} leads; {', '.join(learners)} is a learner, and has no vote"
-    stalled = sorted(name for name, answer in responding.items() if answer.stands)
+    stalled = sorted(name for name, answer in responding.items() if answer.stalled)
     if stalled:
         return State.DEGRADED, f"{leader} leads; the log of {', '.join(stalled)} is stalled"
     if leader in responding and (
-        unknown_voters := responding[leader].strangers
+        unknown_voters := responding[leader].unknown_voters
     ):  # followers' lists may be stale
         return (
             State.DEGRADED,
@@ -79,37 +81,43 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
     return State.UP, f"{leader} leads in term {term}"
 
 
-def spare_of_etcd(voters: Collection[str], seen: EtcdSeen, silent: Collection[str]) -> int:
+def count_spare_etcd_voters(
+    voters: Collection[str], reports: EtcdReports, unresponsive: Collection[str]
+) -> int:
     """Return how many more voters etcd can lose. A negative number means quorum is lost.
 
     Learners are excluded. A member cannot vote if it is unresponsive, stalled, or has no leader while others
     do. A member that could not be probed counts as voting unless its machine is `unresponsive`.
     """
-    answers = {name: segment.value for name, segment in seen.items() if segment is not None}
+    answers = {name: segment.value for name, segment in reports.items() if segment is not None}
     voters = [name for name in voters if name not in answers or not answers[name].learner]
     has_leader = any(answer.leader for answer in answers.values())
     can_vote = {
-        name: status != SILENT and not status.stands and bool(status.leader or not has_leader)
+        name: status != NO_RESPONSE and not status.stalled and bool(status.leader or not has_leader)
         for name, status in answers.items()
     }
-    return _spare([can_vote.get(name, name not in silent) for name in voters])
+    return _count_above_quorum([can_vote.get(name, name not in unresponsive) for name in voters])
 
 
-def spare_of_vault(voters: Collection[str], seen: VaultSeen, silent: Collection[str]) -> int:
+def count_spare_vault_voters(
+    voters: Collection[str], reports: VaultReports, unresponsive: Collection[str]
+) -> int:
     """Return how many more voters Vault can lose. Sealed pods do not vote."""
     can_vote = {
-        name: segment.value in ("active", "standby") for name, segment in seen.items() if segment is not None
+        name: segment.value in ("active", "standby")
+        for name, segment in reports.items()
+        if segment is not None
     }
-    return _spare([can_vote.get(name, name not in silent) for name in voters])
+    return _count_above_quorum([can_vote.get(name, name not in unresponsive) for name in voters])
 
 
-def _spare(voting: list[bool]) -> int:
+def _count_above_quorum(voting: list[bool]) -> int:
     return sum(voting) - (len(voting) // 2 + 1)
 
 
-def judge_vault(group: RaftGroup, seen: VaultSeen) -> tuple[State | None, str]:
+def evaluate_vault(group: RaftGroup, reports: VaultReports) -> tuple[State | None, str]:
     """Return Vault's state as clients see it, and the reason, based on pod health checks."""
-    roles = {name: segment.value for name, segment in seen.items() if segment is not None}
+    roles = {name: segment.value for name, segment in reports.items() if segment is not None}
     if not roles:
         return None, ""
     by_role: dict[str, list[str]] = {}
@@ -137,7 +145,9 @@ def judge_vault(group: RaftGroup, seen: VaultSeen) -> tuple[State | None, str]:
     return State.NO_QUORUM, f"only {', '.join(unsealed + sealed)} answers"
 
 
-def judge_mesh(topology: Topology, seen: PeersSeen, silent: frozenset[str]) -> tuple[State | None, str]:
+def evaluate_mesh(
+    topology: Topology, reports: PeerReports, unresponsive: frozenset[str]
+) -> tuple[State | None, str]:
     """Return the state of the mesh and the reason, based on each machine's peer status.
 
     Unresponsive machines are ignored because they are reported separately. The mesh is `down` if two sites have
@@ -145,8 +155,8 @@ def judge_mesh(topology: Topology, seen: PeersSeen, silent: frozenset[str]) -> t
     """
     peer_states = {
         name: dict(segment.value)
-        for name, segment in seen.items()
-        if segment is not None and name not in silent
+        for name, segment in reports.items()
+        if segment is not None and name not in unresponsive
     }
     if not peer_states:
         return None, ""
@@ -154,7 +164,7 @@ def judge_mesh(topology: Topology, seen: PeersSeen, silent: frozenset[str]) -> t
     tunnels_by_sites: dict[frozenset[str], list[bool]] = {}
     for name, peers in sorted(peer_states.items()):
         for peer, state in peers.items():
-            if peer in silent or peer not in topology:
+            if peer in unresponsive or peer not in topology:
                 continue
             if state == "down":
                 down.append((name, peer))

@@ -11,20 +11,20 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply
-from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
-from meshlab.live.errors import NoWay
+from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse
+from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
+from meshlab.live.errors import NoRouteError
 from meshlab.model.profiles import PROFILES
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
-LATE_ANSWERS = 3
+TIMEOUTS_BEFORE_RECONNECT = 3
 MEMBERS_EVERY = 5
 """Every Nth etcd probe also fetches the member list."""
 HEIGHT_EVERY = 4
 """Every Nth blockchain probe also fetches the block height."""
-LARGE = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
+PADDING_HEADER = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
 """Fills a packet at any common MTU. Servers accept at least 8 KB of headers."""
 NO_ADDRESS = (400, "address not allowed")
 """The API proxy's response for a pod without an IP (Kubernetes ``pkg/registry/core/pod/strategy.go``)."""
@@ -32,19 +32,19 @@ BOOT_EVERY = 4
 """Every Nth machine probe also reads the boot ID, as does the first probe after a failure."""
 
 
-class TalosLine:
+class TalosProbeConnection:
     """A Talos client that reconnects after failures, to detect a recovered machine sooner.
 
     It tolerates a few timeouts first, because each handshake adds load to a busy machine.
     """
 
-    def __init__(self, make: Callable[[], TalosClient]) -> None:
-        self._make = make
+    def __init__(self, create_client: Callable[[], TalosClient]) -> None:
+        self._create_client = create_client
         self._client: TalosClient | None = None
-        self._making = threading.Lock()
-        self._late = 0
+        self._connect_lock = threading.Lock()
+        self._consecutive_failures = 0
 
-    def ask(self, question: Callable[[TalosClient], Any]) -> Any:
+    def call(self, request: Callable[[TalosClient], Any]) -> Any:
         """Call `request` with the client, connecting first if necessary.
 
         Raises
@@ -60,27 +60,30 @@ class TalosLine:
 
         client = None
         try:
-            with self._making:
-                client = self._client = self._client or self._make()
-            answer = question(client)
-            self._late = 0
+            with self._connect_lock:
+                client = self._client = self._client or self._create_client()
+            answer = request(client)
+            self._consecutive_failures = 0
             return answer
         except (TalosError, ValueError) as error:  # gRPC raises ValueError on a closed channel
             if client is not None and client is not self._client:
-                raise NoPath("its connection was closed by another probe") from None
+                raise ProbePathError("its connection was closed by another probe") from None
             if not isinstance(error, TalosError):
                 raise
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
-                self._late += 1
-                if error.code != "DEADLINE_EXCEEDED" or self._late % LATE_ANSWERS == 0:
-                    self.drop()
-                raise Silent(f"{error.code}: {error.message}"[:200]) from None
-            raise Refused(f"{error.code}: {error.message}"[:200]) from None
-        except (NoWay, OSError) as error:  # local failures; remote ones raise TalosError
-            self.drop()
-            raise NoPath(str(error)[:200]) from None
+                self._consecutive_failures += 1
+                if (
+                    error.code != "DEADLINE_EXCEEDED"
+                    or self._consecutive_failures % TIMEOUTS_BEFORE_RECONNECT == 0
+                ):
+                    self.disconnect()
+                raise NoResponseError(f"{error.code}: {error.message}"[:200]) from None
+            raise ProbeRefusedError(f"{error.code}: {error.message}"[:200]) from None
+        except (NoRouteError, OSError) as error:  # local failures; remote ones raise TalosError
+            self.disconnect()
+            raise ProbePathError(str(error)[:200]) from None
 
-    def drop(self) -> None:
+    def disconnect(self) -> None:
         """Close the connection. The next call reconnects."""
         client, self._client = self._client, None
         if client is not None:
@@ -93,14 +96,14 @@ class MachineProbe:
 
     kind = "machine"
 
-    def __init__(self, machine: str, line: TalosLine) -> None:
+    def __init__(self, machine: str, connection: TalosProbeConnection) -> None:
         self.component = machine
-        self._line = line
-        self._asked = 0
+        self._connection = connection
+        self._probe_count = 0
 
     def ask(self) -> Mapping[str, Any]:
         try:
-            status = self._line.ask(lambda client: client.get("MachineStatuses", "machine").data)
+            status = self._connection.call(lambda client: client.get("MachineStatuses", "machine").data)
             answer: dict[str, Any] = {
                 "stage": str(status.get("stage", "")),
                 "ready": bool((status.get("status") or {}).get("ready")),
@@ -111,18 +114,18 @@ class MachineProbe:
                     for condition in (status.get("status") or {}).get("unmetConditions") or ()
                 ],
             }
-            if self._asked % BOOT_EVERY == 0:
-                answer["boot_id"] = self._line.ask(lambda client: client.boot_id())
-            self._asked += 1
+            if self._probe_count % BOOT_EVERY == 0:
+                answer["boot_id"] = self._connection.call(lambda client: client.boot_id())
+            self._probe_count += 1
             return answer
-        except (Silent, Refused, NoPath):
-            self._asked = 0
+        except (NoResponseError, ProbeRefusedError, ProbePathError):
+            self._probe_count = 0
             raise
 
 
-def probe_disks(line: TalosLine) -> Mapping[str, Any]:
+def probe_disks(connection: TalosProbeConnection) -> Mapping[str, Any]:
     """List a machine's disks."""
-    return {"disks": sorted(disk.id for disk in line.ask(lambda client: client.list("Disks")))}
+    return {"disks": sorted(disk.id for disk in connection.call(lambda client: client.list("Disks")))}
 
 
 class EtcdProbe:
@@ -130,13 +133,13 @@ class EtcdProbe:
 
     kind = "etcd"
 
-    def __init__(self, machine: str, line: TalosLine) -> None:
+    def __init__(self, machine: str, connection: TalosProbeConnection) -> None:
         self.component = machine
-        self._line = line
-        self._asked = 0
+        self._connection = connection
+        self._probe_count = 0
 
     def ask(self) -> Mapping[str, Any]:
-        status = self._line.ask(lambda client: client.etcd_status())
+        status = self._connection.call(lambda client: client.etcd_status())
         return {
             "member_id": f"{status.member_id:x}",
             "leader": f"{status.leader:x}",
@@ -145,17 +148,17 @@ class EtcdProbe:
             "applied": int(status.raft_applied_index),
             "learner": bool(status.is_learner),
             "errors": [str(error) for error in status.errors],
-            **(self._members() if status.leader else {}),
+            **(self._fetch_members_if_due() if status.leader else {}),
         }
 
-    def _members(self) -> dict[str, list[str]]:
+    def _fetch_members_if_due(self) -> dict[str, list[str]]:
         """Return the voter and learner IDs. A failure here does not fail the probe."""
-        self._asked += 1
-        if self._asked % MEMBERS_EVERY != 1:
+        self._probe_count += 1
+        if self._probe_count % MEMBERS_EVERY != 1:
             return {}
         try:
-            members = self._line.ask(lambda client: client.etcd_member_list(query_local=True))
-        except (Silent, Refused, NoPath):
+            members = self._connection.call(lambda client: client.etcd_member_list(query_local=True))
+        except (NoResponseError, ProbeRefusedError, ProbePathError):
             return {}
         return {
             "voters": sorted(f"{member.id:x}" for member in members if not member.is_learner),
@@ -163,9 +166,9 @@ class EtcdProbe:
         }
 
 
-def probe_peers(line: TalosLine) -> Mapping[str, Any]:
+def probe_peers(connection: TalosProbeConnection) -> Mapping[str, Any]:
     """Return the state of a machine's KubeSpan peers."""
-    resources = line.ask(lambda client: client.list("KubeSpanPeerStatuses"))
+    resources = connection.call(lambda client: client.list("KubeSpanPeerStatuses"))
     specs = (resource.data for resource in resources)
     return {"peers": {str(spec.get("label")): str(spec.get("state", "unknown")) for spec in specs}}
 
@@ -177,26 +180,28 @@ class WriteProbe:
     component = "kubernetes-api"
     namespace = "meshlab-observer"
 
-    def __init__(self, door: ApiProbeClient) -> None:
-        self._door = door
+    def __init__(self, api_client: ApiProbeClient) -> None:
+        self._api_client = api_client
         self._path = f"/apis/coordination.k8s.io/v1/namespaces/{self.namespace}/leases"
 
     def ask(self) -> Mapping[str, Any]:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         patch = {"spec": {"renewTime": now, "holderIdentity": "meshlab"}}
-        reply = self._door.ask("PATCH", f"{self._path}/observer", patch, kind="application/merge-patch+json")
+        reply = self._api_client.request(
+            "PATCH", f"{self._path}/observer", patch, content_type="application/merge-patch+json"
+        )
         if reply.status == 404:
-            self._make(now)
-            reply = self._door.ask(
-                "PATCH", f"{self._path}/observer", patch, kind="application/merge-patch+json"
+            self._create_lease(now)
+            reply = self._api_client.request(
+                "PATCH", f"{self._path}/observer", patch, content_type="application/merge-patch+json"
             )
         if reply.status >= 300:
-            raise Refused(
+            raise ProbeRefusedError(
                 f"{reply.endpoint}: {reply.message}", {"endpoint": reply.endpoint, "code": reply.status}
             )
         return {"endpoint": reply.endpoint}
 
-    def _make(self, now: str) -> None:
+    def _create_lease(self, now: str) -> None:
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}}
         lease = {
             "apiVersion": "coordination.k8s.io/v1",
@@ -205,51 +210,51 @@ class WriteProbe:
             "spec": {"holderIdentity": "meshlab", "renewTime": now},
         }
         for path, body in (("/api/v1/namespaces", namespace), (self._path, lease)):
-            reply = self._door.ask("POST", path, body)
+            reply = self._api_client.request("POST", path, body)
             if reply.status not in (200, 201, 409):
-                raise Refused(f"{reply.endpoint}: {reply.message}", {"code": reply.status})
+                raise ProbeRefusedError(f"{reply.endpoint}: {reply.message}", {"code": reply.status})
 
 
-def probe_api_server(door: ApiProbeClient, machine: str) -> Mapping[str, Any]:
+def probe_api_server(api_client: ApiProbeClient, machine: str) -> Mapping[str, Any]:
     """Check the readiness of one machine's API server."""
-    reply = door.read("/readyz", machine)
+    reply = api_client.read("/readyz", machine)
     if reply.status in (401, 403):
-        raise NoPath(reply.message)
+        raise ProbePathError(reply.message)
     return {"ready": reply.status == 200}
 
 
-def probe_nodes(door: ApiProbeClient) -> Mapping[str, Any]:
+def probe_nodes(api_client: ApiProbeClient) -> Mapping[str, Any]:
     """List the Node names from an API server's cache."""
     try:
-        reply = door.ask("GET", "/api/v1/nodes?resourceVersion=0")
-    except Silent as error:
-        raise NoPath(f"the Kubernetes API is unreachable: {error}") from None
+        reply = api_client.request("GET", "/api/v1/nodes?resourceVersion=0")
+    except NoResponseError as error:
+        raise ProbePathError(f"the Kubernetes API is unreachable: {error}") from None
     if reply.status != 200:
-        raise NoPath(reply.message)
+        raise ProbePathError(reply.message)
     return {"nodes": sorted(str(node["metadata"]["name"]) for node in reply.data.get("items") or ())}
 
 
-class PodLine:
+class PodProxyClient:
     """An HTTP client for one pod, using the API server's pod proxy."""
 
     def __init__(
         self,
-        door: ApiProbeClient,
+        api_client: ApiProbeClient,
         namespace: str,
         pod: str,
         port: int,
         scheme: str = "http",
         *,
-        patience_s: float = 3.0,
+        timeout_s: float = 3.0,
     ) -> None:
         name = f"https:{pod}:{port}" if scheme == "https" else f"{pod}:{port}"
-        self._door = door
+        self._api_client = api_client
         self._base = f"/api/v1/namespaces/{namespace}/pods/{name}/proxy"
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
 
-    def ask(
+    def request(
         self, method: str, path: str, body: object = None, headers: Mapping[str, str] = MappingProxyType({})
-    ) -> Reply:
+    ) -> ApiProbeResponse:
         """Return the pod's response, regardless of its status.
 
         Raises
@@ -262,33 +267,33 @@ class PodLine:
             The API is unavailable, so the pod's state is unknown.
         """
         try:
-            reply = self._door.ask(
-                method, self._base + path, body, headers=headers, patience_s=self._patience_s
+            reply = self._api_client.request(
+                method, self._base + path, body, headers=headers, timeout_s=self._timeout_s
             )
-        except Silent as error:
-            if self._api_answers():
-                raise Silent("the pod does not answer in time") from None
-            raise NoPath(f"the Kubernetes API is unreachable: {error}") from None
-        if not reply.of_api:
+        except NoResponseError as error:
+            if self._is_api_live():
+                raise NoResponseError("the pod does not answer in time") from None
+            raise ProbePathError(f"the Kubernetes API is unreachable: {error}") from None
+        if not reply.is_api_status:
             return reply
         text = reply.message
         if reply.status == 404:
-            raise Refused(f"there is no such pod: {text}")
+            raise ProbeRefusedError(f"there is no such pod: {text}")
         if (reply.status, text) == NO_ADDRESS:
-            raise Refused("the pod has no address: it has not started")
+            raise ProbeRefusedError("the pod has no address: it has not started")
         if "refused" in text or "reset by peer" in text:
-            raise Refused(f"nothing listens in the pod: {text}")
+            raise ProbeRefusedError(f"nothing listens in the pod: {text}")
         if reply.status in (502, 503, 504) and not text.startswith("etcdserver"):
-            raise Silent(text)
-        raise NoPath(f"the API answers {reply.status}: {text}")
+            raise NoResponseError(text)
+        raise ProbePathError(f"the API answers {reply.status}: {text}")
 
-    def _api_answers(self, headers: Mapping[str, str] = MappingProxyType({})) -> bool:
+    def _is_api_live(self, headers: Mapping[str, str] = MappingProxyType({})) -> bool:
         try:
-            return self._door.ask("GET", "/livez", headers=headers, patience_s=1.0).status == 200
-        except Silent:
+            return self._api_client.request("GET", "/livez", headers=headers, timeout_s=1.0).status == 200
+        except NoResponseError:
             return False
 
-    def takes_large(self) -> bool:
+    def accepts_large_packets(self) -> bool:
         """Return whether a request that fills a packet gets any response from the pod.
 
         Raises
@@ -298,28 +303,28 @@ class PodLine:
         """
         try:
             try:
-                self.ask("GET", "/", headers=LARGE)
+                self.request("GET", "/", headers=PADDING_HEADER)
                 return True
-            except Silent:
-                self.ask("GET", "/")
-        except (Silent, Refused) as error:
-            raise NoPath(str(error)) from None
-        if not self._api_answers(LARGE):
-            raise NoPath("a large request does not reach the API")
+            except NoResponseError:
+                self.request("GET", "/")
+        except (NoResponseError, ProbeRefusedError) as error:
+            raise ProbePathError(str(error)) from None
+        if not self._is_api_live(PADDING_HEADER):
+            raise ProbePathError("a large request does not reach the API")
         return False
 
 
-def probe_width(line: PodLine) -> Mapping[str, Any]:
+def probe_mtu(connection: PodProxyClient) -> Mapping[str, Any]:
     """Check whether large packets from the API servers reach a machine that receives small ones."""
-    return {"large": line.takes_large()}
+    return {"large": connection.accepts_large_packets()}
 
 
-def probe_vault(line: PodLine, pod: str) -> Mapping[str, Any]:
+def probe_vault(connection: PodProxyClient, pod: str) -> Mapping[str, Any]:
     """Return the health of a Vault pod. The sample is recorded under the pod's machine."""
-    reply = line.ask("GET", "/v1/sys/health")
+    reply = connection.request("GET", "/v1/sys/health")
     data = reply.data
     if "sealed" not in data:
-        raise Refused(f"no health status in the response (HTTP {reply.status})")
+        raise ProbeRefusedError(f"no health status in the response (HTTP {reply.status})")
     return {
         "pod": pod,
         "initialized": bool(data.get("initialized")),
@@ -333,43 +338,49 @@ class ChainProbe:
 
     kind = "chain"
 
-    def __init__(self, workload: str, role: str, line: PodLine) -> None:
+    def __init__(self, workload: str, role: str, connection: PodProxyClient) -> None:
         self.component = workload
-        self._line = line
-        self._ask = {"solana": self._solana, "ethereum": self._ethereum, "tron": self._tron}[role]
+        self._connection = connection
+        self._check_health = {
+            "solana": self._check_solana,
+            "ethereum": self._check_ethereum,
+            "tron": self._check_tron,
+        }[role]
         self._role = role
-        self._asked = 0
+        self._probe_count = 0
 
     def ask(self) -> Mapping[str, Any]:
         started_at = time.monotonic()
         answer = {
-            **self._ask(),
+            **self._check_health(),
             "waited_s": round(time.monotonic() - started_at, 4),
             "block_s": BLOCK_S[self._role],
         }
-        self._asked += 1
-        if self._role in _HEIGHT and self._asked % HEIGHT_EVERY == 1:
-            with suppress(Silent, Refused, NoPath, KeyError, ValueError):
-                answer["height"] = int(str(self._call(_HEIGHT[self._role])["result"]), 0)
+        self._probe_count += 1
+        if self._role in _HEIGHT_METHODS and self._probe_count % HEIGHT_EVERY == 1:
+            with suppress(NoResponseError, ProbeRefusedError, ProbePathError, KeyError, ValueError):
+                answer["height"] = int(str(self._call(_HEIGHT_METHODS[self._role])["result"]), 0)
         return answer
 
     def _call(self, method: str) -> dict[str, Any]:
-        reply = self._line.ask("POST", "/", {"jsonrpc": "2.0", "id": 1, "method": method, "params": []})
+        reply = self._connection.request(
+            "POST", "/", {"jsonrpc": "2.0", "id": 1, "method": method, "params": []}
+        )
         if not reply.data:
-            raise Refused(f"HTTP {reply.status} without a JSON-RPC answer")
+            raise ProbeRefusedError(f"HTTP {reply.status} without a JSON-RPC answer")
         return reply.data
 
-    def _solana(self) -> Mapping[str, Any]:
+    def _check_solana(self) -> Mapping[str, Any]:
         data = self._call("getHealth")
         if data.get("result") == "ok":
             return {"healthy": True, "syncing": False, "lag": 0.0}
         behind = ((data.get("error") or {}).get("data") or {}).get("numSlotsBehind")
         return {"healthy": False, "syncing": True, "lag": None if behind is None else float(behind)}
 
-    def _ethereum(self) -> Mapping[str, Any]:
+    def _check_ethereum(self) -> Mapping[str, Any]:
         data = self._call("eth_syncing")
         if "error" in data:
-            raise Refused(json.dumps(data["error"])[:200])
+            raise ProbeRefusedError(json.dumps(data["error"])[:200])
         result = data.get("result")
         if not isinstance(result, dict):
             return {"healthy": True, "syncing": False, "lag": 0.0}
@@ -378,13 +389,13 @@ class ChainProbe:
         lag = highest_block - current_block
         return {"healthy": False, "syncing": True, "lag": float(lag)}
 
-    def _tron(self) -> Mapping[str, Any]:
-        reply = self._line.ask("GET", "/wallet/getnowblock")
+    def _check_tron(self) -> Mapping[str, Any]:
+        reply = self._connection.request("GET", "/wallet/getnowblock")
         raw = (reply.data.get("block_header") or {}).get("raw_data") or {}
         if "timestamp" not in raw:
-            raise Refused(f"HTTP {reply.status} without a block")
+            raise ProbeRefusedError(f"HTTP {reply.status} without a block")
         lag = max(0.0, (time.time() - float(raw["timestamp"]) / 1000) / BLOCK_S["tron"])
-        behind = lag > TRON_BEHIND
+        behind = lag > TRON_MAX_LAG_BLOCKS
         return {
             "healthy": not behind,
             "syncing": behind,
@@ -394,8 +405,8 @@ class ChainProbe:
 
 
 BLOCK_S = {name: profile.block_interval for name, profile in PROFILES.items() if profile.block_interval}
-_HEIGHT = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
-TRON_BEHIND = 20
+_HEIGHT_METHODS = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
+TRON_MAX_LAG_BLOCKS = 20
 """A Tron node further behind counts as syncing. This is about the distance to the solidified block."""
 
 
@@ -404,5 +415,5 @@ def probe_omni(ping: Callable[[], object]) -> Mapping[str, Any]:
     try:
         ping()
     except Exception as error:  # any error counts as unreachable
-        raise Silent(f"{type(error).__name__}: {error}"[:200]) from None
+        raise NoResponseError(f"{type(error).__name__}: {error}"[:200]) from None
     return {"reachable": True}

@@ -9,11 +9,11 @@ from itertools import pairwise
 from meshlab.incident.collect.observe.observed import SPARE
 from meshlab.model import RaftGroup, State, Timeline, Topology
 
-_AWAY = frozenset({State.DOWN, State.UNREACHABLE, State.BOOTING})
+_UNAVAILABLE_STATES = frozenset({State.DOWN, State.UNREACHABLE, State.BOOTING})
 
 
 @dataclass(frozen=True)
-class Margin:
+class QuorumMargin:
     """The periods in which a Raft group could lose `spare` more voters. Negative means quorum was lost."""
 
     group: str
@@ -22,28 +22,30 @@ class Margin:
     stretches: tuple[tuple[float, float], ...]
 
 
-def margins(topology: Topology, timeline: Timeline) -> tuple[Margin, ...]:
+def compute_quorum_margins(topology: Topology, timeline: Timeline) -> tuple[QuorumMargin, ...]:
     """Return the time each Raft group spent at each number of spare voters.
 
     Use the members' reports (`timeline_builder.SPARE`), or machine states if no member was probed.
     """
-    results: list[Margin] = []
+    results: list[QuorumMargin] = []
     for group in topology.raft_groups:
         periods_by_spare: dict[int, list[tuple[float, float]]] = {}
-        for start, end, spare in _by_members(group, timeline) or _by_machines(group, timeline):
+        for start, end, spare in _count_spare_from_members(group, timeline) or _count_spare_from_machines(
+            group, timeline
+        ):
             periods = periods_by_spare.setdefault(spare, [])
             if periods and periods[-1][1] == start:
                 periods[-1] = (periods[-1][0], end)
             else:
                 periods.append((start, end))
         results += [
-            Margin(group.name, spare, sum(b - a for a, b in periods), tuple(periods))
+            QuorumMargin(group.name, spare, sum(b - a for a, b in periods), tuple(periods))
             for spare, periods in sorted(periods_by_spare.items())
         ]
     return tuple(results)
 
 
-def _by_members(group: RaftGroup, timeline: Timeline) -> list[tuple[float, float, int]]:
+def _count_spare_from_members(group: RaftGroup, timeline: Timeline) -> list[tuple[float, float, int]]:
     for series in timeline.series:
         if (series.component, series.quantity) == (group.name, SPARE):
             return list(
@@ -52,8 +54,8 @@ def _by_members(group: RaftGroup, timeline: Timeline) -> list[tuple[float, float
     return []
 
 
-def _by_machines(group: RaftGroup, timeline: Timeline) -> Iterator[tuple[float, float, int]]:
-    histories = [timeline.of(voter) for voter in group.voters]
+def _count_spare_from_machines(group: RaftGroup, timeline: Timeline) -> Iterator[tuple[float, float, int]]:
+    histories = [timeline.get_intervals(voter) for voter in group.voters]
     boundaries = sorted(
         {
             0.0,
@@ -67,5 +69,7 @@ def _by_machines(group: RaftGroup, timeline: Timeline) -> Iterator[tuple[float, 
         }
     )
     for start, end in pairwise(boundaries):
-        lost = sum(timeline.state_at(voter, (start + end) / 2) in _AWAY for voter in group.voters)
+        lost = sum(
+            timeline.state_at(voter, (start + end) / 2) in _UNAVAILABLE_STATES for voter in group.voters
+        )
         yield start, end, len(group.voters) - lost - group.quorum

@@ -9,18 +9,24 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import TracebackType
 
-from meshlab.incident.collect.observe.probes import NoPath, Probe, Refused, Silent
-from meshlab.incident.collect.observe.samples import Outcome, Sample, SampleLog, Samples, read_samples
+from meshlab.incident.collect.observe.probes import NoResponseError, Probe, ProbePathError, ProbeRefusedError
+from meshlab.incident.collect.observe.samples import (
+    ProbeOutcome,
+    ProbeSample,
+    SampleLog,
+    WatchSamples,
+    read_samples,
+)
 
 Progress = Callable[[float, float, str], None]
 """Called with the elapsed seconds, the end time and the currently unresponsive probes."""
 
 
-SELDOM = {"disks": 4, "width": 3, "nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
+INTERVAL_MULTIPLIERS = {"disks": 4, "width": 3, "nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
 """These probes run less often. They are more expensive, and other probes already time the changes."""
-BUSY_S = 0.1
+MAX_WAKE_DELAY_S = 0.1
 """A longer delay in waking a thread means that the observing machine is overloaded."""
-CROWDED_EVERY_S = 5.0
+LOAD_REPORT_INTERVAL_S = 5.0
 """How often to record that the load average exceeds the CPU count."""
 
 
@@ -69,15 +75,15 @@ class Observer:
         self.through_omni = through_omni
         self._stop = threading.Event()
         self._threads: list[threading.Thread] = []
-        self._silent: dict[tuple[str, str], bool] = {}
+        self._unresponsive: dict[tuple[str, str], bool] = {}
         self._log: SampleLog | None = None
-        self._zero = 0.0
+        self._started_at = 0.0
 
     def start(self) -> None:
         """Start polling in the background."""
         if self._log is not None:
             raise RuntimeError("this observer was already started; create a new one")
-        self._zero = time.monotonic()
+        self._started_at = time.monotonic()
         self._log = SampleLog(
             self.path,
             epoch=time.time(),
@@ -94,21 +100,21 @@ class Observer:
             )
             self._threads.append(thread)
             thread.start()
-        load_monitor = threading.Thread(target=self._watch_itself, name="observe-observer", daemon=True)
+        load_monitor = threading.Thread(target=self._monitor_local_load, name="observe-observer", daemon=True)
         self._threads.append(load_monitor)
         load_monitor.start()
 
     @property
     def now(self) -> float:
         """Seconds since the observer started."""
-        return time.monotonic() - self._zero
+        return time.monotonic() - self._started_at
 
     @property
-    def silent(self) -> tuple[str, ...]:
+    def unresponsive(self) -> tuple[str, ...]:
         """The probes that currently get no response, as ``kind of component``."""
         return tuple(
             f"{kind} of {component}"
-            for (kind, component), unresponsive in sorted(self._silent.items())
+            for (kind, component), unresponsive in sorted(self._unresponsive.items())
             if unresponsive
         )
 
@@ -122,23 +128,23 @@ class Observer:
         end = self.now + seconds
         while (now := self.now) < end and not (until and until()):
             if progress:
-                progress(now, end, ", ".join(self.silent))
+                progress(now, end, ", ".join(self.unresponsive))
             self._stop.wait(min(0.25, end - now))
         if progress:
-            progress(self.now, end, ", ".join(self.silent))
+            progress(self.now, end, ", ".join(self.unresponsive))
 
-    def stop(self, patience_s: float = 5.0) -> None:
+    def stop(self, timeout_s: float = 5.0) -> None:
         """Stop polling and close the file. Requests still pending after `timeout_s` are abandoned."""
         if self._log is None or self._stop.is_set():
             return
         ended = self.now
         self._stop.set()
-        deadline = time.monotonic() + patience_s
+        deadline = time.monotonic() + timeout_s
         for thread in self._threads:
             thread.join(max(0.0, deadline - time.monotonic()))
         self._log.close(ended)
 
-    def samples(self) -> Samples:
+    def samples(self) -> WatchSamples:
         """Read the samples recorded so far."""
         return read_samples(self.path)
 
@@ -154,47 +160,47 @@ class Observer:
     def _poll(self, probe: Probe, offset: float) -> None:
         due = offset  # staggers the probes across the interval
         while not self._stop.wait(max(0.0, due - self.now)):
-            sample = self._ask(probe)
-            self._silent[probe.kind, probe.component] = sample.outcome == "silent"
+            sample = self._run_probe(probe)
+            self._unresponsive[probe.kind, probe.component] = sample.outcome == "silent"
             if self._log is None:
                 return
             try:
                 self._log.append(sample)
             except ValueError:  # the log was closed during this request
                 return
-            due = max(due + self.interval_s * SELDOM.get(probe.kind, 1), self.now)
+            due = max(due + self.interval_s * INTERVAL_MULTIPLIERS.get(probe.kind, 1), self.now)
 
-    def _watch_itself(self) -> None:
+    def _monitor_local_load(self) -> None:
         """Record overload of the observing machine, which can explain slow responses."""
-        due = self.now + BUSY_S
+        due = self.now + MAX_WAKE_DELAY_S
         last_report = 0.0
         cores = os.cpu_count() or 1
         while not self._stop.wait(max(0.0, due - self.now)):
             delay_s = self.now - due
             load = os.getloadavg()[0]
-            overloaded = load > cores and self.now - last_report >= CROWDED_EVERY_S
-            if (delay_s > BUSY_S or overloaded) and self._log is not None:
+            overloaded = load > cores and self.now - last_report >= LOAD_REPORT_INTERVAL_S
+            if (delay_s > MAX_WAKE_DELAY_S or overloaded) and self._log is not None:
                 last_report = self.now
                 answer = {"late_s": round(delay_s, 3), "load": round(load, 1), "cores": cores}
                 try:
-                    self._log.append(Sample("observer", "observer", due, self.now, "answered", answer))
+                    self._log.append(ProbeSample("observer", "observer", due, self.now, "answered", answer))
                 except ValueError:  # the log was closed
                     return
-            due = self.now + BUSY_S
+            due = self.now + MAX_WAKE_DELAY_S
 
-    def _ask(self, probe: Probe) -> Sample:
+    def _run_probe(self, probe: Probe) -> ProbeSample:
         sent = self.now
-        outcome: Outcome = "answered"
+        outcome: ProbeOutcome = "answered"
         answer = {}
         error = ""
         try:
             answer = dict(probe.ask())
-        except Silent as reason:
+        except NoResponseError as reason:
             outcome, error = "silent", str(reason)
-        except NoPath as reason:
+        except ProbePathError as reason:
             outcome, error = "no-path", str(reason)
-        except Refused as reason:
+        except ProbeRefusedError as reason:
             outcome, error, answer = "refused", str(reason), reason.answer
         except Exception as reason:  # a bug in a probe must not stop the watch
             outcome, error = "refused", f"{type(reason).__name__}: {reason}"
-        return Sample(probe.kind, probe.component, sent, self.now, outcome, answer, error)
+        return ProbeSample(probe.kind, probe.component, sent, self.now, outcome, answer, error)

@@ -9,29 +9,34 @@ from itertools import dropwhile, groupby
 from statistics import median
 
 from meshlab.incident.collect.observe import readings
-from meshlab.incident.collect.observe.pieces import Mark, answered_marks
-from meshlab.incident.collect.observe.samples import Sample, Samples
+from meshlab.incident.collect.observe.pieces import ProbeMark, build_marks
+from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.model import State, Topology
-from meshlab.simulate.run.parts import SLOW_S, Part
+from meshlab.simulate.run.parts import DEGRADED_LATENCY_S, ClusterPart
 
-Told = Iterator[tuple[Part, list[Mark[State]]]]
+PartMarks = Iterator[tuple[ClusterPart, list[ProbeMark[State]]]]
 
-WAITED_S = 1.8
+TIMEOUT_THRESHOLD_S = 1.8
 """A request that fails sooner was refused, because the shortest probe timeout is two seconds."""
-TOGETHER = 5
+SLOW_PATH_WINDOW = 5
 """Consecutive slow responses that indicate a slow path. A busy machine causes only isolated ones."""
-AGAIN = 3
+MIN_LARGE_PACKET_LOSSES = 3
 """Consecutive lost large requests that indicate a low MTU. Random packet loss causes only isolated ones."""
-_PODS = {"sealed": State.SEALED, "fresh": State.SEALED, "gone": State.DOWN, "silent": State.UNREACHABLE}
+_VAULT_POD_STATES = {
+    "sealed": State.SEALED,
+    "fresh": State.SEALED,
+    "gone": State.DOWN,
+    "silent": State.UNREACHABLE,
+}
 
 
-def part_marks(
-    samples: Samples,
+def build_part_marks(
+    samples: WatchSamples,
     topology: Topology,
-    members: Mapping[str, Sequence[Mark[readings.EtcdAnswer]]],
-    names: Mapping[str, str],
-    silent: Callable[[str, float], bool],
-) -> Told:
+    members: Mapping[str, Sequence[ProbeMark[readings.EtcdMemberReport]]],
+    member_names: Mapping[str, str],
+    is_unresponsive: Callable[[str, float], bool],
+) -> PartMarks:
     """Yield each part with its observed states. Parts of an unresponsive machine have an unknown state.
 
     Parameters
@@ -43,99 +48,116 @@ def part_marks(
     is_unresponsive
         Returns whether a machine was unresponsive at a time.
     """
-    machine_parts = (*_members(members), *_servers(samples), *_machines(samples), *_ways(samples, topology))
+    machine_parts = (
+        *_evaluate_etcd_members(members),
+        *_evaluate_servers(samples),
+        *_evaluate_kubelets_and_boots(samples),
+        *_evaluate_network_paths(samples, topology),
+    )
     for part, marks in (
         *machine_parts,
-        *disks_of(samples, topology),
-        *widths(samples),
-        *_tunnels(samples, topology),
+        *evaluate_disks(samples, topology),
+        *evaluate_mtu(samples),
+        *_evaluate_tunnels(samples, topology),
     ):
-        yield part, [_unless_silent(mark, part, silent) for mark in marks]
-    yield from _lists(samples, names)
-    yield from _nodes(samples, topology)
+        yield part, [_clear_if_unresponsive(mark, part, is_unresponsive) for mark in marks]
+    yield from _evaluate_membership(samples, member_names)
+    yield from _evaluate_nodes(samples, topology)
 
 
-def _unless_silent(mark: Mark[State], part: Part, silent: Callable[[str, float], bool]) -> Mark[State]:
+def _clear_if_unresponsive(
+    mark: ProbeMark[State], part: ClusterPart, is_unresponsive: Callable[[str, float], bool]
+) -> ProbeMark[State]:
     times = (mark.sample.sent, mark.sample.got)
-    unresponsive = any(silent(name, time) for name in part.machines for time in times)
+    unresponsive = any(is_unresponsive(name, time) for name in part.machines for time in times)
     return replace(mark, value=None) if unresponsive else mark
 
 
-def _said(told: Iterable[tuple[Sample, State, str]]) -> list[Mark[State]]:
+def _build_marks(reports: Iterable[tuple[ProbeSample, State, str]]) -> list[ProbeMark[State]]:
     return [
-        Mark(sample.sent, sample.got, state, sample, "" if state is State.UP else reason)
-        for sample, state, reason in told
+        ProbeMark(sample.sent, sample.got, state, sample, "" if state is State.UP else reason)
+        for sample, state, reason in reports
     ]
 
 
-def _members(members: Mapping[str, Sequence[Mark[readings.EtcdAnswer]]]) -> Told:
+def _evaluate_etcd_members(
+    members: Mapping[str, Sequence[ProbeMark[readings.EtcdMemberReport]]],
+) -> PartMarks:
     for name, marks in members.items():
         yield (
-            Part.of("etcd", name),
-            [Mark(mark.first, mark.last, _member(mark), mark.sample, mark.why) for mark in marks],
+            ClusterPart.create("etcd", name),
+            [
+                ProbeMark(mark.first, mark.last, _classify_etcd_member(mark), mark.sample, mark.reason)
+                for mark in marks
+            ],
         )
 
 
-def _member(mark: Mark[readings.EtcdAnswer]) -> State | None:
+def _classify_etcd_member(mark: ProbeMark[readings.EtcdMemberReport]) -> State | None:
     if mark.value is None:
         return None
-    if mark.value == readings.SILENT:
-        return State.UNREACHABLE if mark.sample.latency > WAITED_S else State.DOWN
+    if mark.value == readings.NO_RESPONSE:
+        return State.UNREACHABLE if mark.sample.latency > TIMEOUT_THRESHOLD_S else State.DOWN
     if not mark.value.leader:
         return State.NO_LEADER
-    return State.DEGRADED if mark.value.stands else State.UP
+    return State.DEGRADED if mark.value.stalled else State.UP
 
 
-def _servers(samples: Samples) -> Told:
-    for name, history in samples.of("vault").items():
-        marks = readings.vault_marks(history)
-        states = (_PODS.get(mark.value, State.UP) if mark.value else None for mark in marks)
+def _evaluate_servers(samples: WatchSamples) -> PartMarks:
+    for name, history in samples.group_by_component("vault").items():
+        marks = readings.build_vault_marks(history)
+        states = (_VAULT_POD_STATES.get(mark.value, State.UP) if mark.value else None for mark in marks)
         pairs = zip(marks, states, strict=True)
         yield (
-            Part.of("vault", name),
-            [Mark(mark.first, mark.last, state, mark.sample, mark.why) for mark, state in pairs],
+            ClusterPart.create("vault", name),
+            [ProbeMark(mark.first, mark.last, state, mark.sample, mark.reason) for mark, state in pairs],
         )
-    for name, history in samples.of("api-server").items():
-        yield Part.of("api", name), answered_marks(history, _server)
+    for name, history in samples.group_by_component("api-server").items():
+        yield ClusterPart.create("api", name), build_marks(history, _classify_api_server)
 
 
-def _server(sample: Sample) -> tuple[State | None, str]:
+def _classify_api_server(sample: ProbeSample) -> tuple[State | None, str]:
     if sample.answered:
         return (State.UP, "") if sample.answer.get("ready") else (State.DEGRADED, "it is not ready")
-    return State.DEGRADED if sample.latency > WAITED_S else State.DOWN, sample.error
+    return State.DEGRADED if sample.latency > TIMEOUT_THRESHOLD_S else State.DOWN, sample.error
 
 
-def _machines(samples: Samples) -> Told:
-    for name, history in samples.of("machine").items():
+def _evaluate_kubelets_and_boots(samples: WatchSamples) -> PartMarks:
+    for name, history in samples.group_by_component("machine").items():
         answered = [sample for sample in history if sample.answered]
         running = (sample for sample in answered if sample.answer.get("stage") == "running")
-        kubelet_reports = ((sample, "kubelet" in readings.services_away(sample)) for sample in running)
+        kubelet_reports = ((sample, "kubelet" in readings.find_down_services(sample)) for sample in running)
         yield (
-            Part.of("kubelet", name),
-            _said((sample, _unless(is_down), "reported by Talos") for sample, is_down in kubelet_reports),
+            ClusterPart.create("kubelet", name),
+            _build_marks(
+                (sample, _choose_state(is_down), "reported by Talos") for sample, is_down in kubelet_reports
+            ),
         )
         with_boot_id = [sample for sample in answered if sample.answer.get("boot_id")]
         first_boot_id = with_boot_id[0].answer["boot_id"] if with_boot_id else ""
         boots = (
-            (sample, _unless(sample.answer["boot_id"] != first_boot_id, State.BOOTING))
+            (sample, _choose_state(sample.answer["boot_id"] != first_boot_id, State.BOOTING))
             for sample in with_boot_id
         )
-        yield Part.of("boot", name), _said((sample, state, "its boot ID changed") for sample, state in boots)
+        yield (
+            ClusterPart.create("boot", name),
+            _build_marks((sample, state, "its boot ID changed") for sample, state in boots),
+        )
 
 
-def _unless(amiss: bool, state: State = State.DOWN) -> State:
-    return state if amiss else State.UP
+def _choose_state(failed: bool, failed_state: State = State.DOWN) -> State:
+    return failed_state if failed else State.UP
 
 
-def _lists(samples: Samples, names: Mapping[str, str]) -> Told:
+def _evaluate_membership(samples: WatchSamples, member_names: Mapping[str, str]) -> PartMarks:
     """Yield each member's role in the leader's member list. A list stays valid until that leader's next one."""
-    reports: dict[str, list[tuple[Sample, State, str]]] = {name: [] for name in names.values()}
+    reports: dict[str, list[tuple[ProbeSample, State, str]]] = {name: [] for name in member_names.values()}
     latest_list = None
-    for sample in samples.of_etcd_leaders():
+    for sample in samples.select_etcd_leaders():
         latest_list = sample if "voters" in sample.answer else latest_list
         if latest_list is not None and latest_list.component == sample.component:
             voters, learners = (
-                {names.get(str(id)) for id in latest_list.answer.get(key, ())}
+                {member_names.get(str(id)) for id in latest_list.answer.get(key, ())}
                 for key in ("voters", "learners")
             )
             for name, member_reports in reports.items():
@@ -148,58 +170,63 @@ def _lists(samples: Samples, names: Mapping[str, str]) -> Told:
                 reason = "it is a learner" if name in learners else "the leader does not list it"
                 member_reports.append((replace(sample, line=latest_list.line), state, reason))
     for name, member_reports in reports.items():
-        yield Part.of("member", name), _said(member_reports)
+        yield ClusterPart.create("member", name), _build_marks(member_reports)
 
 
-def _nodes(samples: Samples, topology: Topology) -> Told:
-    node_lists = [sample for history in samples.of("nodes").values() for sample in history if sample.answered]
+def _evaluate_nodes(samples: WatchSamples, topology: Topology) -> PartMarks:
+    node_lists = [
+        sample
+        for history in samples.group_by_component("nodes").values()
+        for sample in history
+        if sample.answered
+    ]
     node_name_sets = [{*map(str, sample.answer.get("nodes", ()))} for sample in node_lists]
     known = {machine.name for machine in topology.machines}
     if not any(known & node_names for node_names in node_name_sets):
         return  # this cluster does not name its Nodes after the machines
     for name in sorted(known):
-        states = (_unless(name not in node_names) for node_names in node_name_sets)
+        states = (_choose_state(name not in node_names) for node_names in node_name_sets)
         reason = "the API does not list it"
         yield (
-            Part.of("node", name),
-            _said((sample, state, reason) for sample, state in zip(node_lists, states, strict=True)),
+            ClusterPart.create("node", name),
+            _build_marks((sample, state, reason) for sample, state in zip(node_lists, states, strict=True)),
         )
 
 
-def _ways(samples: Samples, topology: Topology) -> Told:
+def _evaluate_network_paths(samples: WatchSamples, topology: Topology) -> PartMarks:
     """Detect slow paths: a machine's pods respond more slowly than at first, and API load does not explain it."""
-    chains = samples.of("chain")
-    api_latencies = _own_waits(samples, topology)
+    chains = samples.group_by_component("chain")
+    api_latencies = _collect_control_plane_latencies(samples, topology)
     for chain in (workload for workload in topology.workloads if workload.machines):
         history = [
             sample for sample in chains.get(chain.name, ()) if sample.answered and "waited_s" in sample.answer
         ]
-        windows = [history[n : n + TOGETHER] for n in range(len(history) - TOGETHER + 1)]
+        windows = [history[n : n + SLOW_PATH_WINDOW] for n in range(len(history) - SLOW_PATH_WINDOW + 1)]
         min_latencies = [min(float(sample.answer["waited_s"]) for sample in window) for window in windows]
-        baseline_s = min(min_latencies[: 2 * TOGETHER], default=0.0)
+        baseline_s = min(min_latencies[: 2 * SLOW_PATH_WINDOW], default=0.0)
         reports = []
         for window, latency_s in zip(windows, min_latencies, strict=True):
             concurrent = api_latencies[
                 bisect_left(api_latencies, (window[0].sent,)) : bisect_left(api_latencies, (window[-1].got,))
             ]
             api_delay_s = 3 * median(latency for _, latency in concurrent) if concurrent else 0.0
-            if latency_s < baseline_s + 2 * SLOW_S or latency_s > baseline_s + api_delay_s:
-                state = _unless(latency_s >= baseline_s + 2 * SLOW_S, State.DEGRADED)
+            if latency_s < baseline_s + 2 * DEGRADED_LATENCY_S or latency_s > baseline_s + api_delay_s:
+                state = _choose_state(latency_s >= baseline_s + 2 * DEGRADED_LATENCY_S, State.DEGRADED)
                 reports.append((window[-1], state, "answers are late"))
         # The first requests are slow because they open connections.
         connected = dropwhile(lambda report: report[1] is not State.UP, reports)
-        yield Part.of("way", chain.machines[0]), _said(connected)
+        yield ClusterPart.create("way", chain.machines[0]), _build_marks(connected)
 
 
-def _own_waits(samples: Samples, topology: Topology) -> list[tuple[float, float]]:
+def _collect_control_plane_latencies(samples: WatchSamples, topology: Topology) -> list[tuple[float, float]]:
     """Return the (response time, latency) of probes that stay within the control plane.
 
     Individual API servers cannot be probed through Omni. In that case, use the latency of Vault pods on
     control-plane nodes, less its minimum.
     """
-    if latencies := sorted((sample.got, sample.latency) for sample in samples.answers("api-server")):
+    if latencies := sorted((sample.got, sample.latency) for sample in samples.select_answered("api-server")):
         return latencies
-    vaults = samples.of("vault")
+    vaults = samples.group_by_component("vault")
     pods = [
         sample
         for machine in topology.control_plane
@@ -210,24 +237,25 @@ def _own_waits(samples: Samples, topology: Topology) -> list[tuple[float, float]
     return sorted((sample.got, sample.latency - min_latency) for sample in pods)
 
 
-def widths(samples: Samples) -> Told:
+def evaluate_mtu(samples: WatchSamples) -> PartMarks:
     """Detect machines that repeatedly lose large requests while small ones succeed."""
-    for name, history in samples.of("width").items():
-        marks: list[Mark[State]] = []
+    for name, history in samples.group_by_component("width").items():
+        marks: list[ProbeMark[State]] = []
         for large, group in groupby(history, key=lambda sample: sample.answer.get("large")):
             run = list(group)
-            if large or (large is not None and len(run) >= AGAIN):
-                marks += _said(
-                    (sample, _unless(not large), "small requests succeed, large ones fail") for sample in run
+            if large or (large is not None and len(run) >= MIN_LARGE_PACKET_LOSSES):
+                marks += _build_marks(
+                    (sample, _choose_state(not large), "small requests succeed, large ones fail")
+                    for sample in run
                 )
             else:
-                marks += (Mark(sample.sent, sample.got, None, sample) for sample in run)
-        yield Part.of("width", name), marks
+                marks += (ProbeMark(sample.sent, sample.got, None, sample) for sample in run)
+        yield ClusterPart.create("width", name), marks
 
 
-def disks_of(samples: Samples, topology: Topology) -> Told:
+def evaluate_disks(samples: WatchSamples, topology: Topology) -> PartMarks:
     """Detect data disks from the spec that a machine no longer lists. Other disks are ignored."""
-    for name, history in samples.of("disks").items():
+    for name, history in samples.group_by_component("disks").items():
         disks = topology.machine(name).disks if name in topology else ()
         planned = {disk.name for disk in disks if not disk.system}
         seen = set[str]()
@@ -239,33 +267,35 @@ def disks_of(samples: Samples, topology: Topology) -> Told:
                 reports.append(
                     (
                         sample,
-                        _unless(present != seen),
+                        _choose_state(present != seen),
                         f"Talos no longer lists {', '.join(sorted(seen - present))}",
                     )
                 )
-        yield Part.of("disk", name), _said(reports)
+        yield ClusterPart.create("disk", name), _build_marks(reports)
 
 
-def _tunnels(samples: Samples, topology: Topology) -> Told:
+def _evaluate_tunnels(samples: WatchSamples, topology: Topology) -> PartMarks:
     """Yield the state of each tunnel. It is down if either end reports it as down."""
-    for pair, reports in tunnels_down(samples, topology).items():
+    for pair, reports in collect_tunnel_reports(samples, topology).items():
         yield (
-            Part.of("tunnel", *pair),
-            _said((sample, _unless(down), "its peer is down") for sample, down in reports),
+            ClusterPart.create("tunnel", *pair),
+            _build_marks((sample, _choose_state(down), "its peer is down") for sample, down in reports),
         )
 
 
-def tunnels_down(
-    samples: Samples, topology: Topology, silent: Callable[[float], Iterable[str]] = lambda _: ()
-) -> dict[tuple[str, ...], list[tuple[Sample, bool]]]:
+def collect_tunnel_reports(
+    samples: WatchSamples,
+    topology: Topology,
+    unresponsive_at: Callable[[float], Iterable[str]] = lambda _: (),
+) -> dict[tuple[str, ...], list[tuple[ProbeSample, bool]]]:
     """Return for each machine pair whether either end reports the tunnel as down. Ignore unresponsive peers."""
     down: dict[tuple[str, str], bool] = {}
-    reports: dict[tuple[str, ...], list[tuple[Sample, bool]]] = {}
-    for sample in samples.answers("mesh"):
+    reports: dict[tuple[str, ...], list[tuple[ProbeSample, bool]]] = {}
+    for sample in samples.select_answered("mesh"):
         machine = sample.component
         for peer, state in sample.answer.get("peers", {}).items():
             if peer in topology and peer != machine:
-                down[machine, peer] = state == "down" and peer not in silent(sample.got)
+                down[machine, peer] = state == "down" and peer not in unresponsive_at(sample.got)
                 either = down[machine, peer] or down.get((peer, machine), False)
                 reports.setdefault(tuple(sorted((machine, peer))), []).append((sample, either))
     return reports

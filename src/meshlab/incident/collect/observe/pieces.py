@@ -7,87 +7,89 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Generic, TypeVar
 
-from meshlab.incident.collect.observe.samples import Sample
+from meshlab.incident.collect.observe.samples import ProbeSample
 
 V = TypeVar("V")
 W = TypeVar("W")
 
 
 @dataclass(frozen=True)
-class Mark(Generic[V]):
+class ProbeMark(Generic[V]):
     """A value that one sample shows from `first` to `last`, in seconds. None means unknown."""
 
     first: float
     last: float
     value: V | None
-    sample: Sample
-    why: str = ""
+    sample: ProbeSample
+    reason: str = ""
 
 
 @dataclass(frozen=True)
-class Piece(Generic[V]):
+class ObservedSegment(Generic[V]):
     """A value that held from `start` to `end`. `uncertainty` is the error of `start`, in seconds either way."""
 
     start: float
     end: float
     value: V
     uncertainty: float
-    samples: tuple[Sample, ...]
-    why: str = ""
+    samples: tuple[ProbeSample, ...]
+    reason: str = ""
 
 
-def answered_marks(
-    samples: Sequence[Sample], value: Callable[[Sample], tuple[V | None, str]]
-) -> list[Mark[V]]:
+def build_marks(
+    samples: Sequence[ProbeSample], classify: Callable[[ProbeSample], tuple[V | None, str]]
+) -> list[ProbeMark[V]]:
     """Return one mark per sample, spanning the time from request to response.
 
     An unanswered probe's mark ends one second before its timeout. A recovered target would answer the pending
     request, but TCP first retransmits a lost connection attempt after one second. A "no-path" sample has no
     value.
     """
-    marks: list[Mark[V]] = []
+    marks: list[ProbeMark[V]] = []
     for sample in samples:
-        state, reason = (None, "") if sample.outcome == "no-path" else value(sample)
+        state, reason = (None, "") if sample.outcome == "no-path" else classify(sample)
         last = max(sample.sent, sample.got - 1.0) if sample.outcome == "silent" else sample.got
-        marks.append(Mark(sample.sent, last, state, sample, reason))
+        marks.append(ProbeMark(sample.sent, last, state, sample, reason))
     return marks
 
 
-def pieces(marks: Sequence[Mark[V]], *, stale: float, end: float) -> list[Piece[V]]:
+def build_segments(
+    marks: Sequence[ProbeMark[V]], *, max_gap_s: float, end: float
+) -> list[ObservedSegment[V]]:
     """Merge runs of equal marks into segments, placing each change midway between two marks.
 
     Unknown values and gaps longer than `max_gap_s` produce no segment. The first segment extends to zero, and
     the last to `end`, if they are within `max_gap_s` of those times.
     """
-    segments: list[Piece[V]] = []
+    segments: list[ObservedSegment[V]] = []
     start = 0.0
     uncertainty = 0.0
-    run: list[Mark[V]] = []
+    run: list[ProbeMark[V]] = []
 
-    def close(at: float) -> None:
-        at = min(at, end)  # the last responses may arrive after the watch ends
-        if run and run[0].value is not None and at > start:
+    def close(close_time: float) -> None:
+        close_time = min(close_time, end)  # the last responses may arrive after the watch ends
+        if run and run[0].value is not None and close_time > start:
             segments.append(
-                Piece(
+                ObservedSegment(
                     start,
-                    at,
+                    close_time,
                     run[0].value,
                     uncertainty,
                     tuple(dict.fromkeys((run[0].sample, run[-1].sample))),
-                    run[0].why,
+                    run[0].reason,
                 )
             )
 
     for mark in marks:
         if not run:
-            start = 0.0 if mark.first <= stale else mark.first
+            start = 0.0 if mark.first <= max_gap_s else mark.first
             uncertainty = 0.0
         else:
             previous = run[-1]
-            if mark.first - previous.last > stale:  # no samples in between
-                close(min(previous.last + stale / 2, mark.first))
+            if mark.first - previous.last > max_gap_s:  # no samples in between
+                close(min(previous.last + max_gap_s / 2, mark.first))
                 start = mark.first
-                uncertainty = stale / 2
+                uncertainty = max_gap_s / 2
                 run = []
             elif mark.value != previous.value:
                 middle = max((previous.last + mark.first) / 2, start)
@@ -95,22 +97,22 @@ def pieces(marks: Sequence[Mark[V]], *, stale: float, end: float) -> list[Piece[
                 start, uncertainty, run = middle, max(0.0, (mark.first - previous.last) / 2), []
         run.append(mark)
     if run:
-        close(end if end - run[-1].last <= stale else run[-1].last)
+        close(end if end - run[-1].last <= max_gap_s else run[-1].last)
     return segments
 
 
-def at(found: Sequence[Piece[V]], time: float) -> Piece[V] | None:
+def find_segment_at(segments: Sequence[ObservedSegment[V]], time: float) -> ObservedSegment[V] | None:
     """Return the segment that contains `time`, if any."""
-    for segment in found:
+    for segment in segments:
         if segment.start <= time < segment.end:
             return segment
     return None
 
 
-def fuse(
-    sources: Mapping[str, Sequence[Piece[V]]],
-    judge: Callable[[float, Mapping[str, Piece[V] | None]], tuple[W | None, str]],
-) -> list[Piece[W]]:
+def combine_segments(
+    sources: Mapping[str, Sequence[ObservedSegment[V]]],
+    evaluate: Callable[[float, Mapping[str, ObservedSegment[V] | None]], tuple[W | None, str]],
+) -> list[ObservedSegment[W]]:
     """Combine several sources into one list of segments, split wherever any source changes.
 
     `evaluate` receives a period's midpoint and each source's segment at that time, or None. It returns a value
@@ -122,33 +124,35 @@ def fuse(
             edges[segment.start] = max(edges.get(segment.start, 0.0), segment.uncertainty)
             edges.setdefault(segment.end, 0.0)
     boundaries = sorted(edges)
-    fused: list[Piece[W]] = []
+    fused: list[ObservedSegment[W]] = []
     for start, end in pairwise(boundaries):
         middle = (start + end) / 2
-        current = {name: at(segments, middle) for name, segments in sources.items()}
-        value, reason = judge(middle, current)
+        current = {name: find_segment_at(segments, middle) for name, segments in sources.items()}
+        value, reason = evaluate(middle, current)
         if value is None:
             continue
         changed = [segment for segment in current.values() if segment and segment.start == start]
         supporting = changed or [segment for segment in current.values() if segment]
         evidence = tuple(dict.fromkeys(segment.samples[0] for segment in supporting))
         last = fused[-1] if fused else None
-        if last and (last.value, last.why, last.end) == (value, reason, start):
+        if last and (last.value, last.reason, last.end) == (value, reason, start):
             fused[-1] = replace(last, end=end)
         else:
-            fused.append(Piece(start, end, value, edges[start], evidence, reason))
+            fused.append(ObservedSegment(start, end, value, edges[start], evidence, reason))
     return fused
 
 
-def without_blips(found: Iterable[Piece[V]], shorter_than: float) -> list[Piece[V]]:
+def merge_short_segments(
+    segments: Iterable[ObservedSegment[V]], shorter_than: float
+) -> list[ObservedSegment[V]]:
     """Merge short or unchanged segments into the adjacent previous segment.
 
     Sources are probed at different times, so they can appear to disagree briefly.
     """
-    merged: list[Piece[V]] = []
-    for segment in found:
+    merged: list[ObservedSegment[V]] = []
+    for segment in segments:
         adjacent = bool(merged) and merged[-1].end == segment.start
-        same = adjacent and (merged[-1].value, merged[-1].why) == (segment.value, segment.why)
+        same = adjacent and (merged[-1].value, merged[-1].reason) == (segment.value, segment.reason)
         if same or (adjacent and segment.end - segment.start <= shorter_than):
             merged[-1] = replace(merged[-1], end=segment.end)
         else:

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 
-class Silent(Exception):
+class NoResponseError(Exception):
     """The request timed out or the connection failed."""
 
 
-class Refused(Exception):
+class ProbeRefusedError(Exception):
     """The target returned an error. `answer` holds the details."""
 
     def __init__(self, message: str, answer: Mapping[str, Any] | None = None) -> None:
@@ -19,7 +19,7 @@ class Refused(Exception):
         self.answer = dict(answer or {})
 
 
-class NoPath(Exception):
+class ProbePathError(Exception):
     """The path to the target is unavailable, so the target's state is unknown."""
 
 
@@ -50,7 +50,7 @@ class CallProbe:
 
 
 # The main response fields of each probe kind.
-ANSWERS = {
+RESPONSE_FIELDS = {
     "machine": "stage: str, ready: bool, boot_id: str, unmet: [str]",
     "etcd": "member_id: str, leader: str, term: int, index: int, applied: int, learner: bool, errors: [str]",
     "kubernetes-api": "endpoint: str (who took the write)",

@@ -8,31 +8,31 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Literal
 
-from meshlab.incident.collect.observe.pieces import Mark, answered_marks
-from meshlab.incident.collect.observe.samples import Sample
+from meshlab.incident.collect.observe.pieces import ProbeMark, build_marks
+from meshlab.incident.collect.observe.samples import ProbeSample
 from meshlab.model import State
 
-PATIENCE_S = 1.0
+SLOW_WRITE_S = 1.0
 """A write that takes longer counts as slow. A shorter probe interval lowers this threshold."""
 
-STILL_S = 3.0
+ETCD_STALL_S = 3.0
 """An etcd member is stalled if only its peers' logs grow for this long."""
 
-_BOOTING = frozenset({"booting", "installing", "maintenance", "rebooting", "upgrading", "resetting"})
+_BOOTING_STAGES = frozenset({"booting", "installing", "maintenance", "rebooting", "upgrading", "resetting"})
 
 
-def machine_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
+def build_machine_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[State]]:
     """Derive machine states from Talos stages. Without a response, an observer can only report `unreachable`."""
-    return answered_marks(samples, _machine)
+    return build_marks(samples, _classify_machine)
 
 
-def _machine(sample: Sample) -> tuple[State | None, str]:
+def _classify_machine(sample: ProbeSample) -> tuple[State | None, str]:
     if sample.outcome == "silent":
         return State.UNREACHABLE, f"its Talos API is silent ({sample.error or 'no answer'})"
     if sample.outcome == "refused":
         return State.DEGRADED, f"its Talos API answers with an error: {sample.error}"
     stage = str(sample.answer.get("stage", ""))
-    if stage in _BOOTING:
+    if stage in _BOOTING_STAGES:
         return State.BOOTING, f"Talos stage {stage}"
     if stage == "shutting down":
         return State.DOWN, "Talos stage shutting down"
@@ -43,7 +43,7 @@ def _machine(sample: Sample) -> tuple[State | None, str]:
     )
 
 
-def services_away(sample: Sample) -> frozenset[str]:
+def find_down_services(sample: ProbeSample) -> frozenset[str]:
     """Return which of etcd and the kubelet a running machine reports as down.
 
     An unhealthy etcd does not count, because it may only have lost its peers. The kubelet's health check is local.
@@ -58,7 +58,7 @@ def services_away(sample: Sample) -> frozenset[str]:
 
 
 @dataclass(frozen=True)
-class EtcdAnswer:
+class EtcdMemberReport:
     """The status reported by one etcd member. IDs are hexadecimal.
 
     Attributes
@@ -76,48 +76,52 @@ class EtcdAnswer:
     member: str
     leader: str
     term: int
-    moving: bool
+    advancing: bool
     learner: bool = False
-    stands: bool = False
+    stalled: bool = False
     full: bool = False
-    strangers: int = 0
+    unknown_voters: int = 0
 
 
-SILENT = EtcdAnswer("", "", 0, False)
+NO_RESPONSE = EtcdMemberReport("", "", 0, False)
 
 
-def is_full(sample: Sample) -> bool:
+def has_nospace_alarm(sample: ProbeSample) -> bool:
     """Return whether a member reports NOSPACE, which etcd formats as ``memberID:1 alarm:NOSPACE``."""
     return any("alarm:NOSPACE" in str(error).split() for error in sample.answer.get("errors", ()))
 
 
-def growth(samples: Sequence[Sample]) -> list[float]:
+def find_log_growth_times(samples: Sequence[ProbeSample]) -> list[float]:
     """Return the times, in seconds, at which a member reported a higher Raft index than before."""
     indices = [(sample.got, int(sample.answer.get("index", 0))) for sample in samples if sample.answered]
     return [time for (_, previous), (time, current) in pairwise(indices) if current > previous]
 
 
-def standing(samples: Sequence[Sample], others: Sequence[float]) -> list[bool]:
+def detect_stalls(samples: Sequence[ProbeSample], peer_growth_times: Sequence[float]) -> list[bool]:
     """Return for each sample whether only the peers' logs have grown for `ETCD_STALL_S`.
 
     `peer_growth_times` must be sorted and in seconds.
     """
-    growth_times = [0.0, *growth(samples)]
+    growth_times = [0.0, *find_log_growth_times(samples)]
     stalled = []
     for sample in samples:
         since = growth_times[bisect_right(growth_times, sample.got) - 1]
-        first = bisect_right(others, since)
-        last = bisect_right(others, sample.got) - 1
-        stalled.append(sample.answered and first <= last and others[last] - others[first] >= STILL_S)
+        first = bisect_right(peer_growth_times, since)
+        last = bisect_right(peer_growth_times, sample.got) - 1
+        stalled.append(
+            sample.answered
+            and first <= last
+            and peer_growth_times[last] - peer_growth_times[first] >= ETCD_STALL_S
+        )
     return stalled
 
 
-def etcd_marks(
-    samples: Sequence[Sample],
-    heard: Sequence[float] = (),
-    others: Sequence[float] = (),
-    count_strangers: Callable[[Sequence[str]], int] = lambda _: 0,
-) -> list[Mark[EtcdAnswer]]:
+def build_etcd_marks(
+    samples: Sequence[ProbeSample],
+    leader_times: Sequence[float] = (),
+    peer_growth_times: Sequence[float] = (),
+    count_unknown: Callable[[Sequence[str]], int] = lambda _: 0,
+) -> list[ProbeMark[EtcdMemberReport]]:
     """Convert one member's samples to marks. Timeouts and errors become `NO_RESPONSE`.
 
     Parameters
@@ -130,7 +134,7 @@ def etcd_marks(
     count_unknown
         Returns how many of the given voter IDs match no machine.
     """
-    reports: list[EtcdAnswer | None] = []
+    reports: list[EtcdMemberReport | None] = []
     unknown_voters = 0
     previous_index: int | None = None
     second_last_sent = 0.0
@@ -139,45 +143,50 @@ def etcd_marks(
     for sample in samples:
         answer = sample.answer
         if not sample.answered:
-            reports.append(None if sample.outcome == "no-path" else SILENT)
+            reports.append(None if sample.outcome == "no-path" else NO_RESPONSE)
             progress.append((False, False))
             continue
         leader = str(answer.get("leader") or "")
-        unknown_voters = count_strangers(answer["voters"]) if "voters" in answer else unknown_voters
+        unknown_voters = count_unknown(answer["voters"]) if "voters" in answer else unknown_voters
         reports.append(
-            EtcdAnswer(
+            EtcdMemberReport(
                 str(answer.get("member_id", "")),
                 "" if leader == "0" else leader,
                 int(answer.get("term", 0)),
                 False,
                 bool(answer.get("learner", False)),
-                full=is_full(sample),
-                strangers=unknown_voters,
+                full=has_nospace_alarm(sample),
+                unknown_voters=unknown_voters,
             )
         )
         raft_index = int(answer.get("index", 0))
-        leader_responded = bisect_right(heard, sample.got) > bisect_left(heard, second_last_sent)
+        leader_responded = bisect_right(leader_times, sample.got) > bisect_left(
+            leader_times, second_last_sent
+        )
         progress.append((previous_index is not None and raft_index > previous_index, leader_responded))
         previous_index, second_last_sent, last_sent = raft_index, last_sent, sample.sent
-    stalled = standing(samples, others)
-    following: EtcdAnswer | None = None
+    stalled = detect_stalls(samples, peer_growth_times)
+    following: EtcdMemberReport | None = None
     for number in range(len(reports) - 1, -1, -1):
         report = reports[number]
-        if report is None or report == SILENT:
+        if report is None or report == NO_RESPONSE:
             continue
         advanced, leader_responded = progress[number]
         if leader_responded and following:
-            advanced = advanced and following.moving and following.term == report.term
-        following = reports[number] = replace(report, moving=advanced, stands=stalled[number])
+            advanced = advanced and following.advancing and following.term == report.term
+        following = reports[number] = replace(report, advancing=advanced, stalled=stalled[number])
     return [
         replace(mark, value=value)
-        for mark, value in zip(answered_marks(samples, lambda s: (SILENT, s.error)), reports, strict=True)
+        for mark, value in zip(build_marks(samples, lambda s: (NO_RESPONSE, s.error)), reports, strict=True)
     ]
 
 
-def write_marks(
-    samples: Sequence[Sample], *, patience_s: float = PATIENCE_S, busy: Sequence[Sample] = ()
-) -> list[Mark[State]]:
+def build_write_marks(
+    samples: Sequence[ProbeSample],
+    *,
+    slow_write_s: float = SLOW_WRITE_S,
+    overload_samples: Sequence[ProbeSample] = (),
+) -> list[ProbeMark[State]]:
     """Derive Kubernetes API states from write probes: `down` if a write fails, `degraded` if it is slow.
 
     Parameters
@@ -187,43 +196,45 @@ def write_marks(
     overload_samples
         Delays of the observing machine. Those that overlap a write raise its threshold.
     """
-    marks: list[Mark[State]] = []
+    marks: list[ProbeMark[State]] = []
     for sample in samples:
         if not sample.answered:
-            marks += answered_marks([sample], _failed_write)
-        elif sample.latency > patience_s + _own_delay(sample, busy):
+            marks += build_marks([sample], _classify_failed_write)
+        elif sample.latency > slow_write_s + _sum_observer_delays(sample, overload_samples):
             reason = f"a write waited {sample.latency:.2g} s for its answer"
-            marks.append(Mark(sample.sent, sample.got, State.DEGRADED, sample, reason))
-            marks.append(Mark(sample.got, sample.got, State.UP, sample, "writes are answered again"))
+            marks.append(ProbeMark(sample.sent, sample.got, State.DEGRADED, sample, reason))
+            marks.append(ProbeMark(sample.got, sample.got, State.UP, sample, "writes are answered again"))
         else:
-            marks.append(Mark(sample.sent, sample.got, State.UP, sample, "writes are answered"))
+            marks.append(ProbeMark(sample.sent, sample.got, State.UP, sample, "writes are answered"))
     return marks
 
 
-def _failed_write(sample: Sample) -> tuple[State, str]:
+def _classify_failed_write(sample: ProbeSample) -> tuple[State, str]:
     return State.DOWN, f"a write failed after {sample.latency:.2g} s: {sample.error or 'no answer'}"
 
 
-def _own_delay(sample: Sample, busy: Sequence[Sample]) -> float:
+def _sum_observer_delays(sample: ProbeSample, overload_samples: Sequence[ProbeSample]) -> float:
     """Return the observing machine's total delay during a request, in seconds."""
     return sum(
-        own_delay(overload) for overload in busy if overload.sent < sample.got and sample.sent < overload.got
+        get_observer_delay(overload)
+        for overload in overload_samples
+        if overload.sent < sample.got and sample.sent < overload.got
     )
 
 
-def own_delay(sample: Sample) -> float:
+def get_observer_delay(sample: ProbeSample) -> float:
     """Return the delay recorded in an overload sample, in seconds."""
     return float(sample.answer.get("late_s", 0.0))
 
 
-VaultAnswer = Literal["active", "standby", "sealed", "fresh", "silent", "gone"]
+VaultPodStatus = Literal["active", "standby", "sealed", "fresh", "silent", "gone"]
 """The state of a Vault pod. ``gone``: the pod does not exist, or nothing listens in it."""
 
 
-def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
+def build_vault_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[VaultPodStatus]]:
     """Derive a Vault pod's status from its health checks. It is unknown while the Kubernetes API is down."""
 
-    def classify(sample: Sample) -> tuple[VaultAnswer | None, str]:
+    def classify(sample: ProbeSample) -> tuple[VaultPodStatus | None, str]:
         if not sample.answered:
             return "silent" if sample.outcome == "silent" else "gone", sample.error
         if not sample.answer.get("initialized", True):
@@ -232,16 +243,16 @@ def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
             return "sealed", ""
         return "standby" if sample.answer.get("standby") else "active", ""
 
-    return answered_marks(samples, classify)
+    return build_marks(samples, classify)
 
 
-def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
+def build_chain_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[State]]:
     """Derive a blockchain node's states from its health checks and block height."""
-    marks: list[Mark[State]] = []
+    marks: list[ProbeMark[State]] = []
     height = None
     height_changed_at = 0.0
     stalled_s = 0.0
-    for mark in answered_marks(samples, _chain):
+    for mark in build_marks(samples, _classify_chain):
         answer = mark.sample.answer
         if mark.value in (None, State.UNREACHABLE):  # the height is unknown without a response
             marks.append(mark)
@@ -254,18 +265,18 @@ def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
                 height_changed_at = mark.sample.got
             height = answer["height"]
             stalled_s = mark.sample.sent - height_changed_at
-        if stalled_s > stands_after(float(answer.get("block_s", 0.0))):
-            mark = replace(mark, value=State.DEGRADED, why="it reports healthy but has no new block")
+        if stalled_s > compute_stall_threshold(float(answer.get("block_s", 0.0))):
+            mark = replace(mark, value=State.DEGRADED, reason="it reports healthy but has no new block")
         marks.append(mark)
     return marks
 
 
-def stands_after(block_s: float) -> float:
+def compute_stall_threshold(block_s: float) -> float:
     """Return the seconds without a block after which a chain is stalled: five block times, at least 8 s."""
     return max(8.0, 5 * block_s)
 
 
-def _chain(sample: Sample) -> tuple[State | None, str]:
+def _classify_chain(sample: ProbeSample) -> tuple[State | None, str]:
     if sample.outcome == "silent":
         return State.UNREACHABLE, f"its pod is unresponsive ({sample.error or 'no answer'})"
     if sample.outcome == "refused":
@@ -282,26 +293,26 @@ TOO_SLOW = "too_slow"
 """Marks an Omni sample taken while requests proxied by Omni were timing out."""
 
 
-def management_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
+def build_management_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[State]]:
     """Derive Omni's states as its clients see them."""
 
-    def classify(sample: Sample) -> tuple[State | None, str]:
+    def classify(sample: ProbeSample) -> tuple[State | None, str]:
         if TOO_SLOW in sample.answer:
             return State.DEGRADED, "Omni is so slow that machines cannot answer in time"
         if sample.answered and sample.answer.get("reachable", True):
             return State.UP, "Omni answers"
         return State.DOWN, f"Omni does not answer: {sample.error or 'no answer'}"
 
-    return answered_marks(samples, classify)
+    return build_marks(samples, classify)
 
 
-def mesh_marks(samples: Sequence[Sample]) -> list[Mark[tuple[tuple[str, str], ...]]]:
+def build_mesh_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[tuple[tuple[str, str], ...]]]:
     """Convert one machine's KubeSpan samples to marks of sorted (peer, state) pairs."""
 
-    def extract_peers(sample: Sample) -> tuple[tuple[tuple[str, str], ...] | None, str]:
+    def extract_peers(sample: ProbeSample) -> tuple[tuple[tuple[str, str], ...] | None, str]:
         if not sample.answered:
             return None, ""
         peers = sample.answer.get("peers", {})
         return tuple(sorted((str(name), str(state)) for name, state in peers.items())), ""
 
-    return answered_marks(samples, extract_peers)
+    return build_marks(samples, extract_peers)

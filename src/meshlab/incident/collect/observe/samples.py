@@ -13,9 +13,9 @@ from typing import IO, Any, Literal, get_args
 
 from meshlab.model import InputError
 from meshlab.model.formats import check_document
-from meshlab.model.parsing import json_lines
+from meshlab.model.parsing import read_json_lines
 
-Outcome = Literal["answered", "refused", "silent", "no-path"]
+ProbeOutcome = Literal["answered", "refused", "silent", "no-path"]
 """The outcome of a probe.
 
 - ``answered``: the probe succeeded.
@@ -28,7 +28,7 @@ FORMAT = "meshlab-samples-1"
 
 
 @dataclass(frozen=True)
-class Sample:
+class ProbeSample:
     """The result of one probe. `sent` and `got` are its start and end, in seconds since the watch began.
 
     `line` is its 1-based line in the samples file, or 0 if it has not been written.
@@ -38,7 +38,7 @@ class Sample:
     component: str
     sent: float
     got: float
-    outcome: Outcome
+    outcome: ProbeOutcome
     answer: Mapping[str, Any] = field(default_factory=dict, hash=False)
     error: str = ""
     line: int = 0
@@ -54,7 +54,7 @@ class Sample:
 
 
 @dataclass(frozen=True)
-class Samples:
+class WatchSamples:
     """All samples of one watch.
 
     Parameters
@@ -71,7 +71,7 @@ class Samples:
 
     epoch: float
     interval: float
-    items: tuple[Sample, ...]
+    items: tuple[ProbeSample, ...]
     source: str = "samples.jsonl"
     ended: float | None = None
     through_omni: bool = False
@@ -83,9 +83,9 @@ class Samples:
             return self.ended
         return max((sample.got for sample in self.items), default=0.0)
 
-    def of(self, probe: str) -> dict[str, list[Sample]]:
+    def group_by_component(self, probe: str) -> dict[str, list[ProbeSample]]:
         """Return the samples of one probe kind by component, in request order."""
-        by_component: dict[str, list[Sample]] = {}
+        by_component: dict[str, list[ProbeSample]] = {}
         for sample in self.items:
             if sample.probe == probe:
                 by_component.setdefault(sample.component, []).append(sample)
@@ -94,20 +94,25 @@ class Samples:
             for name in sorted(by_component)
         }
 
-    def answers(self, probe: str) -> list[Sample]:
+    def select_answered(self, probe: str) -> list[ProbeSample]:
         """Return one probe's answered samples of all components, in order of arrival."""
-        answered = (sample for history in self.of(probe).values() for sample in history if sample.answered)
+        answered = (
+            sample
+            for history in self.group_by_component(probe).values()
+            for sample in history
+            if sample.answered
+        )
         return sorted(answered, key=lambda sample: sample.got)
 
-    def of_etcd_leaders(self) -> list[Sample]:
+    def select_etcd_leaders(self) -> list[ProbeSample]:
         """Return the answers of etcd members that reported themselves as the leader, in order of arrival."""
         return [
             sample
-            for sample in self.answers("etcd")
+            for sample in self.select_answered("etcd")
             if sample.answer.get("leader") == sample.answer.get("member_id")
         ]
 
-    def evidence(self, sample: Sample) -> str:
+    def cite(self, sample: ProbeSample) -> str:
         """Return the location of a sample as ``file:line``."""
         return f"{self.source}:{sample.line}"
 
@@ -126,7 +131,7 @@ class SampleLog:
         header = {"format": FORMAT, "epoch": epoch, "interval_s": interval, "topology": topology}
         self._write({**header, "through_omni": through_omni})
 
-    def append(self, sample: Sample) -> Sample:
+    def append(self, sample: ProbeSample) -> ProbeSample:
         """Write a sample and return a copy with its line number."""
         row = {
             "probe": sample.probe,
@@ -166,13 +171,13 @@ class SampleLog:
         self.close()
 
 
-def is_of_samples(path: Path) -> bool:
+def is_samples_file(path: Path) -> bool:
     """Return whether a file starts with a samples header."""
     with path.open("rb") as file:
         return b"meshlab-samples-" in file.readline(200)
 
 
-def read_samples(path: Path, source: str = "") -> Samples:
+def read_samples(path: Path, source: str = "") -> WatchSamples:
     """Read a samples file, ignoring a last line truncated by a crash.
 
     Raises
@@ -180,7 +185,7 @@ def read_samples(path: Path, source: str = "") -> Samples:
     InputError
         The header is invalid or another line is malformed. The error includes the line number.
     """
-    rows = list(json_lines(path, "remove the line", torn=True))
+    rows = list(read_json_lines(path, "remove the line", allow_truncated=True))
     if rows:
         check_document("samples", rows[0][1], path)
     if not rows or rows[0][1].get("format") != FORMAT:
@@ -189,26 +194,26 @@ def read_samples(path: Path, source: str = "") -> Samples:
         )
     header = rows[0][1]
     try:
-        epoch, interval = _finite(header["epoch"]), _finite(header["interval_s"])
+        epoch, interval = _parse_finite(header["epoch"]), _parse_finite(header["interval_s"])
     except (KeyError, TypeError, ValueError) as error:
         raise InputError.single(path, f"no epoch or interval: {error!r}", "watch again", rows[0][0]) from None
     ended: float | None = None
-    items: list[Sample] = []
+    items: list[ProbeSample] = []
     for line, row in rows[1:]:
         try:
             if "ended_s" in row:
-                ended = _finite(row["ended_s"])
+                ended = _parse_finite(row["ended_s"])
             else:
-                items.append(_sample(row, line))
+                items.append(_parse_sample(row, line))
         except (KeyError, TypeError, ValueError) as error:
             raise InputError.single(path, f"not a sample: {error!r}", "remove the line", line) from error
-    return Samples(
+    return WatchSamples(
         epoch, interval, tuple(items), source or path.name, ended, header.get("through_omni") is True
     )
 
 
-def _sample(row: dict[str, Any], line: int) -> Sample:
-    if row["outcome"] not in get_args(Outcome):
+def _parse_sample(row: dict[str, Any], line: int) -> ProbeSample:
+    if row["outcome"] not in get_args(ProbeOutcome):
         raise ValueError(f"{row['outcome']!r} is not a valid outcome")
     answer = row.get("answer", {})
     if not isinstance(answer, dict):
@@ -216,12 +221,12 @@ def _sample(row: dict[str, Any], line: int) -> Sample:
     probe = str(row["probe"])
     component = str(row["component"])
     error = str(row.get("error", ""))
-    sent = _finite(row["sent_s"])
-    got = _finite(row["got_s"])
-    return Sample(probe, component, sent, got, row["outcome"], answer, error, line)
+    sent = _parse_finite(row["sent_s"])
+    got = _parse_finite(row["got_s"])
+    return ProbeSample(probe, component, sent, got, row["outcome"], answer, error, line)
 
 
-def _finite(value: Any) -> float:
+def _parse_finite(value: Any) -> float:
     number = float(value)
     if not math.isfinite(number):
         raise ValueError(f"{value!r} is not a finite number")

@@ -7,17 +7,23 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby, pairwise
 
-from meshlab.incident.detect.bursts import RowBurst, finding, overlapping
-from meshlab.incident.detect.chains.nodes import Node, called, component, machine, nodes
-from meshlab.incident.detect.formatting import at
-from meshlab.incident.detect.interface import Evidence, Finding
-from meshlab.incident.detect.values import whole
-from meshlab.incident.store.rows import Row
-from meshlab.model.units import duration
+from meshlab.incident.detect.bursts import RowBurst, build_finding, group_overlapping
+from meshlab.incident.detect.chains.nodes import (
+    ChainNodeKey,
+    describe_node,
+    get_host,
+    get_workload_name,
+    group_by_node,
+)
+from meshlab.incident.detect.formatting import format_time_suffix
+from meshlab.incident.detect.interface import Evidence, IncidentFinding
+from meshlab.incident.detect.values import get_int
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.units import humanize_duration
 
-STANDS_S = 300.0
+MIN_STALL_S = 300.0
 """All three chains produce a block at least every 12 s, so a height that lasts this long is a stall."""
-METRICS = {
+HEIGHT_METRICS = {
     "chain_head_block": "ethereum",
     "ethereum_blockchain_height": "ethereum",
     "nethermind_blocks": "ethereum",
@@ -27,54 +33,56 @@ METRICS = {
 """The height metrics of go-ethereum, Besu, Nethermind, beacon nodes and java-tron, with their chains."""
 
 
-def standing(evidence: Evidence) -> Iterator[Finding]:
+def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect nodes that report the same height for minutes.
 
     Nodes that stall because they reject a block are handled by `rejected_blocks`.
     """
-    for node, series in _heights(evidence).items():
-        stalls = (stall for heights in series for stall in _stalls(heights))
-        for simultaneous in overlapping(
+    for node, series in _collect_heights(evidence).items():
+        stalls = (stall for heights in series for stall in _find_stalls(heights))
+        for simultaneous in group_overlapping(
             stalls, lambda stall: (stall[0].time, stall[-1].time + stall[-1].took)
         ):
-            rows = max(simultaneous, key=_length)
-            text = f"{called(rows[0], node)} responds but is stuck at {rows[0].text}"
-            text += f"{at(rows[0], 'since')}, for at least {duration(round(_length(rows)))}"
-            head = max(whole(row, "head") for row in rows)
+            rows = max(simultaneous, key=_get_duration_s)
+            text = f"{describe_node(rows[0], node)} responds but is stuck at {rows[0].text}"
+            text += f"{format_time_suffix(rows[0], 'since')}, for at least {humanize_duration(round(_get_duration_s(rows)))}"
+            head = max(get_int(row, "head") for row in rows)
             text += f"; the network is at {head}" if head > int(rows[0].text.split()[1]) else ""
-            yield finding("chain-stands", component(evidence, node), text, rows, end=rows.open_end)
+            yield build_finding(
+                "chain-stands", get_workload_name(evidence, node), text, rows, end=rows.open_end
+            )
 
 
-def _stalls(seen: Sequence[Row]) -> list[RowBurst]:
+def _find_stalls(heights: Sequence[EvidenceRow]) -> list[RowBurst]:
     """Return the long periods at one height. The next height ends each."""
-    runs = [RowBurst(run) for _, run in groupby(seen, lambda row: row.text)]
+    runs = [RowBurst(run) for _, run in groupby(heights, lambda row: row.text)]
     for run, following in pairwise(runs):
         run.recovery = following[0]
-    return [run for run in runs if _length(run) >= STANDS_S]
+    return [run for run in runs if _get_duration_s(run) >= MIN_STALL_S]
 
 
-def _length(rows: RowBurst) -> float:
+def _get_duration_s(rows: RowBurst) -> float:
     return rows.seconds + rows[-1].took
 
 
-def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[Row]]]:
+def _collect_heights(evidence: Evidence) -> Mapping[ChainNodeKey, Sequence[Sequence[EvidenceRow]]]:
     """Return each program's and metric's heights as rows like ``block 7``, except for nodes that reject blocks."""
-    heights: dict[Node, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
-    for node, rows in nodes(
-        evidence, evidence.of("state", "chain-behind", "chain-stands", "bad-block")
+    heights: dict[ChainNodeKey, dict[str, list[EvidenceRow]]] = defaultdict(lambda: defaultdict(list))
+    for node, rows in group_by_node(
+        evidence, evidence.select("state", "chain-behind", "chain-stands", "bad-block")
     ).items():
         if any(row.kind == "bad-block" for row in rows):
             continue
         for row in rows:
             unit = "block" if row.keys.get("block") else "slot"
-            height = whole(row, unit)
+            height = get_int(row, unit)
             if height and row.dated:
                 heights[node][f"{row.actor} {unit}"].append(replace(row, text=f"{unit} {height}"))
-    for row in evidence.of("sample"):
+    for row in evidence.select("sample"):
         name = str(row.keys.get("metric", ""))
-        value = whole(row, "value")
-        if name in METRICS and row.dated and value and row.keys.get("low") == row.keys.get("high"):
-            node = Node(METRICS[name], machine(evidence, row))
+        value = get_int(row, "value")
+        if name in HEIGHT_METRICS and row.dated and value and row.keys.get("low") == row.keys.get("high"):
+            node = ChainNodeKey(HEIGHT_METRICS[name], get_host(evidence, row))
             unit = "slot" if "slot" in name else "block"
             heights[node][f"{name} {row.keys.get('target')}"].append(replace(row, text=f"{unit} {value}"))
     return {node: list(series.values()) for node, series in heights.items()}

@@ -12,50 +12,66 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
-from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, overlapping, subject
-from meshlab.incident.detect.formatting import at, between, counted, first, joined
-from meshlab.incident.detect.interface import Evidence, Finding, gap, moment
-from meshlab.incident.detect.values import values
-from meshlab.incident.store.rows import Row
+from meshlab.incident.detect.bursts import (
+    build_finding,
+    get_subject,
+    group_bursts,
+    group_concurrent,
+    group_overlapping,
+    merge_bursts,
+)
+from meshlab.incident.detect.formatting import (
+    format_count,
+    format_duration_range,
+    format_time_suffix,
+    join_names,
+    summarize_names,
+)
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_time_bounds, measure_gap
+from meshlab.incident.detect.values import collect_values
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 
-MOST_TOLD = 8
+MAX_LISTED_ELECTIONS = 8
 """A burst with more elections is reported as one finding."""
-NOTICED_S = 30.0
+LEADER_LOSS_WINDOW_S = 30.0
 """An election follows the loss of a leader within seconds, so an older loss is unrelated."""
 
-HANDED_S = 5.0
+TRANSFER_WINDOW_S = 5.0
 """A leadership transfer completes within one election timeout or is aborted."""
 
 
 @dataclass
-class Term:
+class LeaderTerm:
     """A Raft term that had a leader. `previous_leader` is empty if the logs do not name it."""
 
     number: int
     leader: str
-    since: Row
-    before: str = ""
-    rows: list[Row] = field(default_factory=list)
+    start_row: EvidenceRow
+    previous_leader: str = ""
+    rows: list[EvidenceRow] = field(default_factory=list)
 
 
-def terms(evidence: Evidence) -> list[Term]:
+def list_leader_terms(evidence: Evidence) -> list[LeaderTerm]:
     """Return the terms that had a leader, in ascending order."""
-    by_number: dict[int, Term] = {}
-    for row in evidence.of("election", "leader-known"):
+    by_number: dict[int, LeaderTerm] = {}
+    for row in evidence.select("election", "leader-known"):
         number = row.keys.get("term")
         leader = row.keys.get("leader", row.keys.get("member"))
         if row.actor != "etcd" or not row.dated or not isinstance(number, int) or not leader:
             continue
-        term = by_number.setdefault(number, Term(number, evidence.name(leader), row))
+        term = by_number.setdefault(number, LeaderTerm(number, evidence.resolve_name(leader), row))
         term.rows.append(row)
-        if (not _itself(row), row.time) < (not _itself(term.since), term.since.time):
-            term.since = row
+        if (not _is_logged_by_leader(row), row.time) < (
+            not _is_logged_by_leader(term.start_row),
+            term.start_row.time,
+        ):
+            term.start_row = row
         if row.keys.get("old"):
-            term.before = evidence.name(row.keys["old"])
-    for row in evidence.of("leader-lost"):
+            term.previous_leader = evidence.resolve_name(row.keys["old"])
+    for row in evidence.select("leader-lost"):
         if row.actor == "etcd" and row.keys.get("old"):
-            old = evidence.name(row.keys["old"])
+            old = evidence.resolve_name(row.keys["old"])
             number = row.keys.get("term", 0)
             # With pre-vote (etcd 3.5), the loss is logged in the old leader's term. Without it, in the next term.
             later = [
@@ -64,15 +80,15 @@ def terms(evidence: Evidence) -> list[Term]:
                 if candidate in by_number and by_number[candidate].leader != old
             ]
             if later:
-                later[0].before = later[0].before or old
+                later[0].previous_leader = later[0].previous_leader or old
     ordered = [by_number[number] for number in sorted(by_number)]
     for term, following in pairwise(ordered):
         if following.number == term.number + 1:
-            following.before = following.before or term.leader
+            following.previous_leader = following.previous_leader or term.leader
     return ordered
 
 
-def changes(evidence: Evidence) -> Iterator[Finding]:
+def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect each etcd leader change, with the old and new leader and the time without one.
 
     Nothing commits without a leader, so all API requests wait. The duration is measured within one member's log
@@ -80,109 +96,123 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
     """
     changed = [
         term
-        for term in terms(evidence)
-        if _itself(term.since) or (term.before and term.before != term.leader)
+        for term in list_leader_terms(evidence)
+        if _is_logged_by_leader(term.start_row)
+        or (term.previous_leader and term.previous_leader != term.leader)
     ]
-    for burst in overlapping(changed, lambda term: (term.since.time, term.since.time + BURST_GAP_S)):
-        yield from _elections(evidence, sorted(burst, key=lambda term: term.number))
+    for burst in group_overlapping(
+        changed, lambda term: (term.start_row.time, term.start_row.time + BURST_GAP_S)
+    ):
+        yield from _report_elections(evidence, sorted(burst, key=lambda term: term.number))
 
 
-def _elections(evidence: Evidence, changed: Sequence[Term]) -> Iterator[Finding]:
-    if len(changed) > MOST_TOLD:
-        yield _many(changed)
+def _report_elections(evidence: Evidence, changed: Sequence[LeaderTerm]) -> Iterator[IncidentFinding]:
+    if len(changed) > MAX_LISTED_ELECTIONS:
+        yield _summarize_elections(changed)
         return
     for term in changed:
-        elected = term.since
-        lost = _lost(evidence, term)
+        elected = term.start_row
+        lost = _find_leader_loss(evidence, term)
         text = f"{term.leader} became etcd leader in term {term.number}"
-        if term.before and term.before != term.leader:
-            text += f", replacing {term.before}{' by leadership transfer' * _handed_over(evidence, elected)}"
-        elif not term.before and (peers := _peers_lost(evidence, elected)):
-            text += f", after losing contact with {joined(peers)}"
+        if term.previous_leader and term.previous_leader != term.leader:
+            text += f", replacing {term.previous_leader}{' by leadership transfer' * _was_transferred(evidence, elected)}"
+        elif not term.previous_leader and (peers := _list_lost_peers(evidence, elected)):
+            text += f", after losing contact with {join_names(peers)}"
         if lost is None:
-            yield finding("election", "etcd", text, [elected], elected, *term.rows)
+            yield build_finding("election", "etcd", text, [elected], elected, *term.rows)
             continue
-        text += f"; there was no leader for {between(*gap(lost, elected))}"
+        text += f"; there was no leader for {format_duration_range(*measure_gap(lost, elected))}"
         state = State.NO_LEADER
         if lost.kind == "no-quorum":
-            text += f": {evidence.name(lost.keys.get('member', lost.component))} lost quorum and stepped down"
+            text += f": {evidence.resolve_name(lost.keys.get('member', lost.component))} lost quorum and stepped down"
             state = State.NO_QUORUM
-        yield finding("election", "etcd", text, [lost, elected], lost, elected, *term.rows, state=state)
+        yield build_finding("election", "etcd", text, [lost, elected], lost, elected, *term.rows, state=state)
 
 
-def leaderless(evidence: Evidence) -> Iterator[Finding]:
+def detect_leaderless_members(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect members that had no leader for minutes, or until their logs end.
 
     A single member may just be partitioned. etcd as a whole counts as leaderless only if all members with logs are.
     """
-    logged = [row for row in evidence.of(*_WITHOUT, *_LED, by="etcd") if row.dated]
-    members = set(map(subject, logged))
-    lost = [rows for _, rows in bursts(logged, subject, math.inf, _LED) if not rows.transient]
-    for periods in concurrent(lost):
-        names = sorted({subject(period[0]) for period in periods})
-        rows = merged(periods)
-        how_long = at(rows.recovery, "until") if rows.recovery else " at the end of the log"
+    logged = [row for row in evidence.select(*_LEADERLESS_KINDS, *_LEADER_KINDS, by="etcd") if row.dated]
+    members = set(map(get_subject, logged))
+    lost = [
+        rows for _, rows in group_bursts(logged, get_subject, math.inf, _LEADER_KINDS) if not rows.transient
+    ]
+    for periods in group_concurrent(lost):
+        names = sorted({get_subject(period[0]) for period in periods})
+        rows = merge_bursts(periods)
+        how_long = format_time_suffix(rows.recovery, "until") if rows.recovery else " at the end of the log"
         lost_quorum = any(period[0].kind == "no-quorum" for period in periods)
-        text = f"{first(names)} had no etcd leader{how_long}{': too few members responded' * lost_quorum}"
+        text = f"{summarize_names(names)} had no etcd leader{how_long}{': too few members responded' * lost_quorum}"
         # A past outage is proven only while all of these members lacked a leader.
-        start = max(moment(period[0]) for period in periods) if rows.recovery else moment(rows[0])
+        start = (
+            max(get_time_bounds(period[0]) for period in periods)
+            if rows.recovery
+            else get_time_bounds(rows[0])
+        )
         end = min(filter(None, (period.open_end for period in periods)), default=None)
         all_leaderless = len(names) == len(members) > 1 and (end is None or start < end)
         state = None
         if all_leaderless:
             state = State.NO_QUORUM if lost_quorum else State.NO_LEADER
         component = names[0] if len(names) == 1 else "etcd"
-        yield finding(
+        yield build_finding(
             "no-leader", component, text, rows, state=state, start=min(start, end or start), end=end
         )
 
 
-_WITHOUT = ("leader-lost", "no-leader", "no-quorum")
-_LED = ("election", "leader-known")
+_LEADERLESS_KINDS = ("leader-lost", "no-leader", "no-quorum")
+_LEADER_KINDS = ("election", "leader-known")
 
 
-def _handed_over(evidence: Evidence, since: Row) -> bool:
+def _was_transferred(evidence: Evidence, elected: EvidenceRow) -> bool:
     """Return whether an election was a leadership transfer, such as before a restart."""
-    window_s = HANDED_S + since.uncertainty
+    window_s = TRANSFER_WINDOW_S + elected.uncertainty
     return any(
-        row.actor == "etcd" for row in evidence.near(since.time, window_s, window_s, "leader-transfer")
+        row.actor == "etcd"
+        for row in evidence.select_near(elected.time, window_s, window_s, "leader-transfer")
     )
 
 
-def _lost(evidence: Evidence, term: Term) -> Row | None:
+def _find_leader_loss(evidence: Evidence, term: LeaderTerm) -> EvidenceRow | None:
     """Return the first report of losing the previous leader, preferring the new leader's log."""
-    elected = term.since
+    elected = term.start_row
     kinds = ("leader-lost", "no-quorum")
     losses = [
         row
-        for row in evidence.near(elected.time, NOTICED_S, 2 * elected.uncertainty, *kinds, by="etcd")
-        if (row.source != term.since.source or row.time <= term.since.time)
+        for row in evidence.select_near(
+            elected.time, LEADER_LOSS_WINDOW_S, 2 * elected.uncertainty, *kinds, by="etcd"
+        )
+        if (row.source != term.start_row.source or row.time <= term.start_row.time)
         and row.keys.get("term", term.number) in (term.number, term.number - 1)
-        and (row.kind == "no-quorum" or evidence.name(row.keys.get("old")) != term.leader)
+        and (row.kind == "no-quorum" or evidence.resolve_name(row.keys.get("old")) != term.leader)
     ]
-    return min(losses, key=lambda row: (row.source != term.since.source, row.time), default=None)
+    return min(losses, key=lambda row: (row.source != term.start_row.source, row.time), default=None)
 
 
-def _peers_lost(evidence: Evidence, since: Row) -> list[str]:
+def _list_lost_peers(evidence: Evidence, elected: EvidenceRow) -> list[str]:
     """Return the peers that a new leader lost just before its election."""
     lost = (
-        row for row in evidence.near(since.time, NOTICED_S, 0.0, "peer-lost") if row.source == since.source
+        row
+        for row in evidence.select_near(elected.time, LEADER_LOSS_WINDOW_S, 0.0, "peer-lost")
+        if row.source == elected.source
     )
-    return sorted(set(map(evidence.name, values(lost, "peer"))))
+    return sorted(set(map(evidence.resolve_name, collect_values(lost, "peer"))))
 
 
-def _itself(row: Row) -> bool:
+def _is_logged_by_leader(row: EvidenceRow) -> bool:
     """Return whether the leader itself logged a row. Followers may learn of an election much later."""
     return row.kind == "election" or row.keys.get("member") == row.keys.get("leader")
 
 
-def _many(changed: Sequence[Term]) -> Finding:
+def _summarize_elections(changed: Sequence[LeaderTerm]) -> IncidentFinding:
     ((top_winner, wins),) = Counter(sorted(term.leader for term in changed)).most_common(1)
     begin = changed[0]
     end = changed[-1]
     text = (
-        f"etcd had {counted(len(changed), 'election')}, from term {begin.number} to {end.number}: "
+        f"etcd had {format_count(len(changed), 'election')}, from term {begin.number} to {end.number}: "
         f"{top_winner} won {wins} of them, {end.leader} the last"
     )
-    rows = [term.since for term in (begin, end, *changed)]
-    return finding("election", "etcd", text, rows, state=State.DEGRADED)
+    rows = [term.start_row for term in (begin, end, *changed)]
+    return build_finding("election", "etcd", text, rows, state=State.DEGRADED)

@@ -5,20 +5,26 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, subject
-from meshlab.incident.detect.etcd.configuration import margin, voters
-from meshlab.incident.detect.etcd.leaders import terms
-from meshlab.incident.detect.formatting import at, joined
-from meshlab.incident.detect.interface import Evidence, Finding, as_said, places
-from meshlab.incident.store.rows import Row
+from meshlab.incident.detect.bursts import (
+    build_finding,
+    get_subject,
+    group_bursts,
+    group_concurrent,
+    merge_bursts,
+)
+from meshlab.incident.detect.etcd.configuration import count_voters, describe_quorum
+from meshlab.incident.detect.etcd.leaders import list_leader_terms
+from meshlab.incident.detect.formatting import format_time_suffix, join_names
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, sort_in_log_order
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 
-SCRAPES_S = 60.0
+SCRAPE_INTERVAL_S = 60.0
 """The Prometheus default. Each target is scraped at a different offset."""
-_DISCONNECTED = "etcd_network_disconnected_peers_total"
+_DISCONNECTED_METRIC = "etcd_network_disconnected_peers_total"
 
 
-def unreached(evidence: Evidence) -> Iterator[Finding]:
+def detect_lost_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect members that were unreachable for minutes, or until the logs end.
 
     The remaining quorum is reported only after a later election or if a majority reports the loss, because a
@@ -26,18 +32,20 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
     failure.
     """
     logged = [
-        row for row in evidence.of("peer-lost", "peer-back", by="etcd") if row.dated and row.keys.get("peer")
+        row
+        for row in evidence.select("peer-lost", "peer-back", by="etcd")
+        if row.dated and row.keys.get("peer")
     ]
 
-    def get_peer(row: Row) -> str:
-        return evidence.name(row.keys["peer"])
+    def get_peer(row: EvidenceRow) -> str:
+        return evidence.resolve_name(row.keys["peer"])
 
     latest = {(get_peer(row), row.component): row.kind for row in logged}
     reconnected = {name for (name, _), kind in latest.items() if kind == "peer-back"}
     # Use the latest change, because a removed member may have rejoined.
     changed = {
-        evidence.name(row.keys["member"]): row.keys["change"]
-        for row in as_said(evidence.of("membership"))
+        evidence.resolve_name(row.keys["member"]): row.keys["change"]
+        for row in sort_in_log_order(evidence.select("membership"))
         if row.keys.get("change") and row.keys.get("member")
     }
     former_members = {
@@ -45,33 +53,35 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
     }
     lost = (
         rows
-        for name, rows in bursts(logged, get_peer, math.inf, ("peer-back",))
+        for name, rows in group_bursts(logged, get_peer, math.inf, ("peer-back",))
         if not rows.transient and name not in former_members
-        if rows.recovery or not (name in reconnected or _speaks(evidence, name, rows[0]))
+        if rows.recovery or not (name in reconnected or _has_logged_since(evidence, name, rows[0]))
     )
-    voter_count = voters(evidence)
-    elections = terms(evidence)
-    for periods in concurrent(lost):
-        rows = merged(periods)
+    voter_count = count_voters(evidence)
+    elections = list_leader_terms(evidence)
+    for periods in group_concurrent(lost):
+        rows = merge_bursts(periods)
         onsets = [period[0] for period in periods]
         names = sorted(set(map(get_peer, onsets)))
-        reporters = sorted(set(map(subject, rows)))
-        text = f"{joined(reporters)} lost contact with etcd on {joined(names)}"
-        later_terms = [term for term in elections if onsets[-1].time < term.since.time and not rows.recovery]
+        reporters = sorted(set(map(get_subject, rows)))
+        text = f"{join_names(reporters)} lost contact with etcd on {join_names(names)}"
+        later_terms = [
+            term for term in elections if onsets[-1].time < term.start_row.time and not rows.recovery
+        ]
         text += (
             f"; {later_terms[-1].leader} has been leader since (term {later_terms[-1].number})"
             if later_terms
             else ""
         )
         if rows.recovery:
-            text += at(rows.recovery, "until")
+            text += format_time_suffix(rows.recovery, "until")
         elif voter_count and (later_terms or len(reporters) > voter_count // 2):
-            text += f"; {margin(voter_count, len(names))}"
-        proof = places([*onsets, *(term.since for term in later_terms[-1:])])
-        yield finding("peer-lost", names[0] if len(names) == 1 else "etcd", text, rows, proof=proof)
+            text += f"; {describe_quorum(voter_count, len(names))}"
+        proof = cite_rows([*onsets, *(term.start_row for term in later_terms[-1:])])
+        yield build_finding("peer-lost", names[0] if len(names) == 1 else "etcd", text, rows, proof=proof)
 
 
-def by_metrics(evidence: Evidence) -> Iterator[Finding]:
+def detect_lost_peers_in_metrics(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect members whose scrapes began to fail when other members lost a peer or saw a leader change.
 
     A failed scrape alone may be a Prometheus problem. If etcd's logs report the loss, they take precedence.
@@ -80,7 +90,7 @@ def by_metrics(evidence: Evidence) -> Iterator[Finding]:
     members = {row.keys["target"] for row in measured if str(row.keys.get("metric")).startswith("etcd_")}
     scrapes = [row for row in measured if row.keys.get("metric") == "up" and row.keys["target"] in members]
     peer_events = [row for row in measured if row.kind in ("peer-lost", "leader-known")]
-    counters = (row for row in reversed(measured) if row.keys.get("metric") == _DISCONNECTED)
+    counters = (row for row in reversed(measured) if row.keys.get("metric") == _DISCONNECTED_METRIC)
     first_samples = {row.keys["series"]: row for row in counters}
     successful = [row for row in scrapes if row.keys.get("value")]
     # A labelled counter first appears with the value 1, so it is never seen rising from 0.
@@ -96,19 +106,24 @@ def by_metrics(evidence: Evidence) -> Iterator[Finding]:
         others = [
             row
             for row in peer_events
-            if row.keys["target"] != target and abs(row.time - lost.time) <= SCRAPES_S
+            if row.keys["target"] != target and abs(row.time - lost.time) <= SCRAPE_INTERVAL_S
         ]
-        if not others or evidence.around([lost], "peer-lost", by="etcd"):
+        if not others or evidence.select_around([lost], "peer-lost", by="etcd"):
             continue
         recovered = any(row.keys["target"] == target and row.time >= lost.time for row in successful)
         text = f"scrapes of etcd on {lost.component} began to fail when"
-        text += f" {joined(sorted({row.component for row in others}))} lost a peer or saw a leader change"
-        start = (lost.t_lo - SCRAPES_S, lost.t_hi)
+        text += f" {join_names(sorted({row.component for row in others}))} lost a peer or saw a leader change"
+        start = (lost.t_lo - SCRAPE_INTERVAL_S, lost.t_hi)
         last = lost.time + lost.took
-        end = (last - SCRAPES_S, last + SCRAPES_S) if recovered else None
-        yield Finding("peer-lost", lost.component, text, start, end, State.DEGRADED, places([lost, *others]))
+        end = (last - SCRAPE_INTERVAL_S, last + SCRAPE_INTERVAL_S) if recovered else None
+        yield IncidentFinding(
+            "peer-lost", lost.component, text, start, end, State.DEGRADED, cite_rows([lost, *others])
+        )
 
 
-def _speaks(evidence: Evidence, machine: str, lost: Row) -> bool:
+def _has_logged_since(evidence: Evidence, machine: str, lost: EvidenceRow) -> bool:
     """Return whether a member's etcd log continues after its peers lost it."""
-    return any(row.actor == "etcd" and row.dated and row.t_lo > lost.t_hi for row in evidence.about(machine))
+    return any(
+        row.actor == "etcd" and row.dated and row.t_lo > lost.t_hi
+        for row in evidence.select_component(machine)
+    )

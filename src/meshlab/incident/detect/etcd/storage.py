@@ -6,62 +6,68 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
-from meshlab.incident.detect.bursts import RowBurst, bursts, finding, split, subject
-from meshlab.incident.detect.formatting import joined
-from meshlab.incident.detect.interface import Evidence, Finding, distinct
-from meshlab.incident.detect.values import values
-from meshlab.incident.store.rows import Row, ordered
-from meshlab.model.units import UnitError, parse
+from meshlab.incident.detect.bursts import RowBurst, build_finding, get_subject, group_bursts, split_bursts
+from meshlab.incident.detect.formatting import join_names
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows
+from meshlab.incident.detect.values import collect_values
+from meshlab.incident.store.rows import EvidenceRow, sort_rows
+from meshlab.model.units import UnitError, parse_with_unit
 
-HOLES = 3.0
+FRAGMENTATION_RATIO = 3.0
 """A database more than this many times the size of its data is reported as fragmented."""
-START_S = 60.0
+MAX_STARTUP_S = 60.0
 """The estimated maximum time from reading the WAL to the first message from the leader."""
 
 
-def nospace(evidence: Evidence) -> Iterator[Finding]:
+def detect_nospace_alarms(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect NOSPACE alarms. One member raises the alarm, and all reject writes until an operator disarms it.
 
     Elections and reads still work (etcd 3.5, server/etcdserver/apply.go, ``applierV3Capped``). A database is
     fragmented if it is much larger than its size in use or than another member's. Only defragmentation frees
     that space; compaction does not.
     """
-    server_rows = [row for row in evidence.of("nospace", by="etcd") if not row.keys.get("device")]
-    client_rows = [row for row in evidence.of("nospace") if row.actor != "etcd" and row.keys.get("database")]
-    for members, rows in _alarms(evidence, "NOSPACE", server_rows + client_rows):
-        location = f" on {joined(members)}" if members else ""
+    server_rows = [row for row in evidence.select("nospace", by="etcd") if not row.keys.get("device")]
+    client_rows = [
+        row for row in evidence.select("nospace") if row.actor != "etcd" and row.keys.get("database")
+    ]
+    for members, rows in _find_alarm_periods(evidence, "NOSPACE", server_rows + client_rows):
+        location = f" on {join_names(members)}" if members else ""
         text = f"etcd rejects writes: alarm NOSPACE{location}; reads and elections still work"
-        if fragmentation := _holes(evidence, [*evidence.of("state"), *rows]):
+        if fragmentation := _describe_fragmentation(evidence, [*evidence.select("state"), *rows]):
             text += f"; {fragmentation}; defragment one member at a time, then disarm the alarm"
-        yield finding("nospace", "etcd", text, rows, *rows, rows.recovery)
+        yield build_finding("nospace", "etcd", text, rows, *rows, rows.recovery)
 
 
-def corrupt(evidence: Evidence) -> Iterator[Finding]:
+def detect_inconsistent_data(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect hash mismatches between members, for which etcd raises a CORRUPT alarm.
 
     All members then reject reads and writes (``applierV3Corrupt``). Hashes do not show which copy is correct.
     With three members, the two that agree are assumed to be.
     """
-    differing = [row for row in evidence.of("corrupt", by="etcd") if not _own(row)]
-    for members, rows in _alarms(evidence, "CORRUPT", differing):
+    differing = [row for row in evidence.select("corrupt", by="etcd") if not _is_local_damage(row)]
+    for members, rows in _find_alarm_periods(evidence, "CORRUPT", differing):
         text = "the members of etcd hold different data"
         if members:
-            text += f": alarm CORRUPT on {joined(members)} blocks all requests until it is disarmed"
-        yield finding(
+            text += f": alarm CORRUPT on {join_names(members)} blocks all requests until it is disarmed"
+        yield build_finding(
             "corrupt", members[0] if len(members) == 1 else "etcd", text, rows, *rows, rows.recovery
         )
 
 
-def damaged(evidence: Evidence) -> Iterator[Finding]:
+def detect_damaged_data(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect a member that exits because its own files are corrupt or incomplete.
 
     The cause is a faulty disk or a partial restore, not another member. etcd treats an unreadable record as a
     torn write and truncates the WAL there (etcd 3.5, server/wal/repair.go). If that drops acknowledged entries,
     the WAL was corrupt rather than stale.
     """
-    for machine, rows in bursts(filter(_own, distinct(evidence.of("corrupt", by="etcd"))), subject):
+    for machine, rows in group_bursts(
+        filter(_is_local_damage, deduplicate_rows(evidence.select("corrupt", by="etcd"))), get_subject
+    ):
         lost = [row for row in rows if row.keys.get("counted")]
-        before = evidence.near(lost[0].time, START_S, 0.0, "state") if lost and lost[0].dated else []
+        before = (
+            evidence.select_near(lost[0].time, MAX_STARTUP_S, 0.0, "state") if lost and lost[0].dated else []
+        )
         truncations = [row for row in before if row.keys.get("cut") and row.component == machine]
         if lost:
             acked = lost[0].keys["counted"]
@@ -76,52 +82,56 @@ def damaged(evidence: Evidence) -> Iterator[Finding]:
             text = f"the etcd data on {machine} is corrupt or incomplete ({rows[0].keys['damage']})"
             text += ", so the member cannot start"
         fault = "lost-log" if lost and not truncations else "corrupt"
-        crashes = evidence.around(rows, "crash")
+        crashes = evidence.select_around(rows, "crash")
         exits = [row for row in crashes if row.component == machine and row.keys.get("service") == "etcd"]
-        yield finding(fault, machine, text, rows, *rows[:3], *truncations[-1:], *exits[-1:])
+        yield build_finding(fault, machine, text, rows, *rows[:3], *truncations[-1:], *exits[-1:])
 
 
-def _own(row: Row) -> bool:
+def _is_local_damage(row: EvidenceRow) -> bool:
     """Return whether a row reports damaged local files, as opposed to a mismatch with other members."""
     return bool(row.keys.get("damage") or row.keys.get("counted"))
 
 
-def _alarms(evidence: Evidence, alarm: str, rows: list[Row]) -> Iterator[tuple[list[str], RowBurst]]:
+def _find_alarm_periods(
+    evidence: Evidence, alarm: str, rows: list[EvidenceRow]
+) -> Iterator[tuple[list[str], RowBurst]]:
     """Yield each period of an alarm with its members. If the logs show no disarming, silence ends a period."""
     disarms = [
-        row for row in evidence.of("healthy", by="etcd") if row.dated and row.keys.get("alarm") == alarm
+        row for row in evidence.select("healthy", by="etcd") if row.dated and row.keys.get("alarm") == alarm
     ]
-    for burst in split(ordered(rows + disarms), math.inf if disarms else BURST_GAP_S, ("healthy",)):
-        in_flight = any(0 <= burst[0].time + burst.seconds - disarm.time < START_S for disarm in disarms)
-        if values(burst, "alarm") or not in_flight:
-            yield sorted(set(map(evidence.name, values(burst, "member"))) - {"0"}), burst
+    for burst in split_bursts(sort_rows(rows + disarms), math.inf if disarms else BURST_GAP_S, ("healthy",)):
+        in_flight = any(
+            0 <= burst[0].time + burst.seconds - disarm.time < MAX_STARTUP_S for disarm in disarms
+        )
+        if collect_values(burst, "alarm") or not in_flight:
+            yield sorted(set(map(evidence.resolve_name, collect_values(burst, "member"))) - {"0"}), burst
 
 
-def _holes(evidence: Evidence, rows: Sequence[Row]) -> str:
+def _describe_fragmentation(evidence: Evidence, rows: Sequence[EvidenceRow]) -> str:
     """Describe the fragmentation of the largest database, or return "" if it is mostly data."""
     statuses: dict[str, Mapping[str, object]] = {
-        evidence.name(row.keys.get("member", row.component)): row.keys
+        evidence.resolve_name(row.keys.get("member", row.component)): row.keys
         for row in rows
         if row.keys.get("db size")
     }
     if not statuses:
         return ""
-    size_bytes = {name: size_of(str(keys["db size"])) for name, keys in statuses.items()}
+    size_bytes = {name: parse_size_bytes(str(keys["db size"])) for name, keys in statuses.items()}
     largest = max(size_bytes, key=size_bytes.__getitem__)
     smallest = min(size_bytes, key=size_bytes.__getitem__)
     total = str(statuses[largest]["db size"])
     used = str(statuses[largest].get("in use", "")).partition(" (")[0]
-    if used and size_bytes[largest] > HOLES * size_of(used) > 0:
+    if used and size_bytes[largest] > FRAGMENTATION_RATIO * parse_size_bytes(used) > 0:
         return f"{used} of {total} is in use on {largest}: the rest is fragmentation"
-    if size_bytes[largest] > HOLES * size_bytes[smallest] > 0:
+    if size_bytes[largest] > FRAGMENTATION_RATIO * size_bytes[smallest] > 0:
         data = statuses[smallest]["db size"]
         return f"{largest} uses {total} for data that takes {data} on {smallest}: the rest is fragmentation"
     return ""
 
 
-def size_of(text: str) -> float:
+def parse_size_bytes(text: str) -> float:
     """Parse a size such as ``2.1 GB``. Return 0 if it is invalid."""
     try:
-        return parse(text, "size")
+        return parse_with_unit(text, "size")
     except UnitError:
         return 0.0

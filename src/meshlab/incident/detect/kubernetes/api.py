@@ -5,77 +5,98 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
-from meshlab.incident.detect.bursts import finding, split, subject
-from meshlab.incident.detect.etcd.configuration import margin, voters
-from meshlab.incident.detect.etcd.leaders import terms
-from meshlab.incident.detect.formatting import joined
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, distinct, span
+from meshlab.incident.detect.bursts import build_finding, get_subject, split_bursts
+from meshlab.incident.detect.etcd.configuration import count_voters, describe_quorum
+from meshlab.incident.detect.etcd.leaders import list_leader_terms
+from meshlab.incident.detect.formatting import join_names
+from meshlab.incident.detect.interface import (
+    UNKNOWN_TIME,
+    Evidence,
+    IncidentFinding,
+    deduplicate_rows,
+    get_time_span,
+)
 from meshlab.incident.parse.names import is_address
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 
 
-def client_fault(evidence: Evidence) -> Iterator[Finding]:
+def detect_etcd_client_faults(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect API servers that cannot connect to etcd although it has a leader.
 
     Before 3.4, the etcd client verified every member's certificate against the name of its first endpoint
     (kubernetes/kubernetes#72102). While that member is down, the client rejects all the others.
     """
-    for crashes in split(row for row in evidence.of("crash", by="kube-apiserver") if row.keys.get("cause")):
-        end = (span(crashes)[1] or UNKNOWN)[1]
-        past_terms = [term for term in terms(evidence) if term.since.t_lo < end]
-        lost = evidence.of("leader-lost", "no-leader", "no-quorum", by="etcd")
-        if not past_terms or any(past_terms[-1].since.time < row.time < end + BURST_GAP_S for row in lost):
+    for crashes in split_bursts(
+        row for row in evidence.select("crash", by="kube-apiserver") if row.keys.get("cause")
+    ):
+        end = (get_time_span(crashes)[1] or UNKNOWN_TIME)[1]
+        past_terms = [term for term in list_leader_terms(evidence) if term.start_row.t_lo < end]
+        lost = evidence.select("leader-lost", "no-leader", "no-quorum", by="etcd")
+        if not past_terms or any(
+            past_terms[-1].start_row.time < row.time < end + BURST_GAP_S for row in lost
+        ):
             continue
-        text = f"kube-apiserver on {joined(sorted(set(map(subject, crashes))))} cannot connect to etcd,"
+        text = (
+            f"kube-apiserver on {join_names(sorted(set(map(get_subject, crashes))))} cannot connect to etcd,"
+        )
         text += f" although {past_terms[-1].leader} is its leader (term {past_terms[-1].number})"
-        links = (row for row in evidence.of("peer-lost", "peer-back", by="etcd") if row.t_lo < end)
-        peer_states = {evidence.name(row.keys["peer"]): row.kind for row in links if row.keys.get("peer")}
-        if count := voters(evidence) or max(map(_endpoints, crashes)):
-            text += f"; {margin(count, list(peer_states.values()).count('peer-lost'))}"
-        refused = (row for row in evidence.around(crashes, "certificate") if row.keys.get("remote"))
+        links = (row for row in evidence.select("peer-lost", "peer-back", by="etcd") if row.t_lo < end)
+        peer_states = {
+            evidence.resolve_name(row.keys["peer"]): row.kind for row in links if row.keys.get("peer")
+        }
+        if count := count_voters(evidence) or max(map(_count_endpoints, crashes)):
+            text += f"; {describe_quorum(count, list(peer_states.values()).count('peer-lost'))}"
+        refused = (row for row in evidence.select_around(crashes, "certificate") if row.keys.get("remote"))
         misnamed = next(
-            (row for row in refused if row.keys.get("server-name") and _is_other(evidence, row)), None
+            (
+                row
+                for row in refused
+                if row.keys.get("server-name") and _is_server_name_mismatch(evidence, row)
+            ),
+            None,
         )
         if misnamed:
-            expected = evidence.name(misnamed.keys["server-name"])
+            expected = evidence.resolve_name(misnamed.keys["server-name"])
             text += (
                 f"; its client reaches {misnamed.component} but "
                 f"expects the certificate of {expected}: bad certificate"
             )
-        yield finding(
-            "client-fault", "kubernetes-api", text, crashes, *crashes[:2], misnamed, past_terms[-1].since
+        yield build_finding(
+            "client-fault", "kubernetes-api", text, crashes, *crashes[:2], misnamed, past_terms[-1].start_row
         )
 
 
-def _endpoints(row: Row) -> int:
+def _count_endpoints(row: EvidenceRow) -> int:
     """Return the number of etcd endpoints that an API server is configured with."""
     endpoints = row.keys.get("endpoints", ())
     return len(endpoints.strip("[]").replace(",", " ").split() if isinstance(endpoints, str) else endpoints)
 
 
-def _is_other(evidence: Evidence, row: Row) -> bool:
+def _is_server_name_mismatch(evidence: Evidence, row: EvidenceRow) -> bool:
     """Return whether a client connected to one member with the TLS server name of another."""
-    expected = evidence.name(row.keys["server-name"])
-    address = evidence.names.address(row.component)
+    expected = evidence.resolve_name(row.keys["server-name"])
+    address = evidence.names.find_address(row.component)
     return expected != row.component and (not is_address(expected) or expected != address)
 
 
-def one_api_server(evidence: Evidence) -> Iterator[Finding]:
+def detect_single_api_server_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect one API server failing while others keep running. Clients with several endpoints barely notice.
 
     API servers without logs are not reported as running, because they may have failed too.
     """
-    last_logged = {row.component: row.t_hi for row in evidence.rows if _of_api_server(row)}
-    for rows in split(distinct(filter(_of_api_server, evidence.of("unhealthy", "crash")))):
+    last_logged = {row.component: row.t_hi for row in evidence.rows if _is_api_server_row(row)}
+    for rows in split_bursts(
+        deduplicate_rows(filter(_is_api_server_row, evidence.select("unhealthy", "crash")))
+    ):
         machine, *others = {row.component for row in rows}
-        _, last = span(rows)
+        _, last = get_time_span(rows)
         running = sorted(
             name for name, time in last_logged.items() if last and time > last[0] and name != machine
         )
         if running and not others:
-            text = f"the API server on {machine} failed, but kept running on {joined(running)}"
-            yield finding("unhealthy", "kubernetes-api", text, rows, end=rows.open_end)
+            text = f"the API server on {machine} failed, but kept running on {join_names(running)}"
+            yield build_finding("unhealthy", "kubernetes-api", text, rows, end=rows.open_end)
 
 
-def _of_api_server(row: Row) -> bool:
+def _is_api_server_row(row: EvidenceRow) -> bool:
     return row.actor == "kube-apiserver" or str(row.keys.get("name", "")).startswith("kube-apiserver-")

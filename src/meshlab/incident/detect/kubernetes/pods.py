@@ -6,40 +6,53 @@ import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from meshlab.incident.detect.bursts import grouped
-from meshlab.incident.detect.formatting import first, short
-from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
-from meshlab.incident.store.rows import Row
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.formatting import shorten_text, summarize_names
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    cite_rows,
+    deduplicate_rows,
+    get_time_bounds,
+    get_time_span,
+)
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Topology
 
-AT_ONCE_S = 30.0
+NORMAL_DELAY_S = 30.0
 """The estimated longest normal scheduling delay."""
-JOINS_S = 900.0
+SCALE_UP_DELAY_S = 900.0
 """The estimated longest normal scheduling delay while a new node joins."""
 
 
-def transient(evidence: Evidence) -> Iterator[Finding]:
+def detect_transient_waits(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Pods that waited for a node or a volume and then got it. Signatures ignore these lines."""
-    attaches = (row for row in evidence.of("healthy") if row.keys.get("reason") == "SuccessfulAttachVolume")
-    attached = {name: row for row in attaches for name in _VOLUME.findall(row.text)}
-    pending = distinct(evidence.of("pending"))
-    if rows := _placed_in_time(evidence, pending):
-        text = f"scheduling of {first(sorted(set(map(pod_of, rows))), 2)} succeeded after a normal delay"
-        yield Finding("false-alarm", "pods", text, *span(rows), None, places(rows, len(rows)))
+    attaches = (
+        row for row in evidence.select("healthy") if row.keys.get("reason") == "SuccessfulAttachVolume"
+    )
+    attached = {name: row for row in attaches for name in _VOLUME_PATTERN.findall(row.text)}
+    pending = deduplicate_rows(evidence.select("pending"))
+    if rows := _find_normal_scheduling_delays(evidence, pending):
+        text = f"scheduling of {summarize_names(sorted(set(map(get_pod_name, rows))), 2)} succeeded after a normal delay"
+        yield IncidentFinding(
+            "false-alarm", "pods", text, *get_time_span(rows), None, cite_rows(rows, len(rows))
+        )
     for row in pending:
-        if _attached_since(row, attached):
-            text = f"a pod waited for a volume that was then attached: {short(row.text)}"
-            yield Finding("false-alarm", "pods", text, moment(row), None, None, places([row]))
+        if _was_attached_later(row, attached):
+            text = f"a pod waited for a volume that was then attached: {shorten_text(row.text)}"
+            yield IncidentFinding(
+                "false-alarm", "pods", text, get_time_bounds(row), None, None, cite_rows([row])
+            )
 
 
-def _placed_in_time(evidence: Evidence, pending: Sequence[Row]) -> list[Row]:
+def _find_normal_scheduling_delays(evidence: Evidence, pending: Sequence[EvidenceRow]) -> list[EvidenceRow]:
     """Return the FailedScheduling rows of pods that were scheduled soon after, or once a new node was ready."""
     waits = (row for row in pending if row.keys.get("reason") == "FailedScheduling" and row.dated)
-    waits_by_pod = grouped((row for row in waits if row.keys.get("name")), _which)
-    healthy = [row for row in evidence.of("healthy") if row.dated]
-    scheduled = grouped((row for row in healthy if row.keys.get("reason") == "Scheduled"), _which)
+    waits_by_pod = group_by((row for row in waits if row.keys.get("name")), _get_pod_key)
+    healthy = [row for row in evidence.select("healthy") if row.dated]
+    scheduled = group_by((row for row in healthy if row.keys.get("reason") == "Scheduled"), _get_pod_key)
     were_not_ready = {
-        row.component for row in evidence.of("unhealthy") if row.keys.get("reason") == "NodeNotReady"
+        row.component for row in evidence.select("unhealthy") if row.keys.get("reason") == "NodeNotReady"
     }
     join_times = [
         row.time
@@ -52,17 +65,17 @@ def _placed_in_time(evidence: Evidence, pending: Sequence[Row]) -> list[Row]:
         # Event times are whole seconds.
         until = next((row.time for row in scheduled[pod] if row.time >= rows[-1].time - 1.0), math.inf)
         node_joined = any(since <= time <= until for time in join_times)
-        if until - since <= (JOINS_S if node_joined else AT_ONCE_S):
+        if until - since <= (SCALE_UP_DELAY_S if node_joined else NORMAL_DELAY_S):
             normal += rows
     return normal
 
 
-def _which(row: Row) -> tuple[object, ...]:
+def _get_pod_key(row: EvidenceRow) -> tuple[object, ...]:
     """Identify the pod of an event. The uid is needed because a StatefulSet reuses pod names."""
     return row.keys.get("namespace"), row.keys.get("name"), row.keys.get("uid")
 
 
-def workload_of(pod: str, topology: Topology) -> str:
+def get_pod_workload(pod: str, topology: Topology) -> str:
     """Return the topology workload of a StatefulSet pod named ``NAME-ORDINAL``, or ""."""
     name, _, ordinal = pod.rpartition("-")
     return (
@@ -70,9 +83,9 @@ def workload_of(pod: str, topology: Topology) -> str:
     )
 
 
-def _attached_since(row: Row, attached: Mapping[str, Row]) -> bool:
+def _was_attached_later(row: EvidenceRow, attached: Mapping[str, EvidenceRow]) -> bool:
     """Return whether the volume that a pod waited for was attached later. Table rows have only ages to compare."""
-    match = _VOLUME.search(row.text)
+    match = _VOLUME_PATTERN.search(row.text)
     attachment = attached.get(match[1]) if match else None
     if attachment is None:
         return False
@@ -82,9 +95,9 @@ def _attached_since(row: Row, attached: Mapping[str, Row]) -> bool:
     return None not in ages and ages[0] > ages[1]  # type: ignore[operator]
 
 
-_VOLUME = re.compile(r"volume \"([^\"]+)\"")
+_VOLUME_PATTERN = re.compile(r"volume \"([^\"]+)\"")
 
 
-def pod_of(row: Row) -> str:
+def get_pod_name(row: EvidenceRow) -> str:
     """Return the pod that a row is about, else its node, else an empty string."""
     return str(row.keys.get("name") or (row.component if row.component != row.actor else ""))

@@ -7,19 +7,27 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
-from meshlab.incident.detect.formatting import at, first, times
-from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, moment, places, span
-from meshlab.incident.detect.values import values
-from meshlab.incident.store.rows import Row, ordered
+from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts, group_by, split_bursts
+from meshlab.incident.detect.formatting import format_occurrences, format_time_suffix, summarize_names
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    cite_rows,
+    deduplicate_rows,
+    get_time_bounds,
+    get_time_span,
+    measure_gap,
+)
+from meshlab.incident.detect.values import collect_values
+from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 
-GROUPS = "AutoScaling"
-TOGETHER_S = 900.0
+AUTO_SCALING_ACTOR = "AutoScaling"
+REPLACEMENT_WINDOW_S = 900.0
 """An instance that the same group launches within this time of a shutdown is its replacement."""
-NOTICED_S = 120.0
+PEER_LOSS_WINDOW_S = 120.0
 """etcd members report a lost peer within this time."""
-_WHY = {
+_REASON_TEXTS = {
     "rebalance": "to rebalance the group {group} over its zones",
     "refresh": "to refresh the instances of the group {group}",
     "unhealthy": "because it failed a health check",
@@ -30,9 +38,9 @@ _WHY = {
     "request": "at a user's request",
 }
 """Descriptions of the reasons that the parser extracts from an Auto Scaling activity's cause."""
-_HEALTHY = ("rebalance", "refresh", "lifetime", "schedule", "policy", "request")
+_ROUTINE_REASONS = ("rebalance", "refresh", "lifetime", "schedule", "policy", "request")
 """Reasons for which a group terminates healthy instances."""
-_BY = {
+_KIND_AND_TEXT_BY_INITIATOR = {
     "itself": ("instance", "was shut down from within"),
     "group": ("terminated-by-asg", "was terminated by its Auto Scaling group for an unknown reason"),
     "spot": ("terminated-by-aws", "was a Spot instance that AWS reclaimed"),
@@ -42,32 +50,32 @@ _BY = {
 
 
 @dataclass(frozen=True)
-class End:
+class InstanceShutdown:
     """The rows about one stop or termination of an instance, in chronological order."""
 
     name: str
-    rows: Sequence[Row]
+    rows: Sequence[EvidenceRow]
 
     @property
-    def activity(self) -> Row | None:
+    def activity(self) -> EvidenceRow | None:
         """The Auto Scaling activity that caused it. Cleanup after an external termination does not count."""
         activities = (row for row in self.rows if row.keys.get("group") and row.keys.get("why") != "gone")
         return next(activities, None)
 
     @property
-    def call(self) -> Row | None:
+    def call(self) -> EvidenceRow | None:
         """The API call that caused it, preferring a user's call to an AWS service's."""
         calls = [row for row in self.rows if row.keys.get("actor") and not row.keys.get("group")]
         return min(calls, key=lambda row: bool(row.keys.get("service")), default=None)
 
     @property
-    def gone(self) -> Row:
+    def final_row(self) -> EvidenceRow:
         """The row that shows the instance stopped or terminated, or else the last row."""
         off = (row for row in self.rows if row.keys.get("state") in ("terminated", "stopped"))
         return next(off, self.rows[-1])
 
 
-def ended(evidence: Evidence) -> Iterator[Finding]:
+def detect_shutdowns(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect instances that Auto Scaling, a user or AWS stopped or terminated, with the stated reason.
 
     A group terminates healthy instances to rebalance its zones. If an activity's cause is that the instance
@@ -75,115 +83,159 @@ def ended(evidence: Evidence) -> Iterator[Finding]:
     """
     used_launches: set[int] = set()
     for shutdown in sorted(
-        ends(evidence), key=lambda shutdown: shutdown.gone.time if shutdown.gone.dated else math.inf
+        find_shutdowns(evidence),
+        key=lambda shutdown: shutdown.final_row.time if shutdown.final_row.dated else math.inf,
     ):
         name = shutdown.name
-        kind, text = who(evidence, shutdown)
-        text += f"; it was off{at(shutdown.gone, 'by')}" if shutdown.gone.keys.get("state") else ""
+        kind, text = attribute_shutdown(evidence, shutdown)
+        text += (
+            f"; it was off{format_time_suffix(shutdown.final_row, 'by')}"
+            if shutdown.final_row.keys.get("state")
+            else ""
+        )
         was_member = _was_member(evidence, shutdown)
         text += "; etcd lost a voter with it" if was_member else ""
-        launch = _successor(evidence, shutdown, used_launches)
+        launch = _find_replacement(evidence, shutdown, used_launches)
         used_launches.add(id(launch))
-        text += _in_its_place(evidence, launch, was_member) if launch else ""
+        text += _describe_replacement(evidence, launch, was_member) if launch else ""
         # A group records its decision together with its activity.
         decisions = [
             row
-            for row in evidence.of("change")
+            for row in evidence.select("change")
             if shutdown.activity and row.evidence == shutdown.activity.evidence
         ]
-        start, until = span([*decisions, *shutdown.rows])
-        proof = places([row for row in (shutdown.activity, shutdown.call, shutdown.gone, launch) if row])
-        yield Finding(
-            kind, name, text, start, until, None, tuple(dict.fromkeys((*proof, *places(shutdown.rows))))
+        start, until = get_time_span([*decisions, *shutdown.rows])
+        proof = cite_rows(
+            [row for row in (shutdown.activity, shutdown.call, shutdown.final_row, launch) if row]
         )
-        if shutdown.gone.actor == "termination-handler":  # it logs before the instance is down
+        yield IncidentFinding(
+            kind, name, text, start, until, None, tuple(dict.fromkeys((*proof, *cite_rows(shutdown.rows))))
+        )
+        if shutdown.final_row.actor == "termination-handler":  # it logs before the instance is down
             continue
         relaunch = next(
-            (row for row in launches(evidence) if row.component == name and gap(shutdown.gone, row)[0] > 0),
+            (
+                row
+                for row in find_launches(evidence)
+                if row.component == name and measure_gap(shutdown.final_row, row)[0] > 0
+            ),
             None,
         )
-        verb = "stopped" if shutdown.gone.keys["became"] == "stopped" else "terminated"
-        until = moment(relaunch) if relaunch else None
+        verb = "stopped" if shutdown.final_row.keys["became"] == "stopped" else "terminated"
+        until = get_time_bounds(relaunch) if relaunch else None
         down_text = f"{name} is off: its instance was {verb}"
-        yield Finding(
-            "instance", name, down_text, moment(shutdown.gone), until, State.DOWN, places([shutdown.gone])
+        yield IncidentFinding(
+            "instance",
+            name,
+            down_text,
+            get_time_bounds(shutdown.final_row),
+            until,
+            State.DOWN,
+            cite_rows([shutdown.final_row]),
         )
 
 
-def ends(evidence: Evidence) -> list[End]:
+def find_shutdowns(evidence: Evidence) -> list[InstanceShutdown]:
     """Group stop and termination rows into shutdowns, by machine and time."""
-    shutdown_rows = (row for row in evidence.of("instance") if row.keys.get("became") in ("ended", "stopped"))
-    return [End(name, rows) for name, rows in bursts(shutdown_rows, subject, TOGETHER_S)]
+    shutdown_rows = (
+        row for row in evidence.select("instance") if row.keys.get("became") in ("ended", "stopped")
+    )
+    return [
+        InstanceShutdown(name, rows)
+        for name, rows in group_bursts(shutdown_rows, get_subject, REPLACEMENT_WINDOW_S)
+    ]
 
 
-def launches(evidence: Evidence) -> list[Row]:
+def find_launches(evidence: Evidence) -> list[EvidenceRow]:
     """Return the rows that report the launch of an instance."""
-    return [row for row in evidence.of("instance") if row.keys.get("became") == "launched"]
+    return [row for row in evidence.select("instance") if row.keys.get("became") == "launched"]
 
 
-def who(evidence: Evidence, end: End) -> tuple[str, str]:
+def attribute_shutdown(evidence: Evidence, shutdown: InstanceShutdown) -> tuple[str, str]:
     """Return the finding kind of a shutdown, and a sentence on who initiated it and why."""
-    activity = end.activity
-    call = end.call
+    activity = shutdown.activity
+    call = shutdown.call
     reason_code = str(activity.keys.get("why", "")) if activity else ""
-    verb = "stopped" if end.gone.keys["became"] == "stopped" else "terminated"
+    verb = "stopped" if shutdown.final_row.keys["became"] == "stopped" else "terminated"
     if call and not call.keys.get("service") and reason_code in ("", "request"):
-        text = f"{call.keys['actor']} {verb} {end.name} ({call.keys['event']}){at(call)}"
+        text = f"{call.keys['actor']} {verb} {shutdown.name} ({call.keys['event']}){format_time_suffix(call)}"
         return "terminated-by-person", text
-    failed = [row for row in evidence.of("unhealthy") if row.component == end.name and "instance" in row.keys]
+    failed = [
+        row
+        for row in evidence.select("unhealthy")
+        if row.component == shutdown.name and "instance" in row.keys
+    ]
     if activity:
-        reason = _WHY.get(reason_code, "").format(group=activity.keys["group"])
-        text = f"{GROUPS} {verb} {end.name}{at(activity)}" + (f" {reason}" if reason else "")
-        if reason_code in _HEALTHY and not failed:
+        reason = _REASON_TEXTS.get(reason_code, "").format(group=activity.keys["group"])
+        text = f"{AUTO_SCALING_ACTOR} {verb} {shutdown.name}{format_time_suffix(activity)}" + (
+            f" {reason}" if reason else ""
+        )
+        if reason_code in _ROUTINE_REASONS and not failed:
             text += ": it was healthy, so this is not a hardware fault"
-        checks = values(failed, "check") if reason_code == "unhealthy" else []
+        checks = collect_values(failed, "check") if reason_code == "unhealthy" else []
         return "terminated-by-asg", text + f" ({', '.join(checks)})" * bool(checks)
     if call:
-        kind = "terminated-by-asg" if call.keys["actor"] == GROUPS else "terminated-by-aws"
-        return kind, f"{call.keys['actor']} {verb} {end.name}{at(call)} for an unknown reason"
-    initiator = next((str(row.keys["by"]) for row in end.rows if row.keys.get("by")), "")
-    if initiator in _BY:
-        kind, text = _BY[initiator]
-        return kind, f"{end.name} {text}"
-    spot = _announced(evidence, end.name, _SPOT)
-    scheduled = _announced(evidence, end.name, _PLANS)
+        kind = "terminated-by-asg" if call.keys["actor"] == AUTO_SCALING_ACTOR else "terminated-by-aws"
+        return (
+            kind,
+            f"{call.keys['actor']} {verb} {shutdown.name}{format_time_suffix(call)} for an unknown reason",
+        )
+    initiator = next((str(row.keys["by"]) for row in shutdown.rows if row.keys.get("by")), "")
+    if initiator in _KIND_AND_TEXT_BY_INITIATOR:
+        kind, text = _KIND_AND_TEXT_BY_INITIATOR[initiator]
+        return kind, f"{shutdown.name} {text}"
+    spot = _find_notice(evidence, shutdown.name, _SPOT_NOTICE_PATTERN)
+    scheduled = _find_notice(evidence, shutdown.name, _SCHEDULED_EVENT_PATTERN)
     if spot:
         return (
             "terminated-by-aws",
-            f"AWS reclaimed the Spot instance of {end.name} after a notice{at(spot)}",
+            f"AWS reclaimed the Spot instance of {shutdown.name} after a notice{format_time_suffix(spot)}",
         )
     if scheduled:
-        return "terminated-by-aws", f"AWS {verb} {end.name} as it had announced: {scheduled.keys['event']}"
-    return "instance", f"the instance of {end.name} was {verb}; the evidence does not show by whom"
+        return (
+            "terminated-by-aws",
+            f"AWS {verb} {shutdown.name} as it had announced: {scheduled.keys['event']}",
+        )
+    return "instance", f"the instance of {shutdown.name} was {verb}; the evidence does not show by whom"
 
 
-def impaired(evidence: Evidence) -> Iterator[Finding]:
+def detect_impaired_instances(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect instances with failed status checks or scheduled events. The usual cause is a faulty host.
 
     ``SystemStatus`` covers the host, and is fixed only by starting on another host. ``InstanceStatus`` may
     point to the guest OS (EC2 user guide, "Status checks").
     """
-    shut_down = {shutdown.name for shutdown in ends(evidence)}
-    checked = (row for row in evidence.of("unhealthy", by="ec2") if row.keys.get("check"))
+    shut_down = {shutdown.name for shutdown in find_shutdowns(evidence)}
+    checked = (row for row in evidence.select("unhealthy", by="ec2") if row.keys.get("check"))
     # A passing check has no timestamp, but a later ImpairedSince shows that it passed in between.
-    periods = [burst for _, burst in bursts(checked, lambda row: (subject(row), row.keys["check"]))]
-    for name, past in bursts(ordered(row for burst in periods if burst.lapsed for row in burst), subject):
-        text = f"{name} failed its EC2 status checks ({first(values(past, 'check'))})"
-        yield finding("instance-impaired", name, text, past, end=span(past)[1], state=State.DEGRADED)
-    failed = list(ordered(row for burst in periods if not burst.lapsed for row in burst))
-    scheduled = [row for row in evidence.of("instance") if _is(row, _PLANS)]
-    for name, rows in grouped(
-        (row for row in failed + scheduled if row.component not in shut_down), subject
+    periods = [burst for _, burst in group_bursts(checked, lambda row: (get_subject(row), row.keys["check"]))]
+    for name, past in group_bursts(
+        sort_rows(row for burst in periods if burst.lapsed for row in burst), get_subject
+    ):
+        text = f"{name} failed its EC2 status checks ({summarize_names(collect_values(past, 'check'))})"
+        yield build_finding(
+            "instance-impaired", name, text, past, end=get_time_span(past)[1], state=State.DEGRADED
+        )
+    failed = list(sort_rows(row for burst in periods if not burst.lapsed for row in burst))
+    scheduled = [row for row in evidence.select("instance") if _matches_event(row, _SCHEDULED_EVENT_PATTERN)]
+    for name, rows in group_by(
+        (row for row in failed + scheduled if row.component not in shut_down), get_subject
     ).items():
-        checks = values(rows, "check")
-        events = values((row for row in rows if _is(row, _PLANS)), "event")
-        text = f"fails its EC2 status checks ({first(checks)})" if checks else "has a scheduled EC2 event"
-        text += f"; announced: {first(events)}" if events else ""
+        checks = collect_values(rows, "check")
+        events = collect_values(
+            (row for row in rows if _matches_event(row, _SCHEDULED_EVENT_PATTERN)), "event"
+        )
+        text = (
+            f"fails its EC2 status checks ({summarize_names(checks)})"
+            if checks
+            else "has a scheduled EC2 event"
+        )
+        text += f"; announced: {summarize_names(events)}" if events else ""
         state = State.DEGRADED if checks else None
-        yield finding("instance-impaired", name, f"{name} {text}", rows[:1], *rows, state=state)
+        yield build_finding("instance-impaired", name, f"{name} {text}", rows[:1], *rows, state=state)
 
 
-def refused(evidence: Evidence) -> Iterator[Finding]:
+def detect_launch_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect launches that fail for minutes, or until the logs end.
 
     Brief failures are normal for clients that fall back to other instance types or zones.
@@ -194,55 +246,81 @@ def refused(evidence: Evidence) -> Iterator[Finding]:
         if row.keys.get("launch") or (row.dated and row.keys.get("became") == "launched")
     )
     marked = (replace(row, kind="failed" if row.keys.get("launch") else "launched") for row in attempts)
-    for rows in split(distinct(marked), until=("launched",)):
+    for rows in split_bursts(deduplicate_rows(marked), until=("launched",)):
         if not rows.transient:
-            groups = values(rows, "group")
-            text = f"AWS cannot launch an instance{f' for {first(groups)}' * bool(groups)}"
-            text += f" ({times(len(rows))}): {first(values(rows, 'launch'))}"
-            yield finding("no-instance", groups[0] if len(groups) == 1 else "the cluster", text, rows)
+            groups = collect_values(rows, "group")
+            text = f"AWS cannot launch an instance{f' for {summarize_names(groups)}' * bool(groups)}"
+            text += f" ({format_occurrences(len(rows))}): {summarize_names(collect_values(rows, 'launch'))}"
+            yield build_finding("no-instance", groups[0] if len(groups) == 1 else "the cluster", text, rows)
 
 
-_SPOT = re.compile(r"Spot Instance Interruption|BidEvicted")
-_PLANS = re.compile(
+_SPOT_NOTICE_PATTERN = re.compile(r"Spot Instance Interruption|BidEvicted")
+_SCHEDULED_EVENT_PATTERN = re.compile(
     r"instance-(?:retirement|stop|reboot)|system-(?:reboot|maintenance)|persistent_instance_retirement"
 )
 
 
-def _is(row: Row, what: re.Pattern[str]) -> bool:
-    return row.kind == "instance" and what.search(str(row.keys.get("event", ""))) is not None
+def _matches_event(row: EvidenceRow, pattern: re.Pattern[str]) -> bool:
+    return row.kind == "instance" and pattern.search(str(row.keys.get("event", ""))) is not None
 
 
-def _announced(evidence: Evidence, name: str, what: re.Pattern[str]) -> Row | None:
+def _find_notice(evidence: Evidence, name: str, pattern: re.Pattern[str]) -> EvidenceRow | None:
     """Return the first AWS event for an instance that matches a pattern."""
-    return next((row for row in evidence.of("instance") if row.component == name and _is(row, what)), None)
+    return next(
+        (
+            row
+            for row in evidence.select("instance")
+            if row.component == name and _matches_event(row, pattern)
+        ),
+        None,
+    )
 
 
-def _successor(evidence: Evidence, end: End, taken: Collection[int]) -> Row | None:
+def _find_replacement(
+    evidence: Evidence, shutdown: InstanceShutdown, used_launches: Collection[int]
+) -> EvidenceRow | None:
     """Return the launch that replaced an instance in its group. `used_launches` holds the ids of rows to skip."""
-    group = next((row.keys["group"] for row in end.rows if row.keys.get("group")), None)
-    candidates = (row for row in launches(evidence) if row.component != end.name and id(row) not in taken)
-    near = (row for row in candidates if max(gap(end.gone, row)[0], gap(row, end.gone)[0]) <= TOGETHER_S)
+    group = next((row.keys["group"] for row in shutdown.rows if row.keys.get("group")), None)
+    candidates = (
+        row
+        for row in find_launches(evidence)
+        if row.component != shutdown.name and id(row) not in used_launches
+    )
+    near = (
+        row
+        for row in candidates
+        if max(measure_gap(shutdown.final_row, row)[0], measure_gap(row, shutdown.final_row)[0])
+        <= REPLACEMENT_WINDOW_S
+    )
     return next((row for row in near if group and row.keys.get("group") == group), None)
 
 
-def _in_its_place(evidence: Evidence, new: Row, member: bool) -> str:
+def _describe_replacement(evidence: Evidence, launch: EvidenceRow, was_member: bool) -> str:
     """Describe a replacement, and note if it did not join etcd in the old member's place. That is not automatic."""
-    instance = str(new.keys.get("instance", ""))
-    name = new.component
+    instance = str(launch.keys.get("instance", ""))
+    name = launch.component
     text = f"; it was replaced by {name if name == instance else f'{name} ({instance})'}"
     later_etcd_rows = [
-        row for row in evidence.rows if row.actor == "etcd" and row.dated and gap(new, row)[0] > 0
+        row for row in evidence.rows if row.actor == "etcd" and row.dated and measure_gap(launch, row)[0] > 0
     ]
-    aliases = values(evidence.of("membership"), "whom", "member", "name", "urls")
-    if not member or not later_etcd_rows or any(evidence.name(alias) == name for alias in aliases):
+    aliases = collect_values(evidence.select("membership"), "whom", "member", "name", "urls")
+    if (
+        not was_member
+        or not later_etcd_rows
+        or any(evidence.resolve_name(alias) == name for alias in aliases)
+    ):
         return text
     return f"{text}, which the logs do not show joining etcd"
 
 
-def _was_member(evidence: Evidence, end: End) -> bool:
+def _was_member(evidence: Evidence, shutdown: InstanceShutdown) -> bool:
     """Return whether a machine was an etcd member, according to the topology or to a simultaneous peer loss."""
     groups = [group for group in evidence.topology.raft_groups if group.engine == "etcd"]
     if groups:
-        return any(end.name in group.voters for group in groups)
-    gaps = [gap(end.gone, row) for row in evidence.of("peer-lost") if row.actor == "etcd" and row.dated]
-    return any(min_s >= -NOTICED_S and max_s <= NOTICED_S for min_s, max_s in gaps)
+        return any(shutdown.name in group.voters for group in groups)
+    gaps = [
+        measure_gap(shutdown.final_row, row)
+        for row in evidence.select("peer-lost")
+        if row.actor == "etcd" and row.dated
+    ]
+    return any(min_s >= -PEER_LOSS_WINDOW_S and max_s <= PEER_LOSS_WINDOW_S for min_s, max_s in gaps)

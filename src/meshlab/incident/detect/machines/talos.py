@@ -5,23 +5,29 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from meshlab.incident.detect.bursts import bursts, finding, subject
-from meshlab.incident.detect.formatting import first, short, times
-from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, places
-from meshlab.incident.detect.values import number, values
-from meshlab.incident.store.rows import Row
-from meshlab.model.units import duration, size
+from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts
+from meshlab.incident.detect.formatting import format_occurrences, shorten_text, summarize_names
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    cite_rows,
+    deduplicate_rows,
+    sort_in_log_order,
+)
+from meshlab.incident.detect.values import collect_values, get_float
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.units import humanize_bytes, humanize_duration
 
-CONTROLLER = "runtime.OOMController"
-MUCH = 1 << 30
+OOM_CONTROLLER = "runtime.OOMController"
+AMPLE_FREE_BYTES = 1 << 30
 """A machine with this much available memory has not run out."""
-_UNASKED = "going to restart"
+_UNEXPECTED_EXIT_TEXT = "going to restart"
 """Talos logs this when a service exits without being stopped."""
-LOOPS = 3
+MIN_LOOP_STARTS = 3
 """This many starts in one burst are a restart loop."""
 
 
-def killed(evidence: Evidence) -> Iterator[Finding]:
+def detect_oom_controller_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect pods killed by the Talos userspace OOM controller.
 
     It acts on memory pressure (PSI), which heavy disk I/O also raises. Until siderolabs/talos#12602, it killed
@@ -30,45 +36,47 @@ def killed(evidence: Evidence) -> Iterator[Finding]:
     """
     controller_rows = (
         row
-        for row in evidence.of("killed")
-        if {CONTROLLER, "OOMAction"} & {*values([row], "controller", "resource")}
+        for row in evidence.select("killed")
+        if {OOM_CONTROLLER, "OOMAction"} & {*collect_values([row], "controller", "resource")}
     )
-    for machine, rows in bursts(distinct(controller_rows), subject):
+    for machine, rows in group_bursts(deduplicate_rows(controller_rows), get_subject):
         kills = [row for row in rows if row.keys.get("cgroup")] or rows
-        victims = sorted({name for row in rows for name in _programs(row.keys.get("processes"))})
-        victim = first(victims) or "a pod"
+        victims = sorted({name for row in rows for name in _extract_program_names(row.keys.get("processes"))})
+        victim = summarize_names(victims) or "a pod"
         where = f" on {machine}" if machine != "talos" else ""
         text = (
-            f"the Talos OOM controller ({CONTROLLER}) killed "
-            f"{victim}{where} {times(len(kills))} with SIGKILL"
+            f"the Talos OOM controller ({OOM_CONTROLLER}) killed "
+            f"{victim}{where} {format_occurrences(len(kills))} with SIGKILL"
         )
-        if free := _free(evidence, machine, kills):
-            text += f"; memory was free: {size(float(free.keys['value']))}"
+        if free := _find_free_memory_sample(evidence, machine, kills):
+            text += f"; memory was free: {humanize_bytes(float(free.keys['value']))}"
         named = (row for row in rows if row.keys.get("processes"))
-        yield finding("killed-by-oom-controller", machine, text, kills, kills[0], *named, free)
+        yield build_finding("killed-by-oom-controller", machine, text, kills, kills[0], *named, free)
 
 
-def restarted(evidence: Evidence) -> Iterator[Finding]:
+def detect_restart_loops(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect services in a restart loop. Talos retries indefinitely.
 
     An exit ``without error`` is unexpected too (pkg/system/runner/restart). A single exit and start is a normal
     restart or boot.
     """
     events = (
-        row for row in evidence.of("started", "stopped", "crash", by="talos") if row.keys.get("service")
+        row for row in evidence.select("started", "stopped", "crash", by="talos") if row.keys.get("service")
     )
     events = (row for row in events if row.kind != "started" or row.keys.get("pid"))
-    for (machine, service), rows in bursts(distinct(events), _service):
+    for (machine, service), rows in group_bursts(deduplicate_rows(events), _get_service_key):
         starts = [row for row in rows if row.kind == "started"]
         exits = [row for row in rows if row.kind != "started"]
-        unexpected = [row for row in exits if _UNASKED in row.text]
-        if len(unexpected) < LOOPS - 1 and (len(starts) < LOOPS or len(exits) < LOOPS - 1):
+        unexpected = [row for row in exits if _UNEXPECTED_EXIT_TEXT in row.text]
+        if len(unexpected) < MIN_LOOP_STARTS - 1 and (
+            len(starts) < MIN_LOOP_STARTS or len(exits) < MIN_LOOP_STARTS - 1
+        ):
             continue
-        text = f"{service} on {machine} keeps restarting: it started {times(len(starts))}"
-        text += f" within {duration(round(rows.seconds))}" if rows.seconds > 0 else ""
-        text += f" and exited {times(len(exits))}"
-        proof = places([(unexpected or exits)[-1], *starts])
-        yield finding(
+        text = f"{service} on {machine} keeps restarting: it started {format_occurrences(len(starts))}"
+        text += f" within {humanize_duration(round(rows.seconds))}" if rows.seconds > 0 else ""
+        text += f" and exited {format_occurrences(len(exits))}"
+        proof = cite_rows([(unexpected or exits)[-1], *starts])
+        yield build_finding(
             "crash",
             machine,
             text,
@@ -79,48 +87,52 @@ def restarted(evidence: Evidence) -> Iterator[Finding]:
         )
 
 
-def unwell(evidence: Evidence) -> Iterator[Finding]:
+def detect_unhealthy_services(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect running services that fail their health check for minutes, or until the logs end.
 
     The etcd check is a quorum read, so its failure is attributed to the cluster rather than one member. It
     always fails on a learner.
     """
     end_kinds = ("healthy", "started", "stopped", "crash")
-    events = as_said(
-        row for row in evidence.of("unhealthy", *end_kinds, by="talos") if row.keys.get("service")
+    events = sort_in_log_order(
+        row for row in evidence.select("unhealthy", *end_kinds, by="talos") if row.keys.get("service")
     )
-    for (machine, service), rows in bursts(events, _service, math.inf, end_kinds):
+    for (machine, service), rows in group_bursts(events, _get_service_key, math.inf, end_kinds):
         exited = rows.recovery is not None and rows.recovery.kind in ("stopped", "crash")
         if not (exited or rows.transient or rows[-1].keys.get("learner")):
-            reason = short(str(rows[-1].keys.get("last") or rows[-1].text).partition("failed: ")[2], 160)
+            reason = shorten_text(
+                str(rows[-1].keys.get("last") or rows[-1].text).partition("failed: ")[2], 160
+            )
             text = f"{service} on {machine} is running but fails its health check{f': {reason}' if reason else ''}"
             fault, component = ("etcd-mute", "etcd") if service == "etcd" else ("unhealthy", machine)
-            yield finding(
+            yield build_finding(
                 fault,
                 component,
                 text,
                 rows,
                 kind="unhealthy",
                 end=rows.open_end,
-                proof=places(rows[-1:]),
+                proof=cite_rows(rows[-1:]),
                 details={"program": service},
             )
 
 
-def _service(row: Row) -> tuple[str, str]:
+def _get_service_key(row: EvidenceRow) -> tuple[str, str]:
     return row.component, str(row.keys["service"])
 
 
-def _programs(processes: object) -> list[str]:
+def _extract_program_names(processes: object) -> list[str]:
     """Return the program names in command lines, skipping bare PIDs and the ``pause`` process of every pod."""
     lines = processes if isinstance(processes, list) else [processes]
     names = [line.split(" ")[0].rpartition("/")[2] for line in lines if isinstance(line, str) and line]
     return [name for name in names if name != "pause" and not name.isdigit()]
 
 
-def _free(evidence: Evidence, machine: str, kills: list[Row]) -> Row | None:
+def _find_free_memory_sample(
+    evidence: Evidence, machine: str, kills: list[EvidenceRow]
+) -> EvidenceRow | None:
     """Return the available-memory sample closest to the kills, if it exceeds `AMPLE_FREE_BYTES`."""
-    samples = (row for row in evidence.around(kills, "sample") if row.component == machine)
+    samples = (row for row in evidence.select_around(kills, "sample") if row.component == machine)
     free = (row for row in samples if row.keys.get("metric") == "node_memory_MemAvailable_bytes")
     nearest = min(free, key=lambda row: min(abs(row.time - kill.time) for kill in kills), default=None)
-    return nearest if nearest and number(nearest, "value") > MUCH else None
+    return nearest if nearest and get_float(nearest, "value") > AMPLE_FREE_BYTES else None

@@ -10,139 +10,151 @@ from functools import partial
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import (
     RowBurst,
-    bursts,
-    concurrent,
-    finding,
-    grouped,
-    merged,
-    overlapping,
-    split,
-    subject,
+    build_finding,
+    get_subject,
+    group_bursts,
+    group_by,
+    group_concurrent,
+    group_overlapping,
+    merge_bursts,
+    split_bursts,
 )
-from meshlab.incident.detect.formatting import at, first, times
-from meshlab.incident.detect.interface import Evidence, Finding, distinct
-from meshlab.incident.detect.vault.pods import called, peer, said
-from meshlab.incident.parse.parsers.interface import objects
-from meshlab.incident.store.rows import Row
+from meshlab.incident.detect.formatting import format_occurrences, format_time_suffix, summarize_names
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows
+from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
+from meshlab.incident.parse.parsers.interface import as_object_list
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 
-_LOOPBACK = re.compile(r"127\.|localhost|\[::1\]")
-_BACK = ("peer-back",)
-AWAY_S = 300.0
+_LOOPBACK_PATTERN = re.compile(r"127\.|localhost|\[::1\]")
+_RECOVERY_KINDS = ("peer-back",)
+MIN_OUTAGE_S = 300.0
 """A server that has been out of contact this long is not just restarting."""
-REFUSED_S = 10.0
+MIN_REFUSED_S = 10.0
 """A container that restarts immediately is listening again within this time."""
-MANY = 2
+MIN_FAILURES = 2
 """A single lost peer or failed request may be just a restart."""
 
 
-def unreached(evidence: Evidence) -> Iterator[Finding]:
+def detect_peer_timeouts(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect servers whose requests to peers time out for minutes, or until the logs end.
 
     A timeout points to the network path. A refused connection or a failed DNS lookup points to the peer.
     """
-    events = _links(evidence, lambda row: row.keys.get("failure") == "timeout" or row.took >= AWAY_S)
-    for server, server_rows in grouped(events, subject).items():
+    events = _select_peer_events(
+        evidence, lambda row: row.keys.get("failure") == "timeout" or row.took >= MIN_OUTAGE_S
+    )
+    for server, server_rows in group_by(events, get_subject).items():
         lost = (
             burst
-            for _, burst in bursts(server_rows, partial(peer, evidence), until=_BACK)
+            for _, burst in group_bursts(server_rows, partial(get_peer, evidence), until=_RECOVERY_KINDS)
             if not burst.transient
         )
         for rows in map(
-            merged, overlapping(lost, lambda burst: (burst[0].time, burst[-1].time + BURST_GAP_S))
+            merge_bursts, group_overlapping(lost, lambda burst: (burst[0].time, burst[-1].time + BURST_GAP_S))
         ):
-            peers = sorted({peer(evidence, row) for row in rows})
-            count = times(len(rows))
-            if len(peers) >= MANY:
+            peers = sorted({get_peer(evidence, row) for row in rows})
+            count = format_occurrences(len(rows))
+            if len(peers) >= MIN_FAILURES:
                 text = (
-                    f"requests from {called(evidence, server)} "
-                    f"to {first(peers)} time out ({count})"
+                    f"requests from {describe_server(evidence, server)} "
+                    f"to {summarize_names(peers)} time out ({count})"
                 )
-                yield finding("peers-unreached", server, text, rows)
-            elif len(rows) >= MANY or rows[0].took >= AWAY_S:
+                yield build_finding("peers-unreached", server, text, rows)
+            elif len(rows) >= MIN_FAILURES or rows[0].took >= MIN_OUTAGE_S:
                 text = (
-                    f"{called(evidence, server)} cannot reach "
-                    f"{called(evidence, peers[0])} ({count})"
+                    f"{describe_server(evidence, server)} cannot reach "
+                    f"{describe_server(evidence, peers[0])} ({count})"
                 )
-                yield finding("vault-peer", peers[0], text + _outcome(rows), rows, end=rows.open_end)
+                yield build_finding(
+                    "vault-peer", peers[0], text + _describe_recovery(rows), rows, end=rows.open_end
+                )
 
 
-def ended(evidence: Evidence) -> Iterator[Finding]:
+def detect_stopped_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect servers that refuse connections on their Raft port for minutes, or until the logs end.
 
     A sealed server closes that port too. A server is skipped if its own log shows that it is sealed or still
     running.
     """
-    events = _links(evidence, lambda row: row.keys.get("failure") == "refused")
-    aliases = _other_names(evidence)
+    events = _select_peer_events(evidence, lambda row: row.keys.get("failure") == "refused")
+    aliases = _find_address_aliases(evidence)
     outages = (
         rows
-        for server, rows in bursts(events, partial(peer, evidence), until=_BACK)
-        if server not in aliases and rows.seconds >= REFUSED_S and not rows.transient
-        if not any(row.component == server for row in evidence.around(rows, "sealed"))
-        if rows.open_end or not any(row.time > rows[0].time for row in evidence.about(server))
+        for server, rows in group_bursts(events, partial(get_peer, evidence), until=_RECOVERY_KINDS)
+        if server not in aliases and rows.seconds >= MIN_REFUSED_S and not rows.transient
+        if not any(row.component == server for row in evidence.select_around(rows, "sealed"))
+        if rows.open_end or not any(row.time > rows[0].time for row in evidence.select_component(server))
     )
-    for rows in map(merged, concurrent(outages)):
-        servers = sorted({peer(evidence, row) for row in rows})
+    for rows in map(merge_bursts, group_concurrent(outages)):
+        servers = sorted({get_peer(evidence, row) for row in rows})
         text = (
             "nothing listens on the Raft port of "
-            f"{first([called(evidence, name) for name in servers])}"
+            f"{summarize_names([describe_server(evidence, name) for name in servers])}"
         )
-        text += f" (connection refused, {times(len(rows))}){_outcome(rows)}"
+        text += f" (connection refused, {format_occurrences(len(rows))}){_describe_recovery(rows)}"
         fault, component = ("vault-ended", servers[0]) if len(servers) == 1 else ("vaults-ended", "vault")
-        yield finding(fault, component, text, rows)
+        yield build_finding(fault, component, text, rows)
 
 
-def _links(evidence: Evidence, failed: Callable[[Row], bool]) -> list[Row]:
-    rows = distinct(said(evidence, "peer-lost", *_BACK))
-    return [row for row in rows if peer(evidence, row) and (row.kind in _BACK or failed(row))]
+def _select_peer_events(evidence: Evidence, failed: Callable[[EvidenceRow], bool]) -> list[EvidenceRow]:
+    rows = deduplicate_rows(select_vault_rows(evidence, "peer-lost", *_RECOVERY_KINDS))
+    return [row for row in rows if get_peer(evidence, row) and (row.kind in _RECOVERY_KINDS or failed(row))]
 
 
-def _outcome(rows: RowBurst) -> str:
-    return f"; it recovered{at(rows.recovery, 'by')}" if rows.recovery else ", and the logs show no recovery"
+def _describe_recovery(rows: RowBurst) -> str:
+    return (
+        f"; it recovered{format_time_suffix(rows.recovery, 'by')}"
+        if rows.recovery
+        else ", and the logs show no recovery"
+    )
 
 
-def _other_names(evidence: Evidence) -> set[str]:
+def _find_address_aliases(evidence: Evidence) -> set[str]:
     """Return the addresses that other rows map to a server name. Heartbeat errors contain only the address."""
-    rows = said(evidence, "peer-lost", "peer-back")
+    rows = select_vault_rows(evidence, "peer-lost", "peer-back")
     pairs = {
-        (evidence.name(row.keys["address"]), peer(evidence, row)) for row in rows if row.keys.get("address")
+        (evidence.resolve_name(row.keys["address"]), get_peer(evidence, row))
+        for row in rows
+        if row.keys.get("address")
     }
     return {address for address, server in pairs if address != server}
 
 
-def misaddressed(evidence: Evidence) -> Iterator[Finding]:
+def detect_loopback_addresses(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect a server that advertises a loopback ``cluster_addr`` while others do not.
 
     Its peers connect to themselves at that address, so they can neither follow it nor get its vote.
     """
-    loopback_rows: dict[str, list[Row]] = defaultdict(list)
+    loopback_rows: dict[str, list[EvidenceRow]] = defaultdict(list)
     has_routable = False
-    for row in evidence.of("membership"):
+    for row in evidence.select("membership"):
         if row.actor == "vault":
-            for entry in (row.keys, *objects(row.keys.get("servers"))):
+            for entry in (row.keys, *as_object_list(row.keys.get("servers"))):
                 address = str(entry.get("address", ""))
                 server = str(entry.get("server") or entry.get("id") or "")
-                if _LOOPBACK.match(address) and server:
+                if _LOOPBACK_PATTERN.match(address) and server:
                     loopback_rows[server].append(row)
                 has_routable = has_routable or (
-                    bool(address) and not _LOOPBACK.match(address) and address[:1] != "["
+                    bool(address) and not _LOOPBACK_PATTERN.match(address) and address[:1] != "["
                 )
     if not has_routable:
         return
     for server, rows in sorted(loopback_rows.items()):
         text = f"{server} advertises a loopback address, so its Vault peers connect to themselves instead"
-        yield from (finding("vault-loopback", server, text, burst) for burst in split(rows))
+        yield from (build_finding("vault-loopback", server, text, burst) for burst in split_bursts(rows))
 
 
-def in_vain(evidence: Evidence) -> Iterator[Finding]:
+def detect_failed_elections(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect repeated elections without a winner, during which Vault is unavailable."""
     success_kinds = ("election", "leader-known", "healthy")
-    for rows in split(distinct(said(evidence, "campaign", *success_kinds)), until=success_kinds):
-        if len(rows) > MANY and not rows.transient:
-            servers = [called(evidence, name) for name in sorted(set(map(subject, rows)))]
+    for rows in split_bursts(
+        deduplicate_rows(select_vault_rows(evidence, "campaign", *success_kinds)), until=success_kinds
+    ):
+        if len(rows) > MIN_FAILURES and not rows.transient:
+            servers = [describe_server(evidence, name) for name in sorted(set(map(get_subject, rows)))]
             text = (
-                f"{first(servers)} started elections without a winner "
-                f"({times(len(rows))}){_outcome(rows)}"
+                f"{summarize_names(servers)} started elections without a winner "
+                f"({format_occurrences(len(rows))}){_describe_recovery(rows)}"
             )
-            yield finding("no-leader", "vault", text, rows, end=rows.open_end, state=State.NO_LEADER)
+            yield build_finding("no-leader", "vault", text, rows, end=rows.open_end, state=State.NO_LEADER)

@@ -7,21 +7,28 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from meshlab.incident.detect.bursts import bursts, finding
-from meshlab.incident.detect.formatting import times
-from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
-from meshlab.incident.detect.values import values
-from meshlab.incident.detect.vault.pods import called, peer, said
-from meshlab.incident.store.rows import Row
-from meshlab.model.units import duration, size
+from meshlab.incident.detect.bursts import build_finding, group_bursts
+from meshlab.incident.detect.formatting import format_occurrences
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    cite_rows,
+    deduplicate_rows,
+    get_time_bounds,
+    get_time_span,
+)
+from meshlab.incident.detect.values import collect_values
+from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.units import humanize_bytes, humanize_duration
 
-JOINS_S = 3600.0
+JOIN_WINDOW_S = 3600.0
 """A server that is removed within this time after it was added was still joining."""
-ANSWERED_S = 2.0
+AUDIT_WINDOW_S = 2.0
 """The response to a remove-peer request is logged as soon as Raft commits the removal."""
 
 
-def removed(evidence: Evidence) -> Iterator[Finding]:
+def detect_removed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect servers that were removed from the Raft cluster, and by whom if the logs show it.
 
     Only autopilot causes ``removing dead server`` (Vault 1.20.4, physical/raft/raft_autopilot.go) and
@@ -31,40 +38,44 @@ def removed(evidence: Evidence) -> Iterator[Finding]:
     ``removed server`` does not identify the initiator, because ``raft remove-peer`` also goes through autopilot
     (physical/raft/raft.go). That request appears in the audit log.
     """
-    named = (row for row in said(evidence, "membership") if row.keys.get("server"))
+    named = (row for row in select_vault_rows(evidence, "membership") if row.keys.get("server"))
     events = [
         replace(row, kind=row.keys["change"])
         for row in named
         if row.keys.get("change") in ("added", "removed")
     ]
-    for server, rows in bursts(events, partial(peer, evidence), math.inf, ("added",)):
+    for server, rows in group_bursts(events, partial(get_peer, evidence), math.inf, ("added",)):
         earlier = (row for row in reversed(events) if row.kind == "added" and row.time <= rows[0].time)
-        added = next((row for row in earlier if peer(evidence, row) == server), None)
+        added = next((row for row in earlier if get_peer(evidence, row) == server), None)
         readded = rows.recovery
         autopilot_rows = [row for row in rows if row.keys.get("dead")]
         removal = (autopilot_rows or rows)[0]
-        machine = _who(evidence, server, removal)
-        text = f"{called(evidence, machine)} was removed from the Vault cluster"
+        machine = _resolve_removed_server(evidence, server, removal)
+        text = f"{describe_server(evidence, machine)} was removed from the Vault cluster"
         if autopilot_rows:
-            joining, supporting = _joining(evidence, machine, added, removal)
+            joining, supporting = _describe_interrupted_join(evidence, machine, added, removal)
             text += f" by autopilot{joining}"
         else:
-            supporting = _asked(evidence, removal)
+            supporting = _find_removal_requests(evidence, removal)
             text += " on request (raft remove-peer)" if supporting else "; the logs do not show by whom"
         non_member_rows = [
             row
-            for row in said(evidence, "membership")
+            for row in select_vault_rows(evidence, "membership")
             if row.component == machine and row.keys.get("outside") and not readded
         ]
         text += "; it reports that it is not a member and will not rejoin by itself" * bool(non_member_rows)
         text += "; it was added again" * bool(readded)
-        start = moment(added if autopilot_rows and added and removal.time - added.time < JOINS_S else removal)
-        proof = places([removal, *supporting, *non_member_rows, *filter(None, (readded,))])
+        start = get_time_bounds(
+            added if autopilot_rows and added and removal.time - added.time < JOIN_WINDOW_S else removal
+        )
+        proof = cite_rows([removal, *supporting, *non_member_rows, *filter(None, (readded,))])
         fault = "removed-by-autopilot" if autopilot_rows else "vault-removed"
-        yield finding(fault, machine, text, rows, start=start, proof=proof)
+        yield build_finding(fault, machine, text, rows, start=start, proof=proof)
 
 
-def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> tuple[str, list[Row]]:
+def _describe_interrupted_join(
+    evidence: Evidence, machine: str, added: EvidenceRow | None, removal: EvidenceRow
+) -> tuple[str, list[EvidenceRow]]:
     """Return a clause and supporting rows if autopilot removed a server that was still joining.
 
     A server with an empty disk first receives a snapshot, and sends nothing meanwhile (hashicorp/vault#16919).
@@ -72,57 +83,61 @@ def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> 
     """
     if added is None:
         return "", []
-    elapsed_s = gone.time - added.time
-    if elapsed_s >= JOINS_S:
+    elapsed_s = removal.time - added.time
+    if elapsed_s >= JOIN_WINDOW_S:
         return "", [added]
-    text = f" {duration(round(elapsed_s, 1))} after it was added"
+    text = f" {humanize_duration(round(elapsed_s, 1))} after it was added"
     snapshots = [
-        row for row in said(evidence, "snapshot") if row.component == machine and row.time > added.time
+        row
+        for row in select_vault_rows(evidence, "snapshot")
+        if row.component == machine and row.time > added.time
     ]
     if snapshots:
         transfer_s = snapshots[-1].time - added.time
         size_bytes = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in snapshots)
-        text += f", while it received a snapshot{f' of {size(size_bytes)}' * bool(size_bytes)}"
+        text += f", while it received a snapshot{f' of {humanize_bytes(size_bytes)}' * bool(size_bytes)}"
         if transfer_s > elapsed_s:
-            text += f": the transfer took {duration(round(transfer_s))}, longer than autopilot's last-contact threshold"
+            text += f": the transfer took {humanize_duration(round(transfer_s))}, longer than autopilot's last-contact threshold"
     return text, [added, *snapshots[-1:]]
 
 
-def _asked(evidence: Evidence, gone: Row) -> list[Row]:
+def _find_removal_requests(evidence: Evidence, removal: EvidenceRow) -> list[EvidenceRow]:
     """Return the remove-peer audit entries at the time of a removal. The audit log hashes the server id."""
-    near = evidence.near(gone.time, ANSWERED_S, ANSWERED_S, "change")
+    near = evidence.select_near(removal.time, AUDIT_WINDOW_S, AUDIT_WINDOW_S, "change")
     return [row for row in near if row.keys.get("path") == "sys/storage/raft/remove-peer"]
 
 
-def _who(evidence: Evidence, server: str, removed: Row) -> str:
+def _resolve_removed_server(evidence: Evidence, server: str, removed: EvidenceRow) -> str:
     """Return the machine or pod of a removed server.
 
     An unknown id resolves to the only server that later logs that it is not a member.
     """
-    if evidence.names.named(server):
+    if evidence.names.is_name(server):
         return server
     non_members = {
         row.component
-        for row in said(evidence, "membership")
+        for row in select_vault_rows(evidence, "membership")
         if row.keys.get("outside") and row.time > removed.time and row.component != removed.component
     }
     return non_members.pop() if len(non_members) == 1 else server
 
 
-def one_way(evidence: Evidence) -> Iterator[Finding]:
+def detect_asymmetric_connectivity(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect a server that can reach the leader while the leader cannot reach it.
 
     Its requests succeed, but connections to its cluster address time out. Either the advertised address is
     unreachable or port 8201 is blocked. Refused connections do not count, because they show that the path
     works.
     """
-    lost = distinct(row for row in said(evidence, "peer-lost") if row.keys.get("failure") == "timeout")
-    for (leader, server), rows in bursts(lost, lambda row: (row.component, peer(evidence, row))):
+    lost = deduplicate_rows(
+        row for row in select_vault_rows(evidence, "peer-lost") if row.keys.get("failure") == "timeout"
+    )
+    for (leader, server), rows in group_bursts(lost, lambda row: (row.component, get_peer(evidence, row))):
         inbound = [
             row
-            for row in evidence.around(rows, "membership", "campaign", by="vault")
+            for row in evidence.select_around(rows, "membership", "campaign", by="vault")
             if row.dated
-            and (row.component, peer(evidence, row)) == (leader, server)
+            and (row.component, get_peer(evidence, row)) == (leader, server)
             and (row.keys.get("answered") or row.keys.get("reason"))
             and rows[0].t_lo < row.t_hi
             and row.t_lo < rows[-1].t_hi  # after a plain outage, the timeouts stop once the server is back
@@ -130,22 +145,24 @@ def one_way(evidence: Evidence) -> Iterator[Finding]:
         if not (server and inbound):
             continue
         dialled = next((str(row.keys["dialled"]) for row in rows if row.keys.get("dialled")), server)
-        sealed = [row for row in evidence.around(rows, "sealed", by="vault") if row.component == server]
-        leader_name = called(evidence, _leader(evidence, leader, server))
-        text = f"{leader_name} cannot reach {called(evidence, server)}"
-        text += f" (dial tcp {dialled}: i/o timeout, {times(len(rows))})"
+        sealed = [
+            row for row in evidence.select_around(rows, "sealed", by="vault") if row.component == server
+        ]
+        leader_name = describe_server(evidence, _resolve_leader(evidence, leader, server))
+        text = f"{leader_name} cannot reach {describe_server(evidence, server)}"
+        text += f" (dial tcp {dialled}: i/o timeout, {format_occurrences(len(rows))})"
         text += f", while {server} reaches it: the way back works"
-        if sealed and not any(row.component == server for row in said(evidence, "unsealed")):
+        if sealed and not any(row.component == server for row in select_vault_rows(evidence, "unsealed")):
             text += f"; {server} stays sealed"
-        start, _ = span([*rows, *sealed[:1]])
-        yield finding("one-way-path", server, text, rows, rows[0], inbound[0], *sealed[:1], start=start)
+        start, _ = get_time_span([*rows, *sealed[:1]])
+        yield build_finding("one-way-path", server, text, rows, rows[0], inbound[0], *sealed[:1], start=start)
 
 
-def _leader(evidence: Evidence, component: str, server: str) -> str:
+def _resolve_leader(evidence: Evidence, component: str, server: str) -> str:
     """Return the leader's name. If its own log has none, use the address that the joining server contacted."""
     if component != "vault":
         return component
-    addresses = values(
-        (row for row in said(evidence, "membership") if row.component == server), "leader_addr"
+    addresses = collect_values(
+        (row for row in select_vault_rows(evidence, "membership") if row.component == server), "leader_addr"
     )
-    return evidence.name(addresses.pop()) if len(addresses) == 1 else "the leader"
+    return evidence.resolve_name(addresses.pop()) if len(addresses) == 1 else "the leader"

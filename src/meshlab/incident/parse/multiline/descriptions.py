@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.model.parsing.columns import split_cells
 
 _BEGIN = re.compile(r"Name:(?: {2,}|\t+)\S")
@@ -13,38 +13,38 @@ _KEY = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")
 _EVENTS = re.compile(r"Events:\s*$")
 
 
-class Description(Block):
+class DescribeBlock(MultilineBlock):
     """The description of one object, from its ``Name:`` up to an empty line."""
 
     def _continues(self, text: str) -> object:
         return text.strip() and (text[0].isspace() or _KEY.match(text)) and not _BEGIN.match(text)
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         """Yield the text of the object, then each of its events with the object's name."""
         events_start = next(
             (index for index, line in enumerate(self._lines) if _EVENTS.match(line)), len(self._lines)
         )
-        yield Record(0, events_start, item={"description": "\n".join(self._lines[:events_start])})
+        yield BlockRecord(0, events_start, item={"description": "\n".join(self._lines[:events_start])})
         if events_start + 1 >= len(self._lines):
             return
-        yield Record(
+        yield BlockRecord(
             events_start, min(3, len(self._lines) - events_start)
         )  # the key, the headings and their underlines
         headings = [heading.lower() for heading in split_cells(self._lines[events_start + 1])]
-        subject = {"object": self._lines[0].removeprefix("Name:").strip(), "of": _kind(self._lines)}
+        subject = {"object": self._lines[0].removeprefix("Name:").strip(), "of": _infer_kind(self._lines)}
         for number in range(events_start + 3, len(self._lines)):
             cells = split_cells(self._lines[number], maxsplit=len(headings) - 1)
             if len(cells) == len(headings):
                 row = dict(zip(headings, cells, strict=True))
-                yield Record(number, 1, cells=row | subject)
+                yield BlockRecord(number, 1, cells=row | subject)
 
 
-def begin_description(text: str) -> Description | None:
+def begin_description(text: str) -> DescribeBlock | None:
     """Start a block if the line opens ``kubectl describe`` output."""
-    return Description(text) if _BEGIN.match(text) else None
+    return DescribeBlock(text) if _BEGIN.match(text) else None
 
 
-def _kind(lines: list[str]) -> str:
+def _infer_kind(lines: list[str]) -> str:
     headings = {line.partition(":")[0] for line in lines}
     if headings & {"System Info", "Roles"}:
         return "Node"

@@ -12,75 +12,77 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.multiline.interface import Block, Record
-from meshlab.model.parsing import JSON
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
+from meshlab.model.parsing import JSON_LIMITS
 
 _DECODER = json.JSONDecoder()
 _LINE = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
 _SPECIAL = re.compile(r"[][{}\\]")
 _STRING = re.compile(r'"(?>[^"\\]++|\\.)*+"|(").*', re.S)
-_MOST_BROKEN = 20
+_MAX_WRAPPED_LINES = 20
 """Keeps a truncated object, which looks like a wrapped one, from swallowing the rest of the file."""
 
 
-class Document(Block):
+class JsonBlock(MultilineBlock):
     """The lines of one JSON document."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
-        self._open = self._size = 0
-        self._quoted = self._broken = False
-        self._most = int(JSON.raised().size)
+        self._depth = self._size = 0
+        self._in_string = self._wrapped = False
+        self._max_size = int(JSON_LIMITS.with_env_overrides().size)
         self._continues(text)
 
     def _continues(self, text: str) -> object:
-        if self._size > self._most or not self._goes_on(text):
+        if self._size > self._max_size or not self._is_plausible_line(text):
             return False
         self._size += len(text) + 1
-        if self._quoted or _SPECIAL.search(text) or text.count('"') % 2:
-            outside_strings, unclosed, _ = _STRING.sub(r"\1", '"' * self._quoted + text).partition('"')
-            self._quoted = bool(unclosed)
-            self._broken |= self._quoted
-            self._open += (
+        if self._in_string or _SPECIAL.search(text) or text.count('"') % 2:
+            outside_strings, unclosed, _ = _STRING.sub(r"\1", '"' * self._in_string + text).partition('"')
+            self._in_string = bool(unclosed)
+            self._wrapped |= self._in_string
+            self._depth += (
                 outside_strings.count("{")
                 + outside_strings.count("[")
                 - outside_strings.count("}")
                 - outside_strings.count("]")
             )
-            self.closed = self._open <= 0
+            self.closed = self._depth <= 0
         return True
 
-    def _goes_on(self, text: str) -> bool:
-        if self._broken:
-            return text[:1] != "{" and len(self._lines) < _MOST_BROKEN
+    def _is_plausible_line(self, text: str) -> bool:
+        if self._wrapped:
+            return text[:1] != "{" and len(self._lines) < _MAX_WRAPPED_LINES
         return _LINE.match(text) is not None
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         try:
-            document = orjson.loads(("" if self._broken else "\n").join(self._lines))
+            document = orjson.loads(("" if self._wrapped else "\n").join(self._lines))
         except (ValueError, RecursionError):
             return
-        yield Record(
+        yield BlockRecord(
             0, len(self._lines), item=document if isinstance(document, dict) else {"items": document}
         )
 
 
-def begin_document(text: str) -> Document | None:
+def begin_json(text: str) -> JsonBlock | None:
     """Start a block if the line opens a JSON object or array."""
-    return Document(text) if text.lstrip()[:1] in ("{", "[") else None
+    return JsonBlock(text) if text.lstrip()[:1] in ("{", "[") else None
 
 
-def items(whole: dict[str, Any], text: str) -> Iterator[Record]:
+def iter_list_items(document: dict[str, Any], text: str) -> Iterator[BlockRecord]:
     """Yield the objects of a document's longest list, such as ``items`` or ``Events``, with their positions."""
-    list_keys = [name for name, value in whole.items() if isinstance(value, list) and _objects(value)]
+    list_keys = [
+        name for name, value in document.items() if isinstance(value, list) and _is_object_list(value)
+    ]
     if not list_keys:
         return
     start = text.lstrip()[:1]
-    name = max(list_keys, key=lambda name: len(whole[name]))
+    name = max(list_keys, key=lambda name: len(document[name]))
     if start not in ("{", "["):  # YAML items share the position of their document
         yield from (
-            Record(0, text.count("\n") + 1, item=entry, span=(0, _bytes(text)))
-            for entry in whole[name]
+            BlockRecord(0, text.count("\n") + 1, item=entry, span=(0, _count_bytes(text)))
+            for entry in document[name]
             if isinstance(entry, dict)
         )
         return
@@ -97,12 +99,12 @@ def items(whole: dict[str, Any], text: str) -> Iterator[Record]:
         except (ValueError, RecursionError):
             return
         line += text.count("\n", previous_end, position)
-        offset_bytes += _bytes(text[previous_end:position])
-        length = _bytes(text[position:end])
+        offset_bytes += _count_bytes(text[previous_end:position])
+        length = _count_bytes(text[position:end])
         lines = text.count("\n", position, end)
         if isinstance(value, dict):
-            yield Record(
-                line, lines + 1, item=with_kind(value, whole), span=(offset_bytes, offset_bytes + length)
+            yield BlockRecord(
+                line, lines + 1, item=with_kind(value, document), span=(offset_bytes, offset_bytes + length)
             )
         line = line + lines
         offset_bytes = offset_bytes + length
@@ -123,9 +125,9 @@ def is_empty_list(item: dict[str, Any] | None) -> bool:
     return item is not None and "metadata" in item and item.get("items", True) in ([], None)
 
 
-def _bytes(text: str) -> int:
+def _count_bytes(text: str) -> int:
     return len(text) if text.isascii() else len(text.encode("utf-8", "surrogateescape"))
 
 
-def _objects(value: list[Any]) -> bool:
+def _is_object_list(value: list[Any]) -> bool:
     return bool(value) and isinstance(value[0], dict)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 
-class Record(NamedTuple):
+class BlockRecord(NamedTuple):
     """One record of a multi-line block.
 
     `first` is the index of its first line in the block, and `lines` is its line count. `item` holds a JSON
@@ -22,7 +22,7 @@ class Record(NamedTuple):
     span: tuple[int, int] | None = None
 
 
-class Block(ABC):
+class MultilineBlock(ABC):
     """Consecutive lines that can only be parsed together."""
 
     raw = False
@@ -33,7 +33,7 @@ class Block(ABC):
     def __init__(self, text: str) -> None:
         self._lines = [text]
 
-    def take(self, text: str) -> bool:
+    def try_append(self, text: str) -> bool:
         """Add the next line if it belongs to the block, and return whether it does."""
         if self.closed or not self._continues(text):
             return False
@@ -45,9 +45,9 @@ class Block(ABC):
         """Return a true value if the next line belongs to the block."""
 
     @abstractmethod
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         """Yield the records of the block, or nothing if it turns out to be something else."""
 
 
-Begin = Callable[[str], Block | None]
+BlockFactory = Callable[[str], MultilineBlock | None]
 """Returns a new block if the line starts one, otherwise None."""

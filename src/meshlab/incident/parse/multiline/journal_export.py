@@ -9,15 +9,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 
 _KEY = re.compile(r"[A-Z_][A-Z0-9_]*(?==|$)")
 _BEGIN = re.compile(r"__?[A-Z][A-Z_]*=|(?:MESSAGE|PRIORITY|SYSLOG_[A-Z]+)=")
-_MOST = 1 << 26
-_CONTROL = bytes(range(32))
+_MAX_VALUE_BYTES = 1 << 26
+_CONTROL_BYTES = bytes(range(32))
 
 
-class Entry(Block):
+class JournalEntryBlock(MultilineBlock):
     """The lines of one journal entry."""
 
     raw = True
@@ -25,38 +25,38 @@ class Entry(Block):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._item: dict[str, object] = {}
-        self._binary = ""
-        self._bytes = b""
+        self._binary_key = ""
+        self._buffer = b""
         self._continues(text)
 
     def _continues(self, text: str) -> object:
-        if self._binary:
-            self._bytes += text.encode("utf-8", "surrogateescape") + b"\n"
+        if self._binary_key:
+            self._buffer += text.encode("utf-8", "surrogateescape") + b"\n"
             self._end_binary()
         elif (key := _KEY.match(text)) is None:
             return False
         elif key.end() == len(text):
-            self._binary = text
-            self._bytes = b""
+            self._binary_key = text
+            self._buffer = b""
         else:
             self._item[key[0]] = text[key.end() + 1 :]
         return True
 
     def _end_binary(self) -> None:
-        size = int.from_bytes(self._bytes[:8], "little")
-        if len(self._bytes) > 8 and size > _MOST:  # an editor or terminal corrupted the length
-            value = self._bytes.lstrip(_CONTROL).rstrip(b"\n")
-        elif len(self._bytes) > 8 + size:
-            value = self._bytes[8 : 8 + size]
+        size = int.from_bytes(self._buffer[:8], "little")
+        if len(self._buffer) > 8 and size > _MAX_VALUE_BYTES:  # an editor or terminal corrupted the length
+            value = self._buffer.lstrip(_CONTROL_BYTES).rstrip(b"\n")
+        elif len(self._buffer) > 8 + size:
+            value = self._buffer[8 : 8 + size]
         else:
             return
-        self._item[self._binary] = value.decode("utf-8", "replace")
-        self._binary = ""
+        self._item[self._binary_key] = value.decode("utf-8", "replace")
+        self._binary_key = ""
 
-    def records(self) -> Iterator[Record]:
-        yield Record(0, len(self._lines), item=self._item)
+    def iter_records(self) -> Iterator[BlockRecord]:
+        yield BlockRecord(0, len(self._lines), item=self._item)
 
 
-def begin_entry(text: str) -> Entry | None:
+def begin_journal_entry(text: str) -> JournalEntryBlock | None:
     """Start a block if the line holds a standard journal field."""
-    return Entry(text) if _BEGIN.match(text) else None
+    return JournalEntryBlock(text) if _BEGIN.match(text) else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.model.parsing.columns import ColumnHeader, split_cells
 
 _HEADING = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
@@ -14,7 +14,7 @@ _UNDERLINE = re.compile(r"--+(?: +--+)+$")
 """The dashes that vault prints below its headings."""
 
 
-class Columns(Block):
+class AlignedTableBlock(MultilineBlock):
     """Rows under headings that are separated by at least two spaces."""
 
     def __init__(self, text: str) -> None:
@@ -23,17 +23,17 @@ class Columns(Block):
         self._names = [name.lower() for name in self._header.names]
 
     def _continues(self, text: str) -> object:
-        return self._is_heading(text) or (text.strip() and self._cells(text))
+        return self._is_heading(text) or (text.strip() and self._split_row(text))
 
     def _is_heading(self, text: str) -> bool:
         return text.strip() == self._lines[0].strip() or bool(_UNDERLINE.match(text))
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         if not all(map(self._is_heading, self._lines)):
             for number, text in enumerate(self._lines):
-                yield Record(number, 1, cells=None if self._is_heading(text) else self._cells(text))
+                yield BlockRecord(number, 1, cells=None if self._is_heading(text) else self._split_row(text))
 
-    def _cells(self, text: str) -> dict[str, str]:
+    def _split_row(self, text: str) -> dict[str, str]:
         """Split a row at its gaps, or by heading position if that gives the wrong number of cells."""
         names = self._names
         parts = split_cells(text)
@@ -50,7 +50,7 @@ class Columns(Block):
         return dict(zip(names, cells, strict=True)) if cells[0] and any(cells[1:]) else {}
 
 
-class Narrow(Block):
+class CompactTableBlock(MultilineBlock):
     """Rows with as little as one space between cells, as in ``df`` and ``iostat``.
 
     Only the last cell may contain spaces.
@@ -58,20 +58,20 @@ class Narrow(Block):
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
-        self._heads = re.findall(r"mounted on|\S+", text.lower())
+        self._headings = re.findall(r"mounted on|\S+", text.lower())
 
     def _continues(self, text: str) -> object:
-        cells = text.split(None, len(self._heads) - 1)
-        return 3 < len(cells) == len(self._heads) and (cells[3][0].isdigit() or cells[3] == "-")
+        cells = text.split(None, len(self._headings) - 1)
+        return 3 < len(cells) == len(self._headings) and (cells[3][0].isdigit() or cells[3] == "-")
 
-    def records(self) -> Iterator[Record]:
-        yield Record(0, 1)
+    def iter_records(self) -> Iterator[BlockRecord]:
+        yield BlockRecord(0, 1)
         for number, line in enumerate(self._lines[1:], 1):
-            cells = line.split(None, len(self._heads) - 1)
-            yield Record(number, 1, cells=dict(zip(self._heads, cells, strict=True)))
+            cells = line.split(None, len(self._headings) - 1)
+            yield BlockRecord(number, 1, cells=dict(zip(self._headings, cells, strict=True)))
 
 
-class Box(Block):
+class BoxTableBlock(MultilineBlock):
     """A table drawn with ``+``, ``-`` and ``|``. A cell may continue in the next row.
 
     The AWS CLI starts with a line of dashes and a title. If its query returns a list, the columns have no
@@ -81,24 +81,24 @@ class Box(Block):
     def _continues(self, text: str) -> object:
         return text[:1] in ("+", "|")
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         headings: list[str] = []
         rows: list[tuple[int, int, list[str]]] = []
         start = 2 if self._lines[0][:1] == "-" else 0
         if start:
             if len(self._lines) < 4:  # just a separator line
                 return
-            yield from (Record(0, 1), Record(1, 1))
+            yield from (BlockRecord(0, 1), BlockRecord(1, 1))
             if sum(line[:1] == "+" for line in self._lines) == 2:
                 headings = [str(index) for index in range(self._lines[3].count("|") - 1)]
         for number, line in enumerate(self._lines[start:], start):
             if line[:1] != "|":
-                yield Record(number, 1)
+                yield BlockRecord(number, 1)
                 continue
             cells = [cell.strip() for cell in line.strip().strip("|").split("|")]
             if not headings:
                 headings = [cell.lower() for cell in cells]
-                yield Record(number, 1)
+                yield BlockRecord(number, 1)
             elif not cells[0] and rows and len(cells) == len(headings):
                 first, lines, previous_cells = rows[-1]
                 merged = [
@@ -108,22 +108,28 @@ class Box(Block):
             elif len(cells) == len(headings):
                 rows.append((number, 1, cells))
         for first, lines, cells in rows:
-            yield Record(first, lines, cells=dict(zip(headings, cells, strict=True)))
+            yield BlockRecord(first, lines, cells=dict(zip(headings, cells, strict=True)))
 
 
-def begin_columns(text: str) -> Columns | None:
+def begin_aligned_table(text: str) -> AlignedTableBlock | None:
     """Start a block if the line has at least two capitalized headings."""
     headings = split_cells(text)
     return (
-        Columns(text) if len(headings) > 1 and all(_HEADING.match(heading) for heading in headings) else None
+        AlignedTableBlock(text)
+        if len(headings) > 1 and all(_HEADING.match(heading) for heading in headings)
+        else None
     )
 
 
-def begin_box(text: str) -> Box | None:
+def begin_box_table(text: str) -> BoxTableBlock | None:
     """Start a block if the line is the top border of a table."""
-    return Box(text) if re.match(r"(?:\+-[-+]+\+|-{6,})\s*$", text) else None
+    return BoxTableBlock(text) if re.match(r"(?:\+-[-+]+\+|-{6,})\s*$", text) else None
 
 
-def begin_narrow(text: str) -> Narrow | None:
+def begin_compact_table(text: str) -> CompactTableBlock | None:
     """Start a block if the line is a ``df`` or ``iostat`` header."""
-    return Narrow(text) if re.match(r"Filesystem +.* Mounted on$|Device:? .*(?:/s|%util)", text) else None
+    return (
+        CompactTableBlock(text)
+        if re.match(r"Filesystem +.* Mounted on$|Device:? .*(?:/s|%util)", text)
+        else None
+    )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 
 _DATE = re.compile(r"\d\d/\d\d/\d{4},? \d\d?:\d\d:\d\d$")
 _HEADINGS = re.compile(r"NODE +ID +EVENT +(?:ACTOR +)?SOURCE +MESSAGE$")
@@ -13,18 +13,18 @@ _EVENT = re.compile(r"(?:(\S+) +)?([0-9a-v]{20}) +(talos/runtime/\S+)(?: +(.*))?
 _GAP = re.compile(r" {2,}")
 
 
-class Dated(Block):
+class DatedLineBlock(MultilineBlock):
     """A date on a line of its own, and the line below it."""
 
     def _continues(self, text: str) -> object:
         return len(self._lines) == 1 and text.strip() and not _DATE.match(text)
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         date, *text = self._lines
-        yield Record(0, len(self._lines), cells={"date": date, "dated": text[0] if text else ""})
+        yield BlockRecord(0, len(self._lines), cells={"date": date, "dated": text[0] if text else ""})
 
 
-class Events(Block):
+class TalosEventsBlock(MultilineBlock):
     """The output of ``talosctl events``: node, ID and type, then a line with actor, source and message.
 
     Up to Talos 1.1, each event was a single line.
@@ -34,12 +34,12 @@ class Events(Block):
         above = _EVENT.match(self._lines[-1])
         return (above and not above[4] and text.strip()) or _EVENT.match(text) or _HEADINGS.match(text)
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         for number, line in enumerate(self._lines):
             event = _EVENT.match(line)
             if event is None:
                 if _HEADINGS.match(line):
-                    yield Record(number, 1)
+                    yield BlockRecord(number, 1)
                 continue
             next_line = self._lines[number + 1] if number + 1 < len(self._lines) else ""
             has_second_line = not event[4] and bool(next_line) and not _EVENT.match(next_line)
@@ -48,11 +48,11 @@ class Events(Block):
             actor = parts.pop(0) if has_second_line and not rest.startswith(" ") and len(parts) > 1 else ""
             cells = {"node": event[1] or "", "id": event[2], "event": event[3], "actor": actor}
             cells |= {"source": parts[0] if parts else "", "message": "  ".join(parts[1:])}
-            yield Record(number, 1 + has_second_line, cells=cells)
+            yield BlockRecord(number, 1 + has_second_line, cells=cells)
 
 
-def begin_two_lines(text: str) -> Dated | Events | None:
+def begin_two_lines(text: str) -> DatedLineBlock | TalosEventsBlock | None:
     """Start a block if the line is a date, a Talos event or the header of the events."""
     if _DATE.match(text):
-        return Dated(text)
-    return Events(text) if _EVENT.match(text) or _HEADINGS.match(text) else None
+        return DatedLineBlock(text)
+    return TalosEventsBlock(text) if _EVENT.match(text) or _HEADINGS.match(text) else None

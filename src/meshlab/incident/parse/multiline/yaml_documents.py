@@ -8,65 +8,65 @@ from itertools import pairwise
 from typing import Any
 
 from meshlab.incident.parse.multiline.documents import with_kind
-from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.model import InputError
 from meshlab.model.parsing import Limits, parse_yaml
 
 _BEGIN = re.compile(r"(?:node|apiVersion|kind|metadata|spec|items|machine|cluster|version): ?[^{]*$")
-_WITHIN = re.compile(r"\s|#|-|[\w./\"'-]+:(?: |$)")
+_YAML_LINE = re.compile(r"\s|#|-|[\w./\"'-]+:(?: |$)")
 _MANAGED_FIELDS = re.compile(r"^( +)managedFields:\n(?:\1[ -].*\n)+", re.M)
 """Often half of a Kubernetes object, and irrelevant to diagnosis."""
-_MOST = 1_000_000
+_MAX_LINES = 1_000_000
 
 
-class Documents(Block):
+class YamlBlock(MultilineBlock):
     """The lines of consecutive YAML documents."""
 
     def _continues(self, text: str) -> object:
         last = self._lines[-1]
-        if len(self._lines) >= _MOST:
+        if len(self._lines) >= _MAX_LINES:
             return False
         if text and last:
-            return text[0] == " " or _WITHIN.match(text)
+            return text[0] == " " or _YAML_LINE.match(text)
         return (text or last)[:1] in ("", " ") or text == "---"  # block scalars contain blank lines
 
-    def records(self) -> Iterator[Record]:
+    def iter_records(self) -> Iterator[BlockRecord]:
         first = 0
         for number, line in enumerate([*self._lines, "---"]):
             if line.rstrip() == "---":
                 if number > first:
-                    yield from _document(self._lines[first:number], first)
+                    yield from _split_document(self._lines[first:number], first)
                 if number < len(self._lines):
-                    yield Record(number, 1)
+                    yield BlockRecord(number, 1)
                 first = number + 1
 
 
-def begin_documents(text: str) -> Documents | None:
+def begin_yaml(text: str) -> YamlBlock | None:
     """Start a block if the line holds a known, unindented top-level key."""
-    return Documents(text) if _BEGIN.match(text) else None
+    return YamlBlock(text) if _BEGIN.match(text) else None
 
 
-def _document(lines: list[str], first: int) -> Iterator[Record]:
+def _split_document(lines: list[str], first: int) -> Iterator[BlockRecord]:
     """Yield a document. The items of a list are parsed one by one, so that each has its own line number."""
     while lines and not lines[-1]:
         lines.pop()
-    edges = _item_edges(lines)
+    edges = _find_item_boundaries(lines)
     if not edges:
         if isinstance(item := _parse(lines), dict):
-            yield Record(first, len(lines), item=item)
+            yield BlockRecord(first, len(lines), item=item)
         return
     parent = _parse(lines[: edges[0]] + lines[edges[-1] :])
-    yield Record(first, edges[0])
+    yield BlockRecord(first, edges[0])
     for begin, end in pairwise(edges):
         parsed = _parse(lines[begin:end])
         if isinstance(parsed, list) and isinstance(parsed[0], dict):
             item = with_kind(parsed[0], parent if isinstance(parent, dict) else {})
-            yield Record(first + begin, end - begin, item=item)
+            yield BlockRecord(first + begin, end - begin, item=item)
     if edges[-1] < len(lines) and parent is not None:
-        yield Record(first + edges[-1], len(lines) - edges[-1])
+        yield BlockRecord(first + edges[-1], len(lines) - edges[-1])
 
 
-def _item_edges(lines: list[str]) -> list[int]:
+def _find_item_boundaries(lines: list[str]) -> list[int]:
     """Return the index of the first line of each entry of ``items``, and of the line after the last entry."""
     begin = lines.index("items:") + 1 if "items:" in lines[:-1] else 0
     dash = re.match(r" *- ", lines[begin]) if begin else None

@@ -14,12 +14,12 @@ from typing import Any
 import orjson
 
 from meshlab.incident.parse.parsers.classifier import FAILURES
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects, within
-from meshlab.incident.parse.timestamps import Stamp, full
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
 _INSTANCE = re.compile(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?(?![\w-])")
 _ADDRESS = re.compile(r"(?:\d{1,3}\.){3}\d{1,3}$")
-_BY = {
+_INITIATOR_BY_REASON = {
     "Client.UserInitiatedShutdown": "request",
     "User initiated": "request",
     "Client.InstanceInitiatedShutdown": "itself",
@@ -30,16 +30,25 @@ _BY = {
     "Server.SpotInstanceShutdown": "aws",
 }
 """The initiator of a stop or termination, by the StateReason of the EC2 API."""
-_STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
-_STATUSES = ("Successful", "InProgress", "Failed", "Cancelled", "PreInService", "WaitingForInstanceId")
-_LIFE = re.compile(r"(?:Run|Start|Stop|Reboot|Terminate)Instances?|BidEvicted|SpotInstance|CreateFleet")
-_LOOKS = re.compile(
+_INSTANCE_STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
+_ACTIVITY_STATUSES = (
+    "Successful",
+    "InProgress",
+    "Failed",
+    "Cancelled",
+    "PreInService",
+    "WaitingForInstanceId",
+)
+_LIFECYCLE_EVENT = re.compile(
+    r"(?:Run|Start|Stop|Reboot|Terminate)Instances?|BidEvicted|SpotInstance|CreateFleet"
+)
+_READ_ONLY_EVENT = re.compile(
     r"Describe|Get|List|Head|Lookup|Search|Select|Query|Scan|BatchGet|AssumeRole|Decrypt|Generate"
 )
 _CAPACITY = re.compile(r"(?i:capacity|limit ?exceeded|throttl|too many requests|quota)")
-_SAID = re.compile(r"At (\d{4}-\d\d-\d\dT[\d:.]+Z),? (.*?)(?=\s+At \d{4}-\d\d-\d\dT|\s*$)", re.S)
+_TIMED_DECISION = re.compile(r"At (\d{4}-\d\d-\d\dT[\d:.]+Z),? (.*?)(?=\s+At \d{4}-\d\d-\d\dT|\s*$)", re.S)
 _CAUSE = re.compile(r"\W*Cause\b|\s*At \d{4}-")
-_WHY = (
+_SCALING_REASONS = (
     ("rebalance", re.compile(r"to balance instances|to aid in balancing")),
     ("refresh", re.compile(r"instance refresh")),
     ("gone", re.compile(r"it has been terminated or stopped")),
@@ -56,7 +65,7 @@ _WHY = (
 difference between desired and actual capacity", which is a consequence and is ignored. The wording comes from
 the user guide ("View the reason for health check failures") and from publicly posted activities.
 """
-_BECAME = {
+_TRANSITIONS = {
     **dict.fromkeys(("terminated", "shutting-down", "TerminateInstances", "BidEvictedEvent"), "ended"),
     **dict.fromkeys(("TerminateInstanceInAutoScalingGroup", "Terminating"), "ended"),
     **dict.fromkeys(("stopped", "stopping", "StopInstances"), "stopped"),
@@ -69,13 +78,13 @@ _FLOW = re.compile(
     r"[2-9] (?:\d{12}|unknown) (eni-\w+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\d{9,11}) (\d{9,11}) "
     r"(ACCEPT|REJECT|-) (OK|NODATA|SKIPDATA)(?: |$)"
 )
-_TEXT = re.compile(r"(RESERVATIONS|INSTANCES|ACTIVITIES|EVENTS|INSTANCESTATUSES)\t")
-_TEXT_MORE = re.compile(
+_TEXT_OUTPUT = re.compile(r"(RESERVATIONS|INSTANCES|ACTIVITIES|EVENTS|INSTANCESTATUSES)\t")
+_TEXT_OUTPUT_CONTINUATION = re.compile(
     r"(?!INSTANCES\t|ACTIVITIES\t|EVENTS\t|INSTANCESTATUSES\t|RESERVATIONS\t)[A-Z]{3,}(?:\t|$)"
 )
 """``--output text`` prints one line per object, then its nested objects, without column names."""
 _PROTOCOLS = {"1": "ICMP", "6": "TCP", "17": "UDP"}
-_ABOUT = (
+_SUBJECT_PARAMETERS = (
     "autoScalingGroupName",
     "groupId",
     "volumeId",
@@ -92,29 +101,31 @@ _ABOUT = (
 """Request parameters that identify the subject of a call that names no instance."""
 
 
-class Aws(Family):
+class AwsParser(LogParser):
     """Parses AWS CLI output and AWS service logs."""
 
     name = "aws"
 
     def line(self, text: str) -> LogRecord | None:
         if "Terminating EC2 instance: " in text and (instance_match := _INSTANCE.search(text)):
-            return _copied(text, instance_match[0])
+            return _parse_pasted_activity(text, instance_match[0])
         if text[1:2] == " " and (match := _FLOW.match(text)):
-            return _flow(*match.groups())
-        if "\t" in text and (match := _TEXT.match(text)):
-            return _as_text(match[1], text)
+            return _parse_flow_log(*match.groups())
+        if "\t" in text and (match := _TEXT_OUTPUT.match(text)):
+            return _parse_text_output(match[1], text)
         if text[:2] == "i-" or "\ti-" in text or "  i-" in text:
             parts = re.split(r"\t+| {2,}", text.strip())
             if len(parts) < 12 and any(_INSTANCE.fullmatch(part) for part in parts):
-                return _listed({str(index): part for index, part in enumerate(parts)})
+                return _parse_instance_row({str(index): part for index, part in enumerate(parts)})
         return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
-        return _listed(cells) if any(_INSTANCE.fullmatch(cell) for cell in cells.values()) else None
+        return (
+            _parse_instance_row(cells) if any(_INSTANCE.fullmatch(cell) for cell in cells.values()) else None
+        )
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
-        for key, read in _ITEMS.items():
+        for key, read in _PARSERS_BY_KEY.items():
             if key in item:
                 records = list(read(item))
                 if records:
@@ -122,7 +133,7 @@ class Aws(Family):
         return None
 
 
-def _lookup(item: Item) -> Iterator[LogRecord]:
+def _parse_lookup_event(item: Item) -> Iterator[LogRecord]:
     """Parse an event of ``cloudtrail lookup-events``, which embeds the record as a JSON string."""
     try:
         record = orjson.loads(str(item["CloudTrailEvent"]))
@@ -132,24 +143,29 @@ def _lookup(item: Item) -> Iterator[LogRecord]:
         return
     instance_ids = [
         str(entry.get("ResourceName"))
-        for entry in objects(item.get("Resources"))
+        for entry in as_object_list(item.get("Resources"))
         if entry.get("ResourceType") == "AWS::EC2::Instance"
     ]
-    yield from _event(record, str(item.get("Username") or ""), instance_ids, _when(item.get("EventTime")))
+    yield from _convert_cloudtrail_event(
+        record, str(item.get("Username") or ""), instance_ids, _parse_time(item.get("EventTime"))
+    )
 
 
-def _record(item: Item) -> Iterator[LogRecord]:
+def _parse_trail_record(item: Item) -> Iterator[LogRecord]:
     """Parse a record of a CloudTrail log file."""
     if "eventSource" in item and "eventTime" in item:
-        yield from _event(item)
+        yield from _convert_cloudtrail_event(item)
 
 
-def _event(
-    record: Mapping[str, Any], user: str = "", named: Iterable[str] = (), when: Stamp | None = None
+def _convert_cloudtrail_event(
+    record: Mapping[str, Any],
+    user: str = "",
+    instance_ids: Iterable[str] = (),
+    default_stamp: ParsedTimestamp | None = None,
 ) -> Iterator[LogRecord]:
     name = str(record.get("eventName", ""))
-    actor, service = _actor(record.get("userIdentity"), user)
-    stamp = _when(record.get("eventTime")) or when
+    actor, service = _identify_actor(record.get("userIdentity"), user)
+    stamp = _parse_time(record.get("eventTime")) or default_stamp
     error = str(record.get("errorCode") or "")
     fields = {
         "event": name,
@@ -158,21 +174,21 @@ def _event(
         "from": record.get("sourceIPAddress", ""),
         "region": record.get("awsRegion", ""),
     }
-    kind = "" if record.get("readOnly") is True or _LOOKS.match(name) else "change"
-    if _LIFE.search(name):
+    kind = "" if record.get("readOnly") is True or _READ_ONLY_EVENT.match(name) else "change"
+    if _LIFECYCLE_EVENT.search(name):
         kind = "instance"
     level = "notice" if kind else "info"
     if error:
         fields["error"] = " ".join(filter(None, (error, str(record.get("errorMessage") or ""))))
         kind = "overload" if _CAPACITY.search(fields["error"]) else ""
         level = "warning"
-    states = _touched(record)
-    for instance_id in named:
+    states = _find_affected_instances(record)
+    for instance_id in instance_ids:
         states.setdefault(instance_id, {})
     error_suffix = f", refused: {fields['error']}" if error else ""
     if not states:
-        parameters = within(record.get("requestParameters"))
-        subject = next((str(parameters[key]) for key in _ABOUT if key in parameters), "")
+        parameters = as_mapping(record.get("requestParameters"))
+        subject = next((str(parameters[key]) for key in _SUBJECT_PARAMETERS if key in parameters), "")
         yield LogRecord(
             f"{actor}: {name} {subject}".rstrip() + error_suffix,
             stamp,
@@ -182,8 +198,8 @@ def _event(
             kind,
             fields,
         )
-    if name in _BECAME and not error:
-        fields["became"] = _BECAME[name]
+    if name in _TRANSITIONS and not error:
+        fields["became"] = _TRANSITIONS[name]
     for instance, state in states.items():
         change = f" ({state['before']} to {state['state']})" if "before" in state and "state" in state else ""
         text = f"{actor}: {name} {instance}{change}{error_suffix}"
@@ -192,9 +208,9 @@ def _event(
         )
 
 
-def _actor(identity: object, user: str) -> tuple[str, bool]:
+def _identify_actor(identity: object, user: str) -> tuple[str, bool]:
     """Return the caller's name, and whether it is an AWS service."""
-    principal = within(identity)
+    principal = as_mapping(identity)
     invoked_by = str(principal.get("invokedBy") or "")
     arn = str(principal.get("arn") or "")
     is_service = invoked_by.endswith(".amazonaws.com") or "/AWSServiceRoleFor" in arn
@@ -206,7 +222,7 @@ def _actor(identity: object, user: str) -> tuple[str, bool]:
     return user or str(principal.get("userName") or "") or arn.partition("/")[2] or "somebody", False
 
 
-def _touched(record: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+def _find_affected_instances(record: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     """Return the previous state, new state and address of each instance in a record."""
     instances: dict[str, dict[str, str]] = {}
     for part in (record.get("requestParameters"), record.get("responseElements")):
@@ -214,7 +230,7 @@ def _touched(record: Mapping[str, Any]) -> dict[str, dict[str, str]]:
             continue
         if _INSTANCE.fullmatch(str(part.get("instanceId", ""))):
             instances.setdefault(part["instanceId"], {})
-        for entry in objects(within(part.get("instancesSet")).get("items")):
+        for entry in as_object_list(as_mapping(part.get("instancesSet")).get("items")):
             if "instanceId" not in entry:
                 continue
             state = instances.setdefault(str(entry["instanceId"]), {})
@@ -223,34 +239,36 @@ def _touched(record: Mapping[str, Any]) -> dict[str, dict[str, str]]:
                 ("currentState", "state"),
                 ("instanceState", "state"),
             ):
-                if state_name := within(entry.get(key)).get("name"):
+                if state_name := as_mapping(entry.get(key)).get("name"):
                     state[name] = str(state_name)
             if entry.get("privateIpAddress"):
                 state["address"] = str(entry["privateIpAddress"])
     return instances
 
 
-def _activity(item: Item) -> Iterator[LogRecord]:
+def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
     """Yield each timestamped decision in an activity's cause, then the activity itself."""
     if "AutoScalingGroupName" not in item or "StartTime" not in item:
         return
     group = str(item["AutoScalingGroupName"])
     cause = str(item.get("Cause", ""))
     common_fields = {"actor": "AutoScaling", "service": True, "group": group}
-    for timestamp, decision in _SAID.findall(cause):
+    for timestamp, decision in _TIMED_DECISION.findall(cause):
         instance_match = _INSTANCE.search(decision)
         subject = instance_match[0] if instance_match else group
         text = f"AutoScaling, {group}: {' '.join(decision.split()).rstrip('.')}"
-        fields = {**common_fields, "reason": decision, **_why(decision)}
-        yield LogRecord(text, full(timestamp), "notice", "autoscaling", subject, "change", fields)
-    start = _when(item["StartTime"])
-    end = _when(item.get("EndTime"))
+        fields = {**common_fields, "reason": decision, **_classify_scaling_cause(decision)}
+        yield LogRecord(
+            text, parse_iso_timestamp(timestamp), "notice", "autoscaling", subject, "change", fields
+        )
+    start = _parse_time(item["StartTime"])
+    end = _parse_time(item.get("EndTime"))
     description = str(item.get("Description", ""))
     instance_match = _INSTANCE.search(description)
     status = str(item.get("StatusCode", ""))
     if instance_match:
         common_fields["instance"] = instance_match[0]
-    if transition := _BECAME.get(description.split(" ", 1)[0]):
+    if transition := _TRANSITIONS.get(description.split(" ", 1)[0]):
         common_fields["became"] = transition
     failed = status in ("Failed", "Cancelled")
     kind = "instance"
@@ -265,14 +283,20 @@ def _activity(item: Item) -> Iterator[LogRecord]:
         "autoscaling",
         instance_match[0] if instance_match else group,
         kind,
-        {**common_fields, "status": status, "reason": cause, **_why(cause), **FAILURES.of(text).fields},
+        {
+            **common_fields,
+            "status": status,
+            "reason": cause,
+            **_classify_scaling_cause(cause),
+            **FAILURES.classify(text).fields,
+        },
         max(duration_s, 0.0),
     )
 
 
-def _copied(text: str, instance: str) -> LogRecord:
+def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
     """Parse a scaling activity copied from the AWS console. Its cause is on the following lines."""
-    decision = _SAID.search(text)
+    decision = _TIMED_DECISION.search(text)
     fields = {
         "actor": "AutoScaling",
         "service": True,
@@ -280,26 +304,26 @@ def _copied(text: str, instance: str) -> LogRecord:
         "instance": instance,
         "became": "ended",
     }
-    fields |= _why(text)
-    stamp = full(decision[1]) if decision else None
+    fields |= _classify_scaling_cause(text)
+    stamp = parse_iso_timestamp(decision[1]) if decision else None
     return LogRecord(
         " ".join(text.split()), stamp, "notice", "autoscaling", instance, "instance", fields, more=_CAUSE
     )
 
 
-def _why(cause: str) -> dict[str, str]:
-    return next(({"why": name} for name, pattern in _WHY if pattern.search(cause)), {})
+def _classify_scaling_cause(cause: str) -> dict[str, str]:
+    return next(({"why": name} for name, pattern in _SCALING_REASONS if pattern.search(cause)), {})
 
 
-def _bridged(item: Item) -> Iterator[LogRecord]:
+def _parse_eventbridge_event(item: Item) -> Iterator[LogRecord]:
     detail = item.get("detail")
     if not isinstance(detail, dict) or "time" not in item:
         return
     if "eventName" in detail and "eventSource" in detail:
-        yield from _event(detail)
+        yield from _convert_cloudtrail_event(detail)
         return
     if "AutoScalingGroupName" in detail and "StartTime" in detail:
-        yield from _activity(detail)
+        yield from _parse_scaling_activity(detail)
         return
     detail_type = str(item["detail-type"])
     source = str(item.get("source", "aws"))
@@ -309,50 +333,54 @@ def _bridged(item: Item) -> Iterator[LogRecord]:
         instance = instance_match[0]
     state = str(detail.get("state") or detail.get("instance-action") or "")
     fields = {"event": detail_type, "instance": instance, "state": state, "region": item.get("region", "")}
-    if state in _BECAME:
-        fields["became"] = _BECAME[state]
+    if state in _TRANSITIONS:
+        fields["became"] = _TRANSITIONS[state]
     kind = "instance" if instance else "change"
     if source == "aws.health":
         kind = "unhealthy"
     parts = (detail_type, instance, state, str(detail.get("eventTypeCode") or detail.get("Cause") or ""))
     level = "warning" if "Interruption" in detail_type or kind == "unhealthy" else "notice"
     text = " ".join(filter(None, parts))
-    yield LogRecord(text, _when(item["time"]), level, source.removeprefix("aws."), instance, kind, fields)
+    yield LogRecord(
+        text, _parse_time(item["time"]), level, source.removeprefix("aws."), instance, kind, fields
+    )
 
 
-def _instances(item: Item) -> Iterator[LogRecord]:
+def _parse_reservation(item: Item) -> Iterator[LogRecord]:
     """Parse a reservation of ``describe-instances``."""
-    for entry in objects(item["Instances"]):
+    for entry in as_object_list(item["Instances"]):
         if "InstanceId" in entry:
-            yield from _instance(entry)
+            yield from _parse_instance(entry)
 
 
-def _instance(one: Item) -> Iterator[LogRecord]:
-    if "PrivateIpAddress" not in one and "State" not in one and "Tags" not in one:
+def _parse_instance(item: Item) -> Iterator[LogRecord]:
+    if "PrivateIpAddress" not in item and "State" not in item and "Tags" not in item:
         return
-    tags = objects(one.get("Tags"))
+    tags = as_object_list(item.get("Tags"))
     name = next((str(tag.get("Value", "")) for tag in tags if tag.get("Key") == "Name"), "")
-    state = one.get("State")
+    state = item.get("State")
     status = str(state.get("Name", "")) if isinstance(state, dict) else str(state or "")
-    instance = str(one["InstanceId"])
-    yield _known(instance, str(one.get("PrivateIpAddress") or ""), name, status)
-    if launched := _when(one.get("LaunchTime")):
+    instance = str(item["InstanceId"])
+    yield _make_instance_record(instance, str(item.get("PrivateIpAddress") or ""), name, status)
+    if launched := _parse_time(item.get("LaunchTime")):
         fields = {"instance": instance, "state": "running", "became": "launched"}
         yield LogRecord(f"{instance} was launched", launched, "notice", "ec2", instance, "instance", fields)
-    reason = _REASON.match(str(one.get("StateTransitionReason") or ""))
+    reason = _REASON.match(str(item.get("StateTransitionReason") or ""))
     if reason:
-        state_reason = one.get("StateReason")
+        state_reason = item.get("StateReason")
         message = str(state_reason.get("Message") or "") if isinstance(state_reason, dict) else ""
         fields = {"instance": instance, "state": status, "reason": message or reason[1]}
-        if status in _BECAME:
-            fields["became"] = _BECAME[status]
-        if initiator := _BY.get((message or reason[1]).partition(":")[0]):
+        if status in _TRANSITIONS:
+            fields["became"] = _TRANSITIONS[status]
+        if initiator := _INITIATOR_BY_REASON.get((message or reason[1]).partition(":")[0]):
             fields["by"] = initiator
         text = f"{instance} went {status}: {message or reason[1]}"
-        yield LogRecord(text, full(reason[2] + "Z"), "notice", "ec2", instance, "instance", fields)
+        yield LogRecord(
+            text, parse_iso_timestamp(reason[2] + "Z"), "notice", "ec2", instance, "instance", fields
+        )
 
 
-def _checked(item: Item) -> Iterator[LogRecord]:
+def _parse_instance_status(item: Item) -> Iterator[LogRecord]:
     """Parse the status checks and scheduled events of ``describe-instance-status``."""
     instance = str(item.get("InstanceId", ""))
     for check in ("SystemStatus", "InstanceStatus"):
@@ -360,19 +388,23 @@ def _checked(item: Item) -> Iterator[LogRecord]:
         if not isinstance(result, dict):
             continue
         status = str(result.get("Status", ""))
-        details = objects(result.get("Details"))
-        since = next((_when(entry["ImpairedSince"]) for entry in details if entry.get("ImpairedSince")), None)
+        details = as_object_list(result.get("Details"))
+        since = next(
+            (_parse_time(entry["ImpairedSince"]) for entry in details if entry.get("ImpairedSince")), None
+        )
         kind = {"ok": "healthy", "impaired": "unhealthy"}.get(status, "state")
         fields = {"instance": instance, "check": check, "status": status}
         level = "error" if kind == "unhealthy" else "info"
         yield LogRecord(f"{instance}: {check} is {status}", since, level, "ec2", instance, kind, fields)
-    for event in objects(item.get("Events")):
+    for event in as_object_list(item.get("Events")):
         text = f"{instance}: {event.get('Code')} planned: {event.get('Description')}"
         fields = {"instance": instance, "event": event.get("Code", "")}
-        yield LogRecord(text, _when(event.get("NotBefore")), "warning", "ec2", instance, "instance", fields)
+        yield LogRecord(
+            text, _parse_time(event.get("NotBefore")), "warning", "ec2", instance, "instance", fields
+        )
 
 
-def _target(item: Item) -> Iterator[LogRecord]:
+def _parse_target_health(item: Item) -> Iterator[LogRecord]:
     """Parse a target of ``elbv2 describe-target-health``."""
     target = item.get("Target")
     health = item["TargetHealth"]
@@ -387,7 +419,7 @@ def _target(item: Item) -> Iterator[LogRecord]:
         )
 
 
-def _console(item: Item) -> Iterator[LogRecord]:
+def _parse_console_output(item: Item) -> Iterator[LogRecord]:
     """Yield each line of ``get-console-output`` as a wrapped log line."""
     if "InstanceId" in item:
         instance = str(item["InstanceId"])
@@ -396,30 +428,30 @@ def _console(item: Item) -> Iterator[LogRecord]:
                 yield LogRecord(line, None, "", "console", instance, inner=line)
 
 
-def _logged(item: Item) -> Iterator[LogRecord]:
+def _parse_cloudwatch_event(item: Item) -> Iterator[LogRecord]:
     """Parse a CloudWatch Logs event, which wraps another program's line."""
     if "message" in item and isinstance(item.get("timestamp"), int):
         line = str(item["message"])
-        stamp = Stamp(item["timestamp"] / 1000, 1e-3)
+        stamp = ParsedTimestamp(item["timestamp"] / 1000, 1e-3)
         yield LogRecord(line, stamp, "", "cloudwatch", str(item.get("logStreamName", "")), inner=line)
 
 
-_ITEMS = {
-    "CloudTrailEvent": _lookup,
-    "eventName": _record,
-    "ActivityId": _activity,
-    "detail-type": _bridged,
-    "Instances": _instances,
-    "SystemStatus": _checked,
-    "TargetHealth": _target,
-    "Output": _console,
-    "ingestionTime": _logged,
-    "InstanceId": _instance,
+_PARSERS_BY_KEY = {
+    "CloudTrailEvent": _parse_lookup_event,
+    "eventName": _parse_trail_record,
+    "ActivityId": _parse_scaling_activity,
+    "detail-type": _parse_eventbridge_event,
+    "Instances": _parse_reservation,
+    "SystemStatus": _parse_instance_status,
+    "TargetHealth": _parse_target_health,
+    "Output": _parse_console_output,
+    "ingestionTime": _parse_cloudwatch_event,
+    "InstanceId": _parse_instance,
 }
 """The parser for each type of object, by a key that identifies the type."""
 
 
-def _listed(cells: Mapping[str, str]) -> LogRecord:
+def _parse_instance_row(cells: Mapping[str, str]) -> LogRecord:
     """Parse a row of an instance table, identifying the cells by their format."""
     instance = address = name = state = ""
     for heading, cell in cells.items():
@@ -427,62 +459,64 @@ def _listed(cells: Mapping[str, str]) -> LogRecord:
             instance = instance or cell
         elif _ADDRESS.match(cell):
             address = address or cell
-        elif cell in _STATES:
+        elif cell in _INSTANCE_STATES:
             state = cell
         elif heading in ("name", "hostname", "machine", "node") or (
             heading.isdigit()
             and not name
             and re.match(r"(?!None$)[a-z][\w.-]*$", cell)
-            and not _is_place(cell)
+            and not _is_aws_identifier(cell)
         ):
             name = cell if cell not in ("-", "None", "<none>") else ""
-    return _known(instance, address, name, state)
+    return _make_instance_record(instance, address, name, state)
 
 
-def _as_text(what: str, text: str) -> LogRecord | None:
+def _parse_text_output(object_type: str, text: str) -> LogRecord | None:
     """Parse ``--output text``. Its columns have no names, so they are identified by their format."""
     cells = text.split("\n")[0].split("\t")[1:]
     times = [cell for cell in cells if re.match(r"\d{4}-\d\d-\d\dT", cell)]
     records: list[LogRecord] = []
-    if what == "RESERVATIONS":
+    if object_type == "RESERVATIONS":
         records = [LogRecord(text.replace("\t", " "), None, "info", "ec2")]
-    elif what == "EVENTS":
+    elif object_type == "EVENTS":
         record = next((cell for cell in cells if cell[:1] == "{"), "")
-        records = list(_lookup({"CloudTrailEvent": record}))
-    elif what == "ACTIVITIES" and times:
+        records = list(_parse_lookup_event({"CloudTrailEvent": record}))
+    elif object_type == "ACTIVITIES" and times:
         activity = {"AutoScalingGroupName": cells[1] if len(cells) > 1 else "", "StartTime": times[-1]}
         activity["EndTime"] = times[0] if len(times) > 1 else ""
         activity["Cause"] = next((cell for cell in cells if cell.startswith("At ")), "")
         activity["Description"] = next(
             (cell for cell in cells if cell.startswith(("Launching", "Terminating"))), ""
         )
-        activity["StatusCode"] = next((cell for cell in cells if cell in _STATUSES), "")
-        records = list(_activity(activity))
+        activity["StatusCode"] = next((cell for cell in cells if cell in _ACTIVITY_STATUSES), "")
+        records = list(_parse_scaling_activity(activity))
     elif any(_INSTANCE.fullmatch(cell) for cell in cells):
         instance = next(cell for cell in cells if _INSTANCE.fullmatch(cell))
         address = next((cell for cell in cells if _ADDRESS.match(cell)), "")
         name = re.search(r"\nTAGS\tName\t([^\t\n]+)", text)
         state = re.search(r"\n(?:INSTANCE)?STATE\t\d+\t([a-z-]+)", text)
-        records = [_known(instance, address, name[1] if name else "", state[1] if state else "")]
+        records = [
+            _make_instance_record(instance, address, name[1] if name else "", state[1] if state else "")
+        ]
         if failed := re.search(r"\n(SYSTEMSTATUS|INSTANCESTATUS)\timpaired", text):
             fields = {"instance": instance, "check": failed[1], "status": "impaired"}
             text = f"{instance}: {failed[1]} is impaired"
             records = [LogRecord(text, None, "error", "ec2", instance, "unhealthy", fields)]
-    return records[-1]._replace(more=_TEXT_MORE) if records else None
+    return records[-1]._replace(more=_TEXT_OUTPUT_CONTINUATION) if records else None
 
 
-def _is_place(cell: str) -> bool:
+def _is_aws_identifier(cell: str) -> bool:
     """Return whether a cell is a zone (``us-east-1b``), an instance type (``m6i.large``) or a resource ID."""
     return bool(re.match(r"[a-z]{2}-[a-z-]+-\d[a-z]?$|[a-z]\w*\.\w+$|(?:ami|vpc|subnet|sg|eni|vol)-", cell))
 
 
-def _known(instance: str, address: str, name: str, state: str) -> LogRecord:
+def _make_instance_record(instance: str, address: str, name: str, state: str) -> LogRecord:
     fields = {"instance": instance, "address": address, "name": name, "state": state}
     text = f"{instance} is {name or 'a machine without a name'}" + (f" at {address}" if address else "")
     return LogRecord(text + (f", {state}" if state else ""), None, "info", "ec2", instance, "state", fields)
 
 
-def _flow(
+def _parse_flow_log(
     interface: str,
     source: str,
     target: str,
@@ -491,21 +525,21 @@ def _flow(
     protocol: str,
     packets: str,
     size: str,
-    begun: str,
-    ended: str,
+    start: str,
+    end: str,
     action: str,
     status: str,
 ) -> LogRecord:
     """Build a record from the fields of a VPC flow log line."""
-    stamp = Stamp(float(ended), 1.0)
-    duration_s = max(float(ended) - float(begun), 0.0)
+    stamp = ParsedTimestamp(float(end), 1.0)
+    duration_s = max(float(end) - float(start), 0.0)
     if status == "SKIPDATA":
         text = f"flows of {interface} were not recorded"
         return LogRecord(text, stamp, "warning", "vpc", interface, "gap", took=duration_s)
     if status == "NODATA":
         return LogRecord(f"no traffic at {interface}", stamp, "info", "vpc", interface, took=duration_s)
     protocol_name = _PROTOCOLS.get(protocol, f"protocol {protocol}")
-    sizes = {"port": _count(port), "packets": _count(packets), "bytes": _count(size)}
+    sizes = {"port": _parse_count(port), "packets": _parse_count(packets), "bytes": _parse_count(size)}
     fields = {"source": source, "target": target, "protocol": protocol_name, **sizes}
     verdict = "kept out" if action == "REJECT" else "let through"
     text = f"{verdict}: {packets} packets {protocol_name} from {source}:{source_port} to {target}:{port}"
@@ -513,12 +547,12 @@ def _flow(
     return LogRecord(text, stamp, "warning" if kind else "info", "vpc", interface, kind, fields, duration_s)
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     return int(text) if text.isdigit() else 0
 
 
-def _when(when: object) -> Stamp | None:
+def _parse_time(value: object) -> ParsedTimestamp | None:
     """Parse an AWS time: an RFC 3339 string or Unix seconds."""
-    if isinstance(when, (int, float)) and not isinstance(when, bool):
-        return Stamp(float(when), 1e-3)
-    return full(str(when)) if when else None
+    if isinstance(value, (int, float)) and not isinstance(value, bool):
+        return ParsedTimestamp(float(value), 1e-3)
+    return parse_iso_timestamp(str(value)) if value else None

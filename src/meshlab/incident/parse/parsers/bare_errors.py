@@ -18,7 +18,7 @@ _ERROR = re.compile(
 """The start of such a line: an error keyword and an optional subject, up to a colon."""
 
 
-def error(text: str) -> LogRecord | None:
+def parse_bare_error(text: str) -> LogRecord | None:
     """Parse a line that no other parser accepts, or return None if it does not look like an error.
 
     It is classified with the Kubernetes and Go message tables.
@@ -26,8 +26,8 @@ def error(text: str) -> LogRecord | None:
     match = _ERROR.match(text)
     if match is None:
         return None
-    meaning = MESSAGES.of(text)
-    meaning = meaning if meaning.kind else FAILURES.of(text)
+    meaning = MESSAGES.classify(text)
+    meaning = meaning if meaning.kind else FAILURES.classify(text)
     level = "warning" if match["warns"] else "error"
     if match["last"]:
         level = "critical"

@@ -10,11 +10,11 @@ from typing import Any, NamedTuple
 from meshlab.model.parsing import parse_yaml
 from meshlab.model.spec.bundled import data_file
 
-_NOT_SURE = re.compile(r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]")
+_NON_LITERAL = re.compile(r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]")
 _GROUP = re.compile(r"\((?:\\.|\[(?:\\.|[^\]])*\]|[^()\[\\])*\)")
 
 
-class Meaning(NamedTuple):
+class MessageClassification(NamedTuple):
     """The event kind of a message, an optional override of its level, and the extracted fields."""
 
     kind: str = ""
@@ -22,8 +22,8 @@ class Meaning(NamedTuple):
     fields: Mapping[str, Any] = {}
 
 
-NO_MEANING = Meaning()
-MOST_READ = 8_000
+UNCLASSIFIED = MessageClassification()
+MAX_SEARCHED_CHARACTERS = 8_000
 """Longer messages are searched only at their start and end, where errors appear."""
 
 
@@ -36,20 +36,20 @@ _LEVEL_NAMES = {
     "critical": "c crit critical alert emerg f fat ftl fatal panic dpanic",
 }
 _LEVELS = {name: level for level, names in _LEVEL_NAMES.items() for name in names.split()}
-_compiled = cache(lambda pattern: re.compile(pattern, re.S))
+_compile = cache(lambda pattern: re.compile(pattern, re.S))
 
 
-def level_of(name: str, default: str = "") -> str:
+def normalize_level(name: str, default: str = "") -> str:
     """Return the standard level for a logger's own name, such as ``WRN``; if unknown, `default` or else `name`."""
     return _LEVELS.get(name.lower()) or default or name
 
 
-def integer_or_text(text: str) -> str | int:
+def parse_integer_or_text(text: str) -> str | int:
     """Convert a short run of digits to an integer. Longer ones are identifiers."""
     return int(text) if len(text) < 16 and text.isascii() and text.isdigit() else text
 
 
-class Words:
+class MessageClassifier:
     """Classifies the messages of one program. Patterns are loaded and compiled on first use.
 
     Parameters
@@ -66,11 +66,13 @@ class Words:
     """
 
     def __init__(
-        self, table: str | Sequence[tuple[str, str, str]], convert: Callable[[str], Any] = integer_or_text
+        self,
+        table: str | Sequence[tuple[str, str, str]],
+        convert: Callable[[str], Any] = parse_integer_or_text,
     ) -> None:
         self._table = table
         self._convert = convert
-        self._meaning = lru_cache(5_000)(self._match)
+        self._cached_match = lru_cache(5_000)(self._match)
         self._candidates = lru_cache(2_000)(self._find_candidates)
 
     @cached_property
@@ -87,27 +89,29 @@ class Words:
     @cached_property
     def _literals(self) -> list[tuple[str, int]]:
         return [
-            (_without_numbers(literal), index)
+            (_strip_hex_digits(literal), index)
             for index, row in enumerate(self.rows)
-            for literal in plain_texts(row[0])
+            for literal in find_required_literals(row[0])
         ]
 
-    def of(self, message: str) -> Meaning:
+    def classify(self, message: str) -> MessageClassification:
         """Classify a message. The kind is empty if no pattern matches."""
-        if len(message) > MOST_READ:
-            message = f"{message[: MOST_READ // 2]} … {message[-MOST_READ // 2 :]}"
-        return self._meaning(message)
+        if len(message) > MAX_SEARCHED_CHARACTERS:
+            message = (
+                f"{message[: MAX_SEARCHED_CHARACTERS // 2]} … {message[-MAX_SEARCHED_CHARACTERS // 2 :]}"
+            )
+        return self._cached_match(message)
 
-    def _match(self, message: str) -> Meaning:
-        for pattern, kind, level in self._candidates(_without_numbers(message)):
+    def _match(self, message: str) -> MessageClassification:
+        for pattern, kind, level in self._candidates(_strip_hex_digits(message)):
             if match := pattern.search(message):
                 fields = {key: self._convert(value) for key, value in match.groupdict().items() if value}
-                return Meaning(kind, level, fields)
-        return NO_MEANING
+                return MessageClassification(kind, level, fields)
+        return UNCLASSIFIED
 
     def _find_candidates(self, message: str) -> list[tuple[re.Pattern[str], str, str]]:
         rows = dict.fromkeys([self.rows[n] for literal, n in self._literals if literal in message])
-        return [(_compiled(pattern), kind, level) for pattern, kind, level in rows]
+        return [(_compile(pattern), kind, level) for pattern, kind, level in rows]
 
 
 @cache
@@ -115,30 +119,30 @@ def _load(name: str) -> Any:
     return parse_yaml(data_file(f"messages/{name}.yaml").read_text(encoding="utf-8"), name)
 
 
-def _without_numbers(text: str) -> str:
+def _strip_hex_digits(text: str) -> str:
     return text.encode("utf-8", "replace").translate(None, b"0123456789abcdef").decode()
 
 
-FAILURES = Words("go.errors")
+FAILURES = MessageClassifier("go.errors")
 """Network, TLS and system errors, whichever program reports them."""
 
 
-def plain_texts(pattern: str) -> list[str]:
+def find_required_literals(pattern: str) -> list[str]:
     """For each alternative of a pattern, return the longest literal that every match must contain.
 
     Examples
     --------
-    >>> plain_texts(r"(?P<member>[0-9a-f]+) lost leader (?P<old>\\w+) at term \\d+|no leaders? here")
+    >>> find_required_literals(r"(?P<member>[0-9a-f]+) lost leader (?P<old>\\w+) at term \\d+|no leaders? here")
     [' lost leader ', 'no leader']
     """
     literals = []
-    for alternative in _without_groups(pattern).split("|"):
-        fragments = re.sub(r"\\(.)", r"\1", _NOT_SURE.sub("\0", alternative))
+    for alternative in _strip_groups(pattern).split("|"):
+        fragments = re.sub(r"\\(.)", r"\1", _NON_LITERAL.sub("\0", alternative))
         literals.append(max(fragments.split("\0"), key=len))
     return literals
 
 
-def _without_groups(pattern: str) -> str:
+def _strip_groups(pattern: str) -> str:
     """Remove parenthesized groups, which may be optional or contain alternatives."""
     before = ""
     pattern = re.sub(r"\\[\\|]", "\0", pattern)

@@ -13,25 +13,39 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, Words, level_of
-from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord, json_object
-from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, time_of_day, yearless
+from meshlab.incident.parse.parsers.classifier import FAILURES, MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.interface import (
+    IDENTITY_FIELDS,
+    NO_FIELDS,
+    Item,
+    LogParser,
+    LogRecord,
+    parse_json_object,
+)
+from meshlab.incident.parse.parsers.shapes import LineShape
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    make_dateless_timestamp,
+    make_yearless_timestamp,
+    move_to_year,
+    parse_iso_timestamp,
+    parse_time_of_day,
+)
 
-_WORDS = Words("kubernetes.runtime")
-AGAIN = 5
+_CLASSIFIER = MessageClassifier("kubernetes.runtime")
+CRASH_LOOP_ATTEMPTS = 5
 """More restarts than node reboots would explain."""
-_FULL_PART = 16_000
+_FULL_FRAGMENT_LENGTH = 16_000
 """Docker splits lines into fragments of 16 KiB."""
 
-_BEGINS = r"(?=[{\[]|[IWEF]\d{4} |\d{4}[-/]\d\d[-/]\d\d|(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
+_LOG_LINE_START = r"(?=[{\[]|[IWEF]\d{4} |\d{4}[-/]\d\d[-/]\d\d|(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
 """A prefix that could be ordinary text counts as a wrapper only if a log line follows it."""
-_STAMPED = re.compile(
+_TIMESTAMP_PREFIX = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"
     r"(?: (?P<stream>stdout|stderr) (?P<part>[PF])\S*)?(?:[ \t](?P<text>.*)|$)",
     re.S,
 )
-_VIEWED = re.compile(
+_VIEWER_PREFIX = re.compile(
     r"(?:(?P<month>\d{1,2})/(?P<day>\d{1,2})/(?P<year>[12]\d{3}),? )?"
     r"(?P<hour>\d{1,2}):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{1,9}))?"
     r"[ \u202f](?P<half>[AaPp])\.?[Mm]\.?:?\s*(?P<text>.*)",
@@ -40,18 +54,22 @@ _VIEWED = re.compile(
 _POD = re.compile(r"\[(?P<of>pod/[\w.-]+)/(?P<container>[\w.-]+)\] ?(?P<text>.*)", re.S)
 _COMPOSE = re.compile(
     r"(?:\[(?P<podman>[\w.-]+)\] *\||(?P<name>[A-Za-z0-9][\w.-]*)"
-    rf"(?: {{2,}}\|(?: |$)|(?<=[_-]\d) \| | \| {_BEGINS}))(?P<text>.*)",
+    rf"(?: {{2,}}\|(?: |$)|(?<=[_-]\d) \| | \| {_LOG_LINE_START}))(?P<text>.*)",
     re.S,
 )
-_ENDED = re.compile(r"(?P<name>[a-z0-9][\w.-]*) exited with code (?P<code>\d{1,9})(?: \(restarting\))?$")
+_COMPOSE_EXIT = re.compile(
+    r"(?P<name>[a-z0-9][\w.-]*) exited with code (?P<code>\d{1,9})(?: \(restarting\))?$"
+)
 _STERN = re.compile(
     r"(?:(?P<namespace>[a-z0-9][a-z0-9-]*) )?(?P<pod>[a-z0-9.]+-[a-z0-9.-]+) (?P<container>[a-z0-9][a-z0-9-]*) "
-    rf"{_BEGINS}(?P<text>.*)|(?P<sign>[+-]) (?:[\w.-]+ )?(?P<seen>[\w.-]+) › (?P<within>[\w.-]+)$",
+    rf"{_LOG_LINE_START}(?P<text>.*)|(?P<sign>[+-]) (?:[\w.-]+ )?(?P<seen>[\w.-]+) › (?P<within>[\w.-]+)$",
     re.S,
 )
 _LOGFMT = re.compile(r"(?:time|ts|t|level|lvl)=\S")
 _TIME = re.compile(r'(?:(?:level=\w+ )?(?:time|ts)="?|\{.*"time":")([\d-]{10}T[\d:.]+(?:Z|[+-][\d:]{5}))')
-_FOREIGN = frozenset(("ts", "lvl", "prefix", "component", "caller", "type", "log", "talos-time", "step"))
+_OTHER_PARSER_KEYS = frozenset(
+    ("ts", "lvl", "prefix", "component", "caller", "type", "log", "talos-time", "step")
+)
 """Keys by which other parsers claim a JSON line."""
 _PAIR = re.compile(
     r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]++|\\.|\"(?! +[\w./-]+=|\s*$|\n))*\"?|[^\s\"]*)"
@@ -59,7 +77,7 @@ _PAIR = re.compile(
 """A quote ends a value only before the next key: copied lines often lose their backslashes."""
 
 
-class Containers(Family):
+class ContainerParser(LogParser):
     """Parses container log wrappers, and the logs of containerd, Docker and CRI-O."""
 
     name = "containers"
@@ -67,37 +85,39 @@ class Containers(Family):
     def line(self, text: str) -> LogRecord | None:
         first = text[:1]
         if text[4:5] == "-" and first.isdigit():
-            return _stamped(text)
-        if first in "tl" and (record := _logfmt(text)):
+            return _parse_timestamp_prefix(text)
+        if first in "tl" and (record := _parse_logfmt(text)):
             return record
-        if "|" in text and (record := _compose(text)):
+        if "|" in text and (record := _parse_compose_prefix(text)):
             return record
         if first == "[":
-            return _pod(text)
+            return _parse_pod_prefix(text)
         if first.isdigit():
-            return _viewed(text)
-        return (_ended(text) or _stern(text)) if first.islower() or first in "+-" else None
+            return _parse_viewer_prefix(text)
+        return (_parse_compose_exit(text) or _parse_stern(text)) if first.islower() or first in "+-" else None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "log" in item and "stream" in item:
-            return (_json_file(item),)
+            return (_parse_json_file_entry(item),)
         if "msg" in item and "level" in item and "time" in item:
-            return (_told({key: str(value) for key, value in item.items()}),)
+            return (_make_record({key: str(value) for key, value in item.items()}),)
         return None
 
-    def glance(self, text: str) -> Shape | None:
+    def detect_shape(self, text: str) -> LineShape | None:
         """Recognize routine logfmt lines, and the JSON lines of logrus with only string values."""
         time = _TIME.match(text)
         if time is None or "\\u" in text or text.count(time[1]) > 1:
             return None
-        record = _logfmt(text)
-        item = json_object(text) or {}
+        record = _parse_logfmt(text)
+        item = parse_json_object(text) or {}
         if item.keys() >= {"msg", "level", "time"} and all(isinstance(value, str) for value in item.values()):
-            record = _told(item) if _FOREIGN.isdisjoint(item) else None
-        if not (record and record.text and record.level.isalpha() and record.stamp == full(time[1])):
+            record = _make_record(item) if _OTHER_PARSER_KEYS.isdisjoint(item) else None
+        if not (
+            record and record.text and record.level.isalpha() and record.stamp == parse_iso_timestamp(time[1])
+        ):
             return None
-        shape = Shape(self.name, "", record.level, "", slice(*time.span(1)), full)
-        return shape if not record.kind and NAMES.isdisjoint(record.fields) else None
+        shape = LineShape(self.name, "", record.level, "", slice(*time.span(1)), parse_iso_timestamp)
+        return shape if not record.kind and IDENTITY_FIELDS.isdisjoint(record.fields) else None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "image" not in cells or not ("container id" in cells or "pod id" in cells or "service" in cells):
@@ -111,47 +131,53 @@ class Containers(Family):
         level = "warning" if exit_match and exit_match[1] != "0" else "info"
         subject = f"pod/{cells['pod']}" if cells.get("pod") else name
         attempt = cells.get("attempt", "")
-        if status == "Exited" and attempt.isdecimal() and int(attempt) >= AGAIN:  # ``crictl ps -a``
+        if (
+            status == "Exited" and attempt.isdecimal() and int(attempt) >= CRASH_LOOP_ATTEMPTS
+        ):  # ``crictl ps -a``
             fields |= {"reason": "CrashLoopBackOff", "name": cells.get("pod") or name, "count": int(attempt)}
             text = f"container {name} exited after {attempt} attempts"
             return LogRecord(text, None, "error", "containers", subject, "crash", fields)
         return LogRecord(f"container {name}: {status}", None, level, "containers", subject, "state", fields)
 
 
-def _stamped(text: str) -> LogRecord | None:
+def _parse_timestamp_prefix(text: str) -> LogRecord | None:
     """Parse a CRI log line or the output of ``logs --timestamps``."""
-    match = _STAMPED.match(text)
+    match = _TIMESTAMP_PREFIX.match(text)
     if match is None:
         return None
     line = match["text"] or ""
     if match["stream"]:
         fields = {"stream": match["stream"]}
-        return LogRecord(line, full(match["stamp"]), fields=fields, inner=line, cut=match["part"] == "P")
+        return LogRecord(
+            line, parse_iso_timestamp(match["stamp"]), fields=fields, inner=line, cut=match["part"] == "P"
+        )
     return (
-        LogRecord(line, full(match["stamp"]), inner=line) if len(match["fraction"] or "") in (7, 9) else None
+        LogRecord(line, parse_iso_timestamp(match["stamp"]), inner=line)
+        if len(match["fraction"] or "") in (7, 9)
+        else None
     )
 
 
-def _viewed(text: str) -> LogRecord | None:
+def _parse_viewer_prefix(text: str) -> LogRecord | None:
     """Parse a line from a web log viewer, whose timestamp is in the browser's time zone."""
-    match = _VIEWED.match(text)
+    match = _VIEWER_PREFIX.match(text)
     if match is None or not 1 <= int(match["hour"]) <= 12:
         return None
     hour = int(match["hour"]) % 12 + (12 if match["half"] in "Pp" else 0)
-    clock = time_of_day(str(hour), match["minute"], match["second"], match["fraction"])
-    stamp = dateless(clock, match["fraction"])
+    clock = parse_time_of_day(str(hour), match["minute"], match["second"], match["fraction"])
+    stamp = make_dateless_timestamp(clock, match["fraction"])
     if match["year"]:
-        day = yearless(match["month"], match["day"], clock, match["fraction"])
-        stamp = day and Stamp(in_year(day.seconds, int(match["year"])), day.resolution, "zone")
+        day = make_yearless_timestamp(match["month"], match["day"], clock, match["fraction"])
+        stamp = day and ParsedTimestamp(move_to_year(day.seconds, int(match["year"])), day.resolution, "zone")
     return LogRecord(match["text"], stamp, inner=match["text"])
 
 
-def _pod(text: str) -> LogRecord | None:
+def _parse_pod_prefix(text: str) -> LogRecord | None:
     match = _POD.match(text)
     return match and LogRecord(match["text"], program=match["container"], of=match["of"], inner=match["text"])
 
 
-def _compose(text: str) -> LogRecord | None:
+def _parse_compose_prefix(text: str) -> LogRecord | None:
     match = _COMPOSE.match(text)
     if match is None:
         return None
@@ -160,8 +186,8 @@ def _compose(text: str) -> LogRecord | None:
     return LogRecord(line, program=re.sub(r"[-_]\d+$", "", name), of=f"container/{name}", inner=line)
 
 
-def _ended(text: str) -> LogRecord | None:
-    match = _ENDED.match(text)
+def _parse_compose_exit(text: str) -> LogRecord | None:
+    match = _COMPOSE_EXIT.match(text)
     if match is None:
         return None
     code = int(match["code"])
@@ -172,7 +198,7 @@ def _ended(text: str) -> LogRecord | None:
     return LogRecord(text, None, level, "compose", f"container/{match['name']}", kind, {"code": code})
 
 
-def _stern(text: str) -> LogRecord | None:
+def _parse_stern(text: str) -> LogRecord | None:
     match = _STERN.match(text)
     if match is None:
         return None
@@ -186,47 +212,51 @@ def _stern(text: str) -> LogRecord | None:
     return LogRecord(match["text"], program=match["container"], of=f"pod/{match['pod']}", inner=match["text"])
 
 
-def _json_file(item: Item) -> LogRecord:
+def _parse_json_file_entry(item: Item) -> LogRecord:
     """Parse an entry of Docker's json-file driver, or of a log collector that keeps its fields."""
     text = str(item["log"])
     line = text.removesuffix("\n")
-    is_partial = line == text and (len(text) >= _FULL_PART or (text[:1] == "{" and text[-1:] != "}"))
+    is_partial = line == text and (
+        len(text) >= _FULL_FRAGMENT_LENGTH or (text[:1] == "{" and text[-1:] != "}")
+    )
     pod = item.get("kubernetes")
     subject = ""
     program = ""
     if isinstance(pod, Mapping):
         subject = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
         program = str(pod.get("container_name", ""))
-    stamp = full(str(item.get("time") or item.get("@timestamp") or ""))
+    stamp = parse_iso_timestamp(str(item.get("time") or item.get("@timestamp") or ""))
     return LogRecord(
         line, stamp, "", program, subject, fields={"stream": str(item["stream"])}, inner=line, cut=is_partial
     )
 
 
-def _logfmt(text: str) -> LogRecord | None:
+def _parse_logfmt(text: str) -> LogRecord | None:
     """Parse a ``key=value`` line that starts with its time or level."""
     if _LOGFMT.match(text) is None:
         return None
-    pairs = {key: _unquoted(value) for key, value in _PAIR.findall(text)}
-    record = _told(pairs)
+    pairs = {key: _unquote(value) for key, value in _PAIR.findall(text)}
+    record = _make_record(pairs)
     return record if record.text and (record.stamp or record.level) else None
 
 
-def _told(pairs: dict[str, str]) -> LogRecord:
+def _make_record(pairs: dict[str, str]) -> LogRecord:
     """Build a record from logfmt or JSON pairs."""
     message = pairs.pop("msg", "") or pairs.pop("message", "")
     level = (pairs.pop("level", "") or pairs.pop("lvl", "")).lower()
-    stamp = full(pairs.pop("time", "") or pairs.pop("ts", "") or pairs.pop("t", ""))
+    stamp = parse_iso_timestamp(pairs.pop("time", "") or pairs.pop("ts", "") or pairs.pop("t", ""))
     error = pairs.get("error") or pairs.get("err", "")
     full_text = message if error in message else f"{message}: {error}".removeprefix(": ")
-    meaning = _WORDS.of(full_text)
+    meaning = _CLASSIFIER.classify(full_text)
     if not meaning.kind and (error or level in ("warn", "warning", "error", "fatal")):
-        meaning = FAILURES.of(full_text)
-    fields: Mapping[str, Any] = {**pairs, **meaning.fields} if pairs or meaning.fields else NOTHING
-    return LogRecord(full_text, stamp, meaning.severity or level_of(level), "", "", meaning.kind, fields)
+        meaning = FAILURES.classify(full_text)
+    fields: Mapping[str, Any] = {**pairs, **meaning.fields} if pairs or meaning.fields else NO_FIELDS
+    return LogRecord(
+        full_text, stamp, meaning.severity or normalize_level(level), "", "", meaning.kind, fields
+    )
 
 
-def _unquoted(value: str) -> str:
+def _unquote(value: str) -> str:
     if value[:1] != '"':
         return value
     try:

@@ -9,22 +9,34 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, NO_MEANING, Meaning, Words, level_of
-from meshlab.incident.parse.parsers.interface import (
-    NAMES,
-    Family,
-    Item,
-    LogRecord,
-    json_object,
-    objects,
+from meshlab.incident.parse.parsers.classifier import (
+    FAILURES,
+    UNCLASSIFIED,
+    MessageClassification,
+    MessageClassifier,
+    normalize_level,
 )
-from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.interface import (
+    IDENTITY_FIELDS,
+    Item,
+    LogParser,
+    LogRecord,
+    as_object_list,
+    parse_json_object,
+)
+from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, unit
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_slashed_timestamp,
+    split_duration_unit,
+)
 from meshlab.model.snapshot import Health, system_record
 
-_WORDS = Words("etcd.server")
-_ENDED = Meaning("crash", "critical")
+_CLASSIFIER = MessageClassifier("etcd.server")
+_CRASH = MessageClassification("crash", "critical")
 """etcd exits after logging at ``panic`` or ``fatal`` level."""
 _TEXT = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{1,9}) (?P<level>[CEWNID]) \| (?P<text>.*)", re.S
@@ -34,7 +46,7 @@ _RAFT = re.compile(
     re.S,
 )
 """etcd 3.4 has a separate text logger for Raft."""
-_BARE = re.compile(
+_JOURNAL_MESSAGE = re.compile(
     r"(?:etcdserver: |rafthttp: )?(?:(?:raft\.node: )?[0-9a-f]{8,16} (?:\[(?:log)?term: |became "
     r"|(?:lost|elected|changed) leader |is starting "
     r"|received Msg|switched to conf|no leader at |stepped down to |cast Msg|has received )"
@@ -58,9 +70,9 @@ _MEMBER = re.compile(
     r"\{ID:(?P<whom>[0-9a-f]+) RaftAttributes:\{PeerURLs:\[(?P<urls>[^\]]*)\] IsLearner:(?P<learner>\w+)\} "
     r"Attributes:\{Name:(?P<name>\S*) "
 )
-_NAMED = re.compile(r"\{Name:(\S+) ClientURLs:|^(?:embed|etcdmain|etcdserver): name = (\S+)$")
+_LOCAL_NAME = re.compile(r"\{Name:(\S+) ClientURLs:|^(?:embed|etcdmain|etcdserver): name = (\S+)$")
 """The name that a member publishes to the cluster."""
-_CHANGED = {
+_MEMBERSHIP_CHANGES = {
     "added": "added",
     "removed": "removed",
     "promote": "promoted",
@@ -71,22 +83,22 @@ _CHANGED = {
     "rejected": "refused",
 }
 """Keyed by the first word of the message. ``refused`` is a removed member that still contacts its peers."""
-_WHOM = (
+_MEMBER_ID_KEYS = (
     *("added-peer-id", "removed-remote-peer-id", "promoted-member-id", "updated-remote-peer-id"),
     *("recovered-remote-peer-id", "removed-member-id", "remote-peer-id-from"),
 )
-_URLS = ("added-peer-peer-urls", "removed-remote-peer-urls", "recovered-remote-peer-urls")
-_PEER = ("remote-peer-id", "peer-id", "to")
-_ASKED = re.compile(r'ServerName "([^"]*)"')
-_TOOK = ("took", "duration", "apply-duration", "time spent")
-_READ = NAMES.union(
-    *(_PEER, ("component", "error", "alarm", "from", "whom", "local-member-attributes")),
+_PEER_URL_KEYS = ("added-peer-peer-urls", "removed-remote-peer-urls", "recovered-remote-peer-urls")
+_PEER_ID_KEYS = ("remote-peer-id", "peer-id", "to")
+_TLS_SERVER_NAME = re.compile(r'ServerName "([^"]*)"')
+_DURATION_KEYS = ("took", "duration", "apply-duration", "time spent")
+_FULL_PARSE_KEYS = IDENTITY_FIELDS.union(
+    *(_PEER_ID_KEYS, ("component", "error", "alarm", "from", "whom", "local-member-attributes")),
     ("lvl", "time", "timestamp"),
 )
 """Keys that rule out the fast path. The last three indicate a different program."""
 _NUMBER = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+.\w]+)')
 _PLAIN_NUMBER = re.compile(r"-?\d{1,15}(?:\.\d{1,15})?")
-_OWN = ("level", "ts", "caller", "logger", "msg", "stacktrace")
+_ZAP_KEYS = ("level", "ts", "caller", "logger", "msg", "stacktrace")
 _PACKAGES = frozenset(
     (
         *(
@@ -132,7 +144,7 @@ _PACKAGES = frozenset(
 """The Go packages of etcd 3.4 to 3.6, which distinguish its lines from those of other zap users."""
 
 
-class Etcd(Family):
+class EtcdParser(LogParser):
     """Parses etcd logs, member lists, alarms and endpoint status."""
 
     name = "etcd"
@@ -140,79 +152,88 @@ class Etcd(Family):
     def line(self, text: str) -> LogRecord | None:
         match = _TEXT.match(text)
         if match:
-            stamp = full(match["stamp"])
-            return _said(match["text"], stamp, level_of(match["level"]), "", {})
+            stamp = parse_iso_timestamp(match["stamp"])
+            return _make_record(match["text"], stamp, normalize_level(match["level"]), "", {})
         raft = _RAFT.match(text) if text[:5] == "raft2" else None
         if raft:
-            level = level_of(raft["level"].lower())
-            return _said(raft["text"], slashed(raft["stamp"]), level, "", {})
-        if _BARE.match(text):
-            return _said(text, None, "", "", {})
+            level = normalize_level(raft["level"].lower())
+            return _make_record(raft["text"], parse_slashed_timestamp(raft["stamp"]), level, "", {})
+        if _JOURNAL_MESSAGE.match(text):
+            return _make_record(text, None, "", "", {})
         member = _MEMBER_LINE.match(text)
         if member:
-            return _member(
+            return _make_member_record(
                 member["id"], member["name"], member["peers"], member["learner"] == "true", member["status"]
             )
         alarm = _ALARM.match(text)
         if alarm:
-            return _alarm(alarm["id"], alarm["alarm"])
+            return _make_alarm_record(alarm["id"], alarm["alarm"])
         return None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "msg" in item and "ts" in item and "level" in item:
             if "component" in item:
                 return None
-            return (_zap(item) if _is_own(item) else _of_another(item),)
+            return (_parse_etcd_zap(item) if _is_from_etcd(item) else _parse_other_zap(item),)
         if "members" in item and "header" in item:
             return [
-                _member(
-                    hexadecimal(entry.get("ID")),
+                _make_member_record(
+                    normalize_member_id(entry.get("ID")),
                     str(entry.get("name", "")),
-                    ",".join(map(str, _all(entry, "peerURLs"))),
+                    ",".join(map(str, _get_list(entry, "peerURLs"))),
                     bool(entry.get("isLearner")),
                     "started" if entry.get("name") else "unstarted",
                 )
-                for entry in objects(item["members"])
+                for entry in as_object_list(item["members"])
             ]
         if "alarms" in item and "header" in item:
             names = {"1": "NOSPACE", "2": "CORRUPT"}
             return [
-                _alarm(
+                _make_alarm_record(
                     str(entry.get("memberID", "")),
                     names.get(str(entry.get("alarm")), str(entry.get("alarm"))),
                 )
-                for entry in objects(item["alarms"])
+                for entry in as_object_list(item["alarms"])
             ]
         return None
 
-    def glance(self, text: str) -> Shape | None:
+    def detect_shape(self, text: str) -> LineShape | None:
         # masking the digits of an escape would change the text
-        item = json_object(text) if "\\u" not in text else None
+        item = parse_json_object(text) if "\\u" not in text else None
         if (
             not item
-            or not _READ.isdisjoint(item)
+            or not _FULL_PARSE_KEYS.isdisjoint(item)
             or item.get("level") not in ("debug", "info", "warn", "error")
         ):
             return None
         message = item.get("msg")
-        stamp = _place(text, item, "ts")
-        number_starts = _whole(text)
-        if not (message and isinstance(message, str) and stamp and _is_own(item)) or number_starts is None:
+        stamp = _locate_value(text, item, "ts")
+        number_starts = _find_number_starts(text)
+        if (
+            not (message and isinstance(message, str) and stamp and _is_from_etcd(item))
+            or number_starts is None
+        ):
             return None
-        kind, level, fields = _WORDS.of(message)
+        kind, level, fields = _CLASSIFIER.classify(message)
         if kind not in ("", "slow") or fields or "{Name:" in message:
             return None
-        shape = Shape(
-            self.name, "etcd", level or level_of(item["level"]), kind, stamp, full, whole=number_starts
+        shape = LineShape(
+            self.name,
+            "etcd",
+            level or normalize_level(item["level"]),
+            kind,
+            stamp,
+            parse_iso_timestamp,
+            number_starts=number_starts,
         )
-        duration_key = next(filter(item.get, _TOOK), None) if kind else None
+        duration_key = next(filter(item.get, _DURATION_KEYS), None) if kind else None
         if duration_key:
-            position = _place(text, item, duration_key)
-            duration = unit(text[position]) if position else None
+            position = _locate_value(text, item, duration_key)
+            duration = split_duration_unit(text[position]) if position else None
             if not position or not duration:
                 return None
-            number_length, shape.unit = duration
-            shape.took = slice(position.start, position.start + number_length)
+            number_length, shape.unit_s = duration
+            shape.duration = slice(position.start, position.start + number_length)
         return shape
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
@@ -220,27 +241,31 @@ class Etcd(Family):
             peers = cells.get("peer urls") or cells.get("peer addrs", "")
             name = cells.get("hostname") or cells.get("name", "")
             learner = (cells.get("learner") or cells.get("is learner", "")) == "true"
-            return _member(cells.get("id", ""), name, peers, learner, cells.get("status", "started"))
+            return _make_member_record(
+                cells.get("id", ""), name, peers, learner, cells.get("status", "started")
+            )
         if "raft term" in cells:
-            return _status(cells)
+            return _parse_status_row(cells)
         return None
 
 
-def _is_own(item: Item) -> bool:
+def _is_from_etcd(item: Item) -> bool:
     caller = str(item.get("caller", ""))
     return not caller or re.split("[/@.]", caller, maxsplit=1)[0] in _PACKAGES
 
 
-def _of_another(item: Item) -> LogRecord:
+def _parse_other_zap(item: Item) -> LogRecord:
     """Parse a zap line of another program. The file name or a wrapper identifies the program."""
-    record = _plain_zap(item)
-    meaning = FAILURES.of(record.text) if record.level in ("warning", "error", "critical") else NO_MEANING
+    record = _parse_zap(item)
+    meaning = (
+        FAILURES.classify(record.text) if record.level in ("warning", "error", "critical") else UNCLASSIFIED
+    )
     return record._replace(
         kind=meaning.kind, level=meaning.severity or record.level, fields={**record.fields, **meaning.fields}
     )
 
 
-def _place(text: str, item: Item, key: str) -> slice | None:
+def _locate_value(text: str, item: Item, key: str) -> slice | None:
     """Return the position of a string value in JSON text, or None if it is ambiguous."""
     prefix = f'"{key}":"'
     value = str(item.get(key))
@@ -252,7 +277,7 @@ def _place(text: str, item: Item, key: str) -> slice | None:
     )
 
 
-def _whole(text: str) -> tuple[int, ...] | None:
+def _find_number_starts(text: str) -> tuple[int, ...] | None:
     """Return the positions of multi-digit numbers in JSON text, or None if any is not a plain decimal."""
     starts = []
     for match in _NUMBER.finditer(text):
@@ -265,12 +290,12 @@ def _whole(text: str) -> tuple[int, ...] | None:
     return tuple(starts)
 
 
-def _all(item: Item, key: str) -> list[Any]:
+def _get_list(item: Item, key: str) -> list[Any]:
     value = item.get(key)
     return value if isinstance(value, list) else []
 
 
-def hexadecimal(member: object) -> str:
+def normalize_member_id(member: object) -> str:
     """Format an etcd member ID as Raft logs it: hexadecimal without leading zeros."""
     text = str(member).lower()
     if type(member) is int or (text.isascii() and text.isdigit() and len(text) > 16):
@@ -278,78 +303,98 @@ def hexadecimal(member: object) -> str:
     return text.lstrip("0") or "0"
 
 
-def _plain_zap(item: Item) -> LogRecord:
+def _parse_zap(item: Item) -> LogRecord:
     """Parse the fields that all zap lines share."""
     ts = item["ts"]
     level = str(item["level"])
-    stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
-    extra_fields = {key: value for key, value in item.items() if key not in _OWN}
-    return LogRecord(str(item["msg"]) + _told(extra_fields), stamp, level_of(level), fields=extra_fields)
+    stamp = ParsedTimestamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else parse_iso_timestamp(str(ts))
+    extra_fields = {key: value for key, value in item.items() if key not in _ZAP_KEYS}
+    return LogRecord(
+        str(item["msg"]) + _format_fields(extra_fields), stamp, normalize_level(level), fields=extra_fields
+    )
 
 
-def _zap(item: Item) -> LogRecord:
+def _parse_etcd_zap(item: Item) -> LogRecord:
     """Parse a line of etcd's JSON log. The relevant text is often in `error` rather than `msg`."""
-    plain = _plain_zap(item)
-    return _said(str(item["msg"]), plain.stamp, plain.level, str(item.get("error", "")), plain.fields)
+    plain = _parse_zap(item)
+    return _make_record(str(item["msg"]), plain.stamp, plain.level, str(item.get("error", "")), plain.fields)
 
 
-def _said(text: str, stamp: Stamp | None, level: str, error: str, rest: Mapping[str, Any]) -> LogRecord:
-    alarm = str(rest.get("alarm", ""))
+def _make_record(
+    text: str, stamp: ParsedTimestamp | None, level: str, error: str, extra_fields: Mapping[str, Any]
+) -> LogRecord:
+    alarm = str(extra_fields.get("alarm", ""))
     with_alarm = (
         text.replace("alarm ", f"alarm {alarm} ", 1) if text.startswith("alarm ") else f"{text} {alarm}"
     )
     if error:
-        meaning = _WORDS.of(f"{with_alarm}: {error}")
+        meaning = _CLASSIFIER.classify(f"{with_alarm}: {error}")
     else:
-        meaning = _WORDS.of(with_alarm if alarm else text)
+        meaning = _CLASSIFIER.classify(with_alarm if alarm else text)
     if not meaning.kind and level == "critical":
-        meaning = _ENDED
+        meaning = _CRASH
     if not meaning.kind:
-        name_match = _NAMED.search(str(rest.get("local-member-attributes", text)))
+        name_match = _LOCAL_NAME.search(str(extra_fields.get("local-member-attributes", text)))
         identity = {"self": name_match[1] or name_match[2]} if name_match else {}
         return LogRecord(
-            text + _told(rest), stamp, level, "etcd", fields={**rest, **identity} if identity else rest
+            text + _format_fields(extra_fields),
+            stamp,
+            level,
+            "etcd",
+            fields={**extra_fields, **identity} if identity else extra_fields,
         )
     # Group names must be unique in a pattern, so alternatives append underscores to the same field name.
-    fields = {**rest, **{name.rstrip("_"): value for name, value in meaning.fields.items()}}
+    fields = {**extra_fields, **{name.rstrip("_"): value for name, value in meaning.fields.items()}}
     if meaning.kind == "membership":
-        fields |= _change(text, fields)
+        fields |= _parse_membership_change(text, fields)
     elif member_id := fields.get("whom", fields.get("from") if alarm else None):
         fields["member"] = member_id
-    if "peer" not in fields and (peer := next((fields[key] for key in _PEER if fields.get(key)), None)):
+    if "peer" not in fields and (
+        peer := next((fields[key] for key in _PEER_ID_KEYS if fields.get(key)), None)
+    ):
         fields["peer"] = peer
-    if meaning.kind == "certificate" and (server_name := _ASKED.search(text)):
+    if meaning.kind == "certificate" and (server_name := _TLS_SERVER_NAME.search(text)):
         fields["server-name"] = server_name[1]
     for name in ("member", "leader", "old", "peer"):
         if name in fields:
-            fields[name] = hexadecimal(str(fields[name]))
+            fields[name] = normalize_member_id(str(fields[name]))
     for name in ("voters", "learners"):
         if name in fields:
-            fields[name] = [hexadecimal(int(entry)) for entry in str(fields[name]).split()]
+            fields[name] = [normalize_member_id(int(entry)) for entry in str(fields[name]).split()]
     if late := fields.get("late", fields.get("exceeded-duration")):
-        fields["late"] = span(str(late))
-    duration_s = _took(fields)
+        fields["late"] = parse_log_duration(str(late))
+    duration_s = _get_duration_s(fields)
     return LogRecord(
-        text + _told(rest), stamp, meaning.severity or level, "etcd", "", meaning.kind, fields, duration_s
+        text + _format_fields(extra_fields),
+        stamp,
+        meaning.severity or level,
+        "etcd",
+        "",
+        meaning.kind,
+        fields,
+        duration_s,
     )
 
 
-def _took(fields: Mapping[str, Any]) -> float:
-    return next((span(str(fields[name])) for name in _TOOK if fields.get(name)), None) or 0.0
+def _get_duration_s(fields: Mapping[str, Any]) -> float:
+    return (
+        next((parse_log_duration(str(fields[name])) for name in _DURATION_KEYS if fields.get(name)), None)
+        or 0.0
+    )
 
 
-def _change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+def _parse_membership_change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
     """Return the version-independent fields `change`, `member`, `peers` and `learner`."""
     message = text.removeprefix("etcdserver/membership: ").removeprefix("rafthttp: ")
-    change = _CHANGED.get(message.partition(" ")[0], "")
+    change = _MEMBERSHIP_CHANGES.get(message.partition(" ")[0], "")
     if message.endswith("from store"):
         change = "found"
     member = _MEMBER.search(str(fields.get("member", "")))
     attributes: Mapping[str, Any] = member.groupdict() if member else fields
-    member_id = next((attributes[key] for key in ("whom", *_WHOM) if attributes.get(key)), None)
+    member_id = next((attributes[key] for key in ("whom", *_MEMBER_ID_KEYS) if attributes.get(key)), None)
     if not change or member_id is None:
         return {}
-    urls = attributes.get("urls") or next((fields[key] for key in _URLS if fields.get(key)), "")
+    urls = attributes.get("urls") or next((fields[key] for key in _PEER_URL_KEYS if fields.get(key)), "")
     learner = attributes.get("learner", fields.get("added-peer-is-learner", False))
     return {
         "change": change,
@@ -360,15 +405,17 @@ def _change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _told(rest: Mapping[str, Any]) -> str:
+def _format_fields(extra_fields: Mapping[str, Any]) -> str:
     """Format the non-empty fields as a suffix for the message."""
-    return "".join(f", {key} {value}" for key, value in rest.items() if value not in ("", None, [], {}))
+    return "".join(
+        f", {key} {value}" for key, value in extra_fields.items() if value not in ("", None, [], {})
+    )
 
 
-def _member(member: str, name: str, peers: str, learner: bool, status: str) -> LogRecord:
+def _make_member_record(member: str, name: str, peers: str, learner: bool, status: str) -> LogRecord:
     role = "learner" if learner else "voter"
     fields = {
-        "member": hexadecimal(member),
+        "member": normalize_member_id(member),
         "name": name,
         "peers": peers,
         "learner": learner,
@@ -379,17 +426,17 @@ def _member(member: str, name: str, peers: str, learner: bool, status: str) -> L
     return LogRecord(text, None, "info", "etcd", subject, "membership", fields)
 
 
-def _alarm(member: str, alarm: str) -> LogRecord:
+def _make_alarm_record(member: str, alarm: str) -> LogRecord:
     kind = "nospace" if alarm == "NOSPACE" else "corrupt"
-    fields = {"member": hexadecimal(int(member) if member.isdigit() else member), "alarm": alarm}
+    fields = {"member": normalize_member_id(int(member) if member.isdigit() else member), "alarm": alarm}
     return LogRecord(
         f"alarm {alarm} of member {fields['member']}", None, "critical", "etcd", "", kind, fields
     )
 
 
-def _status(cells: Mapping[str, str]) -> LogRecord:
+def _parse_status_row(cells: Mapping[str, str]) -> LogRecord:
     """Parse a row of ``etcdctl endpoint status`` or ``talosctl etcd status``."""
-    member = hexadecimal(cells.get("member") or cells.get("id", ""))
+    member = normalize_member_id(cells.get("member") or cells.get("id", ""))
     errors = cells.get("errors", "")
     alarm = _ALARM.search(errors)
     fields = {**cells, "member": member, **({"alarm": alarm["alarm"]} if alarm else {})}
@@ -404,7 +451,7 @@ def _status(cells: Mapping[str, str]) -> LogRecord:
         kind = "state"
         level = "warning" if learner else "info"
     subject = cells.get("node") or cells.get("endpoint", "")
-    leaderless = "leader" in cells and hexadecimal(cells["leader"]) == "0"
+    leaderless = "leader" in cells and normalize_member_id(cells["leader"]) == "0"
     problem = alarm["alarm"] if alarm else errors or ("no leader" if leaderless else "")
     health = Health("down", problem) if problem else Health("up", "learner" if learner else "voter")
     message = LogRecord(

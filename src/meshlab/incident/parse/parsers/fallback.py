@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, level_of
+from meshlab.incident.parse.parsers.classifier import FAILURES, normalize_level
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import full
+from meshlab.incident.parse.timestamps import parse_iso_timestamp
 
 MAX_TEXT = 8_000
 """Characters of a line that are stored. The copy of the file has the rest."""
@@ -32,18 +32,18 @@ def guess_level(text: str) -> str:
     ('error', '')
     """
     if named := _LEVEL.search(text, 0, 120):
-        return level_of(named[1] or named[2])
+        return normalize_level(named[1] or named[2])
     return "error" if _ERROR.search(text.lower()) else ""
 
 
-def unparsed(text: str) -> LogRecord:
+def make_unparsed_record(text: str) -> LogRecord:
     """Return a record for a line of an unknown format."""
     if len(text) > MAX_TEXT:
         text = f"{text[: MAX_TEXT // 2]} … {text[-MAX_TEXT // 2 :]}"
     time = _TIME.match(text)
     level = guess_level(text)
-    stamp = full(text, time.end()) if time else None
+    stamp = parse_iso_timestamp(text, time.end()) if time else None
     if level not in ("warning", "error", "critical"):
         return LogRecord(text, stamp, level)
-    failure = FAILURES.of(text)
+    failure = FAILURES.classify(text)
     return LogRecord(text, stamp, failure.severity or level, kind=failure.kind, fields=failure.fields)

@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.timestamps import Stamp
+from meshlab.incident.parse.parsers.shapes import LineShape
+from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.model.snapshot import Record
 
 Item = Mapping[str, Any]
-NOTHING: Mapping[str, Any] = {}
+NO_FIELDS: Mapping[str, Any] = {}
 
 
 class LogRecord(NamedTuple):
@@ -51,12 +51,12 @@ class LogRecord(NamedTuple):
     """
 
     text: str
-    stamp: Stamp | None = None
+    stamp: ParsedTimestamp | None = None
     level: str = ""
     program: str = ""
     of: str = ""
     kind: str = ""
-    fields: Mapping[str, Any] = NOTHING
+    fields: Mapping[str, Any] = NO_FIELDS
     took: float = 0.0
     inner: str = ""
     cut: bool = False
@@ -64,7 +64,7 @@ class LogRecord(NamedTuple):
     state: Record | None = None
 
 
-NAMES = frozenset(
+IDENTITY_FIELDS = frozenset(
     (
         *("member", "peer", "node", "instance", "internal-ip", "server", "learner"),
         *("local-member-id", "self", "cluster_address"),
@@ -73,7 +73,7 @@ NAMES = frozenset(
 """Fields from which the name resolver learns machine aliases."""
 
 
-def json_object(text: str) -> dict[str, Any] | None:
+def parse_json_object(text: str) -> dict[str, Any] | None:
     """Parse a JSON object, or return None for any other text."""
     try:
         return orjson.loads(text) if text[:1] == "{" else None
@@ -81,22 +81,24 @@ def json_object(text: str) -> dict[str, Any] | None:
         return None
 
 
-def within(value: object) -> Mapping[str, Any]:
+def as_mapping(value: object) -> Mapping[str, Any]:
     """Return the value if it is a mapping, otherwise an empty one. Input files may be malformed."""
-    return value if isinstance(value, Mapping) else NOTHING
+    return value if isinstance(value, Mapping) else NO_FIELDS
 
 
-def folded_keys(value: object) -> dict[str, Any]:
+def normalize_keys(value: object) -> dict[str, Any]:
     """Return an object with lowercase keys without separators, so that JSON, YAML and tables agree."""
-    return {str(key).lower().replace("_", "").replace(" ", ""): entry for key, entry in within(value).items()}
+    return {
+        str(key).lower().replace("_", "").replace(" ", ""): entry for key, entry in as_mapping(value).items()
+    }
 
 
-def objects(value: object) -> list[dict[str, Any]]:
+def as_object_list(value: object) -> list[dict[str, Any]]:
     """Return the dictionaries in a list, or an empty list for any other value."""
     return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list) else []
 
 
-class Family:
+class LogParser:
     """Parses one family of formats. Each method returns None for input in another format.
 
     The first parser to accept a line wins, so a parser must accept only lines that are certainly its own.
@@ -105,7 +107,7 @@ class Family:
     name = ""
     """The display name, such as ``etcd``."""
 
-    def afresh(self) -> Reader:
+    def for_new_file(self) -> Reader:
         """Return the parser to use for the next file. Stateful parsers return a new instance."""
         return self
 
@@ -121,7 +123,7 @@ class Family:
         """Parse a table row, keyed by lowercase heading."""
         return None
 
-    def glance(self, text: str) -> Shape | None:
+    def detect_shape(self, text: str) -> LineShape | None:
         """Describe a text or JSON line, and all lines that differ from it only in numbers and hexadecimal IDs.
 
         This is the fast path: `text` and `fields` are parsed later, on demand. Return None if the line needs a
@@ -130,11 +132,11 @@ class Family:
         return None
 
 
-Reader = Family
+Reader = LogParser
 LineParser = Callable[[str], LogRecord | None]
 
 
-def by_first_character(*rows: tuple[str, LineParser]) -> LineParser:
+def dispatch_by_first_character(*rows: tuple[str, LineParser]) -> LineParser:
     """Combine parsers, each given with the characters that its lines can start with. They are tried in order."""
     table: dict[str, list[LineParser]] = {}
     for characters, parser in rows:

@@ -14,16 +14,21 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, Words, level_of
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, json_object, within
-from meshlab.incident.parse.parsers.sidero.machine import CHANGING, in_words
-from meshlab.incident.parse.parsers.sidero.resources import listed, resource
-from meshlab.incident.parse.timestamps import Stamp, dateless, full, time_of_day
+from meshlab.incident.parse.parsers.classifier import FAILURES, MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, parse_json_object
+from meshlab.incident.parse.parsers.sidero.machine import MUTATING_API_METHOD, format_plain
+from meshlab.incident.parse.parsers.sidero.resources import parse_resource, parse_resource_row
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    make_dateless_timestamp,
+    parse_iso_timestamp,
+    parse_time_of_day,
+)
 
-_WORDS = Words("omni.server")
-_ETCD = Words("omni.embedded-etcd")
+_CLASSIFIER = MessageClassifier("omni.server")
+_EMBEDDED_ETCD_CLASSIFIER = MessageClassifier("omni.embedded-etcd")
 _CALLERS = ("omni/", "cmd/", "app/", "siderolink/", "device/")
-_OWN = ("level", "ts", "caller", "msg", "component", "stacktrace")
+_ZAP_KEYS = ("level", "ts", "caller", "msg", "component", "stacktrace")
 _COMPOSE = re.compile(r"([\w.-]*omni[\w.-]*) *\| (.*)", re.S)
 _CONSOLE = re.compile(
     r"(?:(\d{4}-\d\d-\d\dT\S+) )?\[(debug|info|warn|warning|error|fatal|panic)\] (.*)", re.S
@@ -39,11 +44,11 @@ _TREE = re.compile(
     r"Cluster \"([^\"]+)\" (\w+) (.*\(healthy/total\))$"
     r"|[│ ]*[├└]── (?:(?:Kubernetes Upgrade|Talos Upgrade|Load Balancer|Status Checks) |[A-Z][\w ]* \")"
 )
-_QUIET = frozenset(("PublicKeys.omni.sidero.dev", "Identities.omni.sidero.dev"))
+_LOGIN_RESOURCES = frozenset(("PublicKeys.omni.sidero.dev", "Identities.omni.sidero.dev"))
 """Resources that every login writes."""
 
 
-class Omni(Family):
+class OmniParser(LogParser):
     """Parses Omni logs, text from its web UI, and omnictl output."""
 
     name = "omni"
@@ -51,13 +56,13 @@ class Omni(Family):
     def line(self, text: str) -> LogRecord | None:
         start = text[:1]
         if start == "[":
-            return _shown(text)
+            return _parse_ui_line(text)
         if start.isdigit():
             if text[2:3] == "/":
                 match = _DATED.match(text)
-                return _dated(match) if match and match[7] else None
+                return _parse_dated_line(match) if match and match[7] else None
             if text[4:5] == "-":
-                return _shown(text) if "] " in text[20:50] else _plain(text)
+                return _parse_ui_line(text) if "] " in text[20:50] else _parse_text_log(text)
             return None
         if start in "│├└ C" and (match := _TREE.match(text)):
             unhealthy = "Not Ready" in text or "Failed" in text or "disconnected" in text.lower()
@@ -71,35 +76,37 @@ class Omni(Family):
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "msg" in item and "level" in item:
             caller = str(item.get("caller", ""))
-            return (_logged(item),) if "component" in item or caller.startswith(_CALLERS) else None
+            return (_parse_json_log(item),) if "component" in item or caller.startswith(_CALLERS) else None
         if "event_type" in item and ("event_ts" in item or "event_data" in item):
-            return (_audited(item),)
-        record = resource(item, "sidero.dev") if "metadata" in item else None
+            return (_parse_audit_event(item),)
+        record = parse_resource(item, "sidero.dev") if "metadata" in item else None
         return (record,) if record else None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "dated" in cells:
             match = _DATED.match(f"{cells['date']} {cells['dated']}")
-            return _dated(match) if match else None
+            return _parse_dated_line(match) if match else None
         if cells.keys() >= {"namespace", "type", "id", "version"}:
-            return listed(cells, "omni")
+            return parse_resource_row(cells, "omni")
         return None
 
 
-def _logged(item: Item) -> LogRecord:
+def _parse_json_log(item: Item) -> LogRecord:
     """Parse a line of Omni's log. For a repeated key such as ``component``, the last value wins."""
     ts = item.get("ts")
     text = str(item["msg"])
     component = str(item.get("component", ""))
-    stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
-    extra_fields = {key: value for key, value in item.items() if key not in _OWN}
+    stamp = ParsedTimestamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else parse_iso_timestamp(str(ts))
+    extra_fields = {key: value for key, value in item.items() if key not in _ZAP_KEYS}
     error = str(extra_fields.get("error", ""))
-    meaning = (_ETCD if "etcd" in component else _WORDS).of(f"{text}: {error}" if error else text)
-    kind = meaning.kind or (FAILURES.of(error).kind if error else "")
+    meaning = (_EMBEDDED_ETCD_CLASSIFIER if "etcd" in component else _CLASSIFIER).classify(
+        f"{text}: {error}" if error else text
+    )
+    kind = meaning.kind or (FAILURES.classify(error).kind if error else "")
     if text.startswith("etcd audit: removed") and "id" in extra_fields:
         extra_fields |= {"member": str(extra_fields["id"]).lstrip("0"), "change": "removed"}
     level = str(item["level"])
-    details = in_words(
+    details = format_plain(
         {key: value for key, value in extra_fields.items() if key not in ("error", "member", "change")}
     )
     full_text = text + (f": {error}" if error else "") + (f", {details}" if details else "")
@@ -107,20 +114,22 @@ def _logged(item: Item) -> LogRecord:
         extra_fields.get("machine") or extra_fields.get("machine_id") or extra_fields.get("node") or ""
     )
     fields = {"component": component, **extra_fields, **meaning.fields}
-    return LogRecord(full_text, stamp, meaning.severity or level_of(level), "omni", subject, kind, fields)
+    return LogRecord(
+        full_text, stamp, meaning.severity or normalize_level(level), "omni", subject, kind, fields
+    )
 
 
-def _plain(text: str) -> LogRecord | None:
+def _parse_text_log(text: str) -> LogRecord | None:
     """Parse a line of Omni's tab-separated text log."""
     match = _TEXT.match(text)
-    if match is None or '"component"' not in match[5] or not (extra_fields := json_object(match[5])):
+    if match is None or '"component"' not in match[5] or not (extra_fields := parse_json_object(match[5])):
         return None
-    return _logged(
+    return _parse_json_log(
         {**extra_fields, "ts": match[1], "level": match[2].lower(), "caller": match[3], "msg": match[4]}
     )
 
 
-def _shown(text: str) -> LogRecord | None:
+def _parse_ui_line(text: str) -> LogRecord | None:
     """Reconstruct a service's original log line from the form that Omni's web UI shows."""
     match = _CONSOLE.match(text)
     if match is None or not _CONTEXT.search(match[3]):
@@ -129,16 +138,16 @@ def _shown(text: str) -> LogRecord | None:
     message = parts[0]
     pairs: dict[str, Any] = dict(zip(parts[1::2], parts[2::2], strict=True))
     ts = match[1] or pairs.get("time", "")
-    level = level_of(match[2])
+    level = normalize_level(match[2])
     if "controller" in pairs:
         inner = f"[talos] {message} {orjson.dumps(pairs).decode()}"
     else:
         inner = orjson.dumps({"level": match[2], "ts": ts, "msg": message, **pairs}).decode()
-    details = in_words(pairs)
-    return LogRecord(f"{message}, {details}", full(ts), level, "", inner=inner)
+    details = format_plain(pairs)
+    return LogRecord(f"{message}, {details}", parse_iso_timestamp(ts), level, "", inner=inner)
 
 
-def _dated(match: re.Match[str]) -> LogRecord:
+def _parse_dated_line(match: re.Match[str]) -> LogRecord:
     """Parse a line with a web UI date, which is in the browser's time zone.
 
     The UI puts the day first, but pasted logs may put the month first. If the date is ambiguous, only the time
@@ -152,25 +161,25 @@ def _dated(match: re.Match[str]) -> LogRecord:
     if year != "1970":
         clock = f"{match[4]}:{match[5]}:{match[6]}"
         if first <= 12 and second <= 12 and first != second:
-            stamp = dateless(time_of_day(match[4], match[5], match[6]))
+            stamp = make_dateless_timestamp(parse_time_of_day(match[4], match[5], match[6]))
         else:
             day, month = (second, first) if second > 12 else (first, second)
-            stamp = full(f"{year}-{month:02}-{day:02}T{clock}")
+            stamp = parse_iso_timestamp(f"{year}-{month:02}-{day:02}T{clock}")
     shown_date = f"{match[1]}/{match[2]}/{year}"
     return LogRecord(text, stamp, "", "", fields={"shown_date": shown_date}, inner=text)
 
 
-def _audited(item: Item) -> LogRecord:
+def _parse_audit_event(item: Item) -> LogRecord:
     """Parse an audit event, omitting keys, patches and configurations."""
     kind = str(item["event_type"])
-    data = within(item.get("event_data"))
-    session = within(data.get("session"))
+    data = as_mapping(item.get("event_data"))
+    session = as_mapping(data.get("session"))
     actor = str(session.get("email") or session.get("user_id") or "Omni itself")
     resource_type = str(item.get("resource_type", ""))
     name = str(item.get("resource_id", ""))
     ts = item.get("event_ts")
-    stamp = Stamp(ts / 1e3, 1e-3) if isinstance(ts, (int, float)) else None
-    access = within(data.get("talos_access") or data.get("k8s_access"))
+    stamp = ParsedTimestamp(ts / 1e3, 1e-3) if isinstance(ts, (int, float)) else None
+    access = as_mapping(data.get("talos_access") or data.get("k8s_access"))
     method = str(access.get("full_method_name", ""))
     command = str(access.get("command", ""))
     cluster = str(access.get("cluster_name") or item.get("cluster_id") or "")
@@ -186,7 +195,7 @@ def _audited(item: Item) -> LogRecord:
     if kind.endswith("_access"):
         subject = str(access.get("machine_ip", ""))
         # Omni audits only mutating Kubernetes requests, such as "DELETE /api/v1/nodes/master-2".
-        mutating = kind == "k8s_access" or CHANGING.fullmatch(method.rsplit("/", 1)[-1])
+        mutating = kind == "k8s_access" or MUTATING_API_METHOD.fullmatch(method.rsplit("/", 1)[-1])
         change = "change" if mutating else ""
         if method.startswith("DELETE "):
             change = "deleted"
@@ -194,7 +203,7 @@ def _audited(item: Item) -> LogRecord:
         text += f" of {subject or cluster}" if subject or cluster else ""
         return LogRecord(text, stamp, "notice" if change else "info", "omni-audit", subject, change, fields)
     changes = ""
-    if resource_type not in _QUIET:
+    if resource_type not in _LOGIN_RESOURCES:
         changes = "deleted" if kind in ("destroy", "teardown") else "change"
     text = f"{actor}: {kind} {resource_type.split('.')[0]} {name}"
     return LogRecord(

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from meshlab.incident.collect.observe.samples import FORMAT
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, Reader, within
-from meshlab.incident.parse.parsers.sidero.machine import event, in_words, xid_seconds
-from meshlab.incident.parse.timestamps import Stamp
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, Reader, as_mapping
+from meshlab.incident.parse.parsers.sidero.machine import decode_xid_time, format_plain, make_machine_event
+from meshlab.incident.parse.timestamps import ParsedTimestamp
 
-_STEPS = {
+_STEP_LABELS = {
     "intent": "begun",
     "result": "done",
     "adopted": "found done",
@@ -23,9 +23,9 @@ _STEPS = {
     "progress": "goes on",
     "run": "",
 }
-_BAD = ("failed", "needs-you", "refused")
-_RESOLUTION = 1e-6
-_ALWAYS_OTHER = (
+_FAILURE_KINDS = ("failed", "needs-you", "refused")
+_RESOLUTION_S = 1e-6
+_VOLATILE_FIELDS = (
     "index",
     "applied",
     "lag",
@@ -40,7 +40,7 @@ _ALWAYS_OTHER = (
 """Response fields that change constantly or appear only occasionally. They do not count as a state change."""
 
 
-class Own(Family):
+class MeshlabFileParser(LogParser):
     """Parses meshlab's files. Sample times are relative to the epoch in the file's first line."""
 
     name = "meshlab"
@@ -49,41 +49,45 @@ class Own(Family):
         self._epoch: float | None = None
         self._last: dict[tuple[str, str], object] = {}
 
-    def afresh(self) -> Reader:
-        return Own()
+    def for_new_file(self) -> Reader:
+        return MeshlabFileParser()
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "probe" in item and "sent_s" in item:
-            return (self._sample(item),)
+            return (self._parse_sample(item),)
         if item.get("format") == FORMAT or "ended_s" in item:
-            return (self._watch(item),)
-        if "step" in item and "time" in item and str(item.get("kind")) in _STEPS:
-            return (_step(item),)
-        if "actor_id" in item and "data" in item and xid_seconds(str(item.get("id"))) is not None:
+            return (self._parse_watch_marker(item),)
+        if "step" in item and "time" in item and str(item.get("kind")) in _STEP_LABELS:
+            return (_parse_journal_entry(item),)
+        if "actor_id" in item and "data" in item and decode_xid_time(str(item.get("id"))) is not None:
             data = item["data"] if isinstance(item["data"], Mapping) else {}
-            return (event("", str(item["id"]), str(item.get("type", "")), str(item["actor_id"]), data),)
+            return (
+                make_machine_event(
+                    "", str(item["id"]), str(item.get("type", "")), str(item["actor_id"]), data
+                ),
+            )
         return None
 
-    def _since(self, seconds: object) -> Stamp | None:
+    def _make_timestamp(self, seconds: object) -> ParsedTimestamp | None:
         """Convert seconds since the start of the watch to a timestamp. Return None if the start is unknown."""
         if self._epoch is None or not isinstance(seconds, (int, float)):
             return None
-        return Stamp(self._epoch + seconds, _RESOLUTION)
+        return ParsedTimestamp(self._epoch + seconds, _RESOLUTION_S)
 
-    def _watch(self, item: Item) -> LogRecord:
+    def _parse_watch_marker(self, item: Item) -> LogRecord:
         epoch = item.get("epoch")
         if isinstance(epoch, (int, float)):
             self._epoch = float(epoch)
             summary = f"the watch of {item.get('topology') or 'a cluster'} began"
-            stamp = self._since(0.0)
+            stamp = self._make_timestamp(0.0)
         else:
             summary = "the watch ended"
-            stamp = self._since(item.get("ended_s"))
+            stamp = self._make_timestamp(item.get("ended_s"))
         return LogRecord(
             summary, stamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")}
         )
 
-    def _sample(self, item: Item) -> LogRecord:
+    def _parse_sample(self, item: Item) -> LogRecord:
         """Parse a probe result. Its timestamp is the time of the response."""
         probe = str(item["probe"])
         component = str(item.get("component", ""))
@@ -97,42 +101,49 @@ class Own(Family):
         )
         answer = item.get("answer")
         error = str(item.get("error", ""))
-        details = in_words(answer) if outcome == "answered" else error
+        details = format_plain(answer) if outcome == "answered" else error
         fields = {"probe": probe, "outcome": outcome, "answer": answer, "error": error}
         text = f"{probe} of {component} {outcome}" + (f": {details}" if details else "")
         level = "info" if outcome == "answered" else "warning"
-        if not self._is_news(probe, component, outcome, within(answer)):
+        if not self._track_change(probe, component, outcome, as_mapping(answer)):
             return LogRecord(
-                text, self._since(received_s), level, "meshlab", component, took=max(0.0, duration_s)
+                text, self._make_timestamp(received_s), level, "meshlab", component, took=max(0.0, duration_s)
             )
-        if probe == "etcd" and within(answer).get("member_id"):
-            fields |= {"member": within(answer)["member_id"], "node": component}
+        if probe == "etcd" and as_mapping(answer).get("member_id"):
+            fields |= {"member": as_mapping(answer)["member_id"], "node": component}
         return LogRecord(
-            text, self._since(received_s), level, "meshlab", component, "sample", fields, max(0.0, duration_s)
+            text,
+            self._make_timestamp(received_s),
+            level,
+            "meshlab",
+            component,
+            "sample",
+            fields,
+            max(0.0, duration_s),
         )
 
-    def _is_news(self, probe: str, of: str, outcome: str, answer: Item) -> bool:
+    def _track_change(self, probe: str, component: str, outcome: str, answer: Item) -> bool:
         """Store a sample and return whether it differs from the previous one. Only some samples have a boot ID."""
-        stable_fields = {name: value for name, value in answer.items() if name not in _ALWAYS_OTHER}
-        boot = stable_fields.pop("boot_id", None) or self._last.get(("boot", of))
-        changed = (self._last.get((probe, of)), self._last.get(("boot", of))) != (
+        stable_fields = {name: value for name, value in answer.items() if name not in _VOLATILE_FIELDS}
+        boot = stable_fields.pop("boot_id", None) or self._last.get(("boot", component))
+        changed = (self._last.get((probe, component)), self._last.get(("boot", component))) != (
             (outcome, stable_fields),
             boot,
         )
-        self._last[probe, of] = (outcome, stable_fields)
-        self._last["boot", of] = boot
+        self._last[probe, component] = (outcome, stable_fields)
+        self._last["boot", component] = boot
         return changed
 
 
-def _step(item: Item) -> LogRecord:
+def _parse_journal_entry(item: Item) -> LogRecord:
     """Parse a run journal entry. Progress and run entries get no event kind."""
     kind = str(item["kind"])
     step = str(item["step"])
     details = str(item.get("text") or "")
-    summary = f"step {step} {_STEPS[kind]}".strip() if step else f"run {item.get('run', '')}"
+    summary = f"step {step} {_STEP_LABELS[kind]}".strip() if step else f"run {item.get('run', '')}"
     fields = {"step": step, "run": item.get("run"), "request_id": item.get("request_id"), "became": kind}
     time = item["time"]
-    stamp = Stamp(float(time), _RESOLUTION) if isinstance(time, (int, float)) else None
-    level = "error" if kind in _BAD else "info"
+    stamp = ParsedTimestamp(float(time), _RESOLUTION_S) if isinstance(time, (int, float)) else None
+    level = "error" if kind in _FAILURE_KINDS else "info"
     text = summary + (f": {details}" if details else "")
     return LogRecord(text, stamp, level, "meshlab", "", "" if kind in ("progress", "run") else "step", fields)

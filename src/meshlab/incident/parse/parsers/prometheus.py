@@ -16,21 +16,21 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects, within
-from meshlab.incident.parse.timestamps import Stamp, full
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
-MISSING = 2.0
+GAP_STEP_FACTOR = 2.0
 """An interval between samples is a gap if it exceeds this multiple of the median step."""
-_LONG = 4
+_MIN_TREND_SAMPLES = 4
 """A reversal starts a new segment only after this many samples. An earlier reversal counts as fluctuation."""
 
-WAYS = {
+PATH_LATENCY_METRICS = {
     "etcd_network_peer_round_trip_time_seconds": ("instance", "To"),
     "traces_service_graph_request_way_seconds": ("client", "server"),
     "istio_request_way_seconds": ("source_workload", "destination_workload"),
 }
 """Metrics of network latency, and the labels that name the two endpoints."""
-_MEANS: dict[str, tuple[str, str, str, str]] = {
+_METRIC_RULES: dict[str, tuple[str, str, str, str]] = {
     "up": ("zero", "unhealthy", "warning", "Prometheus could not scrape it"),
     "probe_success": ("zero", "unhealthy", "warning", "a probe failed"),
     "etcd_server_has_leader": ("zero", "no-leader", "error", "etcd has no leader"),
@@ -81,15 +81,15 @@ _MEANS: dict[str, tuple[str, str, str, str]] = {
     "node_network_up": ("zero", "unhealthy", "warning", "a network interface is down"),
     "vault_core_unsealed": ("zero", "sealed", "error", "Vault is sealed"),
     "container_cpu_of_limit": ("above usual", "throttled", "warning", "its CPU is saturated"),
-    **dict.fromkeys(WAYS, ("above usual", "slow", "notice", "outgoing packets are queued")),
+    **dict.fromkeys(PATH_LATENCY_METRICS, ("above usual", "slow", "notice", "outgoing packets are queued")),
 }
 """The condition, event kind, level and description for each metric.
 
 Conditions are ``zero``, ``one``, ``rises``, ``above …`` and ``time`` (the value is a timestamp; always reported).
 """
-NEARLY_ALL = 0.75
+CPU_SATURATION_RATIO = 0.75
 """A container that uses this share of its CPU limit is throttled at times. A constantly high share is not a fault."""
-LONGER, AT_LEAST_S = 3.0, 0.05
+SLOW_PATH_FACTOR, SLOW_PATH_MARGIN_S = 3.0, 0.05
 """A path is slow if its latency exceeds the baseline by both this factor and this margin (half an etcd heartbeat)."""
 
 _SAMPLE = re.compile(
@@ -97,13 +97,13 @@ _SAMPLE = re.compile(
     r"(?: +(?:@\[)?(\d{9,13}(?:\.\d+)?)\]?)?(?: # \{.*)?$"
 )
 _LABEL = re.compile(r'([A-Za-z_]\w*)="((?:[^"\\]|\\.)*)"')
-_ABOUT = re.compile(r"# (?:(HELP|TYPE|UNIT) ([A-Za-z_:][\w:]*) ?(.*)|EOF$)")
+_METADATA_COMMENT = re.compile(r"# (?:(HELP|TYPE|UNIT) ([A-Za-z_:][\w:]*) ?(.*)|EOF$)")
 _ALERT = "ALERTS"
-_ABOUT_WHOM = ("instance", "node", "pod", "server", "destination_workload")
+_SUBJECT_LABELS = ("instance", "node", "pod", "server", "destination_workload")
 
 
 @dataclass
-class _Stretch:
+class _SeriesSegment:
     """Consecutive samples with one trend. `before` is the value that preceded them."""
 
     begin: float
@@ -112,14 +112,14 @@ class _Stretch:
     last: float
     low: float
     high: float
-    way: str = ""
+    trend: str = ""
     count: int = 1
     before: float | None = None
 
-    def add(self, time: float, value: float, way: str) -> None:
+    def add(self, time: float, value: float, trend: str) -> None:
         self.end = time
         self.last = value
-        self.way = way
+        self.trend = trend
         self.count += 1
         self.low = min(self.low, value)
         self.high = max(self.high, value)
@@ -130,14 +130,14 @@ class _Stretch:
         return self.last - (self.first if self.before is None else self.before)
 
 
-class Prometheus(Family):
+class PrometheusParser(LogParser):
     """Parses metrics, alerts and scrape targets."""
 
     name = "prometheus"
 
     def line(self, text: str) -> LogRecord | None:
         if text[:2] == "# ":
-            comment = _ABOUT.match(text)
+            comment = _METADATA_COMMENT.match(text)
             summary = f"{comment[2] or 'the end of'} {comment[3] or 'metrics'}" if comment else ""
             return LogRecord(summary, level="debug", program="prometheus") if comment else None
         match = _SAMPLE.match(text)
@@ -147,69 +147,77 @@ class Prometheus(Family):
         time = float(match[4]) if match[4] else None
         if time is not None and time > 1e11:
             time /= 1000
-        value = _value(match[3])
-        segment = _Stretch(time or 0.0, time or 0.0, value, value, value, value)
-        return _told(labels, segment, _mark(match[1], [value]))
+        value = _parse_value(match[3])
+        segment = _SeriesSegment(time or 0.0, time or 0.0, value, value, value, value)
+        return _make_segment_record(labels, segment, _compute_threshold(match[1], [value]))
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "metric" in item and ("values" in item or "value" in item):
-            return list(_series(item))
+            return list(_parse_series(item))
         if "startsAt" in item and isinstance(item.get("labels"), dict):
-            return (_alert(item["labels"], item.get("startsAt"), "firing"),)
+            return (_make_alert_record(item["labels"], item.get("startsAt"), "firing"),)
         if item.get("status") == "error" and "errorType" in item:
             text = f"Prometheus could not answer: {item.get('error')}"
             return (LogRecord(text, None, "error", "prometheus", fields={"error": item.get("error")}),)
-        data = within(item.get("data") if item.get("status") == "success" else None)
+        data = as_mapping(item.get("data") if item.get("status") == "success" else None)
         if isinstance(data.get("result"), list):
-            return [record for entry in objects(data["result"]) for record in _series(entry)]
+            return [record for entry in as_object_list(data["result"]) for record in _parse_series(entry)]
         if "alerts" in data:
             return [
-                _alert(within(entry.get("labels")), entry.get("activeAt"), str(entry.get("state")))
-                for entry in objects(data["alerts"])
+                _make_alert_record(
+                    as_mapping(entry.get("labels")), entry.get("activeAt"), str(entry.get("state"))
+                )
+                for entry in as_object_list(data["alerts"])
             ]
         if "activeTargets" in data:
-            return [_target(entry) for entry in objects(data["activeTargets"])]
+            return [_parse_target(entry) for entry in as_object_list(data["activeTargets"])]
         return None
 
 
-def stretches(samples: Sequence[tuple[float, float]], mark: float = math.inf) -> Iterator[_Stretch]:
+def split_segments(
+    samples: Sequence[tuple[float, float]], threshold: float = math.inf
+) -> Iterator[_SeriesSegment]:
     """Split a series into constant, rising, falling and fluctuating segments. None crosses `threshold`."""
-    segment: _Stretch | None = None
+    segment: _SeriesSegment | None = None
     for time, value in samples:
         if segment is None:
-            segment = _Stretch(time, time, value, value, value, value)
-        elif (value > mark) == (segment.last > mark) and (trend := _way(segment, value)):
+            segment = _SeriesSegment(time, time, value, value, value, value)
+        elif (value > threshold) == (segment.last > threshold) and (
+            trend := _find_next_trend(segment, value)
+        ):
             segment.add(time, value, trend)
         else:
             yield segment
             begin = segment.end if value == segment.last else time
-            segment = _Stretch(begin, time, value, value, value, value, before=segment.last)
+            segment = _SeriesSegment(begin, time, value, value, value, value, before=segment.last)
     if segment is not None:
         yield segment
 
 
-def _way(run: _Stretch, value: float) -> str:
+def _find_next_trend(segment: _SeriesSegment, value: float) -> str:
     """Return the segment's trend after adding `value`, or an empty string if the value starts a new segment."""
-    last = run.last
+    last = segment.last
     if value == last or (math.isnan(value) and math.isnan(last)):
         trend = "same"
     elif math.isnan(value) or math.isnan(last):
         return ""
     else:
         trend = "rises" if value > last else "falls"
-    if run.count == 1 or run.way == trend:
+    if segment.count == 1 or segment.trend == trend:
         return trend
-    if "same" in (trend, run.way) or (run.way != "varies" and run.count >= _LONG):
+    if "same" in (trend, segment.trend) or (
+        segment.trend != "varies" and segment.count >= _MIN_TREND_SAMPLES
+    ):
         return ""
     return "varies"
 
 
-def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
+def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
     """Yield a record for each segment and each gap of a series."""
-    labels = within(one.get("metric"))
-    raw = one["values"] if "values" in one else [one.get("value")]
+    labels = as_mapping(entry.get("metric"))
+    raw = entry["values"] if "values" in entry else [entry.get("value")]
     samples = [
-        (float(pair[0]), _value(str(pair[1])))
+        (float(pair[0]), _parse_value(str(pair[1])))
         for pair in (raw if isinstance(raw, list) else ())
         if isinstance(pair, (list, tuple)) and len(pair) == 2 and isinstance(pair[0], (int, float))
     ]
@@ -217,149 +225,196 @@ def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
         return
     steps = sorted(later[0] - earlier[0] for earlier, later in pairwise(samples))
     step = steps[(len(steps) - 1) // 2] if steps else math.inf
-    threshold = _mark(_name(labels), [value for _, value in samples])
+    threshold = _compute_threshold(_get_metric_name(labels), [value for _, value in samples])
     block = [samples[0]]
     before = None
     for sample in [*samples[1:], None]:
-        if sample is not None and sample[0] - block[-1][0] <= MISSING * step:
+        if sample is not None and sample[0] - block[-1][0] <= GAP_STEP_FACTOR * step:
             block.append(sample)
             continue
-        for index, segment in enumerate(stretches(block, threshold)):
+        for index, segment in enumerate(split_segments(block, threshold)):
             if index == 0:
                 segment.before = before
-            yield _told(labels, segment, threshold)
+            yield _make_segment_record(labels, segment, threshold)
         if sample is not None:
             if labels.get("__name__") != _ALERT:  # no sample of an alert means that it did not fire
-                yield _gap(labels, block[-1][0], sample[0], step)
+                yield _make_gap_record(labels, block[-1][0], sample[0], step)
             before = block[-1][1]
             block = [sample]
 
 
-def _mark(name: str, values: Iterable[float]) -> float:
+def _compute_threshold(name: str, values: Iterable[float]) -> float:
     """Return the value above which a series is reported, or infinity if there is none.
 
     The baseline is the lower quartile, because the incident may cover most of the samples.
     """
-    condition = _means(name)[0]
+    condition = _get_rule(name)[0]
     if condition != "above usual":
         return float(condition[6:]) if condition.startswith("above ") else math.inf
     finite = sorted(value for value in values if math.isfinite(value))
     baseline = finite[len(finite) // 4] if finite else math.inf
-    if name.partition(":")[0] in WAYS:
+    if name.partition(":")[0] in PATH_LATENCY_METRICS:
         # A negative latency is impossible, so it shows the measurement error of the other samples.
         error_s = -finite[0] if finite else 0.0
-        return max(LONGER * max(baseline, error_s), baseline + AT_LEAST_S)
-    return max(NEARLY_ALL, (baseline + 1.0) / 2)
+        return max(SLOW_PATH_FACTOR * max(baseline, error_s), baseline + SLOW_PATH_MARGIN_S)
+    return max(CPU_SATURATION_RATIO, (baseline + 1.0) / 2)
 
 
-def _means(name: str) -> tuple[str, str, str, str]:
-    return _MEANS.get(name.partition(":")[0], ("", "", "", ""))
+def _get_rule(name: str) -> tuple[str, str, str, str]:
+    return _METRIC_RULES.get(name.partition(":")[0], ("", "", "", ""))
 
 
-def _gap(labels: Mapping[str, str], begin: float, end: float, step: float) -> LogRecord:
-    text = f"no samples of {_title(labels)} for {end - begin:g} s: the state in that period is unknown"
-    fields = {**_whose(labels), "missing_s": end - begin, "step_s": step}
-    return LogRecord(text, Stamp(end, 1e-3), "notice", "prometheus", _of(labels), "gap", fields, end - begin)
+def _make_gap_record(labels: Mapping[str, str], begin: float, end: float, step: float) -> LogRecord:
+    text = (
+        f"no samples of {_format_series(labels)} for {end - begin:g} s: the state in that period is unknown"
+    )
+    fields = {**_make_series_fields(labels), "missing_s": end - begin, "step_s": step}
+    return LogRecord(
+        text,
+        ParsedTimestamp(end, 1e-3),
+        "notice",
+        "prometheus",
+        _get_subject(labels),
+        "gap",
+        fields,
+        end - begin,
+    )
 
 
-def _told(labels: Mapping[str, str], run: _Stretch, mark: float = math.inf) -> LogRecord:
+def _make_segment_record(
+    labels: Mapping[str, str], segment: _SeriesSegment, threshold: float = math.inf
+) -> LogRecord:
     """Describe a segment. It gets the event kind of its metric if the metric's condition holds."""
-    name = _name(labels)
-    stamp = Stamp(run.end, 1e-3) if run.end else None
-    duration_s = run.end - run.begin
+    name = _get_metric_name(labels)
+    stamp = ParsedTimestamp(segment.end, 1e-3) if segment.end else None
+    duration_s = segment.end - segment.begin
     if name == _ALERT:
-        return _alert(labels, run.end, labels.get("alertstate", ""))._replace(stamp=stamp, took=duration_s)
-    fields: dict[str, Any] = _whose(labels)
-    if math.isnan(run.last):
-        text = f"{_title(labels)} has no value (NaN)"
-        return LogRecord(text, stamp, "info", "prometheus", _of(labels), "gap", fields, duration_s)
-    fields |= {"value": run.last, "first": run.first if run.before is None else run.before}
-    fields |= {"low": run.low, "high": run.high}
-    if run.way in ("rises", "falls"):
-        value = f"{run.way} from {run.first:.12g} to {run.last:.12g}"
-    elif run.way == "varies":
-        value = f"is between {run.low:.12g} and {run.high:.12g}"
-    else:
-        value = f"is {run.last:.12g}"
-        if run.before is not None and math.isfinite(run.before) and run.before != run.last:
-            value += f" (it was {run.before:.12g})"
-    text = f"{_title(labels)} {value}"
-    condition, kind, level, description = _means(name)
-    if condition == "time" and run.last > 0:
-        return LogRecord(
-            f"{description}: {text}", Stamp(run.last, 1.0), level, "prometheus", _of(labels), kind, fields
+        return _make_alert_record(labels, segment.end, labels.get("alertstate", ""))._replace(
+            stamp=stamp, took=duration_s
         )
-    if not _holds(condition, run, mark):
+    fields: dict[str, Any] = _make_series_fields(labels)
+    if math.isnan(segment.last):
+        text = f"{_format_series(labels)} has no value (NaN)"
+        return LogRecord(text, stamp, "info", "prometheus", _get_subject(labels), "gap", fields, duration_s)
+    fields |= {"value": segment.last, "first": segment.first if segment.before is None else segment.before}
+    fields |= {"low": segment.low, "high": segment.high}
+    if segment.trend in ("rises", "falls"):
+        value = f"{segment.trend} from {segment.first:.12g} to {segment.last:.12g}"
+    elif segment.trend == "varies":
+        value = f"is between {segment.low:.12g} and {segment.high:.12g}"
+    else:
+        value = f"is {segment.last:.12g}"
+        if segment.before is not None and math.isfinite(segment.before) and segment.before != segment.last:
+            value += f" (it was {segment.before:.12g})"
+    text = f"{_format_series(labels)} {value}"
+    condition, kind, level, description = _get_rule(name)
+    if condition == "time" and segment.last > 0:
+        return LogRecord(
+            f"{description}: {text}",
+            ParsedTimestamp(segment.last, 1.0),
+            level,
+            "prometheus",
+            _get_subject(labels),
+            kind,
+            fields,
+        )
+    if not _meets_condition(condition, segment, threshold):
         kind = "sample"
         level = "info"
         description = ""
     if description:
         text = f"{description}: {text}"
-    return LogRecord(text, stamp, level, "prometheus", _of(labels), kind, fields, duration_s)
+    return LogRecord(text, stamp, level, "prometheus", _get_subject(labels), kind, fields, duration_s)
 
 
-def _holds(when: str, run: _Stretch, mark: float) -> bool:
-    if when == "zero":
-        return run.low == 0
-    if when == "one":
-        return run.high == 1
-    if when == "rises":
-        return run.rise > 0
-    return when.startswith("above ") and mark < run.high < math.inf
+def _meets_condition(condition: str, segment: _SeriesSegment, threshold: float) -> bool:
+    if condition == "zero":
+        return segment.low == 0
+    if condition == "one":
+        return segment.high == 1
+    if condition == "rises":
+        return segment.rise > 0
+    return condition.startswith("above ") and threshold < segment.high < math.inf
 
 
-def _alert(labels: Mapping[str, Any], since: object, state: str) -> LogRecord:
+def _make_alert_record(labels: Mapping[str, Any], since: object, state: str) -> LogRecord:
     """Build a record for an alert, which may be a false alarm."""
     name = str(labels.get("alertname", "?"))
-    stamp = Stamp(since, 1e-3) if isinstance(since, float) else full(str(since)) if since else None
+    stamp = (
+        ParsedTimestamp(since, 1e-3)
+        if isinstance(since, float)
+        else parse_iso_timestamp(str(since))
+        if since
+        else None
+    )
     firing = state in ("firing", "active")
-    fields = {"alert": name, "state": state, "severity": labels.get("severity", ""), "target": _of(labels)}
+    fields = {
+        "alert": name,
+        "state": state,
+        "severity": labels.get("severity", ""),
+        "target": _get_subject(labels),
+    }
     if labels.get("job"):
         fields["job"] = str(labels["job"])
     text = f"the alert {name} {'fires' if firing else 'is ' + (state or 'there')}"
     kind, level = ("unhealthy", "warning") if firing else ("sample", "info")
-    return LogRecord(text, stamp, level, "prometheus", _of(labels), kind, fields)
+    return LogRecord(text, stamp, level, "prometheus", _get_subject(labels), kind, fields)
 
 
-def _target(one: Mapping[str, Any]) -> LogRecord:
+def _parse_target(entry: Mapping[str, Any]) -> LogRecord:
     """Parse the scrape health of an entry of ``/api/v1/targets``."""
-    labels = within(one.get("labels"))
-    error = str(one.get("lastError") or "")
-    healthy = one.get("health") == "up"
-    subject = _of(labels) or str(one.get("scrapeUrl", ""))
+    labels = as_mapping(entry.get("labels"))
+    error = str(entry.get("lastError") or "")
+    healthy = entry.get("health") == "up"
+    subject = _get_subject(labels) or str(entry.get("scrapeUrl", ""))
     text = f"Prometheus scrapes {subject}" if healthy else f"Prometheus could not scrape {subject}: {error}"
     kind, level = ("healthy", "info") if healthy else ("unhealthy", "warning")
     return LogRecord(
-        text, full(str(one.get("lastScrape", ""))), level, "prometheus", subject, kind, {"error": error}
+        text,
+        parse_iso_timestamp(str(entry.get("lastScrape", ""))),
+        level,
+        "prometheus",
+        subject,
+        kind,
+        {"error": error},
     )
 
 
-def _value(text: str) -> float:
+def _parse_value(text: str) -> float:
     try:
         return float(text)
     except ValueError:
         return math.nan
 
 
-def _whose(labels: Mapping[str, Any]) -> dict[str, Any]:
+def _make_series_fields(labels: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields that identify a series, its metric and its target."""
-    target = _of(labels)
+    target = _get_subject(labels)
     job = str(labels.get("job", ""))
-    fields = {"metric": _name(labels), "series": _title(labels), "target": target, "job": job}
-    ends = [str(labels[end]) for end in WAYS.get(fields["metric"].partition(":")[0], ()) if labels.get(end)]
+    fields = {
+        "metric": _get_metric_name(labels),
+        "series": _format_series(labels),
+        "target": target,
+        "job": job,
+    }
+    ends = [
+        str(labels[end])
+        for end in PATH_LATENCY_METRICS.get(fields["metric"].partition(":")[0], ())
+        if labels.get(end)
+    ]
     return {**fields, "ends": ends} if len(ends) == 2 else fields
 
 
-def _name(labels: Mapping[str, Any]) -> str:
+def _get_metric_name(labels: Mapping[str, Any]) -> str:
     return str(labels.get("__name__", ""))
 
 
-def _of(labels: Mapping[str, Any]) -> str:
+def _get_subject(labels: Mapping[str, Any]) -> str:
     """Return the first of the `_SUBJECT_LABELS` that the series has."""
-    return str(next((labels[name] for name in _ABOUT_WHOM if labels.get(name)), ""))
+    return str(next((labels[name] for name in _SUBJECT_LABELS if labels.get(name)), ""))
 
 
-def _title(labels: Mapping[str, Any]) -> str:
+def _format_series(labels: Mapping[str, Any]) -> str:
     """Format a series as a PromQL selector."""
     inner = ", ".join(f'{key}="{value}"' for key, value in labels.items() if key != "__name__")
-    return _name(labels) + (f"{{{inner}}}" if inner else "") or "a series"
+    return _get_metric_name(labels) + (f"{{{inner}}}" if inner else "") or "a series"

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events, objects
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import Stamp
-from meshlab.model.parsing.coercion import number, texts
+from meshlab.incident.parse.timestamps import ParsedTimestamp
+from meshlab.model.parsing.coercion import as_number, as_strings
 from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 
 _RECORD_KEYS = {"kind", "file", "line", "detail", "data"}
 
 
-class SavedSnapshot(Family):
+class SnapshotParser(LogParser):
     """The files that `meshlab snapshot` writes. `store.snapshot` reads the coverage from the manifest."""
 
     name = "snapshot"
@@ -27,14 +27,14 @@ class SavedSnapshot(Family):
             return None
         record = Record(str(item["kind"]), item["data"], "", detail=Detail(item["detail"]))
         if record.kind in SYSTEM_KINDS:
-            return _system_messages(record)
+            return _convert_system_record(record)
         if record.kind == "Event":
-            first, *later = events.event(record.data)
+            first, *later = events.parse_event_object(record.data)
             return [with_state(first, record), *later]
-        return objects.messages(record)
+        return objects.convert_to_log_records(record)
 
 
-def _system_messages(record: Record) -> Iterator[LogRecord]:
+def _convert_system_record(record: Record) -> Iterator[LogRecord]:
     health = record.health
     status = record.status
     parts = (f"{record.kind} {record.name} is {health.state}", health.reason, health.message)
@@ -42,8 +42,8 @@ def _system_messages(record: Record) -> Iterator[LogRecord]:
     level = "warning" if health.state in ("down", "degraded") else "info"
     program = "etcd" if record.kind == "EtcdMember" else SYSTEM_KINDS[record.kind]
     kind = "sealed" if status.get("sealed") else "state"
-    changed = health.since or number(status.get("updated"))
-    stamp = Stamp(changed, 1.0) if changed else None
+    changed = health.since or as_number(status.get("updated"))
+    stamp = ParsedTimestamp(changed, 1.0) if changed else None
     message = LogRecord(text, stamp, level, program, record.node or record.name, kind)
     if record.kind == "KubeSpanPeer" and health.state != "unknown":
         tunnel = {"pair": [record.node, record.name], "peer": record.name, "state": health.state}
@@ -53,7 +53,7 @@ def _system_messages(record: Record) -> Iterator[LogRecord]:
 
     if record.kind == "EtcdMember" and status.get("listed") and status.get("id"):
         learner = bool(status.get("learner"))
-        peers = ",".join(texts(status.get("peer_urls")))
+        peers = ",".join(as_strings(status.get("peer_urls")))
         fields = {"member": status["id"], "name": record.name, "peers": peers, "learner": learner}
         text = f"etcd lists {record.name} ({status['id']}) as a {'learner' if learner else 'voter'}"
         yield LogRecord(text, None, "info", "etcd", record.name, "membership", fields | {"status": "started"})

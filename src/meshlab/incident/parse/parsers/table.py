@@ -2,39 +2,39 @@
 
 from __future__ import annotations
 
-from meshlab.incident.parse.parsers.aws import Aws
-from meshlab.incident.parse.parsers.chains.ethereum import Ethereum
-from meshlab.incident.parse.parsers.chains.solana import Solana
-from meshlab.incident.parse.parsers.chains.tron import Tron
-from meshlab.incident.parse.parsers.commands.reader import Commands
-from meshlab.incident.parse.parsers.containers import Containers
-from meshlab.incident.parse.parsers.etcd import Etcd
-from meshlab.incident.parse.parsers.host import Host
+from meshlab.incident.parse.parsers.aws import AwsParser
+from meshlab.incident.parse.parsers.chains.ethereum import EthereumParser
+from meshlab.incident.parse.parsers.chains.solana import SolanaParser
+from meshlab.incident.parse.parsers.chains.tron import TronParser
+from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
+from meshlab.incident.parse.parsers.containers import ContainerParser
+from meshlab.incident.parse.parsers.etcd import EtcdParser
+from meshlab.incident.parse.parsers.host import HostLogParser
 from meshlab.incident.parse.parsers.interface import Reader
-from meshlab.incident.parse.parsers.kubernetes import Kubernetes
-from meshlab.incident.parse.parsers.omni import Omni
-from meshlab.incident.parse.parsers.own import Own
-from meshlab.incident.parse.parsers.prometheus import Prometheus
-from meshlab.incident.parse.parsers.snapshot import SavedSnapshot
-from meshlab.incident.parse.parsers.talos import Talos
-from meshlab.incident.parse.parsers.vault import Vault
+from meshlab.incident.parse.parsers.kubernetes import KubernetesParser
+from meshlab.incident.parse.parsers.omni import OmniParser
+from meshlab.incident.parse.parsers.own import MeshlabFileParser
+from meshlab.incident.parse.parsers.prometheus import PrometheusParser
+from meshlab.incident.parse.parsers.snapshot import SnapshotParser
+from meshlab.incident.parse.parsers.talos import TalosParser
+from meshlab.incident.parse.parsers.vault import VaultParser
 
 READERS: tuple[Reader, ...] = (
-    Ethereum(),
-    Etcd(),
-    Vault(),
-    Talos(),
-    Omni(),
-    Solana(),
-    Tron(),
-    Aws(),
-    Prometheus(),
-    Own(),
-    Commands(),
-    Host(),
-    Containers(),
-    Kubernetes(),
-    SavedSnapshot(),
+    EthereumParser(),
+    EtcdParser(),
+    VaultParser(),
+    TalosParser(),
+    OmniParser(),
+    SolanaParser(),
+    TronParser(),
+    AwsParser(),
+    PrometheusParser(),
+    MeshlabFileParser(),
+    CommandOutputParser(),
+    HostLogParser(),
+    ContainerParser(),
+    KubernetesParser(),
+    SnapshotParser(),
 )
 """Ethereum precedes etcd because Lighthouse's JSON has the same keys and differs only in its level names.
 

@@ -14,28 +14,34 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, Words, level_of
-from meshlab.incident.parse.parsers.host.reader import said_by
-from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord
-from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.parsers.sidero.machine import CHANGING, SERVICE_LOG, in_words, sequence, service
-from meshlab.incident.parse.parsers.sidero.resources import resource
-from meshlab.incident.parse.parsers.sidero.talosctl import form, row
+from meshlab.incident.parse.parsers.classifier import FAILURES, MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.host.reader import make_host_record
+from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, Item, LogParser, LogRecord
+from meshlab.incident.parse.parsers.shapes import LineShape
+from meshlab.incident.parse.parsers.sidero.machine import (
+    MUTATING_API_METHOD,
+    SERVICE_LOG,
+    classify_sequence,
+    classify_service_state,
+    format_plain,
+)
+from meshlab.incident.parse.parsers.sidero.resources import parse_resource
+from meshlab.incident.parse.parsers.sidero.talosctl import parse_service_details, parse_talosctl_row
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import (
-    Stamp,
-    full,
-    signed_span,
-    slashed,
-    span,
-    spelled_span,
-    unix,
+    ParsedTimestamp,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_signed_duration,
+    parse_slashed_timestamp,
+    parse_spelled_duration,
+    parse_unix_timestamp,
 )
 from meshlab.model.snapshot import Health, system_record
 from meshlab.model.snapshot.files.talos import PEER_DOWN_S
 from meshlab.model.units import GO_UNITS
 
-_WORDS = Words("talos.machined")
+_CLASSIFIER = MessageClassifier("talos.machined")
 _KMSG = re.compile(
     r"\s*(?:(\S+): )?(kern|user|mail|daemon|auth|syslog|lpr|news|uucp|cron|authpriv|local\d): +"
     r"(emerg|alert|crit|err|warning|notice|info|debug): \[([^\]]+)\]: ?(.*)",
@@ -69,13 +75,13 @@ _SEQUENCE = re.compile(r"(\w+) sequence: (?:(\d+) phase|(done): (\S+)|(failed))"
 _DONE = re.compile(r"(?:phase|task) (\S+) \((\d+/\d+)\): done, (\S+)")
 _ESCAPED = re.compile(r"(?:\\x[0-9a-f]{2})+")
 _PAIRS = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*)')
-_OWN_NODE = re.compile(r"/api/v1/nodes/([\w.-]+)")
+_NODE_API_PATH = re.compile(r"/api/v1/nodes/([\w.-]+)")
 """A Talos machine may only read its own Node object, so this path reveals its name."""
 _CHECK = re.compile(
     r"waiting for ((?:all |etcd|apid|kubelet|kube-proxy|coredns|bootkube|no diagnostics)[^:]*): (.*)",
     re.S,
 )
-_REFUSED = re.compile(
+_RPC_ERROR = re.compile(
     r"(?:error (?:from|building client for|listing resources on) node (\S+): |error [\w ]{3,60}: )?"
     r"(rpc error: code = (\w+) desc = .*)",
     re.S,
@@ -84,11 +90,11 @@ _WIREGUARD = re.compile(
     r"interface: ((?:kubespan|siderolink|\w*wg)[\w-]*)(?=\n|$)|peer: ([A-Za-z0-9+/]{43}=)(?=\n|$)"
 )
 _RULES = re.compile(r"table (?:inet|ip6?) (talos\w*) \{")
-_ADDRESSED = re.compile(r"(?:daddr|elements =) (!= )?\{([^}]*)\}")
-_SIZES = {"B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
+_NFT_ADDRESS_SET = re.compile(r"(?:daddr|elements =) (!= )?\{([^}]*)\}")
+_UNIT_SHIFTS = {"B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
 
 
-class Talos(Family):
+class TalosParser(LogParser):
     """Parses Talos logs and talosctl output."""
 
     name = "talos"
@@ -96,47 +102,63 @@ class Talos(Family):
     def line(self, text: str) -> LogRecord | None:
         start = text[:1]
         if ": [" in text[:90] and (match := _KMSG.match(text)):
-            return _kernel(match[2], match[3], match[1] or "", _clock(match[4]), match[5])
+            return _parse_kernel_message(
+                match[2], match[3], match[1] or "", _parse_kernel_timestamp(match[4]), match[5]
+            )
         if start == "[":
             match = _MACHINED.match(text)
-            return _machined(match) if match else None
+            return _parse_machined_line(match) if match else None
         if start.isdigit():
             if text[4:5] == "-":
                 match = _RUNTIME.match(text)
-                return _message(match[3], full(match[1]), level_of(match[2], "critical")) if match else None
+                return (
+                    _parse_message(
+                        match[3], parse_iso_timestamp(match[1]), normalize_level(match[2], "critical")
+                    )
+                    if match
+                    else None
+                )
             if text[4:5] == "/":
-                return _service_line(text)
+                return _parse_service_line(text)
         if start == "t" and (match := _AUDIT.match(text)):
             denied = " denied " in text and "permissive=1" not in text
-            return LogRecord(text, Stamp(float(match[1]), 1e-3), "warning" if denied else "debug", "auditd")
+            return LogRecord(
+                text, ParsedTimestamp(float(match[1]), 1e-3), "warning" if denied else "debug", "auditd"
+            )
         blank = text.find(" ")
         if blank > 0 and text[blank - 1] == ":" and (match := _NODE.match(text)):
-            stamp = slashed(match[2][:19]) if match[2][4:5] == "/" else None
+            stamp = parse_slashed_timestamp(match[2][:19]) if match[2][4:5] == "/" else None
             return LogRecord(match[2], stamp, "", "", match[1], inner=match[2])
-        return _printed(text)
+        return _parse_command_output(text)
 
-    def glance(self, text: str) -> Shape | None:
+    def detect_shape(self, text: str) -> LineShape | None:
         """Recognize debug lines, audit records and successful calls, which are most of a support bundle."""
         routine = _ROUTINE.match(text)
         record = self.line(text) if routine and "\\x" not in text and "\\u" not in text else None
-        if not (routine and record and record.stamp) or record.kind or not NAMES.isdisjoint(record.fields):
+        if (
+            not (routine and record and record.stamp)
+            or record.kind
+            or not IDENTITY_FIELDS.isdisjoint(record.fields)
+        ):
             return None
         if "step" in record.fields or "sequence" in record.fields or (routine["unix"] and " denied " in text):
             return None
-        group, clock = ("unix", unix) if routine["unix"] else ("time", slashed)
-        shape = Shape(self.name, record.program, record.level, "", slice(*routine.span(group)), clock)
+        group, clock = (
+            ("unix", parse_unix_timestamp) if routine["unix"] else ("time", parse_slashed_timestamp)
+        )
+        shape = LineShape(self.name, record.program, record.level, "", slice(*routine.span(group)), clock)
         if routine["took"]:
-            shape.took, shape.unit = slice(*routine.span("took")), GO_UNITS[routine["unit"]]
+            shape.duration, shape.unit_s = slice(*routine.span("took")), GO_UNITS[routine["unit"]]
         return shape
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "talos-time" in item:
-            return (_delivered(item),)
+            return (_parse_forwarded_line(item),)
         if "metadata" in item:
-            record = resource(item, "talos.dev")
+            record = parse_resource(item, "talos.dev")
             return (record,) if record else None
         if "ID" in item and ("STATE" in item or "EVENTS" in item):
-            return list(form(item))
+            return list(parse_service_details(item))
         server = item.get("Server")
         if isinstance(server, Mapping) and "Tag" in server:
             version = str(server["Tag"])
@@ -149,46 +171,55 @@ class Talos(Family):
         return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
-        return row(cells)
+        return parse_talosctl_row(cells)
 
 
-def _clock(text: str) -> Stamp | None:
+def _parse_kernel_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse a timestamp with one-second resolution. Return None if the clock was not yet set."""
-    stamp = full(text)
+    stamp = parse_iso_timestamp(text)
     return None if stamp is None or text.startswith("1970-") else stamp._replace(resolution=1.0)
 
 
-def _kernel(facility: str, priority: str, node: str, stamp: Stamp | None, text: str) -> LogRecord:
+def _parse_kernel_message(
+    facility: str, priority: str, node: str, stamp: ParsedTimestamp | None, text: str
+) -> LogRecord:
     match = _MACHINED.match(text)
     if match:  # Talos logs all its messages at `warning` priority
-        record = _message(match[3], stamp, "info")
+        record = _parse_message(match[3], stamp, "info")
         return record._replace(of=node)
     # Errors of retried operations follow on tab-indented lines (siderolabs/go-retry).
-    if _unescaped(text).startswith("\t") and (record := _message(_unescaped(text)[1:], stamp, "info")).kind:
+    if (
+        _unescape(text).startswith("\t")
+        and (record := _parse_message(_unescape(text)[1:], stamp, "info")).kind
+    ):
         return record._replace(of=node)
-    level = level_of(priority)
+    level = normalize_level(priority)
     if facility != "kern":
-        return LogRecord(_unescaped(text), stamp, level, "", node, inner=_unescaped(text))
-    return said_by("kernel", _unescaped(text), stamp, level, node)
+        return LogRecord(_unescape(text), stamp, level, "", node, inner=_unescape(text))
+    return make_host_record("kernel", _unescape(text), stamp, level, node)
 
 
-def _machined(match: re.Match[str]) -> LogRecord:
+def _parse_machined_line(match: re.Match[str]) -> LogRecord:
     """Parse a machined line, which has a date in a container, an uptime on a console, or neither."""
-    stamp = slashed(match[2]) if match[2] else None
-    record = _message(match[3], stamp, "info")
+    stamp = parse_slashed_timestamp(match[2]) if match[2] else None
+    record = _parse_message(match[3], stamp, "info")
     return record._replace(fields={**record.fields, "uptime": float(match[1])}) if match[1] else record
 
 
-def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any] = NOTHING) -> LogRecord:
+def _parse_message(
+    text: str, stamp: ParsedTimestamp | None, level: str, extra_fields: Mapping[str, Any] = NO_FIELDS
+) -> LogRecord:
     """Parse a message of machined or a controller, followed by optional JSON fields."""
-    text = _unescaped(text)
-    message, fields = _parted(text)
+    text = _unescape(text)
+    message, fields = _split_fields(text)
     message = message.rstrip(": ")
     # Drop nested objects: DEBUG lines contain whole resource specs, which may hold secrets.
-    fields = {key: value for key, value in (*fields.items(), *rest.items()) if not isinstance(value, dict)}
+    fields = {
+        key: value for key, value in (*fields.items(), *extra_fields.items()) if not isinstance(value, dict)
+    }
     service_match = _SERVICE.match(message)
     if service_match:
-        classification = service(service_match[1], service_match[2], service_match[3])
+        classification = classify_service_state(service_match[1], service_match[2], service_match[3])
         summary = f"{service_match[1]} is {service_match[2]}: {service_match[3]}"
         return LogRecord(
             summary,
@@ -201,15 +232,17 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
         )
     done = _DONE.match(message)
     if done:
-        return LogRecord(message, stamp, "info", "talos", "", "", {"step": done[1]}, span(done[3]) or 0.0)
+        return LogRecord(
+            message, stamp, "info", "talos", "", "", {"step": done[1]}, parse_log_duration(done[3]) or 0.0
+        )
     sequence_match = _SEQUENCE.match(message)
     if sequence_match:
         if sequence_match[2]:
             action = "START"
         else:
             action = "STOP" if sequence_match[3] else "FAILED"
-        classification = sequence(sequence_match[1], action, "failed" if sequence_match[5] else "")
-        duration_s = span(sequence_match[4]) if sequence_match[4] else None
+        classification = classify_sequence(sequence_match[1], action, "failed" if sequence_match[5] else "")
+        duration_s = parse_log_duration(sequence_match[4]) if sequence_match[4] else None
         return LogRecord(
             message,
             stamp,
@@ -221,16 +254,16 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
             duration_s or 0.0,
         )
     error = str(fields.get("error", ""))
-    meaning = _WORDS.of(f"{message}: {error}" if error else message)
+    meaning = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
     if not meaning.kind and (error or level in ("error", "warning")):
-        meaning = FAILURES.of(error or message)
+        meaning = FAILURES.classify(error or message)
     kind = meaning.kind
     fields |= meaning.fields
     if message.startswith("machine is running and ready"):
         fields["ready"] = True
     if isinstance(offset := fields.get("offset", fields.get("clock_offset")), str):
-        fields["offset"] = signed_span(offset)
-    if "k8s." in str(fields.get("controller")) and (node := _OWN_NODE.search(error)):
+        fields["offset"] = parse_signed_duration(offset)
+    if "k8s." in str(fields.get("controller")) and (node := _NODE_API_PATH.search(error)):
         fields["self"] = node[1]
     severity = meaning.severity or ("warning" if error and level == "info" else level)
     details = {
@@ -240,11 +273,11 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
     }
     full_text = message if error in message else f"{message}: {error}"
     if details:
-        full_text += f", {in_words(details)}"
+        full_text += f", {format_plain(details)}"
     return LogRecord(full_text, stamp, severity, "talos", "", kind, fields)
 
 
-def _parted(text: str) -> tuple[str, dict[str, Any]]:
+def _split_fields(text: str) -> tuple[str, dict[str, Any]]:
     """Split a message from its JSON fields, salvaging those that survive truncation at 976 bytes."""
     start = text.find(' {"')
     if start < 0:
@@ -258,28 +291,32 @@ def _parted(text: str) -> tuple[str, dict[str, Any]]:
     return (text[:start], fields) if isinstance(fields, dict) else (text, {})
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
     """Decode the kernel's hexadecimal byte escapes."""
     if "\\x" not in text:
         return text
     return _ESCAPED.sub(lambda m: bytes.fromhex(m[0].replace("\\x", "")).decode("utf-8", "replace"), text)
 
 
-def _delivered(item: Item) -> LogRecord:
+def _parse_forwarded_line(item: Item) -> LogRecord:
     """Parse a kernel or service entry from Talos log forwarding (``json_lines``)."""
     text = str(item.get("msg", "")).rstrip("\n")
-    stamp = full(str(item["talos-time"]))
+    stamp = parse_iso_timestamp(str(item["talos-time"]))
     name = str(item.get("talos-service", ""))
     node = str(item.get("node") or item.get("machine") or item.get("hostname") or "")
     if "facility" in item:
-        return _kernel(
-            str(item["facility"]), str(item.get("priority", "")), node, _clock(str(item["talos-time"])), text
+        return _parse_kernel_message(
+            str(item["facility"]),
+            str(item.get("priority", "")),
+            node,
+            _parse_kernel_timestamp(str(item["talos-time"])),
+            text,
         )
-    level = level_of(str(item.get("talos-level", "")))
+    level = normalize_level(str(item.get("talos-level", "")))
     payload = {key: value for key, value in item.items() if not key.startswith("talos-")}
     if name in ("machined", "controller-runtime", ""):
         extra_fields = {key: value for key, value in payload.items() if key != "msg"}
-        return _message(text.removeprefix("[talos] "), stamp, level, extra_fields)._replace(of=node)
+        return _parse_message(text.removeprefix("[talos] "), stamp, level, extra_fields)._replace(of=node)
     inner = text
     if "caller" in item:  # restore the time and level that Talos removed from a JSON line
         payload |= {"ts": item["talos-time"], "level": item.get("talos-level", "info")}
@@ -287,20 +324,20 @@ def _delivered(item: Item) -> LogRecord:
     return LogRecord(text, stamp, level, name, node, inner=inner)
 
 
-def _service_line(text: str) -> LogRecord | None:
+def _parse_service_line(text: str) -> LogRecord | None:
     """Parse a line of machined, apid or trustd."""
     time = _GO_STAMP.match(text)
     if time is None or not SERVICE_LOG.match(message := text[time.end() :]):
         return None
-    stamp = slashed(time[0])
+    stamp = parse_slashed_timestamp(time[0])
     if message.startswith("[talos] "):
-        return _message(message.removeprefix("[talos] "), stamp, "info")
+        return _parse_message(message.removeprefix("[talos] "), stamp, "info")
     if call := _CALL.match(message):
-        return _called(call, stamp)
+        return _parse_api_call(call, stamp)
     return LogRecord(message, stamp, "warning" if "not authorized" in message else "debug", "talos")
 
 
-def _called(match: re.Match[str], stamp: Stamp | None) -> LogRecord:
+def _parse_api_call(match: re.Match[str], stamp: ParsedTimestamp | None) -> LogRecord:
     """Parse the log line of a Talos API call."""
     code = match[1]
     method = match[2]
@@ -314,16 +351,16 @@ def _called(match: re.Match[str], stamp: Stamp | None) -> LogRecord:
     text = f"{method} was called" + (f" from {caller}" if caller else "") + f": {code}, {response}"
     failed = code != "OK"
     if failed:
-        kind = FAILURES.of(response).kind
+        kind = FAILURES.classify(response).kind
     else:
-        kind = "change" if CHANGING.fullmatch(method) else ""
+        kind = "change" if MUTATING_API_METHOD.fullmatch(method) else ""
     level = "info" if code in ("OK", "Canceled", "NotFound") else "warning"
     # A stream that fails after hours was healthy until then.
-    duration_s = 0.0 if failed else span(match[3]) or 0.0
+    duration_s = 0.0 if failed else parse_log_duration(match[3]) or 0.0
     return LogRecord(text, stamp, level, "talos", "", kind, fields, duration_s)
 
 
-def _printed(text: str) -> LogRecord | None:
+def _parse_command_output(text: str) -> LogRecord | None:
     """Parse output without timestamps: talosctl health checks and errors, ``wg show`` and nftables rules."""
     start = text[:1]
     if start in "◰◳◲◱":
@@ -338,24 +375,24 @@ def _printed(text: str) -> LogRecord | None:
         )
     if text.startswith(("discovered nodes: [", "watching nodes: [", "console logs for nodes [")):
         return LogRecord(text, None, "info", "talosctl")
-    if start in ("e", "r") and (match := _REFUSED.match(text)):
-        meaning = FAILURES.of(match[2])
+    if start in ("e", "r") and (match := _RPC_ERROR.match(text)):
+        meaning = FAILURES.classify(match[2])
         kind = meaning.kind or ("refused" if match[3] == "Unavailable" else "")
         fields = {"code": match[3], **meaning.fields}
         return LogRecord(match[2], None, "error", "talosctl", match[1] or "", kind, fields)
     if start in ("i", "p") and (match := _WIREGUARD.match(text)):
-        return _tunnel(text, match)
+        return _parse_wireguard(text, match)
     if start == "t" and (match := _RULES.match(text)):
-        return _ruleset(text, match[1])
+        return _parse_ruleset(text, match[1])
     return None
 
 
-def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
+def _parse_wireguard(text: str, match: re.Match[str]) -> LogRecord:
     """Parse an interface or peer of ``wg show``. A peer without a handshake line has never connected."""
     lines = (line.strip().split(": ", 1) for line in text.split("\n")[1:])
     attributes = {pair[0]: pair[1] for pair in lines if len(pair) == 2 and "key" not in pair[0]}
     if match[1]:
-        summary = in_words(attributes)
+        summary = format_plain(attributes)
         return LogRecord(
             f"interface {match[1]}: {summary}",
             None,
@@ -366,9 +403,9 @@ def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
             {"link": match[1], **attributes},
         )
     handshake = attributes.get("latest handshake", "")
-    age_s = 0.0 if handshake.startswith("Now") else spelled_span(handshake)
+    age_s = 0.0 if handshake.startswith("Now") else parse_spelled_duration(handshake)
     state = "up" if age_s is not None and age_s < PEER_DOWN_S else "down"
-    received, sent = (_bytes(part) for part in (attributes.get("transfer", "") + ",").split(",")[:2])
+    received, sent = (_parse_bytes(part) for part in (attributes.get("transfer", "") + ",").split(",")[:2])
     fields = {
         "key": match[2],
         "state": state,
@@ -392,12 +429,12 @@ def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
     return with_state(message, peer, age=age_s)
 
 
-_OF_TABLE = re.compile(r"\s|\}")
+_NFT_TABLE_CONTINUATION = re.compile(r"\s|\}")
 
 
-def _ruleset(text: str, table: str) -> LogRecord:
+def _parse_ruleset(text: str, table: str) -> LogRecord:
     """Parse the Talos table of ``nft list ruleset``. Its KubeSpan chains list the addresses routed into the mesh."""
-    address_sets = [match[2] for match in _ADDRESSED.finditer(text) if not match[1]]
+    address_sets = [match[2] for match in _NFT_ADDRESS_SET.finditer(text) if not match[1]]
     entries = [entry.strip() for address_set in address_sets for entry in address_set.split(",")]
     addresses = list(dict.fromkeys(filter(None, entries)))
     is_kubespan = table.startswith("talos") and "kubespan" in text
@@ -408,12 +445,12 @@ def _ruleset(text: str, table: str) -> LogRecord:
     )
     fields = {"table": table, "addresses": addresses}
     kind = "mesh" if is_kubespan else "state"
-    continuation = _OF_TABLE if table.startswith("talos") else None
+    continuation = _NFT_TABLE_CONTINUATION if table.startswith("talos") else None
     return LogRecord(
         f"nft table {table}: {summary}", None, "info", "nftables", "", kind, fields, more=continuation
     )
 
 
-def _bytes(text: str) -> int:
+def _parse_bytes(text: str) -> int:
     match = re.search(r"([\d.]+) (B|[KMGT]iB)", text)
-    return int(float(match[1]) * (1 << _SIZES[match[2]])) if match else 0
+    return int(float(match[1]) * (1 << _UNIT_SHIFTS[match[2]])) if match else 0

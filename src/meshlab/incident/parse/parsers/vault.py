@@ -14,43 +14,49 @@ from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import (
     FAILURES,
-    NO_MEANING,
-    Meaning,
-    Words,
-    integer_or_text,
-    level_of,
+    UNCLASSIFIED,
+    MessageClassification,
+    MessageClassifier,
+    normalize_level,
+    parse_integer_or_text,
 )
 from meshlab.incident.parse.parsers.interface import (
-    NAMES,
-    Family,
+    IDENTITY_FIELDS,
     Item,
+    LogParser,
     LogRecord,
-    folded_keys,
-    objects,
+    as_object_list,
+    normalize_keys,
 )
-from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, slashed, span
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    parse_go_timestamp,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_slashed_timestamp,
+)
 from meshlab.model.snapshot import Health, Record, system_record
 
-_WORDS = Words("vault.server")
+_CLASSIFIER = MessageClassifier("vault.server")
 _LINE = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:?\d\d)) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
     r"(?!plugin/|CoreDNS-|linux/)(.*)",
     re.S,
 )
 """Excludes CoreDNS, which uses the same format."""
-_OLD = re.compile(
+_LEGACY_LINE = re.compile(
     r"(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})?) \[(TRACE|DEBUG|INFO|WARN|ERROR) ?\]\s+([\w./]+: .*)",
     re.S,
 )
 """Timestamps had no time zone before Vault 0.10."""
-_TIMELESS = re.compile(
+_LINE_WITHOUT_TIMESTAMP = re.compile(
     r"\[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+((?:(?:core|storage|seal|expiration|identity|rollback|secrets|auth)"
     r"(?:\.[\w.-]+)?: |failed to unseal core|proxy environment).*)",
     re.S,
 )
-_PLAIN = re.compile(
+_SIMPLE_LINE = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
     r"([a-z][\w./()-]*): (?:raft: )?([^:=\"\n]+)(?:: ([^\s=\"]+=[^\"\n]*))?$"
 )
@@ -64,38 +70,40 @@ _PAIR = re.compile(
     # Older releases do not escape quotes inside a value, so a quote ends it only before the next key.
     r"(\"(?:[^\"\\]++|\\.|\"(?! (?:\w+ )?[^\s=\"]+=|[ \t]*(?:\n|$)))*\"?|\[[^\]\n]*\]\S*|\S*)"
 )
-_LINES = re.compile(r"\n[ \t]*([^\s=]+)=\n((?:[ \t]*\|[^\n]*(?:\n|$))+)")
+_MULTILINE_VALUE = re.compile(r"\n[ \t]*([^\s=]+)=\n((?:[ \t]*\|[^\n]*(?:\n|$))+)")
 _BANNER = re.compile(r"==> (Vault|OpenBao) (\w+ configuration:|[^\n]*)|Administrative Namespace:")
-_SHOWN = ("version", "api_address", "cluster_address", "storage", "recovery_mode")
-_ENDED = re.compile(
+_BANNER_KEYS = ("version", "api_address", "cluster_address", "storage", "recovery_mode")
+_FATAL_ERROR = re.compile(
     r"[Ee]rror (?:initializing (?:storage|listener) of type|initializing core:|parsing Seal configuration:"
     r"|finalizing seals:|detecting api address:)|Failed to initiate raft retry join,"
 )
-_BELOW = re.compile(r"\s+\S")
-_REFUSED = re.compile(r"(?:Error [\w ]{1,60}: )?Error making API request\.")
+_INDENTED_LINE = re.compile(r"\s+\S")
+_API_ERROR = re.compile(r"(?:Error [\w ]{1,60}: )?Error making API request\.")
 """Printed by ``vault`` and ``bao`` when the server rejects a request."""
-_ANSWERED = re.compile(r"URL: |Code: \d|\* |[a-z][\w ]{8,80}: ")
+_API_ERROR_CONTINUATION = re.compile(r"URL: |Code: \d|\* |[a-z][\w ]{8,80}: ")
 """The following lines, with the request and the reason."""
-_KEEPER = re.compile(
+_AUTO_UNSEAL_ERROR = re.compile(
     r"fetching stored unseal keys failed|decrypt encrypted stored keys|error (?:decrypting|encrypting) data|KMS"
     r"|seal (?:health test|backend may be unreachable)|[Ee]rror (?:parsing Seal|finalizing seals|creating auto seal)"
     r"|unseal with stored key failed|seal wrapper|transit seal"
 )
 """Errors from the external key service that auto-unseal depends on (vault/seal.go)."""
 _CONSUL = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
-_AUDIT = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
+_AUDIT_DEVICE_ERROR = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
 """Captures the failed audit device and the system error."""
 _SECRET = re.compile(r"hmac-sha\d+:\w*|\b(?:hv[sbr]|[sb])\.[\w-]{20,}")
 _PEER = re.compile(r"\{(Voter|Nonvoter|Staging) (\S+) (\S+)\}")
 _SERVER = re.compile(r"\{Suffrage:(\w+) ID:(\S+) Address:(\S+)\}")
 _NODE = re.compile(r"Node at (\S+) \[\w+\]")
 _SUFFRAGE = ("Voter", "Nonvoter", "Staging")
-_SPANS = frozenset(("time", "elapsed", "backoff_time", "retry", "reconcile_interval", "delay"))
-_IDS = ("server_id", "follower_server_id", "id", "candidate_id", "from")
-_ADDRESSES = ("server_addr", "address", "peer", "target", "candidate", "from")
-_READ = NAMES.union(_IDS, _ADDRESSES, ("error", "err", "follower", "leader", "servers", "command"))
+_DURATION_KEYS = frozenset(("time", "elapsed", "backoff_time", "retry", "reconcile_interval", "delay"))
+_SERVER_ID_KEYS = ("server_id", "follower_server_id", "id", "candidate_id", "from")
+_ADDRESS_KEYS = ("server_addr", "address", "peer", "target", "candidate", "from")
+_FULL_PARSE_KEYS = IDENTITY_FIELDS.union(
+    _SERVER_ID_KEYS, _ADDRESS_KEYS, ("error", "err", "follower", "leader", "servers", "command")
+)
 """Keys that rule out the fast path."""
-_CHANGED = {
+_MEMBERSHIP_CHANGES = {
     "AddVoter": "added",
     "AddStaging": "added",
     "AddNonvoter": "added",
@@ -103,13 +111,13 @@ _CHANGED = {
     "DemoteVoter": "demoted",
     "Promote": "promoted",
 }
-_MANAGED = re.compile(
+_ADMIN_PATH = re.compile(
     r"sys/(?:seal$|step-down|raw/|rekey|rotate|generate-root|mounts/|auth/|remount|audit/|polic(?:y|ies)/|plugins/"
     r"|leases/revoke|config/|namespaces/|quotas/|storage/raft/(?:remove-peer|join|snapshot|autopilot))"
 )
 
 
-class Vault(Family):
+class VaultParser(LogParser):
     """Parses the logs and CLI output of Vault and OpenBao."""
 
     name = "vault"
@@ -118,58 +126,83 @@ class Vault(Family):
         start = text[:1]
         if start.isdigit():
             match = _LINE.match(text)
-            if match is None and text[4:5] == "/" and (old := _OLD.match(text)) and "plugin/" not in old[3]:
-                return _logged(old[3], slashed(old[1]), old[2].lower())
-            return _logged(match[3], full(match[1]), match[2].lower()) if match else None
+            if (
+                match is None
+                and text[4:5] == "/"
+                and (old := _LEGACY_LINE.match(text))
+                and "plugin/" not in old[3]
+            ):
+                return _parse_text_log(old[3], parse_slashed_timestamp(old[1]), old[2].lower())
+            return (
+                _parse_text_log(match[3], parse_iso_timestamp(match[1]), match[2].lower()) if match else None
+            )
         if start == "[":
-            match = _TIMELESS.match(text)
-            return _logged(match[2], None, match[1].lower()) if match else None
+            match = _LINE_WITHOUT_TIMESTAMP.match(text)
+            return _parse_text_log(match[2], None, match[1].lower()) if match else None
         if start in ("=", "A"):
             match = _BANNER.match(text)
-            return _banner(text, match) if match else None
-        if start in ("E", "e", "F") and _ENDED.match(text):
-            seal_fields = {"keeper": True} if _KEEPER.search(text) else {}
+            return _parse_banner(text, match) if match else None
+        if start in ("E", "e", "F") and _FATAL_ERROR.match(text):
+            seal_fields = {"keeper": True} if _AUTO_UNSEAL_ERROR.search(text) else {}
             return LogRecord(
-                text, None, "critical", "vault", "", "crash", {"error": text, **seal_fields}, more=_BELOW
+                text,
+                None,
+                "critical",
+                "vault",
+                "",
+                "crash",
+                {"error": text, **seal_fields},
+                more=_INDENTED_LINE,
             )
-        if start == "E" and _REFUSED.match(text):
+        if start == "E" and _API_ERROR.match(text):
             details = " ".join(text.split())
-            meaning = _WORDS.of(details)
+            meaning = _CLASSIFIER.classify(details)
             severity = meaning.severity or "error"
             return LogRecord(
-                details, None, severity, "vault", "", meaning.kind, meaning.fields, more=_ANSWERED
+                details,
+                None,
+                severity,
+                "vault",
+                "",
+                meaning.kind,
+                meaning.fields,
+                more=_API_ERROR_CONTINUATION,
             )
         return None
 
-    def glance(self, text: str) -> Shape | None:
-        match = _PLAIN.match(text)
+    def detect_shape(self, text: str) -> LineShape | None:
+        match = _SIMPLE_LINE.match(text)
         if match is None:
             return None
         timestamp, level, module, message, rest = match.groups()
-        if rest and not _READ.isdisjoint([pair.partition("=")[0] for pair in rest.split()]):
+        if rest and not _FULL_PARSE_KEYS.isdisjoint([pair.partition("=")[0] for pair in rest.split()]):
             return None
-        if _WORDS.of(message).kind or module.startswith("agent"):
+        if _CLASSIFIER.classify(message).kind or module.startswith("agent"):
             return None
-        return Shape(self.name, "vault", level_of(level), "", slice(0, len(timestamp)), full)
+        return LineShape(
+            self.name, "vault", normalize_level(level), "", slice(0, len(timestamp)), parse_iso_timestamp
+        )
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "@message" in item:
-            rest = {_key(key): value for key, value in item.items() if key[:1] != "@"}
-            stamp = full(str(item.get("@timestamp", "")))
+            rest = {_normalize_key(key): value for key, value in item.items() if key[:1] != "@"}
+            stamp = parse_iso_timestamp(str(item.get("@timestamp", "")))
             level = str(item.get("@level", ""))
             module = str(item.get("@module", ""))
-            return (_said(module, str(item["@message"]), rest, stamp, level),)
+            return (_make_record(module, str(item["@message"]), rest, stamp, level),)
         if item.get("type") in ("request", "response") and "time" in item:
-            return (_audited(item),)
+            return (_parse_audit_entry(item),)
         if "sealed" in item and "initialized" in item:
-            return (_status(item),)
+            return (_parse_status(item),)
         if item.get("---") == "-----":
-            return (_sheet(item),)
-        return _cluster(item)
+            return (_parse_key_value_table(item),)
+        return _parse_raft_state(item)
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if cells.keys() == {"node", "address", "state", "voter"}:
-            return _member(cells["node"], cells["address"], cells["state"], cells["voter"] == "true")
+            return _make_member_record(
+                cells["node"], cells["address"], cells["state"], cells["voter"] == "true"
+            )
         if "active node" in cells and "cluster address" in cells:
             role = "the active node" if cells["active node"] == "true" else "a standby"
             text = (
@@ -179,83 +212,85 @@ class Vault(Family):
         return None
 
 
-def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
+def _parse_text_log(text: str, stamp: ParsedTimestamp | None, level: str) -> LogRecord:
     """Parse the module, message, pairs and multi-line values of a text log entry."""
     module_match = _MODULE.match(text)
     module, text = (module_match[1], text[module_match.end() :]) if module_match else ("", text)
     begin = _FIELDS.search(text)
     message, rest = (text[: begin.start()], text[begin.end() :]) if begin else (text, "")
     fields: dict[str, Any] = {}
-    lines = _LINES.findall(rest) if "\n" in rest else ()
-    rest = _LINES.sub("", rest) if lines else rest
+    lines = _MULTILINE_VALUE.findall(rest) if "\n" in rest else ()
+    rest = _MULTILINE_VALUE.sub("", rest) if lines else rest
     for name, value in _PAIR.findall(rest):
         if value[:1] == '"':
             value = value[1:].removesuffix('"').replace('\\"', '"').replace("\\n", " ").replace("\\t", " ")
-        fields[_key(name)] = integer_or_text(value)
+        fields[_normalize_key(name)] = parse_integer_or_text(value)
     if remainder := _PAIR.sub("", rest).strip():  # the rest of an unquoted value with spaces
         key = next((key for key in ("error", "err") if key in fields), "detail")
         fields[key] = f"{fields.get(key, '')} {remainder}".lstrip()
     for name, value in lines:
         joined = " ".join(filter(None, (part.strip(" \t|") for part in value.split("\n"))))
-        fields[_key(name)] = joined.replace(": * ", ": ").replace(" * ", "; ")
-    return _said(module, message.rstrip(": "), fields, stamp, level)
+        fields[_normalize_key(name)] = joined.replace(": * ", ": ").replace(" * ", "; ")
+    return _make_record(module, message.rstrip(": "), fields, stamp, level)
 
 
-def _said(module: str, message: str, rest: dict[str, Any], stamp: Stamp | None, level: str) -> LogRecord:
-    error = str(rest.get("error") or rest.get("err") or "")
-    meaning = _WORDS.of(f"{message}: {error}" if error else message)
-    fields = _plain(rest, module, message)
-    failure = FAILURES.of(error) if error else NO_MEANING
+def _make_record(
+    module: str, message: str, raw_fields: dict[str, Any], stamp: ParsedTimestamp | None, level: str
+) -> LogRecord:
+    error = str(raw_fields.get("error") or raw_fields.get("err") or "")
+    meaning = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
+    fields = _normalize_fields(raw_fields, module, message)
+    failure = FAILURES.classify(error) if error else UNCLASSIFIED
     if not meaning.kind:
         meaning = failure
     elif failure.kind:
         failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
         fields |= {"failure": failure.kind, **failure_fields}
-    if meaning.kind and not _foreign(meaning) and _KEEPER.search(f"{message}: {error}"):
+    if meaning.kind and not _is_key_mismatch(meaning) and _AUTO_UNSEAL_ERROR.search(f"{message}: {error}"):
         fields["keeper"] = True
-    if meaning.kind == "audit-blocked" and (device := _AUDIT.search(error)):
+    if meaning.kind == "audit-blocked" and (device := _AUDIT_DEVICE_ERROR.search(error)):
         fields |= {"device": device[1], "reason": device[2]}
     kind = meaning.kind
     duration_s = 0.0
     if message.startswith("failed to contact") and isinstance(fields.get("time"), float):
         duration_s = fields["time"]
-    if kind == "campaign" and rest.get("last_leader_addr", rest.get("last_leader")):
+    if kind == "campaign" and raw_fields.get("last_leader_addr", raw_fields.get("last_leader")):
         kind = "leader-lost"
     details = "".join(
-        f", {key.replace('_', ' ')} {_shown(fields[key])}"
-        for key, value in rest.items()
+        f", {key.replace('_', ' ')} {_format_value(fields[key])}"
+        for key, value in raw_fields.items()
         if value not in ("", None)
     )
     program = "consul" if _CONSUL.match(module) else "vault"
-    severity = meaning.severity or level_of(level)
-    text = _hidden(("autopilot: " if module.endswith("autopilot") else "") + message + details)
+    severity = meaning.severity or normalize_level(level)
+    text = _redact(("autopilot: " if module.endswith("autopilot") else "") + message + details)
     return LogRecord(text, stamp, severity, program, "", kind, {**fields, **meaning.fields}, duration_s)
 
 
-def _foreign(meaning: Meaning) -> bool:
+def _is_key_mismatch(meaning: MessageClassification) -> bool:
     """Return whether the unseal key was wrong for the data, rather than unavailable."""
     return any(name.startswith("foreign") for name in meaning.fields)
 
 
-def _plain(rest: Mapping[str, Any], module: str, message: str) -> dict[str, Any]:
+def _normalize_fields(raw_fields: Mapping[str, Any], module: str, message: str) -> dict[str, Any]:
     """Redact secrets, convert durations to seconds, and extract `server`, `address` and `servers`."""
-    fields = {key: _hidden(value) if isinstance(value, str) else value for key, value in rest.items()}
+    fields = {key: _redact(value) if isinstance(value, str) else value for key, value in raw_fields.items()}
     if module:
         fields["module"] = module
-    for key in _SPANS & fields.keys():
+    for key in _DURATION_KEYS & fields.keys():
         value = fields[key]
         if isinstance(value, int):  # JSON holds Go's durations: nanoseconds
             fields[key] = value / 1e9
-        elif isinstance(value, str) and (seconds := span(value)) is not None:
+        elif isinstance(value, str) and (seconds := parse_log_duration(value)) is not None:
             fields[key] = seconds
     for key in ("node", "follower", "leader"):
         if isinstance(value := fields.get(key), str) and (node_match := _NODE.match(value)):
             fields["self"] = node_match[1]
     if "raft" not in module and "server_id" not in fields and "follower_server_id" not in fields:
         return fields
-    for key in (*_IDS, *_ADDRESSES):
+    for key in (*_SERVER_ID_KEYS, *_ADDRESS_KEYS):
         if value := fields.get(key):
-            fields = _about(value, key in _IDS) | fields
+            fields = _parse_server_reference(value, key in _SERVER_ID_KEYS) | fields
     if "servers" in fields:
         servers = _SERVER.findall(str(fields["servers"]))
         fields["servers"] = [
@@ -263,13 +298,13 @@ def _plain(rest: Mapping[str, Any], module: str, message: str) -> dict[str, Any]
             for suffrage, server_id, address in servers
         ]
     if command := fields.get("command"):
-        fields["change"] = _CHANGED.get(str(command), str(command))
+        fields["change"] = _MEMBERSHIP_CHANGES.get(str(command), str(command))
     elif message.startswith(("removed ", "removing ", "Attempting removal")):
         fields["change"] = "removed"
     return fields
 
 
-def _about(value: Any, ids: bool) -> dict[str, Any]:
+def _parse_server_reference(value: Any, is_id: bool) -> dict[str, Any]:
     """Parse a Raft server reference: an ID, an address, or both with the suffrage."""
     if isinstance(value, Mapping):
         number = value.get("Suffrage")
@@ -280,37 +315,39 @@ def _about(value: Any, ids: bool) -> dict[str, Any]:
         return {"server": peer[2], "address": peer[3], "suffrage": peer[1]}
     if ":" in text:
         return {"address": text}
-    return {"server": text} if ids or " " not in text else {}
+    return {"server": text} if is_id or " " not in text else {}
 
 
-def _key(name: str) -> str:
+def _normalize_key(name: str) -> str:
     return name.replace(" ", "_").replace("-", "_")
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, float):
         return f"{value:.3g} s"
     if isinstance(value, Mapping):
         return " ".join(str(part) for part in value.values())
     if isinstance(value, list):
-        return ", ".join(map(_shown, value))
+        return ", ".join(map(_format_value, value))
     text = str(value)
     return text if len(text) <= 400 else f"{text[:150]} … {text[-250:]}"
 
 
-def _hidden(text: str) -> str:
+def _redact(text: str) -> str:
     """Redact tokens and HMACs."""
     may_contain_secret = "hmac" in text or "hv" in text or "s." in text or "b." in text
     return _SECRET.sub("(hidden)", text) if may_contain_secret else text
 
 
-def _banner(text: str, match: re.Match[str]) -> LogRecord:
+def _parse_banner(text: str, match: re.Match[str]) -> LogRecord:
     """Parse a startup or shutdown banner. It has no timestamp, and its configuration is not an event."""
     pairs = (line.split(":", 1) for line in text.split("\n")[bool(match[1]) :] if ":" in line)
-    fields = {_key(key.strip().lower()): value.strip() for key, value in pairs}
+    fields = {_normalize_key(key.strip().lower()): value.strip() for key, value in pairs}
     headline = match[2] or ""
     if fields or "configuration" in headline:
-        details = ", ".join(f"{key.replace('_', ' ')} {fields[key]}" for key in _SHOWN if fields.get(key))
+        details = ", ".join(
+            f"{key.replace('_', ' ')} {fields[key]}" for key in _BANNER_KEYS if fields.get(key)
+        )
         return LogRecord(
             f"{match[1] or 'Vault'}'s configuration: {details}", None, "info", "vault", "", "", fields
         )
@@ -322,15 +359,15 @@ def _banner(text: str, match: re.Match[str]) -> LogRecord:
     return LogRecord(f"{match[1]} {headline}", None, "info", "vault", "", kind)
 
 
-def _audited(item: Item) -> LogRecord:
+def _parse_audit_entry(item: Item) -> LogRecord:
     """Parse an audit entry. The pairs salvaged from a truncated line are flat rather than nested."""
     request, auth = (
         part if isinstance(part := item.get(name), Mapping) else item for name in ("request", "auth")
     )
     actor = str(auth.get("display_name") or "somebody")
     operation = str(request.get("operation", ""))
-    path = _hidden(str(request.get("path", "")))
-    error = _hidden(str(item.get("error") or ""))
+    path = _redact(str(request.get("path", "")))
+    error = _redact(str(item.get("error") or ""))
     is_response = item["type"] == "response"
     fields = {
         "request": str(request.get("id", "")),
@@ -341,17 +378,19 @@ def _audited(item: Item) -> LogRecord:
         "answered": is_response,
         "error": error,
     }
-    is_admin_write = operation in ("create", "update", "delete", "patch") and _MANAGED.match(path) is not None
+    is_admin_write = (
+        operation in ("create", "update", "delete", "patch") and _ADMIN_PATH.match(path) is not None
+    )
     # Seal and step-down requests have no response entry. Other requests count once, at their response.
     is_final_entry = is_response != path.startswith(("sys/seal", "sys/step-down"))
     kind = "change" if is_admin_write and is_final_entry and not error else ""
     action = f"{operation} {path}".strip() or "unknown request (truncated line)"
     text = f"{actor} {'was answered' if is_response else 'asked'}: {action}" + (f": {error}" if error else "")
-    stamp = rfc3339(str(item["time"]))
+    stamp = parse_go_timestamp(str(item["time"]))
     return LogRecord(text, stamp, "warning" if error else "info", "vault-audit", "", kind, fields)
 
 
-def _status(item: Item) -> LogRecord:
+def _parse_status(item: Item) -> LogRecord:
     """Parse ``vault status`` or a ``sys/health`` response. Only the latter has a timestamp."""
     sealed = item.get("sealed") in (True, "true")
     fields = {
@@ -359,7 +398,7 @@ def _status(item: Item) -> LogRecord:
     }
     mode = "active" if item.get("is_self") or item.get("standby") is False else ""
     seconds = item.get("server_time_utc")
-    stamp = Stamp(float(seconds), 1.0) if isinstance(seconds, (int, float)) else None
+    stamp = ParsedTimestamp(float(seconds), 1.0) if isinstance(seconds, (int, float)) else None
     if not item["initialized"]:
         text = "Vault is not initialized"
     elif sealed:
@@ -372,22 +411,24 @@ def _status(item: Item) -> LogRecord:
     if not item["initialized"]:
         status = "not initialized"
     message = LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
-    return with_state(message, _server_record(str(item.get("pod", "")), status))
+    return with_state(message, _make_server_record(str(item.get("pod", "")), status))
 
 
-def _server_record(name: str, status: str) -> Record:
+def _make_server_record(name: str, status: str) -> Record:
     unsealed = status == "unsealed"
     return system_record(
         "VaultServer", name, Health("up" if unsealed else "down", status), "", sealed=not unsealed
     )
 
 
-def _sheet(item: Item) -> LogRecord:
+def _parse_key_value_table(item: Item) -> LogRecord:
     """Parse a status table. Any other table may be a secret, so only its keys are kept."""
     if "Sealed" not in item:
         names = ", ".join(str(key) for key in item if key not in ("Key", "---"))
         return LogRecord(f"vault printed {names} (values are not shown)", None, "info", "vault")
-    fields = {_key(str(key).lower()): value for key, value in item.items() if key not in ("Key", "---")}
+    fields = {
+        _normalize_key(str(key).lower()): value for key, value in item.items() if key not in ("Key", "---")
+    }
     fields.pop("unseal_nonce", None)
     sealed = fields["sealed"] == "true"
     text = (
@@ -400,16 +441,16 @@ def _sheet(item: Item) -> LogRecord:
     message = LogRecord(
         text, None, "error" if sealed else "info", "vault", "", "sealed" if sealed else "state", fields
     )
-    return with_state(message, _server_record("", "sealed" if sealed else "unsealed"))
+    return with_state(message, _make_server_record("", "sealed" if sealed else "unsealed"))
 
 
-def _member(server: str, address: str, state: str, voter: bool) -> LogRecord:
+def _make_member_record(server: str, address: str, state: str, voter: bool) -> LogRecord:
     text = f"Vault's raft lists {server} as a {'voter' if voter else 'non-voter'}, {state}, at {address}"
     fields = {"server": server, "address": address, "state": state, "voter": voter}
     return LogRecord(text, None, "info", "vault", server, "membership", fields)
 
 
-def _cluster(item: Item) -> Iterable[LogRecord] | None:
+def _parse_raft_state(item: Item) -> Iterable[LogRecord] | None:
     """Parse ``operator raft list-peers`` or the autopilot state. Return None for anything else."""
     enveloped = "request_id" in item or ("pod" in item and "data" in item)  # by Vault or the collector
     data = item.get("data") if enveloped else item
@@ -418,19 +459,19 @@ def _cluster(item: Item) -> Iterable[LogRecord] | None:
     config = data.get("config")
     if enveloped and isinstance(config, Mapping) and isinstance(config.get("servers"), list):
         return [
-            _member(
+            _make_member_record(
                 str(entry.get("node_id", "")),
                 str(entry.get("address", "")),
                 "leader" if entry.get("leader") else "follower",
                 bool(entry.get("voter")),
             )
-            for entry in objects(config["servers"])
+            for entry in as_object_list(config["servers"])
         ]
-    state = folded_keys(data)
-    return list(_autopilot(state)) if "failuretolerance" in state and "healthy" in state else None
+    state = normalize_keys(data)
+    return list(_parse_autopilot_state(state)) if "failuretolerance" in state and "healthy" in state else None
 
 
-def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
+def _parse_autopilot_state(state: Mapping[str, Any]) -> Iterator[LogRecord]:
     healthy = str(state["healthy"]).lower() == "true"
     tolerance = str(state["failuretolerance"])
     voters = state.get("voters")
@@ -444,7 +485,7 @@ def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
     servers = state.get("servers")
     for name, server in servers.items() if isinstance(servers, Mapping) else ():
         if isinstance(server, Mapping):
-            attributes = folded_keys(server)
+            attributes = normalize_keys(server)
             server_healthy = str(attributes.get("healthy")).lower() == "true"
             server_fields = {
                 "server": name,
@@ -452,7 +493,7 @@ def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
                 "status": attributes.get("status", ""),
             }
             server_fields |= {
-                "last_contact": span(str(attributes.get("lastcontact", ""))),
+                "last_contact": parse_log_duration(str(attributes.get("lastcontact", ""))),
                 "index": attributes.get("lastindex"),
             }
             health = "healthy" if server_healthy else "unhealthy"

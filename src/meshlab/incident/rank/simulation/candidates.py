@@ -13,13 +13,13 @@ from itertools import combinations, product
 from meshlab.model import Distribution, Topology
 from meshlab.model.components import Component
 from meshlab.model.spec import data_file
-from meshlab.simulate.run.parts import Part, Sort
-from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
-from meshlab.simulate.scenario.kinds.narrow import beyond
+from meshlab.simulate.run.parts import ClusterPart, PartKind
+from meshlab.simulate.scenario.kinds.interface import KUBELET, format_process_name
+from meshlab.simulate.scenario.kinds.narrow import find_remote_workers
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 _YEAR = 31557600.0
-_SORTS: dict[str, Sort] = {"etcd": "etcd", "hashicorp": "vault"}
+_SORTS: dict[str, PartKind] = {"etcd": "etcd", "hashicorp": "vault"}
 
 ONE_WAY_SHARE = 0.1
 """Share of lost paths that are lost in one direction only. [E]"""
@@ -125,7 +125,7 @@ def _candidate(kind: str, fault: Fault, *shows: str, spec: Component | None = No
     row = _kinds()[kind]
     components = (fault.machine,) if fault.machine else tuple(fault.names)
     name = row["name"].format(
-        *components, process=fault.machine and process_name(fault.targets[0], fault.machine)
+        *components, process=fault.machine and format_process_name(fault.targets[0], fault.machine)
     )
     if spec is not None and (given := spec.reliability):
         return Candidate(name, fault, given.rate, given.source or spec.source, given.repair, components)
@@ -195,7 +195,7 @@ def _processes(topology: Topology) -> Iterator[Candidate]:
     services += [(one.name, one.members, "api") for one in topology.services if one.role == "api"]
     for name, machines, sort in services:
         for machine in machines:
-            shows = Part.of(sort, machine).name, machine if sort == "api" else sort
+            shows = ClusterPart.create(sort, machine).name, machine if sort == "api" else sort
             if sort == "vault":
                 yield _candidate("vault-exit", Fault.restart(name, 0.0, machine), *shows)
             else:
@@ -206,10 +206,12 @@ def _processes(topology: Topology) -> Iterator[Candidate]:
     etcd = [one for one in topology.raft_groups if one.engine == "etcd"]
     writes = ("etcd", "kubernetes-api")
     for name in (voter for group in etcd for voter in group.voters):
-        yield _candidate("stall", Fault.stall_disk(name, 0.0), Part.of("etcd", name).name, name, *writes)
+        yield _candidate(
+            "stall", Fault.stall_disk(name, 0.0), ClusterPart.create("etcd", name).name, name, *writes
+        )
     for name in (one.name for one in topology.machines):
         yield _candidate(
-            "kubelet", Fault.fail(KUBELET, 0.0, machine=name), Part.of("kubelet", name).name, name
+            "kubelet", Fault.fail(KUBELET, 0.0, machine=name), ClusterPart.create("kubelet", name).name, name
         )
     yield from (_candidate("quota", Fault.fill(group.name, 0.0), *writes) for group in etcd)
 
@@ -220,7 +222,7 @@ def _members(topology: Topology) -> Iterator[Candidate]:
         if (sort := _SORTS[group.engine]) == "etcd":
             yield _candidate("dead-voter", Fault("add-voter", 0.0, (group.name,)), sort)
         for machine in group.voters:
-            shows = Part.of(sort, machine).name, Part.of("member", machine).name, sort
+            shows = ClusterPart.create(sort, machine).name, ClusterPart.create("member", machine).name, sort
             yield _candidate("pause", Fault.pause(group.name, 0.0, machine=machine), *shows)
             if sort == "vault":
                 yield _candidate("seal", Fault("seal", 0.0, (group.name,), machine=machine), *shows)
@@ -229,7 +231,7 @@ def _members(topology: Topology) -> Iterator[Candidate]:
                 yield _candidate("removal", removed, *shows)
                 yield replace(_candidate("learner", removed, *shows), word=LEARNER)
     for name in (one.name for one in topology.machines):
-        yield _candidate("node", Fault("delete-node", 0.0, (name,)), Part.of("node", name).name)
+        yield _candidate("node", Fault("delete-node", 0.0, (name,)), ClusterPart.create("node", name).name)
 
 
 def _chains(topology: Topology) -> Iterator[Candidate]:
@@ -241,10 +243,14 @@ def _chains(topology: Topology) -> Iterator[Candidate]:
     for name in probed:
         for site in sorted(sites.keys() - {topology.machine(name).site}):
             slow = Fault.degrade(name, site, 0.0, latency=SLOW_LATENCY_S, loss=SLOW_LOSS)
-            yield _candidate("slow-worker", slow, Part.of("way", name).name)
+            yield _candidate("slow-worker", slow, ClusterPart.create("way", name).name)
     ends = {site.name: "site-mtu" for site in topology.sites} | probed
     for site, end in product(sites, ends):
-        if shows := [Part.of("width", name).name for name in beyond(site, end, topology) if name in probed]:
+        if shows := [
+            ClusterPart.create("width", name).name
+            for name in find_remote_workers(site, end, topology)
+            if name in probed
+        ]:
             yield _candidate(ends[end], Fault("narrow", 0.0, groups=((site,), (end,))), *shows)
 
 

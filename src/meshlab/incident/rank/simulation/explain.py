@@ -30,7 +30,7 @@ from meshlab.incident.rank.simulation.window import (
     without_stalls,
 )
 from meshlab.model import Distribution, Interval, Timeline, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
@@ -240,7 +240,7 @@ def explain(
     observed = with_parts(observed)
     looks = looks or fitted()
     left_out = tuple(
-        f"ignored {duration(end - start)} from +{duration(start)}: most control-plane nodes did not respond"
+        f"ignored {humanize_duration(end - start)} from +{humanize_duration(start)}: most control-plane nodes did not respond"
         " to probes, but writes succeeded"
         for start, end in unheard(observed, topology)
     )
@@ -295,8 +295,8 @@ def _notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -
     other = [i for i in deviations if i.length > BLIP_S and i not in window.deviations]
     if other:
         notes.append(
-            f"{other[0].component} was {other[0].state} for {duration(other[0].length)} elsewhere in the"
-            f" {duration(observed.horizon)} recording; analyse that period separately"
+            f"{other[0].component} was {other[0].state} for {humanize_duration(other[0].length)} elsewhere in the"
+            f" {humanize_duration(observed.horizon)} recording; analyse that period separately"
         )
     return tuple(notes)
 
@@ -363,7 +363,9 @@ def _look_alike(a: Ranked, b: Ranked) -> bool:
 
 
 def _nothing(found: Found, what: Seen, observed: Timeline) -> Cause:
-    missed = tuple(f"{one.component} {one.state} for {duration(one.length)}" for one in what.troubles)
+    missed = tuple(
+        f"{one.component} {one.state} for {humanize_duration(one.length)}" for one in what.troubles
+    )
     scenario = Scenario(NOTHING.name, observed.horizon)
     why = Reasons((), missed, ())
     return Cause(NOTHING.name, None, scenario, found.nothing_failed, 0.0, 0.0, NOTHING.source, why)
@@ -372,8 +374,8 @@ def _nothing(found: Found, what: Seen, observed: Timeline) -> Cause:
 def _quiet(
     observed: Timeline, known: int, seconds: float, notes: Sequence[str], blips: tuple[Interval, ...] = ()
 ) -> Explanation:
-    how = f" for more than {duration(BLIP_S)}" if blips else ""
-    why = Reasons((f"no component was unhealthy{how} in {duration(observed.horizon)}",), (), ())
+    how = f" for more than {humanize_duration(BLIP_S)}" if blips else ""
+    why = Reasons((f"no component was unhealthy{how} in {humanize_duration(observed.horizon)}",), (), ())
     cause = Cause(
         NOTHING.name, None, Scenario(NOTHING.name, observed.horizon), 1.0, 0.0, 0.0, NOTHING.source, why
     )

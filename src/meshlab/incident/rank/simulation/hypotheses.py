@@ -10,7 +10,7 @@ from meshlab.incident.rank.simulation.likelihood import Stretch
 from meshlab.incident.rank.simulation.visibility import VIEWS, Lanes, View, expected
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
-from meshlab.simulate.run.run import histories
+from meshlab.simulate.run.run import simulate_with_parts
 from meshlab.simulate.scenario.scenario import Scenario
 
 LEAD_S = 5.0
@@ -76,7 +76,9 @@ class Stage:
     def _played(self, parts: tuple[Part, ...], replicates: int) -> tuple[Hypothesis, ...]:
         horizon = LEAD_S + self.watched
         scenario = scenario_of(parts, LEAD_S, horizon, self.initial)
-        drawn = histories(self.topology, scenario, self.parameters, replicates=replicates, seed=self.seed)
+        drawn = simulate_with_parts(
+            self.topology, scenario, self.parameters, replicates=replicates, seed=self.seed
+        )
         edges = tuple(
             sorted({t for fault in scenario.faults for t in (fault.at, fault.until) if t < horizon})
         )

@@ -124,7 +124,9 @@ def log_likelihoods(points: Points, shares: Floats, *, quiet: bool = False) -> F
 
 def seen(observed: Timeline, sorts: Mapping[str, str], window: Window, looks: ObservationModel) -> Seen:
     """Gives what a timeline has within a window, without the blips."""
-    found = {name: stretches(observed.of(name), sorts[name], window) for name in observed.components}
+    found = {
+        name: stretches(observed.get_intervals(name), sorts[name], window) for name in observed.components
+    }
     if any(sorts[name] == "tunnel" for name in found):
         found.pop("mesh", None)  # it is made of them
     # A boot id that was another one before the trouble tells nothing of it.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from meshlab.model import Machine, State, Topology
 from meshlab.model.parsing.table import read_table
 from meshlab.model.spec import data_file
-from meshlab.simulate.run.parts import parts_of
+from meshlab.simulate.run.parts import index_parts
 
 if TYPE_CHECKING:
     import numpy as np
@@ -59,7 +59,7 @@ SERVICES = {
 
 def sorts_of(topology: Topology) -> dict[str, str]:
     """Gives the sort of each lane that a watch of a cluster can have."""
-    found = {name: str(part.sort) for name, part in parts_of(topology).items()}
+    found = {name: str(part.kind) for name, part in index_parts(topology).items()}
     found |= {one.name: "machine" if isinstance(one, Machine) else "chain" for one in topology}
     return found | SERVICES
 

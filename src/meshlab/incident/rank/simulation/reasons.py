@@ -9,7 +9,7 @@ from meshlab.incident.rank.simulation.observation_model import SIGNS
 from meshlab.incident.rank.simulation.scores import Score
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import Interval
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 LIKELY = 0.4
 """A sign is foretold where so many of the replicates expect it."""
@@ -57,7 +57,7 @@ def reasons(what: Seen, score: Score) -> Reasons:
     for row, stretches in enumerate(what.stretches):
         lane = foretold.expected[foretold.rows.index(row)] if row in foretold.rows else None
         for one in stretches:
-            words = f"{one.component} {one.state} for {duration(one.length)}"
+            words = f"{one.component} {one.state} for {humanize_duration(one.length)}"
             if lane is None:
                 misses += [words] if one.sign else []
                 continue
@@ -72,5 +72,5 @@ def reasons(what: Seen, score: Score) -> Reasons:
                 misses.append(words)
             elif (seconds := one.length * (shares[0] < LIKELY / 2).mean()) > 2 * BLIP_S:
                 state = SIGNS[what.sorts[row]][1 + int(shares[1:].sum(axis=1).argmax())]
-                would_show.append(f"{one.component} {state} (about {duration(round(seconds))})")
+                would_show.append(f"{one.component} {state} (about {humanize_duration(round(seconds))})")
     return Reasons(tuple(explains), tuple(misses), tuple(would_show), tuple(told))

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Any
 
-from meshlab.incident.collect.observe.observed import initial_leaders
+from meshlab.incident.collect.observe.observed import find_initial_leaders
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.explain import Cause
 from meshlab.incident.rank.simulation.visibility import VIEWS, expected
@@ -15,7 +15,7 @@ from meshlab.incident.rank.simulation.window import by_state
 from meshlab.model import Estimate, State, Timeline, Topology
 from meshlab.parameters import Parameters
 from meshlab.simulate import Prediction, simulate
-from meshlab.simulate.run.run import histories
+from meshlab.simulate.run.run import simulate_with_parts
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.tracks import Track
 
@@ -137,7 +137,9 @@ def replay(
         topology, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
     )
     table = (parameters or Parameters.defaults()).joined(topology)
-    drawn = histories(topology, scenario, table, replicates=min(replicates, THROUGH_EYES), seed=seed)
+    drawn = simulate_with_parts(
+        topology, scenario, table, replicates=min(replicates, THROUGH_EYES), seed=seed
+    )
     lanes = [expected(one, topology, scenario.faults, VIEWS[0]) for one in drawn]
     seeming = {
         name: [_away(own.get(name), scenario.horizon) for own in lanes] for name in prediction.services
@@ -162,7 +164,7 @@ def outages(
     for service, outlook in prediction.services.items():
         method = f"{prediction.replicates} replicates, seed {prediction.seed}"
         estimate = Estimate(outlook.p05, outlook.p50, outlook.p95, 0.9, method)
-        known = by_state(observed).of(service)
+        known = by_state(observed).get_intervals(service)
         if not known:
             found.append(
                 Outage(service, estimate, outlook.mean, None, 0.0, observed.horizon, None, "not probed")
@@ -203,7 +205,7 @@ def _late(observed: Timeline, service: str) -> float:
     """Gives the seconds in which a write waited for its answer, and got it."""
     if service != "kubernetes-api":
         return 0.0
-    return sum(i.length for i in observed.of(service) if i.state is State.DEGRADED)
+    return sum(i.length for i in observed.get_intervals(service) if i.state is State.DEGRADED)
 
 
 def _note(observed: Timeline, service: str, unseen: float, late: float) -> str:
@@ -212,7 +214,7 @@ def _note(observed: Timeline, service: str, unseen: float, late: float) -> str:
         notes.append(f"writes were delayed for {late:.2g} s")
     if unseen > 0.02 * observed.horizon and unseen > 1.0:
         notes.append(f"not observable for {unseen:.3g} s")
-    cut = sum(i.length for i in observed.of(service) if i.state is State.UNREACHABLE)
+    cut = sum(i.length for i in observed.get_intervals(service) if i.state is State.UNREACHABLE)
     if cut > 1.0 and service not in ("etcd", "kubernetes-api"):
         notes.append(f"unreachable through the cluster for {cut:.3g} s; its own clients may have been served")
     return "; ".join(notes)
@@ -228,4 +230,4 @@ def _scenario(hypothesis: Scenario | Cause | Candidate, at: float, horizon: floa
 
 def _known_leaders(observed: Timeline, topology: Topology) -> Mapping[str, str]:
     voters = {group.name: group.voters for group in topology.raft_groups}
-    return {g: name for g, name in initial_leaders(observed).items() if name in voters.get(g, ())}
+    return {g: name for g, name in find_initial_leaders(observed).items() if name in voters.get(g, ())}

@@ -12,7 +12,7 @@ from meshlab.incident.rank.simulation.hypotheses import Part, scenario_of
 from meshlab.incident.rank.simulation.likelihood import Seen
 from meshlab.incident.rank.simulation.scores import WITHIN_S, Ranked
 from meshlab.model import State, Topology
-from meshlab.simulate.scenario.checks import faults_findings
+from meshlab.simulate.scenario.checks import check_faults
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault
 
@@ -104,7 +104,7 @@ def _possible(pair: Pair, topology: Topology) -> bool:
     if on[0] & on[1] and not single and all(_stops(part.candidate) for part in pair.parts):
         return False
     scenario = scenario_of(pair.parts, 0.0, pair.parts[1].after + 1.0, {})
-    return next(faults_findings(scenario, topology), None) is None
+    return next(check_faults(scenario, topology), None) is None
 
 
 def _prior(first: Ranked, second: Ranked, topology: Topology) -> float:

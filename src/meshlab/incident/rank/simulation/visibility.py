@@ -6,10 +6,10 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Literal, get_args
 
 from meshlab.model import Interval, State, Timeline, Topology
-from meshlab.simulate.run.parts import Part, Sort
+from meshlab.simulate.run.parts import ClusterPart, PartKind
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 from meshlab.simulate.scenario.scenario import Fault
-from meshlab.simulate.tracks import Track, moments
+from meshlab.simulate.tracks import Track, collect_change_times
 
 View = Literal["outside", "with the control plane"]
 """Where the observer stands. From outside it reaches each machine by a way of its own, so one that is cut off answers;
@@ -41,25 +41,27 @@ def expected(
     """
     lanes = _tracks((*history.intervals, *history.parts))
 
-    def of(sort: Sort, machine: str) -> Track[State]:
-        return lanes.get(Part.of(sort, machine).name, _WELL)
+    def of(sort: PartKind, machine: str) -> Track[State]:
+        return lanes.get(ClusterPart.create(sort, machine).name, _WELL)
 
     def put(name: str, rule: Callable[..., State], *tracks: Track[State]) -> None:
         lanes[name] = _WELL
         if not all(track is _WELL for track in tracks):
             lanes[name] = made = Track(_UP)
-            for time in moments(tracks):
+            for time in collect_change_times(tracks):
                 made.set(time, rule(*(track.at(time) for track in tracks)))
 
     for name in learners:
         put(
-            Part.of("member", name).name, lambda own: _UP if own is _UP else State.SYNCING, of("member", name)
+            ClusterPart.create("member", name).name,
+            lambda own: _UP if own is _UP else State.SYNCING,
+            of("member", name),
         )
-        lanes.pop(Part.of("etcd", name).name, None)
+        lanes.pop(ClusterPart.create("etcd", name).name, None)
     ended = {fault.machine for fault in faults if KUBELET in fault.targets}
     for name in (one.name for one in topology.machines if of("width", one.name) is not _WELL):
         if name not in ended:  # it runs, and Talos finds it well: only what it says gets stuck
-            lanes.pop(Part.of("kubelet", name).name, None)
+            lanes.pop(ClusterPart.create("kubelet", name).name, None)
     hanging = {fault.targets[0] for fault in faults if fault.kind == "pause" and not fault.machine}
     for name in (machine.name for machine in topology.machines):
         answers = view == "outside" and name not in hanging
@@ -69,13 +71,13 @@ def expected(
     for workload in topology.workloads:
         if workload.role == "vault":
             for name in workload.machines[: workload.replicas]:
-                put(Part.of("vault", name).name, _pod, of("vault", name), of("way", name))
+                put(ClusterPart.create("vault", name).name, _pod, of("vault", name), of("way", name))
                 pods.append(of("vault", name))
         elif workload.machines:
             put(workload.name, _pod, lanes.get(workload.name, _WELL), of("way", workload.machines[0]))
     for machine in topology.machines:
         put(
-            Part.of("way", machine.name).name,
+            ClusterPart.create("way", machine.name).name,
             lambda way: _DEGRADED if way is _DEGRADED else _UP,
             of("way", machine.name),
         )
@@ -84,7 +86,7 @@ def expected(
     answering = sorted(
         one.name for one in topology.machines if all(s.serving for s in lanes[one.name].values)
     )
-    pairs = (Part.of("tunnel", a, b).name for a in answering for b in answering if a < b)
+    pairs = (ClusterPart.create("tunnel", a, b).name for a in answering for b in answering if a < b)
     put("mesh", lambda *own: _DEGRADED if _DOWN in own else _UP, *(lanes.get(pair, _WELL) for pair in pairs))
     return {name: track for name, track in lanes.items() if track.values != [_UP]}
 

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from meshlab.incident.collect.observe.observed import UNHEARD_S
-from meshlab.incident.detect.bursts import overlapping
+from meshlab.incident.collect.observe.observed import UNRESPONSIVE_SYMPTOM_S
+from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.rank.simulation.observation_model import SERVICES
 from meshlab.model import InputError, Interval, Machine, State, Timeline, Topology
-from meshlab.simulate.run.parts import Part, Sort
+from meshlab.simulate.run.parts import ClusterPart, PartKind
 
 BLIP_S = 3.0
 """A deviation no longer than this may be a question or two that went unanswered."""
@@ -28,7 +28,7 @@ BEFORE_S, AFTER_S = 320.0, 60.0
 APART_S = 600.0
 """Trouble that came so long after all other was over is an incident of its own."""
 
-_ASKED: tuple[Sort, ...] = ("etcd", "vault")
+_ASKED: tuple[PartKind, ...] = ("etcd", "vault")
 
 
 @dataclass(frozen=True)
@@ -99,7 +99,11 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     came and went with a time in which the masters were `unheard`.
     """
     names = (one.name for one in topology.machines)
-    of = {lane: name for name in names for lane in (name, *(Part.of(one, name).name for one in _ASKED))}
+    of = {
+        lane: name
+        for name in names
+        for lane in (name, *(ClusterPart.create(one, name).name for one in _ASKED))
+    }
     of |= {one.name: one.machines[0] for one in topology.workloads if one.is_blockchain and one.machines}
     brief = [one for one in observed.intervals if one.state is not State.UP and one.length <= STALL_S]
     silent = sorted(
@@ -133,8 +137,10 @@ def unheard(observed: Timeline, topology: Topology) -> list[tuple[float, float]]
     It was the way to their Talos API that failed, or they were too busy for it.
     """
     masters = [one.name for one in topology.control_plane]
-    silent = [one for name in masters for one in observed.of(name) if one.state is State.UNREACHABLE]
-    serving = [one for one in observed.of("kubernetes-api") if one.state.serving]
+    silent = [
+        one for name in masters for one in observed.get_intervals(name) if one.state is State.UNREACHABLE
+    ]
+    serving = [one for one in observed.get_intervals("kubernetes-api") if one.state.serving]
     found: list[tuple[float, float]] = []
     for start, end in pairwise(
         sorted({time for one in (*silent, *serving) for time in (one.start, one.end)})
@@ -142,7 +148,7 @@ def unheard(observed: Timeline, topology: Topology) -> list[tuple[float, float]]
         away, served = (sum(one.start <= start < one.end for one in some) for some in (silent, serving))
         if served and 2 * away > len(masters):
             found.append((found.pop()[0] if found and start - found[-1][1] <= BLIP_S else start, end))
-    return [(start, end) for start, end in found if BLIP_S < end - start <= UNHEARD_S]
+    return [(start, end) for start, end in found if BLIP_S < end - start <= UNRESPONSIVE_SYMPTOM_S]
 
 
 def _blips(brief: Sequence[Interval]) -> int:
@@ -156,7 +162,7 @@ def deviating(observed: Timeline, topology: Topology) -> tuple[Interval, ...]:
 
     A boot id stays another for ever, and is trouble only when it has just become one.
     """
-    boots = {Part.of("boot", machine.name).name for machine in topology.machines}
+    boots = {ClusterPart.create("boot", machine.name).name for machine in topology.machines}
     odd = (
         replace(i, end=min(i.end, i.start + 2 * BLIP_S)) if i.component in boots else i
         for i in observed.intervals
@@ -180,7 +186,9 @@ def unasked(observed: Timeline, deviations: Sequence[Interval], topology: Topolo
     troubles = [one for one in deviations if one.component == "management"]
 
     def unknown(name: str) -> float:
-        both = (min(a.end, b.end) - max(a.start, b.start) for a in troubles for b in observed.of(name))
+        both = (
+            min(a.end, b.end) - max(a.start, b.start) for a in troubles for b in observed.get_intervals(name)
+        )
         return sum(one.length for one in troubles) - sum(max(0.0, seconds) for seconds in both)
 
     longest = max((unknown(one.name) for one in topology.machines), default=0.0)
@@ -189,7 +197,7 @@ def unasked(observed: Timeline, deviations: Sequence[Interval], topology: Topolo
 
 def incident_in(deviations: Sequence[Interval], horizon: float) -> Window:
     """Gives the weightiest incident of a watch: of the trouble that hangs together, that which took longest in all."""
-    groups = overlapping(
+    groups = group_overlapping(
         Window(0.0, horizon, tuple(deviations)).lasting, lambda i: (i.start, i.end + APART_S)
     )
     chosen = max(groups, key=lambda group: sum(i.length for i in group))

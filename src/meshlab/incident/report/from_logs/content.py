@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from meshlab.incident.detect.formatting import counted, first, short
+from meshlab.incident.detect.formatting import format_count, shorten_text, summarize_names
 from meshlab.incident.report.from_logs.summary import (
     MIN_PROBABILITY,
     STATUS,
@@ -16,7 +16,7 @@ from meshlab.incident.report.from_logs.summary import (
     seconds,
     selected,
 )
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 MAX_QUOTE = 600
 _FURTHER_QUOTES = 4
@@ -101,7 +101,7 @@ def members(summary: Summary) -> list[Entry]:
     times = Times(summary)
     for group in summary["members"]:
         voters = group["voters"]
-        text = f"{group['group']}: {counted(len(voters), 'voter')} ({', '.join(voters)}), quorum {len(voters) // 2 + 1}"
+        text = f"{group['group']}: {format_count(len(voters), 'voter')} ({', '.join(voters)}), quorum {len(voters) // 2 + 1}"
         text += f"; learners: {', '.join(group['learners'])}" if group["learners"] else ""
         text += f"; last leader: {group['led_last']}" if group["led_last"] else ""
         entries.append(Entry(text, tuple(group["proof"][:2])))
@@ -119,7 +119,7 @@ def episode_line(summary: Summary, index: int) -> str:
         round(seconds(episode["to"]) - seconds(episode["from"])) if episode["from"] and episode["to"] else 0
     )
     when = (Times(summary)(episode["from"]) or "time unknown") + (
-        f" for {duration(length)}" if length else ""
+        f" for {humanize_duration(length)}" if length else ""
     )
     symptom = ", cause unknown" if any(one["role"] == "symptom" for one in episode["causes"][:1]) else ""
     return f"#{index + 1} {when}, {STATUS[episode['resolved']]}{symptom}: {excerpt(episode['title'], 140)}"
@@ -132,7 +132,9 @@ def current_episode(summary: Summary) -> list[Entry]:
     why = f" ({episode['resolution']})" if episode["resolution"] else ""
     entries = [Entry(episode_line(summary, summary["episode"]) + why)]
     if episode["truncated"]:
-        entries.append(Entry(f"it may have begun earlier: {first(episode['truncated'], 2)} wrapped"))
+        entries.append(
+            Entry(f"it may have begun earlier: {summarize_names(episode['truncated'], 2)} wrapped")
+        )
     return entries
 
 
@@ -192,7 +194,7 @@ def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entr
     for one in errors:
         if (place := one["proof"][0]) not in quoted:
             quoted.add(place)
-            text = _REASONS.get(one["reason"], f"{one['reason']}: ") + counted(one["count"], "line")
+            text = _REASONS.get(one["reason"], f"{one['reason']}: ") + format_count(one["count"], "line")
             text += f" from {one['component']}" if one["component"] else ""
             text += f", first at {times(one['at'])}" if one["at"] else ""
             entries.append(Entry(text, quotes=(Quote(place, excerpt(one.get("raw") or one["text"])),)))
@@ -248,4 +250,4 @@ def citation(line: Summary) -> str:
 
 def excerpt(text: str, width: int = MAX_QUOTE) -> str:
     """Return text on one line. A long text loses its middle, since wrapped errors end with their reason."""
-    return short(text, width)
+    return shorten_text(text, width)

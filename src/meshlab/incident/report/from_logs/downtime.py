@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from meshlab.incident.detect.formatting import joined
+from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.actions import changes
@@ -14,7 +14,7 @@ from meshlab.incident.report.formatting import BUDGET, spread
 from meshlab.incident.report.from_logs.impact import Impact, impacts
 from meshlab.incident.report.from_logs.simulated import NotSimulated, Simulated
 from meshlab.incident.report.sections import helped_most, to_do
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.reporting.blocks import Block, Section, Statement
 
 SLACK_S = 1.0
@@ -40,8 +40,8 @@ def in_short(hit: Sequence[Impact], played: Simulated | NotSimulated) -> Iterato
         for name, one in outlooks.items()
         if one.p95 >= counterfactuals.WORTH_S
     ]
-    within = duration(round(scenario.horizon - scenario.faults[0].at))
-    said = joined(away) if away else "no outage of a second or more"
+    within = humanize_duration(round(scenario.horizon - scenario.faults[0].at))
+    said = join_names(away) if away else "no outage of a second or more"
     endless = ", assuming that the fault persisted" * played.staged.endless
     derived = " on a topology derived from the evidence" * bool(played.assumed)
     yield Statement(f"Simulated for {within}{derived}{endless}: {said}.", (REPLAY,))
@@ -50,7 +50,7 @@ def in_short(hit: Sequence[Impact], played: Simulated | NotSimulated) -> Iterato
 
 def _not_known(hit: Sequence[Impact]) -> list[Statement]:
     rest = [one.service for one in hit if not (one.spells or one.troubles)]
-    return [Statement(f"Availability unknown: {joined(rest)}.")] if rest else []
+    return [Statement(f"Availability unknown: {join_names(rest)}.")] if rest else []
 
 
 def impact(incident: Incident, hit: Sequence[Impact], played: Simulated | NotSimulated) -> Section:
@@ -72,11 +72,11 @@ def _predicted(incident: Incident, played: Simulated) -> Iterator[Block]:
     hit = tuple(one for one in hit if one.service in outlooks)
     beyond = [one for one in hit if (one.least or 0.0) > outlooks[one.service].p95 + SLACK_S]
     rows = (
-        (one.service, spread(own.p05, own.p95), duration(own.p50), one.text, one.proof)
+        (one.service, spread(own.p05, own.p95), humanize_duration(own.p50), one.text, one.proof)
         for one in hit
         for own in [outlooks[one.service]]
     )
-    caption = f"The first cause alone, simulated for {duration(made.scenario.horizon)}."
+    caption = f"The first cause alone, simulated for {humanize_duration(made.scenario.horizon)}."
     headings = ("service", "predicted outage (90 %)", "median", "logged in that period")
     yield from (replace(table, source=(REPLAY,)) for table in listing(caption, headings, rows))
     yield Statement(

@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Any
 
-from meshlab.incident.detect.bursts import overlapping
-from meshlab.incident.detect.interface import UNKNOWN, Finding, Moment, gap
+from meshlab.incident.detect.bursts import group_overlapping
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, TimeBounds, measure_gap
 from meshlab.incident.rank.scenario import modelled, services
 from meshlab.incident.record import Incident
 from meshlab.incident.report.formatting import BUDGET_S, budget
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Topology
 from meshlab.model.states import SERVICES
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 SAME_S = 0.001
 """Facts are kept to the microsecond; a row that is nearer to one of their ends is that end."""
@@ -35,8 +35,8 @@ class OutagePeriod:
     `writes` only, reads may have been answered.
     """
 
-    start: Moment
-    last: Moment
+    start: TimeBounds
+    last: TimeBounds
     least: float
     over: bool
     proof: tuple[str, ...]
@@ -49,14 +49,14 @@ class Impact:
 
     service: str
     spells: tuple[OutagePeriod, ...] = ()
-    troubles: tuple[Finding, ...] = ()
+    troubles: tuple[IncidentFinding, ...] = ()
     through: str = ""
 
     @property
     def least(self) -> float | None:
         """Seconds for which it was away at least; None where lines prove no length, which is not 0 s."""
-        dated = (one for one in self.spells if one.start != UNKNOWN)
-        runs = overlapping(dated, lambda one: (one.start[0], one.last[1]))
+        dated = (one for one in self.spells if one.start != UNKNOWN_TIME)
+        runs = group_overlapping(dated, lambda one: (one.start[0], one.last[1]))
         total = sum(max(one.least for one in run) for run in runs)
         return total if total >= SAME_S else None
 
@@ -106,11 +106,11 @@ def _down(number: float, digits: int) -> float:
 
 
 def _at_least(seconds: float) -> str:
-    """Gives seconds as `duration` does, by which minutes have whole seconds, and hours and days three digits."""
+    """Gives seconds as `humanize_duration` does, by which minutes have whole seconds, and hours and days three digits."""
     if 60 <= seconds < 3600:
-        return duration(math.floor(round(seconds, 3)))
+        return humanize_duration(math.floor(round(seconds, 3)))
     unit = 1 if seconds < 60 else 3600 if seconds < 2 * 86400 else 86400
-    return duration(_down(seconds / unit, 3) * unit)
+    return humanize_duration(_down(seconds / unit, 3) * unit)
 
 
 def impacts(incident: Incident, since: float = -math.inf, until: float = math.inf) -> tuple[Impact, ...]:
@@ -124,7 +124,7 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
     found = incident.findings
     known = topology.service_names if modelled(incident) else ()
     spells: dict[str, list[OutagePeriod]] = {name: [] for name in known}
-    troubles: dict[str, list[Finding]] = {}
+    troubles: dict[str, list[IncidentFinding]] = {}
     several = {one.name for one in topology.workloads if one.replicas > 1 and one.role != "vault"}
     for one in found:
         name = "vault" if one.kind == "audit-blocked" else one.component  # only who leads writes an audit log
@@ -156,10 +156,10 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
     return tuple(sorted(made.values(), key=lambda one: (not one.spells, -(one.least or 0), not one.troubles)))
 
 
-def _spell(one: Finding, rows: Mapping[str, Row]) -> OutagePeriod:
+def _spell(one: IncidentFinding, rows: Mapping[str, EvidenceRow]) -> OutagePeriod:
     """Gives the spell of a fact. What one file says of both ends is exact, however far off its clock may be."""
-    if one.start == UNKNOWN:
-        return OutagePeriod(UNKNOWN, UNKNOWN, 0.0, False, one.proof[:1])
+    if one.start == UNKNOWN_TIME:
+        return OutagePeriod(UNKNOWN_TIME, UNKNOWN_TIME, 0.0, False, one.proof[:1])
     own = [rows[line] for line in one.proof if line in rows]
     # Other lines of a fact may tell of what came of it, and not that it still held.
     first = _at(one.start, own)
@@ -174,18 +174,22 @@ def _spell(one: Finding, rows: Mapping[str, Row]) -> OutagePeriod:
     if measured := [row.took for row in own if row.keys.get("metric")]:
         least = max(measured)
     else:
-        least = gap(first, sure)[0] if first and sure else (sure.t_lo if sure else end[0]) - one.start[1]
+        least = (
+            measure_gap(first, sure)[0] if first and sure else (sure.t_lo if sure else end[0]) - one.start[1]
+        )
     if one.end is None and least < BURST_S:
         least = 0.0
     proof = tuple(dict.fromkeys(row.evidence for row in (first, sure, last) if row)) or one.proof[:MOST_CITED]
     return OutagePeriod(one.start, end, max(least, 0.0), one.end is not None, proof)
 
 
-def _at(moment: Moment, rows: Iterable[Row]) -> Row | None:
+def _at(moment: TimeBounds, rows: Iterable[EvidenceRow]) -> EvidenceRow | None:
     return next((row for row in rows if abs(row.time - sum(moment) / 2) < SAME_S), None)
 
 
-def _by_their_machines(found: Sequence[Finding], topology: Topology) -> Iterator[tuple[str, OutagePeriod]]:
+def _by_their_machines(
+    found: Sequence[IncidentFinding], topology: Topology
+) -> Iterator[tuple[str, OutagePeriod]]:
     """Gives the times in which a design leaves a service too few machines that are on, or too few open servers."""
     off = [one for one in found if (one.kind, one.state) == ("instance", State.DOWN)]
     sealed = [one for one in found if (one.kind, one.state, one.fault) == ("sealed", State.SEALED, "")]
@@ -195,7 +199,7 @@ def _by_their_machines(found: Sequence[Finding], topology: Topology) -> Iterator
     ]
     needs += [(one.name, one.machines, 1, off) for one in topology.workloads if one.role != "vault"]
     for name, machines, needed, losses in needs:
-        own = [one for one in losses if one.component in machines and one.start != UNKNOWN]
+        own = [one for one in losses if one.component in machines and one.start != UNKNOWN_TIME]
         for some in combinations(own, len(machines) - needed + 1):
             start = max(one.start[0] for one in some), max(one.start[1] for one in some)
             ends = [one.end for one in some if one.end]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.report.from_logs.summary import period, seconds
 from meshlab.model.states import State
 
@@ -43,7 +43,7 @@ def lanes(known: Mapping[str, Any], numbered: Sequence[tuple[int, Mapping[str, A
     Nothing is drawn where nothing is known: a part of which nothing was found is not said to be up.
     """
     last = min(seconds(known["to"]), period(known)[1])
-    of: dict[str, list[Mark]] = {LANE: []}
+    of: dict[str, list[Mark]] = {CHANGES_COMPONENT: []}
     for number, one in numbered:
         if one["began"]:
             begun = seconds(one["began"])
@@ -55,7 +55,7 @@ def lanes(known: Mapping[str, Any], numbered: Sequence[tuple[int, Mapping[str, A
     for name in (*members, *known["silent"]):
         of.setdefault(name, [])
     made = [
-        Lane("changes" if name == LANE else name, _heard(known, name), tuple(marks))
+        Lane("changes" if name == CHANGES_COMPONENT else name, _heard(known, name), tuple(marks))
         for name, marks in of.items()
     ]
     left = len(made) - MOST_LANES

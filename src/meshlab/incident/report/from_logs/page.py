@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.formatting import counted, first, joined
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
 from meshlab.incident.rank.scenario import designed, modelled
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import MAX_ROWS, Page, blameless, listing
@@ -32,8 +32,8 @@ from meshlab.incident.report.from_logs.summary import (
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.quotes import quoted
-from meshlab.incident.store.rows import Row
-from meshlab.incident.store.topology import assumptions
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.store.topology import collect_assumptions
 from meshlab.reporting.blocks import Block, Code, Fact, Figure, Section, Sentence, Statement, Table
 
 MAX_ENTRIES = 15
@@ -140,7 +140,7 @@ def _blocks(entries: Iterable[Entry]) -> tuple[Block, ...]:
 def _facts(findings: Mapping[int, Summary], times: Times, *, changes: bool) -> tuple[Fact, ...]:
     facts = []
     for number, one in findings.items():
-        if (one["component"] == LANE) == changes:
+        if (one["component"] == CHANGES_COMPONENT) == changes:
             head = (
                 times.since(one) or "time unknown",
                 lasted(one),
@@ -161,7 +161,7 @@ def _other_findings(summary: Summary, times: Times) -> tuple[Table, ...]:
     )
 
 
-def _commands(rows: Iterable[Row], times: Times) -> tuple[Table, ...]:
+def _commands(rows: Iterable[EvidenceRow], times: Times) -> tuple[Table, ...]:
     typed = [row for row in rows if row.kind == "command" and not row.keys.get("changes")]
     cells = [(times.of(row), str(row.keys.get("command") or row.text), [row.evidence]) for row in typed]
     return listing("Read-only commands.", ("time", "command"), cells)
@@ -173,7 +173,7 @@ def _cluster(incident: Incident) -> Iterator[Section]:
     origin = "as given in the spec" if designed(incident) else "derived from the evidence and partly assumed"
     caption = "Shaded components had findings in this episode; the state of the others is not shown."
     yield Section("Cluster", (Figure("topology", f"The cluster, {origin}", caption),))
-    rows = [(first(names), gap) for gap, names in assumptions(incident.topology).items()]
+    rows = [(summarize_names(names), gap) for gap, names in collect_assumptions(incident.topology).items()]
     table = listing("The diagram and the simulations use these values.", ("components", "assumption"), rows)
     yield Section("Assumptions about the cluster", table, folded=True)
 
@@ -187,7 +187,7 @@ def _clocks(summary: Summary) -> tuple[Block, ...]:
     )
 
 
-def _events(rows: Iterable[Row], summary: Summary, times: Times) -> tuple[Table, ...]:
+def _events(rows: Iterable[EvidenceRow], summary: Summary, times: Times) -> tuple[Table, ...]:
     start, end = period(summary, 60.0)
     found = bursts(
         row
@@ -204,11 +204,11 @@ def _events(rows: Iterable[Row], summary: Summary, times: Times) -> tuple[Table,
 def _files(summary: Summary) -> Iterator[Block]:
     unparsed = {one["path"]: one["not_understood"] for one in summary["files"]}
     if summary["silent"]:
-        yield Statement(f"No timestamped log records for {joined(summary['silent'])}.")
+        yield Statement(f"No timestamped log records for {join_names(summary['silent'])}.")
     yield from (Statement(f"Not read: {one['path']} {one['why']}.") for one in summary["unread"])
     for path, lines in summary["not_understood"].items():
         yield Statement(
-            f"{path}: {counted(unparsed[path], 'line')} unparsed", tuple(f"{path}:{n}" for n in lines)
+            f"{path}: {format_count(unparsed[path], 'line')} unparsed", tuple(f"{path}:{n}" for n in lines)
         )
     rows = [
         (

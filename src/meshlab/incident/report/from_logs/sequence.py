@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from meshlab.incident.detect.interface import UNKNOWN, Finding
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.episodes.consequences import SLACK_S
 from meshlab.incident.rank.scenario import modelled
 from meshlab.incident.record import Incident
 from meshlab.incident.report.from_logs.impact import Impact
 from meshlab.incident.report.from_logs.simulated import changed_since, episode_of, trigger
 from meshlab.incident.report.from_logs.summary import Summary, Times, brief
-from meshlab.incident.store.events import rfc3339
-from meshlab.model.units import duration
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.model.units import humanize_duration
 from meshlab.reporting.blocks import Section, Statement
 
 MOST = 3
@@ -26,7 +26,7 @@ def course(incident: Incident, known: Summary, hit: Sequence[Impact]) -> Section
     first = trigger(incident, known)
     incident = episode_of(incident, known)
     blocks = []
-    later: list[Finding] = []
+    later: list[IncidentFinding] = []
     if first is not None:
         cause = known["ranking"]["causes"][0]
         later = _followed(incident, first, cause)
@@ -41,21 +41,21 @@ def course(incident: Incident, known: Summary, hit: Sequence[Impact]) -> Section
     return Section("Sequence of events", (*blocks, *_recovery(hit, times), *_lessons(incident, later, hit)))
 
 
-def _followed(incident: Incident, first: Finding, cause: Summary) -> list[Finding]:
+def _followed(incident: Incident, first: IncidentFinding, cause: Summary) -> list[IncidentFinding]:
     """Gives the facts that the ranking takes to follow from a cause, in their order; of like ones the first."""
     links = {(one["kind"], "--".join(one["components"])) for one in cause["chain"][1:]}
-    found: dict[tuple[str, str], Finding] = {}
+    found: dict[tuple[str, str], IncidentFinding] = {}
     for one in incident.findings:
         if one != first and (one.kind, one.component) in links and one.start[1] >= first.start[0] - SLACK_S:
             found.setdefault((one.kind, one.component), one)
     return list(found.values())
 
 
-def _after(first: Finding, time: float) -> str:
-    return duration(round(abs(time - sum(first.start) / 2)))
+def _after(first: IncidentFinding, time: float) -> str:
+    return humanize_duration(round(abs(time - sum(first.start) / 2)))
 
 
-def _chain(first: Finding, later: Sequence[Finding]) -> Statement:
+def _chain(first: IncidentFinding, later: Sequence[IncidentFinding]) -> Statement:
     if not later:
         return Statement("Chain: no other finding follows from it.")
     shown = (first, *later[:MOST_LINKS])
@@ -65,9 +65,11 @@ def _chain(first: Finding, later: Sequence[Finding]) -> Statement:
     return Statement(said, tuple(dict.fromkeys(line for one in shown for line in one.proof[:1])))
 
 
-def _detection(incident: Incident, first: Finding) -> Statement:
+def _detection(incident: Incident, first: IncidentFinding) -> Statement:
     since = [
-        row for row in incident.rows if row.dated and first.start != UNKNOWN and row.t_hi >= first.start[0]
+        row
+        for row in incident.rows
+        if row.dated and first.start != UNKNOWN_TIME and row.t_hi >= first.start[0]
     ]
     if alert := next((row for row in since if row.keys.get("alert")), None):
         said = f"the first alert, {alert.keys['alert']}, fired {_after(first, alert.time)} later"
@@ -78,7 +80,7 @@ def _detection(incident: Incident, first: Finding) -> Statement:
     return Statement("Detection: the logs contain no alert or operator command.")
 
 
-def _response(incident: Incident, first: Finding) -> list[Statement]:
+def _response(incident: Incident, first: IncidentFinding) -> list[Statement]:
     return [
         Statement(
             f"Response: a change was made {_after(first, sum(one.start) / 2)} later: {one.text}.",
@@ -95,14 +97,16 @@ def _recovery(hit: Sequence[Impact], times: Times) -> list[Statement]:
             found.append(Statement(f"Recovery: none was logged for {one.service}.", one.proof[:1]))
         else:
             last = max(one.spells, key=lambda spell: spell.last)
-            at = times(rfc3339(sum(last.last) / 2))
+            at = times(format_rfc3339(sum(last.last) / 2))
             found.append(
                 Statement(f"Recovery: the last outage of {one.service} ended at {at}.", last.proof[-1:])
             )
     return found
 
 
-def _lessons(incident: Incident, later: Sequence[Finding], hit: Sequence[Impact]) -> Iterator[Statement]:
+def _lessons(
+    incident: Incident, later: Sequence[IncidentFinding], hit: Sequence[Impact]
+) -> Iterator[Statement]:
     """Yield what went well, what went badly and any near miss, where the logs show one."""
     if won := next((one for one in later if one.kind == "election" and one.end), None):
         yield Statement(f"What went well: {won.component} elected a new leader.", won.proof[:2])

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import UNKNOWN, Finding
-from meshlab.incident.detect.timeline import timeline
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
+from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.rank.scenario import (
     BEFORE_S,
     NO_DESIGN,
@@ -22,10 +22,10 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.from_logs.summary import Summary, in_scope, period, seconds, selected
-from meshlab.incident.store.topology import assumptions
+from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model import State, Timeline
-from meshlab.model.states import worse
-from meshlab.model.units import duration
+from meshlab.model.states import pick_worse_state
+from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.simulate import Prediction, simulate
 
@@ -73,7 +73,7 @@ class Simulated:
     def described(self) -> dict[str, str]:
         """What each simulation was, by what it is cited as."""
         how = f"{self.prediction.replicates} replicates, seed {self.prediction.seed}"
-        over = duration(self.staged.scenario.horizon)
+        over = humanize_duration(self.staged.scenario.horizon)
         return {
             REPLAY: f"The first cause, simulated for {over}: {self.faults}. {self.leaders} {how}.",
             OTHERWISE: f"The same faults ({self.faults}), simulated with and without each change. {how}.",
@@ -129,7 +129,7 @@ def worst_states(incident: Incident) -> dict[str, State]:
     states: dict[str, State] = {}
     for one in incident.findings:
         if one.state is not None and one.component in incident.topology:
-            states[one.component] = worse(states.get(one.component, one.state), one.state)
+            states[one.component] = pick_worse_state(states.get(one.component, one.state), one.state)
     return states
 
 
@@ -139,8 +139,10 @@ def replay(
     """Return the logged states of the selected episode, and the predicted ones on the same time axis."""
     start, end = period(summary)
     end = min(end, seconds(summary["to"]))
-    found = [one for one in episode_of(incident, summary).findings if one.start != UNKNOWN]
-    logged = timeline((), [replace(one, end=one.end or max(one.start, (end, end))) for one in found])
+    found = [one for one in episode_of(incident, summary).findings if one.start != UNKNOWN_TIME]
+    logged = build_observed_timeline(
+        (), [replace(one, end=one.end or max(one.start, (end, end))) for one in found]
+    )
     zero = max(start, seconds(summary["from"])) - BEFORE_S
     predicted = None
     if isinstance(simulation, Simulated):
@@ -149,7 +151,7 @@ def replay(
     return replace(logged, horizon=end + BEFORE_S - zero).clipped(end + BEFORE_S - zero), predicted
 
 
-def trigger(incident: Incident, known: Summary) -> Finding | None:
+def trigger(incident: Incident, known: Summary) -> IncidentFinding | None:
     """Return the finding of the first cause, if the evidence for it is strong enough."""
     likely = [
         one
@@ -159,9 +161,11 @@ def trigger(incident: Incident, known: Summary) -> Finding | None:
     return fact_of(incident, likely[0]) if likely else None
 
 
-def changed_since(incident: Incident, began: Finding) -> list[Finding]:
+def changed_since(incident: Incident, began: IncidentFinding) -> list[IncidentFinding]:
     """Gives the changes that surely came after something began."""
-    dated = (one for one in incident.findings if one.component == LANE and one.start != UNKNOWN)
+    dated = (
+        one for one in incident.findings if one.component == CHANGES_COMPONENT and one.start != UNKNOWN_TIME
+    )
     return [one for one in dated if one.start[0] > began.start[1] and set(one.proof).isdisjoint(began.proof)]
 
 
@@ -198,4 +202,6 @@ def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | 
     )
     responded = next((sum(one.start) / 2 - made.zero for one in changed_since(incident, made.finding)), None)
     tried = counterfactuals.evaluate(topology, scenario, parameters, seed=seed, responded=responded)
-    return Simulated(made, prediction, tried, () if designed(incident) else tuple(assumptions(topology)))
+    return Simulated(
+        made, prediction, tried, () if designed(incident) else tuple(collect_assumptions(topology))
+    )

@@ -10,11 +10,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.formatting import between, counted, first_clause, joined
-from meshlab.incident.store.events import rfc3339
-from meshlab.incident.store.rows import ALWAYS, Row
-from meshlab.model.units import duration
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import (
+    format_count,
+    format_duration_range,
+    get_first_clause,
+    join_names,
+)
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW, EvidenceRow
+from meshlab.model.units import humanize_duration
 
 Summary = Mapping[str, Any]
 
@@ -45,11 +50,13 @@ class Times:
         if finding["began"] is None:
             return ""
         error = seconds(finding["began"]) - seconds(finding["from"])
-        return self(finding["began"]) + (f" ±{duration(round(error))}" if 2 * error > _IMPRECISE_S else "")
+        return self(finding["began"]) + (
+            f" ±{humanize_duration(round(error))}" if 2 * error > _IMPRECISE_S else ""
+        )
 
-    def of(self, row: Row) -> str:
+    def of(self, row: EvidenceRow) -> str:
         """Return the time of a row, or an empty string if it has none."""
-        return self(rfc3339(row.time)) if row.dated else ""
+        return self(format_rfc3339(row.time)) if row.dated else ""
 
 
 def seconds(stamp: str | None) -> float:
@@ -66,15 +73,17 @@ def period(summary: Summary, margin: float = 0.0) -> tuple[float, float]:
     """Return the selected episode's range in Unix seconds. It is open-ended unless the episode is resolved."""
     episode = selected(summary)
     if not episode.get("from"):
-        return ALWAYS
+        return UNBOUNDED_WINDOW
     closed = episode["resolved"] and episode["to"]
-    return seconds(episode["from"]) - margin, seconds(episode["to"]) + margin if closed else ALWAYS[1]
+    return seconds(episode["from"]) - margin, seconds(episode["to"]) + margin if closed else UNBOUNDED_WINDOW[
+        1
+    ]
 
 
 def numbers(summary: Summary) -> dict[int, int]:
     """Map each finding's index to the number that users see: symptoms first, then changes."""
     found = summary["findings"]
-    order = sorted(range(len(found)), key=lambda index: found[index]["component"] == LANE)
+    order = sorted(range(len(found)), key=lambda index: found[index]["component"] == CHANGES_COMPONENT)
     return {index: number for number, index in enumerate(order, 1)}
 
 
@@ -112,14 +121,14 @@ def lasted(finding: Summary) -> str:
     if finding["ended"] is None:
         return "no end logged"
     length = seconds(finding["ended"]) - seconds(finding["began"])
-    return duration(round(length, 1)) if length >= 0.05 else ""
+    return humanize_duration(round(length, 1)) if length >= 0.05 else ""
 
 
 def covered(summary: Summary) -> str:
     """Return the period that the evidence covers."""
     if not summary["from"] or not summary["to"]:
         return "no usable timestamps"
-    length = duration(seconds(summary["to"]) - seconds(summary["from"]))
+    length = humanize_duration(seconds(summary["to"]) - seconds(summary["from"]))
     length += "; limited to the requested period" * bool(summary.get("cut"))
     return (
         f"{summary['from'][:10]} {summary['from'][11:19]} to {Times(summary)(summary['to'])} UTC ({length})"
@@ -130,8 +139,8 @@ def read(known: Summary) -> str:
     """Return the number of files and lines, and their formats."""
     files = known["files"]
     lines = sum(one["lines"] - one["blank"] for one in files)
-    formats = joined(sorted({name for one in files for name in one["formats"]}))
-    return f"{counted(len(files), 'file')}, {lines:,} line{'s' * (lines != 1)}" + (
+    formats = join_names(sorted({name for one in files for name in one["formats"]}))
+    return f"{format_count(len(files), 'file')}, {lines:,} line{'s' * (lines != 1)}" + (
         f" ({formats})" if formats else ""
     )
 
@@ -146,7 +155,9 @@ def clock_lines(clocks: Sequence[Summary], options: str = "--zone and --year") -
             yield f"{one['clock']} is {offset(one)}"
         for step in one["steps"]:
             by = sum(step["by_s"]) / 2 if None not in step["by_s"] else 0.0
-            amount = f" {'forward' if by > 0 else 'back'} by {duration(abs(round(by, 1)))}" if by else ""
+            amount = (
+                f" {'forward' if by > 0 else 'back'} by {humanize_duration(abs(round(by, 1)))}" if by else ""
+            )
             at = f" at {step['at'][:19].replace('T', ' ')}" if step["at"] else ""
             yield f"{one['clock']} was set{amount}{at}"
 
@@ -157,18 +168,18 @@ def offset(clock: Summary) -> str:
     if low is None or high is None:
         return "unknown"
     if low <= 0 <= high:
-        return f"accurate to {duration(max(-low, high))}"
+        return f"accurate to {humanize_duration(max(-low, high))}"
     direction = "behind" if low > 0 else "ahead of"
     least, most = sorted((abs(low), abs(high)))
     zone = round((least + most) / 2 / _ZONE_STEP_S) * _ZONE_STEP_S
     if zone and least - _MIN_OFFSET_S <= zone <= most + _MIN_OFFSET_S and most - least < 60:
-        return f"in local time, {duration(zone)} {direction} UTC"
-    return f"{between(least, most)} {direction.split()[0]}"
+        return f"in local time, {humanize_duration(zone)} {direction} UTC"
+    return f"{format_duration_range(least, most)} {direction.split()[0]}"
 
 
 def brief(text: str) -> str:
     """Return the first clause of a finding's text, without parentheses."""
-    return first_clause(re.sub(r" \([^()]*\)", "", text))
+    return get_first_clause(re.sub(r" \([^()]*\)", "", text))
 
 
 def cause_line(cause: Summary, *, first: bool = False) -> str:

@@ -7,9 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from meshlab.model.errors import MeshlabError
-from meshlab.review.versions.compatibility import numbers, span, spans, written
+from meshlab.review.versions.compatibility import (
+    find_compatibility_range,
+    format_version,
+    load_compatibility_ranges,
+    parse_version,
+)
 
-Number = tuple[int, int]
+MinorVersion = tuple[int, int]
 
 
 class UnknownTalos(MeshlabError, ValueError):
@@ -17,7 +22,7 @@ class UnknownTalos(MeshlabError, ValueError):
 
 
 @dataclass(frozen=True)
-class Minor:
+class TalosMinor:
     """The capabilities of one Talos minor version.
 
     Attributes
@@ -38,24 +43,24 @@ class Minor:
         gRPC services that were added later.
     """
 
-    number: Number
+    number: MinorVersion
     mesh_document: bool = True
-    own_maintenance_api: bool = False
-    lacking_documents: frozenset[str] = frozenset()
-    lacking_keys: frozenset[str] = frozenset()
-    listed_arguments: bool = True
-    lacking_services: frozenset[str] = frozenset()
+    separate_maintenance_api: bool = False
+    unsupported_documents: frozenset[str] = frozenset()
+    unsupported_keys: frozenset[str] = frozenset()
+    allows_list_arguments: bool = True
+    unsupported_services: frozenset[str] = frozenset()
 
 
-POLICIES = "cluster.network.cni.flannel.kubeNetworkPoliciesEnabled"
-MINORS: Mapping[Number, Minor] = {
+NETWORK_POLICIES_KEY = "cluster.network.cni.flannel.kubeNetworkPoliciesEnabled"
+MINORS: Mapping[MinorVersion, TalosMinor] = {
     minor.number: minor
     for minor in (
-        Minor(
+        TalosMinor(
             (1, 12),
             mesh_document=False,
-            own_maintenance_api=True,
-            lacking_documents=frozenset(
+            separate_maintenance_api=True,
+            unsupported_documents=frozenset(
                 {
                     "BlackholeRouteConfig",
                     "EnvironmentConfig",
@@ -67,64 +72,68 @@ MINORS: Mapping[Number, Minor] = {
                     "VRFConfig",
                 }
             ),
-            lacking_keys=frozenset(
+            unsupported_keys=frozenset(
                 {
-                    POLICIES,
+                    NETWORK_POLICIES_KEY,
                     "UserVolumeConfig.mount",
                     "VolumeConfig.mount",
                 }
             ),
-            listed_arguments=False,
-            lacking_services=frozenset(
+            allows_list_arguments=False,
+            unsupported_services=frozenset(
                 {"machine.DebugService", "machine.ImageService", "machine.LifecycleService"}
             ),
         ),
-        Minor((1, 13)),
+        TalosMinor((1, 13)),
     )
 }
 
-LATER = (
+NEWER_VERSION_REASON = (
     "since 1.14 the installer comes from Image Factory and no longer from ghcr.io, the configuration has documents of"
     " its own for Kubernetes, discovery and installation, and etcd is 3.7"
 )
 """Source: v1.14.0-rc.1 hack/release.toml."""
 
 
-def mismatch(talos: str, kubernetes: str) -> str:
+def explain_version_mismatch(talos: str, kubernetes: str) -> str:
     """Return a message if `data/versions.csv` lists the two versions as incompatible, or an empty string.
 
     Talos rejects such a config at runtime (v1.12.6 and v1.13.9 v1alpha1_validation.go, RuntimeValidate), but
     `talosctl validate` accepts it.
     """
-    for row in spans():
-        applies = (row.what, row.needs, row.version) == ("talos", "kubernetes", numbers(talos)[:2])
-        if applies and not row.has(numbers(kubernetes)[:2]):
-            supported_range = f"{written(row.lowest)} to {written(row.highest)}"
+    for row in load_compatibility_ranges():
+        applies = (row.subject, row.dependency, row.version) == (
+            "talos",
+            "kubernetes",
+            parse_version(talos)[:2],
+        )
+        if applies and not row.includes(parse_version(kubernetes)[:2]):
+            supported_range = f"{format_version(row.lowest)} to {format_version(row.highest)}"
             return f"Talos {talos} runs Kubernetes {supported_range}, and not {kubernetes}"
     return ""
 
 
-def unmanaged(software: str, version: str) -> str:
+def explain_unmanaged_version(software: str, version: str) -> str:
     """Explain why `apply` cannot manage a version of ``talos`` or ``kubernetes``; empty if it can."""
-    supported = span("meshlab", software)
+    supported = find_compatibility_range("meshlab", software)
     assert supported is not None
-    if supported.has(numbers(version)[:2]):
+    if supported.includes(parse_version(version)[:2]):
         return ""
     name = software.capitalize()
     return (
-        f"meshlab manages {name} {written(supported.lowest)} to {written(supported.highest)}. On {name} {version},"
+        f"meshlab manages {name} {format_version(supported.lowest)} to {format_version(supported.highest)}. On {name} {version},"
         " `meshlab apply` could no longer replace a machine or unseal Vault"
     )
 
 
-def minor(version: str) -> Minor:
+def get_minor(version: str) -> TalosMinor:
     """Return the capabilities of a version such as ``v1.13.9``. Raise `UnknownTalos` if it is unsupported."""
     match = re.match(r"v?(\d+)\.(\d+)(?:\.|$)", version)
     number = (int(match[1]), int(match[2])) if match else (0, 0)
     if number in MINORS:
         return MINORS[number]
     supported = " and ".join(f"{major}.{minor_number}" for major, minor_number in sorted(MINORS))
-    reason = f": {LATER}" if number > max(MINORS) else ""
+    reason = f": {NEWER_VERSION_REASON}" if number > max(MINORS) else ""
     raise UnknownTalos(
         f"Talos {version or '(no version)'} cannot be brought up{reason}."
         f" meshlab writes configurations for Talos {supported};"

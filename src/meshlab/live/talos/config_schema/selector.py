@@ -33,160 +33,160 @@ UNITS = frozenset(["KB", "MB", "GB", "TB", "PB", "EB", "KiB", "MiB", "GiB", "TiB
 METHODS = frozenset({"startsWith", "endsWith", "contains", "matches"})
 COMPARISONS = frozenset({"==", "!=", "<", "<=", ">", ">="})
 
-_TOKEN = re.compile(
+_TOKEN_PATTERN = re.compile(
     r"""\s*(?:(?P<text>"[^"\\\n]*"|'[^'\\\n]*')|(?P<number>\d+u?)|(?P<name>[A-Za-z_]\w*)"""
     r"""|(?P<sign>&&|\|\||[=!<>]=|[-!<>()\[\],.*+/%]))"""
 )
 
 
-class _Wrong(Exception):
+class _SelectorError(Exception):
     """The expression is invalid or unsupported."""
 
 
-def problem(expression: str) -> str:
+def check_selector(expression: str) -> str:
     """Return an error message for an invalid selector, or an empty string.
 
     Examples
     --------
-    >>> problem('disk.transport == "nvme" && !system_disk')
+    >>> check_selector('disk.transport == "nvme" && !system_disk')
     ''
-    >>> problem("disk.size")
+    >>> check_selector("disk.size")
     'is a uint, not true or false'
     """
     try:
-        kind = _Reader(_tokens(expression)).whole()
-    except (_Wrong, RecursionError) as error:
+        kind = _SelectorParser(_tokenize(expression)).parse()
+    except (_SelectorError, RecursionError) as error:
         return str(error) or "is too deep"
     return "" if kind == "bool" else f"is a {kind}, not true or false"
 
 
-def _tokens(text: str) -> list[tuple[str, str]]:
+def _tokenize(text: str) -> list[tuple[str, str]]:
     tokens = []
     position = 0
     text = text.rstrip()
     while position < len(text):
-        match = _TOKEN.match(text, position)
+        match = _TOKEN_PATTERN.match(text, position)
         if match is None:
-            raise _Wrong(f"cannot be read at {text[position : position + 20]!r}")
+            raise _SelectorError(f"cannot be read at {text[position : position + 20]!r}")
         tokens.append((str(match.lastgroup), match[str(match.lastgroup)]))
         position = match.end()
     return tokens
 
 
-class _Reader:
+class _SelectorParser:
     """A recursive-descent parser whose methods return the CEL type of the expression they consume."""
 
     def __init__(self, tokens: list[tuple[str, str]]) -> None:
         self._tokens = [*tokens, ("end", "its end")]
-        self._at = 0
+        self._position = 0
 
-    def whole(self) -> str:
-        kind = self._joined("||")
+    def parse(self) -> str:
+        kind = self._parse_logical("||")
         if self._next[0] != "end":
-            raise _Wrong(f"has {self._next[1]!r} where an operator should be")
+            raise _SelectorError(f"has {self._next[1]!r} where an operator should be")
         return kind
 
     @property
     def _next(self) -> tuple[str, str]:
-        return self._tokens[self._at]
+        return self._tokens[self._position]
 
-    def _take(self, *signs: str) -> str:
+    def _accept(self, *operators: str) -> str:
         """Consume and return the next token if it is among `operators`. Otherwise return an empty string."""
-        if self._next[1] in signs and self._next[0] in ("sign", "name"):
-            self._at += 1
-            return self._tokens[self._at - 1][1]
+        if self._next[1] in operators and self._next[0] in ("sign", "name"):
+            self._position += 1
+            return self._tokens[self._position - 1][1]
         return ""
 
-    def _need(self, sign: str) -> None:
-        if not self._take(sign):
-            raise _Wrong(f"has {self._next[1]!r} where {sign!r} should be")
+    def _expect(self, operator: str) -> None:
+        if not self._accept(operator):
+            raise _SelectorError(f"has {self._next[1]!r} where {operator!r} should be")
 
-    def _joined(self, sign: str) -> str:
+    def _parse_logical(self, operator: str) -> str:
         def parse_operand() -> str:
-            return self._joined("&&") if sign == "||" else self._compared()
+            return self._parse_logical("&&") if operator == "||" else self._parse_comparison()
 
         kind = parse_operand()
-        while self._take(sign):
+        while self._accept(operator):
             if (kind, parse_operand()) != ("bool", "bool"):
-                raise _Wrong(f"applies {sign} to a non-boolean")
+                raise _SelectorError(f"applies {operator} to a non-boolean")
         return kind
 
-    def _compared(self) -> str:
-        left = self._calculated()
-        if operator := self._take(*COMPARISONS):
-            right = self._calculated()
+    def _parse_comparison(self) -> str:
+        left = self._parse_arithmetic()
+        if operator := self._accept(*COMPARISONS):
+            right = self._parse_arithmetic()
             if left != right:
-                raise _Wrong(f"compares a {left} with a {right} ({operator})")
+                raise _SelectorError(f"compares a {left} with a {right} ({operator})")
             return "bool"
-        if self._take("in"):
-            if self._calculated() != "list":
-                raise _Wrong("applies `in` to a non-list")
+        if self._accept("in"):
+            if self._parse_arithmetic() != "list":
+                raise _SelectorError("applies `in` to a non-list")
             return "bool"
         return left
 
-    def _calculated(self) -> str:
-        kind = self._single()
-        while operator := self._take("*", "+", "-", "/", "%"):
-            other = self._single()
+    def _parse_arithmetic(self) -> str:
+        kind = self._parse_primary()
+        while operator := self._accept("*", "+", "-", "/", "%"):
+            other = self._parse_primary()
             if kind != other or kind == "bool" or (kind in ("string", "list") and operator != "+"):
-                raise _Wrong(f"has a {kind} {operator} a {other}")
+                raise _SelectorError(f"has a {kind} {operator} a {other}")
         return kind
 
-    def _single(self) -> str:
-        if self._take("!"):
-            if self._single() != "bool":
-                raise _Wrong("negates a non-boolean")
+    def _parse_primary(self) -> str:
+        if self._accept("!"):
+            if self._parse_primary() != "bool":
+                raise _SelectorError("negates a non-boolean")
             return "bool"
-        if self._take("("):
-            kind = self._joined("||")
-            self._need(")")
-            return self._of(kind)
-        if self._take("["):
-            while not self._take("]"):
-                self._joined("||")
-                self._take(",")
+        if self._accept("("):
+            kind = self._parse_logical("||")
+            self._expect(")")
+            return self._parse_method_calls(kind)
+        if self._accept("["):
+            while not self._accept("]"):
+                self._parse_logical("||")
+                self._accept(",")
             return "list"
         token_type, text = self._next
-        self._at += token_type != "end"
+        self._position += token_type != "end"
         if token_type == "text":
-            return self._of("string")
+            return self._parse_method_calls("string")
         if token_type == "number":
             return "uint" if text.endswith("u") else "int"
         if token_type == "name":
-            return self._named(text)
-        raise _Wrong(f"has {text!r} where a value should be")
+            return self._parse_identifier(text)
+        raise _SelectorError(f"has {text!r} where a value should be")
 
-    def _named(self, name: str) -> str:
+    def _parse_identifier(self, name: str) -> str:
         if name in ("system_disk", "true", "false"):
             return "bool"
         if name in UNITS:
             return "uint"
         if name == "glob":
-            self._arguments(2)
+            self._parse_arguments(2)
             return "bool"
         if name != "disk":
-            raise _Wrong(f"uses unknown name {name!r}")
-        self._need(".")
+            raise _SelectorError(f"uses unknown name {name!r}")
+        self._expect(".")
         field = self._next[1]
         if field not in FIELDS:
-            raise _Wrong(f"uses unknown field disk.{field}")
-        self._at += 1
-        return self._of(FIELDS[field])
+            raise _SelectorError(f"uses unknown field disk.{field}")
+        self._position += 1
+        return self._parse_method_calls(FIELDS[field])
 
-    def _of(self, kind: str) -> str:
+    def _parse_method_calls(self, kind: str) -> str:
         """Consume any method calls on a value of type `kind` and return the result type."""
-        while self._take("."):
-            if kind != "string" or not self._take(*METHODS):
-                raise _Wrong(f"calls {self._next[1]!r} on a {kind}")
-            self._arguments(1)
+        while self._accept("."):
+            if kind != "string" or not self._accept(*METHODS):
+                raise _SelectorError(f"calls {self._next[1]!r} on a {kind}")
+            self._parse_arguments(1)
             kind = "bool"
         return kind
 
-    def _arguments(self, count: int) -> None:
-        self._need("(")
+    def _parse_arguments(self, count: int) -> None:
+        self._expect("(")
         for number in range(count):
             if number:
-                self._need(",")
-            if self._joined("||") != "string":
-                raise _Wrong("passes a non-string argument to a function")
-        self._need(")")
+                self._expect(",")
+            if self._parse_logical("||") != "string":
+                raise _SelectorError("passes a non-string argument to a function")
+        self._expect(")")

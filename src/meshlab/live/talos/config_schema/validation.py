@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema import keys, values
-from meshlab.live.talos.config_schema.minors import Minor, minor, mismatch
+from meshlab.live.talos.config_schema.minors import TalosMinor, explain_version_mismatch, get_minor
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.settings import TALOS_VERSION
 from meshlab.model.errors import MeshlabError
@@ -27,8 +27,13 @@ KNOWN_ROLES = {
     "os:image:verifier",
     "os:impersonator",
 }
-_OF_KUBERNETES = ("machine.kubelet", "cluster.apiServer", "cluster.controllerManager", "cluster.scheduler")
-_WITH_ARGUMENTS = (*_OF_KUBERNETES, "cluster.proxy", "cluster.etcd")
+_KUBERNETES_COMPONENTS = (
+    "machine.kubelet",
+    "cluster.apiServer",
+    "cluster.controllerManager",
+    "cluster.scheduler",
+)
+_COMPONENTS_WITH_EXTRA_ARGS = (*_KUBERNETES_COMPONENTS, "cluster.proxy", "cluster.etcd")
 
 
 class ConfigError(MeshlabError, ValueError):
@@ -59,17 +64,21 @@ def validate(text: str | Secret[str], *, mode: Mode = "metal", version: str = TA
     except ValueError as error:
         raise ConfigError([str(error)]) from None
     documents = [document for document in loaded if document is not None]
-    problems = list(_shape(documents, minor(version).lacking_documents))
+    problems = list(_check_structure(documents, get_minor(version).unsupported_documents))
     if problems:
         raise ConfigError(problems)
     view = ConfigView(documents)
-    problems = [*_of_later_minors(view, minor(version)), *_images(view, version), *_rules(view, mode)]
+    problems = [
+        *_check_version_features(view, get_minor(version)),
+        *_check_images(view, version),
+        *_check_semantics(view, mode),
+    ]
     if problems:
         raise ConfigError(problems)
     return view
 
 
-def _shape(documents: list[Any], lacking: Set[str]) -> Iterator[str]:
+def _check_structure(documents: list[Any], unsupported: Set[str]) -> Iterator[str]:
     seen: set[tuple[str, str, str]] = set()
     for number, document in enumerate(documents, 1):
         if not isinstance(document, Mapping):
@@ -79,14 +88,14 @@ def _shape(documents: list[Any], lacking: Set[str]) -> Iterator[str]:
         kind = str(document.get("kind") or "")
         if document.get("version") == "v1alpha1" and not kind:
             identity = ("v1alpha1", "", "")
-            yield from _unknown_keys(document, keys.V1ALPHA1, "")
-            yield from values.problems(document, "")
+            yield from _check_keys(document, keys.V1ALPHA1, "")
+            yield from values.check_values(document, "")
         elif not kind or not version:
             yield f"document {number}: has neither `version: v1alpha1` nor `apiVersion` and `kind`"
             continue
         else:
             identity = (version, kind, str(document.get("name") or ""))
-            yield from _kind(document, version, kind, lacking)
+            yield from _check_document(document, version, kind, unsupported)
         if identity in seen:
             yield f"document {number}: a second {' '.join(part for part in identity if part)}"
         seen.add(identity)
@@ -94,18 +103,20 @@ def _shape(documents: list[Any], lacking: Set[str]) -> Iterator[str]:
         yield "no v1alpha1 document (`version: v1alpha1`)"
 
 
-def _kind(document: Mapping[str, Any], version: str, kind: str, lacking: Set[str]) -> Iterator[str]:
-    known = (keys.KINDS.keys() | keys.OTHER_KINDS) - lacking
+def _check_document(
+    document: Mapping[str, Any], version: str, kind: str, unsupported: Set[str]
+) -> Iterator[str]:
+    known = (keys.KINDS.keys() | keys.OTHER_KINDS) - unsupported
     if version != "v1alpha1" or kind not in known:
         yield f"{kind!r} {version!r}: not registered{_suggestion(kind, sorted(known))}"
         return
     table = keys.KINDS.get(kind)
     if table is not None:
-        yield from _unknown_keys(document, {"apiVersion": None, "kind": None} | table, kind)
-    yield from values.problems(document, kind)
+        yield from _check_keys(document, {"apiVersion": None, "kind": None} | table, kind)
+    yield from values.check_values(document, kind)
 
 
-def _unknown_keys(value: Any, table: Any, path: str) -> Iterator[str]:
+def _check_keys(value: Any, table: Any, path: str) -> Iterator[str]:
     if table is None or value is None:
         return
     if isinstance(table, list):
@@ -113,7 +124,7 @@ def _unknown_keys(value: Any, table: Any, path: str) -> Iterator[str]:
             yield f"{path}: a list is expected"
             return
         for index, element in enumerate(value):
-            yield from _unknown_keys(element, table[0], f"{path}[{index}]")
+            yield from _check_keys(element, table[0], f"{path}[{index}]")
         return
     if not isinstance(value, Mapping):
         yield f"{path}: a mapping is expected"
@@ -123,28 +134,28 @@ def _unknown_keys(value: Any, table: Any, path: str) -> Iterator[str]:
         if key not in table:
             yield f"unknown key {key_path}{_suggestion(str(key), table)}"
         else:
-            yield from _unknown_keys(child, table[key], key_path)
+            yield from _check_keys(child, table[key], key_path)
 
 
-def _of_later_minors(view: ConfigView, own: Minor) -> Iterator[str]:
-    talos = "Talos {}.{}".format(*own.number)
-    for path in sorted(own.lacking_keys):
+def _check_version_features(view: ConfigView, release: TalosMinor) -> Iterator[str]:
+    talos = "Talos {}.{}".format(*release.number)
+    for path in sorted(release.unsupported_keys):
         kind, _, key = path.partition(".")
         if view.at(path) is not None or any(key in document for document in view.documents_of(kind)):
             yield f"unknown key {path} (it came after {talos})"
-    if not own.listed_arguments:
-        for component in _WITH_ARGUMENTS:
+    if not release.allows_list_arguments:
+        for component in _COMPONENTS_WITH_EXTRA_ARGS:
             arguments = view.at(f"{component}.extraArgs")
             for name, value in arguments.items() if isinstance(arguments, Mapping) else ():
                 if isinstance(value, list):
                     yield f"{component}.extraArgs.{name}: {talos} takes one value, not a list"
 
 
-def _images(view: ConfigView, talos: str) -> Iterator[str]:
-    for component in _OF_KUBERNETES if view.role == "controlplane" else _OF_KUBERNETES[:1]:
+def _check_images(view: ConfigView, talos: str) -> Iterator[str]:
+    for component in _KUBERNETES_COMPONENTS if view.role == "controlplane" else _KUBERNETES_COMPONENTS[:1]:
         image = str(view.at(f"{component}.image") or "").partition("@")[0]
         tag = image.rpartition("/")[2].partition(":")[2]
-        if tag and (reason := mismatch(talos, tag)):
+        if tag and (reason := explain_version_mismatch(talos, tag)):
             yield f"{component}.image: {reason}"
 
 
@@ -153,18 +164,18 @@ def _suggestion(word: str, known: Iterable[str]) -> str:
     return f" (did you mean {close[0]}?)" if close else ""
 
 
-def _rules(view: ConfigView, mode: Mode) -> Iterator[str]:
+def _check_semantics(view: ConfigView, mode: Mode) -> Iterator[str]:
     if view.main.get("persist") is False:
         yield "persist: must not be false"
     if view.role not in ("controlplane", "worker"):
         yield f"machine.type: {view.role!r} is neither controlplane nor worker"
-    yield from _machine_rules(view, mode)
-    yield from _cluster_rules(view)
-    yield from _role_rules(view)
-    yield from _document_rules(view)
+    yield from _check_machine(view, mode)
+    yield from _check_cluster(view)
+    yield from _check_role(view)
+    yield from _check_extra_documents(view)
 
 
-def _machine_rules(view: ConfigView, mode: Mode) -> Iterator[str]:
+def _check_machine(view: ConfigView, mode: Mode) -> Iterator[str]:
     if not view.at("machine.token"):
         yield "machine.token: is missing"
     if not view.at("machine.ca.crt"):
@@ -182,7 +193,7 @@ def _machine_rules(view: ConfigView, mode: Mode) -> Iterator[str]:
             yield f"machine.nodeLabels: {label} is refused by the API server (NodeRestriction)"
 
 
-def _cluster_rules(view: ConfigView) -> Iterator[str]:
+def _check_cluster(view: ConfigView) -> Iterator[str]:
     endpoint = view.at("cluster.controlPlane.endpoint")
     if not isinstance(endpoint, str) or not urlsplit(endpoint).hostname:
         yield "cluster.controlPlane.endpoint: is not a URL with a host"
@@ -203,7 +214,7 @@ def _cluster_rules(view: ConfigView) -> Iterator[str]:
             yield "cluster.discovery.registries.service.endpoint: the URL must have no path"
 
 
-def _role_rules(view: ConfigView) -> Iterator[str]:
+def _check_role(view: ConfigView) -> Iterator[str]:
     if view.role == "controlplane":
         for key in ("machine.ca.key", "cluster.ca.key", "cluster.etcd.ca.key", "cluster.serviceAccount.key"):
             if not view.at(key):
@@ -220,7 +231,7 @@ def _role_rules(view: ConfigView) -> Iterator[str]:
             yield f"machine.features.kubernetesTalosAPIAccess.allowedRoles: unknown role {role}"
 
 
-def _document_rules(view: ConfigView) -> Iterator[str]:
+def _check_extra_documents(view: ConfigView) -> Iterator[str]:
     kubespan = view.kubespan
     if view.document("KubeSpanConfig") and view.at("machine.network.kubespan"):
         yield "KubeSpanConfig: machine.network.kubespan is there too; keep one of them"
@@ -239,13 +250,13 @@ def _document_rules(view: ConfigView) -> Iterator[str]:
     if hostname.get("hostname") and view.at("machine.network.hostname"):
         yield "HostnameConfig: machine.network.hostname is there too; keep one of them"
     for volume in view.documents_of("UserVolumeConfig"):
-        yield from _volume_rules(volume)
+        yield from _check_user_volume(volume)
     for volume in view.documents_of("VolumeConfig"):
         if volume.get("name") not in ("STATE", "EPHEMERAL", "IMAGECACHE"):
             yield f"VolumeConfig {volume.get('name')!r}: the name must be STATE, EPHEMERAL or IMAGECACHE"
 
 
-def _volume_rules(volume: Mapping[str, Any]) -> Iterator[str]:
+def _check_user_volume(volume: Mapping[str, Any]) -> Iterator[str]:
     name = str(volume.get("name") or "")
     if not re.fullmatch(r"[A-Za-z0-9-]{1,34}", name):
         yield f"UserVolumeConfig {name!r}: the name must be 1-34 letters, digits and dashes"
@@ -261,8 +272,8 @@ def _volume_rules(volume: Mapping[str, Any]) -> Iterator[str]:
         yield f"UserVolumeConfig {name}: provisioning.diskSelector.match is missing"
     elif kind == "partition" and not (provisioning.get("minSize") or provisioning.get("maxSize")):
         yield f"UserVolumeConfig {name}: provisioning needs minSize or maxSize"
-    min_bytes = values.bytes_of(provisioning.get("minSize"))
-    max_bytes = values.bytes_of(provisioning.get("maxSize"), float("inf"))
+    min_bytes = values.parse_size_bytes(provisioning.get("minSize"))
+    max_bytes = values.parse_size_bytes(provisioning.get("maxSize"), float("inf"))
     if min_bytes > max_bytes:
         yield f"UserVolumeConfig {name}: minSize is greater than maxSize"
     if (volume.get("filesystem") or {}).get("type", "xfs") not in ("xfs", "ext4"):

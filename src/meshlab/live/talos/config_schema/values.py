@@ -11,13 +11,13 @@ from typing import Any
 from meshlab.live.talos.config_schema import selector
 from meshlab.model import units
 
-Check = Callable[[Any], str]
+ValueCheck = Callable[[Any], str]
 """Returns an error message, or an empty string for a valid value. It never quotes a possible secret."""
 
 _DOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
 _NAME = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
-TAINTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-OF_TALOS = frozenset(
+TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+RESERVED_KUBELET_KEYS = frozenset(
     (
         "apiVersion",
         "authentication",
@@ -37,12 +37,12 @@ OF_TALOS = frozenset(
 """Settings of the kubelet that a configuration may not change."""
 
 
-def boolean(value: Any) -> str:
+def check_boolean(value: Any) -> str:
     """Require an unquoted true or false."""
     return "" if isinstance(value, bool) else "is neither true nor false"
 
 
-def texts(value: Any) -> str:
+def check_string_map(value: Any) -> str:
     """Require a mapping of scalars, which Talos reads as strings."""
     if not isinstance(value, Mapping):
         return "is no map"
@@ -50,37 +50,39 @@ def texts(value: Any) -> str:
     return f"{invalid_keys[0]} has no text" if invalid_keys else ""
 
 
-def _qualified(name: str) -> str:
+def _check_qualified_name(name: str) -> str:
     prefix, slash, rest = name.rpartition("/")
     if slash and (len(prefix) > 253 or not re.fullmatch(_DOMAIN, prefix)):
         return f"the prefix of {name!r} is no domain"
     return "" if len(rest) <= 63 and re.fullmatch(_NAME, rest) else f"the name {name!r} is invalid"
 
 
-def names(value: Any) -> str:
+def check_annotations(value: Any) -> str:
     """Require keys that are Kubernetes qualified names."""
-    return texts(value) or next((error for key in value if (error := _qualified(str(key)))), "")
+    return check_string_map(value) or next(
+        (error for key in value if (error := _check_qualified_name(str(key)))), ""
+    )
 
 
-def labels(value: Any) -> str:
+def check_labels(value: Any) -> str:
     """Require valid Kubernetes label keys and values."""
-    error = names(value)
+    error = check_annotations(value)
     for text in () if error else value.values():
         if len(str(text)) > 63 or not re.fullmatch(f"({_NAME})?", str(text)):
             return f"the value {str(text)[:80]!r} is invalid"
     return error
 
 
-def taints(value: Any) -> str:
+def check_taints(value: Any) -> str:
     """Require values of the form ``value:Effect`` or ``Effect``."""
-    error = names(value)
+    error = check_annotations(value)
     for text in () if error else value.values():
-        if str(text).rpartition(":")[2] not in TAINTS:
-            return f"{text!r} has none of the effects {', '.join(TAINTS)}"
+        if str(text).rpartition(":")[2] not in TAINT_EFFECTS:
+            return f"{text!r} has none of the effects {', '.join(TAINT_EFFECTS)}"
     return error
 
 
-def subnets(value: Any) -> str:
+def check_subnets(value: Any) -> str:
     """Require CIDRs or addresses, optionally negated with ``!``."""
     for entry in value if isinstance(value, list) else ["no list"]:
         try:
@@ -90,12 +92,14 @@ def subnets(value: Any) -> str:
     return ""
 
 
-def duration(value: Any) -> str:
+def check_duration(value: Any) -> str:
     """Require a Go duration such as ``2m30s``."""
-    return "" if units.go_duration(str(value)) is not None else f"{value!r} is no duration such as 2m30s"
+    return (
+        "" if units.parse_go_duration(str(value)) is not None else f"{value!r} is no duration such as 2m30s"
+    )
 
 
-def encoded(value: Any) -> str:
+def check_base64(value: Any) -> str:
     """Require base64, as used for certificates and keys."""
     try:
         base64.b64decode(str(value), validate=True)
@@ -104,28 +108,28 @@ def encoded(value: Any) -> str:
     return ""
 
 
-def domain(value: Any) -> str:
+def check_domain(value: Any) -> str:
     """Require a DNS name."""
     return "" if re.fullmatch(_DOMAIN, str(value).lower()) else f"{value!r} is no DNS name"
 
 
-def of_the_kubelet(value: Any) -> str:
+def check_kubelet_config(value: Any) -> str:
     """Reject kubelet settings that Talos reserves."""
-    reserved = sorted(OF_TALOS & value.keys()) if isinstance(value, Mapping) else ["no map"]
+    reserved = sorted(RESERVED_KUBELET_KEYS & value.keys()) if isinstance(value, Mapping) else ["no map"]
     return f"{reserved[0]} can't be overridden" if reserved else ""
 
 
-def manifests(value: Any) -> str:
+def check_manifests(value: Any) -> str:
     """Require manifests with unique names."""
-    if value and plugins(value):
-        return plugins(value)
+    if value and check_mapping_list(value):
+        return check_mapping_list(value)
     names = [entry.get("name") for entry in value or []]
     if not all(names):
         return "a manifest has no name"
     return "two manifests have one name" if len(set(names)) < len(names) else ""
 
 
-def plugins(value: Any) -> str:
+def check_mapping_list(value: Any) -> str:
     """Require a list of mappings."""
     return (
         ""
@@ -134,31 +138,31 @@ def plugins(value: Any) -> str:
     )
 
 
-def size(value: Any) -> str:
+def check_size(value: Any) -> str:
     """Require a byte size or a percentage of the disk."""
     if re.fullmatch(r"\d+(\.\d+)?%", str(value)):
         return ""
     try:
-        return "" if bytes_of(value) >= 0 else "is below nothing"
+        return "" if parse_size_bytes(value) >= 0 else "is below nothing"
     except ValueError:
         return f"{value!r} is no size such as 100GiB"
 
 
-def bytes_of(value: Any, otherwise: float = 0.0) -> float:
+def parse_size_bytes(value: Any, default: float = 0.0) -> float:
     """Parse a size. Return `default` if it is unset or a percentage."""
     text = str(value or "")
     if not text or text.endswith("%"):
-        return otherwise
-    return float(text) if text.isdigit() else units.parse(text, "size")
+        return default
+    return float(text) if text.isdigit() else units.parse_with_unit(text, "size")
 
 
-def disks(value: Any) -> str:
+def check_disk_selector(value: Any) -> str:
     """Require a valid CEL disk selector."""
-    error = selector.problem(str(value))
+    error = selector.check_selector(str(value))
     return f"{value!r} {error}" if error else ""
 
 
-def ports(value: Any) -> str:
+def check_ports(value: Any) -> str:
     """Require ports or port ranges."""
     for entry in value if isinstance(value, list) else [value]:
         low, _, high = str(entry).partition("-")
@@ -167,34 +171,34 @@ def ports(value: Any) -> str:
     return ""
 
 
-def endpoints(value: Any) -> str:
+def check_endpoints(value: Any) -> str:
     """Require ``address:port`` pairs."""
     for entry in value if isinstance(value, list) else [value]:
         address, colon, port = str(entry).rpartition(":")
-        if not colon or subnets([address.strip("[]")]) or ports([port]):
+        if not colon or check_subnets([address.strip("[]")]) or check_ports([port]):
             return f"{entry!r} is no address with a port"
     return ""
 
 
-def sources(value: Any) -> str:
+def check_ingress_rules(value: Any) -> str:
     """Require a valid source subnet in each rule."""
     for rule in value if isinstance(value, list) else []:
-        if isinstance(rule, Mapping) and (error := subnets([rule.get("subnet")])):
+        if isinstance(rule, Mapping) and (error := check_subnets([rule.get("subnet")])):
             return error
     return ""
 
 
-def one_of(*words: str) -> Check:
+def one_of(*choices: str) -> ValueCheck:
     """Return a validator that accepts only `choices`."""
-    return lambda value: "" if value in words else f"{value!r} is none of {', '.join(words)}"
+    return lambda value: "" if value in choices else f"{value!r} is none of {', '.join(choices)}"
 
 
-def given(value: Any) -> str:
+def check_not_empty(value: Any) -> str:
     """Require a non-empty value."""
     return "" if value else "is empty"
 
 
-MAIN: Mapping[str, Check] = {
+V1ALPHA1_CHECKS: Mapping[str, ValueCheck] = {
     **dict.fromkeys(
         (
             "debug",
@@ -219,9 +223,9 @@ MAIN: Mapping[str, Check] = {
             "machine.network.kubespan.enabled",
             "machine.time.disabled",
         ),
-        boolean,
+        check_boolean,
     ),
-    **dict.fromkeys(("machine.env", "machine.sysctls", "machine.sysfs"), texts),
+    **dict.fromkeys(("machine.env", "machine.sysctls", "machine.sysfs"), check_string_map),
     **dict.fromkeys(
         (
             "cluster.etcd.advertisedSubnets",
@@ -230,54 +234,54 @@ MAIN: Mapping[str, Check] = {
             "cluster.network.serviceSubnets",
             "machine.kubelet.nodeIP.validSubnets",
         ),
-        subnets,
+        check_subnets,
     ),
     **{
-        f"{place}.{part}": encoded
+        f"{place}.{part}": check_base64
         for place in ("machine.ca", "cluster.ca", "cluster.aggregatorCA", "cluster.etcd.ca")
         for part in ("crt", "key")
     },
-    "cluster.serviceAccount.key": encoded,
-    "cluster.apiServer.admissionControl": plugins,
-    "cluster.inlineManifests": manifests,
-    "cluster.network.dnsDomain": domain,
-    "machine.kubelet.extraConfig": of_the_kubelet,
-    "machine.nodeAnnotations": names,
-    "machine.nodeLabels": labels,
-    "machine.nodeTaints": taints,
-    "machine.time.bootTimeout": duration,
+    "cluster.serviceAccount.key": check_base64,
+    "cluster.apiServer.admissionControl": check_mapping_list,
+    "cluster.inlineManifests": check_manifests,
+    "cluster.network.dnsDomain": check_domain,
+    "machine.kubelet.extraConfig": check_kubelet_config,
+    "machine.nodeAnnotations": check_annotations,
+    "machine.nodeLabels": check_labels,
+    "machine.nodeTaints": check_taints,
+    "machine.time.bootTimeout": check_duration,
 }
 """Validators for the v1alpha1 document, by dotted path."""
 
 _SIZES = {
-    "provisioning.minSize": size,
-    "provisioning.maxSize": size,
-    "provisioning.diskSelector.match": disks,
+    "provisioning.minSize": check_size,
+    "provisioning.maxSize": check_size,
+    "provisioning.diskSelector.match": check_disk_selector,
 }
-KINDS: Mapping[str, Mapping[str, Check]] = {
-    "KubeSpanEndpointsConfig": {"extraAnnouncedEndpoints": endpoints},
+CHECKS_BY_KIND: Mapping[str, Mapping[str, ValueCheck]] = {
+    "KubeSpanEndpointsConfig": {"extraAnnouncedEndpoints": check_endpoints},
     "NetworkDefaultActionConfig": {"ingress": one_of("accept", "block")},
     "NetworkRuleConfig": {
-        "portSelector.ports": ports,
+        "portSelector.ports": check_ports,
         "portSelector.protocol": one_of("tcp", "udp", "icmp", "icmpv6"),
-        "ingress": sources,
+        "ingress": check_ingress_rules,
     },
     "UserVolumeConfig": _SIZES,
     "VolumeConfig": _SIZES,
-    "WatchdogTimerConfig": {"device": given, "timeout": duration},
+    "WatchdogTimerConfig": {"device": check_not_empty, "timeout": check_duration},
 }
 """Validators for the other documents, by kind and dotted path."""
 
 
-def problems(document: Mapping[str, Any], kind: str) -> Iterator[str]:
+def check_values(document: Mapping[str, Any], kind: str) -> Iterator[str]:
     """Yield an error for each invalid value in a document. Absent keys are skipped."""
-    for path, check in (KINDS.get(kind, {}) if kind else MAIN).items():
-        value = _at(document, path)
+    for path, check in (CHECKS_BY_KIND.get(kind, {}) if kind else V1ALPHA1_CHECKS).items():
+        value = _get_path(document, path)
         if value is not None and (error := check(value)):
             yield f"{kind}{'.' if kind else ''}{path}: {error}"
 
 
-def _at(document: Mapping[str, Any], path: str) -> Any:
+def _get_path(document: Mapping[str, Any], path: str) -> Any:
     value: Any = document
     for part in path.split("."):
         value = value.get(part) if isinstance(value, Mapping) else None

@@ -13,12 +13,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.streams import CUT, PART, Damaged, Stream
+from meshlab.model.parsing.streams import STREAM_CHUNK_BYTES, TRUNCATED_REASON, ByteStream, CorruptStreamError
 
-Unpack = Callable[[Stream], Iterator[bytes]]
-_MOST_MEMORY = 256 << 20
+Unpack = Callable[[ByteStream], Iterator[bytes]]
+_XZ_MEMORY_LIMIT_BYTES = 256 << 20
 """The limit for the xz dictionary. The highest preset needs 64 MiB."""
-_READ = 1 << 16
+_READ_BYTES = 1 << 16
 
 
 class Compression(NamedTuple):
@@ -26,101 +26,103 @@ class Compression(NamedTuple):
 
     name: str
     magic: bytes
-    endings: tuple[str, ...]
+    suffixes: tuple[str, ...]
     unpack: Unpack
 
 
-def gunzipped(source: Stream) -> Iterator[bytes]:
+def decompress_gzip(source: ByteStream) -> Iterator[bytes]:
     """Decompress gzip, including the concatenated members that log rotation produces."""
     while source.peek(2) == b"\x1f\x8b":
-        yield from inflated(source, zlib.MAX_WBITS | 16)
+        yield from decompress_deflate(source, zlib.MAX_WBITS | 16)
 
 
-def inflated(source: Stream, form: int = -zlib.MAX_WBITS) -> Iterator[bytes]:
+def decompress_deflate(source: ByteStream, wbits: int = -zlib.MAX_WBITS) -> Iterator[bytes]:
     """Decompress one deflate stream, leaving any following bytes in `source`."""
-    decompressor = zlib.decompressobj(form)
-    with _errors():
+    decompressor = zlib.decompressobj(wbits)
+    with _translate_errors():
         while not decompressor.eof:
-            compressed = decompressor.unconsumed_tail or source.take(_READ)
-            chunk = decompressor.decompress(compressed, PART)
+            compressed = decompressor.unconsumed_tail or source.take(_READ_BYTES)
+            chunk = decompressor.decompress(compressed, STREAM_CHUNK_BYTES)
             if chunk:
                 yield chunk
             elif not compressed:
-                raise Damaged(source.damage or CUT)
-    source.back(decompressor.unused_data)
+                raise CorruptStreamError(source.damage or TRUNCATED_REASON)
+    source.push_back(decompressor.unused_data)
 
 
-def _bunzipped(source: Stream) -> Iterator[bytes]:
+def _decompress_bzip2(source: ByteStream) -> Iterator[bytes]:
     while source.peek(3) == b"BZh":
-        yield from _engine(bz2.BZ2Decompressor(), source)
+        yield from _run_decompressor(bz2.BZ2Decompressor(), source)
 
 
-def _unxz(source: Stream) -> Iterator[bytes]:
+def _decompress_xz(source: ByteStream) -> Iterator[bytes]:
     while source.peek(6) == b"\xfd7zXZ\0":
-        yield from _engine(lzma.LZMADecompressor(lzma.FORMAT_XZ, _MOST_MEMORY), source)
+        yield from _run_decompressor(lzma.LZMADecompressor(lzma.FORMAT_XZ, _XZ_MEMORY_LIMIT_BYTES), source)
 
 
-def _engine(engine: Any, source: Stream) -> Iterator[bytes]:
-    with _errors():
-        while not engine.eof:
-            compressed = source.take(_READ) if engine.needs_input else b""
-            if not compressed and engine.needs_input:
-                raise Damaged(source.damage or CUT)
-            chunk = engine.decompress(compressed, PART)
+def _run_decompressor(decompressor: Any, source: ByteStream) -> Iterator[bytes]:
+    with _translate_errors():
+        while not decompressor.eof:
+            compressed = source.take(_READ_BYTES) if decompressor.needs_input else b""
+            if not compressed and decompressor.needs_input:
+                raise CorruptStreamError(source.damage or TRUNCATED_REASON)
+            chunk = decompressor.decompress(compressed, STREAM_CHUNK_BYTES)
             if chunk:
                 yield chunk
-    source.back(engine.unused_data)
+    source.push_back(decompressor.unused_data)
 
 
-def _by_arrow(name: str) -> Unpack:
+def _make_arrow_decompressor(name: str) -> Unpack:
     """Return a decompressor that uses pyarrow. The standard library has no zstd before Python 3.14."""
 
-    def unpack(source: Stream) -> Iterator[bytes]:
+    def unpack(source: ByteStream) -> Iterator[bytes]:
         import pyarrow as pa
 
-        with _errors(), pa.input_stream(_File(source), compression=name) as stream:
-            while chunk := stream.read(_READ):
+        with _translate_errors(), pa.input_stream(_StreamFileAdapter(source), compression=name) as stream:
+            while chunk := stream.read(_READ_BYTES):
                 yield chunk
 
     return unpack
 
 
-class _File(io.BufferedIOBase):
+class _StreamFileAdapter(io.BufferedIOBase):
     """The minimal file interface that pyarrow needs to read a `ByteStream`."""
 
-    def __init__(self, source: Stream) -> None:
+    def __init__(self, source: ByteStream) -> None:
         self._source = source
 
     def read(self, size: int | None = None) -> bytes:
-        return self._source.take(PART if size is None else size)
+        return self._source.take(STREAM_CHUNK_BYTES if size is None else size)
 
     def readable(self) -> bool:
         return True
 
 
 @contextmanager
-def _errors() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     """Convert a decompressor's exceptions to `CorruptStreamError`."""
     try:
         yield
     except (zlib.error, lzma.LZMAError, OSError, ValueError) as error:
         if isinstance(error, lzma.LZMAError) and "limit" in str(error).lower():
-            raise Damaged("it takes more than 256 MiB of memory to unpack") from None
-        raise Damaged(CUT if "truncated" in str(error).lower() else "the remaining data is damaged") from None
+            raise CorruptStreamError("it takes more than 256 MiB of memory to unpack") from None
+        raise CorruptStreamError(
+            TRUNCATED_REASON if "truncated" in str(error).lower() else "the remaining data is damaged"
+        ) from None
 
 
-PACKINGS = (
-    Compression("gzip", b"\x1f\x8b", (".gz", ".gzip"), gunzipped),
-    Compression("bzip2", b"BZh", (".bz2",), _bunzipped),
-    Compression("xz", b"\xfd7zXZ\0", (".xz",), _unxz),
-    Compression("zstd", b"\x28\xb5\x2f\xfd", (".zst", ".zstd"), _by_arrow("zstd")),
-    Compression("lz4", b"\x04\x22\x4d\x18", (".lz4",), _by_arrow("lz4")),
+COMPRESSION_FORMATS = (
+    Compression("gzip", b"\x1f\x8b", (".gz", ".gzip"), decompress_gzip),
+    Compression("bzip2", b"BZh", (".bz2",), _decompress_bzip2),
+    Compression("xz", b"\xfd7zXZ\0", (".xz",), _decompress_xz),
+    Compression("zstd", b"\x28\xb5\x2f\xfd", (".zst", ".zstd"), _make_arrow_decompressor("zstd")),
+    Compression("lz4", b"\x04\x22\x4d\x18", (".lz4",), _make_arrow_decompressor("lz4")),
 )
-IN_ZIP: dict[int, Unpack] = {
-    0: Stream.parts,
-    8: inflated,
-    12: _bunzipped,
-    93: _by_arrow("zstd"),
-    95: _unxz,
+ZIP_DECOMPRESSORS: dict[int, Unpack] = {
+    0: ByteStream.iter_chunks,
+    8: decompress_deflate,
+    12: _decompress_bzip2,
+    93: _make_arrow_decompressor("zstd"),
+    95: _decompress_xz,
 }
 """Decompressors by zip compression method (APPNOTE 4.4.5)."""

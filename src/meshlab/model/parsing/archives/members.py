@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from meshlab.model.parsing.streams import Stream
+from meshlab.model.parsing.streams import ByteStream
 
-LINK = "is a link; its target is read separately"
-BY_HAND = "unpack it and pass the folder"
-DEVICE = "is a device or a pipe, not a file"
+LINK_SKIP_REASON = "is a link; its target is read separately"
+UNPACK_HINT = "unpack it and pass the folder"
+DEVICE_SKIP_REASON = "is a device or a pipe, not a file"
 
 
-class Member(NamedTuple):
+class ArchiveMember(NamedTuple):
     """A file in an archive, with its declared `size`. If `stream` is None, `skip_reason` explains why."""
 
     name: str
-    stream: Stream | None
-    why: str = ""
+    stream: ByteStream | None
+    skip_reason: str = ""
     size: int = 0
 
 
-Members = Iterator[Member]
+ArchiveMembers = Iterator[ArchiveMember]

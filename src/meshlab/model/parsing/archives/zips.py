@@ -12,24 +12,30 @@ import zlib
 from collections.abc import Callable, Iterator
 from typing import BinaryIO
 
-from meshlab.model.parsing.archives.compression import IN_ZIP
-from meshlab.model.parsing.archives.members import BY_HAND, DEVICE, LINK, Member, Members
-from meshlab.model.parsing.streams import CUT, PART, Damaged, Stream
+from meshlab.model.parsing.archives.compression import ZIP_DECOMPRESSORS
+from meshlab.model.parsing.archives.members import (
+    DEVICE_SKIP_REASON,
+    LINK_SKIP_REASON,
+    UNPACK_HINT,
+    ArchiveMember,
+    ArchiveMembers,
+)
+from meshlab.model.parsing.streams import STREAM_CHUNK_BYTES, TRUNCATED_REASON, ByteStream, CorruptStreamError
 
 _MAGIC = b"PK\x03\x04"
-BEGINNINGS = (_MAGIC, b"PK\x05\x06")
+ZIP_SIGNATURES = (_MAGIC, b"PK\x05\x06")
 """The first bytes of a non-empty and an empty archive."""
-_NO_LIST = "its central directory is missing; the file may be truncated"
+_NO_DIRECTORY_REASON = "its central directory is missing; the file may be truncated"
 ENCRYPTED = "is encrypted: unpack it with its password and pass the folder"
 _HEADER = struct.Struct("<4sHHHHHLLLHH")
-_FARTHEST = 1 << 60
+_MAX_OFFSET = 1 << 60
 """Larger offsets are not safe to pass to `seek`."""
-_NEXT = (_MAGIC, b"PK\x01\x02")
-_MOST_LIST = 64 << 20
+_HEADER_SIGNATURES = (_MAGIC, b"PK\x01\x02")
+_MAX_DIRECTORY_BYTES = 64 << 20
 """The size limit of the central directory, enough for half a million members."""
 
 
-def zip_members(file: BinaryIO, counted: Callable[[Stream], Stream]) -> Members:
+def iter_zip_members(file: BinaryIO, wrap_stream: Callable[[ByteStream], ByteStream]) -> ArchiveMembers:
     """Yield the members in order, except directories. `wrap_stream` lets the caller count decompressed bytes.
 
     Raises
@@ -38,64 +44,68 @@ def zip_members(file: BinaryIO, counted: Callable[[Stream], Stream]) -> Members:
         The rest of the archive is unreadable.
     """
     try:
-        entries = zipfile.ZipFile(_Careful(file)).infolist()
+        entries = zipfile.ZipFile(_SizeLimitedFile(file)).infolist()
     except (zipfile.BadZipFile, OSError, ValueError, NotImplementedError, struct.error):
         file.seek(0)
-        yield from _one_after_the_other(Stream(iter(lambda: file.read(PART), b"")), counted)
-        raise Damaged(_NO_LIST) from None
+        yield from _scan_local_headers(
+            ByteStream(iter(lambda: file.read(STREAM_CHUNK_BYTES), b"")), wrap_stream
+        )
+        raise CorruptStreamError(_NO_DIRECTORY_REASON) from None
     for info in entries:
         if info.filename.endswith("/"):
             continue
         name = info.filename if "/" in info.filename else info.filename.replace("\\", "/")
         mode = info.external_attr >> 16
         if info.flag_bits & 1:
-            yield Member(name, None, ENCRYPTED)
+            yield ArchiveMember(name, None, ENCRYPTED)
         elif stat.S_ISLNK(mode):
-            yield Member(name, None, LINK)
+            yield ArchiveMember(name, None, LINK_SKIP_REASON)
         elif stat.S_IFMT(mode) not in (0, stat.S_IFREG):
-            yield Member(name, None, DEVICE)
-        elif info.compress_type not in IN_ZIP:
-            yield Member(name, None, _unknown(info.compress_type))
+            yield ArchiveMember(name, None, DEVICE_SKIP_REASON)
+        elif info.compress_type not in ZIP_DECOMPRESSORS:
+            yield ArchiveMember(name, None, _describe_unsupported_method(info.compress_type))
         else:
-            yield Member(name, counted(Stream(_listed(file, info))), size=info.file_size)
+            yield ArchiveMember(name, wrap_stream(ByteStream(_read_entry(file, info))), size=info.file_size)
 
 
-def _listed(file: BinaryIO, info: zipfile.ZipInfo) -> Iterator[bytes]:
+def _read_entry(file: BinaryIO, info: zipfile.ZipInfo) -> Iterator[bytes]:
     """Yield the decompressed content of a central directory entry."""
-    if not 0 <= info.header_offset < _FARTHEST:
-        raise Damaged("it is damaged")
+    if not 0 <= info.header_offset < _MAX_OFFSET:
+        raise CorruptStreamError("it is damaged")
     file.seek(info.header_offset)
     head = file.read(_HEADER.size)
     if len(head) < _HEADER.size or head[:4] != _MAGIC:
-        raise Damaged("it is damaged")
+        raise CorruptStreamError("it is damaged")
     *_, name_size, extra_size = _HEADER.unpack(head)
-    compressed = Stream(
-        _from(file, info.header_offset + _HEADER.size + name_size + extra_size, info.compress_size)
+    compressed = ByteStream(
+        _read_range(file, info.header_offset + _HEADER.size + name_size + extra_size, info.compress_size)
     )
-    yield from _checked(IN_ZIP[info.compress_type](compressed), info.CRC)
+    yield from _verify_crc(ZIP_DECOMPRESSORS[info.compress_type](compressed), info.CRC)
 
 
-def _from(file: BinaryIO, at: int, size: int) -> Iterator[bytes]:
+def _read_range(file: BinaryIO, offset: int, size: int) -> Iterator[bytes]:
     while size > 0:
-        file.seek(at)
-        chunk = file.read(min(size, PART))
+        file.seek(offset)
+        chunk = file.read(min(size, STREAM_CHUNK_BYTES))
         if not chunk:
-            raise Damaged(CUT)
+            raise CorruptStreamError(TRUNCATED_REASON)
         yield chunk
-        at = at + len(chunk)
+        offset = offset + len(chunk)
         size = size - len(chunk)
 
 
-def _checked(parts: Iterator[bytes], expected: int) -> Iterator[bytes]:
+def _verify_crc(chunks: Iterator[bytes], expected: int) -> Iterator[bytes]:
     crc = 0
-    for chunk in parts:
+    for chunk in chunks:
         crc = zlib.crc32(chunk, crc)
         yield chunk
     if crc != expected:
-        raise Damaged("its checksum does not match")
+        raise CorruptStreamError("its checksum does not match")
 
 
-def _one_after_the_other(source: Stream, counted: Callable[[Stream], Stream]) -> Members:
+def _scan_local_headers(
+    source: ByteStream, wrap_stream: Callable[[ByteStream], ByteStream]
+) -> ArchiveMembers:
     """Yield members from their local headers, for as long as the end of each can be determined."""
     while source.peek(4) == _MAGIC:
         head = source.take(_HEADER.size)
@@ -107,35 +117,35 @@ def _one_after_the_other(source: Stream, counted: Callable[[Stream], Stream]) ->
         has_data_descriptor = bool(flags & 8)
         if compressed_size == 0xFFFFFFFF and extra[:2] == b"\x01\x00" and len(extra) >= 20:
             compressed_size = struct.unpack_from("<Q", extra, 12)[0]
-        if flags & 1 or method not in IN_ZIP or (has_data_descriptor and method != 8):
-            reason = ENCRYPTED if flags & 1 else _unknown(method)
+        if flags & 1 or method not in ZIP_DECOMPRESSORS or (has_data_descriptor and method != 8):
+            reason = ENCRYPTED if flags & 1 else _describe_unsupported_method(method)
             if has_data_descriptor:
-                raise Damaged(f"{_NO_LIST}, and {name} {reason}")
-            yield Member(name, None, reason)
-            for _ in source.parts(compressed_size):
+                raise CorruptStreamError(f"{_NO_DIRECTORY_REASON}, and {name} {reason}")
+            yield ArchiveMember(name, None, reason)
+            for _ in source.iter_chunks(compressed_size):
                 pass
             continue
         if name.endswith("/") and not compressed_size and not has_data_descriptor:
             continue
-        inner = source if has_data_descriptor else Stream(source.exactly(compressed_size))
-        stream = counted(Stream(IN_ZIP[method](inner)))
-        yield Member(name, stream)
-        for _ in stream.parts():
+        inner = source if has_data_descriptor else ByteStream(source.iter_exactly(compressed_size))
+        stream = wrap_stream(ByteStream(ZIP_DECOMPRESSORS[method](inner)))
+        yield ArchiveMember(name, stream)
+        for _ in stream.iter_chunks():
             pass
         if stream.damage:
             return
         if has_data_descriptor:  # 12 to 24 bytes: signature, CRC and two sizes.
             after = source.peek(28)
-            positions = [after.find(signature) for signature in _NEXT]
+            positions = [after.find(signature) for signature in _HEADER_SIGNATURES]
             end = min((position for position in positions if position >= 0), default=len(after))
             source.take(end)
 
 
-def _unknown(method: int) -> str:
-    return f"uses unsupported compression (method {method}): {BY_HAND}"
+def _describe_unsupported_method(method: int) -> str:
+    return f"uses unsupported compression (method {method}): {UNPACK_HINT}"
 
 
-class _Careful:
+class _SizeLimitedFile:
     """A file wrapper that stops `zipfile` from reading an oversized central directory into memory."""
 
     def __init__(self, file: BinaryIO) -> None:
@@ -144,7 +154,7 @@ class _Careful:
         self.tell = file.tell
 
     def read(self, size: int = -1) -> bytes:
-        if size > _MOST_LIST:
+        if size > _MAX_DIRECTORY_BYTES:
             raise ValueError("the list of members is too long")
         return self._file.read(size)
 

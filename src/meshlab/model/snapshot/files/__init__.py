@@ -6,7 +6,7 @@ coverage.
 
 from __future__ import annotations
 
-from meshlab.model.snapshot.files.inference import infer_coverage, snapshot_of
+from meshlab.model.snapshot.files.inference import infer_coverage, snapshot_from_exports
 from meshlab.model.snapshot.files.reader import is_snapshot_source, read_snapshot
 
-__all__ = ["infer_coverage", "is_snapshot_source", "read_snapshot", "snapshot_of"]
+__all__ = ["infer_coverage", "is_snapshot_source", "read_snapshot", "snapshot_from_exports"]

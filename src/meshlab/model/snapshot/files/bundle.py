@@ -14,9 +14,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import Map, parse_yaml_documents
-from meshlab.model.parsing.coercion import dig, mappings, text, texts
-from meshlab.model.parsing.problems import without_values
+from meshlab.model.parsing import YamlMap, parse_yaml_documents
+from meshlab.model.parsing.coercion import as_mappings, as_string, as_strings, dig
+from meshlab.model.parsing.problems import redact_parse_error
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.talos import document_record, service_record
@@ -76,11 +76,11 @@ class _Folder:
     service_states: dict[str, dict[str, str]] = field(default_factory=dict)
     errors: dict[str, InputError] = field(default_factory=dict)
 
-    def of(self, resource_type: str) -> list[_Resource]:
+    def get_resources(self, resource_type: str) -> list[_Resource]:
         return self.resources.get(resource_type, [])
 
-    def value(self, resource_type: str, *keys: str) -> str:
-        return next((text(resource.spec(*keys)) for resource in self.of(resource_type)), "")
+    def get_first_value(self, resource_type: str, *keys: str) -> str:
+        return next((as_string(resource.spec(*keys)) for resource in self.get_resources(resource_type)), "")
 
 
 class Bundle:
@@ -98,7 +98,7 @@ class Bundle:
             return False  # Manifests are often kept in a folder named "resources".
         if path["other"] == "summary" and not head.startswith(b"Client:"):
             return False
-        is_machine = _address(path["folder"]) or _UUID.fullmatch(path["folder"])
+        is_machine = _normalize_address(path["folder"]) or _UUID.fullmatch(path["folder"])
         if path["other"] == "controller-runtime.log" and not is_machine:
             return False  # The log can be saved in any folder.
         self._folders.setdefault(path["folder"], _Folder(file[: path.end("folder")]))
@@ -144,8 +144,8 @@ class Bundle:
         """The clusters that the files name."""
         names: set[str] = set()
         for folder in self._folders.values():
-            names.update(text(info.spec("clusterName")) for info in folder.of("infos"))
-            names.update(cluster.identity for cluster in folder.of("clusters"))
+            names.update(as_string(info.spec("clusterName")) for info in folder.get_resources("infos"))
+            names.update(cluster.identity for cluster in folder.get_resources("clusters"))
         return names - {""}
 
     def exports(self, nodes: list[Record]) -> Iterator[Export]:
@@ -161,18 +161,20 @@ class Bundle:
         """Map the addresses and UUIDs that folders are named after to machine names. Better sources come later."""
         names: dict[str, str] = {}
         for folder in self._folders.values():
-            for member in folder.of("members"):
-                names.update(dict.fromkeys(texts(member.spec("addresses")), member.identity))
-            for machine in folder.of("clustermachineidentities"):
-                if name := text(machine.spec("nodename")):
-                    names.update(dict.fromkeys([machine.identity, *texts(machine.spec("nodeips"))], name))
+            for member in folder.get_resources("members"):
+                names.update(dict.fromkeys(as_strings(member.spec("addresses")), member.identity))
+            for machine in folder.get_resources("clustermachineidentities"):
+                if name := as_string(machine.spec("nodename")):
+                    names.update(
+                        dict.fromkeys([machine.identity, *as_strings(machine.spec("nodeips"))], name)
+                    )
         for node in nodes:
-            for address in mappings(node.status.get("addresses")):
-                names[text(address.get("address"))] = node.name
+            for address in as_mappings(node.status.get("addresses")):
+                names[as_string(address.get("address"))] = node.name
         for key, folder in self._folders.items():
-            if name := folder.value("nodenames", "nodename"):
+            if name := folder.get_first_value("nodenames", "nodename"):
                 names[key] = name
-            elif name := folder.value("hostnamestatuses", "hostname"):
+            elif name := folder.get_first_value("hostnamestatuses", "hostname"):
                 names.setdefault(key, name)
         return names
 
@@ -181,9 +183,9 @@ def _parse_resources(content: str, file: str) -> list[_Resource]:
     try:
         documents = [document for document in parse_yaml_documents(content, file) if document is not None]
     except InputError as error:
-        raise without_values(error, 0) from None
+        raise redact_parse_error(error, 0) from None
     if not documents or not all(
-        isinstance(document, Map) and document.keys() >= {"metadata", "spec"} for document in documents
+        isinstance(document, YamlMap) and document.keys() >= {"metadata", "spec"} for document in documents
     ):
         raise InputError.single(file, "is not a complete list of Talos or Omni resources")
     return [_Resource(document, file, document.places["metadata"][0]) for document in documents]
@@ -193,7 +195,7 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
     export = Export(folder.path, errors=list(folder.errors.values()))
     records: dict[tuple[str, str], Record] = {}
     for resource_type, kind in _TALOS_KINDS.items():
-        resources = folder.of(resource_type)
+        resources = folder.get_resources(resource_type)
         for record in filter(None, (resource.record(node) for resource in resources)):
             records[kind, record.name] = record
         if error := folder.errors.get(resource_type):
@@ -222,9 +224,9 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
         machine = system_record("TalosMachine", node, health, folder.path, node=node)
         machine = replace(machine, detail=Detail.TABLE)  # Omni's view of the machine takes precedence.
     roles = {"init": "control-plane", "controlplane": "control-plane", "worker": "worker"}
-    role = roles.get(folder.value("machinetypes"), "")
+    role = roles.get(folder.get_first_value("machinetypes"), "")
     records["TalosMachine", node] = _with_status(
-        machine, version=folder.version, role=role, address=_address(key)
+        machine, version=folder.version, role=role, address=_normalize_address(key)
     )
     export.records = list(records.values())
     return export
@@ -232,9 +234,9 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
 
 def _omni_export(folder: _Folder, names: dict[str, str]) -> Export:
     export = Export(folder.path, errors=list(folder.errors.values()))
-    machines = folder.of("machinestatuses")
+    machines = folder.get_resources("machinestatuses")
     connected = {machine.identity: machine.spec("connected") for machine in machines}
-    for resource in (*machines, *folder.of("clustermachinestatuses")):
+    for resource in (*machines, *folder.get_resources("clustermachinestatuses")):
         record = resource.record(names.get(resource.identity, ""))
         if record and record.health.state == "up" and connected.get(resource.identity) is False:
             # The stage is the last one that the machine reported.
@@ -242,7 +244,11 @@ def _omni_export(folder: _Folder, names: dict[str, str]) -> Export:
         if record:
             export.records.append(record)
     expected = {
-        machine.identity for machine in (*folder.of("clustermachines"), *folder.of("clustermachinestatuses"))
+        machine.identity
+        for machine in (
+            *folder.get_resources("clustermachines"),
+            *folder.get_resources("clustermachinestatuses"),
+        )
     }
     if expected - connected.keys() or "machinestatuses" in folder.errors:
         detail = f"{folder.path}: the status of some machines is missing"
@@ -257,7 +263,7 @@ def _with_status(record: Record, **fields: str) -> Record:
     return replace(record, data={**record.data, "status": status})
 
 
-def _address(name: str) -> str:
+def _normalize_address(name: str) -> str:
     try:
         return str(ipaddress.ip_address(name))
     except ValueError:

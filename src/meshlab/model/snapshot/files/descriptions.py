@@ -10,7 +10,7 @@ from email.utils import parsedate_to_datetime
 from itertools import pairwise
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON
+from meshlab.model.parsing import JSON_LIMITS
 from meshlab.model.parsing.columns import split_cells
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.tables import (
@@ -48,7 +48,7 @@ def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
     starts = [match.start() for match in DESCRIPTION_START.finditer(content)]
     records: list[Record] = []
     unsupported = []
-    clock = JSON.raised().clock(export.file)
+    clock = JSON_LIMITS.with_env_overrides().start_timer(export.file)
     line = offset + 1
     position = 0
     for start, end in pairwise([*starts, len(content)]):
@@ -59,7 +59,7 @@ def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
         except InputError as error:
             export.add_error(error, (record.kind for record in records))
             break
-        described = described_records(content[start:end], export.file, line)
+        described = records_from_description(content[start:end], export.file, line)
         records += described
         if not described:
             unsupported.append(line)
@@ -69,10 +69,10 @@ def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
     export.add_unlisted(records)
 
 
-def described_records(block: str, file: str, line: int = 1) -> list[Record]:
+def records_from_description(block: str, file: str, line: int = 1) -> list[Record]:
     """Return the object of one description, followed by a node's pods and the Events; empty for other kinds."""
     block = _TERMINATION_MESSAGE.sub(_indent_message, block.expandtabs())
-    subject = _described_object(block, file, line)
+    subject = _parse_object(block, file, line)
     if subject is None:
         return []
     records = [subject]
@@ -104,29 +104,29 @@ def _indent_message(message: re.Match[str]) -> str:
     return message[0].replace("\n", "\n" + " " * 8)
 
 
-def _described_object(block: str, file: str, line: int) -> Record | None:
-    fields = _fields(block)
+def _parse_object(block: str, file: str, line: int) -> Record | None:
+    fields = _parse_fields(block)
     controller = next((kind for key, kind in _CONTROLLER_FIELDS.items() if key in fields), "")
     if "\nData\n====" in block:  # The unindented content of a ConfigMap can look like any field.
         return None
     if "Roles" in fields or "System Info" in fields:
         kind = "Node"
-        data = _node(fields)
+        data = _build_node(fields)
     elif "Containers" in fields or {"Node", "Status"} <= fields.keys():
         kind = "Pod"
-        data = _pod(fields)
+        data = _build_pod(fields)
     elif "Pod Template" in fields and controller:
         kind = controller
-        data = _controller(controller, fields)
+        data = _build_controller(controller, fields)
     elif "Used By" in fields:
         return row_record(fields, file, line, "PersistentVolumeClaim")
     else:
         return None
-    data["status"]["conditions"] = _conditions(block)
+    data["status"]["conditions"] = _parse_conditions(block)
     return kubernetes_record(kind, data, file, line, Detail.DESCRIBED)
 
 
-def _fields(block: str) -> Row:
+def _parse_fields(block: str) -> Row:
     """Split ``Key: value`` lines. Indented lines belong to the key above them."""
     fields: Row = {}
     for entry in re.split(r"\n(?=\S)", block):
@@ -136,15 +136,15 @@ def _fields(block: str) -> Row:
     return fields
 
 
-def _section(fields: Row, key: str) -> Row:
-    return _fields(fields[key]) if fields.get(key) else {}
+def _parse_section(fields: Row, key: str) -> Row:
+    return _parse_fields(fields[key]) if fields.get(key) else {}
 
 
-def _each(fields: Row, key: str, build: Callable[[str, Row], Object]) -> list[Object]:
-    return [build(name, _fields(block)) for name, block in _section(fields, key).items()]
+def _build_entries(fields: Row, key: str, build: Callable[[str, Row], Object]) -> list[Object]:
+    return [build(name, _parse_fields(block)) for name, block in _parse_section(fields, key).items()]
 
 
-def _timestamp(printed: str) -> str | None:
+def _convert_timestamp(printed: str) -> str | None:
     """Convert an RFC 1123 time to RFC 3339. The year 1 means that it is not set."""
     try:
         time = parsedate_to_datetime(printed)
@@ -154,7 +154,7 @@ def _timestamp(printed: str) -> str | None:
     return None if " 0001 " in printed else time.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _conditions(block: str) -> list[Object]:
+def _parse_conditions(block: str) -> list[Object]:
     """Find the table by its columns, because an excerpt may lack the heading."""
     table = _CONDITION_TABLE.search(block)
     if table is None:
@@ -166,23 +166,23 @@ def _conditions(block: str) -> list[Object]:
         if len(cells) > 1 and cells[1] in ("True", "False", "Unknown"):
             named = zip(names, cells, strict=False)
             conditions.append(
-                {name: _timestamp(cell) if name.endswith("Time") else cell for name, cell in named}
+                {name: _convert_timestamp(cell) if name.endswith("Time") else cell for name, cell in named}
             )
     return conditions
 
 
-def _metadata(fields: Row) -> Object:
+def _build_metadata(fields: Row) -> Object:
     kind, _, owner = fields.get("Controlled By", "").partition("/")
     return {
         "name": fields.get("Name"),
         "namespace": fields.get("Namespace"),
-        "creationTimestamp": _timestamp(fields.get("CreationTimestamp", "")),
+        "creationTimestamp": _convert_timestamp(fields.get("CreationTimestamp", "")),
         "labels": role_labels(fields.get("Roles", "")) | key_values(fields.get("Labels", "")),
         "ownerReferences": [{"kind": kind, "name": owner}] if owner else [],
     }
 
 
-def _taints(text: str) -> Iterator[Object]:
+def _parse_taints(text: str) -> Iterator[Object]:
     """Parse taints or tolerations: ``key=value:Effect op=Exists for 300s``."""
     for line in text.splitlines():
         pair, _, effect = line.replace("op=Exists", " ").partition(" ")[0].partition(":")
@@ -196,19 +196,19 @@ def _taints(text: str) -> Iterator[Object]:
         }
 
 
-def _node(fields: Row) -> Object:
-    info = _section(fields, "System Info")
+def _build_node(fields: Row) -> Object:
+    info = _parse_section(fields, "System Info")
     addresses = re.findall(r"^(\w+): +(\S+)", fields.get("Addresses", ""), re.MULTILINE)
     return {
-        "metadata": _metadata(fields),
+        "metadata": _build_metadata(fields),
         "spec": {
-            "taints": list(_taints(fields.get("Taints", ""))),
+            "taints": list(_parse_taints(fields.get("Taints", ""))),
             "unschedulable": fields.get("Unschedulable") == "true",
             "providerID": fields.get("ProviderID"),
         },
         "status": {
-            "capacity": _section(fields, "Capacity"),
-            "allocatable": _section(fields, "Allocatable"),
+            "capacity": _parse_section(fields, "Capacity"),
+            "allocatable": _parse_section(fields, "Allocatable"),
             "addresses": [{"type": kind, "address": address} for kind, address in addresses],
             "nodeInfo": {
                 "kubeletVersion": info.get("Kubelet Version"),
@@ -228,7 +228,7 @@ def _pod_on_node(row: re.Match[str], node: str) -> Object:
     }
 
 
-def _container(name: str, fields: Row) -> Object:
+def _build_container(name: str, fields: Row) -> Object:
     ports = re.findall(r"(\d{1,5})/(\w+)", fields.get("Host Port") or fields.get("Host Ports", ""))
     # The restart policy is not printed, but only a sidecar is ready while it is still running.
     keeps_running = fields.get("State", "").startswith("Running") and fields.get("Ready") == "True"
@@ -237,7 +237,10 @@ def _container(name: str, fields: Row) -> Object:
         "image": fields.get("Image"),
         "command": fields.get("Command", "").splitlines(),
         "args": fields.get("Args", "").splitlines(),
-        "resources": {"requests": _section(fields, "Requests"), "limits": _section(fields, "Limits")},
+        "resources": {
+            "requests": _parse_section(fields, "Requests"),
+            "limits": _parse_section(fields, "Limits"),
+        },
         "ports": [{"hostPort": int(port), "protocol": protocol} for port, protocol in ports],
         "restartPolicy": "Always" if keeps_running else None,
     }
@@ -245,8 +248,8 @@ def _container(name: str, fields: Row) -> Object:
 
 def _container_statuses(pod: Row, key: str) -> list[Object]:
     statuses = []
-    for name, block in _section(pod, key).items():
-        fields = _fields(block)
+    for name, block in _parse_section(pod, key).items():
+        fields = _parse_fields(block)
         state = _container_state(fields.get("State", ""))
         last_state = _container_state(fields.get("Last State", ""))
         status: Object = {"name": name, "state": state, "lastState": last_state}
@@ -260,19 +263,19 @@ def _container_statuses(pod: Row, key: str) -> list[Object]:
 
 def _container_state(block: str) -> Object:
     name, _, rest = block.partition("\n")
-    fields = _fields(rest)
+    fields = _parse_fields(rest)
     state = {
         "reason": fields.get("Reason"),
         "message": fields.get("Message"),
         "exitCode": leading_count(fields.get("Exit Code", "")),
         "signal": leading_count(fields.get("Signal", "")),
-        "startedAt": _timestamp(fields.get("Started", "")),
-        "finishedAt": _timestamp(fields.get("Finished", "")),
+        "startedAt": _convert_timestamp(fields.get("Started", "")),
+        "finishedAt": _convert_timestamp(fields.get("Finished", "")),
     }
     return {name.lower(): {key: value for key, value in state.items() if value is not None}} if name else {}
 
 
-def _volume(name: str, fields: Row) -> Object:
+def _build_volume(name: str, fields: Row) -> Object:
     return {"name": name, "persistentVolumeClaim": {"claimName": fields.get("ClaimName")}}
 
 
@@ -282,17 +285,17 @@ def _pod_template(fields: Row) -> Object:
         "priority": fields.get("Priority"),
         "priorityClassName": fields.get("Priority Class Name"),
         "runtimeClassName": fields.get("Runtime Class Name"),
-        "resources": {"requests": _section(_section(fields, "Resources"), "Requests")},
-        "containers": _each(fields, "Containers", _container),
-        "initContainers": _each(fields, "Init Containers", _container),
-        "volumes": _each(fields, "Volumes", _volume),
+        "resources": {"requests": _parse_section(_parse_section(fields, "Resources"), "Requests")},
+        "containers": _build_entries(fields, "Containers", _build_container),
+        "initContainers": _build_entries(fields, "Init Containers", _build_container),
+        "volumes": _build_entries(fields, "Volumes", _build_volume),
         "nodeSelector": key_values(fields.get("Node-Selectors", "")),
-        "tolerations": list(_taints(fields.get("Tolerations", ""))),
+        "tolerations": list(_parse_taints(fields.get("Tolerations", ""))),
     }
-    return {"metadata": _metadata(fields), "spec": spec}
+    return {"metadata": _build_metadata(fields), "spec": spec}
 
 
-def _pod(fields: Row) -> Object:
+def _build_pod(fields: Row) -> Object:
     data = _pod_template(fields)
     phase = fields.get("Status", "").partition(" ")[0]
     if phase == "Terminating":  # kubectl prints this in place of the phase.
@@ -303,14 +306,14 @@ def _pod(fields: Row) -> Object:
         "reason": fields.get("Reason"),
         "message": fields.get("Message"),
         "podIP": fields.get("IP"),
-        "startTime": _timestamp(fields.get("Start Time", "")),
+        "startTime": _convert_timestamp(fields.get("Start Time", "")),
         "containerStatuses": _container_statuses(fields, "Containers"),
         "initContainerStatuses": _container_statuses(fields, "Init Containers"),
     }
     return data
 
 
-def _controller(kind: str, fields: Row) -> Object:
+def _build_controller(kind: str, fields: Row) -> Object:
     counts = {name: int(count) for count, name in re.findall(r"(\d{1,12}) (\w+)", fields.get("Replicas", ""))}
     claims = [
         {
@@ -320,12 +323,12 @@ def _controller(kind: str, fields: Row) -> Object:
                 "resources": {"requests": {"storage": claim.get("Capacity")}},
             },
         }
-        for claim in map(_fields, re.split(r"\n(?=Name:)", fields.get("Volume Claims", "")))
+        for claim in map(_parse_fields, re.split(r"\n(?=Name:)", fields.get("Volume Claims", "")))
         if "Name" in claim
     ]
     spec = {
         "replicas": counts.get("desired"),
-        "template": _pod_template(_section(fields, "Pod Template")),
+        "template": _pod_template(_parse_section(fields, "Pod Template")),
         "volumeClaimTemplates": claims,
     }
     if kind == "DaemonSet":
@@ -338,4 +341,4 @@ def _controller(kind: str, fields: Row) -> Object:
         # unless there are none.
         none_running = leading_count(fields.get("Pods Status", "")) == 0
         status = {"readyReplicas": counts.get("available", 0 if none_running else None)}
-    return {"metadata": _metadata(fields), "spec": spec, "status": status}
+    return {"metadata": _build_metadata(fields), "spec": spec, "status": status}

@@ -8,9 +8,9 @@ from itertools import pairwise
 from typing import Any
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON, Map, parse_json, parse_yaml, plain
-from meshlab.model.parsing.coercion import dig, mappings, text
-from meshlab.model.parsing.problems import without_values
+from meshlab.model.parsing import JSON_LIMITS, YamlMap, parse_json, parse_yaml, strip_positions
+from meshlab.model.parsing.coercion import as_mappings, as_string, dig
+from meshlab.model.parsing.problems import redact_parse_error
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, Listing, kind_of_file, kind_of_resource
 from meshlab.model.snapshot.files.objects import DISCARDED_KINDS, kind_by_shape, object_record
@@ -34,8 +34,8 @@ def read_documents(content: str, export: Export, offset: int = 0) -> None:
     """Add the documents of a text that starts after line `offset`. A damaged one does not hide the others."""
     is_json = bool(JSON_START.match(content))
     unlisted: list[Record] = []
-    clock = JSON.raised().clock(export.file)
-    for piece in _json_pieces(content) if is_json else _yaml_pieces(content):
+    clock = JSON_LIMITS.with_env_overrides().start_timer(export.file)
+    for piece in _split_json_documents(content) if is_json else _split_yaml_documents(content):
         try:
             clock.check(offset + 1)
         except InputError as error:
@@ -46,7 +46,7 @@ def read_documents(content: str, export: Export, offset: int = 0) -> None:
                 parse_json(piece, export.file, EXPORT_HINT) if is_json else _parse_yaml(piece, export.file)
             )
         except InputError as error:
-            error = without_values(error, offset)
+            error = redact_parse_error(error, offset)
             if is_json or _LIVE_FIELD.search(piece):
                 export.add_error(error, _mentioned_kinds(piece))
             else:
@@ -64,12 +64,12 @@ def _mentioned_kinds(content: str) -> set[str]:
     return KUBERNETES_KINDS.keys() & kinds
 
 
-def _json_pieces(content: str) -> Iterator[str]:
+def _split_json_documents(content: str) -> Iterator[str]:
     ends = [match.end() for match in _JSON_BOUNDARY.finditer(content)]
     return (content[start:end] for start, end in pairwise([0, *ends, len(content)]))
 
 
-def _yaml_pieces(content: str) -> Iterator[str]:
+def _split_yaml_documents(content: str) -> Iterator[str]:
     """Split at ``---``, and where outputs were concatenated without it."""
     start = 0
     seen = set[str]()
@@ -88,7 +88,7 @@ def _parse_yaml(piece: str, file: str) -> Any:
         return None
     try:
         # Charts often repeat a label, and kubectl accepts that.
-        return parse_yaml(piece, file, JSON, unique=False)
+        return parse_yaml(piece, file, JSON_LIMITS, unique=False)
     except InputError:
         if template := _TEMPLATE.search(piece):
             line = piece.count("\n", 0, template.start()) + 1
@@ -103,48 +103,48 @@ def _read_document(document: Any, piece: str, export: Export, offset: int) -> li
         document = {"kind": "List", "items": document}
     if not isinstance(document, dict):
         return []
-    kind = text(document.get("kind"))
+    kind = as_string(document.get("kind"))
     if _is_list(document):
         _read_list(document, piece, export, offset, line)
     elif "Items" in document:
         message = "is a dump in the internal layout of an old kubectl, which is not supported"
         export.add_error(InputError.single(export.file, message, "dump again with a current kubectl", line))
     elif kind == "Status":
-        failed = kind_of_resource(text(dig(document, "details", "kind")))
+        failed = kind_of_resource(as_string(dig(document, "details", "kind")))
         outcome = Outcome.DENIED if document.get("code") in (401, 403) else Outcome.FAILED
         detail = f"{export.file}:{line}: is an error response of the API server"
         export.notes.append(detail)
         if failed and not dig(document, "details", "name"):
             export.reads.append(Coverage(failed, outcome, source=export.file, detail=detail))
-    elif kind and (record := _record(kind, document, export.file, offset, line)):
+    elif kind and (record := _build_record(kind, document, export.file, offset, line)):
         return [record]
     return []
 
 
 def _is_list(document: dict[str, Any]) -> bool:
-    kind = text(document.get("kind"))
+    kind = as_string(document.get("kind"))
     return "items" in document and (not kind or kind.endswith("List"))
 
 
 def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int, line: int) -> None:
     file = export.file
-    link = _SELF_LINK.fullmatch(text(dig(document, "metadata", "selfLink")))
-    item_kind = text(document.get("kind")).removesuffix("List")
+    link = _SELF_LINK.fullmatch(as_string(dig(document, "metadata", "selfLink")))
+    item_kind = as_string(document.get("kind")).removesuffix("List")
     named_kind = ""
     if "kind" not in document:
         named_kind = kind_of_resource(link["resource"]) if link else kind_of_file(file)
     listing = Listing(file, scope=(link["namespace"] or "") if link else None, typed=bool(item_kind))
-    items = mappings(document["items"])
+    items = as_mappings(document["items"])
     invalid = items != (document["items"] or [])
     for item, item_line in zip(items, _item_lines(piece, len(items), offset, line), strict=True):
         if item_kind and "apiVersion" in document:
             item.setdefault("apiVersion", document["apiVersion"])
-        kind = text(item.get("kind")) or item_kind or kind_by_shape(item) or named_kind
+        kind = as_string(item.get("kind")) or item_kind or kind_by_shape(item) or named_kind
         if _is_list(item):
             _read_list(item, "", export, offset, item_line)
         elif not kind:
             invalid = True
-        elif record := _record(kind, item, file, offset, item_line):
+        elif record := _build_record(kind, item, file, offset, item_line):
             listing.records.append(record)
             listing.kinds.add(record.kind)
     export.records += listing.records
@@ -159,7 +159,7 @@ def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int
         _fail(export, listing, f"{file}:{line}: the list has items that are not objects of a known kind")
     elif dig(document, "metadata", "continue"):
         _fail(export, listing, f"{file}:{line}: is only one page of a list (it has a continue token)")
-    elif isinstance(document, Map) and not document.keys() & {"kind", "metadata"}:
+    elif isinstance(document, YamlMap) and not document.keys() & {"kind", "metadata"}:
         # These keys sort after `items`, and truncated YAML is usually still valid.
         _fail(
             export,
@@ -205,8 +205,8 @@ def _item_lines(piece: str, count: int, offset: int, list_line: int) -> list[int
     return lines if len(lines) == count else [list_line] * count
 
 
-def _record(kind: str, data: dict[str, Any], file: str, offset: int, line: int) -> Record | None:
-    if isinstance(data, Map):
+def _build_record(kind: str, data: dict[str, Any], file: str, offset: int, line: int) -> Record | None:
+    if isinstance(data, YamlMap):
         line = min((offset + key_line for key_line, _ in data.places.values()), default=line)
-        data = plain(data)  # Masking works in place, and YAML aliases share values.
+        data = strip_positions(data)  # Masking works in place, and YAML aliases share values.
     return object_record(kind, data, file, line)

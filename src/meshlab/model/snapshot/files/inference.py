@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import PurePath
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.coercion import text
+from meshlab.model.parsing.coercion import as_string
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import BUNDLE_PODS, Export, Listing, kind_of_file
 from meshlab.model.snapshot.files.tables import event_name
@@ -26,12 +26,12 @@ _WITHOUT_WORKLOADS = {"kube-public", "kube-node-lease"}
 _CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 
 
-def snapshot_of(exports: Iterable[Export], name: str = "") -> Snapshot:
+def snapshot_from_exports(exports: Iterable[Export], name: str = "") -> Snapshot:
     """Combine parsed files into a snapshot, with inferred coverage. Their errors become notes."""
     exports = list(exports)
     records = _without_repeated_events([record for export in exports for record in export.records])
     notes = [str(note) for export in exports for note in (*export.errors, *export.notes)]
-    return Snapshot(records, _coverage(exports, records), name, dict.fromkeys(notes))
+    return Snapshot(records, _compute_coverage(exports, records), name, dict.fromkeys(notes))
 
 
 def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None = None) -> list[Coverage]:
@@ -51,7 +51,7 @@ def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None 
         if file in damaged:
             export.add_error(InputError.single(file, damaged[file]), (record.kind for record in file_records))
         exports.append(export)
-    return _coverage(exports, records)
+    return _compute_coverage(exports, records)
 
 
 def _without_repeated_events(records: list[Record]) -> list[Record]:
@@ -63,7 +63,7 @@ def _without_repeated_events(records: list[Record]) -> list[Record]:
     return [record for record in records if record.key not in repeated]
 
 
-def _coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Coverage]:
+def _compute_coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Coverage]:
     live = [record for record in records if record.live]
     listings = [listing for export in exports for listing in export.listings]
     listings = _with_folder_scopes(
@@ -93,7 +93,7 @@ def _with_folder_scopes(listings: list[Listing]) -> list[Listing]:
         path = PurePath(listing.file)
         if listing.typed and path.stem == "nodes":
             roots.add(path.parent)
-        elif listing.typed and path.parent.name in _DUMPED_BY_DEFAULT | _namespaces(listing.records):
+        elif listing.typed and path.parent.name in _DUMPED_BY_DEFAULT | _collect_namespaces(listing.records):
             roots.add(path.parent.parent)
     scoped = []
     for listing in listings:
@@ -103,20 +103,20 @@ def _with_folder_scopes(listings: list[Listing]) -> list[Listing]:
         )
         if path.name == BUNDLE_PODS:
             listing = replace(listing, scope="kube-system")
-        elif in_dump and _namespaces(listing.records) <= {path.parent.name}:
+        elif in_dump and _collect_namespaces(listing.records) <= {path.parent.name}:
             listing = replace(listing, scope=path.parent.name)
         scoped.append(listing)
     return scoped
 
 
-def _namespaces(records: Iterable[Record]) -> set[str]:
-    return {text(record.get("metadata", "namespace")) for record in records} - {""}
+def _collect_namespaces(records: Iterable[Record]) -> set[str]:
+    return {as_string(record.get("metadata", "namespace")) for record in records} - {""}
 
 
 def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator[Coverage]:
     live = [record for record in listing.records if record.live]
     manifest_kinds = {record.kind for record in listing.records} - {record.kind for record in live}
-    scopes, detail = _scopes(listing, live, listings)
+    scopes, detail = _infer_scopes(listing, live, listings)
     for kind in sorted((listing.kinds & KUBERNETES_KINDS.keys()) - manifest_kinds):
         if KUBERNETES_KINDS[kind].namespaced:
             yield from (Coverage(kind, Outcome.READ, scope, None, listing.file, detail) for scope in scopes)
@@ -124,11 +124,11 @@ def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator
             yield Coverage(kind, source=listing.file)
 
 
-def _scopes(listing: Listing, live: list[Record], listings: Sequence[Listing]) -> tuple[list[str], str]:
+def _infer_scopes(listing: Listing, live: list[Record], listings: Sequence[Listing]) -> tuple[list[str], str]:
     """Return the namespaces that a listing covers, and the assumption behind them."""
     if listing.scope is not None:
         return [listing.scope], ""
-    seen = _namespaces(live)
+    seen = _collect_namespaces(live)
     if not seen:
         # Either a table without a NAMESPACE column, or empty lists. In a dump, those stand for one namespace.
         if any(record.namespace for record in listing.records) or {"Event", "Pod"} <= listing.kinds:
@@ -137,7 +137,7 @@ def _scopes(listing: Listing, live: list[Record], listings: Sequence[Listing]) -
             return [], ""
         return [""], ASSUMED_ALL
     if "Pod" in listing.kinds:
-        with_pods = _namespaces(record for record in live if record.kind == "Pod")
+        with_pods = _collect_namespaces(record for record in live if record.kind == "Pod")
         spans_cluster = "kube-system" in with_pods and not with_pods <= _DUMPED_BY_DEFAULT
     elif listing.has_namespace_column:
         spans_cluster = True
@@ -154,7 +154,7 @@ def _complete_dumps(listings: Sequence[Listing]) -> Iterator[Coverage]:
     for listing in listings:
         if not listing.typed:
             continue
-        seen = {listing.scope} if listing.scope else _namespaces(listing.records)
+        seen = {listing.scope} if listing.scope else _collect_namespaces(listing.records)
         for kind in sorted(listing.kinds & KUBERNETES_KINDS.keys()):
             scopes.setdefault(kind, set()).update(seen)
             unnamed[kind, listing.file] += not seen
@@ -187,13 +187,13 @@ def _without_contradictions(reads: list[Coverage], live: Sequence[Record]) -> li
     pods = [record for record in live if record.kind == "Pod"]
     nodes = {record.name for record in live if record.kind == "Node"}
     missing_nodes = {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes
-    with_pods = _namespaces(pods)
+    with_pods = _collect_namespaces(pods)
     running = (
         record
         for record in live
         if record.kind in _CONTROLLERS and replica_counts(record.kind, record.data)[0]
     )
-    missing_pods = _namespaces(running) - with_pods
+    missing_pods = _collect_namespaces(running) - with_pods
     # `kubectl describe nodes` lists the pods of the described nodes only.
     described = {pod.node for pod in pods if pod.detail == Detail.REQUESTS}
     partial_files = set()

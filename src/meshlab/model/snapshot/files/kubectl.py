@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON
+from meshlab.model.parsing import JSON_LIMITS
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.descriptions import DESCRIPTION_START, read_descriptions
 from meshlab.model.snapshot.files.documents import HELM_HINT, JSON_START, read_documents
@@ -71,7 +71,7 @@ def parse_objects(content: str, file: str) -> list[Record]:
 def parse_export(content: str, file: str) -> Export:
     """Return the objects of a text with the evidence for their coverage. Damage is recorded, not raised."""
     export = Export(file)
-    clock = JSON.raised().clock(file)
+    clock = JSON_LIMITS.with_env_overrides().start_timer(file)
     parts = _PROMPT.split(_normalize(content))
     offset = -1  # `_normalize` adds a line.
     for command, output in zip(["", *parts[1::2]], parts[::2], strict=True):
@@ -91,7 +91,7 @@ def parse_export(content: str, file: str) -> Export:
             offset += piece.count("\n")
         offset += 1
         export.records += section.records
-        export.listings += _scoped_by(command, section.listings)
+        export.listings += _apply_command_scope(command, section.listings)
         export.reads += section.reads
         export.notes += section.notes
         export.errors += section.errors
@@ -155,33 +155,33 @@ def _read_error(error: re.Match[str], command: str, export: Export) -> None:
         kinds = [kind_of_resource(resource[1] or resource[2])]
     elif '" is forbidden' in message or "have a resource type" in message:
         kinds = []  # It concerns a single object or an unknown kind.
-    elif arguments := _arguments(command):
+    elif arguments := _parse_arguments(command):
         kinds = [kind_of_resource(name) for name in arguments[0].split(",")]
     else:
         kinds = [kind_of_file(export.file)]
     namespace = re.search(r'in the namespace "([\w-]+)"', message)
-    scope = namespace[1] if namespace else _namespace_of(command) or ""
+    scope = namespace[1] if namespace else _parse_namespace_flag(command) or ""
     outcome = Outcome.DENIED if denied else Outcome.FAILED
     export.notes.append(detail)
     export.reads += [Coverage(kind, outcome, scope, None, export.file, detail) for kind in kinds if kind]
 
 
-def _arguments(command: str) -> list[str]:
+def _parse_arguments(command: str) -> list[str]:
     """Return the resource and object names of a `kubectl get` or `kubectl describe`."""
     words = _FLAG.sub("", command).split()
     return words[2:] if words[1:2] in (["get"], ["describe"]) else []
 
 
-def _namespace_of(command: str) -> str | None:
+def _parse_namespace_flag(command: str) -> str | None:
     if re.search(r" (?:-A|--all-namespaces(?:=true)?)(?: |$)", command):
         return ""
     namespace = re.search(r" (?:-n[ =]*|--namespace[ =]+)([a-z0-9-]+)", command)
     return namespace[1] if namespace else None
 
 
-def _scoped_by(command: str, listings: list[Listing]) -> list[Listing]:
+def _apply_command_scope(command: str, listings: list[Listing]) -> list[Listing]:
     """Apply a saved command line to its output. Filtered output proves no coverage."""
-    scope = _namespace_of(command)
+    scope = _parse_namespace_flag(command)
     if scope is not None and "cluster-info" not in command and not command.startswith("helm"):
         for listing in listings:
             listing.scope = scope
@@ -189,6 +189,6 @@ def _scoped_by(command: str, listings: list[Listing]) -> list[Listing]:
                 # A table has no NAMESPACE column without -A.
                 if scope and record.get("metadata", "namespace") == "":
                     record.data["metadata"]["namespace"] = scope
-    arguments = _arguments(command)
+    arguments = _parse_arguments(command)
     names_objects = len(arguments) > 1 or "/" in "".join(arguments)
     return [] if names_objects or _FILTER.search(command) else listings

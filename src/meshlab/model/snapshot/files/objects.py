@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Record, kubernetes_record
 
@@ -82,17 +82,19 @@ def kind_by_shape(data: dict[str, Any]) -> str:
     return next((kind for kind, path in _IDENTIFYING_FIELDS if dig(data, *path) is not None), "")
 
 
-def _kept_spec(record: Record) -> dict[str, Any]:
+def _filter_spec(record: Record) -> dict[str, Any]:
     resource = record.api_group, record.kind
-    spec = mapping(record.get("spec"))
+    spec = as_mapping(record.get("spec"))
     retained = {key: value for key, value in spec.items() if key in _KEPT_SPEC_FIELDS.get(resource, ())}
     if resource == _FLUX_KUSTOMIZATION and spec.get("patches"):
         retained["patches"] = True
     elif resource == ("argoproj.io", "Application"):
-        retained["destination"] = {"namespace": text(dig(spec, "destination", "namespace"))}
+        retained["destination"] = {"namespace": as_string(dig(spec, "destination", "namespace"))}
         if "source" in spec:
-            retained["source"] = {"path": text(dig(spec, "source", "path"))}
-        retained["sources"] = [{"path": text(source.get("path"))} for source in mappings(spec.get("sources"))]
+            retained["source"] = {"path": as_string(dig(spec, "source", "path"))}
+        retained["sources"] = [
+            {"path": as_string(source.get("path"))} for source in as_mappings(spec.get("sources"))
+        ]
     return retained
 
 
@@ -101,14 +103,14 @@ def _reduce_custom_resource(record: Record) -> dict[str, Any]:
     data: dict[str, Any] = {
         key: record.data[key] for key in ("apiVersion", "kind", "metadata") if key in record.data
     }
-    if spec := _kept_spec(record):
+    if spec := _filter_spec(record):
         data["spec"] = spec
     status = {}
     for key, value in record.status.items():
         if key in ("conditions", "phase", "reason", "message") or isinstance(value, int):
             status[key] = value
         elif key in ("health", "sync"):
-            status[key] = {"status": text(dig(value, "status"))}
+            status[key] = {"status": as_string(dig(value, "status"))}
     if status:
         data["status"] = status
     return data

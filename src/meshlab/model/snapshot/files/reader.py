@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON, beyond, text_of
-from meshlab.model.parsing.limits import told
-from meshlab.model.parsing.streams import Stream
+from meshlab.model.parsing import JSON_LIMITS, decode_text, make_limit_error
+from meshlab.model.parsing.limits import format_size_limit
+from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot import storage
 from meshlab.model.snapshot.files.bundle import Bundle
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, kind_of_file
-from meshlab.model.snapshot.files.inference import snapshot_of
+from meshlab.model.snapshot.files.inference import snapshot_from_exports
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
-from meshlab.model.snapshot.files.walk import AGE_HEADER, Walk, is_archive
+from meshlab.model.snapshot.files.walk import AGE_HEADER, SnapshotFileWalker, is_archive
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.snapshot import Snapshot
 
@@ -73,7 +73,7 @@ def read_snapshot(*paths: str | Path) -> Snapshot:
     reader = _Reader()
     for path in paths:
         reader.read(Path(path))
-    return reader.snapshot(str(paths[0]))
+    return reader.build_snapshot(str(paths[0]))
 
 
 class _Reader:
@@ -84,15 +84,15 @@ class _Reader:
         self._bundle = Bundle()
         self._manifests: dict[str, storage.Manifest] = {}
         self._saved_records: dict[str, list[Record]] = {}
-        self._file_limit = int(JSON.raised().size)
+        self._file_limit = int(JSON_LIMITS.with_env_overrides().size)
         self._bytes_read = 0
 
     def read(self, path: Path) -> None:
         skipped = []
         recognized = False
-        for member in Walk(path):
+        for member in SnapshotFileWalker(path):
             if member.stream is None:
-                error = InputError.single(member.name, member.why)
+                error = InputError.single(member.name, member.skip_reason)
                 self._add_error(member.name, error)
                 self._bundle.add_archive_error(member.name, error)
                 recognized = True
@@ -107,18 +107,18 @@ class _Reader:
             note = f"skipped files in no known layout: {', '.join(skipped[:5])}{more}"
             self._exports.append(Export(str(path), notes=[note]))
 
-    def _read_file(self, file: str, stream: Stream, named: bool) -> bool:
+    def _read_file(self, file: str, stream: ByteStream, named: bool) -> bool:
         """Read one file, and return whether it was recognised."""
         folder, _, name = file.rpartition("/")
         head = stream.peek(_HEAD)
         if name == storage.MANIFEST and (b'"meshlab-snapshot-' in head or stream.damage):
             content = self._decode(self._take(file, stream), file)
             if stream.damage:
-                raise storage.damaged(file, stream.damage)
+                raise storage.make_corruption_error(file, stream.damage)
             self._manifests[folder] = storage.parse_manifest(content, file)
         elif name == storage.RECORDS:
             self._saved_records[folder] = storage.read_records(stream, file)
-            self._count(file, stream.came)
+            self._count(file, stream.bytes_read)
         elif self._bundle.claims(file, head):
             if self._bundle.needs(file):
                 self._read_bundle_file(file, stream)
@@ -130,7 +130,7 @@ class _Reader:
             return False
         return True
 
-    def _read_bundle_file(self, file: str, stream: Stream) -> None:
+    def _read_bundle_file(self, file: str, stream: ByteStream) -> None:
         data = self._take(file, stream)
         try:
             if stream.damage:
@@ -139,7 +139,7 @@ class _Reader:
         except InputError as error:
             self._bundle.add_error(file, error)
 
-    def _read_export(self, file: str, stream: Stream) -> bool:
+    def _read_export(self, file: str, stream: ByteStream) -> bool:
         data = self._take(file, stream)
         try:
             content = self._decode(data, file)
@@ -163,7 +163,7 @@ class _Reader:
         self._exports.append(export)
         return True
 
-    def _take(self, file: str, stream: Stream) -> bytes:
+    def _take(self, file: str, stream: ByteStream) -> bytes:
         """Return a file's bytes, up to just over the limit. The logs in a dump do not count."""
         data = bytearray()
         for part in without_logs(stream):
@@ -177,42 +177,46 @@ class _Reader:
         self._bytes_read += size
         limit = storage.TOTAL_SIZE_FACTOR * self._file_limit
         if self._bytes_read > limit:
-            raise beyond(file, f"the files together are larger than {told(limit)}", "size")
+            raise make_limit_error(
+                file, f"the files together are larger than {format_size_limit(limit)}", "size"
+            )
 
     def _decode(self, data: bytes, file: str) -> str:
         if len(data) > self._file_limit:
-            raise beyond(file, f"is larger than {told(self._file_limit)}", "size")
-        return text_of(data, file)
+            raise make_limit_error(file, f"is larger than {format_size_limit(self._file_limit)}", "size")
+        return decode_text(data, file)
 
     def _add_error(self, file: str, error: InputError) -> None:
         export = Export(file)
         export.add_error(error)
         self._exports.append(export)
 
-    def snapshot(self, path: str) -> Snapshot:
-        saved = [self._saved(folder) for folder in {**self._manifests, **self._saved_records}]
-        saved_name = _only_name({manifest.name for manifest in self._manifests.values()}, path)
-        name = _only_name(self._bundle.cluster_names, path) or saved_name
+    def build_snapshot(self, path: str) -> Snapshot:
+        saved = [self._load_saved(folder) for folder in {**self._manifests, **self._saved_records}]
+        saved_name = _require_single_name({manifest.name for manifest in self._manifests.values()}, path)
+        name = _require_single_name(self._bundle.cluster_names, path) or saved_name
         nodes = [record for export in self._exports for record in export.records if record.kind == "Node"]
         exports = [*self._exports, *self._bundle.exports(nodes)]
         if len(saved) == 1 and not exports:
             return Snapshot(saved[0].records, saved[0].reads, name, saved[0].notes)
         if not saved and not any(export.records for export in exports):
             _require_evidence(exports, path)
-        return snapshot_of([*saved, *exports], name)
+        return snapshot_from_exports([*saved, *exports], name)
 
-    def _saved(self, folder: str) -> Export:
+    def _load_saved(self, folder: str) -> Export:
         manifest = self._manifests.get(folder)
         records = self._saved_records.get(folder)
         if manifest is None or records is None:
             missing = storage.MANIFEST if manifest is None else storage.RECORDS
-            raise storage.damaged(folder or ".", f"{missing} is missing")
+            raise storage.make_corruption_error(folder or ".", f"{missing} is missing")
         if len(records) != manifest.record_count:
-            raise storage.damaged(folder or ".", f"it has {len(records)} of {manifest.record_count} records")
+            raise storage.make_corruption_error(
+                folder or ".", f"it has {len(records)} of {manifest.record_count} records"
+            )
         return Export(folder, records, reads=manifest.reads, notes=manifest.notes)
 
 
-def without_logs(stream: Stream) -> Iterator[bytes]:
+def without_logs(stream: ByteStream) -> Iterator[bytes]:
     """Yield a stream with empty lines in place of the logs in a dump, which can be huge and need not be UTF-8."""
     in_logs = False
     while part := stream.take(_HEAD):
@@ -225,7 +229,7 @@ def without_logs(stream: Stream) -> Iterator[bytes]:
                 yield b"\n" * piece.count(b"\n") if in_logs else piece
 
 
-def _only_name(names: set[str], path: str) -> str:
+def _require_single_name(names: set[str], path: str) -> str:
     cluster_names = sorted(names - {""})
     if len(cluster_names) > 1:
         message = f"the files are from different clusters: {', '.join(cluster_names)}"

@@ -9,8 +9,8 @@ from typing import Any
 
 from meshlab.model.errors import InputError
 from meshlab.model.masking.text import mask_text
-from meshlab.model.parsing import JSON
-from meshlab.model.parsing.coercion import mapping, text
+from meshlab.model.parsing import JSON_LIMITS
+from meshlab.model.parsing.coercion import as_mapping, as_string
 from meshlab.model.parsing.columns import CELL_PATTERN, ColumnHeader, split_cells
 from meshlab.model.snapshot.files.export import Export, Listing, kind_of_resource
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
@@ -54,7 +54,7 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
     """Add every table of a text that starts after line `offset`."""
     header: ColumnHeader | None = None
     listing = Listing(export.file)
-    clock = JSON.raised().clock(export.file)
+    clock = JSON_LIMITS.with_env_overrides().start_timer(export.file)
     for number, line in enumerate(content.replace("\t", "  ").split("\n"), offset + 1):
         if TABLE_HEADER.match(line):
             header = ColumnHeader(line)
@@ -115,7 +115,7 @@ def row_record(cells: Mapping[str, str], file: str, line: int = 0, kind: str = "
         return None
     data = _BUILDERS[kind](row)
     metadata = data.setdefault("metadata", {})
-    metadata.setdefault("name", _name(row))
+    metadata.setdefault("name", _parse_name(row))
     metadata["labels"] = metadata.get("labels", {}) | key_values(row.get("LABELS", ""))
     if KUBERNETES_KINDS[kind].namespaced:
         metadata["namespace"] = row.get("NAMESPACE", "")
@@ -159,16 +159,16 @@ def _kind_of_row(row: Row) -> str:
     return next((kind for kind, needed in _IDENTIFYING_COLUMNS if needed <= columns), "")
 
 
-def _name(row: Row) -> str:
+def _parse_name(row: Row) -> str:
     return (row.get("POD") or row.get("NAME", "")).rpartition("/")[2].partition(" ")[0]
 
 
-def _fraction(text: str) -> tuple[int | None, int | None]:
+def _parse_fraction(text: str) -> tuple[int | None, int | None]:
     numerator, _, denominator = text.partition("/")
     return leading_count(numerator), leading_count(denominator)
 
 
-def _node(row: Row) -> Object:
+def _build_node(row: Row) -> Object:
     states = row.get("STATUS", "").split(",")
     # kubectl prints "Unknown" if there is no Ready condition, and "NotReady" if its status is Unknown.
     ready = {"Ready": "True", "NotReady": "False"}.get(states[0])
@@ -184,15 +184,15 @@ def _node(row: Row) -> Object:
     }
 
 
-def _pod(row: Row) -> Object:
+def _build_pod(row: Row) -> Object:
     printed = row.get("STATUS", "")
     restarts = leading_count(row.get("RESTARTS", "")) or 0
-    ready, total = _fraction(row.get("READY", ""))
+    ready, total = _parse_fraction(row.get("READY", ""))
     status: Object = {"phase": _pod_phase(printed, ready, restarts), "podIP": row.get("IP")}
     if printed != "Running":
         status["reason"] = printed
     if total or printed != "Running":
-        passed_gates, gates = _fraction(row.get("READINESS GATES", ""))
+        passed_gates, gates = _parse_fraction(row.get("READINESS GATES", ""))
         is_ready = printed == "Running" and ready == total and passed_gates == gates
         status["conditions"] = [{"type": "Ready", "status": str(is_ready)}]
         # One unnamed entry stands for all containers, since the row has only their totals.
@@ -211,47 +211,47 @@ def _pod_phase(printed: str, ready: int | None, restarts: int) -> str:
     return printed if printed in ("", "Unknown") else "Running"
 
 
-def _template(row: Row) -> Object:
+def _build_template(row: Row) -> Object:
     containers = [{"image": image} for image in row.get("IMAGES", "").split(",")]
     return {"spec": {"containers": containers, "nodeSelector": key_values(row.get("NODE SELECTOR", ""))}}
 
 
-def _replicated(row: Row) -> Object:
-    ready, desired = _fraction(row.get("READY") or row.get("AVAILABLE", ""))
+def _build_replicated_workload(row: Row) -> Object:
+    ready, desired = _parse_fraction(row.get("READY") or row.get("AVAILABLE", ""))
     if desired is None:
         desired = leading_count(row.get("DESIRED", ""))
     status = {} if ready is None or desired is None else {"readyReplicas": ready}
-    return {"spec": {"replicas": desired, "template": _template(row)}, "status": status}
+    return {"spec": {"replicas": desired, "template": _build_template(row)}, "status": status}
 
 
-def _replica_set(row: Row) -> Object:
-    data = _replicated(row)
-    if deployment := _TEMPLATE_HASH.fullmatch(_name(row)):
+def _build_replica_set(row: Row) -> Object:
+    data = _build_replicated_workload(row)
+    if deployment := _TEMPLATE_HASH.fullmatch(_parse_name(row)):
         data["metadata"] = {"ownerReferences": [{"kind": "Deployment", "name": deployment[1]}]}
     return data
 
 
-def _daemon_set(row: Row) -> Object:
+def _build_daemon_set(row: Row) -> Object:
     status = {
         "numberReady": leading_count(row.get("READY", "")),
         "desiredNumberScheduled": leading_count(row.get("DESIRED", "")),
     }
-    return {"spec": {"template": _template(row)}, "status": {} if None in status.values() else status}
+    return {"spec": {"template": _build_template(row)}, "status": {} if None in status.values() else status}
 
 
-def _job(row: Row) -> Object:
-    succeeded, completions = _fraction(row.get("COMPLETIONS", ""))
+def _build_job(row: Row) -> Object:
+    succeeded, completions = _parse_fraction(row.get("COMPLETIONS", ""))
     state = row.get("STATUS") or ("Complete" if succeeded and succeeded == completions else "")
     conditions = [{"type": state, "status": "True"}] if state in ("Complete", "Failed") else []
     status = {"active": int(state == "Running"), "succeeded": succeeded, "conditions": conditions}
-    return {"spec": {"template": _template(row)}, "status": status}
+    return {"spec": {"template": _build_template(row)}, "status": status}
 
 
-def _cron_job(row: Row) -> Object:
+def _build_cron_job(row: Row) -> Object:
     spec = {
         "schedule": row.get("SCHEDULE"),
         "suspend": row.get("SUSPEND") == "True",
-        "jobTemplate": {"spec": {"template": _template(row)}},
+        "jobTemplate": {"spec": {"template": _build_template(row)}},
     }
     return {
         "spec": spec,
@@ -259,7 +259,7 @@ def _cron_job(row: Row) -> Object:
     }
 
 
-def _claim(row: Row) -> Object:
+def _build_pvc(row: Row) -> Object:
     modes = ["ReadWriteMany"] if "RWX" in row.get("ACCESS MODES", "") else []
     return {
         "spec": {"storageClassName": row.get("STORAGECLASS"), "accessModes": modes},
@@ -267,13 +267,13 @@ def _claim(row: Row) -> Object:
     }
 
 
-def _storage_class(row: Row) -> Object:
+def _build_storage_class(row: Row) -> Object:
     is_default = "true" if row.get("NAME", "").endswith("(default)") else "false"
     annotations = {"storageclass.kubernetes.io/is-default-class": is_default}
     return {"metadata": {"annotations": annotations}, "provisioner": row.get("PROVISIONER")}
 
 
-def _service(row: Row) -> Object:
+def _build_service(row: Row) -> Object:
     ports = re.findall(r"([0-9]{1,5})(?::[0-9]{1,5})?/(\w+)", row.get("PORT(S)", ""))
     spec = {
         "type": row.get("TYPE"),
@@ -283,7 +283,7 @@ def _service(row: Row) -> Object:
     return {"spec": spec}
 
 
-def _event(row: Row) -> Object:
+def _build_event(row: Row) -> Object:
     """A table has ages but no time of capture, so the Event has no timestamp."""
     resource, _, name = row.get("OBJECT", "").partition("/")
     subject = {"kind": kind_of_resource(resource) or resource, "name": name}
@@ -295,42 +295,42 @@ def _event(row: Row) -> Object:
         "count": leading_count(row.get("COUNT") or row.get("LAST SEEN", "").partition("(x")[2]),
         "source": {"component": row.get("SOURCE", "").partition(",")[0]},
     }
-    return {"metadata": {"name": _name(row) or event_name(event)}, **event}
+    return {"metadata": {"name": _parse_name(row) or event_name(event)}, **event}
 
 
 def event_name(event: Object) -> str:
     """Derive a name for an Event from the content that all of its printed forms show."""
-    subject = mapping(event.get("involvedObject"))
-    first_line = text(event.get("message")).strip().partition("\n")[0].removesuffix("...")
-    content = f"{text(subject.get('kind')).lower()} {event.get('reason')} {first_line}"
+    subject = as_mapping(event.get("involvedObject"))
+    first_line = as_string(event.get("message")).strip().partition("\n")[0].removesuffix("...")
+    content = f"{as_string(subject.get('kind')).lower()} {event.get('reason')} {first_line}"
     return f"{subject.get('name')}.{zlib.crc32(content.encode(errors='replace')):08x}"
 
 
-def _usage(row: Row) -> Object:
+def _build_usage(row: Row) -> Object:
     usage = {"cpu": row.get("CPU(CORES)"), "memory": row.get("MEMORY(BYTES)")}
     return {"usage": {resource: value for resource, value in usage.items() if value}}
 
 
-def _pod_metrics(row: Row) -> Object:
-    return {"containers": [{"name": row.get("NAME") if "POD" in row else "", **_usage(row)}]}
+def _build_pod_metrics(row: Row) -> Object:
+    return {"containers": [{"name": row.get("NAME") if "POD" in row else "", **_build_usage(row)}]}
 
 
 _BUILDERS: dict[str, Callable[[Row], Object]] = {
-    "Node": _node,
-    "Pod": _pod,
-    "Deployment": _replicated,
-    "StatefulSet": _replicated,
-    "ReplicationController": _replicated,
-    "ReplicaSet": _replica_set,
-    "DaemonSet": _daemon_set,
-    "Job": _job,
-    "CronJob": _cron_job,
-    "PersistentVolumeClaim": _claim,
-    "StorageClass": _storage_class,
-    "Service": _service,
+    "Node": _build_node,
+    "Pod": _build_pod,
+    "Deployment": _build_replicated_workload,
+    "StatefulSet": _build_replicated_workload,
+    "ReplicationController": _build_replicated_workload,
+    "ReplicaSet": _build_replica_set,
+    "DaemonSet": _build_daemon_set,
+    "Job": _build_job,
+    "CronJob": _build_cron_job,
+    "PersistentVolumeClaim": _build_pvc,
+    "StorageClass": _build_storage_class,
+    "Service": _build_service,
     "Namespace": lambda row: {"status": {"phase": row.get("STATUS")}},
     "Lease": lambda row: {"spec": {"holderIdentity": row.get("HOLDER")}},
-    "Event": _event,
-    "NodeMetrics": _usage,
-    "PodMetrics": _pod_metrics,
+    "Event": _build_event,
+    "NodeMetrics": _build_usage,
+    "PodMetrics": _build_pod_metrics,
 }

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.parsing.coercion import dig, mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.model.snapshot.health import Health, unix_time
 from meshlab.model.snapshot.records import Record, system_record
 
@@ -56,14 +56,14 @@ def service_record(
 
 def document_record(document: Mapping[str, Any], node: str, file: str, line: int = 0) -> Record | None:
     """Apply `resource_record` to a resource as `talosctl get` and `omnictl get` print it in YAML or JSON."""
-    metadata = mapping(document.get("metadata"))
+    metadata = as_mapping(document.get("metadata"))
     return resource_record(
-        text(metadata.get("type")),
+        as_string(metadata.get("type")),
         str(metadata.get("id", "")),
-        mapping(document.get("spec")),
+        as_mapping(document.get("spec")),
         file,
         line,
-        node=node or text(document.get("node") or dig(metadata, "labels", "omni.sidero.dev/hostname")),
+        node=node or as_string(document.get("node") or dig(metadata, "labels", "omni.sidero.dev/hostname")),
         updated=unix_time(metadata.get("updated")),
     )
 
@@ -89,26 +89,26 @@ def resource_record(
     updated
         Unix time of the resource's last change.
     """
-    fields = _fold_keys(spec) | _fold_keys(mapping(spec.get("status")))
+    fields = _fold_keys(spec) | _fold_keys(as_mapping(spec.get("status")))
     status: dict[str, Any]
     match resource_type.partition(".")[0]:
         case "Service" | "Services":
             kind = "TalosService"
             name = identity
-            health, status = _service(fields, updated)
+            health, status = _parse_service(fields, updated)
         case "MachineStatus" | "MachineStatuses" if "connected" in fields or ".omni." in resource_type:
             kind = "OmniMachine"
             name = identity
-            node = node or text(dig(fields, "network", "hostname"))
-            health, status = _omni_machine(fields, updated)
+            node = node or as_string(dig(fields, "network", "hostname"))
+            health, status = _parse_omni_machine(fields, updated)
         case "MachineStatus" | "MachineStatuses" | "ClusterMachineStatus" | "ClusterMachineStatuses":
             kind = "TalosMachine"
             name = node or identity
-            health, status = _machine(fields, updated)
+            health, status = _parse_machine(fields, updated)
         case "KubeSpanPeerStatus" | "KubeSpanPeerStatuses":
             kind = "KubeSpanPeer"
-            name = text(fields.get("label")) or identity
-            health, status = _peer(fields, updated)
+            name = as_string(fields.get("label")) or identity
+            health, status = _parse_peer(fields, updated)
         case "EtcdMember" | "EtcdMembers":
             member = str(fields.get("memberid", "")).lstrip("0")
             kind = "EtcdMember"
@@ -124,7 +124,7 @@ def _fold_keys(values: Mapping[str, Any]) -> dict[str, Any]:
     return {key.lower().replace("_", ""): value for key, value in values.items()}
 
 
-def _service(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+def _parse_service(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
     if not isinstance(fields.get("running"), bool):
         return Health("unknown", "no status"), {}
     unchecked = fields.get("unknown") is True
@@ -139,35 +139,35 @@ def _service(fields: dict[str, Any], updated: float | None) -> tuple[Health, dic
     return health._replace(since=updated), {"phase": phase, "healthy": healthy}
 
 
-def _machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+def _parse_machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
     stage = fields.get("stage")
     if isinstance(stage, int) and 0 <= stage < len(OMNI_STAGES):
         stage = OMNI_STAGES[stage]
-    stage = text(stage).lower().replace("_", " ") or "unknown"
-    unmet = mappings(fields.get("unmetconditions"))
+    stage = as_string(stage).lower().replace("_", " ") or "unknown"
+    unmet = as_mappings(fields.get("unmetconditions"))
     if fields.get("ready") is False:
-        message = "; ".join(text(condition.get("reason")) for condition in unmet)
+        message = "; ".join(as_string(condition.get("reason")) for condition in unmet)
         health = Health("down", f"{stage}, not ready", message, updated)
     elif fields.get("ready") is True and stage != "unknown":
         health = Health("up" if stage == "running" else "down", stage, since=updated)
     else:
         health = Health("unknown", stage)
-    return health, {"stage": stage, "unmet": [text(condition.get("name")) for condition in unmet]}
+    return health, {"stage": stage, "unmet": [as_string(condition.get("name")) for condition in unmet]}
 
 
-def _omni_machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
-    addresses = [address.partition("/")[0] for address in texts(dig(fields, "network", "addresses"))]
-    status: dict[str, Any] = {"cluster": text(fields.get("cluster")), "addresses": addresses}
+def _parse_omni_machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+    addresses = [address.partition("/")[0] for address in as_strings(dig(fields, "network", "addresses"))]
+    status: dict[str, Any] = {"cluster": as_string(fields.get("cluster")), "addresses": addresses}
     if not isinstance(fields.get("connected"), bool):
         return Health("unknown", "no status"), status
     status["connected"] = fields["connected"]
     if fields["connected"]:
         return Health("up", "connected"), status
-    return Health("down", "disconnected from Omni", text(fields.get("lasterror")), updated), status
+    return Health("down", "disconnected from Omni", as_string(fields.get("lasterror")), updated), status
 
 
-def _peer(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
-    reported = text(fields.get("state"))
+def _parse_peer(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+    reported = as_string(fields.get("state"))
     handshake = unix_time(fields.get("lasthandshaketime"))
     age = None
     if updated and handshake and handshake > 0:  # The year 1 means that there was no handshake.
@@ -176,5 +176,5 @@ def _peer(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[s
     if reported not in ("up", "down"):
         # Talos reports "unknown" for as long as it rotates through the endpoints of an unreachable peer.
         state = "down" if age is not None and age > PEER_DOWN_S else "unknown"
-    status = {"endpoint": text(fields.get("endpoint")), "handshake_age": age, "updated": updated}
+    status = {"endpoint": as_string(fields.get("endpoint")), "handshake_age": age, "updated": updated}
     return Health(state, reported), status

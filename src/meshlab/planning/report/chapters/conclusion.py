@@ -7,15 +7,15 @@ from dataclasses import dataclass
 
 from meshlab.availability.exact.exact import MINUTES_PER_YEAR
 from meshlab.planning.capacity import Fit
-from meshlab.planning.capacity.said import lacking
+from meshlab.planning.capacity.said import find_shortfalls
 from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.phrases import phrase
+from meshlab.planning.explore.phrases import describe_design
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import demand, money, redundancy
 from meshlab.planning.report.chapters.searched import searched_basis
 from meshlab.planning.report.chapters.sources import Sources
-from meshlab.planning.report.document import Line, Number, Section, Sentence, Table, numbered, plain
+from meshlab.planning.report.document import Line, Number, Section, Sentence, Table, numbered, to_plain_text
 
 MOST = 8
 NOT_PRICED = "not priced"
@@ -49,7 +49,7 @@ def decision(made: tuple[Proposal, ...]) -> Sentence:
     if not made:
         return Sentence(("Recommended: keep the current design.",), lead=True)
     first = made[0]
-    priced = next((one for one in made[1:] if plain(one.price) != NOT_PRICED), None)
+    priced = next((one for one in made[1:] if to_plain_text(one.price) != NOT_PRICED), None)
     line: Line = ("Recommended: ", *first.what, *_at(first))
     if priced is not None:
         line = (*line, ". Then ", *_lowered(priced.what), *_at(priced), ": ", *priced.gain)
@@ -74,7 +74,7 @@ def conclusion(made: tuple[Proposal, ...], s: Sources) -> Section:
 
 def _at(one: Proposal) -> Line:
     """The price in brackets, where there is one."""
-    return () if plain(one.price) == NOT_PRICED else (" (", *one.price, " USD per month)")
+    return () if to_plain_text(one.price) == NOT_PRICED else (" (", *one.price, " USD per month)")
 
 
 def _lowered(line: Line) -> Line:
@@ -92,7 +92,7 @@ def _reviewed(a: Answers, s: Sources, severity: str) -> Iterator[Proposal]:
 
 
 def _short(a: Answers, s: Sources) -> Iterator[Proposal]:
-    for one in lacking(a.fits, (out.resource for out in a.runouts)):
+    for one in find_shortfalls(a.fits, (out.resource for out in a.runouts)):
         where = one.machine if isinstance(one, Fit) else one.subject
         basis = demand.short_basis(one, s)
         what = f"Add {one.resource} to {where}, or move a workload"
@@ -114,7 +114,7 @@ def _of_search(found: Exploration, s: Sources) -> Iterator[Proposal]:
     if advice.design is None or advice.buys is None or advice.design == found.today.design.name:
         return
     basis = searched_basis(found, s)
-    text = f"Use {phrase(found, found[advice.design])}"
+    text = f"Use {describe_design(found, found[advice.design])}"
     price = Number(dollars(advice.buys.costs.mid), basis) if advice.buys.fully_priced else NOT_PRICED
     missed = found.today.rejected
     kept = numbered(f"; current design: {missed.reason}", basis) if missed else ()

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.units import duration
-from meshlab.planning.capacity import Fit, Resource, nodes
-from meshlab.planning.capacity.fits import amount, shown
-from meshlab.planning.cost.borrowed import bill_notes
-from meshlab.planning.inputs import input_notes
+from meshlab.model.units import humanize_duration
+from meshlab.planning.capacity import Fit, Resource, list_workload_sizes
+from meshlab.planning.capacity.fits import format_resource_amount, format_resource_value
+from meshlab.planning.cost.borrowed import list_bill_notes
+from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
@@ -185,18 +185,18 @@ def filled(fit: Fit) -> str:
     """What is taken of what there is."""
     if not fit.available:
         return "unknown"
-    taken, there = (shown(fit.resource, value) for value in (fit.used, fit.available))
+    taken, there = (format_resource_value(fit.resource, value) for value in (fit.used, fit.available))
     return f"{taken} of {there}, {fit.used / fit.available:.0%}".replace("%", " %")
 
 
 def _needed(a: Answers, s: Sources) -> list[Table]:
     """What each workload needs, by the client that it runs; none where there are no workloads."""
     rows = []
-    for node in nodes(s.topology, a.day):
+    for node in list_workload_sizes(s.topology, a.day):
         basis = s.basis("fit", *s.workloads((node.workload,), "; ".join(node.sources), node.runs))
         stated = basis if basis.sources else fit_basis(s.topology.workload(node.workload).machines[0], s)
         cells = [
-            (Number(shown(name, need.least), stated),) if need.least else ("unknown",)
+            (Number(format_resource_value(name, need.least), stated),) if need.least else ("unknown",)
             for name, need in (("cores", node.cores), ("memory", node.memory), ("storage", node.storage))
         ]
         rows.append(((node.workload,), numbered(node.runs, stated), *cells))
@@ -223,12 +223,14 @@ def fit_basis(machine: str, s: Sources) -> Basis:
     if all(one.name != machine for one in s.topology.machines):
         return s.basis("fit", s.stated("components", f"{len(s.topology.components)} components"))
     one = s.topology.machine(machine)
-    value = f"{one.cores} cores, {amount('memory', one.memory)}"
+    value = f"{one.cores} cores, {format_resource_amount('memory', one.memory)}"
     loads = [w for w in s.topology.workloads if machine in w.machines]
-    asked = "; ".join(f"{w.name} {w.cores:g} cores, {amount('memory', w.memory)}" for w in loads)
+    asked = "; ".join(
+        f"{w.name} {w.cores:g} cores, {format_resource_amount('memory', w.memory)}" for w in loads
+    )
     needed = [
         key
-        for node in nodes(s.topology)
+        for node in list_workload_sizes(s.topology)
         if any(w.name == node.workload for w in loads)
         for key in s.workloads((node.workload,), "; ".join(node.sources), node.runs)
     ]
@@ -263,7 +265,9 @@ def recovery(a: Answers, s: Sources) -> Section | None:
     rows = []
     for one in a.recoveries:
         basis = recovery_basis(one, s)
-        low, mid, high = (duration(round(x)) for x in (one.seconds.low, one.seconds.mid, one.seconds.high))
+        low, mid, high = (
+            humanize_duration(round(x)) for x in (one.seconds.low, one.seconds.mid, one.seconds.high)
+        )
         rows.append(
             (
                 (one.workload,),
@@ -301,7 +305,11 @@ def limits(topology: Topology, s: Sources) -> Section:
     """What a plan of this kind does not know."""
     notes = [
         text.rstrip(".")
-        for text in (*failover_assumptions(topology), *input_notes(topology), *bill_notes(topology))
+        for text in (
+            *failover_assumptions(topology),
+            *describe_unused_inputs(topology),
+            *list_bill_notes(topology),
+        )
     ]
     basis = s.basis("asked", s.stated("components", f"{len(topology.components)} components"))
     said = (

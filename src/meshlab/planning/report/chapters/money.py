@@ -4,13 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.planning.capacity import room
+from meshlab.planning.capacity import summarise_capacity
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.demand import resource_basis
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.chapters.standing import basis_of, downtime
-from meshlab.planning.report.document import Basis, Figure, Line, Number, Section, Table, numbered, plain
+from meshlab.planning.report.document import (
+    Basis,
+    Figure,
+    Line,
+    Number,
+    Section,
+    Table,
+    numbered,
+    to_plain_text,
+)
 
 if TYPE_CHECKING:
     from meshlab.planning.cost import CostItem
@@ -108,7 +117,7 @@ def changes(a: Answers, s: Sources) -> Section | None:
 
 def _kept(rows: list[tuple[Line, ...]]) -> list[tuple[Line, ...]]:
     """Leaves out what no change alters."""
-    same = [row for row in rows if len({plain(cell) for cell in row[1:]}) == 1]
+    same = [row for row in rows if len({to_plain_text(cell) for cell in row[1:]}) == 1]
     return [row for row in rows if row not in same] or rows
 
 
@@ -126,6 +135,6 @@ def _first(a: Answers, s: Sources, key: str | None) -> Line:
 
 
 def _short(a: Answers) -> Line:
-    said = room(a.fits, (out.resource for out in a.runouts))
+    said = summarise_capacity(a.fits, (out.resource for out in a.runouts))
     tight = [f"{fit.machine}: {fit.resource}" for fit in a.fits if not fit.fits]
     return ("; ".join(tight) or said.verdict,)

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.bounds import Bound, bounds
-from meshlab.planning.explore.phrases import phrase
+from meshlab.planning.explore.bounds import ConstraintSummary, summarise_constraints
+from meshlab.planning.explore.phrases import describe_design
 from meshlab.planning.explore.words import (
-    MOST_ROWS,
-    advice,
-    columns,
-    not_priced,
-    rejections,
-    row,
-    said_in_full,
-    shown,
+    MAX_ROWS,
+    format_baseline_notes,
+    format_design_row,
+    format_headings,
+    format_price_notes,
+    format_recommendation,
+    format_rejections,
+    select_displayed_designs,
 )
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Line, Section, Sentence, Table, numbered
@@ -23,14 +23,19 @@ from meshlab.planning.report.document import Basis, Line, Section, Sentence, Tab
 
 def searched(found: Exploration, s: Sources) -> Section:
     """Gives the section; every number in it is compared on the same worlds (method `explore`)."""
-    few = shown(found)
-    limits = bounds(found)
+    few = select_displayed_designs(found)
+    limits = summarise_constraints(found)
     basis = searched_basis(found, s)
     front = sum(one.front for one in found.designs)
     counted = f"{len(found.designs)} designs, {front} of them on the Pareto front, {len(few)} shown"
-    lines = [*advice(found.recommendation), *said_in_full(found), *rejections(found), *not_priced(found)]
+    lines = [
+        *format_recommendation(found.recommendation),
+        *format_baseline_notes(found),
+        *format_rejections(found),
+        *format_price_notes(found),
+    ]
     if (chosen := found.recommendation.design) is not None:
-        lines[0] = f"recommended: {phrase(found, found[chosen])}, because {found.recommendation.why}"
+        lines[0] = f"recommended: {describe_design(found, found[chosen])}, because {found.recommendation.why}"
     if found.load:
         lines.append(f"p99 latencies are at {found.load:,g} requests per second of each type")
     return Section(
@@ -39,8 +44,8 @@ def searched(found: Exploration, s: Sources) -> Section:
             *(Sentence(numbered(_sentence(line), basis)) for line in lines),
             Table(
                 numbered(counted, basis),
-                tuple(columns(found)),
-                _rows((row(one, found) for one in few), basis),
+                tuple(format_headings(found)),
+                _rows((format_design_row(one, found) for one in few), basis),
             ),
             _limits(limits, basis),
             *_rejected(found, basis),
@@ -50,14 +55,23 @@ def searched(found: Exploration, s: Sources) -> Section:
 
 def searched_basis(found: Exploration, s: Sources) -> Basis:
     """Gives what every number of a search rests on."""
-    tried = s.asked("designs", "; ".join(one.design.name for one in shown(found)))
-    kept_to = s.asked("limits", "; ".join(f"{one.constraint}: {one.asked}" for one in bounds(found)))
+    tried = s.asked("designs", "; ".join(one.design.name for one in select_displayed_designs(found)))
+    kept_to = s.asked(
+        "limits", "; ".join(f"{one.constraint}: {one.requirement}" for one in summarise_constraints(found))
+    )
     return s.basis("explore", tried, kept_to, *s.all_rows("explore.csv"))
 
 
-def _limits(limits: Iterable[Bound], basis: Basis) -> Table:
+def _limits(limits: Iterable[ConstraintSummary], basis: Basis) -> Table:
     rows = [
-        [one.constraint, one.asked, str(one.missing), str(one.rejects), str(one.alone), one.verdict]
+        [
+            one.constraint,
+            one.requirement,
+            str(one.violations),
+            str(one.rejections),
+            str(one.sole_violations),
+            one.verdict,
+        ]
         for one in limits
     ]
     return Table(
@@ -77,10 +91,10 @@ def _rejected(found: Exploration, basis: Basis) -> list[Table]:
     if not rows:
         return []
     caption = f"{len(rows)} of {len(found.designs)} designs are rejected"
-    if len(rows) > MOST_ROWS:
-        caption += f"; showing the first {MOST_ROWS}"
+    if len(rows) > MAX_ROWS:
+        caption += f"; showing the first {MAX_ROWS}"
     headings = ("design", "rejected by", "reason", "other requirements missed")
-    return [Table(numbered(caption, basis), headings, _rows(rows[:MOST_ROWS], basis))]
+    return [Table(numbered(caption, basis), headings, _rows(rows[:MAX_ROWS], basis))]
 
 
 def _rows(rows: Iterable[list[str]], basis: Basis) -> tuple[tuple[Line, ...], ...]:

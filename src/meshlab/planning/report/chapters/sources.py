@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
 from meshlab.model.components import Reliability
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.planning import tables
-from meshlab.planning.provenance import pieces
+from meshlab.planning.provenance import split_source
 from meshlab.planning.report.document import Basis, Source
 from meshlab.planning.report.formatting import YEAR, quantity
 
@@ -35,13 +35,13 @@ class Sources:
         self.design = design
         self.cited: dict[str, Source] = {}
         self._parameters = Parameters.for_topology(topology)
-        self._tables: dict[str, Mapping[str, tables.Row]] = {
-            "growth.csv": {key.label: row for key, row in tables.growth(self.topology).items()},
-            "needs.csv": {key.label: row for key, row in tables.needs(topology).items()},
-            "latency.csv": tables.latencies(),
-            "prices.csv": tables.prices(topology),
-            "traffic.csv": tables.traffic(),
-            "explore.csv": tables.explored(),
+        self._tables: dict[str, Mapping[str, tables.RangeRow]] = {
+            "growth.csv": {key.label: row for key, row in tables.load_growth_table(self.topology).items()},
+            "needs.csv": {key.label: row for key, row in tables.load_requirements_table(topology).items()},
+            "latency.csv": tables.load_latency_table(),
+            "prices.csv": tables.load_prices(topology),
+            "traffic.csv": tables.load_traffic_table(),
+            "explore.csv": tables.load_exploration_table(),
         }
 
     def basis(self, method: str, *keys: str | None) -> Basis:
@@ -89,7 +89,7 @@ class Sources:
 
     def rows_of(self, users: Iterable[str]) -> tuple[str, ...]:
         """Gives the names of these workloads (or groups) in the tables, where a chain may stand by its role."""
-        named = {key.workload.split("/")[0] for key in tables.growth(self.topology)}
+        named = {key.workload.split("/")[0] for key in tables.load_growth_table(self.topology)}
         known = {w.name: w.name if w.name in named else w.role for w in self.topology.workloads}
         return tuple(dict.fromkeys(known.get(user, user) for user in users))
 
@@ -152,7 +152,7 @@ class Sources:
         return self._cite(f"{self.design}: {finding.rule}, {where}", "", finding.evidence)
 
     def _cite(self, place: str, value: str, text: str) -> str:
-        self.cited[place] = Source(place, value, text, pieces(text))
+        self.cited[place] = Source(place, value, text, split_source(text))
         return place
 
 
@@ -160,7 +160,7 @@ def _rate(r: Reliability) -> str:
     value = f"{r.rate * YEAR:.3g} per year"
     if r.high > r.low:
         value += f" ({r.low * YEAR:.3g} to {r.high * YEAR:.3g})"
-    return f"{value}, mean repair {duration(round(r.repair.mean))}"
+    return f"{value}, mean repair {humanize_duration(round(r.repair.mean))}"
 
 
 def _listed(values: list[str], most: int = 6) -> str:

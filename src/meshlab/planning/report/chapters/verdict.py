@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from meshlab.model.scope import NODE_STATES, NODES, scope_of
-from meshlab.planning.capacity import room
-from meshlab.planning.capacity.said import lacking
+from meshlab.model.scope import NODE_STATES, NODES, compute_scope
+from meshlab.planning.capacity import summarise_capacity
+from meshlab.planning.capacity.said import find_shortfalls
 from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.phrases import phrase
-from meshlab.planning.explore.words import rejected_by
+from meshlab.planning.explore.phrases import describe_design
+from meshlab.planning.explore.words import count_rejections
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import demand, money, redundancy, standing
@@ -15,7 +15,7 @@ from meshlab.planning.report.chapters.conclusion import dollars, less_downtime
 from meshlab.planning.report.chapters.searched import searched_basis
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Line, Number, Section, Sentence, Table, numbered
-from meshlab.planning.tables import growth
+from meshlab.planning.tables import load_growth_table
 
 GOOD = "● yes"
 LOOK = "▲ look at it"
@@ -24,7 +24,7 @@ BAD = "✖ no"
 
 def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = None) -> Section:
     """Return the summary. Its questions and marks are stable values of ``report --json``."""
-    scope = scope_of(a.topology)
+    scope = compute_scope(a.topology)
     rows = [
         _unless_unread(available(a, s), scope.missing),
         fast(a, s),
@@ -131,9 +131,9 @@ def fast(a: Answers, s: Sources) -> Row | None:
 
 def big(a: Answers, s: Sources) -> Row:
     resources = [out.resource for out in a.runouts]
-    short = [(one.reason, demand.short_basis(one, s)) for one in lacking(a.fits, resources)]
+    short = [(one.reason, demand.short_basis(one, s)) for one in find_shortfalls(a.fits, resources)]
     if not short:
-        said = room(a.fits, resources)
+        said = summarise_capacity(a.fits, resources)
         if said.unknown:
             basis = s.basis("fit", s.stated("missing inputs", "; ".join(said.unknown)))
             told = numbered("; ".join(said.unknown), basis)
@@ -194,7 +194,7 @@ def lasting(a: Answers, s: Sources) -> Row | None:
         mark = LOOK
         if not (
             any(m.trend.fitted for m in a.topology.inputs.measurements)
-            or any(row.origin for row in growth(a.topology).values())
+            or any(row.origin for row in load_growth_table(a.topology).values())
         ):
             line = (
                 "Unknown: there is no growth data for this cluster; supply measurements or a growth table",
@@ -270,18 +270,18 @@ def which(a: Answers, found: Exploration, s: Sources) -> Row:
     advice = found.recommendation
     count = len(found.designs)
     if advice.design is None:
-        out = " and ".join(f"{n} by {limit}" for limit, n in rejected_by(found).items())
+        out = " and ".join(f"{n} by {limit}" for limit, n in count_rejections(found).items())
         near = advice.nearest
         text = f"None of {count} designs meets all requirements (rejected: {out})"
         if near is not None:
             misses = f"misses {' and '.join(near.misses)}: {'; '.join(near.reasons)}"
-            text += f". Closest: {phrase(found, found[near.design])}, which {misses}"
+            text += f". Closest: {describe_design(found, found[near.design])}, which {misses}"
         mark = "✖ none"
     elif advice.design == found.today.design.name:
         text = f"Of {count} designs, none is reliably better value than the current design"
         mark = "● as it is"
     else:
-        text = f"{phrase(found, found[advice.design])}, out of {count} designs"
+        text = f"{describe_design(found, found[advice.design])}, out of {count} designs"
         mark = "▲ another"
     line = numbered(text[:1].upper() + text[1:], basis)
     if mark == "▲ another" and advice.buys is not None:

@@ -8,29 +8,29 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from meshlab.live.talos.etcd_database import Examined, NotEtcd
+from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.rejoin_waits import pods_back
-from meshlab.provision.observed_state import Situation, of_each
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.maintenance.rejoin_waits import add_vault_and_chain_recovery
+from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.planner import planned
-from meshlab.provision.state.copies import Copies
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.steps import API, NODES_READY
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-from meshlab.provision.systems.talos.maintenance.recovering import copies, pieces_of
-from meshlab.provision.systems.talos.steps import REBOOT, VOTERS
+from meshlab.provision.planner import build_plan
+from meshlab.provision.state.copies import EncryptedSnapshotStore
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.steps import API_DURATION, NODES_READY_DURATION
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store, read_chunks
+from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, REBOOT_DURATION
 
-SAVE = Takes(30.0, 0.6, 0.5)
-FOUND = Takes(40.0, 0.4, 3.0)
+SNAPSHOT_DURATION = StepDuration(30.0, 0.6, 0.5)
+RESTORE_DURATION = StepDuration(40.0, 0.4, 3.0)
 
 
 @dataclass(frozen=True)
-class Master:
+class EtcdNodeState:
     """The state of etcd on one control-plane node.
 
     Parameters
@@ -46,10 +46,10 @@ class Master:
     """
 
     machine: Machine
-    answers: bool = False
-    holds: bool = False
-    applied: int = 0
-    serves: bool = False
+    reachable: bool = False
+    has_data: bool = False
+    applied_index: int = 0
+    has_quorum: bool = False
 
 
 def plan_recovery(
@@ -75,20 +75,22 @@ def plan_recovery(
     """
 
     def matches_request(plan: Plan) -> bool:
-        return recovered(plan, topology) is not None
+        return get_recovery_arguments(plan, topology) is not None
 
-    add_steps = partial(_write, lost, snapshot)
-    return planned(
+    add_steps = partial(_build_plan, lost, snapshot)
+    return build_plan(
         topology,
         target,
         f"Recover etcd in {topology.name}",
         add_steps,
         purpose="recovery",
-        same=matches_request,
+        matches=matches_request,
     )
 
 
-def _write(lost: Collection[str], snapshot: Path | None, draft: Draft, situation: Situation) -> None:
+def _build_plan(
+    lost: Collection[str], snapshot: Path | None, draft: PlanBuilder, observed: ObservedState
+) -> None:
     topology = draft.topology
     nodes = {machine.name: machine for machine in topology.control_plane}
     for name in lost:
@@ -101,13 +103,13 @@ def _write(lost: Collection[str], snapshot: Path | None, draft: Draft, situation
             "only Omni can reset this cluster's nodes and bootstrap etcd. If Omni backups are enabled, recreate the"
             " cluster from one (`bootstrapSpec` in the cluster template)"
         )
-    survivors = _left(_asked(situation.context, topology), lost)
-    snapshot_settings = _described(snapshot, copies(situation.context))
-    source = _source(survivors, snapshot)
-    _steps(draft, [node.machine for node in survivors], source, snapshot_settings)
+    survivors = _select_survivors(_query_nodes(observed.context, topology), lost)
+    snapshot_settings = _resolve_snapshot(snapshot, open_snapshot_store(observed.context))
+    source = _select_bootstrap_node(survivors, snapshot)
+    _add_recovery_steps(draft, [node.machine for node in survivors], source, snapshot_settings)
 
 
-def recovered(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
+def get_recovery_arguments(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
     """Return the lost nodes and the snapshot of an etcd recovery plan; None for other plans."""
     settings = next((step.settings for step in plan if step.operation == "talos.recover-etcd"), None)
     if settings is None:
@@ -118,71 +120,71 @@ def recovered(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | N
     return lost, Path(snapshot) if snapshot else None
 
 
-def _asked(context: Context, topology: Topology) -> list[Master]:
+def _query_nodes(context: OperationContext, topology: Topology) -> list[EtcdNodeState]:
     nodes = topology.control_plane
-    replies = of_each(partial(_ask, context), nodes)
-    return [reply or Master(machine) for machine, reply in zip(nodes, replies, strict=True)]
+    replies = query_each(partial(_query_node, context), nodes)
+    return [reply or EtcdNodeState(machine) for machine, reply in zip(nodes, replies, strict=True)]
 
 
-def _ask(context: Context, machine: Machine) -> Master:
+def _query_node(context: OperationContext, machine: Machine) -> EtcdNodeState:
     from meshlab.live.talos.errors import TalosError
 
     with (
-        talos_errors(f"querying {machine.name}"),
-        context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
+        translate_talos_errors(f"querying {machine.name}"),
+        context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
     ):
         service = client.service_list().get("etcd")
         if service is None or service.state == "Preparing":
-            return Master(machine, answers=True)
+            return EtcdNodeState(machine, reachable=True)
         try:
             applied = int(client.etcd_status().raft_applied_index)
         except TalosError:
-            return Master(machine, answers=True, holds=True)
+            return EtcdNodeState(machine, reachable=True, has_data=True)
         try:
             client.etcd_member_list(query_local=True)
         except TalosError:
-            return Master(machine, answers=True, holds=True, applied=applied)
-        return Master(machine, answers=True, holds=True, applied=applied, serves=True)
+            return EtcdNodeState(machine, reachable=True, has_data=True, applied_index=applied)
+        return EtcdNodeState(machine, reachable=True, has_data=True, applied_index=applied, has_quorum=True)
 
 
-def _left(masters: Sequence[Master], lost: Collection[str]) -> list[Master]:
+def _select_survivors(nodes: Sequence[EtcdNodeState], lost: Collection[str]) -> list[EtcdNodeState]:
     """Return the surviving nodes. Raise `CannotPlan` if etcd could still regain quorum without a restore."""
-    serving = [node.machine.name for node in masters if node.serves]
+    serving = [node.machine.name for node in nodes if node.has_quorum]
     if serving:
         raise CannotPlan(
             f"etcd on {', '.join(serving)} has quorum; no recovery is needed. `meshlab apply` replaces a lost node"
         )
-    reachable = [node.machine.name for node in masters if node.answers and node.machine.name in lost]
+    reachable = [node.machine.name for node in nodes if node.reachable and node.machine.name in lost]
     if reachable:
         raise CannotPlan(
             f"{', '.join(reachable)}: still reachable, so not lost; remove --lost {reachable[0]}"
         )
     unreachable = [
-        node.machine.name for node in masters if not node.answers and node.machine.name not in lost
+        node.machine.name for node in nodes if not node.reachable and node.machine.name not in lost
     ]
     if unreachable:
-        quorum = len(masters) // 2 + 1
-        with_data = sum(node.holds for node in masters)
+        quorum = len(nodes) // 2 + 1
+        with_data = sum(node.has_data for node in nodes)
         raise CannotPlan(
             f"{', '.join(unreachable)}: unreachable. Try restarting first: etcd recovers without data loss once"
-            f" {quorum} of {len(masters)} members run with their data (now {with_data}). Only if the disks are"
+            f" {quorum} of {len(nodes)} members run with their data (now {with_data}). Only if the disks are"
             f" permanently lost, pass {' '.join(f'--lost {name}' for name in unreachable)}"
         )
-    survivors = [node for node in masters if node.machine.name not in lost]
+    survivors = [node for node in nodes if node.machine.name not in lost]
     if not survivors:
         raise CannotPlan("no control-plane node is left: create new ones with `meshlab apply`")
-    if sum(node.holds for node in survivors) > len(masters) // 2:
+    if sum(node.has_data for node in survivors) > len(nodes) // 2:
         raise CannotPlan(
-            f"{sum(node.holds for node in survivors)} of {len(masters)} etcd members are running with their data, so"
+            f"{sum(node.has_data for node in survivors)} of {len(nodes)} etcd members are running with their data, so"
             " quorum should return in seconds; if not, check their connectivity (`meshlab status`)"
         )
     return survivors
 
 
-def _source(left: Sequence[Master], snapshot: Path | None) -> Machine:
+def _select_bootstrap_node(survivors: Sequence[EtcdNodeState], snapshot: Path | None) -> Machine:
     """Return the node with the newest data. It may have none only if a snapshot was specified."""
-    newest = max(left, key=lambda node: (node.holds, node.applied))
-    if snapshot is None and not newest.holds:
+    newest = max(survivors, key=lambda node: (node.has_data, node.applied_index))
+    if snapshot is None and not newest.has_data:
         raise CannotPlan(
             "no remaining node has etcd data: pass --snapshot FILE (from `talosctl etcd snapshot`), or run `meshlab"
             " destroy` and recreate the cluster"
@@ -190,41 +192,45 @@ def _source(left: Sequence[Master], snapshot: Path | None) -> Machine:
     return newest.machine
 
 
-def _described(snapshot: Path | None, kept: Copies) -> dict[str, str]:
+def _resolve_snapshot(snapshot: Path | None, store: EncryptedSnapshotStore) -> dict[str, str]:
     """Validate a snapshot, and return the step settings that identify it. A file is pinned by its SHA-256."""
     if snapshot is None:
         return {"saved_by": "etcd/save"}
-    is_stored = str(snapshot) in kept.names()
+    is_stored = str(snapshot) in store.names()
     if not is_stored and not snapshot.exists():
-        available = [name for name in kept.names() if name.startswith("etcd-")]
+        available = [name for name in store.names() if name.startswith("etcd-")]
         hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot etcd`"
         raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:
-        contents = Examined(map(bytes, kept.read(str(snapshot))) if is_stored else pieces_of(snapshot))
+        contents = EtcdBackupStream(
+            map(bytes, store.read(str(snapshot))) if is_stored else read_chunks(snapshot)
+        )
         digest = hashlib.sha256()
         for chunk in contents:
             digest.update(chunk)
         kind = contents.kind
     except OSError as error:
         raise InputError.single(snapshot, f"cannot read: {error.strerror}", "pass an etcd snapshot") from None
-    except NotEtcd as error:
+    except InvalidEtcdBackupError as error:
         raise InputError.single(snapshot, str(error), "pass an etcd snapshot") from None
     if is_stored:
         return {"copy": str(snapshot), "kind": kind}
     return {"file": str(snapshot.resolve()), "kind": kind, "sha256": digest.hexdigest()}
 
 
-def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[str, str]) -> None:
-    addresses = [machine.address for machine in left]
+def _add_recovery_steps(
+    draft: PlanBuilder, survivors: Sequence[Machine], source: Machine, snapshot_settings: dict[str, str]
+) -> None:
+    addresses = [machine.address for machine in survivors]
     saved = ""
-    if "saved_by" in copy:
+    if "saved_by" in snapshot_settings:
         saved = draft.add(
             "etcd/save",
             "talos.save-etcd",
             f"Back up etcd data from {source.name}",
             "This may be the last copy of etcd's data, so it is saved encrypted in the state directory"
             " before anything is wiped.",
-            SAVE,
+            SNAPSHOT_DURATION,
             system="talos",
             settings={"address": source.address},
         )
@@ -234,32 +240,32 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
             "talos.empty-etcd",
             f"Wipe etcd data on {machine.name}",
             "Wipes EPHEMERAL (etcd data, images, logs) and reboots, to drop the old membership. User volumes are kept.",
-            REBOOT,
+            REBOOT_DURATION,
             *filter(None, [saved]),
             system="talos",
             settings={"address": machine.address},
             effects=(Effect(machine.name, during=State.BOOTING),),
         )
-        for machine in left
+        for machine in survivors
     ]
     bootstrapped = draft.add(
         "etcd/recover",
         "talos.recover-etcd",
         f"Bootstrap etcd on {source.name} from the snapshot",
         "All Kubernetes changes made after the snapshot are lost. The other control-plane nodes rejoin.",
-        FOUND,
+        RESTORE_DURATION,
         *wiped,
         reads=tuple(filter(None, [saved])),
         system="talos",
-        settings={"address": source.address, "control_plane": addresses, **copy},
+        settings={"address": source.address, "control_plane": addresses, **snapshot_settings},
         preconditions=("etcd data is wiped on every remaining control-plane node",),
     )
     voters = draft.add(
         "etcd/voters",
         "talos.etcd-voters",
-        f"Wait for {len(left)} etcd voter{'s' if len(left) > 1 else ''}",
+        f"Wait for {len(survivors)} etcd voter{'s' if len(survivors) > 1 else ''}",
         "Every remaining control-plane node must rejoin etcd.",
-        VOTERS,
+        ETCD_VOTERS_DURATION,
         bootstrapped,
         system="talos",
         settings={"control_plane": addresses},
@@ -269,7 +275,7 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         "kubernetes.api",
         "Wait for the Kubernetes API",
         "Later steps need the Kubernetes API.",
-        API,
+        API_DURATION,
         voters,
         settings={"control_plane": addresses},
     )
@@ -278,9 +284,9 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         "kubernetes.nodes",
         "Wait for the remaining nodes to be Ready",
         "Kubelets reconnect to the API servers automatically.",
-        NODES_READY,
+        NODES_READY_DURATION,
         api,
-        settings={"machines": [machine.name for machine in (*left, *draft.topology.workers)]},
+        settings={"machines": [machine.name for machine in (*survivors, *draft.topology.workers)]},
     )
-    if len(left) == len(draft.topology.control_plane):
-        pods_back(draft, left[0], api)
+    if len(survivors) == len(draft.topology.control_plane):
+        add_vault_and_chain_recovery(draft, survivors[0], api)

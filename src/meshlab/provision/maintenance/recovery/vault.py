@@ -7,12 +7,17 @@ from collections.abc import Mapping
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.manifests import vault
-from meshlab.provision.observed_state import Situation, VaultPod
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.observed_state import ObservedState, VaultPodStatus
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.planner import planned
-from meshlab.provision.systems.kubernetes.steps import APPLY, PODS
-from meshlab.provision.systems.vault.steps import CALL, UNSEAL, VOTERS, vault_steps
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION, POD_START_DURATION
+from meshlab.provision.systems.vault.steps import (
+    UNSEAL_DURATION,
+    VAULT_CALL_DURATION,
+    VOTERS_DURATION,
+    add_vault_steps,
+)
 
 
 def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
@@ -29,24 +34,24 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
     def matches_request(plan: Plan) -> bool:
         return any(step.operation == "vault.leads" for step in plan)
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
-        workload = draft.vault()
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+        workload = draft.find_vault()
         if workload is None:
             raise CannotPlan("the spec has no Vault workload")
-        pods = vault.pods(workload.replicas)
-        _steps(draft, pods, _survivors(situation.vault(pods)))
+        pods = vault.list_pod_names(workload.replicas)
+        _add_recovery_steps(draft, pods, _select_survivors(observed.read_vault_statuses(pods)))
 
-    return planned(
+    return build_plan(
         topology,
         target,
         f"Recover Vault in {topology.name}",
         add_steps,
         purpose="recovery",
-        same=matches_request,
+        matches=matches_request,
     )
 
 
-def _survivors(states: Mapping[str, VaultPod]) -> list[str]:
+def _select_survivors(states: Mapping[str, VaultPodStatus]) -> list[str]:
     """Return the pods that have data. Raise `CannotPlan` if Vault could still elect a leader without a reset."""
 
     def find_pods(state: str) -> list[str]:
@@ -70,18 +75,18 @@ def _survivors(states: Mapping[str, VaultPod]) -> list[str]:
     return survivors
 
 
-def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
-    peers_manifest = vault.recovery(survivors)
+def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str]) -> None:
+    peers_manifest = vault.build_recovery_config(survivors)
     names = " and ".join(survivors)
-    bring_up = Draft(draft.topology, draft.target, mode=draft.mode)
-    vault_steps(bring_up)
+    bring_up = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_vault_steps(bring_up)
     template = next(step for step in bring_up.steps if step.id == "kubernetes/vault-statefulset")
     statefulset_applied = draft.add(
         template.id,
         template.operation,
         "Ensure Vault pods support peers.json recovery",
         "A StatefulSet created by an older meshlab does not check for peers.json at startup.",
-        APPLY,
+        APPLY_DURATION,
         settings=template.settings,
         natural_key=template.natural_key,
     )
@@ -91,10 +96,10 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
             "kubernetes.apply",
             f"Reset Vault's Raft membership to {names}",
             "Drops the lost Vault members through `peers.json`, so they no longer count towards quorum.",
-            APPLY,
+            APPLY_DURATION,
             statefulset_applied,
             settings={"manifest": peers_manifest},
-            natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY}",
+            natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY_CONFIG_MAP}",
         )
     ]
     for pod in survivors:
@@ -103,17 +108,17 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
             "vault.restart",
             f"Restart {pod}",
             "Vault reads peers.json, the new Raft member list, only at startup.",
-            PODS,
+            POD_START_DURATION,
             *last,
             settings={"pods": [pod]},
         )
-        last = [_unseal(draft, pod, restarted)]
+        last = [_add_unseal(draft, pod, restarted)]
     leader_elected = draft.add(
         "vault/leads",
         "vault.leads",
         "Wait for Vault to elect a leader",
         "Vault resumes serving with the data of the surviving pods.",
-        VOTERS,
+        VOTERS_DURATION,
         *last,
         settings={"pods": survivors},
     )
@@ -122,31 +127,31 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
         "kubernetes.apply",
         "Delete the peers.json recovery ConfigMap",
         "If the ConfigMap stayed, a later Vault pod restart would reset Raft membership again.",
-        CALL,
+        VAULT_CALL_DURATION,
         leader_elected,
         intent="remove",
         settings={"manifest": peers_manifest},
-        natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY}",
+        natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY_CONFIG_MAP}",
     )
-    joined = [_unseal(draft, pod, peers_deleted) for pod in pods if pod not in survivors]
+    joined = [_add_unseal(draft, pod, peers_deleted) for pod in pods if pod not in survivors]
     draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "The other Vault pods replicate the data and are then promoted to voters.",
-        VOTERS,
+        VOTERS_DURATION,
         *joined,
         settings={"pods": pods},
     )
 
 
-def _unseal(draft: Draft, pod: str, after: str) -> str:
+def _add_unseal(draft: PlanBuilder, pod: str, after: str) -> str:
     return draft.add(
         f"vault/unseal-{pod}",
         "vault.unseal",
         f"Unseal {pod}",
         "A sealed Vault pod cannot take part in Raft.",
-        UNSEAL,
+        UNSEAL_DURATION,
         after,
         settings={"pods": [pod]},
     )

@@ -13,40 +13,54 @@ from typing import Literal
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.live.talos.pki import prints
-from meshlab.live.talos.secrets_bundle import TURNS, Authority, SecretsBundle, Turn, turn_of
+from meshlab.live.talos.pki import compute_fingerprints
+from meshlab.live.talos.secrets_bundle import (
+    ROTATION_STAGES,
+    RotatableCA,
+    RotationStage,
+    SecretsBundle,
+    get_rotation_stage,
+)
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.manifests import vault
-from meshlab.provision.observed_state import Situation, of_each
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.planner import planned
+from meshlab.provision.planner import build_plan
 from meshlab.provision.state.connections import TALOS_SECRETS
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.renewing import told_to_pods
-from meshlab.provision.systems.kubernetes.steps import PODS
-from meshlab.provision.systems.omni.rotating import last_request
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.renewing import read_published_ca_fingerprints
+from meshlab.provision.systems.kubernetes.steps import POD_START_DURATION
+from meshlab.provision.systems.omni.rotating import read_last_request_version
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.secret_store.succession import PARTS, authorities_in
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.secret_store.succession import CONFIG_SECTION_BY_CA, extract_cas
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
-from meshlab.provision.systems.vault.steps import CALL, VOTERS, sign_in, unseal_again
+from meshlab.provision.systems.vault.steps import (
+    VAULT_CALL_DURATION,
+    VOTERS_DURATION,
+    add_unseal_steps,
+    build_kubernetes_auth_settings,
+)
 
-Of = Literal["talos", "kubernetes"]
-OF: Mapping[Of, Authority] = {"talos": "os", "kubernetes": "kubernetes"}
+CaComponent = Literal["talos", "kubernetes"]
+CA_BY_COMPONENT: Mapping[CaComponent, RotatableCA] = {"talos": "os", "kubernetes": "kubernetes"}
 
-BOX = Takes(0.5, 0.3, 0.5)
-FOLLOWS: Mapping[Of, Takes] = {"talos": Takes(3.0, 0.5, 0.5), "kubernetes": Takes(45.0, 0.5, 4.0)}
-ROLLED = Takes(60.0, 0.5, 2.0)
+SECRET_STORE_DURATION = StepDuration(0.5, 0.3, 0.5)
+NODE_UPDATE_DURATIONS: Mapping[CaComponent, StepDuration] = {
+    "talos": StepDuration(3.0, 0.5, 0.5),
+    "kubernetes": StepDuration(45.0, 0.5, 4.0),
+}
+ROLLOUT_DURATION = StepDuration(60.0, 0.5, 2.0)
 
-_UNTIL_THE_END = (
+_OMNI_ROTATION_WARNING = (
     "From Omni's switch to the new CA until this run restarts them, pods cannot verify the API server or log in to"
     " Vault. Omni continues if the run is interrupted: repeat the command to resume."
 )
-_TITLES: Mapping[Turn, tuple[str, str]] = {
+_PHASE_DESCRIPTIONS: Mapping[RotationStage, tuple[str, str]] = {
     "accepted": (
         "Generate a new {name} CA alongside the current one",
         "The new CA is saved in the secret store before it is sent to any node.",
@@ -60,14 +74,14 @@ _TITLES: Mapping[Turn, tuple[str, str]] = {
         "No node uses the old CA now. All credentials that it issued, including exported ones, stop working.",
     ),
 }
-_ON_MACHINES: Mapping[Turn, str] = {
+_NODE_STEP_TITLES: Mapping[RotationStage, str] = {
     "accepted": "Trust both the old and new CA on {machine}",
     "issuing": "Switch {machine} to certificates from the new CA",
     "alone": "Stop trusting the old CA on {machine}",
 }
 
 
-def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
+def plan_rotation(topology: Topology, target: Target, component: CaComponent) -> Plan:
     """Plan replacing a CA, or return the unfinished plan for this.
 
     After an abandoned run, the new plan continues from the phase that the secret store has reached.
@@ -77,26 +91,36 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
     CannotPlan
         A machine is unreachable, or trusts a CA that is not in the secret store.
     """
-    name = f"Rotate the {of.capitalize()} CA of {topology.name}"
-    return planned(topology, target, name, partial(_write, of), same=lambda plan: rotated(plan) == of)
+    name = f"Rotate the {component.capitalize()} CA of {topology.name}"
+    return build_plan(
+        topology,
+        target,
+        name,
+        partial(_add_steps, component),
+        matches=lambda plan: get_rotated_component(plan) == component,
+    )
 
 
-def _write(of: Of, draft: Draft, situation: Situation) -> None:
+def _add_steps(component: CaComponent, draft: PlanBuilder, observed: ObservedState) -> None:
     topology = draft.topology
     target = draft.target
-    context = situation.context
+    context = observed.context
     manages_vault = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
-    workload = draft.vault() if manages_vault and of == "kubernetes" else None
-    pods = {pod: situation.vault_pod(pod)[0] for pod in vault.pods(workload.replicas)} if workload else {}
+    workload = draft.find_vault() if manages_vault and component == "kubernetes" else None
+    pods = (
+        {pod: observed.read_vault_pod(pod)[0] for pod in vault.list_pod_names(workload.replicas)}
+        if workload
+        else {}
+    )
     if draft.mode == "omni":
-        _through_omni(draft, of, context, pods)
+        _add_omni_rotation(draft, component, context, pods)
         return
-    if target.clients is not None and of in target.clients.systems:
+    if target.clients is not None and component in target.clients.systems:
         raise CannotPlan(
-            f"the client passed as {of}= would lose access halfway through the rotation: bind without it, so that"
+            f"the client passed as {component}= would lose access halfway through the rotation: bind without it, so that"
             " the credentials in the secret store are used"
         )
-    if of == "kubernetes" and target.kubeconfig:
+    if component == "kubernetes" and target.kubeconfig:
         raise CannotPlan(
             f"{target.kubeconfig} would stop working halfway through the CA rotation: remove `kubeconfig` from the"
             " target, and regenerate the file afterwards"
@@ -104,50 +128,65 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
     if TALOS_SECRETS not in context.strongbox:
         raise CannotPlan(f"{topology.name} has no CA to rotate yet: run `meshlab apply` first")
     bundle = context.connections.talos_secrets
-    _insist(context, topology.machines, bundle, OF[of])
-    current_phase = turn_of(bundle, OF[of])
-    phases = TURNS if current_phase == "alone" else TURNS[TURNS.index(current_phase) :]
+    _require_known_cas(context, topology.machines, bundle, CA_BY_COMPONENT[component])
+    current_phase = get_rotation_stage(bundle, CA_BY_COMPONENT[component])
+    phases = (
+        ROTATION_STAGES
+        if current_phase == "alone"
+        else ROTATION_STAGES[ROTATION_STAGES.index(current_phase) :]
+    )
     last: Sequence[str] = ()
     for phase in phases:
-        last = _turned(draft, of, phase, last)
-        if of == "kubernetes":
-            last = _told(draft, phase, last, pods)
+        last = _add_phase(draft, component, phase, last)
+        if component == "kubernetes":
+            last = _add_pod_updates(draft, phase, last, pods)
 
 
-def rotated(plan: Plan) -> Of | None:
+def get_rotated_component(plan: Plan) -> CaComponent | None:
     """Return the component whose CA a plan rotates; None for other plans."""
     for step in plan:
         if step.operation == "strongbox.authority":
             return next(
-                component for component, ca_name in OF.items() if ca_name == step.settings["authority"]
+                component
+                for component, ca_name in CA_BY_COMPONENT.items()
+                if ca_name == step.settings["authority"]
             )
         if step.operation == "omni.authority":
-            return next(component for component in OF if component == step.settings["of"])
+            return next(component for component in CA_BY_COMPONENT if component == step.settings["of"])
     return None
 
 
-def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str]) -> None:
+def _add_omni_rotation(
+    draft: PlanBuilder, component: CaComponent, context: OperationContext, pods: Mapping[str, str]
+) -> None:
     """Add a rotation by Omni. It does not pause between phases, so pods are updated only at the end."""
-    name = of.capitalize()
+    name = component.capitalize()
     count = len(draft.topology.machines)
     try:
-        request_settings = {"of": of, "after": last_request(context, "querying Omni", of)}
-        old_fingerprints = sorted(told_to_pods(context, "querying Kubernetes")) if of == "kubernetes" else []
+        request_settings = {
+            "of": component,
+            "after": read_last_request_version(context, "querying Omni", component),
+        }
+        old_fingerprints = (
+            sorted(read_published_ca_fingerprints(context, "querying Kubernetes"))
+            if component == "kubernetes"
+            else []
+        )
     except StepFailed as error:
         raise CannotPlan(f"cannot determine the current CA: {error}") from None
     requested = draft.add(
-        f"omni/{of}-authority",
+        f"omni/{component}-authority",
         "omni.authority",
         f"Rotate the {name} CA through Omni",
         "Credentials that connect through Omni stay valid; those that connect directly to nodes stop working.",
-        CALL,
+        VAULT_CALL_DURATION,
         settings=request_settings,
         natural_key=f"the {name} CA of {draft.topology.name} in Omni",
-        caution=_UNTIL_THE_END if of == "kubernetes" else "",
+        caution=_OMNI_ROTATION_WARNING if component == "kubernetes" else "",
     )
-    per_node = FOLLOWS[of]
+    per_node = NODE_UPDATE_DURATIONS[component]
     done = draft.add(
-        f"omni/{of}-rotated",
+        f"omni/{component}-rotated",
         "omni.rotated",
         f"Wait for Omni to rotate the CA on {count} nodes",
         "In three passes, each node trusts the new CA, gets new certificates and drops the old CA.",
@@ -156,41 +195,47 @@ def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str
         intent="check",
         settings=request_settings | {"machines": count},
     )
-    if of == "kubernetes":
+    if component == "kubernetes":
         published = draft.add(
             "kubernetes/authority-told",
             "kubernetes.authority-told",
             "Wait for kube-root-ca.crt to contain only the new CA",
             "Pods get the CA from kube-controller-manager, which Omni updates last.",
-            ROLLED,
+            ROLLOUT_DURATION,
             done,
             intent="check",
             settings={"former": old_fingerprints},
         )
-        vault_updated = _told(draft, "alone", [published], pods)
-        _told(draft, "issuing", vault_updated, pods)
+        vault_updated = _add_pod_updates(draft, "alone", [published], pods)
+        _add_pod_updates(draft, "issuing", vault_updated, pods)
 
 
-def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle, which: Authority) -> None:
+def _require_known_cas(
+    context: OperationContext, machines: Sequence[Machine], bundle: SecretsBundle, ca_name: RotatableCA
+) -> None:
     """Raise `CannotPlan` unless every machine is reachable and trusts only CAs from the secret store."""
 
     def read_config(machine: Machine) -> Secret[str]:
         with (
-            talos_errors(f"querying {machine.name}"),
-            context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
+            translate_talos_errors(f"querying {machine.name}"),
+            context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
         ):
             return client.machine_configuration()
 
-    configs = dict(zip((machine.name for machine in machines), of_each(read_config, machines), strict=True))
+    configs = dict(
+        zip((machine.name for machine in machines), query_each(read_config, machines), strict=True)
+    )
     unreachable = [name for name, config in configs.items() if config is None]
     if unreachable:
         raise CannotPlan(
             f"{', '.join(unreachable)}: Talos API unreachable. A node that misses the CA rotation is locked out: first"
             " restore it (`meshlab apply`) or remove it (`--retire`, `--lost`)"
         )
-    trusted = prints(bundle.trusted(which))
+    trusted = compute_fingerprints(bundle.get_trusted_cas(ca_name))
     with_unknown_ca = [
-        name for name, config in configs.items() if config is not None and _known(config, which) - trusted
+        name
+        for name, config in configs.items()
+        if config is not None and _extract_ca_fingerprints(config, ca_name) - trusted
     ]
     if with_unknown_ca:
         raise CannotPlan(
@@ -199,49 +244,51 @@ def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle
         )
 
 
-def _known(config: Secret[str], which: Authority) -> set[str]:
+def _extract_ca_fingerprints(config: Secret[str], ca_name: RotatableCA) -> set[str]:
     """Return the fingerprints of the issuing and accepted CAs in a machine config."""
     documents = [document for document in yaml_text.load_all(config.reveal()) if document]
     main = next(document for document in documents if "machine" in document)
-    issuing, _, accepted = authorities_in(main[PARTS[which]])
+    issuing, _, accepted = extract_cas(main[CONFIG_SECTION_BY_CA[ca_name]])
     return {
         fingerprint
         for text in (issuing, *accepted)
-        for fingerprint in prints(base64.b64decode(text).decode())
+        for fingerprint in compute_fingerprints(base64.b64decode(text).decode())
     }
 
 
-def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str]:
+def _add_phase(
+    draft: PlanBuilder, component: CaComponent, phase: RotationStage, before: Sequence[str]
+) -> list[str]:
     """Add one phase: update the secret store, then one machine at a time."""
-    title, reason = _TITLES[turn]
+    title, reason = _PHASE_DESCRIPTIONS[phase]
     last = draft.add(
-        f"strongbox/{of}-{turn}",
+        f"strongbox/{component}-{phase}",
         "strongbox.authority",
-        title.format(name=of.capitalize()),
+        title.format(name=component.capitalize()),
         reason,
-        BOX,
+        SECRET_STORE_DURATION,
         *before,
-        settings={"authority": OF[of], "turn": turn},
+        settings={"authority": CA_BY_COMPONENT[component], "turn": phase},
         natural_key="secret store",
     )
     machines = [*draft.topology.control_plane, *draft.topology.workers]
-    if turn == "alone":  # workers first: a kubelet may use a certificate from the old CA until it is updated
+    if phase == "alone":  # workers first: a kubelet may use a certificate from the old CA until it is updated
         machines = [*draft.topology.workers, *draft.topology.control_plane]
     reason = (
         "Changes the certificates that the node presents and trusts, without downtime."
-        if of == "talos"
+        if component == "talos"
         else "Restarts the node's kubelet and any API server. Pods keep running; clients use another API server."
     )
     for machine in machines:
         last = draft.add(
-            f"talos/{of}-{turn}-{machine.name}",
+            f"talos/{component}-{phase}-{machine.name}",
             "strongbox.followed",
-            _ON_MACHINES[turn].format(machine=machine.name),
+            _NODE_STEP_TITLES[phase].format(machine=machine.name),
             reason,
-            FOLLOWS[of],
+            NODE_UPDATE_DURATIONS[component],
             last,
             settings={
-                "authority": OF[of],
+                "authority": CA_BY_COMPONENT[component],
                 "address": machine.address,
                 "node": machine.name,
                 "master": machine.role == "control-plane",
@@ -251,26 +298,28 @@ def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str
     return [last]
 
 
-def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, str]) -> list[str]:
+def _add_pod_updates(
+    draft: PlanBuilder, phase: RotationStage, last: Sequence[str], machines: Mapping[str, str]
+) -> list[str]:
     """Add a phase's steps for pods that use the Kubernetes API, which load its CA only at startup.
 
     `machines` maps each Vault pod to its machine. It is empty unless meshlab manages Vault.
     """
     last_steps = list(last)
     pods = list(machines)
-    if pods and turn != "issuing":  # the issuing phase does not change the set of trusted CAs
+    if pods and phase != "issuing":  # the issuing phase does not change the set of trusted CAs
         last_steps = [
             draft.add(
-                f"vault/sign-in-{turn}",
+                f"vault/sign-in-{phase}",
                 "vault.kubernetes-auth",
                 "Update the Kubernetes CAs that Vault trusts",
                 "Vault must trust the API server's certificate to validate pod logins.",
-                CALL,
+                VAULT_CALL_DURATION,
                 *last_steps,
-                settings=sign_in(pods),
+                settings=build_kubernetes_auth_settings(pods),
             )
         ]
-    if turn != "issuing":
+    if phase != "issuing":
         return last_steps
     last_steps = [
         draft.add(
@@ -279,37 +328,37 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
             "Restart the kube-system pods",
             "CNI, kube-proxy and DNS pods load the CA only at startup. Restart your own pods that use the Kubernetes"
             " API with `kubectl rollout restart`.",
-            ROLLED,
+            ROLLOUT_DURATION,
             *last_steps,
         )
     ]
     if pods:
-        last_steps = [_voters(draft, pods, "before", last_steps)]
+        last_steps = [_add_vault_voters_wait(draft, pods, "before", last_steps)]
     for pod in pods:
         restarted = draft.add(
             f"vault/restart-{pod}",
             "vault.restart",
             f"Restart {pod}",
             "Vault loads the Kubernetes CA only at startup and needs it to label the active pod.",
-            PODS,
+            POD_START_DURATION,
             *last_steps,
             settings={"pods": [pod]},
             # With fewer than three pods an outage is unavoidable, so the quorum guard must not block it.
             effects=(Effect(machines[pod], during=State.SEALED),) if len(pods) > 2 else (),
             only="hashicorp",
         )
-        unsealed = unseal_again(draft, [pod], "Vault is sealed after a restart.", restarted)
-        last_steps = [_voters(draft, pods, f"after-{pod}", unsealed)]
+        unsealed = add_unseal_steps(draft, [pod], "Vault is sealed after a restart.", restarted)
+        last_steps = [_add_vault_voters_wait(draft, pods, f"after-{pod}", unsealed)]
     return last_steps
 
 
-def _voters(draft: Draft, pods: list[str], when: str, needs: Sequence[str]) -> str:
+def _add_vault_voters_wait(draft: PlanBuilder, pods: list[str], suffix: str, needs: Sequence[str]) -> str:
     return draft.add(
-        f"vault/voters-{when}",
+        f"vault/voters-{suffix}",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "A Vault pod is restarted only when all others are healthy voters.",
-        VOTERS,
+        VOTERS_DURATION,
         *needs,
         settings={"pods": pods},
     )

@@ -6,16 +6,16 @@ import re
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.maintenance.snapshots import insist_on_token
-from meshlab.provision.observed_state import Situation
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.maintenance.snapshots import require_vault_access
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.planner import planned
-from meshlab.provision.systems.vault.steps import VOTERS, unseal_again
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.vault.steps import VOTERS_DURATION, add_unseal_steps
 
-REKEY = Takes(3.0, 0.5, 0.5)
-MOST = 255
+REKEY_DURATION = StepDuration(3.0, 0.5, 0.5)
+MAX_SHARES = 255
 """Vault's limit (``SealConfig.Validate``)."""
 
 
@@ -34,40 +34,40 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
     InputError
         `shares` is malformed or out of range.
     """
-    threshold, share_count = _read(shares)
+    threshold, share_count = _parse_shares(shares)
 
-    def add_steps(draft: Draft, situation: Situation) -> None:
-        _steps(draft, insist_on_token(draft, situation), threshold, share_count)
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+        _add_rekey_steps(draft, require_vault_access(draft, observed), threshold, share_count)
 
-    return planned(topology, target, f"Rekey Vault in {topology.name}", add_steps)
+    return build_plan(topology, target, f"Rekey Vault in {topology.name}", add_steps)
 
 
-def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
+def _add_rekey_steps(draft: PlanBuilder, pods: list[str], threshold: int, share_count: int) -> None:
     reason = "A Vault pod that is down during the rekey would still need the old keys."
-    unsealed = unseal_again(draft, pods, reason)
+    unsealed = add_unseal_steps(draft, pods, reason)
     voters_ready = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "Every Vault pod must receive the new keys.",
-        VOTERS,
+        VOTERS_DURATION,
         *unsealed,
         settings={"pods": pods},
     )
     draft.add(
         "vault/rekey",
         "vault.rekey",
-        f"Rekey Vault to {number} key shares with a threshold of {threshold}",
+        f"Rekey Vault to {share_count} key shares with a threshold of {threshold}",
         "Invalidates the old key shares (except for older snapshots) once the new ones are in the secret store.",
-        REKEY,
+        REKEY_DURATION,
         voters_ready,
-        settings={"pods": pods, "shares": number, "threshold": threshold},
+        settings={"pods": pods, "shares": share_count, "threshold": threshold},
         natural_key="secret store",
         preconditions=("the secret store is writable", "no other rekey is in progress"),
     )
 
 
-def rekeyed(plan: Plan) -> str:
+def get_rekey_shares(plan: Plan) -> str:
     """Return the ``THRESHOLD/SHARES`` of a rekey plan; empty for other plans."""
     for step in plan:
         if step.operation == "vault.rekey":
@@ -75,13 +75,13 @@ def rekeyed(plan: Plan) -> str:
     return ""
 
 
-def _read(shares: str) -> tuple[int, int]:
+def _parse_shares(shares: str) -> tuple[int, int]:
     match = re.fullmatch(r"(\d{1,3})/(\d{1,3})", shares)
     threshold, share_count = (int(match[1]), int(match[2])) if match else (0, 0)
-    if not (2 <= threshold <= share_count <= MOST or threshold == share_count == 1):
+    if not (2 <= threshold <= share_count <= MAX_SHARES or threshold == share_count == 1):
         raise InputError.single(
             "--rekey",
-            f"expected THRESHOLD/SHARES with 2 <= THRESHOLD <= SHARES <= {MOST}, or 1/1; got {shares}",
+            f"expected THRESHOLD/SHARES with 2 <= THRESHOLD <= SHARES <= {MAX_SHARES}, or 1/1; got {shares}",
             "for example, 3/5 means that any 3 of 5 key shares unseal Vault",
         )
     return threshold, share_count

@@ -7,32 +7,32 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine
 from meshlab.model.components import LoadBalancer
-from meshlab.planning.tables import prices
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.planning.tables import load_prices
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.systems.aws.calls import CALL, AwsOperation, aws_errors
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.aws.calls import AWS_CALL_DURATION, AwsOperation, translate_aws_errors
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.review.endpoint.host import address, host, machine_at
+from meshlab.review.endpoint.host import find_machine_by_host, get_endpoint_host, parse_host_address
 
 if TYPE_CHECKING:
     from meshlab.live.aws.names import PrivateZone
     from meshlab.live.aws.session import AwsSession
 
-ENDPOINT = "aws/endpoint"
-_OWNED_BY = " meshlab:owner="
+ENDPOINT_STEP_ID = "aws/endpoint"
+_OWNER_SEPARATOR = " meshlab:owner="
 
 
-def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
+def add_elastic_ip_step(draft: PlanBuilder, machine: Machine, *needs: str) -> str:
     """Add the step that allocates a machine's Elastic IP and return its id. The instance step carries the cost."""
     return draft.add(
         f"aws/address-{machine.name}",
         ElasticAddress.name,
         f"Allocate the Elastic IP for {machine.name}",
         "The Elastic IP survives stopping or replacing the instance, so peers and firewalls need no update.",
-        CALL,
+        AWS_CALL_DURATION,
         *needs,
         reads=(f"aws/{machine.name}",),
         settings={"part": f"address-{machine.name}", "machine": machine.name},
@@ -40,30 +40,37 @@ def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
     )
 
 
-def own_name(draft: Draft) -> str:
+def get_managed_dns_name(draft: PlanBuilder) -> str:
     """Return the API endpoint's host name if meshlab must create its DNS record, otherwise an empty string.
 
     No record is needed with Omni or a load balancer, or if the endpoint is an IP address, a machine name or an
     AWS host name.
     """
     topology = draft.topology
-    name = host(draft.topology).rstrip(".")
-    load_balancers = [balancer for balancer in topology.of(LoadBalancer) if balancer.technology != "dns"]
-    if draft.mode == "omni" or load_balancers or address(name) or machine_at(topology, name):
+    name = get_endpoint_host(draft.topology).rstrip(".")
+    load_balancers = [
+        balancer for balancer in topology.get_components(LoadBalancer) if balancer.technology != "dns"
+    ]
+    if (
+        draft.mode == "omni"
+        or load_balancers
+        or parse_host_address(name)
+        or find_machine_by_host(topology, name)
+    ):
         return ""
     return name if "." in name and not name.endswith(".amazonaws.com") else ""
 
 
-def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
+def add_endpoint_step(draft: PlanBuilder, name: str, vpc: str, *needs: str) -> str:
     """Add the step that points `name` at the control-plane nodes and return its id."""
-    price = prices()["hosted-zone"]
+    price = load_prices()["hosted-zone"]
     return draft.add(
-        ENDPOINT,
-        PrivateName.name,
+        ENDPOINT_STEP_ID,
+        EndpointZone.name,
         f"Create the private DNS zone {name or 'of the endpoint'}",
         "Resolves the API endpoint to every control-plane node for users of the VPC resolver, so clients can fail"
         " over. Other DNS names are unaffected.",
-        CALL,
+        AWS_CALL_DURATION,
         vpc,
         *needs,
         reads=(vpc,),
@@ -73,16 +80,18 @@ def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
     )
 
 
-def leaves_name_step(draft: Draft, machine: Machine, others: Iterable[str], *needs: str) -> str:
+def add_dns_removal_step(
+    draft: PlanBuilder, machine: Machine, remaining_addresses: Iterable[str], *needs: str
+) -> str:
     """Add the step that removes a node from the endpoint's DNS record and return its id."""
     return draft.add(
-        f"{ENDPOINT}-without-{machine.name}",
-        LeavesName.name,
-        f"Remove {machine.name} from the DNS record {own_name(draft)}",
+        f"{ENDPOINT_STEP_ID}-without-{machine.name}",
+        RemoveFromEndpoint.name,
+        f"Remove {machine.name} from the DNS record {get_managed_dns_name(draft)}",
         "With a stale DNS record, API clients keep trying the removed node's address and time out.",
-        CALL,
+        AWS_CALL_DURATION,
         *needs,
-        settings={"name": own_name(draft), "addresses": sorted(others)},
+        settings={"name": get_managed_dns_name(draft), "addresses": sorted(remaining_addresses)},
         natural_key="VPC, zone name and zone comment",
     )
 
@@ -92,196 +101,206 @@ class ElasticAddress(AwsOperation):
 
     name = "aws.address"
     kind = "elastic-ip"
-    looks = ("ec2:DescribeAddresses",)
-    makes = ("ec2:AllocateAddress", "ec2:AssociateAddress", "ec2:CreateTags")
-    removes = ("ec2:ReleaseAddress",)
+    read_actions = ("ec2:DescribeAddresses",)
+    create_actions = ("ec2:AllocateAddress", "ec2:AssociateAddress", "ec2:CreateTags")
+    delete_actions = ("ec2:ReleaseAddress",)
 
     @property
-    def _launch(self) -> str:
+    def _instance_step_id(self) -> str:
         return f"aws/{self.settings['machine']}"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         outcome = super().probe(context)
-        current_ip = context.known(self._launch, "public_ip")
+        current_ip = context.get_result_value(self._instance_step_id, "public_ip")
         if isinstance(outcome, Absent) and current_ip and self.step.intent != "remove":
             return Absent(
                 f"replaces public IP {current_ip}; cross-site tunnels drop until peers learn the new IP"
             )
         return outcome
 
-    def describe(self, thing: Any) -> Result:
-        return {"id": thing.id, "public_ip": thing.public_ip}
+    def describe(self, resource: Any) -> Result:
+        return {"id": resource.id, "public_ip": resource.public_ip}
 
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        instance_id = context.known(self._launch, "id")
-        if not thing.instance or self._launch in context.absent or instance_id not in (None, thing.instance):
-            associated = thing.instance or "no instance"
-            description = f"{thing.public_ip} is associated with {associated}"
-            yield Edit(
-                "instance", thing.instance or None, instance_id or self.settings["machine"], description
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        instance_id = context.get_result_value(self._instance_step_id, "id")
+        if (
+            not resource.instance
+            or self._instance_step_id in context.absent
+            or instance_id not in (None, resource.instance)
+        ):
+            associated = resource.instance or "no instance"
+            description = f"{resource.public_ip} is associated with {associated}"
+            yield FieldDiff(
+                "instance", resource.instance or None, instance_id or self.settings["machine"], description
             )
 
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import allocate_address, associate_address
 
-        resource = self.find(context) or self.only(allocate_address(aws, self.tags(context)), context)
-        associate_address(aws, resource.id, context.result(self._launch)["id"])
+        resource = self.find(context) or self.keep_unless_fenced(
+            allocate_address(aws, self.build_tags(context)), context
+        )
+        associate_address(aws, resource.id, context.require_result(self._instance_step_id)["id"])
         return self.describe(resource)
 
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws.network import release_address
 
-        if thing.association:  # termination disassociates it; never take it from another instance
+        if resource.association:  # termination disassociates it; never take it from another instance
             raise StepFailed(
-                f"{thing.public_ip} is still used by {thing.instance or 'an interface'}", "retry"
+                f"{resource.public_ip} is still used by {resource.instance or 'an interface'}", "retry"
             )
-        release_address(aws, thing.id)
+        release_address(aws, resource.id)
 
 
-def mark(context: Context) -> str:
+def get_zone_marker(context: OperationContext) -> str:
     """Return the comment that identifies the cluster's hosted zone. Zones are global and are created without tags."""
-    return zone_comment(context.cluster, context.target.region)
+    return format_zone_comment(context.cluster, context.target.region)
 
 
-def zone_comment(cluster: str, region: str) -> str:
+def format_zone_comment(cluster: str, region: str) -> str:
     """Return the hosted zone comment for a cluster in a region."""
     return f"meshlab:cluster={cluster} in {region}"
 
 
-def zones_of(context: Context) -> list[PrivateZone]:
+def find_cluster_zones(context: OperationContext) -> list[PrivateZone]:
     """Return the private hosted zones created for the cluster."""
-    from meshlab.live.aws.names import private_zones
+    from meshlab.live.aws.names import list_private_zones
 
-    zones = private_zones(context.connections.aws)
-    return [zone for zone in zones if zone.comment.partition(_OWNED_BY)[0] == mark(context)]
+    zones = list_private_zones(context.connections.aws)
+    return [zone for zone in zones if zone.comment.partition(_OWNER_SEPARATOR)[0] == get_zone_marker(context)]
 
 
-class PrivateName(AwsOperation):
+class EndpointZone(AwsOperation):
     """A private hosted zone for the API endpoint, with one A record that lists the control-plane nodes.
 
     If someone else has created a zone of that name for the VPC, it is left unchanged.
     """
 
     name = "aws.endpoint"
-    looks: ClassVar[tuple[str, ...]] = (
+    read_actions: ClassVar[tuple[str, ...]] = (
         "route53:ListHostedZones",
         "route53:GetHostedZone",
         "route53:ListResourceRecordSets",
     )
-    makes: ClassVar[tuple[str, ...]] = (
+    create_actions: ClassVar[tuple[str, ...]] = (
         "route53:CreateHostedZone",
         "route53:ChangeResourceRecordSets",
         "ec2:DescribeVpcs",
     )
-    mends: ClassVar[tuple[str, ...]] = ("route53:AssociateVPCWithHostedZone",)
-    removes = ("route53:ChangeResourceRecordSets", "route53:DeleteHostedZone")
+    repair_actions: ClassVar[tuple[str, ...]] = ("route53:AssociateVPCWithHostedZone",)
+    delete_actions = ("route53:ChangeResourceRecordSets", "route53:DeleteHostedZone")
 
-    def find_all(self, context: Context) -> list[Any]:
-        return zones_of(context)
+    def find_all(self, context: OperationContext) -> list[Any]:
+        return find_cluster_zones(context)
 
-    def classify(self, thing: Any, context: Context) -> LiveResource:
+    def classify(self, resource: Any, context: OperationContext) -> LiveResource:
         ownership = context.ownership
-        owner = thing.comment.partition(_OWNED_BY)[2]
-        legacy = self.in_journal(thing.id, ownership)
+        owner = resource.comment.partition(_OWNER_SEPARATOR)[2]
+        legacy = self.is_in_journal(resource.id, ownership)
         return ownership.classify(
-            f"AWS hosted zone {thing.name} ({thing.id})", thing.id, owner, legacy=legacy
+            f"AWS hosted zone {resource.name} ({resource.id})", resource.id, owner, legacy=legacy
         )
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         outcome = super().probe(context)
         if not isinstance(outcome, Absent) or self.step.intent == "remove":
             return outcome
-        with aws_errors(self.step.title):
-            foreign_zone_id = self._of_others(context)
+        with translate_aws_errors(self.step.title):
+            foreign_zone_id = self._find_foreign_zone(context)
         return Found({"of_others": foreign_zone_id}) if foreign_zone_id else outcome
 
-    def _of_others(self, context: Context) -> str:
+    def _find_foreign_zone(self, context: OperationContext) -> str:
         from meshlab.live.aws import names
 
         aws = context.connections.aws
-        vpc = context.known("aws/vpc", "id")
-        same_name_ids = (zone.id for zone in names.private_zones(aws) if zone.name == self.settings["name"])
-        return next((zone for zone in same_name_ids if vpc in names.networks_of(aws, zone)), "")
+        vpc = context.get_result_value("aws/vpc", "id")
+        same_name_ids = (
+            zone.id for zone in names.list_private_zones(aws) if zone.name == self.settings["name"]
+        )
+        return next((zone for zone in same_name_ids if vpc in names.list_zone_vpcs(aws, zone)), "")
 
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         from meshlab.live.aws import names
 
-        if thing.name != self.settings["name"]:
+        if resource.name != self.settings["name"]:
             raise StepFailed(
-                f"hosted zone {thing.id} is named {thing.name}, but the spec's endpoint is {self.settings['name']};"
+                f"hosted zone {resource.id} is named {resource.name}, but the spec's endpoint is {self.settings['name']};"
                 " zones cannot be renamed, so delete it once no client uses the old name",
                 "needs-you",
             )
         aws = context.connections.aws
-        vpc = context.known("aws/vpc", "id")
-        if "aws/vpc" in context.absent or (vpc and vpc not in names.networks_of(aws, thing.id)):
-            yield Edit(
+        vpc = context.get_result_value("aws/vpc", "id")
+        if "aws/vpc" in context.absent or (vpc and vpc not in names.list_zone_vpcs(aws, resource.id)):
+            yield FieldDiff(
                 "VPC", None, vpc or "cluster VPC", "the DNS zone is not associated with the cluster VPC"
             )
-        yield from self._elsewhere(thing, aws)
+        yield from self._diff_a_record(resource, aws)
 
-    def _elsewhere(self, zone: PrivateZone, aws: AwsSession) -> Iterator[Edit]:
-        from meshlab.live.aws.names import records
+    def _diff_a_record(self, zone: PrivateZone, aws: AwsSession) -> Iterator[FieldDiff]:
+        from meshlab.live.aws.names import list_records
 
         a_records = (
-            record for record in records(aws, zone.id) if (record.name, record.type) == (zone.name, "A")
+            record for record in list_records(aws, zone.id) if (record.name, record.type) == (zone.name, "A")
         )
         addresses = sorted(value for record in a_records for value in record.values)
         if addresses != list(self.settings["addresses"]):
-            yield Edit("DNS A record", ", ".join(addresses) or None, ", ".join(self.settings["addresses"]))
+            yield FieldDiff(
+                "DNS A record", ", ".join(addresses) or None, ", ".join(self.settings["addresses"])
+            )
 
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import names
 
         resource = self.find(context)
-        vpc = context.result("aws/vpc")["id"]
+        vpc = context.require_result("aws/vpc")["id"]
         if resource is None:
-            comment = mark(context) + _OWNED_BY + context.ownership.owner_id()
+            comment = get_zone_marker(context) + _OWNER_SEPARATOR + context.ownership.owner_id()
             resource = names.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)
-        elif vpc not in names.networks_of(aws, resource.id):
+        elif vpc not in names.list_zone_vpcs(aws, resource.id):
             names.associate_zone(aws, resource.id, vpc)
-        names.point(aws, resource, self.settings["addresses"])
+        names.set_apex_addresses(aws, resource, self.settings["addresses"])
         return self.describe(resource)
 
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws import names
 
-        records = names.records(aws, thing.id)
+        records = names.list_records(aws, resource.id)
         if foreign_records := [
             f"{record.type} {record.name}"
             for record in records
-            if (record.name, record.type) != (thing.name, "A")
+            if (record.name, record.type) != (resource.name, "A")
         ]:
             raise StepFailed(
-                f"hosted zone {thing.id} has records that meshlab did not create: {', '.join(foreign_records)};"
+                f"hosted zone {resource.id} has records that meshlab did not create: {', '.join(foreign_records)};"
                 " delete them first",
                 "needs-you",
             )
         for record in records:
-            names.delete_record(aws, thing.id, record)
-        names.delete_zone(aws, thing.id)
+            names.delete_record(aws, resource.id, record)
+        names.delete_zone(aws, resource.id)
 
 
-class LeavesName(PrivateName):
+class RemoveFromEndpoint(EndpointZone):
     """Reduce the endpoint's A record to the `addresses` of the remaining nodes. Never creates a zone."""
 
     name = "aws.leaves-endpoint"
-    looks = ("route53:ListHostedZones", "route53:ListResourceRecordSets")
-    makes = ("route53:ChangeResourceRecordSets",)
-    mends = ()
+    read_actions = ("route53:ListHostedZones", "route53:ListResourceRecordSets")
+    create_actions = ("route53:ChangeResourceRecordSets",)
+    repair_actions = ()
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        with aws_errors(self.step.title):
+    def probe(self, context: OperationContext) -> Probe:
+        with translate_aws_errors(self.step.title):
             zone = self.find(context)
-            return Found({}, tuple(self._elsewhere(zone, context.connections.aws)) if zone else ())
+            return Found({}, tuple(self._diff_a_record(zone, context.connections.aws)) if zone else ())
 
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import names
 
         if zone := self.find(context):
-            names.point(aws, zone, self.settings["addresses"])
+            names.set_apex_addresses(aws, zone, self.settings["addresses"])
         return {}
 
 
-OPERATIONS = (ElasticAddress, PrivateName, LeavesName)
+OPERATIONS = (ElasticAddress, EndpointZone, RemoveFromEndpoint)

@@ -6,17 +6,17 @@ import json
 from datetime import UTC, datetime
 
 from meshlab.provision.state.records import SETTLED
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 
 
-def last_change(context: Context, step: str) -> str:
+def describe_last_change(context: OperationContext, step: str) -> str:
     """Return the user, API call and time of the latest external change since the step last completed.
 
     Return an empty string if there was none, CloudTrail has not delivered it yet (about 15 minutes), or access
     is denied.
     """
     from meshlab.live.aws.errors import AwsError
-    from meshlab.live.aws.trail import changes_of
+    from meshlab.live.aws.trail import iter_resource_changes
 
     rows = context.journal.records() if context.journal else []
     last_settled = next((row for row in reversed(rows) if row.step == step and row.kind in SETTLED), None)
@@ -28,7 +28,7 @@ def last_change(context: Context, step: str) -> str:
     since = datetime.fromtimestamp(int(last_settled.time), UTC)  # CloudTrail has one-second resolution
     is_global = step in ("aws/endpoint", "aws/vault-role")
     try:
-        for event in changes_of(
+        for event in iter_resource_changes(
             context.connections.aws, str(last_settled.data["id"]), since, is_global=is_global
         ):
             record = json.loads(event.get("CloudTrailEvent") or "{}")

@@ -13,49 +13,53 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.live import permission
-from meshlab.provision.plan.durations import Takes
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.journal import Fenced, Journal
 from meshlab.provision.state.ownership import LiveResource, Ownership
-from meshlab.provision.state.records import SETTLED, Kind, Record, open_intent
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting, require_owned
+from meshlab.provision.state.records import SETTLED, Record, RecordKind, find_open_intent
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
-from meshlab.provision.systems.permissions import Right
+from meshlab.provision.systems.permissions import Permission
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
     from meshlab.provision.plan.step import Step
 
 
-CALL = Takes(1.5, 0.5, 0.2)
-TAG = "meshlab:cluster"
-PART = "meshlab:part"
-OWNER = "meshlab:owner"
-MACHINE = "meshlab:machine"
-REMOVE = "remove/"
+AWS_CALL_DURATION = StepDuration(1.5, 0.5, 0.2)
+CLUSTER_TAG = "meshlab:cluster"
+PART_TAG = "meshlab:part"
+OWNER_TAG = "meshlab:owner"
+MACHINE_TAG = "meshlab:machine"
+REMOVE_PREFIX = "remove/"
 """A removal step's id is this prefix plus the id of the step that created the resource."""
-_BEGUN = "a run was interrupted while creating this resource"
+_INTERRUPTED_MESSAGE = "a run was interrupted while creating this resource"
 
 
-_NONE = "no AWS credentials found: run `aws sso login`, set AWS_PROFILE, or name a profile in the target"
-_OLD = "the AWS credentials have expired: sign in again, then repeat the command to resume"
-SIGN_IN = {
-    "NoCredentialsError": _NONE,
-    "PartialCredentialsError": _NONE,
+_NO_CREDENTIALS_MESSAGE = (
+    "no AWS credentials found: run `aws sso login`, set AWS_PROFILE, or name a profile in the target"
+)
+_EXPIRED_CREDENTIALS_MESSAGE = (
+    "the AWS credentials have expired: sign in again, then repeat the command to resume"
+)
+CREDENTIAL_ERROR_MESSAGES = {
+    "NoCredentialsError": _NO_CREDENTIALS_MESSAGE,
+    "PartialCredentialsError": _NO_CREDENTIALS_MESSAGE,
     "ProfileNotFound": "the target's AWS profile was not found in ~/.aws",
-    "UnauthorizedSSOTokenError": _OLD,
-    "SSOTokenLoadError": _OLD,
-    "TokenRetrievalError": _OLD,
-    "ExpiredToken": _OLD,
-    "ExpiredTokenException": _OLD,
-    "RequestExpired": _OLD,
+    "UnauthorizedSSOTokenError": _EXPIRED_CREDENTIALS_MESSAGE,
+    "SSOTokenLoadError": _EXPIRED_CREDENTIALS_MESSAGE,
+    "TokenRetrievalError": _EXPIRED_CREDENTIALS_MESSAGE,
+    "ExpiredToken": _EXPIRED_CREDENTIALS_MESSAGE,
+    "ExpiredTokenException": _EXPIRED_CREDENTIALS_MESSAGE,
+    "RequestExpired": _EXPIRED_CREDENTIALS_MESSAGE,
 }
 """Advice for missing or expired credentials, by error code."""
 
 
 @contextmanager
-def aws_errors(what: str) -> Iterator[None]:
+def translate_aws_errors(activity: str) -> Iterator[None]:
     """Convert an `AwsError` into a `StepFailed` with the appropriate reaction."""
     from meshlab.live.aws.errors import AwsError, ErrorKind
 
@@ -74,70 +78,70 @@ def aws_errors(what: str) -> Iterator[None]:
     except AwsError as error:
         reaction = reactions.get(error.kind, "stop")
         token_spent = error.kind in (ErrorKind.TOKEN_SPENT, ErrorKind.CAPACITY)
-        if error.code in SIGN_IN:
+        if error.code in CREDENTIAL_ERROR_MESSAGES:
             # Treat this as unreachable, so that planning can continue and report what it could not inspect.
-            raise StepFailed(SIGN_IN[error.code], "stop", silent=True) from None
+            raise StepFailed(CREDENTIAL_ERROR_MESSAGES[error.code], "stop", silent=True) from None
         unreachable = error.kind in (ErrorKind.UNREACHABLE, ErrorKind.THROTTLED)
         raise StepFailed(
-            f"{what}: {error}", reaction, error.request_id, spent=token_spent, silent=unreachable
+            f"{activity}: {error}", reaction, error.request_id, spent=token_spent, silent=unreachable
         ) from None
 
 
-def resource_tags(cluster: str, part: str) -> dict[str, str]:
+def build_resource_tags(cluster: str, part: str) -> dict[str, str]:
     """Return the tags that every resource is created with."""
-    return {TAG: cluster, PART: part, "Name": f"{cluster}-{part}"}
+    return {CLUSTER_TAG: cluster, PART_TAG: part, "Name": f"{cluster}-{part}"}
 
 
-def ours(context: Context, kind: str) -> list[Any]:
+def find_cluster_resources(context: OperationContext, kind: str) -> list[Any]:
     """Return the EC2 resources of one type that have the cluster tag. While planning, all steps share this query."""
     from meshlab.live.aws.sweep import find_by_tag
 
-    return find_by_tag(context.connections.aws, kind, {TAG: context.cluster})
+    return find_by_tag(context.connections.aws, kind, {CLUSTER_TAG: context.cluster})
 
 
-def expect_recent(context: Context) -> None:
+def expect_recent_resources(context: OperationContext) -> None:
     """Tell the session what an earlier runner has just created, so that "not found" is treated as read lag."""
     for row in context.journal.records() if context.journal else ():
         if (
             row.kind in SETTLED
             and row.step.startswith("aws/")
             and "id" in row.data
-            and _lag_left(context, row.time)
+            and _get_remaining_lag_s(context, row.time)
         ):
             context.connections.aws.expect(str(row.data["id"]))
 
 
-class AwsLook(Waiting):
+class AwsWaitOperation(WaitOperation):
     """A read-only check of the AWS account. It declares IAM actions in the same attributes as `AwsOperation`."""
 
-    looks: ClassVar[tuple[str, ...]] = ()
-    makes: ClassVar[tuple[str, ...]] = ()
-    mends: ClassVar[tuple[str, ...]] = ()
-    removes: ClassVar[tuple[str, ...]] = ()
+    read_actions: ClassVar[tuple[str, ...]] = ()
+    create_actions: ClassVar[tuple[str, ...]] = ()
+    repair_actions: ClassVar[tuple[str, ...]] = ()
+    delete_actions: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, step: Step, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__(step)
         self._clock = clock
-        self._begun = clock()
-        self._seen: dict[str, float] = {}
-        self._seen_before: dict[str, float] = {}
+        self._probe_started_at = clock()
+        self._failing_since: dict[str, float] = {}
+        self._previous_failing_since: dict[str, float] = {}
 
-    def rights(self) -> set[Right]:
-        return {Right("aws", action) for action in actions(type(self), self.step)}
+    def permissions(self) -> set[Permission]:
+        return {Permission("aws", action) for action in get_iam_actions(type(self), self.step)}
 
-    def probe(self, context: Context) -> Probe:
-        self._begun = self._clock()
-        self._seen_before, self._seen = self._seen, {}
+    def probe(self, context: OperationContext) -> Probe:
+        self._probe_started_at = self._clock()
+        self._previous_failing_since, self._failing_since = self._failing_since, {}
         return super().probe(context)
 
-    def lasting(self, context: Context, failure: StepFailed) -> Probe:
+    def fail_if_persistent(self, context: OperationContext, failure: StepFailed) -> Probe:
         """Raise `failure` once consecutive probes have seen it for the whole read lag; until then return `Absent`.
 
         A slow reply may be as stale as its request, so time is measured between the starts of the probes.
         """
-        since = self._seen_before.get(str(failure), self._begun)
-        self._seen[str(failure)] = since
-        if self._begun - since >= context.target.patience.read_lag:
+        since = self._previous_failing_since.get(str(failure), self._probe_started_at)
+        self._failing_since[str(failure)] = since
+        if self._probe_started_at - since >= context.target.patience.read_lag:
             raise failure
         return Absent(str(failure))
 
@@ -145,63 +149,63 @@ class AwsLook(Waiting):
 class AwsOperation(Operation):
     """An operation on one tagged AWS resource. `kind` is its EC2 resource type.
 
-    ``looks``, ``makes`` and ``removes`` are the IAM actions needed to read, create and delete it. ``mends`` are
+    ``read_actions``, ``create_actions`` and ``delete_actions`` are the IAM actions needed to read, create and delete it. ``repair_actions`` are
     the actions needed only to repair one that differs from the spec.
     """
 
-    lags = True
+    eventually_consistent = True
     marks_resources = True
     kind: ClassVar[str] = ""
-    looks: ClassVar[tuple[str, ...]] = ()
-    makes: ClassVar[tuple[str, ...]] = ()
-    mends: ClassVar[tuple[str, ...]] = ()
-    removes: ClassVar[tuple[str, ...]] = ()
+    read_actions: ClassVar[tuple[str, ...]] = ()
+    create_actions: ClassVar[tuple[str, ...]] = ()
+    repair_actions: ClassVar[tuple[str, ...]] = ()
+    delete_actions: ClassVar[tuple[str, ...]] = ()
 
-    def rights(self) -> set[Right]:
-        return {Right("aws", action) for action in actions(type(self), self.step)}
+    def permissions(self) -> set[Permission]:
+        return {Permission("aws", action) for action in get_iam_actions(type(self), self.step)}
 
-    def tags(self, context: Context) -> dict[str, str]:
+    def build_tags(self, context: OperationContext) -> dict[str, str]:
         """Return the tags of a new resource: cluster and part find it, and the owner id proves that it is ours."""
-        return resource_tags(context.cluster, str(self.settings["part"])) | {
-            OWNER: context.ownership.owner_id()
+        return build_resource_tags(context.cluster, str(self.settings["part"])) | {
+            OWNER_TAG: context.ownership.owner_id()
         }
 
-    def resources(self, context: Context) -> list[LiveResource]:
-        with aws_errors(self.step.title):
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        with translate_aws_errors(self.step.title):
             return [self.classify(resource, context) for resource in self.find_all(context)]
 
-    def classify(self, thing: Any, context: Context) -> LiveResource:
+    def classify(self, resource: Any, context: OperationContext) -> LiveResource:
         """Decide whether a result of `find_all` is owned."""
         ownership = context.ownership
-        description = f"AWS {self.kind.replace('-', ' ')} {thing.id}"
-        legacy = self.in_journal(thing.id, ownership)
-        return ownership.classify(description, thing.id, thing.tags.get(OWNER, ""), legacy=legacy)
+        description = f"AWS {self.kind.replace('-', ' ')} {resource.id}"
+        legacy = self.is_in_journal(resource.id, ownership)
+        return ownership.classify(description, resource.id, resource.tags.get(OWNER_TAG, ""), legacy=legacy)
 
-    def in_journal(self, id: str, ownership: Ownership) -> bool:
+    def is_in_journal(self, id: str, ownership: Ownership) -> bool:
         """Return whether the journal has this id, or an earlier release was interrupted while creating the resource."""
         if any(row.kind in SETTLED and row.data.get("id") == id for row in ownership.rows):
             return True
-        step = self.step.id.removeprefix(REMOVE)
-        intent_seqs = [row.seq for row in ownership.legacy_rows(step) if row.kind is Kind.INTENT]
+        step = self.step.id.removeprefix(REMOVE_PREFIX)
+        intent_seqs = [row.seq for row in ownership.legacy_rows(step) if row.kind is RecordKind.INTENT]
         return bool(intent_seqs) and not any(
-            row.seq > intent_seqs[-1] and row.kind in SETTLED and row.step.removeprefix(REMOVE) == step
+            row.seq > intent_seqs[-1] and row.kind in SETTLED and row.step.removeprefix(REMOVE_PREFIX) == step
             for row in ownership.rows
         )
 
-    def _require_owned(self, found: list[Any], context: Context) -> None:
+    def _require_owned(self, resources: list[Any], context: OperationContext) -> None:
         """Reads are eventually consistent, so a listing can contain what the check before the step did not."""
         if context.look is None:  # a plan reports all such resources together
-            require_owned(self.classify(resource, context) for resource in found)
+            require_owned(self.classify(resource, context) for resource in resources)
 
-    def find_all(self, context: Context) -> list[Any]:
+    def find_all(self, context: OperationContext) -> list[Any]:
         """Return every resource with this step's tags."""
         return [
             resource
-            for resource in ours(context, self.kind)
-            if resource.tags.get(PART) == self.settings["part"]
+            for resource in find_cluster_resources(context, self.kind)
+            if resource.tags.get(PART_TAG) == self.settings["part"]
         ]
 
-    def find(self, context: Context) -> Any:
+    def find(self, context: OperationContext) -> Any:
         """Return the resource with this step's tags, or None.
 
         Raises
@@ -209,13 +213,13 @@ class AwsOperation(Operation):
         StepFailed
             Several match and the journal does not single one out, so the user must choose.
         """
-        self._let_reads_catch_up(context)
+        self._wait_for_consistent_reads(context)
         resources = self.find_all(context)
-        if not resources and self._let_an_earlier_attempt_show(context):
+        if not resources and self._wait_for_earlier_attempt(context):
             resources = self.find_all(context)
         self._require_owned(resources, context)
         if len(resources) > 1:
-            journaled_ids = _known(context)
+            journaled_ids = _get_journaled_ids(context)
             journaled = [resource for resource in resources if resource.id in journaled_ids]
             if len(journaled) == 1:
                 return journaled[0]
@@ -227,23 +231,23 @@ class AwsOperation(Operation):
             )
         return resources[0] if resources else None
 
-    def _let_reads_catch_up(self, context: Context) -> bool:
+    def _wait_for_consistent_reads(self, context: OperationContext) -> bool:
         """Wait until reads reflect our latest creation or deletion of the resource. Return whether a wait was
         needed.
 
         Otherwise a step could reuse a resource that was just deleted, or fail to delete one that was just created.
         """
-        create_step = self.step.id.removeprefix(REMOVE)
-        opposite_step = create_step if self.step.intent == "remove" else REMOVE + create_step
-        rows = context.journal.of_step(opposite_step) if context.journal else []
+        create_step = self.step.id.removeprefix(REMOVE_PREFIX)
+        opposite_step = create_step if self.step.intent == "remove" else REMOVE_PREFIX + create_step
+        rows = context.journal.read_step_records(opposite_step) if context.journal else []
         times = [row.time for row in rows if row.kind in SETTLED]
-        remaining_s = _lag_left(context, times[-1]) if times else 0.0
+        remaining_s = _get_remaining_lag_s(context, times[-1]) if times else 0.0
         if remaining_s > 0:
             self._wait(context, remaining_s)
-            context.connections.aws.look_anew()
+            context.connections.aws.clear_read_cache()
         return remaining_s > 0
 
-    def _let_an_earlier_attempt_show(self, context: Context) -> bool:
+    def _wait_for_earlier_attempt(self, context: OperationContext) -> bool:
         """Wait until anything created by an earlier attempt is visible. Return whether there was such an attempt.
 
         That attempt may have created the resource and failed on its next call, or succeeded in the previous
@@ -255,83 +259,88 @@ class AwsOperation(Operation):
             if row.step == self.step.id and row.kind in SETTLED:
                 attempts.clear()
                 created_at = row.time
-            elif row.step == self.step.id and row.kind in (Kind.INTENT, Kind.FAILED):
+            elif row.step == self.step.id and row.kind in (RecordKind.INTENT, RecordKind.FAILED):
                 attempts.append(row)
-        if len(attempts) > 1 and attempts[-1].kind is Kind.INTENT:
+        if len(attempts) > 1 and attempts[-1].kind is RecordKind.INTENT:
             created_at = attempts[-2].time
-        elif not _lag_left(context, created_at):
+        elif not _get_remaining_lag_s(context, created_at):
             return False
-        self._wait(context, _lag_left(context, created_at))
-        context.connections.aws.look_anew()
+        self._wait(context, _get_remaining_lag_s(context, created_at))
+        context.connections.aws.clear_read_cache()
         return True
 
-    def _wait(self, context: Context, seconds: float) -> None:
+    def _wait(self, context: OperationContext, seconds: float) -> None:
         if context.stop.wait(seconds):
             raise StepFailed(f"{self.step.title}: the run was stopped", "retry")
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.aws.errors import AwsError, ErrorKind
 
-        with aws_errors(self.step.title):
+        with translate_aws_errors(self.step.title):
             try:
-                return self._look(context)
+                return self._probe_once(context)
             except AwsError as error:
                 if error.kind is not ErrorKind.NOT_FOUND:
                     raise
             # A stale listing contained a resource that was just deleted, and the follow-up call did not find it.
             self._wait(context, context.target.patience.read_lag)
-            context.connections.aws.look_anew()
-            return self._look(context)
+            context.connections.aws.clear_read_cache()
+            return self._probe_once(context)
 
-    def _look(self, context: Context) -> Probe:
+    def _probe_once(self, context: OperationContext) -> Probe:
         if self.step.intent == "remove":
-            return self._to_remove(context)
+            return self._probe_for_removal(context)
         resource = self.find(context)
         if resource is None:
             return Absent()
-        return Found(self.describe(resource), tuple(self.differences(resource, context)))
+        return Found(self.describe(resource), tuple(self.find_differences(resource, context)))
 
-    def perform(self, context: Context) -> Result:
-        with aws_errors(self.step.title):
-            expect_recent(context)
-            result = self.make(context, context.connections.aws)
-        return result | {"request_id": context.connections.request_ids()}
+    def perform(self, context: OperationContext) -> Result:
+        with translate_aws_errors(self.step.title):
+            expect_recent_resources(context)
+            result = self.create_or_update(context, context.connections.aws)
+        return result | {"request_id": context.connections.pop_request_ids()}
 
-    def _to_remove(self, context: Context) -> Probe:
+    def _probe_for_removal(self, context: OperationContext) -> Probe:
         resources = self.find_all(context)
-        if not resources and self._let_reads_catch_up(context):
+        if not resources and self._wait_for_consistent_reads(context):
             resources = self.find_all(context)
         if resources:
             return Found(self.describe(resources[0]))
-        return Unclear(f"{_BEGUN}; AWS may not list it yet") if self._begun(context) else Absent()
+        return (
+            Unclear(f"{_INTERRUPTED_MESSAGE}; AWS may not list it yet")
+            if self._was_creation_interrupted(context)
+            else Absent()
+        )
 
-    def _begun(self, context: Context) -> bool:
+    def _was_creation_interrupted(self, context: OperationContext) -> bool:
         """Return whether any run, even before an earlier destroy, began creating the resource with no recorded
         outcome.
         """
-        create_step = self.step.id.removeprefix(REMOVE)
+        create_step = self.step.id.removeprefix(REMOVE_PREFIX)
         rows = context.journal.records() if context.journal else []
         history = [
             record
             for record in rows
-            if record.step == create_step or (record.step == REMOVE + create_step and record.kind in SETTLED)
+            if record.step == create_step
+            or (record.step == REMOVE_PREFIX + create_step and record.kind in SETTLED)
         ]
-        return open_intent(history) is not None
+        return find_open_intent(history) is not None
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         """Delete all resources with this step's tags. After an interrupted creation, keep checking for the read lag."""
         patience = context.target.patience
-        deadline = time.monotonic() + (patience.read_lag if self._begun(context) else 0.0)
+        deadline = time.monotonic() + (patience.read_lag if self._was_creation_interrupted(context) else 0.0)
         while True:
             started_at = time.monotonic()
-            with aws_errors(self.step.title):
+            with translate_aws_errors(self.step.title):
                 removed = self._remove_when_free(context)
             if removed or started_at >= deadline:
-                return {"request_id": context.connections.request_ids()}
-            context.say(_BEGUN)
+                return {"request_id": context.connections.pop_request_ids()}
+            context.say(_INTERRUPTED_MESSAGE)
             self._wait(context, patience.poll)
 
-    def _remove_when_free(self, context: Context) -> list[Any]:
+    def _remove_when_free(self, context: OperationContext) -> list[Any]:
         """Retry the deletion while the resource is in use: a load balancer's interfaces outlive it by minutes."""
         from meshlab.live.aws.errors import AwsError, ErrorKind
 
@@ -352,7 +361,7 @@ class AwsOperation(Operation):
                 reported = True
             self._wait(context, patience.poll)
 
-    def _remove_all(self, context: Context, *, sure: bool = False) -> list[Any]:
+    def _remove_all(self, context: OperationContext, *, is_retry: bool = False) -> list[Any]:
         """Delete and return the listed resources.
 
         Under a tag-based IAM policy, deleting an already deleted resource is denied instead of "not found",
@@ -364,74 +373,81 @@ class AwsOperation(Operation):
         self._require_owned(resources, context)
         try:
             for resource in resources:
-                gone(lambda resource=resource: self.remove(resource, context.connections.aws, context))
+                ignore_not_found(
+                    lambda resource=resource: self.remove(resource, context.connections.aws, context)
+                )
         except AwsError as error:
-            if sure or error.code != "UnauthorizedOperation":
+            if is_retry or error.code != "UnauthorizedOperation":
                 raise
             self._wait(context, context.target.patience.read_lag)
-            self._remove_all(context, sure=True)
+            self._remove_all(context, is_retry=True)
         return resources
 
-    def only(self, made: Any, context: Context) -> Any:
+    def keep_unless_fenced(self, created: Any, context: OperationContext) -> Any:
         """Return a resource just created without a client token, or raise `Fenced` if another runner has taken over.
 
         While our request was in flight, the other runner may have found nothing and created a duplicate. Ours
         is deleted if the journal then shows that the other one is used.
         """
         try:
-            permission.insist()
+            permission.check_allowed()
         except Fenced:
             journal = context.journal
             assert journal is not None
             patience = context.target.patience
             deadline = time.monotonic() + patience.read_lag + patience.retries
-            while not (settled_id := _settled(journal, self.step.id)) and time.monotonic() < deadline:
+            while not (settled_id := _get_settled_id(journal, self.step.id)) and time.monotonic() < deadline:
                 time.sleep(patience.poll)
-            if settled_id and settled_id != made.id:
-                with permission.given_by(lambda: None), aws_errors(self.step.title):
-                    gone(lambda: self.remove(made, context.connections.aws, context))
+            if settled_id and settled_id != created.id:
+                with permission.guard_requests(lambda: None), translate_aws_errors(self.step.title):
+                    ignore_not_found(lambda: self.remove(created, context.connections.aws, context))
             raise
-        return made
+        return created
 
-    def describe(self, thing: Any) -> Result:
-        return {"id": thing.id}
+    def describe(self, resource: Any) -> Result:
+        return {"id": resource.id}
 
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         """Yield the fields in which the resource differs from the plan."""
         yield from ()
 
     @abstractmethod
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         """Create the resource, or update it to match the plan."""
 
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         """Delete the resource. The default does nothing."""
 
 
-def actions(kind: type[AwsLook | AwsOperation], step: Step, *, mending: bool = True) -> set[str]:
+def get_iam_actions(
+    operation: type[AwsWaitOperation | AwsOperation], step: Step, *, include_repairs: bool = True
+) -> set[str]:
     """Return the IAM actions that a step may call, optionally without those that only repair drift."""
-    write_actions = (*kind.makes, *(kind.mends if mending else ()))
-    return {*kind.looks, *(kind.removes if step.intent == "remove" else write_actions)}
+    write_actions = (*operation.create_actions, *(operation.repair_actions if include_repairs else ()))
+    return {
+        *operation.read_actions,
+        *(operation.delete_actions if step.intent == "remove" else write_actions),
+    }
 
 
-def _lag_left(context: Context, since: float) -> float:
+def _get_remaining_lag_s(context: OperationContext, since: float) -> float:
     """Return how much longer reads may be stale after a change at Unix time `since`."""
     lag = context.target.patience.read_lag
     return max(0.0, min(since + lag - time.time(), lag))
 
 
-def _settled(journal: Journal, step: str) -> str:
+def _get_settled_id(journal: Journal, step: str) -> str:
     """Return the resource id that a step recorded since the last destroy; empty if it has not completed."""
-    settled = [record for record in journal.ever(step) if record.kind in SETTLED]
+    settled = [record for record in journal.read_step_history(step) if record.kind in SETTLED]
     return str(settled[-1].data.get("id", "")) if settled else ""
 
 
-def _known(context: Context) -> set[str]:
+def _get_journaled_ids(context: OperationContext) -> set[str]:
     """Return the resource ids that completed steps recorded since the last destroy."""
     journal = context.journal
     if journal is None:
         return set()
-    life = journal.life()
+    life = journal.read_generation()
     return {
         str(record.data.get("id"))
         for record in journal.records()
@@ -439,7 +455,7 @@ def _known(context: Context) -> set[str]:
     }
 
 
-def gone(call: Any) -> None:
+def ignore_not_found(call: Any) -> None:
     """Run `call`, ignoring the error that the resource does not exist."""
     from meshlab.live.aws.errors import AwsError, ErrorKind
 

@@ -4,23 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.provision.systems.aws.calls import TAG, aws_errors
-from meshlab.provision.systems.aws.network import single_rules
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Claim, Subject
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG, translate_aws_errors
+from meshlab.provision.systems.aws.network import flatten_rules
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import VerificationResult, VerificationSubject
 
 _ANYWHERE = {"0.0.0.0/0", "::/0"}
 
 
-def not_public(context: Context, subject: Subject) -> Iterator[Claim]:
+def check_public_ports(
+    context: OperationContext, subject: VerificationSubject
+) -> Iterator[VerificationResult]:
     """Ports 6443 and 50000 are closed to the internet, and UDP 51820 is open."""
     from meshlab.live.aws.sweep import find_by_tag
 
     if not subject.parts["aws"]:
         return
-    with aws_errors("reading the security group"):
-        groups = find_by_tag(context.connections.aws, "security-group", {TAG: context.cluster})
-    rules = {rule for group in groups for rule in single_rules(group.ingress)}
+    with translate_aws_errors("reading the security group"):
+        groups = find_by_tag(context.connections.aws, "security-group", {CLUSTER_TAG: context.cluster})
+    rules = {rule for group in groups for rule in flatten_rules(group.ingress)}
     public = {(protocol, first, last) for protocol, first, last, peer in rules if peer in _ANYWHERE}
     exposed_ports = [
         port
@@ -28,18 +30,18 @@ def not_public(context: Context, subject: Subject) -> Iterator[Claim]:
         if any(protocol in ("tcp", "-1") and first <= port <= last for protocol, first, last in public)
     ]
     open_ports = ", ".join(f"{protocol} {first}" for protocol, first, _ in sorted(public))
-    yield Claim(
+    yield VerificationResult(
         "the Kubernetes API (6443) and Talos API (50000) are closed to the internet",
         f"open to the internet: {open_ports or 'nothing'}",
         bool(groups) and not exposed_ports,
     )
     kubespan_rules = [rule for rule in rules if rule[0] == "udp" and rule[1] <= 51820 <= rule[2]]
-    yield Claim(
+    yield VerificationResult(
         "UDP 51820 is open for KubeSpan", f"allowed by {len(kubespan_rules)} UDP rules", bool(kubespan_rules)
     )
 
 
-def instances(context: Context, subject: Subject) -> Iterator[Claim]:
+def check_instances(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """Machines on AWS are in their specified zones and in no active Auto Scaling group, with encrypted disks."""
     from meshlab.live.aws.scaling import GROUP_TAG, groups_tagged
     from meshlab.live.aws.sweep import find_by_tag
@@ -47,33 +49,35 @@ def instances(context: Context, subject: Subject) -> Iterator[Claim]:
     if not subject.parts["aws"]:
         return
     aws = context.connections.aws
-    tags = {TAG: context.cluster}
-    with aws_errors("reading the instances"):
+    tags = {CLUSTER_TAG: context.cluster}
+    with translate_aws_errors("reading the instances"):
         ec2_instances = find_by_tag(aws, "instance", tags)
         volumes = find_by_tag(aws, "volume", tags)
         grouped = [instance.tags[GROUP_TAG] for instance in ec2_instances if GROUP_TAG in instance.tags]
         if any(name.startswith(f"{context.cluster}/") for name in grouped):
-            suspended = {group.id for group in groups_tagged(aws, TAG, context.cluster) if not group.active}
+            suspended = {
+                group.id for group in groups_tagged(aws, CLUSTER_TAG, context.cluster) if not group.active
+            }
             grouped = [name for name in grouped if name not in suspended]
     zones = sorted(instance.zone for instance in ec2_instances)
-    expected_zones = subject.places(subject.parts["aws"])
+    expected_zones = subject.get_locations(subject.parts["aws"])
     spread = (
         "in a separate zone" if len(set(expected_zones)) == len(expected_zones) else "in its specified zone"
     )
-    yield Claim(
+    yield VerificationResult(
         f"no etcd voter is in an active Auto Scaling group, and each is {spread}",
         f"{len(ec2_instances)} instances in {len(set(zones))} zones, {len(grouped)} in an active Auto Scaling group",
         zones == expected_zones and not grouped,
     )
     unencrypted = [volume["VolumeId"] for volume in volumes if not volume.get("Encrypted")]
-    yield Claim(
+    yield VerificationResult(
         "all control-plane disks are encrypted",
         f"{len(volumes)} volumes, {len(unencrypted)} unencrypted",
         len(volumes) >= len(subject.parts["aws"]) and not unencrypted,
     )
 
 
-CLAIMS = (
-    not_public,
-    instances,
+CHECKS = (
+    check_public_ports,
+    check_instances,
 )

@@ -7,18 +7,18 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.review.interface import stated
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.review.interface import is_specified
 
 _ANYWHERE = ("0.0.0.0/0", "::/0")
-NEVER_PUBLIC = {6443: "the Kubernetes API", 50000: "the Talos API"}
-EVERYTHING = {"protocol": "-1", "first": -1, "last": -1, "peers": ["0.0.0.0/0"], "why": ""}
+PRIVATE_API_PORTS = {6443: "the Kubernetes API", 50000: "the Talos API"}
+ALLOW_ALL_EGRESS = {"protocol": "-1", "first": -1, "last": -1, "peers": ["0.0.0.0/0"], "why": ""}
 """The default outbound rule of a new security group."""
-_AWS_TIME = "169.254.169.123"
+_AWS_TIME_SYNC_ADDRESS = "169.254.169.123"
 """Security groups do not filter traffic to it, as with the VPC resolver and the metadata service."""
 
 
-def security_rules(draft: Draft) -> list[dict[str, Any]]:
+def build_ingress_rules(draft: PlanBuilder) -> list[dict[str, Any]]:
     """Return the inbound security group rules of the EC2 machines.
 
     Raises
@@ -26,26 +26,26 @@ def security_rules(draft: Draft) -> list[dict[str, Any]]:
     CannotPlan
         There is no firewall in the spec, or it opens 6443 or 50000 to the world.
     """
-    firewall = _firewall(draft)
-    rules = [_rule(draft.topology, firewall, rule, rule.sources) for rule in firewall.rules]
-    for port, purpose in NEVER_PUBLIC.items():
-        if any(_opens(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
+    firewall = _require_firewall(draft)
+    rules = [_convert_rule(draft.topology, firewall, rule, rule.sources) for rule in firewall.rules]
+    for port, purpose in PRIVATE_API_PORTS.items():
+        if any(_allows_port(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
             raise CannotPlan(
                 f"{firewall.name} opens {purpose} (tcp {port}) to the internet; allow only your operators' CIDRs"
             )
     return rules
 
 
-def egress_rules(draft: Draft) -> list[dict[str, Any]]:
+def build_egress_rules(draft: PlanBuilder) -> list[dict[str, Any]]:
     """Return the outbound rules, or raise `CannotPlan` if they block a port that control-plane nodes need."""
-    firewall = _firewall(draft)
+    firewall = _require_firewall(draft)
     if not firewall.egress:
-        return [dict(EVERYTHING)]
-    rules = [_rule(draft.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
+        return [dict(ALLOW_ALL_EGRESS)]
+    rules = [_convert_rule(draft.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
     blocked = [
         f"{protocol} {port} ({purpose})"
-        for protocol, port, purpose in _going_out(draft.topology)
-        if not any(_opens(rule, protocol, port) for rule in rules)
+        for protocol, port, purpose in _iter_required_egress(draft.topology)
+        if not any(_allows_port(rule, protocol, port) for rule in rules)
     ]
     if blocked:
         raise CannotPlan(
@@ -54,35 +54,38 @@ def egress_rules(draft: Draft) -> list[dict[str, Any]]:
     return rules
 
 
-def _going_out(topology: Topology) -> Iterator[tuple[str, int, str]]:
+def _iter_required_egress(topology: Topology) -> Iterator[tuple[str, int, str]]:
     """Yield the protocol, port and purpose of each outbound connection that a control-plane node needs."""
     yield "tcp", 443, "images, discovery"
     if topology.overlay is not None:
         yield "udp", 51820, "KubeSpan"
     else:
         yield from (("tcp", 2380, "etcd"), ("tcp", 10250, "kubelets"), ("tcp", 50000, "the Talos API"))
-    if set(topology.networks.time_servers) - {_AWS_TIME}:
+    if set(topology.networks.time_servers) - {_AWS_TIME_SYNC_ADDRESS}:
         yield "udp", 123, "NTP"
 
 
-def rules_are_assumed(draft: Draft) -> bool:
+def uses_default_rules(draft: PlanBuilder) -> bool:
     """Whether default rules replace a firewall that an imported design does not specify; never on a real target."""
-    unstated = any(not stated(draft.topology[machine.site], "firewall") for machine in draft.cloud)
-    return unstated and not draft.target.real and _specified(draft) is None
+    unstated = any(
+        not is_specified(draft.topology[machine.site], "firewall") for machine in draft.cloud_machines
+    )
+    return unstated and not draft.target.real and _find_specified_firewall(draft) is None
 
 
-def _specified(draft: Draft) -> Firewall | None:
-    names = {machine.name for machine in draft.cloud}
+def _find_specified_firewall(draft: PlanBuilder) -> Firewall | None:
+    names = {machine.name for machine in draft.cloud_machines}
     return next(
-        (firewall for firewall in draft.topology.of(Firewall) if names & set(firewall.machines)), None
+        (firewall for firewall in draft.topology.get_components(Firewall) if names & set(firewall.machines)),
+        None,
     )
 
 
-def _firewall(draft: Draft) -> Firewall:
-    if (firewall := _specified(draft)) is not None:
+def _require_firewall(draft: PlanBuilder) -> Firewall:
+    if (firewall := _find_specified_firewall(draft)) is not None:
         return firewall
-    default = _default(draft)
-    if rules_are_assumed(draft):
+    default = _build_default_firewall(draft)
+    if uses_default_rules(draft):
         return default
     rules = "".join(
         f"\n      - {{protocol: {rule.protocol}, ports: {'-'.join(map(str, dict.fromkeys(rule.ports)))},"
@@ -96,7 +99,7 @@ def _firewall(draft: Draft) -> Firewall:
     )
 
 
-def _default(draft: Draft) -> Firewall:
+def _build_default_firewall(draft: PlanBuilder) -> Firewall:
     """The ports that Talos needs, open only to the cluster and its operators; KubeSpan's is open to all."""
     name = "ec2-firewall"
     cluster = (name, *(site.network for site in draft.topology.sites if site.network))
@@ -110,26 +113,26 @@ def _default(draft: Draft) -> Firewall:
         FirewallRule("tcp", (10250, 10250), (name,), "kubelet"),
         FirewallRule("udp", (4789, 4789), (name,), "VXLAN"),
     )
-    return Firewall(name=name, machines=tuple(machine.name for machine in draft.cloud), rules=rules)
+    return Firewall(name=name, machines=tuple(machine.name for machine in draft.cloud_machines), rules=rules)
 
 
-def _rule(
+def _convert_rule(
     topology: Topology, firewall: Firewall, rule: FirewallRule | EgressRule, peers: Sequence[str]
 ) -> dict[str, Any]:
     return {
         "protocol": rule.protocol,
         "first": rule.ports[0],
         "last": rule.ports[1],
-        "peers": sorted(_peer(topology, firewall, peer) for peer in peers),
+        "peers": sorted(_resolve_peer(topology, firewall, peer) for peer in peers),
         "why": rule.reason,
     }
 
 
-def _opens(rule: dict[str, Any], protocol: str, port: int) -> bool:
+def _allows_port(rule: dict[str, Any], protocol: str, port: int) -> bool:
     return bool(rule["protocol"] == protocol and rule["first"] <= port <= rule["last"])
 
 
-def _peer(topology: Topology, firewall: Firewall, source: str) -> str:
+def _resolve_peer(topology: Topology, firewall: Firewall, source: str) -> str:
     if source == firewall.name:
         return "self"
     site = next((candidate for candidate in topology.sites if candidate.name == source), None)

@@ -9,19 +9,25 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.checks import CheckResult
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import SETTLED
 from meshlab.provision.systems.aws.access.permissions import ATTACH_POLICY, check_permissions
-from meshlab.provision.systems.aws.access.policy import lease_statement, statements
+from meshlab.provision.systems.aws.access.policy import build_lease_statement, build_statements
 from meshlab.provision.systems.aws.account import require_same_account
-from meshlab.provision.systems.aws.calls import SIGN_IN, TAG, AwsLook, aws_errors, ours
-from meshlab.provision.systems.aws.volume import volume_of
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.aws.calls import (
+    CLUSTER_TAG,
+    CREDENTIAL_ERROR_MESSAGES,
+    AwsWaitOperation,
+    find_cluster_resources,
+    translate_aws_errors,
+)
+from meshlab.provision.systems.aws.volume import parse_volume_settings
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.aws.objects import Image
-    from meshlab.live.aws.session import AwsSession, Identity
+    from meshlab.live.aws.session import AwsSession, CallerIdentity
 
 _QUOTAS = {
     "vcpus": ("ec2", "L-1216C47A", "standard vCPUs"),
@@ -33,15 +39,15 @@ _QUOTAS = {
 """Service code, quota code and name of each quota that a bring-up can exhaust."""
 
 
-def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
+def run_aws_checks(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckResult]:
     """Check identity, zones, image, quotas and permissions for the bring-up in `draft`, changing nothing.
 
     Yields nothing without EC2 machines, and only ``aws.identity`` if that does not pass.
     """
     settings = {step.operation: step.settings for step in draft.steps}
-    if Preflight.name not in settings:
+    if AwsPreflight.name not in settings:
         return
-    account = _Account(context, settings[Preflight.name])
+    account = _AccountChecks(context, settings[AwsPreflight.name])
     try:
         identity = account.identity
         require_same_account(context)
@@ -50,8 +56,8 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
         yield CheckResult("aws.identity", "fail", problem, fix)
         return
     except AwsError as error:
-        if error.code in SIGN_IN:
-            problem, _, fix = SIGN_IN[error.code].partition(": ")
+        if error.code in CREDENTIAL_ERROR_MESSAGES:
+            problem, _, fix = CREDENTIAL_ERROR_MESSAGES[error.code].partition(": ")
             yield CheckResult("aws.identity", "fail", problem, fix or "correct the profile in the target")
         else:
             is_conclusive = error.kind in (ErrorKind.DENIED, ErrorKind.UNREACHABLE)
@@ -59,9 +65,9 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
             yield CheckResult("aws.identity", "fail" if is_conclusive else "unknown", str(error), fix)
         return
     yield CheckResult("aws.identity", "pass", f"{identity.arn} in {account.aws.region}")
-    checks = account.checks() | {
-        "aws.quota.rules": partial(account.rules, settings["aws.security-group"]),
-        "aws.rights": partial(account.rights, settings["aws.launch-template"]),
+    checks = account.list_checks() | {
+        "aws.quota.rules": partial(account.check_rule_quota, settings["aws.security-group"]),
+        "aws.rights": partial(account.check_plan_permissions, settings["aws.launch-template"]),
     }
     for name, check in checks.items():
         try:
@@ -73,14 +79,14 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
                 yield CheckResult(name, "unknown", str(error), "run the check again")
 
 
-class Preflight(AwsLook):
+class AwsPreflight(AwsWaitOperation):
     """Stop a bring-up before it creates anything if an account check fails, and resolve the AMI.
 
     Permissions are left to `run_aws_checks`, where the user can skip a false denial.
     """
 
     name = "aws.preflight"
-    looks = (
+    read_actions = (
         "servicequotas:GetServiceQuota",
         "ec2:DescribeAvailabilityZones",
         "ec2:DescribeInstanceTypeOfferings",
@@ -92,18 +98,18 @@ class Preflight(AwsLook):
         "ec2:DescribeInternetGateways",
     )
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         if context.journal and any(
-            "remains" in row.data for row in context.journal.ever("verify/nothing-left")
+            "remains" in row.data for row in context.journal.read_step_history("verify/nothing-left")
         ):
             raise StepFailed(
                 f"only the AWS side of {context.cluster} was destroyed, and new instances cannot rejoin the rest:"
                 " run a full `meshlab destroy` first"
             )
-        account = _Account(context, self.settings)
-        with aws_errors(self.step.title):
+        account = _AccountChecks(context, self.settings)
+        with translate_aws_errors(self.step.title):
             account_id = account.identity.account
-            results = [check() for check in account.checks().values()]
+            results = [check() for check in account.list_checks().values()]
         if failed := [f"{result.detail} ({result.fix})" for result in results if result.status == "fail"]:
             raise StepFailed(f"AWS account {account_id}: {'; '.join(failed)}")
         image = {"image": account.ami.id, "image_name": account.ami.name}
@@ -111,10 +117,10 @@ class Preflight(AwsLook):
 
 
 @dataclass
-class _Account:
+class _AccountChecks:
     """The checks for the settings of one preflight step. Each may raise `AwsError`."""
 
-    context: Context
+    context: OperationContext
     settings: Mapping[str, Any]
 
     @property
@@ -122,47 +128,49 @@ class _Account:
         return self.context.connections.aws
 
     @cached_property
-    def identity(self) -> Identity:
+    def identity(self) -> CallerIdentity:
         return self.aws.identity()
 
     @cached_property
     def ami(self) -> Image:
         from meshlab.live.aws import compute
 
-        architecture = compute.architecture(self.aws, self.settings["instance_type"])
-        return compute.talos_image(self.aws, self.settings["talos"], architecture)
+        architecture = compute.get_architecture(self.aws, self.settings["instance_type"])
+        return compute.find_talos_image(self.aws, self.settings["talos"], architecture)
 
     @cached_property
-    def launches(self) -> bool:
+    def needs_launch(self) -> bool:
         """Whether an instance still has to be launched or started."""
         running = [
             instance
-            for instance in ours(self.context, "instance")
+            for instance in find_cluster_resources(self.context, "instance")
             if instance.state in ("pending", "running")
         ]
         matching = [instance for instance in running if instance.type == self.settings["instance_type"]]
         return len(matching) != self.settings.get("machines")
 
-    def checks(self) -> dict[str, Callable[[], CheckResult]]:
+    def list_checks(self) -> dict[str, Callable[[], CheckResult]]:
         addresses = int(self.settings.get("addresses", 0))
         return {
-            "aws.zones": self.zones,
-            "aws.image": self.image,
-            **({"aws.storage": self.storage} if "instance_store" in self.settings else {}),
-            "aws.quota.vcpus": self.vcpus,
-            "aws.quota.addresses": partial(self.count, "addresses", "elastic-ip", addresses),
-            "aws.quota.vpcs": partial(self.count, "vpcs", "vpc", 1),
-            "aws.quota.gateways": partial(self.count, "gateways", "internet-gateway", 1),
+            "aws.zones": self.check_zones,
+            "aws.image": self.check_image,
+            **({"aws.storage": self.check_storage} if "instance_store" in self.settings else {}),
+            "aws.quota.vcpus": self.check_vcpu_quota,
+            "aws.quota.addresses": partial(self.check_resource_quota, "addresses", "elastic-ip", addresses),
+            "aws.quota.vpcs": partial(self.check_resource_quota, "vpcs", "vpc", 1),
+            "aws.quota.gateways": partial(self.check_resource_quota, "gateways", "internet-gateway", 1),
         }
 
-    def zones(self) -> CheckResult:
+    def check_zones(self) -> CheckResult:
         """A zone that already holds our subnet is accepted: the first release did not compare zone ids."""
         from meshlab.live.aws import compute, network
 
         instance_type = self.settings["instance_type"]
         problems = {}
-        zone_ids = {zone.name: zone.id for zone in network.zones(self.aws)}
-        offering = compute.zones_offering(self.aws, instance_type) if self.launches else tuple(zone_ids)
+        zone_ids = {zone.name: zone.id for zone in network.list_zones(self.aws)}
+        offering = (
+            compute.list_zones_offering(self.aws, instance_type) if self.needs_launch else tuple(zone_ids)
+        )
         for name, expected_id in self.settings["zones"].items():
             if name not in zone_ids:
                 problems[f"zone {name} does not exist in {self.aws.region}"] = (
@@ -171,7 +179,7 @@ class _Account:
             elif (
                 expected_id
                 and zone_ids[name] != expected_id
-                and not _completed(self.context, f"aws/subnet-{name}")
+                and not _has_completed(self.context, f"aws/subnet-{name}")
             ):
                 local_name = next(
                     (zone_name for zone_name, zone_id in zone_ids.items() if zone_id == expected_id),
@@ -191,7 +199,7 @@ class _Account:
             return CheckResult("aws.zones", "fail", "; ".join(problems), fixes)
         return CheckResult("aws.zones", "pass", f"{instance_type} in {', '.join(self.settings['zones'])}")
 
-    def image(self) -> CheckResult:
+    def check_image(self) -> CheckResult:
         try:
             return CheckResult("aws.image", "pass", f"{self.ami.name} is {self.ami.id}")
         except AwsError as error:
@@ -200,7 +208,7 @@ class _Account:
             fix = "choose a Talos version and instance type with an official AMI in this region"
             return CheckResult("aws.image", "fail", error.message, fix)
 
-    def storage(self) -> CheckResult:
+    def check_storage(self) -> CheckResult:
         """A plan creates only the system volume, so data disks must come with the instance type."""
         from meshlab.live.aws import compute
 
@@ -223,28 +231,28 @@ class _Account:
         detail = "the data disks are instance storage, which is erased when an instance stops"
         return CheckResult("aws.storage", "pass", detail)
 
-    def vcpus(self) -> CheckResult:
+    def check_vcpu_quota(self) -> CheckResult:
         from meshlab.live.aws import compute
 
-        if not self.launches:
-            return self._quota("vcpus", 0, 0)
+        if not self.needs_launch:
+            return self._check_quota("vcpus", 0, 0)
         if not compute.is_standard(kind := self.settings["instance_type"]):
             detail = f"{kind} does not count towards the quota for standard instances"
             return CheckResult("aws.quota.vcpus", "unknown", detail, "check its family in Service Quotas")
-        used = compute.vcpus_in_use(self.aws, but=(TAG, self.context.cluster))
-        return self._quota("vcpus", self.settings["cores"], used)
+        used = compute.count_vcpus_in_use(self.aws, exclude_tag=(CLUSTER_TAG, self.context.cluster))
+        return self._check_quota("vcpus", self.settings["cores"], used)
 
-    def count(self, quota: str, kind: str, wanted: int) -> CheckResult:
+    def check_resource_quota(self, quota: str, kind: str, wanted: int) -> CheckResult:
         from meshlab.live.aws.sweep import find_by
 
-        if not wanted or len(ours(self.context, kind)) >= wanted:
-            return self._quota(quota, 0, 0)
+        if not wanted or len(find_cluster_resources(self.context, kind)) >= wanted:
+            return self._check_quota(quota, 0, 0)
         # Both counts come from one listing: a second one could be staler and count our resources twice.
         existing = find_by(self.aws, kind)
-        cluster_count = sum(resource.tags.get(TAG) == self.context.cluster for resource in existing)
-        return self._quota(quota, wanted - cluster_count, len(existing))
+        cluster_count = sum(resource.tags.get(CLUSTER_TAG) == self.context.cluster for resource in existing)
+        return self._check_quota(quota, wanted - cluster_count, len(existing))
 
-    def rules(self, group: Mapping[str, Any]) -> CheckResult:
+    def check_rule_quota(self, group: Mapping[str, Any]) -> CheckResult:
         """The quota applies separately to each direction and IP version; a group reference counts for both."""
         counts = []
         for rules in (group["rules"], group.get("egress", ())):
@@ -257,9 +265,9 @@ class _Account:
                 sum(other_family_separator not in peer for *_, peer in flat_rules)
                 for other_family_separator in ":."
             ]
-        return self._quota("rules", max(counts), 0)
+        return self._check_quota("rules", max(counts), 0)
 
-    def _quota(self, name: str, needed: float, used: float) -> CheckResult:
+    def _check_quota(self, name: str, needed: float, used: float) -> CheckResult:
         from meshlab.live.aws import compute, rights
 
         check = f"aws.quota.{name}"
@@ -267,9 +275,9 @@ class _Account:
         if needed <= 0:
             return CheckResult(check, "pass", f"no more {label} are needed")
         try:
-            limit = compute.quota(self.aws, service, code)
+            limit = compute.get_quota(self.aws, service, code)
         except AwsError as error:
-            if not rights.may_not_ask(error):
+            if not rights.is_simulation_unavailable(error):
                 raise
             detail = f"{label}: {needed:g} needed, {used:g} in use, quota not readable ({error.code})"
             return CheckResult(check, "unknown", detail, f"check {code} in the Service Quotas console")
@@ -279,31 +287,33 @@ class _Account:
         alternative = ", or set `elastic-ip: false` in the spec" if name == "addresses" else ""
         return CheckResult(check, "fail", detail, f"raise the quota {code}{alternative}")
 
-    def rights(self, template: Mapping[str, Any]) -> CheckResult:
+    def check_plan_permissions(self, template: Mapping[str, Any]) -> CheckResult:
         """Check the plan's permissions; a launch is dry-run with the `template` step's settings."""
         from meshlab.live.aws.compute import LaunchSpec
 
         cluster = self.context.cluster
         settings = self.settings
         launch = None
-        needed = statements(settings.get("rights", ()), cluster, self.aws.region, settings.get("name", ""))
-        needed.append(lease_statement(cluster, self.aws.region))
-        if self.image().status == "pass":
+        needed = build_statements(
+            settings.get("rights", ()), cluster, self.aws.region, settings.get("name", "")
+        )
+        needed.append(build_lease_statement(cluster, self.aws.region))
+        if self.check_image().status == "pass":
             kind = template["instance_type"]
             hops = template["hop_limit"]
-            launch = LaunchSpec(self.ami.id, kind, (), volume_of(template), hop_limit=hops)
+            launch = LaunchSpec(self.ami.id, kind, (), parse_volume_settings(template), hop_limit=hops)
         return check_permissions(self.aws, self.identity, cluster, needed, launch)
 
 
-def _completed(context: Context, step: str) -> bool:
+def _has_completed(context: OperationContext, step: str) -> bool:
     """Whether a step has completed since the cluster was last destroyed."""
     journal = context.journal
     if journal is None:
         return False
-    life = journal.life()
+    life = journal.read_generation()
     return any(
         record.life == life and record.kind in SETTLED and record.step == step for record in journal.records()
     )
 
 
-OPERATIONS = (Preflight,)
+OPERATIONS = (AwsPreflight,)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.systems.aws.firewall import NEVER_PUBLIC, security_rules
+from meshlab.provision.systems.aws.firewall import PRIVATE_API_PORTS, build_ingress_rules
 
 
-def insist_on_a_way(draft: Draft, plan: Plan) -> None:
+def require_reachable_machines(draft: PlanBuilder, plan: Plan) -> None:
     """Reject a plan for a real account if its machines could not be reached to configure them.
 
     Raises
@@ -21,26 +21,28 @@ def insist_on_a_way(draft: Draft, plan: Plan) -> None:
     if not draft.target.real or plan.actions.get("aws/vpc") is not Action.CREATE:
         return
     reach_rules = [
-        rule for rule in draft.target.reach if any(rule.holds_for(machine.address) for machine in draft.cloud)
+        rule
+        for rule in draft.target.reach
+        if any(rule.matches(machine.address) for machine in draft.cloud_machines)
     ]
-    names = ", ".join(machine.name for machine in draft.cloud)
-    network = next(site.network for site in draft.topology.sites if site.name == draft.cloud[0].site)
+    names = ", ".join(machine.name for machine in draft.cloud_machines)
+    network = next(site.network for site in draft.topology.sites if site.name == draft.cloud_machines[0].site)
     if not reach_rules:
         raise CannotPlan(
-            f"the {len(draft.cloud)} machines on AWS ({names}) would be unreachable from here: they get private"
+            f"the {len(draft.cloud_machines)} machines on AWS ({names}) would be unreachable from here: they get private"
             f' addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
             + network
             + '", "by": "public"}; or use "jump" for an SSH bastion, "private" for a VPN (docs/bring-up.md)'
         )
     if any(rule.by == "public" for rule in reach_rules):
-        _insist_on_an_open_door(draft)
+        _require_public_source(draft)
 
 
-def _insist_on_an_open_door(draft: Draft) -> None:
-    for port, api_name in NEVER_PUBLIC.items():
+def _require_public_source(draft: PlanBuilder) -> None:
+    for port, api_name in PRIVATE_API_PORTS.items():
         peers = [
             peer
-            for rule in security_rules(draft)
+            for rule in build_ingress_rules(draft)
             if rule["protocol"] == "tcp" and rule["first"] <= port <= rule["last"]
             for peer in rule["peers"]
             if peer != "self"

@@ -13,25 +13,25 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.aws import scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.model import MachineGroup, Topology
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.state.records import SETTLED
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.calls import (
-    CALL,
-    MACHINE,
-    OWNER,
-    PART,
-    REMOVE,
-    TAG,
+    AWS_CALL_DURATION,
+    CLUSTER_TAG,
+    MACHINE_TAG,
+    OWNER_TAG,
+    PART_TAG,
+    REMOVE_PREFIX,
     AwsOperation,
-    aws_errors,
-    gone,
-    ours,
+    find_cluster_resources,
+    ignore_not_found,
+    translate_aws_errors,
 )
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
@@ -39,95 +39,97 @@ if TYPE_CHECKING:
     from meshlab.live.aws.objects import Instance
     from meshlab.live.aws.session import AwsSession
 
-_STEP = "aws/group/"
-_TEMPLATE = "aws/launch-template"
+_STEP_PREFIX = "aws/group/"
+_TEMPLATE_STEP_ID = "aws/launch-template"
 
 
-def grouped_machines(topology: Topology) -> list[str]:
+def list_grouped_machines(topology: Topology) -> list[str]:
     """Return the machines for which the spec requests an Auto Scaling group."""
-    members = {name for group in topology.of(MachineGroup) if group.provision for name in group.machines}
+    members = {
+        name for group in topology.get_components(MachineGroup) if group.provision for name in group.machines
+    }
     return [machine.name for machine in topology.machines if machine.name in members]
 
 
-def _recorded_groups(draft: Draft) -> dict[str, bool]:
+def _read_recorded_groups(draft: PlanBuilder) -> dict[str, bool]:
     """Return the machines that got a group since the last destroy, and whether that group may still exist."""
     path = Workspace(draft.target.cluster_directory(draft.topology.name)).journal
     if not path.exists():
         return {}
     with Journal(path) as journal:
-        life = journal.life()
+        life = journal.read_generation()
         return {
-            row.step.rpartition("/")[2]: not (row.step.startswith(REMOVE) and row.kind in SETTLED)
+            row.step.rpartition("/")[2]: not (row.step.startswith(REMOVE_PREFIX) and row.kind in SETTLED)
             for row in journal.records()
-            if row.life == life and row.step.removeprefix(REMOVE).startswith(_STEP)
+            if row.life == life and row.step.removeprefix(REMOVE_PREFIX).startswith(_STEP_PREFIX)
         }
 
 
-def group_steps(draft: Draft) -> None:
+def add_group_steps(draft: PlanBuilder) -> None:
     """Add a group for each machine that requests one, and remove the groups that the spec no longer requests."""
-    requested = grouped_machines(draft.topology)
+    requested = list_grouped_machines(draft.topology)
     previous: tuple[str, ...] = ()  # one at a time: at most one voter is Pending
-    for machine in (candidate for candidate in draft.cloud if candidate.name in requested):
+    for machine in (candidate for candidate in draft.cloud_machines if candidate.name in requested):
         subnet = f"aws/subnet-{machine.zone}"
-        inputs = (f"aws/{machine.name}", _TEMPLATE, subnet)
+        inputs = (f"aws/{machine.name}", _TEMPLATE_STEP_ID, subnet)
         draft.add(
-            _STEP + machine.name,
+            _STEP_PREFIX + machine.name,
             AutoScalingGroup.name,
             f"Create the Auto Scaling group of {machine.name}",
             "Holds this one instance with scaling, health checks and rebalancing suspended, so it never terminates"
             " a voter.",
-            CALL,
-            *draft.started(machine),
+            AWS_CALL_DURATION,
+            *draft.get_launch_steps(machine),
             *inputs,
             *previous,
             reads=inputs,
-            settings={**_settings(draft, machine.name), "subnet": subnet},
+            settings={**_build_settings(draft, machine.name), "subnet": subnet},
             natural_key="group name",
         )
-        previous = (_STEP + machine.name,)
-    for name, exists in _recorded_groups(draft).items():
+        previous = (_STEP_PREFIX + machine.name,)
+    for name, exists in _read_recorded_groups(draft).items():
         if exists and name not in requested:
-            _removal(draft, name, "aws/preflight")
+            _add_group_removal(draft, name, "aws/preflight")
 
 
-def group_removals(draft: Draft, *needs: str, only: str = "") -> dict[str, str]:
+def add_group_removals(draft: PlanBuilder, *needs: str, only: str = "") -> dict[str, str]:
     """Add the removal of every group in the spec or the journal, and return the step ids by machine."""
-    machines = dict.fromkeys([*grouped_machines(draft.topology), *_recorded_groups(draft)])
-    return {name: _removal(draft, name, *needs) for name in machines if only in ("", name)}
+    machines = dict.fromkeys([*list_grouped_machines(draft.topology), *_read_recorded_groups(draft)])
+    return {name: _add_group_removal(draft, name, *needs) for name in machines if only in ("", name)}
 
 
-def _removal(draft: Draft, machine: str, *needs: str) -> str:
+def _add_group_removal(draft: PlanBuilder, machine: str, *needs: str) -> str:
     return draft.add(
-        REMOVE + _STEP + machine,
+        REMOVE_PREFIX + _STEP_PREFIX + machine,
         AutoScalingGroup.name,
         f"Delete the Auto Scaling group of {machine}",
         "Detaches the instance first, so deleting the group does not terminate it.",
-        CALL,
+        AWS_CALL_DURATION,
         *needs,
         system="aws",
         intent="remove",
-        settings=_settings(draft, machine),
+        settings=_build_settings(draft, machine),
         natural_key="group name",
     )
 
 
-def _settings(draft: Draft, machine: str) -> dict[str, str]:
+def _build_settings(draft: PlanBuilder, machine: str) -> dict[str, str]:
     return {"part": f"group-{machine}", "machine": machine, "name": f"{draft.topology.name}/{machine}"}
 
 
-def suspend_group_of(instance: Instance, context: Context) -> None:
+def suspend_instance_group(instance: Instance, context: OperationContext) -> None:
     """Suspend an instance's group, if it has one of ours: with resumed health checks, a stop would terminate it."""
     if (name := instance.tags.get(scaling.GROUP_TAG, "")).startswith(f"{context.cluster}/"):
-        groups = scaling.groups_tagged(context.connections.aws, TAG, context.cluster)
+        groups = scaling.groups_tagged(context.connections.aws, CLUSTER_TAG, context.cluster)
         require_owned(_classify(group, context) for group in groups if group.id == name)
-        gone(lambda: scaling.suspend(context.connections.aws, name))
+        ignore_not_found(lambda: scaling.suspend(context.connections.aws, name))
 
 
-def _classify(group: scaling.ScalingGroup, context: Context) -> LiveResource:
+def _classify(group: scaling.ScalingGroup, context: OperationContext) -> LiveResource:
     ownership = context.ownership
-    legacy = ownership.created_by_legacy_step(_STEP + group.id.rpartition("/")[2], group.created)
+    legacy = ownership.created_by_legacy_step(_STEP_PREFIX + group.id.rpartition("/")[2], group.created)
     description = f"AWS Auto Scaling group {group.id}"
-    return ownership.classify(description, group.arn, group.tags.get(OWNER, ""), legacy=legacy)
+    return ownership.classify(description, group.arn, group.tags.get(OWNER_TAG, ""), legacy=legacy)
 
 
 class AutoScalingGroup(AwsOperation):
@@ -135,8 +137,8 @@ class AutoScalingGroup(AwsOperation):
 
     name = "aws.scaling-group"
     repeatable = True
-    looks = ("autoscaling:DescribeAutoScalingGroups", "ec2:DescribeInstances")
-    makes = (
+    read_actions = ("autoscaling:DescribeAutoScalingGroups", "ec2:DescribeInstances")
+    create_actions = (
         "autoscaling:AttachInstances",
         "autoscaling:CreateAutoScalingGroup",
         "autoscaling:CreateOrUpdateTags",
@@ -145,63 +147,65 @@ class AutoScalingGroup(AwsOperation):
         "autoscaling:UpdateAutoScalingGroup",
         "iam:CreateServiceLinkedRole",
     )
-    mends = ("autoscaling:DetachInstances",)
-    removes = (
+    repair_actions = ("autoscaling:DetachInstances",)
+    delete_actions = (
         "autoscaling:DeleteAutoScalingGroup",
         "autoscaling:DetachInstances",
         "autoscaling:SuspendProcesses",
     )
 
-    def find_all(self, context: Context) -> list[Any]:
-        groups = scaling.groups_tagged(context.connections.aws, TAG, context.cluster)
-        return [group for group in groups if group.tags.get(PART) == self.settings["part"]]
+    def find_all(self, context: OperationContext) -> list[Any]:
+        groups = scaling.groups_tagged(context.connections.aws, CLUSTER_TAG, context.cluster)
+        return [group for group in groups if group.tags.get(PART_TAG) == self.settings["part"]]
 
-    def classify(self, thing: Any, context: Context) -> LiveResource:
-        return _classify(thing, context)
+    def classify(self, resource: Any, context: OperationContext) -> LiveResource:
+        return _classify(resource, context)
 
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        if active := ", ".join(thing.active):
-            yield Edit("active processes", active, None, f"scaling processes are not suspended: {active}")
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        if active := ", ".join(resource.active):
+            yield FieldDiff(
+                "active processes", active, None, f"scaling processes are not suspended: {active}"
+            )
         machine = self.settings["machine"]
-        instance = context.known(f"aws/{machine}", "id")
-        if list(thing.members) != [instance]:
-            yield Edit("instances", ", ".join(thing.members) or None, instance or machine)
-        if (size := f"{thing.minimum}/{thing.desired}/{thing.maximum}") != "0/1/1":
-            yield Edit("minimum/desired/maximum size", size, "0/1/1")
+        instance = context.get_result_value(f"aws/{machine}", "id")
+        if list(resource.members) != [instance]:
+            yield FieldDiff("instances", ", ".join(resource.members) or None, instance or machine)
+        if (size := f"{resource.minimum}/{resource.desired}/{resource.maximum}") != "0/1/1":
+            yield FieldDiff("minimum/desired/maximum size", size, "0/1/1")
         for label, actual, step in (
-            ("launch template", thing.template, _TEMPLATE),
-            ("subnet", thing.subnets, self.settings["subnet"]),
+            ("launch template", resource.template, _TEMPLATE_STEP_ID),
+            ("subnet", resource.subnets, self.settings["subnet"]),
         ):
-            if actual != (wanted := context.known(step, "id")):
-                yield Edit(label, actual or None, wanted or step)
+            if actual != (wanted := context.get_result_value(step, "id")):
+                yield FieldDiff(label, actual or None, wanted or step)
 
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         name = self.settings["name"]
-        steps = (f"aws/{self.settings['machine']}", _TEMPLATE, self.settings["subnet"])
-        instance, template, subnet = (context.result(step)["id"] for step in steps)
-        attempts = context.journal.ever(self.step.id) if context.journal else []
+        steps = (f"aws/{self.settings['machine']}", _TEMPLATE_STEP_ID, self.settings["subnet"])
+        instance, template, subnet = (context.require_result(step)["id"] for step in steps)
+        attempts = context.journal.read_step_history(self.step.id) if context.journal else []
         if len(attempts) > 1 and attempts[-2].kind not in SETTLED:
             self._wait(context, context.target.patience.read_lag)  # an earlier attach may not be listed yet
         group = self.find(context)
         if group is None:
-            scaling.create(aws, name, template, subnet, self.tags(context))
+            scaling.create(aws, name, template, subnet, self.build_tags(context))
         members = group.members if group else {}
         attaching = group is not None and instance in group.pending
         processes = (process for process in scaling.SUSPENDED if process != "Launch" or not attaching)
         scaling.suspend(aws, name, processes)
         if others := set(members) - {instance}:
-            self._refuse_unknown(context, others)
+            self._reject_unknown_members(context, others)
             self._detach(context, group, others)
         desired = int(instance in members)
         matches = not others and desired == (group.desired if group else 0)
-        with self._suspended_afterwards(aws):
+        with self._suspend_afterwards(aws):
             scaling.update(aws, name, template, subnet, None if matches else desired)
             if attaching or instance not in members:
                 scaling.resume_launch(aws, name)
             if instance not in members:
                 with self._retry_if_stale():
                     scaling.attach(aws, name, instance)
-            self._until(
+            self._wait_for_groups(
                 context,
                 lambda groups: any(
                     instance in listed.members and instance not in listed.pending for listed in groups
@@ -211,48 +215,52 @@ class AutoScalingGroup(AwsOperation):
         return {"id": name}
 
     @contextmanager
-    def _suspended_afterwards(self, aws: AwsSession) -> Iterator[None]:
+    def _suspend_afterwards(self, aws: AwsSession) -> Iterator[None]:
         """Suspend all processes even if the block fails or is stopped, or say in the error that this failed too."""
         name = self.settings["name"]
         try:
-            with aws_errors(self.step.title):
+            with translate_aws_errors(self.step.title):
                 yield
                 scaling.suspend(aws, name)
         except StepFailed as error:
             try:
-                gone(lambda: scaling.suspend(aws, name))
+                ignore_not_found(lambda: scaling.suspend(aws, name))
             except AwsError:
                 text = f"{error}; the Launch process of {name} may stay active until the run is resumed"
                 raise StepFailed(text, error.reaction, error.request_id, silent=error.silent) from None
             raise
 
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
-        from meshlab.live.aws.sweep import existing
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
+        from meshlab.live.aws.sweep import find_existing_ids
 
-        if not thing.deleting:
-            scaling.suspend(aws, thing.id)
-            self._refuse_unknown(context, thing.members)
-            if alive := existing(aws, thing.members):
-                self._detach(context, thing, alive)
+        if not resource.deleting:
+            scaling.suspend(aws, resource.id)
+            self._reject_unknown_members(context, resource.members)
+            if alive := find_existing_ids(aws, resource.members):
+                self._detach(context, resource, alive)
             # A forced deletion terminates all members, so it is used only for those that are already terminated.
-            scaling.delete(aws, thing.id, force=len(alive) < len(thing.members))
-        self._until(context, lambda groups: not groups, f"{thing.id} is being deleted")
+            scaling.delete(aws, resource.id, force=len(alive) < len(resource.members))
+        self._wait_for_groups(context, lambda groups: not groups, f"{resource.id} is being deleted")
 
-    def _refuse_unknown(self, context: Context, members: Collection[str]) -> None:
+    def _reject_unknown_members(self, context: OperationContext, members: Collection[str]) -> None:
         """Detaching an instance that meshlab did not launch would leave it running and billed."""
-        from meshlab.live.aws.sweep import existing
+        from meshlab.live.aws.sweep import find_existing_ids
 
-        launched_ids = {instance.id for instance in ours(context, "instance") if MACHINE in instance.tags}
-        if unknown := existing(context.connections.aws, set(members) - launched_ids):
+        launched_ids = {
+            instance.id
+            for instance in find_cluster_resources(context, "instance")
+            if MACHINE_TAG in instance.tags
+        }
+        if unknown := find_existing_ids(context.connections.aws, set(members) - launched_ids):
             raise StepFailed(
                 f"Auto Scaling group {self.settings['name']} contains {', '.join(unknown)}, which meshlab did not"
                 " launch: terminate or detach it, then resume",
                 "needs-you",
             )
 
-    def _detach(self, context: Context, group: scaling.ScalingGroup, ids: Collection[str]) -> None:
+    def _detach(self, context: OperationContext, group: scaling.ScalingGroup, ids: Collection[str]) -> None:
         if pending := group.pending.intersection(ids):
-            self._until(
+            self._wait_for_groups(
                 context,
                 lambda groups: all(pending.isdisjoint(listed.pending) for listed in groups),
                 f"{', '.join(sorted(pending))} cannot be detached while Pending",
@@ -262,7 +270,7 @@ class AutoScalingGroup(AwsOperation):
         if attached:
             with self._retry_if_stale():
                 scaling.detach(context.connections.aws, group, attached)
-        self._until(
+        self._wait_for_groups(
             context,
             lambda groups: all(set(ids).isdisjoint(listed.members) for listed in groups),
             f"{', '.join(sorted(ids))} is not detached yet",
@@ -278,12 +286,12 @@ class AutoScalingGroup(AwsOperation):
                 raise
             raise StepFailed(f"{self.step.title}: {error}", "retry", error.request_id) from None
 
-    def _until(
-        self, context: Context, holds: Callable[[list[scaling.ScalingGroup]], bool], status: str
+    def _wait_for_groups(
+        self, context: OperationContext, condition: Callable[[list[scaling.ScalingGroup]], bool], status: str
     ) -> None:
         def check() -> Probe:
-            with aws_errors(self.step.title):
-                return Found() if holds(self.find_all(context)) else Absent(status)
+            with translate_aws_errors(self.step.title):
+                return Found() if condition(self.find_all(context)) else Absent(status)
 
         context.wait_until(check, context.target.patience.deletion, self.step.title)
 

@@ -9,120 +9,137 @@ from typing import Any
 
 from meshlab.live.aws.volumes import Volume
 from meshlab.model import Machine, Site, State, Zone
-from meshlab.planning.tables import PRICED_REGION, priced_in, prices
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Cost, Effect, Step
 from meshlab.provision.systems.aws import addresses, instances, network, preflight, scaling
 from meshlab.provision.systems.aws.access import keys, sealing
-from meshlab.provision.systems.aws.access.keys import DAYS, DISK_KEY, disk_key_step
-from meshlab.provision.systems.aws.access.policy import document, rights, statements
-from meshlab.provision.systems.aws.access.sealing import seal_name, seal_steps
-from meshlab.provision.systems.aws.addresses import ENDPOINT, address_step, endpoint_step, own_name
-from meshlab.provision.systems.aws.calls import CALL, REMOVE, TAG
-from meshlab.provision.systems.aws.firewall import egress_rules, rules_are_assumed, security_rules
-from meshlab.provision.systems.aws.volume import monthly, system_volume, volume_of
+from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID, KEY_DELETION_DAYS, add_disk_key_step
+from meshlab.provision.systems.aws.access.policy import (
+    build_policy_document,
+    build_statements,
+    collect_iam_actions,
+)
+from meshlab.provision.systems.aws.access.sealing import add_auto_unseal_steps, get_unseal_resource_name
+from meshlab.provision.systems.aws.addresses import (
+    ENDPOINT_STEP_ID,
+    add_elastic_ip_step,
+    add_endpoint_step,
+    get_managed_dns_name,
+)
+from meshlab.provision.systems.aws.calls import AWS_CALL_DURATION, CLUSTER_TAG, REMOVE_PREFIX
+from meshlab.provision.systems.aws.firewall import build_egress_rules, build_ingress_rules, uses_default_rules
+from meshlab.provision.systems.aws.volume import (
+    build_volume_settings,
+    compute_monthly_cost,
+    parse_volume_settings,
+)
 
 OPERATIONS = {
     operation.name: operation
     for module in (preflight, network, keys, sealing, instances, addresses, scaling)
     for operation in module.OPERATIONS
 }
-INSTANCES = Takes(25.0, 0.4, 1.0)
-TERMINATE = Takes(45.0, 0.4, 1.0)
+INSTANCE_START_DURATION = StepDuration(25.0, 0.4, 1.0)
+TERMINATE_DURATION = StepDuration(45.0, 0.4, 1.0)
 
-_ASSUMED_RULES = (
+_DEFAULT_RULES_CAUTION = (
     "The imported design has no firewall, so default rules are assumed for the emulator."
     " A real target needs `firewalls` in the spec."
 )
-_ATTACHED = (
+_GROUPED_INSTANCE_REASON = (
     "Launches the instance with its fixed address; a later step attaches it to its Auto Scaling group."
 )
-_NOT_A_GROUP = (
+_STANDALONE_INSTANCE_REASON = (
     "Uses a standalone instance: an Auto Scaling group terminates before replacing, may terminate a healthy voter to"
     " rebalance zones, has no fixed addresses and ignores etcd quorum."
 )
 
 
-def aws_steps(draft: Draft) -> None:
+def add_aws_steps(draft: PlanBuilder) -> None:
     """Add the steps from an empty account to running instances, if any machine is on AWS."""
-    if not draft.cloud:
+    if not draft.cloud_machines:
         return
-    _check(draft.cloud)
+    _validate_machines(draft.cloud_machines)
     first = len(draft.steps)
-    _network(draft, _preflight(draft))
-    _machines(draft)
-    scaling.group_steps(draft)
+    _add_network_steps(draft, _add_preflight_step(draft))
+    _add_machine_steps(draft)
+    scaling.add_group_steps(draft)
     # The preflight step lists the permissions of all AWS steps.
-    iam_actions = list(rights(draft.steps[first:], OPERATIONS, mending=False))
+    iam_actions = list(collect_iam_actions(draft.steps[first:], OPERATIONS, include_repairs=False))
     draft.steps[first] = replace(
         draft.steps[first], settings={**draft.steps[first].settings, "rights": iam_actions}
     )
 
 
-def policy(plan: Plan, region: str) -> dict[str, Any]:
+def build_plan_policy(plan: Plan, region: str) -> dict[str, Any]:
     """Return the IAM policy needed to run a plan, limited to the region and to the cluster's tag or name."""
-    dns_operations = (addresses.PrivateName.name, addresses.LeavesName.name)
+    dns_operations = (addresses.EndpointZone.name, addresses.RemoveFromEndpoint.name)
     name = next((step.settings["name"] for step in plan if step.operation in dns_operations), "")
-    return document(statements(rights(plan, OPERATIONS), plan.cluster, region, name))
+    return build_policy_document(
+        build_statements(collect_iam_actions(plan, OPERATIONS), plan.cluster, region, name)
+    )
 
 
-def _zones(draft: Draft) -> list[Zone]:
+def _get_used_zones(draft: PlanBuilder) -> list[Zone]:
     return [
-        zone for zone in draft.topology.of(Zone) if any(machine.zone == zone.name for machine in draft.cloud)
+        zone
+        for zone in draft.topology.get_components(Zone)
+        if any(machine.zone == zone.name for machine in draft.cloud_machines)
     ]
 
 
-def _site(draft: Draft) -> Site:
-    return next(site for site in draft.topology.sites if site.name == draft.cloud[0].site)
+def _get_aws_site(draft: PlanBuilder) -> Site:
+    return next(site for site in draft.topology.sites if site.name == draft.cloud_machines[0].site)
 
 
-def _instance_store(draft: Draft) -> list[dict[str, Any]]:
+def _list_instance_store_needs(draft: PlanBuilder) -> list[dict[str, Any]]:
     """Return the data disk sizes of each instance that keeps user volumes on data disks."""
     local = [
         workload for workload in draft.topology.workloads if workload.volume == "local" and workload.volumes
     ]
     return [
         {"name": machine.name, "instance_type": machine.instance_type, "sizes": sizes}
-        for machine in draft.cloud
+        for machine in draft.cloud_machines
         if any(machine.name in workload.machines for workload in local)
         and (sizes := [int(disk.size) for disk in machine.disks if not disk.system])
     ]
 
 
-def _preflight(draft: Draft) -> str:
-    machines = draft.cloud
+def _add_preflight_step(draft: PlanBuilder) -> str:
+    machines = draft.cloud_machines
     return draft.add(
         "aws/preflight",
         "aws.preflight",
         "Check the AWS account",
         "Checks zones, AMI, instance type, quotas and permissions before creating anything.",
-        CALL,
+        AWS_CALL_DURATION,
         settings={
-            "zones": {zone.name: zone.zone_id for zone in _zones(draft)},
+            "zones": {zone.name: zone.zone_id for zone in _get_used_zones(draft)},
             "instance_type": machines[0].instance_type,
             "talos": draft.topology.versions.talos,
             "cores": sum(machine.cores for machine in machines),
             "machines": len(machines),
             "addresses": sum(machine.elastic_ip for machine in machines),
-            "name": own_name(draft),
-            **({"instance_store": needs} if (needs := _instance_store(draft)) else {}),
+            "name": get_managed_dns_name(draft),
+            **({"instance_store": needs} if (needs := _list_instance_store_needs(draft)) else {}),
         },
     )
 
 
-def _network(draft: Draft, checked: str) -> None:
+def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
     topology = draft.topology
-    machines = draft.cloud
-    site = _site(draft)
+    machines = draft.cloud_machines
+    site = _get_aws_site(draft)
     vpc = draft.add(
         "aws/vpc",
         "aws.vpc",
         f"Create the VPC {site.network}",
         "A dedicated control-plane network that does not overlap the pod or service CIDRs.",
-        CALL,
-        checked,
+        AWS_CALL_DURATION,
+        preflight_step,
         settings={"part": "vpc", "cidr": site.network},
         natural_key="tag meshlab:part=vpc",
     )
@@ -131,20 +148,20 @@ def _network(draft: Draft, checked: str) -> None:
         "aws.vpc-dns",
         "Enable DNS in the VPC",
         "Talos needs DNS to reach registries and time servers. AWS sets one VPC attribute per call.",
-        CALL,
+        AWS_CALL_DURATION,
         vpc,
         reads=(vpc,),
         settings={"part": "vpc"},
     )
-    if name := own_name(draft):
-        endpoint_step(draft, name, vpc, vpc_dns)
+    if name := get_managed_dns_name(draft):
+        add_endpoint_step(draft, name, vpc, vpc_dns)
     subnets = [
         draft.add(
             f"aws/subnet-{zone.name}",
             "aws.subnet",
             f"Create the subnet {zone.subnet} in {zone.name}",
             "With one subnet and one etcd voter per zone, a zone outage costs only one vote.",
-            CALL,
+            AWS_CALL_DURATION,
             vpc,
             settings={
                 "part": f"subnet-{zone.name}",
@@ -158,14 +175,14 @@ def _network(draft: Draft, checked: str) -> None:
             },
             natural_key=f"tag meshlab:part=subnet-{zone.name}; VPC and {zone.subnet}",
         )
-        for zone in _zones(draft)
+        for zone in _get_used_zones(draft)
     ]
     gateway = draft.add(
         "aws/gateway",
         "aws.gateway",
         "Create and attach the internet gateway",
         "Keeps each control-plane node's WireGuard port reachable, which a NAT gateway would not.",
-        CALL,
+        AWS_CALL_DURATION,
         vpc,
         reads=(vpc,),
         settings={"part": "gateway"},
@@ -176,7 +193,7 @@ def _network(draft: Draft, checked: str) -> None:
         "aws.route-table",
         "Create the route table with the default route",
         "A dedicated route table keeps changes to the VPC's main route table from affecting the subnets.",
-        CALL,
+        AWS_CALL_DURATION,
         gateway,
         *subnets,
         reads=(gateway, *subnets),
@@ -189,34 +206,34 @@ def _network(draft: Draft, checked: str) -> None:
         "Create the security group",
         "Opens UDP 51820 for KubeSpan (the vendor's guide mistakenly has TCP). Ports 6443 and 50000 are open only to"
         " cluster nodes and operator CIDRs.",
-        CALL,
+        AWS_CALL_DURATION,
         vpc,
         settings={
             "part": "control-plane",
             "description": f"control plane of {topology.name}",
-            "rules": security_rules(draft),
-            "egress": egress_rules(draft),
+            "rules": build_ingress_rules(draft),
+            "egress": build_egress_rules(draft),
         },
         natural_key="VPC and name; tag meshlab:part=control-plane",
-        caution=_ASSUMED_RULES if rules_are_assumed(draft) else "",
+        caution=_DEFAULT_RULES_CAUTION if uses_default_rules(draft) else "",
     )
 
 
-def _machines(draft: Draft) -> None:
-    machines = draft.cloud
+def _add_machine_steps(draft: PlanBuilder) -> None:
+    machines = draft.cloud_machines
     preflight_step = "aws/preflight"
     group = "aws/security-group"
-    key = disk_key_step(draft, preflight_step)
-    volumes = {machine.name: system_volume(machine) for machine in machines}
-    auto_unseal_steps = seal_steps(draft, preflight_step)
-    grouped = scaling.grouped_machines(draft.topology)
+    key = add_disk_key_step(draft, preflight_step)
+    volumes = {machine.name: build_volume_settings(machine) for machine in machines}
+    auto_unseal_steps = add_auto_unseal_steps(draft, preflight_step)
+    grouped = scaling.list_grouped_machines(draft.topology)
     template = draft.add(
         "aws/launch-template",
         "aws.launch-template",
         "Create the launch template",
         "Sets a pinned AMI, an encrypted gp3 volume, termination protection and IMDSv2 (unreachable from pods unless"
         " Vault uses KMS auto-unseal).",
-        CALL,
+        AWS_CALL_DURATION,
         group,
         preflight_step,
         key,
@@ -228,9 +245,9 @@ def _machines(draft: Draft) -> None:
             **volumes[machines[0].name],
             # To use the instance role, Vault pods must reach the metadata service, which takes one more hop.
             "hop_limit": 2 if auto_unseal_steps else 1,
-            "profile": seal_name(draft) if auto_unseal_steps else None,
+            "profile": get_unseal_resource_name(draft) if auto_unseal_steps else None,
             # Creating a group checks ec2:RunInstances on the bare template, which the IAM policy allows only if tagged.
-            **({"tags": {TAG: draft.topology.name}} if grouped else {}),
+            **({"tags": {CLUSTER_TAG: draft.topology.name}} if grouped else {}),
         },
         natural_key="client token; template name",
     )
@@ -239,8 +256,8 @@ def _machines(draft: Draft) -> None:
             f"aws/{machine.name}",
             "aws.instance",
             f"Launch {machine.name} in {machine.zone}",
-            _ATTACHED if machine.name in grouped else _NOT_A_GROUP,
-            CALL,
+            _GROUPED_INSTANCE_REASON if machine.name in grouped else _STANDALONE_INSTANCE_REASON,
+            AWS_CALL_DURATION,
             template,
             key,
             "aws/routes",
@@ -257,7 +274,9 @@ def _machines(draft: Draft) -> None:
             },
             natural_key=f"client token; tag meshlab:part={machine.name}",
             effects=(Effect(machine.name, after=State.BOOTING),),
-            cost=_cost(machine, _site(draft).region, volume_of(volumes[machine.name])),
+            cost=_estimate_instance_cost(
+                machine, _get_aws_site(draft).region, parse_volume_settings(volumes[machine.name])
+            ),
         )
         for machine in machines
     ]
@@ -266,17 +285,17 @@ def _machines(draft: Draft) -> None:
         "aws.running",
         "Wait for the EC2 instances to start",
         "An accepted EC2 launch can still fail (capacity, KMS key); this step reports the reason from AWS.",
-        INSTANCES,
+        INSTANCE_START_DURATION,
         *launched,
         reads=tuple(launched),
         settings={"instances": launched},
     )
     for machine in machines:
         if machine.elastic_ip:
-            address_step(draft, machine, running, f"aws/{machine.name}")
+            add_elastic_ip_step(draft, machine, running, f"aws/{machine.name}")
 
 
-def _check(machines: tuple[Machine, ...]) -> None:
+def _validate_machines(machines: tuple[Machine, ...]) -> None:
     instance_types = {machine.instance_type for machine in machines}
     if len(instance_types) != 1 or not all(instance_types):
         raise CannotPlan(
@@ -289,60 +308,68 @@ def _check(machines: tuple[Machine, ...]) -> None:
         )
 
 
-def _what_may_be_there(draft: Draft) -> dict[str, Step]:
+def _build_creation_steps(draft: PlanBuilder) -> dict[str, Step]:
     """Return the creation steps by id, including Elastic IPs and a DNS zone that an earlier spec may have had."""
-    creation = Draft(draft.topology, draft.target, mode=draft.mode)
-    aws_steps(creation)
-    for machine in creation.cloud:
-        address_step(creation, machine)
-    if creation.cloud:
-        endpoint_step(creation, own_name(creation), "aws/vpc")
+    creation = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_aws_steps(creation)
+    for machine in creation.cloud_machines:
+        add_elastic_ip_step(creation, machine)
+    if creation.cloud_machines:
+        add_endpoint_step(creation, get_managed_dns_name(creation), "aws/vpc")
     return {step.id: step for step in creation.steps}
 
 
-def aws_removal(draft: Draft) -> None:
+def add_aws_removal_steps(draft: PlanBuilder) -> None:
     """Add the steps that delete all AWS resources, in dependency order."""
-    by_id = _what_may_be_there(draft)
+    by_id = _build_creation_steps(draft)
     if draft.copies:
         by_id.pop("aws/vault-key", None)
     before = [step.id for step in draft.steps]
     subnets = [step for step in by_id if step.startswith("aws/subnet-")]
-    groups = scaling.group_removals(draft, *before)
+    groups = scaling.add_group_removals(draft, *before)
     last = []
-    for machine in draft.cloud:
+    for machine in draft.cloud_machines:
         needs = [groups.pop(machine.name)] if machine.name in groups else before
-        last.append(_remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs))
+        last.append(_add_removal_step(draft, by_id[f"aws/{machine.name}"], TERMINATE_DURATION, *needs))
     last += groups.values()
     for group in (
-        [*(f"aws/address-{machine.name}" for machine in draft.cloud), ENDPOINT, "aws/launch-template"],
+        [
+            *(f"aws/address-{machine.name}" for machine in draft.cloud_machines),
+            ENDPOINT_STEP_ID,
+            "aws/launch-template",
+        ],
         ["aws/vault-role"],
-        ["aws/vault-key", DISK_KEY],
+        ["aws/vault-key", DISK_KEY_STEP_ID],
         ["aws/security-group"],
         ["aws/routes"],
         ["aws/gateway"],
         subnets,
         ["aws/vpc"],
     ):
-        last = [_remove(draft, by_id[step_id], CALL, *last) for step_id in group if step_id in by_id] or last
+        last = [
+            _add_removal_step(draft, by_id[step_id], AWS_CALL_DURATION, *last)
+            for step_id in group
+            if step_id in by_id
+        ] or last
 
 
-def remove_instance(draft: Draft, machine: Machine, *needs: str) -> str:
+def add_instance_removal_steps(draft: PlanBuilder, machine: Machine, *needs: str) -> str:
     """Add the steps that terminate an instance and release its Elastic IP. Return the last step's id."""
-    by_id = _what_may_be_there(draft)
-    group = scaling.group_removals(draft, *needs, only=machine.name).values()
-    terminated = _remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs, *group)
+    by_id = _build_creation_steps(draft)
+    group = scaling.add_group_removals(draft, *needs, only=machine.name).values()
+    terminated = _add_removal_step(draft, by_id[f"aws/{machine.name}"], TERMINATE_DURATION, *needs, *group)
     return (
-        _remove(draft, by_id[f"aws/address-{machine.name}"], CALL, terminated)
+        _add_removal_step(draft, by_id[f"aws/address-{machine.name}"], AWS_CALL_DURATION, terminated)
         if machine.elastic_ip
         else terminated
     )
 
 
-def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
+def add_leftover_check(draft: PlanBuilder, remains: Sequence[str] = ()) -> None:
     """Add the check that nothing is left on AWS. `remains` is what an AWS-only destroy leaves elsewhere."""
-    if not draft.cloud:
+    if not draft.cloud_machines:
         return
-    key = _what_may_be_there(draft).get("aws/vault-key") if draft.copies else None
+    key = _build_creation_steps(draft).get("aws/vault-key") if draft.copies else None
     caution = (
         f"KMS key {key.settings['alias']} is kept and still billed because Vault snapshots need it"
         f" ({', '.join(draft.copies)}). To delete it, remove them from the cluster's `copies` folder and destroy"
@@ -355,8 +382,8 @@ def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
         "aws.nothing-left",
         "Verify that no AWS resources remain",
         "Searches AWS for leftover tagged resources, those in meshlab's journal and those created by Kubernetes.",
-        CALL,
-        *draft.ends,
+        AWS_CALL_DURATION,
+        *draft.leaf_steps,
         system="verify",
         intent="check",
         settings=({"kept": key.settings["alias"]} if key else {})
@@ -365,21 +392,29 @@ def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
     )
 
 
-_OPPOSITE = {"Create and attach": "Delete", "Create": "Delete", "Launch": "Terminate", "Allocate": "Release"}
-_LOST_WITH = {DISK_KEY: "Snapshots of control-plane disks", "aws/vault-key": "Vault snapshots"}
-_UNDONE = re.compile("|".join(_OPPOSITE))
+_REMOVAL_VERBS = {
+    "Create and attach": "Delete",
+    "Create": "Delete",
+    "Launch": "Terminate",
+    "Allocate": "Release",
+}
+_DATA_ENCRYPTED_BY_KEY = {
+    DISK_KEY_STEP_ID: "Snapshots of control-plane disks",
+    "aws/vault-key": "Vault snapshots",
+}
+_CREATION_VERB_PATTERN = re.compile("|".join(_REMOVAL_VERBS))
 
 
-def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
+def _add_removal_step(draft: PlanBuilder, step: Step, duration: StepDuration, *needs: str) -> str:
     effects = tuple(Effect(effect.component, after=State.DOWN) for effect in step.effects)
     draft.add(
-        f"{REMOVE}{step.id}",
+        f"{REMOVE_PREFIX}{step.id}",
         step.operation,
-        _UNDONE.sub(lambda match: _OPPOSITE[match[0]], step.title, count=1),
+        _CREATION_VERB_PATTERN.sub(lambda match: _REMOVAL_VERBS[match[0]], step.title, count=1),
         "Destroys the instance and all data on its disks, including any etcd and Vault data."
         if step.operation == "aws.instance"
         else "Permanently removes this AWS resource, after those that depend on it.",
-        takes,
+        duration,
         *needs,
         system="aws",
         intent="remove",
@@ -387,20 +422,20 @@ def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
         natural_key=step.natural_key,
         effects=effects,
         cost=replace(step.cost),
-        caution=f"{_LOST_WITH[step.id]} become unreadable in {DAYS} days, unless you run `aws kms cancel-key-deletion`"
-        if step.id in _LOST_WITH
+        caution=f"{_DATA_ENCRYPTED_BY_KEY[step.id]} become unreadable in {KEY_DELETION_DAYS} days, unless you run `aws kms cancel-key-deletion`"
+        if step.id in _DATA_ENCRYPTED_BY_KEY
         else "",
     )
-    return f"{REMOVE}{step.id}"
+    return f"{REMOVE_PREFIX}{step.id}"
 
 
-def _cost(machine: Machine, region: str, volume: Volume) -> Cost:
+def _estimate_instance_cost(machine: Machine, region: str, volume: Volume) -> Cost:
     """Return the cost of an instance, its public IP and its root volume, at regional prices where available."""
-    table = prices()
+    table = load_prices()
     instance_type = machine.instance_type
     hourly = table["public-ipv4"].mid if machine.public_address else 0.0
-    monthly_storage = monthly(volume, region)
-    row = table.get(priced_in(instance_type, region), table.get(instance_type))
+    monthly_storage = compute_monthly_cost(volume, region)
+    row = table.get(make_price_key(instance_type, region), table.get(instance_type))
     if row is None:
         return Cost(
             hourly,
@@ -408,6 +443,10 @@ def _cost(machine: Machine, region: str, volume: Volume) -> Cost:
             "storage and IP only",
             f"{instance_type}: add its price to data/prices.csv",
         )
-    uses_fallback_region = priced_in(instance_type, region) not in table
-    source = f"{row.source}; {PRICED_REGION} price used for {region}" if uses_fallback_region else row.source
+    uses_fallback_region = make_price_key(instance_type, region) not in table
+    source = (
+        f"{row.source}; {DEFAULT_PRICE_REGION} price used for {region}"
+        if uses_fallback_region
+        else row.source
+    )
     return Cost(hourly + row.mid, monthly_storage, source)

@@ -4,22 +4,27 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.systems.aws import claims
-from meshlab.provision.systems.aws.steps import OPERATIONS, aws_gone, aws_removal, aws_steps
+from meshlab.provision.systems.aws.steps import (
+    OPERATIONS,
+    add_aws_removal_steps,
+    add_aws_steps,
+    add_leftover_check,
+)
 from meshlab.provision.systems.interface import System
 
 
-def _claimed(draft: Draft) -> Any:
-    return [machine.name for machine in draft.cloud]
+def _list_ec2_machines(draft: PlanBuilder) -> Any:
+    return [machine.name for machine in draft.cloud_machines]
 
 
 SYSTEM = System(
     "aws",
     operations=tuple(OPERATIONS.values()),
-    bring_up=aws_steps,
-    removal=aws_removal,
-    gone=aws_gone,
-    claims=claims.CLAIMS,
-    claimed=_claimed,
+    bring_up=add_aws_steps,
+    removal=add_aws_removal_steps,
+    after_removal=add_leftover_check,
+    checks=claims.CHECKS,
+    build_expectations=_list_ec2_machines,
 )

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.live.aws.volumes import INCLUDED, Volume
+from meshlab.live.aws.volumes import GP3_BASELINE, Volume
 from meshlab.model import Disk, Machine
-from meshlab.planning.tables import priced_in, prices
+from meshlab.planning.tables import load_prices, make_price_key
 from meshlab.provision.plan.draft import CannotPlan
 
 GIB = 2**30
 MIB = 2**20
-DEFAULT = Disk("xvda", 50 * GIB, "gp3", system=True)
-SOLD = ("gp3", "io2")
+DEFAULT_ROOT_DISK = Disk("xvda", 50 * GIB, "gp3", system=True)
+EBS_VOLUME_TYPES = ("gp3", "io2")
 
 
-def system_volume(machine: Machine) -> dict[str, Any]:
+def build_volume_settings(machine: Machine) -> dict[str, Any]:
     """Return the step settings of a machine's root volume: its size and anything that differs from gp3 defaults.
 
     A system disk specified only as ``ssd`` also becomes gp3, which the plan points out.
@@ -26,34 +26,44 @@ def system_volume(machine: Machine) -> dict[str, Any]:
     CannotPlan
         The machine has more than one EBS volume.
     """
-    system_disk = next((disk for disk in machine.disks if disk.system), DEFAULT)
-    extra_volumes = [disk.name for disk in machine.disks if disk is not system_disk and disk.medium in SOLD]
+    system_disk = next((disk for disk in machine.disks if disk.system), DEFAULT_ROOT_DISK)
+    extra_volumes = [
+        disk.name for disk in machine.disks if disk is not system_disk and disk.medium in EBS_VOLUME_TYPES
+    ]
     if extra_volumes:
         raise CannotPlan(
             f"{machine.name}: only one EBS volume per instance is supported; remove {', '.join(extra_volumes)}"
         )
-    volume_type = system_disk.medium if system_disk.medium in SOLD else "gp3"
+    volume_type = system_disk.medium if system_disk.medium in EBS_VOLUME_TYPES else "gp3"
     iops = system_disk.iops
     if volume_type == "io2" and not iops:  # io2 requires provisioned IOPS
-        iops = round(prices()["io2-provisioned"].mid)
+        iops = round(load_prices()["io2-provisioned"].mid)
     throughput = round(system_disk.throughput / MIB) if volume_type == "gp3" else 0
-    volume = Volume.of(int((system_disk.size or DEFAULT.size) / GIB), volume_type, iops, throughput)
-    settings = {"gib": volume.gib, **({"type": volume_type} if volume_type != "gp3" else {}), **volume.bought}
+    volume = Volume.with_defaults(
+        int((system_disk.size or DEFAULT_ROOT_DISK.size) / GIB), volume_type, iops, throughput
+    )
+    settings = {
+        "gib": volume.gib,
+        **({"type": volume_type} if volume_type != "gp3" else {}),
+        **volume.provisioned,
+    }
     return {f"volume_{key}": value for key, value in settings.items()}
 
 
-def volume_of(settings: Mapping[str, Any]) -> Volume:
+def parse_volume_settings(settings: Mapping[str, Any]) -> Volume:
     """Return the volume that a step's settings describe."""
     iops = int(settings.get("volume_iops", 0))
     throughput = int(settings.get("volume_throughput", 0))
-    return Volume.of(int(settings["volume_gib"]), str(settings.get("volume_type", "gp3")), iops, throughput)
+    return Volume.with_defaults(
+        int(settings["volume_gib"]), str(settings.get("volume_type", "gp3")), iops, throughput
+    )
 
 
-def monthly(volume: Volume, region: str) -> float:
+def compute_monthly_cost(volume: Volume, region: str) -> float:
     """Return the monthly cost of a volume in US dollars."""
-    table = prices()
-    storage_cost = table.get(priced_in(volume.type, region), table[volume.type]).mid * volume.gib
+    table = load_prices()
+    storage_cost = table.get(make_price_key(volume.type, region), table[volume.type]).mid * volume.gib
     if volume.type == "io2":
         return float(storage_cost + table["io2-iops"].mid * volume.iops)
-    extras = {key: max(0, getattr(volume, key) - included) for key, included in INCLUDED.items()}
+    extras = {key: max(0, getattr(volume, key) - included) for key, included in GP3_BASELINE.items()}
     return float(storage_cost + sum(table[f"gp3-{key}"].mid * amount for key, amount in extras.items()))

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from meshlab.model import Topology
 from meshlab.model.profiles import PROFILES
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.systems.chains.pods import names
+from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 
-_WAYS = {
+_RESYNC_BY_ROLE = {
     name: (profile.resync_parameter, profile.resync_method)
     for name, profile in PROFILES.items()
     if profile.block_interval
@@ -17,21 +17,23 @@ _WAYS = {
 """The name of the parameter for the sync time from an empty disk, and a description of the sync method."""
 
 
-def begun_anew(plan: Plan, topology: Topology) -> list[str]:
+def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
     """Return a resync warning for each chain node whose machine joins an existing cluster."""
-    if not _stands(plan, topology):
+    if not _has_existing_control_plane(plan, topology):
         return []
     parameters = Parameters.defaults()
     warnings = []
     for chain in topology.workloads:
-        if chain.role not in _WAYS:
+        if chain.role not in _RESYNC_BY_ROLE:
             continue
-        parameter_name, method = _WAYS[chain.role]
+        parameter_name, method = _RESYNC_BY_ROLE[chain.role]
         sync_time = parameters[parameter_name]
-        for name, machine in names(chain).items():
-            if _comes(plan, machine):
-                median = duration(sync_time.value.quantile(0.5))
-                estimate = f"{median} ({duration(sync_time.low)} to {duration(sync_time.high)})"
+        for name, machine in get_machines_by_stateful_set(chain).items():
+            if _is_joining(plan, machine):
+                median = humanize_duration(sync_time.value.quantile(0.5))
+                estimate = (
+                    f"{median} ({humanize_duration(sync_time.low)} to {humanize_duration(sync_time.high)})"
+                )
                 warnings.append(
                     f"{name} keeps its data only if its old disk is now in {machine}; otherwise it resyncs in about"
                     f" {estimate}, {method}"
@@ -39,13 +41,13 @@ def begun_anew(plan: Plan, topology: Topology) -> list[str]:
     return warnings
 
 
-def _comes(plan: Plan, machine: str) -> bool:
+def _is_joining(plan: Plan, machine: str) -> bool:
     """Return whether the plan configures a machine for the first time, or waits for it to join Omni."""
     join_actions = {f"talos/{machine}-config": Action.CREATE, f"omni/{machine}-joined": Action.WAIT}
     return any(plan.actions.get(step) is action for step, action in join_actions.items())
 
 
-def _stands(plan: Plan, topology: Topology) -> bool:
+def _has_existing_control_plane(plan: Plan, topology: Topology) -> bool:
     return any(
         plan.actions.get(step) in (Action.UNCHANGED, Action.ADOPT, Action.CHANGE)
         for node in topology.control_plane

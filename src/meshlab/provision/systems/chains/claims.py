@@ -7,42 +7,48 @@ from typing import Any
 
 from meshlab.model.profiles import PROFILES
 from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
-from meshlab.provision.systems.chains.following import door, following
-from meshlab.provision.systems.chains.pods import SEEING_TROUBLE, trouble
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Claim, Subject
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
-from meshlab.provision.systems.permissions import Right, on_kubernetes
+from meshlab.provision.systems.chains.following import get_proxy_name, measure_sync_status
+from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import VerificationResult, VerificationSubject
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 
-def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
+def check_chain_nodes(
+    context: OperationContext, subject: VerificationSubject
+) -> Iterator[VerificationResult]:
     """Each chain node is serving on its worker, with its data on a local disk."""
     if not subject.parts["chains"]:
         return
     kube = context.connections.kubernetes
-    with kubernetes_errors("reading the chain nodes"):
-        problems = trouble(kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]})
+    with translate_kubernetes_errors("reading the chain nodes"):
+        problems = find_pod_problems(
+            kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]}
+        )
         claims = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolumeClaim", CHAINS)}
         volumes = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolume")}
-    sync_status = following(kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]})
+    sync_status = measure_sync_status(
+        kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]}
+    )
     for chain in subject.parts["chains"]:
         pod = chain["pod"]
-        yield Claim(
+        yield VerificationResult(
             f"{chain['role']} is serving on {chain['machine']}",
-            problems[pod] or f"{pod} {sync_status[pod].told()}",
+            problems[pod] or f"{pod} {sync_status[pod].describe()}",
             not problems[pod],
         )
         claim = claims.get(f"data-{pod}", {})
         volume = volumes.get(claim.get("spec", {}).get("volumeName", ""), {})
         path = volume.get("spec", {}).get("local", {}).get("path", "")
-        yield Claim(
+        yield VerificationResult(
             f"{chain['role']} stores its data on a local disk of {chain['machine']}",
-            f"{path or 'no local volume'} on {', '.join(_hosts(volume)) or '?'}",
-            bool(path) and _hosts(volume) == [chain["machine"]],
+            f"{path or 'no local volume'} on {', '.join(_get_pinned_hosts(volume)) or '?'}",
+            bool(path) and _get_pinned_hosts(volume) == [chain["machine"]],
         )
 
 
-def _hosts(volume: dict[str, Any]) -> list[str]:
+def _get_pinned_hosts(volume: dict[str, Any]) -> list[str]:
     terms = volume.get("spec", {}).get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ()
     hosts: list[str] = []
     for term in terms:
@@ -51,24 +57,24 @@ def _hosts(volume: dict[str, Any]) -> list[str]:
     return hosts
 
 
-def rights(nodes: list[dict[str, str]]) -> set[Right]:
+def get_check_permissions(nodes: list[dict[str, str]]) -> set[Permission]:
     """Return the permissions that the checks need."""
     if not nodes:
         return set()
     proxy_access = (
-        on_kubernetes(
+        allow_kubernetes(
             "get" if PROFILES[node["role"]].rpc_method == "GET" else "create",
             "pods/proxy",
             CHAINS,
-            door(node["pod"], node["role"]),
+            get_proxy_name(node["pod"], node["role"]),
         )
         for node in nodes
     )
-    volumes = on_kubernetes("list", "persistentvolumeclaims", CHAINS) | on_kubernetes(
+    volumes = allow_kubernetes("list", "persistentvolumeclaims", CHAINS) | allow_kubernetes(
         "list", "persistentvolumes"
     )
-    vault_login = on_kubernetes("create", "serviceaccounts/token", CHAINS, "default")
-    return volumes.union(SEEING_TROUBLE, vault_login, *proxy_access)
+    vault_login = allow_kubernetes("create", "serviceaccounts/token", CHAINS, "default")
+    return volumes.union(POD_STATUS_PERMISSIONS, vault_login, *proxy_access)
 
 
-CLAIMS = (chain_nodes,)
+CHECKS = (check_chain_nodes,)

@@ -7,60 +7,62 @@ import secrets
 
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests.chains import NAMESPACE
-from meshlab.provision.state.secret_store import Strongbox
-from meshlab.provision.systems.context import Context
+from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.secrets import JWT
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.permissions import Right, on_kubernetes
-from meshlab.provision.systems.talos.cluster_operations import patiently
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 
-def mark(box: Strongbox) -> str:
+def fingerprint_jwt(store: SecretStore) -> str:
     """Return a hash that identifies the stored secret without revealing it."""
-    return hashlib.sha256(box.need(JWT).reveal()).hexdigest()[:16]
+    return hashlib.sha256(store.require(JWT).reveal()).hexdigest()[:16]
 
 
-class NewSecret(Operation):
+class RotateJwt(Operation):
     """Replace the stored secret if it still has the fingerprint in the setting `former`."""
 
     name = "chains.new-jwt"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        return Absent() if mark(context.strongbox) == self.settings["former"] else Found()
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent() if fingerprint_jwt(context.strongbox) == self.settings["former"] else Found()
 
-    def perform(self, context: Context) -> Result:
-        context.strongbox.change({JWT: Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")})
+    def perform(self, context: OperationContext) -> Result:
+        context.strongbox.update({JWT: Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")})
         return {}
 
 
-class Ended(Operation):
+class RestartChainPod(Operation):
     """Delete a pod gracefully, so that its StatefulSet recreates it. Settings: `pod` and its `uid`."""
 
     name = "chains.end-pod"
     repeatable = True
 
-    def rights(self) -> set[Right]:
-        return on_kubernetes("get delete", "pods", NAMESPACE, self.settings["pod"])
+    def permissions(self) -> set[Permission]:
+        return allow_kubernetes("get delete", "pods", NAMESPACE, self.settings["pod"])
 
-    def probe(self, context: Context) -> Probe:
-        still_exists = uid_of(context, self.settings["pod"]) == self.settings["uid"]
+    def probe(self, context: OperationContext) -> Probe:
+        still_exists = get_pod_uid(context, self.settings["pod"]) == self.settings["uid"]
         return Absent(f"{self.settings['pod']} has not terminated yet") if still_exists else Found()
 
-    def perform(self, context: Context) -> Result:
-        with kubernetes_errors(self.step.title):
+    def perform(self, context: OperationContext) -> Result:
+        with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Pod", self.settings["pod"], NAMESPACE)
         timeout_s = context.target.patience.pods_running
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), timeout_s, self.step.title)
+        return context.wait_until(
+            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
+        )
 
 
-def uid_of(context: Context, pod: str) -> str:
+def get_pod_uid(context: OperationContext, pod: str) -> str:
     """Return the UID of the named pod; empty if it does not exist."""
-    with kubernetes_errors(f"reading pod {pod}"):
+    with translate_kubernetes_errors(f"reading pod {pod}"):
         live_pod = context.connections.kubernetes.find("v1", "Pod", pod, NAMESPACE)
     return str(live_pod["metadata"]["uid"]) if live_pod else ""
 
 
-OPERATIONS = (NewSecret, Ended)
+OPERATIONS = (RotateJwt, RestartChainPod)

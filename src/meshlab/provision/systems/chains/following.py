@@ -7,20 +7,20 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.units import duration
-from meshlab.provision.manifests.chains import CHAINS, FRESH_S, NAMESPACE
+from meshlab.model.units import humanize_duration
+from meshlab.provision.manifests.chains import CHAINS, MAX_HEAD_AGE_S, NAMESPACE
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
-BETWEEN_LOOKS_S = 5.0
+SAMPLE_INTERVAL_S = 5.0
 _ETHEREUM_SLOT_S = 12.0
-_SOLANA_CLOCK = "SysvarC1ock11111111111111111111111111111111"
-_TRIES = 3
+_SOLANA_CLOCK_SYSVAR = "SysvarC1ock11111111111111111111111111111111"
+_MAX_ATTEMPTS = 3
 
 
 @dataclass(frozen=True)
-class Following:
+class ChainSyncStatus:
     """The sync progress of a chain node.
 
     Parameters
@@ -31,30 +31,34 @@ class Following:
         The time to catch up at the rate between two samples; None if unknown or if the lag is not shrinking.
     """
 
-    behind: float | None
-    left: float | None = None
+    lag_s: float | None
+    remaining_s: float | None = None
 
     @property
-    def in_step(self) -> bool:
-        return self.behind is not None and self.behind < FRESH_S
+    def is_synced(self) -> bool:
+        return self.lag_s is not None and self.lag_s < MAX_HEAD_AGE_S
 
-    def told(self) -> str:
+    def describe(self) -> str:
         """Return the status as text for the user."""
-        if self.behind is None:
+        if self.lag_s is None:
             return "sync status unknown"
-        if self.in_step:
+        if self.is_synced:
             return "in sync"
-        estimate = f"about {duration(self.left)} left" if self.left is not None else "no estimate yet"
-        return f"{duration(self.behind)} behind the chain head, {estimate}"
+        estimate = (
+            f"about {humanize_duration(self.remaining_s)} left"
+            if self.remaining_s is not None
+            else "no estimate yet"
+        )
+        return f"{humanize_duration(self.lag_s)} behind the chain head, {estimate}"
 
 
-def following(
+def measure_sync_status(
     kubernetes: KubernetesApi,
     nodes: Mapping[str, str],
     *,
     sleep: Callable[[float], None] = time.sleep,
     clock: Callable[[], float] = time.monotonic,
-) -> dict[str, Following]:
+) -> dict[str, ChainSyncStatus]:
     """Return the sync status by pod. Lagging nodes are sampled twice to estimate their rate.
 
     Parameters
@@ -62,27 +66,27 @@ def following(
     nodes
         The role of each node (``solana``) by its pod.
     """
-    first_samples = {pod: (_behind(kubernetes, pod, role), clock()) for pod, role in nodes.items()}
-    statuses = {pod: Following(lag_s) for pod, (lag_s, _) in first_samples.items()}
-    lagging = [pod for pod, status in statuses.items() if status.behind is not None and not status.in_step]
+    first_samples = {pod: (_measure_lag_s(kubernetes, pod, role), clock()) for pod, role in nodes.items()}
+    statuses = {pod: ChainSyncStatus(lag_s) for pod, (lag_s, _) in first_samples.items()}
+    lagging = [pod for pod, status in statuses.items() if status.lag_s is not None and not status.is_synced]
     if lagging:
-        sleep(BETWEEN_LOOKS_S)
+        sleep(SAMPLE_INTERVAL_S)
     for pod in lagging:
-        lag_s = _behind(kubernetes, pod, nodes[pod])
+        lag_s = _measure_lag_s(kubernetes, pod, nodes[pod])
         first_lag_s, first_sampled_at = first_samples[pod]
         if lag_s is not None and first_lag_s is not None:
             rate = (first_lag_s - lag_s) / (clock() - first_sampled_at)
-            statuses[pod] = Following(lag_s, lag_s / rate if rate > 0 else None)
+            statuses[pod] = ChainSyncStatus(lag_s, lag_s / rate if rate > 0 else None)
     return statuses
 
 
-def _behind(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
+def _measure_lag_s(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
     """Return the age of a node's latest block; None if it is unreachable or its reply is malformed."""
     from meshlab.live.kubernetes import KubernetesError
 
-    for _ in range(_TRIES):
+    for _ in range(_MAX_ATTEMPTS):
         try:
-            last = _last_block(kubernetes, pod, role)
+            last = _fetch_latest_block_time(kubernetes, pod, role)
             return max(0.0, time.time() - last)
         except KubernetesError:
             continue
@@ -91,14 +95,14 @@ def _behind(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
     return None
 
 
-def door(pod: str, role: str) -> str:
+def get_proxy_name(pod: str, role: str) -> str:
     """Return the resource name of a node's RPC port in the pod proxy API, which RBAC rules also use."""
     return f"http:{pod}:{CHAINS[role].port}"
 
 
-def _last_block(kubernetes: KubernetesApi, pod: str, role: str) -> float:
+def _fetch_latest_block_time(kubernetes: KubernetesApi, pod: str, role: str) -> float:
     """Return the Unix time of a node's latest block, queried through the Kubernetes API proxy."""
-    path = f"/api/v1/namespaces/{NAMESPACE}/pods/{door(pod, role)}/proxy/"
+    path = f"/api/v1/namespaces/{NAMESPACE}/pods/{get_proxy_name(pod, role)}/proxy/"
 
     def call(method: str, *parameters: object) -> Any:
         request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
@@ -108,13 +112,13 @@ def _last_block(kubernetes: KubernetesApi, pod: str, role: str) -> float:
         block = kubernetes.request("GET", path + "wallet/getnowblock")
         return float(block["block_header"]["raw_data"]["timestamp"]) / 1000
     if role == "solana":
-        clock = call("getAccountInfo", _SOLANA_CLOCK, {"encoding": "jsonParsed"})
+        clock = call("getAccountInfo", _SOLANA_CLOCK_SYSVAR, {"encoding": "jsonParsed"})
         return float(clock["value"]["data"]["parsed"]["info"]["unixTimestamp"])
     syncing = call("eth_syncing")
     latest = float(int(call("eth_getBlockByNumber", "latest", False)["timestamp"], 16))
     # geth 1.17.10 reports progress even at the head, until it has indexed all transactions.
-    if isinstance(syncing, dict) and time.time() - latest >= FRESH_S:
+    if isinstance(syncing, dict) and time.time() - latest >= MAX_HEAD_AGE_S:
         # The latest block is the genesis block until the state is complete.
         missing = int(syncing["highestBlock"], 16) - int(syncing["currentBlock"], 16)
-        return time.time() - max(missing * _ETHEREUM_SLOT_S, float(FRESH_S))
+        return time.time() - max(missing * _ETHEREUM_SLOT_S, float(MAX_HEAD_AGE_S))
     return latest

@@ -5,23 +5,30 @@ from __future__ import annotations
 from meshlab.model import State, Workload
 from meshlab.model.profiles import PROFILES
 from meshlab.provision.manifests import chains, policies, storage
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.chains.pods import names
-from meshlab.provision.systems.kubernetes.steps import ANSWERS, APPLY, STORAGE, apply, fence, size
-from meshlab.provision.systems.talos.settings import volume_name
-from meshlab.provision.systems.talos.steps import volumes_ready
+from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
+from meshlab.provision.systems.kubernetes.steps import (
+    API_READY_STEP,
+    APPLY_DURATION,
+    STORAGE_CLASS_STEP,
+    add_apply_step,
+    add_network_policy_step,
+    get_workload_settings,
+)
+from meshlab.provision.systems.talos.settings import get_volume_name
+from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 
-SERVES = {
-    name: Takes(profile.first_start, 0.6, profile.emulated_start)
+STARTUP_DURATIONS = {
+    name: StepDuration(profile.first_start, 0.6, profile.emulated_start)
     for name, profile in PROFILES.items()
     if profile.block_interval
 }
 """By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
 
 
-def chain_steps(draft: Draft) -> None:
+def add_chain_steps(draft: PlanBuilder) -> None:
     """Add the steps that deploy the spec's chain nodes, if any, and wait until they serve RPC.
 
     Raises
@@ -29,51 +36,55 @@ def chain_steps(draft: Draft) -> None:
     CannotPlan
         A workload has an unsupported client image or mode.
     """
-    if not draft.chains():
+    if not draft.list_chain_workloads():
         return
     reason = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
-    namespace_step = apply(draft, "chains-namespace", chains.namespace(), reason, ANSWERS)
+    namespace_step = add_apply_step(
+        draft, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
+    )
     final_state = State.SYNCING if draft.target.real else State.UP
-    for workload in draft.chains():
-        _insist(workload)
+    for workload in draft.list_chain_workloads():
+        _require_supported_client(workload)
         role = workload.role
-        sizes = size(workload)
-        service = apply(
+        sizes = get_workload_settings(workload)
+        service = add_apply_step(
             draft,
             f"{workload.name}-service",
-            chains.service(role),
+            chains.build_service(role),
             "Gives the blockchain node's RPC endpoint a stable DNS name.",
             namespace_step,
         )
         policy_reason = "Allows inbound RPC and peer traffic and blocks all other ports."
-        policy_steps = fence(draft, workload.name, policies.of_chain(role), policy_reason, namespace_step)
-        for name, machine in names(workload).items():
-            volume = storage.volume(
+        policy_steps = add_network_policy_step(
+            draft, workload.name, policies.build_chain_policy(role), policy_reason, namespace_step
+        )
+        for name, machine in get_machines_by_stateful_set(workload).items():
+            volume = storage.build_local_volume(
                 f"{role}-{machine}",
                 machine=machine,
-                path=f"/var/mnt/{volume_name(workload)}",
+                path=f"/var/mnt/{get_volume_name(workload)}",
                 storage=sizes["storage"],
                 claim=(chains.NAMESPACE, f"data-{name}-0"),
             )
             needs = [
                 service,
                 *policy_steps,
-                *secret_steps(draft, role, name, namespace_step),
-                apply(
+                *add_chain_secret_steps(draft, role, name, namespace_step),
+                add_apply_step(
                     draft,
                     f"{name}-volume",
                     volume,
                     "A volume on the worker's local disk, reserved for one PersistentVolumeClaim.",
-                    STORAGE,
-                    *volumes_ready(draft, machine),
+                    STORAGE_CLASS_STEP,
+                    *find_volume_wait_steps(draft, machine),
                 ),
             ]
-            applied = apply(
+            applied = add_apply_step(
                 draft,
                 f"{name}-statefulset",
-                chains.stateful_set(role, name=name, machine=machine, **sizes),
+                chains.build_stateful_set(role, name=name, machine=machine, **sizes),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
-                " slashing (loss of stake)." + _reached(draft, role, machine),
+                " slashing (loss of stake)." + _describe_port_forwarding(draft, role, machine),
                 *needs,
             )
             draft.add(
@@ -81,14 +92,14 @@ def chain_steps(draft: Draft) -> None:
                 "chains.serves",
                 f"Wait for {name} to serve RPC on {machine}",
                 "Does not wait for the initial blockchain sync, which takes days; follow that with `meshlab status`.",
-                SERVES[role],
+                STARTUP_DURATIONS[role],
                 applied,
                 settings={"pods": {f"{name}-0": machine}},
                 effects=(Effect(role, during=State.SYNCING, after=final_state),),
             )
 
 
-def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
+def add_chain_secret_steps(draft: PlanBuilder, role: str, name: str, before: str) -> list[str]:
     """Add the step that creates a node's JWT or identity Secret. Tron needs neither."""
     definition = {
         "ethereum": (
@@ -99,7 +110,7 @@ def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
             "ethereum jwt",
         ),
         "solana": (
-            chains.identity(name),
+            chains.get_identity_secret_name(name),
             "kubernetes.solana-identity",
             f"Create the identity Secret for {name}",
             "This key pair identifies the Solana node. It is generated once and kept in the secret store.",
@@ -111,10 +122,10 @@ def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
     secret, operation, title, reason, stored_name = definition
     settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [stored_name]}
     step = f"kubernetes/{name}-{'jwt' if role == 'ethereum' else 'identity'}"
-    return [draft.add(step, operation, title, reason, APPLY, before, settings=settings)]
+    return [draft.add(step, operation, title, reason, APPLY_DURATION, before, settings=settings)]
 
 
-def _insist(workload: Workload) -> None:
+def _require_supported_client(workload: Workload) -> None:
     name = workload.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
     supported = chains.CHAINS[workload.role].images
     if name and name not in supported:
@@ -130,7 +141,7 @@ def _insist(workload: Workload) -> None:
         )
 
 
-def _reached(draft: Draft, role: str, machine: str) -> str:
+def _describe_port_forwarding(draft: PlanBuilder, role: str, machine: str) -> str:
     """Return a warning for a Solana node behind NAT, which exits at startup unless its peers can reach it."""
     if role != "solana" or not draft.topology.machine(machine).nat:
         return ""

@@ -4,27 +4,27 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.systems.chains import claims, engine, operations
-from meshlab.provision.systems.chains.pods import names
-from meshlab.provision.systems.chains.steps import chain_steps
+from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
+from meshlab.provision.systems.chains.steps import add_chain_steps
 from meshlab.provision.systems.interface import System
 
 
-def _claimed(draft: Draft) -> Any:
+def _list_chain_nodes(draft: PlanBuilder) -> Any:
     """Return the role, pod and machine of every chain node."""
     return [
         {"role": chain.role, "pod": f"{name}-0", "machine": machine}
-        for chain in draft.chains()
-        for name, machine in names(chain).items()
+        for chain in draft.list_chain_workloads()
+        for name, machine in get_machines_by_stateful_set(chain).items()
     ]
 
 
 SYSTEM = System(
     "chains",
     operations=(*operations.OPERATIONS, *engine.OPERATIONS),
-    bring_up=chain_steps,
-    claims=claims.CLAIMS,
-    claimed=_claimed,
-    claims_take=claims.rights,
+    bring_up=add_chain_steps,
+    checks=claims.CHECKS,
+    build_expectations=_list_chain_nodes,
+    check_permissions=claims.get_check_permissions,
 )

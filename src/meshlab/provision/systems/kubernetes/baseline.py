@@ -40,37 +40,37 @@ class Baseline:
     containers: list[str] = field(default_factory=list)
 
     @classmethod
-    def of(cls, snapshot: Snapshot, nodes: Collection[Record]) -> Baseline:
+    def from_snapshot(cls, snapshot: Snapshot, nodes: Collection[Record]) -> Baseline:
         """Record the workloads of these Nodes from a snapshot that covers `KINDS`."""
-        boot_ids = {node.name: boot_id(node) for node in nodes}
+        boot_ids = {node.name: get_boot_id(node) for node in nodes}
         counts: Counter[str] = Counter()
         affected = set()
         degraded = set()
         containers = []
-        for workload, pod in _serving_pods(snapshot):
+        for workload, pod in _iter_serving_pods(snapshot):
             if snapshot.health(pod).state != "up":
                 degraded.add(workload)
                 continue
             counts[workload] += 1
             if pod.node in boot_ids:
-                containers.append(_container_digest(pod))
+                containers.append(_hash_containers(pod))
                 if _is_replaced(pod):
                     affected.add(workload)
         return cls({name: counts[name] for name in sorted(affected)}, sorted(degraded), boot_ids, containers)
 
-    def missing(self, snapshot: Snapshot, nodes: Collection[Record]) -> dict[str, str]:
+    def find_unrecovered(self, snapshot: Snapshot, nodes: Collection[Record]) -> dict[str, str]:
         """Return the workloads that have not recovered, each with the reason."""
         names = {node.name for node in nodes}
-        rebooted = {node.name for node in nodes if boot_id(node) != self.boot_ids.get(node.name)}
+        rebooted = {node.name for node in nodes if get_boot_id(node) != self.boot_ids.get(node.name)}
         containers = set(self.containers)
         degraded = set(self.degraded)
         counts: Counter[str] = Counter()
         reasons = {}
         missing = {}
-        for workload, pod in _serving_pods(snapshot):
+        for workload, pod in _iter_serving_pods(snapshot):
             health = snapshot.health(pod)
             # After a quick reboot, a pod stays Ready in the API until the kubelet reports it again.
-            stale = pod.node in rebooted and _container_digest(pod) in containers
+            stale = pod.node in rebooted and _hash_containers(pod) in containers
             if health.state == "up" and not stale:
                 counts[workload] += 1
                 continue
@@ -78,21 +78,21 @@ class Baseline:
             if pod.node in names and workload not in degraded:
                 missing[workload] = reasons[workload]
         for workload, before in self.ready.items():
-            needed = _pods_needed(snapshot, workload, before)
+            needed = _count_required_pods(snapshot, workload, before)
             if counts[workload] < needed:
                 reason = reasons.get(workload, "no replacement pod yet")
                 missing[workload] = f"{counts[workload]} of {needed} pods Ready; {reason}"
         return dict(sorted(missing.items()))
 
 
-def boot_id(node: Record) -> str:
+def get_boot_id(node: Record) -> str:
     """Return the boot ID that a Node's kubelet last reported."""
     return str(node.get("status", "nodeInfo", "bootID") or "")
 
 
-def _serving_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
+def _iter_serving_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
     """Yield each pod that should be Ready, with its workload. Talos reports the readiness of static pods."""
-    for pod in snapshot.of("Pod"):
+    for pod in snapshot.get_records("Pod"):
         key = pod.owner or pod.key
         leaving = pod.health.state == "finished" or pod.get("metadata", "deletionTimestamp")
         if leaving or is_static(pod) or key[0] == "Job":
@@ -108,7 +108,7 @@ def _is_replaced(pod: Record) -> bool:
     return pod.owner is not None and pod.get("spec", "restartPolicy") in (None, "Always")
 
 
-def _pods_needed(snapshot: Snapshot, workload: str, before: int) -> int:
+def _count_required_pods(snapshot: Snapshot, workload: str, before: int) -> int:
     """Return the earlier count, or fewer if the workload was scaled down or deleted since."""
     kind, namespace, name = workload.split("/")[:3]
     if kind not in CONTROLLERS:
@@ -119,7 +119,7 @@ def _pods_needed(snapshot: Snapshot, workload: str, before: int) -> int:
     return 1 if kind == "DaemonSet" else min(before, replica_counts(kind, controller.data)[1])
 
 
-def _container_digest(pod: Record) -> str:
+def _hash_containers(pod: Record) -> str:
     statuses = pod.status.get("containerStatuses") or ()
     runs = [(status.get("containerID"), dig(status, "state", "running", "startedAt")) for status in statuses]
     return hashlib.sha256(repr((pod.key, runs)).encode()).hexdigest()[:12]

@@ -10,31 +10,31 @@ from meshlab.provision.systems.outcome import Reaction, StepFailed
 
 
 @contextmanager
-def kubernetes_errors(what: str) -> Iterator[None]:
+def translate_kubernetes_errors(action: str) -> Iterator[None]:
     """Convert a `KubernetesError` to `StepFailed`. Transient errors are retried, since apply is idempotent."""
     from meshlab.live.kubernetes import KubernetesError
 
     try:
         yield
     except KubernetesError as error:
-        unavailable = unanswered(error.status)
+        unavailable = is_transient_status(error.status)
         reaction: Reaction = "retry" if unavailable or error.status == 409 else "stop"
         hint = "; a plain `meshlab apply` reissues meshlab's own kubeconfig" if error.status == 401 else ""
-        raise StepFailed(f"{what}: {error}{hint}", reaction, silent=unavailable) from None
+        raise StepFailed(f"{action}: {error}{hint}", reaction, silent=unavailable) from None
 
 
-def unanswered(status: int) -> bool:
+def is_transient_status(status: int) -> bool:
     """Return whether an HTTP status means no response (0), a timeout, throttling or a server error."""
     return status in (0, 408, 429) or status >= 500
 
 
-def is_true(thing: Mapping[str, Any], condition: str) -> bool:
+def is_condition_true(resource: Mapping[str, Any], condition: str) -> bool:
     """Return whether a condition of a Node or pod has the status True."""
-    conditions = thing.get("status", {}).get("conditions") or ()
+    conditions = resource.get("status", {}).get("conditions") or ()
     return any(entry["type"] == condition and entry["status"] == "True" for entry in conditions)
 
 
-def rolled_out(workload: Mapping[str, Any]) -> bool:
+def is_rolled_out(workload: Mapping[str, Any]) -> bool:
     """Return whether all pods of a DaemonSet or Deployment are up to date and available.
 
     As in `kubectl rollout status`, the status is stale until the controller has observed the latest generation.

@@ -10,25 +10,31 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.model import LiveError
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.redaction import redacted
+from meshlab.provision.systems.kubernetes.redaction import redact
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 Pod = Mapping[str, Any]
-SYSTEM = "kube-system"
+SYSTEM_NAMESPACE = "kube-system"
 MAX_BACKOFF_S = 300.0
 """The longest the kubelet waits between two attempts to pull or start."""
-_PULL = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "RegistryUnavailable")
-_START = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError")
-_BACKOFF = ("CrashLoopBackOff", "ImagePullBackOff")
+_PULL_FAILURES = (
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "RegistryUnavailable",
+)
+_START_FAILURES = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError")
+_BACKOFF_REASONS = ("CrashLoopBackOff", "ImagePullBackOff")
 _READ_LINES = 200
 _QUOTED_LINES = 15
 _LINE_LENGTH = 300
 _PULL_HINT = "Check it with `meshlab doctor`. A running node uses a new registry login only after a reboot"
-_FATAL = re.compile(r"panicked at|^panic:|^Fatal|^Exception in thread")
-_LOOKS_PER_GRACE = 24
+_FATAL_LINE_PATTERN = re.compile(r"panicked at|^panic:|^Fatal|^Exception in thread")
+_LISTINGS_PER_GRACE_PERIOD = 24
 
 
 @dataclass(frozen=True)
@@ -60,10 +66,10 @@ class ContainerState:
         if self.terminated.get("exitCode") and self.restarts:
             return "CrashLoopBackOff"
         reason = self.waiting.get("reason", "")
-        return reason if reason in (*_PULL, *_START, *_BACKOFF) else ""
+        return reason if reason in (*_PULL_FAILURES, *_START_FAILURES, *_BACKOFF_REASONS) else ""
 
 
-def containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
+def iter_containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
     """Yield the init and regular containers of the pods that are neither terminating nor finished."""
     for pod in pods:
         status = pod.get("status") or {}
@@ -73,7 +79,7 @@ def containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
 
 
 @dataclass
-class _History:
+class _ContainerHistory:
     first_restarts: int
     restarts: int
     inherited: bool
@@ -90,20 +96,20 @@ class FailureWatch:
 
     def __init__(self, grace_s: float) -> None:
         self._grace_s = grace_s
-        self._history: dict[tuple[str, str, str], _History] = {}
+        self._history: dict[tuple[str, str, str], _ContainerHistory] = {}
 
-    def stuck(self, pods: Iterable[Pod], now: float) -> list[ContainerState]:
+    def find_stuck(self, pods: Iterable[Pod], now: float) -> list[ContainerState]:
         """Record a listing taken at `now` (monotonic seconds), and return the containers that are stuck."""
-        return [container for container in containers(pods) if self._is_stuck(container, now)]
+        return [container for container in iter_containers(pods) if self._is_stuck(container, now)]
 
     def _is_stuck(self, container: ContainerState, now: float) -> bool:
         metadata = container.pod["metadata"]
         restarts = container.restarts
         key = metadata["name"], metadata.get("uid", ""), container.name
-        history = self._history.setdefault(key, _History(restarts, restarts, inherited=True))
+        history = self._history.setdefault(key, _ContainerHistory(restarts, restarts, inherited=True))
         restarted = restarts > history.restarts
         history.restarts = restarts
-        if restarted or container.failure not in _BACKOFF:
+        if restarted or container.failure not in _BACKOFF_REASONS:
             history.inherited = False
         if restarted or not container.status.get("ready"):
             history.ready_since = None
@@ -121,7 +127,7 @@ class FailureWatch:
         return now - history.failing_since >= self._grace_s + (MAX_BACKOFF_S if history.inherited else 0.0)
 
 
-def container_log(context: Context, container: ContainerState) -> str:
+def read_container_log(context: OperationContext, container: ContainerState) -> str:
     """Return the end of the log of a container's last failed run; raise `LiveError` if it is unavailable."""
     metadata = container.pod["metadata"]
     previous = bool(container.restarts) and not container.terminated
@@ -130,16 +136,18 @@ def container_log(context: Context, container: ContainerState) -> str:
     )
 
 
-def describe(
-    context: Context, container: ContainerState, log: Callable[[Context, ContainerState], str] = container_log
+def describe_failure(
+    context: OperationContext,
+    container: ContainerState,
+    log: Callable[[OperationContext, ContainerState], str] = read_container_log,
 ) -> str:
     """Explain a container's failure with the kubelet's message or the end of its log, without secrets."""
     metadata = container.pod["metadata"]
     reason = container.failure
     subject = f"container {container.name} of pod {metadata['namespace']}/{metadata['name']}"
-    if reason in (*_PULL, *_START):
-        message = redacted(context, container.waiting.get("message", "no message"))[: 3 * _LINE_LENGTH]
-        if reason in _START:
+    if reason in (*_PULL_FAILURES, *_START_FAILURES):
+        message = redact(context, container.waiting.get("message", "no message"))[: 3 * _LINE_LENGTH]
+        if reason in _START_FAILURES:
             return f"{subject} cannot start ({reason}): {message}"
         image = container.status.get("image", "its image")
         return f"{subject} cannot pull {image} ({reason}): {message}. {_PULL_HINT}"
@@ -153,34 +161,34 @@ def describe(
     try:
         text = log(context, container).strip() or termination.get("message", "")
     except LiveError as error:
-        return f"{headline}; its log could not be read: {redacted(context, str(error))}"
-    lines = [line[:_LINE_LENGTH] for line in redacted(context, text).splitlines() if line.strip()]
+        return f"{headline}; its log could not be read: {redact(context, str(error))}"
+    lines = [line[:_LINE_LENGTH] for line in redact(context, text).splitlines() if line.strip()]
     if not lines:
         return f"{headline}; its log is empty"
-    return "\n  | ".join([f"{headline}. Its log ends with:", *_excerpt(lines)])
+    return "\n  | ".join([f"{headline}. Its log ends with:", *_excerpt_log(lines)])
 
 
-def _excerpt(lines: list[str]) -> list[str]:
+def _excerpt_log(lines: list[str]) -> list[str]:
     """Return the last lines, preceded by a panic message that its stack trace has pushed out of them."""
     earlier = lines[:-_QUOTED_LINES]
     last = lines[-_QUOTED_LINES:]
-    fatal = next((number for number, line in enumerate(earlier) if _FATAL.search(line)), None)
+    fatal = next((number for number, line in enumerate(earlier) if _FATAL_LINE_PATTERN.search(line)), None)
     return last if fatal is None else [*earlier[fatal : fatal + 2], "...", *last]
 
 
-def reading_pods(namespace: str) -> set[Right]:
+def get_pod_read_permissions(namespace: str) -> set[Permission]:
     """Return the permissions needed to find and describe the failing containers of a namespace."""
-    return on_kubernetes("list", "pods", namespace) | on_kubernetes("get", "pods/log", namespace)
+    return allow_kubernetes("list", "pods", namespace) | allow_kubernetes("get", "pods/log", namespace)
 
 
 def wait_for_pods(
-    context: Context,
-    look: Callable[[], Probe],
+    context: OperationContext,
+    check: Callable[[], Probe],
     deadline_s: float,
-    what: str,
+    description: str,
     pods: Callable[[], Iterable[Pod]],
     *,
-    log: Callable[[Context, ContainerState], str] = container_log,
+    log: Callable[[OperationContext, ContainerState], str] = read_container_log,
     tolerated: int = 0,
 ) -> Result:
     """Wait like `OperationContext.wait_until`, but fail if over `tolerated` containers of `pods` are stuck.
@@ -193,40 +201,40 @@ def wait_for_pods(
 
     def check_and_watch_pods() -> Probe:
         nonlocal last_listed_at
-        probe = look()
+        probe = check()
         now = time.monotonic()
         if (
             isinstance(probe, Found) and not probe.differs
-        ) or now - last_listed_at < grace_s / _LOOKS_PER_GRACE:
+        ) or now - last_listed_at < grace_s / _LISTINGS_PER_GRACE_PERIOD:
             return probe
         last_listed_at = now
         try:
-            stuck = watch.stuck(pods(), now)
+            stuck = watch.find_stuck(pods(), now)
         except LiveError:
             return probe
         if len(stuck) > tolerated:
-            raise StepFailed(f"{what}: {describe(context, stuck[0], log)}")
+            raise StepFailed(f"{description}: {describe_failure(context, stuck[0], log)}")
         return probe
 
-    return context.wait_until(check_and_watch_pods, deadline_s, what)
+    return context.wait_until(check_and_watch_pods, deadline_s, description)
 
 
-class WaitsOnPods(Operation):
+class PodWatchingOperation(Operation):
     """An operation whose `wait_until` cannot succeed while one of the pods that it `watches` keeps failing."""
 
     @property
     def namespace(self) -> str:
-        return SYSTEM
+        return SYSTEM_NAMESPACE
 
     @abstractmethod
     def watches(self, pod: Pod) -> bool:
         """Return whether the wait depends on this pod of the `namespace`."""
 
-    def rights(self) -> set[Right]:
-        return super().rights() | reading_pods(self.namespace)
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | get_pod_read_permissions(self.namespace)
 
-    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+    def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         def pods() -> Iterable[Pod]:
             return filter(self.watches, context.connections.kubernetes.list("v1", "Pod", self.namespace))
 
-        return wait_for_pods(context, look, deadline_s, self.step.title, pods)
+        return wait_for_pods(context, check, deadline_s, self.step.title, pods)

@@ -8,20 +8,20 @@ from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from meshlab.live.checks import CheckResult
-from meshlab.live.registry import ImageReference, RegistryError, architectures, is_loopback
+from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures, is_loopback
 from meshlab.live.registry_auth import RegistryLogin, read_logins
 from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import InputError
 from meshlab.provision.manifests import chains, probe
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.systems.context import Context
-from meshlab.review.upgrade.bundled import own_etcd
-from meshlab.review.versions.compatibility import numbers, written
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.systems.context import OperationContext
+from meshlab.review.upgrade.bundled import find_bundled_etcd
+from meshlab.review.versions.compatibility import format_version, parse_version
 
-OFFLINE = "MESHLAB_OFFLINE"
-_ARCHITECTURE = "kubernetes.io/arch"
-_GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")
+OFFLINE_VARIABLE = "MESHLAB_OFFLINE"
+_ARCHITECTURE_LABEL = "kubernetes.io/arch"
+_GRAVITON_PATTERN = re.compile(r"a1\.|[a-z]+\d+g")
 _FLANNEL = "ghcr.io/siderolabs/flannel"
 _POLICIES = "registry.k8s.io/networking/kube-network-policies"
 _COREDNS = "registry.k8s.io/coredns/coredns"
@@ -39,7 +39,7 @@ _FIXES = {
 }
 
 
-def required_images(draft: Draft) -> dict[str, list[Machine]]:
+def list_required_images(draft: PlanBuilder) -> dict[str, list[Machine]]:
     """Return the images that a bring-up pulls, each with the machines that may run it."""
     topology = draft.topology
     versions = draft.topology.versions
@@ -54,15 +54,15 @@ def required_images(draft: Draft) -> dict[str, list[Machine]]:
         for image in (workload.image, *(program.image for program in programs if program.image)):
             add(image, map(topology.machine, workload.machines))
     if draft.mode == "direct":
-        cloud = {machine.name for machine in draft.cloud}
+        cloud = {machine.name for machine in draft.cloud_machines}
         on_premises = (machine for machine in topology.machines if machine.name not in cloud)
         add(f"ghcr.io/siderolabs/installer:{versions.talos}", on_premises)
     for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
         add(f"{repository}:{versions.kubernetes}", topology.machines)
     for component in ("apiserver", "controller-manager", "scheduler"):
         add(f"registry.k8s.io/kube-{component}:{versions.kubernetes}", topology.control_plane)
-    if etcd := own_etcd(numbers(versions.talos)):
-        add(f"registry.k8s.io/etcd:v{written(etcd)}", topology.control_plane)
+    if etcd := find_bundled_etcd(parse_version(versions.talos)):
+        add(f"registry.k8s.io/etcd:v{format_version(etcd)}", topology.control_plane)
     enabled = {_FLANNEL: versions.cni == "flannel", _POLICIES: versions.flannel_policies}
     for repository, tag in BUNDLED_TAGS.get(versions.talos, {}).items():
         if enabled.get(repository, True):
@@ -72,7 +72,7 @@ def required_images(draft: Draft) -> dict[str, list[Machine]]:
     return machines_by_image
 
 
-def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
+def check_images(context: OperationContext, draft: PlanBuilder) -> list[CheckResult]:
     """Look up every required image in its registry, from this machine and with the nodes' credentials.
 
     For an emulated target, or with ``MESHLAB_OFFLINE=1``, only registries on loopback are contacted.
@@ -91,10 +91,10 @@ def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
         results.append(
             CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
         )
-    images = required_images(draft)
-    offline = _offline(target)
+    images = list_required_images(draft)
+    offline = _get_offline_reason(target)
     with ThreadPoolExecutor(8, "registry") as pool:
-        checked = list(pool.map(lambda image: _check(image, images[image], logins, target), images))
+        checked = list(pool.map(lambda image: _check_image(image, images[image], logins, target), images))
     results += filter(None, checked)
     unchecked = []
     if offline:
@@ -112,24 +112,24 @@ def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
     return results
 
 
-def _offline(target: Target) -> str:
+def _get_offline_reason(target: Target) -> str:
     """Return why remote registries must not be contacted; empty if they may be."""
     if not target.real or is_loopback(target.aws_endpoint):
         return "the target is emulated"
-    return f"{OFFLINE} is set" if os.environ.get(OFFLINE, "") not in ("", "0") else ""
+    return f"{OFFLINE_VARIABLE} is set" if os.environ.get(OFFLINE_VARIABLE, "") not in ("", "0") else ""
 
 
-def _check(
+def _check_image(
     image: str, machines: list[Machine], logins: Mapping[str, RegistryLogin], target: Target
 ) -> CheckResult | None:
     check = f"image.pull/{image}"
     try:
         reference = ImageReference.parse(image)
-        if _offline(target) and not reference.local:
+        if _get_offline_reason(target) and not reference.local:
             return None
-        if reference.local and not _offline(target):
+        if reference.local and not _get_offline_reason(target):
             raise RegistryError("unavailable", "a loopback address means the node itself, not this machine")
-        available = architectures(
+        available = fetch_architectures(
             reference, logins.get(reference.host), timeout_s=min(10.0, target.patience.call)
         )
     except RegistryError as error:
@@ -139,20 +139,22 @@ def _check(
         )
     detail = f"{image} is available for {', '.join(sorted(available)) or 'no Linux platform'}"
     for machine in machines:
-        declared = _architecture(machine)
+        declared = _get_architecture(machine)
         if (needed := declared or "amd64") not in available:
             detail += f", but {machine.name} is {declared or 'assumed to be amd64'}"
-            label = "" if declared else f", or set the label {_ARCHITECTURE} on {machine.name} in the spec"
+            label = (
+                "" if declared else f", or set the label {_ARCHITECTURE_LABEL} on {machine.name} in the spec"
+            )
             return CheckResult(check, "fail", detail, f"push a linux/{needed} build{label}")
-    if "arm64" not in available and not all(map(_architecture, machines)):
+    if "arm64" not in available and not all(map(_get_architecture, machines)):
         detail += " (unlabelled machines are assumed to be amd64)"
     return CheckResult(check, "pass", detail)
 
 
-def _architecture(machine: Machine) -> str:
+def _get_architecture(machine: Machine) -> str:
     """Return a machine's architecture from its label or EC2 instance type; empty if the spec has neither."""
-    if labelled := dict(machine.labels).get(_ARCHITECTURE):
+    if labelled := dict(machine.labels).get(_ARCHITECTURE_LABEL):
         return labelled
     if not machine.instance_type:
         return ""
-    return "arm64" if _GRAVITON.match(machine.instance_type) else "amd64"
+    return "arm64" if _GRAVITON_PATTERN.match(machine.instance_type) else "amd64"

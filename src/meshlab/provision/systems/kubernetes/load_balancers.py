@@ -4,45 +4,45 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 
-class LoadBalancers(Operation):
+class LoadBalancerServices(Operation):
     """The Services of type LoadBalancer, whose AWS resources would block deleting the VPC."""
 
     name = "kubernetes.load-balancers"
     repeatable = True
 
-    def rights(self) -> set[Right]:
-        return on_kubernetes("list delete", "services")
+    def permissions(self) -> set[Permission]:
+        return allow_kubernetes("list delete", "services")
 
-    def probe(self, context: Context) -> Probe:
-        services = self._services(context)
+    def probe(self, context: OperationContext) -> Probe:
+        services = self._list_services(context)
         names = [f"{service['metadata']['namespace']}/{service['metadata']['name']}" for service in services]
         return (
             Found({"services": names}) if services else Absent("no LoadBalancer Services, or the API is down")
         )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         return {}
 
-    def undo(self, context: Context) -> Result:
-        for service in self._services(context):
-            with kubernetes_errors(self.step.title):
+    def undo(self, context: OperationContext) -> Result:
+        for service in self._list_services(context):
+            with translate_kubernetes_errors(self.step.title):
                 context.connections.kubernetes.remove(service)
 
         def check_deleted() -> Probe:
-            remaining = self._services(context)
+            remaining = self._list_services(context)
             return Absent(f"{len(remaining)} LoadBalancer Services remain") if remaining else Found()
 
         return context.wait_until(check_deleted, context.target.patience.deletion, self.step.title)
 
     @staticmethod
-    def _services(context: Context) -> list[dict[str, Any]]:
+    def _list_services(context: OperationContext) -> list[dict[str, Any]]:
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.provision.state.connections import KUBECONFIG
 
@@ -58,4 +58,4 @@ class LoadBalancers(Operation):
         return [service for service in services if service.get("spec", {}).get("type") == "LoadBalancer"]
 
 
-OPERATIONS = (LoadBalancers,)
+OPERATIONS = (LoadBalancerServices,)

@@ -9,20 +9,22 @@ from typing import TYPE_CHECKING, Any
 from meshlab.model import LiveError
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
 
-def existing_object(context: Context, step: str, manifest: Mapping[str, Any]) -> list[LiveResource]:
+def find_existing_object(
+    context: OperationContext, step: str, manifest: Mapping[str, Any]
+) -> list[LiveResource]:
     """Return the object that a step's manifest names, if it exists."""
     desired_metadata = manifest["metadata"]
     path = "/".join(filter(None, (desired_metadata.get("namespace"), desired_metadata["name"])))
     description = f"Kubernetes {manifest['kind']} {path}"
-    with kubernetes_errors(f"reading {description}"):
+    with translate_kubernetes_errors(f"reading {description}"):
         live = context.connections.kubernetes.read(manifest)
     if live is None:
         return []
@@ -36,7 +38,7 @@ def existing_object(context: Context, step: str, manifest: Mapping[str, Any]) ->
     return [ownership.classify(description, metadata["uid"], owner, legacy=legacy)]
 
 
-def apply_owned(context: Context, manifest: Mapping[str, Any]) -> dict[str, Any]:
+def apply_owned(context: OperationContext, manifest: Mapping[str, Any]) -> dict[str, Any]:
     """Apply a manifest with the owner annotation. The UID is recorded too, because an edit can drop annotations."""
     metadata = manifest["metadata"]
     ownership = context.ownership
@@ -47,7 +49,7 @@ def apply_owned(context: Context, manifest: Mapping[str, Any]) -> dict[str, Any]
     return applied
 
 
-def kubernetes_cluster(context: Context) -> list[LiveResource]:
+def identify_cluster(context: OperationContext) -> list[LiveResource]:
     """Return the cluster behind a bound client or the target's kubeconfig, unless its CA proves that it is ours.
 
     A cluster is identified by the UIDs of its Nodes, which every plan's RBAC policy may list.
@@ -57,11 +59,11 @@ def kubernetes_cluster(context: Context) -> list[LiveResource]:
     bound = clients is not None and clients.kubernetes is not None
     if not bound and (not context.target.kubeconfig or connections.named_kubeconfig_has_our_ca):
         return []
-    with kubernetes_errors("identifying the Kubernetes cluster"):
-        nodes = _nodes(connections.kubernetes)
+    with translate_kubernetes_errors("identifying the Kubernetes cluster"):
+        nodes = _list_node_uids(connections.kubernetes)
     if not nodes:
         raise StepFailed("the Kubernetes cluster cannot be identified until a Node has registered", "retry")
-    known = nodes & context.ownership.uids or nodes & _our_nodes(context)
+    known = nodes & context.ownership.uids or nodes & _list_owned_node_uids(context)
     # One resource per Node, so that the cluster is still recognized after some of them were replaced.
     return [
         LiveResource(f"Kubernetes cluster at {connections.kubernetes.server}", uid, bool(known))
@@ -69,16 +71,16 @@ def kubernetes_cluster(context: Context) -> list[LiveResource]:
     ]
 
 
-def _our_nodes(context: Context) -> set[str]:
+def _list_owned_node_uids(context: OperationContext) -> set[str]:
     """Return the Node UIDs that the stored kubeconfig sees; none if it does not work from here."""
     if KUBECONFIG not in context.strongbox:
         return set()
     try:
-        with context.connections.stored_kubernetes() as api:
-            return _nodes(api)
+        with context.connections.connect_with_stored_kubeconfig() as api:
+            return _list_node_uids(api)
     except LiveError:
         return set()
 
 
-def _nodes(api: KubernetesApi) -> set[str]:
+def _list_node_uids(api: KubernetesApi) -> set[str]:
     return {node["metadata"]["uid"] for node in api.list("v1", "Node")}

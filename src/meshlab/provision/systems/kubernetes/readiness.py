@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import asdict
 
 from meshlab.live.talos.resources import MACHINE_STATUS
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Record, Snapshot
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.kubernetes.baseline import KINDS, Baseline, boot_id
-from meshlab.provision.systems.kubernetes.reading import node_of, read_kinds, rights_to_read
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.kubernetes.baseline import KINDS, Baseline, get_boot_id
+from meshlab.provision.systems.kubernetes.reading import find_node, get_read_permissions, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Right
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 
 SKIP_LABEL = "meshlab/skip-workload-wait"
 """A Node label that ends the wait for its workloads. Its value is part of the boot ID, so it applies to one boot."""
@@ -21,7 +21,7 @@ _NOSPACE = 1
 _READ_ONLY = "etcd has a NOSPACE alarm, so Kubernetes cannot record whether nodes and pods are Ready"
 
 
-class MachineReady(Waiting):
+class MachineReady(WaitOperation):
     """Wait until Talos is running and ready, and the kubelet has reported Ready since this boot.
 
     Settings: `address`; `node`, unless Kubernetes is not checked; `control_plane`; `alone` if no other machine follows.
@@ -30,12 +30,15 @@ class MachineReady(Waiting):
     name = "talos.machine-ready"
     patience = "nodes_ready"
 
-    def rights(self) -> set[Right]:
-        return rights_to_read("Node") if "node" in self.settings else set()
+    def permissions(self) -> set[Permission]:
+        return get_read_permissions("Node") if "node" in self.settings else set()
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         address = str(self.settings["address"])
-        with talos_errors(self.step.title), context.connections.talos(address, timeout_s=LOOK_S) as client:
+        with (
+            translate_talos_errors(self.step.title),
+            context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
+        ):
             current_boot_id = client.boot_id()
             machine = next((entry.data for entry in client.list(MACHINE_STATUS)), None)
         if machine is None or machine["stage"] != "running":
@@ -53,36 +56,36 @@ class MachineReady(Waiting):
             return Absent(f"the machine is not ready ({'; '.join(unmet)})")
         if "node" not in self.settings:
             return Found()
-        node = node_of(read_kinds(context, self.step.title, "Node"), self.settings["node"], address)
+        node = find_node(read_kinds(context, self.step.title, "Node"), self.settings["node"], address)
         if node is None:
             return Absent("the Node is not registered")
-        if boot_id(node) != current_boot_id:
+        if get_boot_id(node) != current_boot_id:
             return Absent("the kubelet has not reported since the reboot")
         if node.health.state != "up":
             return Absent(f"the Node is not Ready: {node.health.message or node.health.reason}")
         return Found({"boot_id": current_boot_id})
 
-    def _etcd_is_full(self, context: Context) -> bool:
+    def _etcd_is_full(self, context: OperationContext) -> bool:
         from meshlab.live.talos.errors import TalosError
 
-        with talos_errors(self.step.title):
+        with translate_talos_errors(self.step.title):
             try:
-                with context.connections.talos(self.settings["address"], timeout_s=LOOK_S) as client:
+                with context.connections.talos(self.settings["address"], timeout_s=PROBE_TIMEOUT_S) as client:
                     return any(alarm.alarm == _NOSPACE for alarm in client.etcd_alarms())
             except TalosError:  # without a known alarm, all checks apply
                 return False
 
 
-class _WorkloadCheck(Waiting):
+class _WorkloadCheck(WaitOperation):
     """Settings: `machines`, the address of each by name."""
 
-    def rights(self) -> set[Right]:
-        return rights_to_read(*KINDS)
+    def permissions(self) -> set[Permission]:
+        return get_read_permissions(*KINDS)
 
-    def read(self, context: Context) -> tuple[Snapshot, list[Record]]:
+    def read(self, context: OperationContext) -> tuple[Snapshot, list[Record]]:
         """Return the workloads of the cluster, and the Nodes of the machines that have one."""
         snapshot = read_kinds(context, self.step.title, *KINDS)
-        nodes = (node_of(snapshot, name, address) for name, address in self.settings["machines"].items())
+        nodes = (find_node(snapshot, name, address) for name, address in self.settings["machines"].items())
         return snapshot, [node for node in nodes if node is not None]
 
 
@@ -91,14 +94,14 @@ class RecordWorkloads(_WorkloadCheck):
 
     name = "kubernetes.baseline"
 
-    def look(self, context: Context) -> Probe:
-        baseline = Baseline.of(*self.read(context))
+    def check(self, context: OperationContext) -> Probe:
+        baseline = Baseline.from_snapshot(*self.read(context))
         summary = f"workloads to wait for: {len(baseline.ready)}"
         if baseline.degraded:
-            summary += f"; already degraded: {listed(baseline.degraded, 5)}"
+            summary += f"; already degraded: {join_truncated(baseline.degraded, 5)}"
         return Found({"baseline": asdict(baseline), "said": summary})
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         if not self.settings.get("repair"):
             return super().perform(context)
         try:
@@ -123,27 +126,30 @@ class WorkloadsRecovered(_WorkloadCheck):
 
     name = "kubernetes.recovered"
 
-    def look(self, context: Context) -> Probe:
-        if context.known(self.settings.get("ready", ""), "unverified"):
+    def check(self, context: OperationContext) -> Probe:
+        if context.get_result_value(self.settings.get("ready", ""), "unverified"):
             return Found({"unverified": True, "said": f"not verified: {_READ_ONLY}"})
-        baseline = Baseline(**context.result(self.settings["baseline"])["baseline"])
+        baseline = Baseline(**context.require_result(self.settings["baseline"])["baseline"])
         snapshot, nodes = self.read(context)
         if unregistered := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):
-            return Absent(f"nodes not registered: {listed(unregistered)}")
-        missing = baseline.missing(snapshot, nodes)
+            return Absent(f"nodes not registered: {join_truncated(unregistered)}")
+        missing = baseline.find_unrecovered(snapshot, nodes)
         if not missing:
             return Found({"workloads": len(baseline.ready)})
-        if any(node.labels.get(SKIP_LABEL) == boot_id(node)[:8] for node in nodes):
+        if any(node.labels.get(SKIP_LABEL) == get_boot_id(node)[:8] for node in nodes):
             return Found(
-                {"skipped": list(missing), "said": f"skipped by label; not recovered: {listed(missing)}"}
+                {
+                    "skipped": list(missing),
+                    "said": f"skipped by label; not recovered: {join_truncated(missing)}",
+                }
             )
         return Absent(
-            f"not recovered: {listed((f'{name} ({reason})' for name, reason in missing.items()), 5)}",
+            f"not recovered: {join_truncated((f'{name} ({reason})' for name, reason in missing.items()), 5)}",
             "Repair these workloads and resume. To continue without them, first run"
-            f" `kubectl label node {nodes[0].name} {SKIP_LABEL}={boot_id(nodes[0])[:8]} --overwrite`",
+            f" `kubectl label node {nodes[0].name} {SKIP_LABEL}={get_boot_id(nodes[0])[:8]} --overwrite`",
         )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         patience = context.target.patience
         deadline = patience.chains_ready if self.settings.get("chains") else patience.pods_running
         return self.wait_until(context, lambda: self.probe(context), deadline)

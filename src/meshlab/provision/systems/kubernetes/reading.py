@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.permissions import Right, resource_of
+from meshlab.provision.systems.permissions import Permission, get_resource_name
 
-MIRROR = "kubernetes.io/config.mirror"
+MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 """The annotation of a static pod's copy in the API."""
 
 
-def read_kinds(context: Context, what: str, *kinds: str, namespace: str = "", node: str = "") -> Snapshot:
+def read_kinds(
+    context: OperationContext, action: str, *kinds: str, namespace: str = "", node: str = ""
+) -> Snapshot:
     """Return a snapshot that covers all these kinds, optionally in one namespace or for the pods of one node.
 
     Raises
@@ -23,7 +25,7 @@ def read_kinds(context: Context, what: str, *kinds: str, namespace: str = "", no
     """
     from meshlab.live.kubernetes_snapshot import list_kind
 
-    with kubernetes_errors(what):
+    with translate_kubernetes_errors(action):
         api = context.connections.kubernetes
     records: list[Record] = []
     reads: list[Coverage] = []
@@ -31,24 +33,27 @@ def read_kinds(context: Context, what: str, *kinds: str, namespace: str = "", no
         part = list_kind(api, kind, namespace, node=node)
         for read in part.reads:
             if read.outcome is Outcome.DENIED:
-                raise StepFailed(f"{what}: {read.detail}")
+                raise StepFailed(f"{action}: {read.detail}")
             if read.outcome is not Outcome.READ:
-                raise StepFailed(f"{what}: {read.detail}", "retry", silent=True)
+                raise StepFailed(f"{action}: {read.detail}", "retry", silent=True)
         records += part
         reads += part.reads
     return Snapshot(records, reads)
 
 
-def rights_to_read(*kinds: str) -> set[Right]:
+def get_read_permissions(*kinds: str) -> set[Permission]:
     """Return the permissions that `read_kinds` needs."""
-    return {Right("kubernetes", "list", resource_of(kind, KUBERNETES_KINDS[kind].group)) for kind in kinds}
+    return {
+        Permission("kubernetes", "list", get_resource_name(kind, KUBERNETES_KINDS[kind].group))
+        for kind in kinds
+    }
 
 
-def node_of(snapshot: Snapshot, name: str, address: str = "") -> Record | None:
+def find_node(snapshot: Snapshot, name: str, address: str = "") -> Record | None:
     """Return a machine's Node by name, or by address if meshlab did not name it."""
     if named := snapshot.find("Node", "", name):
         return named
-    for node in snapshot.of("Node"):
+    for node in snapshot.get_records("Node"):
         if any(entry.get("address") == address for entry in node.status.get("addresses") or ()):
             return node
     return None
@@ -56,4 +61,4 @@ def node_of(snapshot: Snapshot, name: str, address: str = "") -> Record | None:
 
 def is_static(pod: Record) -> bool:
     """Return whether the kubelet runs a pod independently of the API."""
-    return pod.get("metadata", "annotations", MIRROR) is not None
+    return pod.get("metadata", "annotations", MIRROR_ANNOTATION) is not None

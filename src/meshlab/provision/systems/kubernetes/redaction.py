@@ -9,27 +9,27 @@ from contextlib import suppress
 from meshlab.live.registry_auth import read_logins
 from meshlab.live.secret import MASK
 from meshlab.model.errors import InputError
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 
-_CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_CONTROL_CHARACTERS = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _KEY_MATERIAL = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
-_SHORTEST_STORED = 16
+_MIN_SECRET_LENGTH = 16
 
 
-def redacted(context: Context, text: str) -> str:
+def redact(context: OperationContext, text: str) -> str:
     """Return a text without control characters, the cluster's own secrets, or anything shaped like a secret."""
     from meshlab.model.masking.text import mask_text
 
-    text = _CONTROL.sub("", text)
-    for secret in sorted(set(_known_secrets(context)), key=len, reverse=True):
+    text = _CONTROL_CHARACTERS.sub("", text)
+    for secret in sorted(set(_iter_known_secrets(context)), key=len, reverse=True):
         text = text.replace(secret, MASK)
     return mask_text(text)
 
 
-def _known_secrets(context: Context) -> Iterator[str]:
+def _iter_known_secrets(context: OperationContext) -> Iterator[str]:
     for name in context.strongbox.names():
-        stored = context.strongbox.need(name).reveal().decode(errors="replace").strip()
-        if len(stored) >= _SHORTEST_STORED:
+        stored = context.strongbox.require(name).reveal().decode(errors="replace").strip()
+        if len(stored) >= _MIN_SECRET_LENGTH:
             yield stored
             yield from _KEY_MATERIAL.findall(stored)
     with suppress(InputError):

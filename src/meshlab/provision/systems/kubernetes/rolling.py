@@ -10,37 +10,39 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.systems.kubernetes.calls import is_true
+from meshlab.provision.systems.kubernetes.calls import is_condition_true
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
-_REVISION = "controller-revision-hash"
+_REVISION_LABEL = "controller-revision-hash"
 
 
-def rolls(there: Mapping[str, Any]) -> bool:
+def has_rolling_update(live: Mapping[str, Any]) -> bool:
     """Return whether an object is a modified StatefulSet with the RollingUpdate strategy."""
     return (
-        there.get("kind") == "StatefulSet"
-        and there["metadata"].get("generation", 1) > 1
-        and there["spec"]["updateStrategy"]["type"] == "RollingUpdate"
+        live.get("kind") == "StatefulSet"
+        and live["metadata"].get("generation", 1) > 1
+        and live["spec"]["updateStrategy"]["type"] == "RollingUpdate"
     )
 
 
-def taken_up(there: Mapping[str, Any]) -> bool:
+def is_generation_observed(stateful_set: Mapping[str, Any]) -> bool:
     """Return whether the controller has observed the latest generation. Until then, `updateRevision` is stale."""
-    return bool(there.get("status", {}).get("observedGeneration", 0) >= there["metadata"]["generation"])
+    return bool(
+        stateful_set.get("status", {}).get("observedGeneration", 0) >= stateful_set["metadata"]["generation"]
+    )
 
 
-def left_behind(api: KubernetesApi, there: Mapping[str, Any]) -> list[str]:
+def find_stuck_pods(api: KubernetesApi, stateful_set: Mapping[str, Any]) -> list[str]:
     """Return the names of the unready pods with an old template. Requires `is_generation_observed`."""
-    metadata = there["metadata"]
-    update_revision = there["status"]["updateRevision"]
+    metadata = stateful_set["metadata"]
+    update_revision = stateful_set["status"]["updateRevision"]
     return sorted(
         pod["metadata"]["name"]
         for pod in api.list("v1", "Pod", metadata["namespace"])
         if any(owner["uid"] == metadata["uid"] for owner in pod["metadata"].get("ownerReferences") or ())
-        and pod["metadata"]["labels"].get(_REVISION) != update_revision
+        and pod["metadata"]["labels"].get(_REVISION_LABEL) != update_revision
         and "deletionTimestamp" not in pod["metadata"]
-        and not is_true(pod, "Ready")
+        and not is_condition_true(pod, "Ready")
     )

@@ -9,16 +9,16 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
-from meshlab.provision.systems.kubernetes.objects import APPLYING, differences
-from meshlab.provision.systems.kubernetes.ownership import apply_owned, existing_object
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS, diff_manifest
+from meshlab.provision.systems.kubernetes.ownership import apply_owned, find_existing_object
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.permissions import Right, on_object
+from meshlab.provision.systems.permissions import Permission, allow_manifest
 
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
@@ -31,62 +31,69 @@ JWT = "ethereum jwt"
 class _SecretObject(Operation):
     """A Kubernetes Secret whose data is generated once and saved in the secret store, never in the plan.
 
-    Settings: `name`, `namespace`, and `kept`, the names of its secret store entries.
+    Settings: `name`, `namespace`, and `is_stored`, the names of its secret store entries.
     """
 
     repeatable = True
     marks_resources = True
 
-    def rights(self) -> set[Right]:
-        return on_object("get delete" if self.step.intent == "remove" else APPLYING, self.manifest())
+    def permissions(self) -> set[Permission]:
+        return allow_manifest(
+            "get delete" if self.step.intent == "remove" else APPLY_VERBS, self.build_manifest()
+        )
 
-    def content(self, context: Context) -> dict[str, bytes]:
+    def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         """Return the Secret's files by name, generating them on first use."""
         raise NotImplementedError
 
-    def manifest(self) -> dict[str, Any]:
+    def build_manifest(self) -> dict[str, Any]:
         metadata = {"name": str(self.settings["name"]), "namespace": str(self.settings["namespace"])}
         return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque"}
 
-    def kept(self, context: Context) -> bool:
+    def is_stored(self, context: OperationContext) -> bool:
         return all(name in context.strongbox for name in self.settings["kept"])
 
-    def resources(self, context: Context) -> list[LiveResource]:
-        return existing_object(context, self.step.id, self.manifest())
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        return find_existing_object(context, self.step.id, self.build_manifest())
 
-    def probe(self, context: Context) -> Probe:
-        with kubernetes_errors(self.step.title):
-            live = context.connections.kubernetes.read(self.manifest())
+    def probe(self, context: OperationContext) -> Probe:
+        with translate_kubernetes_errors(self.step.title):
+            live = context.connections.kubernetes.read(self.build_manifest())
         if live is None:
             return Absent()
-        if not self.kept(context):
+        if not self.is_stored(context):
             placeholder = Secret("", name="Secret data")
             return Found(
                 {},
                 (
-                    Edit(
+                    FieldDiff(
                         "data", placeholder, placeholder, "the Secret's data is not in meshlab's secret store"
                     ),
                 ),
             )
-        return Found({"name": self.settings["name"]}, tuple(differences(self._filled(context), live)))
+        return Found(
+            {"name": self.settings["name"]},
+            tuple(diff_manifest(self._build_manifest_with_data(context), live)),
+        )
 
-    def perform(self, context: Context) -> Result:
-        with kubernetes_errors(self.step.title):
-            apply_owned(context, self._filled(context))
+    def perform(self, context: OperationContext) -> Result:
+        with translate_kubernetes_errors(self.step.title):
+            apply_owned(context, self._build_manifest_with_data(context))
         return {"name": self.settings["name"]}
 
-    def _filled(self, context: Context) -> dict[str, Any]:
-        data = {name: base64.b64encode(value).decode() for name, value in self.content(context).items()}
-        return self.manifest() | {"data": data}
+    def _build_manifest_with_data(self, context: OperationContext) -> dict[str, Any]:
+        data = {
+            name: base64.b64encode(value).decode() for name, value in self.ensure_content(context).items()
+        }
+        return self.build_manifest() | {"data": data}
 
-    def undo(self, context: Context) -> Result:
-        with kubernetes_errors(self.step.title):
-            context.connections.kubernetes.remove(self.manifest())
+    def undo(self, context: OperationContext) -> Result:
+        with translate_kubernetes_errors(self.step.title):
+            context.connections.kubernetes.remove(self.build_manifest())
         return {}
 
 
-class VaultTls(_SecretObject):
+class VaultTlsSecret(_SecretObject):
     """Vault's CA certificate and one server certificate for all its names. The CA key stays in the secret store.
 
     The server certificate is valid for a year, and is renewed when less than a third of that remains.
@@ -94,43 +101,45 @@ class VaultTls(_SecretObject):
 
     name = "kubernetes.vault-tls"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         probe = super().probe(context)
-        if not isinstance(probe, Found) or not self.kept(context):
+        if not isinstance(probe, Found) or not self.is_stored(context):
             return probe
-        renewal = due(pair_of(context.strongbox.need(VAULT_CERTIFICATE)).certificate)
+        renewal = diff_certificate_expiry(
+            decode_key_pair(context.strongbox.require(VAULT_CERTIFICATE)).certificate
+        )
         return Found(probe.result, (*probe.differs, *renewal))
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         stored = context.strongbox.get(VAULT_CERTIFICATE)
-        if stored is not None and due(pair_of(stored).certificate):
+        if stored is not None and diff_certificate_expiry(decode_key_pair(stored).certificate):
             self._issue(context)
         return super().perform(context)
 
-    def _issue(self, context: Context) -> None:
+    def _issue(self, context: OperationContext) -> None:
         from meshlab.live.talos import pki
 
         issued = pki.issue(
-            pair_of(context.strongbox.need(VAULT_AUTHORITY)),
+            decode_key_pair(context.strongbox.require(VAULT_AUTHORITY)),
             usage="both",
             common_name="vault",
             names=list(self.settings["names"]),
             addresses=list(self.settings["addresses"]),
             lifetime=timedelta(days=365),
         )
-        context.strongbox.put(VAULT_CERTIFICATE, _joined(issued), replace=True)
+        context.strongbox.put(VAULT_CERTIFICATE, _encode_key_pair(issued), replace=True)
 
-    def content(self, context: Context) -> dict[str, bytes]:
+    def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         from meshlab.live.talos import pki
 
         store = context.strongbox
         if VAULT_AUTHORITY not in store:
-            new_ca = pki.new_authority("ecdsa", organization="vault", common_name=f"{context.cluster} vault")
-            store.put(VAULT_AUTHORITY, _joined(new_ca))
+            new_ca = pki.create_ca("ecdsa", organization="vault", common_name=f"{context.cluster} vault")
+            store.put(VAULT_AUTHORITY, _encode_key_pair(new_ca))
         if VAULT_CERTIFICATE not in store:
             self._issue(context)
-        ca = pair_of(store.need(VAULT_AUTHORITY))
-        server = pair_of(store.need(VAULT_CERTIFICATE))
+        ca = decode_key_pair(store.require(VAULT_AUTHORITY))
+        server = decode_key_pair(store.require(VAULT_CERTIFICATE))
         return {
             "ca.crt": ca.certificate.encode(),
             "tls.crt": server.certificate.encode(),
@@ -138,29 +147,29 @@ class VaultTls(_SecretObject):
         }
 
 
-def due(certificate: str) -> tuple[Edit, ...]:
+def diff_certificate_expiry(certificate: str) -> tuple[FieldDiff, ...]:
     """Return a renewal diff if less than a third of the certificate's lifetime remains."""
-    from meshlab.live.talos.pki import expiry, renewed_from
+    from meshlab.live.talos.pki import expiry, get_renewal_time
 
-    if datetime.now(UTC) < renewed_from(certificate):
+    if datetime.now(UTC) < get_renewal_time(certificate):
         return ()
     expiry_date = f"{expiry(certificate):%Y-%m-%d}"
     return (
-        Edit(
+        FieldDiff(
             "certificate", f"expires on {expiry_date}", "renewed", f"the certificate expires on {expiry_date}"
         ),
     )
 
 
-def _joined(pair: CertificateAndKey) -> Secret[str]:
+def _encode_key_pair(pair: CertificateAndKey) -> Secret[str]:
     return Secret(pair.certificate + "\0" + pair.key.reveal(), name="certificate and key")
 
 
-def pair_of(kept: Secret[bytes]) -> CertificateAndKey:
+def decode_key_pair(stored: Secret[bytes]) -> CertificateAndKey:
     """Split a secret store entry into a certificate and its key."""
     from meshlab.live.talos.pki import CertificateAndKey
 
-    certificate, key = kept.reveal_text().split("\0")
+    certificate, key = stored.reveal_text().split("\0")
     return CertificateAndKey(certificate, Secret(key, name="key"))
 
 
@@ -169,10 +178,10 @@ class EngineJwt(_SecretObject):
 
     name = "kubernetes.jwt"
 
-    def content(self, context: Context) -> dict[str, bytes]:
+    def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         if JWT not in context.strongbox:
             context.strongbox.put(JWT, Secret(secrets.token_hex(32), name="Ethereum engine JWT secret"))
-        return {"jwt.hex": context.strongbox.need(JWT).reveal()}
+        return {"jwt.hex": context.strongbox.require(JWT).reveal()}
 
 
 class SolanaIdentity(_SecretObject):
@@ -180,7 +189,7 @@ class SolanaIdentity(_SecretObject):
 
     name = "kubernetes.solana-identity"
 
-    def content(self, context: Context) -> dict[str, bytes]:
+    def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         (entry_name,) = self.settings["kept"]
         if entry_name not in context.strongbox:
             from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -188,11 +197,11 @@ class SolanaIdentity(_SecretObject):
             key = Ed25519PrivateKey.generate()
             pair = key.private_bytes_raw() + key.public_key().public_bytes_raw()
             context.strongbox.put(entry_name, Secret(json.dumps(list(pair)), name="Solana identity"))
-        return {"identity.json": context.strongbox.need(entry_name).reveal()}
+        return {"identity.json": context.strongbox.require(entry_name).reveal()}
 
 
 OPERATIONS = (
-    VaultTls,
+    VaultTlsSecret,
     EngineJwt,
     SolanaIdentity,
 )

@@ -6,30 +6,30 @@ from typing import Any
 
 from meshlab.model import State, Workload
 from meshlab.provision.manifests import storage, vault
-from meshlab.provision.plan.draft import MIB, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.draft import MIB, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 
-API = Takes(120.0, 0.4, 3.0)
-NODES_READY = Takes(60.0, 0.4, 3.0)
-BY_HAND = Takes(600.0, 0.8, 30.0)
-APPLY = Takes(0.3, 0.4, 0.1)
-PODS = Takes(40.0, 0.5, 3.0)
-REMOVE = Takes(1.5, 0.5, 0.2)
-ANSWERS = "kubernetes/api"
+API_DURATION = StepDuration(120.0, 0.4, 3.0)
+NODES_READY_DURATION = StepDuration(60.0, 0.4, 3.0)
+MANUAL_INSTALL_DURATION = StepDuration(600.0, 0.8, 30.0)
+APPLY_DURATION = StepDuration(0.3, 0.4, 0.1)
+POD_START_DURATION = StepDuration(40.0, 0.5, 3.0)
+REMOVE_DURATION = StepDuration(1.5, 0.5, 0.2)
+API_READY_STEP = "kubernetes/api"
 """The step after which manifests can be applied."""
-STORAGE = "kubernetes/storage-class"
+STORAGE_CLASS_STEP = "kubernetes/storage-class"
 """The step after which local volumes can be claimed."""
 
 
-def kubernetes_steps(draft: Draft) -> None:
+def add_kubernetes_steps(draft: PlanBuilder) -> None:
     """Add the steps that follow the etcd bootstrap: wait for the API and nodes, and create the StorageClass."""
     draft.add(
-        ANSWERS,
+        API_READY_STEP,
         "kubernetes.api",
         "Wait for the Kubernetes API",
         "Later steps need at least one ready API server.",
-        API,
+        API_DURATION,
         "talos/kubeconfig" if draft.mode == "direct" else "omni/kubeconfig",
         settings={"control_plane": draft.control_plane, "enough": 1},
         effects=(Effect("kubernetes-api", after=State.UP),),
@@ -39,33 +39,33 @@ def kubernetes_steps(draft: Draft) -> None:
         "kubernetes.api",
         "Wait for all Kubernetes API servers",
         "A single working API server would be a hidden single point of failure.",
-        API,
-        ANSWERS,
+        API_DURATION,
+        API_READY_STEP,
         "talos/etcd-voters",
         settings={"control_plane": draft.control_plane},
     )
-    network = _pod_network(draft)
+    network = _add_pod_network_wait(draft)
     draft.add(
         "kubernetes/nodes",
         "kubernetes.nodes",
         "Wait for all nodes to be Ready",
         "Pods can be scheduled once each node's kubelet and pod network are working.",
-        NODES_READY,
-        ANSWERS,
+        NODES_READY_DURATION,
+        API_READY_STEP,
         *network,
         settings={"machines": [machine.name for machine in draft.topology.machines]},
     )
-    apply(
+    add_apply_step(
         draft,
         "storage-class",
-        storage.storage_class(),
+        storage.build_storage_class(),
         "Volumes are on local disks, so binding waits until the pod is scheduled.",
-        ANSWERS,
+        API_READY_STEP,
         *network,
     )
 
 
-def _pod_network(draft: Draft) -> list[str]:
+def _add_pod_network_wait(draft: PlanBuilder) -> list[str]:
     """Add a wait for the user to install the CNI plugin, unless it is flannel, which Talos includes."""
     cni = draft.topology.versions.cni
     if cni == "flannel":
@@ -77,14 +77,16 @@ def _pod_network(draft: Draft) -> list[str]:
             "kubernetes.pod-network",
             f"Wait for you to install {plugin}",
             "Talos includes only flannel. Without a CNI plugin, nodes stay NotReady and pods get no IP.",
-            BY_HAND,
-            ANSWERS,
+            MANUAL_INSTALL_DURATION,
+            API_READY_STEP,
             settings={"plugin": plugin},
         )
     ]
 
 
-def apply(draft: Draft, name: str, manifest: vault.Manifest, why: str, *needs: str, title: str = "") -> str:
+def add_apply_step(
+    draft: PlanBuilder, name: str, manifest: vault.Manifest, reason: str, *needs: str, title: str = ""
+) -> str:
     """Add a step that applies a manifest, and return its ID."""
     kind = manifest["kind"]
     object_name = manifest["metadata"]["name"]
@@ -92,22 +94,24 @@ def apply(draft: Draft, name: str, manifest: vault.Manifest, why: str, *needs: s
         f"kubernetes/{name}",
         "kubernetes.apply",
         title or f"Apply {kind} {object_name}",
-        why,
-        APPLY,
+        reason,
+        APPLY_DURATION,
         *needs,
         settings={"manifest": manifest},
         natural_key=f"{kind} {manifest['metadata'].get('namespace', '')}/{object_name}".replace(" /", " "),
     )
 
 
-def fence(draft: Draft, of: str, policy: vault.Manifest | None, why: str, *needs: str) -> list[str]:
+def add_network_policy_step(
+    draft: PlanBuilder, workload_name: str, policy: vault.Manifest | None, reason: str, *needs: str
+) -> list[str]:
     """Add a step that applies a NetworkPolicy if the CNI enforces it. Return the IDs that its pods must wait for."""
-    if policy is None or not draft.topology.versions.keeps_policies:
+    if policy is None or not draft.topology.versions.enforces_network_policies:
         return []
-    return [apply(draft, f"{of}-network-policy", policy, why, *needs)]
+    return [add_apply_step(draft, f"{workload_name}-network-policy", policy, reason, *needs)]
 
 
-def size(workload: Workload) -> dict[str, Any]:
+def get_workload_settings(workload: Workload) -> dict[str, Any]:
     """Return a workload's image and resources for its manifest, with memory and storage in MiB."""
     return {
         "image": workload.image,
@@ -118,14 +122,14 @@ def size(workload: Workload) -> dict[str, Any]:
     }
 
 
-def kubernetes_removal(draft: Draft) -> None:
+def add_kubernetes_removal(draft: PlanBuilder) -> None:
     """Add the step that deletes the AWS load balancers that Kubernetes created. They have no meshlab tags."""
     draft.add(
         "remove/kubernetes/load-balancers",
         "kubernetes.load-balancers",
         "Delete all LoadBalancer Services",
         "Deletes their AWS load balancers, whose network interfaces would block deleting the VPC.",
-        REMOVE,
+        REMOVE_DURATION,
         system="kubernetes",
         intent="remove",
         settings={"control_plane": draft.control_plane},

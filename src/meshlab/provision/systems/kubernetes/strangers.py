@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from meshlab.model import LiveError
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 
 
-def strangers(context: Context, machines: Collection[str]) -> tuple[str, ...]:
+def find_unknown_nodes(context: OperationContext, machines: Collection[str]) -> tuple[str, ...]:
     """Return the sorted names of the Nodes that are not in `machines`; empty if the API is unavailable."""
     try:
         nodes = context.connections.kubernetes.list("v1", "Node")

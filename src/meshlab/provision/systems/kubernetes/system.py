@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.kubernetes import (
     claims,
@@ -15,10 +15,10 @@ from meshlab.provision.systems.kubernetes import (
     upgrading,
     waits,
 )
-from meshlab.provision.systems.kubernetes.steps import kubernetes_removal, kubernetes_steps
+from meshlab.provision.systems.kubernetes.steps import add_kubernetes_removal, add_kubernetes_steps
 
 
-def _claimed(draft: Draft) -> dict[str, str]:
+def _build_expectations(draft: PlanBuilder) -> dict[str, str]:
     return {"version": draft.topology.versions.kubernetes}
 
 
@@ -34,9 +34,9 @@ SYSTEM = System(
         *upgrading.OPERATIONS,
         *renewing.OPERATIONS,
     ),
-    bring_up=kubernetes_steps,
-    removal=kubernetes_removal,
-    claims=claims.CLAIMS,
-    claimed=_claimed,
-    claims_take=lambda _: claims.rights(),
+    bring_up=add_kubernetes_steps,
+    removal=add_kubernetes_removal,
+    checks=claims.CHECKS,
+    build_expectations=_build_expectations,
+    check_permissions=lambda _: claims.get_permissions(),
 )

@@ -10,19 +10,23 @@ from functools import partial
 from typing import Any
 
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors, rolled_out
-from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods, wait_for_pods
-from meshlab.provision.systems.kubernetes.waits import static_pod_log, static_pods
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.calls import (
+    is_condition_true,
+    is_rolled_out,
+    translate_kubernetes_errors,
+)
+from meshlab.provision.systems.kubernetes.failures import Pod, PodWatchingOperation, wait_for_pods
+from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.permissions import Right, on_kubernetes
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-from meshlab.provision.systems.talos.cluster_operations import patiently
-from meshlab.provision.systems.talos.images import ImageVersion, retagged
-from meshlab.provision.systems.talos.rebooting import installs_beside
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.talos.images import ImageVersion, retag_image
+from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 
 PROXY = "kube-proxy"
-PLACES: Mapping[str, str] = {
+IMAGE_CONFIG_PATHS: Mapping[str, str] = {
     "kube-apiserver": "cluster.apiServer.image",
     "kube-controller-manager": "cluster.controllerManager.image",
     "kube-scheduler": "cluster.scheduler.image",
@@ -30,10 +34,10 @@ PLACES: Mapping[str, str] = {
     "kubelet": "machine.kubelet.image",
 }
 """The machine config path of each component's image, in upgrade order."""
-_ON_PROXY = on_kubernetes("get patch", "daemonsets.apps", "kube-system", PROXY)
+_PROXY_PERMISSIONS = allow_kubernetes("get patch", "daemonsets.apps", "kube-system", PROXY)
 
 
-class ProgramVersion(ImageVersion):
+class UpgradeComponent(ImageVersion):
     """Upgrade one Kubernetes component on one machine, and wait until the new version runs.
 
     Settings: those of `ImageVersion`, `program` (a key of `IMAGE_CONFIG_PATHS`), and `node`, the Node name.
@@ -41,50 +45,59 @@ class ProgramVersion(ImageVersion):
 
     name = "kubernetes.version"
 
-    def rights(self) -> set[Right]:
+    def permissions(self) -> set[Permission]:
         by_component = {
-            PROXY: Proxy(self.step).rights(),
-            "kubelet": on_kubernetes("get", "nodes", "", self.settings["node"]),
+            PROXY: UpgradeKubeProxy(self.step).permissions(),
+            "kubelet": allow_kubernetes("get", "nodes", "", self.settings["node"]),
         }
         return set(by_component.get(self.settings["program"], ()))
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         config_probe = super().probe(context)
         if not isinstance(config_probe, Found) or config_probe.differs:
             return config_probe
-        return self._runs(context)
+        return self._check_running_version(context)
 
-    def before(self, client: Any, image: str, context: Context) -> None:
+    def prepare(self, client: Any, image: str, context: OperationContext) -> None:
         """Pull the image first, so that an unavailable image stops the upgrade and leaves the component running."""
-        if installs_beside(client.talos_version()):  # older Talos lacks this call and pulls at startup
+        if supports_staged_upgrade(
+            client.talos_version()
+        ):  # older Talos lacks this call and pulls at startup
             is_pod_image = self.settings["program"] != "kubelet"
             client.pull(image, of_pods=is_pod_image, timeout_s=context.target.patience.kubernetes_api)
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         result = super().perform(context)
         if self.settings["program"] == PROXY:
             update_proxy(self.step, context)
         timeout_s = context.target.patience.kubernetes_api
-        return result | self.wait_until(context, lambda: patiently(lambda: self._runs(context)), timeout_s)
+        return result | self.wait_until(
+            context,
+            lambda: tolerate_transient_errors(lambda: self._check_running_version(context)),
+            timeout_s,
+        )
 
-    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+    def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         if self.settings["program"] == PROXY:
-            return Proxy(self.step).wait_until(context, look, deadline_s)
-        pods = partial(static_pods, context, self.settings["address"], self.settings["program"])
-        return wait_for_pods(context, look, deadline_s, self.step.title, pods, log=static_pod_log)
+            return UpgradeKubeProxy(self.step).wait_until(context, check, deadline_s)
+        pods = partial(iter_static_pods, context, self.settings["address"], self.settings["program"])
+        return wait_for_pods(context, check, deadline_s, self.step.title, pods, log=read_static_pod_log)
 
-    def _runs(self, context: Context) -> Probe:
+    def _check_running_version(self, context: OperationContext) -> Probe:
         program, node, desired_version = (str(self.settings[key]) for key in ("program", "node", "version"))
         if program == PROXY:
-            return proxy_runs(self.step, context)
+            return check_proxy_version(self.step, context)
         if program == "kubelet":
-            with kubernetes_errors(self.step.title):
+            with translate_kubernetes_errors(self.step.title):
                 node_object = context.connections.kubernetes.get("v1", "Node", node)
             running_version = str(node_object["status"]["nodeInfo"]["kubeletVersion"])
-            ready = is_true(node_object, "Ready")
+            ready = is_condition_true(node_object, "Ready")
         else:
-            with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
-                running_version = own_pods(client).get(program, "")
+            with (
+                translate_talos_errors(self.step.title),
+                self._connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
+            ):
+                running_version = read_static_pod_versions(client).get(program, "")
                 ready = True
         if running_version != desired_version:
             return Absent(
@@ -97,59 +110,63 @@ class ProgramVersion(ImageVersion):
         )
 
 
-class Proxy(WaitsOnPods):
+class UpgradeKubeProxy(PodWatchingOperation):
     """Upgrade kube-proxy in a cluster whose machine configs meshlab does not manage. Settings: `version`."""
 
     name = "kubernetes.proxy"
     repeatable = True
 
-    def rights(self) -> set[Right]:
-        return super().rights() | _ON_PROXY
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | _PROXY_PERMISSIONS
 
     def watches(self, pod: Pod) -> bool:
         return str(pod["metadata"]["name"]).startswith(f"{PROXY}-")
 
-    def probe(self, context: Context) -> Probe:
-        return proxy_runs(self.step, context)
+    def probe(self, context: OperationContext) -> Probe:
+        return check_proxy_version(self.step, context)
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         update_proxy(self.step, context)
         timeout_s = context.target.patience.kubernetes_api
-        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), timeout_s)
+        return self.wait_until(
+            context, lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s
+        )
 
 
-def update_proxy(step: Step, context: Context) -> None:
+def update_proxy(step: Step, context: OperationContext) -> None:
     """Set the image in the kube-proxy DaemonSet. Talos applies its manifests only once, at bootstrap."""
-    with kubernetes_errors(step.title):
+    with translate_kubernetes_errors(step.title):
         api = context.connections.kubernetes
         daemon_set = api.find("apps/v1", "DaemonSet", PROXY, "kube-system")
         if daemon_set is not None:
-            image = retagged(_image(daemon_set), str(step.settings["version"]))
+            image = retag_image(_get_proxy_image(daemon_set), str(step.settings["version"]))
             containers = [{"name": PROXY, "image": image}]
             api.merge(daemon_set, {"spec": {"template": {"spec": {"containers": containers}}}})
 
 
-def proxy_runs(step: Step, context: Context) -> Probe:
+def check_proxy_version(step: Step, context: OperationContext) -> Probe:
     """Check that every node runs the desired kube-proxy version. A cluster without kube-proxy passes."""
-    with kubernetes_errors(step.title):
+    with translate_kubernetes_errors(step.title):
         daemon_set = context.connections.kubernetes.find("apps/v1", "DaemonSet", PROXY, "kube-system")
     desired_version = str(step.settings["version"])
     if daemon_set is None:
         return Found({"said": "this cluster does not run kube-proxy"})
-    if _image(daemon_set) != retagged(_image(daemon_set), desired_version):
-        return Absent(f"the DaemonSet uses image {_image(daemon_set)}")
+    if _get_proxy_image(daemon_set) != retag_image(_get_proxy_image(daemon_set), desired_version):
+        return Absent(f"the DaemonSet uses image {_get_proxy_image(daemon_set)}")
     return (
         Found({"version": desired_version})
-        if rolled_out(daemon_set)
+        if is_rolled_out(daemon_set)
         else Absent("kube-proxy is still rolling out")
     )
 
 
-def own_containers(client: Any) -> dict[str, Mapping[str, Any]]:
+def read_static_containers(client: Any) -> dict[str, Mapping[str, Any]]:
     """Return the container statuses of a control-plane node's Ready static pods, by component."""
     from meshlab.live.talos.resources import STATIC_POD_STATUS
 
-    ready = [pod.data for pod in client.list(STATIC_POD_STATUS) if is_true({"status": pod.data}, "Ready")]
+    ready = [
+        pod.data for pod in client.list(STATIC_POD_STATUS) if is_condition_true({"status": pod.data}, "Ready")
+    ]
     return {
         str(container["name"]): container
         for data in ready
@@ -157,16 +174,17 @@ def own_containers(client: Any) -> dict[str, Mapping[str, Any]]:
     }
 
 
-def own_pods(client: Any) -> dict[str, str]:
+def read_static_pod_versions(client: Any) -> dict[str, str]:
     """Return the image tags of a control-plane node's Ready static pods, by component."""
     return {
-        name: str(container["image"]).rpartition(":")[2] for name, container in own_containers(client).items()
+        name: str(container["image"]).rpartition(":")[2]
+        for name, container in read_static_containers(client).items()
     }
 
 
-def _image(daemon_set: Mapping[str, Any]) -> str:
+def _get_proxy_image(daemon_set: Mapping[str, Any]) -> str:
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
     return str(next((container["image"] for container in containers if container["name"] == PROXY), ""))
 
 
-OPERATIONS = (ProgramVersion, Proxy)
+OPERATIONS = (UpgradeComponent, UpgradeKubeProxy)

@@ -7,34 +7,34 @@ from contextlib import suppress
 from typing import Any
 
 from meshlab.model import LiveError
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.failures import (
-    SYSTEM,
+    SYSTEM_NAMESPACE,
     ContainerState,
     Pod,
-    WaitsOnPods,
+    PodWatchingOperation,
     wait_for_pods,
 )
-from meshlab.provision.systems.kubernetes.reading import node_of, read_kinds
+from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.permissions import Right, on_kubernetes
-from meshlab.provision.systems.talos.calls import LOOK_S
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 
 _API_SERVER = "kube-apiserver"
 _NETWORK_PODS = ("kube-flannel-", "kube-proxy-", "cilium-", "calico-node-")
 
 
-class ApiReady(Waiting):
+class ApiReady(WaitOperation):
     """Wait until all API servers are ready, or as many as the setting `enough` requires."""
 
     name = "kubernetes.api"
     patience = "kubernetes_api"
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         control_plane = list(self.settings["control_plane"])
         required = int(self.settings.get("enough", len(control_plane)))
-        unready = [address for address in control_plane if not context.connections.api_ready(address)]
+        unready = [address for address in control_plane if not context.connections.is_api_ready(address)]
         if len(control_plane) - len(unready) >= required:
             return Found()
         reason = context.connections.kubernetes.readiness_error
@@ -42,33 +42,35 @@ class ApiReady(Waiting):
             f"the API server is not ready (/readyz) on {', '.join(unready)}" + (reason and f" ({reason})")
         )
 
-    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+    def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         control_plane = list(self.settings["control_plane"])
         return wait_for_pods(
             context,
-            look,
+            check,
             deadline_s,
             self.step.title,
-            lambda: (pod for address in control_plane for pod in static_pods(context, address, _API_SERVER)),
-            log=static_pod_log,
+            lambda: (
+                pod for address in control_plane for pod in iter_static_pods(context, address, _API_SERVER)
+            ),
+            log=read_static_pod_log,
             tolerated=len(control_plane) - int(self.settings.get("enough", len(control_plane))),
         )
 
 
-def static_pods(context: Context, address: str, program: str) -> Iterator[Pod]:
+def iter_static_pods(context: OperationContext, address: str, component: str) -> Iterator[Pod]:
     """Yield a control-plane pod as Talos reports it, which works while the Kubernetes API is down."""
     from meshlab.live.talos.resources import STATIC_POD_STATUS
 
-    with suppress(LiveError), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with suppress(LiveError), context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
         for resource in client.list(STATIC_POD_STATUS):
-            if resource.id.startswith(f"{SYSTEM}/{program}-"):
-                metadata = {"namespace": SYSTEM, "name": resource.id.partition("/")[2]}
+            if resource.id.startswith(f"{SYSTEM_NAMESPACE}/{component}-"):
+                metadata = {"namespace": SYSTEM_NAMESPACE, "name": resource.id.partition("/")[2]}
                 yield {"metadata": metadata, "status": {**resource.data, "hostIP": address}}
 
 
-def static_pod_log(context: Context, container: ContainerState) -> str:
+def read_static_pod_log(context: OperationContext, container: ContainerState) -> str:
     """Return the log of a container from `iter_static_pods`, through the Talos API."""
-    prefix = f"{SYSTEM}/{container.pod['metadata']['name']}:{container.name}"
+    prefix = f"{SYSTEM_NAMESPACE}/{container.pod['metadata']['name']}:{container.name}"
     with context.connections.talos(container.pod["status"]["hostIP"]) as client:
         runs = [run for run in client.pod_containers() if run.id.startswith(prefix)]
         if not runs:
@@ -77,23 +79,23 @@ def static_pod_log(context: Context, container: ContainerState) -> str:
         return b"".join(client.read_container_log(exited.id)).decode(errors="replace")
 
 
-class NodesReady(WaitsOnPods, Waiting):
+class NodesReady(PodWatchingOperation, WaitOperation):
     """Wait until every machine has a Ready Node."""
 
     name = "kubernetes.nodes"
     patience = "nodes_ready"
 
-    def rights(self) -> set[Right]:
-        return super().rights() | on_kubernetes("list", "nodes")
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | allow_kubernetes("list", "nodes")
 
     def watches(self, pod: Pod) -> bool:
         return _is_network_pod(pod) and pod["spec"].get("nodeName") in self.settings["machines"]
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         snapshot = read_kinds(context, self.step.title, "Node")
-        nodes = {node.name: node for node in snapshot.of("Node")}
+        nodes = {node.name: node for node in snapshot.get_records("Node")}
         for name, address in self.settings.get("addresses", {}).items():
-            if node := node_of(snapshot, name, address):
+            if node := find_node(snapshot, name, address):
                 nodes[name] = node
         missing = [name for name in self.settings["machines"] if name not in nodes]
         if missing:
@@ -107,20 +109,20 @@ class NodesReady(WaitsOnPods, Waiting):
         )
 
 
-class PodNetwork(WaitsOnPods, Waiting):
+class PodNetworkReady(PodWatchingOperation, WaitOperation):
     """Wait until the user has installed a CNI plugin. No node becomes Ready without one."""
 
     name = "kubernetes.pod-network"
     patience = "machine_running"
 
-    def rights(self) -> set[Right]:
-        return super().rights() | on_kubernetes("list", "nodes")
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | allow_kubernetes("list", "nodes")
 
     def watches(self, pod: Pod) -> bool:
         return _is_network_pod(pod)
 
-    def look(self, context: Context) -> Probe:
-        nodes = read_kinds(context, self.step.title, "Node").of("Node")
+    def check(self, context: OperationContext) -> Probe:
+        nodes = read_kinds(context, self.step.title, "Node").get_records("Node")
         if any(node.health.state == "up" for node in nodes):
             return Found()
         return Absent(
@@ -132,7 +134,7 @@ def _is_network_pod(pod: Pod) -> bool:
     return str(pod["metadata"]["name"]).startswith(_NETWORK_PODS)
 
 
-class PodsRunning(WaitsOnPods, Waiting):
+class PodsRunning(PodWatchingOperation, WaitOperation):
     """Wait until each pod of a StatefulSet runs on its machine, or on distinct machines if `anywhere` is set."""
 
     name = "kubernetes.pods"
@@ -145,14 +147,17 @@ class PodsRunning(WaitsOnPods, Waiting):
     def watches(self, pod: Pod) -> bool:
         return pod["metadata"]["name"] in self.settings["pods"]
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         expected_nodes: dict[str, str] = dict(self.settings["pods"])
         snapshot = read_kinds(context, self.step.title, "Pod", namespace=self.namespace)
-        pods = {pod.name: pod.data for pod in snapshot.of("Pod")}
-        unready = [name for name in expected_nodes if phase(pods.get(name)) != "Running"]
+        pods = {pod.name: pod.data for pod in snapshot.get_records("Pod")}
+        unready = [name for name in expected_nodes if get_pod_phase(pods.get(name)) != "Running"]
         if unready:
             return Absent(
-                "; ".join(f"{name} is {phase(pods.get(name))}{unplaced(pods.get(name))}" for name in unready)
+                "; ".join(
+                    f"{name} is {get_pod_phase(pods.get(name))}{describe_scheduling_failure(pods.get(name))}"
+                    for name in unready
+                )
             )
         actual_nodes = {name: str(pods[name]["spec"].get("nodeName", "")) for name in expected_nodes}
         if self.settings.get("anywhere"):
@@ -167,12 +172,12 @@ class PodsRunning(WaitsOnPods, Waiting):
         return Absent("; ".join(misplaced)) if misplaced else Found({"places": actual_nodes})
 
 
-def phase(pod: Mapping[str, Any] | None) -> str:
+def get_pod_phase(pod: Mapping[str, Any] | None) -> str:
     """Return a pod's phase, or "missing" for None."""
     return "missing" if pod is None else str(pod.get("status", {}).get("phase", "Pending"))
 
 
-def unplaced(pod: Mapping[str, Any] | None) -> str:
+def describe_scheduling_failure(pod: Mapping[str, Any] | None) -> str:
     """Return the scheduler's reason in parentheses if a pod is unschedulable, and an empty string otherwise."""
     if pod is None:
         return ""
@@ -185,6 +190,6 @@ def unplaced(pod: Mapping[str, Any] | None) -> str:
 OPERATIONS = (
     ApiReady,
     NodesReady,
-    PodNetwork,
+    PodNetworkReady,
     PodsRunning,
 )

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from meshlab.live.errors import NoWay
+from meshlab.live.errors import NoRouteError
 from meshlab.live.omni.labelled import CLUSTER
-from meshlab.provision.systems.aws.instances import terminated
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.aws.instances import find_terminated_instances
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Reaction, StepFailed
 
 if TYPE_CHECKING:
@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def asking_omni(context: Context, what: str, *, changing: bool = False) -> Iterator[OmniClient]:
+def connect_to_omni(
+    context: OperationContext, action: str, *, changing: bool = False
+) -> Iterator[OmniClient]:
     """Yield an Omni client. Set `changing` for writes, whose outcome is unknown if the response is lost.
 
     Raises
@@ -31,7 +33,7 @@ def asking_omni(context: Context, what: str, *, changing: bool = False) -> Itera
     try:
         with context.connections.omni() as client:
             yield client
-    except NoWay as error:
+    except NoRouteError as error:
         # No request was sent. Planning can continue, and reports what it could not observe.
         raise StepFailed(str(error), "stop", silent=True) from None
     except OmniError as error:
@@ -40,10 +42,10 @@ def asking_omni(context: Context, what: str, *, changing: bool = False) -> Itera
             reaction = "unknown" if changing else "retry"
         elif error.code in ("FAILED_PRECONDITION", "ABORTED", "RESOURCE_EXHAUSTED"):
             reaction = "retry"  # a concurrent update, or rate limiting
-        raise StepFailed(f"{what}: {error}", reaction, silent=error.silent) from None
+        raise StepFailed(f"{action}: {error}", reaction, silent=error.silent) from None
 
 
-def to_be_had(context: Context, omni: OmniClient) -> list[Resource]:
+def list_eligible_machines(context: OperationContext, omni: OmniClient) -> list[Resource]:
     """Return the machines that belong to this cluster, are labelled for it, or are unassigned.
 
     Other clusters' machines are excluded, because another site of the account may use the same private addresses.
@@ -55,7 +57,7 @@ def to_be_had(context: Context, omni: OmniClient) -> list[Resource]:
     ]
 
 
-def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: str) -> Resource | None:
+def find_machine(machines: list[Resource], settings: Mapping[str, Any], instance: str) -> Resource | None:
     """Return the Omni machine that matches a machine of the spec, or None if it has not joined.
 
     EC2 machines match by instance ID, others by address. A connected machine with the cluster label is preferred.
@@ -65,7 +67,7 @@ def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: st
     StepFailed
         More than one machine matches.
     """
-    candidates = [machine for machine in machines if _is(machine, settings, instance)]
+    candidates = [machine for machine in machines if _matches(machine, settings, instance)]
     candidates = [
         machine for machine in candidates if machine.spec.connected and CLUSTER in machine.labels
     ] or candidates
@@ -79,7 +81,7 @@ def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: st
     return candidates[0] if candidates else None
 
 
-def uuid_of(context: Context, joined: str) -> str:
+def get_machine_uuid(context: OperationContext, join_step: str) -> str:
     """Return the UUID that a join step found, or that of the machine which replaced it after a failed inspection.
 
     Raises
@@ -87,22 +89,22 @@ def uuid_of(context: Context, joined: str) -> str:
     NothingToAsk
         The machine has not joined.
     """
-    inspected = context.known(joined.removesuffix("-joined") + "-inspected", "uuid")
-    return str(inspected or context.result(joined)["uuid"])
+    inspected = context.get_result_value(join_step.removesuffix("-joined") + "-inspected", "uuid")
+    return str(inspected or context.require_result(join_step)["uuid"])
 
 
-def _is(machine: Resource, settings: Mapping[str, Any], instance: str) -> bool:
+def _matches(machine: Resource, settings: Mapping[str, Any], instance: str) -> bool:
     if instance:
         return bool(machine.spec.platform_metadata.instance_id == instance)
-    return is_at(machine, str(settings["address"]))
+    return has_address(machine, str(settings["address"]))
 
 
-def is_at(machine: Resource, address: str) -> bool:
+def has_address(machine: Resource, address: str) -> bool:
     """Return whether `address` is among the machine's last known addresses in Omni."""
     return address in [cidr.partition("/")[0] for cidr in machine.spec.network.addresses]
 
 
-def away(context: Context, machines: Iterable[Resource]) -> list[Resource]:
+def find_offline_machines(context: OperationContext, machines: Iterable[Resource]) -> list[Resource]:
     """Return the machines that are disconnected or whose EC2 instances were terminated.
 
     Omni reports a machine as connected for up to five minutes after the last contact (siderolabs/omni v1.10.4
@@ -112,7 +114,7 @@ def away(context: Context, machines: Iterable[Resource]) -> list[Resource]:
     instances = {
         machine.spec.platform_metadata.instance_id for machine in candidates if machine.spec.connected
     } - {""}
-    terminated_ids = terminated(context, instances) if instances else set()
+    terminated_ids = find_terminated_instances(context, instances) if instances else set()
     return [
         machine
         for machine in candidates

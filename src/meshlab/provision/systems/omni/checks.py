@@ -8,47 +8,49 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.checks import CheckResult, check_version
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.roles import check_role
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.state.connections import JOIN_TOKEN
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.omni.calls import connect_to_omni, find_machine, list_eligible_machines
 from meshlab.provision.systems.omni.inspection import (
-    USE_MEDIA,
+    BOOT_MEDIA_HINT,
     check_boot_version,
     check_identity,
     check_image,
-    disks_of,
+    read_machine_disks,
 )
-from meshlab.provision.systems.omni.joining import JoinToken, kept_token
+from meshlab.provision.systems.omni.joining import JoinToken, find_stored_token
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
-from meshlab.provision.systems.talos.disks import check_disks, disk_needs
+from meshlab.provision.systems.talos.disks import build_disk_settings, check_disks
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
 
-_ACCESS = "check `omni_endpoint` in the target file, and that OMNI_SERVICE_ACCOUNT_KEY is set and not expired"
+_ACCESS_HINT = (
+    "check `omni_endpoint` in the target file, and that OMNI_SERVICE_ACCOUNT_KEY is set and not expired"
+)
 
 
-def omni_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
+def check_omni(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckResult]:
     """Check the account and the on-premises machines of a bring-up. Yields nothing in direct mode."""
     if draft.mode != "omni":
         return
     try:
-        with asking_omni(context, "connecting") as omni:
-            version = _version(omni)
+        with connect_to_omni(context, "connecting") as omni:
+            version = _read_omni_version(omni)
     except StepFailed as error:
         transient = error.reaction == "retry" and not error.silent
-        yield CheckResult("omni.access", "unknown" if transient else "fail", str(error), _ACCESS)
+        yield CheckResult("omni.access", "unknown" if transient else "fail", str(error), _ACCESS_HINT)
         return
     yield CheckResult("omni.access", "pass", "Omni accepts the service account key")
     yield check_version("omni", version)
     topology = draft.topology
     versions = draft.topology.versions
-    with asking_omni(context, "checking the Omni account") as omni:
+    with connect_to_omni(context, "checking the Omni account") as omni:
         tokens = (JoinToken(step) for step in draft.steps if step.operation == JoinToken.name)
         yield check_role(
-            omni, "Admin" if any(token.creates(context, omni) for token in tokens) else "Operator"
+            omni, "Admin" if any(token.would_create(context, omni) for token in tokens) else "Operator"
         )
         yield _check_releases(omni, context.cluster, versions.talos, versions.kubernetes)
         if topology.orchestrator and topology.orchestrator.extensions:
@@ -56,24 +58,24 @@ def omni_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
         if topology.orchestrator and topology.orchestrator.backup_every:
             yield check_backups(omni)
         for machine in topology.machines:
-            if machine not in draft.cloud:
+            if machine not in draft.cloud_machines:
                 yield from _check_machine(
-                    context, omni, machine.address, disk_needs(draft, machine), versions.talos
+                    context, omni, machine.address, build_disk_settings(draft, machine), versions.talos
                 )
 
 
 def _check_machine(
-    context: Context, omni: OmniClient, address: str, needs: Mapping[str, Any], talos: str
+    context: OperationContext, omni: OmniClient, address: str, needs: Mapping[str, Any], talos: str
 ) -> Iterator[CheckResult]:
     name = needs["hostname"]
     check = f"talos.reachable/{name}"
     try:
-        machine = known_as(to_be_had(context, omni), {"address": address}, "")
+        machine = find_machine(list_eligible_machines(context, omni), {"address": address}, "")
     except StepFailed as error:
         yield CheckResult(check, "fail", str(error), f"leave one machine at {address}")
         return
     if machine is None:
-        yield CheckResult(check, "unknown", f"no machine at {address} has joined Omni", USE_MEDIA)
+        yield CheckResult(check, "unknown", f"no machine at {address} has joined Omni", BOOT_MEDIA_HINT)
         return
     if not machine.spec.connected:
         yield CheckResult(
@@ -86,15 +88,15 @@ def _check_machine(
     if identity := check_identity(context, name, machine):
         yield identity
     yield check_boot_version(omni, name, machine, talos)
-    yield check_image(omni, name, machine, kept_token(context, omni))
+    yield check_image(omni, name, machine, find_stored_token(context, omni))
     try:
-        yield from check_disks(needs, disks_of(context, omni, machine.id))
+        yield from check_disks(needs, read_machine_disks(context, omni, machine.id))
     except StepFailed as error:
         fix = "check that it is in maintenance mode and that the account is at least an Operator"
         yield CheckResult(f"disk.install/{name}", "unknown", str(error), fix)
 
 
-def _version(omni: OmniClient) -> str:
+def _read_omni_version(omni: OmniClient) -> str:
     return str(omni.get(types.SYS_VERSION, "current").spec.backend_version)
 
 
@@ -144,7 +146,7 @@ def check_backups(omni: OmniClient) -> CheckResult:
     )
 
 
-class Account(Waiting):
+class CheckOmniAccount(WaitOperation):
     """Check that Omni accepts the key, that its role suffices, and that the spec's versions are offered.
 
     Settings: `talos`, `kubernetes`; `joins` if the plan needs a join token, `backups` if it needs a backup store.
@@ -152,10 +154,10 @@ class Account(Waiting):
 
     name = "omni.account"
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         creates_token = self.settings.get("joins") and JOIN_TOKEN not in context.strongbox
-        with asking_omni(context, self.step.title) as omni:
-            version = _version(omni)
+        with connect_to_omni(context, self.step.title) as omni:
+            version = _read_omni_version(omni)
             results = [
                 check_version("omni", version),
                 check_role(omni, "Admin" if creates_token else "Operator"),
@@ -173,4 +175,4 @@ class Account(Waiting):
         return Found({"version": version})
 
 
-OPERATIONS = (Account,)
+OPERATIONS = (CheckOmniAccount,)

@@ -7,143 +7,167 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.state.records import Kind
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting, require_owned
+from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
 from meshlab.provision.systems.omni import registries
-from meshlab.provision.systems.omni.calls import asking_omni, away, is_at, uuid_of
-from meshlab.provision.systems.omni.checks import check_backups
-from meshlab.provision.systems.omni.differences import differences
-from meshlab.provision.systems.omni.inspection import guard_installation
-from meshlab.provision.systems.omni.interruptions import affects, interrupted, running_nodes
-from meshlab.provision.systems.omni.ownership import (
-    MARKED,
-    classify,
-    marked,
-    preserving_others,
-    template_resources,
+from meshlab.provision.systems.omni.calls import (
+    connect_to_omni,
+    find_offline_machines,
+    get_machine_uuid,
+    has_address,
 )
-from meshlab.provision.systems.omni.rendering import beside, set_of, template
+from meshlab.provision.systems.omni.checks import check_backups
+from meshlab.provision.systems.omni.differences import diff_resource
+from meshlab.provision.systems.omni.inspection import guard_installation
+from meshlab.provision.systems.omni.interruptions import affects, find_interrupted_nodes, list_running_nodes
+from meshlab.provision.systems.omni.ownership import (
+    OWNED_TYPES,
+    add_owner_annotation,
+    classify,
+    find_template_resources,
+    preserve_unmanaged,
+)
+from meshlab.provision.systems.omni.rendering import (
+    build_extra_resources,
+    get_machine_set_name,
+    render_template,
+)
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.omni.authors import Author
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import Change
+    from meshlab.live.omni.clusters import TemplateChange
     from meshlab.live.talos.resources import Resource
 
 TOKEN_LIFETIME = timedelta(days=365)
-RENEWAL = timedelta(days=30)
-ADMINISTRATORS = "system:masters"
+RENEWAL_WINDOW = timedelta(days=30)
+ADMIN_GROUP = "system:masters"
 
 
-_OTHER_EXTENSIONS = (
+_EXTENSIONS_DIFFER_MESSAGE = (
     "system extensions differ between the spec and Omni; applying them would reinstall every node and leave Vault"
     " sealed. Change them in Omni, running `meshlab apply` after each control-plane node, or make the spec match"
     " Omni"
 )
-_MOVED = (
+_CLASS_CHANGED_MESSAGE = (
     "the spec moves {} into or out of a machine class, which makes Omni wipe it. Drain and remove it with `--retire`"
     " first, or keep its previous group"
 )
-_OTHER_SETS = (
+_UNMANAGED_SETS_MESSAGE = (
     "the machines in {} would have to move to meshlab's machine sets, which makes Omni wipe them. Keep applying"
     " this cluster's template with omnictl; for reboots and upgrades, bind its talosconfig and kubeconfig"
 )
-_DROPPED = (
+_MACHINE_DROPPED_MESSAGE = (
     "Omni would wipe {}, which the spec no longer has. Run `meshlab apply --retire` with a spec that includes it, or"
     " delete the machine in Omni if it is lost"
 )
 
 
-class Cluster(Operation):
+class SyncOmniCluster(Operation):
     """Sync the cluster template to Omni, which then configures the machines and bootstraps etcd."""
 
     name = "omni.cluster"
-    founds = "etcd"
+    bootstraps_engine = "etcd"
     repeatable = True
     marks_resources = True
 
-    def resources(self, context: Context) -> list[LiveResource]:
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
         from meshlab.live.omni import labelled
 
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             if self.step.intent != "remove":
-                return template_resources(context, omni, self.settings)
-            labelled_resources = labelled.ours(omni, context.cluster)
+                return find_template_resources(context, omni, self.settings)
+            labelled_resources = labelled.list_managed(omni, context.cluster)
         ownership = context.ownership
-        return [classify(ownership, item) for item in labelled_resources if item.type in MARKED]
+        return [classify(ownership, item) for item in labelled_resources if item.type in OWNED_TYPES]
 
-    def affected_machines(self, context: Context, machines: Mapping[str, Sequence[str]]) -> set[str]:
+    def affected_machines(self, context: OperationContext, machines: Mapping[str, Sequence[str]]) -> set[str]:
         from meshlab.live.omni import resources as types
 
         if self.step.intent == "remove":
             return set(machines)
-        with asking_omni(context, self.step.title) as omni:
-            changes = self._changes(context, omni)
+        with connect_to_omni(context, self.step.title) as omni:
+            changes = self._compute_changes(context, omni)
             nodes = [omni.get(types.MACHINE_SET_NODE, uuid) for uuid in machines]
         return {node.id for node in nodes if any(affects(change, node) for change in changes)}
 
-    def _uuids(self, context: Context) -> dict[str, str]:
-        return {name: uuid_of(context, step) for name, step in self.settings["joined_by"].items()}
+    def _get_uuids(self, context: OperationContext) -> dict[str, str]:
+        return {name: get_machine_uuid(context, step) for name, step in self.settings["joined_by"].items()}
 
-    def _changes(self, context: Context, omni: OmniClient) -> list[Change]:
+    def _compute_changes(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         from meshlab.live.omni import clusters
 
-        machines = self._uuids(context)
-        others = [*beside(self.settings, machines), *registries.patches(context, machines.values())]
-        changes = clusters.changes(omni, template(self.settings, machines), others)
-        return list(preserving_others(context, changes))
+        machines = self._get_uuids(context)
+        others = [
+            *build_extra_resources(self.settings, machines),
+            *registries.build_patches(context, machines.values()),
+        ]
+        changes = clusters.diff_template(omni, render_template(self.settings, machines), others)
+        return list(preserve_unmanaged(context, changes))
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.omni import clusters, labelled
-        from meshlab.live.omni.authors import authors
+        from meshlab.live.omni.authors import read_authors
 
         if self.step.intent == "remove":
-            with asking_omni(context, self.step.title) as omni:
-                remaining = clusters.of_cluster(omni, context.cluster) + labelled.ours(omni, context.cluster)
-            if not (any(item.type in MARKED for item in remaining) or _has_written(context)):
+            with connect_to_omni(context, self.step.title) as omni:
+                remaining = clusters.list_cluster_resources(omni, context.cluster) + labelled.list_managed(
+                    omni, context.cluster
+                )
+            if not (any(item.type in OWNED_TYPES for item in remaining) or _has_written(context)):
                 return Absent()  # someone else has labelled machines for a cluster of this name
             return Found({"resources": len(remaining)}) if remaining else Absent()
-        context.insist(*self.settings["joined_by"].values())
-        with asking_omni(context, self.step.title) as omni:
-            differing = self._changes(context, omni)
+        context.require_present(*self.settings["joined_by"].values())
+        with connect_to_omni(context, self.step.title) as omni:
+            differing = self._compute_changes(context, omni)
             if any(change.kind.plural == "Clusters" and change.verb == "create" for change in differing):
                 return Absent()
-            authors_by_resource = authors(omni) if differing else {}
-            nodes = running_nodes(omni, context.cluster, self._uuids(context)) if differing else {}
-        return Found({"cluster": context.cluster}, tuple(_edits(differing, authors_by_resource, nodes)))
+            authors_by_resource = read_authors(omni) if differing else {}
+            nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context)) if differing else {}
+        return Found(
+            {"cluster": context.cluster}, tuple(_describe_changes(differing, authors_by_resource, nodes))
+        )
 
-    def pending_edits(self, context: Context) -> tuple[Edit, ...]:
+    def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
         probe = Absent() if self.step.intent == "remove" else self.probe(context)
         return probe.differs if isinstance(probe, Found) else ()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.omni import clusters
 
-        context.insist(*self.settings["joined_by"].values())
-        with asking_omni(context, self.step.title, changing=True) as omni:
-            current_uuids = {uuid_of(context, step) for step in self.settings["joined_by"].values()}
-            self._forget_replaced(context, omni, current_uuids)
-            changes = self._changes(context, omni)
+        context.require_present(*self.settings["joined_by"].values())
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
+            current_uuids = {get_machine_uuid(context, step) for step in self.settings["joined_by"].values()}
+            self._unlink_replaced_instances(context, omni, current_uuids)
+            changes = self._compute_changes(context, omni)
             guard_installation(context, omni, self.settings, changes)
             ownership = context.ownership
-            existing = [change.there for change in changes if change.there and change.kind.name in MARKED]
+            existing = [
+                change.existing for change in changes if change.existing and change.kind.name in OWNED_TYPES
+            ]
             require_owned(classify(ownership, item) for item in existing)
             owner = ownership.owner_id()
-            clusters.sync(omni, [marked(change, owner) for change in changes], self._waiting(context, omni))
+            clusters.sync(
+                omni,
+                [add_owner_annotation(change, owner) for change in changes],
+                self._make_teardown_waiter(context, omni),
+            )
             # `omnictl cluster template sync` drops annotations, so the ids are recorded too.
             ownership.record(
                 resource.uid
-                for resource in template_resources(context, omni, self.settings)
+                for resource in find_template_resources(context, omni, self.settings)
                 if resource.owned
             )
         return {"cluster": context.cluster}
 
-    def _forget_replaced(self, context: Context, omni: OmniClient, ours: set[str]) -> None:
+    def _unlink_replaced_instances(
+        self, context: OperationContext, omni: OmniClient, current_uuids: set[str]
+    ) -> None:
         """Remove replaced instances from Omni, which would otherwise wait indefinitely to reset them.
 
         An address belongs to one instance at a time. If a current machine has it, this cluster's other instance
@@ -153,17 +177,17 @@ class Cluster(Operation):
 
         machines = omni.machines()
         for address in self.settings["cloud"]:
-            at_address = [machine for machine in machines if is_at(machine, address)]
-            if any(machine.id in ours for machine in at_address):
+            at_address = [machine for machine in machines if has_address(machine, address)]
+            if any(machine.id in current_uuids for machine in at_address):
                 others = (
                     machine
                     for machine in at_address
-                    if machine.spec.cluster == context.cluster and machine.id not in ours
+                    if machine.spec.cluster == context.cluster and machine.id not in current_uuids
                 )
-                for machine in away(context, others):
+                for machine in find_offline_machines(context, others):
                     omni.remove(types.LINK, machine.id)
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         """Reject unsafe syncs. After a version change, for example, Omni would reboot every node and leave
         Vault sealed.
         """
@@ -171,7 +195,7 @@ class Cluster(Operation):
 
         if self.step.intent == "remove":
             return ()
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             live_cluster = omni.find(types.CLUSTER, context.cluster)
             live_extensions = (
                 omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if live_cluster else None
@@ -182,23 +206,23 @@ class Cluster(Operation):
                 else []
             )
             machines = omni.machines() if allocated else []
-            moved = self._moved(context.cluster, allocated, machines)
+            moved = self._find_class_changes(context.cluster, allocated, machines)
             backups = check_backups(omni) if "backup_every" in self.settings else None
         if backups and backups.status == "fail":
             return (str(backups),)
         if moved:
-            return (_MOVED.format(", ".join(moved)),)
-        if dropped := self._dropped(context, allocated, machines):
-            return (_DROPPED.format(", ".join(dropped)),)
-        if others := self._other_sets(context.cluster, allocated):
-            return (_OTHER_SETS.format(", ".join(others)),)
+            return (_CLASS_CHANGED_MESSAGE.format(", ".join(moved)),)
+        if dropped := self._find_dropped_machines(context, allocated, machines):
+            return (_MACHINE_DROPPED_MESSAGE.format(", ".join(dropped)),)
+        if others := self._find_unmanaged_sets(context.cluster, allocated):
+            return (_UNMANAGED_SETS_MESSAGE.format(", ".join(others)),)
         extensions = self.settings.get("extensions")
         if (
             allocated
             and extensions
             and extensions != (list(live_extensions.spec.extensions) if live_extensions else [])
         ):
-            return (_OTHER_EXTENSIONS,)
+            return (_EXTENSIONS_DIFFER_MESSAGE,)
         running_versions = {
             "Talos": live_cluster.spec.talos_version if live_cluster else "",
             "Kubernetes": live_cluster.spec.kubernetes_version if live_cluster else "",
@@ -217,40 +241,42 @@ class Cluster(Operation):
                 )
         return tuple(problems)
 
-    def _dropped(self, context: Context, nodes: list[Resource], machines: list[Resource]) -> list[str]:
+    def _find_dropped_machines(
+        self, context: OperationContext, nodes: list[Resource], machines: list[Resource]
+    ) -> list[str]:
         """Return the members that a sync would wipe without a drain or a quorum check, except replaced instances."""
         joins = self.settings["joined_by"].values()
         if not all(step in context.results for step in joins):
             # Nothing can be synced until every machine has joined.
             return []
-        surplus = {node.id for node in nodes} - {uuid_of(context, step) for step in joins}
+        surplus = {node.id for node in nodes} - {get_machine_uuid(context, step) for step in joins}
         dropped = [machine for machine in machines if machine.id in surplus]
         instances = [
             machine
             for machine in dropped
-            if any(is_at(machine, address) for address in self.settings["cloud"])
+            if any(has_address(machine, address) for address in self.settings["cloud"])
         ]
-        replaced = {machine.id for machine in away(context, instances)}
+        replaced = {machine.id for machine in find_offline_machines(context, instances)}
         return [
             machine.spec.network.hostname or machine.id for machine in dropped if machine.id not in replaced
         ]
 
     @staticmethod
-    def _other_sets(cluster: str, nodes: list[Resource]) -> list[str]:
+    def _find_unmanaged_sets(cluster: str, nodes: list[Resource]) -> list[str]:
         """Return the machine sets that have machines and that no meshlab template defines."""
         from meshlab.live.omni import resources as types
 
         used = {node.labels[types.LABEL_MACHINE_SET] for node in nodes}
         used -= {f"{cluster}-control-planes", f"{cluster}-workers"}
-        return sorted(name for name in used if not name.startswith(f"{cluster}-{set_of('')}"))
+        return sorted(name for name in used if not name.startswith(f"{cluster}-{get_machine_set_name('')}"))
 
-    def _moved(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
+    def _find_class_changes(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Return the machines whose machine class differs between the spec and Omni."""
         from meshlab.live.omni import resources as types
 
         names = {machine.id: machine.spec.network.hostname for machine in machines}
         classes = self.settings.get("classes", {})
-        desired_sets = {name: f"{cluster}-{set_of(group)}" for name, group in classes.items()}
+        desired_sets = {name: f"{cluster}-{get_machine_set_name(group)}" for name, group in classes.items()}
         current_sets = {
             names.get(node.id): node.labels[types.LABEL_MACHINE_SET]
             if types.LABEL_BY_CLASS in node.labels
@@ -263,7 +289,7 @@ class Cluster(Operation):
             if name in current_sets and current_sets[name] != desired_sets.get(name)
         ]
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         """Delete the cluster.
 
         Excluded machines and offline instances are unlinked first, or Omni would wait indefinitely to reset
@@ -274,23 +300,31 @@ class Cluster(Operation):
 
         left_out = self.settings.get("left_out", ())
         cloud = self.settings.get("cloud", ())
-        with asking_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
             machines = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
-            instances = [machine for machine in machines if any(is_at(machine, address) for address in cloud)]
+            instances = [
+                machine for machine in machines if any(has_address(machine, address) for address in cloud)
+            ]
             excluded = {
-                machine.id for machine in machines if any(is_at(machine, address) for address in left_out)
+                machine.id
+                for machine in machines
+                if any(has_address(machine, address) for address in left_out)
             }
-            for id in sorted(excluded | {machine.id for machine in away(context, instances)}):
+            for id in sorted(
+                excluded | {machine.id for machine in find_offline_machines(context, instances)}
+            ):
                 omni.remove(types.LINK, id)
-            clusters.delete(omni, context.cluster, self._waiting(context, omni))
+            clusters.delete(omni, context.cluster, self._make_teardown_waiter(context, omni))
         return {}
 
-    def _waiting(self, context: Context, omni: OmniClient) -> Callable[[Callable[[], list[str]]], None]:
+    def _make_teardown_waiter(
+        self, context: OperationContext, omni: OmniClient
+    ) -> Callable[[Callable[[], list[str]]], None]:
         """Return a function that waits for Omni's teardown, and names the machines that block it."""
 
-        def wait(still: Callable[[], list[str]]) -> None:
+        def wait(list_remaining: Callable[[], list[str]]) -> None:
             def check_removed() -> Probe:
-                remaining = still()
+                remaining = list_remaining()
                 return (
                     Absent(f"Omni is still removing {', '.join(remaining[:3])}{describe_disconnected()}")
                     if remaining
@@ -306,7 +340,7 @@ class Cluster(Operation):
                 for machine in omni.machines()
                 if machine.spec.cluster == context.cluster
                 and not machine.spec.connected
-                and not any(is_at(machine, address) for address in excluded)
+                and not any(has_address(machine, address) for address in excluded)
             ]
             if not names:
                 return ""
@@ -316,39 +350,39 @@ class Cluster(Operation):
         return wait
 
 
-def _has_written(context: Context) -> bool:
+def _has_written(context: OperationContext) -> bool:
     """Return whether this state has begun to create or delete the cluster in Omni."""
     steps = ("omni/cluster", "remove/omni/cluster")
-    return any(row.step in steps and row.kind is Kind.INTENT for row in context.ownership.current_rows)
+    return any(row.step in steps and row.kind is RecordKind.INTENT for row in context.ownership.current_rows)
 
 
-def _edits(
-    changes: list[Change], authors: Mapping[tuple[str, str], Author], nodes: Mapping[str, Resource]
-) -> Iterator[Edit]:
+def _describe_changes(
+    changes: list[TemplateChange], authors: Mapping[tuple[str, str], Author], nodes: Mapping[str, Resource]
+) -> Iterator[FieldDiff]:
     """Yield the differences from the template, with their author if Omni records one."""
     for change in changes:
-        edits = differences(change)
+        edits = diff_resource(change)
         if author := authors.get((change.kind.name, change.id)):
-            edits[-1] = replace(edits[-1], words=f"{edits[-1]}: {author}")
-        interrupts = interrupted(change, nodes)
+            edits[-1] = replace(edits[-1], description=f"{edits[-1]}: {author}")
+        interrupts = find_interrupted_nodes(change, nodes)
         yield from (replace(edit, interrupts=interrupts) for edit in edits)
 
 
-class Running(Waiting):
+class OmniClusterReady(WaitOperation):
     """Wait until Omni reports that every machine is configured and that etcd and the Kubernetes API are healthy."""
 
     name = "omni.running"
     patience = "machine_running"
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         from meshlab.live.omni import resources as types
 
-        context.insist("omni/cluster")
+        context.require_present("omni/cluster")
         names = {
-            uuid_of(context, step) if step in context.results else step: name
+            get_machine_uuid(context, step) if step in context.results else step: name
             for name, step in self.settings["joined_by"].items()
         }
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             status = omni.find(types.CLUSTER_STATUS, context.cluster)
             machines = omni.resources(types.CLUSTER_MACHINE_STATUS, {types.LABEL_CLUSTER: context.cluster})
         # Omni also reports a cluster as ready briefly before it has counted the machines.
@@ -365,86 +399,87 @@ class Running(Waiting):
                 f"{self.step.title}: machine config rejected: {'; '.join(config_errors)}", "retry"
             )
         stages = [
-            f"{names.get(machine.id, machine.id)} {_stage(machine.spec)}"
+            f"{names.get(machine.id, machine.id)} {_describe_stage(machine.spec)}"
             for machine in machines
             if not machine.spec.ready
         ]
         return Absent(f"not ready: {', '.join(stages)}" if stages else "the cluster is not ready in Omni yet")
 
 
-def _stage(spec: Any) -> str:
+def _describe_stage(spec: Any) -> str:
     if not spec.config_up_to_date:
         return "has not applied its machine config yet"
     stage_name = spec.DESCRIPTOR.fields_by_name["stage"].enum_type.values_by_number[spec.stage].name
     return str(stage_name).lower().replace("_", " ")
 
 
-class Talosconfig(Operation):
+class FetchOmniTalosconfig(Operation):
     """Store a talosconfig for Omni's proxy. It contains no key, because the service account signs each request."""
 
     name = "omni.talosconfig"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         stored = context.connections.talosconfig
         matches_cluster = stored is not None and stored.through_omni and stored.cluster == context.cluster
         return Found({"kept": TALOSCONFIG}) if matches_cluster else Absent()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.secret import Secret
 
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             text = omni.talosconfig(context.cluster)
         context.strongbox.put(TALOSCONFIG, Secret(text, name="talosconfig"), replace=True)
         return {"kept": TALOSCONFIG}
 
 
-class Kubeconfig(Operation):
+class IssueOmniKubeconfig(Operation):
     """A one-year admin token for Omni's Kubernetes API proxy, reissued if it expires or is revoked."""
 
     name = "omni.kubeconfig"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.kubeconfig import Kubeconfig as Credentials
 
         stored = context.strongbox.get(KUBECONFIG)
         if stored is None:
             return Absent()
-        expires_at = Credentials.read(stored).token_ends
-        expires_soon = expires_at is not None and expires_at - datetime.now(UTC) < RENEWAL
+        expires_at = Credentials.read(stored).token_expires_at
+        expires_soon = expires_at is not None and expires_at - datetime.now(UTC) < RENEWAL_WINDOW
         expiry_text = f"expires on {expires_at:%Y-%m-%d}" if expires_at else ""
         if expires_soon:
             return Found(
-                {"kept": KUBECONFIG}, (Edit("token", expiry_text, "renewed", f"the token {expiry_text}"),)
+                {"kept": KUBECONFIG},
+                (FieldDiff("token", expiry_text, "renewed", f"the token {expiry_text}"),),
             )
-        if self._rejected(context):
-            edit = Edit("token", "revoked", "reissued", "Omni rejects the stored token (HTTP 401)")
+        if self._is_token_rejected(context):
+            edit = FieldDiff("token", "revoked", "reissued", "Omni rejects the stored token (HTTP 401)")
             return Found({"kept": KUBECONFIG}, (edit,))
         return Found({"kept": KUBECONFIG})
 
     @staticmethod
-    def _rejected(context: Context) -> bool:
+    def _is_token_rejected(context: OperationContext) -> bool:
         """Deleting a signing key in Omni revokes every token that it signed, whatever its expiry date."""
         from meshlab.live.kubernetes import KubernetesError
 
         try:
-            with context.connections.stored_kubernetes() as api:
+            with context.connections.connect_with_stored_kubeconfig() as api:
                 api.text("GET", "/version")
         except KubernetesError as error:  # the Kubernetes steps report any other failure
             return error.status == 401
         return False
 
-    def perform(self, context: Context) -> Result:
-        with asking_omni(context, self.step.title) as omni:
-            kubeconfig = omni.kubeconfig(context.cluster, "meshlab", [ADMINISTRATORS], TOKEN_LIFETIME)
+    def perform(self, context: OperationContext) -> Result:
+        with connect_to_omni(context, self.step.title) as omni:
+            kubeconfig = omni.kubeconfig(context.cluster, "meshlab", [ADMIN_GROUP], TOKEN_LIFETIME)
         context.strongbox.put(KUBECONFIG, kubeconfig, replace=True)
         return {"kept": KUBECONFIG}
 
 
 OPERATIONS = (
-    Cluster,
-    Running,
-    Talosconfig,
-    Kubeconfig,
+    SyncOmniCluster,
+    OmniClusterReady,
+    FetchOmniTalosconfig,
+    IssueOmniKubeconfig,
 )

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 
 if TYPE_CHECKING:
-    from meshlab.live.omni.clusters import Change
-    from meshlab.live.omni.template import Wanted
+    from meshlab.live.omni.clusters import TemplateChange
+    from meshlab.live.omni.template import DesiredResource
     from meshlab.live.talos.resources import Resource
 
 _SECRET_PATH = re.compile(
@@ -25,24 +25,26 @@ _SECRET_PATH = re.compile(
 _SECRET_VALUE = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]", re.IGNORECASE)
 
 
-def differences(change: Change) -> list[Edit]:
+def diff_resource(change: TemplateChange) -> list[FieldDiff]:
     """Return one edit for each setting that differs, or one for a resource that is created or deleted."""
     name = f"{change.kind.plural} {change.id}"
-    before = _settings(change.there)
-    after = _settings(change.wanted)
-    if change.there is None:
-        return [Edit(name, None, _listing(after), f"{name} is missing")]
+    before = _extract_settings(change.existing)
+    after = _extract_settings(change.wanted)
+    if change.existing is None:
+        return [FieldDiff(name, None, _format_settings(after), f"{name} is missing")]
     if change.wanted is None:
-        return [Edit(name, _listing(before), None, f"{name} is not in the plan")]
+        return [FieldDiff(name, _format_settings(before), None, f"{name} is not in the plan")]
     edits = [
-        Edit(f"{name} {path}", _shown(path, before.get(path)), _shown(path, after.get(path)))
+        FieldDiff(
+            f"{name} {path}", _mask_if_secret(path, before.get(path)), _mask_if_secret(path, after.get(path))
+        )
         for path in sorted(before.keys() | after.keys())
         if before.get(path) != after.get(path)
     ]
-    return edits or [Edit(name, words=f"{name} differs")]
+    return edits or [FieldDiff(name, description=f"{name} differs")]
 
 
-def _settings(item: Wanted | Resource | None) -> dict[str, Any]:
+def _extract_settings(item: DesiredResource | Resource | None) -> dict[str, Any]:
     """Return a resource's scalar values by dotted path."""
     from google.protobuf.json_format import MessageToDict
 
@@ -51,34 +53,36 @@ def _settings(item: Wanted | Resource | None) -> dict[str, Any]:
     settings = {f"label {key}": value for key, value in item.labels.items()}
     settings |= {f"annotation {key}": value for key, value in item.annotations.items()}
     if not isinstance(item.spec, types.CONFIG_PATCH.spec_class):
-        return settings | dict(_flattened(MessageToDict(item.spec), ""))
+        return settings | dict(_flatten(MessageToDict(item.spec), ""))
     if item.spec.compressed_data:
         return settings | {"content": "compressed"}
     for document in filter(None, yaml_text.load_all(item.spec.data)):
         if isinstance(document, Mapping):
             prefix = ".".join(str(document[key]) for key in ("kind", "name") if key in document)
-            settings.update(_flattened(document, prefix))
+            settings.update(_flatten(document, prefix))
         else:  # the keys of an RFC 6902 patch do not show which values are secret
             settings["content"] = str(document)
     return settings
 
 
-def _flattened(value: Any, path: str) -> Iterator[tuple[str, Any]]:
+def _flatten(value: Any, path: str) -> Iterator[tuple[str, Any]]:
     if isinstance(value, Mapping):
         for key, inner in value.items():
-            yield from _flattened(inner, f"{path}.{key}" if path else str(key))
+            yield from _flatten(inner, f"{path}.{key}" if path else str(key))
     elif isinstance(value, list):
         for index, inner in enumerate(value):
-            yield from _flattened(inner, f"{path}[{index}]")
+            yield from _flatten(inner, f"{path}[{index}]")
     else:
         yield path, value if isinstance(value, (bool, int, float)) else str(value)
 
 
-def _shown(path: str, value: Any) -> Any:
+def _mask_if_secret(path: str, value: Any) -> Any:
     if value is not None and (_SECRET_PATH.search(path) or _SECRET_VALUE.search(str(value))):
         return Secret(str(value), name="a setting in Omni")
     return '""' if value == "" else value
 
 
-def _listing(settings: Mapping[str, Any]) -> str:
-    return "\n".join(f"{path}: {_shown(path, value)}" for path, value in settings.items()) or "present"
+def _format_settings(settings: Mapping[str, Any]) -> str:
+    return (
+        "\n".join(f"{path}: {_mask_if_secret(path, value)}" for path, value in settings.items()) or "present"
+    )

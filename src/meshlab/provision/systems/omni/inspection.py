@@ -14,35 +14,43 @@ from meshlab.live.checks import CheckResult
 from meshlab.live.omni import install_disks, labelled
 from meshlab.live.omni import resources as types
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had, uuid_of
-from meshlab.provision.systems.omni.joining import boots_with, installed, is_valid
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.omni.calls import (
+    connect_to_omni,
+    find_machine,
+    get_machine_uuid,
+    has_address,
+    list_eligible_machines,
+)
+from meshlab.provision.systems.omni.joining import boots_with, is_valid, list_installed_machines
 from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.calls import talos_errors
+from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
-from meshlab.review.versions.compatibility import numbers
+from meshlab.review.versions.compatibility import parse_version
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import Change
+    from meshlab.live.omni.clusters import TemplateChange
     from meshlab.live.talos.disks import BlockDevice
     from meshlab.live.talos.resources import Resource
 
 # Infrastructure providers use encoded tokens, which start with a version and are not listed.
 _PLAIN_TOKEN = re.compile(r"jointoken=(?!v\d+:)")
-USE_MEDIA = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
+BOOT_MEDIA_HINT = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
 
 
-def disks_of(context: Context, omni: OmniClient, uuid: str, cluster: str = "") -> tuple[BlockDevice, ...]:
+def read_machine_disks(
+    context: OperationContext, omni: OmniClient, uuid: str, cluster: str = ""
+) -> tuple[BlockDevice, ...]:
     """Read a machine's disks through Omni's proxy; ``MachineStatus`` does not have their contents."""
-    from meshlab.live.omni.door import through_omni
+    from meshlab.live.omni.door import connect_through_omni
     from meshlab.live.talos.disks import read_disks
 
     with (
-        talos_errors(f"reading the disks of {uuid}"),
-        through_omni(
+        translate_talos_errors(f"reading the disks of {uuid}"),
+        connect_through_omni(
             omni.endpoint, omni.account, cluster, uuid, timeout_s=context.target.patience.call
         ) as client,
     ):
@@ -59,7 +67,7 @@ def check_image(
     """
     check = f"omni.image/{name}"
     schematic = machine.spec.schematic
-    if machine.id in installed(omni):
+    if machine.id in list_installed_machines(omni):
         return CheckResult(check, "pass", f"Talos is already installed on {name}")
     tokens = [token for token in omni.resources(types.JOIN_TOKEN) if boots_with(machine, token)]
     deleted = not tokens and any(_PLAIN_TOKEN.search(unquote(argument)) for argument in schematic.kernel_args)
@@ -74,47 +82,47 @@ def check_image(
     if "siderolink.api" in keys or "SideroLinkConfig" in schematic.raw:
         return CheckResult(check, "pass", f"the image of {name} contains Omni's address")
     may_have_another_source = (
-        not _schematic_known(machine)
+        not _is_schematic_known(machine)
         or schematic.in_agent_mode
         or "talos.config" in keys
         or machine.spec.platform_metadata.platform not in ("", "metal")
-        or numbers(machine.spec.talos_version) < (1, 13)
+        or parse_version(machine.spec.talos_version) < (1, 13)
     )
     return CheckResult(
         check,
         "unknown" if may_have_another_source else "fail",
         f"the schematic of {name} has no siderolink.api, and arguments added at boot are lost at installation",
-        USE_MEDIA,
+        BOOT_MEDIA_HINT,
     )
 
 
-def check_boot_version(omni: OmniClient, name: str, machine: Resource, wanted: str) -> CheckResult:
+def check_boot_version(omni: OmniClient, name: str, machine: Resource, desired: str) -> CheckResult:
     """Check that Omni would add a machine to a cluster of the `desired` version (v1.10.4 ``version_compat.go``)."""
     check = f"talos.version/{name}"
     booted = machine.spec.talos_version
-    booted_minor = numbers(booted)[:2]
-    desired_minor = numbers(wanted)[:2]
-    fix = f"boot an image of Talos {wanted}"
+    booted_minor = parse_version(booted)[:2]
+    desired_minor = parse_version(desired)[:2]
+    fix = f"boot an image of Talos {desired}"
     if machine.spec.schematic.in_agent_mode:
         return CheckResult(check, "pass", "the infrastructure provider chooses the image")
     if not booted_minor:
         return CheckResult(check, "unknown", f"Omni reports no Talos version for {name}", fix)
     if booted_minor > desired_minor or (
-        booted_minor < min(desired_minor, (1, 13)) and machine.id not in installed(omni)
+        booted_minor < min(desired_minor, (1, 13)) and machine.id not in list_installed_machines(omni)
     ):
         return CheckResult(
-            check, "fail", f"{name} booted Talos {booted}, from which Omni cannot install {wanted}", fix
+            check, "fail", f"{name} booted Talos {booted}, from which Omni cannot install {desired}", fix
         )
     return CheckResult(check, "pass", f"booted Talos {booted}")
 
 
-def check_identity(context: Context, name: str, machine: Resource) -> CheckResult | None:
+def check_identity(context: OperationContext, name: str, machine: Resource) -> CheckResult | None:
     """Compare a machine's UUID with the target file. None on an emulated target that names none.
 
     Another site of the same Omni account can use the same private address. Omni does not expose certificates.
     """
     check = f"talos.fingerprint/{name}"
-    named = (entry for entry in context.target.fingerprints.items() if is_at(machine, entry[0]))
+    named = (entry for entry in context.target.fingerprints.items() if has_address(machine, entry[0]))
     address, expected = next(named, ("", ""))
     fix = "copy the UUID on the machine's console to `fingerprints` in the target file"
     if not expected:
@@ -128,13 +136,13 @@ def check_identity(context: Context, name: str, machine: Resource) -> CheckResul
     return CheckResult(check, "pass", "the UUID matches the target file")
 
 
-def _schematic_known(machine: Resource) -> bool:
+def _is_schematic_known(machine: Resource) -> bool:
     schematic = machine.spec.schematic
     return bool(schematic.full_id or schematic.invalid or schematic.in_agent_mode)
 
 
-def inspect(
-    context: Context, omni: OmniClient, machine: Resource, needs: Mapping[str, Any], talos: str
+def inspect_machine(
+    context: OperationContext, omni: OmniClient, machine: Resource, needs: Mapping[str, Any], talos: str
 ) -> str:
     """Return a description of an unallocated machine's install disk, if Talos may be installed on it.
 
@@ -143,7 +151,7 @@ def inspect(
     StepFailed
         It is the wrong machine, its image or a disk is unsuitable, or no approval names an occupied install disk.
     """
-    if not _schematic_known(machine):
+    if not _is_schematic_known(machine):
         raise StepFailed(f"Omni has not read the schematic of {needs['hostname']} yet", "retry")
     name = needs["hostname"]
     version = check_boot_version(omni, name, machine, talos) if talos else None
@@ -153,13 +161,15 @@ def inspect(
         if result and result.status == "unknown":
             context.say(f"warning: {result}")
     _refuse_other_disk(context, omni, machine.id, needs)
-    return guard_disks(context, needs, disks_of(context, omni, machine.id))
+    return guard_disks(context, needs, read_machine_disks(context, omni, machine.id))
 
 
-def _refuse_other_disk(context: Context, omni: OmniClient, uuid: str, needs: Mapping[str, Any]) -> None:
+def _refuse_other_disk(
+    context: OperationContext, omni: OmniClient, uuid: str, needs: Mapping[str, Any]
+) -> None:
     """Up to Omni 1.10, someone else's patch can override the disk that was inspected."""
     for patch in [] if install_disks.uses_resources(omni) else omni.resources(types.CONFIG_PATCH):
-        scope = patch.labels.get(types.LABEL_CLUSTER, ""), install_disks.machine_of(patch)
+        scope = patch.labels.get(types.LABEL_CLUSTER, ""), install_disks.get_patch_machine(patch)
         applies = scope in ((context.cluster, ""), (context.cluster, uuid), ("", uuid))
         is_managed = (
             patch.id == f"000-cm-{uuid}-install-disk" or patch.labels.get(labelled.CLUSTER) == context.cluster
@@ -170,7 +180,11 @@ def _refuse_other_disk(context: Context, omni: OmniClient, uuid: str, needs: Map
                 f" disk for {needs['hostname']}: delete the patch in Omni until Talos is installed",
                 "needs-you",
             )
-        if applies and not is_managed and install_disks.selected(patch) not in ("", needs["install_disk"]):
+        if (
+            applies
+            and not is_managed
+            and install_disks.get_disk_selection(patch) not in ("", needs["install_disk"])
+        ):
             raise StepFailed(
                 f"config patch {patch.id} would install {needs['hostname']} on a disk other than"
                 f" {needs['install_disk']}: delete the patch in Omni",
@@ -179,7 +193,10 @@ def _refuse_other_disk(context: Context, omni: OmniClient, uuid: str, needs: Map
 
 
 def guard_installation(
-    context: Context, omni: OmniClient, settings: Mapping[str, Any], changes: Sequence[Change]
+    context: OperationContext,
+    omni: OmniClient,
+    settings: Mapping[str, Any],
+    changes: Sequence[TemplateChange],
 ) -> None:
     """Inspect every machine that a sync would have Omni install, by name or through a machine class.
 
@@ -190,10 +207,10 @@ def guard_installation(
     StepFailed
         The sync could wipe a disk without approval.
     """
-    names = {uuid_of(context, step): name for name, step in settings["joined_by"].items()}
+    names = {get_machine_uuid(context, step): name for name, step in settings["joined_by"].items()}
     classes = {f"{context.cluster}-{group}" for group in settings.get("classes", {}).values()}
     machines = {machine.id: machine for machine in omni.machines()}
-    on_disk = installed(omni)
+    on_disk = list_installed_machines(omni)
     for uuid, machine in machines.items():
         if uuid not in names and not machine.spec.cluster and machine.labels.get(labelled.CLASS) in classes:
             raise StepFailed(
@@ -216,33 +233,33 @@ def guard_installation(
                 )
         elif uuid in machines:
             needs = {"hostname": name, "install_disk": disk}
-            disk_description = inspect(
+            disk_description = inspect_machine(
                 context, omni, machines[uuid], needs, settings["cluster"]["talos_version"]
             )
             context.say(f"{name}: {disk_description}")
         else:
-            raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {USE_MEDIA}", "needs-you")
+            raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {BOOT_MEDIA_HINT}", "needs-you")
         node = settings["nodes"][name]
         pending = uuid not in allocated or any(_changes_volumes(change, uuid) for change in changes)
         if pending and node["user_volumes"] and uuid in machines:
-            guard_data_disks(node, disks_of(context, omni, uuid, machines[uuid].spec.cluster))
+            guard_data_disks(node, read_machine_disks(context, omni, uuid, machines[uuid].spec.cluster))
 
 
-def _changes_volumes(change: Change, uuid: str) -> bool:
-    if change.wanted is None or install_disks.machine_of(change.wanted) != uuid:
+def _changes_volumes(change: TemplateChange, uuid: str) -> bool:
+    if change.wanted is None or install_disks.get_patch_machine(change.wanted) != uuid:
         return False
-    before = install_disks.user_volumes(change.there) if change.there else []
+    before = install_disks.user_volumes(change.existing) if change.existing else []
     return any(volume not in before for volume in install_disks.user_volumes(change.wanted))
 
 
-def _changes_disk(change: Change, uuid: str) -> bool:
-    if change.wanted is None or uuid not in (change.id, install_disks.machine_of(change.wanted)):
+def _changes_disk(change: TemplateChange, uuid: str) -> bool:
+    if change.wanted is None or uuid not in (change.id, install_disks.get_patch_machine(change.wanted)):
         return False
-    before = install_disks.selected(change.there) if change.there else ""
-    return install_disks.selected(change.wanted) not in ("", before)
+    before = install_disks.get_disk_selection(change.existing) if change.existing else ""
+    return install_disks.get_disk_selection(change.wanted) not in ("", before)
 
 
-class Inspected(Waiting):
+class InspectMachine(WaitOperation):
     """Check that the machine at `address` is in the cluster, or passes `inspect_machine` for the setting `disks`.
 
     It is looked up again, because one way to pass a failed inspection is to replace the machine.
@@ -250,34 +267,41 @@ class Inspected(Waiting):
 
     name = "omni.inspected"
 
-    def resources(self, context: Context) -> list[LiveResource]:
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
         """Return the machine's install disk selection if the spec would overwrite it."""
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             if not install_disks.uses_resources(omni):
                 return []
-            machine = known_as(to_be_had(context, omni), self.settings, "")
+            machine = find_machine(list_eligible_machines(context, omni), self.settings, "")
             selection = omni.find(types.INSTALL_DISK, machine.id) if machine else None
-        if selection is None or install_disks.selected(selection) == self.settings["disks"]["install_disk"]:
+        if (
+            selection is None
+            or install_disks.get_disk_selection(selection) == self.settings["disks"]["install_disk"]
+        ):
             return []
         return [classify(context.ownership, selection)]
 
-    def look(self, context: Context) -> Probe:
-        context.insist(*self.step.reads)
-        with asking_omni(context, self.step.title) as omni:
-            machine = known_as(to_be_had(context, omni), self.settings, "")
+    def check(self, context: OperationContext) -> Probe:
+        context.require_present(*self.step.reads)
+        with connect_to_omni(context, self.step.title) as omni:
+            machine = find_machine(list_eligible_machines(context, omni), self.settings, "")
         if machine is None or not machine.spec.cluster:
             return Absent("the machine is not in the cluster yet")
         return Found({"uuid": machine.id})
 
-    def perform(self, context: Context) -> Result:
-        with asking_omni(context, self.step.title) as omni:
-            machine = known_as(to_be_had(context, omni), self.settings, "")
+    def perform(self, context: OperationContext) -> Result:
+        with connect_to_omni(context, self.step.title) as omni:
+            machine = find_machine(list_eligible_machines(context, omni), self.settings, "")
             if machine is None:
-                raise StepFailed(f"Omni has no machine at {self.settings['address']}: {USE_MEDIA}", "retry")
+                raise StepFailed(
+                    f"Omni has no machine at {self.settings['address']}: {BOOT_MEDIA_HINT}", "retry"
+                )
             needs = self.settings["disks"]
             talos = self.settings.get("talos", "")
-            disk_description = "" if machine.spec.cluster else inspect(context, omni, machine, needs, talos)
+            disk_description = (
+                "" if machine.spec.cluster else inspect_machine(context, omni, machine, needs, talos)
+            )
         return {"uuid": machine.id, "said": disk_description}
 
 
-OPERATIONS = (Inspected,)
+OPERATIONS = (InspectMachine,)

@@ -11,12 +11,12 @@ from meshlab.provision.systems.talos.config_drift import patch_applies_in_place
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import Change
-    from meshlab.live.omni.template import Wanted
+    from meshlab.live.omni.clusters import TemplateChange
+    from meshlab.live.omni.template import DesiredResource
     from meshlab.live.talos.resources import Resource
 
 
-def running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> dict[str, Resource]:
+def list_running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> dict[str, Resource]:
     """Return the ``MachineSetNode`` of each configured machine. Both `uuids` and the result are keyed by name."""
     nodes = {
         resource.id: resource
@@ -26,33 +26,35 @@ def running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> d
     return {name: nodes[uuid] for name, uuid in uuids.items() if uuid in configured}
 
 
-def affects(change: Change, node: Resource) -> bool:
+def affects(change: TemplateChange, node: Resource) -> bool:
     """Return whether a change reconfigures, reinstalls or removes the machine of a ``MachineSetNode``."""
     if change.kind is types.CONFIG_PATCH:
-        return any(_applies_to(patch, node) for patch in (change.wanted, change.there) if patch is not None)
+        return any(
+            _applies_to(patch, node) for patch in (change.wanted, change.existing) if patch is not None
+        )
     if change.kind is types.MACHINE_SET:
         return change.wanted is None and change.id == node.labels[types.LABEL_MACHINE_SET]
     return change.kind is types.EXTENSIONS or change.id == node.id
 
 
-def _applies_to(patch: Wanted | Resource, node: Resource) -> bool:
+def _applies_to(patch: DesiredResource | Resource, node: Resource) -> bool:
     in_set = patch.labels.get(types.LABEL_MACHINE_SET) in (None, node.labels[types.LABEL_MACHINE_SET])
-    return in_set and install_disks.machine_of(patch) in ("", node.id)
+    return in_set and install_disks.get_patch_machine(patch) in ("", node.id)
 
 
-def interrupted(change: Change, nodes: Mapping[str, Resource]) -> tuple[str, ...]:
+def find_interrupted_nodes(change: TemplateChange, nodes: Mapping[str, Resource]) -> tuple[str, ...]:
     """Return the names of the `nodes` that a change can reboot or disconnect."""
     if change.kind is not types.CONFIG_PATCH:
         return ()
 
-    def get_patch_text(patch: Wanted | Resource | None, node: Resource) -> str | None:
+    def get_patch_text(patch: DesiredResource | Resource | None, node: Resource) -> str | None:
         """Return a patch's text; empty if it does not apply to the node, and None if it is compressed."""
         if patch is None or not _applies_to(patch, node):
             return ""
         return None if patch.spec.compressed_data else str(patch.spec.data)
 
     by_node = {
-        name: (get_patch_text(change.wanted, node), get_patch_text(change.there, node))
+        name: (get_patch_text(change.wanted, node), get_patch_text(change.existing, node))
         for name, node in nodes.items()
     }
     disruptive = {

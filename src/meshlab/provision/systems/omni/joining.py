@@ -8,20 +8,26 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import JOIN_CONFIG, JOIN_TOKEN
-from meshlab.provision.systems.aws.instances import living
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had, uuid_of
+from meshlab.provision.systems.aws.instances import find_live_instances
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.omni.calls import (
+    connect_to_omni,
+    find_machine,
+    get_machine_uuid,
+    has_address,
+    list_eligible_machines,
+)
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.resources import Resource
 
-LIFETIME = timedelta(days=2)
-RENEWAL = timedelta(hours=12)
+TOKEN_LIFETIME = timedelta(days=2)
+RENEWAL_WINDOW = timedelta(hours=12)
 
 
 class JoinToken(Operation):
@@ -34,127 +40,133 @@ class JoinToken(Operation):
     name = "omni.join-token"
     marks_resources = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         stored = context.strongbox.get(JOIN_TOKEN)
         if stored is None and self.step.intent != "remove":
             return Absent()
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             if self.step.intent == "remove":
-                valid = own_tokens(context, omni)
+                valid = list_owned_tokens(context, omni)
                 return Found({"tokens": len(valid)}) if valid else Absent()
-            token = kept_token(context, omni)
-            if token is not None and is_valid(token, RENEWAL):
+            token = find_stored_token(context, omni)
+            if token is not None and is_valid(token, RENEWAL_WINDOW):
                 return Found({"kept": JOIN_TOKEN})
-            required = self.settings.get("media") or self._in_use(context, omni, token)
-            if not required and self._all_in(context, omni):
+            required = self.settings.get("media") or self._is_in_use(context, omni, token)
+            if not required and self._have_all_joined(context, omni):
                 return Found({"kept": JOIN_TOKEN})
-            after = "extended by two days" if self._renewable(context, omni, token) else "replaced"
+            after = "extended by two days" if self._should_renew(context, omni, token) else "replaced"
         if token is None:
             before = "deleted"
         else:
             before = "revoked" if token.spec.revoked else "expiring or expired"
-        return Found({"kept": JOIN_TOKEN}, (Edit("join token", before, after),))
+        return Found({"kept": JOIN_TOKEN}, (FieldDiff("join token", before, after),))
 
-    def creates(self, context: Context, omni: OmniClient) -> bool:
+    def would_create(self, context: OperationContext, omni: OmniClient) -> bool:
         """Return whether the step would create a token, which needs the Admin role."""
         probe = self.probe(context)
         pending = not isinstance(probe, Found) or bool(probe.differs)
-        return pending and not self._renewable(context, omni, kept_token(context, omni))
+        return pending and not self._should_renew(context, omni, find_stored_token(context, omni))
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         from meshlab.live.omni.roles import check_role
 
-        with asking_omni(context, self.step.title) as omni:
-            creates = self.step.intent != "remove" and self.creates(context, omni)
+        with connect_to_omni(context, self.step.title) as omni:
+            creates = self.step.intent != "remove" and self.would_create(context, omni)
             role = check_role(omni, "Admin" if creates else "Operator")
         return (str(role),) if role.status == "fail" else ()
 
-    def _in_use(self, context: Context, omni: OmniClient, token: Resource | None) -> bool:
+    def _is_in_use(self, context: OperationContext, omni: OmniClient, token: Resource | None) -> bool:
         """Return whether a machine of the spec needs the token to rejoin after its installation."""
-        on_disk = installed(omni)
+        on_disk = list_installed_machines(omni)
         return token is not None and any(
             boots_with(machine, token)
             and (machine.id not in on_disk or (machine.spec.cluster and machine.spec.maintenance))
-            for machine in to_be_had(context, omni)
-            if any(is_at(machine, address) for address in self.settings["racked"])
+            for machine in list_eligible_machines(context, omni)
+            if any(has_address(machine, address) for address in self.settings["racked"])
         )
 
-    def _renewable(self, context: Context, omni: OmniClient, token: Resource | None) -> bool:
+    def _should_renew(self, context: OperationContext, omni: OmniClient, token: Resource | None) -> bool:
         """Return whether to extend the token, which keeps boot media working, instead of replacing it."""
-        return token is not None and (not token.spec.revoked or self._in_use(context, omni, token))
+        return token is not None and (not token.spec.revoked or self._is_in_use(context, omni, token))
 
-    def _all_in(self, context: Context, omni: OmniClient) -> bool:
+    def _have_all_joined(self, context: OperationContext, omni: OmniClient) -> bool:
         """Return whether every machine has joined. A terminated instance counts as missing, as it will be replaced."""
-        machines = to_be_had(context, omni)
-        instances = living(context) if self.settings["cloud"] else {}
+        machines = list_eligible_machines(context, omni)
+        instances = find_live_instances(context) if self.settings["cloud"] else {}
         return all(
-            known_as(machines, {"address": address}, "") for address in self.settings["racked"]
+            find_machine(machines, {"address": address}, "") for address in self.settings["racked"]
         ) and all(
-            address in instances and known_as(machines, {"address": address}, instances[address])
+            address in instances and find_machine(machines, {"address": address}, instances[address])
             for address in self.settings["cloud"]
         )
 
-    def perform(self, context: Context) -> Result:
-        with asking_omni(context, self.step.title, changing=True) as omni:
-            token = kept_token(context, omni)
-            if token is not None and self._renewable(context, omni, token):
-                omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), LIFETIME)
+    def perform(self, context: OperationContext) -> Result:
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
+            token = find_stored_token(context, omni)
+            if token is not None and self._should_renew(context, omni, token):
+                omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), TOKEN_LIFETIME)
                 return {"kept": JOIN_TOKEN}
             # A token whose create response was lost is not stored, but would admit machines until it expires.
-            _revoke(context, omni)
+            _revoke_owned_tokens(context, omni)
             new_token = omni.create_join_token(
-                _token_name(context.cluster, context.ownership.owner_id()), LIFETIME
+                _token_name(context.cluster, context.ownership.owner_id()), TOKEN_LIFETIME
             )
             configuration = omni.join_config(new_token)
         context.strongbox.put(JOIN_CONFIG, configuration, replace=True)
         context.strongbox.put(JOIN_TOKEN, new_token, replace=True)
         return {"kept": JOIN_TOKEN}
 
-    def undo(self, context: Context) -> Result:
-        with asking_omni(context, self.step.title, changing=True) as omni:
-            _revoke(context, omni)
+    def undo(self, context: OperationContext) -> Result:
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
+            _revoke_owned_tokens(context, omni)
         return {}
 
-    def never_happened(self, context: Context) -> bool:
+    def absence_proves_no_effect(self, context: OperationContext) -> bool:
         return True  # a retry revokes any earlier token before creating one
 
 
-class TokenRevoked(Operation):
+class RevokeJoinToken(Operation):
     """Revoke the join token, so that the copy in EC2 user data is useless."""
 
     name = "omni.token-revoked"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        context.result("omni/join-token")  # having no valid token proves nothing before it was created
-        with asking_omni(context, self.step.title) as omni:
-            return Absent("the join token is still valid") if own_tokens(context, omni) else Found()
+    def probe(self, context: OperationContext) -> Probe:
+        context.require_result(
+            "omni/join-token"
+        )  # having no valid token proves nothing before it was created
+        with connect_to_omni(context, self.step.title) as omni:
+            return Absent("the join token is still valid") if list_owned_tokens(context, omni) else Found()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         context.wait_until(
-            lambda: self._installed(context), context.target.patience.machine_running, self.step.title
+            lambda: self._check_installed(context), context.target.patience.machine_running, self.step.title
         )
-        with asking_omni(context, self.step.title, changing=True) as omni:
-            _revoke(context, omni)
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
+            _revoke_owned_tokens(context, omni)
         return {}
 
-    def _installed(self, context: Context) -> Probe:
+    def _check_installed(self, context: OperationContext) -> Probe:
         """Check that every machine has booted from its disk. Stored plans start this step before the installation.
 
         Talos 1.13.9 loses its unique token when Omni installs it, and joins again with the join token. Omni reports
         the unique token as persistent once it sees a system disk, which can be before that reboot.
         """
-        machines = {uuid_of(context, step) for step in self.step.needs if context.known(step, "uuid")}
-        with asking_omni(context, self.step.title) as omni:
+        machines = {
+            get_machine_uuid(context, step)
+            for step in self.step.needs
+            if context.get_result_value(step, "uuid")
+        }
+        with connect_to_omni(context, self.step.title) as omni:
             configured = {machine.id for machine in omni.machines() if not machine.spec.maintenance}
-            pending = sorted(machines - (installed(omni) & configured))
+            pending = sorted(machines - (list_installed_machines(omni) & configured))
         hint = (
             "Check `omnictl get nodeuniquetokenstatuses`; a self-hosted Omni must not use legacy join tokens"
         )
         return Absent(f"the join token is still needed by {', '.join(pending)}", hint) if pending else Found()
 
 
-def installed(omni: OmniClient) -> set[str]:
+def list_installed_machines(omni: OmniClient) -> set[str]:
     """Return the UUIDs of the machines that have Talos, and so a place for their unique token, on disk."""
     from meshlab.live.omni import resources as types
 
@@ -165,7 +177,7 @@ def installed(omni: OmniClient) -> set[str]:
     }
 
 
-def kept_token(context: Context, omni: OmniClient) -> Resource | None:
+def find_stored_token(context: OperationContext, omni: OmniClient) -> Resource | None:
     """Return Omni's record of the token in the secret store. Its id is the secret."""
     from meshlab.live.omni import resources as types
 
@@ -199,7 +211,7 @@ def _legacy_token_name(cluster: str) -> str:
     return f"meshlab-{hashlib.sha256(cluster.encode()).hexdigest()[:8]}"
 
 
-def _valid_for(omni: OmniClient, cluster: str) -> list[Resource]:
+def _list_valid_tokens(omni: OmniClient, cluster: str) -> list[Resource]:
     from meshlab.live.omni import resources as types
 
     prefixes = _token_name(cluster, ""), _legacy_token_name(cluster)
@@ -210,12 +222,12 @@ def _valid_for(omni: OmniClient, cluster: str) -> list[Resource]:
     ]
 
 
-def valid_tokens(omni: OmniClient, cluster: str) -> list[str]:
+def list_valid_token_ids(omni: OmniClient, cluster: str) -> list[str]:
     """Return the valid join tokens that any meshlab state created for a cluster of this name."""
-    return [token.id for token in _valid_for(omni, cluster)]
+    return [token.id for token in _list_valid_tokens(omni, cluster)]
 
 
-def own_tokens(context: Context, omni: OmniClient) -> list[str]:
+def list_owned_tokens(context: OperationContext, omni: OmniClient) -> list[str]:
     """Return the valid join tokens that this state created, including those whose response was lost."""
     ownership = context.ownership
     stored = context.strongbox.get(JOIN_TOKEN)
@@ -227,26 +239,26 @@ def own_tokens(context: Context, omni: OmniClient) -> list[str]:
         legacy = token.spec.name == _legacy_token_name(context.cluster)
         return legacy and ownership.created_by_legacy_step("omni/join-token", token.created)
 
-    return [token.id for token in _valid_for(omni, context.cluster) if is_owned(token)]
+    return [token.id for token in _list_valid_tokens(omni, context.cluster) if is_owned(token)]
 
 
-def _revoke(context: Context, omni: OmniClient) -> None:
-    for token in own_tokens(context, omni):
+def _revoke_owned_tokens(context: OperationContext, omni: OmniClient) -> None:
+    for token in list_owned_tokens(context, omni):
         omni.revoke_join_token(Secret(token, name=JOIN_TOKEN))
 
 
-class Joined(Waiting):
+class MachineJoined(WaitOperation):
     """Wait until a machine has joined Omni. The result is its UUID."""
 
     name = "omni.joined"
     patience = "machine_maintenance"
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         launch_steps = list(self.settings["made_by"])
-        context.insist(*launch_steps)
-        instance = str(context.result(launch_steps[0])["id"]) if launch_steps else ""
-        with asking_omni(context, self.step.title) as omni:
-            machine = known_as(to_be_had(context, omni), self.settings, instance)
+        context.require_present(*launch_steps)
+        instance = str(context.require_result(launch_steps[0])["id"]) if launch_steps else ""
+        with connect_to_omni(context, self.step.title) as omni:
+            machine = find_machine(list_eligible_machines(context, omni), self.settings, instance)
         if machine is None:
             hint = "" if launch_steps else ": boot it from Omni installation media (see `meshlab media`)"
             return Absent(f"no machine at {self.settings['address']} has joined Omni{hint}")
@@ -262,9 +274,9 @@ class Joined(Waiting):
             )
         return Found({"uuid": machine.id})
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
-        with asking_omni(context, self.step.title) as omni:
-            token = kept_token(context, omni)
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        with connect_to_omni(context, self.step.title) as omni:
+            token = find_stored_token(context, omni)
         if token is None or token.spec.revoked or is_valid(token):
             return ()
         return ("the join token has expired: extend it with `meshlab media`, then run `meshlab apply`",)
@@ -272,6 +284,6 @@ class Joined(Waiting):
 
 OPERATIONS = (
     JoinToken,
-    TokenRevoked,
-    Joined,
+    RevokeJoinToken,
+    MachineJoined,
 )

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from functools import partial
 
-from meshlab.provision.systems.aws.instances import recorded_ids
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.aws.instances import get_recorded_ids
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.omni.calls import asking_omni, away, is_at
+from meshlab.provision.systems.omni.calls import connect_to_omni, find_offline_machines, has_address
 from meshlab.provision.systems.omni.ownership import may_delete
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 
-class Member(Operation):
+class OmniClusterMember(Operation):
     """A machine's cluster membership, for removal only. Omni removes the machine from etcd and wipes it.
 
     Settings: `address`; `lost` if the machine is permanently down, so that Omni does not wait to wipe it.
@@ -20,32 +20,32 @@ class Member(Operation):
 
     name = "omni.member"
 
-    def probe(self, context: Context) -> Probe:
-        uuids = self._ids(context)
+    def probe(self, context: OperationContext) -> Probe:
+        uuids = self._find_uuids(context)
         return Found({"machines": uuids}) if uuids else Absent()
 
-    def _ids(self, context: Context) -> list[str]:
+    def _find_uuids(self, context: OperationContext) -> list[str]:
         address = str(self.settings["address"])
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             machines = omni.machines()
         return [
             machine.id
             for machine in machines
-            if machine.spec.cluster == context.cluster and is_at(machine, address)
+            if machine.spec.cluster == context.cluster and has_address(machine, address)
         ]
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         raise StepFailed(f"{self.step.title}: only a bring-up plan can add machines")
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         from meshlab.live.omni import clusters
         from meshlab.live.omni import resources as types
 
-        ids = self._ids(context)
+        ids = self._find_uuids(context)
         owned = partial(may_delete, context.ownership)
 
         def try_release() -> Probe:
-            with asking_omni(context, self.step.title, changing=True) as omni:
+            with connect_to_omni(context, self.step.title, changing=True) as omni:
                 if self.settings["lost"]:
                     for uuid in ids:
                         omni.remove(types.LINK, uuid)
@@ -58,50 +58,50 @@ class Member(Operation):
                 return Absent(f"Omni is still removing {', '.join(remaining)}")
             return (
                 Absent("Omni is wiping the node")
-                if has_status or self._ids(context)
+                if has_status or self._find_uuids(context)
                 else Found({"machines": ids})
             )
 
         return context.wait_until(try_release, context.target.patience.deletion, self.step.title)
 
 
-class Forgotten(Operation):
+class StaleOmniMachines(Operation):
     """Omni's records of terminated instances, for removal only. On-premises machines stay registered for reuse."""
 
     name = "omni.forgotten"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        stale = self._gone(context)
+    def probe(self, context: OperationContext) -> Probe:
+        stale = self._find_stale_uuids(context)
         return Found({"machines": stale}) if stale else Absent()
 
-    def _gone(self, context: Context) -> list[str]:
+    def _find_stale_uuids(self, context: OperationContext) -> list[str]:
         """Return our terminated or disconnected instances that are in no cluster. Other VPCs reuse the addresses."""
-        launched = recorded_ids(context)
-        with asking_omni(context, self.step.title) as omni:
+        launched = get_recorded_ids(context)
+        with connect_to_omni(context, self.step.title) as omni:
             machines = omni.machines()
         instances = (
             machine
             for machine in machines
             if machine.spec.platform_metadata.instance_id in launched
             and not machine.spec.cluster
-            and any(is_at(machine, address) for address in self.settings["addresses"])
+            and any(has_address(machine, address) for address in self.settings["addresses"])
         )
-        return [machine.id for machine in away(context, instances)]
+        return [machine.id for machine in find_offline_machines(context, instances)]
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         return {}
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         from meshlab.live.omni import resources as types
 
         def try_unlink() -> Probe:
-            remaining = self._gone(context)
-            with asking_omni(context, self.step.title, changing=True) as omni:
+            remaining = self._find_stale_uuids(context)
+            with connect_to_omni(context, self.step.title, changing=True) as omni:
                 remaining = [uuid for uuid in remaining if not omni.remove(types.LINK, uuid)]
             return Absent(f"Omni still lists {', '.join(remaining)}") if remaining else Found()
 
         return context.wait_until(try_unlink, context.target.patience.deletion, self.step.title)
 
 
-OPERATIONS = (Member, Forgotten)
+OPERATIONS = (OmniClusterMember, StaleOmniMachines)

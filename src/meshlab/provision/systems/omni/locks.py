@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from meshlab.live.omni import resources as types
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.omni.calls import asking_omni
-from meshlab.provision.systems.omni.ownership import cluster_names
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.omni.calls import connect_to_omni
+from meshlab.provision.systems.omni.ownership import get_cluster_names
 
 
 @dataclass(frozen=True)
-class Locks:
+class OmniLocks:
     """The error message for a locked cluster, and the message and addresses of each locked machine, by UUID."""
 
     cluster: str = ""
@@ -23,19 +23,19 @@ class Locks:
     addresses: dict[str, list[str]] = field(default_factory=dict)
 
 
-def cluster_locks(context: Context) -> Locks:
+def read_locks(context: OperationContext) -> OmniLocks:
     locked: set[str] = set()
-    with asking_omni(context, "reading the locks in Omni") as omni:
-        for name in cluster_names(context):
+    with connect_to_omni(context, "reading the locks in Omni") as omni:
+        for name in get_cluster_names(context):
             cluster = omni.find(types.CLUSTER, name)
             if cluster is not None and types.CLUSTER_LOCKED in cluster.annotations:
-                return Locks(
+                return OmniLocks(
                     f"cluster {name} is locked in Omni: to change it, run `omnictl cluster unlock {name}`"
                 )
             nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name})
             locked |= {node.id for node in nodes if types.LOCKED in node.annotations}
         networks = {machine.id: machine.spec.network for machine in omni.machines()} if locked else {}
-    locks = Locks()
+    locks = OmniLocks()
     for uuid in locked:
         network = networks.get(uuid)
         name = network.hostname if network and network.hostname else uuid

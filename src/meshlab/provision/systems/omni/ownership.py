@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.omni import labelled
 from meshlab.live.omni import resources as types
 from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource, Ownership
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.omni.calls import asking_omni
-from meshlab.provision.systems.omni.rendering import set_of
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.omni.calls import connect_to_omni
+from meshlab.provision.systems.omni.rendering import get_machine_set_name
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import Change
-    from meshlab.live.omni.template import Wanted
+    from meshlab.live.omni.clusters import TemplateChange
+    from meshlab.live.omni.template import DesiredResource
     from meshlab.live.talos.resources import Resource
 
-MARKED = {
+OWNED_TYPES = {
     types.CLUSTER.name: "cluster",
     types.CONFIG_PATCH.name: "config patch",
     types.MACHINE_SET.name: "machine set",
@@ -47,34 +47,36 @@ def classify(ownership: Ownership, item: Resource) -> LiveResource:
     """Decide whether a resource is owned. Omni's ids are names, so the creation time is part of the unique id."""
     created = int(item.created.timestamp() * 1000) if item.created else ""
     return ownership.classify(
-        f"Omni {MARKED[item.type]} {item.id}",
+        f"Omni {OWNED_TYPES[item.type]} {item.id}",
         f"{item.type}/{item.id}@{created}",
         item.annotations.get(OWNER_ANNOTATION, ""),
         legacy=ownership.created_by_legacy_step("omni/cluster", item.created),
     )
 
 
-def cluster_names(context: Context) -> list[str]:
+def get_cluster_names(context: OperationContext) -> list[str]:
     """Return the cluster's name in the spec and, if it differs, in a bound talosconfig."""
     bound = context.target.clients.talos if context.target.clients else None
     return sorted({context.cluster, bound.cluster if bound and bound.cluster else context.cluster})
 
 
-def omni_cluster(context: Context) -> list[LiveResource]:
+def find_omni_cluster(context: OperationContext) -> list[LiveResource]:
     """Return the cluster that calls to or through Omni would reach, if it exists."""
-    with asking_omni(context, "reading the cluster in Omni") as omni:
-        resources = [omni.find(types.CLUSTER, name) for name in cluster_names(context)]
+    with connect_to_omni(context, "reading the cluster in Omni") as omni:
+        resources = [omni.find(types.CLUSTER, name) for name in get_cluster_names(context)]
     return [classify(context.ownership, cluster) for cluster in resources if cluster is not None]
 
 
-def template_resources(context: Context, omni: OmniClient, settings: Mapping[str, Any]) -> list[LiveResource]:
+def find_template_resources(
+    context: OperationContext, omni: OmniClient, settings: Mapping[str, Any]
+) -> list[LiveResource]:
     """Return the existing resources with the ids that a sync writes. This works before any machine has joined."""
     name = context.cluster
     groups = sorted(set(settings.get("classes", {}).values()))
     keys = [(types.CLUSTER, name)]
     keys += [
         (types.MACHINE_SET, f"{name}-{suffix}")
-        for suffix in ("control-planes", "workers", *map(set_of, groups))
+        for suffix in ("control-planes", "workers", *map(get_machine_set_name, groups))
     ]
     keys += [(types.MACHINE_CLASS, f"{name}-{group}") for group in groups]
     if "extensions" in settings:
@@ -87,27 +89,29 @@ def template_resources(context: Context, omni: OmniClient, settings: Mapping[str
     return [classify(ownership, item) for item in resources if item is not None]
 
 
-def preserving_others(context: Context, changes: Iterable[Change]) -> Iterator[Change]:
+def preserve_unmanaged(
+    context: OperationContext, changes: Iterable[TemplateChange]
+) -> Iterator[TemplateChange]:
     """Reduce a template's changes so that other people's resources, labels, annotations and settings are kept."""
     from meshlab.live.omni.clusters import matches
 
     ownership = context.ownership
     for change in changes:
-        live = change.there
+        live = change.existing
         if live is None or change.kind is types.MACHINE_LABELS:
             yield change
         elif change.wanted is None:
             if may_delete(ownership, live):
                 yield change
         elif change.kind is not types.INSTALL_DISK or live.spec != change.wanted.spec:
-            merged = _merged(change.wanted, live)
+            merged = _merge_resource(change.wanted, live)
             if not matches(merged, live):
                 yield replace(change, wanted=merged)
 
 
-def marked(change: Change, owner: str) -> Change:
+def add_owner_annotation(change: TemplateChange, owner: str) -> TemplateChange:
     """Return a change that also writes the owner id. An adopted resource keeps the id of the state that created it."""
-    if change.wanted is None or change.kind.name not in MARKED:
+    if change.wanted is None or change.kind.name not in OWNED_TYPES:
         return change
     annotations = {OWNER_ANNOTATION: owner, **change.wanted.annotations}
     return replace(change, wanted=replace(change.wanted, annotations=annotations))
@@ -120,28 +124,28 @@ def may_delete(ownership: Ownership, item: Resource) -> bool:
     if item.type == types.CONFIG_PATCH.name and not labelled.is_generated_patch(item):
         return False
     if item.type == types.MACHINE_SET.name:
-        prefix = f"{item.labels[types.LABEL_CLUSTER]}-{set_of('')}"
+        prefix = f"{item.labels[types.LABEL_CLUSTER]}-{get_machine_set_name('')}"
         return item.id.startswith(prefix) and classify(ownership, item).owned
     return classify(ownership, item).owned
 
 
-def _merged(wanted: Wanted, there: Resource) -> Wanted:
-    labels = {key: value for key, value in there.labels.items() if key not in _SCOPE_LABELS}
+def _merge_resource(desired: DesiredResource, live: Resource) -> DesiredResource:
+    labels = {key: value for key, value in live.labels.items() if key not in _SCOPE_LABELS}
     return replace(
-        wanted,
-        spec=_merged_spec(wanted, there),
-        labels={**labels, **wanted.labels},
-        annotations={**wanted.annotations, **there.annotations},
+        desired,
+        spec=_merge_spec(desired, live),
+        labels={**labels, **desired.labels},
+        annotations={**desired.annotations, **live.annotations},
     )
 
 
-def _merged_spec(wanted: Wanted, there: Resource) -> Any:
-    if there.type not in _MANAGED_FIELDS:
-        return wanted.spec
-    spec = deepcopy(there.spec)
-    for name in _MANAGED_FIELDS[there.type]:
+def _merge_spec(desired: DesiredResource, live: Resource) -> Any:
+    if live.type not in _MANAGED_FIELDS:
+        return desired.spec
+    spec = deepcopy(live.spec)
+    for name in _MANAGED_FIELDS[live.type]:
         spec.ClearField(name)
-    if wanted.kind is types.CLUSTER:
+    if desired.kind is types.CLUSTER:
         spec.features.ClearField("disk_encryption")
-    spec.MergeFrom(wanted.spec)
+    spec.MergeFrom(desired.spec)
     return spec

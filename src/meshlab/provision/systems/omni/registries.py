@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.omni import labelled
 from meshlab.live.registry_auth import auth_documents
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 
 if TYPE_CHECKING:
-    from meshlab.live.omni.template import Wanted
+    from meshlab.live.omni.template import DesiredResource
 
 _SUFFIX = "-registries"
 
 
-def patches(context: Context, machines: Iterable[str]) -> list[Wanted]:
+def build_patches(context: OperationContext, machines: Iterable[str]) -> list[DesiredResource]:
     """Return a patch with the target's registry logins for each machine UUID; none without logins."""
     documents = auth_documents(context.target.registry_auth_file)
     machine_patches = (
-        labelled.patch(context.cluster, uuid, documents.reveal()) for uuid in machines if documents
+        labelled.build_patch(context.cluster, uuid, documents.reveal()) for uuid in machines if documents
     )
     return [replace(patch, id=patch.id + _SUFFIX) for patch in machine_patches]

@@ -7,24 +7,24 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import labelled
-from meshlab.live.talos.config_schema.minors import minor
+from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.machine_config import (
+    build_kubespan_config,
+    build_node_documents,
+    build_shared_documents,
     etcd_settings,
-    kubespan,
-    own_documents,
-    shared_documents,
     taint_settings,
 )
-from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
+from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 
 if TYPE_CHECKING:
-    from meshlab.live.omni.template import Wanted
+    from meshlab.live.omni.template import DesiredResource
     from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 
 Document = dict[str, Any]
 
 
-def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
+def render_template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
     """Return the cluster template as YAML.
 
     Parameters
@@ -37,8 +37,8 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
     machines
         The Omni UUID of each machine, by name.
     """
-    cluster = cluster_settings(settings)
-    nodes = {name: node_settings({"node": node}) for name, node in settings["nodes"].items()}
+    cluster = parse_cluster_settings(settings)
+    nodes = {name: parse_node_settings({"node": node}) for name, node in settings["nodes"].items()}
 
     classes = settings.get("classes", {})
     nodes = {name: node for name, node in nodes.items() if name not in classes}
@@ -62,15 +62,24 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
             "talos": {"version": cluster.talos_version},
             **({"features": features} if features else {}),
             **({"systemExtensions": list(settings["extensions"])} if "extensions" in settings else {}),
-            **_patches(of_all(cluster)),
+            **_build_inline_patch(build_cluster_patch(cluster)),
         },
-        {"kind": "ControlPlane", "machines": list_uuids("controlplane"), **_patches(of_masters(cluster))},
+        {
+            "kind": "ControlPlane",
+            "machines": list_uuids("controlplane"),
+            **_build_inline_patch(build_control_plane_patch(cluster)),
+        },
         {"kind": "Workers", "machines": list_uuids("worker"), **strategies},
     ]
     for group in sorted(set(classes.values())):
         machine_class = {"name": f"{cluster.name}-{group}", "size": "unlimited"}
         documents.append(
-            {"kind": "Workers", "name": set_of(group), "machineClass": machine_class, **strategies}
+            {
+                "kind": "Workers",
+                "name": get_machine_set_name(group),
+                "machineClass": machine_class,
+                **strategies,
+            }
         )
     for name, node in nodes.items():
         # Cloud images are preinstalled, so Omni finds the disk regardless of its name in the spec.
@@ -80,18 +89,18 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
                 "kind": "Machine",
                 "name": machines[name],
                 **install,
-                **_patches(of_machine(node)),
+                **_build_inline_patch(build_machine_patch(node)),
             }
         )
     return yaml_text.dump_all(documents)
 
 
-def set_of(group: str) -> str:
+def get_machine_set_name(group: str) -> str:
     """Return the template's name for the worker set of a machine class."""
     return f"class-{group}"
 
 
-def beside(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[Wanted]:
+def build_extra_resources(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[DesiredResource]:
     """Return the machine classes, patches and labels that a template cannot express. See `render_template`."""
     cluster = settings["cluster"]["name"]
     classes = settings.get("classes", {})
@@ -100,27 +109,29 @@ def beside(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[Wan
     ]
     for name, uuid in machines.items():
         if name in classes:
-            node = node_settings({"node": settings["nodes"][name]})
-            documents = of_machine(node)
+            node = parse_node_settings({"node": settings["nodes"][name]})
+            documents = build_machine_patch(node)
             documents[0]["machine"] |= {"install": {"disk": node.install_disk}} if node.install_disk else {}
-            resources.append(labelled.patch(cluster, uuid, yaml_text.dump_all(documents)))
+            resources.append(labelled.build_patch(cluster, uuid, yaml_text.dump_all(documents)))
         resources.append(
-            labelled.labels(cluster, uuid, name, f"{cluster}-{classes[name]}" if name in classes else "")
+            labelled.build_labels(
+                cluster, uuid, name, f"{cluster}-{classes[name]}" if name in classes else ""
+            )
         )
     return resources
 
 
-def _patches(documents: list[Document]) -> Document:
+def _build_inline_patch(documents: list[Document]) -> Document:
     """Return one patch, already serialized, because another tool might serialize the same data differently."""
     return {"patches": [{"name": "meshlab", "inline": yaml_text.dump_all(documents)}]} if documents else {}
 
 
-def of_all(cluster: ClusterSettings) -> list[Document]:
+def build_cluster_patch(cluster: ClusterSettings) -> list[Document]:
     """Return the config documents that apply to every machine."""
     service = {"endpoint": cluster.discovery_endpoint} if cluster.discovery_endpoint else {}
     machine: Document = {}
-    if cluster.kubespan is not None and not minor(cluster.talos_version).mesh_document:
-        machine["network"] = {"kubespan": kubespan(cluster.kubespan)}
+    if cluster.kubespan is not None and not get_minor(cluster.talos_version).mesh_document:
+        machine["network"] = {"kubespan": build_kubespan_config(cluster.kubespan)}
     if cluster.time_servers:
         machine["time"] = {"servers": list(cluster.time_servers)}
     main_document = ({"machine": machine} if machine else {}) | {
@@ -133,10 +144,10 @@ def of_all(cluster: ClusterSettings) -> list[Document]:
             "discovery": {"enabled": cluster.discovery, "registries": {"service": service}},
         }
     }
-    return [main_document, *shared_documents(cluster)]
+    return [main_document, *build_shared_documents(cluster)]
 
 
-def of_masters(cluster: ClusterSettings) -> list[Document]:
+def build_control_plane_patch(cluster: ClusterSettings) -> list[Document]:
     """Return the user's control-plane settings, if any. Workers would reject them."""
     content: Document = {}
     if etcd := etcd_settings(cluster):
@@ -148,9 +159,9 @@ def of_masters(cluster: ClusterSettings) -> list[Document]:
     return [{"cluster": content}] if content else []
 
 
-def of_machine(node: NodeSettings) -> list[Document]:
+def build_machine_patch(node: NodeSettings) -> list[Document]:
     """Return the config documents that are specific to one machine."""
     machine: Document = {"nodeLabels": dict(node.labels), **taint_settings(node)}
     if node.sysctls:
         machine["sysctls"] = dict(node.sysctls)
-    return [{"machine": machine}, *own_documents(node)]
+    return [{"machine": machine}, *build_node_documents(node)]

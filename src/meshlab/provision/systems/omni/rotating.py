@@ -9,9 +9,9 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.omni.calls import asking_omni
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
@@ -19,25 +19,25 @@ if TYPE_CHECKING:
     from meshlab.live.talos.resources import Resource
 
 
-def last_request(context: Context, what: str, of: str) -> str:
+def read_last_request_version(context: OperationContext, action: str, component: str) -> str:
     """Return the resource version of the last ``talos`` or ``kubernetes`` rotation request; empty if none."""
     from meshlab.live.omni import resources as types
 
-    with asking_omni(context, what) as omni:
-        resource = omni.find(types.ROTATE[of], context.cluster)
+    with connect_to_omni(context, action) as omni:
+        resource = omni.find(types.CA_ROTATION_TYPES[component], context.cluster)
     return resource.version if resource else ""
 
 
-def _status(omni: OmniClient, cluster: str, what: str) -> Resource:
+def _read_rotation_status(omni: OmniClient, cluster: str, action: str) -> Resource:
     from meshlab.live.omni import resources as types
 
     resource = omni.find(types.ROTATION_STATUS, cluster)
     if resource is None:
-        raise StepFailed(f"{what}: Omni has no CAs to rotate for {cluster}")
+        raise StepFailed(f"{action}: Omni has no CAs to rotate for {cluster}")
     return resource
 
 
-class Authority(Operation):
+class RequestCaRotation(Operation):
     """Request a CA rotation, unless anyone has requested one since the plan was made.
 
     Settings: `of` (``talos`` or ``kubernetes``); `after`, the version of the last request at planning time.
@@ -45,20 +45,20 @@ class Authority(Operation):
 
     name = "omni.authority"
 
-    def probe(self, context: Context) -> Probe:
-        version = last_request(context, self.step.title, self.settings["of"])
+    def probe(self, context: OperationContext) -> Probe:
+        version = read_last_request_version(context, self.step.title, self.settings["of"])
         return (
             Absent("CA rotation not requested yet")
             if version == self.settings["after"]
             else Found({"request": version})
         )
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         """Reject a rotation if one is in progress, or if an unready cluster would stall it."""
         from meshlab.live.omni import resources as types
 
-        with asking_omni(context, self.step.title) as omni:
-            rotation = _status(omni, context.cluster, self.step.title).spec
+        with connect_to_omni(context, self.step.title) as omni:
+            rotation = _read_rotation_status(omni, context.cluster, self.step.title).spec
             cluster = omni.find(types.CLUSTER_STATUS, context.cluster)
         if rotation.phase:
             return (f"Omni is already rotating a CA ({rotation.status}): wait for it to finish",)
@@ -68,13 +68,13 @@ class Authority(Operation):
             )
         return ()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.omni import resources as types
 
-        kind = types.ROTATE[self.settings["of"]]
+        kind = types.CA_ROTATION_TYPES[self.settings["of"]]
         # The resource version changes only with the content. omnictl also updates `timestamp`.
         annotations = {"timestamp": str(int(time.time())), "meshlab-after": self.settings["after"]}
-        with asking_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
             existing = omni.find(kind, context.cluster)
             if existing is None:
                 omni.create(kind, context.cluster, kind.spec_class(), annotations=annotations)
@@ -83,18 +83,18 @@ class Authority(Operation):
         return {}
 
 
-class Rotated(Waiting):
+class WaitForCaRotation(WaitOperation):
     """Wait until Omni has completed the latest request. Settings: those of `RequestCaRotation`, and `machines`."""
 
     name = "omni.rotated"
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         from meshlab.live.omni import resources as types
 
         component = self.settings["of"]
-        request_version = last_request(context, self.step.title, component)
-        with asking_omni(context, self.step.title) as omni:
-            status = _status(omni, context.cluster, self.step.title)
+        request_version = read_last_request_version(context, self.step.title, component)
+        with connect_to_omni(context, self.step.title) as omni:
+            status = _read_rotation_status(omni, context.cluster, self.step.title)
         if (
             request_version == self.settings["after"]
             or status.annotations.get(types.ROTATED[component]) != request_version
@@ -103,10 +103,10 @@ class Rotated(Waiting):
         progress = ", ".join(filter(None, (status.spec.status, status.spec.step, status.spec.error)))
         return Absent(f"Omni: {progress}") if status.spec.phase else Found({"request": request_version})
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         """Wait long enough for every machine to pass through all three phases."""
         timeout_s = 3 * int(self.settings["machines"]) * context.target.patience.kubernetes_api
         return context.wait_until(lambda: self.probe(context), timeout_s, self.step.title)
 
 
-OPERATIONS = (Authority, Rotated)
+OPERATIONS = (RequestCaRotation, WaitForCaRotation)

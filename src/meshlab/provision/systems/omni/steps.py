@@ -6,21 +6,27 @@ from typing import Any
 
 from meshlab.model import Machine, Orchestrator, State, Topology
 from meshlab.model.components import MachineGroup
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.talos.disks import disk_needs
-from meshlab.provision.systems.talos.settings import cluster_settings, node_settings
-from meshlab.provision.systems.talos.steps import BOOT, INSTALL, MESH, RESET, VOTERS
+from meshlab.provision.systems.talos.disks import build_disk_settings
+from meshlab.provision.systems.talos.settings import build_cluster_settings, build_node_settings
+from meshlab.provision.systems.talos.steps import (
+    BOOT_DURATION,
+    ETCD_VOTERS_DURATION,
+    INSTALL_DURATION,
+    MESH_DURATION,
+    RESET_DURATION,
+)
 
-CALL = Takes(1.0, 0.5, 0.2)
-READY = Takes(300.0, 0.4, 15.0)
-JOIN_TOKEN = "omni/join-token"
+OMNI_CALL_DURATION = StepDuration(1.0, 0.5, 0.2)
+CLUSTER_READY_DURATION = StepDuration(300.0, 0.4, 15.0)
+JOIN_TOKEN_STEP = "omni/join-token"
 """The step after which machines can join. EC2 instances receive the token in their user data."""
-KUBECONFIG = "omni/kubeconfig"
+KUBECONFIG_STEP = "omni/kubeconfig"
 
 
-def omni_steps(draft: Draft) -> None:
+def add_omni_steps(draft: PlanBuilder) -> None:
     """Add the steps from the account check to a ready cluster. Does nothing in direct mode."""
     if draft.mode != "omni":
         return
@@ -29,31 +35,31 @@ def omni_steps(draft: Draft) -> None:
         raise CannotPlan(
             f"Omni does not accept the cluster name {topology.name!r}: use letters, digits, '-' and '_' in `name`"
         )
-    token_steps(draft)
-    joined = {machine.name: _joined(draft, machine) for machine in topology.machines}
+    add_join_token_steps(draft)
+    joined = {machine.name: _add_join_wait(draft, machine) for machine in topology.machines}
     inspected = [
-        _inspected(draft, machine, joined[machine.name])
+        _add_inspection(draft, machine, joined[machine.name])
         for machine in topology.machines
-        if machine not in draft.cloud
+        if machine not in draft.cloud_machines
     ]
     cluster = draft.add(
         "omni/cluster",
         "omni.cluster",
         f"Create the cluster {topology.name} in Omni",
         "Applies a cluster template. Omni generates the CAs, configures the machines and bootstraps etcd.",
-        CALL,
+        OMNI_CALL_DURATION,
         *joined.values(),
         *inspected,
         reads=tuple(joined.values()),
         settings={
             "joined_by": joined,
             # Omni adds the machines and its proxy to the API server's certificate.
-            "cluster": cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
+            "cluster": build_cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
-            **_wishes(topology.orchestrator),
-            **_classes(topology),
-            "nodes": {machine.name: _node(draft, machine) for machine in topology.machines},
-            "cloud": [machine.address for machine in draft.cloud],
+            **_get_omni_options(topology.orchestrator),
+            **_get_class_settings(topology),
+            "nodes": {machine.name: _build_node_settings(draft, machine) for machine in topology.machines},
+            "cloud": [machine.address for machine in draft.cloud_machines],
         },
         natural_key=f"the cluster {topology.name} in Omni",
     )
@@ -62,7 +68,7 @@ def omni_steps(draft: Draft) -> None:
         "omni.running",
         "Wait for the cluster to be ready in Omni",
         "Machines install Talos, boot and join etcd one at a time; Omni reports their progress.",
-        READY,
+        CLUSTER_READY_DURATION,
         cluster,
         reads=tuple(joined.values()),
         settings={"joined_by": joined},
@@ -73,10 +79,10 @@ def omni_steps(draft: Draft) -> None:
         "omni.token-revoked",
         "Revoke the join token",
         "Once installed, machines keep their own credentials on disk and no longer need the join token.",
-        CALL,
+        OMNI_CALL_DURATION,
         *joined.values(),
         ready,
-        reads=(JOIN_TOKEN,),
+        reads=(JOIN_TOKEN_STEP,),
         natural_key="token name in Omni",
     )
     talosconfig = draft.add(
@@ -84,23 +90,23 @@ def omni_steps(draft: Draft) -> None:
         "omni.talosconfig",
         "Fetch the talosconfig",
         "Talos API calls go through Omni, signed by the service account; the talosconfig holds no key.",
-        CALL,
+        OMNI_CALL_DURATION,
         cluster,
         natural_key="secret store",
     )
     draft.add(
-        KUBECONFIG,
+        KUBECONFIG_STEP,
         "omni.kubeconfig",
         "Fetch the kubeconfig",
         "Saves an admin token for Omni's Kubernetes API proxy in the secret store.",
-        CALL,
+        OMNI_CALL_DURATION,
         cluster,
         natural_key="secret store",
     )
-    _group(draft, ready, talosconfig)
+    _add_etcd_and_mesh_waits(draft, ready, talosconfig)
 
 
-def token_steps(draft: Draft, *, media: bool = False) -> None:
+def add_join_token_steps(draft: PlanBuilder, *, media: bool = False) -> None:
     """Add the account check and the join token. With `media`, a token is needed even if every machine has joined."""
     topology = draft.topology
     account = draft.add(
@@ -108,50 +114,52 @@ def token_steps(draft: Draft, *, media: bool = False) -> None:
         "omni.account",
         "Check the Omni account",
         "Checks connectivity, the account's role and available versions before creating anything.",
-        CALL,
+        OMNI_CALL_DURATION,
         settings={
             "talos": topology.versions.talos,
             "kubernetes": topology.versions.kubernetes,
             "joins": True,
-            "extensions": _wishes(topology.orchestrator).get("extensions", []),
-            "backups": not media and "backup_every" in _wishes(topology.orchestrator),
+            "extensions": _get_omni_options(topology.orchestrator).get("extensions", []),
+            "backups": not media and "backup_every" in _get_omni_options(topology.orchestrator),
         },
     )
     draft.add(
-        JOIN_TOKEN,
+        JOIN_TOKEN_STEP,
         "omni.join-token",
         "Create an Omni join token for this cluster",
         "The token is readable in EC2 user data, so it is separate from the account's default token, expires after"
         " two days and is revoked once all machines are installed.",
-        CALL,
+        OMNI_CALL_DURATION,
         account,
         settings={
-            "cloud": [machine.address for machine in draft.cloud],
-            "racked": [machine.address for machine in topology.machines if machine not in draft.cloud],
+            "cloud": [machine.address for machine in draft.cloud_machines],
+            "racked": [
+                machine.address for machine in topology.machines if machine not in draft.cloud_machines
+            ],
             **({"media": True} if media else {}),
         },
         natural_key="secret store; token name in Omni",
     )
 
 
-def _inspected(draft: Draft, machine: Machine, joined: str) -> str:
+def _add_inspection(draft: PlanBuilder, machine: Machine, joined: str) -> str:
     return draft.add(
         f"omni/{machine.name}-inspected",
         "omni.inspected",
         f"Inspect the disks and boot image of {machine.name}",
         "Omni wipes the install disk whatever it holds, and keeps only the kernel arguments built into the image.",
-        CALL,
+        OMNI_CALL_DURATION,
         joined,
         reads=(joined,),
         settings={
             "address": machine.address,
-            "disks": disk_needs(draft, machine),
+            "disks": build_disk_settings(draft, machine),
             "talos": draft.topology.versions.talos,
         },
     )
 
 
-def _wishes(omni: Orchestrator | None) -> dict[str, Any]:
+def _get_omni_options(omni: Orchestrator | None) -> dict[str, Any]:
     """Return the spec's Omni options that differ from the defaults."""
     if omni is None:
         return {}
@@ -164,22 +172,24 @@ def _wishes(omni: Orchestrator | None) -> dict[str, Any]:
     return {key: value for key, value in options.items() if value}
 
 
-def _classes(topology: Topology) -> dict[str, Any]:
+def _get_class_settings(topology: Topology) -> dict[str, Any]:
     """Return the group of each worker in a machine class. Control-plane nodes are always listed individually."""
     control_plane = {machine.name for machine in topology.control_plane}
-    groups = [group for group in topology.of(MachineGroup) if group.technology == "machine-class"]
+    groups = [group for group in topology.get_components(MachineGroup) if group.technology == "machine-class"]
     classes = {
         name: group.name for group in reversed(groups) for name in group.machines if name not in control_plane
     }
     return {"classes": classes} if classes else {}
 
 
-def _node(draft: Draft, machine: Machine) -> dict[str, Any]:
-    return node_settings(draft, machine) | ({"install_disk": ""} if machine in draft.cloud else {})
+def _build_node_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
+    return build_node_settings(draft, machine) | (
+        {"install_disk": ""} if machine in draft.cloud_machines else {}
+    )
 
 
-def _joined(draft: Draft, machine: Machine) -> str:
-    launch_steps = (f"aws/{machine.name}",) if machine in draft.cloud else ()
+def _add_join_wait(draft: PlanBuilder, machine: Machine) -> str:
+    launch_steps = (f"aws/{machine.name}",) if machine in draft.cloud_machines else ()
     return draft.add(
         f"omni/{machine.name}-joined",
         "omni.joined",
@@ -187,21 +197,21 @@ def _joined(draft: Draft, machine: Machine) -> str:
         "The instance joins Omni at boot, with the join token in its EC2 user data."
         if launch_steps
         else "Boot the machine from Omni media; see `meshlab media`.",
-        BOOT if launch_steps else INSTALL,
-        JOIN_TOKEN,
-        *draft.started(machine),
+        BOOT_DURATION if launch_steps else INSTALL_DURATION,
+        JOIN_TOKEN_STEP,
+        *draft.get_launch_steps(machine),
         reads=launch_steps,
         settings={
             "address": machine.address,
             "made_by": list(launch_steps),
-            "disk": _node(draft, machine)["install_disk"],
+            "disk": _build_node_settings(draft, machine)["install_disk"],
         },
         natural_key=f"instance ID in Omni; {machine.address}" if launch_steps else machine.address,
         effects=() if launch_steps else (Effect(machine.name, after=State.BOOTING),),
     )
 
 
-def _group(draft: Draft, *after: str) -> None:
+def _add_etcd_and_mesh_waits(draft: PlanBuilder, *after: str) -> None:
     """Add waits for the etcd voters and the KubeSpan mesh. Omni's readiness covers neither."""
     machines = draft.topology.machines
     draft.add(
@@ -209,7 +219,7 @@ def _group(draft: Draft, *after: str) -> None:
         "talos.etcd-voters",
         f"Wait for {len(draft.control_plane)} etcd voters",
         "etcd members join as learners, one at a time. Until promoted to voters, they add no fault tolerance.",
-        VOTERS,
+        ETCD_VOTERS_DURATION,
         *after,
         reads=("omni/talosconfig",),
         settings={"control_plane": draft.control_plane, "reached_by": ["omni/talosconfig"]},
@@ -220,7 +230,7 @@ def _group(draft: Draft, *after: str) -> None:
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
         f"Each node needs a WireGuard tunnel to every other node ({len(machines) - 1} per node).",
-        MESH,
+        MESH_DURATION,
         *after,
         reads=("omni/talosconfig",),
         settings={
@@ -231,7 +241,7 @@ def _group(draft: Draft, *after: str) -> None:
     )
 
 
-def omni_removal(draft: Draft) -> None:
+def add_omni_removal(draft: PlanBuilder) -> None:
     """Add the step that deletes the cluster in Omni, which resets its machines."""
     if draft.mode != "omni":
         return
@@ -242,11 +252,11 @@ def omni_removal(draft: Draft) -> None:
         "omni.cluster",
         f"Delete the cluster {draft.topology.name} in Omni and wipe its nodes",
         "Destroys etcd data, cluster keys and system data on every node. User volumes (blockchain data) are kept.",
-        RESET,
+        RESET_DURATION,
         *before,
         system="omni",
         intent="remove",
-        settings={"left_out": excluded, "cloud": [machine.address for machine in draft.cloud]},
+        settings={"left_out": excluded, "cloud": [machine.address for machine in draft.cloud_machines]},
         natural_key=f"the cluster {draft.topology.name} in Omni",
         effects=tuple(
             Effect(machine.name, during=State.BOOTING, after=State.DOWN)
@@ -256,12 +266,14 @@ def omni_removal(draft: Draft) -> None:
     )
 
 
-def left_in_omni(draft: Draft) -> list[str]:
+def describe_omni_leftovers(draft: PlanBuilder) -> list[str]:
     """Return what a destroy that skips Omni may leave behind. Makes no call."""
     if draft.mode != "omni":
         return []
-    instances = ", ".join(machine.name for machine in draft.cloud)
-    others = ", ".join(machine.name for machine in draft.topology.machines if machine not in draft.cloud)
+    instances = ", ".join(machine.name for machine in draft.cloud_machines)
+    others = ", ".join(
+        machine.name for machine in draft.topology.machines if machine not in draft.cloud_machines
+    )
     return [
         f"the cluster {draft.topology.name} in Omni, and its join token if that is still valid",
         *([f"Omni's records of {instances}"] if instances else []),
@@ -269,31 +281,31 @@ def left_in_omni(draft: Draft) -> list[str]:
     ]
 
 
-def omni_gone(draft: Draft) -> None:
+def add_omni_cleanup(draft: PlanBuilder) -> None:
     """Add the steps that revoke the remaining join tokens and remove terminated instances from Omni."""
     if draft.mode != "omni":
         return
-    before = draft.ends
+    before = draft.leaf_steps
     draft.add(
         "remove/omni/join-token",
         "omni.join-token",
         "Revoke remaining join tokens",
         "An interrupted bring-up may have left a valid join token.",
-        CALL,
+        OMNI_CALL_DURATION,
         *before,
         system="omni",
         intent="remove",
         natural_key="token name in Omni",
     )
-    if draft.cloud:
+    if draft.cloud_machines:
         draft.add(
             "remove/omni/machines",
             "omni.forgotten",
             "Remove the terminated instances from Omni",
             "Omni would otherwise list the instances as disconnected. Bare-metal machines stay registered.",
-            CALL,
+            OMNI_CALL_DURATION,
             *before,
             system="omni",
             intent="remove",
-            settings={"addresses": [machine.address for machine in draft.cloud]},
+            settings={"addresses": [machine.address for machine in draft.cloud_machines]},
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.omni import checks, clusters, inspection, joining, leaving, rotating, upgrading
-from meshlab.provision.systems.omni.steps import omni_gone, omni_removal, omni_steps
+from meshlab.provision.systems.omni.steps import add_omni_cleanup, add_omni_removal, add_omni_steps
 
 SYSTEM = System(
     "omni",
@@ -17,7 +17,7 @@ SYSTEM = System(
         *upgrading.OPERATIONS,
         *rotating.OPERATIONS,
     ),
-    bring_up=omni_steps,
-    removal=omni_removal,
-    gone=omni_gone,
+    bring_up=add_omni_steps,
+    removal=add_omni_removal,
+    after_removal=add_omni_cleanup,
 )

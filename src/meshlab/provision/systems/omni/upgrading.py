@@ -12,21 +12,21 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshlab.live.talos.config_schema.minors import unmanaged
+from meshlab.live.talos.config_schema.minors import explain_unmanaged_version
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, is_at
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.cluster_operations import patiently
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
-RUNNING = 4
+STAGE_RUNNING = 4
 """A value of ``ClusterMachineStatusSpec.Stage``."""
-DONE = 2
+PHASE_DONE = 2
 """The final phase of both Talos and Kubernetes upgrades."""
-ROLLING = 1
+STRATEGY_ROLLING = 1
 """The only machine set strategy that can upgrade several machines at once."""
-TRIES = 2
+MAX_ROLLBACKS = 2
 """After this many reboots into the old Talos version, the new one is considered unbootable."""
 NOT_FROM_FACTORY = (
     "Omni upgrades an image that was not built by Image Factory with the stock installer, which has no extensions."
@@ -35,7 +35,7 @@ NOT_FROM_FACTORY = (
 """Source: Omni b1ea5df2, ``internal/backend/installimage``."""
 
 
-class Version(Operation):
+class SetOmniVersion(Operation):
     """Set the cluster's version in Omni. Settings: `software` (``talos`` or ``kubernetes``) and `version`."""
 
     name = "omni.version"
@@ -44,31 +44,31 @@ class Version(Operation):
     def _field(self) -> str:
         return f"{self.settings['software']}_version"
 
-    def probe(self, context: Context) -> Probe:
-        current = getattr(self._cluster(context).spec, self._field)
+    def probe(self, context: OperationContext) -> Probe:
+        current = getattr(self._read_cluster(context).spec, self._field)
         requested = f"v{current}" == self.settings["version"]
         return (
             Found({"version": f"v{current}"}) if requested else Absent(f"the version in Omni is v{current}")
         )
 
-    def _cluster(self, context: Context) -> Any:
+    def _read_cluster(self, context: OperationContext) -> Any:
         from meshlab.live.omni import resources as types
 
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             cluster = omni.find(types.CLUSTER, context.cluster)
         if cluster is None:
             raise StepFailed(f"{self.step.title}: Omni has no cluster {context.cluster}")
         return cluster
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
-        if problem := unmanaged(self.settings["software"], self.settings["version"]):
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        if problem := explain_unmanaged_version(self.settings["software"], self.settings["version"]):
             return (problem,)
-        return (*self._parallel_control_plane(context), *self._lost_extensions(context))
+        return (*self._check_control_plane_parallelism(context), *self._check_extensions_preserved(context))
 
-    def _lost_extensions(self, context: Context) -> Iterator[str]:
+    def _check_extensions_preserved(self, context: OperationContext) -> Iterator[str]:
         if self.settings["software"] != "talos":
             return
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             members = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
         for member in members:
             name = member.spec.network.hostname or member.id
@@ -77,14 +77,16 @@ class Version(Operation):
             elif not member.spec.schematic.full_id:
                 yield f"Omni has not read the system extensions of {name}"
 
-    def _parallel_control_plane(self, context: Context) -> tuple[str, ...]:
+    def _check_control_plane_parallelism(self, context: OperationContext) -> tuple[str, ...]:
         """Reject an upgrade strategy that lets Omni take down several control-plane nodes at once."""
         from meshlab.live.omni import resources as types
 
         control_plane_labels = {types.LABEL_CLUSTER: context.cluster, types.LABEL_CONTROL_PLANE: ""}
-        with asking_omni(context, self.step.title) as omni:
+        with connect_to_omni(context, self.step.title) as omni:
             sets = omni.resources(types.MACHINE_SET, control_plane_labels)
-        rolling = [machine_set.spec for machine_set in sets if machine_set.spec.upgrade_strategy == ROLLING]
+        rolling = [
+            machine_set.spec for machine_set in sets if machine_set.spec.upgrade_strategy == STRATEGY_ROLLING
+        ]
         max_parallel = max(
             (spec.upgrade_strategy_config.rolling.max_parallelism for spec in rolling), default=0
         )
@@ -94,16 +96,16 @@ class Version(Operation):
             f"Omni may upgrade {max_parallel} control-plane nodes at once: limit its `upgradeStrategy` to one",
         )
 
-    def perform(self, context: Context) -> Result:
-        cluster = self._cluster(context)
+    def perform(self, context: OperationContext) -> Result:
+        cluster = self._read_cluster(context)
         setattr(cluster.spec, self._field, str(self.settings["version"]).removeprefix("v"))
-        with asking_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, changing=True) as omni:
             omni.update(cluster, cluster.spec)
         return {"version": self.settings["version"]}
 
 
 @dataclass(frozen=True)
-class _Seen:
+class _UpgradeSnapshot:
     """The state of an upgrade at one poll of Omni.
 
     Parameters
@@ -117,20 +119,20 @@ class _Seen:
     """
 
     states: Mapping[str, Any]
-    runs: Mapping[str, str]
+    talos_versions: Mapping[str, str]
     names: Mapping[str, str]
     upgrade: Any
 
-    def ready(self, name: str) -> bool:
-        return name in self.states and self.states[name].ready and self.states[name].stage == RUNNING
+    def is_ready(self, name: str) -> bool:
+        return name in self.states and self.states[name].ready and self.states[name].stage == STAGE_RUNNING
 
     @property
-    def finished(self) -> str:
+    def completed_version(self) -> str:
         """The version of the last completed upgrade; empty while one is in progress."""
-        done = self.upgrade is not None and self.upgrade.phase == DONE
+        done = self.upgrade is not None and self.upgrade.phase == PHASE_DONE
         return f"v{self.upgrade.last_upgrade_version}" if done else ""
 
-    def told(self) -> Iterator[str]:
+    def iter_messages(self) -> Iterator[str]:
         """Yield Omni's status and error messages, with machine names in place of UUIDs."""
         if self.upgrade is not None:
             text = ", ".join(filter(None, (self.upgrade.status, self.upgrade.step, self.upgrade.error)))
@@ -144,7 +146,7 @@ class _Seen:
 
 
 @dataclass
-class Following:
+class UpgradeTracker:
     """Tracks the progress of an Omni upgrade across polls.
 
     Parameters
@@ -155,14 +157,14 @@ class Following:
 
     step: Step
     clock: Callable[[], float] = time.time
-    left: int = 0
+    remaining: int = 0
     """How many machines do not run the version yet."""
-    away: dict[str, tuple[float, float]] = field(default_factory=dict)
+    downtime: dict[str, tuple[float, float]] = field(default_factory=dict)
     """The start and end of each rebooted machine's observed downtime, in Unix time."""
-    _gone: dict[str, float] = field(default_factory=dict)
-    _in_vain: dict[str, int] = field(default_factory=dict)
+    _down_since: dict[str, float] = field(default_factory=dict)
+    _rollbacks: dict[str, int] = field(default_factory=dict)
 
-    def look(self, context: Context) -> Probe:
+    def poll(self, context: OperationContext) -> Probe:
         """Check once whether the upgrade is complete.
 
         Raises
@@ -172,27 +174,27 @@ class Following:
         """
         is_talos = self.step.settings["software"] == "talos"
         desired = str(self.step.settings["version"])
-        snapshot = self._seen(context, is_talos)
+        snapshot = self._read_snapshot(context, is_talos)
         machines = self.step.settings["machines"]
         if is_talos:
-            self._note(snapshot, desired)
+            self._record_reboots(snapshot, desired)
         upgraded = [
             name
             for name in machines
-            if snapshot.ready(name) and (not is_talos or snapshot.runs[name] == desired)
+            if snapshot.is_ready(name) and (not is_talos or snapshot.talos_versions[name] == desired)
         ]
-        self.left = len(machines) - len(upgraded)
-        if not self.left and snapshot.finished == desired:
-            downtime = {name: list(span) for name, span in self.away.items()}
+        self.remaining = len(machines) - len(upgraded)
+        if not self.remaining and snapshot.completed_version == desired:
+            downtime = {name: list(span) for name, span in self.downtime.items()}
             return Found({"machines": len(machines), "away": downtime})
         count = f"{len(upgraded)} of {len(machines)} " + (f"run {desired}" if is_talos else "are ready")
-        return Absent("; ".join([count, *snapshot.told()]))
+        return Absent("; ".join([count, *snapshot.iter_messages()]))
 
-    def _seen(self, context: Context, talos: bool) -> _Seen:
+    def _read_snapshot(self, context: OperationContext, is_talos: bool) -> _UpgradeSnapshot:
         from meshlab.live.omni import resources as types
 
-        kind = types.TALOS_UPGRADE_STATUS if talos else types.KUBERNETES_UPGRADE_STATUS
-        with asking_omni(context, self.step.title) as omni:
+        kind = types.TALOS_UPGRADE_STATUS if is_talos else types.KUBERNETES_UPGRADE_STATUS
+        with connect_to_omni(context, self.step.title) as omni:
             upgrade = omni.find(kind, context.cluster)
             cluster_labels = {types.LABEL_CLUSTER: context.cluster}
             states = {
@@ -204,37 +206,39 @@ class Following:
             name: machine
             for name, address in self.step.settings["machines"].items()
             for machine in joined
-            if is_at(machine, address)
+            if has_address(machine, address)
         }
-        return _Seen(
+        return _UpgradeSnapshot(
             {name: states[machine.id] for name, machine in by_name.items()},
             {name: f"v{machine.spec.talos_version.removeprefix('v')}" for name, machine in by_name.items()},
             {machine.id: name for name, machine in by_name.items()},
             upgrade.spec if upgrade is not None else None,
         )
 
-    def _note(self, seen: _Seen, wanted: str) -> None:
+    def _record_reboots(self, snapshot: _UpgradeSnapshot, desired: str) -> None:
         """Record each machine's downtime, and count the reboots that ended on the old version."""
         now = self.clock()
-        versions = seen.runs
-        for name, spec in seen.states.items():
-            if spec.stage != RUNNING:
-                self._gone.setdefault(name, now)
-            elif spec.ready and name in self._gone:
-                self.away[name] = self._gone.pop(name), now
-                if versions[name] != wanted:
-                    self._in_vain[name] = self._in_vain.get(name, 0) + 1
-        for name, count in self._in_vain.items():
-            if count >= TRIES and versions.get(name, wanted) != wanted:
+        versions = snapshot.talos_versions
+        for name, spec in snapshot.states.items():
+            if spec.stage != STAGE_RUNNING:
+                self._down_since.setdefault(name, now)
+            elif spec.ready and name in self._down_since:
+                self.downtime[name] = self._down_since.pop(name), now
+                if versions[name] != desired:
+                    self._rollbacks[name] = self._rollbacks.get(name, 0) + 1
+        for name, count in self._rollbacks.items():
+            if count >= MAX_ROLLBACKS and versions.get(name, desired) != desired:
                 raise StepFailed(
-                    f"{self.step.title}: {name} rolled back to Talos {versions[name]} {count} times because {wanted}"
+                    f"{self.step.title}: {name} rolled back to Talos {versions[name]} {count} times because {desired}"
                     " fails to boot. To stop Omni's retries, restore the previous version in Omni; check the node's"
                     " console for the cause",
                     "needs-you",
                 )
 
 
-def follow(step: Step, context: Context, meanwhile: Callable[[], str] | None = None) -> Result:
+def wait_for_upgrade(
+    step: Step, context: OperationContext, on_poll: Callable[[], str] | None = None
+) -> Result:
     """Wait until Omni has finished. The boot timeout restarts whenever another machine completes.
 
     Parameters
@@ -242,34 +246,34 @@ def follow(step: Step, context: Context, meanwhile: Callable[[], str] | None = N
     on_poll
         Called at every poll to describe what else is pending. Its text replaces Omni's progress message.
     """
-    tracker = Following(step)
+    tracker = UpgradeTracker(step)
     timeout_s = context.target.patience.machine_running
     remaining = len(step.settings["machines"]) + 1
 
     def check_progress() -> Probe:
-        missing = meanwhile() if meanwhile else ""
-        probe = tracker.look(context)
-        if isinstance(probe, Absent) and tracker.left < remaining:
-            return Found({"left": tracker.left})
-        return Absent(missing) if missing or (meanwhile and not isinstance(probe, Found)) else probe
+        missing = on_poll() if on_poll else ""
+        probe = tracker.poll(context)
+        if isinstance(probe, Absent) and tracker.remaining < remaining:
+            return Found({"left": tracker.remaining})
+        return Absent(missing) if missing or (on_poll and not isinstance(probe, Found)) else probe
 
     while True:
-        result = context.wait_until(lambda: patiently(check_progress), timeout_s, step.title)
+        result = context.wait_until(lambda: tolerate_transient_errors(check_progress), timeout_s, step.title)
         if "left" not in result:
             return result
         remaining = int(result["left"])
 
 
-class Upgraded(Waiting):
+class WaitForOmniUpgrade(WaitOperation):
     """Wait until Omni has upgraded every machine. Settings: those of `UpgradeTracker`."""
 
     name = "omni.upgraded"
 
-    def look(self, context: Context) -> Probe:
-        return Following(self.step).look(context)
+    def check(self, context: OperationContext) -> Probe:
+        return UpgradeTracker(self.step).poll(context)
 
-    def perform(self, context: Context) -> Result:
-        return follow(self.step, context)
+    def perform(self, context: OperationContext) -> Result:
+        return wait_for_upgrade(self.step, context)
 
 
-OPERATIONS = (Version, Upgraded)
+OPERATIONS = (SetOmniVersion, WaitForOmniUpgrade)

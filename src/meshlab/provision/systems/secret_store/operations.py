@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.talos.cluster_operations import renewal
+from meshlab.provision.systems.talos.cluster_operations import diff_client_certificate_expiry
 
 
 class TalosSecrets(Operation):
@@ -15,11 +15,11 @@ class TalosSecrets(Operation):
 
     name = "strongbox.talos-secrets"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         stored = context.strongbox.get(TALOS_SECRETS)
         return Absent() if stored is None else Found({"kept": TALOS_SECRETS})
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
         context.strongbox.put(TALOS_SECRETS, SecretsBundle.generate().to_yaml())
@@ -31,16 +31,20 @@ class AdminTalosconfig(Operation):
 
     name = "strongbox.talosconfig"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         stored = context.connections.talosconfig
         if stored is None:
             return Absent()
         current = sorted(stored.endpoints)
         desired = sorted(self.settings["endpoints"])
-        endpoint_diff = (Edit("talosconfig endpoint list", current, desired),) if current != desired else ()
-        return Found({"kept": TALOSCONFIG}, (*renewal(stored.certificate), *endpoint_diff))
+        endpoint_diff = (
+            (FieldDiff("talosconfig endpoint list", current, desired),) if current != desired else ()
+        )
+        return Found(
+            {"kept": TALOSCONFIG}, (*diff_client_certificate_expiry(stored.certificate), *endpoint_diff)
+        )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.talos.talosconfig import Talosconfig
 
         endpoints = list(self.settings["endpoints"])
@@ -51,45 +55,45 @@ class AdminTalosconfig(Operation):
         return {"kept": TALOSCONFIG}
 
 
-class RetireSecrets(Operation):
+class ArchiveSecrets(Operation):
     """Archive the secrets of a destroyed cluster under its generation number."""
 
     name = "strongbox.retire"
 
-    def probe(self, context: Context) -> Probe:
-        names = self._names(context)
+    def probe(self, context: OperationContext) -> Probe:
+        names = self._list_active_names(context)
         return Found({"names": list(names)}) if names else Absent("no secrets left to archive")
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         return {}
 
-    def undo(self, context: Context) -> Result:
+    def undo(self, context: OperationContext) -> Result:
         assert context.journal is not None
-        context.strongbox.retire(self._names(context), context.journal.life())
+        context.strongbox.retire(self._list_active_names(context), context.journal.read_generation())
         return {}
 
     @staticmethod
-    def _names(context: Context) -> tuple[str, ...]:
+    def _list_active_names(context: OperationContext) -> tuple[str, ...]:
         return tuple(name for name in context.strongbox.names() if not name.startswith("retired/"))
 
 
-class Adopt(Operation):
+class AdoptResources(Operation):
     """Record the resources in the setting `uids` as owned. No live system is changed."""
 
     name = "strongbox.adopt"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         context.ownership.record(self.settings["uids"])
         return {"adopted_uids": list(self.settings["uids"])}
 
 
 OPERATIONS = (
-    Adopt,
+    AdoptResources,
     TalosSecrets,
     AdminTalosconfig,
-    RetireSecrets,
+    ArchiveSecrets,
 )

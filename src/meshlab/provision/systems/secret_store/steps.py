@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 
-STRONGBOX = Takes(0.5, 0.3, 0.5)
+SECRET_STORE_DURATION = StepDuration(0.5, 0.3, 0.5)
 
 
-def strongbox_steps(draft: Draft) -> None:
+def add_secret_store_steps(draft: PlanBuilder) -> None:
     """Add the steps that generate the CAs and an admin talosconfig. In Omni mode, Omni manages both."""
     if draft.mode == "omni":
         return
@@ -17,7 +17,7 @@ def strongbox_steps(draft: Draft) -> None:
         "strongbox.talos-secrets",
         "Generate the cluster's CAs and tokens",
         "These CAs issue all cluster certificates. meshlab keeps them only in its encrypted secret store.",
-        STRONGBOX,
+        SECRET_STORE_DURATION,
         natural_key="secret store",
     )
     draft.add(
@@ -25,22 +25,22 @@ def strongbox_steps(draft: Draft) -> None:
         "strongbox.talosconfig",
         "Issue an admin talosconfig",
         "Configured nodes accept only client certificates signed by the cluster's Talos CA.",
-        STRONGBOX,
+        SECRET_STORE_DURATION,
         secrets,
         settings={"endpoints": draft.control_plane},
         natural_key="secret store",
     )
 
 
-def strongbox_retired(draft: Draft) -> None:
+def add_archive_step(draft: PlanBuilder) -> None:
     """Add the step that archives the secrets, after every step that may need them."""
     draft.add(
         "remove/strongbox",
         "strongbox.retire",
         "Archive the cluster's secrets",
         "The destroyed cluster's secrets stay archived in the secret store; the next bring-up generates new ones.",
-        STRONGBOX,
-        *draft.ends,
+        SECRET_STORE_DURATION,
+        *draft.leaf_steps,
         system="strongbox",
         intent="remove",
     )

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.secret_store import operations, succession
-from meshlab.provision.systems.secret_store.steps import strongbox_retired, strongbox_steps
+from meshlab.provision.systems.secret_store.steps import add_archive_step, add_secret_store_steps
 
 SYSTEM = System(
     "strongbox",
     operations=(*operations.OPERATIONS, *succession.OPERATIONS),
-    bring_up=strongbox_steps,
-    gone=strongbox_retired,
+    bring_up=add_secret_store_steps,
+    after_removal=add_archive_step,
 )

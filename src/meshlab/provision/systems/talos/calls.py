@@ -9,38 +9,38 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
-from meshlab.live.errors import NoWay
-from meshlab.provision.systems.context import Context
+from meshlab.live.errors import NoRouteError
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Reaction, StepFailed, Unreachable
 
-SILENCE = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED")
+UNRESPONSIVE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED")
 """gRPC codes of an unreachable or overloaded node."""
-LOOK_S = 4.0
+PROBE_TIMEOUT_S = 4.0
 """The timeout for probing one machine. A powered-off machine times out instead of returning an error."""
 
 
 @contextmanager
-def talos_errors(what: str, *, changing: bool = False) -> Iterator[None]:
+def translate_talos_errors(action: str, *, changing: bool = False) -> Iterator[None]:
     """Convert Talos errors to `StepFailed`. Set `changing` for writes, whose outcome a lost response leaves unknown."""
     from meshlab.live.talos.errors import TalosError
 
     try:
         yield
-    except NoWay as error:
-        raise StepFailed(f"{what}: {error}", "unknown" if changing else "retry", silent=True) from None
+    except NoRouteError as error:
+        raise StepFailed(f"{action}: {error}", "unknown" if changing else "retry", silent=True) from None
     except TalosError as error:
         reaction: Reaction = "stop"
         if error.outcome_unknown:
             reaction = "unknown" if changing else "retry"
         elif error.code in ("FAILED_PRECONDITION", "RESOURCE_EXHAUSTED", "ABORTED"):
             reaction = "retry"
-        unresponsive = error.code in SILENCE
-        message = f"no response from {error.node}" if unresponsive and not changing else f"{what}: {error}"
+        unresponsive = error.code in UNRESPONSIVE_CODES
+        message = f"no response from {error.node}" if unresponsive and not changing else f"{action}: {error}"
         raise StepFailed(message, reaction, silent=unresponsive) from None
 
 
 @dataclass(frozen=True)
-class Answer:
+class VersionReply:
     """The result of a Talos version request; truthy if it succeeded.
 
     ``refusal`` is the error of a reachable machine that rejects the credentials as expired or from another cluster.
@@ -53,32 +53,34 @@ class Answer:
         return bool(self.version)
 
 
-def answers(context: Context, address: str, *, maintenance: bool) -> Answer:
+def query_version(context: OperationContext, address: str, *, maintenance: bool) -> VersionReply:
     """Request a machine's Talos version, with the cluster's credentials or through the maintenance API."""
     from meshlab.live.talos.errors import TalosError
 
     try:
-        with context.connections.talos(address, maintenance=maintenance, timeout_s=LOOK_S) as client:
-            return Answer(client.talos_version())
-    except NoWay as error:
+        with context.connections.talos(address, maintenance=maintenance, timeout_s=PROBE_TIMEOUT_S) as client:
+            return VersionReply(client.talos_version())
+    except NoRouteError as error:
         raise StepFailed(str(error), "retry", silent=True) from None
     except TalosError as error:
-        return Answer(refusal=error.message if error.distrust else "")
+        return VersionReply(refusal=error.message if error.distrust else "")
 
 
-def not_heard(context: Context, address: str, known: Answer, fresh: Answer) -> Unreachable:
+def explain_unreachable(
+    context: OperationContext, address: str, authenticated: VersionReply, insecure: VersionReply
+) -> Unreachable:
     """Explain why a machine answered neither the authenticated nor the insecure request.
 
     The credentials are blamed only if both were rejected. An unconfigured machine rejects just the first.
     """
-    if not (known.refusal and fresh.refusal):
+    if not (authenticated.refusal and insecure.refusal):
         return Unreachable(f"no response from {address}")
     return Unreachable(
-        f"{address} rejects the cluster's credentials ({known.refusal}): {_why_refused(context)}"
+        f"{address} rejects the cluster's credentials ({authenticated.refusal}): {_explain_rejection(context)}"
     )
 
 
-def _why_refused(context: Context) -> str:
+def _explain_rejection(context: OperationContext) -> str:
     """Return the likely cause of rejected credentials, based on their expiry date."""
     from meshlab.live.talos.pki import expiry
 
@@ -94,12 +96,12 @@ def _why_refused(context: Context) -> str:
     )
 
 
-def unconfigured(context: Context, settings: Mapping[str, Any]) -> list[str]:
+def list_unconfigured(context: OperationContext, settings: Mapping[str, Any]) -> list[str]:
     """Return the addresses of machines that are known to be unconfigured, and so need not be queried."""
     return [address for address, step in settings.get("configured_by", {}).items() if step in context.absent]
 
 
-def etcd_state(context: Context, address: str) -> str:
+def read_etcd_state(context: OperationContext, address: str) -> str:
     """Return the state of a control-plane node's etcd service, such as ``Preparing`` or ``Running``.
 
     Raises
@@ -107,12 +109,17 @@ def etcd_state(context: Context, address: str) -> str:
     StepFailed
         The machine does not answer.
     """
-    with talos_errors("checking etcd"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with (
+        translate_talos_errors("checking etcd"),
+        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
+    ):
         service = client.service_list().get("etcd")
         return "none" if service is None else str(service.state)
 
 
-def etcd_members(context: Context, address: str, *, insist: bool = False) -> list[Any]:
+def list_etcd_members(
+    context: OperationContext, address: str, *, require_response: bool = False
+) -> list[Any]:
     """Return the members that one node's etcd lists; empty if it is not running or has no quorum.
 
     Raises
@@ -123,39 +130,39 @@ def etcd_members(context: Context, address: str, *, insist: bool = False) -> lis
     from meshlab.live.talos.errors import TalosError
 
     try:
-        with context.connections.talos(address, timeout_s=LOOK_S) as client:
+        with context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
             return client.etcd_member_list(query_local=True)
-    except NoWay as error:
+    except NoRouteError as error:
         raise StepFailed(str(error), "retry", silent=True) from None
     except TalosError as error:
-        if insist and error.code in SILENCE:
+        if require_response and error.code in UNRESPONSIVE_CODES:
             raise StepFailed(f"no response from etcd on {address}", "retry", silent=True) from None
         return []
 
 
-def peer_hosts(member: Any) -> frozenset[str]:
+def get_peer_hosts(member: Any) -> frozenset[str]:
     """Return the hosts of an etcd member's peer URLs. IPv6 addresses have no brackets."""
     return frozenset(urlsplit(str(url)).hostname or "" for url in member.peer_urls)
 
 
-def member_of(listed: Sequence[Any], name: str | None, address: str) -> Any:
+def find_member(members: Sequence[Any], name: str | None, address: str) -> Any:
     """Return a node's etcd member, or None. Match by address and name, then by address, then by name.
 
     A member may advertise a different peer address, and has no name until it has started.
     """
-    by_address = [member for member in listed if address in peer_hosts(member)]
-    by_name = [member for member in listed if member.hostname == name]
+    by_address = [member for member in members if address in get_peer_hosts(member)]
+    by_name = [member for member in members if member.hostname == name]
     by_both = [member for member in by_address if member in by_name]
     return next(iter(by_both or by_address or by_name), None)
 
 
-def id_of(member: Any) -> str:
+def format_member_id(member: Any) -> str:
     """Return a member's ID in hexadecimal, as etcd's tools print it."""
     return f"{member.id:016x}"
 
 
 @dataclass(frozen=True)
-class Stranger:
+class UnknownEtcdMember:
     """An etcd member that is not a control-plane node of the spec. If it never started, its name is its ID."""
 
     id: str
@@ -165,51 +172,56 @@ class Stranger:
 
 
 @dataclass(frozen=True)
-class Roll:
+class EtcdMembership:
     """The etcd membership that the node at `source_address` reports. `members` and `voters` are addresses."""
 
-    serving: str
+    source_address: str
     members: tuple[str, ...]
     voters: tuple[str, ...]
-    strangers: tuple[Stranger, ...]
+    unknown_members: tuple[UnknownEtcdMember, ...]
 
 
-def roll(context: Context, masters: Mapping[str, str]) -> Roll | None:
+def read_etcd_membership(
+    context: OperationContext, control_plane: Mapping[str, str]
+) -> EtcdMembership | None:
     """Read the membership from the first node that has quorum, if any. `control_plane` maps names to addresses."""
-    for source_address in masters.values():
-        if members := etcd_members(context, source_address):
+    for source_address in control_plane.values():
+        if members := list_etcd_members(context, source_address):
             break
     else:
         return None
     by_address = {}
-    for name, address in masters.items():
-        member = member_of(members, name, address)
+    for name, address in control_plane.items():
+        member = find_member(members, name, address)
         if member is not None:
             by_address[address] = member
     unknown = tuple(
-        Stranger(
-            id_of(member),
-            member.hostname or id_of(member),
-            min(peer_hosts(member), default=""),
+        UnknownEtcdMember(
+            format_member_id(member),
+            member.hostname or format_member_id(member),
+            min(get_peer_hosts(member), default=""),
             member.is_learner,
         )
         for member in members
         if member not in by_address.values()
     )
     voters = tuple(address for address, member in by_address.items() if not member.is_learner)
-    return Roll(source_address, tuple(by_address), voters, unknown)
+    return EtcdMembership(source_address, tuple(by_address), voters, unknown)
 
 
-def peers_up(context: Context, address: str) -> tuple[int, float]:
+def read_kubespan_status(context: OperationContext, address: str) -> tuple[int, float]:
     """Return the number of a machine's KubeSpan peers that are up, and the Unix time of the latest handshake."""
     from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 
-    with talos_errors("checking KubeSpan"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with (
+        translate_talos_errors("checking KubeSpan"),
+        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
+    ):
         peers = client.list(KUBESPAN_PEER_STATUS)
     up = [peer for peer in peers if str(peer.data.get("state", "")) == "up"]
-    return len(up), max((_handshake(peer) for peer in up), default=0.0)
+    return len(up), max((_get_handshake_time(peer) for peer in up), default=0.0)
 
 
-def _handshake(peer: Any) -> float:
+def _get_handshake_time(peer: Any) -> float:
     timestamp = getattr(peer.spec, "last_handshake_time", None)
     return float(timestamp.seconds) if timestamp is not None else 0.0

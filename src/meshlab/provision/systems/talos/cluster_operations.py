@@ -4,36 +4,36 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import KUBECONFIG
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import (
-    LOOK_S,
-    etcd_members,
-    etcd_state,
-    id_of,
-    member_of,
-    peer_hosts,
-    peers_up,
-    talos_errors,
-    unconfigured,
+    PROBE_TIMEOUT_S,
+    find_member,
+    format_member_id,
+    get_peer_hosts,
+    list_etcd_members,
+    list_unconfigured,
+    read_etcd_state,
+    read_kubespan_status,
+    translate_talos_errors,
 )
 
-_REPAIR = "To repair etcd membership, run `meshlab apply --repair-members`"
+_REPAIR_HINT = "To repair etcd membership, run `meshlab apply --repair-members`"
 
 
-class ReadyToBootstrap(Waiting):
+class ReadyToBootstrap(WaitOperation):
     """Wait until every control-plane node is configured and its etcd is awaiting bootstrap or running."""
 
     name = "talos.ready-to-bootstrap"
     patience = "machine_running"
 
-    def look(self, context: Context) -> Probe:
-        if pending := unconfigured(context, self.settings):
+    def check(self, context: OperationContext) -> Probe:
+        if pending := list_unconfigured(context, self.settings):
             return Absent(f"{', '.join(pending)}: not configured yet")
-        states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
+        states = {address: read_etcd_state(context, address) for address in self.settings["control_plane"]}
         unready = {
             address: state for address, state in states.items() if state not in ("Preparing", "Running")
         }
@@ -42,7 +42,7 @@ class ReadyToBootstrap(Waiting):
         return Found({"etcd": states})
 
 
-class Bootstrap(Operation):
+class BootstrapEtcd(Operation):
     """Bootstrap etcd on one node, exactly once.
 
     Talos does not prevent a second node from bootstrapping a second cluster. The plan therefore fixes the node,
@@ -51,13 +51,13 @@ class Bootstrap(Operation):
     """
 
     name = "talos.bootstrap"
-    founds = "etcd"
+    bootstraps_engine = "etcd"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        pending = unconfigured(context, self.settings)
+    def probe(self, context: OperationContext) -> Probe:
+        pending = list_unconfigured(context, self.settings)
         addresses = [address for address in self.settings["control_plane"] if address not in pending]
-        members_by_node = {address: etcd_members(context, address) for address in addresses}
+        members_by_node = {address: list_etcd_members(context, address) for address in addresses}
         clusters = {
             frozenset(member.id for member in members) for members in members_by_node.values() if members
         }
@@ -74,39 +74,44 @@ class Bootstrap(Operation):
             )
         if clusters:
             return Found({"members": max(len(members) for members in members_by_node.values())})
-        states = {address: etcd_state(context, address) for address in addresses}
+        states = {address: read_etcd_state(context, address) for address in addresses}
         if all(state == "Preparing" for state in states.values()):
             return Absent("etcd is not bootstrapped yet")
         raise StepFailed("etcd lists no members but is not awaiting bootstrap: " + str(states), "retry")
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         return ()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.talos.errors import TalosError
 
         node = str(self.settings["node"])
-        with talos_errors(self.step.title, changing=True), context.connections.talos(node) as client:
+        with (
+            translate_talos_errors(self.step.title, changing=True),
+            context.connections.talos(node) as client,
+        ):
             try:
                 client.bootstrap()
             except TalosError as error:
                 if error.code != "ALREADY_EXISTS":
                     raise
         return context.wait_until(
-            lambda: self._founded(context), context.target.patience.etcd_voters, "waiting for etcd to start"
+            lambda: self._check_bootstrapped(context),
+            context.target.patience.etcd_voters,
+            "waiting for etcd to start",
         )
 
-    def _founded(self, context: Context) -> Probe:
-        members = etcd_members(context, str(self.settings["node"]))
+    def _check_bootstrapped(self, context: OperationContext) -> Probe:
+        members = list_etcd_members(context, str(self.settings["node"]))
         return Found({"members": len(members)}) if members else Absent("no etcd member is listed yet")
 
-    def never_happened(self, context: Context) -> bool:
+    def absence_proves_no_effect(self, context: OperationContext) -> bool:
         # The probe returns Absent only if every control-plane node is awaiting bootstrap and lists no members.
         # The retry also goes to the same node.
         return True
 
 
-class EtcdVoters(Waiting):
+class WaitForEtcdVoters(WaitOperation):
     """Wait until all control-plane nodes are voters of one etcd cluster. Learners are promoted one at a time.
 
     Settings: `control_plane`, their addresses; `without`, the name and address of a node that must not be a member.
@@ -115,44 +120,44 @@ class EtcdVoters(Waiting):
     name = "talos.etcd-voters"
     patience = "etcd_voters"
 
-    def look(self, context: Context) -> Probe:
-        context.insist(*self.settings.get("reached_by", ()))
-        if pending := unconfigured(context, self.settings):
+    def check(self, context: OperationContext) -> Probe:
+        context.require_present(*self.settings.get("reached_by", ()))
+        if pending := list_unconfigured(context, self.settings):
             return Absent(f"{', '.join(pending)}: not configured yet")
         expected = len(self.settings["control_plane"])
         ids_by_node: dict[str, frozenset[int]] = {}
         for address in self.settings["control_plane"]:
-            members = etcd_members(context, address, insist=True)
+            members = list_etcd_members(context, address, require_response=True)
             # A member has no name before it has started for the first time.
             learners = [
                 member.hostname or ", ".join(member.peer_urls) for member in members if member.is_learner
             ]
             removed = list(self.settings.get("without", ()))
-            if any({member.hostname, *peer_hosts(member)}.intersection(removed) for member in members):
+            if any({member.hostname, *get_peer_hosts(member)}.intersection(removed) for member in members):
                 return Absent(f"{removed[0]} is still a member of etcd")
             if len(members) < expected:
-                return Absent(f"{address} lists {len(members)} of {expected} etcd members", _REPAIR)
+                return Absent(f"{address} lists {len(members)} of {expected} etcd members", _REPAIR_HINT)
             if learners:
-                return Absent(f"{', '.join(learners)} is still an etcd learner", _REPAIR)
+                return Absent(f"{', '.join(learners)} is still an etcd learner", _REPAIR_HINT)
             ids_by_node[address] = frozenset(member.id for member in members)
         if len(set(ids_by_node.values())) > 1:
             return Absent("the control-plane nodes disagree on etcd membership")
         with (
-            talos_errors(self.step.title),
-            context.connections.talos(next(iter(ids_by_node)), timeout_s=LOOK_S) as client,
+            translate_talos_errors(self.step.title),
+            context.connections.talos(next(iter(ids_by_node)), timeout_s=PROBE_TIMEOUT_S) as client,
         ):
             leader = int(client.etcd_status().leader)
         return Found({"voters": expected}) if leader else Absent("etcd has no leader yet")
 
 
-def renewal(certificate: str) -> tuple[Edit, ...]:
+def diff_client_certificate_expiry(certificate: str) -> tuple[FieldDiff, ...]:
     """Return a renewal diff if a certificate has expired or expires within a month."""
-    from meshlab.live.talos.pki import ends_soon
+    from meshlab.live.talos.pki import get_imminent_expiry
 
-    expiry_date = ends_soon(certificate)
+    expiry_date = get_imminent_expiry(certificate)
     return (
         (
-            Edit(
+            FieldDiff(
                 "certificate", f"expires on {expiry_date}", "renewed", f"certificate expires on {expiry_date}"
             ),
         )
@@ -161,7 +166,7 @@ def renewal(certificate: str) -> tuple[Edit, ...]:
     )
 
 
-class Member(Operation):
+class RemoveEtcdMember(Operation):
     """Remove an etcd member through the other control-plane nodes, since the member itself may be down.
 
     Settings: `control_plane`, the other nodes' addresses; either `machine` and `address`, or a `member` ID.
@@ -169,11 +174,15 @@ class Member(Operation):
 
     name = "talos.member"
 
-    def probe(self, context: Context) -> Probe:
-        _, member = self._member(context)
-        return Found({"member": id_of(member)}) if member is not None else Absent("not an etcd member")
+    def probe(self, context: OperationContext) -> Probe:
+        _, member = self._find_member(context)
+        return (
+            Found({"member": format_member_id(member)})
+            if member is not None
+            else Absent("not an etcd member")
+        )
 
-    def _member(self, context: Context) -> tuple[str, Any]:
+    def _find_member(self, context: OperationContext) -> tuple[str, Any]:
         """Return the address of a node with quorum, and the step's member, or None if it is not listed.
 
         Raises
@@ -182,84 +191,96 @@ class Member(Operation):
             No other node lists any members, so etcd has no quorum.
         """
         for other in self.settings["control_plane"]:
-            if members := etcd_members(context, other):
+            if members := list_etcd_members(context, other):
                 if member_id := self.settings.get("member"):
-                    return other, next((member for member in members if id_of(member) == member_id), None)
-                return other, member_of(members, self.settings.get("machine"), self.settings["address"])
+                    return other, next(
+                        (member for member in members if format_member_id(member) == member_id), None
+                    )
+                return other, find_member(members, self.settings.get("machine"), self.settings["address"])
         raise StepFailed(
             f"{self.step.title}: cannot list etcd members; quorum may be lost", "retry", silent=True
         )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         raise StepFailed(f"{self.step.title}: this step can only remove etcd members")
 
-    def undo(self, context: Context) -> Result:
-        return self._removed(context, *self._member(context))
+    def undo(self, context: OperationContext) -> Result:
+        return self._remove_member(context, *self._find_member(context))
 
-    def _removed(self, context: Context, knows: str, member: Any) -> Result:
+    def _remove_member(self, context: OperationContext, peer_address: str, member: Any) -> Result:
         if member is None:
             return {}
-        with talos_errors(self.step.title, changing=True), context.connections.talos(knows) as client:
+        with (
+            translate_talos_errors(self.step.title, changing=True),
+            context.connections.talos(peer_address) as client,
+        ):
             client.etcd_remove_member(member.id)
-        return {"member": id_of(member)}
+        return {"member": format_member_id(member)}
 
 
-class Rejoin(Member):
+class RejoinEtcd(RemoveEtcdMember):
     """Wipe a non-voting node's etcd data so that it rejoins. Settings: `machine`, `address` and `control_plane`."""
 
     name = "talos.rejoin"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        _, member = self._member(context)
+    def probe(self, context: OperationContext) -> Probe:
+        _, member = self._find_member(context)
         if member is None or member.is_learner:
             return Absent("not an etcd member" if member is None else "still an etcd learner")
-        return Found({"member": id_of(member)})
+        return Found({"member": format_member_id(member)})
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
-        if etcd_state(context, address) != "Preparing":  # Preparing means already wiped and joining
-            peer_address, member = self._member(context)
+        if read_etcd_state(context, address) != "Preparing":  # Preparing means already wiped and joining
+            peer_address, member = self._find_member(context)
             if member is not None and not member.is_learner:  # promoted since the probe
-                return {"member": id_of(member)}
+                return {"member": format_member_id(member)}
             # Remove the member first, so that it cannot be promoted between the check and the wipe.
-            self._removed(context, peer_address, member)
-            with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
+            self._remove_member(context, peer_address, member)
+            with (
+                translate_talos_errors(self.step.title, changing=True),
+                context.connections.talos(address) as client,
+            ):
                 client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
         timeout_s = context.target.patience.machine_running
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), timeout_s, self.step.title)
+        return context.wait_until(
+            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
+        )
 
 
-class Kubeconfig(Operation):
+class FetchKubeconfig(Operation):
     """Fetch an admin kubeconfig and save it in the secret store."""
 
     name = "talos.kubeconfig"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.kubeconfig import Kubeconfig as Credentials
 
         stored = context.strongbox.get(KUBECONFIG)
         if stored is None:
             return Absent()
-        return Found({"kept": KUBECONFIG}, renewal(Credentials.read(stored).certificate))
+        return Found(
+            {"kept": KUBECONFIG}, diff_client_certificate_expiry(Credentials.read(stored).certificate)
+        )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         def fetch() -> Probe:
             address = str(self.settings["node"])
-            with talos_errors(self.step.title), context.connections.talos(address) as client:
+            with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
                 context.strongbox.put(KUBECONFIG, client.kubeconfig(), replace=True)
             return Found({"kept": KUBECONFIG})
 
         return context.wait_until(
-            lambda: patiently(fetch), context.target.patience.kubernetes_api, self.step.title
+            lambda: tolerate_transient_errors(fetch), context.target.patience.kubernetes_api, self.step.title
         )
 
 
-def patiently(look: Any) -> Probe:
+def tolerate_transient_errors(check: Any) -> Probe:
     """Call `check`, and turn a retryable failure into `Absent` so that the surrounding wait continues."""
     try:
-        probe: Probe = look()
+        probe: Probe = check()
         return probe
     except StepFailed as error:
         if error.reaction in ("stop", "needs-you"):
@@ -267,21 +288,21 @@ def patiently(look: Any) -> Probe:
         return Absent(str(error))
 
 
-class Mesh(Waiting):
+class WaitForMesh(WaitOperation):
     """Wait until every machine has a KubeSpan tunnel to every other machine."""
 
     name = "talos.mesh"
     patience = "mesh"
 
-    def look(self, context: Context) -> Probe:
-        context.insist(*self.settings.get("reached_by", ()))
-        if pending := unconfigured(context, self.settings):
+    def check(self, context: OperationContext) -> Probe:
+        context.require_present(*self.settings.get("reached_by", ()))
+        if pending := list_unconfigured(context, self.settings):
             return Absent(f"{', '.join(pending)}: not configured yet")
         machines: dict[str, str] = dict(self.settings["machines"])
         incomplete: list[str] = []
         handshakes: list[float] = []
         for name, address in machines.items():
-            up, newest = peers_up(context, address)
+            up, newest = read_kubespan_status(context, address)
             if up < len(machines) - 1:
                 incomplete.append(f"{name} {up}/{len(machines) - 1}")
             handshakes.append(newest)
@@ -292,10 +313,10 @@ class Mesh(Waiting):
 
 OPERATIONS = (
     ReadyToBootstrap,
-    Bootstrap,
-    EtcdVoters,
-    Member,
-    Rejoin,
-    Kubeconfig,
-    Mesh,
+    BootstrapEtcd,
+    WaitForEtcdVoters,
+    RemoveEtcdMember,
+    RejoinEtcd,
+    FetchKubeconfig,
+    WaitForMesh,
 )

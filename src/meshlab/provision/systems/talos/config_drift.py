@@ -8,15 +8,15 @@ from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 
-_SECRET = frozenset(
+_SECRET_KEYS = frozenset(
     {"token", "secret", "key", "secretboxEncryptionSecret", "aescbcEncryptionSecret"}
     | {"username", "password", "auth", "identityToken"}
 )
 """Keys whose subtrees are masked; certificates are public. Live values that the plan does not set are masked too."""
 
-_IN_PLACE = re.compile(
+_IN_PLACE_PATH_PATTERN = re.compile(
     r"machine\.(?:sysctls|sysfs|nodeLabels|nodeAnnotations|nodeTaints|certSANs|time|install|logging)\b"
     r"|machine\.kubelet\.extraConfig\b|cluster\.(?:etcd\.extraArgs|allowSchedulingOnControlPlanes)\b"
     r"|(?:User)?VolumeConfig [^:]+:provisioning\b"
@@ -24,24 +24,24 @@ _IN_PLACE = re.compile(
 _VOLUME_DOCUMENTS = ("document UserVolumeConfig ", "document VolumeConfig ")
 
 
-def applies_in_place(edits: Sequence[Edit]) -> bool:
+def applies_in_place(edits: Sequence[FieldDiff]) -> bool:
     """Return whether Talos applies all these differences without interrupting etcd or pods.
 
     This is a subset of ``CanApplyImmediate`` (Talos 1.13.9): network, CA and API server changes need no reboot either,
     but can cut a node off.
     """
     return bool(edits) and all(
-        (_IN_PLACE.match(edit.place) and "NoExecute" not in str(edit.wanted))
-        or (edit.place.startswith(_VOLUME_DOCUMENTS) and edit.there is None)
+        (_IN_PLACE_PATH_PATTERN.match(edit.path) and "NoExecute" not in str(edit.desired))
+        or (edit.path.startswith(_VOLUME_DOCUMENTS) and edit.current is None)
         for edit in edits
     )
 
 
-def patch_applies_in_place(wanted: str, live: str) -> bool:
+def patch_applies_in_place(desired: str, live: str) -> bool:
     """Return whether replacing one config patch with another interrupts nothing. Either may be empty."""
     if not all(isinstance(item or {}, Mapping) for item in yaml_text.load_all(live)):  # an RFC 6902 patch
         return False
-    desired_documents, live_documents = (_documents(_hidden(text)) for text in (wanted, live))
+    desired_documents, live_documents = (_parse_documents(_mask(text)) for text in (desired, live))
     for documents in (
         desired_documents,
         live_documents,
@@ -49,30 +49,36 @@ def patch_applies_in_place(wanted: str, live: str) -> bool:
         main = documents.setdefault("v1alpha1", {})
         for section, inner in (("machine", "kubelet"), ("cluster", "etcd")):
             main[section] = {inner: {}} | (main.get(section) or {})
-    edits = _compare(desired_documents, live_documents)
+    edits = _diff_documents(desired_documents, live_documents)
     return not edits or applies_in_place(edits)
 
 
-def config_drift(wanted: Secret[str], live: Secret[str]) -> tuple[Edit, ...]:
+def diff_machine_config(desired: Secret[str], live: Secret[str]) -> tuple[FieldDiff, ...]:
     """Return the differences by document and dotted path; empty if the configs are equivalent."""
-    return () if wanted == live else _compare(_documents(wanted), _documents(live))
+    return () if desired == live else _diff_documents(_parse_documents(desired), _parse_documents(live))
 
 
-def _compare(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> tuple[Edit, ...]:
-    diffs: list[Edit] = []
-    for name in sorted(ours.keys() | theirs.keys()):
-        if name not in theirs:
+def _diff_documents(
+    desired_documents: Mapping[str, Any], live_documents: Mapping[str, Any]
+) -> tuple[FieldDiff, ...]:
+    diffs: list[FieldDiff] = []
+    for name in sorted(desired_documents.keys() | live_documents.keys()):
+        if name not in live_documents:
             description = f"config document {name} is missing"
-            diffs.append(Edit(f"document {name}", None, _wanted(ours[name]), description))
-        elif name not in ours:
+            diffs.append(
+                FieldDiff(f"document {name}", None, _mask_secret_fields(desired_documents[name]), description)
+            )
+        elif name not in desired_documents:
             description = f"config document {name} is not in the plan"
-            diffs.append(Edit(f"document {name}", _hidden(theirs[name]), None, description))
+            diffs.append(FieldDiff(f"document {name}", _mask(live_documents[name]), None, description))
         else:
-            diffs += _differences(ours[name], theirs[name], "" if name == "v1alpha1" else f"{name}:")
+            diffs += _diff_values(
+                desired_documents[name], live_documents[name], "" if name == "v1alpha1" else f"{name}:"
+            )
     return tuple(diffs)
 
 
-def _documents(text: Secret[str]) -> dict[str, Any]:
+def _parse_documents(text: Secret[str]) -> dict[str, Any]:
     by_name = {}
     for document in yaml_text.load_all(text.reveal()):
         if document:
@@ -81,39 +87,43 @@ def _documents(text: Secret[str]) -> dict[str, Any]:
     return by_name
 
 
-def _differences(wanted: Any, live: Any, path: str, secret: bool = False) -> Iterator[Edit]:
-    if isinstance(wanted, Mapping) and isinstance(live, Mapping):
-        for key in sorted(wanted.keys() | live.keys()):
+def _diff_values(desired: Any, live: Any, path: str, secret: bool = False) -> Iterator[FieldDiff]:
+    if isinstance(desired, Mapping) and isinstance(live, Mapping):
+        for key in sorted(desired.keys() | live.keys()):
             inner = f"{path}{'' if not path or path.endswith(':') else '.'}{key}"
-            yield from _differences(wanted.get(key), live.get(key), inner, secret or key in _SECRET)
-    elif wanted != live and not (_empty(wanted) and _empty(live)):
-        if _empty(live):
+            yield from _diff_values(desired.get(key), live.get(key), inner, secret or key in _SECRET_KEYS)
+    elif desired != live and not (_is_empty(desired) and _is_empty(live)):
+        if _is_empty(live):
             shown_live = None
-        elif not secret and not _empty(wanted) and _is_plain(live):
+        elif not secret and not _is_empty(desired) and _is_flat(live):
             shown_live = live
         else:
-            shown_live = _hidden(live)
-        yield Edit(path, shown_live, None if _empty(wanted) else _wanted(wanted, secret))
+            shown_live = _mask(live)
+        yield FieldDiff(
+            path, shown_live, None if _is_empty(desired) else _mask_secret_fields(desired, secret)
+        )
 
 
-def _empty(value: Any) -> bool:
+def _is_empty(value: Any) -> bool:
     return value in (None, "", False, 0, [], {})
 
 
-def _is_plain(value: Any) -> bool:
+def _is_flat(value: Any) -> bool:
     """Return whether a value is a scalar or a list of scalars, and so cannot contain a secret key."""
     return not any(
         isinstance(item, (Mapping, list)) for item in (value if isinstance(value, list) else [value])
     )
 
 
-def _wanted(value: Any, secret: bool = False) -> Any:
+def _mask_secret_fields(value: Any, secret: bool = False) -> Any:
     if isinstance(value, Mapping):
-        return {key: _wanted(child, secret or key in _SECRET) for key, child in value.items()}
+        return {
+            key: _mask_secret_fields(child, secret or key in _SECRET_KEYS) for key, child in value.items()
+        }
     if isinstance(value, list):
-        return [_wanted(item, secret) for item in value]
-    return _hidden(value) if secret else value
+        return [_mask_secret_fields(item, secret) for item in value]
+    return _mask(value) if secret else value
 
 
-def _hidden(value: Any) -> Secret[str]:
+def _mask(value: Any) -> Secret[str]:
     return Secret(str(value), name="a part of a machine configuration")

@@ -15,13 +15,13 @@ from typing import Any
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, read_disks
 from meshlab.live.talos.resources import VOLUME_STATUS
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.talos import layout
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.layout import GIB
-from meshlab.provision.systems.talos.layout import disk_needs as disk_needs
+from meshlab.provision.systems.talos.layout import build_disk_settings as build_disk_settings
 
 
 @dataclass(frozen=True)
@@ -31,20 +31,20 @@ class OccupiedDisk(CheckResult):
     disk: str = ""
 
 
-def disks_in_maintenance(context: Context, address: str) -> tuple[BlockDevice, ...]:
+def read_maintenance_disks(context: OperationContext, address: str) -> tuple[BlockDevice, ...]:
     """Read the disks of a machine in maintenance mode, without Omni."""
     with (
-        talos_errors(f"reading the disks of {address}"),
-        context.connections.talos(address, maintenance=True, timeout_s=LOOK_S) as client,
+        translate_talos_errors(f"reading the disks of {address}"),
+        context.connections.talos(address, maintenance=True, timeout_s=PROBE_TIMEOUT_S) as client,
     ):
         return read_disks(client)
 
 
-def disks_of_member(context: Context, address: str) -> tuple[BlockDevice, ...]:
+def read_member_disks(context: OperationContext, address: str) -> tuple[BlockDevice, ...]:
     """Read the disks of a configured machine."""
     with (
-        talos_errors(f"reading the disks of {address}"),
-        context.connections.talos(address, timeout_s=LOOK_S) as client,
+        translate_talos_errors(f"reading the disks of {address}"),
+        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
     ):
         return read_disks(client)
 
@@ -66,7 +66,7 @@ def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[
     elif disk.size < min_size_bytes:
         problem = f"{disk} is smaller than the {min_size_bytes / GIB:.1f} GiB that Talos needs"
     else:
-        after = [layout.after_installation(device) if device is disk else device for device in disks]
+        after = [layout.predict_installed_disk(device) if device is disk else device for device in disks]
         install_result = CheckResult(check, "pass", f"Talos will be installed on {disk}")
         return [install_result, _check_contents(machine, disk), *_check_volumes(needs, after)]
     return [CheckResult(check, "fail", problem, f"correct the `system: true` disk of {machine} in the spec")]
@@ -106,14 +106,16 @@ def _check_overwrite(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
     return CheckResult(f"disk.data/{needs['hostname']}", "fail", detail, fix)
 
 
-def _probing(disks: Sequence[BlockDevice]) -> bool:
+def _is_still_probing(disks: Sequence[BlockDevice]) -> bool:
     return any(disk.partitions and disk.signature is None for disk in disks)
 
 
 def guard_data_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> None:
     """Raise `StepFailed` if configuring the user volumes could overwrite partitions on a data disk."""
     if failed := _check_overwrite(needs, disks):
-        raise StepFailed(f"{needs['hostname']}: {failed}", "retry" if _probing(disks) else "needs-you")
+        raise StepFailed(
+            f"{needs['hostname']}: {failed}", "retry" if _is_still_probing(disks) else "needs-you"
+        )
 
 
 def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
@@ -128,7 +130,7 @@ def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> li
     erasable: list[BlockDevice] = []
     for volume in needs.get("user_volumes", ()):
         name = volume["name"]
-        size = layout.size_of(volume["min_size"])
+        size = layout.parse_size(volume["min_size"])
         if (disk := placed[name]) is None:
             medium, matches = layout.SELECTORS[volume["disk_match"]]
             missing.append(f"{name} needs {size / GIB:,.0f} GiB on {medium}")
@@ -167,7 +169,7 @@ def _describe(disk: BlockDevice) -> str:
     return f"{disk} is {kind}, with {max(disk.gaps) / GIB:,.0f} GiB unpartitioned{contents}"
 
 
-def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> str:
+def guard_disks(context: OperationContext, needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> str:
     """Return a description of the install disk if it is safe to configure the machine.
 
     Raises
@@ -189,14 +191,17 @@ def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[Bloc
         )
         raise StepFailed(
             f"{needs['hostname']}: {'. '.join(failed)}",
-            "retry" if not_probed or _probing(disks) else "needs-you",
+            "retry" if not_probed or _is_still_probing(disks) else "needs-you",
         )
     return results[0].detail
 
 
-def unready_volumes(context: Context, address: str, names: Sequence[str]) -> list[str]:
+def describe_unready_volumes(context: OperationContext, address: str, names: Sequence[str]) -> list[str]:
     """Describe each of a configured machine's user volumes that is not ready, with the error from Talos."""
-    with talos_errors("checking volumes"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with (
+        translate_talos_errors("checking volumes"),
+        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
+    ):
         statuses = {resource.id: resource.data for resource in client.list(VOLUME_STATUS)}
     problems = []
     for name in names:
@@ -212,14 +217,14 @@ VOLUME_HINT = (
 )
 
 
-class VolumesReady(Waiting):
+class VolumesReady(WaitOperation):
     """Wait until Talos has provisioned every user volume of a machine."""
 
     name = "talos.volumes"
 
-    def look(self, context: Context) -> Probe:
-        context.insist(*self.step.reads)
-        unready = unready_volumes(context, str(self.settings["address"]), self.settings["volumes"])
+    def check(self, context: OperationContext) -> Probe:
+        context.require_present(*self.step.reads)
+        unready = describe_unready_volumes(context, str(self.settings["address"]), self.settings["volumes"])
         return Absent("; ".join(unready), VOLUME_HINT) if unready else Found()
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 
 
-def fingerprint_of(context: Context, settings: Mapping[str, Any], what: str) -> str:
+def resolve_fingerprint(context: OperationContext, settings: Mapping[str, Any], description: str) -> str:
     """Return an unconfigured machine's certificate fingerprint, from the target file or its EC2 console.
 
     Empty for an on-premises machine that is not in the target file, since meshlab cannot read its console.
@@ -24,28 +24,30 @@ def fingerprint_of(context: Context, settings: Mapping[str, Any], what: str) -> 
     configured = context.target.fingerprints.get(address, "")
     if configured or not launch_steps:
         return configured
-    instance = str(context.result(launch_steps[0])["id"])
+    instance = str(context.require_result(launch_steps[0])["id"])
     result = context.wait_until(
-        lambda: _on_console(context, instance, address), context.target.patience.machine_maintenance, what
+        lambda: _read_console_fingerprint(context, instance, address),
+        context.target.patience.machine_maintenance,
+        description,
     )
     return str(result["fingerprint"])
 
 
-def _on_console(context: Context, instance: str, address: str) -> Probe:
-    from meshlab.live.aws.compute import console
+def _read_console_fingerprint(context: OperationContext, instance: str, address: str) -> Probe:
+    from meshlab.live.aws.compute import get_console_output
     from meshlab.live.aws.errors import AwsError, ErrorKind
-    from meshlab.live.talos.fingerprint import on_console
+    from meshlab.live.talos.fingerprint import parse_console_fingerprint
 
     hint = f"you can set the certificate fingerprint of {address} under `fingerprints` in the target file"
     try:
-        text = console(context.connections.aws, instance)
+        text = get_console_output(context.connections.aws, instance)
     except AwsError as error:
         if error.kind in (ErrorKind.DENIED, ErrorKind.INVALID):
             raise StepFailed(
                 f"cannot read the EC2 console of {instance} ({error}); {hint}", "needs-you"
             ) from None
         return Absent(f"cannot read the EC2 console of {instance} yet: {error}")
-    fingerprint = on_console(text)
+    fingerprint = parse_console_fingerprint(text)
     if not fingerprint:
         return Absent(f"the EC2 console of {instance} shows no fingerprint yet; {hint}")
     return Found({"fingerprint": fingerprint})

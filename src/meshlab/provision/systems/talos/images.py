@@ -8,13 +8,13 @@ from typing import Any
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_text import with_scalar
-from meshlab.provision.plan.field_diff import Edit
-from meshlab.provision.systems.context import Context
+from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 
-INSTALLER = "machine.install.image"
+INSTALLER_IMAGE_PATH = "machine.install.image"
 
 
 class ImageVersion(Operation):
@@ -26,49 +26,53 @@ class ImageVersion(Operation):
     name = "talos.image"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
-            image = text_at(client, str(self.settings["place"]))
-        desired = retagged(image, str(self.settings["version"]))
-        if not image and self.settings["place"] == INSTALLER:
+    def probe(self, context: OperationContext) -> Probe:
+        with (
+            translate_talos_errors(self.step.title),
+            self._connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
+        ):
+            image = read_config_value(client, str(self.settings["place"]))
+        desired = retag_image(image, str(self.settings["version"]))
+        if not image and self.settings["place"] == INSTALLER_IMAGE_PATH:
             return Found({"said": "the machine config names no installer image"})
         if not image:
             return Absent(f"the machine config does not set {self.settings['place']}")
         return Found(
-            {"image": image}, () if image == desired else (Edit(str(self.settings["place"]), image, desired),)
+            {"image": image},
+            () if image == desired else (FieldDiff(str(self.settings["place"]), image, desired),),
         )
 
-    def _talos(self, context: Context, **how: Any) -> Any:
-        return context.connections.talos(str(self.settings["address"]), **how)
+    def _connect(self, context: OperationContext, **options: Any) -> Any:
+        return context.connections.talos(str(self.settings["address"]), **options)
 
-    def before(self, client: Any, image: str, context: Context) -> None:
+    def prepare(self, client: Any, image: str, context: OperationContext) -> None:
         """Hook for subclasses that must succeed before the config is changed."""
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         path = str(self.settings["place"])
-        with talos_errors(self.step.title, changing=True), self._talos(context) as client:
+        with translate_talos_errors(self.step.title, changing=True), self._connect(context) as client:
             config = client.machine_configuration()
-            image = text_at(client, path, config)
+            image = read_config_value(client, path, config)
             if not image:
                 raise StepFailed(f"{self.step.title}: the machine config has no image at {path}")
-            desired = retagged(image, str(self.settings["version"]))
+            desired = retag_image(image, str(self.settings["version"]))
             if image != desired:
                 edited = with_scalar(config, path, desired)
-                self.before(client, desired, context)
+                self.prepare(client, desired, context)
                 client.apply_configuration(edited, mode="no-reboot")
         return {"image": desired}
 
 
-def text_at(client: Any, place: str, config: Secret[str] | None = None) -> str:
+def read_config_value(client: Any, path: str, config: Secret[str] | None = None) -> str:
     """Return the value at a dotted path of the machine config; empty if it is not set."""
     from meshlab.live.talos.config_view import ConfigView
 
     text = config or client.machine_configuration()
     documents = [document for document in yaml_text.load_all(text.reveal()) if document]
-    return str(ConfigView(documents).at(place) or "")
+    return str(ConfigView(documents).at(path) or "")
 
 
-def retagged(image: str, version: str) -> str:
+def retag_image(image: str, version: str) -> str:
     """Return the image reference with a new version tag, keeping a variant suffix such as ``-slim``."""
     name, _, tag = image.partition("@")[0].rpartition(":")
     if not name or "/" in tag:  # no tag: any colon belongs to the registry's port

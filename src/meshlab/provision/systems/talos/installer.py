@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions, read_extensions, schematic_of
-from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
+from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions, parse_schematic_id, read_extensions
+from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH, read_config_value, retag_image
 
 STOCK_INSTALLER = "ghcr.io/siderolabs/installer"
 FACTORY = "factory.talos.dev"
@@ -25,22 +25,22 @@ class Installation:
     @classmethod
     def read(cls, client: Any) -> Installation:
         """Read both from a machine. A failed read raises `TalosError`."""
-        return cls(read_extensions(client), text_at(client, INSTALLER))
+        return cls(read_extensions(client), read_config_value(client, INSTALLER_IMAGE_PATH))
 
-    def image(self, version: str) -> str | None:
+    def select_image(self, version: str) -> str | None:
         """Return an installer of this version that is known to keep the extensions; None if there is none."""
-        if self.configured and self.kept_by(self.configured):
-            return retagged(self.configured, version)
+        if self.configured and self.is_preserved_by(self.configured):
+            return retag_image(self.configured, version)
         stock = self.configured.partition(":")[0] in ("", STOCK_INSTALLER)
         if stock and self.extensions.schematic == OFFICIAL_AMI.schematic:
             return f"{FACTORY}/aws-installer/{OFFICIAL_AMI.schematic}:{version}"
         return None
 
-    def kept_by(self, image: str) -> bool:
+    def is_preserved_by(self, image: str) -> bool:
         """Return whether an installer is known to contain all of the machine's extensions."""
         if not self.extensions:
             return True
-        return bool(self.extensions.schematic) and schematic_of(image) == self.extensions.schematic
+        return bool(self.extensions.schematic) and parse_schematic_id(image) == self.extensions.schematic
 
     @property
     def refusal(self) -> str:

@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.model import Disk, Machine, units
-from meshlab.provision.plan.draft import MIB, Draft
+from meshlab.provision.plan.draft import MIB, PlanBuilder
 
 GIB = 2**30
 BOOT_RESERVE = 5 * GIB
@@ -33,21 +33,21 @@ SSD = f"!disk.rotational && {LOCAL}"
 HDD = f"disk.rotational && {LOCAL}"
 
 
-def _local(disk: BlockDevice) -> bool:
+def _is_local_data_disk(disk: BlockDevice) -> bool:
     return not disk.system and disk.transport not in _NOT_LOCAL
 
 
 SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
     SYSTEM: ("the system disk", lambda disk: disk.system),
-    NVME: ("an NVMe data disk", lambda disk: _local(disk) and disk.transport == "nvme"),
-    SSD: ("an SSD data disk", lambda disk: _local(disk) and not disk.rotational),
-    HDD: ("a rotational data disk", lambda disk: _local(disk) and disk.rotational),
-    LOCAL: ("a data disk", _local),
+    NVME: ("an NVMe data disk", lambda disk: _is_local_data_disk(disk) and disk.transport == "nvme"),
+    SSD: ("an SSD data disk", lambda disk: _is_local_data_disk(disk) and not disk.rotational),
+    HDD: ("a rotational data disk", lambda disk: _is_local_data_disk(disk) and disk.rotational),
+    LOCAL: ("a data disk", _is_local_data_disk),
 }
 """Each CEL disk selector that plans use, fastest medium first, with a description and the equivalent predicate."""
 
 
-def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
+def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
     """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap."""
     system = next((disk for disk in machine.disks if disk.system), None)
     hosted = [
@@ -56,9 +56,14 @@ def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
         if machine.name in workload.machines and workload.volume == "local"
     ]
     sizes = {name: size for workload in hosted for name, size in workload.volumes.items()}
-    selectors = _selectors(draft, machine, sizes)
+    selectors = _choose_selectors(draft, machine, sizes)
     volumes = [
-        {"name": name, "disk_match": selectors[name], "min_size": _mib(size), "max_size": _mib(size)}
+        {
+            "name": name,
+            "disk_match": selectors[name],
+            "min_size": _format_mib(size),
+            "max_size": _format_mib(size),
+        }
         for name, size in sizes.items()
     ]
     needs: dict[str, Any] = {
@@ -69,7 +74,7 @@ def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
     }
     if SYSTEM in selectors.values():
         # EPHEMERAL is created first and would otherwise take the whole disk.
-        size = _system_size(draft, machine)
+        size = _get_system_disk_bytes(draft, machine)
         remaining_bytes = size - sum(sizes.values())
         cap = (
             max(MIN_EPHEMERAL, min(0.9 * remaining_bytes, remaining_bytes - BOOT_RESERVE))
@@ -78,7 +83,7 @@ def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
         )
         document = {"apiVersion": "v1alpha1", "kind": "VolumeConfig", "name": "EPHEMERAL"}
         return needs | {
-            "extra_documents": [document | {"provisioning": {"maxSize": _mib(cap), "grow": False}}]
+            "extra_documents": [document | {"provisioning": {"maxSize": _format_mib(cap), "grow": False}}]
         }
     # A workload's only volume fills its data disk, unless that leaves no space for another volume.
     single_volume_roles = {workload.role for workload in hosted if len(workload.volumes) == 1}
@@ -88,32 +93,36 @@ def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
             for volume in volumes
         ]
     }
-    fits = len(volumes) == 1 or all(allocate(filled, _data_disks(draft, machine)).values())
+    fits = len(volumes) == 1 or all(allocate(filled, _build_data_disks(draft, machine)).values())
     return filled if fits else needs
 
 
-def _selectors(draft: Draft, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
+def _choose_selectors(draft: PlanBuilder, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
     """Select, largest volume first, the fastest medium in the spec that still has space."""
     data = [disk for disk in machine.disks if not disk.system]
     if not data:
         return dict.fromkeys(sizes, SYSTEM)
-    data.sort(key=lambda disk: list(SELECTORS).index(_selector(draft, machine, disk)))
+    data.sort(key=lambda disk: list(SELECTORS).index(_get_selector(draft, machine, disk)))
     free = [disk.size for disk in data]
     chosen = {}
     for name in sorted(sizes, key=lambda name: -sizes[name]):
         index = next((index for index, free_bytes in enumerate(free) if free_bytes >= sizes[name]), 0)
         free[index] -= sizes[name]
-        chosen[name] = _selector(draft, machine, data[index])
+        chosen[name] = _get_selector(draft, machine, data[index])
     return chosen
 
 
-def _selector(draft: Draft, machine: Machine, disk: Disk) -> str:
+def _get_selector(draft: PlanBuilder, machine: Machine, disk: Disk) -> str:
     # Nitro instances attach every disk over NVMe.
-    return NVME if machine in draft.cloud else {"nvme": NVME, "ssd": SSD, "hdd": HDD}.get(disk.medium, LOCAL)
+    return (
+        NVME
+        if machine in draft.cloud_machines
+        else {"nvme": NVME, "ssd": SSD, "hdd": HDD}.get(disk.medium, LOCAL)
+    )
 
 
-def _data_disks(draft: Draft, machine: Machine) -> list[BlockDevice]:
-    data = [(disk, _selector(draft, machine, disk)) for disk in machine.disks if not disk.system]
+def _build_data_disks(draft: PlanBuilder, machine: Machine) -> list[BlockDevice]:
+    data = [(disk, _get_selector(draft, machine, disk)) for disk in machine.disks if not disk.system]
     return [
         BlockDevice(
             disk.name, int(disk.size), transport="nvme" if match == NVME else "sata", rotational=match == HDD
@@ -122,21 +131,21 @@ def _data_disks(draft: Draft, machine: Machine) -> list[BlockDevice]:
     ]
 
 
-def _system_size(draft: Draft, machine: Machine) -> float:
+def _get_system_disk_bytes(draft: PlanBuilder, machine: Machine) -> float:
     size = next((disk.size for disk in machine.disks if disk.system), 0.0)
-    return (size // GIB * GIB or DEFAULT_EBS_SIZE) if machine in draft.cloud else size
+    return (size // GIB * GIB or DEFAULT_EBS_SIZE) if machine in draft.cloud_machines else size
 
 
-def _mib(size: float) -> str:
+def _format_mib(size: float) -> str:
     return f"{int(size / MIB)}MiB"
 
 
-def size_of(text: str | None) -> int:
+def parse_size(text: str | None) -> int:
     """Return a size from the node settings in bytes; 0 if it is not set."""
-    return int(units.parse(text, "size")) if text else 0
+    return int(units.parse_with_unit(text, "size")) if text else 0
 
 
-def after_installation(disk: BlockDevice) -> BlockDevice:
+def predict_installed_disk(disk: BlockDevice) -> BlockDevice:
     """Return a disk as the Talos installer leaves it."""
     return replace(disk, system=True, signature="gpt", partitions=(Partition("STATE", MIB, INSTALLED_SIZE),))
 
@@ -146,14 +155,14 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
     usable = [disk for disk in disks if not disk.readonly and disk.signature in (None, "", "gpt")]
     gaps = {disk.path: disk.gaps for disk in usable}
 
-    def place(label: str, selector: str, least: int, most: int) -> BlockDevice | None:
+    def place(label: str, selector: str, min_bytes: int, max_bytes: int) -> BlockDevice | None:
         if existing := next((disk for disk in disks if label in disk.contents), None):
             return existing
         for disk in filter(SELECTORS[selector][1], usable):
             free = gaps[disk.path]
             free.sort()
-            if free[-1] >= least:
-                free[-1] -= min(most or free[-1], free[-1])
+            if free[-1] >= min_bytes:
+                free[-1] -= min(max_bytes or free[-1], free[-1])
                 return disk
         return None
 
@@ -163,26 +172,26 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
         if document["name"] == "EPHEMERAL"
     ]
     place("STATE", SYSTEM, 100 * MIB, 100 * MIB)
-    place("EPHEMERAL", SYSTEM, MIN_EPHEMERAL, size_of(caps[0]) if caps else 0)
+    place("EPHEMERAL", SYSTEM, MIN_EPHEMERAL, parse_size(caps[0]) if caps else 0)
     volumes = sorted(
         needs.get("user_volumes", ()),
-        key=lambda volume: (size_of(volume["max_size"]) or 2**64, volume["name"]),
+        key=lambda volume: (parse_size(volume["max_size"]) or 2**64, volume["name"]),
     )
     return {
         volume["name"]: place(
             f"u-{volume['name']}",
             volume["disk_match"],
-            size_of(volume["min_size"]),
-            size_of(volume["max_size"]),
+            parse_size(volume["min_size"]),
+            parse_size(volume["max_size"]),
         )
         for volume in volumes
     }
 
 
-def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
+def check_volume_sizes(draft: PlanBuilder, machine: Machine) -> CheckResult | None:
     """Check that a machine's user volumes fit on the disks in the spec; None if it has no user volumes."""
-    needs = disk_needs(draft, machine)
-    data = _data_disks(draft, machine)
+    needs = build_disk_settings(draft, machine)
+    data = _build_data_disks(draft, machine)
     if not needs["user_volumes"]:
         return None
     check = f"volume.size/{machine.name}"
@@ -194,9 +203,9 @@ def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
         return CheckResult(
             check, "fail", f"no volume size is stated for {', '.join(unsized)}", "set `storage` in the spec"
         )
-    total = sum(size_of(volume["min_size"]) for volume in needs["user_volumes"])
+    total = sum(parse_size(volume["min_size"]) for volume in needs["user_volumes"])
     volumes = f"{total / GIB:,.0f} GiB of volumes ({', '.join(v['name'] for v in needs['user_volumes'])})"
-    sizes = [disk.size for disk in data] or [int(_system_size(draft, machine))]
+    sizes = [disk.size for disk in data] or [int(_get_system_disk_bytes(draft, machine))]
     if not all(sizes):
         fix = f"list the `disks` of {machine.name} with their sizes"
         return CheckResult(check, "unknown", f"the spec has no disk size for {volumes}", fix)

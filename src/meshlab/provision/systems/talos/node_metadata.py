@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 from meshlab.model import Machine, Topology
-from meshlab.model.observed import desired
+from meshlab.model.observed import without_observed_values
 
 _RESERVED = re.compile(r"(?:[^/]*\.)?(?:kubernetes|k8s)\.io/")
 _KUBELET_MAY_SET = re.compile(
@@ -20,17 +20,17 @@ _SYSTEM_LABEL = re.compile(r"node-role\.kubernetes\.io/|(?:beta\.)?kubernetes\.i
 _SYSTEM_TAINT = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
 
 
-def applied_labels(machine: Machine) -> dict[str, str]:
+def select_labels(machine: Machine) -> dict[str, str]:
     """Return the labels that go into ``machine.nodeLabels``."""
     return {
         key: value
-        for key, value in desired(machine).labels
+        for key, value in without_observed_values(machine).labels
         if not _SYSTEM_LABEL.match(key)
         and (machine.role == "control-plane" or not _RESERVED.match(key) or _KUBELET_MAY_SET.match(key))
     }
 
 
-def applied_taints(machine: Machine, topology: Topology) -> list[str]:
+def select_taints(machine: Machine, topology: Topology) -> list[str]:
     """Return the taints that go into the machine config, one per key.
 
     Generated manifests do not carry the spec's tolerations, so a node that hosts one gets no taint that repels pods.
@@ -38,7 +38,7 @@ def applied_taints(machine: Machine, topology: Topology) -> list[str]:
     hosts_workload = any(machine.name in workload.machines for workload in topology.workloads)
     by_key = {
         re.split("[=:]", taint)[0]: taint
-        for taint in desired(machine).taints
+        for taint in without_observed_values(machine).taints
         if not taint.startswith(_SYSTEM_TAINT) and (not hosts_workload or taint.endswith(":PreferNoSchedule"))
     }
     return list(by_key.values())

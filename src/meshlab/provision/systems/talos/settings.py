@@ -8,15 +8,15 @@ from urllib.parse import urlsplit
 from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.systems.talos.layout import disk_needs
-from meshlab.provision.systems.talos.node_metadata import applied_labels, applied_taints
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.systems.talos.layout import build_disk_settings
+from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
 
 KUBESPAN_PORT = 51820
 """Talos 1.13, pkg/machinery/constants."""
 
 
-def cluster_settings(draft: Draft) -> dict[str, Any]:
+def build_cluster_settings(draft: PlanBuilder) -> dict[str, Any]:
     """Return the settings that all machine configs share."""
     topology = draft.topology
     overlay = draft.topology.overlay
@@ -33,10 +33,10 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
     optional = {
         "allow_scheduling_on_control_planes": topology.settings.allow_scheduling,
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
-        "etcd_extra_args": _etcd_flags(topology),
+        "etcd_extra_args": _build_etcd_flags(topology),
         "time_servers": list(topology.networks.time_servers),
         "registry_logins": list(read_logins(draft.target.registry_auth_file)),
-        "flannel_policies": _flannel_policies(topology.versions),
+        "flannel_policies": _validate_flannel_policies(topology.versions),
     }
     return {
         "name": topology.name,
@@ -58,17 +58,17 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
     } | {setting: value for setting, value in optional.items() if value}
 
 
-def _flannel_policies(versions: Versions) -> bool:
-    from meshlab.live.talos.config_schema.minors import POLICIES, minor
+def _validate_flannel_policies(versions: Versions) -> bool:
+    from meshlab.live.talos.config_schema.minors import NETWORK_POLICIES_KEY, get_minor
 
     if versions.flannel_policies and versions.cni != "flannel":
         raise CannotPlan(f"versions: flannel-policies requires cni: flannel, got {versions.cni}")
-    if versions.flannel_policies and POLICIES in minor(versions.talos).lacking_keys:
+    if versions.flannel_policies and NETWORK_POLICIES_KEY in get_minor(versions.talos).unsupported_keys:
         raise CannotPlan(f"versions: flannel-policies needs Talos 1.13 or later, not {versions.talos}")
     return versions.flannel_policies
 
 
-def _etcd_flags(topology: Topology) -> dict[str, str]:
+def _build_etcd_flags(topology: Topology) -> dict[str, str]:
     """Return the etcd flags that differ from etcd's defaults (3.6, server/embed/config.go)."""
     group = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
     if group is None:
@@ -88,7 +88,7 @@ def _etcd_flags(topology: Topology) -> dict[str, str]:
     return {flag: value for flag, (value, default) in flags.items() if value != default}
 
 
-def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
+def build_node_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
     """Return one machine's settings: role, certificate SANs, labels, taints, sysctls and disks."""
     sans = list(dict.fromkeys([machine.address, draft.target.dial(machine.address)]))
     site = next(candidate for candidate in draft.topology.sites if candidate.name == machine.site)
@@ -96,7 +96,7 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
         "topology.kubernetes.io/region": site.region or site.name,
         "topology.kubernetes.io/zone": machine.zone or site.name,
     }
-    taints = applied_taints(machine, draft.topology)
+    taints = select_taints(machine, draft.topology)
     sysctls = {}
     if any(
         workload.role == "solana" and machine.name in workload.machines
@@ -113,13 +113,13 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
     return {
         "role": "controlplane" if machine.role == "control-plane" else "worker",
         "cert_sans": sans,
-        "labels": labels | applied_labels(machine),
+        "labels": labels | select_labels(machine),
         "sysctls": sysctls,
-        **disk_needs(draft, machine),
+        **build_disk_settings(draft, machine),
         **({"taints": taints} if taints else {}),
     }
 
 
-def volume_name(workload: Workload) -> str:
+def get_volume_name(workload: Workload) -> str:
     """Return the name of a workload's user volume, which is mounted at ``/var/mnt/<name>``."""
     return workload.role

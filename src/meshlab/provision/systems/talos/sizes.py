@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 from meshlab.live.checks import CheckResult
 from meshlab.model import Machine, Topology, units
-from meshlab.model.components import stated
-from meshlab.model.sanitize import listed
-from meshlab.provision.plan.draft import MIB, CannotPlan, Draft
+from meshlab.model.components import is_specified
+from meshlab.model.sanitize import join_truncated
+from meshlab.provision.plan.draft import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.layout import (
     DEFAULT_EBS_SIZE,
     DEFAULT_EPHEMERAL,
@@ -20,55 +20,55 @@ from meshlab.provision.systems.talos.layout import (
 )
 
 
-def require_volume_sizes(draft: Draft) -> None:
+def require_volume_sizes(draft: PlanBuilder) -> None:
     """Raise `CannotPlan` if a volume has no size, or one that cannot be created."""
     if unsized := [workload.name for workload in draft.topology.workloads if not workload.storage]:
         raise CannotPlan(
-            f"{listed(unsized)}: the data volume has no size. Set `storage` on the workload, such as 10GiB for Vault"
+            f"{join_truncated(unsized)}: the data volume has no size. Set `storage` on the workload, such as 10GiB for Vault"
         )
-    for machine in draft.cloud:
+    for machine in draft.cloud_machines:
         if any(disk.system and disk.size < GIB for disk in machine.disks):
             raise CannotPlan(f"{machine.name}: an EBS volume has at least 1 GiB; correct `size` in `disks`")
     for workload in draft.topology.workloads:
         if tiny := [name for name, size in workload.volumes.items() if size < MIB]:
             raise CannotPlan(
-                f"{workload.name}: volume {listed(tiny)} is smaller than 1 MiB; check the unit of its size"
+                f"{workload.name}: volume {join_truncated(tiny)} is smaller than 1 MiB; check the unit of its size"
             )
 
 
-def assumed_sizes(topology: Topology) -> Iterator[CheckResult]:
+def check_assumed_sizes(topology: Topology) -> Iterator[CheckResult]:
     """Yield a failed check for each size that a plan would take from a default or from an import's assumption."""
     for workload in topology.workloads:
-        if workload.storage and not stated(workload, "storage"):
+        if workload.storage and not is_specified(workload, "storage"):
             yield CheckResult(
                 f"volume.assumed/{workload.name}",
                 "fail",
-                f"the data volume size ({units.size(workload.storage)}) was assumed on import",
+                f"the data volume size ({units.humanize_bytes(workload.storage)}) was assumed on import",
                 "set `storage` in the spec and delete its `gap` note",
             )
     for machine in topology.machines:
-        if assumption := _disk_assumption(topology, machine):
+        if assumption := _describe_disk_assumption(topology, machine):
             fix = "list the system disk and any others in `disks`, with their sizes"
-            if not stated(machine, "disks"):
+            if not is_specified(machine, "disks"):
                 fix += ", and delete its `gap` note"
             yield CheckResult(f"volume.assumed/{machine.name}", "fail", assumption, fix)
 
 
-def size_notices(topology: Topology) -> list[str]:
+def format_size_notices(topology: Topology) -> list[str]:
     """Return `check_assumed_sizes` as notices, grouping the components that share an assumption."""
     subjects: dict[str, list[str]] = {}
-    for check in assumed_sizes(topology):
+    for check in check_assumed_sizes(topology):
         subjects.setdefault(f"{check.detail}; before a real bring-up, {check.fix}", []).append(check.subject)
-    return [f"{listed(names)}: {notice}" for notice, names in subjects.items()]
+    return [f"{join_truncated(names)}: {notice}" for notice, names in subjects.items()]
 
 
-def _disk_assumption(topology: Topology, machine: Machine) -> str:
+def _describe_disk_assumption(topology: Topology, machine: Machine) -> str:
     on_ec2 = any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
     has_volumes = any(machine.name in workload.machines for workload in topology.workloads)
     if on_ec2 and not any(disk.system for disk in machine.disks):
         return f"the root volume size is not stated, so {DEFAULT_EBS_SIZE // GIB} GiB is assumed"
     if has_volumes and not machine.disks:
         return f"the disk size is not stated, so {DEFAULT_EPHEMERAL // GIB} GiB is assumed for EPHEMERAL"
-    if (on_ec2 or has_volumes) and not stated(machine, "disks"):
+    if (on_ec2 or has_volumes) and not is_specified(machine, "disks"):
         return "the disk sizes were assumed on import"
     return ""

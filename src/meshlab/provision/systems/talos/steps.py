@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-from meshlab.live.talos.config_schema.minors import UnknownTalos, minor, mismatch
+from meshlab.live.talos.config_schema.minors import UnknownTalos, explain_version_mismatch, get_minor
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.talos.layout import check_volume_sizes, disk_needs
-from meshlab.provision.systems.talos.settings import cluster_settings, node_settings
+from meshlab.provision.systems.talos.layout import build_disk_settings, check_volume_sizes
+from meshlab.provision.systems.talos.settings import build_cluster_settings, build_node_settings
 from meshlab.provision.systems.talos.sizes import require_volume_sizes
 
-BOOT = Takes(70.0, 0.3, 2.0)
-BOOTSTRAP = Takes(20.0, 0.4, 2.0)
-VOTERS = Takes(60.0, 0.4, 6.0)
-FETCH = Takes(1.5, 0.5, 0.2)
-MESH = Takes(30.0, 0.4, 3.0)
-RESET = Takes(240.0, 0.4, 3.0)
-INSTALL = Takes(180.0, 0.4, 3.0)
-REBOOT = Takes(90.0, 0.35, 3.0)
+BOOT_DURATION = StepDuration(70.0, 0.3, 2.0)
+BOOTSTRAP_DURATION = StepDuration(20.0, 0.4, 2.0)
+ETCD_VOTERS_DURATION = StepDuration(60.0, 0.4, 6.0)
+FETCH_DURATION = StepDuration(1.5, 0.5, 0.2)
+MESH_DURATION = StepDuration(30.0, 0.4, 3.0)
+RESET_DURATION = StepDuration(240.0, 0.4, 3.0)
+INSTALL_DURATION = StepDuration(180.0, 0.4, 3.0)
+REBOOT_DURATION = StepDuration(90.0, 0.35, 3.0)
 
 
-def talos_steps(draft: Draft) -> None:
+def add_talos_steps(draft: PlanBuilder) -> None:
     """Add the steps from maintenance mode to a bootstrapped etcd and a full mesh. With Omni, add only volume waits.
 
     Raises
@@ -29,21 +29,23 @@ def talos_steps(draft: Draft) -> None:
     CannotPlan
         The topology lacks a control-plane node, addresses or usable volume sizes, or has unsupported versions.
     """
-    _check(draft.topology)
+    _validate_topology(draft.topology)
     require_volume_sizes(draft)
-    for machine in draft.cloud:
+    for machine in draft.cloud_machines:
         # Bare-metal disks are inspected instead; the AWS preflight checks instance storage.
         if (sizes := check_volume_sizes(draft, machine)) and sizes.status == "fail":
             raise CannotPlan(f"{machine.name}: {sizes}")
     if draft.mode == "omni":
-        return _volume_steps(draft)
+        return _add_volume_waits(draft)
     topology = draft.topology
     control_plane = draft.control_plane
     credentials = "strongbox/talosconfig"
-    control_plane_steps = [_configure(draft, machine, credentials) for machine in topology.control_plane]
+    control_plane_steps = [
+        _add_config_steps(draft, machine, credentials) for machine in topology.control_plane
+    ]
     # A worker gets its certificate from a control-plane node, so those must be configured first.
     worker_steps = [
-        _configure(draft, machine, credentials, *control_plane_steps) for machine in topology.workers
+        _add_config_steps(draft, machine, credentials, *control_plane_steps) for machine in topology.workers
     ]
     configured = [*control_plane_steps, *worker_steps]
     etcd_settings = {
@@ -55,7 +57,7 @@ def talos_steps(draft: Draft) -> None:
         "talos.ready-to-bootstrap",
         "Wait for etcd to be ready for bootstrap",
         "Confirms on every control-plane node that no etcd cluster exists yet.",
-        BOOT,
+        BOOT_DURATION,
         *control_plane_steps,
         reads=tuple(control_plane_steps),
         settings=etcd_settings,
@@ -67,7 +69,7 @@ def talos_steps(draft: Draft) -> None:
         f"Bootstrap etcd on {first.name}",
         "The etcd bootstrap must run exactly once, on one node. Bootstrapping a second node would create"
         " a separate etcd cluster, and Talos does not prevent that.",
-        BOOTSTRAP,
+        BOOTSTRAP_DURATION,
         ready,
         reads=tuple(control_plane_steps),
         settings={"node": first.address, **etcd_settings},
@@ -80,7 +82,7 @@ def talos_steps(draft: Draft) -> None:
         "talos.etcd-voters",
         f"Wait for {len(control_plane)} etcd voters",
         "etcd members join as learners, one at a time. Until promoted to voters, they add no fault tolerance.",
-        VOTERS,
+        ETCD_VOTERS_DURATION,
         bootstrap,
         reads=tuple(control_plane_steps),
         settings=etcd_settings,
@@ -91,7 +93,7 @@ def talos_steps(draft: Draft) -> None:
         "talos.kubeconfig",
         "Fetch the kubeconfig",
         "Saves an admin client certificate for the Kubernetes API in the secret store.",
-        FETCH,
+        FETCH_DURATION,
         bootstrap,
         settings={"node": first.address},
     )
@@ -100,7 +102,7 @@ def talos_steps(draft: Draft) -> None:
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
         f"Each node needs a WireGuard tunnel to every other node ({len(topology.machines) - 1} per node).",
-        MESH,
+        MESH_DURATION,
         *configured,
         reads=tuple(configured),
         settings={
@@ -109,12 +111,12 @@ def talos_steps(draft: Draft) -> None:
         },
         effects=(Effect("mesh", after=State.UP),),
     )
-    return _volume_steps(draft)
+    return _add_volume_waits(draft)
 
 
-def _volume_steps(draft: Draft) -> None:
+def _add_volume_waits(draft: PlanBuilder) -> None:
     for machine in draft.topology.machines:
-        if names := [volume["name"] for volume in disk_needs(draft, machine)["user_volumes"]]:
+        if names := [volume["name"] for volume in build_disk_settings(draft, machine)["user_volumes"]]:
             after = (f"talos/{machine.name}-config",)
             through_omni = (f"omni/{machine.name}-joined", "omni/talosconfig", "omni/running")
             draft.add(
@@ -122,19 +124,19 @@ def _volume_steps(draft: Draft) -> None:
                 "talos.volumes",
                 f"Wait for the user volumes of {machine.name}",
                 "A pod whose volume Talos cannot provision would wait for its mount indefinitely.",
-                FETCH,
+                FETCH_DURATION,
                 *(through_omni if draft.mode == "omni" else after),
                 reads=through_omni if draft.mode == "omni" else after,
                 settings={"address": machine.address, "volumes": names},
             )
 
 
-def volumes_ready(draft: Draft, machine: str) -> list[str]:
+def find_volume_wait_steps(draft: PlanBuilder, machine: str) -> list[str]:
     """Return the ID of the step that waits for a machine's user volumes, if the plan has one."""
     return [step.id for step in draft.steps if step.id == f"talos/{machine}-volumes"]
 
 
-def _check(topology: Topology) -> None:
+def _validate_topology(topology: Topology) -> None:
     if not topology.control_plane:
         raise CannotPlan("the spec has no control-plane node")
     unaddressed = [node.name for node in topology.machines if not node.address]
@@ -143,15 +145,15 @@ def _check(topology: Topology) -> None:
             f"{', '.join(unaddressed)}: set `address` in the spec; etcd and KubeSpan need static IPs"
         )
     try:
-        minor(topology.versions.talos)
+        get_minor(topology.versions.talos)
     except UnknownTalos as error:
         raise CannotPlan(str(error)) from None
-    if reason := mismatch(topology.versions.talos, topology.versions.kubernetes):
+    if reason := explain_version_mismatch(topology.versions.talos, topology.versions.kubernetes):
         raise CannotPlan(f"{reason}: set `versions.kubernetes` to a supported version")
 
 
-def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) -> str:
-    in_cloud = machine in draft.cloud
+def _add_config_steps(draft: PlanBuilder, machine: Machine, credentials: str, *after: str) -> str:
+    in_cloud = machine in draft.cloud_machines
     launch_steps = (f"aws/{machine.name}",) if in_cloud else ()
     maintenance_step = draft.add(
         f"talos/{machine.name}-waits",
@@ -159,11 +161,11 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         f"Wait for {machine.name} to enter maintenance mode",
         "An unconfigured Talos node boots into maintenance mode and listens on port 50000."
         + ("" if in_cloud else " Its disks are inspected before anything is installed."),
-        BOOT,
-        *draft.started(machine),
+        BOOT_DURATION,
+        *draft.get_launch_steps(machine),
         reads=launch_steps,
         settings={"address": machine.address, "made_by": list(launch_steps)}
-        | ({} if in_cloud else {"disks": disk_needs(draft, machine)}),
+        | ({} if in_cloud else {"disks": build_disk_settings(draft, machine)}),
         effects=() if in_cloud else (Effect(machine.name, after=State.BOOTING),),
     )
     return draft.add(
@@ -172,7 +174,7 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         f"Configure {machine.name}",
         "The machine config contains private keys, so it is sent over the Talos API; user data is visible to anyone"
         " who can read the instance's attributes.",
-        BOOT if in_cloud else INSTALL,
+        BOOT_DURATION if in_cloud else INSTALL_DURATION,
         maintenance_step,
         credentials,
         *after,
@@ -180,8 +182,8 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         settings={
             "address": machine.address,
             "made_by": list(launch_steps),
-            "cluster": cluster_settings(draft),
-            "node": node_settings(draft, machine),
+            "cluster": build_cluster_settings(draft),
+            "node": build_node_settings(draft, machine),
         },
         natural_key=f"{machine.address} accepts the cluster's client certificate",
         preconditions=(
@@ -193,7 +195,7 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
     )
 
 
-def talos_removal(draft: Draft) -> None:
+def add_talos_removal(draft: PlanBuilder) -> None:
     """Add the steps that wipe on-premises machines. EC2 instances are terminated, and Omni wipes its machines
     itself.
 
@@ -203,7 +205,7 @@ def talos_removal(draft: Draft) -> None:
         `--leave-out` names something other than an on-premises machine.
     """
     before = [step.id for step in draft.steps]
-    on_premises = [node for node in draft.topology.machines if node not in draft.cloud]
+    on_premises = [node for node in draft.topology.machines if node not in draft.cloud_machines]
     for name in draft.left_out:
         if name not in [node.name for node in on_premises]:
             valid_names = ", ".join(node.name for node in on_premises) or "none"
@@ -219,7 +221,7 @@ def talos_removal(draft: Draft) -> None:
             f"Wipe {machine.name} and reboot it into maintenance mode",
             "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes"
             " (blockchain data) are kept; `talosctl wipe disk` erases them.",
-            RESET,
+            RESET_DURATION,
             *before,
             system="talos",
             intent="remove",

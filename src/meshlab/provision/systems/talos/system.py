@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.talos import (
     claims,
@@ -13,10 +13,10 @@ from meshlab.provision.systems.talos import (
     rebooting,
 )
 from meshlab.provision.systems.talos.maintenance import node_health, recovering, space
-from meshlab.provision.systems.talos.steps import talos_removal, talos_steps
+from meshlab.provision.systems.talos.steps import add_talos_removal, add_talos_steps
 
 
-def _claimed(draft: Draft) -> dict[str, str]:
+def _build_expectations(draft: PlanBuilder) -> dict[str, str]:
     return {"version": draft.topology.versions.talos}
 
 
@@ -32,8 +32,8 @@ SYSTEM = System(
         *space.OPERATIONS,
         *node_health.OPERATIONS,
     ),
-    bring_up=talos_steps,
-    removal=talos_removal,
-    claims=claims.CLAIMS,
-    claimed=_claimed,
+    bring_up=add_talos_steps,
+    removal=add_talos_removal,
+    checks=claims.CHECKS,
+    build_expectations=_build_expectations,
 )

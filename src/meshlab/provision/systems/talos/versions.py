@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 
-IMAGES = frozenset(
+KUBERNETES_IMAGE_PATHS = frozenset(
     (
         "machine.kubelet.image",
         "cluster.apiServer.image",
@@ -18,12 +18,12 @@ IMAGES = frozenset(
 """Config paths that set the Kubernetes version. `install.image` is omitted: it only affects the next installation."""
 
 
-def kubernetes_upgrades(edits: Iterable[Edit]) -> Iterator[str]:
+def describe_implicit_upgrades(edits: Iterable[FieldDiff]) -> Iterator[str]:
     """Yield an error message for each Kubernetes version change among the config diffs."""
     tag_pairs = {
-        (_tag(edit.there), _tag(edit.wanted))
+        (_get_tag(edit.current), _get_tag(edit.desired))
         for edit in edits
-        if edit.place in IMAGES and edit.there is not None
+        if edit.path in KUBERNETES_IMAGE_PATHS and edit.current is not None
     }
     for live, desired in sorted(tag_pairs):
         if live != desired:
@@ -33,5 +33,5 @@ def kubernetes_upgrades(edits: Iterable[Edit]) -> Iterator[str]:
             )
 
 
-def _tag(image: object) -> str:
+def _get_tag(image: object) -> str:
     return str(image).partition("@")[0].rpartition(":")[2]

@@ -7,18 +7,18 @@ from datetime import datetime
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.field_diff import FieldDiff
 
 if TYPE_CHECKING:
     from meshlab.live.vault import VaultClient
 
-MOST = 1000
+MAX_CHECKED_SECRETS = 1000
 """Each secret takes one request."""
-_VAULTS_OWN = ("system", "identity", "cubbyhole", "agent_registry")
+_BUILTIN_ENGINES = ("system", "identity", "cubbyhole", "agent_registry")
 """Engines that are always mounted. ``agent_registry`` is specific to HashiCorp Vault 2.0."""
 
 
-def changed_since(client: VaultClient, made: datetime) -> tuple[Edit, ...]:
+def find_changes_since(client: VaultClient, taken_at: datetime) -> tuple[FieldDiff, ...]:
     """Return the secrets written after `taken_at` with their current versions, and anything that was not checked.
 
     Only KV version 2 records modification times, so any other engine is listed as a whole.
@@ -26,30 +26,34 @@ def changed_since(client: VaultClient, made: datetime) -> tuple[Edit, ...]:
     mounts = {
         path: mount
         for path, mount in sorted(client.read("sys/mounts").items())
-        if isinstance(mount, dict) and mount.get("type") not in (None, *_VAULTS_OWN)
+        if isinstance(mount, dict) and mount.get("type") not in (None, *_BUILTIN_ENGINES)
     }
     versioned = [path for path, mount in mounts.items() if (mount.get("options") or {}).get("version") == "2"]
-    snapshot_contents = f"contents as of {made:%Y-%m-%d %H:%M:%S} UTC"
+    snapshot_contents = f"contents as of {taken_at:%Y-%m-%d %H:%M:%S} UTC"
     edits = [
-        Edit(path, f"{mount['type']} secrets engine (modification times unknown)", snapshot_contents)
+        FieldDiff(path, f"{mount['type']} secrets engine (modification times unknown)", snapshot_contents)
         for path, mount in mounts.items()
         if path not in versioned
     ]
-    paths = (name for mount in versioned for name in _secrets(client, f"{mount}metadata/"))
-    for path in islice(paths, MOST):
+    paths = (name for mount in versioned for name in _walk_secrets(client, f"{mount}metadata/"))
+    for path in islice(paths, MAX_CHECKED_SECRETS):
         metadata = client.read(path)
         written = datetime.fromisoformat(str(metadata["updated_time"]))
-        if written > made:
-            is_new = datetime.fromisoformat(str(metadata["created_time"])) > made
+        if written > taken_at:
+            is_new = datetime.fromisoformat(str(metadata["created_time"])) > taken_at
             current = f"version {metadata['current_version']}, written {written:%Y-%m-%d %H:%M:%S} UTC"
             restored = "deleted (created after the snapshot)" if is_new else snapshot_contents
-            edits.append(Edit(path.replace("metadata/", "", 1), current, restored))
+            edits.append(FieldDiff(path.replace("metadata/", "", 1), current, restored))
     if next(paths, None) is not None:
-        edits.append(Edit("other secrets", f"not checked beyond the first {MOST}", "as in the snapshot"))
+        edits.append(
+            FieldDiff(
+                "other secrets", f"not checked beyond the first {MAX_CHECKED_SECRETS}", "as in the snapshot"
+            )
+        )
     return tuple(edits)
 
 
-def _secrets(client: VaultClient, folder: str) -> Iterator[str]:
+def _walk_secrets(client: VaultClient, folder: str) -> Iterator[str]:
     """Yield the paths of all secrets below a folder."""
     from meshlab.live.vault import VaultError
 
@@ -61,6 +65,6 @@ def _secrets(client: VaultClient, folder: str) -> Iterator[str]:
         raise
     for name in listing["keys"]:
         if name.endswith("/"):
-            yield from _secrets(client, folder + name)
+            yield from _walk_secrets(client, folder + name)
         else:
             yield folder + name

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.omni.upgrading import Following, follow
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.omni.upgrading import UpgradeTracker, wait_for_upgrade
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import OnVault, health, offer, vault_errors
+from meshlab.provision.systems.vault.operations import (
+    VaultOperation,
+    fetch_health,
+    submit_unseal_keys,
+    translate_vault_errors,
+)
 
 
-class KeptUnsealed(OnVault):
+class KeepUnsealed(VaultOperation):
     """Unseal every pod that restarts, until Omni has upgraded all machines.
 
     Settings: `pods`, plus those of the operation that waits for the Omni upgrade.
@@ -18,41 +23,44 @@ class KeptUnsealed(OnVault):
     name = "vault.kept-unsealed"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        upgrade = Following(self.step).look(context)
+    def probe(self, context: OperationContext) -> Probe:
+        upgrade = UpgradeTracker(self.step).poll(context)
         if not isinstance(upgrade, Found):
             return upgrade
-        sealed = [pod for pod in self.pods if self._sealed(context, pod)]
+        sealed = [pod for pod in self.pods if self._is_unavailable(context, pod)]
         return Absent(f"sealed or unreachable: {', '.join(sealed)}") if sealed else Found()
 
-    def _sealed(self, context: Context, pod: str) -> bool:
+    def _is_unavailable(self, context: OperationContext, pod: str) -> bool:
         """Return whether a pod is sealed, uninitialised or not responding."""
         try:
-            status = health(context, pod)
+            status = fetch_health(context, pod)
         except StepFailed:
             return True
         return status.sealed or not status.initialized
 
-    def perform(self, context: Context) -> Result:
-        share_sets = keys.shares(context.strongbox)
+    def perform(self, context: OperationContext) -> Result:
+        share_sets = keys.list_unseal_shares(context.strongbox)
         unsealed = []
 
         def unseal() -> str:
             for pod in self.pods:
                 try:
-                    if share_sets and health(context, pod).sealed:
-                        with vault_errors(self.step.title), context.connections.vault(pod) as client:
-                            is_unsealed = offer(client, share_sets)
+                    if share_sets and fetch_health(context, pod).sealed:
+                        with (
+                            translate_vault_errors(self.step.title),
+                            context.connections.vault(pod) as client,
+                        ):
+                            is_unsealed = submit_unseal_keys(client, share_sets)
                         if is_unsealed:
                             context.say(f"unsealed {pod}")
                             unsealed.append(pod)
                 except StepFailed:
                     continue  # the pod is starting or terminating
-            unavailable = [pod for pod in self.pods if self._sealed(context, pod)]
+            unavailable = [pod for pod in self.pods if self._is_unavailable(context, pod)]
             return f"{', '.join(unavailable)} sealed or unreachable" if unavailable else ""
 
-        follow(self.step, context, unseal)
+        wait_for_upgrade(self.step, context, unseal)
         return {"unsealed": unsealed}
 
 
-OPERATIONS = (KeptUnsealed,)
+OPERATIONS = (KeepUnsealed,)

@@ -10,12 +10,12 @@ from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.state.journal import JournalError
-from meshlab.provision.state.records import SETTLED, Kind, open_intent
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, unanswered
-from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
-from meshlab.provision.systems.kubernetes.objects import APPLYING, Apply
+from meshlab.provision.state.records import SETTLED, RecordKind, find_open_intent
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.kubernetes.calls import is_transient_status, translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.failures import Pod, PodWatchingOperation
+from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS, ApplyManifest
 from meshlab.provision.systems.outcome import (
     Absent,
     Found,
@@ -26,33 +26,41 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
-from meshlab.provision.systems.permissions import Right, into_pods, on_kubernetes, on_object, on_vault
-from meshlab.provision.systems.talos.cluster_operations import patiently
+from meshlab.provision.systems.permissions import (
+    Permission,
+    allow_kubernetes,
+    allow_manifest,
+    allow_pod_streams,
+    allow_vault,
+)
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot, Health, VaultClient
 
-HALF_WAY = "a Vault seal migration is unfinished: complete it with `meshlab apply --migrate-seal`"
+UNFINISHED_MIGRATION_MESSAGE = (
+    "a Vault seal migration is unfinished: complete it with `meshlab apply --migrate-seal`"
+)
 # Read back from the journals of earlier releases: do not reword.
-_ANSWER_LOST = "the answer of an init was lost, and the keys with it: Vault begins anew"
-_NOT_OURS = (
+_INIT_REPLY_LOST_MESSAGE = "the answer of an init was lost, and the keys with it: Vault begins anew"
+_EXTERNAL_INIT_MESSAGE = (
     "Vault was initialised outside meshlab, so its keys are not in the secret store; get them from whoever"
     " initialised it"
 )
 
 
-_STUCK = "a pod that received a wrong unseal key while joining hangs until it is restarted"
-_DEAF = "check that Vault has a leader and that this pod can reach its port 8201"
-_NO_LEADER = (
+_STUCK_POD_HINT = "a pod that received a wrong unseal key while joining hangs until it is restarted"
+_CONNECTIVITY_HINT = "check that Vault has a leader and that this pod can reach its port 8201"
+_NO_LEADER_HINT = (
     "Check that Vault has a leader and that this pod can reach its port 8201;"
     " if quorum is lost for good, run `meshlab apply --recover vault`"
 )
 
 
 @contextmanager
-def vault_errors(what: str) -> Iterator[None]:
+def translate_vault_errors(activity: str) -> Iterator[None]:
     """Convert Vault and port-forward errors into a `StepFailed` with the appropriate reaction."""
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.vault import VaultError
@@ -68,23 +76,27 @@ def vault_errors(what: str) -> Iterator[None]:
         yield
     except VaultError as error:
         unreachable = error.kind == "unreachable"
-        raise StepFailed(f"{what}: {error}", reactions.get(error.kind, "stop"), silent=unreachable) from None
+        raise StepFailed(
+            f"{activity}: {error}", reactions.get(error.kind, "stop"), silent=unreachable
+        ) from None
     except KubernetesError as error:
-        raise StepFailed(f"{what}: {error}", "retry", silent=unanswered(error.status)) from None
+        raise StepFailed(f"{activity}: {error}", "retry", silent=is_transient_status(error.status)) from None
 
 
-def health(context: Context, pod: str) -> Health:
+def fetch_health(context: OperationContext, pod: str) -> Health:
     """Return a pod's health. Raise a retryable `StepFailed` if it does not respond."""
 
     def fetch() -> Health:
-        with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
+        with translate_vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
             return client.health()
 
-    return context.shared(f"health of {pod}", fetch)
+    return context.get_cached(f"health of {pod}", fetch)
 
 
 @contextmanager
-def active(context: Context, pods: list[str], token: Secret[str] | None = None) -> Iterator[VaultClient]:
+def connect_to_active(
+    context: OperationContext, pods: list[str], token: Secret[str] | None = None
+) -> Iterator[VaultClient]:
     """Yield a client for the active pod, using `token` or else the target's token.
 
     Raises
@@ -93,16 +105,16 @@ def active(context: Context, pods: list[str], token: Secret[str] | None = None) 
         No reachable pod is active.
     """
     if token is None:
-        token = keys.token(context.target, context.strongbox)
+        token = keys.get_token(context.target, context.strongbox)
     any_unreachable = False
     for pod in pods:
         try:
-            is_active = health(context, pod).active
+            is_active = fetch_health(context, pod).active
         except StepFailed as error:
             any_unreachable = any_unreachable or error.silent
             continue
         if is_active:
-            with vault_errors(f"calling {pod}"), context.connections.vault(pod, token) as client:
+            with translate_vault_errors(f"calling {pod}"), context.connections.vault(pod, token) as client:
                 yield client
             return
     if any_unreachable:
@@ -110,27 +122,27 @@ def active(context: Context, pods: list[str], token: Secret[str] | None = None) 
     raise StepFailed("no Vault pod is active", "retry")
 
 
-def asking(pods: Iterable[str]) -> set[Right]:
+def allow_port_forward(pods: Iterable[str]) -> set[Permission]:
     """Return the Kubernetes permissions needed to connect to these pods."""
-    return into_pods("portforward", manifests.NAMESPACE, pods)
+    return allow_pod_streams("portforward", manifests.NAMESPACE, pods)
 
 
-SEEING_VOTERS = frozenset(on_vault("read", "sys/storage/raft/autopilot/state"))
-SEEING_AUDIT = frozenset(on_vault("read sudo", "sys/audit"))
+READ_AUTOPILOT_PERMISSIONS = frozenset(allow_vault("read", "sys/storage/raft/autopilot/state"))
+READ_AUDIT_PERMISSIONS = frozenset(allow_vault("read sudo", "sys/audit"))
 
 
-class OnVault(Operation):
+class VaultOperation(Operation):
     """An operation on the Vault pods in the setting `pods`."""
 
-    def rights(self) -> set[Right]:
-        return asking(self.settings["pods"])
+    def permissions(self) -> set[Permission]:
+        return allow_port_forward(self.settings["pods"])
 
     @property
     def pods(self) -> list[str]:
         return [str(pod) for pod in self.settings["pods"]]
 
 
-class WaitsOnVault(WaitsOnPods, OnVault):
+class WaitsOnVault(PodWatchingOperation, VaultOperation):
     """An operation that waits for every Vault pod in its settings."""
 
     namespace = manifests.NAMESPACE
@@ -139,28 +151,28 @@ class WaitsOnVault(WaitsOnPods, OnVault):
         return pod["metadata"]["name"] in self.pods
 
 
-class Listening(WaitsOnVault, Waiting):
+class WaitForVaultListening(WaitsOnVault, WaitOperation):
     """Wait until every Vault pod responds, sealed or not."""
 
     name = "vault.listening"
     patience = "pods_running"
 
-    def look(self, context: Context) -> Probe:
-        codes = {pod: health(context, pod).code for pod in self.pods}
+    def check(self, context: OperationContext) -> Probe:
+        codes = {pod: fetch_health(context, pod).code for pod in self.pods}
         return Found({"codes": codes})
 
 
-class Storage(Apply):
+class SetVaultDataDirectory(ApplyManifest):
     """Create the ConfigMap that names Vault's data directory. A repeated init changes it, which is not drift."""
 
     name = "vault.storage"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         outcome = super().probe(context)
         return Found(outcome.result) if isinstance(outcome, Found) else outcome
 
 
-class Init(WaitsOnVault):
+class InitializeVault(WaitsOnVault):
     """Initialise Vault, once per cluster.
 
     The keys exist only in one HTTP response. So the call is refused if the journal, the secret store or any pod
@@ -172,24 +184,30 @@ class Init(WaitsOnVault):
     """
 
     name = "vault.init"
-    founds = "hashicorp"
+    bootstraps_engine = "hashicorp"
 
-    def rights(self) -> set[Right]:
-        delete_pods = on_kubernetes("delete", "pods", manifests.NAMESPACE, *self.pods)
-        return super().rights() | delete_pods | on_object(APPLYING, manifests.storage())
+    def permissions(self) -> set[Permission]:
+        delete_pods = allow_kubernetes("delete", "pods", manifests.NAMESPACE, *self.pods)
+        return (
+            super().permissions()
+            | delete_pods
+            | allow_manifest(APPLY_VERBS, manifests.build_data_directory_config())
+        )
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         has_keys = INIT_REPLY in context.strongbox
         if not has_keys:
-            context.insist(*self.step.reads)
-        states, connection_error = self._states(context)
+            context.require_present(*self.step.reads)
+        states, connection_error = self._fetch_init_states(context)
         if has_keys and any(states.values()):
-            self._insist_on_its_seal(context, next(pod for pod, initialized in states.items() if initialized))
+            self._require_specified_seal(
+                context, next(pod for pod, initialized in states.items() if initialized)
+            )
             return Found({"pods": self.pods})
         if any(states.values()):
-            if self._lost(context):
-                return Absent(_ANSWER_LOST)
-            return Unclear(_NOT_OURS)
+            if self._was_reply_lost(context):
+                return Absent(_INIT_REPLY_LOST_MESSAGE)
+            return Unclear(_EXTERNAL_INIT_MESSAGE)
         if connection_error:
             return Unreachable(connection_error)
         if has_keys:
@@ -199,16 +217,16 @@ class Init(WaitsOnVault):
             )
         return Absent("no Vault pod is initialised")
 
-    def _insist_on_its_seal(self, context: Context, pod: str) -> None:
+    def _require_specified_seal(self, context: OperationContext, pod: str) -> None:
         """Raise `StepFailed` unless Vault uses the seal in the spec.
 
         A pod whose configured seal differs from its data's cannot be unsealed until it is migrated (OpenBao and
         Vault, "Seal migration"). Without this check, that would surface only at the next restart.
         """
-        if keys.SEAL_TO_COME in context.strongbox:
-            raise StepFailed(f"{HALF_WAY}; nothing was changed", "needs-you")
-        with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
-            actual = client.seal().kind
+        if keys.SEAL_MIGRATION_FLAG in context.strongbox:
+            raise StepFailed(f"{UNFINISHED_MIGRATION_MESSAGE}; nothing was changed", "needs-you")
+        with translate_vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
+            actual = client.read_seal().kind
         if actual != (wanted := str(self.settings["seal"])):
             raise StepFailed(
                 f"Vault uses the {actual} seal, but the spec has `seal: {wanted}`, which would leave restarted pods"
@@ -216,18 +234,18 @@ class Init(WaitsOnVault):
                 "needs-you",
             )
 
-    def _states(self, context: Context) -> tuple[dict[str, bool], str]:
+    def _fetch_init_states(self, context: OperationContext) -> tuple[dict[str, bool], str]:
         """Return whether each responding pod is initialised, and the last error from any other pod."""
         states = {}
         connection_error = ""
         for pod in self.pods:
             try:
-                states[pod] = health(context, pod).initialized
+                states[pod] = fetch_health(context, pod).initialized
             except StepFailed as error:
                 connection_error = str(error)
         return states, connection_error
 
-    def _lost(self, context: Context, *, acting: bool = False) -> bool:
+    def _was_reply_lost(self, context: OperationContext, *, performing: bool = False) -> bool:
         """Return whether the journal has an init with an unknown outcome since the last destroy.
 
         While `performing`, the open intent is this attempt's own, so only a loss that was already recorded counts.
@@ -235,28 +253,32 @@ class Init(WaitsOnVault):
         journal = context.journal
         if journal is None:
             return False
-        life = journal.life()
+        life = journal.read_generation()
         rows = [row for row in journal.records() if row.step == self.step.id and row.life == life]
         if any(row.kind in SETTLED for row in rows):
             return False
-        loss_recorded = any(row.kind is Kind.NEVER_HAPPENED and row.text == _ANSWER_LOST for row in rows)
-        return loss_recorded or (not acting and open_intent(rows) is not None)
+        loss_recorded = any(
+            row.kind is RecordKind.NEVER_HAPPENED and row.text == _INIT_REPLY_LOST_MESSAGE for row in rows
+        )
+        return loss_recorded or (not performing and find_open_intent(rows) is not None)
 
-    def _begin_anew(self, context: Context) -> None:
+    def _switch_data_directory(self, context: OperationContext) -> None:
         """Restart all pods with a new, empty data directory."""
         api = context.connections.kubernetes
-        with kubernetes_errors(self.step.title):
-            config_map = api.read(manifests.storage()) or manifests.storage(0)
+        with translate_kubernetes_errors(self.step.title):
+            config_map = api.read(
+                manifests.build_data_directory_config()
+            ) or manifests.build_data_directory_config(0)
             number = int(str(config_map["data"]["folder"]).rpartition("-")[2]) + 1
-            api.apply(manifests.storage(number))
+            api.apply(manifests.build_data_directory_config(number))
             for pod in self.pods:
                 api.delete("v1", "Pod", pod, manifests.NAMESPACE)
 
-    def _when_all_answer(self, context: Context, *, empty: bool = False) -> bool:
+    def _wait_for_init_state(self, context: OperationContext, *, empty: bool = False) -> bool:
         """Wait until all pods respond and, with `empty`, none is initialised. Return whether any is initialised."""
 
         def check() -> Probe:
-            states, connection_error = self._states(context)
+            states, connection_error = self._fetch_init_states(context)
             initialized = any(states.values())
             if connection_error or (empty and initialized):
                 return Absent(connection_error or "Vault pods are restarting with an empty data directory")
@@ -265,69 +287,71 @@ class Init(WaitsOnVault):
         timeout_s = context.target.patience.pods_running
         return bool(self.wait_until(context, check, timeout_s)["initialised"])
 
-    def perform(self, context: Context) -> Result:
-        context.strongbox.prove_writable()
+    def perform(self, context: OperationContext) -> Result:
+        context.strongbox.verify_writable()
         # If an earlier attempt was interrupted, the pods may still be restarting.
-        reinitialize = self._lost(context, acting=True)
-        if self._when_all_answer(context):
+        reinitialize = self._was_reply_lost(context, performing=True)
+        if self._wait_for_init_state(context):
             if not reinitialize:
-                raise StepFailed(f"{self.step.title}: {_NOT_OURS}", "needs-you")
-            self._begin_anew(context)
-            self._when_all_answer(context, empty=True)
+                raise StepFailed(f"{self.step.title}: {_EXTERNAL_INIT_MESSAGE}", "needs-you")
+            self._switch_data_directory(context)
+            self._wait_for_init_state(context, empty=True)
 
         def store_keys(reply: Secret[bytes]) -> None:
             # discard the keys if another runner took over, but not if the disk is full
             with suppress(JournalError):
-                permission.insist()
+                permission.check_allowed()
             context.strongbox.put(INIT_REPLY, reply, replace=reinitialize)
 
         shares = int(self.settings["shares"])
         threshold = int(self.settings["threshold"])
         auto_unseal = self.settings["seal"] != "shamir"
-        with vault_errors(self.step.title), context.connections.vault(self.pods[0]) as client:
+        with translate_vault_errors(self.step.title), context.connections.vault(self.pods[0]) as client:
             client.initialize(store_keys, shares=shares, threshold=threshold, auto_unseal=auto_unseal)
         return {"pods": self.pods, "shares": shares, "threshold": threshold}
 
-    def never_happened(self, context: Context) -> bool:
+    def absence_proves_no_effect(self, context: OperationContext) -> bool:
         # Absent means that every pod reported being uninitialised and that no keys are stored.
         return True
 
 
-class Unseal(WaitsOnVault):
+class UnsealVault(WaitsOnVault):
     """Unseal one pod with the stored key shares. With auto-unseal, only wait."""
 
     name = "vault.unseal"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         try:
-            status = health(context, self.pods[0])
+            status = fetch_health(context, self.pods[0])
         except StepFailed as error:
             return Unreachable(str(error)) if error.silent else Absent(str(error))
         if status.initialized and not status.sealed:
             return Found({"pod": self.pods[0]})
         return (
-            Absent("sealed") if status.initialized else Absent("the pod has not joined Raft yet", _NO_LEADER)
+            Absent("sealed")
+            if status.initialized
+            else Absent("the pod has not joined Raft yet", _NO_LEADER_HINT)
         )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         pod = self.pods[0]
-        share_sets = keys.shares(context.strongbox)
+        share_sets = keys.list_unseal_shares(context.strongbox)
 
         def try_unseal() -> Probe:
             if share_sets:
                 try:
-                    with vault_errors(self.step.title), context.connections.vault(pod) as client:
-                        offer(client, share_sets)
+                    with translate_vault_errors(self.step.title), context.connections.vault(pod) as client:
+                        submit_unseal_keys(client, share_sets)
                 except StepFailed as error:
                     # A pod rejects keys until it has learned of the init from the leader, so retry.
-                    return Absent(str(error), "" if error.silent else _NO_LEADER)
+                    return Absent(str(error), "" if error.silent else _NO_LEADER_HINT)
             return self.probe(context)
 
         return self.wait_until(context, try_unseal, context.target.patience.vault_voters)
 
 
-def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
+def submit_unseal_keys(client: VaultClient, share_sets: Sequence[Sequence[Secret[str]]]) -> bool:
     """Try each set of shares on a sealed pod, and return whether it ends up unsealed.
 
     A joining pod cannot check a key itself. Given a wrong one, it holds its state lock while waiting for the
@@ -342,10 +366,10 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
     status = client.health()
     if status.initialized and not status.sealed:
         return True
-    threshold, share_count = client.asks_for()
+    threshold, share_count = client.read_key_threshold()
     if not share_count:
         raise VaultError("not-initialised", f"{client.name} has no seal configuration from the leader yet")
-    candidates = [shares for shares in sets if len(shares) == share_count]
+    candidates = [shares for shares in share_sets if len(shares) == share_count]
     if not candidates:
         raise VaultError(
             "failed",
@@ -354,7 +378,7 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
         )
     try:
         for number, shares in enumerate(candidates, 1):
-            client.forget_keys()
+            client.reset_unseal()
             try:
                 return client.unseal(shares[:threshold])
             except VaultError as error:
@@ -362,71 +386,75 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
                     raise
     except VaultError as error:
         if error.kind == "unknown-outcome":
-            raise VaultError("unknown-outcome", f"{error}; {_STUCK}") from None
+            raise VaultError("unknown-outcome", f"{error}; {_STUCK_POD_HINT}") from None
         if error.kind != "failed" or client.health().initialized:
             raise
-        raise VaultError("failed", f"{error}; no data received from the leader: {_DEAF}") from None
+        raise VaultError(
+            "failed", f"{error}; no data received from the leader: {_CONNECTIVITY_HINT}"
+        ) from None
     return False
 
 
-class Restart(WaitsOnVault):
+class RestartVaultPod(WaitsOnVault):
     """Restart one pod on the same volume. With Shamir keys it comes back sealed."""
 
     name = "vault.restart"
     repeatable = True
 
-    def rights(self) -> set[Right]:
-        return super().rights() | on_kubernetes("get delete", "pods", manifests.NAMESPACE, self.pods[0])
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | allow_kubernetes(
+            "get delete", "pods", manifests.NAMESPACE, self.pods[0]
+        )
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent()  # always restart, so that the pod rereads its startup files
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         pod = self.pods[0]
         api = context.connections.kubernetes
 
         def get_uid() -> str:
-            with kubernetes_errors(self.step.title):
+            with translate_kubernetes_errors(self.step.title):
                 live_pod = api.find("v1", "Pod", pod, manifests.NAMESPACE)
             return str(live_pod["metadata"]["uid"]) if live_pod is not None else ""
 
         old_uid = get_uid()
-        with kubernetes_errors(self.step.title):
+        with translate_kubernetes_errors(self.step.title):
             api.delete("v1", "Pod", pod, manifests.NAMESPACE)
 
         def check_restarted() -> Probe:
             if get_uid() in ("", old_uid):
                 return Absent(f"{pod} has not restarted yet")
-            return Found({"code": health(context, pod).code})
+            return Found({"code": fetch_health(context, pod).code})
 
         return self.wait_until(
-            context, lambda: patiently(check_restarted), context.target.patience.pods_running
+            context, lambda: tolerate_transient_errors(check_restarted), context.target.patience.pods_running
         )
 
 
-class Leads(OnVault, Waiting):
+class WaitForVaultLeader(VaultOperation, WaitOperation):
     """Wait until one of the pods is active."""
 
     name = "vault.leads"
     patience = "vault_voters"
 
-    def look(self, context: Context) -> Probe:
-        with active(context, self.pods):
+    def check(self, context: OperationContext) -> Probe:
+        with connect_to_active(context, self.pods):
             return Found()
 
 
-class Voters(WaitsOnVault, Waiting):
+class WaitForVaultVoters(WaitsOnVault, WaitOperation):
     """Wait until autopilot has made every pod a voter. Until then, losing the leader loses quorum permanently."""
 
     name = "vault.voters"
     patience = "vault_voters"
 
-    def rights(self) -> set[Right]:
-        return super().rights() | SEEING_VOTERS
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | READ_AUTOPILOT_PERMISSIONS
 
-    def look(self, context: Context) -> Probe:
+    def check(self, context: OperationContext) -> Probe:
         pods = self.pods
-        state = autopilot(context, pods)
+        state = fetch_autopilot_state(context, pods)
         waiting = [server.node for server in state.servers if server.status not in ("leader", "voter")]
         if len(state.voters) < len(pods):
             return Absent(
@@ -438,10 +466,18 @@ class Voters(WaitsOnVault, Waiting):
         return Found({"voters": list(state.voters), "failure_tolerance": state.failure_tolerance})
 
 
-def autopilot(context: Context, pods: list[str]) -> Autopilot:
+def fetch_autopilot_state(context: OperationContext, pods: list[str]) -> Autopilot:
     """Return the autopilot state from the active pod."""
-    with active(context, pods) as client, vault_errors("reading Vault autopilot state"):
+    with connect_to_active(context, pods) as client, translate_vault_errors("reading Vault autopilot state"):
         return client.autopilot()
 
 
-OPERATIONS = (Storage, Listening, Init, Unseal, Restart, Leads, Voters)
+OPERATIONS = (
+    SetVaultDataDirectory,
+    WaitForVaultListening,
+    InitializeVault,
+    UnsealVault,
+    RestartVaultPod,
+    WaitForVaultLeader,
+    WaitForVaultVoters,
+)

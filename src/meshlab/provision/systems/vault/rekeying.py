@@ -6,18 +6,22 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.secret import Secret
-from meshlab.provision.state.records import SETTLED, Kind
-from meshlab.provision.systems.context import Context
+from meshlab.provision.state.records import SETTLED, RecordKind
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Right, on_vault
+from meshlab.provision.systems.permissions import Permission, allow_vault
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import OnVault, active, vault_errors
+from meshlab.provision.systems.vault.operations import (
+    VaultOperation,
+    connect_to_active,
+    translate_vault_errors,
+)
 
 if TYPE_CHECKING:
-    from meshlab.live.vault.rekeying import Rekeying
+    from meshlab.live.vault.rekeying import RekeyClient
 
 
-class Rekey(OnVault):
+class Rekey(VaultOperation):
     """Replace Vault's key shares. Settings: `pods`, `shares`, `threshold`.
 
     Vault accepts the old shares until the new ones are submitted for verification. The new ones are stored
@@ -28,35 +32,35 @@ class Rekey(OnVault):
     name = "vault.rekey"
     repeatable = True
 
-    def rights(self) -> set[Right]:
+    def permissions(self) -> set[Permission]:
         """Cover the paths of Vault and OpenBao and of both seal types, which are only detected at run time."""
-        from meshlab.live.vault.rekeying import OF_RECOVERY, OF_UNSEALING
+        from meshlab.live.vault.rekeying import RECOVERY_REKEY_PATHS, UNSEAL_REKEY_PATHS
 
         calls = {"init": "read update delete sudo", "update": "update sudo", "verify": "read update sudo"}
-        paths = (*OF_UNSEALING, *OF_RECOVERY)
-        permissions = super().rights()
+        paths = (*UNSEAL_REKEY_PATHS, *RECOVERY_REKEY_PATHS)
+        permissions = super().permissions()
         for path in paths:
             for call, capabilities in calls.items():
-                permissions |= on_vault(capabilities, f"{path}/{call}")
+                permissions |= allow_vault(capabilities, f"{path}/{call}")
         return permissions
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent()  # always rekey
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         from meshlab.live.vault import VaultError
-        from meshlab.live.vault.rekeying import Rekeying
+        from meshlab.live.vault.rekeying import RekeyClient
 
         store = context.strongbox
-        store.prove_writable()
-        with active(context, self.pods) as client, vault_errors(self.step.title):
-            rekey = Rekeying(client, recovery=bool(keys.good(store).recovery_keys))
+        store.verify_writable()
+        with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
+            rekey = RekeyClient(client, recovery=bool(keys.get_current_keys(store).recovery_keys))
             try:
-                self._tidied(context, rekey)
-                if keys.maker(store) != context.token:
-                    self._changed(context, rekey)
+                self._resolve_earlier_attempt(context, rekey)
+                if keys.get_rekey_token(store) != context.token:
+                    self._rekey(context, rekey)
             except VaultError as error:
-                if error.kind != "invalid" or rekey.begun().nonce:
+                if error.kind != "invalid" or rekey.read_status().nonce:
                     raise
                 reason = "the Vault leader changed, which cancelled the rekey"
                 raise StepFailed(f"{self.step.title}: {error}; {reason}", "retry") from None
@@ -68,61 +72,63 @@ class Rekey(OnVault):
             "said": f"any {threshold} of the {shares} new key shares unlock Vault",
         }
 
-    def _changed(self, context: Context, work: Rekeying) -> None:
+    def _rekey(self, context: OperationContext, rekey: RekeyClient) -> None:
         store = context.strongbox
-        work.begin(int(self.settings["shares"]), int(self.settings["threshold"]))
-        keys.keep_to_come(store, work.make(keys.good(store).shares), context.token)
-        work.show(keys.sets(store)[1].shares)
-        keys.they_came(store)
+        rekey.begin(int(self.settings["shares"]), int(self.settings["threshold"]))
+        keys.store_pending_keys(
+            store, rekey.generate_keys(keys.get_current_keys(store).shares), context.token
+        )
+        rekey.verify_keys(keys.list_key_sets(store)[1].shares)
+        keys.promote_pending_keys(store)
 
-    def _tidied(self, context: Context, work: Rekeying) -> None:
+    def _resolve_earlier_attempt(self, context: OperationContext, rekey: RekeyClient) -> None:
         """Finish or cancel an interrupted rekey, so that the valid keys are known and no rekey is in progress."""
         store = context.strongbox
-        status = work.begun()
-        if keys.TO_COME not in store:
-            if status.nonce and not self._tried_before(context):
+        status = rekey.read_status()
+        if keys.PENDING_KEYS not in store:
+            if status.nonce and not self._has_unfinished_attempt(context):
                 raise StepFailed(
-                    f"{self.step.title}: another rekey is in progress ({status.given} shares submitted): wait for it,"
+                    f"{self.step.title}: another rekey is in progress ({status.keys_submitted} shares submitted): wait for it,"
                     " or cancel it (`bao operator rotate-keys -cancel`, `vault operator rekey -cancel`)",
                     "needs-you",
                 )
             if status.nonce:
-                work.cancel()
+                rekey.cancel()
             return
-        pending_shares = keys.sets(store)[1].shares
-        in_effect = status.waits and _shown(work, pending_shares)
+        pending_shares = keys.list_key_sets(store)[1].shares
+        in_effect = status.awaits_verification and _try_verification(rekey, pending_shares)
         if not in_effect:
             if status.nonce:
-                work.cancel()
-            in_effect = work.good(pending_shares)
+                rekey.cancel()
+            in_effect = rekey.are_keys_valid(pending_shares)
         if in_effect:
-            keys.they_came(store)
-        elif work.good(keys.good(store).shares):
-            store.change({keys.TO_COME: None})
+            keys.promote_pending_keys(store)
+        elif rekey.are_keys_valid(keys.get_current_keys(store).shares):
+            store.update({keys.PENDING_KEYS: None})
         else:
             raise StepFailed(
                 f"{self.step.title}: Vault rejected the old and new key shares; both sets are kept in the secret store",
                 "retry",
             )
 
-    def _tried_before(self, context: Context) -> bool:
+    def _has_unfinished_attempt(self, context: OperationContext) -> bool:
         """Return whether the journal has an earlier attempt that did not complete."""
         if context.journal is None:
             return False
-        life = context.journal.life()
+        life = context.journal.read_generation()
         open_intents = 0
         for row in context.journal.records():
             if row.step == self.step.id and row.life == life:
-                open_intents = 0 if row.kind in SETTLED else open_intents + (row.kind is Kind.INTENT)
+                open_intents = 0 if row.kind in SETTLED else open_intents + (row.kind is RecordKind.INTENT)
         return open_intents > 1  # this attempt has an open intent too
 
 
-def _shown(work: Rekeying, new: Sequence[Secret[str]]) -> bool:
+def _try_verification(rekey: RekeyClient, shares: Sequence[Secret[str]]) -> bool:
     """Submit shares to a rekey that awaits verification, and return whether Vault accepts them."""
     from meshlab.live.vault import VaultError
 
     try:
-        work.show(new)
+        rekey.verify_keys(shares)
     except VaultError as error:
         if error.kind != "invalid":
             raise

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from meshlab.live.checks import CheckResult
 from meshlab.model import Workload
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.systems.context import Context
-from meshlab.review.versions.compatibility import image
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.systems.context import OperationContext
+from meshlab.review.versions.compatibility import parse_image
 
 _FIX = "use a HashiCorp Vault or OpenBao 2.6 image, or set `seal: shamir`"
 
 
-def kms_support(workload: Workload) -> CheckResult:
+def check_kms_support(workload: Workload) -> CheckResult:
     """Decide from an image's name and tag whether it has the ``awskms`` seal built in."""
-    name, version = image(workload.image)
+    name, version = parse_image(workload.image)
     name_and_tag = workload.image.rpartition("/")[2]
     has_floating_tag = name_and_tag in (name, f"{name}:latest", f"{name}:2")
     if "bao" in name and (has_floating_tag or version >= (2, 7)):
@@ -26,11 +26,11 @@ def kms_support(workload: Workload) -> CheckResult:
     return CheckResult("vault.seal", "unknown", detail, _FIX)
 
 
-def seal_checks(context: Context, draft: Draft) -> list[CheckResult]:
+def run_seal_checks(context: OperationContext, draft: PlanBuilder) -> list[CheckResult]:
     """Check the seal of the spec's Vault, if it has one."""
-    workload = draft.vault()
+    workload = draft.find_vault()
     if workload is None:
         return []
     if workload.seal == "awskms":
-        return [kms_support(workload)]
+        return [check_kms_support(workload)]
     return [CheckResult("vault.seal", "pass", "every Vault and OpenBao image has the Shamir seal")]

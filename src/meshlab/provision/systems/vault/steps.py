@@ -6,32 +6,40 @@ from typing import Any
 
 from meshlab.model import RaftGroup, State, Workload
 from meshlab.provision.manifests import chains, policies, storage, vault
-from meshlab.provision.manifests.keeper import AUDIT_FILE, Keeper
-from meshlab.provision.plan.draft import CannotPlan, Draft
-from meshlab.provision.plan.durations import Takes
+from meshlab.provision.manifests.keeper import AUDIT_FILE, VaultMaintenance
+from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.kubernetes.steps import ANSWERS, APPLY, PODS, STORAGE, apply, fence, size
-from meshlab.provision.systems.talos.settings import volume_name
-from meshlab.provision.systems.talos.steps import volumes_ready
-from meshlab.provision.systems.vault.seal import kms_support
-from meshlab.review.versions.compatibility import image
+from meshlab.provision.systems.kubernetes.steps import (
+    API_READY_STEP,
+    APPLY_DURATION,
+    POD_START_DURATION,
+    STORAGE_CLASS_STEP,
+    add_apply_step,
+    add_network_policy_step,
+    get_workload_settings,
+)
+from meshlab.provision.systems.talos.settings import get_volume_name
+from meshlab.provision.systems.talos.steps import find_volume_wait_steps
+from meshlab.provision.systems.vault.seal import check_kms_support
+from meshlab.review.versions.compatibility import parse_image
 
-INIT = Takes(3.0, 0.4, 2.0)
-UNSEAL = Takes(5.0, 0.5, 3.0)
-VOTERS = Takes(22.0, 0.2, 22.0)
-SAVED = Takes(8.0, 0.4, 8.0)
-CERTIFICATE = Takes(2.0, 0.5, 0.3)
-CALL = Takes(0.3, 0.4, 0.1)
-_POLICY = 'path "kv/data/chains/*" {\n  capabilities = ["read"]\n}\n'
-_LOCKED_OUT = (
+INIT_DURATION = StepDuration(3.0, 0.4, 2.0)
+UNSEAL_DURATION = StepDuration(5.0, 0.5, 3.0)
+VOTERS_DURATION = StepDuration(22.0, 0.2, 22.0)
+FIRST_SNAPSHOT_DURATION = StepDuration(8.0, 0.4, 8.0)
+CERTIFICATE_RELOAD_DURATION = StepDuration(2.0, 0.5, 0.3)
+VAULT_CALL_DURATION = StepDuration(0.3, 0.4, 0.1)
+_CHAINS_POLICY = 'path "kv/data/chains/*" {\n  capabilities = ["read"]\n}\n'
+_LOCKOUT_CAUTION = (
     "Set up an admin login first. From Vault 2.0 and OpenBao 2.5.3, key shares alone cannot generate a root token"
     " unless configured to (`enable_unauthenticated_access`, `disable_unauthed_generate_root_endpoints`)"
 )
-_LOCKS_MEMORY = ("vault", (2, 0, 1))
+_IMAGE_NEEDING_IPC_LOCK = ("vault", (2, 0, 1))
 """The only image whose binary has `cap_ipc_lock` set (hashicorp/vault issue 31919; reverted in 2.0.2)."""
 
 
-def is_openbao(draft: Draft, workload: Workload) -> bool:
+def is_openbao(draft: PlanBuilder, workload: Workload) -> bool:
     """Return whether the pods run OpenBao, which is the default unless the image or `versions` names Vault.
 
     Raises
@@ -39,55 +47,61 @@ def is_openbao(draft: Draft, workload: Workload) -> bool:
     CannotPlan
         `versions` names HashiCorp Vault, but the image is OpenBao.
     """
-    name = image(workload.image)[0]
+    name = parse_image(workload.image)[0]
     product = draft.topology.versions.vault
     if "bao" in name and product != "openbao":
         raise CannotPlan(f"`versions.vault` is {product}, but {workload.image} is OpenBao: make them match")
     return "bao" in name or ("vault" not in name and product == "openbao")
 
 
-def lacks_kms(workload: Workload) -> str:
+def find_kms_problem(workload: Workload) -> str:
     """Return why the workload's image cannot use the AWS KMS seal; empty if no problem is known."""
-    support = kms_support(workload)
+    support = check_kms_support(workload)
     return str(support) if support.status == "fail" else ""
 
 
-def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) -> vault.Manifest:
+def build_server_config_map(
+    draft: PlanBuilder, workload: Workload, *, leaves_kms: bool = False
+) -> vault.Manifest:
     """Return the ConfigMap with the server configuration."""
-    group = _group(draft, workload)
-    text = vault.configuration(
+    group = _find_raft_group(draft, workload)
+    text = vault.render_server_config(
         workload.replicas,
         seal=workload.seal,
         openbao=is_openbao(draft, workload),
         audit_file=bool(workload.audit_storage),
         region=next((site.region for site in draft.topology.sites if site.region), ""),
         key=f"alias/{draft.topology.name}-vault",
-        multiplier=multiplier(group) if group else vault.MULTIPLIER,
+        multiplier=compute_performance_multiplier(group) if group else vault.DEFAULT_MULTIPLIER,
         leaves_kms=leaves_kms,
     )
-    return vault.config_map(text, Keeper.of(workload))
+    return vault.build_config_map(text, VaultMaintenance.from_workload(workload))
 
 
-def pod_set(draft: Draft, workload: Workload) -> vault.Manifest:
+def build_server_stateful_set(draft: PlanBuilder, workload: Workload) -> vault.Manifest:
     """Return the StatefulSet of the Vault servers."""
     openbao = is_openbao(draft, workload)
-    maintenance = Keeper.of(workload)
-    return vault.stateful_set(workload.replicas, openbao=openbao, keeper=maintenance, **size(workload))
+    maintenance = VaultMaintenance.from_workload(workload)
+    return vault.build_stateful_set(
+        workload.replicas, openbao=openbao, keeper=maintenance, **get_workload_settings(workload)
+    )
 
 
-def _group(draft: Draft, workload: Workload) -> RaftGroup | None:
+def _find_raft_group(draft: PlanBuilder, workload: Workload) -> RaftGroup | None:
     return next((group for group in draft.topology.raft_groups if group.name == workload.group), None)
 
 
-def unseal_again(draft: Draft, pods: list[str], why: str, *needs: str, after: str = "") -> list[str]:
+def add_unseal_steps(
+    draft: PlanBuilder, pods: list[str], reason: str, *needs: str, id_suffix: str = ""
+) -> list[str]:
     """Add a step for each pod that unseals it if needed, and return their ids."""
     return [
         draft.add(
-            f"vault/unseal-{pod}{after}",
+            f"vault/unseal-{pod}{id_suffix}",
             "vault.unseal",
             f"Unseal {pod} if it is sealed",
-            why,
-            UNSEAL,
+            reason,
+            UNSEAL_DURATION,
             *needs,
             settings={"pods": [pod]},
         )
@@ -95,7 +109,7 @@ def unseal_again(draft: Draft, pods: list[str], why: str, *needs: str, after: st
     ]
 
 
-def sign_in(pods: list[str]) -> dict[str, Any]:
+def build_kubernetes_auth_settings(pods: list[str]) -> dict[str, Any]:
     """Return the step settings for the Kubernetes auth method and the chain nodes' role."""
     return {
         "pods": pods,
@@ -106,7 +120,7 @@ def sign_in(pods: list[str]) -> dict[str, Any]:
     }
 
 
-def multiplier(group: RaftGroup) -> int:
+def compute_performance_multiplier(group: RaftGroup) -> int:
     """Return the `performance_multiplier` that gives Vault the spec's Raft timeouts.
 
     Raises
@@ -125,52 +139,52 @@ def multiplier(group: RaftGroup) -> int:
     )
 
 
-def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
+def _add_maintenance_volumes(draft: PlanBuilder, workload: Workload) -> list[str]:
     """Add the audit and snapshot volumes and their storage classes. Return the volumes' step ids."""
     added = []
-    for name, size_mib in Keeper.of(workload).volumes.items():
-        class_name = vault.class_of(name)
+    for name, size_mib in VaultMaintenance.from_workload(workload).volumes.items():
+        class_name = vault.get_storage_class_name(name)
         prefix = f"{workload.role}-{name}"
-        class_step = apply(
+        class_step = add_apply_step(
             draft,
             f"{prefix}-class",
-            storage.storage_class(class_name),
+            storage.build_storage_class(class_name),
             "A dedicated StorageClass keeps other PersistentVolumeClaims off these volumes.",
-            ANSWERS,
+            API_READY_STEP,
         )
         added += [
-            apply(
+            add_apply_step(
                 draft,
                 f"{prefix}-{machine}",
-                storage.volume(
+                storage.build_local_volume(
                     f"{prefix}-{machine}",
                     machine=machine,
                     path=f"/var/mnt/{prefix}",
                     storage=size_mib,
-                    of=class_name,
+                    class_name=class_name,
                 ),
                 "Uses a separate volume so that filling it cannot affect Vault's Raft data or etcd.",
                 class_step,
-                *volumes_ready(draft, machine),
+                *find_volume_wait_steps(draft, machine),
             )
             for machine in workload.machines
         ]
     return added
 
 
-def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
+def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str) -> list[str]:
     """Add the steps for scheduled snapshots, if specified. Return the ids of those that need a Vault token."""
     if not workload.snapshot_storage:
         return []
-    pods = vault.pods(workload.replicas)
+    pods = vault.list_pod_names(workload.replicas)
     allowed = draft.add(
         "vault/may-save",
         "vault.may-save",
         "Allow Vault pods to take snapshots",
         "Vault pods log in with their TLS certificate, which works while Kubernetes is down, and can only"
         " read snapshots.",
-        CALL,
-        audited,
+        VAULT_CALL_DURATION,
+        audit_step,
         settings={"pods": pods},
     )
     draft.add(
@@ -178,23 +192,23 @@ def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
         "vault.saved",
         "Wait for each Vault pod to take a snapshot",
         "Confirms that scheduled snapshots work. Overdue snapshots are later reported as drift.",
-        SAVED,
+        FIRST_SNAPSHOT_DURATION,
         allowed,
         settings={"pods": pods, "every_s": round(workload.snapshot_every)},
     )
     return [allowed]
 
 
-def vault_steps(draft: Draft) -> None:
+def add_vault_steps(draft: PlanBuilder) -> None:
     """Add the steps that deploy, initialise, unseal and configure Vault, if the spec has one."""
-    workload = draft.vault()
+    workload = draft.find_vault()
     if workload is None:
         return
     if len(set(workload.machines)) < len(workload.machines):
         raise CannotPlan(f"{workload.name}: each Vault pod needs its own node; list each machine once")
     if other := sorted({*workload.audit_devices} - {"file"}):
         raise CannotPlan(f"{workload.name}: only `file` audit devices are supported, got {', '.join(other)}")
-    if image(workload.image) == _LOCKS_MEMORY:
+    if parse_image(workload.image) == _IMAGE_NEEDING_IPC_LOCK:
         raise CannotPlan(
             f"{workload.name}: {workload.image} requires the IPC_LOCK capability, which Pod Security `baseline`"
             " forbids: use 2.0.2 or later"
@@ -203,50 +217,50 @@ def vault_steps(draft: Draft) -> None:
         raise CannotPlan(
             f"{workload.name}: {workload.image} has no shell, which the pods need: use the default image"
         )
-    if workload.seal == "awskms" and (problem := lacks_kms(workload)):
+    if workload.seal == "awskms" and (problem := find_kms_problem(workload)):
         raise CannotPlan(f"{workload.name}: {problem}")
     replicas = workload.replicas
-    pods = vault.pods(replicas)
-    sizes = size(workload)
-    namespace_step = apply(
+    pods = vault.list_pod_names(replicas)
+    sizes = get_workload_settings(workload)
+    namespace_step = add_apply_step(
         draft,
         "vault-namespace",
-        vault.namespace(),
+        vault.build_namespace(),
         "Sets the Pod Security level explicitly instead of relying on the cluster default.",
-        ANSWERS,
+        API_READY_STEP,
     )
     accounts = [
-        apply(
+        add_apply_step(
             draft,
             f"vault-{manifest['kind'].lower()}-{manifest['metadata']['name']}",
             manifest,
             "Lets Vault review service account tokens and label its active pod.",
             namespace_step,
         )
-        for manifest in vault.accounts()
+        for manifest in vault.build_rbac()
     ]
     tls = draft.add(
         "kubernetes/vault-tls",
         "kubernetes.vault-tls",
         "Create Vault's TLS certificate and Secret",
         "All client and Raft traffic uses TLS, with a dedicated CA for Vault.",
-        APPLY,
+        APPLY_DURATION,
         namespace_step,
         settings={
             "name": vault.TLS_SECRET,
             "namespace": vault.NAMESPACE,
-            "names": vault.certificate_names(replicas),
+            "names": vault.list_certificate_names(replicas),
             "addresses": ["127.0.0.1"],
             "kept": ["vault authority", "vault certificate"],
         },
         natural_key=f"Secret {vault.NAMESPACE}/{vault.TLS_SECRET}",
     )
-    group = _group(draft, workload)
+    group = _find_raft_group(draft, workload)
     dead_server_after_s = group.dead_server_after if group else 0.0
-    config = apply(
+    config = add_apply_step(
         draft,
         "vault-config",
-        configured(draft, workload),
+        build_server_config_map(draft, workload),
         "Configures Vault's Raft storage, TLS and the peers to join. Contains no secrets.",
         namespace_step,
     )
@@ -256,71 +270,71 @@ def vault_steps(draft: Draft) -> None:
         "Set Vault's data directory",
         "If initialisation is interrupted before the unseal keys are saved, meshlab can initialise the"
         " still empty Vault again in a new directory, without wiping a volume.",
-        APPLY,
+        APPLY_DURATION,
         namespace_step,
-        settings={"manifest": vault.storage()},
+        settings={"manifest": vault.build_data_directory_config()},
         natural_key=f"ConfigMap {vault.NAMESPACE}/vault-storage",
     )
     services = [
-        apply(
+        add_apply_step(
             draft,
             f"vault-service-{manifest['metadata']['name']}",
             manifest,
             "Gives Vault pods DNS names for their peers and routes clients only to pods that can serve.",
             namespace_step,
         )
-        for manifest in vault.services(openbao=is_openbao(draft, workload))
+        for manifest in vault.build_services(openbao=is_openbao(draft, workload))
     ]
-    budget = apply(
+    budget = add_apply_step(
         draft,
         "vault-budget",
-        vault.disruption_budget(),
+        vault.build_disruption_budget(),
         "Limits node drains to evicting one Vault pod at a time.",
         namespace_step,
     )
     volumes = [
-        apply(
+        add_apply_step(
             draft,
             f"vault-volume-{machine}",
-            storage.volume(
+            storage.build_local_volume(
                 f"vault-{machine}",
                 machine=machine,
-                path=f"/var/mnt/{volume_name(workload)}",
+                path=f"/var/mnt/{get_volume_name(workload)}",
                 storage=sizes["storage"],
             ),
             "A local volume, which pins its Vault pod to this control-plane node.",
-            STORAGE,
-            *volumes_ready(draft, machine),
+            STORAGE_CLASS_STEP,
+            *find_volume_wait_steps(draft, machine),
         )
         for machine in workload.machines
     ]
-    applied = apply(
+    applied = add_apply_step(
         draft,
         "vault-statefulset",
-        pod_set(draft, workload),
+        build_server_stateful_set(draft, workload),
         "Runs each Vault pod on a separate node and zone. Updates are rolled out manually, standbys first.",
         tls,
         config,
         folder,
         budget,
-        *fence(
+        *add_network_policy_step(
             draft,
             workload.name,
-            policies.of_vault(),
+            policies.build_vault_policy(),
             "Allows Raft traffic only between Vault pods.",
             namespace_step,
         ),
         *accounts,
         *services,
         *volumes,
-        *_kept_volumes(draft, workload),
+        *_add_maintenance_volumes(draft, workload),
     )
     placed = draft.add(
         "kubernetes/vault-pods",
         "kubernetes.pods",
         "Wait for the Vault pods to start",
         "One Vault pod runs on each control-plane node. The pods are not Ready until unsealed.",
-        PODS,
+        POD_START_DURATION,
         applied,
         settings={"namespace": vault.NAMESPACE, "pods": dict.fromkeys(pods, ""), "anywhere": True},
     )
@@ -329,7 +343,7 @@ def vault_steps(draft: Draft) -> None:
         "vault.listening",
         "Wait for each Vault pod to respond",
         "Connects over TLS through a Kubernetes port-forward; no Vault port is exposed outside the cluster.",
-        PODS,
+        POD_START_DURATION,
         placed,
         settings={"pods": pods},
         effects=(Effect("vault", after=State.SEALED),),
@@ -341,7 +355,7 @@ def vault_steps(draft: Draft) -> None:
             "vault.certificate",
             f"Ensure {pod} serves the latest certificate",
             "Vault reloads its certificate on SIGHUP, without downtime or sealing.",
-            CERTIFICATE,
+            CERTIFICATE_RELOAD_DURATION,
             tls,
             previous,
             settings={"pods": [pod]},
@@ -352,7 +366,7 @@ def vault_steps(draft: Draft) -> None:
         "Initialise Vault",
         "Runs only once. The response holds the only copy of the unseal keys and is saved directly to the secret"
         " store.",
-        INIT,
+        INIT_DURATION,
         listening,
         reads=(applied,),
         settings={"pods": pods, "shares": 5, "threshold": 3, "seal": workload.seal or "shamir"},
@@ -370,7 +384,7 @@ def vault_steps(draft: Draft) -> None:
             "vault.unseal",
             f"Unseal {pod}",
             "With Shamir keys, Vault must be unsealed after every restart; with KMS it unseals itself.",
-            UNSEAL,
+            UNSEAL_DURATION,
             init,
             settings={"pods": [pod]},
         )
@@ -383,7 +397,7 @@ def vault_steps(draft: Draft) -> None:
         "Disables automatic removal of dead Vault servers and sets the minimum number of voters."
         if not dead_server_after_s
         else "Removes dead Vault servers after the delay in the spec, keeping at least the set number of voters.",
-        CALL,
+        VAULT_CALL_DURATION,
         *unsealed,
         settings={
             "pods": pods,
@@ -396,7 +410,7 @@ def vault_steps(draft: Draft) -> None:
         "vault.voters",
         f"Wait for {replicas} Vault voters",
         "New Vault pods are non-voters for at least 10 s. Losing the leader in that time loses quorum permanently.",
-        VOTERS,
+        VOTERS_DURATION,
         autopilot,
         settings={"pods": pods},
         effects=(Effect("vault", after=State.UP),),
@@ -406,7 +420,7 @@ def vault_steps(draft: Draft) -> None:
         "vault.audit",
         "Enable Vault audit logging",
         "Audit logging is enabled first so that the remaining Vault configuration is audited.",
-        CALL,
+        VAULT_CALL_DURATION,
         autopilot,
         settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
     )
@@ -416,16 +430,16 @@ def vault_steps(draft: Draft) -> None:
         "vault.policy",
         "Write the Vault policy for chain nodes",
         "Blockchain nodes may read only their own secrets in Vault.",
-        CALL,
+        VAULT_CALL_DURATION,
         audit,
-        settings=common | {"name": "chains", "policy": _POLICY},
+        settings=common | {"name": "chains", "policy": _CHAINS_POLICY},
     )
     engine = draft.add(
         "vault/kv",
         "vault.kv",
         "Enable the KV secrets engine",
         "KV version 2 keeps earlier versions of overwritten secrets.",
-        CALL,
+        VAULT_CALL_DURATION,
         audit,
         settings=common,
     )
@@ -434,22 +448,22 @@ def vault_steps(draft: Draft) -> None:
         "vault.kubernetes-auth",
         "Enable Vault's Kubernetes auth method",
         "Pods log in to Vault with their service account token.",
-        CALL,
+        VAULT_CALL_DURATION,
         policy,
-        settings=sign_in(pods),
+        settings=build_kubernetes_auth_settings(pods),
     )
-    snapshot_steps = _snapshots(draft, workload, audit)
+    snapshot_steps = _add_snapshot_steps(draft, workload, audit)
     if draft.revoke_root:
         draft.add(
             "vault/revoke-root",
             "vault.revoke-root",
             "Revoke Vault's root token",
             "Permanently invalidates the root token, which has unlimited access to Vault.",
-            CALL,
+            VAULT_CALL_DURATION,
             voters,
             engine,
             auth,
             *snapshot_steps,
             settings=common,
-            caution=_LOCKED_OUT,
+            caution=_LOCKOUT_CAUTION,
         )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.manifests.vault import pods
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.manifests.vault import list_pod_names
+from meshlab.provision.plan.draft import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.vault import (
     certificate,
@@ -18,12 +18,12 @@ from meshlab.provision.systems.vault import (
     rekeying,
     resealing,
 )
-from meshlab.provision.systems.vault.steps import vault_steps
+from meshlab.provision.systems.vault.steps import add_vault_steps
 
 
-def _claimed(draft: Draft) -> Any:
-    workload = draft.vault()
-    return pods(workload.replicas) if workload else []
+def _list_vault_pods(draft: PlanBuilder) -> Any:
+    workload = draft.find_vault()
+    return list_pod_names(workload.replicas) if workload else []
 
 
 SYSTEM = System(
@@ -38,8 +38,8 @@ SYSTEM = System(
         *copying.OPERATIONS,
         *keeping.OPERATIONS,
     ),
-    bring_up=vault_steps,
-    claims=claims.CLAIMS,
-    claimed=_claimed,
-    claims_take=claims.rights,
+    bring_up=add_vault_steps,
+    checks=claims.CHECKS,
+    build_expectations=_list_vault_pods,
+    check_permissions=claims.get_check_permissions,
 )

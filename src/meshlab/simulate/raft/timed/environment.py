@@ -6,11 +6,11 @@ import heapq
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
-from meshlab.simulate.tracks import Track, moments
+from meshlab.simulate.tracks import Track, collect_change_times
 
 
 @dataclass
-class World:
+class RaftEnvironment:
     """The conditions that one Raft group experiences in one replicate.
 
     - ``running[m]``: member m's process is up and, for Vault, unsealed.
@@ -38,59 +38,63 @@ class World:
         for member in self.members:
             self.voting.setdefault(member, Track(True))
         self._all_vote = all(track.constant and track.values[0] for track in self.voting.values())
-        self._everyone = list(self.members)
+        self._all_members = list(self.members)
 
-    def times(self) -> list[float]:
+    def list_change_times(self) -> list[float]:
         """Return every time at which the conditions change."""
         tracks = (self.running, self.frozen, self.flows, self.voting, self.stalled)
-        return moments(*(by_key.values() for by_key in tracks))
+        return collect_change_times(*(by_key.values() for by_key in tracks))
 
-    def voters(self, time: float) -> list[str]:
+    def voters_at(self, time: float) -> list[str]:
         if self._all_vote:
-            return self._everyone
+            return self._all_members
         return [member for member in self.members if self.voting[member].at(time)]
 
-    def quorum(self, time: float) -> int:
-        return len(self.voters(time)) // 2 + 1
+    def quorum_at(self, time: float) -> int:
+        return len(self.voters_at(time)) // 2 + 1
 
-    def acts(self, member: str, time: float) -> bool:
+    def is_active(self, member: str, time: float) -> bool:
         return self.running[member].at(time) and not self.frozen[member].at(time)
 
-    def arrives(self, a: str, b: str, time: float) -> bool:
+    def can_reach(self, a: str, b: str, time: float) -> bool:
         return a == b or self.flows[a, b].at(time)
 
-    def touch(self, a: str, b: str, time: float) -> bool:
+    def are_connected(self, a: str, b: str, time: float) -> bool:
         """Return whether both members are active and can reach each other."""
         return (
-            self.acts(a, time)
-            and self.acts(b, time)
-            and self.arrives(a, b, time)
-            and self.arrives(b, a, time)
+            self.is_active(a, time)
+            and self.is_active(b, time)
+            and self.can_reach(a, b, time)
+            and self.can_reach(b, a, time)
         )
 
-    def around(self, centre: str, time: float) -> list[str]:
+    def list_connected_voters(self, leader: str, time: float) -> list[str]:
         """Return the voters connected to a prospective leader, including itself."""
-        if not self.acts(centre, time):
+        if not self.is_active(leader, time):
             return []
-        return [voter for voter in self.voters(time) if voter == centre or self.touch(centre, voter, time)]
+        return [
+            voter
+            for voter in self.voters_at(time)
+            if voter == leader or self.are_connected(leader, voter, time)
+        ]
 
-    def writes(self, member: str, time: float) -> bool:
+    def can_write(self, member: str, time: float) -> bool:
         return member not in self.stalled or not self.stalled[member].at(time)
 
-    def writers(self, leader: str, time: float) -> list[str]:
+    def list_writing_voters(self, leader: str, time: float) -> list[str]:
         """Return the connected voters whose disks work, or none if the leader's own disk is stalled."""
-        if not self.writes(leader, time):
+        if not self.can_write(leader, time):
             return []
-        return [voter for voter in self.around(leader, time) if self.writes(voter, time)]
+        return [voter for voter in self.list_connected_voters(leader, time) if self.can_write(voter, time)]
 
     def has_quorum(self, time: float) -> bool:
         """Return whether any voter is connected to a quorum and could therefore lead."""
-        majority = self.quorum(time)
-        return any(len(self.around(voter, time)) >= majority for voter in self.voters(time))
+        majority = self.quorum_at(time)
+        return any(len(self.list_connected_voters(voter, time)) >= majority for voter in self.voters_at(time))
 
 
 @dataclass(frozen=True)
-class Reign:
+class Leadership:
     """One leader's tenure: the times at which it was elected, began serving and stopped leading."""
 
     leader: str
@@ -102,7 +106,7 @@ class Reign:
 
 
 @dataclass(frozen=True)
-class Election:
+class ElectionEvent:
     """An election-related event, as a member would log it."""
 
     time: float
@@ -112,7 +116,7 @@ class Election:
     text: str
 
 
-class Agenda:
+class ActionQueue:
     """Scheduled actions in time order. Simultaneous actions run in insertion order."""
 
     def __init__(self) -> None:

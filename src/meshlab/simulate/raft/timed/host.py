@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from meshlab.simulate.raft.member import Member
-from meshlab.simulate.raft.messages import Entry, HardState, Snapshot
-from meshlab.simulate.raft.ready import Node
-from meshlab.simulate.raft.state import Role
-from meshlab.simulate.raft.storage import Storage
+from meshlab.simulate.raft.member import RaftMember
+from meshlab.simulate.raft.messages import HardState, RaftEntry, RaftSnapshot
+from meshlab.simulate.raft.ready import RawNode
+from meshlab.simulate.raft.state import RaftRole
+from meshlab.simulate.raft.storage import RaftStorage
 
-_WORDS = {
-    Role.FOLLOWER: "follower",
-    Role.PRE_CANDIDATE: "precandidate",
-    Role.CANDIDATE: "candidate",
-    Role.LEADER: "leader",
+_ROLE_NAMES = {
+    RaftRole.FOLLOWER: "follower",
+    RaftRole.PRE_CANDIDATE: "precandidate",
+    RaftRole.CANDIDATE: "candidate",
+    RaftRole.LEADER: "leader",
 }
 
 
 @dataclass(eq=False)
-class Host:
+class RaftHost:
     """A member's process and disk.
 
     - ``phase``: the time of tick 0 of its clock.
@@ -37,67 +37,69 @@ class Host:
     countdowns.
     """
 
-    ident: int
+    member_id: int
     name: str
     phase: float
-    storage: Storage
-    node: Node
-    member: Member = field(init=False)
+    storage: RaftStorage
+    node: RawNode
+    member: RaftMember = field(init=False)
     up: bool = True
     frozen: bool = False
-    life: int = 0
+    incarnation: int = 0
     writing: bool = False
     applied: int = 0
     backlog: list[Callable[[float], None]] = field(default_factory=list)
     alarm: int = 0
-    due: int = -1
-    counted: int = 0
+    due_tick: int = -1
+    last_tick: int = 0
     asleep: bool = False
-    asked: float = 0.0
-    calm: Host | None = None
-    calm_since: float = 0.0
-    calm_term: int = 1
+    asleep_since: float = 0.0
+    steady_leader: RaftHost | None = None
+    steady_since: float = 0.0
+    steady_term: int = 1
     contact: float = 0.0
-    answering: set[int] = field(default_factory=set)
-    answered: dict[int, float] = field(default_factory=dict)
-    missing: bool = False
+    responding: set[int] = field(default_factory=set)
+    last_response: dict[int, float] = field(default_factory=dict)
+    lacks_quorum: bool = False
     fresh: bool = False
     timer_end: float = 0.0
     seeking: set[int] = field(default_factory=set)
     lease: int = 0
-    marks: list[tuple[float, int]] = field(default_factory=list)
+    checkpoints: list[tuple[float, int]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.boot(self.node)
 
-    def boot(self, node: Node) -> None:
+    def boot(self, node: RawNode) -> None:
         """Attach the state machine of a newly started process."""
         self.node, self.member = node, node.member
 
     @property
-    def acts(self) -> bool:
+    def is_active(self) -> bool:
         return self.up and not self.frozen
 
     @property
-    def leads(self) -> bool:
-        return self.up and self.member.role is Role.LEADER
+    def is_leader(self) -> bool:
+        return self.up and self.member.role is RaftRole.LEADER
 
     # --- reporting
 
     @property
     def role(self) -> str:
-        return _WORDS[self.member.role]
+        return _ROLE_NAMES[self.member.role]
 
     @property
     def lead(self) -> str:
         """The name of the leader whose heartbeats it receives, or an empty string."""
-        return self.calm.name if self.calm is not None else ""
+        return self.steady_leader.name if self.steady_leader is not None else ""
 
     @property
     def term(self) -> int:
         return self.member.term
 
-    def store(self, hard: HardState | None, snapshot: Snapshot | None, entries: tuple[Entry, ...]) -> None:
+    def store(
+        self, hard: HardState | None, snapshot: RaftSnapshot | None, entries: tuple[RaftEntry, ...]
+    ) -> None:
         """Persist one batch."""
         if hard is not None:
             self.storage.hard = hard
@@ -107,22 +109,22 @@ class Host:
         else:
             self.storage.append(entries)
 
-    def apply(self, entries: tuple[Entry, ...]) -> bool:
+    def apply(self, entries: tuple[RaftEntry, ...]) -> bool:
         """Apply committed entries and return whether the membership changed."""
         changed = False
         for entry in entries:
             self.applied = entry.index
             if entry.change is not None:
                 members = self.member.apply_change(entry.change)
-                self.storage.keep(Snapshot(entry.index, entry.term, members))
+                self.storage.save_snapshot(RaftSnapshot(entry.index, entry.term, members))
                 changed = True
         return changed
 
-    def write_at_rest(self, entry: Entry) -> None:
+    def commit_directly(self, entry: RaftEntry) -> None:
         """Persist, commit and apply an entry without messages, representing a routine write in a healthy group."""
         log = self.member.log
         log.append((entry,))
-        log.unstable.accept()
+        log.unstable.accept_in_progress()
         self.storage.append((entry,))
         log.unstable.stable_to(entry.term, entry.index)
         log.commit_to(entry.index)
@@ -130,11 +132,13 @@ class Host:
         log.applied_to(entry.index, 0)
         self.applied = entry.index
         self.storage.hard = self.member.hard_state
-        self.node.resume()
+        self.node.sync_state()
 
     def compact(self, index: int) -> None:
         """Discard entries up to `index`, and save a snapshot for followers that still need them."""
         if self.storage.first_index <= index < self.applied:
             self.storage.compact(index)
             term = self.storage.term(self.applied)
-            self.storage.keep(Snapshot(self.applied, term, self.member.configuration.state()))
+            self.storage.save_snapshot(
+                RaftSnapshot(self.applied, term, self.member.configuration.to_membership())
+            )

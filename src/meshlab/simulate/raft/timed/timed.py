@@ -15,34 +15,34 @@ import math
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft.member import Member
+from meshlab.simulate.raft.member import RaftMember
 from meshlab.simulate.raft.membership import MembershipError
 from meshlab.simulate.raft.messages import (
     NOBODY,
-    Change,
     ChangeKind,
     ConfChange,
-    Entry,
     HardState,
-    Kind,
+    MemberChange,
     Membership,
-    Message,
-    Snapshot,
+    MessageType,
+    RaftEntry,
+    RaftMessage,
+    RaftSnapshot,
 )
-from meshlab.simulate.raft.quorum import Verdict
-from meshlab.simulate.raft.ready import Node, Ready, UnknownPeer
-from meshlab.simulate.raft.settings import Settings
-from meshlab.simulate.raft.state import ProposalDropped, Role
-from meshlab.simulate.raft.storage import Storage
+from meshlab.simulate.raft.quorum import VoteResult
+from meshlab.simulate.raft.ready import RawNode, Ready, UnknownPeer
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.state import ProposalDropped, RaftRole
+from meshlab.simulate.raft.storage import RaftStorage
 from meshlab.simulate.raft.timed import quiet
-from meshlab.simulate.raft.timed.environment import Agenda, Election, Reign, World
-from meshlab.simulate.raft.timed.host import Host
-from meshlab.simulate.raft.timed.story import Seen, Story
+from meshlab.simulate.raft.timed.environment import ActionQueue, ElectionEvent, Leadership, RaftEnvironment
+from meshlab.simulate.raft.timed.host import RaftHost
+from meshlab.simulate.raft.timed.story import ElectionRecorder, RoleSnapshot
 
 if TYPE_CHECKING:
     import numpy as np
 
-_FROM_LEADER = frozenset({Kind.APP, Kind.HEARTBEAT, Kind.SNAP})
+_FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
 _EPS = 1e-9
 
 
@@ -69,247 +69,273 @@ class TimedGroup:
 
     writes_first = False
     """Whether a leader also persists its entries before sending them."""
-    timer_runs_on = False
+    timer_survives_term = False
     """Whether a follower's timer keeps running when it learns of a newer term."""
 
     def __init__(
         self,
-        world: World,
-        settings: Settings,
+        environment: RaftEnvironment,
+        settings: RaftSettings,
         tick: float,
         rng: np.random.Generator,
         *,
         leader: str = "",
         fast_forward: int = 0,
         phases: dict[str, float] | None = None,
-        kept: float = math.inf,
+        retention_s: float = math.inf,
         transfer: float = 0.0,
     ) -> None:
-        self.world = world
+        self.environment = environment
         self.settings = settings
         self.tick = tick
         self.rng = rng
         self.fast_forward = min(fast_forward, settings.election - 1)
-        self.kept = kept  # log retention in seconds
+        self.retention_s = retention_s  # log retention in seconds
         self.transfer = transfer
-        self.agenda = Agenda()
-        self.story = Story()
-        self.hosts: dict[int, Host] = {}
-        self.members: dict[str, Host] = {}
-        self._ids = {name: member_id for member_id, name in enumerate(world.members, 1)}
-        self._arrived: dict[tuple[int, int], float] = {}
-        self._open: set[tuple[int, int]] = set()
-        self._around: dict[int, list[Host]] = {}
-        self.stirred = True  # whether `_update_hosts` has work to do
-        self._found(phases or {})
-        self._begin(leader)
+        self.queue = ActionQueue()
+        self.recorder = ElectionRecorder()
+        self.hosts: dict[int, RaftHost] = {}
+        self.members: dict[str, RaftHost] = {}
+        self._ids = {name: member_id for member_id, name in enumerate(environment.members, 1)}
+        self._last_arrival: dict[tuple[int, int], float] = {}
+        self._open_links: set[tuple[int, int]] = set()
+        self._connected: dict[int, list[RaftHost]] = {}
+        self.dirty = True  # whether `_update_hosts` has work to do
+        self._create_hosts(phases or {})
+        self._start(leader)
 
-    def run(self, horizon: float) -> tuple[list[Reign], list[Election]]:
+    def run(self, horizon: float) -> tuple[list[Leadership], list[ElectionEvent]]:
         """Simulate `horizon` seconds and return the leaderships and election events."""
-        self.agenda.run(horizon, self._settle)
+        self.queue.run(horizon, self._update_hosts)
         for host in self.hosts.values():
-            self.story.ends(host, math.inf)
-        return self.story.reigns, self.story.log
+            self.recorder.end_leadership(host, math.inf)
+        return self.recorder.leaderships, self.recorder.log
 
     # --- initialisation
 
-    def _found(self, phases: dict[str, float]) -> None:
+    def _create_hosts(self, phases: dict[str, float]) -> None:
         """Create an established group: all members are in term 1 with the same configuration and log."""
-        voters = tuple(self._ids[name] for name in self.world.voters(0.0))
+        voters = tuple(self._ids[name] for name in self.environment.voters_at(0.0))
         learners = tuple(member_id for member_id in self._ids.values() if member_id not in voters)
-        snapshot = Snapshot(1, 1, Membership(voters, (), learners))
+        snapshot = RaftSnapshot(1, 1, Membership(voters, (), learners))
         for name, member_id in self._ids.items():
-            storage = Storage()
+            storage = RaftStorage()
             storage.apply_snapshot(snapshot)
             storage.hard = HardState(1, NOBODY, 1)
             phase = phases.get(name, float(self.rng.random()) * self.tick)
-            node = Node(Member(member_id, self.settings, storage, self._draw, applied=1))
-            host = Host(member_id, name, phase, storage, node, applied=1)
-            host.up = self.world.running[name].at(0.0)
+            node = RawNode(RaftMember(member_id, self.settings, storage, self._draw_timeout, applied=1))
+            host = RaftHost(member_id, name, phase, storage, node, applied=1)
+            host.up = self.environment.running[name].at(0.0)
             self.hosts[member_id] = self.members[name] = host
 
-    def _begin(self, leader: str) -> None:
-        environment = self.world
-        self._look_around(0.0)
-        active = [v for v in environment.voters(0.0) if environment.acts(v, 0.0)]
-        electable = [v for v in active if len(environment.around(v, 0.0)) >= environment.quorum(0.0)]
+    def _start(self, leader: str) -> None:
+        environment = self.environment
+        self._refresh_links(0.0)
+        active = [v for v in environment.voters_at(0.0) if environment.is_active(v, 0.0)]
+        electable = [
+            v for v in active if len(environment.list_connected_voters(v, 0.0)) >= environment.quorum_at(0.0)
+        ]
         chosen = leader if leader in electable else ""
         if electable and not chosen:
             chosen = electable[int(self.rng.integers(len(electable)))]
         for host in self.hosts.values():
-            host.counted = self.ticks(host, 0.0)
+            host.last_tick = self.tick_at(host, 0.0)
             host.frozen = environment.frozen[host.name].at(0.0)
         if chosen:
             first = self.hosts[self._ids[chosen]]
-            quiet.crown(first, list(self.hosts.values()))
+            quiet.install_leader(first, list(self.hosts.values()))
             for host in self.hosts.values():
-                if host is not first and host.acts and self.reaches(first, host):
-                    host.member.lead = first.ident
-                    host.node.resume()
-                    host.calm = first
-            self.story.begins(first)
+                if host is not first and host.is_active and self.reaches(first, host):
+                    host.member.lead = first.member_id
+                    host.node.sync_state()
+                    host.steady_leader = first
+            self.recorder.record_initial_leader(first)
         for host in self.hosts.values():
-            if host.acts and host.calm is None:
+            if host.is_active and host.steady_leader is None:
                 self.arm(host, 0.0)
-        self._settle(0.0)
-        for time in environment.times():
-            self.agenda.add(time, self._changed)
+        self._update_hosts(0.0)
+        for time in environment.list_change_times():
+            self.queue.add(time, self._apply_environment)
 
     # --- environment changes
 
-    def _look_around(self, now: float) -> None:
+    def _refresh_links(self, now: float) -> None:
         """Cache the open links until the next environment change."""
-        self._around.clear()
-        flows = self.world.flows.items()
-        self._open = {(self._ids[a], self._ids[b]) for (a, b), track in flows if track.at(now)}
+        self._connected.clear()
+        flows = self.environment.flows.items()
+        self._open_links = {(self._ids[a], self._ids[b]) for (a, b), track in flows if track.at(now)}
 
-    def reaches(self, sender: Host, host: Host) -> bool:
+    def reaches(self, sender: RaftHost, host: RaftHost) -> bool:
         """Return whether messages from `sender` currently reach `host`."""
-        return (sender.ident, host.ident) in self._open
+        return (sender.member_id, host.member_id) in self._open_links
 
-    def around(self, host: Host) -> list[Host]:
+    def list_connected(self, host: RaftHost) -> list[RaftHost]:
         """Return the members with two-way connectivity to `host`, including itself."""
-        connected = self._around.get(host.ident)
+        connected = self._connected.get(host.member_id)
         if connected is None:
             connected = [
                 other
                 for other in self.hosts.values()
                 if other is host
-                or (other.acts and host.acts and self.reaches(host, other) and self.reaches(other, host))
+                or (
+                    other.is_active
+                    and host.is_active
+                    and self.reaches(host, other)
+                    and self.reaches(other, host)
+                )
             ]
-            self._around[host.ident] = connected
+            self._connected[host.member_id] = connected
         return connected
 
-    def could_win(self, host: Host, open_to: Collection[Host]) -> bool:
+    def could_win(self, host: RaftHost, supporters: Collection[RaftHost]) -> bool:
         """Return whether `supporters` form a quorum in the configuration that `host` knows."""
         voters = host.member.configuration.voters
-        granting = {other.ident for other in open_to}
-        return (
-            voters.verdict({member_id: member_id in granting for member_id in voters.everyone}) is Verdict.WON
-        )
+        granting = {other.member_id for other in supporters}
+        return voters.tally({member_id: member_id in granting for member_id in voters.ids}) is VoteResult.WON
 
-    def _changed(self, now: float) -> None:
+    def _apply_environment(self, now: float) -> None:
         if now > 0:
-            quiet.write(self, now)
-        self.stirred = True
-        self._look_around(now)
+            quiet.apply_background_write(self, now)
+        self.dirty = True
+        self._refresh_links(now)
         for host in self.hosts.values():
-            running = self.world.running[host.name].at(now)
+            running = self.environment.running[host.name].at(now)
             if host.up and not running:
                 self._stop(host, now)
             elif running and not host.up:
                 self._restart(host, now)
-            frozen = self.world.frozen[host.name].at(now)
+            frozen = self.environment.frozen[host.name].at(now)
             if frozen and not host.frozen:
-                self.count(host, now)
+                self.advance_clock(host, now)
                 host.frozen = True
                 self.disarm(host)
             elif host.frozen and not frozen:
-                self._thaw(host, now)
-        self._around.clear()
+                self._resume(host, now)
+        self._connected.clear()
         for host in self.hosts.values():
-            if host.leads and host.acts:
-                self._enrol(host, now)
+            if host.is_leader and host.is_active:
+                self._reconcile_voters(host, now)
 
-    def _stop(self, host: Host, now: float) -> None:
-        self.count(host, now)
-        successor = self._heir(host, now) if now in self.world.leaving.get(host.name, ()) else None
-        self.story.ends(host, now)
+    def _stop(self, host: RaftHost, now: float) -> None:
+        self.advance_clock(host, now)
+        successor = (
+            self._pick_successor(host, now) if now in self.environment.leaving.get(host.name, ()) else None
+        )
+        self.recorder.end_leadership(host, now)
         if successor is not None:
-            self.story.say(now, host, "transfer", f"{host.name} transfers leadership to {successor.name}")
-            host.member.step(Message(Kind.TRANSFER_LEADER, sender=successor.ident))
+            self.recorder.record(
+                now, host, "transfer", f"{host.name} transfers leadership to {successor.name}"
+            )
+            host.member.step(RaftMessage(MessageType.TRANSFER_LEADER, sender=successor.member_id))
             # MsgTimeoutNow is already in flight when the machine shuts down.
             for message in host.member.outbox:
-                if message.kind is Kind.TIMEOUT_NOW:
-                    self.in_flight(
-                        host, successor, message, now + self.world.delay(host.name, successor.name, now)
+                if message.kind is MessageType.TIMEOUT_NOW:
+                    self.schedule_delivery(
+                        host, successor, message, now + self.environment.delay(host.name, successor.name, now)
                     )
         host.up = False
-        host.life += 1
+        host.incarnation += 1
         self.disarm(host)
         host.writing = host.asleep = False
         host.backlog.clear()
-        host.calm = None
+        host.steady_leader = None
 
-    def _heir(self, host: Host, now: float) -> Host | None:
+    def _pick_successor(self, host: RaftHost, now: float) -> RaftHost | None:
         """Return an up-to-date voter to take over from a leader that is shutting down."""
-        if not host.leads:
+        if not host.is_leader:
             return None
         last = host.member.log.last_index
-        voters = host.member.configuration.voters.everyone
+        voters = host.member.configuration.voters.ids
         for other in self.hosts.values():
-            progress = host.member.followers.get(other.ident)
-            if other.calm is host and other.ident in voters and progress and progress.match == last:
+            progress = host.member.followers.get(other.member_id)
+            if (
+                other.steady_leader is host
+                and other.member_id in voters
+                and progress
+                and progress.match == last
+            ):
                 return other
         return None
 
-    def _restart(self, host: Host, now: float) -> None:
+    def _restart(self, host: RaftHost, now: float) -> None:
         """Start a new process on the existing storage. Like etcd, it fast-forwards its timer if a peer is active."""
         host.up = True
         host.phase = now
-        host.boot(Node(Member(host.ident, self.settings, host.storage, self._draw, applied=host.applied)))
-        host.counted = self.ticks(host, now)
-        host.answering.clear()
-        host.answered.clear()
-        peers = (p for p in self.world.voters(now) if p != host.name)
-        if any(self.world.touch(peer, host.name, now) for peer in peers):
+        host.boot(
+            RawNode(
+                RaftMember(
+                    host.member_id, self.settings, host.storage, self._draw_timeout, applied=host.applied
+                )
+            )
+        )
+        host.last_tick = self.tick_at(host, now)
+        host.responding.clear()
+        host.last_response.clear()
+        peers = (p for p in self.environment.voters_at(now) if p != host.name)
+        if any(self.environment.are_connected(peer, host.name, now) for peer in peers):
             host.member.election_elapsed = self.fast_forward
         self.arm(host, now)
 
-    def _thaw(self, host: Host, now: float) -> None:
+    def _resume(self, host: RaftHost, now: float) -> None:
         """Resume a paused process. It has counted no ticks, and now receives its queued messages."""
         host.frozen = False
-        host.counted = self.ticks(host, now)
+        host.last_tick = self.tick_at(host, now)
         for leader in self.hosts.values():
-            sent_heartbeats = leader is not host and leader.leads and leader.acts
+            sent_heartbeats = leader is not host and leader.is_leader and leader.is_active
             if sent_heartbeats and self.reaches(leader, host):
-                host.backlog.append(self._delivery(leader, host, quiet.heartbeat(leader, host)))
+                host.backlog.append(self._make_delivery(leader, host, quiet.build_heartbeat(leader, host)))
         backlog, host.backlog = host.backlog, []
         for action in backlog:
             action(now)
         self.arm(host, now)
 
-    def _enrol(self, leader: Host, now: float) -> None:
+    def _reconcile_voters(self, leader: RaftHost, now: float) -> None:
         """Propose the next promotion or demotion needed to match the environment's voters."""
         member = leader.member
         if member.pending_change > member.log.applied or member.configuration.voters.joint:
             return
         voters = member.configuration.voters.incoming
         for host in self.hosts.values():
-            should_vote = self.world.voting[host.name].at(now)
-            if should_vote == (host.ident in voters):
+            should_vote = self.environment.voting[host.name].at(now)
+            if should_vote == (host.member_id in voters):
                 continue
             kind = ChangeKind.ADD if should_vote else ChangeKind.LEARNER
-            change = ConfChange((Change(kind, host.ident),), simple=True)
+            change = ConfChange((MemberChange(kind, host.member_id),), simple=True)
             try:
-                member.changer().apply(change)
+                member.create_changer().apply(change)
             except MembershipError:  # the last voter cannot be demoted
                 continue
             self.step(
-                leader, Message(Kind.PROP, sender=leader.ident, entries=(Entry(0, 0, change=change),)), now
+                leader,
+                RaftMessage(
+                    MessageType.PROP, sender=leader.member_id, entries=(RaftEntry(0, 0, change=change),)
+                ),
+                now,
             )
             return
 
     # --- after every event
 
-    def _settle(self, now: float) -> None:
+    def _update_hosts(self, now: float) -> None:
         """Detect lost leader contact, schedule heartbeats and wake members that can now win an election."""
-        if not self.stirred:
+        if not self.dirty:
             return
-        self.stirred = False
+        self.dirty = False
         hosts = self.hosts.values()
         for host in hosts:
-            if host.calm is not None and not quiet.hears(self, host, host.calm):
-                self.lost(host, now)
+            if host.steady_leader is not None and not quiet.receives_heartbeats(
+                self, host, host.steady_leader
+            ):
+                self.on_leader_lost(host, now)
         for host in hosts:
-            if host.leads:
-                self.watch(host, now)
-            elif not host.acts:
+            if host.is_leader:
+                self.update_leader(host, now)
+            elif not host.is_active:
                 continue
-            elif host.asleep and self.has_a_chance(host):
+            elif host.asleep and self.is_worth_campaigning(host):
                 self._wake(host, now)
 
-    def has_a_chance(self, host: Host) -> bool:
+    def is_worth_campaigning(self, host: RaftHost) -> bool:
         """Return whether a campaign by `host` needs to be simulated.
 
         It cannot win while too few voters are reachable, or while they hold a leader's lease. With PreVote,
@@ -317,236 +343,258 @@ class TimedGroup:
         """
         if not self.settings.prevote:
             return any(
-                self.could_win(other, self.around(other)) for other in self.hosts.values() if other.acts
+                self.could_win(other, self.list_connected(other))
+                for other in self.hosts.values()
+                if other.is_active
             )
-        around = self.around(host)
+        around = self.list_connected(host)
         return self.could_win(host, [other for other in around if other is host or self.may_grant(other)])
 
-    def may_grant(self, host: Host) -> bool:
+    def may_grant(self, host: RaftHost) -> bool:
         """Return whether a voter would vote for a candidate whose log is up to date."""
-        return not self.settings.check_quorum or (host.calm is None and not host.leads)
+        return not self.settings.check_quorum or (host.steady_leader is None and not host.is_leader)
 
-    def _wake(self, host: Host, now: float) -> None:
+    def _wake(self, host: RaftHost, now: float) -> None:
         """Resume a sleeping member's timer as if it had campaigned every `timeout` ticks."""
         host.asleep = False
-        elapsed_ticks = self.ticks(host, now) - self.ticks(host, host.asked)
+        elapsed_ticks = self.tick_at(host, now) - self.tick_at(host, host.asleep_since)
         host.member.election_elapsed = elapsed_ticks % host.member.timeout
-        host.counted = self.ticks(host, now)
+        host.last_tick = self.tick_at(host, now)
         self.arm(host, now)
 
     # --- hooks for other timer models
 
-    def lost(self, host: Host, now: float) -> None:
+    def on_leader_lost(self, host: RaftHost, now: float) -> None:
         """Handle a follower's loss of contact with its leader."""
-        quiet.lose(self, host, now)
+        quiet.lose_contact(self, host, now)
 
-    def watch(self, leader: Host, now: float) -> None:
+    def update_leader(self, leader: RaftHost, now: float) -> None:
         """Update a leader's responders and schedule its next action."""
-        quiet.watch(self, leader, now)
+        quiet.update_leader(self, leader, now)
 
-    def found(self, host: Host) -> None:
+    def on_leader_found(self, host: RaftHost) -> None:
         """Handle a member finding a leader or becoming one."""
 
     # --- clocks
 
-    def _draw(self) -> int:
+    def _draw_timeout(self) -> int:
         return self.settings.election + int(self.rng.integers(self.settings.election))
 
-    def ticks(self, host: Host, time: float) -> int:
+    def tick_at(self, host: RaftHost, time: float) -> int:
         """Return the number of the host's last tick at `time`."""
         return math.floor((time - host.phase) / self.tick + _EPS)
 
-    def count(self, host: Host, now: float) -> None:
+    def advance_clock(self, host: RaftHost, now: float) -> None:
         """Account for the uneventful ticks up to `now`."""
-        tick = self.ticks(host, now)
-        elapsed_ticks = tick - host.counted
+        tick = self.tick_at(host, now)
+        elapsed_ticks = tick - host.last_tick
         if elapsed_ticks <= 0:
             return
-        host.counted = tick
+        host.last_tick = tick
         member = host.member
         member.election_elapsed += elapsed_ticks
-        if member.role is Role.LEADER:
+        if member.role is RaftRole.LEADER:
             member.election_elapsed %= self.settings.election
-        elif host.calm is not None:
+        elif host.steady_leader is not None:
             member.election_elapsed = 0
 
-    def arm(self, host: Host, now: float) -> None:
+    def arm(self, host: RaftHost, now: float) -> None:
         """Schedule the election timeout of a member that has no leader contact."""
         member = host.member
-        if host.calm is not None or not host.acts or member.role is Role.LEADER or not member.promotable:
+        if (
+            host.steady_leader is not None
+            or not host.is_active
+            or member.role is RaftRole.LEADER
+            or not member.promotable
+        ):
             self.disarm(host)
             return
-        self.count(host, now)
-        self.alarm(host, host.counted + max(1, member.timeout - member.election_elapsed), self._time_out)
+        self.advance_clock(host, now)
+        self.set_alarm(
+            host,
+            host.last_tick + max(1, member.timeout - member.election_elapsed),
+            self._handle_election_timeout,
+        )
 
-    def disarm(self, host: Host) -> None:
+    def disarm(self, host: RaftHost) -> None:
         host.alarm += 1
-        host.due = -1
+        host.due_tick = -1
 
-    def alarm(self, host: Host, number: int, action: Callable[[Host, float], None]) -> None:
+    def set_alarm(self, host: RaftHost, tick: int, action: Callable[[RaftHost, float], None]) -> None:
         """Run `action` at the given tick of the host's clock, unless the alarm is replaced first."""
-        if host.due == number:
+        if host.due_tick == tick:
             return
         host.alarm += 1
-        host.due = number
+        host.due_tick = tick
         serial = host.alarm
 
         def fire(now: float) -> None:
             if host.alarm != serial:
                 return
-            host.due = -1
-            if host.acts:
-                host.member.election_elapsed += number - 1 - host.counted
-                host.counted = number
+            host.due_tick = -1
+            if host.is_active:
+                host.member.election_elapsed += tick - 1 - host.last_tick
+                host.last_tick = tick
                 action(host, now)
 
-        self.agenda.add(host.phase + number * self.tick, fire)
+        self.queue.add(host.phase + tick * self.tick, fire)
 
-    def _time_out(self, host: Host, now: float) -> None:
+    def _handle_election_timeout(self, host: RaftHost, now: float) -> None:
         member = host.member
-        if not self.has_a_chance(host):
+        if not self.is_worth_campaigning(host):
             member.become_pre_candidate()
-            host.node.resume()
+            host.node.sync_state()
             host.asleep = True
-            host.asked = now
-            self.stirred = True
+            host.asleep_since = now
+            self.dirty = True
             member.election_elapsed = 0
             return
-        before = self.story.seen(host)
-        if before[0] is Role.CANDIDATE:
-            self.story.no_majority(host, now)
+        before = self.recorder.capture(host)
+        if before[0] is RaftRole.CANDIDATE:
+            self.recorder.record_split_vote(host, now)
         member.tick()
-        if before[0] is member.role is Role.PRE_CANDIDATE:
-            self.story.asks(host, now)
-        self._after(host, before, now)
+        if before[0] is member.role is RaftRole.PRE_CANDIDATE:
+            self.recorder.record_pre_vote(host, now)
+        self._finish_step(host, before, now)
 
-    def beat(self, leader: Host, now: float) -> None:
+    def tick_leader(self, leader: RaftHost, now: float) -> None:
         """Simulate one leader tick, which sends the required heartbeats and may check the quorum."""
         member = leader.member
         member.heartbeat_elapsed = self.settings.heartbeat
         if member.election_elapsed + 1 >= self.settings.election:
             quiet.mark_active(self, leader, now)
-        before = self.story.seen(leader)
+        before = self.recorder.capture(leader)
         member.tick()
-        self._after(leader, before, now)
+        self._finish_step(leader, before, now)
 
     # --- messages
 
-    def send(self, sender: Host, message: Message, now: float) -> None:
+    def send(self, sender: RaftHost, message: RaftMessage, now: float) -> None:
         """Schedule a message's delivery if the recipient is reachable."""
         host = self.hosts.get(message.to)
         if host is None or not host.up or not self.reaches(sender, host):
             return
-        if message.kind is Kind.HEARTBEAT and not message.context and quiet.settled(sender, host):
+        if message.kind is MessageType.HEARTBEAT and not message.context and quiet.is_in_sync(sender, host):
             return
-        arrival = now + self.world.delay(sender.name, host.name, now)
-        if message.kind is Kind.SNAP:
+        arrival = now + self.environment.delay(sender.name, host.name, now)
+        if message.kind is MessageType.SNAP:
             arrival += self.transfer
-        pair = (sender.ident, host.ident)
-        arrival = self._arrived[pair] = max(arrival, self._arrived.get(pair, 0.0))
-        self.agenda.add(arrival, self._delivery(sender, host, message))
+        pair = (sender.member_id, host.member_id)
+        arrival = self._last_arrival[pair] = max(arrival, self._last_arrival.get(pair, 0.0))
+        self.queue.add(arrival, self._make_delivery(sender, host, message))
 
-    def _delivery(self, sender: Host, host: Host, message: Message) -> Callable[[float], None]:
-        incarnation = host.life
+    def _make_delivery(
+        self, sender: RaftHost, host: RaftHost, message: RaftMessage
+    ) -> Callable[[float], None]:
+        incarnation = host.incarnation
 
         def deliver(now: float) -> None:
-            if host.life != incarnation:
+            if host.incarnation != incarnation:
                 return
             if host.frozen:
                 host.backlog.append(deliver)
             else:
                 self.step(host, message, now)
-                if message.kind in _FROM_LEADER and quiet.hears(self, host, sender):
-                    quiet.begin(self, host, sender, now)
+                if message.kind in _FROM_LEADER and quiet.receives_heartbeats(self, host, sender):
+                    quiet.record_contact(self, host, sender, now)
 
         return deliver
 
-    def in_flight(self, sender: Host, host: Host, message: Message, arrival: float) -> None:
+    def schedule_delivery(
+        self, sender: RaftHost, host: RaftHost, message: RaftMessage, arrival: float
+    ) -> None:
         """Deliver a message that is already in flight."""
-        self.agenda.add(arrival, self._delivery(sender, host, message))
+        self.queue.add(arrival, self._make_delivery(sender, host, message))
 
-    def step(self, host: Host, message: Message, now: float) -> None:
+    def step(self, host: RaftHost, message: RaftMessage, now: float) -> None:
         """Pass a message to a member and process its output."""
-        self.count(host, now)
-        before = self.story.seen(host)
+        self.advance_clock(host, now)
+        before = self.recorder.capture(host)
         try:
             host.node.step(message)
         except (UnknownPeer, ProposalDropped):
             return
-        self._after(host, before, now)
+        self._finish_step(host, before, now)
 
-    def _after(self, host: Host, before: Seen, now: float) -> None:
+    def _finish_step(self, host: RaftHost, before: RoleSnapshot, now: float) -> None:
         """Record the member's transitions, process its output and arm its timer."""
-        self._note(host, before, now)
+        self._handle_transition(host, before, now)
         if not host.writing:
-            self.work(host, now)
-        if host.due < 0 and host.calm is None and not host.asleep and host.member.role is not Role.LEADER:
+            self.process_ready(host, now)
+        if (
+            host.due_tick < 0
+            and host.steady_leader is None
+            and not host.asleep
+            and host.member.role is not RaftRole.LEADER
+        ):
             self.arm(host, now)
 
-    def _note(self, host: Host, before: Seen, now: float) -> None:
+    def _handle_transition(self, host: RaftHost, before: RoleSnapshot, now: float) -> None:
         member = host.member
         role = member.role
         if (
-            role is Role.LEADER
+            role is RaftRole.LEADER
             or role is not before[0]
             or member.term != before[1]
             or member.lead != before[2]
         ):
-            self.stirred = True
-            self.story.compare(host, before, now)
+            self.dirty = True
+            self.recorder.record_changes(host, before, now)
             if role is not before[0] or member.term != before[1]:
                 host.asleep = False
-                if role is not before[0] or not self.timer_runs_on:
+                if role is not before[0] or not self.timer_survives_term:
                     self.disarm(host)
-                if role is Role.LEADER:
-                    host.calm = None
-                    host.answering.clear()
-                    host.answered.clear()
-                    self.found(host)
+                if role is RaftRole.LEADER:
+                    host.steady_leader = None
+                    host.responding.clear()
+                    host.last_response.clear()
+                    self.on_leader_found(host)
 
     # --- writes
 
-    def work(self, host: Host, now: float) -> None:
+    def process_ready(self, host: RaftHost, now: float) -> None:
         """Process the member's Ready batches until one needs a disk write."""
         while not host.writing and host.node.has_ready:
             batch = host.node.ready()
-            sends_first = host.member.role is Role.LEADER and not (self.writes_first and batch.must_sync)
+            sends_first = host.member.role is RaftRole.LEADER and not (self.writes_first and batch.must_sync)
             if sends_first:
                 for message in batch.messages:
                     self.send(host, message, now)
             if not batch.must_sync:
-                self._written(host, batch, sends_first, now)
+                self._finish_batch(host, batch, sends_first, now)
                 continue
             host.writing = True
-            self.agenda.add(now + self.world.fsync(host.name), self._completion(host, batch, sends_first))
+            self.queue.add(
+                now + self.environment.fsync(host.name), self._make_write_callback(host, batch, sends_first)
+            )
 
-    def _completion(self, host: Host, batch: Ready, sent: bool) -> Callable[[float], None]:
-        incarnation = host.life
+    def _make_write_callback(self, host: RaftHost, batch: Ready, sent: bool) -> Callable[[float], None]:
+        incarnation = host.incarnation
 
         def complete(now: float) -> None:
-            if host.life != incarnation:
+            if host.incarnation != incarnation:
                 return
             if host.frozen:
                 host.backlog.append(complete)
                 return
             host.writing = False
-            self.count(host, now)
-            self._written(host, batch, sent, now)
-            self.work(host, now)
+            self.advance_clock(host, now)
+            self._finish_batch(host, batch, sent, now)
+            self.process_ready(host, now)
 
         return complete
 
-    def _written(self, host: Host, batch: Ready, sent: bool, now: float) -> None:
-        before = self.story.seen(host)
+    def _finish_batch(self, host: RaftHost, batch: Ready, sent: bool, now: float) -> None:
+        before = self.recorder.capture(host)
         host.store(batch.hard, batch.snapshot, batch.entries)
         changed = host.apply(batch.committed)
         if not sent:
             for message in batch.messages:
                 self.send(host, message, now)
         host.node.advance()
-        self._note(host, before, now)
-        if host.member.role is not Role.LEADER:
-            if host.calm is None and not host.asleep:
+        self._handle_transition(host, before, now)
+        if host.member.role is not RaftRole.LEADER:
+            if host.steady_leader is None and not host.asleep:
                 self.arm(host, now)
-        elif changed or before[0] is not Role.LEADER or batch.committed:
-            self._enrol(host, now)
+        elif changed or before[0] is not RaftRole.LEADER or batch.committed:
+            self._reconcile_voters(host, now)

@@ -6,8 +6,14 @@ from typing import Any
 
 from meshlab.model.components import Component, Workload
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
-from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given, Item, Objection
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.scenario.kinds.interface import (
+    Effects,
+    FaultArguments,
+    FaultEntry,
+    FaultKind,
+    FaultProblem,
+)
 
 
 class Halt(FaultKind):
@@ -15,7 +21,7 @@ class Halt(FaultKind):
 
     name = "halt"
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Workload) and component.role not in ("", "vault"):
             return None
         chains = [w.name for w in topology.workloads if w.is_blockchain]
@@ -24,11 +30,11 @@ class Halt(FaultKind):
             f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
         )
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        cause = f"the {fault.targets[0]} blockchain halted at {duration(fault.at)}"
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        cause = f"the {fault.targets[0]} blockchain halted at {humanize_duration(fault.at)}"
         effects.halted.setdefault(fault.targets[0], []).append((fault.at, fault.until, cause))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"the {fault.targets[0]} blockchain halts"
 
 
@@ -43,7 +49,7 @@ class Rewind(FaultKind):
     keys = ("by",)
     stops = True
 
-    def read(self, item: Item) -> dict[str, Any] | None:
+    def read(self, item: FaultEntry) -> dict[str, Any] | None:
         if "by" not in item.values:
             item.problem(
                 "",
@@ -54,7 +60,7 @@ class Rewind(FaultKind):
         fields = super().read(item)
         return None if fields is None else {**fields, "lasts": 0.0, "back": item.duration("by")}
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Workload) and component.role not in ("", "vault"):
             return None
         chains = [w.name for w in topology.workloads if w.is_blockchain]
@@ -63,11 +69,11 @@ class Rewind(FaultKind):
             f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
         )
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         chain = topology.workload(fault.targets[0])
         effects.rewound.setdefault(chain.name, []).append((fault.at, fault.back))
         for machine in chain.machines[: chain.replicas]:
             effects.ended.setdefault((chain.name, machine), []).append(self.window(fault, "was killed"))
 
-    def says(self, fault: Given) -> str:
-        return f"{fault.targets[0]} is killed and loses the last {duration(fault.back)} of blocks"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{fault.targets[0]} is killed and loses the last {humanize_duration(fault.back)} of blocks"

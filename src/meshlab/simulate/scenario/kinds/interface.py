@@ -9,11 +9,11 @@ from typing import Any, ClassVar, Literal, Protocol
 
 from meshlab.model.components import Component
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
 Window = tuple[float, float, str]
 """(start, end, cause), with times in seconds. An infinite end means that the fault is never repaired."""
-Objection = tuple[str, str]
+FaultProblem = tuple[str, str]
 """A validation error as (message, hint)."""
 Process = tuple[str, str]
 """A process, identified by (component, machine)."""
@@ -21,7 +21,7 @@ KUBELET = "kubelet"
 """The kubelet's component name. It runs on every machine and is not declared in specs."""
 
 
-class Given(Protocol):
+class FaultArguments(Protocol):
     """The fields of `scenario.Fault` that a fault kind may read."""
 
     @property
@@ -46,7 +46,7 @@ class Given(Protocol):
     def back(self) -> float: ...
 
 
-class Item(Protocol):
+class FaultEntry(Protocol):
     """One entry of a scenario file's fault list.
 
     `duration` and `share` parse a value as seconds or as a fraction. `problem` records an error with its line
@@ -61,7 +61,7 @@ class Item(Protocol):
 
 
 @dataclass(frozen=True)
-class Path:
+class PathFault:
     """Added latency (seconds) and packet loss (a fraction) between groups of locations. `forward` makes it one-way."""
 
     groups: tuple[tuple[str, ...], ...]
@@ -109,7 +109,7 @@ class Effects:
     disks: list[tuple[str, float, float]] = field(default_factory=list)
     stalled: dict[str, list[Window]] = field(default_factory=dict)
     clean_stops: dict[str, set[float]] = field(default_factory=dict)
-    paths: list[Path] = field(default_factory=list)
+    paths: list[PathFault] = field(default_factory=list)
     ended: dict[Process, list[Window]] = field(default_factory=dict)
     held: dict[Process, list[Window]] = field(default_factory=dict)
     removed: dict[Process, list[Window]] = field(default_factory=dict)
@@ -134,7 +134,7 @@ class FaultKind(ABC):
     keys: ClassVar[tuple[str, ...]] = ("for",)
     stops: ClassVar[bool] = False
 
-    def read(self, item: Item) -> dict[str, Any] | None:
+    def read(self, item: FaultEntry) -> dict[str, Any] | None:
         """Parse an entry into the kind-specific fields of `scenario.Fault`, or return None if it is invalid."""
         value = item.values[self.name]
         if isinstance(value, (list, dict)):
@@ -151,31 +151,31 @@ class FaultKind(ABC):
         return {"targets": (str(value),), "machine": machine}
 
     @abstractmethod
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         """Return a problem if this kind of fault does not apply to the component."""
 
-    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
         """Yield any inconsistencies in the fault's arguments."""
         yield from ()
 
     @abstractmethod
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         """Add the fault's consequences to `effects`."""
 
     @abstractmethod
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         """Describe the fault, without its time."""
 
-    def window(self, fault: Given, happened: str) -> Window:
+    def window(self, fault: FaultArguments, happened: str) -> Window:
         """Return the fault's window. `happened` is a past-tense phrase for its cause, such as "failed"."""
-        return (fault.at, fault.until, f"{called(fault)} {happened} at {duration(fault.at)}")
+        return (fault.at, fault.until, f"{format_target(fault)} {happened} at {humanize_duration(fault.at)}")
 
 
-def process_name(component: str, machine: str) -> str:
+def format_process_name(component: str, machine: str) -> str:
     """Return a process's name in messages and timelines."""
     return f"{component} on {machine}"
 
 
-def called(fault: Given) -> str:
+def format_target(fault: FaultArguments) -> str:
     """Return the name of the component or process that a fault targets."""
-    return process_name(fault.targets[0], fault.machine) if fault.machine else fault.targets[0]
+    return format_process_name(fault.targets[0], fault.machine) if fault.machine else fault.targets[0]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from meshlab.model.components import Component, Service
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
-from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given, Objection
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.scenario.kinds.interface import Effects, FaultArguments, FaultKind, FaultProblem
 from meshlab.simulate.scenario.kinds.machines import OfMachine
 
 
@@ -18,10 +18,10 @@ class DeleteNode(OfMachine):
 
     name = "delete-node"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         effects.no_node.setdefault(fault.targets[0], []).append(self.window(fault, "lost its Node object"))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"the Node object of {fault.targets[0]} is deleted"
 
 
@@ -33,7 +33,7 @@ class RefusePods(FaultKind):
 
     name = "refuse-pods"
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Service) and component.role == "api":
             return None
         available = [service.name for service in topology.services if service.role == "api"]
@@ -42,9 +42,9 @@ class RefusePods(FaultKind):
             f"available: {', '.join(available)}" if available else "this cluster has no Kubernetes API",
         )
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        cause = f"{fault.targets[0]} refuses new pods since {duration(fault.at)}"
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        cause = f"{fault.targets[0]} refuses new pods since {humanize_duration(fault.at)}"
         effects.no_pods.append((fault.at, fault.until, cause))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"{fault.targets[0]} refuses new pods"

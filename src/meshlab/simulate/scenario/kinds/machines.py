@@ -21,14 +21,21 @@ from meshlab.model.components import (
     Zone,
 )
 from meshlab.model.topology import Topology
-from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given, Item, Objection, called
-from meshlab.simulate.scenario.kinds.processes import process_of
+from meshlab.simulate.scenario.kinds.interface import (
+    Effects,
+    FaultArguments,
+    FaultEntry,
+    FaultKind,
+    FaultProblem,
+    format_target,
+)
+from meshlab.simulate.scenario.kinds.processes import resolve_process
 
 
 class OfMachine(FaultKind):
     """Base class for faults that target a machine."""
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Machine):
             return None
         return (
@@ -38,7 +45,7 @@ class OfMachine(FaultKind):
         )
 
 
-_FAILING = (
+_FAILABLE_TYPES = (
     Site,
     Zone,
     Host,
@@ -62,15 +69,15 @@ class Fail(FaultKind):
     keys = ("machine", "for")
     stops = True
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
-        if isinstance(component, _FAILING):
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
+        if isinstance(component, _FAILABLE_TYPES):
             return None
         return f"a {component.kind} cannot fail: {component.name!r}", ""
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         window = self.window(fault, "failed")
         if fault.machine:
-            process = process_of(fault.targets[0], fault.machine, topology)
+            process = resolve_process(fault.targets[0], fault.machine, topology)
             effects.ended.setdefault(process, []).append(window)
             return
         component = topology[fault.targets[0]]
@@ -84,8 +91,8 @@ class Fail(FaultKind):
                 if zone.site == component.name:
                     effects.broken.setdefault(zone.name, []).append(window)
 
-    def says(self, fault: Given) -> str:
-        return f"{called(fault)} fails"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{format_target(fault)} fails"
 
 
 class Restart(OfMachine):
@@ -95,21 +102,21 @@ class Restart(OfMachine):
     keys = ("machine",)
     stops = True
 
-    def read(self, item: Item) -> dict[str, Any] | None:
+    def read(self, item: FaultEntry) -> dict[str, Any] | None:
         fields = super().read(item)
         return None if fields is None else {**fields, "lasts": 0.0}
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         name = fault.targets[0]
         window = self.window(fault, "was restarted")
         if fault.machine:
-            effects.ended.setdefault(process_of(name, fault.machine, topology), []).append(window)
+            effects.ended.setdefault(resolve_process(name, fault.machine, topology), []).append(window)
             return
         effects.off.setdefault(name, []).append(window)
         effects.clean_stops.setdefault(name, set()).add(fault.at)
 
-    def says(self, fault: Given) -> str:
-        return f"{called(fault)} is restarted"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{format_target(fault)} is restarted"
 
 
 class Pause(OfMachine):
@@ -119,16 +126,16 @@ class Pause(OfMachine):
     keys = ("machine", "for")
     stops = True
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         window = self.window(fault, "was paused")
         if fault.machine:
-            process = process_of(fault.targets[0], fault.machine, topology)
+            process = resolve_process(fault.targets[0], fault.machine, topology)
             effects.held.setdefault(process, []).append(window)
         else:
             effects.frozen.setdefault(fault.targets[0], []).append(window)
 
-    def says(self, fault: Given) -> str:
-        return f"{called(fault)} is paused"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{format_target(fault)} is paused"
 
 
 class LoseDisk(OfMachine):
@@ -136,10 +143,10 @@ class LoseDisk(OfMachine):
 
     name = "lose-disk"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         effects.disks.append((fault.targets[0], fault.at, fault.lasts))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"{fault.targets[0]} loses its data disk"
 
 
@@ -148,9 +155,9 @@ class StallDisk(OfMachine):
 
     name = "stall-disk"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         window = self.window(fault, "is blocked on a disk that stalled")
         effects.stalled.setdefault(fault.targets[0], []).append(window)
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"the disks of {fault.targets[0]} stall"

@@ -7,17 +7,24 @@ from typing import Any
 
 from meshlab.model.components import Component, Host, Machine, MachineGroup, Site, Zone
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
-from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given, Item, Objection, Path
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.scenario.kinds.interface import (
+    Effects,
+    FaultArguments,
+    FaultEntry,
+    FaultKind,
+    FaultProblem,
+    PathFault,
+)
 
-Place = (Site, Zone, Host, Machine, MachineGroup)
+LOCATION_TYPES = (Site, Zone, Host, Machine, MachineGroup)
 
 
-class OfPaths(FaultKind):
+class NetworkFaultKind(FaultKind):
     """Base class for faults of the network paths between locations."""
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
-        if isinstance(component, Place):
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
+        if isinstance(component, LOCATION_TYPES):
             return None
         return (
             f"{component.name!r} is a {component.kind}, not a network location",
@@ -25,14 +32,14 @@ class OfPaths(FaultKind):
         )
 
 
-class Partition(OfPaths):
+class Partition(NetworkFaultKind):
     """Groups of locations cannot reach each other. A one-way partition blocks only the first group's packets."""
 
     name = "partition"
     keys = ("direction", "for")
 
-    def read(self, item: Item) -> dict[str, Any] | None:
-        groups = self._groups(item)
+    def read(self, item: FaultEntry) -> dict[str, Any] | None:
+        groups = self._parse_groups(item)
         direction = str(item.values.get("direction", "both"))
         if direction not in ("both", "forward"):
             near = "; did you mean 'forward'?" if direction in ("one-way", "forwards") else ""
@@ -41,7 +48,7 @@ class Partition(OfPaths):
             item.problem(self.name, "a one-way partition needs two sides", "name two groups of machines")
         return {"groups": groups, "direction": "forward" if direction == "forward" else "both"}
 
-    def _groups(self, item: Item) -> tuple[tuple[str, ...], ...]:
+    def _parse_groups(self, item: FaultEntry) -> tuple[tuple[str, ...], ...]:
         entries = item.values[self.name]
         if not isinstance(entries, list) or len(entries) < 2:
             item.problem(
@@ -55,45 +62,47 @@ class Partition(OfPaths):
             for group in entries
         )
 
-    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
         if not all(fault.groups):
             yield "a side of the partition is empty", "name a site, zone or machine"
-        sides = [{m for location in group for m in _machines(topology, location)} for group in fault.groups]
+        sides = [
+            {m for location in group for m in _list_machines(topology, location)} for group in fault.groups
+        ]
         for i, first in enumerate(sides):
             for second in sides[i + 1 :]:
                 if first & second:
                     shared = ", ".join(sorted(first & second))
                     yield f"both sides of the partition contain {shared}", "put each machine on one side"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         forward = fault.direction == "forward"
         sides = [", ".join(group) for group in fault.groups]
         if forward:
             text = f"one-way partition from {sides[0]} to {' and '.join(sides[1:])}"
         else:
             text = f"partition between {' and '.join(sides)}"
-        window = (fault.at, fault.until, f"{text} since {duration(fault.at)}")
-        effects.paths.append(Path(fault.groups, forward, 0.0, 1.0, window))
+        window = (fault.at, fault.until, f"{text} since {humanize_duration(fault.at)}")
+        effects.paths.append(PathFault(fault.groups, forward, 0.0, 1.0, window))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         sides = " | ".join(", ".join(group) for group in fault.groups)
         arrow = " (one-way, from the first to the second)" if fault.direction == "forward" else ""
         return f"partition between {sides}{arrow}"
 
 
-def _machines(topology: Topology, place: str) -> tuple[str, ...]:
-    if isinstance(topology[place], Place):
-        return tuple(machine.name for machine in topology.machines_in(place))
+def _list_machines(topology: Topology, location: str) -> tuple[str, ...]:
+    if isinstance(topology[location], LOCATION_TYPES):
+        return tuple(machine.name for machine in topology.machines_in(location))
     return ()
 
 
-class Degrade(OfPaths):
+class Degrade(NetworkFaultKind):
     """The path between two locations has added latency or packet loss in both directions."""
 
     name = "degrade"
     keys = ("latency", "loss", "for")
 
-    def read(self, item: Item) -> dict[str, Any] | None:
+    def read(self, item: FaultEntry) -> dict[str, Any] | None:
         endpoints = item.values[self.name]
         if not isinstance(endpoints, list) or len(endpoints) != 2:
             item.problem(self.name, "'degrade' needs two endpoints", "write degrade: [us-east-1, dc-1]")
@@ -104,23 +113,23 @@ class Degrade(OfPaths):
             item.problem("", "'degrade' needs latency or loss", "add latency: +50ms or loss: 2%")
         return {"groups": ((str(endpoints[0]),), (str(endpoints[1]),)), "latency": latency, "loss": loss}
 
-    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
         if len(set(fault.groups)) == 1:
             text = f"both endpoints of the network path are {fault.groups[0][0]!r}"
             yield text, "name two different sites, zones or machines"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        cause = f"slow path since {duration(fault.at)}: +{duration(fault.latency)}, {fault.loss:.3g} loss"
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        cause = f"slow path since {humanize_duration(fault.at)}: +{humanize_duration(fault.latency)}, {fault.loss:.3g} loss"
         effects.paths.append(
-            Path(fault.groups, False, fault.latency, fault.loss, (fault.at, fault.until, cause))
+            PathFault(fault.groups, False, fault.latency, fault.loss, (fault.at, fault.until, cause))
         )
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         sides = " | ".join(", ".join(group) for group in fault.groups)
-        return f"slow path {sides} (+{duration(fault.latency)}, {fault.loss:.3g} loss)"
+        return f"slow path {sides} (+{humanize_duration(fault.latency)}, {fault.loss:.3g} loss)"
 
 
-class Narrow(OfPaths):
+class MtuBlackHole(NetworkFaultKind):
     """The path between two locations drops large packets and passes small ones (RFC 2923).
 
     WireGuard handshakes are small, so tunnels stay up. TCP connections stall at their first large segment, and
@@ -130,7 +139,7 @@ class Narrow(OfPaths):
 
     name = "narrow"
 
-    def read(self, item: Item) -> dict[str, Any] | None:
+    def read(self, item: FaultEntry) -> dict[str, Any] | None:
         endpoints = item.values[self.name]
         if not isinstance(endpoints, list) or len(endpoints) != 2:
             item.problem(
@@ -139,33 +148,33 @@ class Narrow(OfPaths):
             return None
         return {"groups": ((str(endpoints[0]),), (str(endpoints[1]),))}
 
-    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
         a, b = (group[0] for group in fault.groups)
-        if not beyond(a, b, topology):
+        if not find_remote_workers(a, b, topology):
             yield (
                 f"cannot simulate an MTU black hole between {a} and {b}",
                 "one endpoint must contain the whole control plane and the other only workers without Raft voters; "
                 "otherwise use a partition as the worst case",
             )
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         a, b = (group[0] for group in fault.groups)
-        cause = f"large packets are lost between {a} and {b} since {duration(fault.at)}"
-        for machine in beyond(a, b, topology):
+        cause = f"large packets are lost between {a} and {b} since {humanize_duration(fault.at)}"
+        for machine in find_remote_workers(a, b, topology):
             effects.narrow.setdefault(machine, []).append((fault.at, fault.until, cause))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"large packets are lost between {' and '.join(group[0] for group in fault.groups)}"
 
 
-def beyond(a: str, b: str, topology: Topology) -> tuple[str, ...]:
+def find_remote_workers(a: str, b: str, topology: Topology) -> tuple[str, ...]:
     """Return the machines at one endpoint if the other contains the whole control plane.
 
     The result is empty if they include a Raft voter or the endpoints overlap.
     """
     control_plane = {machine.name for machine in topology.control_plane}
     voters = {voter for group in topology.raft_groups for voter in group.voters}
-    if not all(isinstance(topology[end], Place) for end in (a, b)):
+    if not all(isinstance(topology[end], LOCATION_TYPES) for end in (a, b)):
         return ()
     endpoints = [[machine.name for machine in topology.machines_in(end)] for end in (a, b)]
     for near, far in (endpoints, endpoints[::-1]):

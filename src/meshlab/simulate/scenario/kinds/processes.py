@@ -4,36 +4,36 @@ from __future__ import annotations
 
 from meshlab.model.components import Component, Machine, RaftGroup, Service, Workload
 from meshlab.model.failover import initial_placement
-from meshlab.model.sanitize import listed
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
-from meshlab.simulate.scenario.kinds.interface import KUBELET, Objection, Process
+from meshlab.simulate.scenario.kinds.interface import KUBELET, FaultProblem, Process
 
-KNOWN = "process faults apply to etcd, the API server, Vault, workloads and the kubelet"
+PROCESS_HINT = "process faults apply to etcd, the API server, Vault, workloads and the kubelet"
 
 
-def process_of(component: str, machine: str, topology: Topology) -> Process:
+def resolve_process(component: str, machine: str, topology: Topology) -> Process:
     """Return the process's identifier. Vault's workload name is normalised to that of its Raft group."""
     target = topology[component] if component != KUBELET else None
     group = target.group if isinstance(target, Workload) else ""
     return group or component, machine
 
 
-def no_process(name: str, machine: str, topology: Topology) -> Objection | None:
+def check_process(name: str, machine: str, topology: Topology) -> FaultProblem | None:
     """Return a problem if the component has no process on the machine."""
     if not isinstance(topology[machine], Machine):
         return f"{machine!r} is a {topology[machine].kind}, not a machine", "name the process's machine"
     if name == KUBELET:
         return None
     component = topology[name]
-    machines = _machines(component, topology)
+    machines = _list_machines(component, topology)
     if not machines:
-        return f"{component.name!r} is a {component.kind} and has no process to target", KNOWN
+        return f"{component.name!r} is a {component.kind} and has no process to target", PROCESS_HINT
     if machine not in machines:
-        return f"{component.name} does not run on {machine}", f"it runs on {listed(machines)}"
+        return f"{component.name} does not run on {machine}", f"it runs on {join_truncated(machines)}"
     return None
 
 
-def _machines(component: Component, topology: Topology) -> tuple[str, ...]:
+def _list_machines(component: Component, topology: Topology) -> tuple[str, ...]:
     match component:
         case RaftGroup():
             return component.voters

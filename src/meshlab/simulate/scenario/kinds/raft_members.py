@@ -7,39 +7,39 @@ from typing import ClassVar
 
 from meshlab.model.components import Component, RaftGroup, Workload
 from meshlab.model.topology import Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import (
     KUBELET,
     Effects,
+    FaultArguments,
     FaultKind,
-    Given,
-    Objection,
+    FaultProblem,
     Process,
-    called,
+    format_target,
 )
-from meshlab.simulate.scenario.kinds.processes import process_of
+from meshlab.simulate.scenario.kinds.processes import resolve_process
 
 
-class OfMembers(FaultKind):
+class RaftMemberFaultKind(FaultKind):
     """Base class for faults of Raft groups that use one of `engines`. Vault may also be named by its workload."""
 
     keys: ClassVar[tuple[str, ...]] = ("machine", "for")
     engines: ClassVar[tuple[str, ...]] = ("hashicorp",)
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
-        return self._no_group(component.name, topology)
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
+        return self._check_group(component.name, topology)
 
-    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
-        if fault.machine and (problem := self._no_group(fault.targets[0], topology)):
+    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
+        if fault.machine and (problem := self._check_group(fault.targets[0], topology)):
             yield problem
 
-    def members(self, fault: Given, topology: Topology) -> list[Process]:
+    def select_members(self, fault: FaultArguments, topology: Topology) -> list[Process]:
         """Return the member on the fault's machine, or all members if it names none."""
-        group, _ = process_of(fault.targets[0], fault.machine, topology)
+        group, _ = resolve_process(fault.targets[0], fault.machine, topology)
         machines = (fault.machine,) if fault.machine else topology.raft_group(group).voters
         return [(group, machine) for machine in machines]
 
-    def _no_group(self, name: str, topology: Topology) -> Objection | None:
+    def _check_group(self, name: str, topology: Topology) -> FaultProblem | None:
         target = topology[name] if name != KUBELET else None
         group = topology[target.group] if isinstance(target, Workload) and target.group else target
         if isinstance(group, RaftGroup) and group.engine in self.engines:
@@ -54,7 +54,7 @@ class Fill(FaultKind):
 
     name = "fill"
 
-    def objection(self, component: Component, topology: Topology) -> Objection | None:
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, RaftGroup) and component.engine == "etcd":
             return None
         groups = [group.name for group in topology.raft_groups if group.engine == "etcd"]
@@ -63,15 +63,15 @@ class Fill(FaultKind):
             f"available: {', '.join(groups)}" if groups else "this cluster has no etcd",
         )
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         window = self.window(fault, "reached its quota")
         effects.full.setdefault(fault.targets[0], []).append(window)
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"{fault.targets[0]} reaches its quota and rejects writes"
 
 
-class Remove(OfMembers):
+class Remove(RaftMemberFaultKind):
     """A running member is removed from its Raft group, and does not count towards quorum until it rejoins.
 
     In a group of three, both remaining members are then required. A learner that is never promoted has the same
@@ -81,21 +81,21 @@ class Remove(OfMembers):
     name = "remove"
     engines = ("etcd", "hashicorp")
 
-    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
         if fault.machine:
-            yield from super().clashes(fault, topology)
+            yield from super().check_arguments(fault, topology)
         else:
             yield "'remove' needs the member to remove from the Raft group", "add machine: MACHINE"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        (member,) = self.members(fault, topology)
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        (member,) = self.select_members(fault, topology)
         effects.removed.setdefault(member, []).append(self.window(fault, "was removed from the member list"))
 
-    def says(self, fault: Given) -> str:
-        return f"{called(fault)} is removed from the member list"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{format_target(fault)} is removed from the member list"
 
 
-class AddVoter(OfMembers):
+class AddVoter(RaftMemberFaultKind):
     """etcd gains a voter that never runs, such as one that was added but not started, or a stale entry.
 
     It raises the quorum, so a cluster of three running members then needs all three.
@@ -105,15 +105,15 @@ class AddVoter(OfMembers):
     keys = ("for",)
     engines = ("etcd",)
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        cause = f"added as a voter at {duration(fault.at)} but never started"
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        cause = f"added as a voter at {humanize_duration(fault.at)} but never started"
         effects.dead_voters.setdefault(fault.targets[0], []).append((fault.at, fault.until, cause))
 
-    def says(self, fault: Given) -> str:
+    def describe(self, fault: FaultArguments) -> str:
         return f"{fault.targets[0]} gains a voter that never starts"
 
 
-class Seal(OfMembers):
+class Seal(RaftMemberFaultKind):
     """A running Vault server is sealed. It neither votes nor serves until operators unseal it.
 
     This also applies with a KMS, which unseals only at startup
@@ -122,15 +122,15 @@ class Seal(OfMembers):
 
     name = "seal"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        for member in self.members(fault, topology):
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        for member in self.select_members(fault, topology):
             effects.sealed.setdefault(member, []).append(self.window(fault, "was sealed"))
 
-    def says(self, fault: Given) -> str:
-        return f"{called(fault)} is sealed"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{format_target(fault)} is sealed"
 
 
-class BlockAudit(OfMembers):
+class BlockAudit(RaftMemberFaultKind):
     """Vault cannot write its audit log, usually because a volume is full, and so rejects all requests.
 
     The pod stays unsealed and keeps voting. An active pod stays active, so Vault is down. A standby shows no
@@ -140,9 +140,9 @@ class BlockAudit(OfMembers):
 
     name = "block-audit"
 
-    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        for member in self.members(fault, topology):
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        for member in self.select_members(fault, topology):
             effects.mute.setdefault(member, []).append(self.window(fault, "stopped writing its audit log"))
 
-    def says(self, fault: Given) -> str:
-        return f"{called(fault)} cannot write its audit log"
+    def describe(self, fault: FaultArguments) -> str:
+        return f"{format_target(fault)} cannot write its audit log"

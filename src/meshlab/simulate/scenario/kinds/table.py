@@ -6,13 +6,13 @@ from meshlab.simulate.scenario.kinds.chains import Halt, Rewind
 from meshlab.simulate.scenario.kinds.interface import FaultKind
 from meshlab.simulate.scenario.kinds.kubernetes import DeleteNode, RefusePods
 from meshlab.simulate.scenario.kinds.machines import Fail, LoseDisk, Pause, Restart, StallDisk
-from meshlab.simulate.scenario.kinds.narrow import Degrade, Narrow, Partition
+from meshlab.simulate.scenario.kinds.narrow import Degrade, MtuBlackHole, Partition
 from meshlab.simulate.scenario.kinds.raft_members import AddVoter, BlockAudit, Fill, Remove, Seal
 
 KINDS: dict[str, FaultKind] = {
     kind.name: kind
     for kind in (
         *(Fail(), Partition(), Degrade(), Restart(), LoseDisk(), StallDisk(), Fill(), Pause(), Halt()),
-        *(Remove(), AddVoter(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind(), Narrow()),
+        *(Remove(), AddVoter(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind(), MtuBlackHole()),
     )
 }

@@ -10,7 +10,7 @@ RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
 
 
-class Later(Generic[RequestT, ResultT]):
+class LatestRequestWorker(Generic[RequestT, ResultT]):
     """Computes the latest request in a thread. Superseded requests are skipped, or their results discarded.
 
     Parameters
@@ -27,54 +27,54 @@ class Later(Generic[RequestT, ResultT]):
 
     def __init__(
         self,
-        draw: Callable[[RequestT], ResultT],
+        compute: Callable[[RequestT], ResultT],
         show: Callable[[ResultT], None],
-        turn: threading.RLock | None = None,
-        fail: Callable[[Exception], None] = lambda _: None,
+        lock: threading.RLock | None = None,
+        on_error: Callable[[Exception], None] = lambda _: None,
     ) -> None:
-        self._draw = draw
+        self._compute = compute
         self._show = show
-        self._fail = fail
-        self._changed = threading.Condition(turn or threading.RLock())
-        self._asked: list[RequestT] = []
+        self._on_error = on_error
+        self._condition = threading.Condition(lock or threading.RLock())
+        self._pending: list[RequestT] = []
         self._busy = False
-        self.failed: Exception | None = None
+        self.error: Exception | None = None
 
-    def ask(self, what: RequestT) -> None:
+    def submit(self, request: RequestT) -> None:
         """Queue a request, replacing any that has not started."""
-        with self._changed:
-            self._asked[:] = [what]
-            self.failed = None
+        with self._condition:
+            self._pending[:] = [request]
+            self.error = None
             if not self._busy:
                 self._busy = True
-                threading.Thread(target=self._work, name="meshlab-later", daemon=True).start()
+                threading.Thread(target=self._run, name="meshlab-later", daemon=True).start()
 
-    def settle(self, seconds: float = 60.0) -> bool:
+    def wait_until_idle(self, timeout_s: float = 60.0) -> bool:
         """Wait until the latest result is shown; return False on timeout. Re-raise any error from the worker."""
-        with self._changed:
-            done = self._changed.wait_for(lambda: not self._busy, seconds)
-            failed, self.failed = self.failed, None
+        with self._condition:
+            done = self._condition.wait_for(lambda: not self._busy, timeout_s)
+            failed, self.error = self.error, None
         if failed is not None:
             raise failed
         return done
 
-    def _work(self) -> None:
+    def _run(self) -> None:
         while True:
-            with self._changed:
-                if not self._asked:
+            with self._condition:
+                if not self._pending:
                     self._busy = False
-                    self._changed.notify_all()
+                    self._condition.notify_all()
                     return
-                request = self._asked.pop()
+                request = self._pending.pop()
             try:
-                self._answer(request)
+                self._process(request)
             except Exception as error:
-                with self._changed:
-                    self.failed = error
-                    self._fail(error)
+                with self._condition:
+                    self.error = error
+                    self._on_error(error)
 
-    def _answer(self, what: RequestT) -> None:
-        result = self._draw(what)
-        with self._changed:
-            if not self._asked:
+    def _process(self, request: RequestT) -> None:
+        result = self._compute(request)
+        with self._condition:
+            if not self._pending:
                 self._show(result)

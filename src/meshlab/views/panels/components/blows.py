@@ -6,23 +6,23 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from meshlab.model import Link, Topology
-from meshlab.model.units import duration
+from meshlab.model.units import humanize_duration
 
-SLOWER_S, LOSS = 0.2, 0.02
+ADDED_LATENCY_S, PACKET_LOSS = 0.2, 0.02
 """Extra one-way latency and packet loss ratio of a degraded link."""
 
 
 @dataclass(frozen=True)
-class Blow:
+class FaultOption:
     """A selectable fault: its labels and the request body for the emulator's control API."""
 
     title: str
-    words: str
-    since: str
+    button_label: str
+    status_label: str
     body: Mapping[str, object] = field(hash=False)
 
 
-def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
+def list_fault_options(topology: Topology, victim: str) -> tuple[FaultOption, ...]:
     """Return the faults available for the machine `victim` and for each inter-site link.
 
     Raises
@@ -32,37 +32,37 @@ def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
     """
     topology.machine(victim)
     options = [
-        Blow(
+        FaultOption(
             f"{victim} loses power",
             f"power off {victim}",
             f"{victim} is powered off",
             {"fault": "fail", "component": victim},
         ),
-        Blow(
+        FaultOption(
             f"{victim} restarts",
             f"restart {victim}",
             f"{victim} was restarted",
             {"fault": "restart", "component": victim},
         ),
     ]
-    slower = f"{duration(SLOWER_S)} slower"
-    for link in topology.of(Link):
+    slower = f"{humanize_duration(ADDED_LATENCY_S)} slower"
+    for link in topology.get_components(Link):
         if link.a == link.b:
             continue
         endpoints = {"a": link.a, "b": link.b}
         link_name = f"{link.a} - {link.b}"
         options += [
-            Blow(
+            FaultOption(
                 f"link {link_name} is cut",
                 f"cut {link_name}",
                 f"{link_name} is cut",
                 {"fault": "partition"} | endpoints,
             ),
-            Blow(
-                f"link {link_name} gets {slower}, with {LOSS:.0%} packet loss",
+            FaultOption(
+                f"link {link_name} gets {slower}, with {PACKET_LOSS:.0%} packet loss",
                 f"slow {link_name}",
                 f"{link_name} is {slower}",
-                {"fault": "degrade", "latency": SLOWER_S, "loss": LOSS} | endpoints,
+                {"fault": "degrade", "latency": ADDED_LATENCY_S, "loss": PACKET_LOSS} | endpoints,
             ),
         ]
     return tuple(options)

@@ -11,7 +11,7 @@ from meshlab.provision.plan.plan import Plan
 _MODES = {"omni": "Omni configures the machines", "direct": "meshlab calls the Talos API"}
 
 
-def aws_account(plan: Plan, topology: Topology, target: Target) -> str:
+def describe_aws_account(plan: Plan, topology: Topology, target: Target) -> str:
     """Ask STS which account the target's credentials belong to, or explain why that is not known."""
     if not any(site.place == "aws-region" for site in topology.sites):
         return "none (the cluster has no AWS site)"
@@ -20,13 +20,13 @@ def aws_account(plan: Plan, topology: Topology, target: Target) -> str:
     from meshlab.live.aws.session import AwsSession
 
     try:
-        account = AwsSession.to(target, attempts=1).identity().account
+        account = AwsSession.for_target(target, attempts=1).identity().account
     except MeshlabError as error:
         return f"unknown ({error})"
     return f"{account}, {target.region}" + ("" if target.real else " (emulated)")
 
 
-def destination_html(plan: Plan, target: Target, account: str) -> str:
+def render_destination(plan: Plan, target: Target, account: str) -> str:
     """Render the plan's name and destination. A real target is highlighted."""
     rows = {
         "Plan": plan.name if plan.name.endswith(f" {plan.cluster}") else f"{plan.name} ({plan.cluster})",

@@ -10,7 +10,7 @@ from meshlab.model import MeshlabError
 if TYPE_CHECKING:
     from meshlab.live.target import Target
 
-BEFOREHAND = "MESHLAB_APPROVE"
+APPROVAL_ENV_VAR = "MESHLAB_APPROVE"
 """Pre-approves changes when a notebook runs without a browser."""
 
 
@@ -21,6 +21,6 @@ class NotYet(MeshlabError):
         return [f"○ {self}"]
 
 
-def approved_beforehand(target: Target) -> bool:
+def is_preapproved(target: Target) -> bool:
     """Return whether ``MESHLAB_APPROVE`` names this target. Real clusters are never pre-approved."""
-    return not target.real and os.environ.get(BEFOREHAND) == target.name
+    return not target.real and os.environ.get(APPROVAL_ENV_VAR) == target.name

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def set_aside() -> Iterator[None]:
+def freeze_heap() -> Iterator[None]:
     """Limit the cyclic garbage collector to objects created inside the block.
 
     A full collection visits about 160,000 objects once the libraries are loaded. That takes 65 to 85 ms, four

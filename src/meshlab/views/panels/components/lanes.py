@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.views.state_badges import sharp_html
+from meshlab.views.state_badges import render_svg_image
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 
-class Lanes:
+class TimelineImage:
     """A rendered timeline and the mapping from time to position. `figure` must have a single axes, in seconds."""
 
-    def __init__(self, figure: Figure, said: str) -> None:
-        self.picture = sharp_html(figure, said)  # rendering finalises the layout
+    def __init__(self, figure: Figure, alt_text: str) -> None:
+        self.picture = render_svg_image(figure, alt_text)  # rendering finalises the layout
         (axes,) = figure.axes
         box = axes.get_position()
         self.left = box.x0
@@ -23,7 +23,7 @@ class Lanes:
         self.height = box.height
         self.start, self.end = axes.get_xlim()
 
-    def place(self, time: float) -> float | None:
+    def locate_time(self, time: float) -> float | None:
         """Return the position of `time` as a fraction of the image width, or None if it is out of range."""
         if not self.start <= time <= self.end:
             return None
@@ -32,11 +32,11 @@ class Lanes:
     def html(self, time: float) -> str:
         """Return the image with the cursor at `time`."""
         wrap = "position:relative;display:inline-block;max-width:100%;line-height:0"
-        return f'<div style="{wrap}">{self.picture}{self.line(time)}</div>'
+        return f'<div style="{wrap}">{self.picture}{self.render_cursor(time)}</div>'
 
-    def line(self, time: float) -> str:
+    def render_cursor(self, time: float) -> str:
         """Return the cursor's HTML. It is hidden if `time` is out of range."""
-        fraction = self.place(time)
+        fraction = self.locate_time(time)
         position = "display:none" if fraction is None else f"left:{100 * fraction:.3f}%"
         return (
             f'<div class="meshlab-now" style="position:absolute;border-left:2px solid #b00020;'

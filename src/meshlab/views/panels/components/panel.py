@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
-ADVICE = (
+RECONNECT_ADVICE = (
     "Reload the page to reconnect if the kernel is still running. Otherwise select this cell, "
     "choose Run > Run All Above Selected Cell, then run this cell."
 )
 """Shown when the kernel is unresponsive. The cells above must rerun because they define the panel's inputs."""
 
-STALE = "meshlab-stale"
+STALE_CSS_CLASS = "meshlab-stale"
 """Marks output that is being recomputed."""
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -33,24 +33,24 @@ class Panel:
     """The CSS class of this kind of panel."""
 
     def __init__(self) -> None:
-        self._turn = threading.RLock()
-        self._whole: widgets.VBox | None = None
-        self._pulse: Any = None
+        self._lock = threading.RLock()
+        self._container: widgets.VBox | None = None
+        self._heartbeat: Any = None
 
     def widget(self) -> widgets.VBox:
         """Return the widget to display. It is created once."""
         import ipywidgets
 
-        from meshlab.views.panels.components.pulse import PANEL, Pulse
+        from meshlab.views.panels.components.pulse import PANEL_CSS_CLASS, KernelHeartbeat
 
-        with self._turn:
-            if self._whole is None:
-                self._pulse = Pulse(self.advice(), self.regions())
-                container = ipywidgets.VBox([self._pulse, *self._build()])
-                container.add_class(PANEL).add_class(self.name)
-                self._whole = container
+        with self._lock:
+            if self._container is None:
+                self._heartbeat = KernelHeartbeat(self.advice(), self.regions())
+                container = ipywidgets.VBox([self._heartbeat, *self._build()])
+                container.add_class(PANEL_CSS_CLASS).add_class(self.name)
+                self._container = container
                 self._refresh()
-            return self._whole
+            return self._container
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
@@ -58,7 +58,7 @@ class Panel:
 
     def advice(self) -> str:
         """Return the instructions shown when the kernel is not responding."""
-        return ADVICE
+        return RECONNECT_ADVICE
 
     def regions(self) -> dict[str, str]:
         """Return the accessible labels of scrollable regions, by CSS class."""
@@ -72,23 +72,23 @@ class Panel:
         raise NotImplementedError
 
     def _repr_mimebundle_(self, **_: Any) -> Any:
-        with self._turn:
+        with self._lock:
             fallbacks = {"text/plain": repr(self), "text/html": self.html()}
         return self.widget()._repr_mimebundle_() | fallbacks
 
 
-def in_turn(method: Method) -> Method:
+def synchronized(method: Method) -> Method:
     """Decorate a panel method to run under the panel's lock."""
 
     @wraps(method)
     def wrapper(self: Panel, *args: Any, **kwargs: Any) -> Any:
-        with self._turn:
+        with self._lock:
             return method(self, *args, **kwargs)
 
     return cast("Method", wrapper)
 
 
-def put(widget: Any, value: str) -> None:
+def set_if_changed(widget: Any, value: str) -> None:
     """Set an HTML widget's value only if it differs, to avoid resending it to the browser."""
     if widget.value != value:
         widget.value = value

@@ -17,15 +17,15 @@ from pathlib import Path
 import anywidget
 import traitlets
 
-BEAT_S = 1.0
-PANEL = "meshlab-panel"
-_HERE = Path(__file__).parent
-_ALIVE: weakref.WeakSet[Pulse] = weakref.WeakSet()
+HEARTBEAT_INTERVAL_S = 1.0
+PANEL_CSS_CLASS = "meshlab-panel"
+_ASSET_DIR = Path(__file__).parent
+_WIDGETS: weakref.WeakSet[KernelHeartbeat] = weakref.WeakSet()
 _LOCK = threading.Lock()
-_BEATING = threading.Event()
+_SENDER_RUNNING = threading.Event()
 
 
-class Pulse(anywidget.AnyWidget):
+class KernelHeartbeat(anywidget.AnyWidget):
     """Sends a heartbeat to the browser every second until closed.
 
     Parameters
@@ -36,38 +36,38 @@ class Pulse(anywidget.AnyWidget):
         Accessible labels of the panel's scrollable regions, by CSS class.
     """
 
-    _esm = (_HERE / "heartbeat.js").read_text(encoding="utf-8")
-    _css = (_HERE / "panels.css").read_text(encoding="utf-8")
-    panel = traitlets.Unicode(PANEL).tag(sync=True)
+    _esm = (_ASSET_DIR / "heartbeat.js").read_text(encoding="utf-8")
+    _css = (_ASSET_DIR / "panels.css").read_text(encoding="utf-8")
+    panel = traitlets.Unicode(PANEL_CSS_CLASS).tag(sync=True)
     advice = traitlets.Unicode("").tag(sync=True)
     regions = traitlets.Dict().tag(sync=True)
     kernel = traitlets.Unicode("").tag(sync=True)
     """The kernel's session id. Any message with this id counts as a heartbeat; a restarted kernel has another id."""
 
     def __init__(self, advice: str, regions: Mapping[str, str] | None = None) -> None:
-        super().__init__(advice=advice, regions=dict(regions or {}), kernel=_session())
+        super().__init__(advice=advice, regions=dict(regions or {}), kernel=_get_kernel_session_id())
         with _LOCK:
-            _ALIVE.add(self)
-            if not _BEATING.is_set():
-                _BEATING.set()
-                threading.Thread(target=_beat, name="meshlab-pulse", daemon=True).start()
+            _WIDGETS.add(self)
+            if not _SENDER_RUNNING.is_set():
+                _SENDER_RUNNING.set()
+                threading.Thread(target=_send_heartbeats, name="meshlab-pulse", daemon=True).start()
 
 
-def _session() -> str:
+def _get_kernel_session_id() -> str:
     from IPython.core.getipython import get_ipython
 
     kernel = getattr(get_ipython(), "kernel", None)
     return str(kernel.session.session) if kernel is not None else ""
 
 
-def _beat() -> None:
+def _send_heartbeats() -> None:
     """Send heartbeats until all widgets are closed. Messages, unlike traits, are not saved in the notebook."""
     pause = threading.Event()
-    while not pause.wait(BEAT_S):
+    while not pause.wait(HEARTBEAT_INTERVAL_S):
         with _LOCK:
-            alive = [widget for widget in _ALIVE if widget.comm is not None]
+            alive = [widget for widget in _WIDGETS if widget.comm is not None]
             if not alive:
-                _BEATING.clear()
+                _SENDER_RUNNING.clear()
                 return
         for widget in alive:
             widget.send({"beat": 1})

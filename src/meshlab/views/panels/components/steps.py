@@ -10,7 +10,7 @@ import traitlets
 
 from meshlab.reporting.html import Cell, html_table
 
-STEP_MARKS = {
+STEP_SYMBOLS = {
     "waiting": "○",
     "working": "▶",
     "done": "●",
@@ -23,9 +23,9 @@ STEP_MARKS = {
 _LABELS = {"waiting": "pending", "working": "running", "needs-you": "blocked"}
 
 
-def label(state: str) -> str:
+def format_step_state(state: str) -> str:
     """Return the symbol and word displayed for a step state."""
-    return f"{STEP_MARKS[state]} {_LABELS.get(state, state)}"
+    return f"{STEP_SYMBOLS[state]} {_LABELS.get(state, state)}"
 
 
 class StepList(anywidget.AnyWidget):
@@ -36,23 +36,23 @@ class StepList(anywidget.AnyWidget):
     stands = traitlets.Dict().tag(sync=True)
     phases = traitlets.Dict().tag(sync=True)
     irreversible: traitlets.List[str] = traitlets.List().tag(sync=True)
-    labels = traitlets.Dict({state: label(state) for state in STEP_MARKS}).tag(sync=True)
+    labels = traitlets.Dict({state: format_step_state(state) for state in STEP_SYMBOLS}).tag(sync=True)
     chosen = traitlets.Unicode("").tag(sync=True)
 
 
-def steps_html(rows: Iterable[tuple[str, str]]) -> str:
+def render_steps(rows: Iterable[tuple[str, str]]) -> str:
     """Render (state, title) pairs as an HTML table."""
     cells = [
-        (Cell(label(state), state, "white-space:nowrap"), Cell(title, style="font-weight:400"))
+        (Cell(format_step_state(state), state, "white-space:nowrap"), Cell(title, style="font-weight:400"))
         for state, title in rows
     ]
     return html_table("meshlab-steps", "", ("state", "step"), cells, header=1, live=False)
 
 
-def counted(stands: Mapping[str, str]) -> str:
+def format_state_counts(step_states: Mapping[str, str]) -> str:
     """Summarise step states, for example ``30 done, 48 pending``."""
-    order = [state for state in STEP_MARKS if state in stands.values()]
-    values = list(stands.values())
+    order = [state for state in STEP_SYMBOLS if state in step_states.values()]
+    values = list(step_states.values())
     return ", ".join(
         f"{values.count(state)} {_LABELS.get(state, state)}"
         for state in sorted(order, key=lambda name: name == "waiting")

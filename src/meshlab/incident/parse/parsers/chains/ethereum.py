@@ -17,14 +17,32 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.chains.limits import limit
-from meshlab.incident.parse.parsers.chains.pairs import entries, number, pairs, plain
-from meshlab.incident.parse.parsers.classifier import Words, level_of
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, by_first_character
-from meshlab.incident.parse.timestamps import Stamp, dateless, full, span, time_of_day, yearless
+from meshlab.incident.parse.parsers.chains.limits import find_exceeded_limit
+from meshlab.incident.parse.parsers.chains.pairs import (
+    parse_api_integer,
+    parse_colon_pairs,
+    parse_equals_pairs,
+    parse_field_value,
+)
+from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.interface import (
+    NO_FIELDS,
+    Item,
+    LogParser,
+    LogRecord,
+    dispatch_by_first_character,
+)
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    make_dateless_timestamp,
+    make_yearless_timestamp,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_time_of_day,
+)
 
-MESSAGES = Words("ethereum.clients", plain)
-ANYWHERE = (
+MESSAGES = MessageClassifier("ethereum.clients", parse_field_value)
+ERROR_SUBSTRINGS = (
     ("o space left on device", "nospace", "critical"),
     ("orrupt", "corrupt", "critical"),
     ("CORRUPT", "corrupt", "critical"),
@@ -37,14 +55,14 @@ ANYWHERE = (
     ("annot allocate memory", "overload", "error"),
 )
 """Substrings that classify any warning or error. Most omit their first letter to match either case."""
-_LACKS = (
+_MISSING_DEPENDENCIES = (
     ("consensus client", re.compile(r"(?i:consensus (?:updates|client)|beacon client)")),
     ("execution client", re.compile(r"No execution client|[Ee]xecution (?:engine|endpoint)")),
     ("peers", re.compile(r"(?i:peers|peer_?count)")),
 )
 
 
-TOO_OLD = re.compile(
+UNKNOWN_FORK_ERROR = re.compile(
     r"UnknownFork|nsupported fork|called post-[a-z]+\b|withdrawals before shanghai"
     r"|missing (?:withdrawalsHash|withdrawals root|excessBlobGas|blobGasUsed|(?:parent)?[bB]eaconRoot|requestsHash)"
     r"|does not appear to support the required engine api methods|received an undefined execution engine error"
@@ -53,7 +71,7 @@ TOO_OLD = re.compile(
 
 From go-ethereum's consensus/beacon and eth/catalyst, and Lighthouse's types and execution_layer.
 """
-_NAMES = {
+_FIELD_NAMES = {
     "number": "block",
     "latest_block": "block",
     "head_slot": "slot",
@@ -63,20 +81,20 @@ _NAMES = {
     "peer_count": "peers",
     "err": "error",
 }
-_ENDS_BY_IT = ("geth", "prysm", "nimbus")
+_EXITS_ON_CRITICAL = ("geth", "prysm", "nimbus")
 """Clients that exit after logging at the highest level (log.Crit, log.Fatal, quit after fatal)."""
 
-_ASKED = re.compile(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), port: Some\((\d+)\)")
+_REQUEST_TARGET = re.compile(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), port: Some\((\d+)\)")
 """The host and port in Lighthouse's reqwest errors."""
-_BELOW = "what stands below"
+_PLACEHOLDER_TEXT = "what stands below"
 """Used when the message starts on the next line."""
-_WIDE = re.compile("  +")
+_PADDING = re.compile("  +")
 _GETH = re.compile(
     r"\[?(TRACE|DEBUG|INFO|WARN|ERROR|CRIT|EROR|DBUG|TRCE)\]? *"
     r"\[(\d\d)-(\d\d)\|(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?\] ?(.*)",
     re.S,
 )
-_GETH_MORE = re.compile(r"(?!\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||\$ |\{|\d)")
+_GETH_CONTINUATION = re.compile(r"(?!\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||\$ |\{|\d)")
 _GETH_LOGFMT = re.compile(r"t=(\S+) lvl=(\w+) msg=(\"(?:[^\"\\]|\\.)*\"|\S*) ?(.*)", re.S)
 _LIGHTHOUSE = re.compile(
     r"([A-Z][a-z]{2}) ([ \d]\d) (\d\d):(\d\d):(\d\d)\.(\d{1,9}) "
@@ -102,7 +120,7 @@ _BESU = re.compile(
     r"([\w$.-]+) *\| ?(.*)",
     re.S,
 )
-_BESU_MORE = re.compile("#")
+_BESU_CONTINUATION = re.compile("#")
 _TEKU = re.compile(
     r"(?:(\d{4}-\d\d-\d\d) )?(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *- (.*)", re.S
 )
@@ -119,40 +137,47 @@ _NIMBUS = re.compile(
 )
 
 
-def _geth(text: str) -> LogRecord | None:
+def _parse_geth(text: str) -> LogRecord | None:
     match = _GETH.match(text)
     if match is None:
         return None
     level, month, day, hours, minutes, seconds, fraction, message = match.groups()
-    stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
-    record = _said("erigon" if text[0] == "[" else "geth", stamp, level_of(level), message)
-    return record if message else record._replace(text=_BELOW, more=_GETH_MORE)
+    stamp = make_yearless_timestamp(
+        month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
+    )
+    record = _make_record("erigon" if text[0] == "[" else "geth", stamp, normalize_level(level), message)
+    return record if message else record._replace(text=_PLACEHOLDER_TEXT, more=_GETH_CONTINUATION)
 
 
-def _logfmt(text: str) -> LogRecord | None:
+def _parse_logfmt(text: str) -> LogRecord | None:
     match = _GETH_LOGFMT.match(text) or _PRYSM_LOGFMT.match(text)
     program = "geth" if text.startswith("t=") else "prysm"
-    return match and _said(
-        program, full(match[1]), level_of(match[2], "info"), f"{plain(match[3])} {match[4]}"
+    return match and _make_record(
+        program,
+        parse_iso_timestamp(match[1]),
+        normalize_level(match[2], "info"),
+        f"{parse_field_value(match[3])} {match[4]}",
     )
 
 
-def _lighthouse(text: str) -> LogRecord | None:
+def _parse_lighthouse(text: str) -> LogRecord | None:
     match = _LIGHTHOUSE.match(text)
     if match is None:
         return None
     month, day, hours, minutes, seconds, fraction, level, message = match.groups()
-    stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
+    stamp = make_yearless_timestamp(
+        month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
+    )
     colon = message.find(": ")
     fields_start = message.rfind(" ", 0, colon) if colon > 0 else 0
     if (
         message[fields_start - 1 : fields_start] == ","
     ):  # log files use a comma where the terminal uses padding
         message = message[: fields_start - 1] + message[fields_start:]
-    return _said("lighthouse", stamp, level_of(level), message, _of_lighthouse)
+    return _make_record("lighthouse", stamp, normalize_level(level), message, _parse_lighthouse_fields)
 
 
-def _dated(text: str) -> LogRecord | None:
+def _parse_dated_line(text: str) -> LogRecord | None:
     """Parse a line that starts with a digit: Reth, Besu, Nethermind or Teku."""
     match = _TRACING.match(text)
     if match:
@@ -162,64 +187,72 @@ def _dated(text: str) -> LogRecord | None:
             target = spans[1]
             message = message[spans.end() :]
         program = "reth" if target is None or _RETH.match(target) else target.split("::")[0]
-        return _said(program, full(match[1]), level_of(match[2].strip()), message)
+        return _make_record(
+            program, parse_iso_timestamp(match[1]), normalize_level(match[2].strip()), message
+        )
     match = _BESU.match(text)
     if match:
         # Teku's log file uses Besu's layout, but most of its logger names start with "teku".
         program = "teku" if match[4].startswith("teku") else "besu"
-        record = _said(program, full(match[1]), level_of(match[3]), match[5])
-        return record if match[5] else record._replace(text=_BELOW, more=_BESU_MORE)
+        record = _make_record(program, parse_iso_timestamp(match[1]), normalize_level(match[3]), match[5])
+        return record if match[5] else record._replace(text=_PLACEHOLDER_TEXT, more=_BESU_CONTINUATION)
     match = _NETHERMIND.match(text)
     if match:
-        return _said("nethermind", full(match[1]), level_of(match[2] or ""), match[3])
-    return _teku(text)
+        return _make_record(
+            "nethermind", parse_iso_timestamp(match[1]), normalize_level(match[2] or ""), match[3]
+        )
+    return _parse_teku_or_nethermind(text)
 
 
-def _teku(text: str) -> LogRecord | None:
+def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
     match = _TEKU.match(text)
     if match:
         day, hours, minutes, seconds, fraction, level, message = match.groups()
-        clock = time_of_day(hours, minutes, seconds, fraction)
-        stamp = full(text[:23]) if day else dateless(clock, fraction)
-        return _said("teku", stamp, level_of(level), message)
+        clock = parse_time_of_day(hours, minutes, seconds, fraction)
+        stamp = parse_iso_timestamp(text[:23]) if day else make_dateless_timestamp(clock, fraction)
+        return _make_record("teku", stamp, normalize_level(level), message)
     match = _NETHERMIND_CONSOLE.match(text)
     if match:
-        stamp = yearless(match[2], match[1], time_of_day(match[3], match[4], match[5]))
-        return _said("nethermind", stamp, "", match[6])
+        stamp = make_yearless_timestamp(match[2], match[1], parse_time_of_day(match[3], match[4], match[5]))
+        return _make_record("nethermind", stamp, "", match[6])
     return None
 
 
-def _bracketed(text: str) -> LogRecord | None:
+def _parse_bracketed_line(text: str) -> LogRecord | None:
     match = _PRYSM.match(text)
     if match:
-        return _said("prysm", full(match[1]), level_of(match[2]), match[4])
-    return _geth(text)
+        return _make_record("prysm", parse_iso_timestamp(match[1]), normalize_level(match[2]), match[4])
+    return _parse_geth(text)
 
 
-def _nimbus(text: str) -> LogRecord | None:
+def _parse_nimbus(text: str) -> LogRecord | None:
     match = _NIMBUS.match(text)
-    return _said("nimbus", full(match[2]), level_of(match[1]), match[3]) if match else None
+    return (
+        _make_record("nimbus", parse_iso_timestamp(match[2]), normalize_level(match[1]), match[3])
+        if match
+        else None
+    )
 
 
-def _fatal(text: str) -> LogRecord | None:
+def _parse_geth_fatal(text: str) -> LogRecord | None:
     """Parse geth's exit message, which has no timestamp (cmd/utils/cmd.go: Fatalf)."""
     if not re.match(r"Fatal: [A-Z]", text):
         return None
-    return _said("geth", None, "critical", text)
+    return _make_record("geth", None, "critical", text)
 
 
-_parse_line = by_first_character(
-    ("JFMASOND", _lighthouse),
-    ("TDIWEC", _geth),
-    ("TDINWEF", _nimbus),
-    ("F", _fatal),
-    ("0123", _dated),
-    ("[", _bracketed),
-    ("t", _logfmt),
+_parse_line = dispatch_by_first_character(
+    ("JFMASOND", _parse_lighthouse),
+    ("TDIWEC", _parse_geth),
+    ("TDINWEF", _parse_nimbus),
+    ("F", _parse_geth_fatal),
+    ("0123", _parse_dated_line),
+    ("[", _parse_bracketed_line),
+    ("t", _parse_logfmt),
 )
 
 
-class Ethereum(Family):
+class EthereumParser(LogParser):
     """Parses the output of Ethereum execution and consensus clients."""
 
     name = "ethereum"
@@ -228,59 +261,61 @@ class Ethereum(Family):
         return _parse_line(text)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
-        record = _logged(item)
+        record = _parse_json_log(item)
         if record is None and ("result" in item or "error" in item) and "jsonrpc" in item:
-            record = _answered(item)
+            record = _parse_rpc_response(item)
         if record is None and isinstance(item.get("data"), dict):
-            record = _beacon(item["data"])
+            record = _parse_beacon_response(item["data"])
         return None if record is None else (record,)
 
 
-def _said(
+def _make_record(
     program: str,
-    stamp: Stamp | None,
+    stamp: ParsedTimestamp | None,
     level: str,
     text: str,
-    read: Callable[[str], Mapping[str, Any]] = pairs,
+    parse_fields: Callable[[str], Mapping[str, Any]] = parse_equals_pairs,
 ) -> LogRecord:
     if "  " in text:
-        text = _WIDE.sub(" ", text)
+        text = _PADDING.sub(" ", text)
     text = text.strip()
-    kind, severity, fields = MESSAGES.of(text)
+    kind, severity, fields = MESSAGES.classify(text)
     if not kind and level in ("warning", "error", "critical", ""):
         kind, severity = next(
-            ((kind, part_level) for part, kind, part_level in ANYWHERE if part in text), ("", "")
+            ((kind, part_level) for part, kind, part_level in ERROR_SUBSTRINGS if part in text), ("", "")
         )
-        if not kind and level == "critical" and program in _ENDS_BY_IT:
+        if not kind and level == "critical" and program in _EXITS_ON_CRITICAL:
             kind = "crash"
     if not kind:
         return LogRecord(text, stamp, level, program, fields=fields)
-    values = {_NAMES.get(key, key): value for key, value in read(text).items()}
+    values = {_FIELD_NAMES.get(key, key): value for key, value in parse_fields(text).items()}
     if "age" in values:
-        values["behind_s" if kind == "chain-behind" else "age_s"] = span(str(values.pop("age"))) or 0.0
+        values["behind_s" if kind == "chain-behind" else "age_s"] = (
+            parse_log_duration(str(values.pop("age"))) or 0.0
+        )
     if "head" in fields and values.get("block") == fields["head"]:
         del values["block"]  # this number is the sync target, not the node's position
-    if kind in ("bad-block", "unhealthy", "crash") and TOO_OLD.search(text):
+    if kind in ("bad-block", "unhealthy", "crash") and UNKNOWN_FORK_ERROR.search(text):
         values["too_old"] = "fork"
-    if kind == "overload" and (limit_name := limit(text)):
+    if kind == "overload" and (limit_name := find_exceeded_limit(text)):
         values["limit"] = limit_name
-    if kind == "timeout" and (target := _ASKED.search(text)):
+    if kind == "timeout" and (target := _REQUEST_TARGET.search(text)):
         values["peer"] = f"{target[1]}:{target[2]}"
     if kind == "chain-stands":
-        missing = next((name for name, pattern in _LACKS if pattern.search(text)), "")
+        missing = next((name for name, pattern in _MISSING_DEPENDENCIES if pattern.search(text)), "")
         if missing:
             values["lacks"] = missing
-    duration_s = span(str(values.get("elapsed", ""))) or 0.0
+    duration_s = parse_log_duration(str(values.get("elapsed", ""))) or 0.0
     return LogRecord(text, stamp, severity or level, program, "", kind, {**values, **fields}, duration_s)
 
 
-def _of_lighthouse(text: str) -> Mapping[str, Any]:
+def _parse_lighthouse_fields(text: str) -> Mapping[str, Any]:
     """Parse the fields after a Lighthouse message, starting at the first ``key: value``."""
     match = re.search(r"(?<![\w.])[\w.]++: ", text)
-    return entries(text[match.start() :]) if match else NOTHING
+    return parse_colon_pairs(text[match.start() :]) if match else NO_FIELDS
 
 
-def _logged(item: Item) -> LogRecord | None:
+def _parse_json_log(item: Item) -> LogRecord | None:
     fields = item.get("fields")
     if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
         program = "reth"
@@ -313,18 +348,25 @@ def _logged(item: Item) -> LogRecord | None:
         return None
     separator, equals = (", ", ": ") if program == "lighthouse" else (" ", "=")
     details = separator.join(f"{key}{equals}{value}" for key, value in extra_fields.items())
-    values = {key: plain(value) if isinstance(value, str) else value for key, value in extra_fields.items()}
-    return _said(
-        program, full(str(stamp)), level_of(str(level), "info"), f"{text} {details}", lambda _: values
+    values = {
+        key: parse_field_value(value) if isinstance(value, str) else value
+        for key, value in extra_fields.items()
+    }
+    return _make_record(
+        program,
+        parse_iso_timestamp(str(stamp)),
+        normalize_level(str(level), "info"),
+        f"{text} {details}",
+        lambda _: values,
     )
 
 
-def _answered(item: Item) -> LogRecord | None:
+def _parse_rpc_response(item: Item) -> LogRecord | None:
     """Parse a JSON-RPC response. The method is unknown, so a bare number is not interpreted."""
     result = item.get("result")
     if isinstance(result, dict) and "currentBlock" in result and "highestBlock" in result:
-        block = number(result["currentBlock"])
-        head = number(result["highestBlock"])
+        block = parse_api_integer(result["currentBlock"])
+        head = parse_api_integer(result["highestBlock"])
         fields = {"block": block, "head": head, "behind": head - block}
         text = f"syncing: at block {block} of {head}"
         return LogRecord(text, None, "warning" if head > block else "info", "", "", "chain-behind", fields)
@@ -338,11 +380,11 @@ def _answered(item: Item) -> LogRecord | None:
     return None
 
 
-def _beacon(data: Mapping[str, Any]) -> LogRecord | None:
+def _parse_beacon_response(data: Mapping[str, Any]) -> LogRecord | None:
     """Parse a response to /eth/v1/node/syncing or /eth/v1/node/peer_count."""
     if "sync_distance" in data and "head_slot" in data:
-        slot = number(data["head_slot"])
-        behind = number(data["sync_distance"])
+        slot = parse_api_integer(data["head_slot"])
+        behind = parse_api_integer(data["sync_distance"])
         offline = data.get("el_offline") is True
         fields = {
             "slot": slot,
@@ -358,7 +400,7 @@ def _beacon(data: Mapping[str, Any]) -> LogRecord | None:
             kind = "chain-stands"
         return LogRecord(text, None, "info" if kind == "state" else "warning", "", "", kind, fields)
     if "connected" in data and "disconnected" in data:
-        peers = number(data["connected"])
+        peers = parse_api_integer(data["connected"])
         kind = "state" if peers else "chain-stands"
         return LogRecord(f"the beacon node has {peers} peers", None, "info", "", "", kind, {"peers": peers})
     return None

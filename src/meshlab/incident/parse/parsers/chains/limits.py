@@ -15,6 +15,6 @@ With too many mappings, the kernel reports "Cannot allocate memory" regardless o
 """
 
 
-def limit(text: str) -> str:
+def find_exceeded_limit(text: str) -> str:
     """Return the name of the limit in an error message, or an empty string."""
     return next((name for part, name in _LIMITS if part in text), "")

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import re
 
-Plain = str | int | float | bool
+FieldValue = str | int | float | bool
 
 _PAIR = re.compile(
     r'(?:^|[\s,])([A-Za-z_][\w.%/-]*)=("(?:[^"\\]|\\.)*"|\S*(?:[ \t]+(?![A-Za-z_][\w.%/-]*=)\S+)*)'
 )
-_INSIDE = re.compile(r'"(?:[^"\\]|\\.)*"|[(\[{]|[)\]}]|, *(?=[\w.]+: )')
+_DELIMITER = re.compile(r'"(?:[^"\\]|\\.)*"|[(\[{]|[)\]}]|, *(?=[\w.]+: )')
 _KEY = re.compile(r" *([\w.]+): (.*)", re.S)
 _INTEGER = re.compile(r"-?\d{1,18}i?$|-?\d{1,3}(?:,\d{3})+$", re.ASCII)
 _DECIMAL = re.compile(r"-?\d{1,18}\.\d{1,18}$", re.ASCII)
 _ESCAPED = re.compile(r'\\(["\\])')
 
 
-def plain(text: str) -> Plain:
+def parse_field_value(text: str) -> FieldValue:
     """Unquote a value and convert booleans and numbers, including ``17,120,441`` and ``123i``."""
     text = text.strip()
     if text[:1].isdigit() or text[:1] == "-":
@@ -25,11 +25,11 @@ def plain(text: str) -> Plain:
         return float(text) if _DECIMAL.match(text) else text
     if text[:1] == '"' == text[-1:] and len(text) > 1:
         inner = _ESCAPED.sub(r"\1", text[1:-1])
-        return plain(inner) if inner[:1] != '"' else inner
+        return parse_field_value(inner) if inner[:1] != '"' else inner
     return text if text not in ("true", "false") else text == "true"
 
 
-def number(value: object) -> int:
+def parse_api_integer(value: object) -> int:
     """Parse a decimal or hexadecimal (``0x10d4f``) integer. Return 0 if it is invalid."""
     try:
         return int(str(value), 0)
@@ -37,17 +37,17 @@ def number(value: object) -> int:
         return 0
 
 
-def pairs(text: str) -> dict[str, Plain]:
+def parse_equals_pairs(text: str) -> dict[str, FieldValue]:
     """Parse ``key=value`` pairs. An unquoted value extends to the next key."""
-    return {key: plain(value) for key, value in _PAIR.findall(text)}
+    return {key: parse_field_value(value) for key, value in _PAIR.findall(text)}
 
 
-def entries(text: str) -> dict[str, Plain]:
+def parse_colon_pairs(text: str) -> dict[str, FieldValue]:
     """Parse ``key: value, key: value``, ignoring commas inside brackets and quotes."""
     parts = []
     begin = 0
     depth = 0
-    for match in _INSIDE.finditer(text):
+    for match in _DELIMITER.finditer(text):
         delimiter = match[0][0]
         if delimiter in "([{":
             depth += 1
@@ -57,4 +57,4 @@ def entries(text: str) -> dict[str, Plain]:
             parts.append(text[begin : match.start()])
             begin = match.end()
     parts.append(text[begin:])
-    return {pair[1]: plain(pair[2]) for part in parts if (pair := _KEY.match(part))}
+    return {pair[1]: parse_field_value(pair[2]) for part in parts if (pair := _KEY.match(part))}

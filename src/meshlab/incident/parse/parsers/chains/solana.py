@@ -11,14 +11,14 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.chains.limits import limit
-from meshlab.incident.parse.parsers.chains.pairs import pairs, plain
-from meshlab.incident.parse.parsers.classifier import Words, level_of
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects
-from meshlab.incident.parse.timestamps import full, spelled_span
+from meshlab.incident.parse.parsers.chains.limits import find_exceeded_limit
+from meshlab.incident.parse.parsers.chains.pairs import parse_equals_pairs, parse_field_value
+from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_object_list
+from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_spelled_duration
 
-_WORDS = Words("solana.validator", plain)
-_POINTS = Words("solana.datapoints", plain)
+_CLASSIFIER = MessageClassifier("solana.validator", parse_field_value)
+_DATAPOINT_CLASSIFIER = MessageClassifier("solana.datapoints", parse_field_value)
 """Classifies metrics (``datapoint: name[,tag=…] key=value …``), which make up most of a validator's log."""
 _LINE = re.compile(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
@@ -31,12 +31,12 @@ _PANIC = re.compile(
 )
 _TRACE = re.compile(r"stack backtrace:|note: .*RUST_BACKTRACE")
 """Parts of a panic that other threads' output can separate from it."""
-_PLACE = re.compile(r"(?P<place>[\w./-]+\.rs:\d+:\d+):?\n?")
+_SOURCE_LOCATION = re.compile(r"(?P<place>[\w./-]+\.rs:\d+:\d+):?\n?")
 _CRATES = re.compile(
     r"(?:accounts-db|core|gossip|ledger|local-cluster|poh|rpc|runtime|svm|turbine|validator)/src/"
 )
 """Source directories that identify a validator panic if the thread name does not."""
-_ANYWHERE = (
+_PANIC_SUBSTRINGS = (
     ("oo many open files", "crash"),
     ("annot allocate memory", "crash"),
     ("orrupt", "corrupt"),
@@ -46,7 +46,7 @@ _ANYWHERE = (
     ("Snapshot bank ", "corrupt"),
 )
 """The first match wins. Some omit their first letter to match either case."""
-_UNSTAMPED = re.compile(r"(?!\[?\d{4}-\d\d-\d\d|\{|\$ |thread ')")
+_CONTINUATION = re.compile(r"(?!\[?\d{4}-\d\d-\d\d|\{|\$ |thread ')")
 """A panic or multi-line value continues up to the next timestamped line."""
 _CATCHUP = re.compile(
     r"(?:\S+ )?(?P<behind>\d+) slot\(s\) (?P<where>behind|ahead) \(us:(?P<slot>\d+) them:(?P<head>\d+)\)(?P<rest>.*)"
@@ -54,7 +54,7 @@ _CATCHUP = re.compile(
 _CAUGHT_UP = re.compile(r"\w{32,44} has caught up \(us:(?P<slot>\d+) them:(?P<head>\d+)\)")
 
 
-class Solana(Family):
+class SolanaParser(LogParser):
     """Parses Solana validator output, and the panics of any Rust program."""
 
     name = "solana"
@@ -63,49 +63,49 @@ class Solana(Family):
         first = text[:1]
         if first == "[":
             match = _LINE.match(text)
-            return _logged(*match.groups()) if match else None
+            return _parse_log_line(*match.groups()) if match else None
         if first == "t":
             match = _PANIC.match(text)
-            return _panic(match["thread"], match["said"]) if match else None
+            return _parse_panic(match["thread"], match["said"]) if match else None
         if first in ("n", "s") and _TRACE.match(text):
             return LogRecord(text, None, "info")
         if "(us:" in text:
-            return _catchup(text)
+            return _parse_catchup(text)
         return None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "jsonrpc" not in item:
             return None
-        record = _answered(item.get("result"), item.get("error"))
+        record = _parse_rpc_response(item.get("result"), item.get("error"))
         return None if record is None else (record,)
 
 
-def _logged(stamp: str, level: str, module: str, text: str) -> LogRecord:
+def _parse_log_line(stamp: str, level: str, module: str, text: str) -> LogRecord:
     program = "solana" if module.startswith(("solana", "agave", "jito")) else module.split("::")[0]
     is_datapoint = text.startswith("datapoint: ")
     if is_datapoint:
-        kind, severity, fields = _POINTS.of(text[11:])
+        kind, severity, fields = _DATAPOINT_CLASSIFIER.classify(text[11:])
         if kind:
-            fields = {"point": re.split("[ ,]", text[11:], maxsplit=1)[0], **pairs(text)}
+            fields = {"point": re.split("[ ,]", text[11:], maxsplit=1)[0], **parse_equals_pairs(text)}
             if "message" in fields:
                 text = f"panic in {fields.get('thread', '?')}: {fields['message']}"
                 fields["error"] = fields.pop("message")
-                kind = _decided(text)
+                kind = _classify_panic(text)
     else:
         text = text.strip()
-        kind, severity, fields = _WORDS.of(text)
+        kind, severity, fields = _CLASSIFIER.classify(text)
         if not kind and level in ("WARN", "ERROR") and "o space left on device" in text:
             kind = "nospace"
             severity = "critical"
-    if kind in ("overload", "crash") and (limit_name := limit(text)):
+    if kind in ("overload", "crash") and (limit_name := find_exceeded_limit(text)):
         fields = {**fields, "limit": limit_name}
-    duration_s = spelled_span(str(fields.get("took", ""))) or 0.0
-    continuation = _UNSTAMPED if (is_datapoint and text.count('"') % 2) or not text else None
+    duration_s = parse_spelled_duration(str(fields.get("took", ""))) or 0.0
+    continuation = _CONTINUATION if (is_datapoint and text.count('"') % 2) or not text else None
     text = text or "what stands below"
     return LogRecord(
         text,
-        full(stamp),
-        severity or level_of(level),
+        parse_iso_timestamp(stamp),
+        severity or normalize_level(level),
         program,
         "",
         kind,
@@ -115,25 +115,27 @@ def _logged(stamp: str, level: str, module: str, text: str) -> LogRecord:
     )
 
 
-def _panic(thread: str, said: str) -> LogRecord:
+def _parse_panic(thread: str, body: str) -> LogRecord:
     """Parse a panic. Its message is quoted (before Rust 1.73) or on the next line."""
-    said = said.split("\nstack backtrace:")[0].split("\nnote: ")[0].strip()
-    location = _PLACE.search(said)
-    message = _PLACE.sub("", said).strip(" ,'\n") or "the process exited"
+    body = body.split("\nstack backtrace:")[0].split("\nnote: ")[0].strip()
+    location = _SOURCE_LOCATION.search(body)
+    message = _SOURCE_LOCATION.sub("", body).strip(" ,'\n") or "the process exited"
     fields = {"thread": thread, "error": message, **({"place": location["place"]} if location else {})}
-    if limit_name := limit(message):
+    if limit_name := find_exceeded_limit(message):
         fields["limit"] = limit_name
     is_validator = thread.startswith("sol") or (location is not None and _CRATES.match(location["place"]))
     program = "solana" if is_validator else ""
     text = f"panic in {thread}: {message}"
-    return LogRecord(text, None, "critical", program, "", _decided(message), fields, more=_UNSTAMPED)
+    return LogRecord(
+        text, None, "critical", program, "", _classify_panic(message), fields, more=_CONTINUATION
+    )
 
 
-def _decided(panic: str) -> str:
-    return next((kind for word, kind in _ANYWHERE if word in panic), "crash")
+def _classify_panic(panic: str) -> str:
+    return next((kind for word, kind in _PANIC_SUBSTRINGS if word in panic), "crash")
 
 
-def _catchup(text: str) -> LogRecord | None:
+def _parse_catchup(text: str) -> LogRecord | None:
     """Parse the output of ``solana catchup``."""
     match = _CATCHUP.match(text)
     if match:
@@ -148,7 +150,7 @@ def _catchup(text: str) -> LogRecord | None:
     return None
 
 
-def _answered(result: object, error: object) -> LogRecord | None:
+def _parse_rpc_response(result: object, error: object) -> LogRecord | None:
     """Parse a JSON-RPC response. The method is unknown, so a bare number is not interpreted."""
     if isinstance(error, dict):
         data = error.get("data")
@@ -162,10 +164,10 @@ def _answered(result: object, error: object) -> LogRecord | None:
         return LogRecord("the validator reports healthy", None, "info", "solana", "", "healthy")
     if isinstance(result, int) and not isinstance(result, bool):
         return LogRecord(f"JSON-RPC response: {result}", None, "info", fields={"result": result})
-    return _object(result) if isinstance(result, dict) else None
+    return _parse_rpc_result(result) if isinstance(result, dict) else None
 
 
-def _object(result: Mapping[str, Any]) -> LogRecord | None:
+def _parse_rpc_result(result: Mapping[str, Any]) -> LogRecord | None:
     if "absoluteSlot" in result:
         fields = {
             "slot": result["absoluteSlot"],
@@ -180,8 +182,8 @@ def _object(result: Mapping[str, Any]) -> LogRecord | None:
             f"the validator has version {version}", None, "info", "solana", "", "state", {"version": version}
         )
     if "current" in result and "delinquent" in result:
-        lagging = [str(validator.get("nodePubkey")) for validator in objects(result["delinquent"])]
-        text = f"{len(lagging)} of {len(lagging) + len(objects(result['current']))} validators are delinquent"
+        lagging = [str(validator.get("nodePubkey")) for validator in as_object_list(result["delinquent"])]
+        text = f"{len(lagging)} of {len(lagging) + len(as_object_list(result['current']))} validators are delinquent"
         return LogRecord(text, None, "info", "solana", "", "state", {"delinquent": lagging[:100]})
     context = result.get("context")
     if isinstance(context, dict) and "slot" in context:

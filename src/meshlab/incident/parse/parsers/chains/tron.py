@@ -12,14 +12,14 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.chains.limits import limit
-from meshlab.incident.parse.parsers.chains.pairs import number, plain
-from meshlab.incident.parse.parsers.classifier import Words, level_of
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects
-from meshlab.incident.parse.timestamps import Stamp, dateless, time_of_day
+from meshlab.incident.parse.parsers.chains.limits import find_exceeded_limit
+from meshlab.incident.parse.parsers.chains.pairs import parse_api_integer, parse_field_value
+from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_object_list
+from meshlab.incident.parse.timestamps import ParsedTimestamp, make_dateless_timestamp, parse_time_of_day
 
-_WORDS = Words("tron.node", plain)
-_ANYWHERE = (
+_CLASSIFIER = MessageClassifier("tron.node", parse_field_value)
+_ERROR_SUBSTRINGS = (
     ("OutOfMemoryError", "overload", "critical"),
     ("oo many open files", "overload", "error"),
     ("o space left on device", "nospace", "critical"),
@@ -27,21 +27,21 @@ _ANYWHERE = (
     ("orrupt", "corrupt", "error"),
 )
 """Substrings of a stack trace that classify an error regardless of its message."""
-_TOO_OLD = re.compile(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
+_UNKNOWN_RULE_ERROR = re.compile(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
 """Errors of a release that predates an approved network proposal (ProposalUtil.java)."""
 _LINE = re.compile(
     r"(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR) +\[([^\]]*)\] \[([\w.$]+)\]"
     r"\((\w+\.java:\d+|\?:\?)\) ?(.*)",
     re.S,
 )
-_UNSTAMPED = re.compile(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
+_CONTINUATION = re.compile(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
 _FRAMES = re.compile(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
 _CAUSE = re.compile(r"\nCaused by: ([^\n]+)")
 _PEERS = re.compile(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
 _REMAINING = re.compile(r"\nremainNum:(\d+)")
 
 
-class Tron(Family):
+class TronParser(LogParser):
     """Parses java-tron output."""
 
     name = "tron"
@@ -51,34 +51,34 @@ class Tron(Family):
         if match is None:
             return None
         hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
-        stamp = dateless(time_of_day(hours, minutes, seconds, fraction), fraction)
+        stamp = make_dateless_timestamp(parse_time_of_day(hours, minutes, seconds, fraction), fraction)
         if location.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
-            return _peers(stamp, peers, message)
-        return _said(stamp, level_of(level), message.strip())
+            return _parse_peer_stats(stamp, peers, message)
+        return _make_record(stamp, normalize_level(level), message.strip())
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "solidityBlock" in item and "block" in item:
-            return (_node(item),)
+            return (_parse_node_info(item),)
         header = item.get("block_header")
         if isinstance(header, dict) and isinstance(header.get("raw_data"), dict):
-            return (_head(header["raw_data"]),)
+            return (_parse_head_block(header["raw_data"]),)
         return None
 
 
-def _said(stamp: Stamp | None, level: str, text: str) -> LogRecord:
-    kind, severity, fields = _WORDS.of(text)
+def _make_record(stamp: ParsedTimestamp | None, level: str, text: str) -> LogRecord:
+    kind, severity, fields = _CLASSIFIER.classify(text)
     causes = _CAUSE.findall(text) if "\n" in text else []
     if level in ("warning", "error") and kind in ("", "bad-block"):
-        for part, part_kind, part_severity in _ANYWHERE:
+        for part, part_kind, part_severity in _ERROR_SUBSTRINGS:
             if part in text:
                 kind = part_kind
                 severity = part_severity
                 break
     if causes:
         fields = {**fields, "cause": causes[-1]}
-    if kind == "bad-block" and _TOO_OLD.search(text):
+    if kind == "bad-block" and _UNKNOWN_RULE_ERROR.search(text):
         fields = {**fields, "too_old": "rule"}
-    if kind == "overload" and (limit_name := limit(text)):
+    if kind == "overload" and (limit_name := find_exceeded_limit(text)):
         fields = {**fields, "limit": limit_name}
     return LogRecord(
         _FRAMES.sub("", text) or "what stands below",
@@ -88,33 +88,33 @@ def _said(stamp: Stamp | None, level: str, text: str) -> LogRecord:
         "",
         kind,
         fields,
-        more=_UNSTAMPED,
+        more=_CONTINUATION,
     )
 
 
-def _peers(stamp: Stamp | None, counted: re.Match[str], message: str) -> LogRecord:
+def _parse_peer_stats(stamp: ParsedTimestamp | None, stats: re.Match[str], message: str) -> LogRecord:
     """Summarize a peer list as the peer count and the largest block lag."""
-    peers = int(counted[1])
+    peers = int(stats[1])
     behind = max((int(remaining) for remaining in _REMAINING.findall(message)), default=0)
     kind = "chain-behind" if behind else ""
     if not peers:
         kind = "chain-stands"
-    text = f"{peers} peers ({counted[2]} active)" + (f", {behind} blocks behind them" if behind else "")
+    text = f"{peers} peers ({stats[2]} active)" + (f", {behind} blocks behind them" if behind else "")
     level = "warning" if kind else "info"
     fields: dict[str, Any] = {"peers": peers, "behind": behind, **({} if peers else {"lacks": "peers"})}
-    return LogRecord(text, stamp, level, "tron", "", kind, fields, more=_UNSTAMPED)
+    return LogRecord(text, stamp, level, "tron", "", kind, fields, more=_CONTINUATION)
 
 
-def _node(item: Item) -> LogRecord:
+def _parse_node_info(item: Item) -> LogRecord:
     """Parse a ``/wallet/getnodeinfo`` response, which includes the time of the request."""
     time_ms = item.get("currentTimeMillis")
-    stamp = Stamp(time_ms / 1000, 1e-3) if isinstance(time_ms, int) else None
-    peers = objects(item.get("peerList"))
+    stamp = ParsedTimestamp(time_ms / 1000, 1e-3) if isinstance(time_ms, int) else None
+    peers = as_object_list(item.get("peerList"))
     config = item.get("configNodeInfo")
     fields = {
-        "block": _number(item["block"]),
-        "solid_block": _number(item["solidityBlock"]),
-        "behind": max((number(peer.get("remainNum")) for peer in peers), default=0),
+        "block": _parse_block_number(item["block"]),
+        "solid_block": _parse_block_number(item["solidityBlock"]),
+        "behind": max((parse_api_integer(peer.get("remainNum")) for peer in peers), default=0),
         "peers": item.get("currentConnectCount", len(peers)),
         "version": config.get("codeVersion", "") if isinstance(config, dict) else "",
     }
@@ -128,14 +128,17 @@ def _node(item: Item) -> LogRecord:
     return LogRecord(text, stamp, "info" if kind == "state" else "warning", "tron", "", kind, fields)
 
 
-def _head(block: Mapping[str, Any]) -> LogRecord:
+def _parse_head_block(block: Mapping[str, Any]) -> LogRecord:
     """Parse a ``/wallet/getnowblock`` response. Its timestamp is the block's, not the request's."""
-    fields = {"block": block.get("number", 0), "block_time_s": number(block.get("timestamp")) / 1000}
+    fields = {
+        "block": block.get("number", 0),
+        "block_time_s": parse_api_integer(block.get("timestamp")) / 1000,
+    }
     return LogRecord(
         f"the node's newest block is {fields['block']}", None, "info", "tron", "", "state", fields
     )
 
 
-def _number(block: object) -> int:
+def _parse_block_number(block: object) -> int:
     match = re.match(r"Num:(\d+)", str(block))
     return int(match[1]) if match else 0

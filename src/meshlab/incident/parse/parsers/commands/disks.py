@@ -9,14 +9,14 @@ import re
 from collections.abc import Mapping
 
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import ctime
+from meshlab.incident.parse.timestamps import parse_ctime
 
 _UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40, "P": 1 << 50}
 _SIZE = re.compile(r"([\d.]+) ?([KMGTP]?)i?B?$")
-_FULL = 100
+_FULL_PERCENT = 100
 
 _FREE = re.compile(r" +total +used +free +shared ")
-_FREE_MORE = re.compile(r"(?:Mem|Swap|Low|High|Total|-/\+ buffers/cache):")
+_FREE_CONTINUATION = re.compile(r"(?:Mem|Swap|Low|High|Total|-/\+ buffers/cache):")
 _FREE_ROW = re.compile(r"\n(Mem|Swap): +(\S+) +(\S+) +(\S+)(?: +\S+ +\S+ +(\S+))?")
 
 _SYSSTAT = re.compile(
@@ -29,7 +29,7 @@ _CPU = re.compile(
 )
 
 _SMART = re.compile(r"smartctl \d+\.\d+ ")
-_SMART_MORE = re.compile(
+_SMART_CONTINUATION = re.compile(
     r"(?![A-Z][a-z]{2} [ \d]\d \d\d:|Smart Log)(?:[A-Z][\w ./()#&-]*(?::|$)|=== |- |ID# |Copyright |No |Num "
     r"|St +Op |Id +Fmt |SMART |# *\d|\d+ +[+-] |(?:If |Selective |General |Supported |Device )\S)"
 )
@@ -38,9 +38,9 @@ _ATTRIBUTE = re.compile(
     r"\n *(?:5|187|197|198|199) (\w+) +0x[0-9a-f]{4} +\d+ +\d+ +\S+ +\S+ +\S+ +(\S+) +(\d+)"
 )
 _NVME = re.compile(r"Smart Log for NVME device:? ?(\S+)")
-_NVME_MORE = re.compile(r"[\w ]+\s*: ")
+_NVME_CONTINUATION = re.compile(r"[\w ]+\s*: ")
 _VALUE = re.compile(r"(?:^|\n)([A-Za-z][\w \t]*+): +(0x[0-9a-fA-F]+|[\d,]+)")
-_WEAR = {
+_HEALTH_FIELDS = {
     "critical warning": "critical_warning",
     "media and data integrity errors": "media_errors",
     "media errors": "media_errors",
@@ -53,21 +53,21 @@ _FIO = re.compile(
     r"(?P<job>[\w.-]+): \(groupid=\d+, jobs=\d+\): err= *(?P<err>\d+)(?:[^:]*): pid=\d+: (?P<when>[^\n]*)"
 )
 _FIO_SYNC = re.compile(r"sync percentiles \((?P<unit>[num]?sec)\):(?P<rows>(?:\n +\|.*)+)")
-_FIO_ELSE = re.compile(
+_FIO_OTHER_LINE = re.compile(
     r"[\w.-]+: \(g=\d+\): rw=|fio-\d+\.|Starting \d+ (?:process|thread)|Run status group |Jobs: \d+ \(f=|Disk stats \("
 )
 _PER_SECOND = {"nsec": 1e9, "usec": 1e6, "msec": 1e3, "sec": 1.0}
 
 
-def row(cells: Mapping[str, str]) -> LogRecord | None:
+def parse_disk_row(cells: Mapping[str, str]) -> LogRecord | None:
     """Parse a row of ``df`` or ``iostat``."""
     if "filesystem" in cells and "mounted on" in cells:
-        return _file_system(cells)
+        return _parse_df_row(cells)
     disk = cells.get("device") or cells.get("device:")
     if disk and ("%util" in cells or "tps" in cells):
         names = {"%util": "busy_percent", "r_await": "read_ms", "w_await": "write_ms", "f_await": "flush_ms"}
         names |= {"tps": "per_second", "await": "wait_ms", "aqu-sz": "queue"}
-        fields = {name: _number(cells[key]) for key, name in names.items() if key in cells}
+        fields = {name: _parse_number(cells[key]) for key, name in names.items() if key in cells}
         details = ", ".join(f"{name} {value:g}" for name, value in fields.items())
         return LogRecord(
             f"{disk}: {details}", None, "info", "iostat", disk, "sample", {"disk": disk, **fields}
@@ -75,45 +75,52 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
     return None
 
 
-def _file_system(cells: Mapping[str, str]) -> LogRecord:
+def _parse_df_row(cells: Mapping[str, str]) -> LogRecord:
     mount = cells["mounted on"]
     used = next((cells[key] for key in ("use%", "iuse%", "capacity") if key in cells), "0%")
-    percent = int(_number(used.rstrip("%")))
+    percent = int(_parse_number(used.rstrip("%")))
     resource = "files" if "iuse%" in cells else "space"
     fields = {"mount": mount, "device": cells["filesystem"], "what": resource, "used_percent": percent}
-    full = percent >= _FULL
+    full = percent >= _FULL_PERCENT
     kind, level = ("nospace", "critical") if full else ("state", "info")
     return LogRecord(f"{mount}: {percent}% of the {resource} is used", None, level, "df", "", kind, fields)
 
 
-def memory(text: str) -> LogRecord | None:
+def parse_free(text: str) -> LogRecord | None:
     """Parse available memory and swap usage from ``free``."""
     if not _FREE.match(text):
         return None
     fields: dict[str, float] = {}
     for resource, total, used, free, available in _FREE_ROW.findall(text):
-        total_size = size(total)
+        total_size = parse_size(total)
         if resource == "Mem" and total_size:
-            fields["available_percent"] = round(100 * size(available or free) / total_size, 1)
+            fields["available_percent"] = round(100 * parse_size(available or free) / total_size, 1)
         elif total_size:
-            fields["swap_used_percent"] = round(100 * size(used) / total_size, 1)
+            fields["swap_used_percent"] = round(100 * parse_size(used) / total_size, 1)
     details = ", ".join(f"{name.replace('_', ' ')} {value:g}" for name, value in fields.items())
     return LogRecord(
-        f"memory: {details or 'see below'}", None, "info", "free", "", "sample", fields, more=_FREE_MORE
+        f"memory: {details or 'see below'}",
+        None,
+        "info",
+        "free",
+        "",
+        "sample",
+        fields,
+        more=_FREE_CONTINUATION,
     )
 
 
-def size(text: str) -> float:
+def parse_size(text: str) -> float:
     """Convert ``23Gi`` or ``1.5G`` to bytes. A number without a unit is returned unchanged."""
     match = _SIZE.match(text)
     return float(match[1]) * _UNITS[match[2]] if match and match[1].count(".") < 2 else 0.0
 
 
-def processors(text: str) -> LogRecord | None:
+def parse_iostat_cpu(text: str) -> LogRecord | None:
     """Parse the header line or CPU summary of ``iostat``."""
     match = _CPU.match(text)
     if match and match["idle"]:
-        fields = {f"{name}_percent": _number(value) for name, value in match.groupdict().items()}
+        fields = {f"{name}_percent": _parse_number(value) for name, value in match.groupdict().items()}
         details = ", ".join(f"{name.removesuffix('_percent')} {value:g}%" for name, value in fields.items())
         return LogRecord(f"processors: {details}", None, "info", "iostat", "", "sample", fields)
     header = _SYSSTAT.match(text)
@@ -122,14 +129,14 @@ def processors(text: str) -> LogRecord | None:
     return LogRecord(text, None, "info", "iostat") if match else None
 
 
-def health(text: str) -> LogRecord | None:
+def parse_smart(text: str) -> LogRecord | None:
     """Parse disk health from ``smartctl`` or ``nvme smart-log``."""
     nvme = _NVME.match(text)
     if not nvme and not _SMART.match(text):
         return None
     fields: dict[str, int | str] = {}
     for name, value in _VALUE.findall(text):
-        field_name = _WEAR.get(name.strip().lower().replace("_", " "))
+        field_name = _HEALTH_FIELDS.get(name.strip().lower().replace("_", " "))
         if field_name:
             fields[field_name] = (
                 int(value.replace(",", ""), 0) if value.startswith("0x") else int(value.replace(",", ""))
@@ -145,24 +152,24 @@ def health(text: str) -> LogRecord | None:
         fields.get("media_errors") or fields.get("critical_warning") or fields.get("failing")
     )
     time_index = text.find("Local Time is:")
-    stamp = ctime(text[time_index + 14 :].lstrip()) if time_index >= 0 else None
+    stamp = parse_ctime(text[time_index + 14 :].lstrip()) if time_index >= 0 else None
     details = ", ".join(f"{name.replace('_', ' ')} {value}" for name, value in fields.items())
     kind, level = ("hardware", "error") if failing else ("state", "info")
     device, program = (nvme[1], "nvme") if nvme else ("", "smartctl")
-    continuation = _NVME_MORE if nvme else _SMART_MORE
+    continuation = _NVME_CONTINUATION if nvme else _SMART_CONTINUATION
     return LogRecord(
         f"the disk: {details or 'see below'}", stamp, level, program, device, kind, fields, more=continuation
     )
 
 
-def written(text: str) -> LogRecord | None:
+def parse_fio(text: str) -> LogRecord | None:
     """Parse a ``fio`` result. etcd needs a 99th percentile sync latency of at most 10 ms."""
     match = _FIO.match(text)
     if match is None:
-        return LogRecord(text, None, "info", "fio") if _FIO_ELSE.match(text) else None
+        return LogRecord(text, None, "info", "fio") if _FIO_OTHER_LINE.match(text) else None
     fields: dict[str, float | str] = {"job": match["job"], "error": int(match["err"])}
     if speed := re.search(r"IOPS=([\d.]+)(k?)", text):
-        fields["per_second"] = _number(speed[1]) * (1000 if speed[2] else 1)
+        fields["per_second"] = _parse_number(speed[1]) * (1000 if speed[2] else 1)
     percentiles = _FIO_SYNC.search(text)
     p99 = re.search(r"\b99\.00th=\[ *(\d+)\]", percentiles["rows"]) if percentiles else None
     if percentiles and p99:
@@ -175,11 +182,17 @@ def written(text: str) -> LogRecord | None:
     )
     kind, level = ("slow-disk", "warning") if slow else ("sample", "info")
     return LogRecord(
-        f"fio's job {match['job']}: {details}", ctime(match["when"]), level, "fio", match["job"], kind, fields
+        f"fio's job {match['job']}: {details}",
+        parse_ctime(match["when"]),
+        level,
+        "fio",
+        match["job"],
+        kind,
+        fields,
     )
 
 
-def _number(text: str) -> float:
+def _parse_number(text: str) -> float:
     """Parse a number with a decimal point or comma. Return 0 if it is invalid."""
     try:
         return float(text.replace(",", "."))

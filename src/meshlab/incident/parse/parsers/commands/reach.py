@@ -11,21 +11,21 @@ from collections.abc import Sequence
 from typing import Any
 
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import Stamp, ctime, full
+from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_ctime, parse_iso_timestamp
 
-_USUAL = 56
+_DEFAULT_PING_BYTES = 56
 """Pings of this size are no evidence about the MTU."""
 _PING = re.compile(
     r"PING (?P<name>[^\s(]{1,255}) ?(?:\((?P<address>[^)\s]{1,255})\))?(?: from \S{1,99}(?: \S{1,40})?)?:? "
     r"(?P<size>\d{1,6})(?:\((?P<packet>\d{1,6})\))?(?: data)? bytes"
 )
-_PING_MORE = re.compile(
+_PING_CONTINUATION = re.compile(
     r"(?:\[\d+\.\d+\] )?(?:\d+ bytes from |From |no answer yet|\S*ping6?: (?:local error|send)|--- .* ping statistics"
     r"|\d+ packets transmitted|rtt |round-trip |Request timeout|Warning: time)"
 )
 _REPLY = re.compile(r"(?:^|\n)(?:\[(\d{9,11}\.\d+)\] )?\d+ bytes from ")
-_COUNTED = re.compile(r"(?<!\d)(\d{1,9}) packets transmitted, (\d{1,9}) (?:packets )?received")
-_ROUND = re.compile(r"(?:rtt|round-trip) min/avg/max\S* = [\d.]+/([\d.]+)/")
+_PACKET_COUNTS = re.compile(r"(?<!\d)(\d{1,9}) packets transmitted, (\d{1,9}) (?:packets )?received")
+_AVERAGE_RTT = re.compile(r"(?:rtt|round-trip) min/avg/max\S* = [\d.]+/([\d.]+)/")
 _TIME = re.compile(r" time[=<]([\d.]+) ?ms")
 _MTU = re.compile(r"\bmtu ?= ?(\d+)")
 _UNREACHABLE = re.compile(
@@ -33,19 +33,19 @@ _UNREACHABLE = re.compile(
 )
 
 _ROUTE = re.compile(r"traceroute6? to (\S+) \(([^)]+)\), (\d+) hops max")
-_ROUTE_MORE = re.compile(r"\s*\d+\s+\S")
+_ROUTE_CONTINUATION = re.compile(r"\s*\d+\s+\S")
 _HOP = re.compile(r"\n\s*(\d+)\s+(.*)")
 _PATH = re.compile(r" ?\d+\??: +(?:\[LOCALHOST\]|no reply|\S+ +.*\d ?ms\b)")
-_PATH_MORE = re.compile(r" ?\d+\??: | +(?:Resume|Too many hops): ")
+_PATH_CONTINUATION = re.compile(r" ?\d+\??: | +(?:Resume|Too many hops): ")
 _PATH_MTU = re.compile(r"\bpmtu (\d+)")
 
 _MTR = re.compile(r"(?:Start: (?P<start>[^\n]+)(?:\n|$))?(?:HOST: (?P<host>\S+) +Loss%[^\n]*)?")
-_MTR_MORE = re.compile(r"HOST: | +\d+\.")
+_MTR_CONTINUATION = re.compile(r"HOST: | +\d+\.")
 _NUMBER = r"(\d+(?:\.\d+)?)"
 _MTR_HOP = re.compile(rf"\n +(\d+)\.\|?-*\s*(\S+) +{_NUMBER}%? +(\d+)" + rf" +{_NUMBER}" * 4)
 
 _CURL = re.compile(r"curl: \((\d+)\) ([^\n]*)")
-_CURL_MORE = re.compile(r"(?!.*curl: \(\d)(?:[*<>{}] |[<>]$| +% Total | +Dload |[ \d]+ .*--:--:--)")
+_CURL_CONTINUATION = re.compile(r"(?!.*curl: \(\d)(?:[*<>{}] |[<>]$| +% Total | +Dload |[ \d]+ .*--:--:--)")
 """Verbose and progress output. The final error is a separate record."""
 _CURL_BEGIN = re.compile(
     r" +% Total +% Received"
@@ -60,14 +60,14 @@ _CURL_KINDS = {
 """The kind and level for each exit code. See EXIT CODES in the curl manual."""
 
 
-def ping(text: str) -> LogRecord | None:
+def parse_ping(text: str) -> LogRecord | None:
     """Parse a ping run. A run with a non-default packet size counts as an MTU test."""
     match = _PING.match(text)
     if match is None:
-        return _ping_alone(text)
+        return _parse_ping_fragment(text)
     target = match["address"] or match["name"]
     size = int(match["size"])
-    counts = _COUNTED.search(text)
+    counts = _PACKET_COUNTS.search(text)
     replies = len(_REPLY.findall(text))
     sent, received = (int(counts[1]), int(counts[2])) if counts else (replies, replies)
     fields: dict[str, int | float | str | bool] = {"target": target, "size": size, "passed": received > 0}
@@ -75,7 +75,7 @@ def ping(text: str) -> LogRecord | None:
         fields["packet"] = int(match["packet"])
     if counts:
         fields |= {"sent": sent, "received": received}
-    if average := _ROUND.search(text):
+    if average := _AVERAGE_RTT.search(text):
         fields["rtt_ms"] = float(average[1])
     elif rtts := _TIME.findall(text):
         fields["rtt_ms"] = round(sum(map(float, rtts)) / len(rtts), 3)
@@ -83,40 +83,47 @@ def ping(text: str) -> LogRecord | None:
     if mtu:
         fields["mtu"] = int(mtu[1])
     times = [line[1] for line in _REPLY.finditer(text) if line[1]]
-    stamp = Stamp(float(times[-1]), 1e-6) if times else None
+    stamp = ParsedTimestamp(float(times[-1]), 1e-6) if times else None
     summary = f"{received} of {sent} pings of {size} bytes to {target} were answered"
     if not counts and not replies:
         return LogRecord(
-            f"pings of {size} bytes to {target}", stamp, "info", "ping", target, "", fields, more=_PING_MORE
+            f"pings of {size} bytes to {target}",
+            stamp,
+            "info",
+            "ping",
+            target,
+            "",
+            fields,
+            more=_PING_CONTINUATION,
         )
     if unreachable := _UNREACHABLE.search(text):
         fields["error"] = unreachable[0]
         kind = "timeout"
         level = "error"
         summary += f": {unreachable[0]}"
-    elif size != _USUAL or mtu:
+    elif size != _DEFAULT_PING_BYTES or mtu:
         kind = "mtu"
         level = "info" if received else "warning"
         summary += f"; the path has MTU {mtu[1]}" if mtu else ""
     else:
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
-    return LogRecord(summary, stamp, level, "ping", target, kind, fields, more=_PING_MORE)
+    return LogRecord(summary, stamp, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
 
 
-def _ping_alone(text: str) -> LogRecord | None:
+def _parse_ping_fragment(text: str) -> LogRecord | None:
     """Parse ping output that lacks the header line."""
     statistics = re.match(r"--- (\S+) ping statistics ---", text)
-    counts = _COUNTED.search(text)
+    counts = _PACKET_COUNTS.search(text)
     if statistics or (counts and counts.start() == 0):
         target = statistics[1] if statistics else ""
         if counts is None:
-            return LogRecord(f"pings to {target}", None, "info", "ping", target, more=_PING_MORE)
+            return LogRecord(f"pings to {target}", None, "info", "ping", target, more=_PING_CONTINUATION)
         sent = int(counts[1])
         received = int(counts[2])
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
         fields = {"target": target, "sent": sent, "received": received, "passed": received > 0}
         text = f"{received} of {sent} pings to {target or 'an unknown host'} were answered"
-        return LogRecord(text, None, level, "ping", target, kind, fields, more=_PING_MORE)
+        return LogRecord(text, None, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
     unknown = re.match(
         r"\S*ping6?: (\S+): (Name or service not known|.*[Nn]ame resolution.*|bad address.*)", text
     )
@@ -129,7 +136,7 @@ def _ping_alone(text: str) -> LogRecord | None:
     return None
 
 
-def route(text: str) -> LogRecord | None:
+def parse_traceroute(text: str) -> LogRecord | None:
     """Parse a traceroute into its last responding hop."""
     match = _ROUTE.match(text)
     if match is None:
@@ -140,15 +147,15 @@ def route(text: str) -> LogRecord | None:
     reached = match[2] in last
     fields = {"target": match[2], "hops": number, "passed": reached}
     if not hops:
-        return LogRecord(text, None, "info", "traceroute", match[2], "", fields, more=_ROUTE_MORE)
+        return LogRecord(text, None, "info", "traceroute", match[2], "", fields, more=_ROUTE_CONTINUATION)
     summary = f"{match[2]} is reached over {number} hops"
     if not reached:
         summary = f"{match[2]} is not reached: the last that answers is {last.split('  ')[0]}, hop {number}"
     kind, level = ("healthy", "info") if reached else ("timeout", "warning")
-    return LogRecord(summary, None, level, "traceroute", match[2], kind, fields, more=_ROUTE_MORE)
+    return LogRecord(summary, None, level, "traceroute", match[2], kind, fields, more=_ROUTE_CONTINUATION)
 
 
-def path(text: str) -> LogRecord | None:
+def parse_tracepath(text: str) -> LogRecord | None:
     """Parse the path MTU from tracepath output."""
     if not _PATH.match(text):
         return None
@@ -157,27 +164,31 @@ def path(text: str) -> LogRecord | None:
     fields = {"passed": reached, **({"mtu": min(sizes)} if sizes else {})}
     summary = f"the path has MTU {min(sizes)}" if sizes else "a path"
     summary += ", destination reached" if reached else ""
-    return LogRecord(summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields, more=_PATH_MORE)
+    return LogRecord(
+        summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields, more=_PATH_CONTINUATION
+    )
 
 
-def report(text: str) -> LogRecord | None:
+def parse_mtr_report(text: str) -> LogRecord | None:
     """Parse the last hop of an mtr text report."""
     match = _MTR.match(text)
     if match is None or not match[0]:
         return None
     hops = _MTR_HOP.findall(text)
     start = match["start"] or ""
-    stamp = full(start) or ctime(start)
+    stamp = parse_iso_timestamp(start) or parse_ctime(start)
     if stamp is None and not match["host"]:
         return None
     if not hops:
-        return LogRecord(text, stamp, "info", "mtr", more=_MTR_MORE)
+        return LogRecord(text, stamp, "info", "mtr", more=_MTR_CONTINUATION)
     number, target, loss_percent, sent, _, average, _, worst = hops[-1]
-    record = _last_hop(target, int(number), float(loss_percent), int(sent), float(average), float(worst))
-    return record._replace(stamp=stamp, more=_MTR_MORE)
+    record = _make_hop_record(
+        target, int(number), float(loss_percent), int(sent), float(average), float(worst)
+    )
+    return record._replace(stamp=stamp, more=_MTR_CONTINUATION)
 
 
-def hubs(hops: Sequence[Any]) -> LogRecord | None:
+def parse_mtr_hops(hops: Sequence[Any]) -> LogRecord | None:
     """Parse the last hop of an mtr JSON report."""
     last = hops[-1] if hops else None
     if not isinstance(last, dict):
@@ -186,23 +197,25 @@ def hubs(hops: Sequence[Any]) -> LogRecord | None:
     loss_percent, sent, average, worst = (
         float(numbers.get(name, 0)) for name in ("Loss%", "Snt", "Avg", "Wrst")
     )
-    return _last_hop(str(last.get("host", "")), len(hops), loss_percent, int(sent), average, worst)
+    return _make_hop_record(str(last.get("host", "")), len(hops), loss_percent, int(sent), average, worst)
 
 
-def _last_hop(target: str, hops: int, lost: float, sent: int, average: float, worst: float) -> LogRecord:
-    fields = {"target": target, "hops": hops, "loss_percent": lost, "sent": sent}
-    fields |= {"rtt_ms": average, "worst_ms": worst, "passed": lost < 100}
-    kind, level = ("timeout", "warning") if lost else ("healthy", "info")
-    summary = f"{lost:g}% of {sent} packets to {target} are lost over {hops} hops, {average:g} ms"
+def _make_hop_record(
+    target: str, hops: int, loss_percent: float, sent: int, average_ms: float, worst_ms: float
+) -> LogRecord:
+    fields = {"target": target, "hops": hops, "loss_percent": loss_percent, "sent": sent}
+    fields |= {"rtt_ms": average_ms, "worst_ms": worst_ms, "passed": loss_percent < 100}
+    kind, level = ("timeout", "warning") if loss_percent else ("healthy", "info")
+    summary = f"{loss_percent:g}% of {sent} packets to {target} are lost over {hops} hops, {average_ms:g} ms"
     return LogRecord(summary, None, level, "mtr", target, kind, fields)
 
 
-def curl(text: str) -> LogRecord | None:
+def parse_curl(text: str) -> LogRecord | None:
     """Parse curl's verbose output or its final error."""
     failure = _CURL.search(text)
     if failure is None:
         return (
-            LogRecord(text.strip(), None, "info", "curl", more=_CURL_MORE)
+            LogRecord(text.strip(), None, "info", "curl", more=_CURL_CONTINUATION)
             if _CURL_BEGIN.match(text)
             else None
         )

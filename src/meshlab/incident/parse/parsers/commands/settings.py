@@ -12,7 +12,7 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 
 _SYSCTL = re.compile(r"((?:abi|debug|dev|fs|kernel|net|user|vm)(?:\.[\w/-]+){1,8}) ?= ?(.*)")
 _ULIMIT = re.compile(r"([a-z][a-z ]{3,24}?) +\((?:[a-z0-9-]+, )?-[a-zA-Z]\) +(\d+|unlimited)$")
-_DECIDE = frozenset(
+_RELEVANT_SYSCTLS = frozenset(
     (
         "vm.max_map_count",
         "vm.overcommit_memory",
@@ -24,7 +24,7 @@ _DECIDE = frozenset(
 )
 
 
-def setting(text: str) -> LogRecord | None:
+def parse_setting(text: str) -> LogRecord | None:
     """Parse a kernel parameter or a shell resource limit."""
     match = _SYSCTL.match(text)
     if match:
@@ -32,7 +32,13 @@ def setting(text: str) -> LogRecord | None:
         value = match[2].strip()
         fields = {"limit": name, "current": int(value) if re.fullmatch(r"\d{1,18}", value) else value}
         return LogRecord(
-            f"{name} is {value}", None, "info", "sysctl", "", "state" if name in _DECIDE else "", fields
+            f"{name} is {value}",
+            None,
+            "info",
+            "sysctl",
+            "",
+            "state" if name in _RELEVANT_SYSCTLS else "",
+            fields,
         )
     match = _ULIMIT.match(text)
     if match:

@@ -1,3 +1,3 @@
 """Parse Linux host logs (`reader`) and commands in pasted shell sessions (`shell`)."""
 
-from meshlab.incident.parse.parsers.host.reader import Host as Host
+from meshlab.incident.parse.parsers.host.reader import HostLogParser as HostLogParser

@@ -11,10 +11,24 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import Words, level_of
-from meshlab.incident.parse.parsers.host.shell import typed
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, by_first_character
-from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, span, time_of_day, yearless
+from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.host.shell import parse_shell_command
+from meshlab.incident.parse.parsers.interface import (
+    NO_FIELDS,
+    Item,
+    LogParser,
+    LogRecord,
+    dispatch_by_first_character,
+)
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    make_dateless_timestamp,
+    make_yearless_timestamp,
+    move_to_year,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_time_of_day,
+)
 
 _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")
 
@@ -53,7 +67,7 @@ _DMESG_DATED = re.compile(
 _IN_KERNEL_LOG = re.compile(
     r"(?:[\w.-]+ )?(?P<program>[\w.()-]+)\[\d+\]: (?!segfault|general prot|trap )(?P<text>.*)", re.S
 )
-_UNSTAMPED = re.compile(
+_PROGRAM_PREFIX = re.compile(
     rf"(?!Trace\[){_PROGRAM}\[\d{{1,10}}\]: (?!segfault|general prot|trap )(?P<text>\S.*)", re.S
 )
 """A journal line that was pasted without its timestamp and host."""
@@ -70,7 +84,7 @@ _VERBOSE = re.compile(
     r"(?P<stamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)", re.S
 )
 _FIELD = re.compile(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
-ALONE = re.compile(
+BARE_KERNEL_MESSAGE = re.compile(
     r"(?:Memory cgroup out of memory|Out of memory)[^:]*: Kill|oom-kill:constraint=|Kernel panic - not syncing"
     r"|(?:EXT4-fs|XFS|BTRFS) (?:error )?\(|nvme nvme\d+: |(?:watchdog: |NMI watchdog: )?BUG: soft lockup"
     r"|INFO: task \S+ blocked|(?:blk_update_request: |print_req_error: )?I/O error, dev "
@@ -78,18 +92,20 @@ ALONE = re.compile(
 )
 """Kernel messages that are unambiguous without a prefix."""
 DAEMONS = {
-    "kernel": Words("linux.kernel"),
-    "sudo": Words("linux.sudo"),
-    **{f"systemd-{name}": Words(f"linux.{name}") for name in ("journald", "logind", "coredump")},
-    **dict.fromkeys(("systemd", "systemd-shutdown"), Words("linux.systemd")),
-    **dict.fromkeys(("systemd-networkd", "NetworkManager"), Words("linux.network")),
-    **dict.fromkeys(("systemd-oomd", "earlyoom"), Words("linux.oomd")),
-    **dict.fromkeys(("systemd-timesyncd", "chronyd", "ntpd", "ntpdate", "sntp"), Words("linux.ntp")),
+    "kernel": MessageClassifier("linux.kernel"),
+    "sudo": MessageClassifier("linux.sudo"),
+    **{f"systemd-{name}": MessageClassifier(f"linux.{name}") for name in ("journald", "logind", "coredump")},
+    **dict.fromkeys(("systemd", "systemd-shutdown"), MessageClassifier("linux.systemd")),
+    **dict.fromkeys(("systemd-networkd", "NetworkManager"), MessageClassifier("linux.network")),
+    **dict.fromkeys(("systemd-oomd", "earlyoom"), MessageClassifier("linux.oomd")),
+    **dict.fromkeys(
+        ("systemd-timesyncd", "chronyd", "ntpd", "ntpdate", "sntp"), MessageClassifier("linux.ntp")
+    ),
 }
 """The messages of system services. Those of other programs are passed on to their own parsers."""
 
 
-class Host(Family):
+class HostLogParser(LogParser):
     """Parses journal, syslog and dmesg output, and shell prompts."""
 
     name = "host"
@@ -101,97 +117,99 @@ class Host(Family):
         if "__REALTIME_TIMESTAMP" in item or (
             "MESSAGE" in item and ("_HOSTNAME" in item or "PRIORITY" in item)
         ):
-            return (_entry(item),)
+            return (_parse_journal_entry(item),)
         return None
 
 
-def _short(text: str) -> LogRecord | None:
+def _parse_short_format(text: str) -> LogRecord | None:
     match = _SHORT.match(text)
     if match is None:
         return None
     fraction = match["fraction"]
-    clock = time_of_day(match["hour"], match["minute"], match["second"], fraction)
-    stamp = yearless(match["month"], match["day"].replace(" ", "0"), clock, fraction)
+    clock = parse_time_of_day(match["hour"], match["minute"], match["second"], fraction)
+    stamp = make_yearless_timestamp(match["month"], match["day"].replace(" ", "0"), clock, fraction)
     if stamp is None:
         return None
-    pid: Mapping[str, Any] = {"pid": int(match["pid"])} if match["pid"] else NOTHING
-    return said_by(
+    pid: Mapping[str, Any] = {"pid": int(match["pid"])} if match["pid"] else NO_FIELDS
+    return make_host_record(
         match["program"] or "syslog",
         match["text"],
         stamp,
-        _severity(match["priority"]),
+        _parse_priority(match["priority"]),
         match["host"] or match["only"] or "",
         pid,
     )
 
 
-def _unstamped(text: str) -> LogRecord | None:
-    match = _UNSTAMPED.match(text)
-    return match and said_by(match["program"], match["text"], None)
+def _parse_program_prefix(text: str) -> LogRecord | None:
+    match = _PROGRAM_PREFIX.match(text)
+    return match and make_host_record(match["program"], match["text"], None)
 
 
-def _zoned(text: str) -> LogRecord | None:
+def _parse_zoned_format(text: str) -> LogRecord | None:
     match = _ZONED.match(text)
     if match is None or (match["pid"] is None and match["program"] not in _WITHOUT_PID):
         return None
-    stamp = _stamp(match["stamp"])
+    stamp = _parse_journal_timestamp(match["stamp"])
     if stamp is None:
         return None
-    pid: Mapping[str, Any] = {"pid": int(match["pid"][1:-1])} if match["pid"] else NOTHING
-    return said_by(match["program"], match["text"], stamp, "", match["host"], pid)
+    pid: Mapping[str, Any] = {"pid": int(match["pid"][1:-1])} if match["pid"] else NO_FIELDS
+    return make_host_record(match["program"], match["text"], stamp, "", match["host"], pid)
 
 
-def _stamp(text: str) -> Stamp | None:
+def _parse_journal_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse an ISO timestamp with an optional weekday, a time of day, or Unix seconds."""
     if text[0].isalpha():
-        return full(text[4:])
+        return parse_iso_timestamp(text[4:])
     if len(text) == 8:
-        return dateless(time_of_day(text[:2], text[3:5], text[6:]))
-    return full(text) if text[4] == "-" else Stamp(float(text), 1e-6)
+        return make_dateless_timestamp(parse_time_of_day(text[:2], text[3:5], text[6:]))
+    return parse_iso_timestamp(text) if text[4] == "-" else ParsedTimestamp(float(text), 1e-6)
 
 
-def _rfc_5424(text: str) -> LogRecord | None:
+def _parse_rfc_5424(text: str) -> LogRecord | None:
     match = _RFC_5424.match(text)
     if match is None:
         return None
     host, program = ("" if match[name] == "-" else match[name] for name in ("host", "program"))
-    return said_by(program, match["text"], full(match["stamp"]), _severity(match["priority"]), host)
+    return make_host_record(
+        program, match["text"], parse_iso_timestamp(match["stamp"]), _parse_priority(match["priority"]), host
+    )
 
 
-def _uptime(text: str) -> LogRecord | None:
+def _parse_dmesg_uptime(text: str) -> LogRecord | None:
     """Parse a kernel line that has an uptime instead of a timestamp."""
     match = _UPTIME.match(text)
     if match is None:
         return None
-    level = _severity(match["priority"])
+    level = _parse_priority(match["priority"])
     if match["level"]:
-        level = level_of(match["level"], "info")
-    return _kernel(match["text"], None, level, "", {"uptime": float(match["uptime"])})
+        level = normalize_level(match["level"], "info")
+    return _make_kernel_record(match["text"], None, level, "", {"uptime": float(match["uptime"])})
 
 
-def _dmesg_dated(text: str) -> LogRecord | None:
+def _parse_dmesg_dated(text: str) -> LogRecord | None:
     match = _DMESG_DATED.match(text)
     if match is None:
         return None
     if match["iso"]:
-        return _kernel(match["iso_text"], full(match["iso"]), "", "", NOTHING)
-    clock = time_of_day(match["hour"], match["minute"], match["second"])
-    day = yearless(match["month"], match["day"].replace(" ", "0"), clock)
-    stamp = day and Stamp(in_year(day.seconds, int(match["year"])), 1.0, "zone")
-    return _kernel(match["text"], stamp, "", "", NOTHING) if stamp else None
+        return _make_kernel_record(match["iso_text"], parse_iso_timestamp(match["iso"]), "", "", NO_FIELDS)
+    clock = parse_time_of_day(match["hour"], match["minute"], match["second"])
+    day = make_yearless_timestamp(match["month"], match["day"].replace(" ", "0"), clock)
+    stamp = day and ParsedTimestamp(move_to_year(day.seconds, int(match["year"])), 1.0, "zone")
+    return _make_kernel_record(match["text"], stamp, "", "", NO_FIELDS) if stamp else None
 
 
-def _alone(text: str) -> LogRecord | None:
-    return _kernel(text, None, "", "", NOTHING) if ALONE.match(text) else None
+def _parse_bare_kernel_message(text: str) -> LogRecord | None:
+    return _make_kernel_record(text, None, "", "", NO_FIELDS) if BARE_KERNEL_MESSAGE.match(text) else None
 
 
-def _header(text: str) -> LogRecord | None:
+def _parse_journal_marker(text: str) -> LogRecord | None:
     """Parse journalctl's own lines, such as the covered period and boot separators."""
     match = _HEADER.match(text)
     if match is None:
         return None
     if match["begin"]:
-        stamps = {name: full(match[name][4:]) for name in ("begin", "end")}
+        stamps = {name: parse_iso_timestamp(match[name][4:]) for name in ("begin", "end")}
         bounds = {name: stamp.seconds for name, stamp in stamps.items() if stamp and not stamp.lacks}
         return LogRecord(
             text.strip("- "),
@@ -201,12 +219,12 @@ def _header(text: str) -> LogRecord | None:
             fields={**bounds, "zone": match["end"].rsplit(" ", 1)[-1]},
         )
     if match["again"]:
-        boot = {"boot": match["boot"]} if match["boot"] else NOTHING
+        boot = {"boot": match["boot"]} if match["boot"] else NO_FIELDS
         return LogRecord("the machine booted", None, "notice", "journald", kind="booted", fields=boot)
     return LogRecord(text.strip("- ░") or "--", None, "info", "journald")
 
 
-def _status(text: str) -> LogRecord | None:
+def _parse_unit_status(text: str) -> LogRecord | None:
     """Parse a unit's state and its start time from ``systemctl status``."""
     match = _UNIT.match(text)
     if match is None:
@@ -215,24 +233,24 @@ def _status(text: str) -> LogRecord | None:
     state, since = (active["state"], active["since"]) if active else ("", None)
     level = "error" if state.startswith("failed") else "info"
     fields = {"unit": match["unit"], "state": state}
-    stamp = full(since[4:]) if since else None
+    stamp = parse_iso_timestamp(since[4:]) if since else None
     return LogRecord(f"{match['unit']}: {state}".rstrip(": "), stamp, level, "systemd", "", "state", fields)
 
 
-def _verbose(text: str) -> LogRecord | None:
+def _parse_verbose_format(text: str) -> LogRecord | None:
     match = _VERBOSE.match(text)
     if match is None:
         return None
-    stamp = full(match["stamp"][4:])
+    stamp = parse_iso_timestamp(match["stamp"][4:])
     item = dict(_FIELD.findall(match["fields"]))
     return (
-        _entry(item)._replace(stamp=stamp)
+        _parse_journal_entry(item)._replace(stamp=stamp)
         if "MESSAGE" in item
         else LogRecord("an entry of the journal", stamp, program="journald")
     )
 
 
-def _entry(item: Item) -> LogRecord:
+def _parse_journal_entry(item: Item) -> LogRecord:
     """Parse the fields of a journal entry in JSON, export or verbose format."""
     message = item.get("MESSAGE")
     if isinstance(message, list):  # non-UTF-8 bytes, or multiple values
@@ -240,10 +258,10 @@ def _entry(item: Item) -> LogRecord:
         message = bytes(parts).decode("utf-8", "replace") if parts else "\n".join(map(str, message))
     text = "" if message is None else str(message)
     program = str(item.get("SYSLOG_IDENTIFIER") or item.get("_COMM") or "journald")
-    level = _severity(str(item.get("PRIORITY", "")))
+    level = _parse_priority(str(item.get("PRIORITY", "")))
     fields: dict[str, Any] = {}
     for name, key, divisor in (("uptime", "__MONOTONIC_TIMESTAMP", 1e6), ("pid", "_PID", 1)):
-        number = _number(item.get(key), divisor)
+        number = _parse_scaled_number(item.get(key), divisor)
         if number is not None:
             fields[name] = number
     for name, key in (
@@ -254,49 +272,51 @@ def _entry(item: Item) -> LogRecord:
     ):
         if item.get(key):
             fields[name] = str(item[key])
-    seconds = _number(item.get("__REALTIME_TIMESTAMP"), 1e6)
-    stamp = None if seconds is None else Stamp(seconds, 1e-6)
-    record = said_by(program, text, stamp, level, str(item.get("_HOSTNAME", "")), fields)
+    seconds = _parse_scaled_number(item.get("__REALTIME_TIMESTAMP"), 1e6)
+    stamp = None if seconds is None else ParsedTimestamp(seconds, 1e-6)
+    record = make_host_record(program, text, stamp, level, str(item.get("_HOSTNAME", "")), fields)
     is_partial = item.get("CONTAINER_PARTIAL_MESSAGE") == "true" or item.get("_LINE_BREAK") == "line-max"
     return record._replace(cut=True) if is_partial and record.inner else record
 
 
-def said_by(
+def make_host_record(
     program: str,
     text: str,
-    stamp: Stamp | None,
+    stamp: ParsedTimestamp | None,
     level: str = "",
-    of: str = "",
-    fields: Mapping[str, Any] = NOTHING,
+    host: str = "",
+    fields: Mapping[str, Any] = NO_FIELDS,
 ) -> LogRecord:
     """Classify a kernel or system daemon message. Other programs' lines are wrapped for their own parsers."""
     if program == "kernel":
-        return _kernel(text, stamp, level, of, fields)
+        return _make_kernel_record(text, stamp, level, host, fields)
     if program not in DAEMONS:
-        return LogRecord(text, stamp, level, program, of, fields=fields, inner=text)
-    record = _classified(LogRecord(text, stamp, level, program, of, fields=fields))
+        return LogRecord(text, stamp, level, program, host, fields=fields, inner=text)
+    record = _classify(LogRecord(text, stamp, level, program, host, fields=fields))
     # The manager of a user session logs the same, but without "(userspace)".
     if record.kind and text.startswith("Startup finished") and "(userspace)" in text:
         record = record._replace(fields={**record.fields, "ready": True})
     return record._replace(text=text.strip()) if record.kind else record
 
 
-def _kernel(text: str, stamp: Stamp | None, level: str, of: str, fields: Mapping[str, Any]) -> LogRecord:
+def _make_kernel_record(
+    text: str, stamp: ParsedTimestamp | None, level: str, host: str, fields: Mapping[str, Any]
+) -> LogRecord:
     match = _UPTIME.match(text) if text[:1] == "[" else None
     if match:
         text = match["text"]
         fields = {**fields, "uptime": float(match["uptime"])}
     if text[:8] == "[talos] ":
-        return LogRecord(text, stamp, level, "kernel", of, fields=fields, inner=text)
+        return LogRecord(text, stamp, level, "kernel", host, fields=fields, inner=text)
     daemon_line = _IN_KERNEL_LOG.match(text)
     if daemon_line and daemon_line["program"] in DAEMONS:
-        return said_by(daemon_line["program"], daemon_line["text"], stamp, level, of, fields)
-    return _classified(LogRecord(text, stamp, level, "kernel", of, fields=fields))
+        return make_host_record(daemon_line["program"], daemon_line["text"], stamp, level, host, fields)
+    return _classify(LogRecord(text, stamp, level, "kernel", host, fields=fields))
 
 
-def _classified(record: LogRecord) -> LogRecord:
+def _classify(record: LogRecord) -> LogRecord:
     """Add the kind, level and duration of a daemon's message, and its values in bytes and seconds."""
-    kind, level, captured = DAEMONS[record.program].of(record.text)
+    kind, level, captured = DAEMONS[record.program].classify(record.text)
     if not kind:
         return record
     fields = dict(record.fields)
@@ -308,26 +328,28 @@ def _classified(record: LogRecord) -> LogRecord:
         elif name in ("step", "offset"):
             fields[name] = float(value)
         elif name == "to":
-            stamp = full(str(value)[4:])
+            stamp = parse_iso_timestamp(str(value)[4:])
             fields[name] = stamp.seconds if stamp else value
         else:
             fields[name] = value
     duration = fields.pop("took", 0)
     seconds = (
-        float(duration) if isinstance(duration, int) else span(duration.replace("min", "m").replace(" ", ""))
+        float(duration)
+        if isinstance(duration, int)
+        else parse_log_duration(duration.replace("min", "m").replace(" ", ""))
     )
     return record._replace(kind=kind, level=level or record.level, fields=fields, took=seconds or 0.0)
 
 
-def _severity(priority: str | None) -> str:
+def _parse_priority(priority: str | None) -> str:
     return _SEVERITIES[int(priority) & 7] if priority and priority.isascii() and priority.isdigit() else ""
 
 
-def _number(value: object, size: float) -> float | int | None:
+def _parse_scaled_number(value: object, divisor: float) -> float | int | None:
     text = str(value)
     if not text.isascii() or not text.isdigit() or len(text) > 18:
         return None
-    return int(text) if size == 1 else int(text) / size
+    return int(text) if divisor == 1 else int(text) / divisor
 
 
 _WITHOUT_PID = frozenset(DAEMONS) | {
@@ -342,18 +364,18 @@ _WITHOUT_PID = frozenset(DAEMONS) | {
 }
 
 
-_parse_line = by_first_character(
-    ("JFMASONDEGL<0123456789", _short),
-    ("MTWFS", _zoned),
-    ("MTWFS", _verbose),
-    ("0123456789", _zoned),
-    ("0123456789[", _dmesg_dated),
-    ("<", _rfc_5424),
-    ("[<kudaslcfmn", _uptime),
-    ("MOoKEXBnwNIbp", _alone),
-    ("-░", _header),
-    ("●○×↻*", _status),
-    ("adefgjlmnos", _short),
-    ("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz", _unstamped),
-    ("[$❯➜~/#%+>Pabcdefghijklmnopqrstuvwxyz_", typed),
+_parse_line = dispatch_by_first_character(
+    ("JFMASONDEGL<0123456789", _parse_short_format),
+    ("MTWFS", _parse_zoned_format),
+    ("MTWFS", _parse_verbose_format),
+    ("0123456789", _parse_zoned_format),
+    ("0123456789[", _parse_dmesg_dated),
+    ("<", _parse_rfc_5424),
+    ("[<kudaslcfmn", _parse_dmesg_uptime),
+    ("MOoKEXBnwNIbp", _parse_bare_kernel_message),
+    ("-░", _parse_journal_marker),
+    ("●○×↻*", _parse_unit_status),
+    ("adefgjlmnos", _parse_short_format),
+    ("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz", _parse_program_prefix),
+    ("[$❯➜~/#%+>Pabcdefghijklmnopqrstuvwxyz_", parse_shell_command),
 )

@@ -10,7 +10,7 @@ _TOOLS = (
     r"(?:kubectl|talosctl|etcdctl|etcdutl|omnictl|helm|vault|bao|aws|docker|crictl|ctr|nerdctl|systemctl|journalctl"
     r"|dmesg|ping|curl|wg|nft|ip|ss|df|free|uptime|date|chronyc|ntpq|timedatectl|cat|tail|grep|sudo)"
 )
-_TYPED = re.compile(
+_PROMPT_LINE = re.compile(
     r"(?P<user>[a-z_][\w.-]*)@(?P<host>[\w.-]+)(?::[^$#\n]{0,200}[$#]| \S{1,200} [%$#]) (?P<prompt>\S.*)"
     r"|\[(?P<admin>[a-z_][\w.-]*)@(?P<machine>[\w.-]+) [^\]\n]{0,200}\][$#] (?P<brackets>\S.*)"
     r"|(?:\$|❯|➜  \S+(?: git:\(\S+\))?(?: ✗)?|(?:ba)?sh-\d\.\d[$#]|[~/][\w./-]* [$#]|PS [A-Z]:[^>\n]*>) (?P<bare>\S.*)"
@@ -18,7 +18,7 @@ _TYPED = re.compile(
     r"|(?P<none>(?:kubectl|talosctl|etcdctl|omnictl) [a-z-]+(?: .*)?$)",
     re.S,
 )
-_VERBS = {
+_MUTATING_VERBS = {
     "kubectl": r"apply|create|delete|scale|rollout (?:restart|undo)|patch|edit|replace|set|drain|(?:un)?cordon|taint"
     r"|label|annotate",
     "talosctl": r"apply-config|bootstrap|edit|patch|reboot|reset|restart|rollback|shutdown|upgrade(?:-k8s)?|wipe"
@@ -41,9 +41,9 @@ _VERBS = {
 }
 """The subcommands of each tool that change state. All others count as read-only."""
 _OPTIONS = r"(?:-\S+ (?:[^-\s]\S* )?)*"
-_CHANGES = re.compile(
+_MUTATING_COMMAND = re.compile(
     rf"(?:sudo {_OPTIONS})?(?:"
-    + "|".join(rf"{tool}\b ?{_OPTIONS}(?:{verbs})(?!\S)" for tool, verbs in _VERBS.items())
+    + "|".join(rf"{tool}\b ?{_OPTIONS}(?:{verbs})(?!\S)" for tool, verbs in _MUTATING_VERBS.items())
     + ")"
 )
 _SECRET = re.compile(
@@ -52,14 +52,14 @@ _SECRET = re.compile(
 )
 
 
-def typed(text: str) -> LogRecord | None:
+def parse_shell_command(text: str) -> LogRecord | None:
     """Parse the command after a prompt and redact its secrets. Return None for other lines."""
-    match = _TYPED.match(text)
+    match = _PROMPT_LINE.match(text)
     if match is None or match.lastgroup is None:
         return None
     command = _SECRET.sub(lambda secret: (secret[1] or "") + "…", match[match.lastgroup])
     user = match["user"] or match["admin"] or ""
-    fields: dict[str, object] = {"command": command, "changes": _CHANGES.match(command) is not None}
+    fields: dict[str, object] = {"command": command, "changes": _MUTATING_COMMAND.match(command) is not None}
     if user:
         fields["actor"] = user
     host = match["host"] or match["machine"] or ""

@@ -1,3 +1,3 @@
 """Parse Kubernetes logs, events, audit entries, objects and kubectl output. Start at `reader`."""
 
-from meshlab.incident.parse.parsers.kubernetes.reader import Kubernetes as Kubernetes
+from meshlab.incident.parse.parsers.kubernetes.reader import KubernetesParser as KubernetesParser

@@ -8,9 +8,14 @@ from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import FAILURES
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
-from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, when
+from meshlab.incident.parse.parsers.kubernetes.fields import (
+    format_subject,
+    get_mapping,
+    parse_integer,
+    parse_kubernetes_time,
+)
 
-_DONE = {
+_PAST_TENSE = {
     "create": "created",
     "update": "updated",
     "patch": "patched",
@@ -20,8 +25,8 @@ _DONE = {
     "list": "listed",
     "watch": "watched",
 }
-_WRITES = frozenset(("create", "update", "patch"))
-_QUIET = frozenset(
+_WRITE_VERBS = frozenset(("create", "update", "patch"))
+_ROUTINE_RESOURCES = frozenset(
     (
         "leases",
         "events",
@@ -34,17 +39,17 @@ _QUIET = frozenset(
     )
 )
 """Constantly written resources. Writes to them do not count as changes."""
-_REPORTS = frozenset(("status", "token", "binding"))
+_ROUTINE_SUBRESOURCES = frozenset(("status", "token", "binding"))
 _PATH = re.compile(
     r"/apis?/(?:[^/]+/)?v\d\w*/(?:namespaces/(?P<namespace>[^/?]+)/)?(?P<resource>[^/?]+)(?:/(?P<name>[^/?]+))?"
 )
 
 
-def entry(item: Item) -> LogRecord:
+def parse_audit_entry(item: Item) -> LogRecord:
     """Parse an audit entry, or the fields salvaged from a truncated one."""
-    user = part(item, "user")
-    object_ref = part(item, "objectRef")
-    response = part(item, "responseStatus")
+    user = get_mapping(item, "user")
+    object_ref = get_mapping(item, "objectRef")
+    response = get_mapping(item, "responseStatus")
     path = _PATH.match(str(item.get("requestURI", "")))
     target: Mapping[str, Any] = {**(path.groupdict() if path else {}), **object_ref}
     verb = str(item.get("verb", ""))
@@ -53,9 +58,9 @@ def entry(item: Item) -> LogRecord:
     name = str(target.get("name") or "")
     subresource = str(target.get("subresource") or "")
     actor = str(user.get("username") or item.get("username") or "somebody")
-    code = number(response.get("code") or item.get("code")) or 0
-    received = when(item.get("requestReceivedTimestamp"))
-    completed = when(item.get("stageTimestamp"))
+    code = parse_integer(response.get("code") or item.get("code")) or 0
+    received = parse_kubernetes_time(item.get("requestReceivedTimestamp"))
+    completed = parse_kubernetes_time(item.get("stageTimestamp"))
     duration_s = completed.seconds - received.seconds if received and completed and verb != "watch" else 0.0
 
     kind = ""
@@ -66,7 +71,7 @@ def entry(item: Item) -> LogRecord:
         level = "debug"
     elif refused:
         level = "warning" if code != 404 else "info"
-        failure = FAILURES.of(reason)
+        failure = FAILURES.classify(reason)
         if code == 429:
             kind = "overload"
         elif code == 504:
@@ -79,18 +84,20 @@ def entry(item: Item) -> LogRecord:
     elif subresource == "eviction":
         kind = "evicted"
         level = "notice"
-    elif verb in ("delete", "deletecollection") and resource not in _QUIET:
+    elif verb in ("delete", "deletecollection") and resource not in _ROUTINE_RESOURCES:
         kind = "deleted"
         level = "notice"
-    elif verb in _WRITES and resource not in _QUIET and subresource not in _REPORTS:
+    elif (
+        verb in _WRITE_VERBS
+        and resource not in _ROUTINE_RESOURCES
+        and subresource not in _ROUTINE_SUBRESOURCES
+    ):
         kind = "change"
         level = "notice"
 
     singular = resource.removesuffix("s")
     description = f"{singular} {name}" if name else resource or str(item.get("requestURI", ""))
-    text = (
-        f"{actor} {'asked to ' + verb if refused or not completed else _DONE.get(verb, verb)} {description}"
-    )
+    text = f"{actor} {'asked to ' + verb if refused or not completed else _PAST_TENSE.get(verb, verb)} {description}"
     text += f"/{subresource}" if subresource else ""
     text += f" in {target['namespace']}" if target.get("namespace") and target["namespace"] != name else ""
     if refused:
@@ -113,7 +120,7 @@ def entry(item: Item) -> LogRecord:
         completed or received,
         level,
         "kube-apiserver",
-        about(singular, name),
+        format_subject(singular, name),
         kind,
         fields,
         max(duration_s, 0.0),

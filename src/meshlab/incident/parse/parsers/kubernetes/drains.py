@@ -8,28 +8,28 @@ from __future__ import annotations
 import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import Stamp
+from meshlab.incident.parse.timestamps import ParsedTimestamp
 
 _DRAIN = re.compile(
     r"Requesting instance drain event-id=(?P<event>asg-lifecycle-term|spot-itn|rebalance-recommendation"
     r"|ec2-state-change|aws-health|\w+)(?P<rest>.*)",
     re.S,
 )
-_TOLD = re.compile(r"(?:Got drain event from channel|Adding new event to the event store) .*")
-_NAMED = re.compile(
+_EVENT_RECEIVED = re.compile(r"(?:Got drain event from channel|Adding new event to the event store) .*")
+_EVENT_FIELD = re.compile(
     r"\b(InstanceID|LocalHostname|NodeName|EventID)\"?: ?\"?(asg-lifecycle-term|spot-itn|rebalance-recommendation"
     r"|ec2-state-change|aws-health|[\w.-]+)"
 )
 """The field names of the event store, and of versions before 1.13."""
 _PAIR = re.compile(r" (instance-id|node-name|kind)=(\S+)")
-_BY = {
+_INITIATORS = {
     "asg-lifecycle-term": ("group", "its Auto Scaling group is terminating it"),
     "spot-itn": ("spot", "Spot Instance interruption"),
     "aws-health": ("aws", "AWS scheduled maintenance of its host"),
 }
 
 
-def drained(text: str, stamp: Stamp) -> LogRecord | None:
+def parse_drain(text: str, stamp: ParsedTimestamp) -> LogRecord | None:
     """Parse a message about draining a node whose instance is about to terminate."""
     match = _DRAIN.match(text)
     if match:
@@ -37,13 +37,13 @@ def drained(text: str, stamp: Stamp) -> LogRecord | None:
         pairs = dict(_PAIR.findall(match["rest"]))
         instance = pairs.get("instance-id", "")
         node = pairs.get("node-name", "")
-    elif _TOLD.match(text) and "EventID" in (event_fields := dict(_NAMED.findall(text))):
+    elif _EVENT_RECEIVED.match(text) and "EventID" in (event_fields := dict(_EVENT_FIELD.findall(text))):
         event = event_fields["EventID"]
         instance = event_fields.get("InstanceID", "")
         node = event_fields.get("NodeName") or event_fields.get("LocalHostname", "")
     else:
         return None
-    initiator, reason = _BY.get(event, ("", "its instance is terminating"))
+    initiator, reason = _INITIATORS.get(event, ("", "its instance is terminating"))
     fields = {
         "instance": instance,
         "node": node,

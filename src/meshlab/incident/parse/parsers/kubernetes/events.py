@@ -13,8 +13,13 @@ from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import FAILURES
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
-from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, when
-from meshlab.incident.parse.timestamps import Stamp, span
+from meshlab.incident.parse.parsers.kubernetes.fields import (
+    format_subject,
+    get_mapping,
+    parse_integer,
+    parse_kubernetes_time,
+)
+from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_log_duration
 
 _REASONS = {
     (
@@ -59,9 +64,9 @@ _REASONS = {
 REASONS = {reason: meaning for meaning, reasons in _REASONS.items() for reason in reasons.split()}
 """The event kind and level for each reason."""
 
-_OF_A_NODE = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock")
+_NODE_KINDS = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock")
 """Kinds that concern the node, whichever object the Event refers to."""
-_LOGGED = re.compile(
+_LOGGED_EVENT = re.compile(
     r"Event\((?:v1|api)\.ObjectReference\{(?P<about>[^}]*)\}\): type: '(?P<type>\w*)' reason: '(?P<reason>\w*)' ?"
     r"(?P<text>.*)",
     re.S,
@@ -73,19 +78,19 @@ _ROW = re.compile(
     r"(?P<object>[a-z.]+/\S+)\s+(?P<message>.*)",
     re.S,
 )
-_DESCRIBED = re.compile(
+_DESCRIBE_ROW = re.compile(
     rf"\s+(?P<type>Normal|Warning)\s+(?P<reason>[A-Z]\w+)\s+{_AGE}\s+(?P<from>[\w.-]+(?:, [\w.-]+)?)\s+(?P<message>.*)",
     re.S,
 )
-_SEEN = re.compile(rf"{_AGE}(?: ago)?$")
+_LAST_SEEN = re.compile(rf"{_AGE}(?: ago)?$")
 
 
-def told(
+def make_event_record(
     reason: str,
     message: str,
     kind: str,
     name: str,
-    stamp: Stamp | None = None,
+    stamp: ParsedTimestamp | None = None,
     *,
     warning: bool = False,
     actor: str = "",
@@ -99,7 +104,7 @@ def told(
         event_kind = "killed"
         level = "warning"
     failure_fields = (
-        FAILURES.of(message).fields if event_kind in ("unhealthy", "pending", "nospace", "") else {}
+        FAILURES.classify(message).fields if event_kind in ("unhealthy", "pending", "nospace", "") else {}
     )
     if event_kind == "pending" and "runtime" in failure_fields:
         event_kind = "unhealthy"
@@ -107,7 +112,7 @@ def told(
         not name
         and fields
         and fields.get("host")
-        and (event_kind in _OF_A_NODE or "runtime" in failure_fields)
+        and (event_kind in _NODE_KINDS or "runtime" in failure_fields)
     ):
         # The pasted text lacks the object, but older kubectl versions print the reporting host.
         kind = "Node"
@@ -126,21 +131,23 @@ def told(
         stamp,
         level or ("warning" if warning else "info"),
         actor,
-        about(kind, name),
+        format_subject(kind, name),
         event_kind,
         event_fields,
     )
 
 
-def event(item: Item) -> Iterator[LogRecord]:
+def parse_event_object(item: Item) -> Iterator[LogRecord]:
     """Yield the first occurrence of an Event if it repeated, then its last occurrence."""
-    object_ref = part(item, "involvedObject") or part(item, "regarding")
-    series = part(item, "series")
-    meta = part(item, "metadata")
-    source = part(item, "source") or part(item, "deprecatedSource")
-    count = number(item.get("count") or item.get("deprecatedCount") or series.get("count"))
-    first = when(item.get("firstTimestamp") or item.get("deprecatedFirstTimestamp") or item.get("eventTime"))
-    last = when(
+    object_ref = get_mapping(item, "involvedObject") or get_mapping(item, "regarding")
+    series = get_mapping(item, "series")
+    meta = get_mapping(item, "metadata")
+    source = get_mapping(item, "source") or get_mapping(item, "deprecatedSource")
+    count = parse_integer(item.get("count") or item.get("deprecatedCount") or series.get("count"))
+    first = parse_kubernetes_time(
+        item.get("firstTimestamp") or item.get("deprecatedFirstTimestamp") or item.get("eventTime")
+    )
+    last = parse_kubernetes_time(
         series.get("lastObservedTime")
         or item.get("lastTimestamp")
         or item.get("deprecatedLastTimestamp")
@@ -162,8 +169,8 @@ def event(item: Item) -> Iterator[LogRecord]:
     }
     actor = item.get("reportingComponent") or item.get("reportingController") or source.get("component") or ""
 
-    def make_occurrence(stamp: Stamp | None, count: int | None) -> LogRecord:
-        return told(
+    def make_occurrence(stamp: ParsedTimestamp | None, count: int | None) -> LogRecord:
+        return make_event_record(
             str(item.get("reason") or ""),
             message,
             str(object_ref.get("kind") or ""),
@@ -179,27 +186,31 @@ def event(item: Item) -> Iterator[LogRecord]:
     yield make_occurrence(last, count)
 
 
-def logged(text: str) -> LogRecord | None:
+def parse_logged_event(text: str) -> LogRecord | None:
     """Parse an Event that its recorder logged: ``Event(v1.ObjectReference{…}): type: …``."""
-    match = _LOGGED.match(text)
+    match = _LOGGED_EVENT.match(text)
     if match is None:
         return None
     object_ref = dict(_FIELD.findall(match["about"]))
     fields = {"namespace": object_ref["Namespace"]} if object_ref.get("Namespace") else {}
     kind = object_ref.get("Kind", "")
     name = object_ref.get("Name", "")
-    return told(match["reason"], match["text"], kind, name, warning=match["type"] == "Warning", fields=fields)
+    return make_event_record(
+        match["reason"], match["text"], kind, name, warning=match["type"] == "Warning", fields=fields
+    )
 
 
-def listed(text: str) -> LogRecord | None:
+def parse_event_line(text: str) -> LogRecord | None:
     """Parse a row of ``kubectl get events`` or ``kubectl describe`` that has no table header."""
     if "Normal" not in text and "Warning" not in text:
         return None
-    match = _ROW.match(text) or _DESCRIBED.match(text)
-    return row({key: value for key, value in match.groupdict().items() if value}) if match else None
+    match = _ROW.match(text) or _DESCRIBE_ROW.match(text)
+    return (
+        parse_event_row({key: value for key, value in match.groupdict().items() if value}) if match else None
+    )
 
 
-def row(cells: Mapping[str, str]) -> LogRecord | None:
+def parse_event_row(cells: Mapping[str, str]) -> LogRecord | None:
     """Parse a row of an event table. It has only an age, because the time of the listing is unknown."""
     if "reason" not in cells or "message" not in cells or not ("type" in cells or "last seen" in cells):
         return None
@@ -207,13 +218,13 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
     kind = {"pod": "Pod", "node": "Node"}.get(kind, kind) or cells.get("of") or cells.get("kind", "")
     name = name or cells.get("name", "").rsplit(".", 1)[0]
     fields: dict[str, Any] = {}
-    seen = _SEEN.match(cells.get("last seen") or cells.get("age", ""))
+    seen = _LAST_SEEN.match(cells.get("last seen") or cells.get("age", ""))
     count = cells.get("count") or (seen and seen["count"])
     first = cells.get("first seen") or (seen and seen["over"])
     for key, value in (
-        ("age", seen and span(seen["age"])),
-        ("first_age", first and span(first)),
-        ("count", number(count)),
+        ("age", seen and parse_log_duration(seen["age"])),
+        ("first_age", first and parse_log_duration(first)),
+        ("count", parse_integer(count)),
     ):
         if value is not None and value != "":
             fields[key] = value
@@ -222,7 +233,7 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
     actor, _, host = (cells.get("source") or cells.get("from", "")).partition(", ")
     if host:
         fields["host"] = host
-    return told(
+    return make_event_record(
         cells["reason"],
         cells["message"],
         kind,

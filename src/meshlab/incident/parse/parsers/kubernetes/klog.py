@@ -13,18 +13,36 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, NO_MEANING, Meaning, level_of
-from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Item, LogRecord, json_object
+from meshlab.incident.parse.parsers.classifier import (
+    FAILURES,
+    UNCLASSIFIED,
+    MessageClassification,
+    normalize_level,
+)
+from meshlab.incident.parse.parsers.interface import (
+    IDENTITY_FIELDS,
+    NO_FIELDS,
+    Item,
+    LogRecord,
+    parse_json_object,
+)
 from meshlab.incident.parse.parsers.kubernetes import events
-from meshlab.incident.parse.parsers.kubernetes.drains import drained
-from meshlab.incident.parse.parsers.kubernetes.fields import about
+from meshlab.incident.parse.parsers.kubernetes.drains import parse_drain
+from meshlab.incident.parse.parsers.kubernetes.fields import format_subject
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES, PROGRAMS
-from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.sidero.machine import SERVICE_LOG
-from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, time_of_day, yearless
+from meshlab.incident.parse.timestamps import (
+    ParsedTimestamp,
+    make_yearless_timestamp,
+    parse_iso_timestamp,
+    parse_log_duration,
+    parse_slashed_timestamp,
+    parse_time_of_day,
+)
 
 _KLOG = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
-_KLOG_CUT = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
+_KLOG_WITHOUT_TIME = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
 _CONSOLE = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
     r"(?P<level>DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL)(?:\t| {4})(?P<rest>.*)",
@@ -42,125 +60,125 @@ _DNS = re.compile(
     r"((?:plugin/|CoreDNS-|linux/|[\d.]+:\d+ - |\[[\da-f:]+\]:\d+ - ).*)",
     re.S,
 )
-_DNS_BEGINS = re.compile(r"CoreDNS-\d[\w.-]*$|linux/\w+, go\d[\w.]*, ?\w*$")
+_DNS_BANNER = re.compile(r"CoreDNS-\d[\w.-]*$|linux/\w+, go\d[\w.]*, ?\w*$")
 _GO_TIME = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
     re.S,
 )
 _QUOTED = re.compile(r'"(?>[^"\\]++|\\.)*+"', re.S)
 _KEY = re.compile(r"\s*([A-Za-z_][\w./-]*)=")
-_NEXT = re.compile(r"\s[A-Za-z_][\w./-]*=|$")
-_REMOVES = re.compile(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
+_NEXT_KEY = re.compile(r"\s[A-Za-z_][\w./-]*=|$")
+_MEMBER_REMOVAL = re.compile(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
 _PLAIN_PAIRS = re.compile(
     r'(?> (?!(?:event|reason|object|took)=)[A-Za-z_][\w./-]*=(?:"(?>[^"\\]++|\\.)*+"|[^\s"{\[<][^\s=]*(?= |$)))*'
 )
 _STACK = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
 _PANIC = re.compile(r"\npanic: ([^\n]+)")
-_MOST_PAIRS = 200
+_MAX_PAIRS = 200
 _DECODER = json.JSONDecoder()
-_TELL = ("err", "error", "containerMessage", "newState", "detail")
+_DETAIL_KEYS = ("err", "error", "containerMessage", "newState", "detail")
 """Fields that are appended to the message before it is classified."""
 _EVENT_OR_DURATION = re.compile(r'\] ?"?Event\(|total time: ')
 _POD = re.compile(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
-_OWN = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
+_LOGGER_KEYS = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
 
 
-def text_line(text: str) -> LogRecord | None:
+def parse_text_line(text: str) -> LogRecord | None:
     """Parse a klog line: ``Lmmdd hh:mm:ss.ffffff thread file:line] message``."""
     match = _KLOG.match(text)
-    stamp = _stamp(text) if match else None
-    match = match if stamp else _KLOG_CUT.match(text)
+    stamp = _parse_timestamp(text) if match else None
+    match = match if stamp else _KLOG_WITHOUT_TIME.match(text)
     if match is None:
         return None
     level = match[1]
     file = match[2]
     message = match[3]
-    fields: Mapping[str, Any] = NOTHING
+    fields: Mapping[str, Any] = NO_FIELDS
     if "\n" in message:
         message, panic = _STACK.split(message, 1)[0], _PANIC.search(message)
         if panic:  # a panic was joined to the last log line as a continuation
-            return _said(f"panic: {panic[1]}", NOTHING, stamp, "critical", PROGRAMS.get(file, ""))
+            return _make_record(f"panic: {panic[1]}", NO_FIELDS, stamp, "critical", PROGRAMS.get(file, ""))
     if message[:1] == '"' and (quoted := _QUOTED.match(message)):
-        fields = pairs(message, quoted.end())
-        message = _unquoted(quoted[0])
-    return _said(message, fields, stamp, level_of(level), PROGRAMS.get(file, ""))
+        fields = parse_pairs(message, quoted.end())
+        message = _unquote(quoted[0])
+    return _make_record(message, fields, stamp, normalize_level(level), PROGRAMS.get(file, ""))
 
 
-def glance(text: str, reader: str) -> Shape | None:
+def detect_shape(text: str, reader: str) -> LineShape | None:
     """Return the shape of a klog line, unless it holds an event, a duration, a node or a structured value."""
     match = _KLOG.match(text)
     if match is None or "\\u" in text or _EVENT_OR_DURATION.search(text):
         return None
     if (quoted := _QUOTED.match(match[3])) and not _PLAIN_PAIRS.fullmatch(match[3], quoted.end()):
         return None
-    record = text_line(text)
-    if not (record and record.text and NAMES.isdisjoint(record.fields)):
+    record = parse_text_line(text)
+    if not (record and record.text and IDENTITY_FIELDS.isdisjoint(record.fields)):
         return None
-    shape = Shape(reader, record.program, record.level, record.kind, slice(0, 21), _stamp)
+    shape = LineShape(reader, record.program, record.level, record.kind, slice(0, 21), _parse_timestamp)
     if record.of:
         pod = _POD.match(text)
         if pod is None or record.of != f"pod/{pod[1]}":
             return None
-        shape.of, shape.name = "pod/", slice(*pod.span(1))
+        shape.subject_prefix, shape.name = "pod/", slice(*pod.span(1))
     return shape
 
 
-def _stamp(text: str) -> Stamp | None:
+def _parse_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse the timestamp at the start of a klog line."""
-    return yearless(
-        text[1:3], text[3:5], time_of_day(text[6:8], text[9:11], text[12:14], text[15:21]), text[15:21]
+    return make_yearless_timestamp(
+        text[1:3], text[3:5], parse_time_of_day(text[6:8], text[9:11], text[12:14], text[15:21]), text[15:21]
     )
 
 
-def console_line(text: str) -> LogRecord | None:
+def parse_console_line(text: str) -> LogRecord | None:
     """Parse a controller-runtime line: tab-separated timestamp, level, logger, message and fields."""
     match = _CONSOLE.match(text)
     if match is None:
         return None
     timestamp = match["stamp"]
-    stamp = full(timestamp) if "T" in timestamp else Stamp(float(timestamp), 1e-3)
+    stamp = parse_iso_timestamp(timestamp) if "T" in timestamp else ParsedTimestamp(float(timestamp), 1e-3)
     columns = re.split(r"\t| {4}", match["rest"].split("\n", 1)[0])
     fields: Mapping[str, Any] = {}
-    if (values := json_object(columns[-1])) is not None:
+    if (values := parse_json_object(columns[-1])) is not None:
         fields = values
         columns = columns[:-1]
     message = columns[-1] if columns else ""
     if len(columns) > 1:
         fields = {**fields, "controller": columns[-2].rpartition(".")[2]}
-    if isinstance(fields.get("id"), int) and "member" in fields and _REMOVES.match(message):
+    if isinstance(fields.get("id"), int) and "member" in fields and _MEMBER_REMOVAL.match(message):
         fields = {**fields, "name": fields["member"], "member": f"{fields['id']:x}", "change": "removed"}
-    level = level_of(match["level"], "critical")
-    return _said(message, fields, stamp, level, "controller-runtime")
+    level = normalize_level(match["level"], "critical")
+    return _make_record(message, fields, stamp, level, "controller-runtime")
 
 
-def dns_line(text: str) -> LogRecord | None:
+def parse_coredns_line(text: str) -> LogRecord | None:
     """Parse a CoreDNS line. Newer versions log no timestamp."""
     match = _DNS.match(text)
     if match is None:
-        return LogRecord(text, None, "info", "coredns") if _DNS_BEGINS.match(text) else None
+        return LogRecord(text, None, "info", "coredns") if _DNS_BANNER.match(text) else None
     stamp, level, message = match.groups()
-    level = level_of(level)
+    level = normalize_level(level)
     if level == "info" and "/reflector.go:" in message and ": failed to " in message:
         level = "warning"  # CoreDNS logs client-go warnings as INFO (plugin/kubernetes/logger.go)
     if "plugin/loop: " in message and level == "critical":
-        meaning = Meaning("dns", "critical", {"loop": True})
+        meaning = MessageClassification("dns", "critical", {"loop": True})
     elif " SERVFAIL " in message:
-        meaning = Meaning("dns", "error")
+        meaning = MessageClassification("dns", "error")
     else:
-        meaning = FAILURES.of(message) if level != "info" else NO_MEANING
-    timestamp = slashed(stamp) if stamp else None
+        meaning = FAILURES.classify(message) if level != "info" else UNCLASSIFIED
+    timestamp = parse_slashed_timestamp(stamp) if stamp else None
     return LogRecord(
         message, timestamp, meaning.severity or level, "coredns", "", meaning.kind, meaning.fields
     )
 
 
-def go_line(text: str) -> LogRecord | None:
+def parse_go_line(text: str) -> LogRecord | None:
     """Parse a line of Go's log package, or one that starts with a Go time. The program is left empty."""
     match = _GO_TIME.match(text)
     if match:
-        return LogRecord(match["text"], full(match["stamp"]), inner=match["text"])
+        return LogRecord(match["text"], parse_iso_timestamp(match["stamp"]), inner=match["text"])
     match = _GO_LOG.match(text)
-    stamp = match and slashed(match["stamp"])
+    stamp = match and parse_slashed_timestamp(match["stamp"])
     if match is None or stamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
         return None
     level = match["level"] or ""
@@ -168,74 +186,87 @@ def go_line(text: str) -> LogRecord | None:
     if level_match := _GO_LEVEL.match(text):
         level = level_match[1]
         text = text[level_match.end() :]
-    return drained(text, stamp) or _said(text, {}, stamp, level_of(level), "")
+    return parse_drain(text, stamp) or _make_record(text, {}, stamp, normalize_level(level), "")
 
 
-def json_line(item: Item) -> LogRecord:
+def parse_json_line(item: Item) -> LogRecord:
     """Parse klog's JSON format. Times are in milliseconds, and errors are the entries without ``v``."""
     timestamp = item["ts"]
-    stamp = full(str(timestamp))
+    stamp = parse_iso_timestamp(str(timestamp))
     if isinstance(timestamp, (int, float)) and 0 < timestamp < 1e15:
-        stamp = Stamp(timestamp / 1000 if timestamp > 1e11 else float(timestamp), 1e-6)
-    fields = {key: value for key, value in item.items() if key not in _OWN}
+        stamp = ParsedTimestamp(timestamp / 1000 if timestamp > 1e11 else float(timestamp), 1e-6)
+    fields = {key: value for key, value in item.items() if key not in _LOGGER_KEYS}
     file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
     level = "info" if "v" in item else "error"
-    return _said(str(item["msg"]), fields, stamp, level, PROGRAMS.get(file, ""))
+    return _make_record(str(item["msg"]), fields, stamp, level, PROGRAMS.get(file, ""))
 
 
-def controller_item(item: Item) -> LogRecord:
+def parse_controller_item(item: Item) -> LogRecord:
     """Parse the JSON log of a controller that includes a level, such as Karpenter."""
-    fields = {key: value for key, value in item.items() if key not in (*_OWN, "time", "message", "commit")}
-    level = level_of(str(item["level"]), "critical")
-    return _said(str(item["message"]), fields, full(str(item["time"])), level, "controller-runtime")
-
-
-def _said(
-    message: str, fields: Mapping[str, Any], stamp: Stamp | None, level: str, program: str
-) -> LogRecord:
-    """Classify a message and its fields. A logged Kubernetes Event is treated as that Event."""
-    if message[:6] == "Event(" and (event := events.logged(message)):
-        return event._replace(stamp=stamp, program=event.program or program)
-    if "reason" in fields and "object" in fields:
-        return _event(message, fields, stamp, program)
-    full_text = message
-    for key in _TELL:
-        if fields.get(key):
-            full_text += f": {fields[key]}"
-    meaning = _meaning(full_text, fields, level)
-    for key, value in fields.items():
-        if key not in _TELL and value not in ("", None):
-            full_text += f", {key} {value}"
-    if not meaning.kind:
-        return LogRecord(full_text, stamp, level, program, _of(fields), "", fields)
-    values = {**fields, **meaning.fields}
-    duration_s = span(str(values.pop("took", ""))) or 0.0
-    return LogRecord(
-        full_text, stamp, meaning.severity or level, program, _of(values), meaning.kind, values, duration_s
+    fields = {
+        key: value for key, value in item.items() if key not in (*_LOGGER_KEYS, "time", "message", "commit")
+    }
+    level = normalize_level(str(item["level"]), "critical")
+    return _make_record(
+        str(item["message"]), fields, parse_iso_timestamp(str(item["time"])), level, "controller-runtime"
     )
 
 
-def _meaning(whole: str, fields: Mapping[str, Any], level: str) -> Meaning:
-    meaning = MESSAGES.of(whole)
+def _make_record(
+    message: str, fields: Mapping[str, Any], stamp: ParsedTimestamp | None, level: str, program: str
+) -> LogRecord:
+    """Classify a message and its fields. A logged Kubernetes Event is treated as that Event."""
+    if message[:6] == "Event(" and (event := events.parse_logged_event(message)):
+        return event._replace(stamp=stamp, program=event.program or program)
+    if "reason" in fields and "object" in fields:
+        return _convert_event_fields(message, fields, stamp, program)
+    full_text = message
+    for key in _DETAIL_KEYS:
+        if fields.get(key):
+            full_text += f": {fields[key]}"
+    meaning = _classify(full_text, fields, level)
+    for key, value in fields.items():
+        if key not in _DETAIL_KEYS and value not in ("", None):
+            full_text += f", {key} {value}"
+    if not meaning.kind:
+        return LogRecord(full_text, stamp, level, program, _get_subject(fields), "", fields)
+    values = {**fields, **meaning.fields}
+    duration_s = parse_log_duration(str(values.pop("took", ""))) or 0.0
+    return LogRecord(
+        full_text,
+        stamp,
+        meaning.severity or level,
+        program,
+        _get_subject(values),
+        meaning.kind,
+        values,
+        duration_s,
+    )
+
+
+def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageClassification:
+    meaning = MESSAGES.classify(full_text)
     event = fields.get("event") or meaning.fields.get("event")
     reason = str(event.get("Type") if isinstance(event, Mapping) else event or "")
     # A node condition or container state changed.
     if reason in events.REASONS or reason.startswith("Node"):
-        return Meaning(*events.REASONS.get(reason, ("", "")), meaning.fields)
+        return MessageClassification(*events.REASONS.get(reason, ("", "")), meaning.fields)
     if not meaning.kind and level not in ("info", "debug"):
-        meaning = FAILURES.of(whole)
-    elif meaning.kind == "lease" and (failure := FAILURES.of(whole)).kind:
+        meaning = FAILURES.classify(full_text)
+    elif meaning.kind == "lease" and (failure := FAILURES.classify(full_text)).kind:
         failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
-        meaning = Meaning(
+        meaning = MessageClassification(
             meaning.kind, meaning.severity, {**meaning.fields, "failure": failure.kind, **failure_fields}
         )
     # The process exits after a fatal line.
     if level == "critical" and meaning.kind != "lease":
-        return Meaning("crash", "critical", {**meaning.fields, "cause": meaning.kind})
+        return MessageClassification("crash", "critical", {**meaning.fields, "cause": meaning.kind})
     return meaning
 
 
-def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program: str) -> LogRecord:
+def _convert_event_fields(
+    message: str, fields: Mapping[str, Any], stamp: ParsedTimestamp | None, program: str
+) -> LogRecord:
     object_ref = fields["object"]
     kind = str(fields.get("kind", ""))
     name = str(object_ref)
@@ -243,7 +274,7 @@ def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program
         kind = str(object_ref.get("kind", ""))
         name = str(object_ref.get("name", ""))
     text = str(fields.get("message") or fields.get("note") or message)
-    record = events.told(
+    record = events.make_event_record(
         str(fields["reason"]),
         text,
         kind,
@@ -254,7 +285,7 @@ def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program
     return record._replace(program=program)
 
 
-def _of(fields: Mapping[str, Any]) -> str:
+def _get_subject(fields: Mapping[str, Any]) -> str:
     """Return the pod or node that the fields name."""
     if not fields:
         return ""
@@ -263,37 +294,37 @@ def _of(fields: Mapping[str, Any]) -> str:
         if isinstance(value, Mapping):
             value = value.get("name")
         if value:
-            return about(key, str(value).rsplit("/", 1)[-1])
+            return format_subject(key, str(value).rsplit("/", 1)[-1])
     return ""
 
 
-def pairs(text: str, at: int) -> dict[str, Any]:
+def parse_pairs(text: str, position: int) -> dict[str, Any]:
     """Parse ``key=value`` pairs from `position` on. Values may be bare, quoted, JSON or multi-line."""
     values: dict[str, Any] = {}
-    for _ in range(_MOST_PAIRS):
-        match = _KEY.match(text, at)
+    for _ in range(_MAX_PAIRS):
+        match = _KEY.match(text, position)
         if match is None:
             break
-        at = match.end()
-        first = text[at : at + 1]
-        if first == '"' and (quoted := _QUOTED.match(text, at)):
-            values[match[1]], at = _unquoted(quoted[0]), quoted.end()
+        position = match.end()
+        first = text[position : position + 1]
+        if first == '"' and (quoted := _QUOTED.match(text, position)):
+            values[match[1]], position = _unquote(quoted[0]), quoted.end()
             continue
-        if text.startswith("<\n", at) and (end := text.find("\n >", at)) > 0:
-            values[match[1]] = text[at + 2 : end].replace("\n\t", "\n").strip()
-            at = end + 3
+        if text.startswith("<\n", position) and (end := text.find("\n >", position)) > 0:
+            values[match[1]] = text[position + 2 : end].replace("\n\t", "\n").strip()
+            position = end + 3
             continue
         if first in ("{", "["):
             try:
-                values[match[1]], at = _DECODER.raw_decode(text, at)
+                values[match[1]], position = _DECODER.raw_decode(text, position)
                 continue
             except (ValueError, RecursionError):
                 pass
-        after = _NEXT.search(text, at)
+        after = _NEXT_KEY.search(text, position)
         end = after.start() if after else len(text)
-        values[match[1]] = text[at:end]
-        at = end
-    if remainder := text[at:].rstrip():  # after an unescaped quote, or free text
+        values[match[1]] = text[position:end]
+        position = end
+    if remainder := text[position:].rstrip():  # after an unescaped quote, or free text
         last = next(reversed(values), "")
         if isinstance(values.get(last), str) and not remainder[0].isspace():
             values[last] += '"' + remainder.removesuffix('"')
@@ -302,7 +333,7 @@ def pairs(text: str, at: int) -> dict[str, Any]:
     return values
 
 
-def _unquoted(text: str) -> str:
+def _unquote(text: str) -> str:
     """Decode a Go string literal."""
     if "\\" not in text:
         return text[1:-1]

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from meshlab.incident.parse.parsers.classifier import Words
+from meshlab.incident.parse.parsers.classifier import MessageClassifier
 
-MESSAGES = Words("kubernetes.components")
+MESSAGES = MessageClassifier("kubernetes.components")
 """The classifier shared by all Kubernetes components."""
 
 _FILES = {

@@ -9,37 +9,43 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import NO_MEANING
+from meshlab.incident.parse.parsers.classifier import UNCLASSIFIED
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events
-from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, parts, when
+from meshlab.incident.parse.parsers.kubernetes.fields import (
+    format_subject,
+    get_mapping,
+    get_objects,
+    parse_integer,
+    parse_kubernetes_time,
+)
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import Stamp
-from meshlab.model.parsing import plain
+from meshlab.incident.parse.timestamps import ParsedTimestamp
+from meshlab.model.parsing import strip_positions
 from meshlab.model.snapshot import Record, kubernetes_record
-from meshlab.model.snapshot.files.descriptions import described_records
+from meshlab.model.snapshot.files.descriptions import records_from_description
 from meshlab.model.snapshot.files.objects import kind_by_shape
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
-_GOOD = frozenset(
+_POSITIVE_CONDITIONS = frozenset(
     ("Ready", "Available", "Healthy", "Initialized", "Established", "Progressing", "Synced", "Reconciled")
 )
-_GOOD_OF_PODS = frozenset(("PodScheduled", "ContainersReady", "PodReadyToStartContainers"))
+_IGNORED_POD_CONDITIONS = frozenset(("PodScheduled", "ContainersReady", "PodReadyToStartContainers"))
 
 
-_DAY = r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d [+-]\d{4}"
+_TIMESTAMP = r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d [+-]\d{4}"
 _CONDITION = re.compile(
-    rf"\s+(?P<type>[A-Z]\w+)\s+(?P<status>True|False|Unknown)\s+{_DAY}\s+(?P<lastTransitionTime>{_DAY})"
+    rf"\s+(?P<type>[A-Z]\w+)\s+(?P<status>True|False|Unknown)\s+{_TIMESTAMP}\s+(?P<lastTransitionTime>{_TIMESTAMP})"
     r"\s+(?P<reason>[A-Z]\w+)\s+(?P<message>\S.*)"
 )
 
 
-def stated(item: Item) -> Iterable[LogRecord] | None:
+def parse_object(item: Item) -> Iterable[LogRecord] | None:
     """Parse a Kubernetes object. Return None for lists and other documents."""
-    meta = part(item, "metadata")
-    spec = part(item, "spec")
-    status = part(item, "status")
+    meta = get_mapping(item, "metadata")
+    spec = get_mapping(item, "spec")
+    status = get_mapping(item, "status")
     if not meta.get("name") or isinstance(item.get("items"), list):
         return None
     kind = str(item.get("kind") or "")
@@ -50,74 +56,79 @@ def stated(item: Item) -> Iterable[LogRecord] | None:
     elif not kind:
         kind = "Lease" if "holderIdentity" in spec else kind_by_shape(dict(item))
     if kind in KUBERNETES_KINDS:
-        return messages(kubernetes_record(kind, plain(item), ""))
-    return _any(kind, meta, status) if kind and item.get("apiVersion") else None
+        return convert_to_log_records(kubernetes_record(kind, strip_positions(item), ""))
+    return _convert_generic(kind, meta, status) if kind and item.get("apiVersion") else None
 
 
-def described(text: str) -> Iterable[LogRecord]:
+def parse_description(text: str) -> Iterable[LogRecord]:
     """Return the log records of one object in the output of ``kubectl describe``, without its events."""
-    if records := described_records(text, ""):
-        return messages(records[0])
+    if records := records_from_description(text, ""):
+        return convert_to_log_records(records[0])
     name = text.partition("\n")[0].removeprefix("Name:").strip()
-    return _any("Object", {"name": name}, {})
+    return _convert_generic("Object", {"name": name}, {})
 
 
-def messages(record: Record) -> Iterator[LogRecord]:
+def convert_to_log_records(record: Record) -> Iterator[LogRecord]:
     """Yield the state of an object, which carries its record, then the timed events that its status retains."""
-    meta = {**part(record.data, "metadata"), "name": record.name}
-    spec = part(record.data, "spec")
+    meta = {**get_mapping(record.data, "metadata"), "name": record.name}
+    spec = get_mapping(record.data, "spec")
     if record.kind == "Pod":
-        log_records = _pod(record)
+        log_records = _convert_pod(record)
     elif record.kind == "Node":
-        log_records = _node(record)
+        log_records = _convert_node(record)
     elif record.kind == "Lease" and "holderIdentity" in spec:
-        log_records = _lease(meta, spec)
+        log_records = _convert_lease(meta, spec)
     else:
-        log_records = _any(record.kind, meta, record.status)
+        log_records = _convert_generic(record.kind, meta, record.status)
     yield with_state(next(log_records), record)
     yield from log_records
 
 
-def pod_level(pod: Record) -> str:
+def get_pod_level(pod: Record) -> str:
     """Return the log level of a pod's state."""
     failed = pod.health.state == "down" or pod.status.get("phase") == "Failed"
     return "warning" if failed else "info"
 
 
-def node_role(node: Record) -> str:
+def get_node_role(node: Record) -> str:
     """Return ``control-plane`` or ``worker``."""
     labels = (f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master"))
     return "control-plane" if any(label in node.labels for label in labels) else "worker"
 
 
-def watched(change: str, item: Item) -> Iterable[LogRecord] | None:
+def parse_watch_event(change: str, item: Item) -> Iterable[LogRecord] | None:
     """Parse an ADDED, MODIFIED or DELETED notification."""
-    log_records = stated(item)
+    log_records = parse_object(item)
     if change != "DELETED" or log_records is None:
         return log_records
     kind = str(item.get("kind", ""))
-    name = str(part(item, "metadata").get("name", ""))
+    name = str(get_mapping(item, "metadata").get("name", ""))
     return (
         LogRecord(
-            f"{kind.lower()} {name} was deleted", None, "notice", "kubectl", about(kind, name), "deleted"
+            f"{kind.lower()} {name} was deleted",
+            None,
+            "notice",
+            "kubectl",
+            format_subject(kind, name),
+            "deleted",
         ),
     )
 
 
-def _pod(pod: Record) -> Iterator[LogRecord]:
-    meta = part(pod.data, "metadata")
-    spec = part(pod.data, "spec")
+def _convert_pod(pod: Record) -> Iterator[LogRecord]:
+    meta = get_mapping(pod.data, "metadata")
+    spec = get_mapping(pod.data, "spec")
     status = pod.status
     name = pod.name
-    subject = about("Pod", pod.name)
-    containers = parts(status, "containerStatuses")
+    subject = format_subject("Pod", pod.name)
+    containers = get_objects(status, "containerStatuses")
     ready = sum(container.get("ready") is True for container in containers)
-    restarts = sum(number(container.get("restartCount")) or 0 for container in containers)
+    restarts = sum(parse_integer(container.get("restartCount")) or 0 for container in containers)
     phase = str(status.get("phase") or "Unknown")
     has_reason = pod.health.state != "unknown" and pod.health.reason not in (phase, "NotReady")
     reason = pod.health.reason if has_reason else ""
     node_suffix = f" on {spec['nodeName']}" if spec.get("nodeName") else ""
-    fields = _known(
+    fields = _make_fields(
         meta,
         phase=phase,
         reason=reason,
@@ -130,31 +141,33 @@ def _pod(pod: Record) -> Iterator[LogRecord]:
     text += f"{ready} of {len(containers)} ready, {restarts} restarts"
     if not pod.condition("Ready") and pod.health.message:
         text += f": {pod.health.message}"
-    yield LogRecord(text, None, pod_level(pod), "kubectl", subject, "state", fields)
-    for container in (*parts(status, "initContainerStatuses"), *containers):
+    yield LogRecord(text, None, get_pod_level(pod), "kubectl", subject, "state", fields)
+    for container in (*get_objects(status, "initContainerStatuses"), *containers):
         for state in ("lastState", "state"):
-            yield from _ended(
+            yield from _convert_termination(
                 name,
                 subject,
                 str(container.get("name", "")),
-                part(part(container, state), "terminated"),
+                get_mapping(get_mapping(container, state), "terminated"),
                 fields,
             )
-        running = part(part(container, "state"), "running")
+        running = get_mapping(get_mapping(container, "state"), "running")
         if running.get("startedAt"):
             yield LogRecord(
                 f"pod {name}: container {container.get('name', '')} started",
-                when(running["startedAt"]),
+                parse_kubernetes_time(running["startedAt"]),
                 "info",
                 "kubelet",
                 subject,
                 "started",
                 fields,
             )
-    yield from _conditions("Pod", name, status)
-    grace_s = number(meta.get("deletionGracePeriodSeconds")) or 0
-    if deadline := when(meta.get("deletionTimestamp")):  # this is the end of the grace period
-        stamp = Stamp(deadline.seconds - grace_s, deadline.resolution)
+    yield from _convert_conditions("Pod", name, status)
+    grace_s = parse_integer(meta.get("deletionGracePeriodSeconds")) or 0
+    if deadline := parse_kubernetes_time(
+        meta.get("deletionTimestamp")
+    ):  # this is the end of the grace period
+        stamp = ParsedTimestamp(deadline.seconds - grace_s, deadline.resolution)
         yield LogRecord(
             f"pod {name} was to be deleted within {grace_s} s",
             stamp,
@@ -166,46 +179,48 @@ def _pod(pod: Record) -> Iterator[LogRecord]:
         )
 
 
-def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, Any]) -> Iterator[LogRecord]:
+def _convert_termination(
+    pod: str, subject: str, container: str, terminated: Item, fields: Mapping[str, Any]
+) -> Iterator[LogRecord]:
     """Yield a record for a terminated container, dated at its exit."""
-    if not end:
+    if not terminated:
         return
-    code = number(end.get("exitCode")) or 0
-    reason = str(end.get("reason") or "")
+    code = parse_integer(terminated.get("exitCode")) or 0
+    reason = str(terminated.get("reason") or "")
     kind, level = ("stopped", "notice") if code == 0 else ("crash", "error")
     if reason == "OOMKilled":
         kind = "oom-kill"
         level = "critical"
-    elif code == 137 or number(end.get("signal")) == 9:
+    elif code == 137 or parse_integer(terminated.get("signal")) == 9:
         kind = "killed"
     text = f"pod {pod}: container {container} terminated: {reason or 'no reason'}, exit code {code}"
-    text += f", {end['message']}" if end.get("message") else ""
-    started = when(end.get("startedAt"))
-    finished = when(end.get("finishedAt"))
+    text += f", {terminated['message']}" if terminated.get("message") else ""
+    started = parse_kubernetes_time(terminated.get("startedAt"))
+    finished = parse_kubernetes_time(terminated.get("finishedAt"))
     runtime = {"ran": finished.seconds - started.seconds} if started and finished else {}
     yield LogRecord(
         text,
         finished,
         level,
         "kubelet",
-        of,
+        subject,
         kind,
         {**fields, "container": container, "code": code, "reason": reason, **runtime},
     )
 
 
-def _node(node: Record) -> Iterator[LogRecord]:
-    meta = part(node.data, "metadata")
-    spec = part(node.data, "spec")
+def _convert_node(node: Record) -> Iterator[LogRecord]:
+    meta = get_mapping(node.data, "metadata")
+    spec = get_mapping(node.data, "spec")
     status = node.status
     name = node.name
     state = node.condition("Ready")
     ready = str(state.get("status") or "Unknown")
     cordoned = spec.get("unschedulable") is True
-    heartbeat = when(state.get("lastHeartbeatTime"))
-    info = part(status, "nodeInfo")
-    taints = [f"{entry.get('key')}:{entry.get('effect')}" for entry in parts(spec, "taints")]
-    fields = _known(
+    heartbeat = parse_kubernetes_time(state.get("lastHeartbeatTime"))
+    info = get_mapping(status, "nodeInfo")
+    taints = [f"{entry.get('key')}:{entry.get('effect')}" for entry in get_objects(spec, "taints")]
+    fields = _make_fields(
         meta,
         ready=ready,
         cordoned=cordoned,
@@ -218,35 +233,37 @@ def _node(node: Record) -> Iterator[LogRecord]:
     details = [readiness, "cordoned", *taints] if cordoned else [readiness, *taints]
     text = f"node {name}: {', '.join(details)}"
     addresses = (
-        entry.get("address") for entry in parts(status, "addresses") if entry.get("type") == "InternalIP"
+        entry.get("address")
+        for entry in get_objects(status, "addresses")
+        if entry.get("type") == "InternalIP"
     )
-    inventory = _known(
+    inventory = _make_fields(
         meta,
         seen=heartbeat and heartbeat.seconds,
         address=next(addresses, None),
-        role=node_role(node) if node.labels else None,
+        role=get_node_role(node) if node.labels else None,
     )
     level = "info" if node.health.state == "up" else "error"
     yield LogRecord(text, None, level, "kubectl", name, "state", fields | inventory)
-    if created := when(meta.get("creationTimestamp")):
+    if created := parse_kubernetes_time(meta.get("creationTimestamp")):
         yield LogRecord(
             f"node {name} was registered", created, "notice", "kube-apiserver", name, "change", fields
         )
-    yield from _conditions("Node", name, status)
+    yield from _convert_conditions("Node", name, status)
 
 
-def _lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
+def _convert_lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
     name = str(meta["name"])
     holder = str(spec["holderIdentity"] or "nobody")
-    subject = name if meta.get("namespace") == "kube-node-lease" else about("Lease", name)
-    fields = _known(
+    subject = name if meta.get("namespace") == "kube-node-lease" else format_subject("Lease", name)
+    fields = _make_fields(
         meta,
         holder=holder,
-        transitions=number(spec.get("leaseTransitions")),
+        transitions=parse_integer(spec.get("leaseTransitions")),
         seconds=spec.get("leaseDurationSeconds"),
     )
-    renewed = when(spec.get("renewTime"))
-    acquired = when(spec.get("acquireTime"))
+    renewed = parse_kubernetes_time(spec.get("renewTime"))
+    acquired = parse_kubernetes_time(spec.get("acquireTime"))
     yield LogRecord(
         f"lease {name} was last renewed, by {holder}", renewed, "info", "kubectl", subject, "state", fields
     )
@@ -256,7 +273,7 @@ def _lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
         )
 
 
-def _any(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
+def _convert_generic(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
     name = str(meta["name"])
     counts = {
         key: value for key, value in status.items() if isinstance(value, int) and not isinstance(value, bool)
@@ -266,25 +283,37 @@ def _any(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
     details += [f"{key} {value}" for key, value in counts.items() if key != "observedGeneration"]
     text = f"{kind.lower()} {name}: {', '.join(details) or 'exists'}"
     yield LogRecord(
-        text, None, "info", "kubectl", about(kind, name), "state", _known(meta, **{**counts, "phase": phase})
+        text,
+        None,
+        "info",
+        "kubectl",
+        format_subject(kind, name),
+        "state",
+        _make_fields(meta, **{**counts, "phase": phase}),
     )
-    yield from _conditions(kind, name, status)
+    yield from _convert_conditions(kind, name, status)
 
 
-def _conditions(kind: str, name: str, status: Item) -> Iterator[LogRecord]:
+def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecord]:
     """Yield the last transition of the Ready condition and of each abnormal condition."""
-    for entry in parts(status, "conditions"):
+    for entry in get_objects(status, "conditions"):
         condition_type = str(entry.get("type"))
         state = str(entry.get("status"))
-        stamp = when(entry.get("lastTransitionTime"))
-        is_normal = (condition_type in _GOOD) == (state == "True") and state != "Unknown"
-        if stamp is None or condition_type in _GOOD_OF_PODS or (is_normal and condition_type != "Ready"):
+        stamp = parse_kubernetes_time(entry.get("lastTransitionTime"))
+        is_normal = (condition_type in _POSITIVE_CONDITIONS) == (state == "True") and state != "Unknown"
+        if (
+            stamp is None
+            or condition_type in _IGNORED_POD_CONDITIONS
+            or (is_normal and condition_type != "Ready")
+        ):
             continue
         reason = str(entry.get("reason") or "")
         message = str(entry.get("message") or "")
-        healthy = condition_type in _GOOD and state == "True"
-        record = events.told(reason, message or reason, kind, name, stamp, warning=not healthy)
-        classification = MESSAGES.of(message) if condition_type == "Ready" and not healthy else NO_MEANING
+        healthy = condition_type in _POSITIVE_CONDITIONS and state == "True"
+        record = events.make_event_record(reason, message or reason, kind, name, stamp, warning=not healthy)
+        classification = (
+            MESSAGES.classify(message) if condition_type == "Ready" and not healthy else UNCLASSIFIED
+        )
         event_kind = (
             "healthy"
             if healthy
@@ -302,15 +331,15 @@ def _conditions(kind: str, name: str, status: Item) -> Iterator[LogRecord]:
         )
 
 
-def condition(text: str) -> LogRecord | None:
+def parse_condition_line(text: str) -> LogRecord | None:
     """Parse a condition row of ``kubectl describe node`` that was pasted without the node name."""
     match = _CONDITION.match(text)
     if match is None:
         return None
-    record = next(_conditions("Node", "", {"conditions": [match.groupdict()]}), None)
+    record = next(_convert_conditions("Node", "", {"conditions": [match.groupdict()]}), None)
     return record or LogRecord(" ".join(text.split()), None, "info", "kubectl")
 
 
-def _known(meta: Item, /, **fields: Any) -> dict[str, Any]:
+def _make_fields(meta: Item, /, **fields: Any) -> dict[str, Any]:
     candidates = {"namespace": meta.get("namespace"), "uid": meta.get("uid"), **fields}
     return {key: value for key, value in candidates.items() if value not in (None, "", [])}

@@ -9,25 +9,25 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, NO_MEANING
+from meshlab.incident.parse.parsers.classifier import FAILURES, UNCLASSIFIED
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.kubernetes.fields import about, number
-from meshlab.incident.parse.parsers.kubernetes.objects import node_role, pod_level
+from meshlab.incident.parse.parsers.kubernetes.fields import format_subject, parse_integer
+from meshlab.incident.parse.parsers.kubernetes.objects import get_node_role, get_pod_level
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import span
+from meshlab.incident.parse.timestamps import parse_log_duration
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.files.tables import row_record
 
 _RESTARTS = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
-_WELL = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))
+_HEALTHY_STATUSES = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))
 _RESOURCE = r"(?P<kind>[a-z]+)(?:\.[a-z0-9.-]+)?/(?P<name>[a-z0-9][\w.:-]*)"
-_DID = re.compile(
+_CONFIRMATION = re.compile(
     rf"(?:{_RESOURCE}|(?P<kind2>[a-z]+)(?:\.[a-z0-9.-]+)? \"(?P<name2>[^\"]+)\") "
     r"(?P<did>(?:force )?deleted|evicted|drained|cordoned|uncordoned|created|configured|unchanged|patched|edited|scaled"
     r"|restarted|replaced|labeled|annotated|tainted|untainted|rolled back|serverside-applied|condition met)"
     r"(?: from .* namespace)?$|evicting pod (?P<evicted>\S+)$"
 )
-_COULD_NOT = re.compile(
+_ERROR_OR_WARNING = re.compile(
     r"Error from server(?: \((?P<reason>\w+)\))?: |The connection to the server (?P<peer>\S+) was refused"
     r"|Unable to connect to the server: |Warning: (?:ignoring|deleting|.* is deprecated)|Flag --\S+ has been deprecated"
     r"|error when evicting pods?/\"(?P<pod>[^\"]+)\""
@@ -36,55 +36,60 @@ _COULD_NOT = re.compile(
 _HEADING = re.compile(r"(?:Events|Conditions|Allocated resources|Tolerations|Volumes):\s*(?:<none>)?$")
 """Section headings in a partial paste of ``kubectl describe``."""
 _CHECK = re.compile(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
-_FAILS = {
+_KIND_BY_POD_STATUS = {
     "CrashLoopBackOff": "crash",
     **dict.fromkeys(("ImagePullBackOff", "ErrImagePull"), "pending"),
     "OOMKilled": "oom-kill",
 }
-_KINDS = {"deleted": "deleted", "force deleted": "deleted", "evicted": "evicted", "drained": "evicted"}
+_KIND_BY_ACTION = {
+    "deleted": "deleted",
+    "force deleted": "deleted",
+    "evicted": "evicted",
+    "drained": "evicted",
+}
 
 
-def row(cells: Mapping[str, str]) -> LogRecord | None:
+def parse_resource_row(cells: Mapping[str, str]) -> LogRecord | None:
     """Parse a row of ``kubectl top``, or of any resource table with a name and an age."""
     name = cells.get("name", "")
     if not name:
         return None
     if "cpu(cores)" in cells:
-        subject = about("Pod" if "cpu%" not in cells and "cpu(%)" not in cells else "Node", name)
+        subject = format_subject("Pod" if "cpu%" not in cells and "cpu(%)" not in cells else "Node", name)
         return LogRecord(
-            f"{name} uses {_told(cells)}", None, "info", "kubectl", subject, "sample", dict(cells)
+            f"{name} uses {_format_cells(cells)}", None, "info", "kubectl", subject, "sample", dict(cells)
         )
     if "age" not in cells:
-        return _component(name, cells) if {"status", "message", "error"} <= cells.keys() else None
+        return _parse_component_row(name, cells) if {"status", "message", "error"} <= cells.keys() else None
     fields: dict[str, Any] = {key: value for key, value in cells.items() if value not in ("", "<none>")}
-    if (age := span(cells["age"])) is not None:
+    if (age := parse_log_duration(cells["age"])) is not None:
         fields["age"] = age
     record = row_record(cells, "")
     if record and record.kind == "Pod":
-        return with_state(_pod(record, cells, fields), record)
+        return with_state(_parse_pod_row(record, cells, fields), record)
     if record and record.kind == "Node":
         ready = record.health.state == "up"
         fields |= {"ready": ready, "cordoned": record.get("spec", "unschedulable")}
-        text = f"node {record.name}: {_told(cells)}"
+        text = f"node {record.name}: {_format_cells(cells)}"
         message = LogRecord(text, None, "info" if ready else "error", "kubectl", record.name, "state", fields)
-        return with_state(message, record, role=node_role(record))
-    level = "info" if cells.get("status", "Ready") in _WELL else "warning"
+        return with_state(message, record, role=get_node_role(record))
+    level = "info" if cells.get("status", "Ready") in _HEALTHY_STATUSES else "warning"
     subject = name if "/" in name else ""
     return with_state(
-        LogRecord(f"{name}: {_told(cells)}", None, level, "kubectl", subject, "state", fields), record
+        LogRecord(f"{name}: {_format_cells(cells)}", None, level, "kubectl", subject, "state", fields), record
     )
 
 
-def _pod(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRecord:
+def _parse_pod_row(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRecord:
     ready, _, containers = cells["ready"].partition("/")
     restarts = _RESTARTS.match(cells["restarts"])
-    fields |= {"ready": number(ready) or 0, "containers": number(containers) or 0}
+    fields |= {"ready": parse_integer(ready) or 0, "containers": parse_integer(containers) or 0}
     if restarts:
         fields["restarts"] = int(restarts["restarts"])
         if restarts["ago"]:
-            fields["restarted"] = span(restarts["ago"])
+            fields["restarted"] = parse_log_duration(restarts["ago"])
     status = cells.get("status", "")
-    kind = _FAILS.get(status.removeprefix("Init:"), "state")
+    kind = _KIND_BY_POD_STATUS.get(status.removeprefix("Init:"), "state")
     if kind != "state":
         fields |= {
             "reason": status.removeprefix("Init:"),
@@ -95,22 +100,22 @@ def _pod(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRe
     return LogRecord(
         text,
         None,
-        pod_level(pod) if kind == "state" else "error",
+        get_pod_level(pod) if kind == "state" else "error",
         "kubectl",
-        about("Pod", pod.name),
+        format_subject("Pod", pod.name),
         kind,
         fields,
     )
 
 
-def _component(name: str, cells: Mapping[str, str]) -> LogRecord:
+def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
     """Parse a row of ``kubectl get componentstatuses``."""
     healthy = cells["status"] == "Healthy"
     kind, level = ("healthy", "info") if healthy else ("unhealthy", "error")
-    failure = FAILURES.of(cells["message"]) if not healthy else NO_MEANING
+    failure = FAILURES.classify(cells["message"]) if not healthy else UNCLASSIFIED
     failure_fields = {**failure.fields, "failure": failure.kind} if failure.kind else {}
     return LogRecord(
-        f"{name}: {_told(cells)}",
+        f"{name}: {_format_cells(cells)}",
         None,
         level,
         "kubectl",
@@ -120,7 +125,7 @@ def _component(name: str, cells: Mapping[str, str]) -> LogRecord:
     )
 
 
-def checked(text: str) -> LogRecord | None:
+def parse_health_check(text: str) -> LogRecord | None:
     """Parse a line of an endpoint such as ``/healthz?verbose``: ``[-]etcd failed: reason withheld``."""
     match = _CHECK.match(text)
     if match is None:
@@ -129,7 +134,7 @@ def checked(text: str) -> LogRecord | None:
     return LogRecord(text, None, level, "kube-apiserver", "", kind, {"check": match["check"]})
 
 
-def printed(text: str) -> LogRecord | None:
+def parse_kubectl_message(text: str) -> LogRecord | None:
     """Parse a kubectl confirmation, warning or error."""
     first = text[:1]
     if text[-1:] in (":", ">") and _HEADING.match(text):
@@ -144,33 +149,40 @@ def printed(text: str) -> LogRecord | None:
             "",
             "healthy" if healthy else "unhealthy",
         )
-    if first in "ETUNeWF" and (match := _COULD_NOT.match(text)):
-        meaning = FAILURES.of(text)
+    if first in "ETUNeWF" and (match := _ERROR_OR_WARNING.match(text)):
+        meaning = FAILURES.classify(text)
         fields = {**meaning.fields, **{key: value for key, value in match.groupdict().items() if value}}
-        kind, subject = ("pending", about("Pod", match["pod"])) if match["pod"] else (meaning.kind, "")
+        kind, subject = (
+            ("pending", format_subject("Pod", match["pod"])) if match["pod"] else (meaning.kind, "")
+        )
         return LogRecord(text, None, "info" if first in "NWF" else "error", "kubectl", subject, kind, fields)
-    if not first.islower() or (match := _DID.match(text)) is None:
+    if not first.islower() or (match := _CONFIRMATION.match(text)) is None:
         return None
     if match["evicted"]:
         return LogRecord(
-            text, None, "notice", "kubectl", about("Pod", match["evicted"].rsplit("/", 1)[-1]), "evicted"
+            text,
+            None,
+            "notice",
+            "kubectl",
+            format_subject("Pod", match["evicted"].rsplit("/", 1)[-1]),
+            "evicted",
         )
     kind = match["kind"] or match["kind2"]
     name = match["name"] or match["name2"]
     action = match["did"]
-    event_kind = "" if action in ("unchanged", "condition met") else _KINDS.get(action, "change")
+    event_kind = "" if action in ("unchanged", "condition met") else _KIND_BY_ACTION.get(action, "change")
     return LogRecord(
         text,
         None,
         "notice" if event_kind else "info",
         "kubectl",
-        about(kind, name),
+        format_subject(kind, name),
         event_kind,
         {"did": action},
     )
 
 
-def _told(cells: Mapping[str, str]) -> str:
+def _format_cells(cells: Mapping[str, str]) -> str:
     return ", ".join(
         f"{key} {value}" for key, value in cells.items() if value not in ("", "<none>") and key != "name"
     )

@@ -9,23 +9,23 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import Meaning
+from meshlab.incident.parse.parsers.classifier import MessageClassification
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import Stamp
+from meshlab.incident.parse.timestamps import ParsedTimestamp
 
-CHANGING = re.compile(
+MUTATING_API_METHOD = re.compile(
     r"ApplyConfiguration|Bootstrap|Reboot|Reset|Shutdown|Upgrade|Rollback|Restart|Service(?:Start|Stop|Restart)"
     r"|Etcd(?:Recover|RemoveMember\w*|LeaveCluster|ForfeitLeadership|AlarmDisarm|Defragment)|BlockDeviceWipe"
     r"|Meta(?:Write|Delete)"
 )
 SERVICE_LOG = re.compile(r"\[talos\] |(?:\S+ )?\w+/authz/|(?:\S+ )?\w+ \[/[\w.]+/\w+\] \S+ (?:unary|stream) ")
 """What follows the timestamp in the logs of machined, apid and trustd, which use Go's plain log format."""
-LEARNS = "rpc not supported for learner"
+LEARNER_ERROR = "rpc not supported for learner"
 """The expected health check response of an etcd learner. It does not indicate a fault."""
-_TASK = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
+_PID = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
 
 
-_SERVICE = (
+_SERVICE_TRANSITIONS = (
     # state, message prefix, kind, level
     ("Running", "Health check successful", "healthy", "info"),
     ("Running", "Health check failed", "unhealthy", "error"),
@@ -38,42 +38,44 @@ _SERVICE = (
 )
 
 
-def service(name: str, state: str, message: str) -> Meaning:
+def classify_service_state(name: str, state: str, message: str) -> MessageClassification:
     """Classify a service state change. A runner that exits without an error has still stopped unexpectedly."""
     fields: dict[str, Any] = {"service": name, "state": state}
-    pid = _TASK.search(message)
+    pid = _PID.search(message)
     if pid:
         fields["pid"] = int(pid[1] or pid[2])
-    if message.endswith(LEARNS):
+    if message.endswith(LEARNER_ERROR):
         fields["learner"] = True
-    for expected_state, prefix, kind, level in _SERVICE:
+    for expected_state, prefix, kind, level in _SERVICE_TRANSITIONS:
         if state == expected_state and message.startswith(prefix):
-            return Meaning(kind, level, fields)
-    return Meaning("", "info", fields)
+            return MessageClassification(kind, level, fields)
+    return MessageClassification("", "info", fields)
 
 
-def sequence(name: str, action: str, error: str = "") -> Meaning:
+def classify_sequence(name: str, action: str, error: str = "") -> MessageClassification:
     """Classify the start, end or failure of a sequence such as ``boot``, ``reboot`` or ``upgrade``."""
     fields = {"sequence": name, "action": action}
     if error:
-        return Meaning("crash", "error", fields | {"error": error})
+        return MessageClassification("crash", "error", fields | {"error": error})
     if action != "START":
-        return Meaning("", "info", fields)
+        return MessageClassification("", "info", fields)
     if name in ("boot", "initialize", "install"):
-        return Meaning("started" if name == "boot" else "", "info", fields)
-    return Meaning("stopped", "notice", fields)
+        return MessageClassification("started" if name == "boot" else "", "info", fields)
+    return MessageClassification("stopped", "notice", fields)
 
 
-def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str, Any]) -> LogRecord:
+def make_machine_event(
+    machine: str, event_id: str, kind: str, actor: str, data: Mapping[str, Any]
+) -> LogRecord:
     """Build the record of a Talos event. Its ID encodes the timestamp, to the second."""
     name = kind.rsplit(".", 1)[-1].removesuffix("Event")
-    classification = _meant(name, data)
-    second = xid_seconds(identity)
-    stamp = Stamp(float(second), 1.0) if second is not None else None
-    fields = {"event": name, "event_id": identity, "actor": actor, **classification.fields}
+    classification = _classify_event(name, data)
+    second = decode_xid_time(event_id)
+    stamp = ParsedTimestamp(float(second), 1.0) if second is not None else None
+    fields = {"event": name, "event_id": event_id, "actor": actor, **classification.fields}
     actor_suffix = f", asked for by {actor}" if actor else ""
     return LogRecord(
-        _worded(name, data, fields) + actor_suffix,
+        _describe_event(name, data, fields) + actor_suffix,
         stamp,
         classification.severity,
         "talos",
@@ -83,50 +85,54 @@ def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str,
     )
 
 
-def _worded(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> str:
+def _describe_event(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> str:
     if name == "ServiceState":
         return f"{fields['service']} is {fields['state']}: {data.get('message', '')}"
     if name == "Sequence":
         return f"sequence {fields['sequence']}: {fields.get('error') or fields['action']}"
-    return f"{name} {in_words(data, joint=' ')}".strip()
+    return f"{name} {format_plain(data, separator=' ')}".strip()
 
 
-def _meant(name: str, data: Mapping[str, Any]) -> Meaning:
+def _classify_event(name: str, data: Mapping[str, Any]) -> MessageClassification:
     if name == "ServiceState":
-        return service(
+        return classify_service_state(
             str(data.get("service", "")),
             str(data.get("action", "")).title(),
             str(data.get("message", "")),
         )
     if name == "Sequence":
         error = data.get("error")
-        return sequence(
-            str(data.get("sequence", "")), str(data.get("action", "NOOP")), in_words(error) if error else ""
+        return classify_sequence(
+            str(data.get("sequence", "")),
+            str(data.get("action", "NOOP")),
+            format_plain(error) if error else "",
         )
     if name == "MachineStatus":
         status = data.get("status")
         ready = status.get("ready", False) if isinstance(status, Mapping) else True
         fields = {"stage": str(data.get("stage", "")).lower(), "ready": ready}
-        return Meaning("state", "info" if ready else "warning", fields)
+        return MessageClassification("state", "info" if ready else "warning", fields)
     if name in ("ConfigLoadError", "ConfigValidationError"):
-        return Meaning("crash", "error", {"error": str(data.get("error", ""))})
+        return MessageClassification("crash", "error", {"error": str(data.get("error", ""))})
     if name == "Address":
-        return Meaning(
+        return MessageClassification(
             "state", "info", {"name": data.get("hostname", ""), "addresses": data.get("addresses", [])}
         )
-    return Meaning("stopped", "notice") if name == "Restart" else Meaning("", "info")
+    return (
+        MessageClassification("stopped", "notice") if name == "Restart" else MessageClassification("", "info")
+    )
 
 
-def in_words(value: Any, joint: str = ", ") -> str:
+def format_plain(value: Any, separator: str = ", ") -> str:
     """Format a nested value without braces, quotes or empty entries."""
     if isinstance(value, Mapping):
-        parts = [(str(key).replace("_", " "), in_words(entry)) for key, entry in value.items()]
-        return joint.join(f"{key} {text}" for key, text in parts if text)
+        parts = [(str(key).replace("_", " "), format_plain(entry)) for key, entry in value.items()]
+        return separator.join(f"{key} {text}" for key, text in parts if text)
     if isinstance(value, (list, tuple)):
-        return "; ".join(filter(None, map(in_words, value)))
+        return "; ".join(filter(None, map(format_plain, value)))
     return "" if value is None else str(value)
 
 
-def xid_seconds(text: str) -> int | None:
+def decode_xid_time(text: str) -> int | None:
     """Return the Unix creation time of an xid (20 characters, base32hex), or None if it is invalid."""
     return int(text[:7], 32) >> 3 if re.fullmatch("[0-9a-v]{20}", text) else None

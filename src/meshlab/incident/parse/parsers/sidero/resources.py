@@ -10,16 +10,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.etcd import hexadecimal
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, folded_keys, within
-from meshlab.incident.parse.parsers.sidero.machine import in_words
+from meshlab.incident.parse.parsers.etcd import normalize_member_id
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping, normalize_keys
+from meshlab.incident.parse.parsers.sidero.machine import format_plain
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import Stamp, rfc3339, signed_span
+from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_go_timestamp, parse_signed_duration
 from meshlab.model.snapshot.files.talos import OMNI_STAGES, resource_record
 
-_UPGRADE = ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion")
+_UPGRADE_FIELDS = ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion")
 _UPGRADE_PHASES = ("unknown", "upgrading", "done", "failed", "reverting")
-_SHOWN: dict[str, tuple[str, ...]] = {
+_REPORTED_FIELDS: dict[str, tuple[str, ...]] = {
     # Talos
     "Member": ("hostname", "machinetype", "addresses", "operatingsystem"),
     "Affiliate": ("hostname", "machinetype", "addresses", "operatingsystem"),
@@ -54,8 +54,8 @@ _SHOWN: dict[str, tuple[str, ...]] = {
     "ClusterStatus": ("phase", "ready", "available", "machines", "kubernetesapiready", "controlplaneready"),
     "ClusterMachineStatus": ("stage", "ready", "configuptodate", "lastconfigerror", "managementaddress"),
     "MachineSetStatus": ("phase", "ready", "error", "machines"),
-    "TalosUpgradeStatus": _UPGRADE,
-    "KubernetesUpgradeStatus": _UPGRADE,
+    "TalosUpgradeStatus": _UPGRADE_FIELDS,
+    "KubernetesUpgradeStatus": _UPGRADE_FIELDS,
     "EtcdAuditResult": ("etcdmemberids",),
     "EtcdBackupStatus": ("status", "error", "lastbackuptime", "lastbackupattempt"),
     "LoadBalancerStatus": ("healthy", "stopped"),
@@ -68,7 +68,7 @@ _KINDS = {
     "OOMAction": "killed",
     "TimeStatus": "clock",
 }
-_NUMBERED = {
+_ENUM_LABELS = {
     ("ClusterStatus", "phase"): ("unknown", "scaling up", "scaling down", "running", "destroying"),
     ("ClusterMachineStatus", "stage"): OMNI_STAGES,
     ("TalosUpgradeStatus", "phase"): (*_UPGRADE_PHASES, "updating schematics"),
@@ -76,7 +76,7 @@ _NUMBERED = {
     ("EtcdBackupStatus", "status"): ("unknown", "ok", "error", "running"),
 }
 """The labels of Omni's numeric enums, by resource and field."""
-_GOOD = (
+_HEALTH_FIELDS = (
     "ready",
     "healthy",
     "synced",
@@ -86,8 +86,8 @@ _GOOD = (
     "kubernetesapiready",
     "configuptodate",
 )
-_ERRORS = ("error", "lasterror", "lastconfigerror", "errormessage", "unmetconditions")
-_COLUMNS = {
+_ERROR_FIELDS = ("error", "lasterror", "lastconfigerror", "errormessage", "unmetconditions")
+_FIELD_BY_HEADING = {
     "os": "operatingsystem",
     "operstate": "operationalstate",
     "rx": "receivebytes",
@@ -99,67 +99,78 @@ _HOSTNAME = "omni.sidero.dev/hostname"
 _CLUSTER = "omni.sidero.dev/cluster"
 
 
-def resource(item: Item, domain: str) -> LogRecord | None:
+def parse_resource(item: Item, domain: str) -> LogRecord | None:
     """Parse a resource if its type belongs to `domain` (``talos.dev`` or ``sidero.dev``)."""
-    metadata = within(item.get("metadata"))
+    metadata = as_mapping(item.get("metadata"))
     kind = str(metadata.get("type", ""))
     if not kind.endswith(domain):
         return None
-    spec = folded_keys(item.get("spec"))
-    spec |= folded_keys(spec.get("status"))  # MachineStatus nests ready and unmetConditions
+    spec = normalize_keys(item.get("spec"))
+    spec |= normalize_keys(spec.get("status"))  # MachineStatus nests ready and unmetConditions
     if isinstance(network := spec.get("network"), Mapping):  # Omni's MachineStatus
         spec.setdefault("hostname", network.get("hostname"))
-    labels = within(metadata.get("labels"))
-    name = singular(kind.split(".")[0])
+    labels = as_mapping(metadata.get("labels"))
+    name = singularize(kind.split(".")[0])
     resource_id = str(metadata.get("id", ""))
     node = str(item.get("node") or labels.get(_HOSTNAME) or "")
-    changed = rfc3339(str(metadata.get("updated") or "")) or rfc3339(str(metadata.get("created") or ""))
+    changed = parse_go_timestamp(str(metadata.get("updated") or "")) or parse_go_timestamp(
+        str(metadata.get("created") or "")
+    )
     extra_fields: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
-    if created := rfc3339(str(metadata.get("created") or "")):
+    if created := parse_go_timestamp(str(metadata.get("created") or "")):
         extra_fields["created"] = created.seconds
     if item.get("event"):
         extra_fields["event"] = str(item["event"])
     program = "omni" if "omni" in kind or domain == "sidero.dev" else "talos"
     if program == "omni" and name in ("MachineStatus", "ClusterMachineIdentity") and not node:
         node = str(spec.get("nodename") or spec.get("hostname") or "")
-    return _told(program, name, resource_id, node, spec, changed, extra_fields)
+    return _make_resource_log_record(program, name, resource_id, node, spec, changed, extra_fields)
 
 
-def listed(cells: Mapping[str, str], program: str) -> LogRecord:
+def parse_resource_row(cells: Mapping[str, str], program: str) -> LogRecord:
     """Parse a row of ``get``: namespace, type, ID and version, then type-specific columns."""
-    specific_cells = {key: value for key, value in cells.items() if key not in _GENERAL}
-    spec = {_COLUMNS.get(key, key): _typed(value) for key, value in folded_keys(specific_cells).items()}
+    specific_cells = {key: value for key, value in cells.items() if key not in _COMMON_COLUMNS}
+    spec = {
+        _FIELD_BY_HEADING.get(key, key): _parse_cell(value)
+        for key, value in normalize_keys(specific_cells).items()
+    }
     watch_event = {"+": "created", "-": "destroyed"}.get(cells.get("*", ""), "")
     extra_fields = {"event": watch_event} if watch_event else {}
     node = cells.get("node", "")
-    return _told(program, singular(cells["type"]), cells["id"], node, spec, None, extra_fields)
+    return _make_resource_log_record(
+        program, singularize(cells["type"]), cells["id"], node, spec, None, extra_fields
+    )
 
 
-_GENERAL = ("node", "*", "namespace", "type", "id", "version")
+_COMMON_COLUMNS = ("node", "*", "namespace", "type", "id", "version")
 
 
-def _told(
+def _make_resource_log_record(
     program: str,
     name: str,
-    identity: str,
-    of: str,
+    resource_id: str,
+    node: str,
     spec: Mapping[str, Any],
-    changed: Stamp | None,
-    more: Mapping[str, Any],
+    changed: ParsedTimestamp | None,
+    extra_fields: Mapping[str, Any],
 ) -> LogRecord:
-    fields = {"resource": name, "id": identity, **more}
+    fields = {"resource": name, "id": resource_id, **extra_fields}
     updated = changed.seconds if changed else None
-    record = resource_record(name, identity, spec, "", node=of, updated=updated)
+    record = resource_record(name, resource_id, spec, "", node=node, updated=updated)
     if name == "KubeSpanPeerStatus":
         age = record and record.status.get("handshake_age")
-        return with_state(_peer(of, identity, spec, changed, fields), record, age=age, seen=updated)
+        return with_state(
+            _make_peer_record(node, resource_id, spec, changed, fields), record, age=age, seen=updated
+        )
     if name == "AdjtimeStatus":
-        return _adjusted(of, spec, changed, fields)
+        return _make_adjtime_record(node, spec, changed, fields)
     shown = {
-        key: _plain(name, key, spec[key]) for key in _SHOWN.get(name, ()) if spec.get(key) not in (None, "")
+        key: _simplify_value(name, key, spec[key])
+        for key in _REPORTED_FIELDS.get(name, ())
+        if spec.get(key) not in (None, "")
     }
-    unhealthy = any(shown.get(key) in (False, "False") for key in _GOOD) or any(
-        shown.get(key) for key in _ERRORS
+    unhealthy = any(shown.get(key) in (False, "False") for key in _HEALTH_FIELDS) or any(
+        shown.get(key) for key in _ERROR_FIELDS
     )
     if name == "Service" and shown.get("unknown") is True:  # it has no health check
         unhealthy = False
@@ -167,38 +178,44 @@ def _told(
     if name == "Service" and shown.get("unknown") is not True and "healthy" in shown:
         kind = "healthy" if shown["healthy"] else "unhealthy"
     if name == "EtcdMember":
-        shown["member"] = hexadecimal(str(shown.pop("memberid", "")))
+        shown["member"] = normalize_member_id(str(shown.pop("memberid", "")))
     if name == "EtcdAuditResult":
         removed = shown.pop("etcdmemberids", None)
         shown["removed"] = (
             [f"{entry:x}" for entry in removed if type(entry) is int] if isinstance(removed, list) else []
         )
-    details = in_words({key: value for key, value in shown.items() if value is not False or key in _GOOD})
+    details = format_plain(
+        {key: value for key, value in shown.items() if value is not False or key in _HEALTH_FIELDS}
+    )
     text = (
-        f"{name} {identity}"
-        + (f" {more['event']}" if "event" in more else "")
+        f"{name} {resource_id}"
+        + (f" {extra_fields['event']}" if "event" in extra_fields else "")
         + (f": {details}" if details else "")
     )
     severe = unhealthy or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
-    message = LogRecord(text, changed, "warning" if severe else "info", program, of, kind, fields | shown)
+    message = LogRecord(text, changed, "warning" if severe else "info", program, node, kind, fields | shown)
     # A watch reports changes, not the final state. The EtcdMember resource has only an id.
-    return message if "event" in more or name == "EtcdMember" else with_state(message, record)
+    return message if "event" in extra_fields or name == "EtcdMember" else with_state(message, record)
 
 
-def _peer(
-    of: str, identity: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]
+def _make_peer_record(
+    node: str,
+    resource_id: str,
+    spec: Mapping[str, Any],
+    changed: ParsedTimestamp | None,
+    fields: dict[str, Any],
 ) -> LogRecord:
     """Describe a KubeSpan tunnel from one machine's side. A time in year 1 means "never"."""
-    peer = str(spec.get("label") or identity)
+    peer = str(spec.get("label") or resource_id)
     state = str(spec.get("state", ""))
-    handshake = rfc3339(str(spec.get("lasthandshaketime") or ""))
-    endpoint_change = rfc3339(str(spec.get("lastendpointchange") or ""))
-    received = _whole(spec.get("receivebytes"))
-    sent = _whole(spec.get("transmitbytes"))
+    handshake = parse_go_timestamp(str(spec.get("lasthandshaketime") or ""))
+    endpoint_change = parse_go_timestamp(str(spec.get("lastendpointchange") or ""))
+    received = _parse_count(spec.get("receivebytes"))
+    sent = _parse_count(spec.get("transmitbytes"))
     fields |= {
-        "pair": [of, peer],
+        "pair": [node, peer],
         "peer": peer,
-        "key": identity,
+        "key": resource_id,
         "state": state,
         "endpoint": str(spec.get("endpoint", "")),
         "received": received,
@@ -209,13 +226,15 @@ def _peer(
         fields["handshake"] = handshake.seconds if handshake else None
         fields["endpoint_since"] = endpoint_change.seconds if endpoint_change else None
         text += f", last handshake {spec['lasthandshaketime']}" if handshake else ", no handshake yet"
-    return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", of, "mesh", fields)
+    return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", node, "mesh", fields)
 
 
-def _adjusted(of: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]) -> LogRecord:
+def _make_adjtime_record(
+    node: str, spec: Mapping[str, Any], changed: ParsedTimestamp | None, fields: dict[str, Any]
+) -> LogRecord:
     """Describe the kernel's estimate of its clock error, in seconds."""
     for key in ("offset", "maxerror", "esterror"):
-        if (seconds := signed_span(str(spec.get(key, "")))) is not None:
+        if (seconds := parse_signed_duration(str(spec.get(key, "")))) is not None:
             fields[key] = seconds
     synced = spec.get("syncstatus", spec.get("sync"))
     fields["synced"] = synced
@@ -228,22 +247,22 @@ def _adjusted(of: str, spec: Mapping[str, Any], changed: Stamp | None, fields: d
         changed,
         level,
         "talos",
-        of,
+        node,
         "clock",
         fields,
     )
 
 
-def singular(kind: str) -> str:
+def singularize(kind: str) -> str:
     """Convert a resource type to its table form: ``KubeSpanPeerStatuses`` to ``KubeSpanPeerStatus``."""
     if kind.endswith(("sses", "uses")):
         return kind[:-2]
     return kind[:-1] if kind.endswith("s") and not kind.endswith(("ss", "us")) else kind
 
 
-def _plain(name: str, key: str, value: Any) -> Any:
+def _simplify_value(name: str, key: str, value: Any) -> Any:
     """Replace an enum number with its label, and drop the nested values of a mapping."""
-    labels = _NUMBERED.get((name, key), ())
+    labels = _ENUM_LABELS.get((name, key), ())
     if isinstance(value, int) and not isinstance(value, bool) and 0 <= value < len(labels):
         return labels[value]
     if isinstance(value, Mapping):
@@ -253,7 +272,7 @@ def _plain(name: str, key: str, value: Any) -> Any:
     return value
 
 
-def _typed(text: str) -> Any:
+def _parse_cell(text: str) -> Any:
     if text in ("true", "false"):
         return text == "true"
     if text[:1] == "[" and text[-1:] == "]":
@@ -261,5 +280,5 @@ def _typed(text: str) -> Any:
     return text
 
 
-def _whole(value: Any) -> int:
+def _parse_count(value: Any) -> int:
     return int(value) if str(value).isascii() and str(value).isdigit() else 0

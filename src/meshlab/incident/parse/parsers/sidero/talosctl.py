@@ -6,17 +6,22 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.etcd import hexadecimal
+from meshlab.incident.parse.parsers.etcd import normalize_member_id
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
-from meshlab.incident.parse.parsers.sidero.machine import LEARNS, event, in_words, service
-from meshlab.incident.parse.parsers.sidero.resources import listed
+from meshlab.incident.parse.parsers.sidero.machine import (
+    LEARNER_ERROR,
+    classify_service_state,
+    format_plain,
+    make_machine_event,
+)
+from meshlab.incident.parse.parsers.sidero.resources import parse_resource_row
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.timestamps import full, span
+from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_log_duration
 from meshlab.model.snapshot.files.talos import service_record
 
 _AGO = re.compile(r"(?:\((\S+) ago\)|(\S+) ago)$")
-_HAPPENED = re.compile(r"\[(\w+)\]: (.*)")
-_OTHERS = {
+_SERVICE_EVENT = re.compile(r"\[(\w+)\]: (.*)")
+_ROW_TYPE_BY_HEADING = {
     "cpu-time": "process",
     "memory(mb)": "container",
     "percent used": "mount",
@@ -28,25 +33,25 @@ _OTHERS = {
 """Plain state tables, each identified by a heading that no other program uses."""
 
 
-def row(cells: Mapping[str, str]) -> LogRecord | None:
+def parse_talosctl_row(cells: Mapping[str, str]) -> LogRecord | None:
     """Parse a row of any talosctl table."""
     if cells.keys() >= {"namespace", "type", "id", "version"} and ("node" in cells or "*" in cells):
-        return listed(cells, "talos")
+        return parse_resource_row(cells, "talos")
     if cells.keys() >= {"service", "state", "health", "last event"}:
-        return _service(cells)
+        return _parse_service_row(cells)
     if "ntp-server-time" in cells:
-        return _clocks(cells)
+        return _parse_time_row(cells)
     if "event" in cells and "source" in cells:
-        return _happened(cells)
+        return _parse_event_row(cells)
     if cells.keys() == {"node", "member", "alarm"}:
-        return _alarm(cells)
+        return _parse_alarm_row(cells)
     if cells.keys() >= {"node", "namespace", "id", "image", "pid"}:
-        return _state("container", cells)
-    row_type = next((row_type for heading, row_type in _OTHERS.items() if heading in cells), "")
-    return _state(row_type, cells) if row_type else None
+        return _make_state_record("container", cells)
+    row_type = next((row_type for heading, row_type in _ROW_TYPE_BY_HEADING.items() if heading in cells), "")
+    return _make_state_record(row_type, cells) if row_type else None
 
 
-def form(item: Item) -> Iterator[LogRecord]:
+def parse_service_details(item: Item) -> Iterator[LogRecord]:
     """Yield the state and event history from ``talosctl service NAME``."""
     name = str(item["ID"])
     node = str(item.get("NODE", ""))
@@ -54,13 +59,13 @@ def form(item: Item) -> Iterator[LogRecord]:
     health = {"OK": "OK", "Fail": "Fail"}.get(str(item.get("HEALTH", "")), "?")
     last_message = str(item.get("LAST HEALTH MESSAGE", ""))
     if state:
-        yield _standing(node, name, state, health, last_message, None)
+        yield _make_service_state(node, name, state, health, last_message, None)
     for line in str(item.get("EVENTS", "")).split("\n"):
-        match = _HAPPENED.match(line)
+        match = _SERVICE_EVENT.match(line)
         if match:
             message = _AGO.sub("", match[2]).rstrip()
-            classification = service(name, match[1], message)
-            fields = {**classification.fields, "ago": _ago(line)}
+            classification = classify_service_state(name, match[1], message)
+            fields = {**classification.fields, "ago": _parse_age(line)}
             yield LogRecord(
                 f"{name} is {match[1]}: {match[2]}",
                 None,
@@ -72,29 +77,31 @@ def form(item: Item) -> Iterator[LogRecord]:
             )
 
 
-def _service(cells: Mapping[str, str]) -> LogRecord:
-    age_s = _ago(cells.get("last change", ""))
-    return _standing(
+def _parse_service_row(cells: Mapping[str, str]) -> LogRecord:
+    age_s = _parse_age(cells.get("last change", ""))
+    return _make_service_state(
         cells.get("node", ""), cells["service"], cells["state"], cells["health"], cells["last event"], age_s
     )
 
 
-def _standing(node: str, name: str, state: str, health: str, last: str, ago: float | None) -> LogRecord:
+def _make_service_state(
+    node: str, name: str, state: str, health: str, last_message: str, age_s: float | None
+) -> LogRecord:
     """Describe a service's state. `age_s` is relative to the unknown time of the command."""
     kind = {"OK": "healthy", "Fail": "unhealthy"}.get(health, "state")
-    fields = {"service": name, "state": state, "health": health, "last": last, "ago": ago}
-    if last.endswith(LEARNS):
+    fields = {"service": name, "state": state, "health": health, "last": last_message, "ago": age_s}
+    if last_message.endswith(LEARNER_ERROR):
         fields["learner"] = True
-    text = f"{name} is {state}, health {health}" + (f": {last}" if last else "")
+    text = f"{name} is {state}, health {health}" + (f": {last_message}" if last_message else "")
     level = "error" if health == "Fail" or state == "Failed" else "info"
-    record = service_record(name, state, health, "", node=node, message=last)
+    record = service_record(name, state, health, "", node=node, message=last_message)
     return with_state(LogRecord(text, None, level, "talos", node, kind, fields), record)
 
 
-def _clocks(cells: Mapping[str, str]) -> LogRecord | None:
+def _parse_time_row(cells: Mapping[str, str]) -> LogRecord | None:
     """Parse a node's offset from its NTP server. The node measures it, so it has microsecond precision."""
-    node_time = full(cells.get("node-time", ""))
-    server_time = full(cells["ntp-server-time"])
+    node_time = parse_iso_timestamp(cells.get("node-time", ""))
+    server_time = parse_iso_timestamp(cells["ntp-server-time"])
     if node_time is None or server_time is None:
         return None
     offset_s = round(node_time.seconds - server_time.seconds, 6)
@@ -118,7 +125,7 @@ def _clocks(cells: Mapping[str, str]) -> LogRecord | None:
     )
 
 
-def _happened(cells: Mapping[str, str]) -> LogRecord:
+def _parse_event_row(cells: Mapping[str, str]) -> LogRecord:
     """Rebuild an event's fields from a row of ``talosctl events``."""
     kind = cells["event"]
     source = cells["source"]
@@ -140,12 +147,12 @@ def _happened(cells: Mapping[str, str]) -> LogRecord:
         data = {"error": message}
     elif kind.endswith("AddressEvent"):
         data = {"hostname": source, "addresses": message.removeprefix("ADDRESSES: ").split(",")}
-    return event(cells.get("node", ""), cells["id"], kind, cells.get("actor", ""), data)
+    return make_machine_event(cells.get("node", ""), cells["id"], kind, cells.get("actor", ""), data)
 
 
-def _alarm(cells: Mapping[str, str]) -> LogRecord:
+def _parse_alarm_row(cells: Mapping[str, str]) -> LogRecord:
     alarm = cells["alarm"]
-    member = hexadecimal(cells["member"])
+    member = normalize_member_id(cells["member"])
     kind = {"NOSPACE": "nospace", "CORRUPT": "corrupt"}.get(alarm, "state")
     fields = {"member": member, "alarm": alarm}
     level = "info" if kind == "state" else "critical"
@@ -154,11 +161,13 @@ def _alarm(cells: Mapping[str, str]) -> LogRecord:
     )
 
 
-def _state(what: str, cells: Mapping[str, str]) -> LogRecord:
-    details = in_words({key: value for key, value in cells.items() if key != "node"})
-    return LogRecord(f"{what}: {details}", None, "info", "talos", cells.get("node", ""), "state", dict(cells))
+def _make_state_record(row_type: str, cells: Mapping[str, str]) -> LogRecord:
+    details = format_plain({key: value for key, value in cells.items() if key != "node"})
+    return LogRecord(
+        f"{row_type}: {details}", None, "info", "talos", cells.get("node", ""), "state", dict(cells)
+    )
 
 
-def _ago(text: str) -> float | None:
+def _parse_age(text: str) -> float | None:
     match = _AGO.search(text)
-    return span(match[1] or match[2]) if match else None
+    return parse_log_duration(match[1] or match[2]) if match else None

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.checks import CheckResult
-from meshlab.provision.systems.aws.access.policy import LINKED_ROLE, Statement, condition_keys
-from meshlab.provision.systems.aws.calls import resource_tags
+from meshlab.provision.systems.aws.access.policy import LINKED_ROLE_ACTION, IamStatement, list_condition_keys
+from meshlab.provision.systems.aws.calls import build_resource_tags
 
 if TYPE_CHECKING:
     from meshlab.live.aws.compute import LaunchSpec
-    from meshlab.live.aws.session import AwsSession, Identity
+    from meshlab.live.aws.session import AwsSession, CallerIdentity
 
 ATTACH_POLICY = "attach the policies from `meshlab plan --policy` and `meshlab plan --destroy --policy`"
 _DRY_RUNS = {
@@ -21,40 +21,51 @@ _DRY_RUNS = {
     "ec2:AllocateAddress": ("allocate_address", "elastic-ip", {"Domain": "vpc"}),
 }
 """Calls that can be dry-run before any resource exists."""
-_LAUNCH = "ec2:RunInstances"
-_NOT_NETWORK = re.compile(r"on resource: \S+:(?:instance|volume|image)/")
-_MAX_NAMED = 5
+_LAUNCH_ACTION = "ec2:RunInstances"
+_NON_NETWORK_DENIAL_PATTERN = re.compile(r"on resource: \S+:(?:instance|volume|image)/")
+_MAX_LISTED_ACTIONS = 5
 
 
 def check_permissions(
-    aws: AwsSession, identity: Identity, cluster: str, needed: Sequence[Statement], launch: LaunchSpec | None
+    aws: AwsSession,
+    identity: CallerIdentity,
+    cluster: str,
+    needed: Sequence[IamStatement],
+    launch: LaunchSpec | None,
 ) -> CheckResult:
     """Return the ``aws.rights`` check. A dry run overrules the simulator, which ignores SCP conditions."""
-    from meshlab.live.aws.objects import tagged
+    from meshlab.live.aws.objects import build_tag_specifications
 
     actions = {action for statement in needed for action in statement.actions}
     decided = {
         action: aws.allowed(
-            "ec2", call, TagSpecifications=tagged(kind, resource_tags(cluster, kind)), **params
+            "ec2",
+            call,
+            TagSpecifications=build_tag_specifications(kind, build_resource_tags(cluster, kind)),
+            **params,
         )
         for action, (call, kind, params) in _DRY_RUNS.items()
         if action in actions
     }
-    if launch and _LAUNCH in actions and (allowed := _may_launch(aws, cluster, launch)) is not None:
-        decided[_LAUNCH] = allowed
+    if launch and _LAUNCH_ACTION in actions and (allowed := _may_launch(aws, cluster, launch)) is not None:
+        decided[_LAUNCH_ACTION] = allowed
     simulated = _simulate(aws, identity, needed)
     decided |= {action: allowed for action, allowed in (simulated or {}).items() if action not in decided}
-    if denied := [action for action, allowed in decided.items() if not allowed and action != LINKED_ROLE]:
+    if denied := [
+        action for action, allowed in decided.items() if not allowed and action != LINKED_ROLE_ACTION
+    ]:
         detail = f"missing IAM permissions: {', '.join(denied)}"
         fix = f"{ATTACH_POLICY}; if your policy does allow them, apply with `--skip-check aws.rights`"
         return CheckResult("aws.rights", "fail", detail, fix)
-    if decided.get(LINKED_ROLE) is False:
-        detail = f"{LINKED_ROLE} is denied, which only the account's first Auto Scaling group needs"
+    if decided.get(LINKED_ROLE_ACTION) is False:
+        detail = f"{LINKED_ROLE_ACTION} is denied, which only the account's first Auto Scaling group needs"
         return CheckResult(
             "aws.rights", "unknown", detail, "check that the role AWSServiceRoleForAutoScaling exists"
         )
     if undecided := sorted(actions - set(decided)):
-        named = ", ".join(undecided[:_MAX_NAMED]) + (", ..." if len(undecided) > _MAX_NAMED else "")
+        named = ", ".join(undecided[:_MAX_LISTED_ACTIONS]) + (
+            ", ..." if len(undecided) > _MAX_LISTED_ACTIONS else ""
+        )
         fix = (
             "use an IAM user or role that is allowed iam:SimulatePrincipalPolicy and iam:GetRole on itself"
             if simulated is None
@@ -72,36 +83,40 @@ def _may_launch(aws: AwsSession, cluster: str, launch: LaunchSpec) -> bool | Non
     from meshlab.live.aws.compute import launch_tags
     from meshlab.live.aws.errors import AwsError
 
-    params = launch.data() | {"TagSpecifications": launch_tags(resource_tags(cluster, "instance"))}
+    params = launch.data() | {"TagSpecifications": launch_tags(build_resource_tags(cluster, "instance"))}
     try:
         aws.call("ec2", "run_instances", DryRun=True, MinCount=1, MaxCount=1, **params)
     except AwsError as error:
         if error.code == "DryRunOperation":
             return True
-        if error.code == "UnauthorizedOperation" and _NOT_NETWORK.search(error.message):
+        if error.code == "UnauthorizedOperation" and _NON_NETWORK_DENIAL_PATTERN.search(error.message):
             return False
     return None
 
 
-def _simulate(aws: AwsSession, identity: Identity, needed: Sequence[Statement]) -> dict[str, bool] | None:
+def _simulate(
+    aws: AwsSession, identity: CallerIdentity, needed: Sequence[IamStatement]
+) -> dict[str, bool] | None:
     """Return the actions that the simulator can decide; None if these credentials cannot use it."""
     from meshlab.live.aws import rights
     from meshlab.live.aws.errors import AwsError
 
     answers: dict[str, list[bool | None]] = {}
     try:
-        if not (principal := rights.principal(aws, identity)):
+        if not (principal := rights.resolve_principal(aws, identity)):
             return None
         for statement in needed:
             resources = [arn.replace(":*:", f":{identity.account}:", 1) for arn in statement.resources]
             is_global = statement.actions[0].startswith(("iam:", "route53:"))
             keys = {key: values[0] for key, values in statement.conditions.items()}
             keys["aws:RequestedRegion"] = aws.global_region if is_global else aws.region
-            simulated = rights.simulate(aws, principal, statement.actions, resources, keys, condition_keys())
+            simulated = rights.simulate(
+                aws, principal, statement.actions, resources, keys, list_condition_keys()
+            )
             for action, allowed in simulated.items():
                 answers.setdefault(action, []).append(allowed)
     except AwsError as error:
-        if rights.may_not_ask(error):
+        if rights.is_simulation_unavailable(error):
             return None
         raise
     return {

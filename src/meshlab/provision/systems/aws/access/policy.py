@@ -13,12 +13,12 @@ from typing import Any
 
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws import calls
-from meshlab.provision.systems.aws.access.keys import alias_of
-from meshlab.provision.systems.aws.calls import TAG, AwsLook, AwsOperation
+from meshlab.provision.systems.aws.access.keys import format_key_alias
+from meshlab.provision.systems.aws.calls import CLUSTER_TAG, AwsOperation, AwsWaitOperation
 
 MANAGED_POLICY_LIMIT = 6144
 """Characters in a managed policy, without white space (IAM user guide, "IAM and AWS STS quotas")."""
-_MADE = {
+_TYPES_CREATED_BY_ACTION = {
     "ec2:CreateSubnet": ("subnet",),
     "ec2:CreateInternetGateway": ("internet-gateway",),
     "ec2:CreateRouteTable": ("route-table",),
@@ -28,15 +28,15 @@ _MADE = {
     "ec2:RunInstances": ("instance", "volume", "network-interface"),
 }
 """CreateVpc has its own statement: with VPCs among these resources, a subnet could be created in any VPC."""
-_KINDS = ("vpc", *(kind for kinds in _MADE.values() for kind in kinds))
-_FROM_NOTHING = [
+_EC2_RESOURCE_TYPES = ("vpc", *(kind for kinds in _TYPES_CREATED_BY_ACTION.values() for kind in kinds))
+_ACTIONS_WITHOUT_PARENT = [
     "ec2:CreateVpc",
     "ec2:CreateInternetGateway",
     "ec2:CreateLaunchTemplate",
     "ec2:AllocateAddress",
     "ec2:CreateTags",
 ]
-_LISTINGS = [
+_LIST_ACTIONS = [
     "autoscaling:Describe*",
     "ec2:Describe*s",
     "ec2:DescribeInstanceStatus",
@@ -44,12 +44,17 @@ _LISTINGS = [
     "kms:ListAliases",
     "servicequotas:*",
 ]
-LINKED_ROLE = "iam:CreateServiceLinkedRole"
-_THROUGH_EC2 = ["kms:CreateGrant", "kms:GenerateDataKeyWithoutPlaintext", "kms:Decrypt", "kms:ReEncrypt*"]
+LINKED_ROLE_ACTION = "iam:CreateServiceLinkedRole"
+_KMS_ACTIONS_VIA_EC2 = [
+    "kms:CreateGrant",
+    "kms:GenerateDataKeyWithoutPlaintext",
+    "kms:Decrypt",
+    "kms:ReEncrypt*",
+]
 
 
 @dataclass(frozen=True)
-class Statement:
+class IamStatement:
     """An IAM Allow statement. Each condition key must have one of its listed values."""
 
     name: str
@@ -71,7 +76,9 @@ class Statement:
         return statement
 
 
-def rights(steps: Iterable[Step], kinds: Mapping[str, Any], *, mending: bool = True) -> tuple[str, ...]:
+def collect_iam_actions(
+    steps: Iterable[Step], operations: Mapping[str, Any], *, include_repairs: bool = True
+) -> tuple[str, ...]:
     """Return the sorted IAM actions that these steps may call, including reads.
 
     Parameters
@@ -83,13 +90,13 @@ def rights(steps: Iterable[Step], kinds: Mapping[str, Any], *, mending: bool = T
     """
     actions: set[str] = set()
     for step in steps:
-        operation = kinds.get(step.operation, object)
-        if issubclass(operation, (AwsOperation, AwsLook)):
-            actions |= calls.actions(operation, step, mending=mending)
+        operation = operations.get(step.operation, object)
+        if issubclass(operation, (AwsOperation, AwsWaitOperation)):
+            actions |= calls.get_iam_actions(operation, step, include_repairs=include_repairs)
     return tuple(sorted(actions))
 
 
-def document(statements: Iterable[Statement]) -> dict[str, Any]:
+def build_policy_document(statements: Iterable[IamStatement]) -> dict[str, Any]:
     """Wrap statements in an IAM policy document."""
     return {"Version": "2012-10-17", "Statement": [statement.to_dict() for statement in statements]}
 
@@ -105,124 +112,165 @@ def split_policy(policy: Mapping[str, Any]) -> list[dict[str, Any]]:
     return [{**policy, "Statement": part} for part in parts]
 
 
-def parameter_of(cluster: str) -> str:
+def get_lease_parameter_name(cluster: str) -> str:
     """Return the name of the SSM parameter that holds a cluster's run lease."""
     return f"/meshlab/{cluster}/turn"
 
 
-def lease_statement(cluster: str, region: str) -> Statement:
+def build_lease_statement(cluster: str, region: str) -> IamStatement:
     """Return the statement that allows taking a cluster's run lease."""
     actions = ("ssm:DeleteParameter", "ssm:GetParameter", "ssm:PutParameter")
-    return Statement("TakeTheTurn", actions, (f"arn:aws:ssm:{region}:*:parameter{parameter_of(cluster)}",))
+    return IamStatement(
+        "TakeTheTurn", actions, (f"arn:aws:ssm:{region}:*:parameter{get_lease_parameter_name(cluster)}",)
+    )
 
 
-def statements(actions: Collection[str], cluster: str, region: str, name: str = "") -> list[Statement]:
+def build_statements(
+    actions: Collection[str], cluster: str, region: str, name: str = ""
+) -> list[IamStatement]:
     """Return statements that allow these actions, limited to the cluster's resources where IAM supports that.
 
     `name` is the endpoint's DNS name, if the plan creates a record for it.
     """
-    return [statement for statement in _all_statements(actions, cluster, region, name) if statement.actions]
+    return [
+        statement for statement in _build_all_statements(actions, cluster, region, name) if statement.actions
+    ]
 
 
-def condition_keys() -> set[str]:
+def list_condition_keys() -> set[str]:
     """Return the condition keys that the policy of any plan may use."""
-    return {key for statement in _all_statements((), "", "", "") for key in statement.conditions}
+    return {key for statement in _build_all_statements((), "", "", "") for key in statement.conditions}
 
 
-def _all_statements(actions: Collection[str], cluster: str, region: str, name: str) -> tuple[Statement, ...]:
+def _build_all_statements(
+    actions: Collection[str], cluster: str, region: str, name: str
+) -> tuple[IamStatement, ...]:
     return (
-        *_of_ec2(actions, cluster, region),
-        *_of_keys(actions, cluster, region),
-        *_of_groups(actions, cluster, region),
-        *_global(actions, cluster, name),
+        *_build_ec2_statements(actions, cluster, region),
+        *_build_kms_statements(actions, cluster, region),
+        *_build_scaling_statements(actions, cluster, region),
+        *_build_iam_and_dns_statements(actions, cluster, name),
     )
 
 
-def _among(actions: Collection[str], *patterns: str) -> tuple[str, ...]:
+def _filter_actions(actions: Collection[str], *patterns: str) -> tuple[str, ...]:
     return tuple(
         sorted(action for action in actions if any(fnmatchcase(action, pattern) for pattern in patterns))
     )
 
 
-def _of_ec2(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
+def _build_ec2_statements(actions: Collection[str], cluster: str, region: str) -> Iterator[IamStatement]:
     def arns(*kinds: str) -> tuple[str, ...]:
         return tuple(f"arn:aws:ec2:{region}:*:{kind}/*" for kind in kinds)
 
-    request_tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
-    resource_tagged = {f"aws:ResourceTag/{TAG}": (cluster,)}
-    listings = _among(actions, *_LISTINGS, "tag:*")
-    create_actions = _among(actions, *_MADE)
-    yield Statement("List", listings, ("*",), {"aws:RequestedRegion": (region,)})
-    yield Statement("MakeVpc", _among(actions, "ec2:CreateVpc"), arns("vpc"), request_tagged)
-    yield Statement(
+    request_tagged = {f"aws:RequestTag/{CLUSTER_TAG}": (cluster,)}
+    resource_tagged = {f"aws:ResourceTag/{CLUSTER_TAG}": (cluster,)}
+    listings = _filter_actions(actions, *_LIST_ACTIONS, "tag:*")
+    create_actions = _filter_actions(actions, *_TYPES_CREATED_BY_ACTION)
+    yield IamStatement("List", listings, ("*",), {"aws:RequestedRegion": (region,)})
+    yield IamStatement("MakeVpc", _filter_actions(actions, "ec2:CreateVpc"), arns("vpc"), request_tagged)
+    yield IamStatement(
         "MakeWithOurTag",
         create_actions,
-        arns(*(kind for action in create_actions for kind in _MADE[action])),
+        arns(*(kind for action in create_actions for kind in _TYPES_CREATED_BY_ACTION[action])),
         request_tagged,
     )
-    create_calls = tuple(action.partition(":")[2] for action in _among(actions, "ec2:CreateVpc", *_MADE))
-    yield Statement(
-        "TagAsItIsMade", _among(actions, "ec2:CreateTags"), arns(*_KINDS), {"ec2:CreateAction": create_calls}
+    create_calls = tuple(
+        action.partition(":")[2]
+        for action in _filter_actions(actions, "ec2:CreateVpc", *_TYPES_CREATED_BY_ACTION)
     )
-    rest = tuple(action for action in _among(actions, "ec2:*") if action not in (*listings, *_FROM_NOTHING))
-    yield Statement("WorkOnWhatHasOurTag", rest, arns(*_KINDS), resource_tagged)
+    yield IamStatement(
+        "TagAsItIsMade",
+        _filter_actions(actions, "ec2:CreateTags"),
+        arns(*_EC2_RESOURCE_TYPES),
+        {"ec2:CreateAction": create_calls},
+    )
+    rest = tuple(
+        action
+        for action in _filter_actions(actions, "ec2:*")
+        if action not in (*listings, *_ACTIONS_WITHOUT_PARENT)
+    )
+    yield IamStatement("WorkOnWhatHasOurTag", rest, arns(*_EC2_RESOURCE_TYPES), resource_tagged)
     images = tuple(f"arn:aws:ec2:{region}::{kind}/*" for kind in ("image", "snapshot"))
-    yield Statement("BootFromAnImage", _among(actions, "ec2:RunInstances"), images)
+    yield IamStatement("BootFromAnImage", _filter_actions(actions, "ec2:RunInstances"), images)
 
 
-def _of_keys(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
+def _build_kms_statements(actions: Collection[str], cluster: str, region: str) -> Iterator[IamStatement]:
     """Yield the KMS statements. Setting up a new key cannot be conditional on its tag, but deleting one is.
 
     A tag takes up to five minutes to affect authorization (KMS developer guide, "ABAC for AWS KMS").
     """
     keys = (f"arn:aws:kms:{region}:*:key/*",)
-    tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
-    yield Statement(
-        "MakeKey", _among(actions, "kms:CreateKey"), ("*",), tagged | {"aws:RequestedRegion": (region,)}
+    tagged = {f"aws:RequestTag/{CLUSTER_TAG}": (cluster,)}
+    yield IamStatement(
+        "MakeKey",
+        _filter_actions(actions, "kms:CreateKey"),
+        ("*",),
+        tagged | {"aws:RequestedRegion": (region,)},
     )
-    yield Statement("TagKey", _among(actions, "kms:TagResource"), keys, tagged)
+    yield IamStatement("TagKey", _filter_actions(actions, "kms:TagResource"), keys, tagged)
     setup_actions = ("kms:DescribeKey", "kms:ListResourceTags", "kms:EnableKeyRotation", "kms:CreateAlias")
-    yield Statement("SetKeyUp", _among(actions, *setup_actions), keys)
-    aliases = (f"arn:aws:kms:{region}:*:{alias_of(cluster, purpose)}" for purpose in ("disks", "vault"))
-    yield Statement("NameKey", _among(actions, "kms:CreateAlias", "kms:DeleteAlias"), tuple(aliases))
+    yield IamStatement("SetKeyUp", _filter_actions(actions, *setup_actions), keys)
+    aliases = (
+        f"arn:aws:kms:{region}:*:{format_key_alias(cluster, purpose)}" for purpose in ("disks", "vault")
+    )
+    yield IamStatement(
+        "NameKey", _filter_actions(actions, "kms:CreateAlias", "kms:DeleteAlias"), tuple(aliases)
+    )
     via_ec2 = {"kms:ViaService": (f"ec2.{region}.amazonaws.com",)}
-    yield Statement("EncryptDisks", _among(actions, *_THROUGH_EC2), keys, via_ec2)
+    yield IamStatement("EncryptDisks", _filter_actions(actions, *_KMS_ACTIONS_VIA_EC2), keys, via_ec2)
     lifecycle_actions = ("kms:DeleteAlias", "kms:*KeyDeletion", "kms:EnableKey")
-    yield Statement(
-        "DecideOnOurKeys", _among(actions, *lifecycle_actions), keys, {f"aws:ResourceTag/{TAG}": (cluster,)}
+    yield IamStatement(
+        "DecideOnOurKeys",
+        _filter_actions(actions, *lifecycle_actions),
+        keys,
+        {f"aws:ResourceTag/{CLUSTER_TAG}": (cluster,)},
     )
 
 
-def _of_groups(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
+def _build_scaling_statements(actions: Collection[str], cluster: str, region: str) -> Iterator[IamStatement]:
     """An account's first group also creates the service-linked role of Auto Scaling."""
     service = "autoscaling.amazonaws.com"
     groups = f"arn:aws:autoscaling:{region}:*:autoScalingGroup:*:autoScalingGroupName/{cluster}/*"
-    changes = tuple(action for action in _among(actions, "autoscaling:*") if ":Describe" not in action)
-    yield Statement("ScalingGroups", changes, (groups,))
+    changes = tuple(
+        action for action in _filter_actions(actions, "autoscaling:*") if ":Describe" not in action
+    )
+    yield IamStatement("ScalingGroups", changes, (groups,))
     role = f"arn:aws:iam::*:role/aws-service-role/{service}/AWSServiceRoleForAutoScaling"
-    yield Statement("ScalingRole", _among(actions, LINKED_ROLE), (role,), {"iam:AWSServiceName": (service,)})
+    yield IamStatement(
+        "ScalingRole",
+        _filter_actions(actions, LINKED_ROLE_ACTION),
+        (role,),
+        {"iam:AWSServiceName": (service,)},
+    )
 
 
-def _global(actions: Collection[str], cluster: str, name: str) -> Iterator[Statement]:
+def _build_iam_and_dns_statements(
+    actions: Collection[str], cluster: str, name: str
+) -> Iterator[IamStatement]:
     role, profile = (f"arn:aws:iam::*:{kind}/{cluster}-vault" for kind in ("role", "instance-profile"))
-    profile_actions = _among(actions, "iam:*InstanceProfile")
-    pass_role = _among(actions, "iam:PassRole")
+    profile_actions = _filter_actions(actions, "iam:*InstanceProfile")
+    pass_role = _filter_actions(actions, "iam:PassRole")
     role_actions = tuple(
         action
-        for action in _among(actions, "iam:*")
-        if action not in (*profile_actions, *pass_role, LINKED_ROLE)
+        for action in _filter_actions(actions, "iam:*")
+        if action not in (*profile_actions, *pass_role, LINKED_ROLE_ACTION)
     )
-    yield Statement("VaultRole", role_actions, (role,))
-    yield Statement("VaultProfile", profile_actions, (profile,))
-    yield Statement("PassVaultRole", pass_role, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})
+    yield IamStatement("VaultRole", role_actions, (role,))
+    yield IamStatement("VaultProfile", profile_actions, (profile,))
+    yield IamStatement("PassVaultRole", pass_role, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})
     zones = ("arn:aws:route53:::hostedzone/*",)
     change = "route53:ChangeResourceRecordSets"
-    unscoped = _among(actions, "route53:ListHostedZones", "route53:CreateHostedZone")
-    yield Statement("ListAndMakeZones", unscoped, ("*",))
-    yield Statement(
+    unscoped = _filter_actions(actions, "route53:ListHostedZones", "route53:CreateHostedZone")
+    yield IamStatement("ListAndMakeZones", unscoped, ("*",))
+    yield IamStatement(
         "Zone",
-        tuple(action for action in _among(actions, "route53:*") if action not in (*unscoped, change)),
+        tuple(
+            action for action in _filter_actions(actions, "route53:*") if action not in (*unscoped, change)
+        ),
         zones,
     )
     record_conditions = {f"{change}NormalizedRecordNames": (name,), f"{change}RecordTypes": ("A",)}
-    yield Statement("EndpointRecord", _among(actions, change) if name else (), zones, record_conditions)
+    yield IamStatement(
+        "EndpointRecord", _filter_actions(actions, change) if name else (), zones, record_conditions
+    )

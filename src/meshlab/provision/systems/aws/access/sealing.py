@@ -7,67 +7,74 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.systems.aws.access.keys import DAYS, alias_of, key_cost
-from meshlab.provision.systems.aws.calls import CALL, OWNER, REMOVE, TAG, AwsOperation, aws_errors
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.aws.access.keys import KEY_DELETION_DAYS, format_key_alias, get_key_cost
+from meshlab.provision.systems.aws.calls import (
+    AWS_CALL_DURATION,
+    CLUSTER_TAG,
+    OWNER_TAG,
+    REMOVE_PREFIX,
+    AwsOperation,
+    translate_aws_errors,
+)
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.aws.keys import IamEntity
     from meshlab.live.aws.session import AwsSession
 
-_TAKEN_BACK = {
+_REMOVAL_TEXTS = {
     "aws.seal-access": ("Detach Vault's IAM role from {part}", ""),
     "aws.seal-role": ("Delete Vault's IAM role", ""),
     "aws.seal-key": (
         "Delete Vault's auto-unseal KMS key",
-        f"Vault snapshots taken under this key become unreadable in {DAYS} days, unless you run `aws kms"
+        f"Vault snapshots taken under this key become unreadable in {KEY_DELETION_DAYS} days, unless you run `aws kms"
         " cancel-key-deletion`",
     ),
 }
 
 
-def seal_name(draft: Draft) -> str:
+def get_unseal_resource_name(draft: PlanBuilder) -> str:
     """Return the name shared by the role, the instance profile and (after ``alias/``) the key."""
     return f"{draft.topology.name}-vault"
 
 
-def seal_steps(draft: Draft, *needs: str) -> list[str]:
+def add_auto_unseal_steps(draft: PlanBuilder, *needs: str) -> list[str]:
     """Add the key and the role if Vault uses the KMS seal. Return the step ids that instances must depend on."""
-    vault = draft.vault()
-    return [_key_and_role(draft, *needs)] if vault is not None and vault.seal == "awskms" else []
+    vault = draft.find_vault()
+    return [_add_key_and_role(draft, *needs)] if vault is not None and vault.seal == "awskms" else []
 
 
-def access_steps(draft: Draft, *needs: str) -> list[str]:
+def add_unseal_access_steps(draft: PlanBuilder, *needs: str) -> list[str]:
     """Add the key and the role for running instances. Return the ids of the steps that attach the role."""
-    role = _key_and_role(draft, *needs)
+    role = _add_key_and_role(draft, *needs)
     return [
         draft.add(
             f"aws/vault-access-{machine.name}",
             "aws.seal-access",
             f"Attach Vault's IAM role to {machine.name}",
             "Lets the node's pods use the KMS key through the instance metadata service. Nothing restarts.",
-            CALL,
+            AWS_CALL_DURATION,
             role,
-            settings={"part": machine.name, "name": seal_name(draft)},
+            settings={"part": machine.name, "name": get_unseal_resource_name(draft)},
             natural_key=f"instance profile of {machine.name}",
         )
-        for machine in draft.cloud
+        for machine in draft.cloud_machines
     ]
 
 
-def access_removal(draft: Draft, *needs: str) -> str:
+def add_unseal_access_removal(draft: PlanBuilder, *needs: str) -> str:
     """Add the steps that undo `add_unseal_access_steps`, in reverse order. Return the last step's id."""
-    creation = Draft(draft.topology, draft.target, mode=draft.mode)
-    access_steps(creation)
+    creation = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_unseal_access_steps(creation)
     for step in reversed(creation.steps):
-        title, caution = _TAKEN_BACK[step.operation]
+        title, caution = _REMOVAL_TEXTS[step.operation]
         removal = replace(
             step,
-            id=REMOVE + step.id,
+            id=REMOVE_PREFIX + step.id,
             title=title.format(**step.settings),
             why="Vault no longer uses KMS auto-unseal.",
             intent="remove",
@@ -80,26 +87,26 @@ def access_removal(draft: Draft, *needs: str) -> str:
     return needs[0]
 
 
-def _key_and_role(draft: Draft, *needs: str) -> str:
-    name = seal_name(draft)
+def _add_key_and_role(draft: PlanBuilder, *needs: str) -> str:
+    name = get_unseal_resource_name(draft)
     key = draft.add(
         "aws/vault-key",
         "aws.seal-key",
         "Create Vault's auto-unseal KMS key",
-        f"Vault pods unseal themselves after a restart. The key is deleted {DAYS} days after a destroy, making"
+        f"Vault pods unseal themselves after a restart. The key is deleted {KEY_DELETION_DAYS} days after a destroy, making"
         " Vault's snapshots unreadable, unless you run `aws kms cancel-key-deletion`.",
-        CALL,
+        AWS_CALL_DURATION,
         *needs,
-        settings={"part": "vault-key", "alias": alias_of(draft.topology.name, "vault")},
+        settings={"part": "vault-key", "alias": format_key_alias(draft.topology.name, "vault")},
         natural_key=f"alias/{name}; tag meshlab:part=vault-key",
-        cost=key_cost(),
+        cost=get_key_cost(),
     )
     return draft.add(
         "aws/vault-role",
         "aws.seal-role",
         "Create the IAM role for Vault auto-unseal",
         "Allows only Encrypt, Decrypt and DescribeKey on Vault's KMS key.",
-        CALL,
+        AWS_CALL_DURATION,
         key,
         reads=(key,),
         settings={"part": "vault-role", "name": name},
@@ -112,8 +119,8 @@ class SealRole(AwsOperation):
 
     name = "aws.seal-role"
     repeatable = True
-    looks = ("iam:GetRole", "iam:GetInstanceProfile")
-    makes = (
+    read_actions = ("iam:GetRole", "iam:GetInstanceProfile")
+    create_actions = (
         "iam:CreateRole",
         "iam:TagRole",
         "iam:PutRolePolicy",
@@ -122,46 +129,48 @@ class SealRole(AwsOperation):
         "iam:AddRoleToInstanceProfile",
         "iam:PassRole",
     )
-    removes = (
+    delete_actions = (
         "iam:DeleteRolePolicy",
         "iam:RemoveRoleFromInstanceProfile",
         "iam:DeleteInstanceProfile",
         "iam:DeleteRole",
     )
 
-    def resources(self, context: Context) -> list[LiveResource]:
-        with aws_errors(self.step.title):
-            return [self.classify(resource, context) for resource in self._role_and_profile(context)]
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        with translate_aws_errors(self.step.title):
+            return [self.classify(resource, context) for resource in self._find_role_and_profile(context)]
 
-    def find_all(self, context: Context) -> list[Any]:
-        return [resource for resource in self._role_and_profile(context) if resource.kind == "role"]
+    def find_all(self, context: OperationContext) -> list[Any]:
+        return [resource for resource in self._find_role_and_profile(context) if resource.kind == "role"]
 
-    def _role_and_profile(self, context: Context) -> list[IamEntity]:
+    def _find_role_and_profile(self, context: OperationContext) -> list[IamEntity]:
         from meshlab.live.aws import keys
 
         return keys.role_and_profile(context.connections.aws, str(self.settings["name"]))
 
-    def classify(self, thing: Any, context: Context) -> LiveResource:
+    def classify(self, resource: Any, context: OperationContext) -> LiveResource:
         ownership = context.ownership
-        tagged = thing.tags.get(TAG) == context.cluster
-        legacy = tagged and ownership.created_by_legacy_step("aws/vault-role", thing.created)
-        description = f"AWS IAM {thing.kind} {thing.id}"
-        return ownership.classify(description, thing.unique_id, thing.tags.get(OWNER, ""), legacy=legacy)
+        tagged = resource.tags.get(CLUSTER_TAG) == context.cluster
+        legacy = tagged and ownership.created_by_legacy_step("aws/vault-role", resource.created)
+        description = f"AWS IAM {resource.kind} {resource.id}"
+        return ownership.classify(
+            description, resource.unique_id, resource.tags.get(OWNER_TAG, ""), legacy=legacy
+        )
 
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         from meshlab.live.aws import keys
 
-        if not keys.roles_in_profile(context.connections.aws, thing.id):
-            yield Edit("instance profile", None, thing.id)
+        if not keys.roles_in_profile(context.connections.aws, resource.id):
+            yield FieldDiff("instance profile", None, resource.id)
 
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
         name = str(self.settings["name"])
-        tags = self.tags(context)
+        tags = self.build_tags(context)
         if self.find(context) is None:
             keys.create_role(aws, name, tags)
-        keys.allow_unseal(aws, name, context.result("aws/vault-key")["arn"])
+        keys.allow_unseal(aws, name, context.require_result("aws/vault-key")["arn"])
         profile_roles = keys.roles_in_profile(aws, name)
         if profile_roles is None:
             keys.create_instance_profile(aws, name, tags)
@@ -169,13 +178,13 @@ class SealRole(AwsOperation):
             keys.put_role_in_profile(aws, name, name)
         return {"id": name}
 
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws import keys
-        from meshlab.provision.systems.aws.calls import gone
+        from meshlab.provision.systems.aws.calls import ignore_not_found
 
-        gone(lambda: keys.take_role_from_profile(aws, thing.id, thing.id))
-        gone(lambda: keys.delete_instance_profile(aws, thing.id))
-        keys.delete_role(aws, thing.id)
+        ignore_not_found(lambda: keys.remove_role_from_profile(aws, resource.id, resource.id))
+        ignore_not_found(lambda: keys.delete_instance_profile(aws, resource.id))
+        keys.delete_role(aws, resource.id)
 
 
 class SealAccess(AwsOperation):
@@ -184,17 +193,19 @@ class SealAccess(AwsOperation):
     name = "aws.seal-access"
     kind = "instance"
     repeatable = True
-    looks = ("ec2:DescribeInstances", "ec2:DescribeIamInstanceProfileAssociations")
-    makes = ("ec2:AssociateIamInstanceProfile", "ec2:ModifyInstanceMetadataOptions", "iam:PassRole")
-    removes = ("ec2:DisassociateIamInstanceProfile", "ec2:ModifyInstanceMetadataOptions")
+    read_actions = ("ec2:DescribeInstances", "ec2:DescribeIamInstanceProfileAssociations")
+    create_actions = ("ec2:AssociateIamInstanceProfile", "ec2:ModifyInstanceMetadataOptions", "iam:PassRole")
+    delete_actions = ("ec2:DisassociateIamInstanceProfile", "ec2:ModifyInstanceMetadataOptions")
 
-    def find_all(self, context: Context) -> list[Any]:
+    def find_all(self, context: OperationContext) -> list[Any]:
         from meshlab.live.aws import keys
 
         running = [instance for instance in super().find_all(context) if instance.state != "shutting-down"]
         instances = [
             SimpleNamespace(
-                id=instance.id, tags=instance.tags, access=keys.access(context.connections.aws, instance.id)
+                id=instance.id,
+                tags=instance.tags,
+                access=keys.get_role_access(context.connections.aws, instance.id),
             )
             for instance in running
         ]
@@ -205,13 +216,13 @@ class SealAccess(AwsOperation):
             if self.step.intent != "remove" or instance.access.profile == profile_name
         ]
 
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        if thing.access.profile != self.settings["name"]:
-            yield Edit("instance profile", thing.access.profile or None, self.settings["name"])
-        if thing.access.hops < 2:
-            yield Edit("metadata hop limit", thing.access.hops, 2)
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        if resource.access.profile != self.settings["name"]:
+            yield FieldDiff("instance profile", resource.access.profile or None, self.settings["name"])
+        if resource.access.hops < 2:
+            yield FieldDiff("metadata hop limit", resource.access.hops, 2)
 
-    def make(self, context: Context, aws: AwsSession) -> Result:
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
         resource = self.find(context)
@@ -223,17 +234,17 @@ class SealAccess(AwsOperation):
                 f"{self.step.title}: {resource.id} already has instance profile {resource.access.profile} (limit: one)",
                 "needs-you",
             )
-        keys.set_hops(aws, resource.id, 2)
+        keys.set_hop_limit(aws, resource.id, 2)
         if not resource.access.profile:
-            keys.give_profile(aws, resource.id, name)
+            keys.associate_profile(aws, resource.id, name)
         return self.describe(resource)
 
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws import keys
 
         # first, because an attached profile is what marks the removal as unfinished
-        keys.set_hops(aws, thing.id, 1)
-        keys.take_profile(aws, thing.access.association)
+        keys.set_hop_limit(aws, resource.id, 1)
+        keys.disassociate_profile(aws, resource.access.association)
 
 
 OPERATIONS = (

@@ -11,28 +11,28 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.units import duration
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Waiting
+from meshlab.model.units import humanize_duration
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.talos.calls import talos_errors
-from meshlab.provision.systems.talos.cluster_operations import Member
-from meshlab.provision.systems.talos.rebooting import Reboot
+from meshlab.provision.systems.talos.calls import translate_talos_errors
+from meshlab.provision.systems.talos.cluster_operations import RemoveEtcdMember
+from meshlab.provision.systems.talos.rebooting import RebootMachine
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
-HARMLESS_S = 1.0
+MAX_CLOCK_OFFSET_S = 1.0
 """etcd warns about offsets from one second, which is also the resolution of certificate validity."""
-FULL = 0.85
+VOLUME_FULL_THRESHOLD = 0.85
 """The usage at which the kubelet deletes images. It evicts pods at 0.9 (Kubernetes, "Node-pressure Eviction")."""
-OF_THE_SYSTEM = "/var"
-_LOOK_S = 6.0
-_VOLUME = re.compile(r"/var(/mnt/[^/]+)?")
+EPHEMERAL_MOUNT = "/var"
+_TIMEOUT_S = 6.0
+_VOLUME_MOUNT_PATTERN = re.compile(r"/var(/mnt/[^/]+)?")
 
 
 @dataclass(frozen=True)
-class Troubles:
+class NodeHealthReport:
     """A node's volume usage and clock offset.
 
     Parameters
@@ -43,32 +43,39 @@ class Troubles:
         How far the clock is ahead of its NTP server; None if the server is unreachable.
     """
 
-    used: Mapping[str, float]
-    ahead: float | None
+    volume_usage: Mapping[str, float]
+    clock_offset_s: float | None
 
     @property
-    def clock_is_off(self) -> bool:
-        return abs(self.ahead or 0.0) >= HARMLESS_S
+    def has_clock_skew(self) -> bool:
+        return abs(self.clock_offset_s or 0.0) >= MAX_CLOCK_OFFSET_S
 
     @property
-    def clock(self) -> str:
+    def clock_description(self) -> str:
         """A phrase that completes "The clock is ..."."""
-        if self.ahead is None:
+        if self.clock_offset_s is None:
             return "unverified because its time server is unreachable"
-        return f"{duration(abs(self.ahead))} {'ahead of' if self.ahead > 0 else 'behind'} its time server"
+        return f"{humanize_duration(abs(self.clock_offset_s))} {'ahead of' if self.clock_offset_s > 0 else 'behind'} its time server"
 
 
-def troubles(context: Context, address: str) -> Troubles:
+def read_node_health(context: OperationContext, address: str) -> NodeHealthReport:
     """Read a node's volume usage and clock offset. Raises `StepFailed` if the node is unreachable."""
-    with talos_errors(f"querying {address}"), context.connections.talos(address, timeout_s=_LOOK_S) as client:
-        mounts = (mount for mount in client.mounts() if mount.size and _VOLUME.fullmatch(mount.mounted_on))
-        return Troubles(
+    with (
+        translate_talos_errors(f"querying {address}"),
+        context.connections.talos(address, timeout_s=_TIMEOUT_S) as client,
+    ):
+        mounts = (
+            mount
+            for mount in client.mounts()
+            if mount.size and _VOLUME_MOUNT_PATTERN.fullmatch(mount.mounted_on)
+        )
+        return NodeHealthReport(
             {str(mount.mounted_on): round(1 - mount.available / mount.size, 3) for mount in mounts},
-            _ahead(client),
+            _read_clock_offset_s(client),
         )
 
 
-def _ahead(client: TalosClient) -> float | None:
+def _read_clock_offset_s(client: TalosClient) -> float | None:
     from meshlab.live.talos.errors import TalosError
 
     try:
@@ -78,20 +85,20 @@ def _ahead(client: TalosClient) -> float | None:
     return float(reply.localtime.ToNanoseconds() - reply.remotetime.ToNanoseconds()) / 1e9
 
 
-class ClockIsRight(Waiting):
+class WaitForClockSync(WaitOperation):
     """Wait until a node's clock agrees with its NTP server. Settings: `address`."""
 
     name = "talos.clock"
     patience = "machine_running"
 
-    def look(self, context: Context) -> Probe:
-        health = troubles(context, str(self.settings["address"]))
-        if health.ahead is None or health.clock_is_off:
-            return Absent(f"the node's clock is {health.clock}")
-        return Found({"ahead_s": round(health.ahead, 3)})
+    def check(self, context: OperationContext) -> Probe:
+        health = read_node_health(context, str(self.settings["address"]))
+        if health.clock_offset_s is None or health.has_clock_skew:
+            return Absent(f"the node's clock is {health.clock_description}")
+        return Found({"ahead_s": round(health.clock_offset_s, 3)})
 
 
-class Empty(Reboot):
+class WipeEphemeral(RebootMachine):
     """Wipe EPHEMERAL and reboot. Settings: `address`, and those of `RemoveEtcdMember` for a control-plane node.
 
     Its peers first remove a control-plane node from etcd. With a full disk, its etcd may be down and unable to
@@ -100,14 +107,14 @@ class Empty(Reboot):
 
     name = "talos.empty"
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         if "control_plane" in self.settings:
-            self._boot_id(context)  # fail before removing the member if the node is unreachable
-            Member(self.step).undo(context)
+            self._read_boot_id(context)  # fail before removing the member if the node is unreachable
+            RemoveEtcdMember(self.step).undo(context)
         return super().perform(context)
 
-    def go_down(self, client: Any) -> None:
+    def trigger_reboot(self, client: Any) -> None:
         client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
 
 
-OPERATIONS = (ClockIsRight, Empty)
+OPERATIONS = (WaitForClockSync, WipeEphemeral)

@@ -11,41 +11,41 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from meshlab.live.talos.etcd_database import Examined, NotEtcd
-from meshlab.provision.state.copies import Copies
+from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
+from meshlab.provision.state.copies import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.calls import etcd_members, etcd_state, talos_errors
-from meshlab.provision.systems.talos.cluster_operations import patiently
+from meshlab.provision.systems.talos.calls import list_etcd_members, read_etcd_state, translate_talos_errors
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
-DATABASE = "/var/lib/etcd/member/snap/db"
-EMPTY = "Preparing"
+DATABASE_PATH = "/var/lib/etcd/member/snap/db"
+EMPTY_STATE = "Preparing"
 """The state of the etcd service while it has no data and is waiting to bootstrap or join."""
-PIECE = 1 << 16
-WRITTEN_S = 1.0
+CHUNK_BYTES = 1 << 16
+FLUSH_WAIT_S = 1.0
 """Long enough for etcd to flush the applied entries (``--backend-batch-interval`` is 100 ms)."""
 
 
-class Save(Operation):
+class SaveEtcdSnapshot(Operation):
     """Save one node's etcd data, encrypted, in the state directory. Works without quorum. Settings: `address`."""
 
     name = "talos.save-etcd"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         return Absent()  # always take a new snapshot
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
         name = f"etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
-        with talos_errors(self.step.title), context.connections.talos(address) as client:
-            snapshot = Examined(_held(client, context))
-            size_bytes = copies(context).keep(name, snapshot)
+        with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
+            snapshot = EtcdBackupStream(_stream_etcd_data(client, context))
+            size_bytes = open_snapshot_store(context).save(name, snapshot)
         try:
             kind = snapshot.kind
-        except NotEtcd as error:
+        except InvalidEtcdBackupError as error:
             raise StepFailed(f"{self.step.title}: {error}", "retry") from None
         return {
             "copy": name,
@@ -55,7 +55,7 @@ class Save(Operation):
         }
 
 
-class Empty(Operation):
+class WipeEtcdData(Operation):
     """Wipe EPHEMERAL, which contains etcd's data. The node's config, identity and user volumes are preserved.
 
     Settings: `address`.
@@ -63,26 +63,31 @@ class Empty(Operation):
 
     name = "talos.empty-etcd"
 
-    def probe(self, context: Context) -> Probe:
-        state = etcd_state(context, str(self.settings["address"]))
-        return Found({"etcd": state}) if state == EMPTY else Absent(f"etcd is {state}")
+    def probe(self, context: OperationContext) -> Probe:
+        state = read_etcd_state(context, str(self.settings["address"]))
+        return Found({"etcd": state}) if state == EMPTY_STATE else Absent(f"etcd is {state}")
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         address = str(self.settings["address"])
         # Listing members requires quorum. Try three times, so that one lost response does not cause a wipe.
-        if any(etcd_members(context, address) for _ in range(3)):
+        if any(list_etcd_members(context, address) for _ in range(3)):
             return (f"etcd on {address} has regained quorum; no recovery is needed",)
         return ()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
-        with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
+        with (
+            translate_talos_errors(self.step.title, changing=True),
+            context.connections.talos(address) as client,
+        ):
             client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
         timeout_s = context.target.patience.machine_running
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), timeout_s, self.step.title)
+        return context.wait_until(
+            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
+        )
 
 
-class Recover(Operation):
+class RestoreEtcd(Operation):
     """Bootstrap etcd on one node from a snapshot, once every remaining control-plane node is wiped.
 
     Settings: `address`; `control_plane`, the remaining nodes; and the snapshot, as `saved_by` (a step ID),
@@ -91,46 +96,53 @@ class Recover(Operation):
 
     name = "talos.recover-etcd"
 
-    def probe(self, context: Context) -> Probe:
+    def probe(self, context: OperationContext) -> Probe:
         address = str(self.settings["address"])
-        if members := etcd_members(context, address):
+        if members := list_etcd_members(context, address):
             return Found({"members": len(members)})
-        state = etcd_state(context, address)
-        if state != EMPTY:  # etcd is starting after the bootstrap, or the member list response was lost
+        state = read_etcd_state(context, address)
+        if state != EMPTY_STATE:  # etcd is starting after the bootstrap, or the member list response was lost
             raise StepFailed(f"etcd on {address} is {state} but lists no members yet", "retry")
         return Absent("no etcd member is listed yet")
 
-    def unmet(self, context: Context) -> tuple[str, ...]:
-        states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        states = {address: read_etcd_state(context, address) for address in self.settings["control_plane"]}
         return tuple(
             f"etcd on {address} is {state}, not wiped: the restore needs empty etcd data"
             for address, state in states.items()
-            if state != EMPTY
+            if state != EMPTY_STATE
         )
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
         timeouts = context.target.patience
-        with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
-            snapshot = Examined(self._copy(context))
+        with (
+            translate_talos_errors(self.step.title, changing=True),
+            context.connections.talos(address) as client,
+        ):
+            snapshot = EtcdBackupStream(self._read_snapshot(context))
             client.etcd_recover(snapshot, timeout_s=timeouts.machine_running)
             client.bootstrap(recover_etcd=True, recover_skip_hash_check=snapshot.kind == "database")
         return context.wait_until(
-            lambda: patiently(lambda: self.probe(context)), timeouts.etcd_voters, self.step.title
+            lambda: tolerate_transient_errors(lambda: self.probe(context)),
+            timeouts.etcd_voters,
+            self.step.title,
         )
 
-    def _copy(self, context: Context) -> Iterable[bytes]:
+    def _read_snapshot(self, context: OperationContext) -> Iterable[bytes]:
         if "file" in self.settings:
             path = Path(str(self.settings["file"]))
             with path.open("rb") as file:
                 if hashlib.file_digest(file, "sha256").hexdigest() != self.settings["sha256"]:
                     raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
-            return pieces_of(path)
-        name = str(self.settings.get("copy") or context.result(str(self.settings["saved_by"]))["copy"])
-        return (part for chunk in copies(context).read(name) for part in _cut(chunk))
+            return read_chunks(path)
+        name = str(
+            self.settings.get("copy") or context.require_result(str(self.settings["saved_by"]))["copy"]
+        )
+        return (part for chunk in open_snapshot_store(context).read(name) for part in _split_chunk(chunk))
 
 
-def _held(client: Any, context: Context) -> Iterator[bytes]:
+def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]:
     """Yield an etcd snapshot, or the raw database file if that fails.
 
     A stopped or leaderless etcd may not serve a snapshot. It accepts no writes either, so its file is consistent.
@@ -141,27 +153,27 @@ def _held(client: Any, context: Context) -> Iterator[bytes]:
     try:
         first = next(chunks)
     except TalosError:
-        context.stop.wait(WRITTEN_S)
-        yield client.read(DATABASE, timeout_s=600.0)
+        context.stop.wait(FLUSH_WAIT_S)
+        yield client.read(DATABASE_PATH, timeout_s=600.0)
         return
     yield first
     yield from chunks
 
 
-def copies(context: Context) -> Copies:
+def open_snapshot_store(context: OperationContext) -> EncryptedSnapshotStore:
     """Return the store of the cluster's encrypted snapshots."""
-    return Copies(Workspace.locate(context.target, context.cluster), context.strongbox)
+    return EncryptedSnapshotStore(Workspace.locate(context.target, context.cluster), context.strongbox)
 
 
-def pieces_of(path: Path) -> Iterator[bytes]:
+def read_chunks(path: Path) -> Iterator[bytes]:
     """Yield a file in chunks that fit in a gRPC message."""
     with path.open("rb") as file:
-        while chunk := file.read(PIECE):
+        while chunk := file.read(CHUNK_BYTES):
             yield chunk
 
 
-def _cut(piece: Any) -> Iterator[bytes]:
-    return (piece[start : start + PIECE] for start in range(0, len(piece), PIECE))
+def _split_chunk(chunk: Any) -> Iterator[bytes]:
+    return (chunk[start : start + CHUNK_BYTES] for start in range(0, len(chunk), CHUNK_BYTES))
 
 
-OPERATIONS = (Save, Empty, Recover)
+OPERATIONS = (SaveEtcdSnapshot, WipeEtcdData, RestoreEtcd)

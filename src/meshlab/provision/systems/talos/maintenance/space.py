@@ -10,81 +10,87 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshlab.model.units import size
-from meshlab.provision.systems.context import Context
+from meshlab.model.units import humanize_bytes
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 
 NOSPACE = 1
 """A value of `machine.EtcdMemberAlarm.AlarmType`."""
-FULL = 0.8
+DEFRAGMENT_THRESHOLD = 0.8
 """A database is worth defragmenting if less than this fraction of its file is in use."""
-STANDS_S = 900.0
+DEFRAGMENT_TIMEOUT_S = 900.0
 """Per member. Users report 30 to 40 s for 8 GB on a fast disk (etcd issue 9222)."""
 
 
 @dataclass(frozen=True)
-class Room:
+class EtcdDatabaseUsage:
     """The size of one member's database file, and the part of it that is in use."""
 
-    file: int
-    used: int
-    full: bool = False
+    file_bytes: int
+    used_bytes: int
+    nospace_alarm: bool = False
     """Whether any member has raised the NOSPACE alarm, which makes etcd reject writes."""
 
     @property
-    def worth_it(self) -> bool:
-        return self.used < FULL * self.file
+    def is_fragmented(self) -> bool:
+        return self.used_bytes < DEFRAGMENT_THRESHOLD * self.file_bytes
 
     def __str__(self) -> str:
-        return f"{size(self.file)} with {size(self.used)} in use"
+        return f"{humanize_bytes(self.file_bytes)} with {humanize_bytes(self.used_bytes)} in use"
 
 
-def room(context: Context, address: str) -> Room:
+def read_etcd_usage(context: OperationContext, address: str) -> EtcdDatabaseUsage:
     """Read a member's database size. Raises `StepFailed` if the node is unreachable or its etcd is not running."""
     action = f"reading the etcd database size on {address}"
-    with talos_errors(action), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with (
+        translate_talos_errors(action),
+        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
+    ):
         status = client.etcd_status()
         alarms = client.etcd_alarms()
     full = any(int(alarm.alarm) == NOSPACE for alarm in alarms)
-    return Room(int(status.db_size), int(status.db_size_in_use), full)
+    return EtcdDatabaseUsage(int(status.db_size), int(status.db_size_in_use), full)
 
 
-class Defragment(Operation):
+class DefragmentEtcd(Operation):
     """Reclaim one member's free pages. The member blocks all requests meanwhile. Settings: `address`."""
 
     name = "talos.defragment"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        usage = room(context, str(self.settings["address"]))
-        return Absent(str(usage)) if usage.worth_it else Found({"bytes": usage.file})
+    def probe(self, context: OperationContext) -> Probe:
+        usage = read_etcd_usage(context, str(self.settings["address"]))
+        return Absent(str(usage)) if usage.is_fragmented else Found({"bytes": usage.file_bytes})
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
-        before = room(context, address)
-        with talos_errors(self.step.title), context.connections.talos(address) as client:
-            client.etcd_defragment(timeout_s=STANDS_S)
-        after = room(context, address)
-        return {"bytes": after.file, "said": f"database size: {size(before.file)} to {size(after.file)}"}
+        before = read_etcd_usage(context, address)
+        with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
+            client.etcd_defragment(timeout_s=DEFRAGMENT_TIMEOUT_S)
+        after = read_etcd_usage(context, address)
+        return {
+            "bytes": after.file_bytes,
+            "said": f"database size: {humanize_bytes(before.file_bytes)} to {humanize_bytes(after.file_bytes)}",
+        }
 
 
-class Disarm(Operation):
+class DisarmEtcdAlarm(Operation):
     """Clear the NOSPACE alarm so that etcd accepts writes. Settings: `address`, of any control-plane node."""
 
     name = "talos.disarm"
     repeatable = True
 
-    def probe(self, context: Context) -> Probe:
-        full = room(context, str(self.settings["address"])).full
+    def probe(self, context: OperationContext) -> Probe:
+        full = read_etcd_usage(context, str(self.settings["address"])).nospace_alarm
         return Absent("etcd rejects writes (NOSPACE alarm)") if full else Found()
 
-    def perform(self, context: Context) -> Result:
+    def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
-        with talos_errors(self.step.title), context.connections.talos(address) as client:
+        with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
             client.etcd_disarm()
         return {}
 
 
-OPERATIONS = (Defragment, Disarm)
+OPERATIONS = (DefragmentEtcd, DisarmEtcdAlarm)
